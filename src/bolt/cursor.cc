@@ -1,5 +1,9 @@
+#include <algorithm>
+#include <array>
 #include <utility>
 
+#include "base/check.h"
+#include "base/prefetch.h"
 #include "base/status.h"
 #include "bolt/node.h"
 #include "bolt/tx.h"
@@ -31,7 +35,7 @@ constexpr std::string_view kCycle = "expected a tree, found a cycle of pages";
 
 // As memcmp does, then the shorter first. Most keys differ within their first 8 bytes, revisions
 // always do unless they are of one transaction; comparing those as a number spares the call.
-int CompareKeys(std::string_view a, std::string_view b) {
+inline int CompareKeys(std::string_view a, std::string_view b) {
   if (a.size() >= sizeof(uint64_t) && b.size() >= sizeof(uint64_t)) {
     const uint64_t x = base::LoadBe64(a.data());
     const uint64_t y = base::LoadBe64(b.data());
@@ -65,6 +69,31 @@ bool LowerBound(const PageView& page, std::string_view key, uint32_t* index, boo
   return true;
 }
 
+// One level of the search for `key`: a branch gives the `child` to go on with, a leaf the `value`
+// if it has one. False on damage.
+bool SearchPage(const PageView& page, std::string_view key, PageId* child,
+                std::optional<std::string_view>* value) {
+  uint32_t index;
+  bool exact;
+  if (!LowerBound(page, key, &index, &exact)) return false;
+  if (page.leaf() && !exact) return true;
+  if (!exact && index > 0) --index;
+  Element element;
+  if (!page.Get(index, &element)) return false;
+  *child = element.child;
+  if (page.leaf() && !element.is_bucket()) *value = element.value;
+  return true;
+}
+
+// A leaf's keys lie between its values, each in a cache line of its own. These are the ones that
+// the first two steps of a search can meet.
+void PrefetchKeys(const PageView& leaf) {
+  for (uint32_t quarter = 1; quarter < 4 && leaf.count() > 0; ++quarter) {
+    std::string_view key;
+    if (leaf.Key(leaf.count() * quarter / 4, &key)) base::Prefetch(key.data());
+  }
+}
+
 }  // namespace
 
 absl::Status Bucket::LoadRoot(PageView* out) const {
@@ -77,46 +106,55 @@ absl::Status Bucket::LoadRoot(PageView* out) const {
                           *source_->path, inline_image_.size());
 }
 
-absl::StatusOr<std::optional<std::string_view>> Bucket::Get(std::string_view key,
-                                                            LeafHint* hint) const {
-  const auto covers = [&](const LeafHint::Level& level) {
-    return !level.first.empty() && CompareKeys(level.first, key) <= 0 &&
-           CompareKeys(key, level.last) <= 0;
-  };
-  const auto keep = [](const PageView& page, LeafHint::Level* level) {
-    level->first = {};
-    std::string_view first;
-    if (page.count() < 2 || !page.Key(0, &first) || !page.Key(page.count() - 1, &level->last))
-      return;
-    level->page = page;
-    level->first = first;
-  };
+absl::StatusOr<std::optional<std::string_view>> Bucket::Get(std::string_view key) const {
   PageView page;
-  if (hint != nullptr && covers(hint->leaf_)) {
-    page = hint->leaf_.page;
-  } else if (hint != nullptr && covers(hint->branch_)) {
-    page = hint->branch_.page;
-  } else {
-    RETURN_IF_ERROR(LoadRoot(&page));
-  }
+  RETURN_IF_ERROR(LoadRoot(&page));
   for (int depth = 0; depth < kDepthMax; ++depth) {
-    uint32_t index;
-    bool exact;
-    if (!LowerBound(page, key, &index, &exact)) return source_->Damage(page.id(), kBadElement);
-    if (page.leaf() && !exact) return std::nullopt;
-    if (!page.leaf() && !exact && index > 0) --index;
-    Element element;
-    if (!page.Get(index, &element)) return source_->Damage(page.id(), kBadElement);
-    if (page.leaf()) {
-      if (hint != nullptr) keep(page, &hint->leaf_);
-      if (element.is_bucket()) return std::nullopt;
-      return element.value;
-    }
-    const PageView parent = page;
-    if (!source_->Load(element.child, &page)) return source_->Damage(element.child);
-    if (hint != nullptr && page.leaf()) keep(parent, &hint->branch_);
+    PageId child = 0;
+    std::optional<std::string_view> value;
+    if (!SearchPage(page, key, &child, &value)) return source_->Damage(page.id(), kBadElement);
+    if (page.leaf()) return value;
+    if (!source_->Load(child, &page)) return source_->Damage(child);
   }
   return source_->Damage(page.id(), kCycle);
+}
+
+absl::Status Bucket::GetMany(std::span<const std::string_view> keys,
+                             std::span<std::optional<std::string_view>> values) const {
+  CHECK_OP(keys.size(), ==, values.size());
+  std::fill(values.begin(), values.end(), std::nullopt);
+  PageView root;
+  RETURN_IF_ERROR(LoadRoot(&root));
+  struct Descent {
+    size_t key = 0;
+    PageView page;
+    PageId child = 0;
+  };
+  // Heads of pages all fall into the same few sets of a cache: more would push each other out.
+  std::array<Descent, 8> room;
+  for (size_t next = 0; next < keys.size();) {
+    std::span<Descent> group(room.data(), std::min(room.size(), keys.size() - next));
+    for (Descent& descent : group) descent = {.key = next++, .page = root};
+    for (int depth = 0; !group.empty(); ++depth) {
+      if (depth == kDepthMax) return source_->Damage(group.front().page.id(), kCycle);
+      size_t going = 0;
+      for (const Descent& descent : group) {
+        PageId child = 0;
+        if (!SearchPage(descent.page, keys[descent.key], &child, &values[descent.key]))
+          return source_->Damage(descent.page.id(), kBadElement);
+        if (descent.page.leaf()) continue;
+        if (child < source_->page_count)
+          base::Prefetch(source_->data + child * source_->page_bytes);
+        group[going++] = {.key = descent.key, .child = child};
+      }
+      group = group.first(going);
+      for (Descent& descent : group) {
+        if (!source_->Load(descent.child, &descent.page)) return source_->Damage(descent.child);
+        if (descent.page.leaf()) PrefetchKeys(descent.page);
+      }
+    }
+  }
+  return absl::OkStatus();
 }
 
 absl::StatusOr<Bucket> Bucket::bucket(std::string_view name) const {

@@ -67,6 +67,19 @@ inline absl::StatusOr<ModelBucket> ReadBucket(const Bucket& bucket,
   }
   std::reverse(backwards.begin(), backwards.end());
   if (forwards != backwards) return absl::InternalError("backwards differs from forwards");
+  // Each key, and between them others that are mostly missing, from the opposite end.
+  std::vector<std::string_view> keys;
+  for (size_t i = 0; i < forwards.size(); ++i) {
+    keys.push_back(forwards[i]);
+    keys.push_back(backwards[forwards.size() - 1 - i] += '~');
+  }
+  std::vector<std::optional<std::string_view>> values(keys.size(), "stale");
+  RETURN_IF_ERROR(bucket.GetMany(keys, values));
+  for (size_t i = 0; i < keys.size(); ++i) {
+    const auto known = model.values.find(keys[i]);
+    if (known == model.values.end() ? values[i].has_value() : values[i] != known->second)
+      return absl::InternalError("GetMany differs from the cursor");
+  }
   return model;
 }
 

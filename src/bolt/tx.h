@@ -14,6 +14,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -55,27 +56,16 @@ struct PageSource {
 };
 }  // namespace internal
 
-// Where the last Get() of a run of them ended. For one bucket of one transaction; one thread.
-class LeafHint {
- private:
-  friend class Bucket;
-  // Of two pages: their keys, empty when there is no page.
-  struct Level {
-    PageView page;
-    std::string_view first;
-    std::string_view last;
-  };
-  Level leaf_;
-  Level branch_;  // a parent of leaves; what lies behind its last key is not known
-};
-
 // A bucket seen through a transaction: a small value, cheap to copy.
 class Bucket {
  public:
   // The value of `key`; nothing when it is missing or names a nested bucket.
-  // With a hint, a key in the leaf of the call before is found without a descent.
-  absl::StatusOr<std::optional<std::string_view>> Get(std::string_view key,
-                                                      LeafHint* hint = nullptr) const;
+  absl::StatusOr<std::optional<std::string_view>> Get(std::string_view key) const;
+  // values[i] = Get(keys[i]), for keys in any order; both spans have one size. Several keys descend
+  // side by side, so that their waits for memory overlap (group prefetching: Chen et al.,
+  // "Improving hash join performance through prefetching", 2004).
+  absl::Status GetMany(std::span<const std::string_view> keys,
+                       std::span<std::optional<std::string_view>> values) const;
   // A nested bucket; NotFound when there is none of that name.
   absl::StatusOr<Bucket> bucket(std::string_view name) const;
   // A counter kept with the bucket; 0 unless somebody used it.

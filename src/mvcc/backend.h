@@ -21,6 +21,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -31,7 +32,6 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/random.h"
-#include "bolt/tx.h"
 #include "mvcc/revision.h"
 
 namespace mvcc {
@@ -104,18 +104,16 @@ struct BackendOptions {
 // An immutable picture of the file plus what is pending. Thread-safe; whoever holds the shared_ptr
 // may keep the views it handed out. It keeps pages and batches alive, so hold it for a request, not
 // for a session.
-// What makes a run of Find() calls on one view faster when their revisions lie close together. One
-// thread at a time.
-using FindHint = bolt::LeafHint;
-
 class ReadView {
  public:
   virtual ~ReadView() = default;
 
   // The stored KeyValue of a put at exactly `revision`; nullopt when there is no such record.
   // DataLoss for a damaged file.
-  virtual absl::StatusOr<std::optional<std::string_view>> Find(Revision revision,
-                                                               FindHint* hint = nullptr) const = 0;
+  virtual absl::StatusOr<std::optional<std::string_view>> Find(Revision revision) const = 0;
+  // records[i] = Find(revisions[i]), faster than one by one. Both spans have one size.
+  virtual absl::Status FindMany(std::span<const Revision> revisions,
+                                std::span<std::optional<std::string_view>> records) const = 0;
 
   // Visits records with revision >= from in ascending order until `visit` returns false. Records of
   // the batch being written are seen up to the one appended last, so the visitor must stop at the

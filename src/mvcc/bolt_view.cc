@@ -1,5 +1,7 @@
 #include "mvcc/bolt_view.h"
 
+#include <algorithm>
+
 #include "base/bytes.h"
 #include "base/status.h"
 
@@ -40,13 +42,6 @@ absl::StatusOr<std::shared_ptr<const CommittedState>> CommittedState::Begin(
   return std::shared_ptr<const CommittedState>(std::move(state));
 }
 
-absl::StatusOr<std::optional<std::string_view>> CommittedState::Find(Revision revision,
-                                                                     FindHint* hint) const {
-  const bolt::Bucket* records = bucket(Bucket::kKey);
-  if (records == nullptr) return std::nullopt;
-  return records->Get(RevisionKeyBytes(revision).view(), hint);
-}
-
 absl::Status CommittedState::Scan(Revision from, absl::FunctionRef<bool(const Record&)> visit,
                                   bool* stopped) const {
   *stopped = false;
@@ -83,15 +78,37 @@ absl::StatusOr<int64_t> BoltView::LastRevision() const {
   return committed_->LastRevision();
 }
 
-absl::StatusOr<std::optional<std::string_view>> BoltView::Find(Revision revision,
-                                                               FindHint* hint) const {
+const Batch* BoltView::BatchOf(Revision revision) const {
   for (size_t i = batches_.size(); i-- > 0;) {
     const Batch& batch = *batches_[i];
-    if (batch.record_count() > 0 && batch.record(0).revision <= revision) {
-      return batch.Find(revision);
-    }
+    if (batch.record_count() > 0 && batch.record(0).revision <= revision) return &batch;
   }
-  return committed_->Find(revision, hint);
+  return nullptr;
+}
+
+absl::StatusOr<std::optional<std::string_view>> BoltView::Find(Revision revision) const {
+  if (const Batch* batch = BatchOf(revision)) return batch->Find(revision);
+  const bolt::Bucket* stored = committed_->bucket(Bucket::kKey);
+  if (stored == nullptr) return std::nullopt;
+  return stored->Get(RevisionKeyBytes(revision).view());
+}
+
+absl::Status BoltView::FindMany(std::span<const Revision> revisions,
+                                std::span<std::optional<std::string_view>> records) const {
+  // The file is asked for all: the few that are pending cost a descent along its right edge.
+  if (const bolt::Bucket* stored = committed_->bucket(Bucket::kKey)) {
+    const std::vector<RevisionKeyBytes> bytes(revisions.begin(), revisions.end());
+    std::vector<std::string_view> keys;
+    keys.reserve(bytes.size());
+    for (const RevisionKeyBytes& key : bytes) keys.push_back(key.view());
+    RETURN_IF_ERROR(stored->GetMany(keys, records));
+  } else {
+    std::fill(records.begin(), records.end(), std::nullopt);
+  }
+  for (size_t i = 0; i < revisions.size(); ++i) {
+    if (const Batch* batch = BatchOf(revisions[i])) records[i] = batch->Find(revisions[i]);
+  }
+  return absl::OkStatus();
 }
 
 absl::Status BoltView::Scan(Revision from, absl::FunctionRef<bool(const Record&)> visit) const {

@@ -31,7 +31,6 @@ class CommittedState {
     const auto& found = buckets_[static_cast<size_t>(bucket)];
     return found.has_value() ? &*found : nullptr;
   }
-  absl::StatusOr<std::optional<std::string_view>> Find(Revision revision, FindHint* hint) const;
   absl::Status Scan(Revision from, absl::FunctionRef<bool(const Record&)> visit,
                     bool* stopped) const;
   absl::StatusOr<int64_t> LastRevision() const;
@@ -50,8 +49,9 @@ class BoltView final : public ReadView {
            std::vector<std::shared_ptr<const Batch>> batches)
       : committed_(std::move(committed)), batches_(std::move(batches)) {}
 
-  absl::StatusOr<std::optional<std::string_view>> Find(Revision revision,
-                                                       FindHint* hint = nullptr) const override;
+  absl::StatusOr<std::optional<std::string_view>> Find(Revision revision) const override;
+  absl::Status FindMany(std::span<const Revision> revisions,
+                        std::span<std::optional<std::string_view>> records) const override;
   absl::Status Scan(Revision from, absl::FunctionRef<bool(const Record&)> visit) const override;
   absl::StatusOr<int64_t> LastRevision() const override;
   absl::StatusOr<std::optional<std::string>> Get(Bucket bucket,
@@ -63,6 +63,9 @@ class BoltView final : public ReadView {
   const std::shared_ptr<const CommittedState>& committed() const { return committed_; }
 
  private:
+  // The batch that would hold `revision`; null when that is the file.
+  const Batch* BatchOf(Revision revision) const;
+
   const std::shared_ptr<const CommittedState> committed_;
   const std::vector<std::shared_ptr<const Batch>> batches_;
 };

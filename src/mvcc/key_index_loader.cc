@@ -8,6 +8,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "mvcc/key_index.h"
 #include "mvcc/key_tree.h"
 
@@ -105,9 +106,8 @@ struct KeyIndexLoader::Shard::Records {
   void SetHeads(std::span<Item> items, size_t depth) {
     constexpr size_t kAhead = 8;
     for (size_t i = 0; i < items.size(); ++i) {
-      if (i + 2 * kAhead < items.size()) __builtin_prefetch(&records[items[i + 2 * kAhead].record]);
-      if (i + kAhead < items.size())
-        __builtin_prefetch(records[items[i + kAhead].record].key + depth);
+      if (i + 2 * kAhead < items.size()) base::Prefetch(&records[items[i + 2 * kAhead].record]);
+      if (i + kAhead < items.size()) base::Prefetch(records[items[i + kAhead].record].key + depth);
       const std::string_view rest = records[items[i].record].key_view().substr(depth);
       if (rest.size() >= 8) {
         items[i].head = base::LoadBe64(rest.data());
@@ -200,9 +200,8 @@ absl::StatusOr<KeyIndex> KeyIndexLoader::Build(
       constexpr size_t kAhead = 8;
       const MappedArray<uint32_t>& order = records->order;
       if (next + 2 * kAhead < order.size())
-        __builtin_prefetch(&records->records[order[next + 2 * kAhead]]);
-      if (next + kAhead < order.size())
-        __builtin_prefetch(records->records[order[next + kAhead]].key);
+        base::Prefetch(&records->records[order[next + 2 * kAhead]]);
+      if (next + kAhead < order.size()) base::Prefetch(records->records[order[next + kAhead]].key);
     }
   };
   std::vector<Source> sources;

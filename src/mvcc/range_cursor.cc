@@ -34,15 +34,13 @@ struct RangeCursor::State {
   const std::string range_end;
   ReadPoint point;
   std::unique_ptr<IndexWalk> walk;
-  bool walking = true;           // the walk has more
-  std::vector<KeyState> states;  // of the slice at hand
-  size_t next_state = 0;
+  bool walking = true;                    // the walk has more
+  std::vector<std::string_view> records;  // of the slice at hand, in the pinned view
+  size_t next_record = 0;
   int64_t walked = 0;  // keys taken from the walk, at most the limit
   bool more = false;
-  bool done = false;
   // A plan: where each record lies in the pinned view, as its address' difference from the one
   // before (zigzag) and its size, both varints.
-  bool planned = false;
   std::string plan;
   size_t plan_at = 0;
   uintptr_t plan_last = 0;
@@ -50,8 +48,10 @@ struct RangeCursor::State {
 
   absl::Status TakePoint();
   absl::StatusOr<Size> MakePlan(uint32_t field);
-  absl::Status TakeSlice();
-  absl::StatusOr<std::optional<std::string_view>> NextRecord();
+  absl::Status SliceFromIndex();
+  void SliceFromPlan();
+  absl::Status Refill();
+  bool AtHand() const { return next_record < records.size(); }
   absl::Status Emit(std::string_view stored, uint32_t field, std::string* out,
                     uint64_t* size) const;
   absl::Status Count();
@@ -80,8 +80,6 @@ absl::StatusOr<std::unique_ptr<RangeCursor>> RangeCursor::Open(const Store& stor
 // Begins at the revision asked for, or at what is current now.
 absl::Status RangeCursor::State::TakePoint() {
   walking = !query.count_only;
-  states.clear();
-  next_state = 0;
   walked = 0;
   more = false;
   plan.clear();
@@ -90,26 +88,25 @@ absl::Status RangeCursor::State::TakePoint() {
     std::shared_lock lock(store.impl_->lock);
     RETURN_IF_ERROR(TakeReadPoint(store, *store.impl_, query, nullptr, &point));
     point.view = store.impl_->View(store.backend());
-    point.hint = {};
   }
   walk = std::make_unique<IndexWalk>(store, key, range_end, point);
   return absl::OkStatus();
 }
 
-absl::Status RangeCursor::State::TakeSlice() {
-  states.clear();
-  next_state = 0;
+absl::Status RangeCursor::State::SliceFromIndex() {
+  std::vector<Revision> revisions;
   const auto visit = [&](std::string_view, const KeyState& state) {
     if (query.limit > 0 && walked == query.limit) {
       more = true;
       return false;
     }
     ++walked;
-    states.push_back(state);
+    revisions.push_back(state.mod);
     return true;
   };
   ASSIGN_OR_RETURN(walking, walk->Slice(visit));
-  return absl::OkStatus();
+  next_record = 0;
+  return FetchRecords(store, point, revisions, &records);
 }
 
 absl::Status RangeCursor::State::Count() {
@@ -122,27 +119,27 @@ absl::Status RangeCursor::State::Count() {
   return absl::OkStatus();
 }
 
-// The stored bytes of the next key; nullopt at the end.
-absl::StatusOr<std::optional<std::string_view>> RangeCursor::State::NextRecord() {
-  if (planned) {
-    const char* p = plan.data() + plan_at;
-    const char* const end = plan.data() + plan.size();
-    if (p == end) return std::nullopt;
+void RangeCursor::State::SliceFromPlan() {
+  records.clear();
+  next_record = 0;
+  const char* p = plan.data() + plan_at;
+  const char* const end = plan.data() + plan.size();
+  while (p != end && records.size() < kKeysPerLock) {
     uint64_t delta = 0;
     uint64_t size = 0;
     CHECK(base::wire::Reader::ReadVarint(&p, end, &delta) &&
           base::wire::Reader::ReadVarint(&p, end, &size));
     plan_last += static_cast<uintptr_t>(UnZigZag(delta));
-    plan_at = static_cast<size_t>(p - plan.data());
-    return std::string_view(reinterpret_cast<const char*>(plan_last), size);
+    records.emplace_back(reinterpret_cast<const char*>(plan_last), size);
   }
-  while (next_state == states.size()) {
-    if (!walking) return std::nullopt;
-    RETURN_IF_ERROR(TakeSlice());
-  }
-  ASSIGN_OR_RETURN(const std::string_view stored, FetchStored(store, point, states[next_state]));
-  ++next_state;
-  return stored;
+  plan_at = static_cast<size_t>(p - plan.data());
+}
+
+// Afterwards a record is at hand, unless there is none any more.
+absl::Status RangeCursor::State::Refill() {
+  while (!AtHand() && walking) RETURN_IF_ERROR(SliceFromIndex());
+  if (!AtHand()) SliceFromPlan();
+  return absl::OkStatus();
 }
 
 // Appends the key-value of a record, or only adds up its size when `out` is null.
@@ -184,18 +181,18 @@ absl::StatusOr<RangeCursor::Size> RangeCursor::Plan(uint32_t field) {
 absl::StatusOr<RangeCursor::Size> RangeCursor::State::MakePlan(uint32_t field) {
   Size size;
   uintptr_t last = 0;
-  while (true) {
-    ASSIGN_OR_RETURN(const std::optional<std::string_view> stored, NextRecord());
-    if (!stored.has_value()) break;
-    const auto address = reinterpret_cast<uintptr_t>(stored->data());
-    base::wire::AppendVarint(&plan, ZigZag(static_cast<int64_t>(address - last)));
-    base::wire::AppendVarint(&plan, stored->size());
-    last = address;
-    RETURN_IF_ERROR(Emit(*stored, field, nullptr, &size.bytes));
+  while (walking) {
+    RETURN_IF_ERROR(SliceFromIndex());
+    for (const std::string_view stored : records) {
+      const auto address = reinterpret_cast<uintptr_t>(stored.data());
+      base::wire::AppendVarint(&plan, ZigZag(static_cast<int64_t>(address - last)));
+      base::wire::AppendVarint(&plan, stored.size());
+      last = address;
+      RETURN_IF_ERROR(Emit(stored, field, nullptr, &size.bytes));
+    }
+    records.clear();
   }
   RETURN_IF_ERROR(Count());
-  states = {};
-  planned = true;
   size.more = more;
   size.count = count;
   return size;
@@ -208,32 +205,21 @@ absl::StatusOr<RangeCursor::Chunk> RangeCursor::Next(size_t keys_max, uint64_t b
   Chunk chunk;
   uint64_t bytes = 0;
   const auto fill = [&]() -> absl::Status {
-    while (!state.done && static_cast<size_t>(chunk.returned) < keys_max && bytes < bytes_max) {
-      ASSIGN_OR_RETURN(const std::optional<std::string_view> stored, state.NextRecord());
-      if (!stored.has_value()) {
-        state.done = true;
-        break;
-      }
-      RETURN_IF_ERROR(state.Emit(*stored, field, out, &bytes));
+    RETURN_IF_ERROR(state.Refill());
+    while (state.AtHand() && static_cast<size_t>(chunk.returned) < keys_max && bytes < bytes_max) {
+      if (!state.query.keys_only) PrefetchBehind(state.records, state.next_record);
+      RETURN_IF_ERROR(state.Emit(state.records[state.next_record++], field, out, &bytes));
       ++chunk.returned;
+      // At once, since the last chunk should know that it is the last.
+      RETURN_IF_ERROR(state.Refill());
     }
-    // The last chunk should know that it is the last: look whether anything follows.
-    if (!state.done && !state.planned) {
-      while (state.next_state == state.states.size() && state.walking) {
-        RETURN_IF_ERROR(state.TakeSlice());
-      }
-      state.done = state.next_state == state.states.size();
-    } else if (state.planned) {
-      state.done = state.plan_at == state.plan.size();
-    }
-    if (state.done) RETURN_IF_ERROR(state.Count());
-    return absl::OkStatus();
+    return state.AtHand() ? absl::OkStatus() : state.Count();
   };
   if (absl::Status status = fill(); !status.ok()) {
     out->resize(size_before);
     return status;
   }
-  chunk.done = state.done;
+  chunk.done = !state.AtHand();
   if (chunk.done) {
     chunk.more = state.more;
     chunk.count = state.count;

@@ -8,6 +8,7 @@
 #include <mutex>
 #include <optional>
 #include <shared_mutex>
+#include <span>
 #include <string>
 #include <utility>
 #include <vector>
@@ -78,7 +79,6 @@ struct ReadPoint {
   int64_t at_main = 0;
   uint64_t epoch = 0;
   ViewPtr view;
-  mutable FindHint hint;  // begins anew with each view
 };
 
 // Where a query reads, outside (`txn` null) or inside the write transaction, and whether it may.
@@ -86,9 +86,15 @@ struct ReadPoint {
 absl::Status TakeReadPoint(const Store& store, const Store::Impl& impl, const RangeQuery& query,
                            const WriteTxn* txn, ReadPoint* point);
 
-// The record of a state that the index gave at this point; its absence is damage.
-absl::StatusOr<std::string_view> FetchStored(const Store& store, const ReadPoint& point,
-                                             const KeyState& state);
+// Replaces `records` by those of revisions that the index gave at this point; the absence of one is
+// damage.
+absl::Status FetchRecords(const Store& store, const ReadPoint& point,
+                          std::span<const Revision> revisions,
+                          std::vector<std::string_view>* records);
+
+// For who copies records[at] now and those behind it next: they lie all over the file, where the
+// CPU does not look ahead by itself.
+void PrefetchBehind(std::span<const std::string_view> records, size_t at);
 
 void AppendKeyOnly(uint32_t field, std::string_view key, const KeyState& state, int64_t lease,
                    std::string* out);

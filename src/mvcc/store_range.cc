@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "base/status.h"
 #include "base/wire.h"
 #include "mvcc/store.h"
@@ -27,6 +28,19 @@ bool Passes(const RangeQuery& query, const KeyState& state) {
   if (query.min_mod_revision != 0 && state.mod.main < query.min_mod_revision) return false;
   if (query.max_create_revision != 0 && state.created > query.max_create_revision) return false;
   return query.min_create_revision == 0 || state.created >= query.min_create_revision;
+}
+
+absl::Status MissingRecord(const Store& store, Revision revision) {
+  return base::MakeStatus(absl::StatusCode::kDataLoss,
+                          "db file {}: expected a record of revision {}_{}, found none",
+                          store.backend().path(), revision.main, revision.sub);
+}
+
+absl::StatusOr<std::string_view> FetchStored(const Store& store, const ReadPoint& point,
+                                             const KeyState& state) {
+  ASSIGN_OR_RETURN(const std::optional<std::string_view> stored, point.view->Find(state.mod));
+  if (!stored.has_value()) return MissingRecord(store, state.mod);
+  return *stored;
 }
 
 }  // namespace
@@ -59,14 +73,26 @@ absl::Status TakeReadPoint(const Store& store, const Store::Impl& impl, const Ra
   return absl::OkStatus();
 }
 
-absl::StatusOr<std::string_view> FetchStored(const Store& store, const ReadPoint& point,
-                                             const KeyState& state) {
-  ASSIGN_OR_RETURN(const std::optional<std::string_view> stored,
-                   point.view->Find(state.mod, &point.hint));
-  if (stored.has_value()) return *stored;
-  return base::MakeStatus(absl::StatusCode::kDataLoss,
-                          "db file {}: expected a record of revision {}_{}, found none",
-                          store.backend().path(), state.mod.main, state.mod.sub);
+absl::Status FetchRecords(const Store& store, const ReadPoint& point,
+                          std::span<const Revision> revisions,
+                          std::vector<std::string_view>* records) {
+  std::vector<std::optional<std::string_view>> found(revisions.size());
+  RETURN_IF_ERROR(point.view->FindMany(revisions, found));
+  records->clear();
+  for (size_t i = 0; i < found.size(); ++i) {
+    if (!found[i].has_value()) return MissingRecord(store, revisions[i]);
+    records->push_back(*found[i]);
+  }
+  return absl::OkStatus();
+}
+
+void PrefetchBehind(std::span<const std::string_view> records, size_t at) {
+  constexpr size_t kAhead = 4;
+  constexpr size_t kLineBytes = 64;
+  constexpr size_t kBytesMax = 2048;  // of a longer record the CPU guesses the rest
+  if (at + kAhead >= records.size()) return;
+  const std::string_view record = records[at + kAhead].substr(0, kBytesMax);
+  for (size_t i = 0; i < record.size(); i += kLineBytes) base::Prefetch(record.data() + i);
 }
 
 namespace {
@@ -185,11 +211,12 @@ absl::StatusOr<RangeResult> RangeOne(const Store& store, const RangeQuery& query
 absl::Status RangeInOrder(const Store& store, const RangeQuery& query, const ReadPoint& point,
                           uint32_t field, std::string* out, RangeResult* result) {
   IndexWalk walk(store, query.key, query.range_end, point);
-  std::vector<KeyState> states;
+  std::vector<Revision> revisions;
+  std::vector<std::string_view> records;
   const bool limited = query.limit > 0;
   bool going = true;
   while (going) {
-    states.clear();
+    revisions.clear();
     const auto visit = [&](std::string_view key, const KeyState& state) {
       if (limited && result->returned == query.limit) {
         result->more = true;
@@ -199,14 +226,15 @@ absl::Status RangeInOrder(const Store& store, const RangeQuery& query, const Rea
       if (query.keys_only) {
         AppendKeyOnly(field, key, state, 0, out);
       } else {
-        states.push_back(state);
+        revisions.push_back(state.mod);
       }
       return true;
     };
     ASSIGN_OR_RETURN(going, walk.Slice(visit));
-    for (const KeyState& state : states) {
-      ASSIGN_OR_RETURN(const std::string_view stored, FetchStored(store, point, state));
-      AppendField(field, stored, out);
+    RETURN_IF_ERROR(FetchRecords(store, point, revisions, &records));
+    for (size_t i = 0; i < records.size(); ++i) {
+      PrefetchBehind(records, i);
+      AppendField(field, records[i], out);
     }
   }
   if (result->more) {
@@ -284,7 +312,6 @@ absl::StatusOr<RangeResult> Store::RangeAt(const RangeQuery& query, const WriteT
     // Pinned under the lock: a physical compaction can have removed nothing that is visible at this
     // point.
     if (!query.count_only) point.view = impl_->View(backend_);
-    point.hint = {};
   }
   if (one) return RangeOne(*this, query, point, state, field, out);
   RangeResult result{.revision = point.revision,

@@ -21,7 +21,11 @@ absl::Status Walk(const bolt::Bucket& bucket, uint64_t* elements_max) {
   while (valid.ok() && *valid) {
     if ((*elements_max)-- == 0) return absl::ResourceExhaustedError("too many elements");
     const absl::StatusOr<std::optional<std::string_view>> value = bucket.Get(cursor.key());
+    const std::string_view key = cursor.key();
+    std::optional<std::string_view> again;
+    CHECK(bucket.GetMany({&key, 1}, {&again, 1}) == value.status());
     if (!value.ok()) return value.status();
+    CHECK(again == *value);
     if (cursor.is_bucket()) {
       const absl::StatusOr<bolt::Bucket> nested = bucket.bucket(cursor.key());
       if (!nested.ok()) return nested.status();
