@@ -47,6 +47,20 @@ void HelperPool::Main() {
   }
 }
 
+std::shared_ptr<std::string> ByteBudget::TryAllocate(uint64_t bytes) {
+  uint64_t left = left_.load(std::memory_order_relaxed);
+  do {
+    if (left < bytes) return nullptr;
+  } while (!left_.compare_exchange_weak(left, left - bytes, std::memory_order_relaxed));
+  const auto give_back = [self = shared_from_this(), bytes](std::string* buffer) {
+    delete buffer;
+    self->left_.fetch_add(bytes, std::memory_order_relaxed);
+  };
+  std::shared_ptr<std::string> buffer(new std::string, give_back);
+  buffer->reserve(bytes);
+  return buffer;
+}
+
 Answers::Answers(net::LoopPool& loops) : loops_(loops) {
   for (size_t i = 0; i < loops.size(); ++i) buckets_.push_back(std::make_unique<Bucket>());
 }

@@ -63,19 +63,13 @@ class HelperPool {
   std::vector<std::thread> threads_;
 };
 
-// A number of bytes shared by many. Thread-safe.
-class ByteBudget {
+// A number of bytes that many buffers may hold together. Thread-safe; owned by a shared_ptr.
+class ByteBudget : public std::enable_shared_from_this<ByteBudget> {
  public:
   explicit ByteBudget(uint64_t max) : left_(max) {}
-  // False, with nothing taken, when that much is not left.
-  bool TryTake(uint64_t bytes) {
-    uint64_t left = left_.load(std::memory_order_relaxed);
-    do {
-      if (left < bytes) return false;
-    } while (!left_.compare_exchange_weak(left, left - bytes, std::memory_order_relaxed));
-    return true;
-  }
-  void Give(uint64_t bytes) { left_.fetch_add(bytes, std::memory_order_relaxed); }
+  // An empty buffer with room for `bytes`, which count until its last holder lets go of it. Null
+  // when that much is not left.
+  std::shared_ptr<std::string> TryAllocate(uint64_t bytes);
 
  private:
   std::atomic<uint64_t> left_;

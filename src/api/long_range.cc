@@ -141,12 +141,6 @@ class InOneMessage final : public LongRange {
     uint64_t kvs_bytes = 0;
     std::shared_ptr<const std::string> whole;  // null when it is to go in parts
   };
-  // Gives back what it took of the budget when its last byte has left.
-  struct Held {
-    std::shared_ptr<ByteBudget> budget;
-    std::string kvs;
-    ~Held() { budget->Give(kvs.capacity()); }
-  };
 
   absl::StatusOr<Planned> Plan() {
     Planned planned;
@@ -158,12 +152,10 @@ class InOneMessage final : public LongRange {
     planned.result.count = size.count;
     planned.result.more = size.more;
     if (size.bytes > kWholeBytes) return planned;
-    std::string kvs;
-    kvs.reserve(size.bytes);
-    if (!context_.answer_bytes->TryTake(kvs.capacity())) return planned;
-    const auto held = std::make_shared<Held>(Held{context_.answer_bytes, std::move(kvs)});
-    RETURN_IF_ERROR(planned.cursor->Next(SIZE_MAX, kWholeBytes + 1, &held->kvs).status());
-    planned.whole = std::shared_ptr<const std::string>(held, &held->kvs);
+    std::shared_ptr<std::string> kvs = context_.answer_bytes->TryAllocate(size.bytes);
+    if (kvs == nullptr) return planned;
+    RETURN_IF_ERROR(planned.cursor->Next(SIZE_MAX, kWholeBytes + 1, kvs.get()).status());
+    planned.whole = std::move(kvs);
     return planned;
   }
 
