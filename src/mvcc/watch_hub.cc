@@ -8,6 +8,19 @@
 #include "mvcc/store_impl.h"
 
 namespace mvcc {
+namespace {
+
+// A revision with more events is left to the groups' own threads to look through.
+constexpr size_t kSiftedEventsMax = 16;
+
+bool MayConcern(const IntervalTree<bool>& interests, const EventBatch& batch) {
+  if (interests.empty()) return false;
+  return batch.events.size() > kSiftedEventsMax ||
+         std::any_of(batch.events.begin(), batch.events.end(),
+                     [&](const Event& event) { return interests.Any(event.key); });
+}
+
+}  // namespace
 
 WatchHub::WatchHub(Store& store, WatchHubOptions options)
     : store_(store),
@@ -24,22 +37,33 @@ WatchHub::~WatchHub() {
 }
 
 void WatchHub::Join(WatcherGroup* group) {
-  std::lock_guard lock(groups_mutex_);
+  std::scoped_lock lock(groups_mutex_, mutex_);
+  group->settled_ = group->position_ = last_;
+  group->epoch_ = epoch_;
   groups_.push_back(group);
 }
 
 void WatchHub::Leave(WatcherGroup* group) {
-  std::lock_guard lock(groups_mutex_);
+  std::scoped_lock lock(groups_mutex_, mutex_);
   groups_.erase(std::find(groups_.begin(), groups_.end(), group));
 }
 
+IntervalId WatchHub::AddInterest(WatcherGroup& group, const WatchSpec& spec) {
+  std::lock_guard lock(mutex_);
+  // What was passed over may matter to the newcomer, which must take it for history.
+  group.position_ = std::max(group.position_, group.settled_);
+  return group.interests_.Add(spec.key, spec.range_end, true);
+}
+
+void WatchHub::RemoveInterest(WatcherGroup& group, IntervalId id) {
+  std::lock_guard lock(mutex_);
+  group.interests_.Remove(id);
+}
+
 void WatchHub::WakeGroups() {
-  {
-    std::lock_guard lock(mutex_);
-    if (!std::exchange(news_, false)) return;
-  }
   std::lock_guard lock(groups_mutex_);
   for (WatcherGroup* group : groups_) {
+    if (!std::exchange(group->news_, false)) continue;
     if (!group->woken_.exchange(true, std::memory_order_seq_cst)) group->wake_();
   }
 }
@@ -58,6 +82,13 @@ void WatchHub::Publish(std::shared_ptr<const EventBatch> batch) {
     window_first_ = revision;
   }
   last_ = revision;
+  for (WatcherGroup* group : groups_) {
+    if (group->settled_ + 1 == revision && !MayConcern(group->interests_, *batch)) {
+      group->settled_ = revision;
+    } else {
+      group->news_ = true;
+    }
+  }
   window_bytes_ += batch->buffer.size() + batch->events.size() * sizeof(Event) + sizeof(EventBatch);
   window_.push_back(std::move(batch));
   while (window_.size() > 1 &&
@@ -69,7 +100,6 @@ void WatchHub::Publish(std::shared_ptr<const EventBatch> batch) {
     dropped.push_back(std::move(window_.front()));
     window_.pop_front();
   }
-  news_ = true;
 }
 
 void WatchHub::Skip(int64_t revision) {
@@ -78,7 +108,7 @@ void WatchHub::Skip(int64_t revision) {
   window_bytes_ = 0;
   window_first_ = revision + 1;
   last_ = revision;
-  news_ = true;
+  for (WatcherGroup* group : groups_) group->news_ = true;
 }
 
 void WatchHub::Reset(int64_t current_revision) {
@@ -89,17 +119,32 @@ void WatchHub::Reset(int64_t current_revision) {
     window_first_ = current_revision + 1;
     last_ = current_revision;
     ++epoch_;
-    news_ = true;
+    for (WatcherGroup* group : groups_) group->news_ = true;
   }
   WakeGroups();
 }
 
 void WatchHub::Take(int64_t from, size_t max, Taken* taken) const {
   taken->batches.clear();
-  taken->gap = false;
   std::lock_guard lock(mutex_);
+  TakeLocked(from, max, taken);
+}
+
+void WatchHub::TakeLive(WatcherGroup& group, size_t max, Taken* taken) {
+  taken->batches.clear();
+  std::lock_guard lock(mutex_);
+  group.position_ = std::max(group.position_, group.settled_);
+  if (std::exchange(group.epoch_, epoch_) == epoch_) {
+    TakeLocked(group.position_ + 1, max, taken);
+  } else {
+    *taken = {.last = last_, .gap = true};
+  }
+  group.settled_ = taken->gap ? last_ : group.position_ + std::ssize(taken->batches);
+}
+
+void WatchHub::TakeLocked(int64_t from, size_t max, Taken* taken) const {
+  taken->gap = false;
   taken->last = last_;
-  taken->epoch = epoch_;
   if (from > last_) return;
   if (from < window_first_) {
     taken->gap = true;
@@ -116,16 +161,14 @@ WatchStats WatchHub::stats() const {
   WatchStats stats;
   int64_t lowest = INT64_MAX;
   {
-    std::lock_guard lock(groups_mutex_);
+    std::lock_guard lock(mutex_);
     for (const WatcherGroup* group : groups_) {
       stats.watchers += group->stat_watchers_.load(std::memory_order_relaxed);
       stats.slow_watchers += group->stat_slow_.load(std::memory_order_relaxed);
       stats.delivered += group->stat_delivered_.load(std::memory_order_relaxed);
       lowest = std::min(lowest, group->stat_lowest_next_.load(std::memory_order_relaxed));
+      if (!group->interests_.empty()) lowest = std::min(lowest, group->settled_ + 1);
     }
-  }
-  {
-    std::lock_guard lock(mutex_);
     stats.window_revisions = window_.size();
     stats.window_bytes = window_bytes_;
   }

@@ -2,7 +2,7 @@
 // WatcherGroup that hands it to the watchers living there.
 //
 //   apply thread   Store::WriteTxn::End -> WatchHub::Publish -> window of recent revisions;
-//                  end of a batch -> WatchHub::WakeGroups -> one wake per group
+//                  end of a batch -> WatchHub::WakeGroups -> one wake per group that it concerns
 //   I/O thread     wake -> WatcherGroup::Drain -> matching -> WatchSink::OnEvents -> streams
 //
 // A watcher is in one of three states: caught up (gets each revision as it is drained), catching up
@@ -110,6 +110,7 @@ class Watcher {
   int64_t next_revision_ = 0;
   WatchCohort* cohort_ = nullptr;  // when catching up
   IntervalId interval_;     // in the group's live tree or in its cohort's, according to state_
+  IntervalId interest_;     // in the group's interests
   size_t slot_ = 0;         // place in the group's list
   size_t cohort_slot_ = 0;  // place in the cohort's list
   uint32_t pending_ = 0;    // while a batch is matched: 1 + index of its list of events
@@ -152,19 +153,26 @@ class WatchHub {
   void Skip(int64_t revision);
   // The database was replaced.
   void Reset(int64_t current_revision);
-  // Tells the groups of what came since the last call. To be called after each batch of revisions.
+  // Wakes the groups that watch something of what came since the last call; the others pass over it
+  // in their sleep. To be called after each batch of revisions.
   void WakeGroups();
 
  private:
   friend class WatcherGroup;
   struct Taken {
     std::vector<std::shared_ptr<const EventBatch>> batches;
-    int64_t last = 0;    // the hub's last revision
-    bool gap = false;    // some revisions >= from have left the window (then there are no batches)
-    uint64_t epoch = 0;  // counts Reset
+    int64_t last = 0;  // the hub's last revision
+    bool gap = false;  // some revisions >= from have left the window (then there are no batches)
   };
   // Up to `max` batches with revision >= from.
   void Take(int64_t from, size_t max, Taken* taken) const;
+  void TakeLocked(int64_t from, size_t max, Taken* taken) const;
+  // On the group's thread. Each first moves its position over what passed it by. TakeLive: as Take,
+  // from there; the group has to deal with all that it gets, or with the gap.
+  void TakeLive(WatcherGroup& group, size_t max, Taken* taken);
+  IntervalId AddInterest(WatcherGroup& group, const WatchSpec& spec);
+
+  void RemoveInterest(WatcherGroup& group, IntervalId id);
   void Join(WatcherGroup* group);
   void Leave(WatcherGroup* group);
 
@@ -180,12 +188,11 @@ class WatchHub {
   int64_t last_ = 0;          // last published or skipped revision
   uint64_t window_bytes_ = 0;
   uint64_t epoch_ = 0;  // counts Reset
-  bool news_ = false;   // since the last WakeGroups
 
   // Apart from the window, which a group that was woken looks at while others are still being
   // woken.
-  mutable std::mutex groups_mutex_;  // guards groups_
-  std::vector<WatcherGroup*> groups_;
+  std::mutex groups_mutex_;
+  std::vector<WatcherGroup*> groups_;  // changed under both locks, read under either
 };
 
 class WatcherGroup {
@@ -214,7 +221,8 @@ class WatcherGroup {
   // Add or Drain.
   bool Drain(size_t history_records = 1000);
 
-  // All events with revision <= revision() have been handed to each watcher that is synced.
+  // All events with revision <= revision() have been handed to each watcher that is synced. Moves
+  // in Add and Drain only.
   int64_t revision() const { return position_; }
   // Caught up, and its start revision is not in the future: it may be told of progress at
   // revision().
@@ -233,11 +241,19 @@ class WatcherGroup {
   std::vector<std::unique_ptr<Watcher>> watchers_;
   std::unique_ptr<Impl> impl_;
 
+  // Under the hub's mutex_.
+  IntervalTree<bool> interests_;  // what the watchers watch, whatever their state
+  // Each revision up to here was taken by the group, or met none of its interests.
+  int64_t settled_ = 0;
+  uint64_t epoch_ = 0;  // the hub's, when the group last took something
+  // Apply thread: something that is not settled came since the last WakeGroups.
+  bool news_ = false;
+
   // For WatchHub::stats().
   std::atomic<uint64_t> stat_watchers_{0};
   std::atomic<uint64_t> stat_slow_{0};
   std::atomic<uint64_t> stat_delivered_{0};
-  std::atomic<int64_t> stat_lowest_next_{INT64_MAX};
+  std::atomic<int64_t> stat_lowest_next_{INT64_MAX};  // of the slow watchers
 };
 
 }  // namespace mvcc

@@ -2,11 +2,15 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+#include <list>
+#include <map>
 #include <memory>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "base/random.h"
 #include "mvcc/fixture_for_test.h"
 
 namespace mvcc {
@@ -35,6 +39,19 @@ struct SharedSink final : WatchSink {
     return HasRoom();
   }
   void OnCompacted(Watcher&, int64_t) override { ADD_FAILURE() << "compacted"; }
+  void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
+};
+
+struct RevisionSink final : WatchSink {
+  std::vector<int64_t> revisions;
+  int64_t compacted = 0;
+
+  bool HasRoom() override { return true; }
+  bool OnEvents(Watcher&, const WatchDelivery& delivery) override {
+    for (const Event* event : delivery.events) revisions.push_back(event->mod_revision);
+    return true;
+  }
+  void OnCompacted(Watcher&, int64_t revision) override { compacted = revision; }
   void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
 };
 
@@ -136,21 +153,96 @@ TEST_F(WatchHubTest, IdleNeighboursDoNotHideACompaction) {
   }
   ASSERT_OK(store_->Compact(store_->store->current_revision() - 10));
 
-  struct Refused final : WatchSink {
-    int64_t compacted = 0;
-    bool HasRoom() override { return true; }
-    bool OnEvents(Watcher&, const WatchDelivery&) override {
-      ADD_FAILURE() << "events of a compacted revision";
-      return true;
-    }
-    void OnCompacted(Watcher&, int64_t revision) override { compacted = revision; }
-    void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
-  } old;
+  RevisionSink old;
   group.Add({.key = "other", .start_revision = 20}, &old, 1, nullptr);
   while (group.Drain()) {
   }
   EXPECT_EQ(old.compacted, store_->store->compact_revision());
+  EXPECT_THAT(old.revisions, testing::IsEmpty());
   group.Remove(neighbour);
+}
+
+TEST_F(WatchHubTest, AGroupSleepsThroughWhatItDoesNotWatchAndIsNotBehind) {
+  Open({.window_revisions = 4});
+  int wakes = 0;
+  group_ = std::make_unique<WatcherGroup>(*store_->hub, [&wakes] { ++wakes; });
+  RevisionSink sink;
+  Watch(&sink, "mine", 0);
+  group_->Drain();
+  for (int i = 0; i < 100; ++i) store_->Put("other", "v");
+  ASSERT_OK(store_->Compact(store_->store->current_revision()));
+  EXPECT_EQ(wakes, 0);
+  EXPECT_EQ(store_->hub->stats().max_lag, 0);
+
+  store_->Put("mine", "v");
+  EXPECT_EQ(wakes, 1);
+  EXPECT_EQ(store_->hub->stats().max_lag, 1);
+  group_->Drain();
+  EXPECT_THAT(sink.revisions, testing::ElementsAre(store_->store->current_revision()));
+
+  // Progress is that of the store.
+  store_->Put("other", "v");
+  group_->Drain();
+  EXPECT_EQ(group_->revision(), store_->store->current_revision());
+}
+
+// Watchers come and go, from the past, the present and the future, in a group that drains only when
+// it has to, and then often late.
+TEST_F(WatchHubTest, AGroupThatDrainsOnlyWhenWokenMissesNothing) {
+  base::SeededRandom random(base::TestSeed());
+  Open({.window_revisions = 1 + random.Below(12)});
+  bool due = false;
+  group_ = std::make_unique<WatcherGroup>(*store_->hub, [&due] { due = true; });
+  const auto settle = [&] {
+    while (due) due = group_->Drain();
+  };
+  struct Client {
+    RevisionSink sink;
+    Watcher* watcher = nullptr;
+  };
+  std::list<Client> clients;
+  std::map<std::string, std::vector<int64_t>> written;
+  const auto dismiss = [&] {
+    settle();
+    const Client& client = clients.front();
+    ASSERT_EQ(client.sink.compacted, 0);
+    const WatchSpec& spec = client.watcher->spec();
+    const std::vector<int64_t>& all = written[spec.key];
+    EXPECT_EQ(
+        client.sink.revisions,
+        std::vector(std::lower_bound(all.begin(), all.end(), spec.start_revision), all.end()));
+    group_->Remove(client.watcher);
+    clients.pop_front();
+  };
+  for (int step = 0; step < 20000 && !HasFailure(); ++step) {
+    const std::string key = std::to_string(random.Below(12));
+    const int64_t current = store_->store->current_revision();
+    const int64_t compacted = store_->store->compact_revision();
+    if (random.OneIn(12)) {
+      const int64_t start =
+          std::max<int64_t>(1, current + 3 - static_cast<int64_t>(random.Below(20)));
+      Client& client = clients.emplace_back();
+      client.watcher =
+          group_->Add({.key = key, .start_revision = start}, &client.sink, 0, nullptr).watcher;
+      due = true;
+      if (start >= compacted) continue;
+      settle();
+      ASSERT_EQ(client.sink.compacted, compacted);
+      EXPECT_THAT(client.sink.revisions, testing::IsEmpty());
+      clients.pop_back();
+    } else if (random.OneIn(10) && !clients.empty()) {
+      dismiss();
+    } else if (random.OneIn(50) && current > compacted) {
+      settle();
+      ASSERT_OK(store_->Compact(current));
+    } else if (random.OneIn(4)) {
+      settle();
+    } else {
+      store_->Put(key, "v");
+      written[key].push_back(current + 1);
+    }
+  }
+  while (!clients.empty() && !HasFatalFailure()) dismiss();
 }
 
 // R26: one watcher that is far behind costs each turn of its loop a bounded slice, and the writer

@@ -86,7 +86,6 @@ struct WatcherGroup::Impl {
   int64_t turn = 0;                // the next slice goes to the first cohort at or above
   std::multiset<int64_t> blocked;  // next revisions of blocked watchers
   size_t live_prev_kv = 0;
-  uint64_t epoch = 0;
   uint64_t delivered = 0;
   bool in_drain = false;
   std::vector<std::unique_ptr<Watcher>>
@@ -161,6 +160,7 @@ void WatcherGroup::Impl::Detach(Watcher* watcher) {
 void WatcherGroup::Impl::Erase(Watcher* watcher) {
   Detach(watcher);
   watcher->state_ = Watcher::State::kGone;
+  group.hub_.RemoveInterest(group, watcher->interest_);
   auto& watchers = group.watchers_;
   const size_t slot = watcher->slot_;
   std::unique_ptr<Watcher> owned = std::move(watchers[slot]);
@@ -199,9 +199,8 @@ void WatcherGroup::Impl::FallBehind(int64_t last) {
 // True when there is more.
 bool WatcherGroup::Impl::DrainLive() {
   group.woken_.store(false, std::memory_order_seq_cst);
-  group.hub_.Take(group.position_ + 1, kLiveBatchesPerDrain, &taken);
-  if (taken.epoch != epoch || taken.gap) {
-    epoch = taken.epoch;
+  group.hub_.TakeLive(group, kLiveBatchesPerDrain, &taken);
+  if (taken.gap) {
     FallBehind(taken.last);
     return false;
   }
@@ -469,8 +468,7 @@ absl::Status WatcherGroup::Impl::FromDb(WatchCohort* cohort, int64_t up_to, size
 }
 
 void WatcherGroup::Impl::PublishStats() {
-  int64_t lowest =
-      group.watchers_.empty() ? std::numeric_limits<int64_t>::max() : group.position_ + 1;
+  int64_t lowest = std::numeric_limits<int64_t>::max();
   if (!cohorts.empty()) lowest = std::min(lowest, cohorts.begin()->first);
   if (!blocked.empty()) lowest = std::min(lowest, *blocked.begin());
   group.stat_watchers_.store(group.watchers_.size(), std::memory_order_relaxed);
@@ -483,9 +481,6 @@ void WatcherGroup::Impl::PublishStats() {
 
 WatcherGroup::WatcherGroup(WatchHub& hub, absl::AnyInvocable<void()> wake)
     : hub_(hub), wake_(std::move(wake)), impl_(std::make_unique<Impl>(*this)) {
-  hub_.Take(0, 0, &impl_->taken);
-  impl_->epoch = impl_->taken.epoch;
-  position_ = impl_->taken.last;
   hub_.Join(this);
 }
 
@@ -498,6 +493,8 @@ WatcherGroup::Added WatcherGroup::Add(WatchSpec spec, WatchSink* sink, int64_t i
   CHECK(!impl_->in_drain);
   CHECK(!spec.key.empty());
   const bool first = watchers_.empty();
+  // Before the revision is read: none after that is passed over.
+  const IntervalId interest = hub_.AddInterest(*this, spec);
   if (spec.prev_kv) hub_.prev_kv_watchers_.fetch_add(1, std::memory_order_relaxed);
   if (first) hub_.groups_with_watchers_.fetch_add(1, std::memory_order_seq_cst);
   const int64_t current = hub_.store_.current_revision_.load(std::memory_order_seq_cst);
@@ -507,13 +504,19 @@ WatcherGroup::Added WatcherGroup::Add(WatchSpec spec, WatchSink* sink, int64_t i
   auto watcher = std::make_unique<Watcher>();
   watcher->spec_ = std::move(spec);
   watcher->sink_ = sink;
+  watcher->interest_ = interest;
   watcher->id = id;
   watcher->user = user;
   watcher->slot_ = watchers_.size();
   Watcher* const added = watcher.get();
   watchers_.push_back(std::move(watcher));
   const int64_t start = added->spec_.start_revision;
-  impl_->Resume(added, start == 0 ? current + 1 : start);
+  if (start != 0 && start < hub_.store_.compact_revision()) {
+    // Where it is refused; live it would be served if the group has yet to drain that revision.
+    impl_->MakeCatchingUp(added, start);
+  } else {
+    impl_->Resume(added, start == 0 ? current + 1 : start);
+  }
   impl_->PublishStats();
   return {added, current};
 }
