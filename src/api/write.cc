@@ -29,6 +29,13 @@ class CallProposal final : public member::Proposal {
   rpc::CallPtr call_;
 };
 
+// Rounds of consensus between the turns of `loop`, for as long as they are owed.
+void RunConsensus(member::Member& member, net::Loop& loop) {
+  loop.StepAside([&member, &loop] {
+    if (member.RunIfIdle()) loop.Post([&member, &loop] { RunConsensus(member, loop); });
+  });
+}
+
 }  // namespace
 
 bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost) {
@@ -42,7 +49,10 @@ bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost) 
 void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind kind,
                 std::string_view message, uint64_t cost) {
   if (cost > 0 && !CheckRoom(context, call, cost)) return;
-  context.member.Propose(kind, message, std::make_unique<CallProposal>(context, std::move(call)));
+  net::Loop& loop = call->loop();
+  auto proposal = std::make_unique<CallProposal>(context, std::move(call));
+  if (context.member.ProposeQuietly(kind, message, std::move(proposal)))
+    RunConsensus(context.member, loop);
 }
 
 void WhenLinearizable(const Context& context, rpc::CallPtr call, absl::AnyInvocable<void()> then) {

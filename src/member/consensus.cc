@@ -81,7 +81,19 @@ void Consensus::Stop() {
   FailReads(StoppedError(), base::Duration::max());
 }
 
-void Consensus::Propose(ProposalPtr proposal) {
+void Consensus::Propose(ProposalPtr proposal) { Enqueue(std::move(proposal), /*quietly=*/false); }
+
+bool Consensus::ProposeQuietly(ProposalPtr proposal) {
+  return Enqueue(std::move(proposal), /*quietly=*/true);
+}
+
+// More is worth a wake-up: then sockets, log and store work side by side.
+bool Consensus::IsLittleLocked() const {
+  return inbox_.proposals.size() <= options_.inline_apply_max && inbox_.reads.empty() &&
+         inbox_.messages.empty() && inbox_.tasks.empty();
+}
+
+bool Consensus::Enqueue(ProposalPtr proposal, bool quietly) {
   const size_t bytes = proposal->data.size();
   absl::Status refused;
   {
@@ -94,15 +106,36 @@ void Consensus::Propose(ProposalPtr proposal) {
     } else {
       inbox_bytes_ += bytes;
       inbox_.proposals.push_back(std::move(proposal));
-      if (!waiting_) return;
+      if (!waiting_) return false;
+      // For those behind the first, its caller comes.
+      if (quietly && IsLittleLocked()) return inbox_.proposals.size() == 1;
       waiting_ = false;
     }
   }
-  if (!refused.ok()) {
+  if (refused.ok()) {
+    wake_.notify_one();
+  } else {
     proposal->Done({.status = std::move(refused)});
-    return;
   }
-  wake_.notify_one();
+  return false;
+}
+
+bool Consensus::RunIfIdle() {
+  std::unique_lock lock(mutex_);
+  if (!waiting_ || stopping_ || inbox_.empty()) return false;
+  waiting_ = false;
+  lent_ = true;
+  lock.unlock();
+  RunOnce();
+  lock.lock();
+  lent_ = false;
+  const bool little = IsLittleLocked();
+  const bool more = !inbox_.empty();
+  waiting_ = little;
+  lock.unlock();
+  returned_.notify_one();
+  if (!little) wake_.notify_one();
+  return little && more;
 }
 
 void Consensus::ProposeConfChange(raft::ConfChange change, ProposalPtr proposal) {
@@ -167,6 +200,7 @@ void Consensus::ThreadMain() {
     if (next_tick_ <= now) continue;
     waiting_ = true;
     wake_.wait_for(lock, next_tick_ - now, [this] { return stopping_ || !inbox_.empty(); });
+    returned_.wait(lock, [this] { return !lent_; });
     waiting_ = false;
   }
 }

@@ -1,7 +1,7 @@
 // The consensus loop: owns the raft state machine and the WAL's tail. Everything queued becomes one
 // batch: one write, one fdatasync, one hand-over to the apply loop. RunOnce() is the loop's body;
-// Start() gives it a thread. Owner thread: the consensus thread. Methods marked [any thread] only
-// put something into the inbox.
+// Start() gives it a thread. Owner: "the consensus thread", which is that one or, while it sleeps,
+// the caller of RunIfIdle. The other methods for any thread only put something into the inbox.
 #pragma once
 
 #include <atomic>
@@ -59,8 +59,9 @@ struct ConsensusOptions {
   size_t inbox_messages_max = 4096;
   uint64_t inbox_message_bytes_max = 256 << 20;
   uint64_t apply_lag_max = 5000;  // committed but not applied entries; beyond, TooManyRequests
-  // Entries that the consensus thread applies itself when the apply thread is idle.
-  size_t inline_apply_max = 4;
+  // Entries that the consensus thread applies itself when the apply thread is idle, and quiet
+  // proposals that it is not woken for.
+  size_t inline_apply_max = 16;
   // Where the contexts of ReadIndex begin: no other member's, and no earlier life's, may be equal.
   uint64_t first_read_context = 1;
 };
@@ -100,6 +101,12 @@ class Consensus {
   // --- any thread ---
   // Done() gets TooManyRequests, a timeout or the result.
   void Propose(ProposalPtr proposal);
+  // The same, but a few proposals do not wake the consensus thread. True: the caller owes a call of
+  // RunIfIdle.
+  [[nodiscard]] bool ProposeQuietly(ProposalPtr proposal);
+  // Does one round in place of the consensus thread, unless that was woken. Waits for the disk.
+  // True: a few more came meanwhile, and the caller owes another call once it has sent its answers.
+  [[nodiscard]] bool RunIfIdle();
   // A membership change; its id must be the proposal's request id, and its result arrives once it
   // is applied (body empty).
   void ProposeConfChange(raft::ConfChange change, ProposalPtr proposal);
@@ -140,6 +147,8 @@ class Consensus {
         reads;  // (since, done)
   };
 
+  bool Enqueue(ProposalPtr proposal, bool quietly);
+  bool IsLittleLocked() const;
   void ThreadMain();
   void Handle(Inbox inbox);
   void ProposeAll(std::vector<ProposalPtr> proposals);
@@ -186,6 +195,8 @@ class Consensus {
   uint64_t inbox_message_bytes_ = 0;  // guarded by mutex_
   bool stopping_ = false;             // guarded by mutex_
   bool waiting_ = false;  // guarded by mutex_: the thread sleeps, so a wake-up is needed
+  bool lent_ = false;     // guarded by mutex_: RunIfIdle is at work
+  std::condition_variable returned_;  // lent_ became false
   std::atomic<bool> read_now_{false};
   std::atomic<bool> is_leader_{false};
   std::atomic<uint64_t> leader_{0};

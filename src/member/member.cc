@@ -264,16 +264,24 @@ std::string Member::storage_version() const {
   return stored.ok() ? stored->value_or("") : "";
 }
 
-void Member::Propose(RequestKind kind, std::string_view message, ProposalPtr proposal) {
+bool Member::Wrap(RequestKind kind, std::string_view message, Proposal* proposal) {
   proposal->request_id = NextRequestId();
   std::string entry = EncodeRequest(kind, message, proposal->request_id);
   if (entry.size() > options_.max_request_bytes) {
     proposal->Done({.status = RequestTooLargeError()});
-    return;
+    return false;
   }
   proposal->data = raft::Buffer::Own(std::move(entry));
   proposal->started = options_.clock->Monotonic();
-  consensus_->Propose(std::move(proposal));
+  return true;
+}
+
+void Member::Propose(RequestKind kind, std::string_view message, ProposalPtr proposal) {
+  if (Wrap(kind, message, proposal.get())) consensus_->Propose(std::move(proposal));
+}
+
+bool Member::ProposeQuietly(RequestKind kind, std::string_view message, ProposalPtr proposal) {
+  return Wrap(kind, message, proposal.get()) && consensus_->ProposeQuietly(std::move(proposal));
 }
 
 void Member::ProposeChange(raft::ConfChangeType type, const cluster::ChangeContext& context,

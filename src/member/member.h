@@ -103,6 +103,12 @@ class Member final : private peer::Host {
   // Wraps and proposes. RequestTooLarge is returned here; everything else arrives at
   // proposal->Done().
   void Propose(RequestKind kind, std::string_view message, ProposalPtr proposal);
+  // The same for a caller whose thread can wait for the disk, which spares a lone write two
+  // wake-ups. True: nobody was woken for it, and the caller owes a call of RunIfIdle.
+  [[nodiscard]] bool ProposeQuietly(RequestKind kind, std::string_view message,
+                                    ProposalPtr proposal);
+  // See Consensus::RunIfIdle.
+  [[nodiscard]] bool RunIfIdle() { return consensus_->RunIfIdle(); }
   // Membership changes, checked as etcd checks them; `proposal` gets the outcome (OK or why not)
   // once applied. `learner` adds a member without a vote. The new member's id is returned at once
   // for Add.
@@ -187,6 +193,8 @@ class Member final : private peer::Host {
   void Housekeeping();
   void Fatal(const absl::Status& status);
   void MarkReady();
+  // Gives `proposal` its id and entry; false when it is answered instead.
+  bool Wrap(RequestKind kind, std::string_view message, Proposal* proposal);
   void ProposeChange(raft::ConfChangeType type, const cluster::ChangeContext& context,
                      ProposalPtr proposal);
 

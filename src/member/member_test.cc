@@ -1,5 +1,9 @@
 // A member's requests, from proposal to answer: writes, leases, alarms, compaction, membership,
 // and what it does when nothing can be committed.
+#include <atomic>
+#include <future>
+#include <thread>
+
 #include "member/errors.h"
 #include "member/fixture_for_test.h"
 #include "mvcc/store.h"
@@ -268,6 +272,42 @@ TEST_F(MemberTest, AFailingDiskEndsItWithoutAnAnswer) {
   EXPECT_THAT(t.observer.fatal, StatusIs(absl::StatusCode::kInternal));
   EXPECT_FALSE(result->has_value());
   EXPECT_FALSE(t.member->ReadNow());
+}
+
+// Callers take turns with the consensus thread, whose ticks come in between. Meant for
+// ThreadSanitizer as much as for the count.
+TEST(MemberThreadsTest, CallersThatRunConsensusThemselvesLoseNothing) {
+  TestMember t;
+  t.options.threads = true;
+  t.options.clock = &base::SystemClock();
+  t.options.tick = std::chrono::milliseconds(1);
+  t.options.snapshot_count = 100;
+  ASSERT_OK(t.Start());
+  std::promise<void> ready;
+  t.member->WhenReady([&ready] { ready.set_value(); });
+  ready.get_future().wait();
+
+  std::atomic<int> puts{0};
+  std::atomic<int> quiet{0};
+  const auto caller = [&] {
+    pb::PutRequest put;
+    put.set_key("k");
+    for (; quiet < 500; ++puts) {
+      const auto done = std::make_shared<std::promise<absl::Status>>();
+      auto proposal = std::make_unique<CallbackProposal>(
+          [done](const ApplyResult& result) { done->set_value(result.status); });
+      if (t.member->ProposeQuietly(RequestKind::kPut, put.SerializeAsString(),
+                                   std::move(proposal))) {
+        ++quiet;
+        while (t.member->RunIfIdle()) {
+        }
+      }
+      ASSERT_OK(done->get_future().get());
+    }
+  };
+  { const std::jthread callers[] = {std::jthread(caller), std::jthread(caller)}; }
+  EXPECT_EQ(t.revision(), 1 + puts);
+  ASSERT_OK(t.member->Stop());
 }
 
 }  // namespace

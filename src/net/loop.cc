@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/timerfd.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -20,20 +21,27 @@ namespace {
 // Events fetched by one wait. More that are ready come in the next turn, so a turn has an end.
 constexpr int kEventsPerTurn = 256;
 
-uint64_t ThisThread() { return static_cast<uint64_t>(pthread_self()); }
+// The loop that this thread has stepped aside from.
+thread_local const Loop* t_aside_from = nullptr;
+
+// For the loop's own descriptors, whose events are those without a watcher.
+void Control(int epoll_fd, int operation, int fd, uint32_t events) {
+  epoll_event event{.events = events, .data = {.ptr = nullptr}};
+  CHECK_OP(::epoll_ctl(epoll_fd, operation, fd, &event), ==, 0);
+}
 
 }  // namespace
 
 Loop::Loop(size_t index) : index_(index) {
   epoll_fd_ = ::epoll_create1(EPOLL_CLOEXEC);
-  CHECK_OP(epoll_fd_, >=, 0);
+  stand_in_fd_ = ::epoll_create1(EPOLL_CLOEXEC);
   wake_fd_ = ::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-  CHECK_OP(wake_fd_, >=, 0);
-  epoll_event event{};
-  // Edge-triggered, every write is an event of its own, and nobody has to read the counter.
-  event.events = EPOLLIN | EPOLLET;
-  event.data.ptr = nullptr;  // the wake-up is the one event without a watcher
-  CHECK_OP(::epoll_ctl(epoll_fd_, EPOLL_CTL_ADD, wake_fd_, &event), ==, 0);
+  alarm_fd_ = ::timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+  CHECK_OP(std::min({epoll_fd_, stand_in_fd_, wake_fd_, alarm_fd_}), >=, 0);
+  // Edge-triggered, every write or expiry is an event of its own, and nobody has to read a counter.
+  Control(epoll_fd_, EPOLL_CTL_ADD, wake_fd_, EPOLLIN | EPOLLET);
+  Control(epoll_fd_, EPOLL_CTL_ADD, alarm_fd_, EPOLLIN | EPOLLET);
+  Control(stand_in_fd_, EPOLL_CTL_ADD, epoll_fd_, 0);
   now_ = base::SystemClock().Monotonic();
 }
 
@@ -48,10 +56,10 @@ Loop::~Loop() {
     }
     for (Task& task : deferred_) rest.push_back(std::move(task));
     deferred_.clear();
+    for (Task& task : std::exchange(aside_tasks_, {})) rest.push_back(std::move(task));
     if (rest.empty()) break;
   }
-  ::close(wake_fd_);
-  ::close(epoll_fd_);
+  for (const int fd : {stand_in_fd_, alarm_fd_, wake_fd_, epoll_fd_}) ::close(fd);
 }
 
 void Loop::Wake() {
@@ -63,16 +71,7 @@ void Loop::Wake() {
   // EAGAIN means that the counter is at its maximum: the loop is awake already.
 }
 
-void Loop::Post(Task task) {
-  bool wake = false;
-  {
-    std::lock_guard lock(posted_mutex_);
-    posted_.push_back(std::move(task));
-    wake = !wake_pending_;
-    wake_pending_ = true;
-  }
-  if (wake) Wake();
-}
+void Loop::Post(Task task) { TryPost(std::move(task), SIZE_MAX); }
 
 bool Loop::TryPost(Task task, size_t posted_max) {
   bool wake = false;
@@ -80,16 +79,12 @@ bool Loop::TryPost(Task task, size_t posted_max) {
     std::lock_guard lock(posted_mutex_);
     if (posted_.size() >= posted_max) return false;
     posted_.push_back(std::move(task));
+    if (t_aside_from == this) return true;  // it looks when it is back
     wake = !wake_pending_;
     wake_pending_ = true;
   }
   if (wake) Wake();
   return true;
-}
-
-bool Loop::InLoopThread() const {
-  const uint64_t owner = owner_.load(std::memory_order_relaxed);
-  return owner == 0 || owner == ThisThread();
 }
 
 void Loop::Stop() {
@@ -98,28 +93,82 @@ void Loop::Stop() {
 }
 
 void Loop::Run() {
-  owner_.store(ThisThread(), std::memory_order_relaxed);
-  while (!stop_.load(std::memory_order_acquire)) Turn(base::Duration::max());
-  owner_.store(0, std::memory_order_relaxed);
+  std::unique_lock turn(turn_mutex_);
+  while (!stop_.load(std::memory_order_acquire)) {
+    Turn(aside_tasks_.empty() ? base::Duration::max() : base::Duration::zero());
+    if (!aside_tasks_.empty()) RunAside(turn);
+  }
+  if (!stand_in_.joinable()) return;
+  Wake();
+  AlertStandIn(true);
+  turn.unlock();
+  stand_in_.join();
 }
 
 void Loop::RunOnce(base::Duration wait) { Turn(wait); }
 
+void Loop::RunAside(std::unique_lock<std::mutex>& turn) {
+  if (!stand_in_.joinable()) stand_in_ = std::thread([this] { StandInMain(); });
+  std::vector<Task> tasks = std::exchange(aside_tasks_, {});
+  if (!PrepareToSleep()) Wake();
+  aside_.store(true);
+  turn.unlock();
+  AlertStandIn(true);
+
+  t_aside_from = this;
+  for (Task& task : tasks) task();
+  t_aside_from = nullptr;
+
+  aside_.store(false);  // before the lock, or a busy stand-in would never let go of it
+  turn.lock();
+  AlertStandIn(false);
+  now_ = base::SystemClock().Monotonic();
+  RunPosted();
+  RunTurnEnd();
+}
+
+void Loop::StandInMain() {
+  while (!stop_.load(std::memory_order_acquire)) {
+    epoll_event event;
+    CHECK(::epoll_wait(stand_in_fd_, &event, 1, -1) >= 0 || errno == EINTR);
+    // A thread that is back sees for itself what is ready, and sleeps with the lock.
+    if (!aside_.load()) continue;
+    const std::lock_guard turn(turn_mutex_);
+    if (!aside_.load()) continue;
+    do {
+      Turn(base::Duration::zero());
+    } while (aside_.load() && !PrepareToSleep());
+    AlertStandIn(true);
+  }
+}
+
+// On: the stand-in is woken, once, as soon as anything is ready.
+void Loop::AlertStandIn(bool on) {
+  Control(stand_in_fd_, EPOLL_CTL_MOD, epoll_fd_, on ? EPOLLIN | EPOLLONESHOT : 0U);
+}
+
+// Afterwards whatever wants the loop makes epoll_fd_ readable. False when tasks wait already.
+bool Loop::PrepareToSleep() {
+  // Most timers are cancelled, so an alarm that is too early stays: it costs one empty turn.
+  if (!heap_.empty() && timers_[heap_[0]].due < alarm_at_) {
+    alarm_at_ = timers_[heap_[0]].due;
+    const base::Duration left = alarm_at_ - base::SystemClock().Monotonic();
+    // Rounded up, so that timers close to each other share a turn.
+    const int64_t ms = std::chrono::ceil<std::chrono::milliseconds>(left).count();
+    itimerspec alarm{.it_value = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1'000'000}};
+    if (ms <= 0) alarm.it_value = {.tv_nsec = 1};  // zero would turn it off
+    CHECK_OP(::timerfd_settime(alarm_fd_, 0, &alarm, nullptr), ==, 0);
+  }
+  // Whoever posts from now on finds wake_pending_ false and writes to the eventfd.
+  std::lock_guard lock(posted_mutex_);
+  wake_pending_ = !posted_.empty();
+  return !wake_pending_;
+}
+
 void Loop::Turn(base::Duration wait) {
-  {
-    // Looked at without a wake-up: whoever posts from now on finds wake_pending_ false and writes
-    // to the eventfd.
-    std::lock_guard lock(posted_mutex_);
-    wake_pending_ = !posted_.empty();
-    if (wake_pending_) wait = base::Duration::zero();
-  }
-  if (!heap_.empty() && wait > base::Duration::zero()) {
-    const base::Duration left = timers_[heap_[0]].due - base::SystemClock().Monotonic();
-    wait = std::clamp(left, base::Duration::zero(), wait);
-  }
+  if (!PrepareToSleep()) wait = base::Duration::zero();
   int timeout_ms = -1;
   if (wait != base::Duration::max()) {
-    // Rounded up, lest the loop spins through the last millisecond before a timer.
     const auto ms = std::chrono::ceil<std::chrono::milliseconds>(wait).count();
     timeout_ms = static_cast<int>(std::min<int64_t>(ms, 3600 * 1000));
   }
@@ -127,6 +176,7 @@ void Loop::Turn(base::Duration wait) {
   const int count = ::epoll_wait(epoll_fd_, ready, kEventsPerTurn, timeout_ms);
   CHECK(count >= 0 || errno == EINTR);
   now_ = base::SystemClock().Monotonic();
+  if (alarm_at_ <= now_) alarm_at_ = base::Duration::max();
 
   events_.clear();
   for (int i = 0; i < count; ++i) {

@@ -1,6 +1,7 @@
-// Event loops. A Loop is one queue of events (sockets, timers, tasks) that exactly one thread runs;
-// everything that lives on it (connections, streams, calls, watchers) is touched by that thread
-// alone. Other threads only Post().
+// Event loops. A Loop is one queue of events (sockets, timers, tasks) that one thread at a time
+// runs, "the loop thread": its own or, during StepAside, a stand-in. Everything that lives on it
+// (connections, streams, calls, watchers) is touched by that thread alone. Other threads only
+// Post().
 //
 // One turn of a loop: wait for events, run the ready sockets, the due timers and the posted tasks,
 // then run the end-of-turn hooks once. Connections flush their output in such a hook, so all
@@ -13,6 +14,7 @@
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -70,9 +72,6 @@ class Loop {
   // Like Post, but false (and the task dropped) when `posted_max` tasks already wait. For producers
   // that outside events drive without a bound of their own.
   bool TryPost(Task task, size_t posted_max = 65536);
-  // Whether the calling thread is the one inside Run(). Before Run() every thread counts as the
-  // loop thread.
-  bool InLoopThread() const;
   size_t index() const { return index_; }
   // Ends Run() after the current turn.
   void Stop();
@@ -99,6 +98,11 @@ class Loop {
   // Destroys or calls something at the very end of the turn, when none of its functions is on the
   // stack any more.
   void Defer(Task task) { deferred_.push_back(std::move(task)); }
+  // Runs `task`, which may block, after this turn on the thread in Run(), but outside of the loop:
+  // like any other thread it may only Post. What it posts runs when it ends at the latest. Should
+  // anything else want the loop meanwhile, a stand-in thread runs it; so nobody waits for `task`,
+  // and where nobody comes, no thread is woken. Tasks left when Run() ends are not run.
+  void StepAside(Task task) { aside_tasks_.push_back(std::move(task)); }
 
   // Watches `fd` (level-triggered). Readable is reported when `read`, writable when `write`;
   // hang-ups always.
@@ -120,6 +124,10 @@ class Loop {
   };
 
   void Turn(base::Duration wait);
+  bool PrepareToSleep();
+  void RunAside(std::unique_lock<std::mutex>& turn);
+  void StandInMain();
+  void AlertStandIn(bool on);
   void Wake();
   void RunPosted();
   void RunDueTimers();
@@ -133,9 +141,16 @@ class Loop {
   const size_t index_;
   int epoll_fd_ = -1;
   int wake_fd_ = -1;
+  int alarm_fd_ = -1;  // a timerfd, so that due timers too make epoll_fd_ readable
+  base::Duration alarm_at_ = base::Duration::max();
   base::Duration now_{};
   std::atomic<bool> stop_{false};
-  std::atomic<uint64_t> owner_{0};  // pthread id of the thread in Run(), 0 before
+
+  std::mutex turn_mutex_;  // its holder is the loop thread
+  std::vector<Task> aside_tasks_;
+  std::atomic<bool> aside_{false};  // the thread in Run() has stepped aside
+  int stand_in_fd_ = -1;            // an epoll that watches epoll_fd_ while it has
+  std::thread stand_in_;            // from the first StepAside on
 
   std::mutex posted_mutex_;
   std::vector<Task> posted_;   // guarded by posted_mutex_

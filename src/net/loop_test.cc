@@ -56,12 +56,73 @@ TEST(Loop, WakesForPostsOfOtherThreads) {
   EXPECT_EQ(count, 4000);
 }
 
-TEST(Loop, KnowsItsThread) {
+TEST(Loop, ServesTimersPostsAndSocketsWhileItsThreadIsAside) {
+  struct Reader final : FdWatcher {
+    int ends[2] = {-1, -1};
+    std::promise<void> got;
+    void OnFdReady(bool, bool, bool) override {
+      char byte = 0;
+      ASSERT_EQ(::read(ends[0], &byte, 1), 1);
+      got.set_value();
+    }
+  } reader;
+  ASSERT_EQ(::pipe(reader.ends), 0);
+  std::promise<void> aside, fired, posted, released, back;
   LoopPool pool(1);
-  std::promise<bool> inside;
-  pool.at(0).Post([&] { inside.set_value(pool.at(0).InLoopThread()); });
-  EXPECT_TRUE(inside.get_future().get());
-  EXPECT_FALSE(pool.at(0).InLoopThread());
+  Loop& loop = pool.at(0);
+  loop.Post([&] {
+    ASSERT_TRUE(loop.AddFd(reader.ends[0], &reader, /*read=*/true, /*write=*/false).ok());
+    // The second timer is set by the stand-in.
+    loop.RunAfter(milliseconds(5),
+                  [&] { loop.RunAfter(milliseconds(1), [&] { fired.set_value(); }); });
+    loop.StepAside([&] {
+      aside.set_value();
+      released.get_future().wait();
+      loop.Post([&] { back.set_value(); });
+    });
+  });
+  aside.get_future().wait();
+  fired.get_future().wait();
+  loop.Post([&] { loop.Post([&] { posted.set_value(); }); });
+  posted.get_future().wait();
+  ASSERT_EQ(::write(reader.ends[1], "x", 1), 1);
+  reader.got.get_future().wait();
+  released.set_value();
+  back.get_future().wait();
+  pool.Stop();
+  for (const int end : reader.ends) ::close(end);
+}
+
+// Each client waits for its answer, so a lost wake-up hangs; two threads in the loop at once are
+// seen by the count, and by ThreadSanitizer.
+TEST(Loop, ChangesHandsWithoutLosingAnything) {
+  constexpr int kClients = 3;
+  constexpr int kRounds = 3000;
+  int on_loop = 0;
+  LoopPool pool(1);
+  Loop& loop = pool.at(0);
+  const auto client = [&] {
+    for (int i = 0; i < kRounds; ++i) {
+      const auto answered = std::make_shared<std::promise<void>>();
+      const auto answer = [&on_loop, answered] {
+        ++on_loop;
+        answered->set_value();
+      };
+      loop.Post([&, answer, i] {
+        ++on_loop;
+        loop.StepAside([&loop, answer, i] {
+          if (i % 8 == 0) std::this_thread::yield();
+          loop.Post(answer);
+        });
+      });
+      answered->get_future().wait();
+    }
+  };
+  std::vector<std::jthread> clients;
+  for (int i = 0; i < kClients; ++i) clients.emplace_back(client);
+  clients.clear();
+  pool.Stop();
+  EXPECT_EQ(on_loop, 2 * kClients * kRounds);
 }
 
 TEST(Loop, FiresTimersInOrderOfTheirTimes) {
