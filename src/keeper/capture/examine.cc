@@ -130,8 +130,9 @@ absl::StatusOr<Examination> Examine(base::Files& files, base::Clock& clock, cons
   ASSIGN_OR_RETURN(out.bounds, snapshot::BoundsOf(*opened.tx));
   ASSIGN_OR_RETURN(out.storage_version, snapshot::StorageVersion(*opened.tx));
   // Both walk all rows; beside each other they take half the time.
-  auto hashing = std::async(
-      std::launch::async, [view = opened.db->BeginRead()] { return snapshot::HashKvOf(*view, 0); });
+  auto hashing =
+      std::async(options.one_thread ? std::launch::deferred : std::launch::async,
+                 [view = opened.db->BeginRead()] { return snapshot::HashKvOf(*view, 0); });
   const absl::Status read = ReadRows(*opened.tx, &out);
   auto hash = hashing.get();
   RETURN_IF_ERROR(read);

@@ -31,6 +31,8 @@ struct Examination {
 struct ExamineOptions {
   // Whoever downloaded the file compared its SHA-256 already.
   bool digest_was_checked = false;
+  // Takes twice the time, and leaves a CPU more to a member beside it.
+  bool one_thread = false;
 };
 // Checks the SHA-256 at the end and every page, then reads all rows. DataLoss when the digest is
 // missing or wrong, a page is damaged, or a revision above the compacted one is missing.

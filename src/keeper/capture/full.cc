@@ -19,7 +19,9 @@ namespace {
 
 // A member that sends a paced snapshot in bursts holds up its clients for as long as each lasts.
 constexpr uint32_t kPacedReadAheadBytes = uint32_t{64} << 10;
-constexpr uint64_t kSyncBytes = uint64_t{1} << 20;
+// So does, on the same disk, whatever is synced or freed in one go.
+constexpr uint64_t kSyncBytes = uint64_t{256} << 10;
+constexpr uint64_t kFreedBytes = uint64_t{1} << 20;
 constexpr base::Duration kLookTimeout = std::chrono::seconds(1);
 constexpr char kScratchName[] = "snapshot.db";
 
@@ -42,6 +44,22 @@ class Scratch {
 
 void Sleep(base::Duration time) { std::this_thread::sleep_for(time); }
 
+// Frees a file's blocks in steps, and leaves the disk to others for most of the time. Where the
+// file system discards what is freed, hundreds of megabytes at once stop it for 0.1 s and more.
+absl::Status ShrinkGently(base::Files& files, base::Clock& clock, const std::string& path) {
+  constexpr base::Duration kPause = std::chrono::milliseconds(5);
+  constexpr base::Duration kPatience = std::chrono::seconds(5);  // the full waits to be stored
+  ASSIGN_OR_RETURN(const auto file, files.Open(path, {.write = true}));
+  ASSIGN_OR_RETURN(uint64_t bytes, file->Size());
+  const base::Duration end = clock.Monotonic() + kPatience;
+  while (bytes > kFreedBytes && clock.Monotonic() < end) {
+    bytes -= kFreedBytes;
+    RETURN_IF_ERROR(file->Truncate(bytes));
+    Sleep(kPause);
+  }
+  return absl::OkStatus();
+}
+
 Pace MakePace(base::Clock& clock, client::Client& member, const FullOptions& options) {
   if (options.bytes_per_second.has_value()) return Pace(clock, Sleep, *options.bytes_per_second);
   return Pace(
@@ -59,8 +77,12 @@ Pace MakePace(base::Clock& clock, client::Client& member, const FullOptions& opt
 class SealingAlong {
  public:
   SealingAlong(base::Files& files, base::Random& random, std::string to,
-               const vault::SealOptions& options)
-      : files_(files), random_(random), to_(std::move(to)), options_(options) {}
+               const vault::SealOptions& options, uint64_t sync_every_bytes)
+      : files_(files),
+        random_(random),
+        to_(std::move(to)),
+        options_(options),
+        sync_every_bytes_(sync_every_bytes) {}
   ~SealingAlong() {
     if (sealing_.valid()) plain_->End(absl::CancelledError("the snapshot was not received"));
   }
@@ -81,10 +103,9 @@ class SealingAlong {
 
  private:
   absl::StatusOr<vault::Sealed> Seal() {
+    const auto fill = [this](vault::Sink& sink) { return vault::Copy(*plain_, sink).status(); };
     ASSIGN_OR_RETURN(vault::Sealed sealed,
-                     SealFile(files_, random_, to_, options_, [this](vault::Sink& sink) {
-                       return vault::Copy(*plain_, sink).status();
-                     }));
+                     SealFile(files_, random_, to_, options_, fill, sync_every_bytes_));
     if (!sealed.ends_with_its_digest) return client::DigestMismatch(sealed.plain_bytes);
     RETURN_IF_ERROR(files_.SyncDirectory(base::DirName(to_)));
     return sealed;
@@ -94,6 +115,7 @@ class SealingAlong {
   base::Random& random_;
   const std::string to_;
   const vault::SealOptions& options_;
+  const uint64_t sync_every_bytes_;
   std::optional<GrowingFile> plain_;
   std::future<absl::StatusOr<vault::Sealed>> sealing_;
 };
@@ -133,7 +155,8 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
   const Scratch snapshot(files, base::JoinPath(options.scratch_dir, kScratchName));
   // Sealed while it comes: what turns out damaged is thrown away.
   Scratch sealed(files, options.sealed_path);
-  SealingAlong sealing(files, random, sealed.path(), options.seal);
+  const uint64_t sync_every_bytes = paced ? kSyncBytes : 0;
+  SealingAlong sealing(files, random, sealed.path(), options.seal, sync_every_bytes);
   absl::Status sealing_began;
   const base::Duration began = clock.Monotonic();
   std::optional<base::Duration> first_byte;
@@ -143,7 +166,7 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
       {.stall_timeout = options.stall_timeout,
        .durable = false,
        .check_digest = false,
-       .sync_every_bytes = paced ? kSyncBytes : 0,
+       .sync_every_bytes = sync_every_bytes,
        .on_progress =
            [&](const client::SnapshotProgress& progress) {
              // The view was pinned before the first byte left.
@@ -164,13 +187,15 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
   sealing.End();
 
   absl::StatusOr<Examination> examination =
-      Examine(files, clock, snapshot.path(), {.digest_was_checked = true});
+      Examine(files, clock, snapshot.path(), {.digest_was_checked = true, .one_thread = paced});
   absl::StatusOr<vault::Sealed> facts = sealing.Take();
   // A digest that does not fit says more than a page that makes no sense.
   RETURN_IF_ERROR(base::Annotate(facts.status(), full.member.endpoint));
   RETURN_IF_ERROR(examination.status());
   full.examination = *std::move(examination);
   full.sealed = *std::move(facts);
+  // An error costs only the pacing: the file is removed all the same.
+  if (paced) ShrinkGently(files, clock, snapshot.path()).IgnoreError();
   sealed.Keep();
   return full;
 }

@@ -10,7 +10,7 @@ namespace {
 constexpr double kBusyEntriesPerSecond = 20;
 // With this the 99th percentile of puts stays within twice that at rest; see
 // docs/internals/performance.md.
-constexpr uint64_t kYieldingBytesPerSecond = uint64_t{4} << 20;
+constexpr uint64_t kYieldingBytesPerSecond = uint64_t{3} << 20;
 
 constexpr base::Duration kFirstLookAfter = std::chrono::milliseconds(250);
 constexpr base::Duration kLookEvery = std::chrono::seconds(1);

@@ -16,9 +16,9 @@ constexpr uint64_t kMiB = uint64_t{1} << 20;
 TEST(YieldingRateTest, OnlyWritersAreYieldedTo) {
   EXPECT_EQ(YieldingRate(0, int64_t{400} << 20, minutes(2)), 0u);
   EXPECT_EQ(YieldingRate(19, int64_t{400} << 20, minutes(2)), 0u);
-  EXPECT_EQ(YieldingRate(20, int64_t{400} << 20, minutes(2)), 4 * kMiB);
-  EXPECT_EQ(YieldingRate(1e6, 0, minutes(2)), 4 * kMiB);
-  EXPECT_EQ(YieldingRate(1e6, -1, minutes(2)), 4 * kMiB);
+  EXPECT_EQ(YieldingRate(20, int64_t{300} << 20, minutes(2)), 3 * kMiB);
+  EXPECT_EQ(YieldingRate(1e6, 0, minutes(2)), 3 * kMiB);
+  EXPECT_EQ(YieldingRate(1e6, -1, minutes(2)), 3 * kMiB);
 }
 
 TEST(YieldingRateTest, NoSnapshotStaysOpenLong) {
@@ -87,8 +87,8 @@ TEST_F(PaceTest, NobodyWritesAndNobodyIsWaitedFor) {
 TEST_F(PaceTest, YieldsFromTheBeginningToWhoWrites) {
   entries_per_second_ = 500;
   Pace pace(*this, Waits(), Looks(), minutes(2));
-  EXPECT_EQ(pace.bytes_per_second(), 4 * kMiB);
-  EXPECT_EQ(Mebibyte(pace), milliseconds(250));
+  EXPECT_EQ(pace.bytes_per_second(), 3 * kMiB);
+  EXPECT_EQ(std::chrono::round<milliseconds>(Mebibyte(pace)), milliseconds(333));
 }
 
 TEST_F(PaceTest, FollowsWritersThatComeAndGo) {
@@ -96,7 +96,7 @@ TEST_F(PaceTest, FollowsWritersThatComeAndGo) {
   entries_per_second_ = 500;
   Pass(seconds(1));
   Mebibyte(pace);
-  EXPECT_EQ(pace.bytes_per_second(), 4 * kMiB);
+  EXPECT_EQ(pace.bytes_per_second(), 3 * kMiB);
   entries_per_second_ = 0;
   Pass(seconds(1));
   Mebibyte(pace);  // the second before had half of them
@@ -112,12 +112,12 @@ TEST_F(PaceTest, AMemberThatDoesNotAnswerKeepsItsPace) {
   unreachable_ = absl::UnavailableError("no answer");
   Pass(seconds(1));
   Mebibyte(pace);
-  EXPECT_EQ(pace.bytes_per_second(), 4 * kMiB);
+  EXPECT_EQ(pace.bytes_per_second(), 3 * kMiB);
   unreachable_ = absl::OkStatus();
   index_ = 3;  // another member, or this one restored
   Pass(seconds(1));
   Mebibyte(pace);
-  EXPECT_EQ(pace.bytes_per_second(), 4 * kMiB);
+  EXPECT_EQ(pace.bytes_per_second(), 3 * kMiB);
 }
 
 }  // namespace

@@ -4,13 +4,36 @@
 #include "base/status.h"
 
 namespace capture {
+namespace {
+
+class SyncingSink final : public vault::Sink {
+ public:
+  SyncingSink(base::File& file, uint64_t every_bytes) : file_(file), every_bytes_(every_bytes) {}
+  absl::Status Write(std::string_view data) override {
+    RETURN_IF_ERROR(file_.WriteAt(written_, data));
+    written_ += data.size();
+    if (every_bytes_ == 0 || written_ - synced_ < every_bytes_) return absl::OkStatus();
+    synced_ = written_;
+    return file_.Sync();
+  }
+  absl::Status Finish() override { return absl::OkStatus(); }
+
+ private:
+  base::File& file_;
+  const uint64_t every_bytes_;
+  uint64_t written_ = 0;
+  uint64_t synced_ = 0;
+};
+
+}  // namespace
 
 absl::StatusOr<vault::Sealed> SealFile(base::Files& files, base::Random& random,
                                        const std::string& path, const vault::SealOptions& options,
-                                       absl::FunctionRef<absl::Status(vault::Sink& plain)> fill) {
+                                       absl::FunctionRef<absl::Status(vault::Sink& plain)> fill,
+                                       uint64_t sync_every_bytes) {
   ASSIGN_OR_RETURN(const auto file,
                    files.Open(path, {.write = true, .create = true, .truncate = true}));
-  vault::FileSink sink(*file);
+  SyncingSink sink(*file, sync_every_bytes);
   ASSIGN_OR_RETURN(const auto sealing, vault::SealingSink::Open(options, random, sink));
   RETURN_IF_ERROR(fill(*sealing));
   RETURN_IF_ERROR(sealing->Finish());

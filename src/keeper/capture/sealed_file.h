@@ -16,9 +16,11 @@ namespace capture {
 
 // Seals what `fill` writes into a file at `path`, made anew, whose bytes are durable on return; its
 // name is so once the folder is synced. Errors: those of `fill`, the vault's and the disk's.
+// With `sync_every_bytes` above 0 it is synced on the way too, so that little is left for the end.
 absl::StatusOr<vault::Sealed> SealFile(base::Files& files, base::Random& random,
                                        const std::string& path, const vault::SealOptions& options,
-                                       absl::FunctionRef<absl::Status(vault::Sink& plain)> fill);
+                                       absl::FunctionRef<absl::Status(vault::Sink& plain)> fill,
+                                       uint64_t sync_every_bytes = 0);
 
 // Takes what is known of the sealed bytes into the facts of their object.
 void SetSealed(const vault::Sealed& sealed, catalog::Object* object);

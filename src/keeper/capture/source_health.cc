@@ -3,6 +3,7 @@
 #include <curl/curl.h>
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <charconv>
 #include <cmath>
 #include <memory>
@@ -128,7 +129,7 @@ SourceWatch::SourceWatch(base::Clock& clock, const SourceWatchOptions& options, 
       wait_(std::move(wait)),
       tell_(std::move(tell)) {
   absl::StatusOr<Vitals> now = look_();
-  looked_ = clock_.Monotonic();
+  well_since_ = looked_ = clock_.Monotonic();
   if (!now.ok()) {
     unwatched_ = now.status();
     return;
@@ -165,9 +166,9 @@ std::string SourceWatch::Suffering(const Vitals& now, double factor) {
 }
 
 absl::Status SourceWatch::AtPiece() {
-  if (!unwatched_.ok() || clock_.Monotonic() - looked_ < options_.look_every) {
-    return absl::OkStatus();
-  }
+  const base::Duration every =
+      std::clamp((looked_ - well_since_) / 4, options_.look_every, options_.look_every_max);
+  if (!unwatched_.ok() || clock_.Monotonic() - looked_ < every) return absl::OkStatus();
   bool suffers = false;
   while (true) {
     absl::StatusOr<Vitals> now = look_();
@@ -202,7 +203,8 @@ absl::Status SourceWatch::AtPiece() {
     }
     const base::Duration began = clock_.Monotonic();
     if (wait_(options_.look_every)) return absl::CancelledError("stopped");
-    paused_ += clock_.Monotonic() - began;
+    well_since_ = clock_.Monotonic();
+    paused_ += well_since_ - began;
   }
 }
 

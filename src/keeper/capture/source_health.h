@@ -39,6 +39,9 @@ absl::StatusOr<Vitals> ReadVitals(const MetricsAccess& access, base::Duration ti
 
 struct SourceWatchOptions {
   base::Duration look_every = std::chrono::seconds(1);
+  // The longer it has been well the rarer, up to this: each page is garbage for etcd to collect,
+  // and its collections are what its slowest puts wait for.
+  base::Duration look_every_max = std::chrono::seconds(5);
   // It suffers when a latency is this many times the one before, and recovered below `recovered`.
   double suffers = 2;
   double recovered = 1.5;
@@ -89,6 +92,7 @@ class SourceWatch {
   std::optional<Vitals> last_;
   Vitals judged_;  // the look up to which latencies were judged
   base::Duration looked_{0};
+  base::Duration well_since_{0};
   base::Duration paused_{0};
   std::string why_;  // of the first pause
   absl::Status unwatched_;

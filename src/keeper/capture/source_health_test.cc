@@ -37,6 +37,7 @@ class SourceWatchTest : public testing::Test {
     return SourceWatch(
         clock_, {.pause_max = seconds(10)},
         [this]() -> absl::StatusOr<Vitals> {
+          ++looks_;
           RETURN_IF_ERROR(unreachable_);
           return vitals_;
         },
@@ -64,6 +65,7 @@ class SourceWatchTest : public testing::Test {
   absl::Status unreachable_;
   std::vector<double> pauses_;  // how long an fsync takes in each wait
   std::vector<std::string> told_;
+  int looks_ = 0;
   bool stopping_ = false;
 };
 
@@ -99,6 +101,24 @@ TEST_F(SourceWatchTest, AWellMemberIsNotWaitedFor) {
   EXPECT_THAT(told_, IsEmpty());
   EXPECT_EQ(watch.paused(), base::Duration(0));
   EXPECT_EQ(watch.Summary(), "");
+}
+
+TEST_F(SourceWatchTest, WhoIsWellForLongIsLookedAtRarelyUntilItSuffers) {
+  Passes(1000, 8);
+  SourceWatch watch = Watch(std::nullopt);
+  const auto looks_in = [&](int time) {
+    looks_ = 0;
+    for (int i = 0; i < time; ++i) EXPECT_OK(Next(watch));
+    return looks_;
+  };
+  EXPECT_EQ(looks_in(4), 4);
+  looks_in(60);
+  EXPECT_EQ(looks_in(50), 10);
+  Passes(50, 40);
+  pauses_ = {8};
+  for (int i = 0; i < 5 && told_.empty(); ++i) looks_in(1);
+  EXPECT_THAT(told_, SizeIs(2));
+  EXPECT_EQ(looks_in(4), 4);
 }
 
 TEST_F(SourceWatchTest, PausesWhileItSuffersAndGoesOnWhenItRecovered) {
