@@ -8,8 +8,7 @@ namespace {
 
 // Fewer entries a second than this: leases of a few nodes, nobody who waits for puts in a row.
 constexpr double kBusyEntriesPerSecond = 20;
-// With this the 99th percentile of puts stays within twice that at rest; see
-// docs/internals/performance.md.
+// What each rate costs the 99th percentile of puts: docs/internals/performance.md.
 constexpr uint64_t kYieldingBytesPerSecond = uint64_t{3} << 20;
 
 constexpr base::Duration kFirstLookAfter = std::chrono::milliseconds(250);
