@@ -7,6 +7,7 @@
 #include <memory>
 #include <string>
 
+#include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "base/clock.h"
 #include "raft/types.h"
@@ -35,5 +36,18 @@ class Proposal {
   bool as_leader = false;
 };
 using ProposalPtr = std::unique_ptr<Proposal>;
+
+// A proposal of the member's own; `fn`, which may be null, gets its result.
+class OwnProposal final : public Proposal {
+ public:
+  using Fn = absl::AnyInvocable<void(const ApplyResult&)>;
+  explicit OwnProposal(Fn fn) : fn_(std::move(fn)) {}
+  void Done(ApplyResult result) override {
+    if (fn_) fn_(result);
+  }
+
+ private:
+  Fn fn_;
+};
 
 }  // namespace member
