@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "member/cluster_for_test.h"
+#include "mvcc/fixture_for_test.h"
 #include "mvcc/watch_hub.h"
 
 namespace member {
@@ -15,23 +16,6 @@ using base::StatusIs;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 using testing::ElementsAre;
-
-// What one watcher got.
-struct EventSink final : mvcc::WatchSink {
-  bool HasRoom() override { return true; }
-  bool OnEvents(mvcc::Watcher&, const mvcc::WatchDelivery& delivery) override {
-    for (const mvcc::Event* event : delivery.events) {
-      EXPECT_GE(delivery.header_revision, event->mod_revision);
-      revisions.push_back(event->mod_revision);
-    }
-    return true;
-  }
-  void OnCompacted(mvcc::Watcher&, int64_t revision) override { compacted = revision; }
-  void OnFailed(mvcc::Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
-
-  std::vector<int64_t> revisions;
-  int64_t compacted = 0;
-};
 
 std::vector<int64_t> FromTo(int64_t first, int64_t last) {
   std::vector<int64_t> all;
@@ -174,7 +158,7 @@ TEST_F(ClusterTest, R22_AWatchFromAFutureRevisionGetsNothingOlder) {
     network_.Part({behind.member->id()});
     const int64_t start = behind.member->store().current_revision() + missed / 2;
     mvcc::WatcherGroup group(behind.member->watch_hub(), [] {});
-    EventSink sink;
+    mvcc::RevisionSink sink;
     const auto added = group.Add({.key = "k", .start_revision = start}, &sink, 0, nullptr);
     const int64_t last = PutMany(leader, missed);
     network_.Part({});
@@ -197,7 +181,7 @@ TEST_F(ClusterTest, R23_AWatchGoesOnWhereItWasAfterItsMemberGotASnapshot) {
   Node& behind = Follower();
   for (const bool compacted : {false, true}) {
     mvcc::WatcherGroup group(behind.member->watch_hub(), [] {});
-    EventSink sink;
+    mvcc::RevisionSink sink;
     const auto added = group.Add({.key = "k"}, &sink, 0, nullptr);
     const int64_t first = added.current_revision + 1;
     PutMany(leader, 5);

@@ -16,6 +16,23 @@
 
 namespace mvcc {
 
+// What one watcher got.
+struct RevisionSink final : WatchSink {
+  bool HasRoom() override { return true; }
+  bool OnEvents(Watcher&, const WatchDelivery& delivery) override {
+    for (const Event* event : delivery.events) {
+      EXPECT_GE(delivery.header_revision, event->mod_revision);
+      revisions.push_back(event->mod_revision);
+    }
+    return true;
+  }
+  void OnCompacted(Watcher&, int64_t revision) override { compacted = revision; }
+  void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
+
+  std::vector<int64_t> revisions;
+  int64_t compacted = 0;
+};
+
 class ManualClock final : public base::Clock {
  public:
   base::Duration Monotonic() const override { return now; }

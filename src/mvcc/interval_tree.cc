@@ -151,7 +151,7 @@ void Stab(const Range* tree, std::string_view key, absl::FunctionRef<void(uint64
 bool Any(const Range* tree, std::string_view key) {
   // Where the left subtree ends after the key and this node starts at or before it, the widest
   // there is a hit.
-  for (; tree != nullptr && tree->widest->EndsAfter(key);) {
+  while (tree != nullptr) {
     if (tree->start > key) {
       tree = tree->left;
       continue;

@@ -245,6 +245,16 @@ absl::Status RangeInOrder(const Store& store, const RangeQuery& query, const Rea
   return absl::OkStatus();
 }
 
+absl::Status FetchItems(const Store& store, const ReadPoint& point, std::span<Item> items) {
+  std::vector<Revision> revisions;
+  revisions.reserve(items.size());
+  for (const Item& item : items) revisions.push_back(item.state.mod);
+  std::vector<std::string_view> records;
+  RETURN_IF_ERROR(FetchRecords(store, point, revisions, &records));
+  for (size_t i = 0; i < items.size(); ++i) items[i].stored = records[i];
+  return absl::OkStatus();
+}
+
 // Everything else: collects, filters, sorts, cuts.
 absl::Status RangeSorted(const Store& store, const RangeQuery& query, const ReadPoint& point,
                          uint32_t field, std::string* out, RangeResult* result) {
@@ -270,9 +280,10 @@ absl::Status RangeSorted(const Store& store, const RangeQuery& query, const Read
   if (cut) {
     ASSIGN_OR_RETURN(result->count, IndexWalk(store, query.key, query.range_end, point).Count());
   }
-  if (query.sort_target == SortTarget::kValue) {
+  const bool by_value = query.sort_target == SortTarget::kValue;
+  if (by_value) {
+    RETURN_IF_ERROR(FetchItems(store, point, items));
     for (Item& item : items) {
-      ASSIGN_OR_RETURN(item.stored, FetchStored(store, point, item.state));
       ASSIGN_OR_RETURN(const KeyValue kv, DecodeKeyValue(item.stored));
       item.value = kv.value;
     }
@@ -282,14 +293,11 @@ absl::Status RangeSorted(const Store& store, const RangeQuery& query, const Read
     items.resize(static_cast<size_t>(query.limit));
     result->more = true;
   }
-  for (Item& item : items) {
-    if (item.stored.empty()) {
-      ASSIGN_OR_RETURN(item.stored, FetchStored(store, point, item.state));
-    }
+  if (!by_value) RETURN_IF_ERROR(FetchItems(store, point, items));
+  for (const Item& item : items) {
     if (query.keys_only) {
       ASSIGN_OR_RETURN(const KeyValue kv, DecodeKeyValue(item.stored));
-      AppendKeyOnly(field, kv.key, item.state,
-                    query.sort_target == SortTarget::kValue ? kv.lease : 0, out);
+      AppendKeyOnly(field, kv.key, item.state, by_value ? kv.lease : 0, out);
     } else {
       AppendField(field, item.stored, out);
     }

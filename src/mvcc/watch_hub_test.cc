@@ -42,19 +42,6 @@ struct SharedSink final : WatchSink {
   void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
 };
 
-struct RevisionSink final : WatchSink {
-  std::vector<int64_t> revisions;
-  int64_t compacted = 0;
-
-  bool HasRoom() override { return true; }
-  bool OnEvents(Watcher&, const WatchDelivery& delivery) override {
-    for (const Event* event : delivery.events) revisions.push_back(event->mod_revision);
-    return true;
-  }
-  void OnCompacted(Watcher&, int64_t revision) override { compacted = revision; }
-  void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
-};
-
 class WatchHubTest : public testing::Test {
  protected:
   void Open(WatchHubOptions options) {

@@ -40,6 +40,10 @@ std::optional<KeyState> WriteTxn::State(std::string_view key) const {
 void WriteTxn::VisitStates(
     std::string_view key, std::string_view range_end,
     absl::FunctionRef<bool(std::string_view key, const KeyState&)> visit) const {
+  if (range_end.empty()) {
+    if (const std::optional<KeyState> state = State(key)) visit(key, *state);
+    return;
+  }
   std::string from(key);
   bool stopped = false;
   while (true) {
