@@ -1,7 +1,5 @@
 #include "api/kv.h"
 
-#include <google/protobuf/arena.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -18,11 +16,6 @@ namespace api {
 namespace {
 
 namespace pb = etcdserverpb;
-
-pb::TxnRequest* ParseTxn(std::string_view bytes, google::protobuf::Arena* arena) {
-  auto* txn = google::protobuf::Arena::CreateMessage<pb::TxnRequest>(arena);
-  return member::ParseTxn(bytes, txn) ? txn : nullptr;
-}
 
 void AnswerRange(const Context& context, const rpc::CallPtr& call, const mvcc::RangeQuery& query) {
   rpc::Message message;
@@ -106,7 +99,7 @@ void DeleteRange(const Context& context, rpc::CallPtr call, std::string_view req
   ProposeFor(context, std::move(call), member::RequestKind::kDeleteRange, request);
 }
 
-void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const pb::TxnRequest& txn) {
+void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const member::TxnView& txn) {
   auto outcome = member::ReadTxn(context.member.store(), txn);
   if (!outcome.ok()) return call->Finish(outcome.status());
   rpc::Message message = context.WithHeader(outcome->revision);
@@ -115,21 +108,21 @@ void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const pb::T
 }
 
 void Txn(const Context& context, rpc::CallPtr call, std::string_view request) {
-  google::protobuf::Arena arena;
-  const pb::TxnRequest* txn = ParseTxn(request, &arena);
-  if (txn == nullptr) return call->Finish(UnmarshalError());
-  if (!CheckRoom(context, call, member::TxnCost(*txn))) return;
-  if (absl::Status status = ValidateTxn(*txn, static_cast<int64_t>(context.options.max_txn_ops));
+  member::TxnView txn;
+  if (!member::DecodeTxn(request, &txn)) return call->Finish(UnmarshalError());
+  if (!CheckRoom(context, call, member::TxnCost(txn))) return;
+  if (absl::Status status = ValidateTxn(txn, static_cast<int64_t>(context.options.max_txn_ops));
       !status.ok()) {
     return call->Finish(status);
   }
-  if (!member::IsReadOnly(*txn))
+  if (!member::IsReadOnly(txn))
     return ProposeFor(context, std::move(call), member::RequestKind::kTxn, request);
-  if (member::IsSerializable(*txn) || context.member.ReadNow())
-    return AnswerReadTxn(context, call, *txn);
+  if (member::IsSerializable(txn) || context.member.ReadNow())
+    return AnswerReadTxn(context, call, txn);
   WhenLinearizable(context, call, [&context, call, bytes = std::string(request)] {
-    google::protobuf::Arena again;
-    AnswerReadTxn(context, call, *ParseTxn(bytes, &again));
+    member::TxnView again;
+    if (!member::DecodeTxn(bytes, &again)) return call->Finish(UnmarshalError());
+    AnswerReadTxn(context, call, again);
   });
 }
 

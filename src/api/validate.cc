@@ -10,49 +10,32 @@
 
 #include "base/status.h"
 #include "member/errors.h"
-#include "proto/rpc.pb.h"
 
 namespace api {
 namespace {
 
-namespace pb = etcdserverpb;
-using Ops = google::protobuf::RepeatedPtrField<pb::RequestOp>;
+using Ops = std::vector<member::OpView>;
 
-absl::Status ValidateOps(const pb::TxnRequest& txn, int64_t allowed);
+absl::Status ValidateOps(const member::TxnView& txn, int64_t allowed);
 
-absl::Status ValidateOp(const pb::RequestOp& op, int64_t allowed) {
-  switch (op.request_case()) {
-    case pb::RequestOp::kRequestRange: {
-      const pb::RangeRequest& r = op.request_range();
-      return ValidateRange({.query = {.key = r.key()},
-                            .raw_sort_order = r.sort_order(),
-                            .raw_sort_target = r.sort_target()});
-    }
-    case pb::RequestOp::kRequestPut: {
-      const pb::PutRequest& p = op.request_put();
-      return ValidatePut({.key = p.key(),
-                          .value = p.value(),
-                          .lease = p.lease(),
-                          .ignore_value = p.ignore_value(),
-                          .ignore_lease = p.ignore_lease()});
-    }
-    case pb::RequestOp::kRequestDeleteRange:
-      return ValidateDeleteRange({.key = op.request_delete_range().key()});
-    case pb::RequestOp::kRequestTxn:
-      return ValidateOps(op.request_txn(), allowed);
-    default:
-      return member::KeyNotFoundError();
-  }
+absl::Status ValidateOp(const member::OpView& op, int64_t allowed) {
+  if (const auto* range = std::get_if<member::RangeView>(&op)) return ValidateRange(*range);
+  if (const auto* put = std::get_if<member::PutView>(&op)) return ValidatePut(*put);
+  if (const auto* deletion = std::get_if<member::DeleteRangeView>(&op))
+    return ValidateDeleteRange(*deletion);
+  if (const auto* nested = std::get_if<member::TxnView>(&op)) return ValidateOps(*nested, allowed);
+  return member::KeyNotFoundError();
 }
 
-absl::Status ValidateOps(const pb::TxnRequest& txn, int64_t allowed) {
-  const int64_t ops = std::max({txn.compare_size(), txn.success_size(), txn.failure_size()});
+absl::Status ValidateOps(const member::TxnView& txn, int64_t allowed) {
+  const int64_t ops =
+      std::max({std::ssize(txn.compares), std::ssize(txn.success), std::ssize(txn.failure)});
   if (ops > allowed) return member::TooManyOpsError();
-  for (const pb::Compare& compare : txn.compare()) {
-    if (compare.key().empty()) return member::EmptyKeyError();
+  for (const member::CompareView& compare : txn.compares) {
+    if (compare.key.empty()) return member::EmptyKeyError();
   }
-  for (const Ops* branch : {&txn.success(), &txn.failure()}) {
-    for (const pb::RequestOp& op : *branch) RETURN_IF_ERROR(ValidateOp(op, allowed - ops));
+  for (const Ops* branch : {&txn.success, &txn.failure}) {
+    for (const member::OpView& op : *branch) RETURN_IF_ERROR(ValidateOp(op, allowed - ops));
   }
   return absl::OkStatus();
 }
@@ -69,13 +52,13 @@ void Merge(KeySet from, KeySet* into) {
 // etcd overlooks those (R02).
 class DeleteSet {
  public:
-  void Add(const pb::DeleteRangeRequest& request) {
-    if (request.range_end().empty()) {
-      keys_.insert(request.key());
-    } else if (request.range_end() == std::string_view("\0", 1)) {
-      AddInterval(request.key(), kToTheEnd);
-    } else if (request.key() < request.range_end()) {
-      AddInterval(request.key(), request.range_end());
+  void Add(const member::DeleteRangeView& request) {
+    if (request.range_end.empty()) {
+      keys_.insert(request.key);
+    } else if (request.range_end == std::string_view("\0", 1)) {
+      AddInterval(request.key, kToTheEnd);
+    } else if (request.key < request.range_end) {
+      AddInterval(request.key, request.range_end);
     }
   }
   void AddAll(DeleteSet other) {
@@ -116,15 +99,16 @@ class DeleteSet {
 // both branches of one nested txn do not meet, since only one of them runs. Nested txns are held
 // against each other in any order (R45).
 absl::Status CheckBranch(const Ops& ops, KeySet* puts, DeleteSet* deletes) {
-  for (const pb::RequestOp& op : ops) {
-    if (op.has_request_delete_range()) deletes->Add(op.request_delete_range());
+  for (const member::OpView& op : ops) {
+    if (const auto* deletion = std::get_if<member::DeleteRangeView>(&op)) deletes->Add(*deletion);
   }
   KeySet nested_puts;
-  for (const pb::RequestOp& op : ops) {
-    if (!op.has_request_txn()) continue;
+  for (const member::OpView& op : ops) {
+    const auto* nested = std::get_if<member::TxnView>(&op);
+    if (nested == nullptr) continue;
     KeySet here;
     DeleteSet deletes_here;
-    for (const Ops* branch : {&op.request_txn().success(), &op.request_txn().failure()}) {
+    for (const Ops* branch : {&nested->success, &nested->failure}) {
       KeySet branch_puts;
       DeleteSet branch_deletes;
       RETURN_IF_ERROR(CheckBranch(*branch, &branch_puts, &branch_deletes));
@@ -142,9 +126,10 @@ absl::Status CheckBranch(const Ops& ops, KeySet* puts, DeleteSet* deletes) {
     Merge(std::move(here), &nested_puts);
     deletes->AddAll(std::move(deletes_here));
   }
-  for (const pb::RequestOp& op : ops) {
-    if (!op.has_request_put()) continue;
-    const std::string_view key = op.request_put().key();
+  for (const member::OpView& op : ops) {
+    const auto* put = std::get_if<member::PutView>(&op);
+    if (put == nullptr) continue;
+    const std::string_view key = put->key;
     if (nested_puts.contains(key) || !puts->insert(key).second || deletes->Covers(key)) {
       return member::DuplicateKeyError();
     }
@@ -175,9 +160,11 @@ absl::Status ValidateDeleteRange(const member::DeleteRangeView& request) {
   return request.key.empty() ? member::EmptyKeyError() : absl::OkStatus();
 }
 
-absl::Status ValidateTxn(const pb::TxnRequest& txn, int64_t max_ops) {
+absl::Status ValidateTxn(const member::TxnView& txn, int64_t max_ops) {
   RETURN_IF_ERROR(ValidateOps(txn, max_ops));
-  for (const Ops* branch : {&txn.success(), &txn.failure()}) {
+  for (const Ops* branch : {&txn.success, &txn.failure}) {
+    // One operation meets no other, and kube-apiserver never sends more.
+    if (branch->size() == 1 && !std::holds_alternative<member::TxnView>(branch->front())) continue;
     KeySet puts;
     DeleteSet deletes;
     RETURN_IF_ERROR(CheckBranch(*branch, &puts, &deletes));

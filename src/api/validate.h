@@ -3,11 +3,7 @@
 #pragma once
 
 #include "absl/status/status.h"
-#include "member/txn.h"
-
-namespace etcdserverpb {
-class TxnRequest;
-}
+#include "member/views.h"
 
 namespace api {
 
@@ -15,6 +11,6 @@ absl::Status ValidateRange(const member::RangeView& range);
 absl::Status ValidatePut(const member::PutView& put);
 absl::Status ValidateDeleteRange(const member::DeleteRangeView& request);
 // Size, every operation, then overlapping puts and deletes.
-absl::Status ValidateTxn(const etcdserverpb::TxnRequest& txn, int64_t max_ops);
+absl::Status ValidateTxn(const member::TxnView& txn, int64_t max_ops);
 
 }  // namespace api

@@ -50,13 +50,20 @@ pb::RequestOp Nested(const Ops& success, const Ops& failure = {}) {
 constexpr int64_t kMaxOps = 128;
 const absl::Status kDuplicate = member::DuplicateKeyError();
 
+absl::Status ValidateSent(const pb::TxnRequest& txn, int64_t max_ops) {
+  const std::string bytes = txn.SerializeAsString();
+  member::TxnView view;
+  EXPECT_TRUE(member::DecodeTxn(bytes, &view));
+  return ValidateTxn(view, max_ops);
+}
+
 // In the success branch and in the failure branch alike.
 absl::Status Validate(const Ops& ops) {
-  absl::Status status = ValidateTxn(Txn(ops), kMaxOps);
-  EXPECT_EQ(ValidateTxn(Txn({}, ops), kMaxOps), status);
+  absl::Status status = ValidateSent(Txn(ops), kMaxOps);
+  EXPECT_EQ(ValidateSent(Txn({}, ops), kMaxOps), status);
   // And one level deeper.
-  EXPECT_EQ(ValidateTxn(Txn({Nested(ops)}), kMaxOps), status);
-  EXPECT_EQ(ValidateTxn(Txn({Nested({}, ops)}), kMaxOps), status);
+  EXPECT_EQ(ValidateSent(Txn({Nested(ops)}), kMaxOps), status);
+  EXPECT_EQ(ValidateSent(Txn({Nested({}, ops)}), kMaxOps), status);
   return status;
 }
 
@@ -100,46 +107,46 @@ TEST(ValidateTxnOps, TheLargestListCounts) {
       if (lists == 1) *txn.add_success() = Range("k");
       if (lists == 2) *txn.add_failure() = Range("k");
     }
-    EXPECT_OK(ValidateTxn(txn, 4));
-    EXPECT_EQ(ValidateTxn(txn, 3), member::TooManyOpsError());
+    EXPECT_OK(ValidateSent(txn, 4));
+    EXPECT_EQ(ValidateSent(txn, 3), member::TooManyOpsError());
   }
 }
 
 TEST(ValidateTxnOps, NestedOnesGetWhatIsLeft) {
   const pb::TxnRequest txn = Txn({Range("k"), Nested({Range("k"), Nested({Range("k")})})});
-  EXPECT_OK(ValidateTxn(txn, 5));  // 2 + 2 + 1
-  EXPECT_EQ(ValidateTxn(txn, 4), member::TooManyOpsError());
+  EXPECT_OK(ValidateSent(txn, 5));  // 2 + 2 + 1
+  EXPECT_EQ(ValidateSent(txn, 4), member::TooManyOpsError());
   // Siblings do not add up.
   const Ops wide(3, Nested({Range("k"), Range("k")}));
-  EXPECT_OK(ValidateTxn(Txn(wide), 5));
+  EXPECT_OK(ValidateSent(Txn(wide), 5));
 }
 
 TEST(ValidateTxnOps, ErrorsComeInEtcdsOrder) {
   // Too many operations before anything within them.
-  EXPECT_EQ(ValidateTxn(Txn({Put(""), Put("k"), Put("k")}), 2), member::TooManyOpsError());
+  EXPECT_EQ(ValidateSent(Txn({Put(""), Put("k"), Put("k")}), 2), member::TooManyOpsError());
   // Compares, then the success branch, then the failure branch, then what meets.
   pb::TxnRequest txn = Txn({Put("k"), Put("k"), pb::RequestOp()}, {Put("")});
   txn.add_compare();
-  EXPECT_EQ(ValidateTxn(txn, kMaxOps), member::EmptyKeyError());
+  EXPECT_EQ(ValidateSent(txn, kMaxOps), member::EmptyKeyError());
   txn.clear_compare();
-  EXPECT_EQ(ValidateTxn(txn, kMaxOps), member::KeyNotFoundError());  // an operation that is none
+  EXPECT_EQ(ValidateSent(txn, kMaxOps), member::KeyNotFoundError());  // an operation that is none
   txn.mutable_success()->RemoveLast();
-  EXPECT_EQ(ValidateTxn(txn, kMaxOps), member::EmptyKeyError());
+  EXPECT_EQ(ValidateSent(txn, kMaxOps), member::EmptyKeyError());
   txn.clear_failure();
-  EXPECT_EQ(ValidateTxn(txn, kMaxOps), kDuplicate);
+  EXPECT_EQ(ValidateSent(txn, kMaxOps), kDuplicate);
   // Deep inside, too.
-  EXPECT_EQ(ValidateTxn(Txn({Nested({Nested({}, {Delete("")})})}), kMaxOps),
+  EXPECT_EQ(ValidateSent(Txn({Nested({Nested({}, {Delete("")})})}), kMaxOps),
             member::EmptyKeyError());
   pb::RequestOp range = Range("k");
   range.mutable_request_range()->set_sort_order(static_cast<pb::RangeRequest::SortOrder>(9));
-  EXPECT_EQ(ValidateTxn(Txn({range}), kMaxOps), member::InvalidSortOptionError());
+  EXPECT_EQ(ValidateSent(Txn({range}), kMaxOps), member::InvalidSortOptionError());
 }
 
 TEST(Overlap, TwoPutsOfOneKey) {
   EXPECT_EQ(Validate({Put("k"), Put("k")}), kDuplicate);
   EXPECT_EQ(Validate({Put("k"), Range("k"), Put("k")}), kDuplicate);
   EXPECT_OK(Validate({Put("k"), Put("l")}));
-  EXPECT_OK(ValidateTxn(Txn({Put("k")}, {Put("k")}), kMaxOps));  // only one branch runs
+  EXPECT_OK(ValidateSent(Txn({Put("k")}, {Put("k")}), kMaxOps));  // only one branch runs
 }
 
 TEST(Overlap, APutUnderADeleteInAnyOrderAndForm) {
@@ -171,7 +178,7 @@ TEST(Overlap, DeletesThatOverlapEachOther) {
       covered |= end.empty() ? put == begin : put >= begin && (end == kToEnd || put < end);
     }
     ops.push_back(Put(put));
-    EXPECT_EQ(ValidateTxn(Txn(ops), kMaxOps), covered ? kDuplicate : absl::OkStatus())
+    EXPECT_EQ(ValidateSent(Txn(ops), kMaxOps), covered ? kDuplicate : absl::OkStatus())
         << Txn(ops).ShortDebugString();
     met += covered ? 1 : 0;
   }
@@ -192,9 +199,9 @@ TEST(Overlap, ManyPutsBesideManyDeletes) {
     }
     return Nested(ops);
   };
-  EXPECT_OK(ValidateTxn(Txn({tree(8, true), tree(8, false)}), kMaxOps));
+  EXPECT_OK(ValidateSent(Txn({tree(8, true), tree(8, false)}), kMaxOps));
   number = 0;
-  EXPECT_EQ(ValidateTxn(Txn({tree(8, true), tree(8, false), Nested({Put("1")})}), kMaxOps),
+  EXPECT_EQ(ValidateSent(Txn({tree(8, true), tree(8, false), Nested({Put("1")})}), kMaxOps),
             kDuplicate);
 }
 

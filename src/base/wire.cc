@@ -6,7 +6,8 @@ namespace base::wire {
 namespace {
 constexpr uint64_t kStartGroup = 3;
 constexpr uint64_t kEndGroup = 4;
-constexpr int kGroupDepthMax = 16;
+// As deep as Go's protobuf reads them: an etcd member may have put them into the log.
+constexpr int kGroupDepthMax = 10000;
 }  // namespace
 
 bool Reader::ReadVarint(const char** p, const char* end, uint64_t* v) {

@@ -56,17 +56,17 @@ std::string_view OperationName(RequestKind kind) {
   }
 }
 
-uint64_t BranchCost(const google::protobuf::RepeatedPtrField<pb::RequestOp>& ops) {
+uint64_t BranchCost(const std::vector<OpView>& ops) {
   uint64_t cost = 0;
-  for (const pb::RequestOp& op : ops) {
-    if (op.has_request_put())
-      cost += PutCost(op.request_put().key().size(), op.request_put().value().size());
-    if (op.has_request_txn()) cost += TxnCost(op.request_txn());
+  for (const OpView& op : ops) {
+    if (const auto* put = std::get_if<PutView>(&op))
+      cost += PutCost(put->key.size(), put->value.size());
+    if (const auto* nested = std::get_if<TxnView>(&op)) cost += TxnCost(*nested);
   }
   return cost;
 }
 
-bool HasPut(const pb::TxnRequest& request) { return TxnCost(request) > 0; }
+bool HasPut(const TxnView& request) { return TxnCost(request) > 0; }
 
 absl::Status BadEntry(const raft::Entry& entry, std::string_view why,
                       absl::StatusCode code = absl::StatusCode::kDataLoss) {
@@ -92,8 +92,8 @@ uint64_t PutCost(uint64_t key_bytes, uint64_t value_bytes) {
   return kRecordOverheadBytes + key_bytes + value_bytes;
 }
 
-uint64_t TxnCost(const pb::TxnRequest& request) {
-  return std::max(BranchCost(request.success()), BranchCost(request.failure()));
+uint64_t TxnCost(const TxnView& request) {
+  return std::max(BranchCost(request.success), BranchCost(request.failure));
 }
 
 Applier::Applier(ApplierState state, const base::Clock& clock, ApplyObserver* observer)
@@ -207,13 +207,12 @@ ApplyResult Applier::DeleteRange(const RequestView& request) {
 }
 
 ApplyResult Applier::Txn(const RequestView& request) {
-  google::protobuf::Arena arena;
-  auto* txn = google::protobuf::Arena::CreateMessage<pb::TxnRequest>(&arena);
-  if (!ParseTxn(request.message, txn))
+  TxnView txn;
+  if (!DecodeTxn(request.message, &txn))
     return Failed(absl::InternalError("malformed txn in the log"));
-  if (absl::Status status = CheckAlarms(HasPut(*txn)); !status.ok())
+  if (absl::Status status = CheckAlarms(HasPut(txn)); !status.ok())
     return Failed(std::move(status));
-  return ToResult(ApplyTxn(s_.store, s_.lessor, *txn), s_.store);
+  return ToResult(ApplyTxn(s_.store, s_.lessor, txn), s_.store);
 }
 
 ApplyResult Applier::Compact(const RequestView& request, std::unique_ptr<Proposal>* proposal) {

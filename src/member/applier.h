@@ -16,12 +16,9 @@
 #include "member/alarms.h"
 #include "member/proposal.h"
 #include "member/request.h"
+#include "member/views.h"
 #include "mvcc/store.h"
 #include "raft/types.h"
-
-namespace etcdserverpb {
-class TxnRequest;
-}  // namespace etcdserverpb
 
 namespace member {
 
@@ -88,7 +85,7 @@ class Applier {
 // The quota's estimate of what a request adds to the db file (reference client-api.md 2.2 step 6);
 // 0 for requests that always pass.
 uint64_t PutCost(uint64_t key_bytes, uint64_t value_bytes);
-uint64_t TxnCost(const etcdserverpb::TxnRequest& request);
+uint64_t TxnCost(const TxnView& request);
 inline constexpr uint64_t kLeaseGrantCost = 64;
 
 }  // namespace member

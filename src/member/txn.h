@@ -12,55 +12,18 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "lease/lessor.h"
+#include "member/views.h"
 #include "mvcc/store.h"
 
-namespace etcdserverpb {
-class RangeRequest;
-class TxnRequest;
-}  // namespace etcdserverpb
-
 namespace member {
-
-// A PutRequest as views into its bytes.
-struct PutView {
-  std::string_view key;
-  std::string_view value;
-  int64_t lease = 0;
-  bool prev_kv = false;
-  bool ignore_value = false;
-  bool ignore_lease = false;
-};
-bool DecodePut(std::string_view bytes, PutView* out);
-
-struct DeleteRangeView {
-  std::string_view key;
-  std::string_view range_end;
-  bool prev_kv = false;
-};
-bool DecodeDeleteRange(std::string_view bytes, DeleteRangeView* out);
-
-// A RangeRequest as views into its bytes; `serializable` is the API's business.
-struct RangeView {
-  mvcc::RangeQuery query;
-  bool serializable = false;
-  // As sent: values that are no SortOrder or SortTarget are for the validation to refuse.
-  int64_t raw_sort_order = 0;
-  int64_t raw_sort_target = 0;
-};
-bool DecodeRange(std::string_view bytes, RangeView* out);
-
-// Reads a TxnRequest of any nesting that etcd takes; false when it is malformed.
-bool ParseTxn(std::string_view bytes, etcdserverpb::TxnRequest* out);
-
-mvcc::RangeQuery ToQuery(const etcdserverpb::RangeRequest& request);
 
 // The fields `more` and `count` that follow the key-values in a RangeResponse.
 void AppendRangeTail(const mvcc::RangeResult& result, std::string* body);
 
 // Whether the txn is one that only reads: both branches hold ranges only.
-bool IsReadOnly(const etcdserverpb::TxnRequest& request);
+bool IsReadOnly(const TxnView& request);
 // Whether every range in both branches is serializable (also when there is none).
-bool IsSerializable(const etcdserverpb::TxnRequest& request);
+bool IsSerializable(const TxnView& request);
 
 struct Outcome {
   int64_t revision = 0;  // for the header
@@ -72,8 +35,8 @@ absl::StatusOr<Outcome> ApplyPut(mvcc::Store& store, const lease::Lessor& lessor
                                  const PutView& put);
 absl::StatusOr<Outcome> ApplyDeleteRange(mvcc::Store& store, const DeleteRangeView& request);
 absl::StatusOr<Outcome> ApplyTxn(mvcc::Store& store, const lease::Lessor& lessor,
-                                 const etcdserverpb::TxnRequest& request);
+                                 const TxnView& request);
 // A read-only txn at one revision, on any thread.
-absl::StatusOr<Outcome> ReadTxn(const mvcc::Store& store, const etcdserverpb::TxnRequest& request);
+absl::StatusOr<Outcome> ReadTxn(const mvcc::Store& store, const TxnView& request);
 
 }  // namespace member

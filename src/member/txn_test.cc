@@ -1,6 +1,7 @@
 // Semantics of Put and Txn as clients know them, through the log and as reads of their own.
 #include "member/txn.h"
 
+#include "base/wire.h"
 #include "lease/lessor.h"
 #include "member/errors.h"
 #include "member/fixture_for_test.h"
@@ -56,6 +57,12 @@ pb::Compare Value(const std::string& key, pb::Compare::CompareResult result,
   return compare;
 }
 
+TxnView Decoded(std::string_view bytes) {
+  TxnView view;
+  EXPECT_TRUE(DecodeTxn(bytes, &view));
+  return view;
+}
+
 class TxnTest : public testing::Test {
  protected:
   void SetUp() override { ASSERT_OK(t.StartReady()); }
@@ -81,7 +88,7 @@ class TxnTest : public testing::Test {
     pb::TxnRequest txn;
     *txn.add_compare() = compare;
     // The same on the path of a read and on that of the log.
-    const auto read = ReadTxn(t.member->store(), txn);
+    const auto read = ReadTxn(t.member->store(), Decoded(txn.SerializeAsString()));
     EXPECT_OK(read);
     pb::TxnResponse response;
     EXPECT_TRUE(read.ok() && response.ParseFromString(read->body));
@@ -313,8 +320,9 @@ TEST_F(TxnTest, ReadsOfTheirOwnAreAtOneRevision) {
   *txn.add_success() = RangeOp("a", kToEnd);
   *txn.add_success() = RangeOp("a", kToEnd, 2);
   *txn.add_failure() = RangeOp("b");
-  EXPECT_TRUE(IsReadOnly(txn));
-  ASSERT_OK_AND_ASSIGN(const Outcome outcome, ReadTxn(t.member->store(), txn));
+  EXPECT_TRUE(IsReadOnly(Decoded(txn.SerializeAsString())));
+  ASSERT_OK_AND_ASSIGN(const Outcome outcome,
+                       ReadTxn(t.member->store(), Decoded(txn.SerializeAsString())));
   EXPECT_EQ(outcome.revision, 3);
   pb::TxnResponse response;
   ASSERT_TRUE(response.ParseFromString(outcome.body));
@@ -323,25 +331,26 @@ TEST_F(TxnTest, ReadsOfTheirOwnAreAtOneRevision) {
   EXPECT_EQ(response.responses(0).response_range().header().revision(), 3);
   EXPECT_EQ(response.responses(1).response_range().kvs_size(), 1);
   txn.mutable_success(1)->mutable_request_range()->set_revision(4);
-  EXPECT_EQ(ReadTxn(t.member->store(), txn).status(), mvcc::FutureRevisionError());
+  EXPECT_EQ(ReadTxn(t.member->store(), Decoded(txn.SerializeAsString())).status(),
+            mvcc::FutureRevisionError());
 }
 
 TEST_F(TxnTest, WhatCountsAsARead) {
   pb::TxnRequest txn;
-  EXPECT_TRUE(IsReadOnly(txn));
-  EXPECT_TRUE(IsSerializable(txn));
+  EXPECT_TRUE(IsReadOnly(Decoded(txn.SerializeAsString())));
+  EXPECT_TRUE(IsSerializable(Decoded(txn.SerializeAsString())));
   *txn.add_success() = RangeOp("a");
-  EXPECT_TRUE(IsReadOnly(txn));
-  EXPECT_FALSE(IsSerializable(txn));
+  EXPECT_TRUE(IsReadOnly(Decoded(txn.SerializeAsString())));
+  EXPECT_FALSE(IsSerializable(Decoded(txn.SerializeAsString())));
   txn.mutable_success(0)->mutable_request_range()->set_serializable(true);
-  EXPECT_TRUE(IsSerializable(txn));
+  EXPECT_TRUE(IsSerializable(Decoded(txn.SerializeAsString())));
   *txn.add_failure() = RangeOp("a");
-  EXPECT_FALSE(IsSerializable(txn));
+  EXPECT_FALSE(IsSerializable(Decoded(txn.SerializeAsString())));
   pb::TxnRequest nesting;
   *nesting.add_success() = TxnOp(txn);
-  EXPECT_FALSE(IsReadOnly(nesting));
+  EXPECT_FALSE(IsReadOnly(Decoded(nesting.SerializeAsString())));
   *txn.add_failure() = DeleteOp("a");
-  EXPECT_FALSE(IsReadOnly(txn));
+  EXPECT_FALSE(IsReadOnly(Decoded(txn.SerializeAsString())));
 }
 
 TEST_F(TxnTest, NestsDeeperThanTheLibraryReads) {
@@ -354,11 +363,37 @@ TEST_F(TxnTest, NestsDeeperThanTheLibraryReads) {
   const ApplyResult result = t.Do(RequestKind::kTxn, txn);
   ASSERT_OK(result.status);
   EXPECT_EQ(result.revision, 2);
-  const std::string bytes = txn.SerializeAsString();
-  pb::TxnRequest parsed;
-  EXPECT_TRUE(ParseTxn(bytes, &parsed));
-  EXPECT_EQ(parsed.SerializeAsString(), bytes);
-  EXPECT_FALSE(ParseTxn(std::string_view(bytes).substr(0, bytes.size() - 1), &parsed));
+}
+
+TEST_F(TxnTest, NestingEndsWhereEtcdsParserDoes) {
+  const auto nest = [](const std::string& txn) {
+    std::string op, outer;
+    base::wire::AppendBytes(&op, 4, txn);
+    base::wire::AppendBytes(&outer, 2, op);
+    return outer;
+  };
+  std::string bytes;
+  for (int i = 0; i < 5000; ++i) bytes = nest(bytes);
+  TxnView view;
+  EXPECT_TRUE(DecodeTxn(bytes, &view));
+  EXPECT_FALSE(DecodeTxn(nest(bytes), &view));
+  EXPECT_FALSE(DecodeTxn(bytes.substr(0, bytes.size() - 1), &view));
+  // Groups of an unknown field 15, within each other.
+  const auto groups = [](size_t n) { return std::string(n, '\x7b') + std::string(n, '\x7c'); };
+  EXPECT_TRUE(DecodeTxn(groups(10000), &view));
+  EXPECT_FALSE(DecodeTxn(groups(500000), &view));
+}
+
+TEST_F(TxnTest, AnOperationSentTwiceIsMergedAndAnotherReplacesIt) {
+  std::string bytes;
+  const std::string key = PutOp("k", "").SerializeAsString();
+  const std::string value = PutOp("", "v").SerializeAsString();
+  base::wire::AppendBytes(&bytes, 2, key + value);
+  base::wire::AppendBytes(&bytes, 3, key + RangeOp("r").SerializeAsString() + value);
+  const TxnView view = Decoded(bytes);
+  EXPECT_EQ(std::get<PutView>(view.success.at(0)).key, "k");
+  EXPECT_EQ(std::get<PutView>(view.success.at(0)).value, "v");
+  EXPECT_EQ(std::get<PutView>(view.failure.at(0)).key, "");
 }
 
 TEST_F(TxnTest, FieldsOfAnotherTypeAreUnknown) {
@@ -401,20 +436,18 @@ TEST_F(TxnTest, MalformedRequestsAreNone) {
   request.set_max_create_revision(4);
   const std::string bytes = request.SerializeAsString();
   ASSERT_TRUE(DecodeRange(bytes, &range));
-  const mvcc::RangeQuery want = ToQuery(request);
-  for (const mvcc::RangeQuery& query : {range.query, want}) {
-    EXPECT_EQ(query.key, "k");
-    EXPECT_EQ(query.range_end, "z");
-    EXPECT_EQ(query.limit, 5);
-    EXPECT_EQ(query.revision, -1);
-    EXPECT_EQ(query.sort_order, mvcc::SortOrder::kDescend);
-    EXPECT_EQ(query.sort_target, mvcc::SortTarget::kValue);
-    EXPECT_TRUE(query.keys_only && query.count_only);
-    EXPECT_EQ(query.min_mod_revision, 1);
-    EXPECT_EQ(query.max_mod_revision, 2);
-    EXPECT_EQ(query.min_create_revision, 3);
-    EXPECT_EQ(query.max_create_revision, 4);
-  }
+  const mvcc::RangeQuery& query = range.query;
+  EXPECT_EQ(query.key, "k");
+  EXPECT_EQ(query.range_end, "z");
+  EXPECT_EQ(query.limit, 5);
+  EXPECT_EQ(query.revision, -1);
+  EXPECT_EQ(query.sort_order, mvcc::SortOrder::kDescend);
+  EXPECT_EQ(query.sort_target, mvcc::SortTarget::kValue);
+  EXPECT_TRUE(query.keys_only && query.count_only);
+  EXPECT_EQ(query.min_mod_revision, 1);
+  EXPECT_EQ(query.max_mod_revision, 2);
+  EXPECT_EQ(query.min_create_revision, 3);
+  EXPECT_EQ(query.max_create_revision, 4);
   EXPECT_TRUE(range.serializable);
 }
 
