@@ -47,6 +47,10 @@ struct Http2Options {
   // streams, sooner than 2 h) is a strike; the third gets GOAWAY ENHANCE_YOUR_CALM
   // "too_many_pings". Zero or less: no enforcement.
   base::Duration client_ping_interval_min = std::chrono::seconds(5);
+  // gRPC clients size their windows by a ping after whatever data comes, one at a time: a round
+  // trip more for each small answer. Such a ping is acknowledged no sooner than this after the last
+  // one, unless enough data is sent for the window to matter. Zero: always at once.
+  base::Duration probe_ack_interval = std::chrono::milliseconds(100);
   // The server pings a connection that was silent for this long and closes it without an answer in
   // time; 0 disables.
   base::Duration keepalive_interval = std::chrono::hours(2);

@@ -20,6 +20,8 @@ constexpr uint32_t kDefaultWindowBytes = 65535;
 constexpr size_t kFieldOverheadBytes = 32;  // RFC 9113 section 10.5.1
 constexpr base::Duration kIdlePingIntervalMin = std::chrono::hours(2);
 constexpr int kPingStrikesMax = 2;
+// A client widens its window when two thirds of it arrive within one ping: less tells it nothing.
+constexpr uint64_t kProbeBytes = kDefaultWindowBytes / 2;
 
 uint8_t* Bytes(std::string_view view) {
   return reinterpret_cast<uint8_t*>(const_cast<char*>(view.data()));
@@ -121,7 +123,7 @@ struct Http2Session::Callbacks {
         }
         return 0;
       case NGHTTP2_PING:
-        if ((frame->hd.flags & NGHTTP2_FLAG_ACK) == 0) self->OnPing();
+        if ((frame->hd.flags & NGHTTP2_FLAG_ACK) == 0) self->OnPing(frame->ping.opaque_data);
         return 0;
       default:
         return 0;
@@ -169,6 +171,7 @@ struct Http2Session::Callbacks {
     output.Append({reinterpret_cast<const char*>(frame_header), 9});
     static_cast<Http2StreamImpl*>(source->ptr)->MoveTo(&output, length);
     self->ping_strikes_reset_ = true;
+    self->data_bytes_since_ack_ += length;
     self->guard_.OnSent();
     return 0;
   }
@@ -201,6 +204,7 @@ Http2Session::Http2Session(ProtocolHost& host, const Http2Options& options, Grpc
   nghttp2_option* option = nullptr;
   CHECK_OP(nghttp2_option_new(&option), ==, 0);
   nghttp2_option_set_no_auto_window_update(option, 1);
+  nghttp2_option_set_no_auto_ping_ack(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
   // The head is checked here (OnHeader): nghttp2 refuses authorities such as the path of a unix
   // socket, which clients of unix listeners do send.
@@ -275,8 +279,12 @@ void Http2Session::Produce() {
       const uint8_t* data = nullptr;
       const ssize_t n = nghttp2_session_mem_send(session_, &data);
       if (n < 0) return host_.Abort();
-      if (n == 0) break;
-      output.Append({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
+      if (n > 0) output.Append({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
+      if (unacked_ping_.has_value() && data_bytes_since_ack_ >= kProbeBytes) {
+        AckPing();
+      } else if (n == 0) {
+        break;
+      }
     }
     if (drained_.empty()) break;
     TellDrained();
@@ -310,6 +318,7 @@ void Http2Session::OnClosed() {
   if (closed_) return;
   closed_ = true;
   host_.loop().Cancel(&timer_);
+  host_.loop().Cancel(&ack_timer_);
   while (!streams_.empty()) ReleaseStream(streams_.back().get(), kHttp2Cancel);
 }
 
@@ -452,7 +461,36 @@ void Http2Session::OnRemoteEnd(Http2StreamImpl* stream) {
   if (stream->consumer_ != nullptr) stream->consumer_->OnStreamEnd();
 }
 
-void Http2Session::OnPing() {
+void Http2Session::OnPing(const uint8_t* payload) {
+  if (closed_) return;
+  AckPing();  // a second ping is no probe, and both are answered now
+  auto& kept = unacked_ping_.emplace();
+  std::copy_n(payload, kept.size(), kept.begin());
+  const base::Duration early = next_probe_ack_ - host_.loop().Now();
+  if (early > base::Duration::zero() && data_bytes_since_ack_ > 0 &&
+      data_bytes_since_ack_ < kProbeBytes) {
+    ack_timer_ = host_.loop().RunAfter(early, [this] {
+      AckPing();
+      host_.WantFlush();
+    });
+  } else {
+    AckPing();
+  }
+  CountPingStrike();
+}
+
+void Http2Session::AckPing() {
+  if (!unacked_ping_.has_value()) return;
+  if (nghttp2_submit_ping(session_, NGHTTP2_FLAG_ACK, unacked_ping_->data()) != 0) {
+    Terminate(kHttp2EnhanceYourCalm, "too_many_pings");  // it does not read their answers
+  }
+  unacked_ping_.reset();
+  host_.loop().Cancel(&ack_timer_);
+  next_probe_ack_ = host_.loop().Now() + options_.probe_ack_interval;
+  data_bytes_since_ack_ = 0;
+}
+
+void Http2Session::CountPingStrike() {
   if (options_.client_ping_interval_min <= base::Duration::zero()) return;
   const base::Duration now = host_.loop().Now();
   const base::Duration since = client_pinged_ ? now - last_client_ping_ : base::Duration::max();

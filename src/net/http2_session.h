@@ -5,9 +5,11 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include <array>
 #include <cstdint>
 #include <deque>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -114,7 +116,10 @@ class Http2Session final : public Protocol {
   // them may come in one read.
   bool AnswersWait() const;
   void StartWaiting();
-  void OnPing();
+  void OnPing(const uint8_t* payload);
+  // Acknowledges the ping that waits for it, if one does.
+  void AckPing();
+  void CountPingStrike();
   // GOAWAY with a reason, then close.
   void Terminate(uint32_t error_code, std::string_view reason);
   void CloseIfDone();
@@ -145,6 +150,10 @@ class Http2Session final : public Protocol {
   bool client_pinged_ = false;
   bool ping_strikes_reset_ = true;  // we sent HEADERS or DATA since the last ping
   int ping_strikes_ = 0;
+  std::optional<std::array<uint8_t, 8>> unacked_ping_;  // its payload
+  TimerId ack_timer_;
+  base::Duration next_probe_ack_{};
+  uint64_t data_bytes_since_ack_ = 0;
 
   std::deque<int32_t> waiting_;   // streams whose plain HTTP request is not handled yet
   std::vector<int32_t> drained_;  // streams to be told at the end of Produce

@@ -364,6 +364,59 @@ TEST_F(Http2, ForgivesPingsBetweenResponses) {
   EXPECT_FALSE(client_->goaway);
 }
 
+class Http2Probes : public Http2 {
+ protected:
+  void Begin(base::Duration interval) {
+    options_.probe_ack_interval = interval;
+    client_->Open(GrpcHead(), "", false);
+    Exchange();
+    const Header status[] = {{":status", "200"}};
+    grpc_.last->SendHeaders(status, true, false);
+    Answer(10);
+    ASSERT_EQ(AcksAfterPing(), 1);
+  }
+  void Answer(size_t bytes) {
+    grpc_.last->Write(Piece(std::string(bytes, 'x')));
+    Exchange();
+  }
+  int AcksAfterPing() {
+    client_->Ping();
+    Exchange();
+    return client_->pings;
+  }
+};
+
+TEST_F(Http2Probes, WaitUntilTheWindowMatters) {
+  Begin(std::chrono::hours(1));
+  Answer(10000);
+  EXPECT_EQ(AcksAfterPing(), 1);
+  Answer(10000);
+  EXPECT_EQ(client_->pings, 1);
+  Answer(15000);
+  EXPECT_EQ(client_->pings, 2);
+  Answer(40000);
+  EXPECT_EQ(AcksAfterPing(), 3);
+}
+
+TEST_F(Http2Probes, HoldUpNoOtherPing) {
+  Begin(std::chrono::hours(1));
+  EXPECT_EQ(AcksAfterPing(), 2);  // after no data
+  Answer(10);
+  EXPECT_EQ(AcksAfterPing(), 2);
+  EXPECT_EQ(AcksAfterPing(), 4);
+}
+
+TEST_F(Http2Probes, AreAnsweredWhenNothingFollows) {
+  Begin(std::chrono::milliseconds(50));
+  Answer(10);
+  AcksAfterPing();
+  for (int i = 0; i < 1000 && client_->pings < 2; ++i) {
+    host_->Turn(std::chrono::milliseconds(5));
+    Exchange();
+  }
+  EXPECT_EQ(client_->pings, 2);
+}
+
 TEST_F(Http2, PingsASilentClientAndGivesUp) {
   options_.keepalive_interval = std::chrono::milliseconds(2);
   options_.keepalive_timeout = std::chrono::milliseconds(2);
