@@ -49,6 +49,9 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   grpc_options.partial_bytes_max =
       std::max(grpc_options.partial_bytes_max, 2 * uint64_t{grpc_options.receive_bytes_max});
   grpc_options.on_start = [this](rpc::Call& call) { return OnStart(call); };
+  grpc_options.on_traffic = [this](const rpc::MethodInfo& method, const rpc::Traffic& traffic) {
+    server_metrics_.OnTraffic(method, traffic);
+  };
   grpc_options.on_end = [this](const rpc::CallSummary& summary) {
     server_metrics_.OnCallEnd(summary);
     if (summary.method.kind != rpc::MethodKind::kUnary) return;
@@ -57,8 +60,8 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
       ENGRAM_LOG(slow ? base::LogLevel::kWarn : base::LogLevel::kDebug, "", "request stats",
                  {"response type", summary.method.path},
                  {"time spent", base::DurationText(summary.took)},
-                 {"request size", summary.payload_bytes_received},
-                 {"response size", summary.payload_bytes_sent});
+                 {"request size", summary.traffic.payload_bytes_received},
+                 {"response size", summary.traffic.payload_bytes_sent});
     }
   };
   grpc_ = std::make_unique<rpc::Server>(std::move(grpc_options));

@@ -485,14 +485,19 @@ void ServerMetrics::OnCallStart(rpc::Call& call) {
   last.counters[method.unary ? 1 : 0]->Increment();
 }
 
+void ServerMetrics::OnTraffic(const rpc::MethodInfo& info, const rpc::Traffic& traffic) {
+  const Impl::Method& method = impl_->methods[info.index];
+  method.received->Increment(static_cast<double>(traffic.messages_received));
+  method.sent->Increment(static_cast<double>(traffic.messages_sent));
+  impl_->received_bytes.Increment(static_cast<double>(traffic.payload_bytes_received));
+  impl_->sent_bytes.Increment(static_cast<double>(traffic.payload_bytes_sent));
+}
+
 void ServerMetrics::OnCallEnd(const rpc::CallSummary& summary) {
   const Impl::Method& method = impl_->methods[summary.method.index];
   const auto code = static_cast<size_t>(summary.code);
   if (code < method.handled.size()) method.handled[code]->Increment();
-  method.received->Increment(static_cast<double>(summary.messages_received));
-  method.sent->Increment(static_cast<double>(summary.messages_sent));
-  impl_->received_bytes.Increment(static_cast<double>(summary.payload_bytes_received));
-  impl_->sent_bytes.Increment(static_cast<double>(summary.payload_bytes_sent));
+  OnTraffic(summary.method, summary.traffic);
   if (method.handling != nullptr) method.handling->Observe(Seconds(summary.took));
   if (method.request != nullptr) method.request->Observe(Seconds(summary.took));
   if (method.duration != nullptr) method.duration->Observe(Seconds(summary.took));

@@ -42,6 +42,7 @@ class ServerMetrics final : public member::MemberObserver {
 
   // Interceptors.
   void OnCallStart(rpc::Call& call);
+  void OnTraffic(const rpc::MethodInfo& info, const rpc::Traffic& traffic);
   void OnCallEnd(const rpc::CallSummary& summary);
   void OnHealth(bool success);
   void OnCheck(std::string_view type, std::string_view name, bool success);

@@ -52,8 +52,9 @@ void CallBase::SetTimeout(base::Duration timeout) {
 
 void CallBase::DeliverMessage(std::string_view payload) {
   if (done_) return;
-  ++messages_received_;
-  bytes_received_ += payload.size();
+  ReportTrafficSoon();
+  ++traffic_.messages_received;
+  traffic_.payload_bytes_received += payload.size();
   if (!takes_one_message()) {
     if (receiver_ != nullptr) receiver_->OnMessage(payload);
     return;
@@ -75,10 +76,10 @@ void CallBase::DeliverHalfClose() {
 void CallBase::End(absl::StatusCode code) {
   done_ = true;
   loop_->Cancel(&deadline_timer_);
+  loop_->Cancel(&traffic_timer_);
   on_writable_ = nullptr;
   if (started_ && server_->options.on_end) {
-    server_->options.on_end(CallSummary{*method_, code, messages_received_, messages_sent_,
-                                        bytes_received_, bytes_sent_, loop_->Now() - started_at_});
+    server_->options.on_end(CallSummary{*method_, code, traffic_, loop_->Now() - started_at_});
   }
   if (receiver_ != nullptr) {
     // Its functions may be on the stack.
@@ -104,9 +105,19 @@ bool CallBase::CountSent(uint64_t payload_bytes) {
                        server_->options.send_bytes_max));
     return false;
   }
-  ++messages_sent_;
-  bytes_sent_ += payload_bytes;
+  ReportTrafficSoon();
+  ++traffic_.messages_sent;
+  traffic_.payload_bytes_sent += payload_bytes;
   return true;
+}
+
+void CallBase::ReportTrafficSoon() {
+  if (method_->kind == MethodKind::kUnary || !server_->options.on_traffic) return;
+  if (traffic_.messages_received + traffic_.messages_sent > 0) return;  // the timer runs
+  traffic_timer_ = loop_->RunAfter(std::chrono::seconds(1), [this, weak = weak_from_this()] {
+    if (const auto alive = weak.lock())
+      server_->options.on_traffic(*method_, std::exchange(traffic_, {}));
+  });
 }
 
 void CallBase::Send(Message message) {

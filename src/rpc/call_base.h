@@ -86,6 +86,8 @@ class CallBase : public Call {
   void FinishTransport(absl::StatusCode code, std::string_view text);
   // Counts a message; false when it is too large, and the call ended for that.
   bool CountSent(uint64_t payload_bytes);
+  // Called before a message is counted.
+  void ReportTrafficSoon();
 
   bool started_ = false;  // on_start was called
   bool paused_ = false;
@@ -95,10 +97,8 @@ class CallBase : public Call {
   absl::AnyInvocable<void()> on_writable_;
   std::unique_ptr<absl::Status> cancelled_;  // why, once cancelled
   net::TimerId deadline_timer_;
-  uint64_t messages_received_ = 0;
-  uint64_t messages_sent_ = 0;
-  uint64_t bytes_received_ = 0;
-  uint64_t bytes_sent_ = 0;
+  Traffic traffic_;
+  net::TimerId traffic_timer_;
   uint64_t part_bytes_left_ = 0;  // of the message that is sent in parts
 };
 

@@ -256,7 +256,7 @@ void Http2Call::OnStreamClosed(uint32_t) {
   const auto keep = std::move(self_);
   DropHeld();
   stream_ = nullptr;
-  Cancel(absl::CancelledError("context canceled"));
+  if (!done()) Cancel(absl::CancelledError("context canceled"));
 }
 
 // --- the response ---

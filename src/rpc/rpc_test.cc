@@ -88,8 +88,8 @@ class Rpc : public testing::Test {
     };
     options.on_end = [this](const CallSummary& summary) {
       ended_.push_back(summary.code);
-      bytes_in_ += summary.payload_bytes_received;
-      bytes_out_ += summary.payload_bytes_sent;
+      bytes_in_ += summary.traffic.payload_bytes_received;
+      bytes_out_ += summary.traffic.payload_bytes_sent;
     };
     server_ = std::make_unique<Server>(std::move(options));
     server_->RegisterUnary("/s.S/Echo", [](CallPtr call, std::string_view request) {

@@ -22,14 +22,19 @@
 
 namespace rpc {
 
+// What passed on a call since it was last reported.
+struct Traffic {
+  uint64_t messages_received = 0;
+  uint64_t messages_sent = 0;
+  uint64_t payload_bytes_received = 0;  // protobuf bytes, without framing
+  uint64_t payload_bytes_sent = 0;
+};
+
 // What is known of a call that ended; for metrics. Valid during the callback.
 struct CallSummary {
   const MethodInfo& method;
   absl::StatusCode code;
-  uint64_t messages_received;
-  uint64_t messages_sent;
-  uint64_t payload_bytes_received;  // protobuf bytes, without framing
-  uint64_t payload_bytes_sent;
+  Traffic traffic;  // what on_traffic has not told: of a unary call, all
   base::Duration took;
 };
 
@@ -46,6 +51,8 @@ struct ServerOptions {
   absl::AnyInvocable<absl::Status(Call&) const> on_start;
   // Called once for each call for which on_start was called.
   absl::AnyInvocable<void(const CallSummary&) const> on_end;
+  // Called for an open stream within a second of a message: a watch lasts for days.
+  absl::AnyInvocable<void(const MethodInfo&, const Traffic&) const> on_traffic;
 };
 
 // The request, valid during the call. The call may be finished later.
