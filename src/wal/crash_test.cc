@@ -333,8 +333,9 @@ TEST(Crash, RandomLivesEndInPowerCuts) {
 TEST(Crash, OneSaveIsOneWriteAndOneSync) {
   test_support::MemoryFiles disk;
   ASSERT_OK_AND_ASSIGN(const auto log, Log::Create(disk, "/wal", kTestMetadata, kOptions));
+  ASSERT_OK(SaveRange(log.get(), 1, 1, 1, 300));  // the first also writes zeros ahead
   const auto before = disk.counters();
-  ASSERT_OK(SaveRange(log.get(), 1, 5, 1, 300));
+  ASSERT_OK(SaveRange(log.get(), 2, 5, 1, 300));
   const auto after = disk.counters();
   EXPECT_EQ(after[Operation::kWrite] - before[Operation::kWrite], 1U);
   EXPECT_EQ(after[Operation::kSync] - before[Operation::kSync], 1U);

@@ -200,9 +200,7 @@ absl::StatusOr<Log::NextFile> Log::TakeNextFile() {
   return made;
 }
 
-// Allocated, not filled with zeros: writing over zeros instead of unwritten extents was measured to
-// make an fdatasync of 320 bytes faster by 8 % on ext4, which does not pay for writing everything
-// twice.
+// Allocated, not filled with zeros: that pays only ahead of small writes (SegmentWriter::Write).
 absl::StatusOr<std::unique_ptr<base::File>> Log::MakeNextFile(const std::string& path) const {
   ASSIGN_OR_RETURN(
       auto file,

@@ -18,6 +18,9 @@ constexpr size_t kBufferKeptBytesMax = 4U << 20;
 // for their blocks anyway.
 constexpr uint64_t kFillBytes = 256U << 10;
 constexpr size_t kSmallWriteBytes = 32U << 10;
+// Linux caches a write in units (folios) as large as it is, and every later write and sync within
+// one walks all of its blocks.
+constexpr uint64_t kFillPieceBytes = 16U << 10;
 // Length field, and the record's tags and numbers up to its data.
 constexpr size_t kRecordHeadBytesMax = kAlignment + 32;
 
@@ -66,19 +69,26 @@ void SegmentWriter::Append(RecordType type, std::string_view head, std::string_v
 
 void SegmentWriter::AppendCrc() { Append(RecordType::kCrc, {}); }
 
-size_t SegmentWriter::ZerosAhead() const {
-  if (buffer_.size() > kSmallWriteBytes || appended_ <= filled_) return 0;
+absl::Status SegmentWriter::FillAhead() {
+  static constexpr char kZeros[kFillPieceBytes] = {};
+  if (appended_ <= filled_) return absl::OkStatus();
+  filled_ = appended_;
+  if (buffer_.size() > kSmallWriteBytes) return absl::OkStatus();
   const uint64_t end = std::min((appended_ / kFillBytes + 1) * kFillBytes, file_bytes_);
-  return end > appended_ ? end - appended_ : 0;
+  while (filled_ < end) {
+    const uint64_t bytes = std::min(kFillPieceBytes - filled_ % kFillPieceBytes, end - filled_);
+    RETURN_IF_ERROR(file_->WriteAt(filled_, {kZeros, bytes}));
+    filled_ += bytes;
+  }
+  return absl::OkStatus();
 }
 
 absl::Status SegmentWriter::Write() {
   if (!failure_.ok()) return failure_;
   if (buffer_.empty()) return absl::OkStatus();
-  buffer_.append(ZerosAhead(), '\0');
+  if (absl::Status status = FillAhead(); !status.ok()) return Fail(std::move(status));
   if (absl::Status status = file_->WriteAt(written_, buffer_); !status.ok())
     return Fail(std::move(status));
-  filled_ = std::max(filled_, written_ + buffer_.size());
   written_ = appended_;
   CheckPositions();
   buffer_.clear();

@@ -24,8 +24,8 @@ class SegmentWriter {
   // Buffers a CRC record that states the running value.
   void AppendCrc();
 
-  // Writes all appended records with one call to the file. Now and then a small write takes zeros
-  // behind the records along: an allocated block that was never written costs a sync twice the
+  // Writes all appended records with one call to the file. Now and then zeros are written
+  // ahead of small ones: an allocated block that was never written costs a sync twice the
   // time, since the file system has to note that it now holds something. The first failure of
   // Write, Sync or Finish is final and returned ever after.
   absl::Status Write();
@@ -47,7 +47,7 @@ class SegmentWriter {
 
  private:
   absl::Status Fail(absl::Status status);
-  size_t ZerosAhead() const;
+  absl::Status FillAhead();
   void CheckPositions() const;
 
   std::unique_ptr<base::File> file_;
