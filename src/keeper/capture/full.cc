@@ -60,8 +60,11 @@ absl::Status ShrinkGently(base::Files& files, base::Clock& clock, const std::str
   return absl::OkStatus();
 }
 
+bool IsUrgent(const FullOptions& options) {
+  return !options.bytes_per_second.has_value() && options.urgent && options.urgent();
+}
+
 Pace MakePace(base::Clock& clock, client::Client& member, const FullOptions& options) {
-  if (options.bytes_per_second.has_value()) return Pace(clock, Sleep, *options.bytes_per_second);
   return Pace(
       clock, Sleep,
       [&member]() -> absl::StatusOr<MemberLoad> {
@@ -69,7 +72,7 @@ Pace MakePace(base::Clock& clock, client::Client& member, const FullOptions& opt
                          member.Call(client::kStatus, {}, {.timeout = kLookTimeout}));
         return MemberLoad{.raft_index = status.raftindex(), .db_bytes = status.dbsize()};
       },
-      options.open_max);
+      IsUrgent(options) ? 0 : options.bytes_per_second, options.open_max);
 }
 
 // Seals a file while it is written by the owner's thread, which has enough to do with receiving it:
@@ -172,7 +175,7 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
              // The view was pinned before the first byte left.
              if (!first_byte.has_value()) first_byte = clock.Wall();
              sealing.Grow(progress.received_bytes);
-             pace.At(progress.received_bytes);
+             if (!IsUrgent(options)) pace.At(progress.received_bytes);
              full.yielded |= yields && pace.bytes_per_second() > 0;
              if (options.on_progress) {
                options.on_progress(progress.received_bytes, progress.remaining_bytes);

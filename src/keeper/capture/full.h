@@ -18,6 +18,9 @@
 
 namespace capture {
 
+// How long a snapshot that yields may stay open: the db grows meanwhile.
+inline constexpr base::Duration kOpenMax = std::chrono::minutes(5);
+
 struct FullOptions {
   // Where the snapshot lies while it is examined: a folder of the keeper's own (0700). It is
   // removed in every case, and by the next full after a crash.
@@ -30,7 +33,9 @@ struct FullOptions {
   // Of the download; 0: as fast as it comes; nothing: it yields to those who write (pace.h).
   std::optional<uint64_t> bytes_per_second = 0;
   // Where it yields, so long the snapshot may stay open; above 0.
-  base::Duration open_max = std::chrono::minutes(2);
+  base::Duration open_max = kOpenMax;
+  // Asked between the pieces; from its first yes on the download yields no more.
+  std::function<bool()> urgent = {};
   // Told of the bytes received and those still to come, from the calling thread.
   std::function<void(uint64_t received, uint64_t remaining)> on_progress = {};
   // Asked before the download and between its pieces, which wait for the answer; an error gives it

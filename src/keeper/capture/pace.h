@@ -1,6 +1,7 @@
 // How fast a snapshot is read. To send one costs a member: its puts take the longer, the faster it
 // goes. A snapshot that stays open costs it too: no page that is freed meanwhile is used again, and
-// the db grows. One thread for each Pace.
+// the db grows; and an etcd that defragments, or maps its grown file anew, serves nobody until the
+// snapshot has ended. One thread for each Pace.
 #pragma once
 
 #include <cstdint>
@@ -28,28 +29,31 @@ class Pace {
   using Wait = std::function<void(base::Duration)>;
   using Look = std::function<absl::StatusOr<MemberLoad>()>;
 
-  // One rate from begin to end; 0: as fast as it comes.
-  Pace(base::Clock& clock, Wait wait, uint64_t bytes_per_second);
-  // Yields to those who write: looks at once, a moment later, and then each second. While a look
-  // has no answer the rate stays what it was, at first as fast as it comes.
-  Pace(base::Clock& clock, Wait wait, Look look, base::Duration open_max);
+  // With `fixed`, that rate; 0: as fast as it comes. Without, it yields to those who write: looks
+  // at once and a moment later. Then it looks each second. A member that leaves a look waiting
+  // (DeadlineExceeded) may itself wait for this snapshot: no limit holds until it answers again.
+  // After another error the rate stays what it was, at first as fast as it comes.
+  Pace(base::Clock& clock, Wait wait, Look look, std::optional<uint64_t> fixed,
+       base::Duration open_max);
 
   // Called when so many bytes have come, all together; waits for what is due.
   void At(uint64_t received_bytes);
   // In force now; 0: as fast as it comes.
-  uint64_t bytes_per_second() const { return rate_; }
+  uint64_t bytes_per_second() const { return member_waits_ ? 0 : rate_; }
 
  private:
   void LookAgain();
 
   base::Clock& clock_;
   const Wait wait_;
-  const Look look_;  // none: the rate is fixed
-  const base::Duration open_max_{0};
-  uint64_t rate_ = 0;
+  const Look look_;
+  const std::optional<uint64_t> fixed_;
+  const base::Duration open_max_;
+  uint64_t rate_;
+  bool member_waits_ = false;
   std::optional<MemberLoad> load_;  // at the last look that had an answer
   base::Duration load_at_{0};
-  base::Duration looked_at_{0};
+  base::Duration next_look_{0};
   uint64_t received_bytes_ = 0;
   base::Duration next_{0};  // when the next bytes are due
 };

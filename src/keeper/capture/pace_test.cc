@@ -12,13 +12,14 @@ using std::chrono::minutes;
 using std::chrono::seconds;
 
 constexpr uint64_t kMiB = uint64_t{1} << 20;
+constexpr uint64_t kSlowest = kMiB * 5 / 4;
 
 TEST(YieldingRateTest, OnlyWritersAreYieldedTo) {
   EXPECT_EQ(YieldingRate(0, int64_t{400} << 20, minutes(2)), 0u);
   EXPECT_EQ(YieldingRate(19, int64_t{400} << 20, minutes(2)), 0u);
-  EXPECT_EQ(YieldingRate(20, int64_t{300} << 20, minutes(2)), 3 * kMiB);
-  EXPECT_EQ(YieldingRate(1e6, 0, minutes(2)), 3 * kMiB);
-  EXPECT_EQ(YieldingRate(1e6, -1, minutes(2)), 3 * kMiB);
+  EXPECT_EQ(YieldingRate(20, int64_t{100} << 20, minutes(2)), kSlowest);
+  EXPECT_EQ(YieldingRate(1e6, 0, minutes(2)), kSlowest);
+  EXPECT_EQ(YieldingRate(1e6, -1, minutes(2)), kSlowest);
 }
 
 TEST(YieldingRateTest, NoSnapshotStaysOpenLong) {
@@ -63,15 +64,15 @@ class PaceTest : public testing::Test, public base::Clock {
 };
 
 TEST_F(PaceTest, AFixedRateIsKept) {
-  Pace pace(*this, Waits(), 8 * kMiB);
+  Pace pace(*this, Waits(), Looks(), 8 * kMiB, minutes(2));
   EXPECT_EQ(Mebibyte(pace), milliseconds(125));
   EXPECT_EQ(Mebibyte(pace), milliseconds(125));
-  Pace unlimited(*this, Waits(), 0);
+  Pace unlimited(*this, Waits(), Looks(), 0, minutes(2));
   EXPECT_EQ(Mebibyte(unlimited), seconds(0));
 }
 
 TEST_F(PaceTest, WhatAPauseHeldUpDoesNotComeInABurst) {
-  Pace pace(*this, Waits(), 8 * kMiB);
+  Pace pace(*this, Waits(), Looks(), 8 * kMiB, minutes(2));
   Mebibyte(pace);
   Pass(seconds(30));
   EXPECT_EQ(Mebibyte(pace), milliseconds(75));
@@ -79,24 +80,24 @@ TEST_F(PaceTest, WhatAPauseHeldUpDoesNotComeInABurst) {
 }
 
 TEST_F(PaceTest, NobodyWritesAndNobodyIsWaitedFor) {
-  Pace pace(*this, Waits(), Looks(), minutes(2));
+  Pace pace(*this, Waits(), Looks(), std::nullopt, minutes(2));
   EXPECT_EQ(pace.bytes_per_second(), 0u);
   EXPECT_EQ(Mebibyte(pace), seconds(0));
 }
 
 TEST_F(PaceTest, YieldsFromTheBeginningToWhoWrites) {
   entries_per_second_ = 500;
-  Pace pace(*this, Waits(), Looks(), minutes(2));
-  EXPECT_EQ(pace.bytes_per_second(), 3 * kMiB);
-  EXPECT_EQ(std::chrono::round<milliseconds>(Mebibyte(pace)), milliseconds(333));
+  Pace pace(*this, Waits(), Looks(), std::nullopt, minutes(2));
+  EXPECT_EQ(pace.bytes_per_second(), kSlowest);
+  EXPECT_EQ(std::chrono::round<milliseconds>(Mebibyte(pace)), milliseconds(800));
 }
 
 TEST_F(PaceTest, FollowsWritersThatComeAndGo) {
-  Pace pace(*this, Waits(), Looks(), minutes(2));
+  Pace pace(*this, Waits(), Looks(), std::nullopt, minutes(2));
   entries_per_second_ = 500;
   Pass(seconds(1));
   Mebibyte(pace);
-  EXPECT_EQ(pace.bytes_per_second(), 3 * kMiB);
+  EXPECT_EQ(pace.bytes_per_second(), kSlowest);
   entries_per_second_ = 0;
   Pass(seconds(1));
   Mebibyte(pace);  // the second before had half of them
@@ -106,18 +107,31 @@ TEST_F(PaceTest, FollowsWritersThatComeAndGo) {
   EXPECT_LE(looks_, 6);
 }
 
-TEST_F(PaceTest, AMemberThatDoesNotAnswerKeepsItsPace) {
+TEST_F(PaceTest, NoLimitHoldsWhileTheMemberWaits) {
   entries_per_second_ = 500;
-  Pace pace(*this, Waits(), Looks(), minutes(2));
+  for (const auto fixed : {std::optional<uint64_t>(), std::optional(kSlowest)}) {
+    Pace pace(*this, Waits(), Looks(), fixed, minutes(2));
+    unreachable_ = absl::DeadlineExceededError("it defragments");
+    Pass(seconds(1));
+    EXPECT_EQ(Mebibyte(pace), seconds(0));
+    unreachable_ = absl::OkStatus();
+    Pass(seconds(10));
+    EXPECT_EQ(Mebibyte(pace), milliseconds(750));
+  }
+}
+
+TEST_F(PaceTest, AMemberThatCannotBeAskedKeepsItsPace) {
+  entries_per_second_ = 500;
+  Pace pace(*this, Waits(), Looks(), std::nullopt, minutes(2));
   unreachable_ = absl::UnavailableError("no answer");
   Pass(seconds(1));
   Mebibyte(pace);
-  EXPECT_EQ(pace.bytes_per_second(), 3 * kMiB);
+  EXPECT_EQ(pace.bytes_per_second(), kSlowest);
   unreachable_ = absl::OkStatus();
   index_ = 3;  // another member, or this one restored
   Pass(seconds(1));
   Mebibyte(pace);
-  EXPECT_EQ(pace.bytes_per_second(), 3 * kMiB);
+  EXPECT_EQ(pace.bytes_per_second(), kSlowest);
 }
 
 }  // namespace

@@ -8,20 +8,20 @@ namespace {
 
 class SyncingSink final : public vault::Sink {
  public:
-  SyncingSink(base::File& file, uint64_t every_bytes) : file_(file), every_bytes_(every_bytes) {}
+  SyncingSink(base::File& file, uint64_t every_bytes)
+      : file_(file), sink_(file), every_bytes_(every_bytes) {}
   absl::Status Write(std::string_view data) override {
-    RETURN_IF_ERROR(file_.WriteAt(written_, data));
-    written_ += data.size();
-    if (every_bytes_ == 0 || written_ - synced_ < every_bytes_) return absl::OkStatus();
-    synced_ = written_;
+    RETURN_IF_ERROR(sink_.Write(data));
+    if (every_bytes_ == 0 || sink_.offset() - synced_ < every_bytes_) return absl::OkStatus();
+    synced_ = sink_.offset();
     return file_.Sync();
   }
-  absl::Status Finish() override { return absl::OkStatus(); }
+  absl::Status Finish() override { return sink_.Finish(); }
 
  private:
   base::File& file_;
+  vault::FileSink sink_;
   const uint64_t every_bytes_;
-  uint64_t written_ = 0;
   uint64_t synced_ = 0;
 };
 

@@ -3,6 +3,7 @@
 // at a time runs; Run() takes a thread until Stop().
 #pragma once
 
+#include <atomic>
 #include <condition_variable>
 #include <functional>
 #include <map>
@@ -149,6 +150,7 @@ class Guard final : private capture::ArchiveSink {
                    const std::string& source, catalog::Object* object);
   absl::Status ProveByRpc(const capture::Full& full, catalog::Object* object);
   void RunArchive();
+  void RunHeads();
   void RunSchedule();
   void RunRetention();
   absl::StatusOr<RetentionRun> PruneOnce();
@@ -187,6 +189,9 @@ class Guard final : private capture::ArchiveSink {
   ClockWatch clock_watch_;
   bool watches_clock_ = false;  // Run() does
 
+  // The archive stands still until a full is taken, and the next compaction would overtake a slow
+  // one.
+  std::atomic<bool> closing_hole_ = false;
   std::mutex backup_mutex_;   // held while a full is taken; taken before the others
   std::mutex history_mutex_;  // held while it is decided which history it is; before mutex_
   std::mutex mutex_;          // of what follows

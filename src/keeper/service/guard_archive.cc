@@ -67,7 +67,9 @@ void Guard::RunArchive() {
       case capture::ArchiveEnd::Why::kStopped:  // because another timeline was entered
         break;
       case capture::ArchiveEnd::Why::kCompacted:
+        closing_hole_ = true;
         handled = CloseHole();
+        closing_hole_ = false;
         break;
       case capture::ArchiveEnd::Why::kAnotherHistory: {
         const std::lock_guard history_lock(history_mutex_);

@@ -17,8 +17,6 @@ namespace service {
 namespace {
 
 constexpr base::Duration kMetricsTimeout = std::chrono::seconds(2);
-// How long a snapshot that yields may stay open: the db grows meanwhile, and the next one comes.
-constexpr base::Duration kOpenMax = std::chrono::minutes(2);
 constexpr std::string_view kSealedName = "full.sealed";
 
 }  // namespace
@@ -37,25 +35,25 @@ absl::StatusOr<BackupResult> Guard::BackupLocked(
   const std::shared_ptr<Books> books = this->books();
   std::unique_ptr<capture::SourceWatch> watch;
   capture::MemberState asked;
-  const auto taken =
-      capture::TakeFull(*cluster_, env_.files, env_.clock, env_.random,
-                        {.scratch_dir = scratch,
-                         .sealed_path = sealed,
-                         .seal = keys_->seal,
-                         .bytes_per_second = cluster_config_.snapshot_bandwidth,
-                         .open_max = std::min(kOpenMax, cluster_config_.policy.full_every / 2),
-                         .on_progress = progress,
-                         .may_go_on = [&](const capture::MemberState& member) -> absl::Status {
-                           if (Stopping()) return absl::CancelledError("stopped");
-                           if (cluster_config_.pause_max == base::Duration(0))
-                             return absl::OkStatus();
-                           if (watch == nullptr) {
-                             asked = member;
-                             watch = WatchSource(member);
-                           }
-                           return watch->AtPiece();
-                         },
-                         .avoid_member = std::exchange(avoid_member_, 0)});
+  const auto taken = capture::TakeFull(
+      *cluster_, env_.files, env_.clock, env_.random,
+      {.scratch_dir = scratch,
+       .sealed_path = sealed,
+       .seal = keys_->seal,
+       .bytes_per_second = cluster_config_.snapshot_bandwidth,
+       .open_max = std::min(capture::kOpenMax, cluster_config_.policy.full_every / 2),
+       .urgent = [this] { return closing_hole_.load(); },
+       .on_progress = progress,
+       .may_go_on = [&](const capture::MemberState& member) -> absl::Status {
+         if (Stopping()) return absl::CancelledError("stopped");
+         if (cluster_config_.pause_max == base::Duration(0)) return absl::OkStatus();
+         if (watch == nullptr) {
+           asked = member;
+           watch = WatchSource(member);
+         }
+         return watch->AtPiece();
+       },
+       .avoid_member = std::exchange(avoid_member_, 0)});
   // The next attempt is another member's, where there is one.
   if (!taken.ok()) avoid_member_ = asked.member_id;
   if (watch != nullptr) EndWatch(asked.endpoint, *watch);

@@ -64,7 +64,10 @@ void Guard::Run() {
   if (cluster_config_.retention.every > base::Duration(0)) {
     retention = std::thread([this] { RunRetention(); });
   }
+  // A full may take minutes, and no head waits for it.
+  std::thread heads([this] { RunHeads(); });
   RunSchedule();
+  heads.join();
   housekeeper.Stop();
   housekeeping.join();
   if (archive.joinable()) archive.join();
@@ -75,6 +78,19 @@ void Guard::Run() {
   books()->depot->SignHeads();
 }
 
+void Guard::RunHeads() {
+  base::Duration due{0};
+  while (!Pause(kTick)) {
+    const uint64_t steps = clock_watch_.steps();
+    clock_watch_.Look();
+    if (env_.clock.Monotonic() < due && clock_watch_.steps() == steps) continue;
+    books()->depot->SignHeads();
+    due = env_.clock.Monotonic() + kHeadEvery;
+    const std::lock_guard lock(mutex_);
+    SaveStateLocked();
+  }
+}
+
 void Guard::RunSchedule() {
   // Fulls are read, examined and sealed by this thread and those it makes: members on the same
   // machine go first. The archive keeps its priority, since what it is behind would be lost.
@@ -82,19 +98,10 @@ void Guard::RunSchedule() {
     LOG_WARN("fulls cannot be made to step back", {"cluster", cluster_config_.name});
   }
   Requests requests(env_.files, PathOf(kRequestsName));
-  base::Duration heads_due{0};
   base::Duration full_not_before{0};
   base::Duration bundle_due{0};
   while (!Pause(kTick)) {
     const base::Duration now = env_.clock.Monotonic();
-    const uint64_t steps = clock_watch_.steps();
-    clock_watch_.Look();
-    if (now >= heads_due || clock_watch_.steps() != steps) {
-      books()->depot->SignHeads();
-      heads_due = env_.clock.Monotonic() + kHeadEvery;
-      const std::lock_guard lock(mutex_);
-      SaveStateLocked();
-    }
     const std::vector<Requests::Asked> asked = requests.Open();
     const auto wants = [&](Wanted wanted) {
       return std::any_of(asked.begin(), asked.end(),

@@ -309,18 +309,53 @@ def a_full_pauses_while_its_member_suffers(kind):
         metrics.close()
 
 
+def incoming(r):
+    return list(r.keeper.state_dir.rglob("snapshot.db.part"))
+
+
+def begin_endless_full(r):
+    """Minutes, if nothing cuts it short."""
+    for i in range(200):
+        r.client.put(f"/big/{i}", "x" * 100_000)
+    r.keeper.configure(cluster_more="snapshot_bandwidth: 64KiB/s\npause_max: never\n")
+    r.keeper.start(wait=False)
+    wait_for("a full on its way", lambda: any(p.stat().st_size > 0 for p in incoming(r)))
+
+
+@scenario(kinds=("etcd",), quick=("etcd",))
+def a_slow_full_does_not_freeze_an_etcd_that_defragments(kind):
+    """It serves nobody from then until the snapshot has ended."""
+    with rig(kind, segment=0) as r:
+        begin_endless_full(r)
+        r.client.call("/v3/maintenance/defragment")
+        wait_for("the full", lambda: "a full was taken" in r.keeper.log())
+
+
+@scenario(kinds=("engram",), quick=("engram",))
+def a_full_that_the_archive_waits_for_yields_to_nobody(kind):
+    with rig(kind) as r:
+        r.keeper.start()
+        r.keeper.archived(r.client.put("/a", "1"))
+        r.keeper.stop()
+        for i in range(150):  # two minutes of yielding: longer than anything is waited for here
+            last = r.client.put(f"/big/{i}", "x" * 1_000_000)
+        r.client.compact(last)
+        r.keeper.start(wait=False)
+
+        def goes_on_under_writes():
+            for _ in range(10):
+                r.client.put("/busy", "x")
+            return "revisions were lost" in r.keeper.log()
+
+        wait_for("the archive to go on", goes_on_under_writes)
+
+
 @scenario(quick=("engram",))
 def a_full_yields_to_who_writes_and_ends_when_the_daemon_does(kind):
     with rig(kind, segment=0) as r:
-        for i in range(200):
-            r.client.put(f"/big/{i}", "x" * 100_000)
-        # Minutes, if nobody asked whether to go on.
-        r.keeper.configure(cluster_more="snapshot_bandwidth: 64KiB/s\npause_max: never\n")
-        r.keeper.start(wait=False)
-        incoming = lambda: list(r.keeper.state_dir.rglob("snapshot.db.part"))  # noqa: E731
-        wait_for("a full on its way", lambda: any(p.stat().st_size > 0 for p in incoming()))
+        begin_endless_full(r)
         r.keeper.stop()
-        assert "a full was taken" not in r.keeper.log() and not incoming()
+        assert "a full was taken" not in r.keeper.log() and not incoming(r)
         r.keeper.configure(cluster_more="")
         out = r.keeper.ok("backup").out
         assert "yielding" not in out, out
