@@ -34,7 +34,7 @@ struct FullOptions {
   std::optional<uint64_t> bytes_per_second = 0;
   // Where it yields, so long the snapshot may stay open; above 0.
   base::Duration open_max = kOpenMax;
-  // Asked between the pieces; from its first yes on the download yields no more.
+  // Asked between the pieces; while it says yes the download does not yield.
   std::function<bool()> urgent = {};
   // Told of the bytes received and those still to come, from the calling thread.
   std::function<void(uint64_t received, uint64_t remaining)> on_progress = {};

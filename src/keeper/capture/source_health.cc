@@ -208,6 +208,11 @@ absl::Status SourceWatch::AtPiece() {
   }
 }
 
+bool SourceWatch::short_of_space() const {
+  return space_at_begin_ && last_ && last_->space_left &&
+         *last_->space_left < *space_at_begin_ * 0.75;
+}
+
 std::string SourceWatch::Summary() const {
   if (why_.empty()) return {};
   return fmt::format("paused {:.0f} s: {}", std::chrono::duration<double>(paused_).count(), why_);

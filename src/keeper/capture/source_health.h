@@ -71,6 +71,8 @@ class SourceWatch {
   // stops. A member whose metrics cannot be had is not watched: see unwatched().
   absl::Status AtPiece();
 
+  // A quarter of the space that its db had left is gone: at a half the snapshot is given up.
+  bool short_of_space() const;
   // Why it could not be watched, or OK.
   const absl::Status& unwatched() const { return unwatched_; }
   const std::optional<Vitals>& last() const { return last_; }

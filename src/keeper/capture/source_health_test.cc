@@ -184,6 +184,10 @@ TEST_F(SourceWatchTest, SpaceThatRunsOutEndsIt) {
   Passes(1000, 1);
   vitals_.space_left = 1e9;
   SourceWatch watch = Watch(std::nullopt);
+  EXPECT_FALSE(watch.short_of_space());
+  vitals_.space_left = 7e8;
+  ASSERT_OK(Next(watch));
+  EXPECT_TRUE(watch.short_of_space());
   vitals_.space_left = 4e8;
   EXPECT_THAT(Next(watch), StatusIs(absl::StatusCode::kUnavailable, HasSubstr("halved")));
 }

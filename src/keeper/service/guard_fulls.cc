@@ -35,6 +35,9 @@ absl::StatusOr<BackupResult> Guard::BackupLocked(
   const std::shared_ptr<Books> books = this->books();
   std::unique_ptr<capture::SourceWatch> watch;
   capture::MemberState asked;
+  const auto urgent = [&] {
+    return closing_hole_ || (watch != nullptr && watch->short_of_space());
+  };
   const auto taken = capture::TakeFull(
       *cluster_, env_.files, env_.clock, env_.random,
       {.scratch_dir = scratch,
@@ -42,7 +45,7 @@ absl::StatusOr<BackupResult> Guard::BackupLocked(
        .seal = keys_->seal,
        .bytes_per_second = cluster_config_.snapshot_bandwidth,
        .open_max = std::min(capture::kOpenMax, cluster_config_.policy.full_every / 2),
-       .urgent = [this] { return closing_hole_.load(); },
+       .urgent = urgent,
        .on_progress = progress,
        .may_go_on = [&](const capture::MemberState& member) -> absl::Status {
          if (Stopping()) return absl::CancelledError("stopped");
