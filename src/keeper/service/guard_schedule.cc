@@ -18,6 +18,9 @@ namespace {
 constexpr base::Duration kAskAgainAfter = std::chrono::seconds(1);
 constexpr base::Duration kRetryAfterFailure = std::chrono::seconds(10);
 constexpr base::Duration kHeadEvery = std::chrono::minutes(1);
+// The first after a start or a step of the clock may come before the archive has seen anything by
+// the clock as it is now.
+constexpr base::Duration kSecondHeadAfter = std::chrono::seconds(15);
 constexpr base::Duration kStopPatience = std::chrono::seconds(10);
 constexpr base::Duration kTick = std::chrono::milliseconds(200);
 
@@ -80,12 +83,14 @@ void Guard::Run() {
 
 void Guard::RunHeads() {
   base::Duration due{0};
+  uint64_t steps = 0;  // at the last signing: another thread may be the one that notices the next
   while (!Pause(kTick)) {
-    const uint64_t steps = clock_watch_.steps();
     clock_watch_.Look();
     if (env_.clock.Monotonic() < due && clock_watch_.steps() == steps) continue;
+    const bool anew = due == base::Duration(0) || clock_watch_.steps() != steps;
+    steps = clock_watch_.steps();
     books()->depot->SignHeads();
-    due = env_.clock.Monotonic() + kHeadEvery;
+    due = env_.clock.Monotonic() + (anew ? kSecondHeadAfter : kHeadEvery);
     const std::lock_guard lock(mutex_);
     SaveStateLocked();
   }
