@@ -175,7 +175,7 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
              // The view was pinned before the first byte left.
              if (!first_byte.has_value()) first_byte = clock.Wall();
              sealing.Grow(progress.received_bytes);
-             if (!IsUrgent(options)) pace.At(progress.received_bytes);
+             pace.At(progress.received_bytes, IsUrgent(options));
              full.yielded |= yields && pace.bytes_per_second() > 0;
              if (options.on_progress) {
                options.on_progress(progress.received_bytes, progress.remaining_bytes);

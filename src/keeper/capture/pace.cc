@@ -60,10 +60,10 @@ void Pace::LookAgain() {
   load_at_ = now;
 }
 
-void Pace::At(uint64_t received_bytes) {
-  if (fixed_ == 0U) return;
-  if (clock_.Monotonic() >= next_look_) LookAgain();
+void Pace::At(uint64_t received_bytes, bool urgent) {
   const uint64_t came = received_bytes - std::exchange(received_bytes_, received_bytes);
+  if (urgent || fixed_ == 0U) return;
+  if (clock_.Monotonic() >= next_look_) LookAgain();
   if (bytes_per_second() == 0) return;
   const base::Duration now = clock_.Monotonic();
   next_ = std::max(next_, now - kBehindMax) +

@@ -36,8 +36,9 @@ class Pace {
   Pace(base::Clock& clock, Wait wait, Look look, std::optional<uint64_t> fixed,
        base::Duration open_max);
 
-  // Called when so many bytes have come, all together; waits for what is due.
-  void At(uint64_t received_bytes);
+  // Called when so many bytes have come, all together; waits for what is due. For those that
+  // came while it is `urgent` nothing is, now or later.
+  void At(uint64_t received_bytes, bool urgent = false);
   // In force now; 0: as fast as it comes.
   uint64_t bytes_per_second() const { return member_waits_ ? 0 : rate_; }
 

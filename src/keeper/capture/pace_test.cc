@@ -79,6 +79,14 @@ TEST_F(PaceTest, WhatAPauseHeldUpDoesNotComeInABurst) {
   EXPECT_EQ(Mebibyte(pace), milliseconds(125));
 }
 
+TEST_F(PaceTest, WhatCameUrgentlyIsNeverWaitedFor) {
+  Pace pace(*this, Waits(), Looks(), 8 * kMiB, minutes(2));
+  const base::Duration began = now_;
+  pace.At(received_ += 400 * kMiB, /*urgent=*/true);
+  EXPECT_EQ(now_, began);
+  EXPECT_EQ(Mebibyte(pace), milliseconds(125));
+}
+
 TEST_F(PaceTest, NobodyWritesAndNobodyIsWaitedFor) {
   Pace pace(*this, Waits(), Looks(), std::nullopt, minutes(2));
   EXPECT_EQ(pace.bytes_per_second(), 0u);
