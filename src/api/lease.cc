@@ -254,14 +254,11 @@ namespace {
 
 // A lease was renewed in full: what a checkpoint says of its remaining time no longer holds.
 void ClearCheckpoint(const Context& context, int64_t id) {
-  class Forget final : public member::Proposal {
-   public:
-    void Done(member::ApplyResult) override {}  // the next renewal asks again
-  };
   pb::LeaseCheckpointRequest request;
   request.add_checkpoints()->set_id(id);
+  // Should it fail, the next renewal asks again.
   context.member.Propose(member::RequestKind::kLeaseCheckpoint, request.SerializeAsString(),
-                         std::make_unique<Forget>());
+                         std::make_unique<member::CallbackProposal>(nullptr));
 }
 
 }  // namespace

@@ -45,15 +45,6 @@ class RecordingObserver final : public MemberObserver {
   int compactions_finished = 0;
 };
 
-class CallbackProposal final : public Proposal {
- public:
-  explicit CallbackProposal(std::function<void(ApplyResult)> done) : done_(std::move(done)) {}
-  void Done(ApplyResult result) override { done_(std::move(result)); }
-
- private:
-  std::function<void(ApplyResult)> done_;
-};
-
 class TestMember {
  public:
   TestMember() {

@@ -287,7 +287,7 @@ void Member::RaiseNoSpace(absl::AnyInvocable<void(const absl::Status&)> done) {
   request.set_alarm(pb::NOSPACE);
   Propose(
       RequestKind::kAlarm, request.SerializeAsString(),
-      std::make_unique<OwnProposal>(
+      std::make_unique<CallbackProposal>(
           [done = std::move(done)](const ApplyResult& result) mutable { done(result.status); }));
 }
 
@@ -346,7 +346,7 @@ void Member::Publish() {
   for (const std::string& url : options_.client_urls)
     request.mutable_member_attributes()->add_client_urls(url);
   Propose(RequestKind::kClusterMemberAttrSet, request.SerializeAsString(),
-          std::make_unique<OwnProposal>([this](const ApplyResult& result) {
+          std::make_unique<CallbackProposal>([this](const ApplyResult& result) {
             if (!result.status.ok() || published_.exchange(true)) return;
             LOG_INFO("published local member to cluster through raft",
                      {"local-member-id", base::IdToHex(id_)},
@@ -380,7 +380,7 @@ void Member::ProposeClusterVersion(const std::string& version) {
   pb::ClusterVersionSetRequest request;
   request.set_ver(version);
   Propose(RequestKind::kClusterVersionSet, request.SerializeAsString(),
-          std::make_unique<OwnProposal>(nullptr));
+          std::make_unique<CallbackProposal>(nullptr));
 }
 
 void Member::WakeHelper(std::atomic<bool>* due) {
@@ -425,7 +425,7 @@ void Member::NegotiateClusterVersion() {
 void Member::ExpireLeases() {
   // A leader that stood still finds all leases expired, though they may live on with its successor.
   const auto propose = [this](RequestKind kind, const google::protobuf::MessageLite& request) {
-    auto proposal = std::make_unique<OwnProposal>(nullptr);
+    auto proposal = std::make_unique<CallbackProposal>(nullptr);
     proposal->as_leader = true;
     Propose(kind, request.SerializeAsString(), std::move(proposal));
   };
@@ -453,7 +453,7 @@ void Member::AutoCompact() {
   pb::CompactionRequest request;
   request.set_revision(*revision);
   Propose(RequestKind::kCompaction, request.SerializeAsString(),
-          std::make_unique<OwnProposal>([revision = *revision](const ApplyResult& result) {
+          std::make_unique<CallbackProposal>([revision = *revision](const ApplyResult& result) {
             if (result.status.ok() || absl::IsOutOfRange(result.status)) {
               LOG_INFO("completed auto compaction", {"revision", revision});
             } else {
@@ -472,7 +472,8 @@ void Member::LiftNoSpaceIfDue() {
   request.set_alarm(pb::NOSPACE);
   LOG_INFO("there is room again; lifting the NOSPACE alarm",
            {"local-member-id", base::IdToHex(id_)});
-  Propose(RequestKind::kAlarm, request.SerializeAsString(), std::make_unique<OwnProposal>(nullptr));
+  Propose(RequestKind::kAlarm, request.SerializeAsString(),
+          std::make_unique<CallbackProposal>(nullptr));
 }
 
 void Member::OnBatchEnd(uint64_t applied_index) {

@@ -149,7 +149,7 @@ void Member::PromoteReadyLearners() {
     promotion_asked_ = now;
     LOG_INFO("promoting the learner that was added in place of a voter; it has caught up",
              {"member-id", base::IdToHex(id)});
-    ProposePromotion(id, std::make_unique<OwnProposal>([id = id](const ApplyResult& result) {
+    ProposePromotion(id, std::make_unique<CallbackProposal>([id = id](const ApplyResult& result) {
                        if (result.status.ok()) return;
                        LOG_WARN("failed to promote the learner", {"member-id", base::IdToHex(id)},
                                 {"error", result.status});

@@ -37,13 +37,13 @@ class Proposal {
 };
 using ProposalPtr = std::unique_ptr<Proposal>;
 
-// A proposal of the member's own; `fn`, which may be null, gets its result.
-class OwnProposal final : public Proposal {
+// A proposal that no call waits for; `fn`, which may be null, gets its result.
+class CallbackProposal final : public Proposal {
  public:
-  using Fn = absl::AnyInvocable<void(const ApplyResult&)>;
-  explicit OwnProposal(Fn fn) : fn_(std::move(fn)) {}
+  using Fn = absl::AnyInvocable<void(ApplyResult)>;
+  explicit CallbackProposal(Fn fn) : fn_(std::move(fn)) {}
   void Done(ApplyResult result) override {
-    if (fn_) fn_(result);
+    if (fn_) fn_(std::move(result));
   }
 
  private:

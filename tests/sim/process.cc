@@ -5,18 +5,6 @@
 #include "base/status.h"
 
 namespace sim {
-namespace {
-
-class CallbackProposal final : public member::Proposal {
- public:
-  explicit CallbackProposal(Process::Answered answered) : answered_(std::move(answered)) {}
-  void Done(member::ApplyResult result) override { answered_(result); }
-
- private:
-  const Process::Answered answered_;
-};
-
-}  // namespace
 
 Tuning Tuning::Draw(base::Random& random) {
   Tuning t;
@@ -69,7 +57,7 @@ absl::Status Process::Stop() {
 }
 
 void Process::Propose(member::RequestKind kind, std::string_view message, Answered answered) {
-  member_->Propose(kind, message, std::make_unique<CallbackProposal>(std::move(answered)));
+  member_->Propose(kind, message, std::make_unique<member::CallbackProposal>(std::move(answered)));
 }
 
 bool Process::InDefragmentation() {
