@@ -21,13 +21,6 @@ constexpr size_t kQueuedBytes = 256 << 10;
 constexpr size_t kFirstKeys = 10;
 constexpr size_t kKeysMax = 10000;
 
-bool InKeyOrder(const mvcc::RangeQuery& query) {
-  return query.sort_target == mvcc::SortTarget::kKey &&
-         query.sort_order != mvcc::SortOrder::kDescend && query.min_mod_revision == 0 &&
-         query.max_mod_revision == 0 && query.min_create_revision == 0 &&
-         query.max_create_revision == 0;
-}
-
 // One call; kept alive by whatever it waits for. What it holds between steps: the cursor with its
 // pinned view, and a few bytes a key once the size had to be found out.
 class LongRange : public std::enable_shared_from_this<LongRange> {
@@ -50,17 +43,6 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
     api::OnHelper(context_, call_, std::move(work),
                   [self = shared_from_this(), then = std::move(then)](
                       const rpc::CallPtr&, auto result) mutable { then(std::move(result)); });
-  }
-
-  struct Sorted {
-    std::string kvs;
-    mvcc::RangeResult result;
-  };
-  // Of a range that no cursor can walk.
-  absl::StatusOr<Sorted> ReadSorted() {
-    Sorted sorted;
-    ASSIGN_OR_RETURN(sorted.result, context_.member.store().Range(range_.query, &sorted.kvs));
-    return sorted;
   }
 
   // Reads the next piece as soon as there is room for it.
@@ -118,14 +100,6 @@ class InOneMessage final : public LongRange {
 
   void Start() {
     if (!member::DecodeRange(request_, &range_)) return call_->Finish(UnmarshalError());
-    if (!InKeyOrder(range_.query)) {
-      return OnHelper([this] { return ReadSorted(); },
-                      [this](absl::StatusOr<Sorted> sorted) {
-                        if (!sorted.ok()) return call_->Finish(sorted.status());
-                        Respond(sorted->result,
-                                std::make_shared<const std::string>(std::move(sorted->kvs)));
-                      });
-    }
     OnHelper([this] { return Plan(); },
              [this](absl::StatusOr<Planned> planned) {
                if (!planned.ok()) return call_->Finish(planned.status());
@@ -193,13 +167,6 @@ class InMessages final : public LongRange {
 
   void Start() {
     if (!member::DecodeRange(request_, &range_)) return call_->Finish(UnmarshalError());
-    if (!InKeyOrder(range_.query)) {
-      return OnHelper([this] { return ReadSorted(); },
-                      [this](absl::StatusOr<Sorted> sorted) {
-                        if (!sorted.ok()) return call_->Finish(sorted.status());
-                        SendLast(std::move(sorted->kvs), sorted->result);
-                      });
-    }
     auto cursor = mvcc::RangeCursor::Open(context_.member.store(), range_.query);
     if (!cursor.ok()) return call_->Finish(cursor.status());
     cursor_ = *std::move(cursor);
@@ -208,21 +175,16 @@ class InMessages final : public LongRange {
 
  private:
   void Take(std::string* kvs, const Chunk& chunk) override {
-    if (chunk.done) {
-      return SendLast(std::move(*kvs),
-                      {.revision = cursor_->revision(), .count = chunk.count, .more = chunk.more});
+    if (!chunk.done) {
+      Send("", std::move(*kvs), "");
+      return Next();
     }
-    Send("", std::move(*kvs), "");
-    Next();
-  }
-
-  // The last message says of the whole what a plain range would.
-  void SendLast(std::string kvs, const mvcc::RangeResult& result) {
+    // The last message says of the whole what a plain range would.
     std::string header;
-    context_.AppendHeader(&header, result.revision);
+    context_.AppendHeader(&header, cursor_->revision());
     std::string tail;
-    member::AppendRangeTail(result, &tail);
-    Send(header, std::move(kvs), tail);
+    member::AppendRangeTail({.count = chunk.count, .more = chunk.more}, &tail);
+    Send(header, std::move(*kvs), tail);
     call_->Finish(absl::StatusCode::kOk, "");
   }
 

@@ -11,11 +11,10 @@
 namespace api {
 
 // KV.Range: one message, as clients expect. Built whole where it is small and there is room for it
-// (Context::answer_bytes); otherwise its size is found out first, and its parts follow. Sorted and
-// filtered ones are built whole in any case.
+// (Context::answer_bytes); otherwise its size is found out first, and its parts follow.
 void AnswerLongRange(const Context& context, rpc::CallPtr call, std::string request);
 
-// KV.RangeStream: many messages, the first ones small. Sorted ones are built whole, in one message.
+// KV.RangeStream: many messages, the first ones small.
 void StreamRange(const Context& context, rpc::CallPtr call, std::string request);
 
 }  // namespace api

@@ -49,11 +49,10 @@ struct RangeCursor::State {
   absl::Status TakePoint();
   absl::StatusOr<Size> MakePlan(uint32_t field);
   absl::Status SliceFromIndex();
+  absl::Status AllSorted();
   void SliceFromPlan();
   absl::Status Refill();
   bool AtHand() const { return next_record < records.size(); }
-  absl::Status Emit(std::string_view stored, uint32_t field, std::string* out,
-                    uint64_t* size) const;
   absl::Status Count();
 };
 
@@ -109,6 +108,15 @@ absl::Status RangeCursor::State::SliceFromIndex() {
   return FetchRecords(store, point, revisions, &records);
 }
 
+absl::Status RangeCursor::State::AllSorted() {
+  RangeResult result;
+  ASSIGN_OR_RETURN(records, SortedRecords(store, query, point, &result));
+  walking = false;
+  more = result.more;
+  count = result.count;
+  return absl::OkStatus();
+}
+
 absl::Status RangeCursor::State::Count() {
   if (count >= 0) return absl::OkStatus();
   if (!query.count_only && !more) {
@@ -142,26 +150,6 @@ absl::Status RangeCursor::State::Refill() {
   return absl::OkStatus();
 }
 
-// Appends the key-value of a record, or only adds up its size when `out` is null.
-absl::Status RangeCursor::State::Emit(std::string_view stored, uint32_t field, std::string* out,
-                                      uint64_t* size) const {
-  if (!query.keys_only) {
-    *size += FieldSize(field, stored.size());
-    if (out != nullptr) AppendField(field, stored, out);
-    return absl::OkStatus();
-  }
-  ASSIGN_OR_RETURN(KeyValue kv, DecodeKeyValue(stored));
-  kv.value = {};
-  kv.lease = 0;
-  *size += FieldSize(field, EncodedSize(kv));
-  if (out != nullptr) {
-    base::wire::AppendTag(out, field, base::wire::Type::kBytes);
-    base::wire::AppendVarint(out, EncodedSize(kv));
-    AppendKeyValue(kv, out);
-  }
-  return absl::OkStatus();
-}
-
 absl::StatusOr<RangeCursor::Size> RangeCursor::Plan(uint32_t field) {
   State& state = *state_;
   while (true) {
@@ -181,17 +169,25 @@ absl::StatusOr<RangeCursor::Size> RangeCursor::Plan(uint32_t field) {
 absl::StatusOr<RangeCursor::Size> RangeCursor::State::MakePlan(uint32_t field) {
   Size size;
   uintptr_t last = 0;
+  std::string key_only;
   while (walking) {
-    RETURN_IF_ERROR(SliceFromIndex());
+    RETURN_IF_ERROR(InKeyOrder(query) ? SliceFromIndex() : AllSorted());
     for (const std::string_view stored : records) {
       const auto address = reinterpret_cast<uintptr_t>(stored.data());
       base::wire::AppendVarint(&plan, ZigZag(static_cast<int64_t>(address - last)));
       base::wire::AppendVarint(&plan, stored.size());
       last = address;
-      RETURN_IF_ERROR(Emit(stored, field, nullptr, &size.bytes));
+      if (query.keys_only) {
+        key_only.clear();
+        RETURN_IF_ERROR(AppendRecord(query, stored, field, &key_only));
+        size.bytes += key_only.size();
+      } else {
+        size.bytes += FieldSize(field, stored.size());
+      }
     }
     records.clear();
   }
+  records.shrink_to_fit();
   RETURN_IF_ERROR(Count());
   size.more = more;
   size.count = count;
@@ -201,14 +197,15 @@ absl::StatusOr<RangeCursor::Size> RangeCursor::State::MakePlan(uint32_t field) {
 absl::StatusOr<RangeCursor::Chunk> RangeCursor::Next(size_t keys_max, uint64_t bytes_max,
                                                      std::string* out, uint32_t field) {
   State& state = *state_;
+  if (state.walking && !InKeyOrder(state.query)) RETURN_IF_ERROR(Plan(field).status());
   const size_t size_before = out->size();
   Chunk chunk;
-  uint64_t bytes = 0;
   const auto fill = [&]() -> absl::Status {
     RETURN_IF_ERROR(state.Refill());
-    while (state.AtHand() && static_cast<size_t>(chunk.returned) < keys_max && bytes < bytes_max) {
+    while (state.AtHand() && static_cast<size_t>(chunk.returned) < keys_max &&
+           out->size() - size_before < bytes_max) {
       if (!state.query.keys_only) PrefetchBehind(state.records, state.next_record);
-      RETURN_IF_ERROR(state.Emit(state.records[state.next_record++], field, out, &bytes));
+      RETURN_IF_ERROR(AppendRecord(state.query, state.records[state.next_record++], field, out));
       ++chunk.returned;
       // At once, since the last chunk should know that it is the last.
       RETURN_IF_ERROR(state.Refill());

@@ -255,7 +255,7 @@ class WriteTxn {
 };
 
 // One range read in steps at a pinned revision, for RangeStream and for answers too large to hold.
-// Sorting and filters are not supported: keys come in key order. One thread at a time, any thread.
+// A sorted or filtered one is always planned (see Plan). One thread at a time, any thread.
 class RangeCursor {
  public:
   // Takes copies of the query's views. Errors as Range.

@@ -96,8 +96,19 @@ absl::Status FetchRecords(const Store& store, const ReadPoint& point,
 // CPU does not look ahead by itself.
 void PrefetchBehind(std::span<const std::string_view> records, size_t at);
 
-void AppendKeyOnly(uint32_t field, std::string_view key, const KeyState& state, int64_t lease,
-                   std::string* out);
+// Whether the answer is the interval as the index has it: neither sorted anew nor filtered.
+bool InKeyOrder(const RangeQuery& query);
+
+// The records of any other query, in the pinned view: filtered, sorted and cut to the limit. Sets
+// `count`, `returned` and `more` of a fresh result.
+absl::StatusOr<std::vector<std::string_view>> SortedRecords(const Store& store,
+                                                            const RangeQuery& query,
+                                                            const ReadPoint& point,
+                                                            RangeResult* result);
+
+// Appends a record as the query wants it: whole, or without its value.
+absl::Status AppendRecord(const RangeQuery& query, std::string_view stored, uint32_t field,
+                          std::string* out);
 
 // Whether `k` lies in the interval as requests give it.
 bool InInterval(std::string_view k, std::string_view key, std::string_view end);

@@ -43,19 +43,35 @@ absl::StatusOr<std::string_view> FetchStored(const Store& store, const ReadPoint
   return *stored;
 }
 
-}  // namespace
+void AppendAsField(uint32_t field, const KeyValue& kv, std::string* out) {
+  base::wire::AppendTag(out, field, base::wire::Type::kBytes);
+  base::wire::AppendVarint(out, EncodedSize(kv));
+  AppendKeyValue(kv, out);
+}
 
-void AppendKeyOnly(uint32_t field, std::string_view key, const KeyState& state, int64_t lease,
-                   std::string* out) {
+void AppendKeyOnly(uint32_t field, std::string_view key, const KeyState& state, std::string* out) {
   KeyValue kv;
   kv.key = key;
   kv.create_revision = state.created;
   kv.mod_revision = state.mod.main;
   kv.version = state.version;
-  kv.lease = lease;
-  base::wire::AppendTag(out, field, base::wire::Type::kBytes);
-  base::wire::AppendVarint(out, EncodedSize(kv));
-  AppendKeyValue(kv, out);
+  AppendAsField(field, kv, out);
+}
+
+}  // namespace
+
+absl::Status AppendRecord(const RangeQuery& query, std::string_view stored, uint32_t field,
+                          std::string* out) {
+  if (!query.keys_only) {
+    AppendField(field, stored, out);
+    return absl::OkStatus();
+  }
+  ASSIGN_OR_RETURN(KeyValue kv, DecodeKeyValue(stored));
+  kv.value = {};
+  // etcd answers from its index, which knows no lease, unless it has to sort by value.
+  if (query.sort_target != SortTarget::kValue) kv.lease = 0;
+  AppendAsField(field, kv, out);
+  return absl::OkStatus();
 }
 
 absl::Status TakeReadPoint(const Store& store, const Store::Impl& impl, const RangeQuery& query,
@@ -194,16 +210,11 @@ absl::StatusOr<RangeResult> RangeOne(const Store& store, const RangeQuery& query
   if (!state.has_value() || query.count_only || !Passes(query, *state)) return result;
   result.returned = 1;
   if (query.keys_only && query.sort_target != SortTarget::kValue) {
-    AppendKeyOnly(field, query.key, *state, 0, out);
+    AppendKeyOnly(field, query.key, *state, out);
     return result;
   }
   ASSIGN_OR_RETURN(const std::string_view stored, FetchStored(store, point, *state));
-  if (query.keys_only) {
-    ASSIGN_OR_RETURN(const KeyValue kv, DecodeKeyValue(stored));
-    AppendKeyOnly(field, query.key, *state, kv.lease, out);
-  } else {
-    AppendField(field, stored, out);
-  }
+  RETURN_IF_ERROR(AppendRecord(query, stored, field, out));
   return result;
 }
 
@@ -224,7 +235,7 @@ absl::Status RangeInOrder(const Store& store, const RangeQuery& query, const Rea
       }
       ++result->returned;
       if (query.keys_only) {
-        AppendKeyOnly(field, key, state, 0, out);
+        AppendKeyOnly(field, key, state, out);
       } else {
         revisions.push_back(state.mod);
       }
@@ -255,9 +266,17 @@ absl::Status FetchItems(const Store& store, const ReadPoint& point, std::span<It
   return absl::OkStatus();
 }
 
-// Everything else: collects, filters, sorts, cuts.
-absl::Status RangeSorted(const Store& store, const RangeQuery& query, const ReadPoint& point,
-                         uint32_t field, std::string* out, RangeResult* result) {
+}  // namespace
+
+bool InKeyOrder(const RangeQuery& query) {
+  return query.sort_target == SortTarget::kKey && query.sort_order != SortOrder::kDescend &&
+         !HasFilters(query);
+}
+
+absl::StatusOr<std::vector<std::string_view>> SortedRecords(const Store& store,
+                                                            const RangeQuery& query,
+                                                            const ReadPoint& point,
+                                                            RangeResult* result) {
   // The limit cuts before sorting when the order asked for is none (whatever the target), or that
   // of keys.
   const bool early_limit =
@@ -294,19 +313,12 @@ absl::Status RangeSorted(const Store& store, const RangeQuery& query, const Read
     result->more = true;
   }
   if (!by_value) RETURN_IF_ERROR(FetchItems(store, point, items));
-  for (const Item& item : items) {
-    if (query.keys_only) {
-      ASSIGN_OR_RETURN(const KeyValue kv, DecodeKeyValue(item.stored));
-      AppendKeyOnly(field, kv.key, item.state, by_value ? kv.lease : 0, out);
-    } else {
-      AppendField(field, item.stored, out);
-    }
-  }
-  result->returned = static_cast<int64_t>(items.size());
-  return absl::OkStatus();
+  std::vector<std::string_view> records;
+  records.reserve(items.size());
+  for (const Item& item : items) records.push_back(item.stored);
+  result->returned = static_cast<int64_t>(records.size());
+  return records;
 }
-
-}  // namespace
 
 absl::StatusOr<RangeResult> Store::RangeAt(const RangeQuery& query, const WriteTxn* txn,
                                            uint32_t field, std::string* out) const {
@@ -331,13 +343,13 @@ absl::StatusOr<RangeResult> Store::RangeAt(const RangeQuery& query, const WriteT
     ASSIGN_OR_RETURN(result.count, IndexWalk(*this, query.key, query.range_end, point).Count());
     return result;
   }
-  const bool key_order =
-      query.sort_target == SortTarget::kKey ? query.sort_order != SortOrder::kDescend : false;
-  if (key_order && !HasFilters(query)) {
+  if (InKeyOrder(query)) {
     RETURN_IF_ERROR(RangeInOrder(*this, query, point, field, out, &result));
-  } else {
-    RETURN_IF_ERROR(RangeSorted(*this, query, point, field, out, &result));
+    return result;
   }
+  ASSIGN_OR_RETURN(const auto records, SortedRecords(*this, query, point, &result));
+  for (const std::string_view stored : records)
+    RETURN_IF_ERROR(AppendRecord(query, stored, field, out));
   return result;
 }
 

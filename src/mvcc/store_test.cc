@@ -137,11 +137,25 @@ TEST_F(RangeTest, KeysOnlyCarriesNoValueAndNoLease) {
 }
 
 TEST_F(RangeTest, CursorEqualsRange) {
+  t.Put("k3", "leased", 7);
+  std::vector<RangeQuery> queries;
+  for (const SortOrder order : {SortOrder::kNone, SortOrder::kAscend, SortOrder::kDescend}) {
+    for (const SortTarget target : {SortTarget::kKey, SortTarget::kMod, SortTarget::kValue}) {
+      const RangeQuery query{
+          .key = "k", .range_end = "l", .sort_order = order, .sort_target = target};
+      queries.push_back(query);
+      queries.emplace_back(query).keys_only = true;
+      queries.emplace_back(query).count_only = true;
+      queries.emplace_back(query).min_mod_revision = 5;
+      queries.emplace_back(query).max_create_revision = 1;
+      queries.push_back(
+          {.key = "k3", .sort_order = order, .sort_target = target, .keys_only = true});
+    }
+  }
   for (const bool plan : {false, true}) {
     for (const int64_t limit : {0, 1, 4, 5, 9}) {
-      for (const bool keys_only : {false, true}) {
-        const RangeQuery query{
-            .key = "k", .range_end = "l", .limit = limit, .keys_only = keys_only};
+      for (RangeQuery& query : queries) {
+        query.limit = limit;
         std::string want;
         ASSERT_OK_AND_ASSIGN(const RangeResult result, t.store->Range(query, &want, 2));
         ASSERT_OK_AND_ASSIGN(auto cursor, RangeCursor::Open(*t.store, query));
