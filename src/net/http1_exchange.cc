@@ -253,6 +253,7 @@ void Http1Exchange::Start(int status) {
 
 void Http1Exchange::Write(Piece piece) {
   if (session_ == nullptr || !started_ || ended_ || no_body_ || piece.size() == 0) return;
+  if (!session_->Admit(piece.size())) return;
   if (chunk_response_) {
     session_->Append(fmt::format("{:x}\r\n", piece.size()));
     session_->Append(std::move(piece));
@@ -260,7 +261,6 @@ void Http1Exchange::Write(Piece piece) {
   } else {
     session_->Append(std::move(piece));
   }
-  session_->CheckOutput();
 }
 
 void Http1Exchange::End() {

@@ -371,8 +371,8 @@ void Http1Session::Append(Piece piece) {
   host_.WantFlush();
 }
 
-bool Http1Session::CheckOutput() {
-  if (host_.output().size() <= options_.output_bytes_max) return true;
+bool Http1Session::Admit(size_t bytes) {
+  if (options_.output.Admits(host_.output().size(), bytes)) return true;
   host_.Abort();
   return false;
 }

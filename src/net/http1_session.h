@@ -65,7 +65,8 @@ class Http1Session final : public Protocol {
   void Refuse(int status, std::string_view reason);
   void Append(std::string_view bytes);
   void Append(Piece piece);
-  bool CheckOutput();
+  // Whether an answer of so many bytes may be appended; the connection is aborted if not.
+  bool Admit(size_t bytes);
   // The client has answers to take before its next request is looked at.
   bool AnswersWait() const;
   void OnWebSocket(const WebSocketParser::Event& event);

@@ -303,7 +303,7 @@ TEST_F(Http1, TellsABlockedProducerWhenItsQueueDrains) {
 }
 
 TEST_F(Http1, ClosesAConnectionWhoseQueueIsTooLong) {
-  options_.output_bytes_max = 1000;
+  options_.output.connection_bytes_max = 1000;
   Make();
   std::shared_ptr<HttpExchange> held;
   on_request = [&](std::shared_ptr<HttpExchange> x) { held = std::move(x); };
@@ -312,6 +312,21 @@ TEST_F(Http1, ClosesAConnectionWhoseQueueIsTooLong) {
   host_->blocked = true;
   for (int i = 0; i < 20; ++i) held->Write(std::string(100, 'x'));
   EXPECT_TRUE(host_->aborted);
+}
+
+TEST_F(Http1, OneAnswerOfAnySizePassesAndCountsUntilItsEnd) {
+  options_.output.connection_bytes_max = 1000;
+  Make();
+  host_->blocked = true;
+  on_request = [](std::shared_ptr<HttpExchange> x) {
+    x->Respond(200, "", std::string(1 << 20, 'x'));
+  };
+  Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+  EXPECT_FALSE(host_->aborted);
+  host_->output().Consume(host_->output().size() - 1);
+  EXPECT_EQ(WaitingOutput::All(), 1U << 20);
+  host_->output().Consume(1);
+  EXPECT_EQ(WaitingOutput::All(), 0U);
 }
 
 TEST_F(Http1, RefusesABodyThatIsTooLong) {

@@ -22,8 +22,7 @@ class WebSocketImpl final : public WebSocket {
     std::string frame;
     frame.reserve(text.size() + 10);
     AppendWebSocketFrame(&frame, WebSocketOpcode::kText, text);
-    session_->Append(Piece(std::move(frame)));
-    session_->CheckOutput();
+    if (session_->Admit(frame.size())) session_->Append(Piece(std::move(frame)));
   }
 
   void Close(uint16_t code, std::string_view reason) override {
@@ -58,8 +57,7 @@ class WebSocketImpl final : public WebSocket {
       case Kind::kPing: {
         std::string frame;
         AppendWebSocketFrame(&frame, WebSocketOpcode::kPong, event.payload);
-        session_->Append(frame);
-        session_->CheckOutput();
+        if (session_->Admit(frame.size())) session_->Append(frame);
         return;
       }
       case Kind::kClose:

@@ -90,7 +90,9 @@ class Http2Stream {
   // copied. `end`: no body follows.
   virtual void SendHeaders(std::span<const Header> headers, bool is_static, bool end) = 0;
   // Body bytes, after SendHeaders.
-  virtual void Write(Piece piece) = 0;
+  void Write(Piece piece) { Write(std::move(piece), {}); }
+  // The same for one answer in several pieces, which are moved from: it is admitted as a whole.
+  virtual void Write(Piece first, std::span<Piece> more) = 0;
   // Ends the body with trailers; without any, with an empty DATA frame. Afterwards a client that is
   // still sending is told to stop.
   virtual void End(std::span<const Header> trailers, bool is_static) = 0;

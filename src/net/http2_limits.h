@@ -7,6 +7,7 @@
 #include <cstdint>
 
 #include "base/clock.h"
+#include "net/waiting_output.h"
 
 namespace net {
 
@@ -22,15 +23,7 @@ struct Http2Options {
   uint64_t open_heads_bytes_max = 64 << 20;
   uint32_t stream_window_bytes = 1 << 20;  // receive windows
   uint32_t connection_window_bytes = 16 << 20;
-  // Output that waits in the connection, flow control or socket. While more than this waits, a
-  // stream that adds to it is reset with ENHANCE_YOUR_CALM (gRPC clients report
-  // RESOURCE_EXHAUSTED).
-  uint64_t output_bytes_max = 256 << 20;
-  // The same once this much waits in all connections of the process together, for those in which
-  // more than the second waits: what many clients do not take must not fill the memory, and who
-  // takes their answers does not suffer for it.
-  uint64_t all_output_bytes_max = 1 << 30;
-  uint64_t small_output_bytes = 8 << 20;
+  OutputLimits output;
   // Streams beyond the announced bound (or beyond this, where none is announced) are refused.
   uint32_t open_streams_max = 1 << 20;
   // Streams the client reset before they were answered. Refilled by time; requests that end well

@@ -355,7 +355,8 @@ void Http2Session::ReleaseStream(Http2StreamImpl* stream, uint32_t error_code) {
     streams_[stream->position_]->position_ = stream->position_;
   }
   streams_.pop_back();
-  CountQueued(-static_cast<int64_t>(std::exchange(stream->queued_bytes_, 0)));
+  CountQueued(-static_cast<int64_t>(std::exchange(stream->queued_bytes_, 0) +
+                                    std::exchange(stream->queue_offset_, 0)));
   open_heads_bytes_ -= stream->header_bytes_;
   const bool answered = stream->ended_;
   if (StreamConsumer* consumer = std::exchange(stream->consumer_, nullptr); consumer != nullptr) {
@@ -438,10 +439,8 @@ void Http2Session::CountQueued(int64_t change) {
   waiting_output_.Set(queued_bytes_);
 }
 
-bool Http2Session::TooMuchWaits() const {
-  const uint64_t here = queued_bytes_ + host_.output().size();
-  return here > options_.output_bytes_max || (here > options_.small_output_bytes &&
-                                              WaitingOutput::All() > options_.all_output_bytes_max);
+bool Http2Session::Admits(size_t bytes) const {
+  return options_.output.Admits(queued_bytes_ + host_.output().size(), bytes);
 }
 
 bool Http2Session::AnswersWait() const {

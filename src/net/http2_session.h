@@ -36,7 +36,8 @@ class Http2StreamImpl final : public Http2Stream {
   Loop& loop() override;
   bool remote_ended() const override { return remote_ended_; }
   void SendHeaders(std::span<const Header> headers, bool is_static, bool end) override;
-  void Write(Piece piece) override;
+  using Http2Stream::Write;
+  void Write(Piece first, std::span<Piece> more) override;
   void End(std::span<const Header> trailers, bool is_static) override;
   void Reset(uint32_t error_code) override;
   void Consume(size_t bytes) override;
@@ -48,6 +49,7 @@ class Http2StreamImpl final : public Http2Stream {
   friend class Http2Session;
 
   void Recycle();
+  void Queue(Piece piece);
   // Bytes of the queue beyond what was handed to nghttp2 go out when the peer's windows allow.
   ssize_t OnRead(size_t length, uint32_t* flags);
   // Appends exactly `length` bytes of the queue to the connection's output.
@@ -102,10 +104,11 @@ class Http2Session final : public Protocol {
 
   Http2StreamImpl* NewStream(int32_t id);
   void ReleaseStream(Http2StreamImpl* stream, uint32_t error_code);
-  // More or fewer bytes are queued in streams.
+  // More or fewer bytes are queued in streams. A piece counts in full until the last of it has
+  // left.
   void CountQueued(int64_t change);
-  // Whether so much waits that no more may be added.
-  bool TooMuchWaits() const;
+  // Whether an answer of so many bytes may be queued.
+  bool Admits(size_t bytes) const;
   void OnHeader(Http2StreamImpl* stream, std::string_view name, std::string_view value);
   void OnRequest(Http2StreamImpl* stream, bool end);
   // Resets a stream whose head is not served, and lets go of the head: the reset itself may wait

@@ -205,7 +205,7 @@ TEST_F(Http2, HoldsBackWhatTheClientDoesNotTake) {
 }
 
 TEST_F(Http2, ResetsAStreamThatPilesUpOutput) {
-  options_.output_bytes_max = 10000;
+  options_.output.connection_bytes_max = 10000;
   Make();
   const int32_t id = client_->Open(GrpcHead(), "", true);
   Exchange();
@@ -223,10 +223,35 @@ TEST_F(Http2, ResetsAStreamThatPilesUpOutput) {
   EXPECT_FALSE(host_->aborted);
 }
 
+TEST_F(Http2, OneAnswerOfAnySizePassesInSeveralPiecesToo) {
+  options_.output.connection_bytes_max = 10000;
+  Make();
+  const int32_t id = client_->Open(GrpcHead(), "", true);
+  Exchange();
+  const Header head[] = {{":status", "200"}};
+  grpc_.last->SendHeaders(head, true, false);
+  Piece more[] = {Piece(std::string(50000, 'x')), Piece(std::string("tail"))};
+  grpc_.last->Write(Piece(std::string("head")), more);
+  grpc_.last->End({}, true);
+  Exchange();
+  EXPECT_EQ(client_->responses[id].body.size(), 50008U);
+  EXPECT_EQ(session_->queued_bytes(), 0U);
+}
+
+TEST(OutputLimitsTest, WhereMuchWaitsElsewhereAFirstAnswerHasToBeSmall) {
+  const OutputLimits limits;
+  WaitingOutput elsewhere;
+  elsewhere.Set(limits.all_bytes_max);
+  EXPECT_TRUE(limits.Admits(0, 2 * limits.all_bytes_max));
+  elsewhere.Set(2 * limits.all_bytes_max);
+  EXPECT_TRUE(limits.Admits(0, limits.small_bytes));
+  EXPECT_FALSE(limits.Admits(0, limits.small_bytes + 1));
+}
+
 // Many clients that take nothing: each below its own bound, too much together.
 TEST_F(Http2, ResetsAStreamThatPilesUpOutputWhereMuchWaitsElsewhere) {
-  options_.all_output_bytes_max = 1 << 20;
-  options_.small_output_bytes = 100000;
+  options_.output.all_bytes_max = 1 << 20;
+  options_.output.small_bytes = 100000;
   Make();
   client_->Open(GrpcHead(), "", true);
   Exchange();

@@ -74,11 +74,8 @@ void Http2StreamImpl::SendHeaders(std::span<const Header> headers, bool is_stati
   session_->host_.WantFlush();
 }
 
-void Http2StreamImpl::Write(Piece piece) {
-  if (ended_ || !responded_ || piece.size() == 0) return;
-  // One answer of any size passes; what comes while that much already waits does not. Only the
-  // stream suffers.
-  if (session_->TooMuchWaits()) return Reset(kHttp2EnhanceYourCalm);
+void Http2StreamImpl::Queue(Piece piece) {
+  if (piece.size() == 0) return;
   queued_bytes_ += piece.size();
   session_->CountQueued(static_cast<int64_t>(piece.size()));
   if (!piece.shared() && piece.size() > kFrameBytes) {
@@ -86,6 +83,15 @@ void Http2StreamImpl::Write(Piece piece) {
     piece = Piece(std::make_shared<const std::string>(std::move(*piece.owned())));
   }
   queue_.Push(std::move(piece));
+}
+
+void Http2StreamImpl::Write(Piece first, std::span<Piece> more) {
+  size_t bytes = first.size();
+  for (const Piece& piece : more) bytes += piece.size();
+  if (ended_ || !responded_ || bytes == 0) return;
+  if (!session_->Admits(bytes)) return Reset(kHttp2EnhanceYourCalm);
+  Queue(std::move(first));
+  for (Piece& piece : more) Queue(std::move(piece));
   if (deferred_) {
     deferred_ = false;
     nghttp2_session_resume_data(session_->session_, id_);
@@ -158,7 +164,6 @@ ssize_t Http2StreamImpl::OnRead(size_t length, uint32_t* flags) {
 
 void Http2StreamImpl::MoveTo(OutputQueue* output, size_t length) {
   queued_bytes_ -= length;
-  session_->CountQueued(-static_cast<int64_t>(length));
   while (length > 0) {
     Piece& piece = queue_.front();
     const std::string_view rest = piece.view().substr(queue_offset_);
@@ -175,7 +180,7 @@ void Http2StreamImpl::MoveTo(OutputQueue* output, size_t length) {
     queue_offset_ += n;
     if (n == rest.size()) {
       queue_.Pop();
-      queue_offset_ = 0;
+      session_->CountQueued(-static_cast<int64_t>(std::exchange(queue_offset_, 0)));
     }
   }
   if (notify_drained_ && queued_bytes_ <= low_bytes_ && !in_drained_list_) {

@@ -53,9 +53,14 @@ std::string* OutputQueue::TailBlock(size_t room) {
   return pieces_.back().owned();
 }
 
+void OutputQueue::Grow(size_t bytes) {
+  bytes_ += bytes;
+  waiting_.Set(bytes_ + first_offset_);
+}
+
 void OutputQueue::Append(std::string_view bytes) {
   if (bytes.empty()) return;
-  bytes_ += bytes.size();
+  Grow(bytes.size());
   // Long runs are cut into blocks, so that no block grows beyond what the stock takes back.
   while (!bytes.empty()) {
     std::string* block = TailBlock(std::min(bytes.size(), kCopyBelow));
@@ -71,13 +76,13 @@ void OutputQueue::Append(Piece piece) {
     if (!piece.shared()) RecycleString(std::move(*piece.owned()));
     return;
   }
-  bytes_ += piece.size();
+  Grow(piece.size());
   pieces_.Push(std::move(piece));
 }
 
 void OutputQueue::AppendShared(const std::shared_ptr<const void>& holder, std::string_view view) {
   if (view.size() < kCopyBelow) return Append(view);
-  bytes_ += view.size();
+  Grow(view.size());
   pieces_.Push(Piece(holder, view));
 }
 
@@ -106,13 +111,14 @@ void OutputQueue::Consume(size_t n) {
     const size_t left = piece.size() - first_offset_;
     if (n < left) {
       first_offset_ += n;
-      return;
+      break;
     }
     n -= left;
     if (!piece.shared()) GiveBack(std::move(*piece.owned()));
     pieces_.Pop();
     first_offset_ = 0;
   }
+  waiting_.Set(bytes_ + first_offset_);
 }
 
 void OutputQueue::Clear() {

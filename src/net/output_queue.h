@@ -11,6 +11,7 @@
 
 #include "net/piece.h"
 #include "net/piece_queue.h"
+#include "net/waiting_output.h"
 
 namespace net {
 
@@ -39,10 +40,12 @@ class OutputQueue {
 
  private:
   std::string* TailBlock(size_t room);
+  void Grow(size_t bytes);
 
   PieceQueue pieces_;
   size_t first_offset_ = 0;  // bytes of the first one already consumed
   size_t bytes_ = 0;
+  WaitingOutput waiting_;  // the first piece in full: it is held until its end
 };
 
 }  // namespace net

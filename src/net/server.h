@@ -14,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "net/http2_limits.h"
+#include "net/waiting_output.h"
 
 namespace net {
 
@@ -47,7 +48,7 @@ struct Http1Options {
   base::Duration read_timeout{0};
   // Output without progress for this long closes the connection.
   base::Duration write_stall_max = std::chrono::minutes(5);
-  uint64_t output_bytes_max = 256 << 20;
+  OutputLimits output;
   uint32_t pipelined_max = 16;  // requests read ahead while one is being answered
 };
 

@@ -271,8 +271,7 @@ void Http2Call::WriteMessage(Message message) {
   const size_t bytes = message.payload_bytes();
   message.head()[0] = 0;
   base::StoreBe32(message.head().data() + 1, static_cast<uint32_t>(bytes));
-  stream_->Write(net::Piece(std::move(message.head())));
-  for (net::Piece& piece : message.tail()) stream_->Write(std::move(piece));
+  stream_->Write(net::Piece(std::move(message.head())), message.tail());
 }
 
 void Http2Call::TransportSend(Message message) {

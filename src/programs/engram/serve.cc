@@ -486,6 +486,7 @@ absl::Status Server::StartPeerListeners() {
   net::ListenerOptions options;
   options.http = &p.peer_door;
   options.http2 = false;
+  options.http1.output.all_bytes_max = UINT64_MAX;  // slow clients must not cut off members
   // A member that takes nothing for this long is given up; it comes back by itself. A body may
   // pause for longer: the disk of this member, where a snapshot goes, can be slow.
   constexpr base::Duration kSilence = std::chrono::seconds(5);
