@@ -32,6 +32,8 @@ ENGRAM_ERROR(MemberNotLearnerError, kFailedPrecondition,
              "etcdserver: can only promote a learner member")
 ENGRAM_ERROR(TimeoutLeaderTransferError, kUnavailable,
              "etcdserver: request timed out, leader transfer took too long")
+ENGRAM_ERROR(AnswerTooLargeError, kResourceExhausted,
+             "grpc: trying to send message larger than max (the ranges of this txn exceed 2 GiB)")
 ENGRAM_ERROR(RequestTooLargeError, kInvalidArgument, "etcdserver: request is too large")
 // Unknown on the wire although etcd's table says ResourceExhausted, because its server returns the
 // client's form of the error.

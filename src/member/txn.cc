@@ -228,7 +228,11 @@ absl::Status ExecutePut(mvcc::WriteTxn& txn, const PutView& put, std::string* ou
 
 class Executor {
  public:
-  Executor(mvcc::WriteTxn& txn, const std::vector<bool>& path) : txn_(txn), path_(path) {}
+  Executor(mvcc::WriteTxn& txn, const std::vector<bool>& path, uint64_t range_bytes_max)
+      : txn_(txn), path_(path), range_bytes_max_(range_bytes_max) {}
+
+  // The answer is given up; writes go on.
+  bool too_large() const { return range_bytes_ > range_bytes_max_; }
 
   // Appends succeeded and responses; the caller has written the header.
   absl::Status Run(const TxnView& request, std::string* out) {
@@ -238,6 +242,7 @@ class Executor {
       std::string response;
       uint32_t field = 0;
       RETURN_IF_ERROR(RunOp(op, &response, &field));
+      if (too_large()) continue;
       std::string response_op;
       if (field != 0) wire::AppendBytes(&response_op, field, response);
       wire::AppendBytes(out, kTxnResponses, response_op);
@@ -248,10 +253,12 @@ class Executor {
  private:
   absl::Status RunOp(const OpView& op, std::string* response, uint32_t* field) {
     if (const auto* range = std::get_if<RangeView>(&op)) {
+      if (too_large()) return absl::OkStatus();
       *field = kOpRange;
       AppendHeader(txn_.header_revision(), response);
       ASSIGN_OR_RETURN(const mvcc::RangeResult result, txn_.Range(range->query, response));
       AppendRangeTail(result, response);
+      range_bytes_ += response->size();
     } else if (const auto* put = std::get_if<PutView>(&op)) {
       *field = kOpPut;
       AppendHeader(txn_.write_revision(), response);
@@ -275,6 +282,8 @@ class Executor {
 
   mvcc::WriteTxn& txn_;
   const std::vector<bool>& path_;
+  const uint64_t range_bytes_max_;
+  uint64_t range_bytes_ = 0;
   size_t position_ = 0;
 };
 
@@ -328,7 +337,7 @@ absl::StatusOr<Outcome> ApplyDeleteRange(mvcc::Store& store, const DeleteRangeVi
 }
 
 absl::StatusOr<Outcome> ApplyTxn(mvcc::Store& store, const lease::Lessor& lessor,
-                                 const TxnView& request) {
+                                 const TxnView& request, uint64_t range_bytes_max) {
   mvcc::WriteTxn txn = store.BeginWrite();
   WriteSource source(txn);
   std::vector<bool> path;
@@ -340,9 +349,11 @@ absl::StatusOr<Outcome> ApplyTxn(mvcc::Store& store, const lease::Lessor& lessor
   }
   if (status.ok()) {
     // From here on only a damaged file can fail, and half a transaction must not be published.
-    const absl::Status executed = Executor(txn, path).Run(request, &outcome.body);
+    Executor executor(txn, path, range_bytes_max);
+    const absl::Status executed = executor.Run(request, &outcome.body);
     if (!executed.ok())
       base::CheckFailed(__FILE__, __LINE__, "the store is readable", base::Message(executed));
+    if (executor.too_large()) status = AnswerTooLargeError();
   }
   outcome.revision = txn.End();
   if (!status.ok()) return status;
@@ -352,7 +363,7 @@ absl::StatusOr<Outcome> ApplyTxn(mvcc::Store& store, const lease::Lessor& lessor
 namespace {
 
 absl::StatusOr<Outcome> ReadTxnAt(const mvcc::Store& store, const TxnView& request,
-                                  int64_t revision) {
+                                  int64_t revision, uint64_t range_bytes_max) {
   ReadSource source(store, revision);
   std::vector<bool> path;
   RETURN_IF_ERROR(ChoosePath(request, source, &path));
@@ -367,6 +378,7 @@ absl::StatusOr<Outcome> ReadTxnAt(const mvcc::Store& store, const TxnView& reque
     if (query.revision > revision) return mvcc::FutureRevisionError();
     ASSIGN_OR_RETURN(const mvcc::RangeResult result, store.Range(query, &response));
     AppendRangeTail(result, &response);
+    if (outcome.body.size() + response.size() > range_bytes_max) return AnswerTooLargeError();
     std::string response_op;
     wire::AppendBytes(&response_op, kOpRange, response);
     wire::AppendBytes(&outcome.body, kTxnResponses, response_op);
@@ -376,10 +388,11 @@ absl::StatusOr<Outcome> ReadTxnAt(const mvcc::Store& store, const TxnView& reque
 
 }  // namespace
 
-absl::StatusOr<Outcome> ReadTxn(const mvcc::Store& store, const TxnView& request) {
+absl::StatusOr<Outcome> ReadTxn(const mvcc::Store& store, const TxnView& request,
+                                uint64_t range_bytes_max) {
   while (true) {
     const int64_t revision = store.current_revision();
-    auto outcome = ReadTxnAt(store, request, revision);
+    auto outcome = ReadTxnAt(store, request, revision, range_bytes_max);
     // A compaction that overtook the pinned revision is not the client's fault: read again at the
     // newer one.
     if (outcome.ok() || store.compact_revision() <= revision) return outcome;

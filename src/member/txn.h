@@ -30,13 +30,21 @@ struct Outcome {
   std::string body;
 };
 
-// Each runs one request in a store transaction of its own. Errors leave the store as it was.
+// No gRPC message can be larger. A small txn may ask for the whole key space thousands of times,
+// and one that writes does so on every member and again at a restart: so its ranges are read only
+// until they have given this much, and its answer is AnswerTooLargeError. Its writes take effect
+// all the same, as with etcd, which fails when it comes to send.
+inline constexpr uint64_t kTxnRangeBytesMax = INT32_MAX;
+
+// Each runs one request in a store transaction of its own. Other errors leave the store as it was.
 absl::StatusOr<Outcome> ApplyPut(mvcc::Store& store, const lease::Lessor& lessor,
                                  const PutView& put);
 absl::StatusOr<Outcome> ApplyDeleteRange(mvcc::Store& store, const DeleteRangeView& request);
 absl::StatusOr<Outcome> ApplyTxn(mvcc::Store& store, const lease::Lessor& lessor,
-                                 const TxnView& request);
+                                 const TxnView& request,
+                                 uint64_t range_bytes_max = kTxnRangeBytesMax);
 // A read-only txn at one revision, on any thread.
-absl::StatusOr<Outcome> ReadTxn(const mvcc::Store& store, const TxnView& request);
+absl::StatusOr<Outcome> ReadTxn(const mvcc::Store& store, const TxnView& request,
+                                uint64_t range_bytes_max = kTxnRangeBytesMax);
 
 }  // namespace member

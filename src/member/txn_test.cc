@@ -102,6 +102,29 @@ class TxnTest : public testing::Test {
   int64_t revision = 0;  // of the last txn's header
 };
 
+TEST_F(TxnTest, RangesEndWhereNoAnswerCouldBeSentAndWritesGoOn) {
+  pb::TxnRequest fill;
+  *fill.add_success() = PutOp("a", std::string(1000, 'v'));
+  Do(fill);
+  mvcc::Store& store = t.member->store();
+  pb::TxnRequest reads;
+  for (int i = 0; i < 5; ++i) *reads.add_success() = RangeOp("a", kToEnd);
+  EXPECT_OK(ReadTxn(store, Decoded(reads.SerializeAsString()), 6000));
+  EXPECT_EQ(ReadTxn(store, Decoded(reads.SerializeAsString()), 4000).status(),
+            AnswerTooLargeError());
+
+  pb::TxnRequest txn;
+  *txn.add_success() = PutOp("b", "1");
+  for (int i = 0; i < 3; ++i) *txn.add_success() = TxnOp(reads);
+  *txn.add_success() = PutOp("c", "1");
+  ASSERT_OK(store.backend().BeginEntry());
+  EXPECT_EQ(ApplyTxn(store, t.member->lessor(), Decoded(txn.SerializeAsString()), 6000).status(),
+            AnswerTooLargeError());
+  store.backend().EndEntry(0, 0);
+  EXPECT_EQ(t.Keys().size(), 3U);
+  EXPECT_EQ(t.revision(), revision + 1);
+}
+
 TEST_F(TxnTest, IgnoreValueAndIgnoreLease) {
   t.Grant(7, 100);
   pb::PutRequest put;
