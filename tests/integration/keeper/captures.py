@@ -332,6 +332,20 @@ def a_slow_full_does_not_freeze_an_etcd_that_defragments(kind):
 
 
 @scenario(kinds=("engram",), quick=("engram",))
+def heads_are_signed_during_a_long_full(kind):
+    with rig(kind, segment=0) as r:
+        begin_endless_full(r)
+        seen = set()
+
+        def two_heads():
+            seen.update(p.read_bytes() for p in r.keeper.objects(kind="log") if p.name == "head.json")
+            return len(seen) >= 2
+
+        wait_for("a second head", two_heads, seconds=90)
+        assert incoming(r), "the full has ended: this shows nothing"
+
+
+@scenario(kinds=("engram",), quick=("engram",))
 def a_full_that_the_archive_waits_for_yields_to_nobody(kind):
     with rig(kind) as r:
         r.keeper.start()
