@@ -215,8 +215,34 @@ std::string ResultJson(std::string_view payload, const MethodTypes& types) {
   return json.ok() ? "{\"result\":" + *json + "}" : "{\"error\":" + ErrorJson(json.status()) + "}";
 }
 
+// The client of a stream, whose handler has to wait for it as for any other.
+class PacingClient : public rpc::LocalClient {
+ public:
+  static std::shared_ptr<rpc::LocalCall> Start(rpc::Server& server, net::Loop& loop,
+                                               rpc::LocalCallOptions options,
+                                               std::unique_ptr<PacingClient> client) {
+    PacingClient& started = *client;
+    auto call = server.StartLocal(loop, std::move(options), std::move(client));
+    started.call_ = call;
+    return call;
+  }
+
+ protected:
+  // After each write to `sink`: an exchange or a WebSocket.
+  template <typename Sink>
+  void PaceBy(Sink& sink) {
+    if (const auto call = call_.lock()) call->SetHeldBytes(sink.queued_bytes());
+    sink.NotifyWhenDrained(0, [weak = call_] {
+      if (const auto call = weak.lock()) call->SetHeldBytes(0);
+    });
+  }
+
+ private:
+  std::weak_ptr<rpc::LocalCall> call_;
+};
+
 // Streams: a line of JSON for each message.
-class StreamClient final : public rpc::LocalClient {
+class StreamClient final : public PacingClient {
  public:
   StreamClient(std::shared_ptr<net::HttpExchange> exchange, const MethodTypes& types)
       : exchange_(std::move(exchange)), types_(types) {}
@@ -228,6 +254,7 @@ class StreamClient final : public rpc::LocalClient {
       exchange_->Start(200);
     }
     exchange_->Write(ResultJson(payload, types_) + "\n");
+    PaceBy(*exchange_);
   }
   void OnFinish(const absl::Status& status) override {
     if (exchange_->aborted()) return;
@@ -289,8 +316,8 @@ struct StreamState {
 void HandleStream(rpc::Server& server, const std::shared_ptr<net::HttpExchange>& exchange,
                   const MethodTypes& types, std::string_view method) {
   auto state = std::make_shared<StreamState>();
-  state->call = server.StartLocal(exchange->loop(), CallOptions(*exchange, method),
-                                  std::make_unique<StreamClient>(exchange, types));
+  state->call = PacingClient::Start(server, exchange->loop(), CallOptions(*exchange, method),
+                                    std::make_unique<StreamClient>(exchange, types));
   exchange->OnAbort([state] { state->call->Cancel(); });
   const bool many = types.method->client_streaming();
   auto any = std::make_shared<bool>(false);
@@ -325,11 +352,14 @@ void HandleStream(rpc::Server& server, const std::shared_ptr<net::HttpExchange>&
 }
 
 // WebSocket: a text frame for each request object and each result line.
-class SocketClient final : public rpc::LocalClient {
+class SocketClient final : public PacingClient {
  public:
   SocketClient(std::shared_ptr<std::shared_ptr<net::WebSocket>> socket, const MethodTypes& types)
       : socket_(std::move(socket)), types_(types) {}
-  void OnMessage(std::string_view payload) override { Send(ResultJson(payload, types_)); }
+  void OnMessage(std::string_view payload) override {
+    Send(ResultJson(payload, types_));
+    if (*socket_ != nullptr) PaceBy(**socket_);
+  }
   void OnFinish(const absl::Status& status) override {
     if (!status.ok()) Send("{\"error\":" + ErrorJson(status) + "}");
     if (*socket_ != nullptr) (*socket_)->Close(1000, "");
@@ -361,8 +391,8 @@ void HandleWebSocket(rpc::Server& server, const std::shared_ptr<net::HttpExchang
     options.metadata.emplace_back("authorization", "Bearer " + std::string(token));
   }
   auto socket = std::make_shared<std::shared_ptr<net::WebSocket>>();
-  auto call = server.StartLocal(exchange->loop(), std::move(options),
-                                std::make_unique<SocketClient>(socket, types));
+  auto call = PacingClient::Start(server, exchange->loop(), std::move(options),
+                                  std::make_unique<SocketClient>(socket, types));
   net::WebSocketHandlers handlers;
   handlers.on_message = [call, socket, &types](std::string_view text) {
     const auto request = JsonToWire(text, *types.request);

@@ -9,6 +9,7 @@
 #include "member/errors.h"
 #include "member/txn.h"
 #include "mvcc/store.h"
+#include "net/waiting_output.h"
 
 namespace api {
 namespace {
@@ -141,6 +142,15 @@ class InOneMessage final : public LongRange {
   }
 
   void SendInParts(Planned planned) {
+    // The gateway puts the parts together again. Half the limit leaves room for them as JSON.
+    if (call_->local()) {
+      if (net::WaitingOutput::All() > net::OutputLimits{}.all_bytes_max / 2) {
+        return call_->Finish(absl::StatusCode::kResourceExhausted,
+                             "etcdserver: too many large answers wait for their clients; try "
+                             "again, or read in pages");
+      }
+      in_gateway_.Set(planned.kvs_bytes);
+    }
     cursor_ = std::move(planned.cursor);
     keys_ = kKeysMax;
     std::string header;
@@ -159,6 +169,7 @@ class InOneMessage final : public LongRange {
   }
 
   std::string tail_;
+  net::WaitingOutput in_gateway_;
 };
 
 class InMessages final : public LongRange {
