@@ -9,7 +9,7 @@
 #include "member/errors.h"
 #include "member/txn.h"
 #include "mvcc/store.h"
-#include "net/waiting_output.h"
+#include "net/held_bytes.h"
 
 namespace api {
 namespace {

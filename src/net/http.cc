@@ -9,6 +9,7 @@
 #include <memory>
 #include <utility>
 
+#include "net/held_bytes.h"
 #include "net/http_text.h"
 
 namespace net {
@@ -35,12 +36,15 @@ constexpr auto kTokenCharacters = [] {
 // The state of a HttpExchange::ReadBody.
 struct BodyReader {
   std::string body;
+  UnfinishedInput held;
   absl::AnyInvocable<void(absl::StatusOr<std::string>)> done;
 
   void Finish(absl::StatusOr<std::string> result) {
     if (!done) return;
     auto call = std::move(done);
     done = nullptr;
+    std::string().swap(body);
+    held.Set(0);
     call(std::move(result));
   }
 };
@@ -277,6 +281,9 @@ void HttpExchange::ReadBody(size_t bytes_max,
     if (piece.size() > bytes_max - reader->body.size()) {
       return reader->Finish(absl::ResourceExhaustedError("http: request body too large"));
     }
+    reader->held.Add(piece.size());
+    if (!AdmitsInput(reader->held.bytes()))
+      return reader->Finish(absl::UnavailableError(kTooMuchInput));
     reader->body.append(piece);
     if (last) reader->Finish(std::move(reader->body));
   });

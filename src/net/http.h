@@ -108,8 +108,8 @@ class HttpExchange {
 
   // --- the body ---
   // Collects the body and calls `done` once: with the body, ResourceExhausted when it is longer
-  // than `bytes_max`, Cancelled when the client went away, InvalidArgument when its framing is
-  // broken. May call it right away.
+  // than `bytes_max`, Unavailable when AdmitsInput says no, Cancelled when the client went away,
+  // InvalidArgument when its framing is broken. May call it right away.
   void ReadBody(size_t bytes_max, absl::AnyInvocable<void(absl::StatusOr<std::string>)> done);
   // Delivers the body in pieces as it arrives (the view is valid during the call), the last with
   // `last` (possibly an empty piece). When the client goes away the last call never comes; see

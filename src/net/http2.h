@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "net/held_bytes.h"
 #include "net/http.h"
 #include "net/piece.h"
 
@@ -103,7 +104,7 @@ class Http2Stream {
   virtual size_t queued_bytes() const = 0;
   // Bytes of unfinished messages that the consumers of this connection's streams hold; theirs to
   // keep count of.
-  virtual uint64_t& held_bytes() = 0;
+  virtual UnfinishedInput& held_bytes() = 0;
   // Calls OnStreamDrained once, as soon as queued_bytes() <= low_bytes.
   virtual void NotifyWhenDrained(size_t low_bytes) = 0;
 

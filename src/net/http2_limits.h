@@ -7,7 +7,7 @@
 #include <cstdint>
 
 #include "base/clock.h"
-#include "net/waiting_output.h"
+#include "net/held_bytes.h"
 
 namespace net {
 

@@ -16,13 +16,13 @@
 #include <vector>
 
 #include "base/clock.h"
+#include "net/held_bytes.h"
 #include "net/http2.h"
 #include "net/http2_guard.h"
 #include "net/http2_limits.h"
 #include "net/loop.h"
 #include "net/piece_queue.h"
 #include "net/protocol.h"
-#include "net/waiting_output.h"
 
 namespace net {
 
@@ -42,7 +42,7 @@ class Http2StreamImpl final : public Http2Stream {
   void Reset(uint32_t error_code) override;
   void Consume(size_t bytes) override;
   size_t queued_bytes() const override { return queued_bytes_; }
-  uint64_t& held_bytes() override;
+  UnfinishedInput& held_bytes() override;
   void NotifyWhenDrained(size_t low_bytes) override;
 
  private:
@@ -138,7 +138,7 @@ class Http2Session final : public Protocol {
   Http2Guard guard_;
   uint64_t queued_bytes_ = 0;
   WaitingOutput waiting_output_;   // queued_bytes_, among those of all connections
-  uint64_t held_bytes_ = 0;        // see Http2Stream::held_bytes
+  UnfinishedInput held_bytes_;     // see Http2Stream::held_bytes
   uint64_t open_heads_bytes_ = 0;  // sum of header_bytes_ of streams_
   bool receiving_ = false;         // inside nghttp2_session_mem_recv
   bool terminated_ = false;        // GOAWAY with an error was queued: nothing more is read

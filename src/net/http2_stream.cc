@@ -34,7 +34,7 @@ const std::shared_ptr<const ConnectionInfo>& Http2StreamImpl::shared_connection(
 }
 Loop& Http2StreamImpl::loop() { return session_->host_.loop(); }
 
-uint64_t& Http2StreamImpl::held_bytes() { return session_->held_bytes_; }
+UnfinishedInput& Http2StreamImpl::held_bytes() { return session_->held_bytes_; }
 
 void Http2StreamImpl::Recycle() {
   head_.Clear();

@@ -9,9 +9,9 @@
 #include <string>
 #include <string_view>
 
+#include "net/held_bytes.h"
 #include "net/piece.h"
 #include "net/piece_queue.h"
-#include "net/waiting_output.h"
 
 namespace net {
 

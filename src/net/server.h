@@ -13,8 +13,8 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
+#include "net/held_bytes.h"
 #include "net/http2_limits.h"
-#include "net/waiting_output.h"
 
 namespace net {
 

@@ -169,12 +169,12 @@ void Http2Call::ResumeNow() {
   const size_t before = bytes.size();
   const size_t taken = TakeMessages(bytes);
   if (stream_ == nullptr) return;
-  stream_->held_bytes() -= before;
+  stream_->held_bytes().Remove(before);
   if (done()) return;
   if (taken < before) {
     if (taken > 0) bytes.erase(0, taken);
     held_.swap(bytes);
-    stream_->held_bytes() += held_.size();
+    stream_->held_bytes().Add(held_.size());
   }
 }
 
@@ -208,14 +208,18 @@ void Http2Call::OnPayload(bool compressed, std::string_view payload) {
 }
 
 bool Http2Call::Hold(std::string_view bytes) {
-  uint64_t& all = stream_->held_bytes();
-  if (all + bytes.size() > server_->options.partial_bytes_max) {
+  net::UnfinishedInput& all = stream_->held_bytes();
+  if (all.bytes() + bytes.size() > server_->options.partial_bytes_max) {
     Finish(absl::StatusCode::kResourceExhausted,
            fmt::format("grpc: unfinished messages of the connection exceed {} bytes",
                        server_->options.partial_bytes_max));
     return false;
   }
-  all += bytes.size();
+  if (!net::AdmitsInput(all.bytes() + bytes.size())) {
+    Finish(absl::StatusCode::kUnavailable, net::kTooMuchInput);
+    return false;
+  }
+  all.Add(bytes.size());
   if (held_.empty()) held_.reserve(std::min(2 * bytes.size(), kReserveBytesMax));
   held_.append(bytes);
   return true;
@@ -223,7 +227,7 @@ bool Http2Call::Hold(std::string_view bytes) {
 
 void Http2Call::DropHeld() {
   if (stream_ != nullptr) {
-    stream_->held_bytes() -= held_.size();
+    stream_->held_bytes().Remove(held_.size());
     if (unconsumed_bytes_ > 0) stream_->Consume(unconsumed_bytes_);
   }
   unconsumed_bytes_ = 0;
