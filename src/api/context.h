@@ -30,6 +30,8 @@ struct ApiOptions {
   std::string version = "3.7.3";
   uint64_t max_request_bytes = 1572864;
   uint64_t max_txn_ops = 128;
+  // Of all streams together; one counts once more for each KiB of its keys.
+  uint64_t max_watchers = 5'000'000;
   base::Duration watch_progress_interval = std::chrono::minutes(10);
   base::Duration warning_unary_duration = std::chrono::milliseconds(300);
   // Unsent bytes of one watch stream; beyond, its watchers wait and read on from the store.

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "api/json.h"
+#include "base/limit.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "proto/election.pb.h"
@@ -286,6 +287,7 @@ void HandleUnary(rpc::Server& server, const std::shared_ptr<net::HttpExchange>& 
   exchange->ReadBody(
       BodyBytesMax(server), [&server, exchange, &types, method](absl::StatusOr<std::string> body) {
         if (absl::IsResourceExhausted(body.status())) {
+          base::LimitReached(base::Limit::kRequestBytes);
           body = base::MakeStatus(absl::StatusCode::kResourceExhausted,
                                   "grpc: received message larger than max (a body of more than {} "
                                   "bytes vs. {})",

@@ -6,6 +6,7 @@
 #include "api/long_range.h"
 #include "api/validate.h"
 #include "api/write.h"
+#include "base/limit.h"
 #include "base/wire.h"
 #include "member/applier.h"
 #include "member/errors.h"
@@ -113,6 +114,7 @@ void Txn(const Context& context, rpc::CallPtr call, std::string_view request) {
   if (!CheckRoom(context, call, member::TxnCost(txn))) return;
   if (absl::Status status = ValidateTxn(txn, static_cast<int64_t>(context.options.max_txn_ops));
       !status.ok()) {
+    if (status == member::TooManyOpsError()) base::LimitReached(base::Limit::kTxnOps);
     return call->Finish(status);
   }
   if (!member::IsReadOnly(txn))

@@ -144,7 +144,7 @@ class InOneMessage final : public LongRange {
   void SendInParts(Planned planned) {
     // The gateway puts the parts together again. Half the limit leaves room for them as JSON.
     if (call_->local()) {
-      if (net::WaitingOutput::All() > net::OutputLimits{}.all_bytes_max / 2) {
+      if (!net::WaitingOutput::Within(net::held_bytes_max / 2)) {
         return call_->Finish(absl::StatusCode::kResourceExhausted,
                              "etcdserver: too many large answers wait for their clients; try "
                              "again, or read in pages");

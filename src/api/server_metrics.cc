@@ -14,8 +14,10 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "base/limit.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "net/held_bytes.h"
 
 namespace api {
 namespace {
@@ -328,6 +330,16 @@ struct ServerMetrics::Impl {
           watches.delivered);
     set("engram_watch_lag_revisions", "Revisions the slowest watcher is behind.", watches.max_lag);
     set("etcd_disk_wal_write_bytes_total", "Bytes written to the WAL.", member->wal_bytes());
+    set("engram_network_waiting_output_bytes", "Answers that their clients have not taken yet.",
+        net::WaitingOutput::All());
+    set("engram_network_unfinished_input_bytes", "Requests that have not arrived whole yet.",
+        net::UnfinishedInput::All());
+    for (size_t i = 0; i < base::kLimitFlags.size(); ++i) {
+      RaiseTo(m.Counter("engram_limit_reached_total",
+                        "Times the limit that this flag sets was reached.",
+                        {{"flag", std::string(base::kLimitFlags[i])}}),
+              base::TimesReached(static_cast<base::Limit>(i)));
+    }
     ScrapePeers(*member);
   }
 

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/container/flat_hash_map.h"
+#include "base/limit.h"
 #include "base/status.h"
 #include "base/wire.h"
 #include "member/errors.h"
@@ -66,8 +67,8 @@ namespace {
 
 class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
  public:
-  WatchStream(WatchLoop& loop, rpc::CallPtr call)
-      : loop_(loop), context_(loop.context()), call_(std::move(call)) {
+  WatchStream(WatchLoop& loop, std::atomic<uint64_t>& all_watchers, rpc::CallPtr call)
+      : loop_(loop), all_watchers_(all_watchers), context_(loop.context()), call_(std::move(call)) {
     loop_.streams.fetch_add(1, std::memory_order_relaxed);
     const base::Duration interval = std::max<base::Duration>(
         context_.options.watch_progress_interval, std::chrono::milliseconds(100));
@@ -166,7 +167,18 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
   }
 
  private:
+  // Counts among all watchers while it lives.
   struct Entry {
+    Entry(std::atomic<uint64_t>& all_watchers, const mvcc::WatchSpec& spec)
+        : all(all_watchers), weight(1 + (spec.key.size() + spec.range_end.size()) / 1024) {
+      all += weight;
+    }
+    ~Entry() { all -= weight; }
+    Entry(const Entry&) = delete;
+    Entry& operator=(const Entry&) = delete;
+
+    std::atomic<uint64_t>& all;
+    const uint64_t weight;
     mvcc::Watcher* watcher = nullptr;
     bool fragment = false;
     bool progress_notify = false;
@@ -213,6 +225,11 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
       if (filter == pb::WatchCreateRequest::NOPUT) spec.no_put = true;
       if (filter == pb::WatchCreateRequest::NODELETE) spec.no_delete = true;
     }
+    auto entry = std::make_unique<Entry>(all_watchers_, spec);
+    if (all_watchers_ > context_.options.max_watchers) {
+      base::LimitReached(base::Limit::kWatchers);
+      return Reject("etcdserver: too many watchers (--engram-max-watchers)");
+    }
     int64_t id = request.watch_id();
     if (id == 0) {
       while (entries_.contains(next_id_)) ++next_id_;
@@ -220,7 +237,6 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     } else if (entries_.contains(id)) {
       return Reject("mvcc: duplicate watch ID provided on the WatchStream");
     }
-    auto entry = std::make_unique<Entry>();
     entry->fragment = request.fragment();
     entry->progress_notify = request.progress_notify();
     const auto added = loop_.group().Add(std::move(spec), this, id, entry.get());
@@ -314,6 +330,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
   }
 
   WatchLoop& loop_;
+  std::atomic<uint64_t>& all_watchers_;
   const Context& context_;
   rpc::CallPtr call_;  // null once the stream is over
   absl::flat_hash_map<int64_t, std::unique_ptr<Entry>> entries_;
@@ -331,7 +348,7 @@ WatchService::WatchService(rpc::Server& server, const Context& context) {
   }
   server.RegisterBidiStream("/etcdserverpb.Watch/Watch", [this](rpc::CallPtr call) {
     WatchLoop& loop = *loops_[call->loop().index()];
-    return std::make_unique<WatchStream>(loop, std::move(call));
+    return std::make_unique<WatchStream>(loop, watchers_, std::move(call));
   });
 }
 

@@ -2,6 +2,7 @@
 // loop. Handlers: loop threads. Semantics: reference client-api.md 3.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <vector>
 
@@ -21,6 +22,7 @@ class WatchService {
   uint64_t streams() const;
 
  private:
+  std::atomic<uint64_t> watchers_{0};  // as ApiOptions::max_watchers counts them
   std::vector<std::unique_ptr<WatchLoop>> loops_;
 };
 

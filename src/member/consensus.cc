@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/limit.h"
 #include "base/status.h"
 #include "member/errors.h"
 
@@ -100,8 +101,10 @@ bool Consensus::Enqueue(ProposalPtr proposal, bool quietly) {
     const std::lock_guard lock(mutex_);
     if (stopping_) {
       refused = StoppedError();
-    } else if (inbox_bytes_ > options_.inbox_bytes_max ||
-               committed_index() > apply_.applied_index() + options_.apply_lag_max) {
+    } else if (inbox_bytes_ > options_.inbox_bytes_max) {
+      base::LimitReached(base::Limit::kProposalQueueBytes);
+      refused = TooManyRequestsError();
+    } else if (committed_index() > apply_.applied_index() + options_.apply_lag_max) {
       refused = TooManyRequestsError();
     } else {
       inbox_bytes_ += bytes;

@@ -8,6 +8,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/limit.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "member/errors.h"
@@ -79,6 +80,7 @@ absl::Status Member::Init() {
   }
   if (options_.backend_batch_limit > 0)
     backend_options.batch_operations_max = options_.backend_batch_limit;
+  backend_options.pending_bytes_max = options_.pending_bytes_max;
   backend_options.no_sync = options_.no_fsync;
   if (options_.quota_bytes > 0) {
     backend_options.map_reserve_bytes = std::max<uint64_t>(
@@ -172,6 +174,7 @@ absl::Status Member::Init() {
                        .election_ticks = options_.election_ticks,
                        .pre_vote = options_.pre_vote,
                        .request_timeout = request_timeout(),
+                       .inbox_bytes_max = options_.proposal_queue_bytes_max,
                        .first_read_context = ids_->Next()},
       ConsensusCallbacks{
           .soft_state =
@@ -253,6 +256,7 @@ bool Member::Wrap(RequestKind kind, std::string_view message, Proposal* proposal
   proposal->request_id = NextRequestId();
   std::string entry = EncodeRequest(kind, message, proposal->request_id);
   if (entry.size() > options_.max_request_bytes) {
+    base::LimitReached(base::Limit::kRequestBytes);
     proposal->Done({.status = RequestTooLargeError()});
     return false;
   }

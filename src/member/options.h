@@ -45,9 +45,11 @@ struct MemberOptions {
   size_t max_learners = 1;
 
   uint64_t max_request_bytes = 1572864;
-  int64_t quota_bytes = 0;                  // 0: 2 GiB; negative: none
-  bool quota_counts_live_pages = false;     // instead of the file's size
-  bool auto_disarm_no_space = false;        // NOSPACE lifts itself once there is room
+  uint64_t proposal_queue_bytes_max = 64 << 20;  // not yet in the log; beyond, TooManyRequests
+  uint64_t pending_bytes_max = 64 << 20;  // applied, not yet in the db file; beyond, applying waits
+  int64_t quota_bytes = 0;                // 0: 2 GiB; negative: none
+  bool quota_counts_live_pages = false;   // instead of the file's size
+  bool auto_disarm_no_space = false;      // NOSPACE lifts itself once there is room
   base::Duration backend_batch_interval{};  // 0: 100 ms
   uint64_t backend_batch_limit = 0;         // 0: 10,000
   uint64_t compaction_batch_limit = 0;      // 0: the store's choice

@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "base/limit.h"
 #include "base/status.h"
 
 namespace mvcc {
@@ -159,6 +160,7 @@ absl::Status BoltBackend::BeginEntry() {
   std::unique_lock lock(mutex_);
   CHECK(!in_entry_);
   while (fatal_.ok() && sealed_bytes_ + active_->bytes() >= options_.pending_bytes_max) {
+    base::LimitReached(base::Limit::kPendingBytes);
     commit_now_ = true;
     if (threaded_) {
       WakeLocked();

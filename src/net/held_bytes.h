@@ -7,7 +7,12 @@
 #include <atomic>
 #include <cstdint>
 
+#include "base/limit.h"
+
 namespace net {
+
+// What each of the two totals may reach before only small messages are admitted.
+inline std::atomic<uint64_t> held_bytes_max{1 << 30};
 
 // One total for each `Kind`.
 template <typename Kind>
@@ -28,6 +33,12 @@ class HeldBytes {
   void Remove(uint64_t bytes) { Set(bytes_ - bytes); }
   uint64_t bytes() const { return bytes_; }
   static uint64_t All() { return all_.load(std::memory_order_relaxed); }
+  // Whether the total is within `max`; where it is not, the caller refuses something.
+  static bool Within(uint64_t max) {
+    if (All() <= max) return true;
+    base::LimitReached(base::Limit::kBufferedBytes);
+    return false;
+  }
 
  private:
   static constexpr uint64_t kStepBytes = 64 << 10;
@@ -37,13 +48,13 @@ class HeldBytes {
 using WaitingOutput = HeldBytes<struct WaitingOutputKind>;
 using UnfinishedInput = HeldBytes<struct UnfinishedInputKind>;
 
-// Whether one holder may have `bytes` of unfinished requests: once all have 1 GiB together, no more
+// Whether one holder may have `bytes` of unfinished requests: beyond held_bytes_max, no more
 // than a request of etcd's default limit needs as JSON.
 inline bool AdmitsInput(uint64_t bytes) {
-  return bytes <= 4 << 20 || UnfinishedInput::All() <= 1 << 30;
+  return bytes <= 4 << 20 || UnfinishedInput::Within(held_bytes_max);
 }
 inline constexpr char kTooMuchInput[] =
-    "unfinished requests of all clients exceed 1 GiB; try again";
+    "unfinished requests of all clients exceed --engram-max-buffered-bytes; try again";
 
 // How much output may wait for flow control or a socket. An answer that is not admitted ends its
 // stream (HTTP/2: ENHANCE_YOUR_CALM, which gRPC clients report as RESOURCE_EXHAUSTED) or its
@@ -51,15 +62,14 @@ inline constexpr char kTooMuchInput[] =
 struct OutputLimits {
   // Nothing is added to a connection in which more waits. So one answer of any size passes.
   uint64_t connection_bytes_max = 256 << 20;
-  // Once more than this waits in the whole process, a connection may hold `small_bytes`: what many
-  // clients do not take must not fill the memory, and small answers do not suffer for it.
-  uint64_t all_bytes_max = 1 << 30;
+  // What a connection may hold beyond held_bytes_max: what many clients do not take must not fill
+  // the memory, and small answers do not suffer for it.
   uint64_t small_bytes = 8 << 20;
 
   // Whether an answer of `bytes` may be added to a connection in which `waiting` wait.
   bool Admits(uint64_t waiting, uint64_t bytes) const {
     if (waiting > connection_bytes_max) return false;
-    return waiting + bytes <= small_bytes || WaitingOutput::All() <= all_bytes_max;
+    return waiting + bytes <= small_bytes || WaitingOutput::Within(held_bytes_max);
   }
 };
 

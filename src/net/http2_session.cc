@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/limit.h"
 #include "net/http2_exchange.h"
 #include "net/recycler.h"
 
@@ -413,6 +414,8 @@ void Http2Session::OnRequest(Http2StreamImpl* stream, bool end) {
   if (head.method().empty() || head.path().empty() || head.scheme().empty()) {
     return RefuseHead(stream, kHttp2ProtocolError);
   }
+  // A client that heeds the limit waits with its next stream, and is never refused.
+  if (streams_.size() >= options_.concurrent_streams_max) base::LimitReached(base::Limit::kStreams);
   if (streams_.size() > options_.open_streams_max ||
       streams_.size() > options_.concurrent_streams_max) {
     return RefuseHead(stream, kHttp2RefusedStream);

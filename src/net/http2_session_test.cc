@@ -241,16 +241,15 @@ TEST_F(Http2, OneAnswerOfAnySizePassesInSeveralPiecesToo) {
 TEST(OutputLimitsTest, WhereMuchWaitsElsewhereAFirstAnswerHasToBeSmall) {
   const OutputLimits limits;
   WaitingOutput elsewhere;
-  elsewhere.Set(limits.all_bytes_max);
-  EXPECT_TRUE(limits.Admits(0, 2 * limits.all_bytes_max));
-  elsewhere.Set(2 * limits.all_bytes_max);
+  elsewhere.Set(held_bytes_max);
+  EXPECT_TRUE(limits.Admits(0, 2 * held_bytes_max));
+  elsewhere.Set(2 * held_bytes_max);
   EXPECT_TRUE(limits.Admits(0, limits.small_bytes));
   EXPECT_FALSE(limits.Admits(0, limits.small_bytes + 1));
 }
 
 // Many clients that take nothing: each below its own bound, too much together.
 TEST_F(Http2, ResetsAStreamThatPilesUpOutputWhereMuchWaitsElsewhere) {
-  options_.output.all_bytes_max = 1 << 20;
   options_.output.small_bytes = 100000;
   Make();
   client_->Open(GrpcHead(), "", true);
@@ -263,7 +262,7 @@ TEST_F(Http2, ResetsAStreamThatPilesUpOutputWhereMuchWaitsElsewhere) {
   EXPECT_EQ(grpc_.last->queued_bytes(), 180000U);
   {
     WaitingOutput elsewhere;
-    elsewhere.Set(2 << 20);
+    elsewhere.Set(2 * held_bytes_max);
     grpc_.last->Write(Piece(std::string(90000, 'x')));
     EXPECT_EQ(grpc_.last->queued_bytes(), 180000U);
   }
@@ -275,7 +274,7 @@ TEST_F(Http2, ResetsAStreamThatPilesUpOutputWhereMuchWaitsElsewhere) {
 
   // What is small goes on, whatever waits elsewhere.
   WaitingOutput elsewhere;
-  elsewhere.Set(2 << 20);
+  elsewhere.Set(2 * held_bytes_max);
   const int32_t id = client_->Open(GrpcHead(), "", true);
   Exchange();
   grpc_.last->SendHeaders(head, true, false);

@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/limit.h"
 #include "base/status.h"
 #include "net/connection.h"
 #include "net/loop.h"
@@ -258,6 +259,7 @@ class Server::Impl::ListenerImpl final : public Listener {
     void OnFdReady(bool, bool, bool) override {
       for (int i = 0; i < kAcceptsPerTurn && open && !paused; ++i) {
         if (listener.count_.load(std::memory_order_relaxed) >= listener.connections_max_) {
+          base::LimitReached(base::Limit::kConnections);
           return Pause();
         }
         sockaddr_storage remote{};

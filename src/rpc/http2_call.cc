@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "base/limit.h"
 #include "base/status.h"
 #include "rpc/gzip.h"
 #include "rpc/wire_text.h"
@@ -184,6 +185,7 @@ size_t Http2Call::TakeMessages(std::string_view bytes) {
     const std::string_view rest = bytes.substr(taken);
     const uint32_t length = base::LoadBe32(rest.data() + 1);
     if (length > server_->options.receive_bytes_max) {
+      base::LimitReached(base::Limit::kRequestBytes);
       Finish(absl::StatusCode::kResourceExhausted,
              fmt::format("grpc: received message larger than max ({} vs. {})", length,
                          server_->options.receive_bytes_max));
@@ -203,6 +205,7 @@ void Http2Call::OnPayload(bool compressed, std::string_view payload) {
                   "grpc: compressed flag set with identity or empty encoding");
   }
   const auto plain = Gunzip(payload, server_->options.receive_bytes_max);
+  if (absl::IsResourceExhausted(plain.status())) base::LimitReached(base::Limit::kRequestBytes);
   if (!plain.ok()) return Call::Finish(plain.status());
   DeliverMessage(*plain);
 }

@@ -1,5 +1,6 @@
 #include "rpc/local_call.h"
 
+#include "base/limit.h"
 #include "base/status.h"
 
 namespace rpc {
@@ -156,6 +157,7 @@ void LocalCallImpl::ToHandler() {
     if (event.kind == Event::Kind::kHalfClose) {
       DeliverHalfClose();
     } else if (event.payload.size() > server_->options.receive_bytes_max) {
+      base::LimitReached(base::Limit::kRequestBytes);
       Finish(absl::StatusCode::kResourceExhausted,
              fmt::format("grpc: received message larger than max ({} vs. {})", event.payload.size(),
                          server_->options.receive_bytes_max));

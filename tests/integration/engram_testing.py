@@ -147,6 +147,12 @@ class Server:
             request["range_end"] = b64(end)
         return self.ok("/v3/kv/range", request)
 
+    def reached(self, flag):
+        """Whether both the metric and the log say that this limit was reached."""
+        metrics = self.http("GET", "/metrics")[2].decode()
+        times = metrics.split(f'engram_limit_reached_total{{flag="{flag}"}}')[1].split()[0]
+        return float(times) > 0 and self.says(f'"flag":"{flag}"')
+
     def everything(self, **more):
         return self.get("\0", "\0", **more)
 

@@ -136,6 +136,12 @@ struct Config {
   // Where Engram differs from etcd on request.
   bool quota_counts_live_pages = false;
   bool auto_disarm_no_space = false;
+  // Limits that etcd does not have.
+  uint64_t max_connections = 0;
+  uint64_t max_watchers = 5'000'000;
+  uint64_t max_proposal_queue_bytes = 64 << 20;
+  uint64_t max_pending_bytes = 64 << 20;
+  uint64_t max_buffered_bytes = 1 << 30;
 
   // Filled by parsing: which flags were given, by name.
   std::map<std::string, bool> given;

@@ -18,6 +18,7 @@
 #include "base/status.h"
 #include "cluster/membership.h"
 #include "flags.h"
+#include "net/held_bytes.h"
 #include "net/loop.h"
 #include "net/server.h"
 #include "net/tls.h"
@@ -208,6 +209,8 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
   o.max_wals = config.max_wals;
   o.max_snapshots = config.max_snapshots;
   o.max_request_bytes = config.max_request_bytes;
+  o.proposal_queue_bytes_max = config.max_proposal_queue_bytes;
+  o.pending_bytes_max = config.max_pending_bytes;
   o.quota_bytes = config.quota_backend_bytes;
   o.quota_counts_live_pages = config.quota_counts_live_pages;
   o.auto_disarm_no_space = config.auto_disarm_no_space;
@@ -389,6 +392,7 @@ absl::Status Server::Start() {
       api::ApiOptions{.version = kEtcdVersion,
                       .max_request_bytes = config_.max_request_bytes,
                       .max_txn_ops = config_.max_txn_ops,
+                      .max_watchers = config_.max_watchers,
                       .watch_progress_interval = progress,
                       .warning_unary_duration = config_.warning_unary_duration > base::Duration{}
                                                     ? config_.warning_unary_duration
@@ -486,7 +490,7 @@ absl::Status Server::StartPeerListeners() {
   net::ListenerOptions options;
   options.http = &p.peer_door;
   options.http2 = false;
-  options.http1.output.all_bytes_max = UINT64_MAX;  // slow clients must not cut off members
+  options.http1.output.small_bytes = UINT64_MAX;  // slow clients must not cut off members
   // A member that takes nothing for this long is given up; it comes back by itself. A body may
   // pause for longer: the disk of this member, where a snapshot goes, can be slow.
   constexpr base::Duration kSilence = std::chrono::seconds(5);
@@ -501,7 +505,9 @@ absl::Status Server::StartClientListeners() {
   Parts& p = *parts_;
   p.client_server = std::make_unique<net::Server>(*p.loops);
   p.client_server->set_on_rejected(LogRejected("rejected connection on client endpoint"));
+  net::held_bytes_max = config_.max_buffered_bytes;
   net::ListenerOptions client_options;
+  client_options.connections_max = static_cast<uint32_t>(config_.max_connections);
   client_options.grpc = &p.api->grpc();
   const bool split = !config_.listen_client_http_urls.empty();
   if (!split) client_options.http = &p.api->client_http();
@@ -517,6 +523,7 @@ absl::Status Server::StartClientListeners() {
                        config_.reuse_port, split ? "grpc" : "grpc+http"));
   if (split) {
     net::ListenerOptions http_options;
+    http_options.connections_max = client_options.connections_max;
     http_options.http = &p.api->client_http();
     RETURN_IF_ERROR(Open(*p.client_server, config_.listen_client_http_urls, http_options,
                          p.client_tls, config_.reuse_port, "http"));

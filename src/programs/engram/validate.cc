@@ -194,6 +194,14 @@ absl::Status Validate(const Config& c) {
   }
   if (c.max_learners < 0)
     return Invalid(fmt::format("--max-learners must not be negative (set to {})", c.max_learners));
+  if (c.max_watchers == 0) return Invalid("--engram-max-watchers must be at least 1");
+  for (const auto& [flag, bytes] : {std::pair{"proposal-queue", c.max_proposal_queue_bytes},
+                                    {"pending", c.max_pending_bytes},
+                                    {"buffered", c.max_buffered_bytes}}) {
+    if (bytes < 1 << 20)
+      return Invalid(
+          fmt::format("--engram-max-{}-bytes must be at least 1048576 (set to {})", flag, bytes));
+  }
   if (c.auto_compaction_mode.empty()) return Invalid("undefined auto-compaction-mode");
   if (c.auto_compaction_mode != "periodic" && c.auto_compaction_mode != "revision") {
     return Invalid(
