@@ -444,9 +444,14 @@ bool Consensus::stalled() const {
   return clock_.Monotonic() - last_tick_.load() > kMissedTicks * options_.tick;
 }
 
+void Consensus::CampaignIfAlone() {
+  if (node_->IsOnlyVoter() && node_->role() == raft::Role::kFollower) node_->Campaign();
+}
+
 void Consensus::TickOnce(base::Duration now) {
   last_tick_.store(now);
   node_->Tick();
+  CampaignIfAlone();
   for (ProposalPtr& proposal : pending_.TakeOlder(now - options_.request_timeout)) {
     proposal->Done({.status = TimeoutError()});
   }

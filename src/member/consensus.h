@@ -95,6 +95,10 @@ class Consensus {
   // Threadless use.
   base::Duration RunOnce();
   raft::RawNode& node() { return *node_; }
+  // A lone voter need not wait for an election timeout: nobody else can have won meanwhile. Also
+  // tried at each tick, since raft refuses while a change of members, such as the very first, is
+  // not applied.
+  void CampaignIfAlone();
   // Ends all work with `status`: nothing is written or acknowledged any more. Consensus thread.
   void Fail(const absl::Status& status);
 

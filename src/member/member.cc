@@ -207,11 +207,7 @@ absl::Status Member::Init() {
     apply_->Start();
     helper_ = std::thread([this] { HelperMain(); });
   }
-  // A lone voter need not wait for an election timeout: nobody else can have won meanwhile.
-  consensus_->Post([this] {
-    raft::RawNode& raft = consensus_->node();
-    if (raft.IsOnlyVoter() && raft.role() == raft::Role::kFollower) raft.Campaign();
-  });
+  consensus_->Post([this] { consensus_->CampaignIfAlone(); });
   if (options_.threads) consensus_->Start();
   return absl::OkStatus();
 }

@@ -32,6 +32,13 @@ class RestartTest : public testing::Test {
   TestMember t;
 };
 
+TEST(FirstStartTest, ALoneMemberWaitsForNoElectionTimeout) {
+  TestMember t;
+  const base::Duration began = t.clock.Monotonic();
+  ASSERT_OK(t.StartReady());
+  EXPECT_LT(t.clock.Monotonic() - began, t.options.tick * t.options.election_ticks);
+}
+
 TEST_F(RestartTest, ReplaysWhatTheFileLacksAndNothingTwice) {
   t.options.backend_batch_interval = std::chrono::hours(1);  // nothing is committed by itself
   ASSERT_OK(t.StartReady());
