@@ -160,6 +160,7 @@ void AnswerMemberList(const Context& context, const rpc::CallPtr& call) {
   call->Respond(std::move(message));
 }
 
+// NOLINTNEXTLINE(performance-unnecessary-value-param): it is a UnaryHandler
 void MemberList(const Context& context, rpc::CallPtr call, std::string_view request) {
   pb::MemberListRequest list;
   if (!Parse(request, &list)) return call->Finish(UnmarshalError());

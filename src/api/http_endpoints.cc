@@ -56,14 +56,15 @@ absl::Status ProbeStore(const Context& context) {
 void ProbeLinearizable(const Context& context, const std::shared_ptr<net::HttpExchange>& exchange,
                        std::function<void(const absl::Status&)> then) {
   if (context.member.ReadNow()) return then(ProbeStore(context));
-  // Moved on, never copied: the exchange must end on its loop's thread.
+  // Moved on, never copied: the exchange must end on its loop's thread. A plain capture of a const
+  // reference is const, and would be copied.
   net::Loop& loop = exchange->loop();
-  context.member.Read(
-      [&context, &loop, exchange, then = std::move(then)](const absl::Status& status) mutable {
-        loop.Post([&context, exchange = std::move(exchange), then = std::move(then), status] {
-          then(status.ok() ? ProbeStore(context) : status);
-        });
-      });
+  context.member.Read([&context, &loop, exchange = exchange,
+                       then = std::move(then)](const absl::Status& status) mutable {
+    loop.Post([&context, exchange = std::move(exchange), then = std::move(then), status] {
+      then(status.ok() ? ProbeStore(context) : status);
+    });
+  });
 }
 
 }  // namespace
@@ -296,22 +297,23 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
     const int64_t revision =
         it != request.end() && it->is_number_integer() ? it->get<int64_t>() : 0;
     net::Loop& loop = exchange->loop();
-    const bool posted = context.helpers.Post([&context, &loop, exchange, revision]() mutable {
-      auto hash = context.member.store().HashByRevision(revision);
-      loop.Post([exchange = std::move(exchange), hash = std::move(hash)] {
-        if (!hash.ok()) {
-          std::string_view text = base::Message(hash.status());
-          if (text.starts_with("etcdserver: ")) text.remove_prefix(12);
-          return exchange->Respond(400, kTextPlain, std::string(text) + "\n");
-        }
-        nlohmann::ordered_json json;
-        json["header"] = {{"revision", hash->current_revision}};
-        if (hash->hash != 0) json["hash"] = hash->hash;
-        json["compact_revision"] = hash->compact_revision;
-        json["hash_revision"] = hash->hash_revision;
-        exchange->Respond(200, "application/json", json.dump());
-      });
-    });
+    const bool posted =
+        context.helpers.Post([&context, &loop, exchange = exchange, revision]() mutable {
+          auto hash = context.member.store().HashByRevision(revision);
+          loop.Post([exchange = std::move(exchange), hash = std::move(hash)] {
+            if (!hash.ok()) {
+              std::string_view text = base::Message(hash.status());
+              if (text.starts_with("etcdserver: ")) text.remove_prefix(12);
+              return exchange->Respond(400, kTextPlain, std::string(text) + "\n");
+            }
+            nlohmann::ordered_json json;
+            json["header"] = {{"revision", hash->current_revision}};
+            if (hash->hash != 0) json["hash"] = hash->hash;
+            json["compact_revision"] = hash->compact_revision;
+            json["hash_revision"] = hash->hash_revision;
+            exchange->Respond(200, "application/json", json.dump());
+          });
+        });
     if (!posted) exchange->Respond(503, kTextPlain, "too many requests\n");
   });
 }
@@ -324,7 +326,7 @@ void WithCaughtUp(const Context& context, const std::shared_ptr<net::HttpExchang
     return exchange->Respond(405, kTextPlain, "Method Not Allowed\n");
   }
   constexpr size_t kBodyBytesMax = 64 << 10;
-  exchange->ReadBody(kBodyBytesMax, [&context, exchange, then = std::move(then)](
+  exchange->ReadBody(kBodyBytesMax, [&context, exchange = exchange, then = std::move(then)](
                                         absl::StatusOr<std::string> body) mutable {
     if (!body.ok()) {
       const bool large = absl::IsResourceExhausted(body.status());

@@ -121,6 +121,7 @@ void TimeToLive(const Context& context, rpc::CallPtr call, std::string_view requ
   AnswerTimeToLive(context, std::move(call), ask, /*confirmed=*/false);
 }
 
+// NOLINTNEXTLINE(performance-unnecessary-value-param): it is a UnaryHandler
 void Leases(const Context& context, rpc::CallPtr call, std::string_view) {
   pb::LeaseLeasesResponse response;
   for (const lease::LeaseInfo& info : context.member.lessor().Leases())
@@ -199,17 +200,17 @@ class KeepAliveStream final : public rpc::StreamReceiver {
   static void AskLeader(const Context& context, const std::shared_ptr<Shared>& shared,
                         std::shared_ptr<Answer> answer) {
     if (shared->call == nullptr) return;
-    const bool posted = context.helpers.Post(
-        [&context, shared, answer = std::move(answer), loop = &shared->call->loop()]() mutable {
-          auto ttl = RenewAtLeader(context, answer->id);
-          loop->Post([&context, shared = std::move(shared), answer = std::move(answer),
-                      ttl = std::move(ttl)] {
+    const bool posted = context.helpers.Post([&context, shared = shared, answer = std::move(answer),
+                                              loop = &shared->call->loop()]() mutable {
+      auto ttl = RenewAtLeader(context, answer->id);
+      loop->Post(
+          [&context, shared = std::move(shared), answer = std::move(answer), ttl = std::move(ttl)] {
             if (!ttl.ok()) return shared->Finish(ttl.status());
             answer->ttl = *ttl;
             answer->ready = true;
             shared->SendReady(context);
           });
-        });
+    });
     if (!posted) shared->Finish(member::TooManyRequestsError());
   }
 

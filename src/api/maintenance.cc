@@ -28,6 +28,7 @@ void Alarm(const Context& context, rpc::CallPtr call, std::string_view request) 
   ProposeFor(context, std::move(call), member::RequestKind::kAlarm, request);
 }
 
+// NOLINTNEXTLINE(performance-unnecessary-value-param): it is a UnaryHandler
 void Status(const Context& context, rpc::CallPtr call, std::string_view) {
   member::Member& member = context.member;
   const mvcc::BackendSizes sizes = member.backend().sizes();
@@ -261,23 +262,24 @@ void RegisterMaintenance(rpc::Server& server, const Context& context) {
 
 void RegisterHealth(rpc::Server& server, const Context&) {
   server.RegisterUnary("/grpc.health.v1.Health/Check",
-                       [](rpc::CallPtr call, std::string_view request) {
+                       [](const rpc::CallPtr& call, std::string_view request) {
                          const auto name = HealthServiceName(request);
                          if (!name) return call->Finish(UnmarshalError());
                          if (!name->empty())
                            return call->Finish(absl::StatusCode::kNotFound, "unknown service");
                          call->Respond(rpc::Message(Serving()));
                        });
-  server.RegisterUnary("/grpc.health.v1.Health/List", [](rpc::CallPtr call, std::string_view) {
-    // map<string, HealthCheckResponse>{"": SERVING}
-    std::string entry;
-    wire::AppendBytes(&entry, 1, "");
-    wire::AppendBytes(&entry, 2, Serving());
-    rpc::Message message;
-    wire::AppendBytes(message.bytes(), 1, entry);
-    call->Respond(std::move(message));
-  });
-  server.RegisterServerStream("/grpc.health.v1.Health/Watch", [](rpc::CallPtr call,
+  server.RegisterUnary("/grpc.health.v1.Health/List",
+                       [](const rpc::CallPtr& call, std::string_view) {
+                         // map<string, HealthCheckResponse>{"": SERVING}
+                         std::string entry;
+                         wire::AppendBytes(&entry, 1, "");
+                         wire::AppendBytes(&entry, 2, Serving());
+                         rpc::Message message;
+                         wire::AppendBytes(message.bytes(), 1, entry);
+                         call->Respond(std::move(message));
+                       });
+  server.RegisterServerStream("/grpc.health.v1.Health/Watch", [](const rpc::CallPtr& call,
                                                                  std::string_view request) {
     const auto name = HealthServiceName(request);
     if (!name) return call->Finish(UnmarshalError());

@@ -35,7 +35,7 @@ absl::Status MakeDirectoriesDurably(Files& files, const std::string& path, uint3
 
 absl::Status RemoveTree(Files& files, const std::string& path) {
   // First as what it is: a link goes, and what it leads to stays.
-  const absl::Status removed = files.Remove(path);
+  absl::Status removed = files.Remove(path);
   if (removed.ok() || absl::IsNotFound(removed)) return absl::OkStatus();
   const auto info = files.Stat(path);
   if (!info.ok() || !info->is_directory) return removed;

@@ -74,7 +74,7 @@ std::optional<uint64_t> ParseGoUint(std::string_view text) {
   uint64_t radix = 10;
   bool prefixed = false;
   if (text.size() > 1 && text[0] == '0') {
-    const char p = text[1] | 0x20;
+    const int p = text[1] | 0x20;
     radix = p == 'x' ? 16 : p == 'b' ? 2 : 8;
     text.remove_prefix(p == 'x' || p == 'b' || p == 'o' ? 2 : 1);
     prefixed = true;

@@ -61,7 +61,7 @@ class GrpcStream final : public Stream,
       return ReadResult::kTimeout;
     }
     if (received_.empty()) return ReadResult::kEnd;
-    const grpc::ByteBuffer buffer = std::move(received_.front());
+    const grpc::ByteBuffer buffer = received_.front();
     received_.pop_front();
     received_bytes_ -= buffer.Length();
     if (!reading_ && !ended_) {

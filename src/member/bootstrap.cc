@@ -22,7 +22,7 @@ wal::LogOptions LogOptionsOf(const MemberOptions& options) {
   return log;
 }
 
-absl::Status Failed(std::string text) {
+absl::Status Failed(const std::string& text) {
   return absl::Status(absl::StatusCode::kFailedPrecondition, text);
 }
 

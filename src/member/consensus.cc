@@ -118,6 +118,7 @@ bool Consensus::Enqueue(ProposalPtr proposal, bool quietly) {
   if (refused.ok()) {
     wake_.notify_one();
   } else {
+    // NOLINTNEXTLINE(bugprone-use-after-move): moved only where it was not refused
     proposal->Done({.status = std::move(refused)});
   }
   return false;
@@ -165,6 +166,7 @@ void Consensus::Read(absl::AnyInvocable<void(const absl::Status&)> done) {
     waiting_ = false;
   }
   if (stopped) {
+    // NOLINTNEXTLINE(bugprone-use-after-move): moved only where it was not refused
     done(StoppedError());
   } else {
     wake_.notify_one();

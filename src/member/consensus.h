@@ -97,7 +97,7 @@ class Consensus {
   raft::RawNode& node() { return *node_; }
   // A lone voter need not wait for an election timeout: nobody else can have won meanwhile. Also
   // tried at each tick, since raft refuses while a change of members, such as the very first, is
-  // not applied.
+  // not applied. Consensus thread.
   void CampaignIfAlone();
   // Ends all work with `status`: nothing is written or acknowledged any more. Consensus thread.
   void Fail(const absl::Status& status);

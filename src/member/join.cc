@@ -18,7 +18,7 @@ constexpr base::Duration kJoinTimeout = std::chrono::seconds(10);
 constexpr base::Duration kBootstrapCheckTimeout = std::chrono::seconds(1);
 constexpr int kOk = 200;
 
-absl::Status CannotJoin(std::string text) { return absl::FailedPreconditionError(text); }
+absl::Status CannotJoin(const std::string& text) { return absl::FailedPreconditionError(text); }
 
 struct RemoteView {
   uint64_t cluster_id = 0;

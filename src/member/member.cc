@@ -122,7 +122,7 @@ absl::Status Member::Init() {
   if (options_.compaction_slice.has_value())
     store_options.compaction_slice = *options_.compaction_slice;
   if (!options_.threads) store_options.load_threads = 1;
-  ASSIGN_OR_RETURN(store_, mvcc::Store::Open(*backend_, std::move(store_options)));
+  ASSIGN_OR_RETURN(store_, mvcc::Store::Open(*backend_, store_options));
   lessor_->LoadAttachments(store_->TakeAttachments());
   hub_ = std::make_unique<mvcc::WatchHub>(*store_, mvcc::WatchHubOptions{});
   alarms_ = std::make_unique<Alarms>(*backend_);
@@ -492,12 +492,12 @@ void Member::RequestSnapshot(uint64_t index) {
       [this, index, term, view = std::move(view)](const absl::Status& status) mutable {
         if (!status.ok()) return;
         consensus_->Post([this, index, term, view = std::move(view)]() mutable {
-          SaveSnapshot(index, term, std::move(view));
+          SaveSnapshot(index, term, view);
         });
       });
 }
 
-void Member::SaveSnapshot(uint64_t index, uint64_t term, cluster::Membership::ViewPtr view) {
+void Member::SaveSnapshot(uint64_t index, uint64_t term, const cluster::Membership::ViewPtr& view) {
   CHECK_OP(backend_->durable_index(), >=, index);
   const wal::SnapshotRecord record{
       .index = index,

@@ -188,7 +188,7 @@ class Member final : private peer::Host {
   void LiftNoSpaceIfDue();
   void OnBatchEnd(uint64_t applied_index);
   void RequestSnapshot(uint64_t index);
-  void SaveSnapshot(uint64_t index, uint64_t term, cluster::Membership::ViewPtr view);
+  void SaveSnapshot(uint64_t index, uint64_t term, const cluster::Membership::ViewPtr& view);
   void HelperMain();
   void Housekeeping();
   void Fatal(const absl::Status& status);

@@ -200,7 +200,7 @@ size_t Http1Session::TakeBody(std::string_view bytes) {
 
 size_t Http1Session::TakeLine(std::string_view bytes) {
   const size_t end = bytes.find('\n');
-  if (end == std::string_view::npos || end > kRequestChunkLineBytesMax) {
+  if (end > kRequestChunkLineBytesMax) {  // npos too
     if (bytes.size() > kRequestChunkLineBytesMax) Refuse(400, "chunk line too long");
     return 0;
   }

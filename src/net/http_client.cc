@@ -24,7 +24,7 @@ namespace {
 
 constexpr size_t kClientReadBytes = 64 << 10;
 
-absl::Status Unavailable(std::string text) { return absl::UnavailableError(text); }
+absl::Status Unavailable(const std::string& text) { return absl::UnavailableError(text); }
 absl::Status Interrupted() { return absl::CancelledError("interrupted"); }
 
 int Milliseconds(base::Duration duration) {

@@ -90,8 +90,8 @@ absl::Status IncomingStream::Run(const base::Url& url) {
 
 absl::Status IncomingStream::CheckAnswer(const net::HttpResponseHead& head) {
   const std::string_view version = head.header("X-Server-Version");
-  const absl::Status status = CheckSender(link_, version, /*min_cluster_version=*/"3.0.0",
-                                          head.header("X-Etcd-Cluster-Id"));
+  absl::Status status = CheckSender(link_, version, /*min_cluster_version=*/"3.0.0",
+                                    head.header("X-Etcd-Cluster-Id"));
   if (status.ok()) return status;
   return base::MakeStatus(absl::StatusCode::kUnavailable, "peer {} of version \"{}\": {}",
                           base::IdToHex(remote_), version, base::Message(status));

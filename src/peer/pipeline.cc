@@ -71,7 +71,7 @@ absl::Status Pipeline::Post(const raft::Message& message) {
   net::HttpRequest request{.method = "POST", .target = "/raft", .headers = link_.RequestHeaders()};
   request.headers.emplace_back("Content-Type", "application/protobuf");
   raft::EncodeMessage(message, &request.body);
-  const absl::Status status = PostOn(*url, request);
+  absl::Status status = PostOn(*url, request);
   if (status.ok()) {
     activity_.CountSent(request.body.size());
   } else {

@@ -83,7 +83,7 @@ absl::Status SnapshotSender::Transfer(raft::Message message) {
                             "peer {} answered status {} to a snapshot: {}", base::IdToHex(remote_),
                             answer.status, body);
   };
-  const absl::Status sent = send();
+  absl::Status sent = send();
   if (!sent.ok()) {
     urls_.Unreachable(*url);
     return sent;

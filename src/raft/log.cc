@@ -70,7 +70,7 @@ absl::Status Log::Slice(Index low, Index high, uint64_t bytes_max, std::vector<E
   if (low < unstable_.first()) {
     const Index storage_high = std::min(high, unstable_.first());
     wanted_from_storage = storage_high - low;
-    const absl::Status status = storage_->Entries(low, storage_high, bytes_max, out);
+    absl::Status status = storage_->Entries(low, storage_high, bytes_max, out);
     if (!status.ok()) return status;
     CHECK_OP(out->size(), >, before);
     for (size_t i = before; i < out->size(); ++i) sum += (*out)[i].EncodedBytes();

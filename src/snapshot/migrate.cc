@@ -29,7 +29,7 @@ std::string Text(const Version& version) {
   return fmt::format("{}.{}.{}", version.major, version.minor, version.patch);
 }
 
-absl::Status Refused(std::string text) { return absl::FailedPreconditionError(text); }
+absl::Status Refused(const std::string& text) { return absl::FailedPreconditionError(text); }
 
 absl::StatusOr<Version> DetectVersion(const bolt::ReadTx& tx) {
   ASSIGN_OR_RETURN(const std::string stored, StorageVersion(tx));
@@ -160,7 +160,7 @@ absl::Status Migrate(base::Files& files, base::Clock& clock, const MigrateOption
                      clock));
   // A file that does not tell its version is none that force could help.
   ASSIGN_OR_RETURN(const Version current, DetectVersion(*db->BeginRead()));
-  const absl::Status status = MigrateInSteps(files, *db, current, options, observer);
+  absl::Status status = MigrateInSteps(files, *db, current, options, observer);
   if (status.ok() || !options.force) return status;
   observer.Forcing(status);
   RETURN_IF_ERROR(WriteVersion(*db, options.target));

@@ -47,7 +47,7 @@ absl::Status Log::CheckUsable() const {
   return absl::OkStatus();
 }
 
-absl::Status Log::Fail(absl::Status status) {
+absl::Status Log::Fail(const absl::Status& status) {
   failure_ = base::Annotate(status, "wal");
   return failure_;
 }
@@ -77,7 +77,7 @@ void Log::AppendHead(SegmentWriter* writer) {
 
 // Writes what is appended, then lets readers see it.
 absl::Status Log::WriteAndPublish() {
-  if (absl::Status status = tail_->Write(); !status.ok()) return Fail(std::move(status));
+  if (absl::Status status = tail_->Write(); !status.ok()) return Fail(status);
   const std::lock_guard lock(mutex_);
   const uint64_t sequence = segments_.back().name.sequence;
   for (const StagedEntry& entry : staged_)
@@ -117,7 +117,7 @@ absl::Status Log::Save(std::span<const EntryView> entries, const std::optional<H
   RETURN_IF_ERROR(WriteAndPublish());
   if (tail_->written_bytes() >= options_.segment_bytes) return Cut();  // which syncs
   if (!sync) return absl::OkStatus();
-  if (absl::Status status = tail_->Sync(); !status.ok()) return Fail(std::move(status));
+  if (absl::Status status = tail_->Sync(); !status.ok()) return Fail(status);
   return absl::OkStatus();
 }
 
@@ -135,7 +135,7 @@ absl::Status Log::SaveSnapshotRecord(const SnapshotRecord& record) {
   EncodeSnapshot(record, &scratch_);
   tail_->Append(RecordType::kSnapshot, scratch_);
   RETURN_IF_ERROR(WriteAndPublish());
-  if (absl::Status status = tail_->Sync(); !status.ok()) return Fail(std::move(status));
+  if (absl::Status status = tail_->Sync(); !status.ok()) return Fail(status);
   if (record.index > last_index_) {
     last_index_ = record.index;
     const std::lock_guard lock(mutex_);
@@ -148,25 +148,24 @@ absl::Status Log::Sync() {
   RETURN_IF_ERROR(CheckUsable());
   AppendPendingState();
   RETURN_IF_ERROR(WriteAndPublish());
-  if (absl::Status status = tail_->Sync(); !status.ok()) return Fail(std::move(status));
+  if (absl::Status status = tail_->Sync(); !status.ok()) return Fail(status);
   return absl::OkStatus();
 }
 
 // Order: the old segment is whole and durable, then the new one with its head, then the new one's
 // name. A crash in between leaves a full last segment, which is cut after the next save.
 absl::Status Log::Cut() {
-  if (absl::Status status = tail_->Finish(); !status.ok()) return Fail(std::move(status));
+  if (absl::Status status = tail_->Finish(); !status.ok()) return Fail(status);
   auto next = TakeNextFile();
   if (!next.ok()) return Fail(next.status());
   auto writer = std::make_unique<SegmentWriter>(std::move(next->file), 0, tail_->crc());
   AppendHead(writer.get());
-  if (absl::Status status = writer->Write(); !status.ok()) return Fail(std::move(status));
-  if (absl::Status status = writer->Sync(); !status.ok()) return Fail(std::move(status));
+  if (absl::Status status = writer->Write(); !status.ok()) return Fail(status);
+  if (absl::Status status = writer->Sync(); !status.ok()) return Fail(status);
   const SegmentName name{.sequence = segments_.back().name.sequence + 1, .index = last_index_ + 1};
   if (absl::Status status = files_.Rename(next->path, PathOf(name)); !status.ok())
-    return Fail(std::move(status));
-  if (absl::Status status = files_.SyncDirectory(dir_); !status.ok())
-    return Fail(std::move(status));
+    return Fail(status);
+  if (absl::Status status = files_.SyncDirectory(dir_); !status.ok()) return Fail(status);
   {
     const std::lock_guard lock(mutex_);
     segments_.back().file = tail_->TakeFile();

@@ -152,7 +152,7 @@ class Log {
 
   // log.cc
   absl::Status CheckUsable() const;
-  absl::Status Fail(absl::Status status);
+  absl::Status Fail(const absl::Status& status);
   void AppendState(const HardState& state);
   void AppendPendingState();
   void AppendHead(SegmentWriter* writer);

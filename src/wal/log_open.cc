@@ -119,7 +119,7 @@ absl::Status Log::LockSegments(const std::vector<SegmentName>& names) {
 // What a process that did not stop cleanly had prepared.
 absl::Status Log::RemoveNextFiles() {
   for (const std::string_view name : {"0.tmp", "1.tmp"}) {
-    const absl::Status status = files_.Remove(base::JoinPath(dir_, name));
+    absl::Status status = files_.Remove(base::JoinPath(dir_, name));
     if (!status.ok() && !absl::IsNotFound(status)) return status;
   }
   return absl::OkStatus();
@@ -199,7 +199,7 @@ absl::Status Log::CutTornTail(Recovered* recovered) {
 absl::Status Log::PrepareTail(uint64_t former_bytes) {
   auto file = std::move(segments_.back().file);
   RETURN_IF_ERROR(file->Truncate(tail_written_));
-  const absl::Status reserved = file->Allocate(std::max(former_bytes, options_.segment_bytes));
+  absl::Status reserved = file->Allocate(std::max(former_bytes, options_.segment_bytes));
   // A full disk must not keep a member from starting, or nobody could free space through it.
   // Without the reserve appends extend the file, and report the lack of space themselves.
   if (!reserved.ok() && !absl::IsResourceExhausted(reserved)) return reserved;

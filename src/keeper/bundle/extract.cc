@@ -203,7 +203,7 @@ absl::Status Extractor::PutInPlace(const Place& place, const Entry& entry,
   // Without `overwrite` also what came after the comparison is left alone.
   const unsigned flags = options_.overwrite ? 0 : RENAME_NOREPLACE;
   if (::renameat2(fd, beside.c_str(), fd, place.name.c_str(), flags) == 0) return absl::OkStatus();
-  const absl::Status failed = SystemError(entry.path, "rename to");
+  absl::Status failed = SystemError(entry.path, "rename to");
   ::unlinkat(fd, beside.c_str(), 0);
   return failed;
 }
@@ -224,7 +224,7 @@ absl::Status Extractor::WriteFile(const Place& place, const Entry& entry,
     RETURN_IF_ERROR(SetAttributes(file.get(), entry));
     return ::fsync(file.get()) == 0 ? absl::OkStatus() : SystemError(entry.path, "sync");
   };
-  if (const absl::Status written = write_all(); !written.ok()) {
+  if (absl::Status written = write_all(); !written.ok()) {
     ::unlinkat(place.folder.get(), beside.c_str(), 0);
     return written;
   }
@@ -256,7 +256,7 @@ absl::Status Extractor::Write(const Entry& entry, std::string_view content) {
       }
       if (owners_ && ::fchownat(folder, beside.c_str(), static_cast<uid_t>(entry.uid),
                                 static_cast<gid_t>(entry.gid), AT_SYMLINK_NOFOLLOW) != 0) {
-        const absl::Status failed = SystemError(entry.path, "chown");
+        absl::Status failed = SystemError(entry.path, "chown");
         ::unlinkat(folder, beside.c_str(), 0);
         return failed;
       }

@@ -62,7 +62,7 @@ absl::Status Assembler::Complete(absl::FunctionRef<absl::Status(const WholeRevis
     whole.view.events.push_back(view);
   }
   whole.digest = digester_.Take();
-  const absl::Status status = each(whole);
+  absl::Status status = each(whole);
   ++next_revision_;
   events_.clear();
   pending_bytes_ = 0;

@@ -111,7 +111,7 @@ std::string_view EncryptionOf(std::string_view value) {
   size_t end = kEncryptionMark.size();
   for (int part = 0; part < 3; ++part) {
     end = value.find(':', end);
-    if (end == std::string_view::npos || end > kEncryptionBytesMax) return {};
+    if (end > kEncryptionBytesMax) return {};  // npos too
     ++end;
   }
   return value.substr(0, end);

@@ -28,7 +28,7 @@ class Shared {
   // Implicit: it stands where a T could.
   template <typename U>
   requires(std::convertible_to<U, T> && !std::same_as<std::remove_cvref_t<U>, Shared>)
-      Shared(U&& value)
+      Shared(U&& value)  // NOLINT(bugprone-forwarding-reference-overload): it is constrained
       : Shared(T(std::forward<U>(value)), Made()) {}
   Shared(std::initializer_list<value_type> values) requires(!std::same_as<T, std::string>)
       : Shared(T(values), Made()) {}

@@ -49,9 +49,9 @@ uint64_t CountEvents(const std::vector<Piece>& pieces) {
   uint64_t events = 0;
   for (const Piece& piece : pieces) {
     const Object& segment = *piece.segment;
-    const auto taken = static_cast<unsigned __int128>(piece.last - piece.first + 1);
-    const auto whole =
-        static_cast<unsigned __int128>(segment.last_revision - segment.first_revision + 1);
+    const unsigned __int128 taken = static_cast<uint64_t>(piece.last - piece.first) + 1;
+    const uint64_t whole =
+        static_cast<uint64_t>(segment.last_revision - segment.first_revision) + 1;
     events += static_cast<uint64_t>((segment.events * taken + whole / 2) / whole);
   }
   return events;

@@ -153,7 +153,8 @@ absl::Status ControlPlane::StartAll(const std::string& scratch_dir) {
   return absl::OkStatus();
 }
 
-absl::Status ControlPlane::StartOne(const std::string& program, std::vector<std::string> arguments,
+absl::Status ControlPlane::StartOne(const std::string& program,
+                                    const std::vector<std::string>& arguments,
                                     const std::string& log_path) {
   ASSIGN_OR_RETURN(auto child, Child::Start(program, arguments, log_path));
   children_.emplace_back(base::BaseName(program), std::move(child));

@@ -45,7 +45,7 @@ class ControlPlane {
   ControlPlane(base::Files& files, base::Clock& clock, const KubeApi& api,
                const ControlPlanePrograms& programs, base::Duration timeout);
   absl::Status StartAll(const std::string& scratch_dir);
-  absl::Status StartOne(const std::string& program, std::vector<std::string> arguments,
+  absl::Status StartOne(const std::string& program, const std::vector<std::string>& arguments,
                         const std::string& log_path);
   // Asks `what_is_missing` until it says "" (then OK), an error, or the time is over.
   template <typename Ask>

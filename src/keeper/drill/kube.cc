@@ -114,8 +114,8 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
       fmt::format("--secure-port={}", port), "--bind-address=127.0.0.1",
       "--token-auth-file=" + tokens, "--authorization-mode=RBAC",
       // Webhooks of the real cluster are not to be called.
-      "--disable-admission-plugins=ServiceAccount,"
-      "MutatingAdmissionWebhook,ValidatingAdmissionWebhook"};
+      ("--disable-admission-plugins=ServiceAccount,"
+       "MutatingAdmissionWebhook,ValidatingAdmissionWebhook")};
   if (!options.encryption_config_file.empty()) {
     arguments.push_back("--encryption-provider-config=" + options.encryption_config_file);
   }

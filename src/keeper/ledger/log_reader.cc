@@ -158,7 +158,7 @@ class Follower {
   absl::Status CheckTheOthers() {
     for (const SeqRange& range : chunks_) {
       if (taken_.contains({range.first, range.last}) || range.last > copy_.records) continue;
-      const absl::Status found = Fetch(range).status();
+      absl::Status found = Fetch(range).status();
       if (found.ok() || absl::IsNotFound(found)) continue;  // merged and gone by now
       if (Unreadable(found) && !absl::IsPermissionDenied(found) && !absl::IsUnimplemented(found)) {
         return found;

@@ -330,7 +330,7 @@ struct LogWriter::State {
     ASSIGN_OR_RETURN(const Head head, ReadHead(store, deadline));
     for (const SeqRange& chunk : head.chunks) {
       if (seq < chunk.first || chunk.last < seq) continue;
-      const absl::Status found = store.Stat(ChunkName(place, chunk), deadline).status();
+      absl::Status found = store.Stat(ChunkName(place, chunk), deadline).status();
       if (!absl::IsNotFound(found)) return found;
     }
     return base::MakeStatus(absl::StatusCode::kDataLoss,

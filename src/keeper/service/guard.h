@@ -99,7 +99,7 @@ class Guard final : private capture::ArchiveSink {
 
   // Takes a full now and submits it. `progress` as in FullOptions.
   absl::StatusOr<BackupResult> Backup(
-      std::function<void(uint64_t received, uint64_t remaining)> progress);
+      const std::function<void(uint64_t received, uint64_t remaining)>& progress);
   // Takes the control plane's files as they are now, looks into them and submits them.
   // FailedPrecondition when the configuration names none.
   absl::StatusOr<BundleResult> TakeBundle();

@@ -40,8 +40,9 @@ absl::StatusOr<BundleResult> Guard::TakeBundle() {
           tar += bytes;
           return sink.Write(bytes);
         });
-        if (taken.ok()) result.taken = *std::move(taken);
-        return taken.status();
+        if (!taken.ok()) return taken.status();
+        result.taken = *std::move(taken);
+        return absl::OkStatus();
       }));
   capture::SetSealed(sealed, &object);
   ASSIGN_OR_RETURN(result.report, bundle::Check(tar, check));

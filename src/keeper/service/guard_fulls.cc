@@ -22,7 +22,7 @@ constexpr std::string_view kSealedName = "full.sealed";
 }  // namespace
 
 absl::StatusOr<BackupResult> Guard::Backup(
-    std::function<void(uint64_t received, uint64_t remaining)> progress) {
+    const std::function<void(uint64_t received, uint64_t remaining)>& progress) {
   const std::lock_guard backup_lock(backup_mutex_);
   RETURN_IF_ERROR(CheckHistory());
   return BackupLocked(progress);

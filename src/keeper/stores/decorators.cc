@@ -20,7 +20,7 @@ class ProgressSink final : public vault::Sink {
  public:
   explicit ProgressSink(vault::Sink& next) : next_(next) {}
   absl::Status Write(std::string_view data) override {
-    const absl::Status status = next_.Write(data);
+    absl::Status status = next_.Write(data);
     if (status.ok()) {
       bytes_ += data.size();
     } else {

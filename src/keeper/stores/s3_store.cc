@@ -108,7 +108,7 @@ absl::Status S3Store::Put(std::string_view name, const Content& content, const D
   const bool trusted = options_.conditional_writes && write_once_.load() != 0;
   // Looked for first where sending in vain would cost much, or where the server would not refuse.
   if (in_parts || !trusted) {
-    const absl::Status found = HeadOf(name, deadline).status();
+    absl::Status found = HeadOf(name, deadline).status();
     if (found.ok()) return PutAgain(name, content, deadline);
     // Some policies let nobody look: the server's own check remains.
     if (!absl::IsNotFound(found) && !(trusted && absl::IsPermissionDenied(found))) return found;

@@ -68,7 +68,7 @@ class PartSender {
   absl::Status SendWithRetries(size_t i) {
     base::Duration delay = plan_.retry_delay;
     for (int attempt = 1;; ++attempt) {
-      const absl::Status status = Send(i);
+      absl::Status status = Send(i);
       const bool passing = absl::IsUnavailable(status) || absl::IsAborted(status);
       if (!passing || attempt == kPartAttempts || failed_.load()) return status;
       sleeper_.Sleep(delay, deadline_);

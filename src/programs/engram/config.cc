@@ -33,7 +33,9 @@ Config::Config()
       initial_cluster("default=http://localhost:2380") {}
 
 absl::StatusOr<std::vector<FeatureGate>> ResolveFeatureGates(std::string_view text) {
-  const auto invalid = [](std::string message) { return absl::InvalidArgumentError(message); };
+  const auto invalid = [](const std::string& message) {
+    return absl::InvalidArgumentError(message);
+  };
   std::vector<FeatureGate> gates(std::begin(kGates), std::end(kGates));
   std::vector<std::string_view> set;
   for (std::string_view item : base::SplitAtCommas(text)) {

@@ -16,7 +16,7 @@ std::string Lower(std::string text) {
   return text;
 }
 
-absl::Status InvalidFile(std::string text) { return absl::InvalidArgumentError(text); }
+absl::Status InvalidFile(const std::string& text) { return absl::InvalidArgumentError(text); }
 
 // The child of a map by key, in any case; an undefined node when absent.
 YAML::Node Find(const YAML::Node& map, const std::string& key) {

@@ -28,7 +28,7 @@ constexpr int kExitFailure = 1;
 
 std::string VersionText(const std::string& program) {
   // Scripts read the first line under etcd's name; under our own the first line is ours.
-  const std::string etcd = fmt::format(
+  std::string etcd = fmt::format(
       "etcd Version: {}\nGit SHA: Not provided\nGo Version: none (Engram {})\nGo OS/Arch: "
       "linux/amd64\n",
       kEtcdVersion, ENGRAM_VERSION);
@@ -186,6 +186,8 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
   });
   const absl::Status start = server.Start();
   if (!start.ok() && taken.load() == 0) {
+    // NOLINTNEXTLINE(bugprone-bad-signal-to-kill-thread): it is blocked, and that thread waits for
+    // it
     ::pthread_kill(waiter.native_handle(), SIGTERM);
     waiter.join();
     const int code = Fail(start);

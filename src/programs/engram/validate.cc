@@ -10,7 +10,7 @@
 namespace engram {
 namespace {
 
-absl::Status Invalid(std::string text) { return absl::InvalidArgumentError(text); }
+absl::Status Invalid(const std::string& text) { return absl::InvalidArgumentError(text); }
 
 absl::Status CheckBindable(const std::vector<base::Url>& urls) {
   for (const base::Url& url : urls) {

@@ -11,7 +11,7 @@
 namespace engramctl {
 namespace {
 
-absl::Status Invalid(std::string text) { return absl::InvalidArgumentError(text); }
+absl::Status Invalid(const std::string& text) { return absl::InvalidArgumentError(text); }
 
 // Words between commas; a part in double quotes may hold commas, "" inside it is one quote.
 std::vector<std::string> SplitCsv(std::string_view text) {
@@ -100,7 +100,7 @@ absl::Status FlagSet::Assign(Value& value, std::string_view text) {
 }
 
 absl::Status FlagSet::Set(const FlagSpec& spec, std::string_view text) {
-  const absl::Status status = Assign(values_.find(spec.name)->second, text);
+  absl::Status status = Assign(values_.find(spec.name)->second, text);
   if (status.ok()) return status;
   const std::string shown = spec.shorthand != 0
                                 ? fmt::format("-{}, --{}", spec.shorthand, spec.name)
