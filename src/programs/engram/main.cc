@@ -186,8 +186,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
   });
   const absl::Status start = server.Start();
   if (!start.ok() && taken.load() == 0) {
-    // NOLINTNEXTLINE(bugprone-bad-signal-to-kill-thread): it is blocked, and that thread waits for
-    // it
+    // NOLINTNEXTLINE(bugprone-bad-signal-to-kill-thread): that thread waits for it
     ::pthread_kill(waiter.native_handle(), SIGTERM);
     waiter.join();
     const int code = Fail(start);
