@@ -95,7 +95,7 @@ def a_clock_that_is_set_while_it_works_costs_nothing(kind):
         assert told["ok"] and not told["strangers"], told
         living = r.keeper.living()
         assert len(living["windows"]) == 1 and not living["holes"], living
-        for revision in [*rng("revisions").sample(sorted(n for n in load.records if n <= last), 4), last]:
+        for revision in [*rng("revisions").sample(sorted(n for n in load.records if n < last), 4), last]:
             folder, report = r.keeper.restore(revision, f"at-{revision}", "--no-bump")
             assert report["revision"] == report["possibly"] == revision and not report["shown_twice"], report
             check_restored(r, load, revision, folder)
@@ -137,7 +137,7 @@ def a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
         at = set_at - 0.5 * BACK
         text = r.keeper.ok("restore", "--to", moment(at), "--data-dir", str(r.folder / "text"), "--no-bump").out
         assert "error bar: up to rev " in text and "twice" in text, text
-        for revision in [*random.sample(sorted(n for n in load.records if n <= last), 2), last]:
+        for revision in [*random.sample(sorted(n for n in load.records if n < last), 2), last]:
             folder, report = r.keeper.restore(revision, f"revision-{revision}", "--no-bump")
             assert report["revision"] == report["possibly"] == revision and not report["shown_twice"], report
             check_restored(r, load, revision, folder)

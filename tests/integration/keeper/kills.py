@@ -57,7 +57,8 @@ CHANGES = ("write,pwrite64,pwritev,fsync,fdatasync,sync_file_range,rename,rename
 
 def straced(keeper, arguments, out, inject=()):
     """A command of the keeper with every thread of it traced; the process is the keeper's own."""
-    return spawn([tool("strace"), "-D", "-f", "-q", "-o", str(out), "-e", f"trace={CHANGES}", "-e", "signal=none", *inject, KEEPER, "--config",
+    no_leak_check = ("-E", "LSAN_OPTIONS=detect_leaks=0")  # it needs to be the tracer itself
+    return spawn([tool("strace"), *no_leak_check, "-D", "-f", "-q", "-o", str(out), "-e", f"trace={CHANGES}", "-e", "signal=none", *inject, KEEPER, "--config",
                   str(keeper.config), *arguments], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 

@@ -286,7 +286,7 @@ class Load:
                 self.done += 1
 
     def record(self, client, r):
-        last = 0
+        last = 1  # what newest() says before the first change
         while not self.stopping:
             if self.newest() < last + r.randrange(1, self.apart):
                 time.sleep(0.002)
