@@ -1,12 +1,12 @@
 """What all pytest tests share."""
 import pytest
-import rig
+from engram_testing import Skipped
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call():
-    """Reports a test as skipped when the keeper's rig lacks a program that it needs."""
+    """Reports a test as skipped when it lacks a program that it needs."""
     try:
         return (yield)
-    except rig.Skipped as reason:
+    except Skipped as reason:
         pytest.skip(str(reason))

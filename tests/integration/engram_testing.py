@@ -1,6 +1,7 @@
 """Starting servers and talking to them, for the integration tests. Standard library only; loopback only; ports are free ones."""
 import base64
 import contextlib
+import errno
 import http.client
 import json
 import os
@@ -21,22 +22,31 @@ BIN = str(Path(os.environ.get("ENGRAM_BIN_DIR", ROOT / "build/bin")).absolute())
 ENGRAM = f"{BIN}/engram"
 
 
-given_ports = set()
+port_claims = []
+
+
+def claim_port(port):
+    """Reserves a port among all test processes until this one ends, by holding an abstract socket named after it. False if it is taken."""
+    claim = socket.socket(socket.AF_UNIX)
+    try:
+        claim.bind(f"\0engram-test-port-{port}")
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", port))
+    except OSError as error:
+        claim.close()
+        if error.errno != errno.EADDRINUSE:
+            raise
+        return False
+    port_claims.append(claim)
+    return True
 
 
 def free_ports(count):
-    """Ports nobody listens on now, each given once, below those that the kernel gives to connections: a server may listen on them much later."""
+    """Ports that no other test will use, above those of etcd's suites and below the kernel's ephemeral ones: a server may listen on them much later."""
     ports = []
-    for port in random.SystemRandom().sample(range(20000, 32000), 200 + count):
-        with socket.socket() as one:
-            try:
-                one.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-        if port in given_ports:
-            continue
-        given_ports.add(port)
-        ports.append(port)
+    for port in random.SystemRandom().sample(range(22000, 32000), 200 + count):
+        if claim_port(port):
+            ports.append(port)
         if len(ports) == count:
             return ports
     raise RuntimeError("no free ports")
@@ -183,6 +193,10 @@ def unpack(archive, into):
     return into if (into / "member").exists() else next(into.iterdir())
 
 
+class Skipped(Exception):
+    """Raised by a test that lacks a program it needs."""
+
+
 class Suite:
     """Runs test functions by name; prints a line for each and the totals."""
 
@@ -195,7 +209,7 @@ class Suite:
 
     def main(self):
         wanted = sys.argv[1:]
-        passed = failed = 0
+        passed = failed = skipped = 0
         for function in self.tests:
             if wanted and function.__name__ not in wanted:
                 continue
@@ -204,8 +218,13 @@ class Suite:
                 function()
                 passed += 1
                 print(f"ok     {function.__name__} ({time.monotonic() - began:.1f} s)", flush=True)
+            except Skipped as reason:
+                skipped += 1
+                print(f"skipped {function.__name__}: {reason}", flush=True)
             except Exception as error:  # a failed check, or a broken test: both are failures
                 failed += 1
                 print(f"FAILED {function.__name__}: {type(error).__name__}: {error}"[:600], flush=True)
-        print(f"{passed} passed, {failed} failed")
-        return 1 if failed or not passed else 0
+        print(f"{passed} passed, {failed} failed, {skipped} skipped")
+        if failed or not passed + skipped:
+            return 1
+        return 0 if passed else 77

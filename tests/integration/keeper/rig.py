@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
-from engram_testing import BIN, ENGRAM, ROOT, Server, b64, free_port, scratch, wait_for  # noqa: E402
+from engram_testing import BIN, ENGRAM, ROOT, Server, Skipped, b64, free_port, scratch, wait_for  # noqa: E402
 
 WRITER = str(ROOT / "build/release/bin/engram_writer")
 KMS_PLUGIN = str(ROOT / "build/release/bin/engram_kms_plugin")
@@ -28,10 +28,6 @@ SEGMENT_SECONDS = 0.2
 
 # Exit statuses, as docs/keeper/commands.md has them.
 OK, USAGE, UNREACHABLE, DAMAGED, HOLE, KEY, UNSAFE, UNPROVEN = range(8)
-
-
-class Skipped(Exception):
-    """What a scenario needs is not on this machine."""
 
 
 def rng(name):
@@ -459,20 +455,12 @@ class Keeper:
         return self.folder / "daemon.log"
 
     def start(self, wait=True):
-        for attempt in range(3):
-            with open(self.log_path, "ab") as log:
-                self.log_start = log.tell()
-                self.daemon = spawn([KEEPER, "--config", str(self.config), "run"], stdout=log, stderr=log, env=self.env)
-            try:
-                if wait:
-                    wait_for("the keeper to guard", self.guards)
-                return self
-            except AssertionError as error:
-                # Somebody took the port between finding it and listening on it.
-                if attempt == 2 or "address already in use" not in str(error).lower():
-                    raise
-                self.configure(port=free_port())
-        raise AssertionError("not reached")
+        with open(self.log_path, "ab") as log:
+            self.log_start = log.tell()
+            self.daemon = spawn([KEEPER, "--config", str(self.config), "run"], stdout=log, stderr=log, env=self.env)
+        if wait:
+            wait_for("the keeper to guard", self.guards)
+        return self
 
     def log(self):
         with open(self.log_path, "rb") as f:
