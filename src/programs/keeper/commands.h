@@ -52,6 +52,7 @@ enum class Output { kTable, kJson, kYaml };
 
 // What most commands begin with.
 struct Session {
+  const Invocation* invocation = nullptr;  // set by Open
   config::Config config;
   const config::Cluster* cluster = nullptr;  // with ForCluster
   std::vector<std::string> words;            // without the cluster's name
@@ -176,6 +177,7 @@ Command ListCommand();
 Command DescribeCommand();
 Command WindowsCommand();
 Command StatusCommand();
+Command AcceptCommand();
 Command VerifyCommand();
 Command CheckCommand();
 Command RestoreCommand();

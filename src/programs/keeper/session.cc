@@ -118,6 +118,7 @@ bool Given(const engramctl::FlagSet& flags, std::string_view flag) {
 }
 
 int Open(const Invocation& invocation, Session* session, size_t words_max) {
+  session->invocation = &invocation;
   const absl::Status taken = TakeEnvironment(*invocation.flags);
   if (!taken.ok()) return Fail(kUsage, base::Message(taken));
   const std::string& output = invocation.flags->String("output");
