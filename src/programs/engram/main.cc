@@ -16,6 +16,7 @@
 #include "base/files.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "build_info/build_info.h"
 #include "flags.h"
 #include "serve.h"
 
@@ -29,9 +30,9 @@ constexpr int kExitFailure = 1;
 std::string VersionText(const std::string& program) {
   // Scripts read the first line under etcd's name; under our own the first line is ours.
   std::string etcd = fmt::format(
-      "etcd Version: {}\nGit SHA: Not provided\nGo Version: none (Engram {})\nGo OS/Arch: "
+      "etcd Version: {}\nGit SHA: {}\nGo Version: none (Engram {})\nGo OS/Arch: "
       "linux/amd64\n",
-      kEtcdVersion, ENGRAM_VERSION);
+      kEtcdVersion, build_info::Commit(), ENGRAM_VERSION);
   if (program == "etcd") return etcd;
   return fmt::format("engram Version: {}\n", ENGRAM_VERSION) + etcd;
 }

@@ -4,9 +4,11 @@
 #include <string_view>
 #include <vector>
 
+#include "build_info/build_info.h"
 #include "commands.h"
 
 int main(int argc, char** argv) {
+  if (build_info::PrintVersionIfRequested("engramctl", argc, argv)) return 0;
   std::string_view program = argc > 0 ? argv[0] : "engramctl";
   program = program.substr(program.rfind('/') + 1);
   const std::vector<std::string> arguments(argv + (argc > 0 ? 1 : 0), argv + argc);

@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "base/status.h"
+#include "build_info/build_info.h"
 #include "commands.h"
 #include "print.h"
 
@@ -99,6 +100,7 @@ int FailUsage(const Invocation& invocation, std::string_view text) {
 }  // namespace engramutl
 
 int main(int argc, char** argv) {
+  if (build_info::PrintVersionIfRequested("engramutl", argc, argv)) return 0;
   std::string_view program = argc > 0 ? argv[0] : "engramutl";
   program = program.substr(program.rfind('/') + 1);
   base::LogConfig log;

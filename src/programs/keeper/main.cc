@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "build_info/build_info.h"
 #include "commands.h"
 
 namespace keeper {
@@ -80,6 +81,7 @@ Command RootCommand() {
 }  // namespace keeper
 
 int main(int argc, char** argv) {
+  if (build_info::PrintVersionIfRequested("engram-keeper", argc, argv)) return 0;
   const std::vector<std::string> arguments(argv + 1, argv + argc);
   // Commands speak for themselves; the daemon sets its own level.
   base::SetLogLevel(base::LogLevel::kError);
