@@ -28,8 +28,8 @@ set(ENGRAM_COMMON_HEADERS <algorithm> <array> <atomic> <chrono> <condition_varia
     <span> <string> <string_view> <thread> <unordered_map> <utility> <variant> <vector> <absl/functional/any_invocable.h> <absl/functional/function_ref.h>
     <absl/status/status.h> <absl/status/statusor.h> <fmt/format.h> <google/protobuf/message.h> <google/protobuf/generated_message_util.h>
     <google/protobuf/repeated_field.h> <google/protobuf/unknown_field_set.h> <nlohmann/json.hpp>)
-# Tests spend their time in the libraries: half the optimisation is half the compile time of theirs.
-set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release>:-O1>)
+# Tests spend their time in the libraries: optimising their own code costs more time than it saves.
+set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release,Sanitize>:-O0>)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   set(common_libraries absl::any_invocable absl::function_ref absl::status absl::statusor fmt::fmt protobuf::libprotobuf nlohmann_json::nlohmann_json)
   engram_precompiled(engram_common_headers LINK ${common_libraries} HEADERS ${ENGRAM_COMMON_HEADERS})
@@ -38,7 +38,7 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
 endif()
 
 # Ten files of a target are compiled as one: what they share is parsed and instantiated once, which halves a cold build. So names of a target's
-# unnamed namespaces may not meet; a file that must stay alone sets SKIP_UNITY_BUILD_INCLUSION. The presets debug and fuzz compile each file by itself,
+# unnamed namespaces may not meet; a file that must stay alone sets SKIP_UNITY_BUILD_INCLUSION. The debug preset compiles each file by itself,
 # which is quicker for one change and finds missing includes.
 function(engram_unite target)
   if(ENGRAM_UNITY)
@@ -103,12 +103,16 @@ function(engram_library name)
   endif()
 endfunction()
 
-# engram_fuzz(NAME SOURCE DEPS...): a libFuzzer target `fuzz_NAME`; its corpus is tests/fuzz/corpus/NAME.
+# engram_fuzz(NAME SOURCE DEPS...): a libFuzzer target `fuzz_NAME`; its corpus is tests/fuzz/corpus/NAME. `fuzz_targets` builds them all.
+if(ENGRAM_FUZZ)
+  add_custom_target(fuzz_targets)
+endif()
 function(engram_fuzz name source)
   if(NOT ENGRAM_FUZZ)
     return()
   endif()
   add_executable(fuzz_${name} ${source})
+  add_dependencies(fuzz_targets fuzz_${name})
   target_link_libraries(fuzz_${name} PRIVATE ${ARGN})
   target_link_options(fuzz_${name} PRIVATE -fsanitize=fuzzer)
   engram_compile(fuzz_${name})

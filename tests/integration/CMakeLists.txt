@@ -15,4 +15,7 @@ if(NOT ENGRAM_FUZZ AND NOT ENGRAM_SANITIZE)
     target_compile_options(engram_${name} PRIVATE -Wall -Wextra -Wshadow -Werror)
     set_target_properties(engram_${name} PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
   endforeach()
+  # All that the integration tests start. They run while the unit tests are being compiled.
+  add_custom_target(integration_programs)
+  add_dependencies(integration_programs engram engramctl engramutl engram-keeper engram_writer engram_kms_plugin engram_shifted_clock engram_stalled_disk)
 endif()
