@@ -31,6 +31,10 @@ constexpr int64_t kInvalidWatchId = -1;
 constexpr size_t kShareBytes = 4096;
 // Tag and length of an event at most.
 constexpr size_t kEventHeadBytes = 8;
+// A client is behind when it leaves this many bytes unread for this many responses. Its cost is
+// mostly per response, so it is better served by fewer and larger ones.
+constexpr size_t kBacklogBytes = 64 << 10;
+constexpr size_t kBacklogResponses = 128;
 
 constexpr std::string_view kFromKey("\0", 1);
 
@@ -50,17 +54,20 @@ class WatchLoop {
   mvcc::WatcherGroup& group() { return group_; }
   // Brings every synced watcher of the loop up to date at once.
   void DrainNow() {
+    ++drains_;
     if (group_.Drain()) PostDrain();
   }
   void PostDrain() {
     loop_.Post([this] { DrainNow(); });
   }
+  uint64_t drains() const { return drains_; }
   std::atomic<uint64_t> streams{0};
 
  private:
   const Context& context_;
   net::Loop& loop_;
   mvcc::WatcherGroup group_;
+  uint64_t drains_ = 0;
 };
 
 namespace {
@@ -114,18 +121,27 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     if (call_ == nullptr || call_->queued_bytes() < context_.options.watch_stream_bytes_max) {
       return true;
     }
-    WaitWritable();
+    WaitWritable(context_.options.watch_stream_bytes_max / 4);
     return false;
+  }
+  bool KeepsUp() override {
+    if (call_ == nullptr) return true;
+    // Judged once a drain: what this one has queued had no chance to leave yet.
+    if (std::exchange(judged_at_drain_, loop_.drains()) != loop_.drains()) {
+      if (call_->queued_bytes() < kBacklogBytes) backlog_responses_ = 0;
+      behind_ = backlog_responses_ >= kBacklogResponses;
+    }
+    if (behind_) WaitWritable(kBacklogBytes / 2);
+    return !behind_;
   }
   bool OnEvents(mvcc::Watcher& watcher, const mvcc::WatchDelivery& delivery) override {
     if (call_ == nullptr) return true;
     Entry& entry = *static_cast<Entry*>(watcher.user);
     entry.told_since_tick = true;
-    const bool prev = watcher.spec().prev_kv;
     const size_t limit = context_.options.max_request_bytes + 512 * 1024;
     size_t copied_bytes = 0;
     for (const mvcc::Event* event : delivery.events) {
-      const size_t size = prev ? event->body_with_prev.size() : event->body.size();
+      const size_t size = delivery.Body(*event).size();
       if (size < kShareBytes) copied_bytes += size + kEventHeadBytes;
     }
     size_t next = 0;
@@ -138,14 +154,14 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
       size_t bytes = 0;
       const size_t first = next;
       for (; next < delivery.events.size(); ++next) {
-        const mvcc::Event& event = *delivery.events[next];
-        const std::string_view body = prev ? event.body_with_prev : event.body;
+        const std::string_view body = delivery.Body(*delivery.events[next]);
         if (entry.fragment && next > first && bytes + body.size() >= limit) break;
         bytes += body.size();
         AppendEvent(&message, body, delivery);
       }
       if (next < delivery.events.size()) wire::AppendUint(message.bytes(), kFragment, 1);
       call_->Send(std::move(message));
+      ++backlog_responses_;
     }
     return HasRoom();
   }
@@ -314,9 +330,9 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     if (any) StartTimer();
   }
 
-  void WaitWritable() {
+  void WaitWritable(size_t low_bytes) {
     if (std::exchange(waiting_writable_, true)) return;
-    call_->NotifyWhenWritable(context_.options.watch_stream_bytes_max / 4, [this] {
+    call_->NotifyWhenWritable(low_bytes, [this] {
       waiting_writable_ = false;
       for (const auto& [id, entry] : entries_) loop_.group().Unblock(entry->watcher);
       loop_.PostDrain();
@@ -336,6 +352,9 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
   absl::flat_hash_map<int64_t, std::unique_ptr<Entry>> entries_;
   int64_t next_id_ = 0;
   bool waiting_writable_ = false;
+  size_t backlog_responses_ = 0;  // sent since less than kBacklogBytes were last seen queued
+  uint64_t judged_at_drain_ = 0;
+  bool behind_ = false;
   base::Duration progress_interval_{};
   net::TimerId timer_;
 };

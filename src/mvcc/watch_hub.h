@@ -71,6 +71,14 @@ struct WatchDelivery {
   // call; to keep the events, hold the batches they live in and copy the pointers.
   std::span<const Event* const> events;
   std::span<const std::shared_ptr<const EventBatch>> batches;
+  // Events after this revision come with their previous value: never if the watcher wants none,
+  // and not where it is compacted, although the window of recent revisions may still hold it.
+  int64_t previous_after = INT64_MAX;
+
+  // What the watcher is sent for one of `events`.
+  std::string_view Body(const Event& event) const {
+    return event.mod_revision > previous_after ? event.body_with_prev : event.body;
+  }
 };
 
 class WatchSink {
@@ -79,6 +87,9 @@ class WatchSink {
   // Whether the stream can take a delivery now. Asked before each: where many watchers share one
   // stream, those before may have filled it. When false the watcher is blocked until Unblock().
   virtual bool HasRoom() = 0;
+  // Whether the client takes responses as fast as they come. Asked before each live delivery. When
+  // false the watcher is blocked until Unblock(), and then gets what it missed in batches.
+  virtual bool KeepsUp() { return true; }
   // Takes what is given, in order; false when the stream is full: the watcher is then blocked until
   // Unblock().
   virtual bool OnEvents(Watcher& watcher, const WatchDelivery& delivery) = 0;
@@ -108,6 +119,7 @@ class Watcher {
   // Revisions below are delivered or known not to matter. Exact when blocked; a lower bound when
   // caught up (the group's position counts); when catching up the cohort knows it.
   int64_t next_revision_ = 0;
+  int64_t compact_revision_at_start_ = 0;
   WatchCohort* cohort_ = nullptr;  // when catching up
   IntervalId interval_;     // in the group's live tree or in its cohort's, according to state_
   IntervalId interest_;     // in the group's interests

@@ -232,6 +232,43 @@ TEST_F(WatchHubTest, AGroupThatDrainsOnlyWhenWokenMissesNothing) {
   while (!clients.empty() && !HasFatalFailure()) dismiss();
 }
 
+TEST_F(WatchHubTest, ACompactedPreviousValueIsLeftOut) {
+  struct PreviousSink final : WatchSink {
+    bool HasRoom() override { return true; }
+    bool OnEvents(Watcher&, const WatchDelivery& delivery) override {
+      for (const Event* event : delivery.events)
+        with_previous.push_back(delivery.Body(*event) != event->body);
+      return true;
+    }
+    void OnCompacted(Watcher&, int64_t) override { ADD_FAILURE() << "compacted"; }
+    void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
+    std::vector<bool> with_previous;
+  };
+  Open({});
+  const auto watch = [this](PreviousSink* sink, int64_t start) {
+    const WatchSpec spec{.key = "k", .start_revision = start, .prev_kv = true};
+    watchers_.push_back(group_->Add(spec, sink, 0, nullptr).watcher);
+  };
+  PreviousSink from_before;
+  watch(&from_before, 0);
+  store_->Put("k", "1");
+  const int64_t compacted = store_->Put("k", "2");
+  ASSERT_OK(store_->Compact(compacted));
+  store_->Put("k", "3");
+
+  // One comes before the group has drained these revisions, one reads them from the window.
+  PreviousSink live;
+  watch(&live, compacted);
+  group_->Drain();
+  PreviousSink from_window;
+  watch(&from_window, compacted);
+  group_->Drain();
+
+  EXPECT_THAT(from_before.with_previous, testing::ElementsAre(false, true, true));
+  EXPECT_THAT(live.with_previous, testing::ElementsAre(false, true));
+  EXPECT_THAT(from_window.with_previous, testing::ElementsAre(false, true));
+}
+
 // R26: one watcher that is far behind costs each turn of its loop a bounded slice, and the writer
 // nothing: puts between the slices reach a watcher that is up to date at once.
 TEST_F(WatchHubTest, R26_OneFarBehindHoldsUpNobody) {

@@ -295,10 +295,18 @@ void WatcherGroup::Impl::DeliverMatched(Batches batches, int64_t header_revision
 
 void WatcherGroup::Impl::Deliver(Watcher* watcher, std::span<const Event* const> events,
                                  Batches batches, int64_t header_revision, int64_t next) {
-  if (!watcher->sink_->HasRoom()) return Block(watcher, events.front()->mod_revision);
+  const bool is_live = watcher->state_ == Watcher::State::kCaughtUp;
+  if ((is_live && !watcher->sink_->KeepsUp()) || !watcher->sink_->HasRoom())
+    return Block(watcher, events.front()->mod_revision);
+
+  WatchDelivery delivery{.header_revision = header_revision, .events = events, .batches = batches};
+  if (watcher->spec_.prev_kv) {
+    // A watcher that is up to date loses nothing to a compaction that overtakes its loop.
+    delivery.previous_after =
+        is_live ? watcher->compact_revision_at_start_ : group.hub_.store_.compact_revision();
+  }
   delivered += events.size();
-  const bool room = watcher->sink_->OnEvents(
-      *watcher, {.header_revision = header_revision, .events = events, .batches = batches});
+  const bool room = watcher->sink_->OnEvents(*watcher, delivery);
   if (watcher->state_ == Watcher::State::kGone) return;
   if (!room) Block(watcher, next);
 }
@@ -505,6 +513,7 @@ WatcherGroup::Added WatcherGroup::Add(WatchSpec spec, WatchSink* sink, int64_t i
   watcher->spec_ = std::move(spec);
   watcher->sink_ = sink;
   watcher->interest_ = interest;
+  watcher->compact_revision_at_start_ = hub_.store_.compact_revision();
   watcher->id = id;
   watcher->user = user;
   watcher->slot_ = watchers_.size();
