@@ -40,6 +40,11 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
               .options = options_,
               .clock = *member.options().clock,
               .random = *member.options().random});
+  for (size_t i = 0; i < loops.size(); ++i) {
+    leader_monitors_.push_back(std::make_unique<LeaderMonitor>(
+        loops.at(i), member.options().tick * member.options().election_ticks,
+        [&member] { return member.leader() != raft::kNoNode; }));
+  }
   rpc::ServerOptions grpc_options;
   // A length on the wire has 32 bits.
   grpc_options.receive_bytes_max = static_cast<uint32_t>(
@@ -91,10 +96,13 @@ absl::Status Api::OnStart(rpc::Call& call) {
   server_metrics_.OnCallStart(call);
   if (!base::IsUtf8(call.Metadata("client-api-version")))
     return member::InvalidClientApiVersionError();
-  if (call.Metadata("hasleader") == "true" && member_.leader() == raft::kNoNode)
-    return member::NoLeaderError();
+  const bool requires_leader = call.Metadata("hasleader") == "true";
+  if (requires_leader && member_.leader() == raft::kNoNode) return member::NoLeaderError();
   if (member_.is_learner() && !ServedByLearners(call.method().path))
     return member::NotSupportedForLearnerError();
+  // Other streams end by themselves, and a snapshot that has begun needs no leader.
+  if (requires_leader && call.method().kind == rpc::MethodKind::kBidiStream)
+    leader_monitors_[call.loop().index()]->Add(call);
   return absl::OkStatus();
 }
 

@@ -4,9 +4,11 @@
 #pragma once
 
 #include <memory>
+#include <vector>
 
 #include "api/context.h"
 #include "api/http_endpoints.h"
+#include "api/leader_monitor.h"
 #include "api/server_metrics.h"
 #include "api/watch.h"
 #include "base/metrics.h"
@@ -39,6 +41,7 @@ class Api {
   std::unique_ptr<HelperPool> helpers_;
   std::unique_ptr<Answers> answers_;
   std::unique_ptr<Context> context_;
+  std::vector<std::unique_ptr<LeaderMonitor>> leader_monitors_;  // by loop
   std::unique_ptr<rpc::Server> grpc_;
   std::unique_ptr<WatchService> watch_;
   std::unique_ptr<ClientHttp> client_http_;

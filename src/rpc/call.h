@@ -75,6 +75,9 @@ class Call : public std::enable_shared_from_this<Call> {
   // Finish, Respond are ignored.
   virtual void Finish(absl::StatusCode code, std::string_view text) = 0;
   void Finish(const absl::Status& status);
+  // Ends the call from outside of its handler: the client gets `why`, which is not OK, and the
+  // handler is told as of a cancellation. Ignored once the call is over.
+  virtual void Abort(const absl::Status& why) = 0;
   // Send + Finish(OK) in one; the fast path of unary calls.
   virtual void Respond(Message message) = 0;
   // Bytes sent that have not left for the kernel. A producer of many messages stops at a bound of

@@ -42,11 +42,8 @@ void CallBase::SetTimeout(base::Duration timeout) {
   if (timeout == base::Duration::max()) return;
   deadline_ = started_at_ + timeout;
   deadline_timer_ = loop_->RunAfter(timeout, [weak = weak_from_this()] {
-    const auto self = weak.lock();
-    if (self == nullptr || self->done()) return;
-    auto* call = static_cast<CallBase*>(self.get());
-    call->FinishTransport(absl::StatusCode::kDeadlineExceeded, "context deadline exceeded");
-    call->Cancel(absl::DeadlineExceededError("context deadline exceeded"));
+    if (const auto self = weak.lock())
+      self->Abort(absl::DeadlineExceededError("context deadline exceeded"));
   });
 }
 
@@ -158,6 +155,12 @@ void CallBase::Finish(absl::StatusCode code, std::string_view text) {
   FinishTransport(code, text);
   on_cancel_ = nullptr;
   End(code);
+}
+
+void CallBase::Abort(const absl::Status& why) {
+  if (done_) return;
+  FinishTransport(why.code(), base::Message(why));
+  Cancel(why);
 }
 
 void CallBase::NotifyWhenWritable(size_t low_bytes, absl::AnyInvocable<void()> fn) {

@@ -38,6 +38,7 @@ class CallBase : public Call {
   void StartMessage(uint64_t payload_bytes) final;
   void SendPart(std::string bytes) final;
   void Finish(absl::StatusCode code, std::string_view text) final;
+  void Abort(const absl::Status& why) final;
   void Respond(Message message) final;
   void NotifyWhenWritable(size_t low_bytes, absl::AnyInvocable<void()> fn) final;
   void PauseReading(bool paused) final;

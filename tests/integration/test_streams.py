@@ -1,0 +1,122 @@
+"""Watch and keep-alive streams: without a leader, after a compaction, and with a slow client."""
+import socket
+import struct
+
+import pytest
+from engram_testing import b64, running, wait_for
+from server_testing import Stream, cluster, http_get, server_program
+
+HAS_LEADER = {"Grpc-Metadata-hasleader": "true"}
+NO_LEADER = {"error": {"code": 14, "message": "etcdserver: no leader"}}
+WATCH_K = {"create_request": {"key": b64("k")}}
+
+
+@pytest.mark.parametrize(("kind", "role"), [("engram", "leader"), ("engram", "follower"), pytest.param("etcd", "follower", marks=pytest.mark.slow)])
+def test_streams_that_require_a_leader_end_on_a_member_that_is_cut_off(kind, role):
+    with cluster() as c:
+        c.start_new(3, programs=[server_program(kind)] * 3)
+        member = c.leader() if role == "leader" else c.followers()[0]
+        others = [node for node in c.nodes if node is not member]
+        lease = member.ok("/v3/lease/grant", {"TTL": 600})["ID"]
+        streams = [Stream(member, "/v3/watch", WATCH_K, HAS_LEADER, half_close=True)]
+        if kind == "engram":  # etcd's gateway does not respond while the request is open
+            streams.append(Stream(member, "/v3/lease/keepalive", {"ID": lease}, HAS_LEADER))
+        with Stream(member, "/v3/watch", WATCH_K, half_close=True) as plain:
+            for stream in (*streams, plain):
+                assert "result" in stream.next()
+
+            for node in others:
+                node.kill()
+            for stream in streams:
+                with stream:
+                    assert stream.next() == NO_LEADER
+                    assert stream.next() is None
+            wait_for("the ended watcher to be removed", lambda: "etcd_debugging_mvcc_watcher_total 1\n" in http_get(member.client_port, "/metrics")[1])
+
+            others[0].start()
+            wait_for("a write", lambda: member.try_put("k", "v"))
+            assert plain.next()["result"]["events"][0]["kv"]["value"] == b64("v")
+
+
+@pytest.mark.parametrize("kind", ["engram", "etcd"])
+def test_an_event_has_no_previous_value_that_is_compacted(kind, tmp_path):
+    with running(tmp_path / "data", program=server_program(kind)) as server:
+        def watch(**more):
+            stream = Stream(server, "/v3/watch", {"create_request": {"key": b64("k"), "prev_kv": True, **more}}, half_close=True)
+            assert stream.next()["result"]["created"]
+            return stream
+
+        with watch():
+            server.put("k", "1")
+            revision = server.put("k", "2")["header"]["revision"]
+            server.ok("/v3/kv/compaction", {"revision": revision})
+            server.put("k", "3")
+            with watch(start_revision=revision) as stream:
+                events = stream.next()["result"]["events"]
+        assert [(e["kv"]["value"], e.get("prev_kv", {}).get("value")) for e in events] == [(b64("2"), None), (b64("3"), b64("2"))]
+
+
+def frame(kind, flags, stream, payload):
+    return struct.pack(">I", len(payload))[1:] + bytes([kind, flags]) + struct.pack(">I", stream) + payload
+
+
+def fields(message):
+    """(number, value) of each varint and length-delimited field of a protobuf message."""
+    at = 0
+
+    def varint():
+        nonlocal at
+        value = shift = 0
+        while True:
+            byte = message[at]
+            at += 1
+            value |= (byte & 0x7F) << shift
+            shift += 7
+            if byte < 0x80:
+                return value
+
+    while at < len(message):
+        tag, value = varint(), varint()
+        if tag & 7 == 2:
+            value, at = message[at:at + value], at + value
+        yield tag >> 3, value
+
+
+def grpc_messages(connection):
+    """The messages of HTTP/2 stream 1. The flow-control window of 64 KiB opens only as they are taken."""
+    reader, pending = connection.makefile("rb"), b""
+    while True:
+        head = reader.read(9)
+        assert head, "the server closed the connection"
+        payload = reader.read(int.from_bytes(head[:3], "big"))
+        if head[3] != 0 or not payload:  # not DATA
+            continue
+        connection.sendall(b"".join(frame(8, 0, stream, struct.pack(">I", len(payload))) for stream in (0, 1)))
+        pending += payload
+        while len(pending) >= 5 and len(pending) >= (end := 5 + int.from_bytes(pending[1:5], "big")):
+            yield pending[5:end]
+            pending = pending[end:]
+
+
+def test_a_client_that_is_behind_gets_its_events_in_batches(tmp_path):
+    watchers, puts = 80, 400
+    headers = {b":method": b"POST", b":scheme": b"http", b":path": b"/etcdserverpb.Watch/Watch", b":authority": b"localhost",
+               b"content-type": b"application/grpc", b"te": b"trailers"}
+    head = b"".join(b"\0" + bytes([len(name)]) + name + bytes([len(value)]) + value for name, value in headers.items())
+    watch_k = b"\0\0\0\0\5" + b"\n\3\n\1k"
+    with running(tmp_path / "data") as server, socket.create_connection(("127.0.0.1", server.client_port), timeout=90) as connection:
+        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"") + frame(1, 4, 1, head) + frame(0, 0, 1, watch_k * watchers))
+        messages = grpc_messages(connection)
+        for _ in range(watchers):
+            assert dict(fields(next(messages)))[3] == 1  # created
+        written = [int(server.put("k", "v")["header"]["revision"]) for _ in range(puts)]
+
+        received = [[] for _ in range(watchers)]
+        responses = 0
+        while sum(map(len, received)) < watchers * puts:
+            response = list(fields(next(messages)))
+            responses += 1
+            events = [dict(fields(value)) for number, value in response if number == 11]
+            received[dict(response).get(2, 0)] += [dict(fields(event[2]))[3] for event in events]
+        assert all(revisions == written for revisions in received)
+        assert responses < watchers * puts / 5
