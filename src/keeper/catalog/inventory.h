@@ -137,6 +137,7 @@ struct Object {
   Shared<std::string> storage_version;  // kFull: "3.7.0"; empty before 3.6
   Shared<std::string> keeper_version;
   Shared<std::string> kubernetes_version;  // kFull, kBundle: of the API server; empty: unknown
+  Shared<std::string> host;                // kBundle: whose files it holds; empty: not recorded
   std::vector<KmsKey> kms;                 // kBundle
   uint64_t key_count = 0;                  // kFull: live keys
   std::map<std::string, uint64_t>

@@ -185,8 +185,10 @@ Timeline LivingAt(const Inventory& inventory, const std::vector<Timeline>& timel
   return timelines.front();
 }
 
-// Whether `a` serves better than `b` at the same distance.
+// Whether `a` serves better than `b` at the same distance. Users, roles and leases change without
+// a new revision, so the later snapshot comes first.
 bool Better(const Object& a, const Object& b) {
+  if (a.last_seen.to != b.last_seen.to) return a.last_seen.to > b.last_seen.to;
   if (a.Proven() != b.Proven()) return a.Proven();
   return a.stored_bytes < b.stored_bytes;
 }

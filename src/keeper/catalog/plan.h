@@ -73,7 +73,7 @@ absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
 
 // The full from which `target` is restored with the least: the nearest below from which segments
 // lead to it; else the nearest above that holds it. A suspect full serves only where no other
-// does; of fulls at the same revision a proven one is taken. nullptr: it cannot be restored.
+// does; of fulls at the same revision the later one is taken. nullptr: it cannot be restored.
 const Object* ChooseBase(const Parts& parts, const std::vector<Range>& archived, int64_t target);
 
 // The newest revision that the cluster is known to have had, on whichever timeline: a client may

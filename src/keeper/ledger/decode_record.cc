@@ -220,6 +220,7 @@ catalog::Object ReadObject(Fields& in) {
   o.storage_version = in.Text("storage_version", false);
   o.keeper_version = in.Text("keeper_version", false);
   o.kubernetes_version = in.Text("kubernetes_version", false);
+  o.host = in.Text("host", false);
   in.Objects("kms", [&](Fields& f) {
     o.kms.push_back({.provider = f.Text("provider"),
                      .version = f.Text("version"),

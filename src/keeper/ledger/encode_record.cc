@@ -58,6 +58,7 @@ json ObjectJson(const catalog::Object& o) {
   Put(out, "storage_version", o.storage_version);
   Put(out, "keeper_version", o.keeper_version);
   Put(out, "kubernetes_version", o.kubernetes_version);
+  Put(out, "host", o.host);
   for (const catalog::KmsKey& key : o.kms) {
     out["kms"].push_back({{"provider", key.provider},
                           {"version", key.version},

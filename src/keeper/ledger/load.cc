@@ -124,7 +124,9 @@ class Loader {
   }
 
  private:
-  stores::Deadline Soon() const { return stores::Deadline::In(clock_, options_.timeout); }
+  stores::Deadline Soon() const {
+    return stores::Deadline::In(clock_, options_.timeout, options_.cancelled);
+  }
 
   absl::Status FindLogs(size_t store) {
     return stores::ForEachObject(

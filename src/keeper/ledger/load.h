@@ -1,6 +1,7 @@
 // The catalog of a cluster, rebuilt from the logs alone. Blocking; any thread.
 #pragma once
 
+#include <atomic>
 #include <map>
 #include <memory>
 #include <set>
@@ -27,6 +28,7 @@ struct LoadOptions {
   bool trust_any_signer = false;
   // For listing a store, and for each log that is read out of one.
   base::Duration timeout = std::chrono::minutes(2);
+  const std::atomic<bool>* cancelled = nullptr;  // ends the load early; outlives it
 };
 
 struct Catalog {
