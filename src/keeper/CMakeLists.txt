@@ -1,5 +1,5 @@
 # The backup keeper: libraries of its own, in the order of their layers. Each may use what stands above it.
-foreach(part vault stores yaml config bundle catalog events ledger depot capture restore service drill)
+foreach(part text vault stores yaml config bundle catalog events ledger depot capture restore service drill)
   if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${part}/CMakeLists.txt)
     add_subdirectory(${part})
   endif()

@@ -34,7 +34,7 @@ inline constexpr FlagSpec kTrustAnySigner = {
     .type = FlagType::kBool,
     .help = "believe logs the key that they name themselves"};
 inline constexpr std::string_view kMomentHelp =
-    "latest, a revision, or a moment (RFC 3339 or \"10m ago\")";
+    "latest, a revision, or a time (RFC 3339, \"2026-08-10 02:14\", 02:14, \"10m ago\")";
 
 // Documented in docs/keeper/commands.md.
 enum Exit : int {
@@ -137,14 +137,17 @@ int Fail(const absl::Status& status);
 // The same for what restore::Run said.
 int FailRestore(const absl::Status& status);
 void Warn(std::string_view text);
+// "note: <message>\n" on stderr. Like Fail, Warn and Print it escapes control characters but line
+// feeds; put keys and notes through text::Escape.
+void Inform(std::string_view message);
 void Emit(std::string_view text);
 
 // Prints as the session wants: the JSON, or as YAML, or `table`.
 int Print(const Session& session, const nlohmann::json& json,
           const std::function<std::string()>& table);
 
-// Columns with two blanks between, no rules.
-std::string Table(const std::vector<std::vector<std::string>>& rows);
+// Columns with two blanks between, no rules. Control characters are escaped.
+std::string Table(const std::vector<std::vector<std::string>>& raw_rows);
 
 // "1.2 GiB", "402 MiB", "17 B".
 std::string SizeText(uint64_t bytes);
@@ -155,8 +158,8 @@ std::string MomentText(base::Duration wall);
 // "214,882"
 std::string CountText(uint64_t count);
 
-// RFC 3339, "10m ago", "now". InvalidArgument says what is taken.
-absl::StatusOr<base::Duration> ParseMoment(std::string_view text, base::Duration now);
+// text::ParseTime in this host's zone. Notes on stderr what the time was read as.
+absl::StatusOr<base::Duration> ParseMoment(std::string_view typed, base::Duration now);
 
 // Shows how far something is: a bar on a terminal, nothing elsewhere.
 class Progress {

@@ -10,6 +10,7 @@
 #include "catalog/plan.h"
 #include "commands.h"
 #include "service/scratch.h"
+#include "text/escape.h"
 
 namespace keeper {
 namespace {
@@ -57,8 +58,8 @@ int RunGet(const Invocation& invocation) {
   const auto state = moment.State(session.words[0], session.words[0] + '\0');
   if (!state.ok()) return Fail(state.status());
   if (state->empty()) {
-    return Fail(kUsage, fmt::format("{} was not there at revision {}", session.words[0],
-                                    moment.revision()));
+    return Fail(kUsage, fmt::format("{} was not there at revision {}",
+                                    text::Escape(session.words[0]), moment.revision()));
   }
   const restore::Entry& entry = state->begin()->second;
   nlohmann::json json = {{"create_revision", entry.create_revision},
@@ -68,6 +69,11 @@ int RunGet(const Invocation& invocation) {
                          {"revision", moment.revision()}};
   restore::PutBytes(json, "key", session.words[0]);
   restore::PutBytes(json, "value", entry.value);
+  if (session.output == Output::kTable && !session.terminal) {
+    // A pipe or a file gets the value's own bytes.
+    Emit(entry.value + "\n");
+    return kOk;
+  }
   return Print(session, json, [&] { return entry.value + "\n"; });
 }
 
@@ -82,10 +88,15 @@ int RunExport(const Invocation& invocation) {
   const restore::Moment& moment = opened_moment.moment;
   const auto state = moment.State(invocation.flags->String("prefix"), std::nullopt);
   if (!state.ok()) return Fail(state.status());
+  const std::string& prefix = invocation.flags->String("prefix");
+  if (state->empty() || !state->begin()->first.starts_with(prefix)) {
+    Inform(fmt::format("no key matches the prefix \"{}\" at revision {}", text::Escape(prefix),
+                       moment.revision()));
+  }
   for (const auto& [key, entry] : *state) {
-    if (!key.starts_with(invocation.flags->String("prefix"))) break;
+    if (!key.starts_with(prefix)) break;
     // One JSON object a line; bytes that are no UTF-8 are given in base64.
-    Emit(restore::EntryLine(key, entry) + "\n");
+    Emit(text::EscapeJson(restore::EntryLine(key, entry)) + "\n");
   }
   return kOk;
 }
@@ -112,7 +123,7 @@ int RunDiff(const Invocation& invocation) {
     nlohmann::json one = {{"change", change}, {"revision", revision}};
     restore::PutBytes(one, "key", key);
     json.push_back(std::move(one));
-    text += fmt::format("{:<8}  {}\n", change, key);
+    text += fmt::format("{:<8}  {}\n", change, text::Escape(key));
   };
   for (const auto& [key, entry] : states[0]) {
     const auto after = states[1].find(key);
@@ -124,6 +135,14 @@ int RunDiff(const Invocation& invocation) {
   }
   for (const auto& [key, entry] : states[1]) {
     if (!states[0].contains(key)) note("created", key, entry.mod_revision);
+  }
+  if (json.empty()) {
+    const auto matches = [&](const auto& state) {
+      return !state.empty() && state.begin()->first.starts_with(prefix);
+    };
+    Inform(matches(states[0]) ? std::string("no key differs")
+                              : fmt::format("no key matches the prefix \"{}\" at either point",
+                                            text::Escape(prefix)));
   }
   return Print(session, json, [&] { return text; });
 }
@@ -156,11 +175,20 @@ int RunHistory(const Invocation& invocation) {
                     change.deleted ? "" : SizeText(change.bytes),
                     change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
   }
+  const std::string& key = session.words[0];
+  if (history->empty()) {
+    Inform(fmt::format(
+        "no key matches {0}: history takes a whole key; `export --prefix {0}` lists the keys that "
+        "begin with it",
+        text::ShellQuote(key)));
+    return Print(session, json, [] { return std::string(); });
+  }
   return Print(session, json, [&] {
     std::string text = Table(rows);
-    if (!history->empty() && history->back().deleted) {
+    if (history->back().deleted) {
       const int64_t before = history->back().revision - 1;
-      text += fmt::format("`get --at {} {}` shows what was deleted\n", before, session.words[0]);
+      text += fmt::format("`get --at {} {}{}` shows what was deleted\n", before,
+                          key.starts_with('-') ? "-- " : "", text::ShellQuote(key));
     }
     return text;
   });

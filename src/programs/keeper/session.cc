@@ -16,6 +16,8 @@
 #include "restore/fetch.h"
 #include "restore/restore.h"
 #include "service/audit.h"
+#include "text/escape.h"
+#include "text/times.h"
 
 namespace keeper {
 namespace {
@@ -225,10 +227,8 @@ service::StateFile RememberedBy(const Session& session, const config::Cluster& c
 
 absl::StatusOr<catalog::Target> ParseTarget(const std::string& text, base::Duration now) {
   if (text == "latest") return catalog::Target(catalog::Latest{});
-  if (!text.empty() && text.size() < 19 &&
-      text.find_first_not_of("0123456789") == std::string::npos) {
-    return catalog::Target(static_cast<int64_t>(std::stoll(text)));
-  }
+  ASSIGN_OR_RETURN(const std::optional<int64_t> revision, text::ParseRevision(text));
+  if (revision.has_value()) return catalog::Target(*revision);
   ASSIGN_OR_RETURN(const base::Duration moment, ParseMoment(text, now));
   return catalog::Target(catalog::Time(moment));
 }
@@ -294,7 +294,7 @@ int RunGroup(const Invocation& invocation) {
 }
 
 int Fail(int code, std::string_view text) {
-  fmt::print(stderr, "engram-keeper: {}\n", text);
+  fmt::print(stderr, "engram-keeper: {}\n", text::EscapeLines(text));
   return code;
 }
 
@@ -326,7 +326,7 @@ int FailRestore(const absl::Status& status) {
   return Fail(status);
 }
 
-void Warn(std::string_view text) { fmt::print(stderr, "warning: {}\n", text); }
+void Warn(std::string_view text) { fmt::print(stderr, "warning: {}\n", text::EscapeLines(text)); }
 void Emit(std::string_view text) {
   // Whether all of it arrived, main asks in the end.
   std::fwrite(text.data(), 1, text.size(), stdout);

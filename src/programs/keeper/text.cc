@@ -7,6 +7,8 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
+#include "text/escape.h"
+#include "text/times.h"
 
 namespace keeper {
 namespace {
@@ -56,22 +58,27 @@ int Print(const Session& session, const nlohmann::json& json,
           const std::function<std::string()>& table) {
   switch (session.output) {
     case Output::kTable:
-      Emit(table());
+      Emit(text::EscapeLines(table()));
       break;
     case Output::kJson:
-      Emit(json.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n");
+      Emit(text::EscapeJson(json.dump(2, ' ', false, nlohmann::json::error_handler_t::replace)) +
+           "\n");
       break;
     case Output::kYaml: {
       std::string out;
       PrintYaml(json, 0, &out);
-      Emit(out.empty() ? "[]\n" : out);
+      Emit(out.empty() ? "[]\n" : text::EscapeJson(out));
       break;
     }
   }
   return kOk;
 }
 
-std::string Table(const std::vector<std::vector<std::string>>& rows) {
+std::string Table(const std::vector<std::vector<std::string>>& raw_rows) {
+  std::vector<std::vector<std::string>> rows = raw_rows;
+  for (auto& row : rows) {
+    for (std::string& cell : row) cell = text::Escape(cell);
+  }
   std::vector<size_t> widths;
   for (const auto& row : rows) {
     widths.resize(std::max(widths.size(), row.size()));
@@ -131,27 +138,18 @@ std::string CountText(uint64_t count) {
   return digits;
 }
 
-absl::StatusOr<base::Duration> ParseMoment(std::string_view text, base::Duration now) {
-  if (text == "now") return now;
-  if (const auto moment = base::ParseRfc3339(text); moment.has_value()) return *moment;
-  constexpr std::string_view kAgo = " ago";
-  if (text.ends_with(kAgo)) {
-    const std::string_view span = text.substr(0, text.size() - kAgo.size());
-    size_t digits = 0;
-    while (digits < span.size() && span[digits] >= '0' && span[digits] <= '9') ++digits;
-    const std::string_view unit = span.substr(digits);
-    const std::pair<std::string_view, base::Duration> units[] = {{"s", std::chrono::seconds(1)},
-                                                                 {"m", std::chrono::minutes(1)},
-                                                                 {"h", std::chrono::hours(1)},
-                                                                 {"d", std::chrono::hours(24)}};
-    for (const auto& [name, length] : units) {
-      if (unit != name || digits == 0 || digits > 9) continue;
-      return now - std::stol(std::string(span.substr(0, digits))) * length;
-    }
+absl::StatusOr<base::Duration> ParseMoment(std::string_view typed, base::Duration now) {
+  ASSIGN_OR_RETURN(const base::Duration time, text::ParseTime(typed, now, text::LocalOffset));
+  // A wrong zone or day must show before anything is restored.
+  if (typed != "now" && !base::ParseRfc3339(typed).has_value()) {
+    Inform(fmt::format("\"{}\" is {}", text::Escape(typed),
+                       text::TimeWithZone(time, text::LocalOffset)));
   }
-  return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                          "{}: no moment; take 2026-08-10T02:14:06Z (RFC 3339), \"10m ago\" or now",
-                          text);
+  return time;
+}
+
+void Inform(std::string_view message) {
+  fmt::print(stderr, "note: {}\n", text::EscapeLines(message));
 }
 
 }  // namespace keeper

@@ -1,0 +1,29 @@
+// Arbitrary bytes as a time or revision that somebody typed, and as a key that is printed.
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/check.h"
+#include "base/utf8.h"
+#include "text/escape.h"
+#include "text/times.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  const std::string_view input(reinterpret_cast<const char*>(data), size);
+  const auto zone = [](std::chrono::seconds time) {
+    return std::chrono::seconds(time.count() / 15'000'000 % 2 == 0 ? 3600 : 7200);
+  };
+  const auto time = text::ParseTime(input, std::chrono::seconds(1'798'223'019), zone);
+  if (time.ok()) CHECK(!text::TimeWithZone(*time, zone).empty());
+  const auto revision = text::ParseRevision(input);
+  if (revision.ok()) CHECK(revision->value_or(0) >= 0);
+
+  for (const std::string& printed : {text::Escape(input), text::ShellQuote(input)}) {
+    CHECK(base::IsUtf8(printed));
+    CHECK(printed.find_first_of("\x1b\n\r") == std::string::npos);
+    CHECK(text::Escape(printed) == printed);
+  }
+  return 0;
+}
