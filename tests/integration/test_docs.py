@@ -1,0 +1,187 @@
+"""The documentation matches the product: examples run, and the links, paths, flags and messages that it names exist.
+
+tests/integration/docs runs the examples of README.md, operations.md and the keeper's guide, and checks metrics and configuration keys.
+"""
+import contextlib
+import functools
+import os
+import re
+import shlex
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from engram_testing import BIN, ROOT, free_port, running
+
+PAGES = sorted(str(path.relative_to(ROOT)) for pattern in ("*.md", "docs/**/*.md", "src/**/README.md", "bench/README.md", "tests/**/README.md")
+               for path in ROOT.glob(pattern) if "node_modules" not in path.parts)
+REFERENCE_PAGES = ["client-api.md", "on-disk.md", "raft-and-peers.md", "programs.md"]
+FENCE = re.compile(r"^ *```([^\n]*)\n(.*?)^ *```$", re.M | re.S)
+
+
+def read(page):
+    return (ROOT / page).read_text()
+
+
+def blocks(page, info):
+    """The fenced blocks whose info string is `info`."""
+    return [body for found, body in FENCE.findall(read(page)) if found == info]
+
+
+def prose(page):
+    return FENCE.sub("", read(page))
+
+
+def code_spans(text):
+    return re.findall(r"(?<!`)`([^`\n]+)`(?!`)", text)
+
+
+def sources(*suffixes):
+    return [path for path in (ROOT / "src").rglob("*") if path.suffix in suffixes]
+
+
+def anchors(path):
+    """The anchors that GitHub makes of a page's headings."""
+    headings = re.findall(r"^#+ (.*)$", FENCE.sub("", path.read_text()), re.M)
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def run_shell(script, cwd, **variables):
+    """Runs an example, stops whatever it left running and returns its output."""
+    env = {**os.environ, "PATH": BIN + os.pathsep + os.environ["PATH"], **{name: str(value) for name, value in variables.items()}}
+    shell = subprocess.Popen(["bash", "-euo", "pipefail", "-c", script], cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                             stderr=subprocess.STDOUT, text=True, start_new_session=True)
+    try:
+        output, _ = shell.communicate(timeout=300)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+    assert shell.returncode == 0, f"{script}\nexit status {shell.returncode}:\n{output[-2000:]}"
+    return output
+
+
+def run_examples(scripts, folder, program=None):
+    assert scripts
+    with running(folder / "data", program=program) as server:
+        server.put("key", "value")
+        for script in scripts:
+            run_shell(script, folder, ENDPOINT=server.endpoint, BACKUPS=folder, SCRATCH=folder,
+                      NEW_CLIENT=f"http://127.0.0.1:{free_port()}", NEW_PEER=f"http://127.0.0.1:{free_port()}")
+
+
+@pytest.mark.parametrize("page", ["docs/engramctl.md", "docs/engramutl.md"])
+def test_tool_examples_run(page, tmp_path):
+    run_examples(blocks(page, "sh"), tmp_path)
+
+
+def test_migration_example_runs_against_etcd(tmp_path):
+    fetch = subprocess.run([ROOT / "tests/interop/fetch", "--path", "etcd"], capture_output=True, text=True)
+    if fetch.returncode == 77:
+        pytest.skip("no etcd")
+    assert fetch.returncode == 0, fetch.stderr
+    run_examples(blocks("docs/operations.md", "sh etcd"), tmp_path, program=f"{fetch.stdout.strip()}/etcd")
+    assert (tmp_path / "before-the-move.db").exists()
+
+
+@pytest.mark.parametrize("command", [line.split("  #")[0].strip() for block in blocks("CONTRIBUTING.md", "sh") for line in block.splitlines()])
+def test_contributor_commands_run_something(command):
+    for program in re.findall(r"build/release/bin/\w+", command):
+        if not os.access(ROOT / program, os.X_OK):
+            pytest.skip(f"{program} is not built")
+    # A filter that matches no test also exits with 0.
+    assert re.search(r"PASSED  \] [1-9]|\b[1-9]\d* passed|\b1 seeds", run_shell(command, ROOT))
+
+
+def test_every_page_with_examples_is_named_by_a_test():
+    tests = "".join(path.read_text(errors="replace") for folder in ("tests/integration", "tests/interop") for path in (ROOT / folder).rglob("*")
+                    if path.is_file() and path.suffix in ("", ".py"))
+    assert [page for page in PAGES if blocks(page, "sh") and Path(page).name not in tests] == []
+
+
+def test_links_lead_to_files_and_headings():
+    broken = []
+    for page in PAGES:
+        for target in re.findall(r"\]\(([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", prose(page))):
+            if "://" in target:
+                continue
+            name, _, anchor = target.partition("#")
+            path = (ROOT / page).parent / name if name else ROOT / page
+            if not path.exists() or (anchor and anchor not in anchors(path)):
+                broken.append(f"{page}: {target}")
+    assert broken == []
+
+
+def test_named_repository_paths_exist():
+    missing = []
+    for page in PAGES:
+        for text in code_spans(prose(page)) + [body for _, body in FENCE.findall(read(page))]:
+            for path in re.findall(r"(?<![\w/.-])(?:src|tests|scripts|bench|deploy|docs|proto|packaging)/[\w./*-]*", text):
+                if not any(ROOT.glob(path.rstrip("./"))):
+                    missing.append(f"{page}: {path}")
+    assert missing == []
+
+
+def test_sections_cited_by_the_source_exist():
+    sections = {name: re.findall(r"^#+ (\d+(?:\.\d+)*)", read(f"docs/internals/{name}"), re.M) for name in REFERENCE_PAGES}
+    citation = re.compile(rf"({'|'.join(map(re.escape, REFERENCE_PAGES))}),? (\d[\d.]*(?:(?:, | to | and )\d[\d.]*)*)")
+    cited = [(path.name, name, number) for path in sources(".h", ".cc") for name, numbers in citation.findall(path.read_text().replace("\n// ", " "))
+             for number in re.findall(r"\d+(?:\.\d+)*", numbers)]
+    assert cited
+    assert [(source, name, number) for source, name, number in cited if number not in sections[name]] == []
+
+
+@functools.cache
+def help_of(*command):
+    run = subprocess.run([f"{BIN}/{command[0]}", *command[1:]], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=60)
+    return run.stdout + run.stderr
+
+
+def unknown_words(program, words):
+    """The subcommands and flags of a documented command line that the program's help does not list."""
+    command, unknown = [], []
+    takes_value = False
+    for word in words:
+        if word.startswith("-"):
+            takes_value = "=" not in word
+        elif takes_value:
+            takes_value = False
+        elif re.fullmatch(r"[a-z][a-z-]*", word) and (listing := re.search(r"\[command\].*", help_of(program, *command, "--help"), re.S)):
+            # A command may be abbreviated.
+            listed = re.search(rf"^  ({word}[a-z-]*) ", listing[0], re.M)
+            if not listed:
+                return [word]
+            command.append(listed[1])
+    known = help_of(program, *command, "--help") + ("" if program == "engram" else help_of(program, "options"))
+    for word in words:
+        if (flag := re.match(r"\[?(--[a-z][a-z0-9-]*)", word)) and flag[1] != "--help" and not re.search(rf"{flag[1]}(?![\w-])", known):
+            unknown.append(flag[1])
+    return unknown
+
+
+def test_command_lines_use_existing_commands_and_flags():
+    """Also covers the commands that no test can run, such as those within a sentence."""
+    wrong, count = [], 0
+    for page in PAGES:
+        for text in code_spans(prose(page)) + [body.replace("\\\n", " ") for info, body in FENCE.findall(read(page)) if info in ("sh", "sh etcd", "text")]:
+            for program, rest in re.findall(r"(?:^|\$ |\$\(|until |&& |exec )(engram(?:ctl|utl|-keeper)?) ([^\n|;#&>)]*)", text, re.M):
+                words = shlex.split(re.sub(r"[\"'\\]", "", rest))
+                count += 1
+                wrong += [f"{page}: {program} {rest.strip()}: {word}" for word in unknown_words(program, words)]
+    assert count > 50
+    assert wrong == []
+
+
+def test_an_unknown_command_or_flag_is_noticed():
+    assert unknown_words("engramctl", ["--endpoints", "host", "member", "add", "m2", "--peer-urls=x"]) == []
+    assert unknown_words("engramctl", ["member", "evict"]) == ["evict"]
+    assert unknown_words("engramutl", ["check", "--bump-revision", "1"]) == ["--bump-revision"]
+    assert unknown_words("engram-keeper", ["rollback"]) == ["rollback"]
+
+
+def test_troubleshooting_messages_are_in_the_source():
+    code = "".join(re.sub(r'"\s+"', "", path.read_text()) for path in sources(".h", ".cc") if "_test" not in path.name)
+    rows = re.findall(r"^\| (`.*?) \|", read("docs/operations.md").split("## Troubleshooting")[1], re.M)
+    messages = [message for row in rows for message in code_spans(row)]
+    assert len(messages) > 30
+    assert [message for message in messages if not all(part.strip() in code for part in message.split("…"))] == []
