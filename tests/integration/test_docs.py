@@ -84,13 +84,14 @@ def test_migration_example_runs_against_etcd(tmp_path):
     assert (tmp_path / "before-the-move.db").exists()
 
 
-@pytest.mark.parametrize("command", [line.split("  #")[0].strip() for block in blocks("CONTRIBUTING.md", "sh") for line in block.splitlines()])
+@pytest.mark.parametrize("command", [line for block in blocks("CONTRIBUTING.md", "sh") for line in block.splitlines()])
 def test_contributor_commands_run_something(command):
+    assert "ENGRAM_DOCS_EXAMPLE" not in os.environ, "an example selects the test that runs it"
     for program in re.findall(r"build/release/bin/\w+", command):
         if not os.access(ROOT / program, os.X_OK):
             pytest.skip(f"{program} is not built")
     # A filter that matches no test also exits with 0.
-    assert re.search(r"PASSED  \] [1-9]|\b[1-9]\d* passed|\b1 seeds", run_shell(command, ROOT))
+    assert re.search(r"PASSED  \] [1-9]|\b[1-9]\d* passed|\b1 seeds", run_shell(command, ROOT, ENGRAM_DOCS_EXAMPLE=1))
 
 
 def test_every_page_with_examples_is_named_by_a_test():
@@ -142,7 +143,7 @@ def unknown_words(program, words):
     command, unknown = [], []
     takes_value = False
     for word in words:
-        if word.startswith("-"):
+        if word.lstrip("[").startswith("-"):
             takes_value = "=" not in word
         elif takes_value:
             takes_value = False
