@@ -153,7 +153,9 @@ def unknown_words(program, words):
             if not listed:
                 return [word]
             command.append(listed[1])
-    known = help_of(program, *command, "--help") + ("" if program == "engram" else help_of(program, "options"))
+    known = "".join(help_of(program, *command[:depth], "--help") for depth in range(len(command) + 1))
+    if program != "engram":
+        known += help_of(program, "options")
     for word in words:
         if (flag := re.match(r"\[?(--[a-z][a-z0-9-]*)", word)) and flag[1] != "--help" and not re.search(rf"{flag[1]}(?![\w-])", known):
             unknown.append(flag[1])
