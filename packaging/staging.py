@@ -1,0 +1,76 @@
+"""What all package formats share: the identity of a build, installing it into a folder, and tar archives."""
+import os
+import re
+import shlex
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+PROGRAMS = ["engram", "engramctl", "engramutl", "engram-keeper"]
+ETCD_NAMES = {"etcd": "engram", "etcdctl": "engramctl", "etcdutl": "engramutl"}
+
+
+def run(*command: str | Path, cwd: Path | None = None) -> str:
+    """Returns the standard output. Ends the packaging if the command fails."""
+    done = subprocess.run(command, cwd=cwd, env={**os.environ, "LC_ALL": "C"}, stdout=subprocess.PIPE, text=True)
+    if done.returncode != 0:
+        raise SystemExit(f"package: exit status {done.returncode} from: {shlex.join(map(str, command))}")
+    return done.stdout
+
+
+@dataclass(frozen=True)
+class Build:
+    directory: Path
+    version: str
+    etcd_version: str
+    commit: str
+    architecture: str  # Debian's name, which is also OCI's for amd64 and arm64
+    timestamp: int  # of every packed file
+
+    @staticmethod
+    def read(directory: Path) -> "Build":
+        """Takes the versions from the server itself, so that a package cannot be labelled differently from its content."""
+        server = directory / "bin/engram"
+        lines = dict(re.findall(r"^([^:]+): (.*)$", run(server, "--version"), re.M))
+        timestamp = int(os.environ.get("SOURCE_DATE_EPOCH", server.stat().st_mtime))
+        return Build(directory, lines["engram Version"], lines["etcd Version"], lines["Git SHA"], run("dpkg", "--print-architecture").strip(), timestamp)
+
+    def program(self, name: str) -> Path:
+        return self.directory / "bin" / name
+
+    def install(self, root: Path, prefix: str, components: list[str]) -> None:
+        for component in components:
+            run("env", f"DESTDIR={root}", f"SOURCE_DATE_EPOCH={self.timestamp}",
+                "cmake", "--install", self.directory, "--prefix", prefix, "--component", component)
+        for program in (root / prefix.lstrip("/") / "bin").iterdir():
+            strip(program)
+
+
+def strip(program: Path) -> None:
+    """Function names stay, for stack traces."""
+    run("strip", "--strip-debug", program)
+
+
+def write(path: Path, text: str, mode: int = 0o644) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    path.chmod(mode)
+
+
+def link(path: Path, target: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.symlink_to(target)
+
+
+def tar(archive: Path, folder: Path, timestamp: int) -> None:
+    """Packs what is in `folder`, owned by root and in a fixed order."""
+    names = sorted(path.name for path in folder.iterdir())
+    run("tar", "--create", "--file", archive, "--directory", folder, "--sort=name",
+        "--owner=0", "--group=0", "--numeric-owner", f"--mtime=@{timestamp}", *names)
+
+
+def gzip(file: Path) -> Path:
+    """Replaces `file` by `file`.gz. Level 9 takes five times as long for a tenth less."""
+    run("gzip", "--no-name", "--force", "-2", file)
+    return file.with_name(file.name + ".gz")
