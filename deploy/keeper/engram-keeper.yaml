@@ -1,6 +1,6 @@
-# The backup daemon as a static pod of a control plane's kubelet: copy to /etc/kubernetes/manifests/engram-keeper.yaml. The configuration is
-# /etc/engram-keeper/keeper.yaml of the host, with the paths as they are mounted here. It needs no API server: it must run when there is none. Replace the
-# image by your own: Debian 12 with the libraries that `ldd engram-keeper` names. Run it on one node, or on several: each writes under an id of its own.
+# The backup daemon as a static pod on a control plane node. It needs no API server, so it also runs when there is none. Load the image
+# (docs/install.md), write /etc/engram-keeper/keeper.yaml (kubeadm.yaml in this folder fits the mounts below), create /backup/etcd, and copy this
+# file to /etc/kubernetes/manifests/engram-keeper.yaml. It may run on several nodes: each writes under an id of its own.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -18,26 +18,27 @@ spec:
       type: RuntimeDefault
   containers:
     - name: engram-keeper
-      image: registry.example/engram-keeper:0.1.0
+      image: localhost/engram/etcd:3.7.3-engram.0.1.0
       imagePullPolicy: IfNotPresent
       command:
         - engram-keeper
         - --config=/etc/engram-keeper/keeper.yaml
         - run
-      # Root reads the control plane's keys for the bundle; every other right of root is dropped.
+      # Root with one capability, for keys and folders that belong to other users of the host.
       securityContext:
         runAsUser: 0
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
         capabilities:
           drop: [ALL]
-          add: [DAC_READ_SEARCH]
+          add: [DAC_OVERRIDE]
       resources:
         requests:
           cpu: 50m
           memory: 128Mi
+        # A drill runs a whole server in this container: allow the size of the database and 2 GiB more.
         limits:
-          memory: 2Gi
+          memory: 4Gi
       livenessProbe:
         httpGet: {host: 127.0.0.1, path: /healthz, port: 9380, scheme: HTTP}
         periodSeconds: 10
@@ -54,8 +55,9 @@ spec:
       hostPath: {path: /etc/engram-keeper, type: Directory}
     - name: state
       hostPath: {path: /var/lib/engram-keeper, type: DirectoryOrCreate}
+    # Not DirectoryOrCreate: that would hide a backup disk that is not mounted.
     - name: backup
-      hostPath: {path: /backup/etcd, type: DirectoryOrCreate}
+      hostPath: {path: /backup/etcd, type: Directory}
     - name: kubernetes
       hostPath: {path: /etc/kubernetes, type: Directory}
     - name: scratch

@@ -17,7 +17,7 @@ stores:
     region: eu-central-1
     credentials_file: /etc/engram-keeper/s3 # may write and read
     prune_credentials_file: /etc/engram-keeper/s3-prune # may delete; used by retention only
-    ca_file: /etc/ssl/own-ca.pem
+    ca_file: /etc/engram-keeper/s3-ca.pem
     bandwidth: 50MiB/s
 encryption:
   recipients:

@@ -1,6 +1,6 @@
-# The data store of a control plane of one node, as a static pod of its kubelet: copy to /etc/kubernetes/manifests/etcd.yaml in place of kubeadm's
-# file, after a snapshot. Replace 192.0.2.10 and "node1" by the node's address and name, and the image by your own: Debian 12 with the libraries that
-# `ldd engram` names, and build/release/bin/engram as /usr/local/bin/etcd. Certificates are the ones kubeadm made.
+# A cluster of one member as a static pod. Replace 192.0.2.10 and node1 by the node's address and name, load the image (docs/install.md),
+# and copy this file to /etc/kubernetes/manifests/etcd.yaml. It uses kubeadm's certificates.
+# To move an existing kubeadm cluster, change the image in its own manifests instead: see docs/kubeadm.md.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -19,7 +19,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: registry.example/engram:0.1.0
+      image: localhost/engram/etcd:3.7.3-engram.0.1.0
       imagePullPolicy: IfNotPresent
       command:
         - etcd
@@ -39,6 +39,7 @@ spec:
         - --peer-cert-file=/etc/kubernetes/pki/etcd/peer.crt
         - --peer-key-file=/etc/kubernetes/pki/etcd/peer.key
         - --peer-trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
+        - --feature-gates=InitialCorruptCheck=true,CompactHashCheck=true
         - --quota-backend-bytes=8589934592
         - --snapshot-count=10000
         - --watch-progress-notify-interval=5s
