@@ -145,6 +145,8 @@ struct Config {
 
   // Filled by parsing: which flags were given, by name.
   std::map<std::string, bool> given;
+  // What in the configuration file has no effect; logged once logging is set up.
+  std::vector<std::string> file_warnings;
 
   Config();
   bool IsGiven(const std::string& flag) const { return given.contains(flag); }

@@ -133,6 +133,8 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
           "variables will be ignored if provided",
           {"path", config_file});
     }
+    for (const std::string& warning : config.file_warnings)
+      LOG_WARN("check the configuration file", {"path", config_file}, {"warning", warning});
     if (config.IsGiven("max-snapshots"))
       LOG_WARN("--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.");
     if (config.IsGiven("v2-deprecation")) {
