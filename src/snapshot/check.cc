@@ -10,6 +10,7 @@
 #include "bolt/db.h"
 #include "cluster/membership.h"
 #include "mvcc/key_value.h"
+#include "snapshot/loadable.h"
 #include "snapshot/records.h"
 #include "snapshot/trailer.h"
 #include "wal/scan.h"
@@ -68,8 +69,14 @@ class Checker {
     }
     // Broken pages would be met again behind every record.
     if (!report.ok()) return absl::OkStatus();
+    const size_t found_before = result_.findings.size();
     CheckRecords(*tx, path, report.reachable_pages);
     CheckMeta(*tx);
+    // It would name the same damage again.
+    if (result_.findings.size() == found_before) {
+      if (const absl::Status loadable = CheckLoadable(*tx); !loadable.ok())
+        Find(path, base::Message(loadable));
+    }
     CheckMembers(*tx, path);
     return absl::OkStatus();
   }

@@ -15,6 +15,7 @@
 #include "bolt/check.h"
 #include "bolt/db.h"
 #include "mvcc/revision.h"
+#include "snapshot/loadable.h"
 #include "snapshot/records.h"
 #include "snapshot/restoring.h"
 #include "snapshot/trailer.h"
@@ -179,6 +180,15 @@ class Restorer {
     return copy->Sync();
   }
 
+  absl::Status CheckContents(const bolt::ReadTx& tx) {
+    RETURN_IF_ERROR(CheckLoadable(tx));
+    if (options_.server_version.has_value())
+      RETURN_IF_ERROR(CheckVersions(tx, *options_.server_version));
+    ASSIGN_OR_RETURN(const bool auth, IsAuthEnabled(tx));
+    if (auth) observer_.FoundAuthEnabled();
+    return absl::OkStatus();
+  }
+
   // Everything of the old cluster goes, the members of the plan come; revisions are raised where
   // wanted.
   absl::Status RewriteDb() {
@@ -196,6 +206,8 @@ class Restorer {
                                 "snapshot file integrity check failed. {} errors found.\n{}",
                                 report.findings_count, report.findings.front());
       }
+      RETURN_IF_ERROR(
+          base::Annotate(CheckContents(*tx), "a server could not open " + plan_.snapshot_path));
       ASSIGN_OR_RETURN(latest, LatestRevision(*tx));
     }
     ASSIGN_OR_RETURN(const std::unique_ptr<bolt::WriteTx> tx, db->BeginWrite());

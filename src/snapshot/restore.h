@@ -9,6 +9,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -43,6 +44,9 @@ struct RestoreOptions {
   // anew.
   uint64_t bump_revision = 0;
   bool mark_compacted = false;
+  // Of the server that will open the directory, if known: a snapshot of a version that it cannot
+  // read is refused.
+  std::optional<cluster::Version> server_version;
   // The IP address of a host name, to compare the two lists of own URLs; unset: they are compared
   // as texts.
   absl::AnyInvocable<absl::StatusOr<std::string>(const std::string& host)> resolve;
@@ -66,6 +70,8 @@ class RestoreObserver {
   virtual ~RestoreObserver() = default;
   virtual void Started(const RestorePlan&) {}
   virtual void Copied(uint64_t /*done_bytes*/, uint64_t /*total_bytes*/) {}
+  // Only etcd can serve the restored directory.
+  virtual void FoundAuthEnabled() {}
   virtual void Trimming() {}
   virtual void Bumping(int64_t /*latest*/, uint64_t /*amount*/, int64_t /*bumped*/) {}
   virtual void MarkingCompacted(int64_t /*revision*/) {}
@@ -78,7 +84,8 @@ class RestoreObserver {
 absl::StatusOr<RestorePlan> PlanRestore(base::Files& files, RestoreOptions& options);
 
 // Restores. After an error what was made is removed again. Errors of PlanRestore; NotFound for a
-// missing snapshot; DataLoss for a damaged one; DataLoss "snapshot missing hash but
+// missing snapshot; DataLoss for a damaged one, or one that a server could not load; DataLoss
+// "snapshot missing hash but
 // --skip-hash-check=false".
 absl::StatusOr<RestorePlan> Restore(base::Files& files, base::Clock& clock, RestoreOptions options,
                                     RestoreObserver& observer);

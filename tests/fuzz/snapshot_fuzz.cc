@@ -55,7 +55,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     CHECK_OP(files.AllPaths().size(), ==, 2U);  // nothing but the root and the snapshot
     return 0;
   }
-  // Records that make no sense, under a digest that fits, were the cluster's own and stay.
+  // Records that a server can load stay, whether or not they make sense.
   const auto again = snapshot::Check(files, clock, "/data");
   CHECK(again.ok());
   if (checked.ok() && checked->findings.empty()) CHECK(again->findings.empty());
