@@ -1,11 +1,11 @@
-# All but main.cc is a library, so that the tests can link it.
+# All but main.cc is a library, so that the tests can link it. Three files are in engramutl_cli.
 file(GLOB sources CONFIGURE_DEPENDS *.cc)
 set(tests ${sources})
 list(FILTER tests INCLUDE REGEX "_test\\.cc$")
-list(FILTER sources EXCLUDE REGEX "(_test|/main)\\.cc$")
+list(FILTER sources EXCLUDE REGEX "(_test|/main|/command|/flags|/text)\\.cc$")
 add_library(engramctl_lib STATIC ${sources})
 find_package(CURL REQUIRED)
-target_link_libraries(engramctl_lib PUBLIC client resolv CURL::libcurl)
+target_link_libraries(engramctl_lib PUBLIC engramutl_cli engramutl_snapshot client resolv CURL::libcurl)
 target_include_directories(engramctl_lib PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 target_compile_definitions(engramctl_lib PRIVATE ENGRAM_VERSION="${PROJECT_VERSION}")
 engram_compile(engramctl_lib)

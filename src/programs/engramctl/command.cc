@@ -51,7 +51,7 @@ size_t FirstWord(const FlagSet& flags, std::span<const std::string> arguments) {
 const Command* FindSubcommand(const Command& parent, std::string_view word) {
   std::vector<const Command*> prefixed;
   for (const Command& command : parent.commands) {
-    if (command.name == word) return &command;
+    if (command.name == word || (!word.empty() && command.abbreviation == word)) return &command;
     if (command.name.substr(0, word.size()) == word) prefixed.push_back(&command);
   }
   return prefixed.size() == 1 ? prefixed.front() : nullptr;
@@ -225,6 +225,12 @@ int RunCommandLine(const Command& root, std::string_view program,
   if (command != &root) flags.Add(command->persistent_flags);
   if (const absl::Status status = flags.Parse(rest); !status.ok()) {
     return UsageError(root, *command, invocation.path, base::Message(status));
+  }
+  if (!flags.help_wanted() && command->run == nullptr && !flags.words().empty()) {
+    // etcdctl prints the help and exits with 0, which a script takes for success.
+    return UsageError(root, *command, invocation.path,
+                      fmt::format("unknown command {} for {}", Quote(flags.words().front()),
+                                  Quote(invocation.path)));
   }
   if (flags.help_wanted() || command->run == nullptr) {
     return PrintHelp(HelpText(root, *command, invocation.path));

@@ -26,6 +26,8 @@ struct Invocation;
 
 struct Command {
   std::string_view name;
+  // A prefix that selects this command although it is ambiguous, because it does so in etcdctl.
+  std::string_view abbreviation = {};
   std::string_view usage;         // of its words: "[options] <key> [range_end]"
   std::string_view summary;       // one line
   std::string_view group = {};    // heading in the root's help

@@ -91,50 +91,6 @@ std::string EnvironmentName(std::string_view flag) {
 
 // Applies ETCDCTL_* variables. A variable beside its flag is refused, so that neither silently
 // wins.
-int ApplyEnvironment(const Invocation& invocation) {
-  FlagSet& flags = *invocation.flags;
-  std::vector<std::string> known;
-  std::vector<std::string_view> names;
-  for (const FlagSpec& spec : kGlobalFlags) names.push_back(spec.name);
-  // The group's own persistent flags (endpoint --cluster) count as global ones.
-  if (flags.Find("cluster") != nullptr && invocation.path.find(" endpoint ") != std::string::npos) {
-    names.push_back("cluster");
-  }
-  std::sort(names.begin(), names.end());
-  for (const std::string_view name : names) {
-    const std::string variable = EnvironmentName(name);
-    const char* value = std::getenv(variable.c_str());
-    if (value == nullptr || *value == '\0') continue;  // an empty one is reported as unknown
-    known.push_back(variable);
-    if (flags.Changed(name)) {
-      LogLine("fatal",
-              fmt::format("\"caller\":\"flags/flag.go:86\",\"msg\":\"conflicting environment "
-                          "variable is shadowed by corresponding command-line flag (either unset "
-                          "environment variable or disable flag))\",\"environment-variable\":{}",
-                          JsonString(variable)));
-      return kExitError;
-    }
-    if (const absl::Status status = flags.SetFromEnvironment(name, value); !status.ok()) {
-      LogLine("warn", fmt::format("\"caller\":\"flags/flag.go:74\",\"msg\":\"ignored environment "
-                                  "variable\",\"environment-variable\":{},\"error\":{}",
-                                  JsonString(variable), JsonString(base::Message(status))));
-    }
-  }
-  for (char** entry = environ; *entry != nullptr; ++entry) {
-    const std::string_view text = *entry;
-    if (text.substr(0, kEnvironmentPrefix.size()) != kEnvironmentPrefix) continue;
-    const std::string_view name = text.substr(0, text.find('='));
-    if (std::find(known.begin(), known.end(), name) != known.end()) continue;
-    // Watch reads these itself.
-    if (name.substr(0, 14) == "ETCDCTL_WATCH_" && invocation.command->name == "watch") continue;
-    LogLine("warn",
-            fmt::format("\"caller\":\"flags/flag.go:94\",\"msg\":\"unrecognized environment "
-                        "variable\",\"environment-variable\":{}",
-                        JsonString(text)));
-  }
-  return 0;
-}
-
 int LoadEndpoints(const FlagSet& flags, client::Options* options) {
   options->endpoints.clear();
   if (!flags.String("discovery-srv").empty()) {
@@ -264,6 +220,50 @@ void LogLine(std::string_view level, std::string_view fields) {
   const std::string line = fmt::format("{{\"level\":\"{}\",\"ts\":\"{}.{:06}Z\",{}}}\n", level,
                                        std::string_view(date, length), micros % 1'000'000, fields);
   std::fwrite(line.data(), 1, line.size(), stderr);
+}
+
+int ApplyEnvironment(const Invocation& invocation) {
+  FlagSet& flags = *invocation.flags;
+  std::vector<std::string> known;
+  std::vector<std::string_view> names;
+  for (const FlagSpec& spec : kGlobalFlags) names.push_back(spec.name);
+  // The group's own persistent flags (endpoint --cluster) count as global ones.
+  if (flags.Find("cluster") != nullptr && invocation.path.find(" endpoint ") != std::string::npos) {
+    names.push_back("cluster");
+  }
+  std::sort(names.begin(), names.end());
+  for (const std::string_view name : names) {
+    const std::string variable = EnvironmentName(name);
+    const char* value = std::getenv(variable.c_str());
+    if (value == nullptr || *value == '\0') continue;  // an empty one is reported as unknown
+    known.push_back(variable);
+    if (flags.Changed(name)) {
+      LogLine("fatal",
+              fmt::format("\"caller\":\"flags/flag.go:86\",\"msg\":\"conflicting environment "
+                          "variable is shadowed by corresponding command-line flag (either unset "
+                          "environment variable or disable flag))\",\"environment-variable\":{}",
+                          JsonString(variable)));
+      return kExitError;
+    }
+    if (const absl::Status status = flags.SetFromEnvironment(name, value); !status.ok()) {
+      LogLine("warn", fmt::format("\"caller\":\"flags/flag.go:74\",\"msg\":\"ignored environment "
+                                  "variable\",\"environment-variable\":{},\"error\":{}",
+                                  JsonString(variable), JsonString(base::Message(status))));
+    }
+  }
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    const std::string_view text = *entry;
+    if (text.substr(0, kEnvironmentPrefix.size()) != kEnvironmentPrefix) continue;
+    const std::string_view name = text.substr(0, text.find('='));
+    if (std::find(known.begin(), known.end(), name) != known.end()) continue;
+    // Watch reads these itself.
+    if (name.substr(0, 14) == "ETCDCTL_WATCH_" && invocation.command->name == "watch") continue;
+    LogLine("warn",
+            fmt::format("\"caller\":\"flags/flag.go:94\",\"msg\":\"unrecognized environment "
+                        "variable\",\"environment-variable\":{}",
+                        JsonString(text)));
+  }
+  return 0;
 }
 
 int LoadSession(const Invocation& invocation, unsigned formats, Session* session) {

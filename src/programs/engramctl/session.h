@@ -50,6 +50,9 @@ int Connect(Session* session);
 // Both.
 int OpenSession(const Invocation& invocation, unsigned formats, Session* session);
 
+// The part of LoadSession that fills global flags from ETCDCTL_ variables.
+int ApplyEnvironment(const Invocation& invocation);
+
 // "Error: ..." with the text etcdctl prints for a failed call.
 int FailCall(const absl::Status& status, int code = kExitError);
 

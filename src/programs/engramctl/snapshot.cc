@@ -8,6 +8,7 @@
 #include "base/files.h"
 #include "base/status.h"
 #include "commands.h"
+#include "engramutl/snapshot_commands.h"
 #include "print.h"
 #include "session.h"
 #include "text.h"
@@ -108,18 +109,37 @@ int RunSave(const Invocation& invocation) {
   return kExitOk;
 }
 
+// etcdctl lost `status` and `restore` in 3.6, but runbooks still have them.
+template <Command (*Offline)()>
+Command FromEngramutl() {
+  static constexpr FlagSpec kOfflineFlags[] = {engramutl::kTimeoutFlag};
+  Command command = Offline();
+  command.persistent_flags = kOfflineFlags;
+  command.run = [](const Invocation& invocation) {
+    if (const int code = ApplyEnvironment(invocation); code != 0) return code;
+    if (const absl::Status status = engramutl::ConfigureLogging(); !status.ok())
+      return Fail(kExitError, base::Message(status));
+    fmt::print(stderr, "Note: this runs \"engramutl snapshot {}\", which works on local files.\n",
+               invocation.command->name);
+    return Offline().run(invocation);
+  };
+  return command;
+}
+
 }  // namespace
 
 Command SnapshotCommand() {
-  return {
-      .name = "snapshot",
-      .usage = "",
-      .summary = "Save a member's store to a file",
-      .group = kMaintenanceGroup,
-      .commands = {{.name = "save",
-                    .usage = "<filename>",
-                    .summary = "Stream a snapshot of one member into a file, verified at its end",
-                    .run = RunSave}}};
+  return {.name = "snapshot",
+          .usage = "",
+          .summary = "Save, inspect and restore snapshot files",
+          .group = kMaintenanceGroup,
+          .commands = {{.name = "save",
+                        .abbreviation = "s",
+                        .usage = "<filename>",
+                        .summary = "Save a snapshot of one member to a file and verify it",
+                        .run = RunSave},
+                       FromEngramutl<engramutl::SnapshotStatusCommand>(),
+                       FromEngramutl<engramutl::SnapshotRestoreCommand>()}};
 }
 
 }  // namespace engramctl

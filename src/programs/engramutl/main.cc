@@ -2,16 +2,14 @@
 // etcdutl it answers as that.
 #include <fmt/format.h>
 
-#include <cstdio>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "base/log.h"
-#include "base/status.h"
 #include "build_info/build_info.h"
 #include "commands.h"
 #include "print.h"
+#include "snapshot_commands.h"
 
 namespace engramutl {
 namespace {
@@ -21,10 +19,7 @@ constexpr std::string_view kVersion = ENGRAM_VERSION;
 constexpr std::string_view kApiVersion = "3.7";
 
 constexpr FlagSpec kGlobalFlags[] = {
-    {.name = "timeout",
-     .type = FlagType::kDuration,
-     .default_value = "10s",
-     .help = "how long to wait while another process has the db file locked, 0 to wait forever"},
+    kTimeoutFlag,
     {.name = "write-out",
      .type = FlagType::kString,
      .default_value = "simple",
@@ -74,39 +69,13 @@ Command RootCommand() {
 
 std::span<const FlagSpec> GlobalFlags() { return kGlobalFlags; }
 
-base::Duration LockTimeout(const Invocation& invocation) {
-  return invocation.flags->Duration("timeout");
-}
-
-int FailWith(const absl::Status& status) {
-  std::string_view text = base::Message(status);
-  // The reader named the file on the command line, and scripts know the bare text.
-  constexpr std::string_view kNoDatabase = ": invalid database";
-  if (text.ends_with(kNoDatabase)) text = text.substr(text.size() - kNoDatabase.size() + 2);
-  return engramctl::Fail(engramctl::kExitError, text);
-}
-
-int FailUsage(const Invocation& invocation, std::string_view text) {
-  const std::string help =
-      engramctl::HelpText(*invocation.root, *invocation.command, invocation.path);
-  const size_t usage = help.find("Usage:");
-  std::fflush(stdout);
-  std::fprintf(stderr, "Error: %s\n%s", std::string(text).c_str(),
-               help.c_str() + (usage == std::string::npos ? 0 : usage));
-  std::fflush(stderr);
-  return engramctl::kExitError;
-}
-
 }  // namespace engramutl
 
 int main(int argc, char** argv) {
   if (build_info::PrintVersionIfRequested("engramutl", argc, argv)) return 0;
   std::string_view program = argc > 0 ? argv[0] : "engramutl";
   program = program.substr(program.rfind('/') + 1);
-  base::LogConfig log;
-  log.console = true;
-  log.seconds_only = true;
-  if (const absl::Status status = base::ConfigureLog(log); !status.ok())
+  if (const absl::Status status = engramutl::ConfigureLogging(); !status.ok())
     return engramutl::FailWith(status);
   const std::vector<std::string> arguments(argv + (argc > 0 ? 1 : 0), argv + argc);
   return engramctl::RunCommandLine(engramutl::RootCommand(), program, arguments);

@@ -15,6 +15,7 @@
 #include "print.h"
 #include "snapshot/inspect.h"
 #include "snapshot/restore.h"
+#include "snapshot_commands.h"
 #include "text.h"
 
 namespace engramutl {
@@ -128,6 +129,11 @@ class RestoreReporter final : public snapshot::RestoreObserver {
     std::fflush(stderr);
   }
 
+  void FoundAuthEnabled() override {
+    LOG_WARN(
+        "auth is enabled in this snapshot, so Engram will not start on the restored directory: "
+        "start etcd on it and run 'etcdctl auth disable' first");
+  }
   void Trimming() override { LOG_INFO("Trimming membership information from the backend..."); }
   void Bumping(int64_t latest, uint64_t amount, int64_t bumped) override {
     LOG_INFO("bumping latest revision", {"latest-revision", latest}, {"bump-amount", amount},
@@ -184,6 +190,7 @@ int RunRestore(const Invocation& invocation) {
                          .map_reserve_bytes = flags.Uint("initial-memory-map-size"),
                          .bump_revision = flags.Uint("bump-revision"),
                          .mark_compacted = flags.Bool("mark-compacted"),
+                         .server_version = cluster::Version{.major = 3, .minor = 7},
                          .resolve = Resolve},
                         reporter);
   if (plan.ok()) return engramctl::kExitOk;
@@ -193,19 +200,26 @@ int RunRestore(const Invocation& invocation) {
 
 }  // namespace
 
+Command SnapshotStatusCommand() {
+  return {.name = "status",
+          .usage = "<filename>",
+          .summary = "Verify a snapshot file and show its hash, revision, key count and size",
+          .run = RunStatus};
+}
+
+Command SnapshotRestoreCommand() {
+  return {.name = "restore",
+          .usage = "<filename> --data-dir {output dir} [options]",
+          .summary = "Create a member's data directory from a snapshot file",
+          .flags = kRestoreFlags,
+          .run = RunRestore};
+}
+
 Command SnapshotCommand() {
   return {.name = "snapshot",
           .usage = "",
-          .summary = "Look at snapshot files and restore members from them",
-          .commands = {{.name = "status",
-                        .usage = "<filename>",
-                        .summary = "Show what a snapshot file holds, and whether it is whole",
-                        .run = RunStatus},
-                       {.name = "restore",
-                        .usage = "<filename> --data-dir {output dir} [options]",
-                        .summary = "Make a member's data directory from a snapshot file",
-                        .flags = kRestoreFlags,
-                        .run = RunRestore}}};
+          .summary = "Inspect snapshot files and restore members from them",
+          .commands = {SnapshotStatusCommand(), SnapshotRestoreCommand()}};
 }
 
 }  // namespace engramutl
