@@ -18,6 +18,7 @@
 #include "base/status.h"
 #include "net/openssl_ptr.h"
 #include "net/tls.h"
+#include "net/tls_state.h"
 
 namespace net {
 namespace {
@@ -88,7 +89,38 @@ absl::StatusOr<std::vector<Address>> Resolve(const base::Url& url) {
   return addresses;
 }
 
-absl::StatusOr<Fd> Dial(const Address& address, base::Duration timeout,
+// Gives a socket that is not connected yet its source address.
+absl::Status BindSource(int fd, int family, const std::string& ip) {
+  addrinfo hints{};
+  hints.ai_family = family;
+  hints.ai_socktype = SOCK_STREAM;
+  hints.ai_flags = AI_NUMERICHOST;
+  addrinfo* found = nullptr;
+  if (::getaddrinfo(ip.c_str(), nullptr, &hints, &found) != 0)
+    return Unavailable("local address " + ip + " is of another address family");
+  // Leaves the choice of the port to connect, which may use one for several destinations.
+  const int on = 1;
+  ::setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
+  const int error = ::bind(fd, found->ai_addr, found->ai_addrlen) == 0 ? 0 : errno;
+  ::freeaddrinfo(found);
+  return error == 0 ? absl::OkStatus() : Unavailable("bind " + ip + ": " + ErrnoText(error));
+}
+
+// OpenSSL's verify callback; the connection's app data are its TlsClientOptions.
+int VerifyServerNames(int good, X509_STORE_CTX* context) {
+  if (good != 1 || X509_STORE_CTX_get_error_depth(context) != 0) return good;
+  const auto* ssl =
+      static_cast<SSL*>(X509_STORE_CTX_get_ex_data(context, SSL_get_ex_data_X509_STORE_CTX_idx()));
+  const auto* options = static_cast<const TlsClientOptions*>(SSL_get_app_data(ssl));
+  if (options != nullptr &&
+      HasAllowedName(X509_STORE_CTX_get_current_cert(context), options->allowed_common_names,
+                     options->allowed_hostnames))
+    return 1;
+  X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REJECTED);
+  return 0;
+}
+
+absl::StatusOr<Fd> Dial(const Address& address, const HttpClientOptions& options,
                         const Interrupt& interrupt) {
   const bool is_unix = address.storage.ss_family == AF_UNIX;
   const auto failed = [&](const std::string& why) {
@@ -102,10 +134,15 @@ absl::StatusOr<Fd> Dial(const Address& address, base::Duration timeout,
     ::setsockopt(fd.get(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     ::setsockopt(fd.get(), SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
   }
+  if (!is_unix && !options.local_address.empty()) {
+    const absl::Status bound =
+        BindSource(fd.get(), address.storage.ss_family, options.local_address);
+    if (!bound.ok()) return failed(std::string(base::Message(bound)));
+  }
   if (::connect(fd.get(), reinterpret_cast<const sockaddr*>(&address.storage), address.length) !=
       0) {
     if (errno != EINPROGRESS) return failed("connect: " + ErrnoText(errno));
-    const absl::Status ready = WaitFd(fd.get(), POLLOUT, timeout, interrupt);
+    const absl::Status ready = WaitFd(fd.get(), POLLOUT, options.connect_timeout, interrupt);
     if (absl::IsCancelled(ready)) return ready;
     if (!ready.ok()) return failed(std::string(base::Message(ready)));
     int error = 0;
@@ -152,7 +189,7 @@ absl::StatusOr<std::unique_ptr<HttpClient>> HttpClient::Connect(const base::Url&
   ASSIGN_OR_RETURN(const std::vector<Address> addresses, Resolve(url));
   absl::Status failure = Unavailable("dial tcp: no address");
   for (const Address& address : addresses) {
-    auto fd = Dial(address, options.connect_timeout, interrupt);
+    auto fd = Dial(address, options, interrupt);
     if (!fd.ok()) {
       failure = fd.status();
       if (absl::IsCancelled(failure)) return failure;
@@ -202,7 +239,7 @@ absl::Status HttpClient::StartTls(const TlsClientOptions& options, const std::st
                            : SSL_CTX_load_verify_locations(
                                  context.get(), options.trusted_ca_file.c_str(), nullptr);
     if (loaded != 1) return failed(options.trusted_ca_file + ": " + TakeOpenSslError());
-    SSL_CTX_set_verify(context.get(), SSL_VERIFY_PEER, nullptr);
+    SSL_CTX_set_verify(context.get(), SSL_VERIFY_PEER, VerifyServerNames);
   }
   ssl_ = SSL_new(context.get());
   if (ssl_ == nullptr || SSL_set_fd(ssl_, fd_.get()) != 1) return failed(TakeOpenSslError());
@@ -214,12 +251,16 @@ absl::Status HttpClient::StartTls(const TlsClientOptions& options, const std::st
     SSL_set1_host(ssl_, name.c_str());
   }
   while (true) {
+    SSL_set_app_data(ssl_, const_cast<TlsClientOptions*>(&options));
     const int result = SSL_connect(ssl_);
+    SSL_set_app_data(ssl_, nullptr);  // the connection outlives `options`
     if (result == 1) return absl::OkStatus();
     const int error = SSL_get_error(ssl_, result);
     if (error != SSL_ERROR_WANT_READ && error != SSL_ERROR_WANT_WRITE) {
       const long verified = SSL_get_verify_result(ssl_);
       const std::string why = TakeOpenSslError();
+      if (verified == X509_V_ERR_CERT_REJECTED)
+        return failed("the server's certificate has no allowed common name or host name");
       return failed(verified != X509_V_OK && !options.skip_verify
                         ? fmt::format("failed to verify certificate: {}",
                                       X509_verify_cert_error_string(verified))

@@ -54,11 +54,15 @@ struct TlsClientOptions {
   std::string min_version = "TLS1.2";
   std::string max_version;                 // empty: the newest
   std::vector<std::string> cipher_suites;  // IANA names; empty: a good default
+  // As in TlsOptions, for the server's certificate. Not checked with skip_verify.
+  std::vector<std::string> allowed_common_names;
+  std::vector<std::string> allowed_hostnames;
 };
 
 struct HttpClientOptions {
   base::Duration connect_timeout = std::chrono::seconds(5);  // the handshake included
   TlsClientOptions tls;                                      // for https and unixs
+  std::string local_address;  // the IP address that TCP connections come from; empty: any
 };
 
 struct HttpRequest {

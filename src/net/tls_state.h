@@ -39,6 +39,11 @@ struct TlsServer::State {
 
 std::string SerialHex(const ASN1_INTEGER* serial);
 
+// Whether `leaf` has one of the common names and is valid for one of the host names. An empty list
+// allows all. In tls_stream.cc.
+bool HasAllowedName(X509* leaf, const std::vector<std::string>& common_names,
+                    const std::vector<std::string>& hostnames);
+
 // The callbacks a context needs for its connections; in tls_stream.cc.
 void SetUpTlsCallbacks(SSL_CTX* context, const TlsOptions& options);
 // For the verify callback: the serials the server refuses.

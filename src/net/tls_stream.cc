@@ -137,7 +137,17 @@ bool IsValidFor(X509* certificate, const std::string& host) {
 struct SanMatch {
   bool good = false;
   std::vector<std::string> names;  // to resolve when not good yet
+  std::string addresses;           // for the log
 };
+
+std::string SanAddressText(const ASN1_OCTET_STRING* address) {
+  const int length = ASN1_STRING_length(address);
+  char text[INET6_ADDRSTRLEN] = "?";
+  if (length == 4 || length == 16)
+    ::inet_ntop(length == 4 ? AF_INET : AF_INET6, ASN1_STRING_get0_data(address), text,
+                sizeof text);
+  return text;
+}
 
 SanMatch MatchSans(X509* certificate, const std::string& remote_ip) {
   SanMatch match;
@@ -146,7 +156,10 @@ SanMatch MatchSans(X509* certificate, const std::string& remote_ip) {
   bool any_ip = false;
   for (int i = 0; names != nullptr && i < sk_GENERAL_NAME_num(names.get()); ++i) {
     const GENERAL_NAME* name = sk_GENERAL_NAME_value(names.get(), i);
-    if (name->type == GEN_IPADD) any_ip = true;
+    if (name->type == GEN_IPADD) {
+      any_ip = true;
+      match.addresses += (match.addresses.empty() ? "" : ", ") + SanAddressText(name->d.iPAddress);
+    }
     if (name->type != GEN_DNS) continue;
     match.names.emplace_back(reinterpret_cast<const char*>(ASN1_STRING_get0_data(name->d.dNSName)),
                              static_cast<size_t>(ASN1_STRING_length(name->d.dNSName)));
@@ -163,9 +176,8 @@ SanMatch MatchSans(X509* certificate, const std::string& remote_ip) {
 bool NameMatches(std::string_view pattern, std::string_view name) {
   while (!name.empty() && name.back() == '.') name.remove_suffix(1);
   if (pattern == name) return true;
-  if (!pattern.starts_with("*.")) return false;
-  const size_t dot = name.find('.');
-  return dot != std::string_view::npos && name.substr(dot) == pattern.substr(1);
+  // As in etcd, the wildcard stands for any number of labels here.
+  return pattern.starts_with("*.") && name.ends_with(pattern.substr(1));
 }
 
 int BioRead(BIO* bio, char* out, int n);
@@ -186,6 +198,16 @@ BIO_METHOD* Method() {
 }
 
 }  // namespace
+
+bool HasAllowedName(X509* leaf, const std::vector<std::string>& common_names,
+                    const std::vector<std::string>& hostnames) {
+  if (!common_names.empty() &&
+      std::find(common_names.begin(), common_names.end(), CommonNameOf(leaf)) == common_names.end())
+    return false;
+  return hostnames.empty() ||
+         std::any_of(hostnames.begin(), hostnames.end(),
+                     [leaf](const std::string& host) { return IsValidFor(leaf, host); });
+}
 
 struct TlsCallbacks {
   static TlsStream* Stream(const SSL* ssl) {
@@ -272,22 +294,15 @@ struct TlsCallbacks {
                " revoked";
       }
     }
-    const auto& names = options.allowed_common_names;
-    if (!names.empty() &&
-        std::find(names.begin(), names.end(), CommonNameOf(leaf)) == names.end()) {
+    if (!HasAllowedName(leaf, options.allowed_common_names, options.allowed_hostnames))
       return "client certificate authentication failed";
-    }
-    const auto& hosts = options.allowed_hostnames;
-    if (!hosts.empty() && std::none_of(hosts.begin(), hosts.end(), [&](const std::string& host) {
-          return IsValidFor(leaf, host);
-        })) {
-      return "client certificate authentication failed";
-    }
     if (options.check_client_san && !stream.remote_ip_.empty()) {
       SanMatch match = MatchSans(leaf, stream.remote_ip_);
       if (!match.good && match.names.empty()) {
-        return "tls: \"" + stream.remote_ip_ +
-               "\" does not match any of the certificate's IP addresses";
+        return fmt::format(
+            "tls: \"{0}\" does not match any of the certificate's IP addresses (x509: certificate "
+            "is valid for {1}, not {0})",
+            stream.remote_ip_, match.addresses);
       }
       stream.names_to_resolve_ = std::move(match.names);
       if (match.good) stream.names_to_resolve_.clear();
