@@ -1,0 +1,277 @@
+#include "api/corruption_checker.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <cstddef>
+#include <memory>
+#include <utility>
+
+#include "base/bytes.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "base/urls.h"
+#include "member/errors.h"
+#include "proto/rpc.pb.h"
+
+namespace api {
+namespace {
+
+constexpr base::Duration kHashRetryPause = std::chrono::milliseconds(250);
+constexpr size_t kHashResponseBytesMax = 4096;
+constexpr const char* kCorruptionAdvice =
+    "remove the corrupt member from the cluster, delete its data directory and add it again";
+
+size_t PeersThatAre(const HashRound& round, PeerAgreement agreement) {
+  return static_cast<size_t>(std::ranges::count_if(
+      round.peers, [&](const PeerHash& peer) { return Compare(round, peer) == agreement; }));
+}
+
+// A line for each peer that differs or could not be compared.
+void LogPeerHashes(const HashRound& round) {
+  for (const PeerHash& peer : round.peers) {
+    const PeerAgreement agreement = Compare(round, peer);
+    if (agreement == PeerAgreement::kSame) continue;
+    std::vector<base::LogField> fields = {
+        {"local-member-id", base::IdToHex(round.local_id)},
+        {"local-member-revision", round.local.hash_revision},
+        {"local-member-compact-revision", round.local.compact_revision},
+        {"local-member-hash", round.local.hash},
+        {"remote-peer-id", base::IdToHex(peer.id)}};
+    if (peer.hash.ok()) {
+      fields.emplace_back("remote-peer-revision", peer.hash->current_revision);
+      fields.emplace_back("remote-peer-compact-revision", peer.hash->compact_revision);
+      fields.emplace_back("remote-peer-hash", peer.hash->hash);
+    } else {
+      fields.emplace_back("error", peer.hash.status());
+    }
+    base::Log(base::LogLevel::kWarn, "", base::CallerText(base::ShortPath(__FILE__), __LINE__),
+              agreement == PeerAgreement::kDifferent
+                  ? "found different hash values from remote peer"
+                  : "cannot compare hashes with remote peer",
+              fields);
+  }
+}
+
+// When something that runs every `period` is due next; never for a period of 0.
+base::Duration NextCheckAt(base::Duration now, base::Duration period) {
+  const base::Duration never = base::Duration::max();
+  return period > base::Duration{} && period < never - now ? now + period : never;
+}
+
+}  // namespace
+
+CorruptionChecker::CorruptionChecker(member::Member& member, CorruptionCheckOptions options)
+    : member_(member),
+      clock_(base::SystemClock()),
+      options_(std::move(options)),
+      thread_([this] { Run(); }) {}
+
+CorruptionChecker::~CorruptionChecker() {
+  stop_.Set();
+  thread_.join();
+}
+
+void CorruptionChecker::Run() {
+  const absl::Status start = options_.at_start ? CheckAtStart() : absl::OkStatus();
+  start_result_.set_value(start);
+  if (!start.ok()) return;
+
+  base::Duration store_due = NextCheckAt(clock_.Monotonic(), options_.period);
+  base::Duration compactions_due = NextCheckAt(clock_.Monotonic(), options_.compaction_period);
+  while (std::min(store_due, compactions_due) != base::Duration::max()) {
+    if (stop_.WaitFor(std::min(store_due, compactions_due) - clock_.Monotonic())) return;
+    if (clock_.Monotonic() >= store_due) {
+      if (member_.is_leader()) CheckWholeStore();
+      store_due = NextCheckAt(clock_.Monotonic(), options_.period);
+    }
+    if (clock_.Monotonic() >= compactions_due) {
+      if (member_.is_leader()) CheckCompactions();
+      compactions_due = NextCheckAt(clock_.Monotonic(), options_.compaction_period);
+    }
+  }
+}
+
+absl::Status CorruptionChecker::CheckAtStart() {
+  if (member_.membership()->members.size() < 2) return absl::OkStatus();
+  const std::string id = base::IdToHex(member_.id());
+  LOG_INFO("starting initial corruption check", {"local-member-id", id},
+           {"timeout", base::DurationText(member_.request_timeout())});
+  ASSIGN_OR_RETURN(mvcc::HashKv local, HashStore());
+  base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
+  while (true) {
+    const bool out_of_time = clock_.Monotonic() >= deadline;
+    const HashRound round = AskPeers(local, /*with_read=*/true);
+    if (stop_.is_set()) return member::StoppedError();
+    const StartDecision decision = DecideAtStart(round, out_of_time);
+    if (decision != StartDecision::kAskAgain || out_of_time) LogPeerHashes(round);
+
+    switch (decision) {
+      case StartDecision::kServe:
+        LOG_INFO("initial corruption checking passed; no corruption", {"local-member-id", id});
+        return absl::OkStatus();
+      case StartDecision::kServeUnverified:
+        LOG_WARN("initial corruption check could not compare a majority of members; serving anyway",
+                 {"local-member-id", id});
+        return absl::OkStatus();
+      case StartDecision::kRefuse:
+        return base::MakeStatus(
+            absl::StatusCode::kDataLoss,
+            "{} found data inconsistency with peers: {} of {} have the same data; {}", id,
+            PeersThatAre(round, PeerAgreement::kSame), round.peers.size(), kCorruptionAdvice);
+      case StartDecision::kAskAgain:
+        break;
+    }
+
+    if (out_of_time) {
+      LOG_WARN("not serving clients until a peer has caught up and confirms this member's data");
+      deadline = clock_.Monotonic() + member_.request_timeout();
+    }
+    if (stop_.WaitFor(kHashRetryPause)) return member::StoppedError();
+    // Otherwise the revision stays, so that peers that are behind can reach it.
+    if (PeersThatAre(round, PeerAgreement::kNotComparable) > 0) {
+      ASSIGN_OR_RETURN(local, HashStore());
+    }
+  }
+}
+
+void CorruptionChecker::CheckWholeStore() {
+  if (member_.membership()->members.size() < 2) return;
+  const absl::StatusOr<mvcc::HashKv> local = HashStore();
+  if (stop_.is_set()) return;
+  if (!local.ok()) {
+    LOG_WARN("failed to check hash KV", {"error", local.status()});
+    return;
+  }
+  const HashRound round = AskPeers(*local, /*with_read=*/true);
+  if (!RaiseAlarms(round) && !stop_.is_set()) LogPeerHashes(round);
+  LOG_INFO("finished peer corruption check",
+           {"number-of-peers-checked", PeersThatAre(round, PeerAgreement::kSame) +
+                                           PeersThatAre(round, PeerAgreement::kDifferent)});
+}
+
+void CorruptionChecker::CheckCompactions() {
+  // Newest first. An older one is tried only if some peer could not be compared.
+  size_t checked = 0;
+  for (const mvcc::HashKv& local : member_.store().CompactionHashes()) {
+    if (local.hash_revision <= checked_compaction_ || stop_.is_set()) break;
+    ++checked;
+    const HashRound round = AskPeers(local, /*with_read=*/false);
+    if (RaiseAlarms(round)) break;
+    if (PeersThatAre(round, PeerAgreement::kSame) == round.peers.size()) {
+      checked_compaction_ = local.hash_revision;
+      LOG_INFO("successfully checked hash on whole cluster",
+               {"number-of-peers-checked", round.peers.size()}, {"revision", local.hash_revision},
+               {"compactRevision", local.compact_revision});
+      break;
+    }
+    if (checked == 1) LogPeerHashes(round);
+  }
+  LOG_INFO("finished compaction hash check", {"number-of-hashes-checked", checked});
+}
+
+absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
+  // In a store without keys HashKV includes the records that a compaction has yet to remove.
+  while (true) {
+    const mvcc::StoreStats stats = member_.store().stats();
+    if (stats.live_keys > 0 || stats.compactions_running == 0) break;
+    if (stop_.WaitFor(kHashRetryPause)) return member::StoppedError();
+  }
+  return member_.store().HashByRevision(0);
+}
+
+HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read) {
+  // Asked for the compact revision by number, a peer returns its hash from before the compaction.
+  const int64_t revision = local.hash_revision == local.compact_revision ? 0 : local.hash_revision;
+  const auto view = member_.membership();
+  std::vector<std::future<PeerHash>> calls;
+  for (const auto& entry : view->members) {
+    if (entry.first == member_.id()) continue;
+    calls.push_back(std::async(std::launch::async, [this, &entry, revision] {
+      return PeerHash{.id = entry.first, .hash = AskPeer(entry.second.peer_urls, revision)};
+    }));
+  }
+
+  HashRound round{.local_id = member_.id(), .local = local};
+  for (std::future<PeerHash>& call : calls) round.peers.push_back(call.get());
+  if (with_read && ReadLinearizably().ok()) {
+    round.after_read = HashRound::Revisions{.current = member_.store().current_revision(),
+                                            .compact = member_.store().compact_revision()};
+  }
+  return round;
+}
+
+absl::StatusOr<mvcc::HashKv> CorruptionChecker::AskPeer(const std::vector<std::string>& urls,
+                                                        int64_t revision) {
+  const net::HttpRequest request{
+      .method = "GET",
+      .target = "/members/hashkv",
+      .headers = {{"Content-Type", "application/json"},
+                  {"X-Etcd-Cluster-ID", base::IdToHex(member_.cluster_id())}},
+      .body = fmt::format(R"({{"revision":{}}})", revision)};
+  absl::Status failure = absl::UnavailableError("the member has no peer URL");
+  for (const std::string& text : urls) {
+    ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
+    const auto response = net::FetchOnce(url, request, options_.peer_client,
+                                         member_.request_timeout(), kHashResponseBytesMax, stop_);
+    if (response.ok()) return ParsePeerHash(response->head.status, response->body, revision);
+    failure = response.status();
+  }
+  return failure;
+}
+
+absl::Status CorruptionChecker::ReadLinearizably() {
+  const auto promise = std::make_shared<std::promise<absl::Status>>();
+  std::future<absl::Status> result = promise->get_future();
+  member_.Read([promise](const absl::Status& status) { promise->set_value(status); });
+  // The member fails a read after its request timeout.
+  while (result.wait_for(kHashRetryPause) != std::future_status::ready) {
+    if (stop_.is_set()) return member::StoppedError();
+  }
+  return result.get();
+}
+
+bool CorruptionChecker::RaiseAlarms(HashRound round) {
+  // A peer that is only a little behind may still complete a majority and so name the member.
+  const base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
+  std::vector<uint64_t> corrupt = CorruptMembers(round);
+  while (corrupt == std::vector{kUnidentifiedMember} &&
+         PeersThatAre(round, PeerAgreement::kBehind) > 0 && clock_.Monotonic() < deadline &&
+         !stop_.WaitFor(kHashRetryPause)) {
+    HashRound again = AskPeers(round.local, /*with_read=*/round.after_read.has_value());
+    if (CorruptMembers(again).empty()) break;  // the difference was seen all the same
+    round = std::move(again);
+    corrupt = CorruptMembers(round);
+  }
+  if (corrupt.empty()) return false;
+
+  LogPeerHashes(round);
+  for (const uint64_t id : corrupt) RaiseAlarm(id);
+  return true;
+}
+
+void CorruptionChecker::RaiseAlarm(uint64_t id) {
+  const auto raised = member_.alarms().List(etcdserverpb::CORRUPT);
+  if (std::ranges::any_of(raised, [id](const auto& alarm) { return alarm.member_id == id; }))
+    return;
+  LOG_ERROR(id == kUnidentifiedMember
+                ? "members hold different data and no majority agrees; raising the CORRUPT alarm"
+                : "a member's data differs from the majority's; raising the CORRUPT alarm",
+            {"member-id", base::IdToHex(id)},
+            {"hint", fmt::format("{}; then run 'engramctl alarm disarm'", kCorruptionAdvice)});
+
+  etcdserverpb::AlarmRequest request;
+  request.set_action(etcdserverpb::AlarmRequest::ACTIVATE);
+  request.set_memberid(id);
+  request.set_alarm(etcdserverpb::CORRUPT);
+  member_.Propose(member::RequestKind::kAlarm, request.SerializeAsString(),
+                  std::make_unique<member::CallbackProposal>([](const member::ApplyResult& result) {
+                    if (!result.status.ok()) {
+                      LOG_WARN("failed to raise the CORRUPT alarm; the next check tries again",
+                               {"error", result.status});
+                    }
+                  }));
+}
+
+}  // namespace api

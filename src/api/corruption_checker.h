@@ -1,0 +1,65 @@
+// Compares this member's HashKV with its peers', Engram or etcd: once before it serves clients and,
+// while it leads, periodically and after compactions, where a difference raises the CORRUPT alarm.
+// hash_comparison.h decides; this class hashes, waits for peers and logs, on threads of its own.
+#pragma once
+
+#include <cstdint>
+#include <future>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "api/hash_comparison.h"
+#include "base/clock.h"
+#include "member/member.h"
+#include "mvcc/store.h"
+#include "net/http_client.h"
+
+namespace api {
+
+struct CorruptionCheckOptions {
+  bool at_start = false;
+  base::Duration period{};             // of the whole store; 0: never
+  base::Duration compaction_period{};  // of the hashes that compactions leave; 0: never
+  net::HttpClientOptions peer_client;
+};
+
+class CorruptionChecker {
+ public:
+  // Starts checking. `member` is ready, and is stopped only after the checker is destroyed.
+  CorruptionChecker(member::Member& member, CorruptionCheckOptions options);
+  // Interrupts calls to peers, and waits for a local hash that is being computed.
+  ~CorruptionChecker();
+  CorruptionChecker(const CorruptionChecker&) = delete;
+  CorruptionChecker& operator=(const CorruptionChecker&) = delete;
+
+  // Whether the member may serve clients; OK without `at_start`. Call it once.
+  std::future<absl::Status> StartResult() { return start_result_.get_future(); }
+
+ private:
+  void Run();
+  absl::Status CheckAtStart();
+  void CheckWholeStore();
+  void CheckCompactions();
+
+  absl::StatusOr<mvcc::HashKv> HashStore();
+  // `with_read`: also fills HashRound::after_read, if a linearizable read succeeds.
+  HashRound AskPeers(const mvcc::HashKv& local, bool with_read);
+  absl::StatusOr<mvcc::HashKv> AskPeer(const std::vector<std::string>& urls, int64_t revision);
+  absl::Status ReadLinearizably();
+  // Raises the alarms that `round` calls for; false if it calls for none.
+  bool RaiseAlarms(HashRound round);
+  void RaiseAlarm(uint64_t id);
+
+  member::Member& member_;
+  const base::Clock& clock_;
+  const CorruptionCheckOptions options_;
+  net::Interrupt stop_;
+  std::promise<absl::Status> start_result_;
+  int64_t checked_compaction_ = 0;  // the newest on which all members agreed
+  std::thread thread_;
+};
+
+}  // namespace api

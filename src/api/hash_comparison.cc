@@ -1,0 +1,132 @@
+#include "api/hash_comparison.h"
+
+#include <algorithm>
+#include <cstddef>
+#include <limits>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "base/go_text.h"
+#include "base/status.h"
+
+namespace api {
+namespace {
+
+size_t MajorityOf(const HashRound& round) { return (round.peers.size() + 1) / 2 + 1; }
+
+bool IsAhead(const HashRound& round, const mvcc::HashKv& peer) {
+  return round.after_read.has_value() && (peer.current_revision > round.after_read->current ||
+                                          peer.compact_revision > round.after_read->compact);
+}
+
+bool IsComparable(const mvcc::HashKv& a, const mvcc::HashKv& b) {
+  return a.hash_revision == b.hash_revision && a.compact_revision == b.compact_revision;
+}
+
+size_t CountPeers(const HashRound& round, PeerAgreement agreement) {
+  return static_cast<size_t>(std::ranges::count_if(
+      round.peers, [&](const PeerHash& peer) { return Compare(round, peer) == agreement; }));
+}
+
+// An integer field, which is left out when it is zero; nothing if it is of another type.
+std::optional<int64_t> IntegerField(const nlohmann::json& object, const char* name) {
+  const auto field = object.find(name);
+  if (field == object.end()) return 0;
+  if (!field->is_number_integer()) return std::nullopt;
+  return field->get<int64_t>();
+}
+
+}  // namespace
+
+PeerAgreement Compare(const HashRound& round, const PeerHash& peer) {
+  if (peer.hash.status() == mvcc::FutureRevisionError()) return PeerAgreement::kBehind;
+  if (peer.hash.status() == mvcc::CompactedError()) return PeerAgreement::kNotComparable;
+  if (!peer.hash.ok()) return PeerAgreement::kNoResponse;
+
+  const mvcc::HashKv& hash = *peer.hash;
+  if (IsAhead(round, hash)) return PeerAgreement::kDifferent;
+  if (IsComparable(hash, round.local))
+    return hash.hash == round.local.hash ? PeerAgreement::kSame : PeerAgreement::kDifferent;
+  const bool behind = hash.hash_revision < round.local.hash_revision ||
+                      hash.compact_revision < round.local.compact_revision;
+  return behind ? PeerAgreement::kBehind : PeerAgreement::kNotComparable;
+}
+
+std::vector<uint64_t> CorruptMembers(const HashRound& round) {
+  // Members by what they hold: whether they are ahead of this one, and their comparable hash.
+  using Contents = std::pair<bool, std::optional<uint32_t>>;
+  std::map<Contents, std::vector<uint64_t>> groups;
+  groups[{false, round.local.hash}].push_back(round.local_id);
+  for (const PeerHash& peer : round.peers) {
+    const PeerAgreement agreement = Compare(round, peer);
+    if (agreement != PeerAgreement::kSame && agreement != PeerAgreement::kDifferent) continue;
+    Contents contents{IsAhead(round, *peer.hash), std::nullopt};
+    if (IsComparable(*peer.hash, round.local)) contents.second = peer.hash->hash;
+    groups[contents].push_back(peer.id);
+  }
+  if (groups.size() == 1) return {};
+
+  std::vector<uint64_t> minority;
+  bool has_majority = false;
+  for (const auto& [contents, ids] : groups) {
+    if (ids.size() >= MajorityOf(round)) {
+      has_majority = true;
+    } else {
+      minority.insert(minority.end(), ids.begin(), ids.end());
+    }
+  }
+  std::ranges::sort(minority);
+  return has_majority ? minority : std::vector{kUnidentifiedMember};
+}
+
+StartDecision DecideAtStart(const HashRound& round, bool out_of_time) {
+  const size_t majority = MajorityOf(round);
+  const size_t same = 1 + CountPeers(round, PeerAgreement::kSame);
+  const size_t different = CountPeers(round, PeerAgreement::kDifferent);
+  const size_t behind = CountPeers(round, PeerAgreement::kBehind);
+
+  // Equal hashes alone do not show that this member lacks the newest revisions.
+  if (same >= majority && (round.after_read.has_value() || out_of_time))
+    return StartDecision::kServe;
+  if (round.peers.size() + 1 - different < majority) return StartDecision::kRefuse;
+  if (!out_of_time) return StartDecision::kAskAgain;
+
+  // A member that applied entries twice is ahead of peers that never catch up. A single peer that
+  // is behind may only be slow, and leaving would take the quorum from it.
+  if (different > 0 || behind >= majority) return StartDecision::kRefuse;
+  return behind > 0 && same == 1 ? StartDecision::kAskAgain : StartDecision::kServeUnverified;
+}
+
+absl::StatusOr<mvcc::HashKv> ParsePeerHash(int http_status, std::string_view body,
+                                           int64_t revision) {
+  const auto unusable = [&] {
+    return base::MakeStatus(absl::StatusCode::kUnknown, "unexpected response: HTTP {} {}",
+                            http_status, base::GoQuote(body.substr(0, 200)));
+  };
+  if (http_status == 400) {
+    if (body.find("required revision is a future revision") != std::string_view::npos)
+      return mvcc::FutureRevisionError();
+    if (body.find("required revision has been compacted") != std::string_view::npos)
+      return mvcc::CompactedError();
+  }
+  if (http_status != 200) return unusable();
+
+  const auto json = nlohmann::json::parse(body, nullptr, /*allow_exceptions=*/false);
+  if (!json.is_object() || !json.contains("header")) return unusable();
+  const auto current = IntegerField(json["header"], "revision");
+  const auto hash = IntegerField(json, "hash");
+  const auto compact = IntegerField(json, "compact_revision");
+  const auto hashed = IntegerField(json, "hash_revision");
+  if (!current || !hash || !compact || !hashed || *current <= 0 || *hash < 0 ||
+      *hash > std::numeric_limits<uint32_t>::max())
+    return unusable();
+  // etcd 3.5 does not say at which revision it hashed.
+  const int64_t requested = revision != 0 ? revision : *current;
+  return mvcc::HashKv{.hash = static_cast<uint32_t>(*hash),
+                      .hash_revision = *hashed != 0 ? *hashed : requested,
+                      .compact_revision = *compact,
+                      .current_revision = *current};
+}
+
+}  // namespace api

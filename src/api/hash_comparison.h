@@ -1,0 +1,66 @@
+// What the hashes that members report say about who is corrupt. Pure functions, thread-safe.
+//
+// Two hashes are comparable when they were taken at the same revision and compact revision. Where
+// members differ, those outside of a majority of the whole cluster are corrupt.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "mvcc/store.h"
+
+namespace api {
+
+struct PeerHash {
+  uint64_t id = 0;
+  // mvcc::FutureRevisionError, mvcc::CompactedError, or why there was no usable response.
+  absl::StatusOr<mvcc::HashKv> hash;
+};
+
+struct HashRound {
+  uint64_t local_id = 0;
+  mvcc::HashKv local;
+  std::vector<PeerHash> peers;  // all other members
+
+  // This member's state after a linearizable read that began after the peers had responded. No
+  // healthy peer can have been ahead of it.
+  struct Revisions {
+    int64_t current = 0;
+    int64_t compact = 0;
+  };
+  std::optional<Revisions> after_read;
+};
+
+enum class PeerAgreement {
+  kSame,
+  kDifferent,      // another hash, or ahead of HashRound::after_read
+  kBehind,         // it has not reached the local revision or compact revision
+  kNotComparable,  // it has moved on
+  kNoResponse,
+};
+PeerAgreement Compare(const HashRound& round, const PeerHash& peer);
+
+// In an alarm: members differ, and no majority tells which are corrupt.
+inline constexpr uint64_t kUnidentifiedMember = 0;
+
+// The members to raise CORRUPT for: none, some ids, or kUnidentifiedMember alone.
+std::vector<uint64_t> CorruptMembers(const HashRound& round);
+
+enum class StartDecision {
+  kServe,            // a majority has this member's data
+  kServeUnverified,  // no peer could be compared in time
+  kRefuse,
+  kAskAgain,
+};
+// For a member that has caught up and does not serve yet. `out_of_time`: the peers have had long
+// enough to respond and to apply what this member has applied.
+StartDecision DecideAtStart(const HashRound& round, bool out_of_time);
+
+// A response of a peer's /members/hashkv to a request for `revision`.
+absl::StatusOr<mvcc::HashKv> ParsePeerHash(int http_status, std::string_view body,
+                                           int64_t revision);
+
+}  // namespace api

@@ -1,0 +1,115 @@
+#include "api/hash_comparison.h"
+
+#include <cstdint>
+#include <vector>
+
+#include "base/testing.h"
+
+namespace api {
+namespace {
+
+using Reported = absl::StatusOr<mvcc::HashKv>;
+
+constexpr mvcc::HashKv kLocalHash{
+    .hash = 1, .hash_revision = 10, .compact_revision = 5, .current_revision = 10};
+
+Reported OtherHash(uint32_t hash) {
+  mvcc::HashKv other = kLocalHash;
+  other.hash = hash;
+  return other;
+}
+Reported PeerDown() { return absl::UnavailableError("connection refused"); }
+
+// This member is 1, its peers 2, 3, ...
+HashRound RoundWith(const std::vector<Reported>& peers) {
+  HashRound round{.local_id = 1, .local = kLocalHash};
+  round.after_read = HashRound::Revisions{.current = 12, .compact = 7};
+  for (const Reported& hash : peers) round.peers.push_back({round.peers.size() + 2, hash});
+  return round;
+}
+
+TEST(HashComparison, TheMinorityIsCorruptEvenIfItIsThisMember) {
+  using testing::ElementsAre;
+  EXPECT_THAT(CorruptMembers(RoundWith({kLocalHash, OtherHash(2)})), ElementsAre(3));
+  EXPECT_THAT(CorruptMembers(RoundWith({OtherHash(2), OtherHash(2)})), ElementsAre(1));
+  EXPECT_THAT(CorruptMembers(RoundWith({OtherHash(3), kLocalHash, OtherHash(2), kLocalHash})),
+              ElementsAre(2, 4));
+}
+
+TEST(HashComparison, NobodyIsNamedWithoutAMajority) {
+  for (const HashRound& round : {RoundWith({OtherHash(2)}), RoundWith({OtherHash(2), PeerDown()}),
+                                 RoundWith({OtherHash(2), OtherHash(3)})})
+    EXPECT_THAT(CorruptMembers(round), testing::ElementsAre(kUnidentifiedMember));
+}
+
+TEST(HashComparison, PeersThatLagOrHaveMovedOnRaiseNoAlarm) {
+  const HashRound round = RoundWith(
+      {PeerDown(), mvcc::FutureRevisionError(), mvcc::CompactedError(),
+       mvcc::HashKv{.hash = 2, .hash_revision = 10, .compact_revision = 3, .current_revision = 10},
+       mvcc::HashKv{.hash = 2, .hash_revision = 10, .compact_revision = 7, .current_revision = 12},
+       mvcc::HashKv{
+           .hash = 2, .hash_revision = 12, .compact_revision = 5, .current_revision = 12}});
+  EXPECT_THAT(CorruptMembers(round), testing::IsEmpty());
+}
+
+TEST(HashComparison, APeerAheadOfALinearizableReadDiffers) {
+  mvcc::HashKv ahead = kLocalHash;
+  ahead.current_revision = 13;
+  mvcc::HashKv compacted = kLocalHash;
+  compacted.compact_revision = 8;
+  EXPECT_THAT(CorruptMembers(RoundWith({kLocalHash, ahead})), testing::ElementsAre(3));
+  EXPECT_THAT(CorruptMembers(RoundWith({compacted, kLocalHash})), testing::ElementsAre(2));
+  EXPECT_EQ(DecideAtStart(RoundWith({ahead, ahead}), false), StartDecision::kRefuse);
+
+  HashRound unread = RoundWith({ahead, ahead});
+  unread.after_read.reset();
+  EXPECT_THAT(CorruptMembers(unread), testing::IsEmpty());
+  EXPECT_EQ(DecideAtStart(unread, false), StartDecision::kAskAgain);
+}
+
+TEST(HashComparison, AStartIsDecidedByTheMajorityOrAfterWaitingForOne) {
+  using enum StartDecision;
+  const Reported behind = mvcc::FutureRevisionError();
+  const struct {
+    std::vector<Reported> peers;
+    StartDecision at_once;
+    StartDecision out_of_time;
+  } cases[] = {
+      {{kLocalHash, PeerDown()}, kServe, kServe},
+      {{kLocalHash, OtherHash(2)}, kServe, kServe},
+      {{OtherHash(2), OtherHash(2)}, kRefuse, kRefuse},
+      {{OtherHash(2), OtherHash(3)}, kRefuse, kRefuse},
+      {{OtherHash(2)}, kRefuse, kRefuse},
+      {{OtherHash(2), PeerDown()}, kAskAgain, kRefuse},
+      {{behind, behind}, kAskAgain, kRefuse},
+      {{behind, PeerDown()}, kAskAgain, kAskAgain},
+      {{PeerDown(), mvcc::CompactedError()}, kAskAgain, kServeUnverified},
+      {{kLocalHash, behind, PeerDown(), PeerDown()}, kAskAgain, kServeUnverified},
+  };
+  for (const auto& c : cases) {
+    SCOPED_TRACE(&c - cases);
+    EXPECT_EQ(DecideAtStart(RoundWith(c.peers), false), c.at_once);
+    EXPECT_EQ(DecideAtStart(RoundWith(c.peers), true), c.out_of_time);
+  }
+}
+
+TEST(HashComparison, ReadsTheResponsesOfPeers) {
+  const auto hash =
+      ParsePeerHash(200, R"({"header":{"revision":9},"hash":4294967295,"compact_revision":-1})", 7);
+  ASSERT_OK(hash);
+  EXPECT_EQ(hash->hash, 4294967295U);
+  EXPECT_EQ(hash->hash_revision, 7);
+  EXPECT_EQ(hash->compact_revision, -1);
+  EXPECT_EQ(hash->current_revision, 9);
+  EXPECT_EQ(ParsePeerHash(400, "mvcc: required revision is a future revision\n", 7).status(),
+            mvcc::FutureRevisionError());
+
+  // Read as hash 0, these would raise an alarm.
+  for (const char* body : {"", "{}", "[]", R"({"header":7})", R"({"header":{}})",
+                           R"({"header":{"revision":9},"hash":"1"})",
+                           R"({"header":{"revision":9},"hash":4294967296})"})
+    EXPECT_FALSE(ParsePeerHash(200, body, 7).ok()) << body;
+}
+
+}  // namespace
+}  // namespace api
