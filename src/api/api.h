@@ -27,6 +27,8 @@ class Api {
   net::HttpHandler& client_http() { return *client_http_; }
   net::HttpHandler& metrics_http() { return *metrics_http_; }
   net::HttpHandler& peer_http() { return *peer_http_; }
+  // Clients are served from now on; until then the member is reported as not ready.
+  void MarkStarted() { client_http_->MarkStarted(); }
   // Ends the helpers; calls that wait for them get no answer any more.
   void StopHelpers() { helpers_->Stop(); }
   // The member's batch of applied entries ended: answers may leave.

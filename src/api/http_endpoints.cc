@@ -193,6 +193,7 @@ void ClientHttp::Health(const std::shared_ptr<net::HttpExchange>& exchange) cons
   if (Contains(QueryValues(*exchange, "serializable"), "true"))
     return range_error(ProbeStore(context_));
   if (context_.member.leader() == raft::kNoNode) return answer("RAFT NO LEADER");
+  if (!started_.load()) return answer("STARTING");
   ProbeLinearizable(context_, exchange, range_error);
 }
 
@@ -209,6 +210,8 @@ void ClientHttp::Checks(const std::shared_ptr<net::HttpExchange>& exchange, std:
     return only.empty() ? !Contains(excluded, name) : only == name;
   };
   if (type == "readyz") {
+    if (only.empty() && !started_.load())
+      results->emplace_back("started", absl::UnavailableError("not serving clients yet"));
     if (wanted("data_corruption")) {
       results->emplace_back("data_corruption", context_.member.alarms().HasCorrupt()
                                                    ? absl::InternalError("alarm activated: CORRUPT")

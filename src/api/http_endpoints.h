@@ -1,8 +1,9 @@
 // The HTTP/1.1 endpoints of the client port, of the metrics port and of the peer port. Instances
-// are immutable and thread-safe; requests are handled on their loops. Paths and bodies: reference
+// are thread-safe; requests are handled on their loops. Paths and bodies: reference
 // client-api.md 7.6, programs.md 1.11, raft-and-peers.md 3.1 and 3.9.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
@@ -37,6 +38,8 @@ class ClientHttp final : public net::HttpHandler {
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override;
   // /metrics, /health, /livez and /readyz only; false when the path is none of them.
   bool ServeHealthAndMetrics(const std::shared_ptr<net::HttpExchange>& exchange) const;
+  // Until this is called /health and /readyz fail: the metrics port opens before the client port.
+  void MarkStarted() { started_.store(true); }
 
  private:
   void Health(const std::shared_ptr<net::HttpExchange>& exchange) const;
@@ -49,6 +52,7 @@ class ClientHttp final : public net::HttpHandler {
   const HealthCounters counters_;
   const std::function<std::string()> scrape_;
   const Gateway gateway_;
+  std::atomic<bool> started_{false};
 };
 
 class MetricsHttp final : public net::HttpHandler {

@@ -74,6 +74,7 @@ struct Config {
   // Clustering
   std::vector<base::Url> initial_advertise_peer_urls;
   std::vector<base::Url> advertise_client_urls;
+  std::string peer_local_addr;
   std::string initial_cluster;
   std::string initial_cluster_state = "new";
   std::string initial_cluster_token = "etcd-cluster";

@@ -10,6 +10,7 @@
 #include "base/go_text.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "ineffective_flags.h"
 
 namespace engram {
 namespace {
@@ -296,6 +297,8 @@ std::vector<Flag> MakeFlags() {
        kCluster, "Peer URLs told to the other members."},
       {"advertise-client-urls", FlagType::kUrlList, Urls(M(advertise_client_urls)), "", kCluster,
        "Client URLs told to clients."},
+      {"peer-local-addr", FlagType::kString, String(M(peer_local_addr)), "", kCluster,
+       "IP address from which connections to peers are made (default: chosen by the kernel)."},
       {"initial-cluster", FlagType::kString, String(M(initial_cluster)), "", kCluster,
        "name=url,... of the members at bootstrap."},
       {"initial-cluster-state", FlagType::kEnum,
@@ -548,7 +551,9 @@ std::string HelpText(std::string_view) {
       group = flag.group;
       out += fmt::format("\n{}:\n", group);
     }
-    out += fmt::format("  --{}\n    {}\n", flag.name, flag.help);
+    out += fmt::format("  --{}\n    {}", flag.name, flag.help);
+    const std::string_view reason = WhyIneffective(flag.name);
+    out += reason.empty() ? "\n" : fmt::format(" No effect: {}.\n", reason);
   }
   return out +
          "\nEvery flag has an environment variable: ETCD_ and its name in upper case, '-' as "

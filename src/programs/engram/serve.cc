@@ -8,6 +8,7 @@
 #include <condition_variable>
 #include <cstdlib>
 #include <cstring>
+#include <future>
 #include <mutex>
 #include <thread>
 #include <utility>
@@ -18,11 +19,13 @@
 #include "base/status.h"
 #include "cluster/membership.h"
 #include "flags.h"
+#include "ineffective_flags.h"
 #include "net/held_bytes.h"
 #include "net/loop.h"
 #include "net/server.h"
 #include "net/tls.h"
 #include "peer/http_transport.h"
+#include "peer_options.h"
 #include "wal/scan.h"
 
 namespace engram {
@@ -126,6 +129,7 @@ struct Server::Parts {
   std::unique_ptr<member::Member> member;
   std::unique_ptr<net::LoopPool> loops;
   std::unique_ptr<api::Api> api;
+  std::unique_ptr<api::CorruptionChecker> corruption_checker;
   std::atomic<api::Api*> api_for_batches{nullptr};
   PeerDoor peer_door;
   std::unique_ptr<net::Server> client_server;
@@ -174,7 +178,11 @@ absl::StatusOr<std::map<std::string, std::vector<std::string>>> InitialCluster(
 // Certificates made by ourselves where asked for and none are given.
 absl::Status UseAutoTls(TransportSecurity* tls, const std::vector<Url>& urls, const Config& config,
                         const char* kind) {
-  if (!tls->auto_tls || !tls->cert_file.empty() || !AnyTls(urls)) return absl::OkStatus();
+  if (tls->auto_tls && !tls->cert_file.empty()) {
+    LOG_WARN(fmt::format("ignoring {} auto TLS since certs given", kind));
+    tls->auto_tls = false;
+  }
+  if (!tls->auto_tls || !AnyTls(urls)) return absl::OkStatus();
   ASSIGN_OR_RETURN(
       const net::CertificatePair pair,
       net::EnsureSelfSigned({.directory = config.data_dir + "/fixtures/" + kind,
@@ -235,21 +243,10 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
 }
 
 peer::HttpTransportOptions TransportOptionsOf(const Config& config) {
-  const TransportSecurity& tls = config.peer_tls;
   peer::HttpTransportOptions options;
   options.version = kEtcdVersion;
   options.peer_urls = base::UrlTexts(config.initial_advertise_peer_urls);
-  options.client.connect_timeout =
-      std::chrono::seconds(1) + std::chrono::milliseconds(config.election_ms);
-  options.client.tls = {
-      .cert_file = tls.client_cert_file.empty() ? tls.cert_file : tls.client_cert_file,
-      .key_file = tls.client_cert_file.empty() ? tls.key_file : tls.client_key_file,
-      .trusted_ca_file = tls.trusted_ca_file,
-      // Certificates that members make for themselves cannot be verified.
-      .skip_verify = tls.auto_tls,
-      .min_version = config.tls_min_version.empty() ? "TLS1.2" : config.tls_min_version,
-      .max_version = config.tls_max_version,
-      .cipher_suites = config.cipher_suites};
+  options.client = PeerClientOptions(config);
   return options;
 }
 
@@ -361,7 +358,10 @@ absl::Status Server::Start() {
     cluster = std::map<std::string, std::vector<std::string>>();
   }
   RETURN_IF_ERROR(CheckListenUrls(config_));
+  RETURN_IF_ERROR(ChoosePeerLocalAddress(gates, &config_));
   LogConfig(config_, gates, initialized);
+  for (const IneffectiveSetting& setting : IneffectiveSettings(config_, gates))
+    LOG_WARN("flag has no effect", {"flag", setting.flag}, {"reason", setting.reason});
 
   std::vector<std::pair<std::string, std::pair<bool, std::string>>> features;
   for (const FeatureGate& gate : gates)
@@ -378,6 +378,7 @@ absl::Status Server::Start() {
     if (api::Api* api = p.api_for_batches.load(std::memory_order_acquire)) api->OnBatchEnd();
   };
 
+  net::held_bytes_max = config_.max_buffered_bytes;
   p.transport = std::make_unique<peer::HttpTransport>(TransportOptionsOf(config_));
   p.loops = std::make_unique<net::LoopPool>(std::max(2U, std::thread::hardware_concurrency()));
   RETURN_IF_ERROR(StartPeerListeners());
@@ -404,6 +405,8 @@ absl::Status Server::Start() {
                        .command_line = command_line_,
                        .raft = p.transport.get()});
   p.api_for_batches.store(p.api.get(), std::memory_order_release);
+  // Probes and metrics must not wait for a quorum.
+  RETURN_IF_ERROR(StartMetricsListeners());
 
   if (config_.bootstrap_defrag_threshold_mb > 0 && initialized) {
     const mvcc::BackendSizes sizes = p.member->backend().sizes();
@@ -432,6 +435,15 @@ absl::Status Server::Start() {
       ready.wait_for(lock, std::chrono::milliseconds(50));
   }
   if (interrupted_.load()) return absl::CancelledError("interrupted");
+
+  p.corruption_checker = std::make_unique<api::CorruptionChecker>(
+      *p.member, CorruptionCheckOptionsOf(config_, gates, has_log));
+  std::future<absl::Status> checked = p.corruption_checker->StartResult();
+  while (checked.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
+    if (interrupted_.load()) return absl::CancelledError("interrupted");
+  }
+  RETURN_IF_ERROR(checked.get());
+  p.api->MarkStarted();
   RETURN_IF_ERROR(StartClientListeners());
   LOG_INFO("ready to serve client requests");
   NotifyReady();
@@ -505,7 +517,6 @@ absl::Status Server::StartClientListeners() {
   Parts& p = *parts_;
   p.client_server = std::make_unique<net::Server>(*p.loops);
   p.client_server->set_on_rejected(LogRejected("rejected connection on client endpoint"));
-  net::held_bytes_max = config_.max_buffered_bytes;
   net::ListenerOptions client_options;
   client_options.connections_max = static_cast<uint32_t>(config_.max_connections);
   client_options.grpc = &p.api->grpc();
@@ -528,14 +539,17 @@ absl::Status Server::StartClientListeners() {
     RETURN_IF_ERROR(Open(*p.client_server, config_.listen_client_http_urls, http_options,
                          p.client_tls, config_.reuse_port, "http"));
   }
-  if (!config_.listen_metrics_urls.empty()) {
-    p.metrics_server = std::make_unique<net::Server>(*p.loops);
-    net::ListenerOptions metrics_options;
-    metrics_options.http = &p.api->metrics_http();
-    RETURN_IF_ERROR(Open(*p.metrics_server, config_.listen_metrics_urls, metrics_options,
-                         p.client_tls, config_.reuse_port, "metrics"));
-  }
   return absl::OkStatus();
+}
+
+absl::Status Server::StartMetricsListeners() {
+  if (config_.listen_metrics_urls.empty()) return absl::OkStatus();
+  Parts& p = *parts_;
+  p.metrics_server = std::make_unique<net::Server>(*p.loops);
+  net::ListenerOptions options;
+  options.http = &p.api->metrics_http();
+  return Open(*p.metrics_server, config_.listen_metrics_urls, options, p.client_tls,
+              config_.reuse_port, "metrics");
 }
 
 void Server::Stop() {
@@ -544,6 +558,7 @@ void Server::Stop() {
   p.stopped = true;
   LOG_INFO("closing etcd server", {"name", config_.name}, {"data-dir", config_.data_dir});
   constexpr base::Duration kGrace = std::chrono::milliseconds(500);
+  p.corruption_checker.reset();
   if (p.member != nullptr) p.member->HandOverLeadership();
   // Requests between members are streams without an end: they are cut.
   if (p.peer_server != nullptr) p.peer_server->Shutdown({});

@@ -33,6 +33,7 @@ class Server {
   struct Parts;
   absl::Status StartPeerListeners();
   absl::Status StartClientListeners();
+  absl::Status StartMetricsListeners();
   Config config_;
   const std::vector<std::string> command_line_;
   const std::function<void(const absl::Status&)> fatal_;

@@ -1,0 +1,86 @@
+#include "ineffective_flags.h"
+
+#include <utility>
+
+namespace engram {
+namespace {
+
+using NameAndReason = std::pair<std::string_view, std::string_view>;
+
+constexpr std::string_view kNoAuth = "auth is not implemented";
+constexpr std::string_view kNoTracing = "traces are not exported";
+constexpr std::string_view kNoGatewayConnection = "the gateway makes no TLS connection";
+constexpr std::string_view kFixedPeerTimeouts = "the timeouts of peer connections are fixed";
+
+// A name that ends in '-' stands for all flags that begin with it.
+constexpr NameAndReason kIneffectiveFlags[] = {
+    {"auth-token", kNoAuth},
+    {"auth-token-ttl", kNoAuth},
+    {"backend-bbolt-freelist-type", "there is one kind of free list"},
+    {"bcrypt-cost", kNoAuth},
+    {"client-cert-file", kNoGatewayConnection},
+    {"client-key-file", kNoGatewayConnection},
+    {"discovery-", "discovery is not implemented"},
+    {"distributed-tracing-", kNoTracing},
+    {"downgrade-check-time", "downgrades are not implemented"},
+    {"enable-distributed-tracing", kNoTracing},
+    {"enable-pprof", "there are no Go profiles"},
+    {"initial-election-tick-advance", "the first election timeout is not shortened"},
+    {"memory-mlock", "the db file is not locked in memory"},
+    {"raft-read-timeout", kFixedPeerTimeouts},
+    {"raft-write-timeout", kFixedPeerTimeouts},
+    {"socket-reuse-address", "SO_REUSEADDR is always set"},
+};
+
+constexpr NameAndReason kIneffectiveGates[] = {
+    {"FastLeaseKeepAlive", "there is one way to renew leases"},
+    {"PriorityRequest", "requests have no priorities"},
+    {"StopGRPCServiceOnDefrag", "defragmentation does not block requests"},
+    {"TxnModeWriteWithSharedBuffer", "transactions copy no read buffer"},
+};
+
+void AddUncheckedCertificates(const TransportSecurity& tls, bool peer,
+                              std::vector<IneffectiveSetting>* settings) {
+  if (tls.client_cert_auth || !tls.trusted_ca_file.empty()) return;
+  const std::string prefix = peer ? "--peer-" : "--client-";
+  const std::string_view reason =
+      peer ? "incoming peers are not asked for a certificate; set --peer-trusted-ca-file"
+           : "clients are not asked for a certificate; set --trusted-ca-file";
+  if (!tls.allowed_cn.empty())
+    settings->push_back({peer ? "--peer-cert-allowed-cn" : "allowed-cn", reason});
+  if (!tls.allowed_hostname.empty())
+    settings->push_back({prefix + "cert-allowed-hostname", reason});
+  if (!tls.crl_file.empty()) settings->push_back({prefix + "crl-file", reason});
+}
+
+}  // namespace
+
+std::string_view WhyIneffective(std::string_view flag) {
+  for (const auto& [name, reason] : kIneffectiveFlags) {
+    if (name.ends_with('-') ? flag.starts_with(name) : flag == name) return reason;
+  }
+  return {};
+}
+
+std::vector<IneffectiveSetting> IneffectiveSettings(const Config& config,
+                                                    const std::vector<FeatureGate>& gates) {
+  std::vector<IneffectiveSetting> settings;
+  for (const auto& [flag, given] : config.given) {
+    const std::string_view reason = WhyIneffective(flag);
+    if (!reason.empty()) settings.push_back({"--" + flag, reason});
+  }
+  for (const auto& [gate, reason] : kIneffectiveGates) {
+    if (config.feature_gates.find(gate) != std::string::npos)
+      settings.push_back({"--feature-gates=" + std::string(gate), reason});
+  }
+
+  if (config.IsGiven("compact-hash-check-time") && !IsEnabled(gates, "CompactHashCheck")) {
+    settings.push_back(
+        {"--compact-hash-check-time", "it needs --feature-gates=CompactHashCheck=true"});
+  }
+  AddUncheckedCertificates(config.client_tls, /*peer=*/false, &settings);
+  AddUncheckedCertificates(config.peer_tls, /*peer=*/true, &settings);
+  return settings;
+}
+
+}  // namespace engram

@@ -1,0 +1,166 @@
+"""Hash checks between members: at the start, periodically and after compactions, among Engram and etcd members."""
+import random
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from engram_testing import BIN, b64, wait_for
+from server_testing import cluster, server_program
+
+AT_START = ["--feature-gates=InitialCorruptCheck=true"]
+PERIODIC = ["--corrupt-check-time=200ms"]
+AT_COMPACTION = ["--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=200ms"]
+ENGRAM_ONLY = ("engram", "engram", "engram")
+slow = pytest.mark.slow
+
+
+def start(c, kinds, args):
+    c.start_new(3, programs=[server_program(kind) for kind in kinds], args=args)
+    for i in range(10):
+        c.nodes[0].put(f"k{i}", f"precious-{i}")
+    c.check_equal()
+    return c.nodes
+
+
+def member_id(node):
+    return node.status()["header"]["member_id"]
+
+
+def db_of(node):
+    return Path(node.data_dir, "member/snap/db")
+
+
+def change_a_value(node):
+    node.stop()
+    data = db_of(node).read_bytes()
+    assert b"precious-3" in data
+    db_of(node).write_bytes(data.replace(b"precious-3", b"precious-X"))
+
+
+def assert_does_not_serve(node, reason):
+    wait_for(f"{node.name} to end", lambda: node.died() or node.says("ready to serve client requests"), 120)
+    assert not node.says("serving client traffic")
+    assert node.process.returncode == 1
+    assert node.says(reason)
+
+
+def make_leader(c, node):
+    target = member_id(node)
+    wait_for(f"{node.name} to lead", lambda: c.leader() is node or c.leader().call("/v3/maintenance/transfer-leadership", {"targetID": target}) is None)
+
+
+def alarms(node):
+    status, body = node.call("/v3/maintenance/alarm", {"action": "GET"})
+    return body.get("alarms", []) if status == 200 else None
+
+
+@pytest.mark.parametrize("kinds", [ENGRAM_ONLY, ("engram", "etcd", "etcd"), pytest.param(("etcd", "engram", "engram"), marks=slow)])
+def test_a_member_with_a_changed_value_does_not_start(kinds):
+    with cluster() as c:
+        victim, *others = start(c, kinds, AT_START)
+        # Compacted at the current revision, peers also hold a hash from before the compaction.
+        revision = victim.put("k0", "again")["header"]["revision"]
+        if kinds[0] == "engram":
+            victim.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+        victim.restart()
+        assert victim.says("initial corruption checking passed")
+
+        change_a_value(victim)
+        assert_does_not_serve(victim.start(wait=False), "found data inconsistency with peers")
+        wait_for("a write", lambda: others[0].try_put("after", "v"))
+        c.check_equal(others)
+
+
+def test_healthy_members_start_beside_a_corrupt_one():
+    with cluster() as c:
+        corrupt, healthy, _ = start(c, ENGRAM_ONLY, [])
+        change_a_value(corrupt)
+        corrupt.start()
+        healthy.args += AT_START
+        healthy.restart()
+        assert healthy.says("found different hash values from remote peer")
+
+
+@slow
+def test_only_the_corrupt_member_stays_down_when_all_start_together():
+    with cluster() as c:
+        corrupt, *healthy = start(c, ENGRAM_ONLY, AT_START)
+        change_a_value(corrupt)
+        c.kill_all()
+        for node in c.nodes:
+            node.start(wait=False)
+        assert_does_not_serve(corrupt, "found data inconsistency with peers")
+        for node in healthy:
+            assert node.await_ready().get("k3")["kvs"][0]["value"] == b64("precious-3")
+
+
+@slow
+def test_a_member_with_the_db_of_a_restored_snapshot_does_not_start():
+    with cluster() as c:
+        victim, other, _ = start(c, ENGRAM_ONLY, AT_START)
+        snapshot, restored = c.folder / "s.db", c.folder / "restored"
+        subprocess.run([f"{BIN}/engramctl", f"--endpoints={other.endpoint}", "--dial-timeout=60s", "snapshot", "save", snapshot], check=True)
+        other.put("later", "v")
+        c.check_equal()
+        subprocess.run([f"{BIN}/engramutl", "snapshot", "restore", snapshot, f"--data-dir={restored}", f"--name={victim.name}",
+                        f"--initial-cluster={c.names()}", "--initial-cluster-token=test", f"--initial-advertise-peer-urls={victim.peer_url}"], check=True)
+        victim.stop()
+        shutil.copy(restored / "member/snap/db", db_of(victim))
+        # Either the check of the db against the WAL or that of the hashes may come first.
+        assert_does_not_serve(victim.start(wait=False), '"level":"fatal"')
+
+
+@pytest.mark.parametrize(("args", "kinds", "leader"), [
+    (PERIODIC, ENGRAM_ONLY, 0),
+    (AT_COMPACTION, ("etcd", "engram", "etcd"), 1),
+    pytest.param(PERIODIC, ("etcd", "engram", "engram"), 1, marks=slow),
+    pytest.param(PERIODIC, ("engram", "etcd", "etcd"), 1, marks=slow),
+    pytest.param(AT_COMPACTION, ENGRAM_ONLY, 0, marks=slow),
+    pytest.param(AT_COMPACTION, ("engram", "etcd", "etcd"), 1, marks=slow),
+])
+def test_the_leader_raises_corrupt_for_the_member_that_differs(args, kinds, leader):
+    with cluster() as c:
+        victim, *others = start(c, kinds, [])
+        victim_id = member_id(victim)
+        change_a_value(victim)
+        victim.start()
+        checker = c.nodes[leader]
+        checker.args += args
+        checker.restart()
+        if args is AT_COMPACTION:
+            wait_for("a compaction", lambda: checker.call("/v3/kv/compaction", {"revision": 8, "physical": True})[0] in (200, 400))
+        make_leader(c, checker)
+
+        assert wait_for("an alarm", lambda: alarms(others[0])) == [{"memberID": victim_id, "alarm": "CORRUPT"}]
+        assert others[0].call("/v3/kv/put", {"key": b64("k")})[1]["message"] == "etcdserver: corrupt cluster"
+
+
+@pytest.mark.parametrize("steps", [150, pytest.param(3000, marks=slow)])
+def test_a_healthy_mixed_cluster_raises_no_alarm(steps):
+    seed = random.randrange(2**32)
+    print(f"seed {seed}")
+    draw = random.Random(seed)
+    args = ["--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true", "--compact-hash-check-time=20ms", "--corrupt-check-time=20ms"]
+    with cluster() as c:
+        c.start_new(3, programs=[server_program(kind) for kind in ("engram", "etcd", "engram")])
+        checker = c.nodes[0]
+        checker.args += args
+        checker.restart()
+        make_leader(c, checker)
+        for _ in range(steps):
+            key = b64(f"k{draw.randrange(4)}")
+            status, body = checker.call(*draw.choice([("/v3/kv/put", {"key": key}), ("/v3/kv/deleterange", {"key": key})]))
+            if status == 200 and draw.random() < 0.2:
+                checker.call("/v3/kv/compaction", {"revision": int(body["header"]["revision"]) - draw.randrange(2)})
+        assert not checker.says("CORRUPT")
+
+        make_leader(c, checker)
+        checker.put("last", "1")
+        checker.ok("/v3/kv/compaction", {"revision": checker.put("last", "2")["header"]["revision"], "physical": True})
+        revision = checker.put("last", "3")["header"]["revision"]
+        checker.ok("/v3/kv/compaction", {"revision": revision})
+        wait_for("the last compaction to be compared", lambda: re.search(rf'hash on whole cluster.*"revision":{revision}\b', checker.output()))
+        assert re.search(r'finished peer corruption check.*"number-of-peers-checked":2', checker.output())
+        assert not checker.says("CORRUPT")
