@@ -80,11 +80,11 @@ class GrpcClient final : public Client {
       const Attempt outcome = CallOnce(method, request, response, deadline, options, attempt);
       last = outcome.status;
       if (last.ok() || last.code() == absl::StatusCode::kDeadlineExceeded) return last;
-      if (options.fail_fast) return last;
       if (AsksForNewToken(last) && !options_.user.empty() && attempt + 1 < kAttemptsMax) {
         RETURN_IF_ERROR(Authenticate(Remaining(deadline)));
         continue;
       }
+      if (options.fail_fast) return last;
       if (last.code() != absl::StatusCode::kUnavailable || !MayRepeat(method)) return last;
       if (outcome.connection != nullptr) connections_->MoveOn(outcome.connection);
       // A full round over the endpoints failed: do not spin.

@@ -78,7 +78,8 @@ struct Options {
 struct CallOptions {
   base::Duration timeout{};     // of the call with all its attempts; 0: unbounded
   bool require_leader = false;  // the server ends the call when it knows no leader
-  // One attempt, which waits for no connection: its error says why there is none.
+  // One attempt, which waits for no connection: its error says why there is none. Only a token
+  // that has expired is renewed.
   bool fail_fast = false;
 };
 
