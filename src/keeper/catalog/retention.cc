@@ -9,6 +9,7 @@
 #include <unordered_map>
 
 #include "base/check.h"
+#include "catalog/breaks.h"
 #include "catalog/calendar.h"
 #include "catalog/coverage.h"
 #include "catalog/plan.h"
@@ -143,14 +144,8 @@ void Retainer::Keep(const Object* object, std::string_view why) {
 }
 
 std::string Retainer::SuspectOfTheLiving() const {
-  if (branches_.empty()) return "";
-  for (const Object& object : inventory_.objects) {
-    if (object.kind == Kind::kFull && !object.pruned && !object.suspect.empty() &&
-        object.timeline == branches_.back().timeline) {
-      return fmt::format("`{}` is suspect: {}", object.name, object.suspect);
-    }
-  }
-  return "";
+  const std::optional<Alarm> alarm = FindAlarm(inventory_);
+  return alarm.has_value() ? alarm->why : "";
 }
 
 // (1) and (5), but for the fulls within the window, which Thin() decides about.

@@ -6,7 +6,9 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
+#include "catalog/breaks.h"
 #include "catalog/timetable.h"
+#include "snapshot/origin.h"
 #include "snapshot/restore.h"
 
 namespace restore {
@@ -78,6 +80,7 @@ Plan MakePlan(const catalog::Inventory& inventory, const catalog::RestorePoint& 
   plan.materials.revision = point.revision;
   plan.materials.lease_ttl_default_seconds = std::max(
       int64_t{1}, std::chrono::duration_cast<std::chrono::seconds>(lease_ttl_default).count());
+  plan.replaces = catalog::TimelinesOf(inventory).back();
   plan.seen = point.seen;
   plan.possibly = point.possibly;
   plan.shown_twice = point.shown_twice;
@@ -145,7 +148,7 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
                                   .skip_hash_check = true,
                                   .take_snapshot = true};
   // Whether the members fit together shows before anything is fetched.
-  RETURN_IF_ERROR(snapshot::PlanRestore(files, member).status());
+  ASSIGN_OR_RETURN(const snapshot::RestorePlan planned, snapshot::PlanRestore(files, member));
   ASSIGN_OR_RETURN(const auto work, WorkFolder::Take(files, work_dir));
   ASSIGN_OR_RETURN(report.built, BuildDb(files, clock, fetcher, plan.materials, db, observer));
   if (!report.built.proof.has_value() && !options.unproven) {
@@ -158,6 +161,8 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
     member.bump_revision = static_cast<uint64_t>(report.bumped_to - plan.materials.revision);
     member.mark_compacted = true;
   }
+  RETURN_IF_ERROR(snapshot::WriteRestoreMark(
+      files, clock, db, catalog::RestoreMark(planned.cluster_id, plan.replaces)));
   snapshot::RestoreObserver quiet;
   RETURN_IF_ERROR(snapshot::Restore(files, clock, std::move(member), quiet).status());
   RETURN_IF_ERROR(files.Rename(built_dir, options.data_dir));

@@ -31,6 +31,7 @@ struct Plan {
   // The revision that nothing seen before reaches: the newest one known of any timeline, and a
   // margin of a million or ten times what the cluster's fastest pace would have added since.
   int64_t safe_revision = 0;
+  catalog::Timeline replaces;  // the current one; see catalog::RestoreMark
 };
 // Pure.
 Plan MakePlan(const catalog::Inventory& inventory, const catalog::RestorePoint& point,

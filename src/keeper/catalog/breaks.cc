@@ -1,0 +1,126 @@
+#include "catalog/breaks.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "catalog/coverage.h"
+#include "catalog/windows.h"
+
+namespace catalog {
+namespace {
+
+bool TakenBefore(const Object* a, const Object* b) {
+  return std::pair(a->last_revision, a->last_seen.to) <
+         std::pair(b->last_revision, b->last_seen.to);
+}
+
+// Oldest first.
+std::vector<const Object*> SnapshotsOf(const Inventory& inventory, const Timeline& timeline) {
+  std::vector<const Object*> snapshots;
+  for (const Object& object : inventory.objects) {
+    if (object.kind == Kind::kFull && !object.pruned && object.timeline == timeline) {
+      snapshots.push_back(&object);
+    }
+  }
+  std::stable_sort(snapshots.begin(), snapshots.end(), TakenBefore);
+  return snapshots;
+}
+
+// Where a timeline turned suspect.
+struct Turn {
+  const Object* last_good = nullptr;      // the newest usable snapshot before `first_suspect`
+  const Object* first_suspect = nullptr;  // null: it never did
+};
+Turn TurnOf(const Inventory& inventory, const Timeline& timeline) {
+  Turn turn;
+  for (const Object* snapshot : SnapshotsOf(inventory, timeline)) {
+    if (!snapshot->suspect.empty()) {
+      turn.first_suspect = snapshot;
+      break;
+    }
+    if (Usable(*snapshot)) turn.last_good = snapshot;
+  }
+  return turn;
+}
+
+// The archive between a good snapshot and a suspect one holds the loss somewhere, so it is not
+// taken for good.
+std::optional<GoodPoint> LastGoodOf(const Inventory& inventory, const Timeline& timeline) {
+  const Turn turn = TurnOf(inventory, timeline);
+  if (turn.last_good == nullptr) return std::nullopt;
+  if (turn.first_suspect != nullptr) {
+    return GoodPoint{timeline, turn.last_good->last_revision, turn.last_good->last_seen.to};
+  }
+  const std::vector<Window> windows = FindWindows(inventory, timeline).windows;
+  if (windows.empty()) return std::nullopt;
+  return GoodPoint{timeline, windows.back().last_revision, windows.back().to};
+}
+
+std::string SuspectSnapshotText(const Object& snapshot) {
+  return fmt::format("the snapshot at revision {} is suspect: {}", snapshot.last_revision,
+                     snapshot.suspect);
+}
+
+}  // namespace
+
+std::optional<Alarm> FindAlarm(const Inventory& inventory) {
+  const std::vector<Timeline> timelines = TimelinesOf(inventory);
+  if (timelines.empty()) return std::nullopt;
+  Alarm alarm{.suspects = SnapshotsOf(inventory, timelines.back())};
+  const bool has_snapshot = !alarm.suspects.empty();
+  std::erase_if(alarm.suspects, [](const Object* snapshot) { return snapshot->suspect.empty(); });
+  if (has_snapshot && alarm.suspects.empty()) return std::nullopt;
+
+  for (size_t i = timelines.size(); i-- > 0 && !alarm.last_good.has_value();) {
+    alarm.last_good = LastGoodOf(inventory, timelines[i]);
+  }
+  if (has_snapshot) {
+    alarm.why = SuspectSnapshotText(*alarm.suspects.front());
+    return alarm;
+  }
+  if (!alarm.last_good.has_value()) return std::nullopt;  // there are no backups yet
+  alarm.why = fmt::format(
+      "the cluster is suspect: its history broke, and the new timeline {} has no snapshot yet",
+      timelines.back().Name());
+  return alarm;
+}
+
+std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object) {
+  if (!object.suspect.empty()) return object.suspect;
+  if (!alarm.has_value() || alarm->suspects.empty() || object.kind != Kind::kFull) return "";
+  const Object& first = *alarm->suspects.front();
+  if (object.timeline != first.timeline || TakenBefore(&object, &first)) return "";
+  return fmt::format("it follows the suspect snapshot at revision {}: {}", first.last_revision,
+                     first.suspect);
+}
+
+std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision) {
+  const Turn turn = TurnOf(inventory, timeline);
+  if (turn.first_suspect == nullptr) return "";
+  if (turn.last_good != nullptr && revision <= turn.last_good->last_revision) return "";
+  return SuspectSnapshotText(*turn.first_suspect);
+}
+
+std::string RestoreMark(uint64_t cluster_id, const Timeline& replaces) {
+  return fmt::format("{:016x} replaces {}", cluster_id, replaces.Name());
+}
+
+std::string JudgeBreak(const Break& history_break, uint64_t cluster_id, std::string_view mark) {
+  for (size_t i = history_break.earlier.size(); i-- > 0;) {
+    const Timeline& timeline = history_break.earlier[i];
+    if (mark == RestoreMark(cluster_id, timeline)) return "";
+    // This cluster has run before: a mark from before that run was used up by it.
+    if (timeline.cluster_id == cluster_id) break;
+  }
+  return fmt::format("the cluster's history broke, and not by a restore of engram-keeper: {}",
+                     history_break.why);
+}
+
+const Object* NewestSnapshot(const Inventory& inventory, const Timeline& timeline) {
+  const std::vector<const Object*> snapshots = SnapshotsOf(inventory, timeline);
+  return snapshots.empty() ? nullptr : snapshots.back();
+}
+
+}  // namespace catalog

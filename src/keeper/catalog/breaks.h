@@ -1,0 +1,64 @@
+// Breaks in a cluster's history: when one raises the alarm, and which restore point is the last
+// good one. Pure functions, thread-safe; pointers into an inventory are valid while it is
+// unchanged.
+//
+// The alarm is derived from the logs alone, so every host sees it. It stands while the current
+// timeline has a suspect snapshot that nobody has accepted, however many snapshots follow.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "catalog/inventory.h"
+
+namespace catalog {
+
+struct GoodPoint {
+  Timeline timeline;
+  int64_t revision = 0;
+  Time time{0};
+};
+
+struct Alarm {
+  std::string why;
+  // Of the current timeline, oldest first. Empty while a new timeline has no snapshot at all.
+  std::vector<const Object*> suspects;
+  std::optional<GoodPoint> last_good;
+};
+std::optional<Alarm> FindAlarm(const Inventory& inventory);
+
+// Why an object is suspect: by itself, or as a snapshot that follows a suspect one. Empty: it is
+// not.
+std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object);
+// Why a restore point of any timeline is suspect: it lies after the last good snapshot before a
+// suspect one. Empty: it is not.
+std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision);
+
+// A new timeline whose first snapshot is still to be judged.
+struct Break {
+  std::string why;                // "the revision fell from 201 to 2"
+  std::vector<Timeline> earlier;  // oldest first
+};
+
+// What a restore leaves in the db: the id of the cluster that it makes, and the timeline that was
+// the current one at the time.
+std::string RestoreMark(uint64_t cluster_id, const Timeline& replaces);
+
+// Why the first snapshot after a break is suspect; empty when its `mark` shows that a restore of
+// ours made this cluster. A mark counts once: a restored cluster that is rolled back or restored by
+// other means still carries it.
+std::string JudgeBreak(const Break& history_break, uint64_t cluster_id, std::string_view mark);
+
+// A snapshot of a member that could not reach a quorum has a `strain` that begins with this text.
+inline constexpr std::string_view kNoQuorum = "taken without a quorum";
+inline bool TakenWithoutQuorum(const Object& snapshot) {
+  return snapshot.strain.starts_with(kNoQuorum);
+}
+
+// The newest snapshot of a timeline that was not pruned, damaged or not; nullptr: there is none.
+const Object* NewestSnapshot(const Inventory& inventory, const Timeline& timeline);
+
+}  // namespace catalog

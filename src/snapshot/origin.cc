@@ -1,0 +1,42 @@
+#include "snapshot/origin.h"
+
+#include "base/status.h"
+#include "bolt/db.h"
+#include "bolt/tx.h"
+#include "cluster/membership.h"
+#include "snapshot/records.h"
+
+namespace snapshot {
+namespace {
+
+constexpr std::string_view kRestoreMarkKey = "engramRestoreMark";
+
+}  // namespace
+
+absl::StatusOr<Origin> ReadOrigin(const bolt::ReadTx& tx) {
+  Origin origin;
+  ASSIGN_OR_RETURN(const auto mark, MetaValue(tx, kRestoreMarkKey));
+  origin.restore_mark = mark.value_or("");
+
+  ASSIGN_OR_RETURN(const auto members, FindBucket(tx, kMembersBucket));
+  if (!members.has_value()) return origin;
+  RETURN_IF_ERROR(ForEach(*members, [&](std::string_view, std::string_view value) {
+    // A record that cannot be read is still a member.
+    const auto member = cluster::DecodeMember(value);
+    if (!member.ok() || !member->is_learner) ++origin.voters;
+    return absl::OkStatus();
+  }));
+  return origin;
+}
+
+absl::Status WriteRestoreMark(base::Files& files, base::Clock& clock, const std::string& path,
+                              std::string_view mark) {
+  ASSIGN_OR_RETURN(const auto db,
+                   bolt::DB::Open(files, path, {.existing_only = true, .no_sync = true}, clock));
+  ASSIGN_OR_RETURN(const auto tx, db->BeginWrite());
+  ASSIGN_OR_RETURN(bolt::WriteBucket * meta, tx->CreateBucketIfMissing(kMetaBucket));
+  RETURN_IF_ERROR(meta->Put(kRestoreMarkKey, mark));
+  return tx->Commit().status();
+}
+
+}  // namespace snapshot

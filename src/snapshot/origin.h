@@ -1,0 +1,31 @@
+// What a db file says about the cluster that it belongs to. Blocking; any thread.
+#pragma once
+
+#include <cstddef>
+#include <string>
+#include <string_view>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "base/clock.h"
+#include "base/files.h"
+
+namespace bolt {
+class ReadTx;
+}  // namespace bolt
+
+namespace snapshot {
+
+struct Origin {
+  size_t voters = 0;         // members that are not learners
+  std::string restore_mark;  // as WriteRestoreMark left it; empty: there is none
+};
+absl::StatusOr<Origin> ReadOrigin(const bolt::ReadTx& tx);
+
+// Leaves a text in the meta bucket of a db file without a trailer, in place of an earlier one.
+// Servers keep and ignore it, so every snapshot of the restored cluster has it; it is no part of
+// HashKV. Not synced: the restore that follows does that.
+absl::Status WriteRestoreMark(base::Files& files, base::Clock& clock, const std::string& path,
+                              std::string_view mark);
+
+}  // namespace snapshot
