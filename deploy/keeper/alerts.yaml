@@ -10,6 +10,13 @@ groups:
         annotations:
           summary: "engram-keeper cannot be scraped: perhaps nothing is backed up"
           action: "Look at `systemctl status engram-keeper` (or the static pod) on its host, then at its log; `engram-keeper check` names what it misses."
+      - alert: KeeperNotProtected
+        expr: engram_keeper_protected == 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }} is not protected"
+          action: "`engram-keeper status {{ $labels.cluster }}` lists the reasons."
       - alert: KeeperLosesTooMuch
         expr: engram_keeper_rpo_seconds > 300
         for: 5m
@@ -53,10 +60,11 @@ groups:
           action: "`engram-keeper windows {{ $labels.cluster }}` shows the hole. Before it comes again: shorten `full_every` below the cluster's compaction window, and find out why the keeper stood still."
       - alert: KeeperSuspectFull
         expr: engram_keeper_suspect > 0
+        for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: the newest full lost a large part of the keys against the one before; retention is stopped"
-          action: "`engram-keeper list {{ $labels.cluster }}` names the full and the one before, `engram-keeper diff {{ $labels.cluster }} BEFORE NOW` the keys. If nobody meant it, bring them back from `engram-keeper sandbox`. Nothing is pruned meanwhile, so the stores grow."
+          summary: "{{ $labels.cluster }}: the cluster came back empty or older, lost many keys, or its members disagree; retention is stopped"
+          action: "`engram-keeper status {{ $labels.cluster }}` says what happened and prints the command that restores the last good point. If the change was intended, run `engram-keeper accept {{ $labels.cluster }}`."
       - alert: KeeperSourceSuffers
         expr: increase(engram_keeper_source_paused_seconds_total[6h]) > 600
         labels: {severity: warning}

@@ -14,6 +14,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "capture/assembler.h"
+#include "capture/quorum.h"
 #include "capture/sealed_file.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
@@ -23,8 +24,12 @@ namespace {
 
 constexpr base::Duration kCallTimeout = std::chrono::seconds(5);
 constexpr base::Duration kProgressEvery = std::chrono::seconds(1);
+// How long a member may take for a linearizable read before it is left: for another one, or, where
+// there is none, for a new connection.
+constexpr base::Duration kLagMax = std::chrono::seconds(3);
+constexpr base::Duration kLagMaxAlone = std::chrono::seconds(10);
 constexpr base::Duration kRetryEvery = std::chrono::seconds(1);
-// A stream from which not even an answer to a progress request comes is dead, whatever TCP says.
+// A stream that owes revisions and sends nothing is dead, whatever TCP says.
 constexpr base::Duration kSilenceMax = std::chrono::seconds(20);
 // A wall clock that moves by more than this against the steady one was set; what is less is taken
 // for a slow machine or a clock that is steered.
@@ -92,20 +97,43 @@ class Archiver::Session {
     return {.why = ArchiveEnd::Why::kAnotherHistory, .text = std::move(text)};
   }
 
+  static ArchiveEnd Gap(std::string text) {
+    return {.why = ArchiveEnd::Why::kGap, .text = std::move(text)};
+  }
+
+  // Whether the newest archived revision is the one that the member compacted at, or older. Before
+  // 3.5.18 etcd drops the deletions of that very revision, so what it sends of it proves nothing.
+  bool PositionIsCompacted() {
+    etcdserverpb::RangeRequest request;
+    request.set_key(std::string(1, '\0'));
+    request.set_count_only(true);
+    request.set_revision(options_.position.revision - 1);
+    const auto answer =
+        client_->Call(client::kRange, request, {.timeout = kCallTimeout, .fail_fast = true});
+    return base::Message(answer.status()).ends_with("required revision has been compacted");
+  }
+
   ArchiveEnd Open() {
-    auto opened = s_.cluster.any().OpenStream(client::kWatchMethod, {.require_leader = true});
+    const auto source = ChooseArchiveSource(s_.cluster.SurveyQuorum(kCallTimeout));
+    if (!source.ok()) return Failed(std::string(base::Message(source.status())));
+    source_ = *source;
+    auto client = s_.cluster.ClientOf(source_.endpoint, kCallTimeout);
+    if (!client.ok()) return Failed(client::ErrorText(client.status()));
+    client_ = *std::move(client);
+    auto opened =
+        client_->OpenStream(client::kWatchMethod, {.require_leader = true, .fail_fast = true});
     if (!opened.ok()) return Failed(client::ErrorText(opened.status()));
-    // One revision that is known is asked for again, to see that it is still the same.
-    const int64_t from =
-        options_.position.revision + (options_.position.digest.has_value() ? 0 : 1);
-    assembler_ = Assembler(from);
+    // The newest archived revision is asked for again: to see that it is still the same, and so
+    // that a compaction at the next one cancels the watch rather than thinning that revision.
+    const int64_t from = options_.position.revision;
+    const bool compare = options_.position.digest.has_value() && !PositionIsCompacted();
+    assembler_ = Assembler(compare ? from : from + 1);
     etcdserverpb::WatchRequest request;
     etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
     create.set_key(std::string(1, '\0'));
     create.set_range_end(std::string(1, '\0'));
     create.set_start_revision(from);
     create.set_fragment(true);
-    create.set_progress_notify(true);
     const absl::Status written = (*opened)->Write(request);
     if (!written.ok()) return Failed(client::ErrorText(written));
     stream_ = *std::move(opened);
@@ -113,7 +141,8 @@ class Archiver::Session {
     const base::Duration now = s_.clock.Wall();
     not_yet_seen_ = options_.position.at <= now ? options_.position.at : base::Duration(0);
     heard_ = base::Now(s_.clock);
-    progress_asked_ = heard_.steady;
+    stream_heard_ = heard_.steady;
+    progress_asked_ = heard_.steady - kProgressEvery;
     return {};
   }
 
@@ -152,14 +181,33 @@ class Archiver::Session {
     if (writer_.has_value() && now - segment_opened_ >= options_.segment_every) {
       if (!CloseSegment()) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
     }
-    if (now - heard_.steady > kSilenceMax) return Failed("the watch is silent");
-    if (now - progress_asked_ >= kProgressEvery) {
-      progress_asked_ = now;
-      if (!asked_.has_value()) asked_ = base::Now(s_.clock);
-      etcdserverpb::WatchRequest request;
-      request.mutable_progress_request();
-      // A stream that broke says so to the next Read.
-      stream_->Write(request).IgnoreError();
+    if (now - progress_asked_ < kProgressEvery) return std::nullopt;
+    std::optional<ArchiveEnd> end = MeasureLag();
+    progress_asked_ = s_.clock.Monotonic();
+    return end;
+  }
+
+  // Compares what has come with the quorum's revision. The watch's own progress notifications would
+  // not do: they speak for one member, and etcd sends none to a watch that starts in the future.
+  std::optional<ArchiveEnd> MeasureLag() {
+    const base::Instant asked = base::Now(s_.clock);
+    if (!FollowClock(asked)) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
+    const auto newest =
+        QuorumRevision(*client_, s_.cluster.endpoints().size() > 1 ? kLagMax : kLagMaxAlone);
+    if (!newest.ok()) {
+      return Failed(fmt::format("{}: {}", source_.endpoint, client::ErrorText(newest.status())));
+    }
+    const int64_t delivered = assembler_.next_revision() - 1;
+    if (*newest < std::max(delivered, options_.position.revision)) {
+      return Failed(fmt::format("{}: the revision fell to {}", source_.endpoint, *newest));
+    }
+    if (*newest == delivered) {
+      not_yet_seen_ = std::max(not_yet_seen_, asked.wall);
+      stream_heard_ = asked.steady;
+      if (!writer_.has_value()) s_.sink.Watched(options_.position.revision, asked.wall);
+    } else if (asked.steady - stream_heard_ > kSilenceMax) {
+      return Gap(fmt::format("{} is at revision {}, but its watch sends nothing after {}",
+                             source_.endpoint, *newest, delivered));
     }
     return std::nullopt;
   }
@@ -180,33 +228,21 @@ class Archiver::Session {
       }
       return Failed(fmt::format("the watch was cancelled: {}", response.cancel_reason()));
     }
-    if (response.created()) return std::nullopt;
-    if (response.events().empty()) return TakeProgress(response);
+    if (response.events().empty()) return std::nullopt;
+    stream_heard_ = now.steady;
     // A clock that is steered back by little makes no time run backwards here.
     const base::Duration seen = std::max(now.wall, not_yet_seen_);
     const absl::Status taken = assembler_.Take(
         response, not_yet_seen_, seen, [&](int64_t id) { MeetLease(id); },
         [&](const WholeRevision& revision) { return TakeRevision(revision); });
     not_yet_seen_ = seen;
-    if (absl::IsAborted(taken)) return AnotherHistory(std::string(base::Message(taken)));
+    if (absl::IsAborted(taken)) {
+      // A compaction may have come since the watch was opened.
+      if (PositionIsCompacted()) return Failed(std::string(base::Message(taken)));
+      return AnotherHistory(std::string(base::Message(taken)));
+    }
     if (absl::IsCancelled(taken)) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
-    if (!taken.ok()) return Failed(std::string(base::Message(taken)));
-    return std::nullopt;
-  }
-
-  std::optional<ArchiveEnd> TakeProgress(const etcdserverpb::WatchResponse& response) {
-    const int64_t revision = response.header().revision();
-    if (assembler_.pending() || revision >= assembler_.next_revision()) {
-      return Failed(fmt::format("the watch says it is at revision {} and delivered up to {}",
-                                revision, assembler_.next_revision() - 1));
-    }
-    // The answer is about some moment since it was asked for.
-    if (!asked_.has_value()) return std::nullopt;
-    if (revision == assembler_.next_revision() - 1) {
-      not_yet_seen_ = std::max(not_yet_seen_, asked_->wall);
-      if (!writer_.has_value()) s_.sink.Watched(options_.position.revision, asked_->wall);
-    }
-    asked_.reset();
+    if (!taken.ok()) return Gap(std::string(base::Message(taken)));
     return std::nullopt;
   }
 
@@ -218,7 +254,6 @@ class Archiver::Session {
     const base::Duration step = StepBetween(before, now);
     if (std::chrono::abs(step) < kStepMin) return true;
     if (not_yet_seen_ > base::Duration(0)) not_yet_seen_ += step;
-    if (asked_.has_value()) asked_->wall += StepBetween(*asked_, now);
     return !writer_.has_value() || CloseSegment();
   }
 
@@ -233,7 +268,7 @@ class Archiver::Session {
     if (!writer_.has_value()) OpenSegment(revision.view.revision);
     writer_->Add(revision.view);
     last_digest_ = revision.digest;
-    s_.sink.Seen(revision.view.revision, revision.digest);
+    s_.sink.Seen(revision, source_.member_id);
     if (writer_->bytes() >= options_.segment_bytes_max && !CloseSegment()) {
       return absl::CancelledError("stopped");
     }
@@ -264,13 +299,17 @@ class Archiver::Session {
 
   std::vector<events::LeaseGrant> LookUpLeases() {
     std::vector<events::LeaseGrant> grants;
+    bool answers = true;
     for (const int64_t id : met_leases_) {
+      // Gone already, or nobody answers: a restore takes the policy's default.
+      grants.push_back({.id = id, .ttl_seconds = 0});
+      if (!answers) continue;
       etcdserverpb::LeaseTimeToLiveRequest request;
       request.set_id(id);
-      const auto answer =
-          s_.cluster.any().Call(client::kLeaseTimeToLive, request, {.timeout = kCallTimeout});
-      // Gone already, or nobody answers: a restore takes the policy's default.
-      grants.push_back({.id = id, .ttl_seconds = answer.ok() ? answer->grantedttl() : 0});
+      const auto answer = client_->Call(client::kLeaseTimeToLive, request,
+                                        {.timeout = kCallTimeout, .fail_fast = true});
+      if (answer.ok()) grants.back().ttl_seconds = answer->grantedttl();
+      answers = !absl::IsDeadlineExceeded(answer.status());
     }
     met_leases_.clear();
     return grants;
@@ -322,6 +361,8 @@ class Archiver::Session {
 
   State& s_;
   ArchiverOptions& options_;
+  MemberState source_;
+  std::shared_ptr<client::Client> client_;  // of source_; outlives stream_
   std::unique_ptr<client::Stream> stream_;
   Assembler assembler_;
   std::optional<events::SegmentWriter> writer_;
@@ -329,9 +370,9 @@ class Archiver::Session {
   RowDigest last_digest_{};
   std::vector<int64_t> met_leases_;
   base::Duration not_yet_seen_{0};  // wall clock: what comes next was not there then
-  base::Instant heard_;             // when the last answer came
+  base::Instant heard_;             // when the clocks were last compared
+  base::Duration stream_heard_{0};  // when the stream last sent events, or owed none
   base::Duration progress_asked_{0};
-  std::optional<base::Instant> asked_;  // when the request without an answer was sent
 };
 
 Archiver::Archiver(Cluster& cluster, base::Files& files, base::Clock& clock, base::Random& random,

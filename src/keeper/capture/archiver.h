@@ -14,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/random.h"
+#include "capture/assembler.h"
 #include "capture/cluster.h"
 #include "capture/row_digests.h"
 #include "catalog/inventory.h"
@@ -51,8 +52,8 @@ class ArchiveSink {
   virtual absl::Status Segment(catalog::Object object, const std::string& path) = 0;
   // The archive waits, and why: a segment cannot be stored, and is tried again. OK: it goes on.
   virtual void Waits(const absl::Status& why) = 0;
-  // Every revision, as soon as it is whole.
-  virtual void Seen(int64_t revision, const RowDigest& digest) = 0;
+  // Every revision, as soon as it is whole, and the member that sent it.
+  virtual void Seen(const WholeRevision& revision, uint64_t member_id) = 0;
   // At `at` the newest revision was `revision`, and all up to it are archived.
   virtual void Watched(int64_t revision, base::Duration at) = 0;
 };
@@ -63,6 +64,7 @@ struct ArchiveEnd {
     kStopped,
     kCompacted,       // the next revision is compacted: up to `compact_revision` there is a hole
     kAnotherHistory,  // the cluster tells another history now
+    kGap,             // the member does not send the next revision, and does not say why
     kFailed,          // the watch ended or nothing can be stored; try again
   };
   Why why = Why::kStopped;

@@ -40,6 +40,7 @@ absl::Status Assembler::Take(const etcdserverpb::WatchResponse& response, base::
     seen_to_ = seen_to;
     PendingEvent& taken = events_.emplace_back();
     taken.tombstone = event.type() == mvccpb::Event::DELETE;
+    taken.creates = !taken.tombstone && event.kv().version() == 1;
     taken.key_value = event.kv().SerializeAsString();
     pending_bytes_ += taken.key_value.size();
     if (event.kv().lease() != 0) lease_met(event.kv().lease());
@@ -60,6 +61,7 @@ absl::Status Assembler::Complete(absl::FunctionRef<absl::Status(const WholeRevis
     ASSIGN_OR_RETURN(const std::string_view stored, StoredValue(view, &scratch));
     digester_.Add(event.tombstone, stored);
     whole.view.events.push_back(view);
+    whole.keys_added += int64_t{event.creates} - int64_t{event.tombstone};
   }
   whole.digest = digester_.Take();
   absl::Status status = each(whole);

@@ -22,6 +22,7 @@ namespace capture {
 struct WholeRevision {
   events::RevisionView view;
   RowDigest digest;
+  int64_t keys_added = 0;  // created less deleted
 };
 
 class Assembler {
@@ -46,6 +47,7 @@ class Assembler {
  private:
   struct PendingEvent {
     bool tombstone = false;
+    bool creates = false;
     std::string key_value;
   };
   absl::Status Complete(absl::FunctionRef<absl::Status(const WholeRevision&)> each);

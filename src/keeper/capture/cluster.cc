@@ -1,53 +1,89 @@
 #include "capture/cluster.h"
 
-#include <fmt/ranges.h>
-
 #include <algorithm>
 #include <thread>
 #include <utility>
 
 #include "base/status.h"
+#include "capture/quorum.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
 
 namespace capture {
 namespace {
 
-// A call that waited for a connection in vain says no more than that; one that does not wait says
-// why there is none.
-absl::Status WhyNot(client::Client& client, const absl::Status& status) {
-  if (!absl::IsDeadlineExceeded(status)) return status;
-  const auto again =
-      client.Call(client::kStatus, {}, {.timeout = std::chrono::seconds(1), .fail_fast = true});
-  return absl::IsUnavailable(again.status()) ? again.status() : status;
+constexpr base::Duration kFirstRound = std::chrono::seconds(1);
+constexpr base::Duration kBetweenRounds = std::chrono::milliseconds(200);
+// For so long after a quorum was awaited in vain, it is not awaited again.
+constexpr base::Duration kQuorumMissedFor = std::chrono::seconds(10);
+
+absl::Status ReadStatus(client::Client& client, base::Duration timeout, MemberState* state) {
+  ASSIGN_OR_RETURN(const auto answer,
+                   client.Call(client::kStatus, {}, {.timeout = timeout, .fail_fast = true}));
+  state->cluster_id = answer.header().cluster_id();
+  state->member_id = answer.header().member_id();
+  state->leader = answer.leader();
+  state->revision = answer.header().revision();
+  state->raft_index = answer.raftindex();
+  state->version = answer.version();
+  state->storage_version = answer.storageversion();
+  state->db_bytes = answer.dbsize();
+  state->is_learner = answer.islearner();
+  state->errors.assign(answer.errors().begin(), answer.errors().end());
+  return absl::OkStatus();
 }
 
-MemberState Ask(client::Client& client, const std::string& endpoint, base::Duration timeout) {
-  MemberState state{.endpoint = endpoint};
-  const auto answer = client.Call(client::kStatus, {}, {.timeout = timeout});
-  if (!answer.ok()) {
-    state.status = WhyNot(client, answer.status());
-    return state;
-  }
-  state.cluster_id = answer->header().cluster_id();
-  state.member_id = answer->header().member_id();
-  state.leader = answer->leader();
-  state.revision = answer->header().revision();
-  state.raft_index = answer->raftindex();
-  state.version = answer->version();
-  state.storage_version = answer->storageversion();
-  state.db_bytes = answer->dbsize();
-  state.is_learner = answer->islearner();
-  state.errors.assign(answer->errors().begin(), answer->errors().end());
-  return state;
+absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, MemberState* state) {
+  if (state->is_learner) return absl::UnavailableError("it is a learner");
+  ASSIGN_OR_RETURN(const int64_t revision, QuorumRevision(client, timeout));
+  // Its raft index is the quorum's only after the read.
+  RETURN_IF_ERROR(ReadStatus(client, timeout, state));
+  state->revision = revision;
+  return absl::OkStatus();
+}
+
+// A server that rejects a client certificate only hangs up, so the error has to name it.
+absl::Status NameCertificate(const absl::Status& status, const client::TlsOptions& tls) {
+  const std::string_view text = base::Message(status);
+  const bool hung_up = absl::IsUnavailable(status) && !text.starts_with("etcdserver:") &&
+                       text.find("Connection refused") == std::string_view::npos;
+  if (!hung_up || tls.cert_file.empty()) return status;
+  return base::MakeStatus(status.code(),
+                          "{} (if the member is up, check the client certificate {} and the CA {})",
+                          text, tls.cert_file, tls.ca_file.empty() ? "of the system" : tls.ca_file);
 }
 
 }  // namespace
 
+absl::StatusOr<int64_t> QuorumRevision(client::Client& member, base::Duration timeout) {
+  // One key that cannot be there: only the header is wanted.
+  etcdserverpb::RangeRequest request;
+  request.set_key(std::string(1, '\0'));
+  request.set_count_only(true);
+  ASSIGN_OR_RETURN(const auto answer,
+                   member.Call(client::kRange, request,
+                               {.timeout = timeout, .require_leader = true, .fail_fast = true}));
+  return answer.header().revision();
+}
+
 absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Open(client::Options options) {
   std::unique_ptr<Cluster> cluster(new Cluster(options));
-  ASSIGN_OR_RETURN(cluster->any_, client::Client::Open(std::move(options)));
-  return cluster;
+  if (options.user.empty() || options.endpoints.size() < 2) {
+    ASSIGN_OR_RETURN(cluster->any_, client::Client::Open(std::move(options)));
+    return cluster;
+  }
+  // Only a voter that reaches a quorum gives out a token.
+  absl::Status first_failure;
+  for (const std::string& endpoint : options.endpoints) {
+    auto client = cluster->Only(endpoint);
+    if (client.ok()) {
+      cluster->any_ = *std::move(client);
+      return cluster;
+    }
+    if (absl::IsInvalidArgument(client.status())) return client.status();  // a wrong password
+    first_failure.Update(base::Annotate(client.status(), endpoint));
+  }
+  return first_failure;
 }
 
 absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Only(const std::string& endpoint,
@@ -58,41 +94,95 @@ absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Only(const std::string&
   return client::Client::Open(std::move(options));
 }
 
-std::vector<MemberState> Cluster::Survey(base::Duration timeout) {
+absl::StatusOr<std::shared_ptr<client::Client>> Cluster::ClientOf(const std::string& endpoint,
+                                                                  base::Duration timeout) {
+  {
+    const std::lock_guard lock(mutex_);
+    if (const auto known = clients_.find(endpoint); known != clients_.end()) return known->second;
+  }
+  client::Options options = options_;
+  options.endpoints = {endpoint};
+  options.dial_timeout = timeout;
+  ASSIGN_OR_RETURN(std::shared_ptr<client::Client> client, client::Client::Open(options));
+  const std::lock_guard lock(mutex_);
+  clients_[endpoint] = client;
+  return client;
+}
+
+MemberState Cluster::Ask(const std::string& endpoint, base::Duration timeout, bool read) {
+  MemberState state{.endpoint = endpoint};
+  const auto client = ClientOf(endpoint, timeout);
+  const absl::Status status = client.ok() ? ReadStatus(**client, timeout, &state) : client.status();
+  if (status.ok()) {
+    if (read) state.quorum = ReadWithQuorum(**client, timeout, &state);
+    return state;
+  }
+  state.status = state.quorum = NameCertificate(status, options_.tls);
+  const std::lock_guard lock(mutex_);
+  clients_.erase(endpoint);
+  return state;
+}
+
+std::vector<MemberState> Cluster::AskAll(base::Duration timeout, bool read) {
   std::vector<MemberState> states(endpoints().size());
   std::vector<std::thread> threads;
   for (size_t i = 0; i < states.size(); ++i) {
-    threads.emplace_back([this, i, timeout, &states] {
-      const std::string& endpoint = endpoints()[i];
-      auto client = Only(endpoint);
-      if (client.ok()) {
-        states[i] = Ask(**client, endpoint, timeout);
-      } else {
-        states[i] = {.endpoint = endpoint, .status = client.status()};
-      }
-    });
+    threads.emplace_back([&, i] { states[i] = Ask(endpoints()[i], timeout, read); });
   }
   for (std::thread& thread : threads) thread.join();
   return states;
 }
 
-absl::StatusOr<HistoryMark> Cluster::Now(base::Duration timeout) {
-  // One key that cannot be there: only the header is wanted.
-  etcdserverpb::RangeRequest request;
-  request.set_key(std::string(1, '\0'));
-  request.set_count_only(true);
-  const auto called = any_->Call(client::kRange, request, {.timeout = timeout});
-  RETURN_IF_ERROR(base::Annotate(WhyNot(*any_, called.status()),
-                                 fmt::format("{}", fmt::join(endpoints(), ", "))));
-  const etcdserverpb::RangeResponse& answer = *called;
-  HistoryMark now{.cluster_id = answer.header().cluster_id(),
-                  .revision = answer.header().revision()};
-  for (const MemberState& member : Survey(timeout)) {
-    if (member.status.ok() && member.Leads() && member.cluster_id == now.cluster_id) {
-      now.raft_index = member.raft_index;
-    }
+std::vector<MemberState> Cluster::Survey(base::Duration timeout) {
+  return AskAll(timeout, /*read=*/false);
+}
+
+std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
+  const base::Clock& clock = base::SystemClock();
+  const base::Duration began = clock.Monotonic();
+  bool once = false;
+  {
+    const std::lock_guard lock(mutex_);
+    once = quorum_missed_at_.has_value() && began - *quorum_missed_at_ < kQuorumMissedFor;
   }
-  return now;
+  base::Duration round = once || endpoints().size() == 1 ? timeout : std::min(timeout, kFirstRound);
+  while (true) {
+    std::vector<MemberState> members = AskAll(round, /*read=*/true);
+    const auto found = std::find_if(members.begin(), members.end(),
+                                    [](const MemberState& m) { return m.quorum.ok(); });
+    const bool may_change = std::any_of(members.begin(), members.end(), [](const MemberState& m) {
+      return IsUnreachable(m.quorum);
+    });
+    if (found == members.end() && may_change && !once && clock.Monotonic() - began < timeout) {
+      std::this_thread::sleep_for(kBetweenRounds);
+      round = std::min(timeout, 2 * round);
+      continue;
+    }
+
+    const bool missed = found == members.end() && HistoryOf(members).ok();
+    const std::lock_guard lock(mutex_);
+    quorum_endpoint_ = found == members.end() ? "" : found->endpoint;
+    quorum_missed_at_ = missed ? std::optional(clock.Monotonic()) : std::nullopt;
+    return members;
+  }
+}
+
+absl::StatusOr<HistoryMark> Cluster::Now(base::Duration timeout) {
+  return HistoryOf(SurveyQuorum(timeout));
+}
+
+absl::StatusOr<std::string> Cluster::AuthVersion(base::Duration timeout) {
+  std::string endpoint;
+  {
+    const std::lock_guard lock(mutex_);
+    endpoint = quorum_endpoint_;
+  }
+  if (endpoint.empty()) return absl::UnavailableError("the cluster has no quorum");
+  ASSIGN_OR_RETURN(const auto client, ClientOf(endpoint, timeout));
+  ASSIGN_OR_RETURN(const auto answer,
+                   client->Call(client::kAuthStatus, {},
+                                {.timeout = timeout, .require_leader = true, .fail_fast = true}));
+  return fmt::format("{} at {}", answer.enabled() ? "on" : "off", answer.authrevision());
 }
 
 absl::StatusOr<MemberState> ChooseMember(const std::vector<MemberState>& members) {

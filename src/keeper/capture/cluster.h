@@ -1,12 +1,17 @@
-// The cluster under guard, seen through its public API: one client over all endpoints and one for
-// each, since what matters of a member is asked of that member. Thread-safe; calls block.
+// A cluster seen through its public API, with a client for each endpoint: no single member speaks
+// for it. A client that fails is opened anew, so renewed certificates are picked up. Thread-safe;
+// calls block.
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
@@ -29,6 +34,8 @@ struct MemberState {
   int64_t db_bytes = 0;
   bool is_learner = false;
   std::vector<std::string> errors;  // alarms, "etcdserver: no leader"
+  // OK: it served a linearizable read, so it holds every write acknowledged before the survey.
+  absl::Status quorum = absl::UnavailableError("it was not asked");
 
   bool Leads() const { return leader != 0 && leader == member_id; }
 };
@@ -39,16 +46,27 @@ class Cluster {
   // one's token is asked for. Errors: Client::Open's.
   static absl::StatusOr<std::unique_ptr<Cluster>> Open(client::Options options);
 
-  // Over all endpoints, with failover.
+  // For a single call to whichever member answers. It keeps the certificate that it began with.
   client::Client& any() { return *any_; }
-  const std::vector<std::string>& endpoints() const { return any_->endpoints(); }
+  const std::vector<std::string>& endpoints() const { return options_.endpoints; }
 
   // Asks all endpoints at once, each for at most `timeout`; in the order of the endpoints.
   std::vector<MemberState> Survey(base::Duration timeout);
 
-  // The cluster's id and newest revision by a linearizable read, and the leader's raft index where
-  // the leader is among the endpoints.
+  // The same with a linearizable read from each member, repeated for about `timeout` until one
+  // serves it. While one does, a member that hangs costs a second.
+  std::vector<MemberState> SurveyQuorum(base::Duration timeout);
+
+  // HistoryOf(SurveyQuorum(timeout)).
   absl::StatusOr<HistoryMark> Now(base::Duration timeout);
+
+  // A text that changes with every change of users, roles or whether auth is on, from a member that
+  // had a quorum at the last survey. Unimplemented before etcd 3.5.
+  absl::StatusOr<std::string> AuthVersion(base::Duration timeout);
+
+  // The client that surveys use for an endpoint.
+  absl::StatusOr<std::shared_ptr<client::Client>> ClientOf(const std::string& endpoint,
+                                                           base::Duration timeout);
 
   // A client of the one endpoint; `read_ahead_bytes` as in client::Options.
   absl::StatusOr<std::unique_ptr<client::Client>> Only(const std::string& endpoint,
@@ -57,9 +75,20 @@ class Cluster {
  private:
   explicit Cluster(client::Options options) : options_(std::move(options)) {}
 
+  std::vector<MemberState> AskAll(base::Duration timeout, bool read);
+  MemberState Ask(const std::string& endpoint, base::Duration timeout, bool read);
+
   const client::Options options_;
   std::unique_ptr<client::Client> any_;
+  std::mutex mutex_;
+  std::map<std::string, std::shared_ptr<client::Client>> clients_ ABSL_GUARDED_BY(mutex_);
+  std::string quorum_endpoint_ ABSL_GUARDED_BY(mutex_);  // empty: the last survey found no quorum
+  // When a survey last found members but no quorum, by the steady clock.
+  std::optional<base::Duration> quorum_missed_at_ ABSL_GUARDED_BY(mutex_);
 };
+
+// The newest revision by a linearizable read of one member. Fails at once where it knows no leader.
+absl::StatusOr<int64_t> QuorumRevision(client::Client& member, base::Duration timeout);
 
 // The member a full is best taken from: one that answers, knows a leader and is no learner; of
 // these a follower, whose reads cost the leader nothing. Unavailable, with what each endpoint said,

@@ -7,8 +7,10 @@
 #include <thread>
 
 #include "base/status.h"
+#include "bolt/db.h"
 #include "capture/growing_file.h"
 #include "capture/pace.h"
+#include "capture/quorum.h"
 #include "capture/sealed_file.h"
 #include "client/methods.h"
 #include "client/snapshot.h"
@@ -123,14 +125,28 @@ class SealingAlong {
   std::future<absl::StatusOr<vault::Sealed>> sealing_;
 };
 
-// The best member other than one, or that one where it is the only one that serves.
-absl::StatusOr<MemberState> ChooseAnother(const std::vector<MemberState>& members, uint64_t avoid) {
-  std::vector<MemberState> others = members;
-  std::erase_if(others, [avoid](const MemberState& m) { return m.member_id == avoid; });
-  if (avoid != 0) {
-    if (auto other = ChooseMember(others); other.ok()) return other;
+// Reads what the examination leaves out, from a file that has passed it.
+absl::Status ReadOriginAndEarlierHash(base::Files& files, base::Clock& clock,
+                                      const std::string& path, const FullOptions& options,
+                                      Full* full) {
+  ASSIGN_OR_RETURN(const auto db,
+                   bolt::DB::Open(files, path, {.read_only = true, .map_reserve_bytes = 0}, clock));
+  const auto tx = db->BeginRead();
+  ASSIGN_OR_RETURN(full->origin, snapshot::ReadOrigin(*tx));
+
+  const snapshot::Bounds& bounds = full->examination.bounds;
+  if (!options.earlier.has_value() ||
+      options.earlier->compact_revision != bounds.compact_revision) {
+    return absl::OkStatus();
   }
-  return ChooseMember(members);
+  const int64_t revision = options.earlier->revision;
+  if (revision == bounds.revision) {
+    full->earlier_hash = full->examination.hash.hash;
+  } else if (revision > bounds.compact_revision && revision < bounds.revision) {
+    ASSIGN_OR_RETURN(const snapshot::HashKv hash, snapshot::HashKvOf(*tx, revision));
+    full->earlier_hash = hash.hash;
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace
@@ -139,8 +155,10 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
                               base::Random& random, const FullOptions& options) {
   RETURN_IF_ERROR(base::MakeDirectories(files, options.scratch_dir, 0700));
   Full full;
+  full.seen.from = clock.Wall();  // what was acknowledged by now, the survey finds applied
   ASSIGN_OR_RETURN(full.member,
-                   ChooseAnother(cluster.Survey(options.survey_timeout), options.avoid_member));
+                   ChooseSnapshotSource(cluster.SurveyQuorum(options.survey_timeout),
+                                        options.previous_member, options.failed_members));
   const auto may_go_on = [&] {
     return options.may_go_on ? options.may_go_on(full.member) : absl::OkStatus();
   };
@@ -163,7 +181,6 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
   absl::Status sealing_began;
   const base::Duration began = clock.Monotonic();
   std::optional<base::Duration> first_byte;
-  full.seen.from = clock.Wall();
   const auto saved = client::SaveSnapshot(
       *member, files, snapshot.path(),
       {.stall_timeout = options.stall_timeout,
@@ -197,6 +214,13 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
   RETURN_IF_ERROR(examination.status());
   full.examination = *std::move(examination);
   full.sealed = *std::move(facts);
+  if (full.examination.bounds.revision < full.member.revision) {
+    return base::MakeStatus(absl::StatusCode::kAborted,
+                            "{}: its snapshot ends at revision {}, although it had {} before",
+                            full.member.endpoint, full.examination.bounds.revision,
+                            full.member.revision);
+  }
+  RETURN_IF_ERROR(ReadOriginAndEarlierHash(files, clock, snapshot.path(), options, &full));
   // An error costs only the pacing: the file is removed all the same.
   if (paced) ShrinkGently(files, clock, snapshot.path()).IgnoreError();
   sealed.Keep();

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -14,6 +15,7 @@
 #include "capture/cluster.h"
 #include "capture/examine.h"
 #include "catalog/inventory.h"
+#include "snapshot/origin.h"
 #include "vault/seal.h"
 
 namespace capture {
@@ -41,13 +43,19 @@ struct FullOptions {
   // Asked before the download and between its pieces, which wait for the answer; an error gives it
   // up.
   std::function<absl::Status(const MemberState& member)> may_go_on = {};
-  // A member that another one is preferred to; 0: none.
-  uint64_t avoid_member = 0;
+  // As for ChooseSnapshotSource.
+  uint64_t previous_member = 0;
+  std::set<uint64_t> failed_members = {};
+  // The bounds of an earlier snapshot whose HashKV is to be computed from this one too.
+  std::optional<snapshot::Bounds> earlier = {};
 };
 
 struct Full {
   MemberState member;
   Examination examination;
+  snapshot::Origin origin;
+  // HashKV at FullOptions::earlier; none when a compaction since makes the two incomparable.
+  std::optional<uint32_t> earlier_hash;
   vault::Sealed sealed;
   // Its revision was the newest at some moment in here.
   catalog::Seen seen;
@@ -55,8 +63,9 @@ struct Full {
   bool yielded = false;  // it was read slowly for those who wrote meanwhile
 };
 
-// Errors: ChooseMember's; the member's; DataLoss when what came is damaged; ResourceExhausted when
-// the disk is full. Nothing is left behind then.
+// Where `member.quorum` is OK, it holds every write acknowledged before the call.
+// Errors: ChooseSnapshotSource's; the member's; DataLoss when what came is damaged;
+// ResourceExhausted when the disk is full. Nothing is left behind then.
 absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock& clock,
                               base::Random& random, const FullOptions& options);
 

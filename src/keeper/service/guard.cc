@@ -9,7 +9,11 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "capture/timeline.h"
+#include "catalog/breaks.h"
+#include "catalog/windows.h"
+#include "ledger/load.h"
 #include "service/guard_names.h"
+#include "service/history.h"
 #include "service/notes.h"
 #include "service/requests.h"
 
@@ -18,6 +22,10 @@ namespace {
 
 constexpr base::Duration kCallTimeout = std::chrono::seconds(5);
 constexpr base::Duration kAskEvery = std::chrono::milliseconds(50);
+// A keeper that remembers its timeline goes on by that when the stores take longer.
+constexpr base::Duration kStoresPatience = std::chrono::seconds(10);
+// In StoredCoverage: what an earlier process left in the spool.
+constexpr std::string_view kBacklog = "";
 
 }  // namespace
 
@@ -26,7 +34,8 @@ Guard::Guard(Environment env, const config::Config& config, const config::Cluste
       config_(config),
       cluster_config_(cluster),
       dir_(base::JoinPath(base::JoinPath(config.state_dir, "clusters"), cluster.name)),
-      clock_watch_(env.clock, cluster.name, ConfirmedAfter(cluster.retention)) {}
+      clock_watch_(env.clock, cluster.name, ConfirmedAfter(cluster.retention)),
+      triggers_(cluster.suspect_share) {}
 
 Guard::~Guard() = default;
 
@@ -96,64 +105,70 @@ absl::Status Guard::Attach() {
   if (!took_up_old_books_) RETURN_IF_ERROR(TakeUpOldBooks());
   took_up_old_books_ = true;
   ASSIGN_OR_RETURN(cluster_, OpenCluster(env_, cluster_config_));
-  ASSIGN_OR_RETURN(const capture::HistoryMark now, cluster_->Now(kCallTimeout));
   const absl::StatusOr<StateFile> remembered =
       LoadState(env_.files, StatePath(config_.state_dir, cluster_config_.name));
   if (!remembered.ok() && !absl::IsNotFound(remembered.status())) {
     LOG_WARN("what was remembered of the cluster cannot be read and is done without",
              {"cluster", cluster_config_.name}, {"error", remembered.status()});
   }
-  if (!remembered.ok()) {
-    std::string why;
-    std::optional<catalog::Timeline> follows;
-    ASSIGN_OR_RETURN(StateFile first, FirstState(now, &why, &follows));
-    return Enter(first, why, follows);
-  }
-  const std::string why = capture::WhyAnotherHistory(remembered->mark, now);
-  {
-    const std::lock_guard lock(mutex_);
-    state_ = *remembered;
-  }
-  if (!why.empty()) return EnterAnotherHistory(now, why);
-  StateFile state = *remembered;
-  state.mark = now;
-  return Enter(state, "", std::nullopt);
+  return FindTimeline(remembered.ok() ? std::optional(*remembered) : std::nullopt, "");
 }
 
-// A state directory that knows nothing: perhaps it was lost, and the stores know the timeline.
-absl::StatusOr<StateFile> Guard::FirstState(const capture::HistoryMark& now, std::string* why,
-                                            std::optional<catalog::Timeline>* follows) {
-  StateFile state;
-  state.mark = now;
-  state.timeline = {.cluster_id = now.cluster_id, .first_revision = now.revision};
-  *why = "first seen";
+absl::StatusOr<catalog::Inventory> Guard::LoadStored(base::Duration timeout) {
   ASSIGN_OR_RETURN(const auto readable, Readable(stores_));
   ASSIGN_OR_RETURN(const ReaderKeys keys, LoadReaderKeys(env_, config_));
-  const auto known =
-      ledger::LoadCatalog(env_.clock, readable, cluster_config_.name, {.trusted = keys.trusted});
-  if (!known.ok()) return known.status();
-  if (known->inventory.timelines.empty()) return state;
-  // What the newest objects of the last timeline say about it is all that is remembered.
-  const catalog::Timeline& last = known->inventory.timelines.back();
-  capture::HistoryMark mark{.cluster_id = last.cluster_id, .revision = last.first_revision};
-  for (const catalog::Object& object : known->inventory.objects) {
-    if (object.timeline != last) continue;
-    mark.revision = std::max(mark.revision, object.last_revision);
-    mark.raft_index = std::max(mark.raft_index, object.raft_index);
+  ASSIGN_OR_RETURN(ledger::Catalog known,
+                   ledger::LoadCatalog(env_.clock, readable, cluster_config_.name,
+                                       {.trusted = keys.trusted, .timeout = timeout}));
+  return std::move(known.inventory);
+}
+
+absl::Status Guard::FindTimeline(const std::optional<StateFile>& remembered,
+                                 const std::string& diverged) {
+  // A dead cluster costs no reading of the stores.
+  RETURN_IF_ERROR(cluster_->Now(kCallTimeout).status());
+  auto stored =
+      LoadStored(remembered.has_value() ? kStoresPatience : ledger::LoadOptions().timeout);
+  if (!stored.ok()) {
+    if (!remembered.has_value()) return stored.status();
+    LOG_WARN("the stores cannot be read; the timeline is chosen by the state directory alone",
+             {"cluster", cluster_config_.name}, {"error", stored.status()});
+    stored = catalog::Inventory();
   }
-  const std::string another = capture::WhyAnotherHistory(mark, now);
-  if (another.empty()) {
-    state.timeline = last;
-    *why = "another writer joined";
-  } else {
-    *why = another;
-    *follows = last;
-    while (std::find(known->inventory.timelines.begin(), known->inventory.timelines.end(),
-                     state.timeline) != known->inventory.timelines.end()) {
-      ++state.timeline.first_revision;
-    }
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, cluster_->Now(kCallTimeout));
+  const auto taken = [this](const catalog::Timeline& timeline) {
+    return base::Exists(env_.files, base::JoinPath(PathOf(kSpoolName), timeline.Name()));
+  };
+  ASSIGN_OR_RETURN(
+      const TimelineChoice choice,
+      ChooseTimeline(*stored, {.remembered = remembered, .now = now, .diverged = diverged}, taken));
+
+  // A running keeper whose own history goes on may join a timeline, but begins none: two keepers
+  // of different clusters under one name would take turns at that for ever.
+  const bool goes_on = books() != nullptr && diverged.empty();
+  if (goes_on && (choice.why.empty() || choice.follows.has_value())) return absl::OkStatus();
+  if (choice.follows.has_value()) {
+    LOG_WARN("the cluster's history has diverged from the backups: a new timeline begins",
+             {"cluster", cluster_config_.name}, {"why", choice.why},
+             {"timeline", choice.state.timeline.Name()});
   }
-  return state;
+  // Rows of another history prove nothing of this one.
+  if (!choice.why.empty() && base::Exists(env_.files, PathOf(kRowsName))) {
+    RETURN_IF_ERROR(env_.files.Remove(PathOf(kRowsName)));
+  }
+  RETURN_IF_ERROR(Enter(choice.state, choice.why, choice.follows));
+  Observe(*stored);
+  return absl::OkStatus();
+}
+
+void Guard::Observe(const catalog::Inventory& stored) {
+  const catalog::Timeline own = state().timeline;
+  const catalog::Object* newest = catalog::NewestSnapshot(stored, own);
+  const std::vector<catalog::Timeline> all = catalog::TimelinesOf(stored);
+  const std::lock_guard lock(mutex_);
+  if (state_.timeline != own) return;
+  if (newest != nullptr) newest_stored_ = *newest;
+  timeline_superseded_ = std::find(all.begin(), all.end(), own) != all.end() && all.back() != own;
 }
 
 absl::StatusOr<std::shared_ptr<Guard::Books>> Guard::OpenBooks(const catalog::Timeline& timeline) {
@@ -196,29 +211,6 @@ absl::Status Guard::TakeUpOldBooks() {
   return absl::OkStatus();
 }
 
-absl::Status Guard::EnterAnotherHistory(const capture::HistoryMark& now, const std::string& why) {
-  StateFile state;
-  state.mark = now;
-  state.timeline = {.cluster_id = now.cluster_id, .first_revision = now.revision};
-  catalog::Timeline follows;
-  {
-    const std::lock_guard lock(mutex_);
-    follows = state_.timeline;
-    // A timeline's name is its own, also when a cluster came back to the very revision at which
-    // another one began.
-    while (base::Exists(env_.files, base::JoinPath(PathOf(kSpoolName), state.timeline.Name()))) {
-      ++state.timeline.first_revision;
-    }
-  }
-  LOG_WARN("the cluster tells another history: a new timeline begins",
-           {"cluster", cluster_config_.name}, {"why", why}, {"timeline", state.timeline.Name()});
-  // Rows of another history prove nothing of this one.
-  if (base::Exists(env_.files, PathOf(kRowsName))) {
-    RETURN_IF_ERROR(env_.files.Remove(PathOf(kRowsName)));
-  }
-  return Enter(state, why, follows);
-}
-
 absl::Status Guard::Enter(const StateFile& state, const std::string& why,
                           const std::optional<catalog::Timeline>& follows) {
   std::shared_ptr<Books> entered;
@@ -242,31 +234,41 @@ absl::Status Guard::Enter(const StateFile& state, const std::string& why,
   if (books_ != nullptr && books_ != entered) old_books_.push_back(books_);
   books_ = std::move(entered);
   state_ = state;
-  covered_.reset();
+  newest_stored_.reset();
+  coverage_ = {};
+  coverage_.Submitted(std::string(kBacklog));
+  entered_at_ = env_.clock.Monotonic();
   CoveredLocked(state_.watched_at);
-  if (state_.last_full.has_value()) CoveredLocked(state_.last_full->last_seen.to);
+  if (state_.last_full.has_value() && !catalog::TakenWithoutQuorum(*state_.last_full)) {
+    CoveredLocked(state_.last_full->last_seen.to);
+  }
   if (!why.empty()) archive_rows_.Clear();
   // It goes on in the timeline that is entered.
   if (archiver_ != nullptr && archiver_->options().timeline != state.timeline) archiver_->Stop();
-  full_wanted_ = full_wanted_ || !why.empty();
+  if (!why.empty()) triggers_.Want(why);
   SaveStateLocked();
   return absl::OkStatus();
 }
 
-absl::Status Guard::CheckHistory() {
+absl::Status Guard::CheckHistory(const std::string& diverged, const catalog::Timeline& of) {
   const std::lock_guard history_lock(history_mutex_);
   // Read before the cluster is asked: what the archive sees meanwhile makes its answer no fall.
-  capture::HistoryMark before;
+  StateFile before;
+  bool superseded = false;
   {
     const std::lock_guard lock(mutex_);
-    before = state_.mark;
+    before = state_;
+    superseded = std::exchange(timeline_superseded_, false);
   }
+  if (!diverged.empty() && of == before.timeline) return FindTimeline(before, diverged);
   ASSIGN_OR_RETURN(const capture::HistoryMark now, cluster_->Now(kCallTimeout));
-  const std::string why = capture::WhyAnotherHistory(before, now);
-  if (!why.empty()) return EnterAnotherHistory(now, why);
+  const std::string why = capture::WhyAnotherHistory(before.mark, now);
+  if (!why.empty() && !now.quorum) return SurvivorIsBehind(why);
+  if (!why.empty() || superseded) return FindTimeline(before, why);
   const std::lock_guard lock(mutex_);
   state_.mark.revision = std::max(state_.mark.revision, now.revision);
   state_.mark.raft_index = std::max(state_.mark.raft_index, now.raft_index);
+  state_.mark.quorum = now.quorum;
   return absl::OkStatus();
 }
 
@@ -293,8 +295,20 @@ void Guard::CoveredLocked(catalog::Time at) {
   if (at == catalog::Time(0)) return;
   // What is ahead of a clock that was set back was just now, as far as anybody can tell.
   const base::Instant now = base::Now(env_.clock);
-  const base::Duration moment = now.steady - std::max(base::Duration(0), now.wall - at);
-  covered_ = std::max(covered_.value_or(moment), moment);
+  coverage_.Captured(now.steady - std::max(base::Duration(0), now.wall - at));
+}
+
+void Guard::SettleCoverageLocked() {
+  if (books_ == nullptr) return;
+  const base::Duration since_entered = env_.clock.Monotonic() - entered_at_;
+  const std::vector<depot::StoreState> stores = books_->depot->states();
+  if (std::none_of(stores.begin(), stores.end(), [](const auto& s) { return s.up; })) return;
+  coverage_.Settle([&](const std::string& name) {
+    if (name != kBacklog) return books_->depot->WaitStored(name, 1, base::Duration(0)).ok();
+    return std::any_of(stores.begin(), stores.end(), [&](const depot::StoreState& store) {
+      return store.objects_waiting == 0 || store.behind < since_entered;
+    });
+  });
 }
 
 absl::StatusOr<std::shared_ptr<Guard::Books>> Guard::BegunBooks(const catalog::Timeline& timeline,
@@ -374,9 +388,13 @@ GuardState Guard::state() {
                  .paused_for = paused_for_,
                  .clock = clock_watch_.state(),
                  .clock_steps = clock_watch_.steps()};
-  if (covered_.has_value()) out.uncovered_for = env_.clock.Monotonic() - *covered_;
+  SettleCoverageLocked();
   if (state_.last_full.has_value()) {
     const catalog::Object& full = *state_.last_full;
+    if (const auto covered = coverage_.covered()) {
+      out.uncovered_for = env_.clock.Monotonic() - *covered;
+    }
+    out.last_full_name = full.name;
     out.last_full_at = full.last_seen.to;
     out.last_full_revision = full.last_revision;
     out.suspect = full.suspect;

@@ -29,6 +29,8 @@
 #include "service/clock_watch.h"
 #include "service/setup.h"
 #include "service/state_file.h"
+#include "service/stored_coverage.h"
+#include "service/triggers.h"
 
 namespace service {
 
@@ -54,8 +56,9 @@ struct GuardState {
   catalog::Timeline timeline;
   std::string error;  // why the cluster or the archive is not guarded at the moment
   int64_t archived_revision = 0;
-  // How long ago the newest moment was that can be restored, by the steady clock; none: never.
+  // How long ago the newest time was that a store can restore, by the steady clock; none: never.
   std::optional<base::Duration> uncovered_for;
+  std::string last_full_name;
   catalog::Time last_full_at{0};
   int64_t last_full_revision = 0;
   int64_t newest_proven_revision = 0;
@@ -111,6 +114,8 @@ class Guard final : private capture::ArchiveSink {
   void Stop();
 
   GuardState state();
+  // Takes note of what the stores hold, which other keepers may have added to.
+  void Observe(const catalog::Inventory& stored);
 
  private:
   Guard(Environment env, const config::Config& config, const config::Cluster& cluster);
@@ -133,21 +138,25 @@ class Guard final : private capture::ArchiveSink {
   absl::StatusOr<std::shared_ptr<Books>> BegunBooks(const catalog::Timeline& timeline,
                                                     const std::string& why);
   absl::Status TakeUpOldBooks();
-  // `follows` becomes the timeline that lived before, where there was one.
-  absl::StatusOr<StateFile> FirstState(const capture::HistoryMark& now, std::string* why,
-                                       std::optional<catalog::Timeline>* follows);
+  absl::StatusOr<catalog::Inventory> LoadStored(base::Duration timeout);
+  // Enters the timeline that ChooseTimeline finds; `diverged` as there.
+  absl::Status FindTimeline(const std::optional<StateFile>& remembered,
+                            const std::string& diverged);
   absl::Status Enter(const StateFile& state, const std::string& why,
                      const std::optional<catalog::Timeline>& follows);
-  absl::Status EnterAnotherHistory(const capture::HistoryMark& now, const std::string& why);
-  absl::Status CheckHistory();
+  // `diverged`: why the archive found that timeline `of` has ended.
+  absl::Status CheckHistory(const std::string& diverged = "", const catalog::Timeline& of = {});
   absl::StatusOr<BackupResult> BackupLocked(
       const std::function<void(uint64_t received, uint64_t remaining)>& progress);
+  absl::StatusOr<capture::Full> TakeFromAnyMember(capture::FullOptions options,
+                                                  std::string* strain);
+  absl::Status Submit(const capture::Full& full, const catalog::Object& object,
+                      const std::string& auth_version, Books& books);
   std::unique_ptr<capture::SourceWatch> WatchSource(const capture::MemberState& member);
   void EndWatch(const std::string& endpoint, const capture::SourceWatch& watch);
   catalog::Object Describe(const capture::Full& full, uint64_t number);
-  void Prove(const capture::Full& full, catalog::Object* object);
-  void CompareRows(const capture::Full& full, const capture::RowDigests& other,
-                   const std::string& source, catalog::Object* object);
+  void Prove(const capture::Full& full, const std::optional<catalog::Object>& previous,
+             catalog::Object* object);
   absl::Status ProveByRpc(const capture::Full& full, catalog::Object* object);
   void RunArchive();
   void RunHeads();
@@ -155,15 +164,18 @@ class Guard final : private capture::ArchiveSink {
   void RunRetention();
   absl::StatusOr<RetentionRun> PruneOnce();
   bool FullIsDue();
+  void LookAtAuth();
   // Gives up the books of timelines that ended once every store has what is in them.
   void DropEmptyBooks();
   void LogBundle(const absl::StatusOr<BundleResult>& result) const;
-  absl::Status CloseHole();
+  // `skip`: the archive goes on after the snapshot, not after the compacted revision.
+  absl::Status CloseHole(bool skip);
   bool Pause(base::Duration time);
   bool Stopping();
   void SaveStateLocked();
   // Everything up to `at`, by the wall clock, can be restored.
   void CoveredLocked(catalog::Time at);
+  void SettleCoverageLocked();
   // Whether the archiver that runs writes the timeline that lives.
   bool ArchivesLivingLocked() const;
   std::string PathOf(std::string_view name) const;
@@ -173,7 +185,7 @@ class Guard final : private capture::ArchiveSink {
   std::string NewPath(const std::string& name) override;
   absl::Status Segment(catalog::Object object, const std::string& path) override;
   void Waits(const absl::Status& why) override;
-  void Seen(int64_t revision, const capture::RowDigest& digest) override;
+  void Seen(const capture::WholeRevision& whole, uint64_t member_id) override;
   void Watched(int64_t revision, base::Duration at) override;
 
   const Environment env_;
@@ -197,13 +209,17 @@ class Guard final : private capture::ArchiveSink {
   std::mutex mutex_;          // of what follows
   std::condition_variable changed_;
   bool stopping_ = false;
-  bool full_wanted_ = false;
+  SnapshotTriggers triggers_;
   std::string error_;
   StateFile state_;
-  std::optional<base::Duration> covered_;  // up to this moment of the steady clock
+  StoredCoverage coverage_;                       // by the steady clock
+  base::Duration entered_at_{0};                  // the timeline, by the steady clock
+  std::optional<catalog::Object> newest_stored_;  // snapshot of the timeline, by any keeper
+  bool timeline_superseded_ = false;              // the stores have a later one
   std::shared_ptr<Books> books_;
   std::vector<std::shared_ptr<Books>> old_books_;  // of timelines that ended, until they are empty
   capture::RowDigests archive_rows_;
+  uint64_t archive_member_ = 0;  // that sent them
   std::unique_ptr<capture::Archiver> archiver_;
   std::optional<int64_t> certificate_expiry_days_;
   std::set<std::string> encryptions_;  // of the last full
@@ -218,7 +234,7 @@ class Guard final : private capture::ArchiveSink {
   // By endpoint: what a member's metrics said at the end of the last full.
   std::map<std::string, capture::Vitals> vitals_;
   std::set<std::string> unwatched_;  // endpoints whose metrics cannot be had, which was said
-  uint64_t avoid_member_ = 0;        // that suffered from the last attempt
+  bool auth_unwatched_ = false;      // which was said
 };
 
 }  // namespace service

@@ -5,23 +5,24 @@
 
 #include "base/log.h"
 #include "base/status.h"
-#include "client/methods.h"
 #include "service/guard.h"
 #include "service/guard_names.h"
 
 namespace service {
 namespace {
 
-constexpr base::Duration kArchiveCallTimeout = std::chrono::seconds(5);
+// So often a watch may fail to send one and the same revision before a snapshot takes its place.
+constexpr int kGapAttemptsMax = 3;
 constexpr base::Duration kRetryEvery = std::chrono::seconds(1);
 
 }  // namespace
 
 void Guard::RunArchive() {
+  int gap_attempts = 0;
   while (true) {
     const absl::Status checked = CheckHistory();
     if (!checked.ok()) {
-      SetError(fmt::format("the archive stands still: {}", client::ErrorText(checked)));
+      SetError(fmt::format("the archive stands still: {}", base::Message(checked)));
       if (Pause(kRetryEvery)) return;
       continue;
     }
@@ -49,12 +50,13 @@ void Guard::RunArchive() {
       capture::ArchiveSink& sink = *this;
       archiver_ = std::make_unique<capture::Archiver>(*cluster_, env_.files, env_.clock,
                                                       env_.random, options, sink);
-      error_.clear();
+      if (state_.mark.quorum) error_.clear();
     }
     const capture::ArchiveEnd end = archiver_->Run();
     {
       const std::lock_guard lock(mutex_);
       const capture::ArchiverOptions& left = archiver_->options();
+      if (left.position.revision != options.position.revision) gap_attempts = 0;
       if (left.timeline == state_.timeline) {
         state_.archive = left.position;
         SaveStateLocked();
@@ -66,21 +68,19 @@ void Guard::RunArchive() {
     switch (end.why) {
       case capture::ArchiveEnd::Why::kStopped:  // because another timeline was entered
         break;
+      case capture::ArchiveEnd::Why::kGap:
+        handled = absl::UnavailableError(end.text);
+        if (++gap_attempts < kGapAttemptsMax) break;
+        gap_attempts = 0;
+        [[fallthrough]];
       case capture::ArchiveEnd::Why::kCompacted:
         closing_hole_ = true;
-        handled = CloseHole();
+        handled = CloseHole(/*skip=*/end.why == capture::ArchiveEnd::Why::kGap);
         closing_hole_ = false;
         break;
-      case capture::ArchiveEnd::Why::kAnotherHistory: {
-        const std::lock_guard history_lock(history_mutex_);
-        const auto now = cluster_->Now(kArchiveCallTimeout);
-        if (!now.ok()) {
-          handled = now.status();
-        } else if (books()->log->place().timeline == options.timeline) {
-          handled = EnterAnotherHistory(*now, end.text);
-        }
+      case capture::ArchiveEnd::Why::kAnotherHistory:
+        handled = CheckHistory(end.text, options.timeline);
         break;
-      }
       case capture::ArchiveEnd::Why::kFailed:
         handled = absl::UnavailableError(end.text);
         break;
@@ -93,7 +93,7 @@ void Guard::RunArchive() {
 
 // Compaction overtook the archive. A full holds what is still there; what it does not hold is lost,
 // and that is said for ever.
-absl::Status Guard::CloseHole() {
+absl::Status Guard::CloseHole(bool skip) {
   const std::lock_guard backup_lock(backup_mutex_);
   // A cluster that was restored and marked compacted looks the same at first.
   const std::shared_ptr<Books> before = books();
@@ -111,7 +111,8 @@ absl::Status Guard::CloseHole() {
         .from = std::max(state_.watched_at, state_.archive.at),
         .to = env_.clock.Wall(),
         .why = fmt::format("compacted at {} before it was archived", full.object.compact_revision)};
-    state_.archive.revision = std::max(state_.archive.revision, full.object.compact_revision);
+    state_.archive.revision = std::max(
+        state_.archive.revision, skip ? full.object.last_revision : full.object.compact_revision);
     state_.archive.digest.reset();
     state_.archive.at = env_.clock.Wall();
     archive_rows_.Clear();
@@ -136,8 +137,11 @@ std::string Guard::NewPath(const std::string& name) {
 absl::Status Guard::Segment(catalog::Object object, const std::string& path) {
   const uint64_t events = object.events;
   ASSIGN_OR_RETURN(const std::shared_ptr<Books> books, BooksOf(object.name));
+  std::string name = object.name;
   RETURN_IF_ERROR(books->depot->Submit(std::move(object), path));
   const std::lock_guard lock(mutex_);
+  SettleCoverageLocked();
+  if (books == books_) coverage_.Submitted(std::move(name));
   events_ += events;
   return absl::OkStatus();
 }
@@ -148,11 +152,16 @@ void Guard::Waits(const absl::Status& why) {
                                   base::Message(why)));
 }
 
-void Guard::Seen(int64_t revision, const capture::RowDigest& digest) {
+void Guard::Seen(const capture::WholeRevision& whole, uint64_t member_id) {
+  const int64_t revision = whole.view.revision;
   const std::lock_guard lock(mutex_);
   if (!ArchivesLivingLocked()) return;
-  archive_rows_.Append(revision, digest);
+  if (std::exchange(archive_member_, member_id) != member_id) archive_rows_.Clear();
+  archive_rows_.Append(revision, whole.digest);
   state_.mark.revision = std::max(state_.mark.revision, revision);
+  if (state_.last_full.has_value()) {
+    triggers_.OnRevision(*state_.last_full, revision, whole.keys_added);
+  }
 }
 
 void Guard::Watched(int64_t revision, base::Duration at) {

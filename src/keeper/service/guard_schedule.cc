@@ -6,6 +6,8 @@
 
 #include "base/log.h"
 #include "base/status.h"
+#include "capture/quorum.h"
+#include "catalog/breaks.h"
 #include "catalog/schedule.h"
 #include "service/guard.h"
 #include "service/guard_names.h"
@@ -22,6 +24,9 @@ constexpr base::Duration kHeadEvery = std::chrono::minutes(1);
 // the clock as it is now.
 constexpr base::Duration kSecondHeadAfter = std::chrono::seconds(15);
 constexpr base::Duration kStopPatience = std::chrono::seconds(10);
+// AuthStatus costs the cluster a raft entry.
+constexpr base::Duration kLookAtClusterEvery = std::chrono::seconds(10);
+constexpr base::Duration kAuthTimeout = std::chrono::seconds(2);
 constexpr base::Duration kTick = std::chrono::milliseconds(200);
 
 }  // namespace
@@ -105,6 +110,7 @@ void Guard::RunSchedule() {
   Requests requests(env_.files, PathOf(kRequestsName));
   base::Duration full_not_before{0};
   base::Duration bundle_due{0};
+  base::Duration look_due{0};
   while (!Pause(kTick)) {
     const base::Duration now = env_.clock.Monotonic();
     const std::vector<Requests::Asked> asked = requests.Open();
@@ -120,6 +126,11 @@ void Guard::RunSchedule() {
       bundle_due = now + (taken.ok() ? cluster_config_.bundle.every : kRetryAfterFailure);
     }
     DropEmptyBooks();
+    if (now >= look_due && !wants(Wanted::kFull) && !FullIsDue()) {
+      // A cluster that does not answer is reported by the archive and by the verdict.
+      if (CheckHistory().ok() && cluster_config_.policy.archive()) LookAtAuth();
+      look_due = env_.clock.Monotonic() + kLookAtClusterEvery;
+    }
     if (wants(Wanted::kFull) || (FullIsDue() && now >= full_not_before)) {
       const auto backup = Backup({});
       requests.Answer(asked, backup);
@@ -127,7 +138,7 @@ void Guard::RunSchedule() {
         LOG_INFO("a full was taken", {"cluster", cluster_config_.name},
                  {"revision", backup->object.last_revision},
                  {"bytes", backup->object.stored_bytes});
-        SetError("");
+        SetError(backup->member.quorum.ok() ? "" : "the cluster has no quorum");
       } else {
         SetError(fmt::format("no full can be taken: {}", base::Message(backup.status())));
         full_not_before = env_.clock.Monotonic() + kRetryAfterFailure;
@@ -141,7 +152,24 @@ bool Guard::FullIsDue() {
   std::optional<catalog::Time> last;
   if (state_.last_full.has_value()) last = state_.last_full->first_seen.from;
   const catalog::Time wall = env_.clock.Wall();
-  return full_wanted_ || catalog::NextDue(wall, last, cluster_config_.policy.full_every) <= wall;
+  if (!triggers_.why().empty()) return true;
+  if (catalog::NextDue(wall, last, cluster_config_.policy.full_every) <= wall) return true;
+  // What only a survivor has is saved at once, and its snapshot replaced when the quorum is back.
+  if (state_.mark.quorum) return catalog::TakenWithoutQuorum(*state_.last_full);
+  return state_.mark.revision > std::max(state_.last_full->last_revision, state_.archive.revision);
+}
+
+// Users and roles are not in the archive: only a snapshot records a change of them.
+void Guard::LookAtAuth() {
+  const auto version = cluster_->AuthVersion(kAuthTimeout);
+  const std::lock_guard lock(mutex_);
+  if (version.ok()) {
+    auth_unwatched_ = false;
+    if (*version != state_.auth_version) triggers_.Want("users or roles changed");
+  } else if (!capture::IsUnreachable(version.status()) && !std::exchange(auth_unwatched_, true)) {
+    LOG_WARN("changes of users and roles are backed up by scheduled snapshots only",
+             {"cluster", cluster_config_.name}, {"error", version.status()});
+  }
 }
 
 void Guard::DropEmptyBooks() {

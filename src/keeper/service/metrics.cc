@@ -7,15 +7,23 @@ namespace {
 
 double InSeconds(base::Duration d) { return std::chrono::duration<double>(d).count(); }
 
-void ExportGuard(Guard& guard, base::Metrics& metrics) {
-  const GuardState state = guard.state();
+void ExportCluster(const GuardState& state, const Verdict& verdict, base::Metrics& metrics) {
   const base::MetricLabels labels = {{"cluster", state.cluster}};
   const auto set = [&](const char* name, const char* help, double value) {
     metrics.Gauge(name, help, labels).Set(value);
   };
-  // What would be lost now: since the archive's last moment, or since the last full.
-  set("engram_keeper_rpo_seconds", "Age of the newest moment that can be restored.",
-      state.uncovered_for.has_value() ? InSeconds(*state.uncovered_for) : -1);
+  set("engram_keeper_protected", "1 while the cluster is protected; `status` names the risks.",
+      verdict.Protected() ? 1 : 0);
+  set("engram_keeper_quorum", "1 while the cluster serves a linearizable read.",
+      verdict.quorum ? 1 : 0);
+  set("engram_keeper_rpo_seconds", "Age of the newest time that a store can restore; -1: none.",
+      verdict.rpo.has_value() ? InSeconds(*verdict.rpo) : -1);
+  if (verdict.drill.has_value()) {
+    set("engram_keeper_drill_success", "1 when the last drill passed.",
+        verdict.drill->passed ? 1 : 0);
+    set("engram_keeper_drill_rto_seconds", "How long the last drill took.",
+        InSeconds(verdict.drill->took));
+  }
   set("engram_keeper_clock_ahead_seconds",
       "By how much this machine's clock was set ahead and nothing confirmed it; negative: back.",
       InSeconds(state.clock.ahead));
@@ -35,7 +43,9 @@ void ExportGuard(Guard& guard, base::Metrics& metrics) {
       static_cast<double>(state.events));
   set("engram_keeper_holes_total", "Holes found by this process.",
       static_cast<double>(state.holes));
-  set("engram_keeper_suspect", "1 when the last full is suspect.", state.suspect.empty() ? 0 : 1);
+  set("engram_keeper_suspect",
+      "1 from a break in history or a suspect snapshot until it is accepted.",
+      verdict.suspect ? 1 : 0);
   set("engram_keeper_spool_bytes", "Bytes that wait for a store.",
       static_cast<double>(state.spool_bytes));
   set("engram_keeper_source_paused", "1 while a full waits for its member, which suffers.",
@@ -73,9 +83,12 @@ void ExportGuard(Guard& guard, base::Metrics& metrics) {
 
 }  // namespace
 
-void ExportMetrics(const std::vector<std::unique_ptr<Guard>>& guards, base::Metrics& metrics) {
-  metrics.OnScrape([&guards, &metrics] {
-    for (const auto& guard : guards) ExportGuard(*guard, metrics);
+void ExportMetrics(const std::vector<std::unique_ptr<Monitor>>& monitors, base::Metrics& metrics) {
+  metrics.OnScrape([&monitors, &metrics] {
+    for (const auto& monitor : monitors) {
+      const Monitor::Report report = monitor->report();
+      ExportCluster(report.state, report.verdict, metrics);
+    }
   });
 }
 

@@ -29,6 +29,26 @@ std::optional<capture::RowDigest> ParseDigestHex(const std::string& hex) {
   return digest;
 }
 
+// None where the member is missing, as in files of earlier releases.
+std::optional<catalog::Break> ParseBreak(const json& value) {
+  if (!value.is_object() || !value.value("why", json()).is_string()) return std::nullopt;
+  catalog::Break parsed{.why = value["why"]};
+  for (const json& name : value.value("earlier", json::array())) {
+    if (!name.is_string()) continue;
+    if (const auto timeline = catalog::Timeline::Parse(name)) parsed.earlier.push_back(*timeline);
+  }
+  return parsed;
+}
+
+json BreakJson(const std::optional<catalog::Break>& history_break) {
+  if (!history_break.has_value()) return nullptr;
+  json earlier = json::array();
+  for (const catalog::Timeline& timeline : history_break->earlier) {
+    earlier.push_back(timeline.Name());
+  }
+  return {{"why", history_break->why}, {"earlier", earlier}};
+}
+
 }  // namespace
 
 std::string StatePath(const std::string& state_dir, const std::string& cluster) {
@@ -91,6 +111,8 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
                    .ahead = nanoseconds("ahead"),
                    .set_at = nanoseconds("set_at")};
   }
+  if (has("auth_version", &json::is_string)) state.auth_version = parsed["auth_version"];
+  state.history_break = ParseBreak(parsed.value("break", json()));
   const std::string line = parsed["last_full"];
   if (line.empty()) return state;
   const auto place = ledger::Place::OfName(parsed["last_full_name"].get<std::string>());
@@ -119,6 +141,8 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
       {"previous_sha256", state.archive.previous_sha256},
       {"last_full", full},
       {"last_full_name", state.last_full.has_value() ? state.last_full->name : std::string()},
+      {"auth_version", state.auth_version},
+      {"break", BreakJson(state.history_break)},
       {"retention",
        {{"at", state.retention.at.count()},
         {"objects", state.retention.objects},

@@ -10,6 +10,7 @@
 #include "base/files.h"
 #include "capture/archiver.h"
 #include "capture/timeline.h"
+#include "catalog/breaks.h"
 #include "catalog/inventory.h"
 #include "service/clock_watch.h"
 
@@ -30,6 +31,8 @@ struct StateFile {
   catalog::Time watched_at{0};
   // The last full, whole facts; nothing before the first one.
   std::optional<catalog::Object> last_full;
+  std::string auth_version;  // capture::Cluster::AuthVersion before `last_full`; empty: unknown
+  std::optional<catalog::Break> history_break;  // until the timeline's first snapshot is taken
   RetentionRun retention;
   ClockState clock;  // as the daemon saw it last
 };

@@ -1,10 +1,16 @@
 // backup: one full, now.
+#include "backup.h"
+
 #include <fmt/format.h>
 
 #include "base/status.h"
 #include "base/time_text.h"
+#include "catalog/breaks.h"
+#include "catalog/coverage.h"
 #include "commands.h"
+#include "point.h"
 #include "service/guard.h"
+#include "text/escape.h"
 
 namespace keeper {
 namespace {
@@ -49,6 +55,7 @@ nlohmann::json ResultJson(const service::BackupResult& result) {
           {"stored_bytes", o.stored_bytes},
           {"keys", o.key_count},
           {"proven", o.Proven()},
+          {"without_quorum", catalog::TakenWithoutQuorum(o)},
           {"suspect", o.suspect},
           {"proofs", proofs}};
 }
@@ -56,11 +63,15 @@ nlohmann::json ResultJson(const service::BackupResult& result) {
 std::string ResultText(const service::BackupResult& result) {
   const catalog::Object& o = result.object;
   const double seconds = std::max(1e-3, std::chrono::duration<double>(result.received_in).count());
-  std::string out = fmt::format(
-      "snapshot   {} from {} ({})  rev {}  {:.1f} s  {}/s{}\n", SizeText(o.plain_bytes),
-      result.member.endpoint, result.member.Leads() ? "leader" : "follower", o.last_revision,
-      seconds, SizeText(static_cast<uint64_t>(static_cast<double>(o.plain_bytes) / seconds)),
-      result.yielded ? ", yielding to writers (`snapshot_bandwidth`)" : "");
+  std::string out =
+      fmt::format("snapshot   {} from {} ({})  rev {}  {:.1f} s  {}/s{}\n", SizeText(o.plain_bytes),
+                  result.member.endpoint,
+                  catalog::TakenWithoutQuorum(o) ? "NO QUORUM"
+                  : result.member.Leads()        ? "leader"
+                                                 : "follower",
+                  o.last_revision, seconds,
+                  SizeText(static_cast<uint64_t>(static_cast<double>(o.plain_bytes) / seconds)),
+                  result.yielded ? ", yielding to writers (`snapshot_bandwidth`)" : "");
   out += fmt::format("check      tree ok · {} keys · {} prefixes\n", CountText(o.key_count),
                      o.prefix_counts.size());
   std::string proofs;
@@ -68,11 +79,60 @@ std::string ResultText(const service::BackupResult& result) {
     proofs += (proofs.empty() ? "" : "; ") + ProofText(proof);
   }
   out += fmt::format("point      {}  {}: {}\n", o.name,
-                     !o.suspect.empty() ? "SUSPECT: " + o.suspect
+                     !o.suspect.empty() ? "SUSPECT: " + text::Escape(o.suspect)
                      : o.Proven()       ? "proven"
                                         : "not proven yet",
                      proofs);
   return out;
+}
+
+struct TakenSnapshot {
+  service::BackupResult result;
+  absl::Status stored;  // why not every store has it; its copy waits in the spool then
+};
+
+absl::StatusOr<TakenSnapshot> TakeAndStore(const Session& session, service::Guard& guard,
+                                           base::Duration timeout) {
+  ASSIGN_OR_RETURN(std::optional<service::BackupResult> by_daemon, guard.OwnOrAskFull(timeout));
+  if (by_daemon.has_value()) {
+    const absl::Status listed = WaitListed(session, by_daemon->object.name, timeout);
+    return TakenSnapshot{*std::move(by_daemon), listed};
+  }
+  RETURN_IF_ERROR(guard.Attach());
+  Progress progress(session, "snapshot");
+  ASSIGN_OR_RETURN(service::BackupResult result,
+                   guard.Backup([&](uint64_t received, uint64_t remaining) {
+                     progress.At(received, received + remaining);
+                   }));
+  const absl::Status stored = guard.WaitStored(result.object.name, timeout);
+  return TakenSnapshot{std::move(result), stored};
+}
+
+// Whether another machine would find the snapshot in each store alone. Where an alarm stands there,
+// the snapshot becomes suspect and `last_good` is set.
+absl::Status CheckRestorable(const Session& session, catalog::Object* snapshot,
+                             std::optional<catalog::GoodPoint>* last_good) {
+  ASSIGN_OR_RETURN(const service::ReaderKeys keys,
+                   service::LoadReaderKeys(session.env, session.config));
+  for (const service::OpenedStore& store :
+       service::OpenStores(session.env, session.config, *session.cluster)) {
+    RETURN_IF_ERROR(base::Annotate(store.status, "store " + store.name));
+    ASSIGN_OR_RETURN(const ledger::Catalog known,
+                     ledger::LoadCatalog(session.env.clock, {{store.name, store.store}},
+                                         session.cluster->name, {.trusted = keys.trusted}));
+    const catalog::Object* listed = FindObject(known.inventory, snapshot->name);
+    if (listed == nullptr || !catalog::Usable(*listed)) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss,
+                              "{} was written to store {}, but cannot be restored from it: run "
+                              "`engram-keeper verify`",
+                              snapshot->name, store.name);
+    }
+    const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.inventory);
+    if (!alarm.has_value()) continue;
+    if (snapshot->suspect.empty()) snapshot->suspect = catalog::WhySuspect(alarm, *listed);
+    if (!last_good->has_value()) *last_good = alarm->last_good;
+  }
+  return absl::OkStatus();
 }
 
 int RunBackup(const Invocation& invocation) {
@@ -83,41 +143,54 @@ int RunBackup(const Invocation& invocation) {
   if (!service::StepBack()) Warn("the process cannot be made to step back");
   auto guard = service::Guard::Create(session.env, session.config, *session.cluster);
   if (!guard.ok()) return Fail(kKey, base::Message(guard.status()));
-  const base::Duration timeout = invocation.flags->Duration("timeout");
-  auto asked = (*guard)->OwnOrAskFull(timeout);
-  if (!asked.ok()) return Fail(asked.status());
-  const bool by_daemon = asked->has_value();
-  absl::StatusOr<service::BackupResult> result;
-  if (by_daemon) {
-    result = **std::move(asked);
-  } else {
-    const absl::Status attached = (*guard)->Attach();
-    if (!attached.ok()) return Fail(attached);
-    Progress progress(session, "snapshot");
-    result = (*guard)->Backup([&](uint64_t received, uint64_t remaining) {
-      progress.At(received, received + remaining);
-    });
+  auto taken = TakeAndStore(session, **guard, invocation.flags->Duration("timeout"));
+  if (!taken.ok()) return Fail(taken.status());
+  catalog::Object& snapshot = taken->result.object;
+  const auto print = [&] {
+    return Print(session, ResultJson(taken->result), [&] { return ResultText(taken->result); });
+  };
+  if (!taken->stored.ok()) {
+    print();
+    return Fail(kUnreachable, base::Message(taken->stored));
   }
-  if (!result.ok()) return Fail(result.status());
-  const absl::Status stored = by_daemon ? WaitListed(session, result->object.name, timeout)
-                                        : (*guard)->WaitStored(result->object.name, timeout);
-  const int printed = Print(session, ResultJson(*result), [&] { return ResultText(*result); });
-  if (!stored.ok()) {
-    // The copy waits in the spool; the exit status says that not every store has the point.
-    return Fail(kUnreachable, base::Message(stored));
-  }
+
+  std::optional<catalog::GoodPoint> last_good;
+  const absl::Status restorable = CheckRestorable(session, &snapshot, &last_good);
+  const int printed = print();
+  if (!restorable.ok()) return Fail(restorable);
   if (session.output == Output::kTable) {
     std::string stores;
     for (const std::string& name : session.cluster->stores) {
       stores += fmt::format("{}{} {} ok", stores.empty() ? "" : "   ", name,
-                            SizeText(result->object.stored_bytes));
+                            SizeText(snapshot.stored_bytes));
     }
     Emit(fmt::format("stored     {}\n", stores));
   }
-  return result->object.suspect.empty() ? printed : kUnproven;
+  if (catalog::TakenWithoutQuorum(snapshot)) {
+    Warn(fmt::format("the cluster has no quorum: this snapshot of {} may lack acknowledged writes",
+                     taken->result.member.endpoint));
+  }
+  if (snapshot.suspect.empty()) return printed;
+  return Fail(kUnproven,
+              fmt::format("the snapshot is stored, but suspect; if the change was intended, run "
+                          "`engram-keeper accept {}`{}",
+                          session.cluster->name,
+                          last_good.has_value() ? ". The last good point:\n  " +
+                                                      RestoreCommandFor(session, *last_good)
+                                                : ""));
 }
 
 }  // namespace
+
+absl::StatusOr<catalog::Object> TakeBackup(const Session& session, base::Duration timeout) {
+  ASSIGN_OR_RETURN(const auto guard,
+                   service::Guard::Create(session.env, session.config, *session.cluster));
+  ASSIGN_OR_RETURN(TakenSnapshot taken, TakeAndStore(session, *guard, timeout));
+  RETURN_IF_ERROR(taken.stored);
+  std::optional<catalog::GoodPoint> last_good;
+  RETURN_IF_ERROR(CheckRestorable(session, &taken.result.object, &last_good));
+  return std::move(taken.result.object);
+}
 
 Command BackupCommand() {
   return {.name = "backup",

@@ -1,4 +1,4 @@
-// list, describe, windows, status: what there is, from the logs alone.
+// list, describe, windows: what there is, from the logs alone.
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
@@ -6,7 +6,7 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
-#include "catalog/schedule.h"
+#include "catalog/breaks.h"
 #include "catalog/windows.h"
 #include "commands.h"
 
@@ -23,10 +23,17 @@ constexpr FlagSpec kListFlags[] = {
     kTrustAnySigner,
 };
 
+// An object as it is shown: a snapshot that follows a suspect one is suspect too.
+catalog::Object AsShown(const std::optional<catalog::Alarm>& alarm, catalog::Object object) {
+  object.suspect = catalog::WhySuspect(alarm, object);
+  return object;
+}
+
 std::string StateOf(const catalog::Object& o) {
   if (o.pruned) return "pruned";
   if (!o.Available()) return "MISSING";
   if (!o.suspect.empty()) return "SUSPECT";
+  if (catalog::TakenWithoutQuorum(o)) return "NO QUORUM";
   if (o.kind == catalog::Kind::kFull) return o.Proven() ? "proven" : "not proven";
   return "stored";
 }
@@ -94,6 +101,7 @@ nlohmann::json ObjectJson(const catalog::Object& o) {
           {"proven", o.Proven()},
           {"encryptions", o.encryptions},
           {"strain", o.strain},
+          {"without_quorum", catalog::TakenWithoutQuorum(o)},
           {"suspect", o.suspect},
           {"pinned", o.pinned},
           {"pruned", o.pruned},
@@ -110,9 +118,12 @@ int RunList(const Invocation& invocation) {
   nlohmann::json json = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows = {
       {"TAKEN", "KIND", "REVISIONS", "SIZE", "STORED", "STORES", "STATE", "NAME"}};
-  for (const catalog::Object& o : known.catalog.inventory.objects) {
-    const bool part = o.kind == catalog::Kind::kSegment || o.kind == catalog::Kind::kRollUp;
-    if (!all && (o.pruned || part)) continue;
+  const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.catalog.inventory);
+  for (const catalog::Object& object : known.catalog.inventory.objects) {
+    const bool part =
+        object.kind == catalog::Kind::kSegment || object.kind == catalog::Kind::kRollUp;
+    if (!all && (object.pruned || part)) continue;
+    const catalog::Object o = AsShown(alarm, object);
     json.push_back(ObjectJson(o));
     rows.push_back({MomentText(o.last_seen.to), catalog::KindName(o.kind),
                     fmt::format("{}–{}", o.first_revision, o.last_revision),
@@ -132,7 +143,8 @@ int RunDescribe(const Invocation& invocation) {
     return Fail(kUsage, fmt::format("{}: no such point; `list --all` shows all", session.words[0]));
   }
   if (session.output == Output::kTable) session.output = Output::kYaml;
-  return Print(session, ObjectJson(*object), {});
+  return Print(session, ObjectJson(AsShown(catalog::FindAlarm(known.catalog.inventory), *object)),
+               {});
 }
 
 int RunWindows(const Invocation& invocation) {
@@ -185,160 +197,6 @@ int RunWindows(const Invocation& invocation) {
   return Print(session, json, [&] { return Table(rows); });
 }
 
-struct ClusterStatus {
-  base::Duration rpo{0};
-  bool has_rpo = false;  // not where nothing is restorable, nor where our clock makes no sense
-  bool restorable = false;
-  const catalog::Object* newest_proven = nullptr;
-  size_t holes = 0;
-  base::Duration window{0};
-  std::vector<std::string> risks;
-};
-
-// The newest moment that a record tells may be ahead of our clock by so much.
-constexpr base::Duration kSkewMax = std::chrono::minutes(1);
-
-ClusterStatus Judge(const config::Cluster& cluster, const Known& known,
-                    const service::ClockState& clock, base::Duration now) {
-  ClusterStatus status;
-  base::Duration clock_behind{0};
-  const catalog::Inventory& inventory = known.catalog.inventory;
-  for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
-    status.holes += timeline.holes.size();
-    if (!timeline.living) continue;
-    for (const catalog::Window& w : timeline.windows) {
-      status.restorable = true;
-      status.has_rpo = w.to <= now + kSkewMax;
-      status.rpo = std::max(base::Duration(0), now - w.to);
-      status.window = w.to - w.from;
-      if (!status.has_rpo) clock_behind = w.to - now;
-    }
-  }
-  if (clock_behind > base::Duration(0)) {
-    status.risks.push_back(
-        fmt::format("the newest record is {} ahead of this machine's clock, which was set back or "
-                    "is wrong: how old it is cannot be told",
-                    SpanText(clock_behind)));
-  }
-  if (std::string text = service::ClockText(clock, cluster.retention); !text.empty()) {
-    status.risks.push_back(std::move(text));
-  }
-  size_t behind = 0;
-  const catalog::Object* last_full = nullptr;
-  for (const catalog::Object& o : inventory.objects) {
-    if (o.pruned) continue;
-    if (o.kind == catalog::Kind::kFull) last_full = &o;
-    if (o.kind == catalog::Kind::kFull && o.Proven() && o.Available()) status.newest_proven = &o;
-    if (o.kind == catalog::Kind::kRollUp) continue;  // what matters is where its parts are
-    for (const std::string& store : cluster.stores) behind += !o.stores.contains(store);
-  }
-  if (behind > 0) status.risks.push_back(fmt::format("{} copies missing in a store", behind));
-  if (last_full != nullptr && !last_full->suspect.empty()) {
-    status.risks.push_back("the last full is suspect: " + last_full->suspect);
-  }
-  if (!known.catalog.findings.empty()) {
-    status.risks.push_back(fmt::format("{} findings in the logs", known.catalog.findings.size()));
-  }
-  if (!known.catalog.unreadable.empty()) status.risks.push_back("a store cannot be read");
-  const base::Duration limit =
-      3 * (cluster.policy.archive()
-               ? std::max(cluster.policy.segment_every, base::Duration(std::chrono::minutes(1)))
-               : cluster.policy.full_every);
-  if (!status.restorable) {
-    status.risks.push_back("nothing can be restored yet: run `engram-keeper backup`");
-  } else if (status.has_rpo && status.rpo > limit) {
-    status.risks.push_back("the newest restorable moment is old: is the daemon running?");
-  }
-  return status;
-}
-
-std::string RetentionText(const config::Retention& policy, const service::RetentionRun& last,
-                          base::Duration now) {
-  if (policy.every == base::Duration(0)) return "by hand";
-  if (!last.stopped.empty()) return "STOPPED: " + last.stopped;
-  if (last.at == catalog::Time(0)) return "not yet";
-  const base::Duration left = catalog::NextDue(now, last.at, policy.every) - now;
-  return fmt::format("{} ago, next {}", SpanText(std::max(base::Duration(0), now - last.at)),
-                     left <= base::Duration(0) ? "now" : "in " + SpanText(left));
-}
-
-nlohmann::json RetentionJson(const config::Retention& policy, const service::RetentionRun& last) {
-  nlohmann::json out = {{"every_seconds", std::chrono::duration<double>(policy.every).count()},
-                        {"deleted_objects", last.objects},
-                        {"deleted_bytes", last.bytes},
-                        {"stopped", last.stopped}};
-  if (last.at == catalog::Time(0)) return out;
-  out["last"] = base::Rfc3339(last.at);
-  if (policy.every > base::Duration(0)) out["next"] = base::Rfc3339(last.at + policy.every);
-  return out;
-}
-
-int RunStatus(const Invocation& invocation) {
-  Session session;
-  std::vector<const config::Cluster*> clusters;
-  const int opened = OpenForClusters(invocation, &session, &clusters);
-  if (opened != kOk) return opened;
-  nlohmann::json json = nlohmann::json::array();
-  std::vector<std::vector<std::string>> rows = {
-      {"CLUSTER", "RPO NOW", "NEWEST PROVEN POINT", "WINDOW", "STORES", "RETENTION", "STATE"}};
-  int code = kOk;
-  for (const config::Cluster* one : clusters) {
-    const config::Cluster& cluster = *one;
-    session.cluster = one;
-    Known known;
-    const int loaded = LoadKnown(session, invocation.flags->Bool("trust-any-signer"), &known);
-    if (loaded != kOk) {
-      code = loaded;
-      rows.push_back({cluster.name, "?", "?", "?", "?", "?", "UNKNOWN: no store can be read"});
-      json.push_back({{"cluster", cluster.name}, {"state", "unknown"}});
-      continue;
-    }
-    const base::Duration now = session.env.clock.Wall();
-    const service::StateFile remembered = RememberedBy(session, cluster);
-    const service::RetentionRun& retention = remembered.retention;
-    const ClusterStatus status = Judge(cluster, known, remembered.clock, now);
-    std::string stores;
-    for (const service::OpenedStore& store : known.stores) {
-      const bool read =
-          store.store != nullptr &&
-          std::none_of(known.catalog.unreadable.begin(), known.catalog.unreadable.end(),
-                       [&](const auto& u) { return u.first == store.name; });
-      stores +=
-          fmt::format("{}{} {}", stores.empty() ? "" : "  ", store.name, read ? "ok" : "DOWN");
-    }
-    std::string state = "protected";
-    if (status.newest_proven == nullptr) {
-      state = fmt::format("UNPROVEN: run `engram-keeper backup {}` again", cluster.name);
-    }
-    if (!status.risks.empty())
-      state = "at risk: " + fmt::format("{}", fmt::join(status.risks, "; "));
-    const std::string proven =
-        status.newest_proven == nullptr
-            ? "none"
-            : fmt::format("{} rev {}", MomentText(status.newest_proven->last_seen.to),
-                          status.newest_proven->last_revision);
-    rows.push_back(
-        {cluster.name, status.has_rpo ? SpanText(status.rpo) : "-", proven,
-         fmt::format("{}, {}", SpanText(status.window),
-                     status.holes == 0 ? "no holes" : fmt::format("{} holes", status.holes)),
-         stores, RetentionText(cluster.retention, retention, now), state});
-    nlohmann::json entry = {
-        {"cluster", cluster.name},
-        {"holes", status.holes},
-        {"window_seconds", std::chrono::duration<double>(status.window).count()},
-        {"risks", status.risks},
-        {"protected", status.risks.empty() && status.newest_proven != nullptr}};
-    entry["retention"] = RetentionJson(cluster.retention, retention);
-    if (status.has_rpo) entry["rpo_seconds"] = std::chrono::duration<double>(status.rpo).count();
-    if (status.newest_proven != nullptr) {
-      entry["newest_proven_revision"] = status.newest_proven->last_revision;
-    }
-    json.push_back(std::move(entry));
-  }
-  Print(session, json, [&] { return Table(rows); });
-  return code;
-}
-
 }  // namespace
 
 Command ListCommand() {
@@ -361,13 +219,6 @@ Command WindowsCommand() {
           .summary = "Show which revisions and times can be restored, and the holes",
           .flags = kTrustFlags,
           .run = RunWindows};
-}
-Command StatusCommand() {
-  return {.name = "status",
-          .usage = "[cluster]",
-          .summary = "Show how well each cluster is protected",
-          .flags = kTrustFlags,
-          .run = RunStatus};
 }
 
 }  // namespace keeper

@@ -67,6 +67,7 @@ Command RootCommand() {
           ExportCommand(),
           KeepCommand(),
           AnnotateCommand(),
+          AcceptCommand(),
           PruneCommand(),
           KeysCommand(),
           {.name = "version", .usage = "", .summary = "Print the version", .run = RunVersion},

@@ -2,11 +2,18 @@
 import json
 import signal
 
-from rig import ALL, OK, UNSAFE, Load, Member, check_restored, compare, rig, scenario, wait_for
+from rig import ALL, OK, UNPROVEN, UNSAFE, Load, Member, check_restored, compare, rig, scenario, wait_for
 
 
 def timelines(keeper):
     return [t["timeline"] for t in keeper.windows()]
+
+
+def accept(keeper):
+    """A cluster that no restore of ours made is suspect until somebody says that it was meant."""
+    wait_for("the suspect snapshot", lambda: any(o["suspect"] for o in keeper.json("list")))
+    keeper.fails(UNPROVEN, "export")
+    keeper.ok("accept")
 
 
 def put_some(client, prefix, count):
@@ -42,6 +49,7 @@ def r70_a_cluster_restored_under_the_keeper_begins_a_timeline(kind):
         assert new_last > old_last
         wait_for("a new timeline", lambda: len(timelines(r.keeper)) == 2, seconds=60)
         r.keeper.archived(put_some(r.client, "newer", 5))
+        wait_for("its first snapshot", lambda: r.keeper.living()["windows"])
         state = r.client.state()
         old, new = r.keeper.windows()
         assert new["living"] and not old["living"], (old, new)
@@ -72,6 +80,7 @@ def a_cluster_replaced_under_the_keeper_begins_a_timeline(kind):
         last = put_some(r.member.client(), "third", 3)
         r.keeper.archived(last)
         state = r.member.client().state()
+        accept(r.keeper)
         folder, _ = r.keeper.restore("latest", "new", "--no-bump")
         compare(state[1], r.on(folder).client().state()[1], "the new cluster")
         old = r.keeper.windows()[0]
@@ -151,6 +160,7 @@ def a_cluster_made_anew_is_seen_although_the_state_directory_was_lost(kind):
         new = r.member.client().state()
         living = r.keeper.living()
         assert len(timelines(r.keeper)) == 2, f"two histories are told as one: {r.keeper.windows()}"
+        accept(r.keeper)
         folder, report = r.keeper.restore("latest", "new", "--no-bump")
         compare(new[1], r.on(folder).client().state()[1], "the cluster made anew")
         first = next(t["timeline"] for t in r.keeper.windows() if not t["living"])

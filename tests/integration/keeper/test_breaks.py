@@ -1,0 +1,132 @@
+"""A break in a cluster's history is an alarm until a person accepts it, unless the keeper's own restore made it."""
+import shlex
+import shutil
+
+import pytest
+from rig import OK, SEED, UNPROVEN, UNSAFE, compare, rig, wait_for
+
+
+@pytest.fixture(autouse=True)
+def print_seed():
+    print("seed", SEED)
+
+
+def fill(client, count):
+    return max(client.put(f"/registry/pods/{i}", "p") for i in range(count))
+
+
+def wipe(r):
+    r.member.wipe()
+    r.member.start()
+    r.client = r.member.client()
+
+
+def assert_alarm(r, keeper, good):
+    """Nothing says that all is well, and the command that `latest` prints restores `good`. Returns that directory."""
+    status = keeper.fails(UNPROVEN, "status", "--check", "-o", "json").json[0]
+    assert status["suspect"] and not status["protected"] and status["last_good"]["revision"] == good[0], status
+    assert "suspect" in keeper.fails(UNSAFE, "prune", "--yes").err
+    target = keeper.folder / "last good"
+    shutil.rmtree(target, ignore_errors=True)
+    refused = keeper.fails(UNPROVEN, "restore", "--to", "latest", "--data-dir", str(target))
+    assert not target.exists()
+    program, *words = shlex.split(refused.err.splitlines()[-1])
+    restored = keeper.plain(*words)
+    assert program == "engram-keeper" and restored.code == OK, restored
+    server = r.on(target)
+    compare(good[1], server.client().state()[1], "the last good point")
+    server.kill()
+    return target
+
+
+def test_a_wiped_member_is_suspect_until_accepted():
+    with rig("etcd", segment=0) as r:
+        fill(r.client, 200)
+        good = r.client.state()
+        r.keeper.ok("backup")
+        wipe(r)
+        r.client.put("/one", "1")
+        assert r.keeper.json("status")[0]["suspect"], "it shows before any snapshot"
+        assert "history broke" in r.keeper.fails(UNPROVEN, "backup", "-o", "json").json["suspect"]
+
+        # Neither further snapshots nor a fresh machine end it.
+        shutil.rmtree(r.keeper.state_dir)
+        r.client.put("/two", "2")
+        assert r.keeper.fails(UNPROVEN, "backup", "-o", "json").json["suspect"]
+        assert_alarm(r, r.keeper, good)
+
+        # Explicit points work, on either timeline.
+        assert "suspect" in r.keeper.ok("get", "/one", "--at", "2").err
+        assert len(r.keeper.ok("export", "--at", str(good[0])).out.splitlines()) == 200
+
+        assert len(r.keeper.json("accept")) == 1
+        r.keeper.ok("status", "--check")
+        r.keeper.ok("backup")
+        r.keeper.ok("prune")
+        assert len(r.keeper.ok("export").out.splitlines()) == 2
+        assert r.keeper.json("accept") == []
+
+
+@pytest.mark.parametrize("kind", ["engram", "etcd"])
+def test_our_restore_ends_the_alarm_and_a_rollback_of_it_raises_one(kind):
+    with rig(kind) as r:
+        r.keeper.start()
+        r.keeper.archived(fill(r.client, 30))
+        good = r.client.state()
+        wipe(r)
+        wait_for("the suspect snapshot", lambda: any(o["suspect"] for o in r.keeper.json("list")))
+        r.keeper.stop()
+        r.keeper.start()
+        wait_for("the alarm in the metrics", lambda: r.keeper.metric("suspect") == 1)
+        assert r.keeper.metric("protected") == 0
+        restored = assert_alarm(r, r.keeper, good)
+
+        shutil.copytree(restored, r.folder / "disk image")
+        r.replace(restored)
+        wait_for("protection", lambda: r.keeper.metric("protected") == 1)
+        r.keeper.archived(r.client.put("/new", "n"))
+        r.keeper.ok("status", "--check")
+        good = r.client.state()
+
+        r.replace(r.folder / "disk image")
+        wait_for("another suspect timeline", lambda: len({o["timeline"] for o in r.keeper.json("list") if o["suspect"]}) == 2)
+        assert_alarm(r, r.keeper, good)
+
+
+def test_the_daemon_raises_the_alarm_when_most_keys_are_deleted():
+    with rig("etcd") as r:
+        fill(r.client, 40)
+        good = r.client.state()
+        r.keeper.start()
+        r.client.delete("/registry/", "/registry0")
+        wait_for("the suspect snapshot", lambda: any(o["suspect"] for o in r.keeper.json("list")))
+        r.keeper.fails(UNPROVEN, "backup")
+        assert_alarm(r, r.keeper, good)
+        r.keeper.ok("accept")
+        wait_for("protection", lambda: r.keeper.metric("protected") == 1)
+
+
+def test_a_wiped_member_that_outgrew_the_backups_is_seen_by_a_fresh_machine():
+    with rig("etcd", segment=0) as r:
+        fill(r.client, 5)
+        r.keeper.ok("backup")
+        wipe(r)
+        shutil.rmtree(r.keeper.state_dir)
+        for i in range(20):
+            r.client.put(f"/registry/pods/{i}", "another")
+        r.keeper.fails(UNPROVEN, "backup")
+
+
+def test_two_keepers_agree_on_the_timeline_of_a_recovered_cluster():
+    with rig("etcd", segment=0) as r:
+        second = r.another_keeper("second", segment=0)
+        second.configure(stores=r.keeper.stores, sign=r.keeper.sign, recipients=r.keeper.recipients, identity=r.keeper.identity)
+        fill(r.client, 5)
+        r.keeper.ok("backup")
+        second.ok("backup")
+        r.replace(r.keeper.restore("latest", "recovered")[0])
+        for keeper in (r.keeper, second, r.keeper):
+            revision = r.client.put("/after", "x")
+            keeper.ok("backup")
+        assert len(second.windows()) == 2
+        assert second.json("get", "/after")["revision"] == revision
