@@ -42,8 +42,9 @@ class Identity {
   Recipient recipient_;
 };
 
-// An identity file: one identity a line; empty lines and lines that begin with # say nothing.
-// InvalidArgument names the line; also when there is no identity at all.
-absl::StatusOr<std::vector<Identity>> ParseIdentities(std::string_view text);
+// An identity file: one identity a line; empty lines and lines that begin with # say nothing, and
+// SSH and plugin keys are passed over. key_text.h says how it may be saved. InvalidArgument names
+// the line; also when there is no identity at all.
+absl::StatusOr<std::vector<Identity>> ParseIdentities(std::string_view file);
 
 }  // namespace vault

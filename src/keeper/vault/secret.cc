@@ -21,14 +21,16 @@ extern char** environ;
 namespace vault {
 namespace {
 
-constexpr uint32_t kGroupAndOthers = 077;
+// The group may read: Kubernetes mounts Secrets so for a pod's fsGroup.
+constexpr uint32_t kModeBitsRefused = 037;
 
 absl::StatusOr<std::string> FromFile(base::Files& files, const std::string& path) {
   ASSIGN_OR_RETURN(const base::FileInfo info, files.Stat(path));
-  if ((info.mode & kGroupAndOthers) != 0) {
-    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                            "{}: its mode {:04o} lets others at the secret; chmod 0600 it", path,
-                            info.mode);
+  if ((info.mode & kModeBitsRefused) != 0) {
+    return base::MakeStatus(
+        absl::StatusCode::kFailedPrecondition,
+        "{}: its mode {:04o} lets others at the secret; chmod 0600 it (0640 and 0440 do too)", path,
+        info.mode);
   }
   if (info.size_bytes > kSecretBytesMax) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,

@@ -2,7 +2,6 @@
 
 #include <sodium.h>
 
-#include <algorithm>
 #include <cstring>
 #include <optional>
 #include <span>
@@ -11,6 +10,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/status.h"
+#include "vault/key_text.h"
 
 namespace vault {
 namespace {
@@ -81,12 +81,12 @@ SigningKey SigningKey::Generate(base::Random& random) {
 }
 
 absl::StatusOr<SigningKey> SigningKey::Parse(std::string_view text) {
+  const Secret utf8 = AsUtf8(text);
+  text = utf8.view();
   std::optional<VerifyingKey> stated;
   std::optional<SigningKey> key;
   for (size_t number = 1; !text.empty(); ++number) {
-    std::string_view line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(text.size(), line.size() + 1));
-    if (line.ends_with('\r')) line.remove_suffix(1);
+    const std::string_view line = Unquoted(TakeLine(&text));
     if (line.empty() || line.starts_with('#')) continue;
     Point point;
     Key seed;

@@ -1,0 +1,22 @@
+// Files with keys and passwords as editors and shells save them. Pure functions, thread-safe.
+#pragma once
+
+#include <string_view>
+
+#include "vault/secret.h"
+
+namespace vault {
+
+// Whether the bytes begin with a UTF-16 byte order mark, as what PowerShell redirects does.
+bool IsUtf16(std::string_view bytes);
+// The text in UTF-8.
+Secret AsUtf8(std::string_view bytes);
+
+// Without white space, no-break spaces and byte order marks at its ends.
+std::string_view Trimmed(std::string_view text);
+// Without one pair of single or double quotes around it.
+std::string_view Unquoted(std::string_view text);
+// Removes the first line from `text` and returns it trimmed. Lines end with LF, CRLF or CR.
+std::string_view TakeLine(std::string_view* text);
+
+}  // namespace vault
