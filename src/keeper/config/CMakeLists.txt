@@ -1,1 +1,1 @@
-engram_library(config DEPS base yaml TEST_DEPS vault)
+engram_library(config DEPS base vault yaml)

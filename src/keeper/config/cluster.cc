@@ -4,6 +4,7 @@
 
 #include "base/status.h"
 #include "base/urls.h"
+#include "config/addresses.h"
 #include "config/sections.h"
 
 namespace config {
@@ -15,10 +16,26 @@ using std::chrono::seconds;
 
 constexpr Duration kTenYears = hours(24 * 366 * 10);
 
-// "https://HOST:PORT" of one scheme each.
-void ReadUrls(Fields* fields, std::string_view key, std::vector<std::string>* out) {
+// "https://HOST:PORT" of one scheme each, as a list or with commas. An entry without a scheme has
+// that of another entry, else `assumed`.
+void ReadUrls(Fields* fields, std::string_view key, std::string assumed,
+              std::vector<std::string>* out) {
   std::vector<std::pair<int, std::string>> texts;
-  if (fields->Texts(key, &texts) && texts.empty()) fields->Fault(key, "is an empty list");
+  bool read = false;
+  if (const yaml::Value* value = fields->Get(key); value != nullptr && value->is_scalar()) {
+    std::string joined;
+    read = fields->Text(key, &joined);
+    for (std::string& entry : SplitAtCommas(joined))
+      texts.emplace_back(value->line, std::move(entry));
+  } else {
+    read = fields->Texts(key, &texts);
+  }
+  if (read && texts.empty()) fields->Fault(key, "is an empty list");
+  for (const auto& [line, text] : texts) {
+    if (const size_t end = text.find("://"); end != std::string::npos)
+      assumed = text.substr(0, end);
+  }
+
   std::string scheme;
   for (const auto& [line, text] : texts) {
     const auto fault = [&, at = line](std::string_view what) {
@@ -29,7 +46,7 @@ void ReadUrls(Fields* fields, std::string_view key, std::vector<std::string>* ou
       fault("an endpoint holds a user; `user` is a setting of its own");
       continue;
     }
-    const absl::StatusOr<base::Url> url = base::ParseUrl(text);
+    const absl::StatusOr<base::Url> url = base::ParseUrl(WithScheme(text, assumed));
     if (!url.ok() || url->is_unix() || url->host.empty() || url->port.size() > 5 ||
         std::stoi(url->port) < 1 || std::stoi(url->port) > 65535) {
       fault(fmt::format("`{}` is no http://HOST:PORT or https://HOST:PORT", text));
@@ -37,6 +54,9 @@ void ReadUrls(Fields* fields, std::string_view key, std::vector<std::string>* ou
     }
     if (!scheme.empty() && scheme != url->scheme) {
       fault(fmt::format("`{}`: http and https are mixed; a cluster is spoken to in one way", text));
+    }
+    if (std::find(out->begin(), out->end(), url->Text()) != out->end()) {
+      fault(fmt::format("`{}` stands here twice", url->Text()));
     }
     scheme = url->scheme;
     out->push_back(url->Text());
@@ -47,8 +67,8 @@ void ReadEndpoints(Fields* fields, Cluster* cluster) {
   if (!fields->Has("endpoints")) {
     fields->Fault("endpoints", "is missing: a list such as [\"https://10.0.0.1:2379\"]");
   }
-  ReadUrls(fields, "endpoints", &cluster->endpoints);
-  ReadUrls(fields, "metrics_endpoints", &cluster->metrics_endpoints);
+  ReadUrls(fields, "endpoints", fields->Has("tls") ? "https" : "http", &cluster->endpoints);
+  ReadUrls(fields, "metrics_endpoints", "http", &cluster->metrics_endpoints);
   if (fields->Has("metrics_endpoints") &&
       cluster->metrics_endpoints.size() != cluster->endpoints.size()) {
     fields->Fault("metrics_endpoints",

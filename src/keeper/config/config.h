@@ -25,6 +25,8 @@ struct Secret {
 
 struct Store {
   enum class Type { kFile, kS3 };
+  // Credentials that come over the network, which is asked only where the file says so.
+  enum class Role { kNone, kWebIdentity, kContainer, kInstance };
   std::string name;
   Type type = Type::kFile;
   std::string path;  // kFile
@@ -33,14 +35,23 @@ struct Store {
   std::string bucket;
   std::string prefix;  // without slashes at its ends; may be empty
   std::string region;
-  Secret credentials;  // a text as stores/s3_credentials.h has it; not given: the usual variables
+  Secret credentials;       // a text as stores/s3_credentials.h has it; not given: `role`
+  Role role = Role::kNone;  // kNone: the variables and files of the AWS tools
+  std::string profile;      // of `credentials`, or of those files; may be empty
   // The right to delete, which the daemon's own credentials need not have. Empty: `credentials`.
   std::string prune_credentials_file;
-  std::string ca_file;  // empty: the system's
+  std::string ca_file;                 // empty: the system's
+  bool virtual_hosted = false;         // the bucket is part of the host name
+  std::string server_side_encryption;  // "AES256", "aws:kms", "aws:kms:dsse" or empty
+  std::string kms_key_id;
+  bool include_deleted = false;  // no key of the file: set by --include-deleted
   // Bytes a second in each direction; 0: no limit.
   uint64_t bandwidth = 0;
   friend bool operator==(const Store&, const Store&) = default;
 };
+
+// As `credentials_source` has it; empty for kNone.
+const char* RoleName(Store::Role role);
 
 struct Encryption {
   // age public keys, "age1...". Empty only where the file says `encryption: none`.

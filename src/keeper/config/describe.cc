@@ -76,8 +76,13 @@ void DescribeStore(const Store& store, Lines* lines) {
   lines->Text("prefix", store.prefix);
   lines->Text("region", store.region);
   lines->SecretOf("credentials", store.credentials);
+  lines->Text("credentials_source", RoleName(store.role));
+  lines->Text("profile", store.profile);
   lines->Text("prune_credentials_file", store.prune_credentials_file);
   lines->Text("ca_file", store.ca_file);
+  if (store.virtual_hosted) lines->Raw("addressing", "virtual-hosted");
+  lines->Text("server_side_encryption", store.server_side_encryption);
+  lines->Text("kms_key_id", store.kms_key_id);
   if (store.bandwidth > 0) lines->Raw("bandwidth", RateText(store.bandwidth));
 }
 

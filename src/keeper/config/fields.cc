@@ -173,6 +173,12 @@ bool Fields::Text(std::string_view key, std::string* out) {
   return true;
 }
 
+bool Fields::Word(std::string_view key, std::string* out) {
+  if (!Text(key, out)) return false;
+  *out = LowerCase(*out);
+  return true;
+}
+
 bool Fields::RequiredText(std::string_view key, std::string_view hint, std::string* out) {
   if (!Has(key)) {
     Fault(key, fmt::format("is missing: {}", hint));
@@ -195,11 +201,12 @@ bool Fields::Path(std::string_view key, std::string* out) {
 bool Fields::Flag(std::string_view key, bool* out) {
   std::string text;
   if (!Scalar(key, &text)) return false;
-  if (text != "true" && text != "false") {
+  const std::optional<bool> value = ParseBool(text);
+  if (!value) {
     Fault(key, fmt::format("expected true or false, found `{}`", text));
     return false;
   }
-  *out = text == "true";
+  *out = *value;
   return true;
 }
 
@@ -219,7 +226,7 @@ bool Fields::Number(std::string_view key, uint32_t max, uint32_t* out) {
 bool Fields::Time(std::string_view key, const DurationRange& range, Duration* out) {
   std::string text;
   if (!Scalar(key, &text)) return false;
-  if (!range.word_for_none.empty() && text == range.word_for_none) {
+  if (!range.word_for_none.empty() && LowerCase(text) == range.word_for_none) {
     *out = Duration(0);
     return true;
   }
@@ -267,8 +274,9 @@ bool Fields::Rate(std::string_view key, uint64_t* out) {
 bool Fields::Rate(std::string_view key, std::optional<uint64_t>* out) {
   std::string text;
   if (!Scalar(key, &text)) return false;
-  const std::optional<uint64_t> rate = text == "unlimited" ? 0 : ParseRate(text);
-  if (text != "auto" && text != "unlimited" && rate.value_or(0) == 0) {
+  const std::string word = LowerCase(text);
+  const std::optional<uint64_t> rate = word == "unlimited" ? 0 : ParseRate(text);
+  if (word != "auto" && word != "unlimited" && rate.value_or(0) == 0) {
     Fault(key,
           fmt::format("expected a rate such as 20MiB/s, `auto` or `unlimited`, found `{}`", text));
     return false;
@@ -283,7 +291,11 @@ bool Fields::Share(std::string_view key, double* out) {
   double share = 0;
   const auto [end, error] =
       std::from_chars(text.data(), text.data() + text.size(), share, std::chars_format::general);
-  if (error != std::errc() || end != text.data() + text.size() || !(share > 0 && share <= 1)) {
+  const std::string_view rest =
+      std::string_view(text).substr(static_cast<size_t>(end - text.data()));
+  const bool percent = rest == "%" || rest == " %";
+  if (percent) share /= 100;
+  if (error != std::errc() || !(rest.empty() || percent) || !(share > 0 && share <= 1)) {
     Fault(key, fmt::format("expected a share above 0 and up to 1, such as 0.5, found `{}`", text));
     return false;
   }

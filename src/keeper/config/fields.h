@@ -57,7 +57,9 @@ class Fields {
 
   // Each returns whether a right value stood there and was stored; a wrong one is a fault.
   bool Text(std::string_view key, std::string* out);
-  // The same, absence being a fault. `hint` is what could be given.
+  // The same in lower case: a word from a fixed set.
+  bool Word(std::string_view key, std::string* out);
+  // Text, absence being a fault. `hint` is what could be given.
   bool RequiredText(std::string_view key, std::string_view hint, std::string* out);
   bool Path(std::string_view key, std::string* out);  // absolute
   bool Flag(std::string_view key, bool* out);

@@ -8,6 +8,8 @@
 #include "base/urls.h"
 #include "config/keys.h"
 #include "config/sections.h"
+#include "config/units.h"
+#include "vault/key_text.h"
 
 namespace config {
 namespace {
@@ -48,7 +50,7 @@ void ReadEncryption(Fields* root, Encryption* encryption) {
     return;
   }
   if (value->is_scalar()) {
-    if (value->text != kNone) {
+    if (LowerCase(value->text) != kNone) {
       root->Fault("encryption", "expected recipients or the word none");
     } else {
       root->faults().Warn(root->LineOf("encryption"),
@@ -91,6 +93,11 @@ void ReadSigners(Fields* root, Config* config) {
 void ReadListen(Fields* root, Config* config) {
   config->listen = "127.0.0.1:9380";
   if (!root->Text("listen", &config->listen)) return;
+  // As in Go programs, no host means every interface. A bare port stays on this host.
+  if (config->listen.starts_with(':')) config->listen.insert(0, "0.0.0.0");
+  if (config->listen.find_first_not_of("0123456789") == std::string::npos) {
+    config->listen.insert(0, "127.0.0.1:");
+  }
   const absl::StatusOr<base::Url> url = base::ParseUrl("http://" + config->listen);
   if (!url.ok() || !base::IsBindable(*url) || url->port.size() > 5 ||
       std::stoi(url->port) > 65535) {
@@ -195,8 +202,10 @@ void ReadRoot(Fields* root, Config* config) {
   config->state_dir = "/var/lib/engram-keeper";
   root->Path("state_dir", &config->state_dir);
   ReadListen(root, config);
-  if (root->Text("log_level", &config->log_level) && config->log_level != "debug" &&
-      config->log_level != "info" && config->log_level != "warn" && config->log_level != "error") {
+  root->Word("log_level", &config->log_level);
+  if (config->log_level == "warning") config->log_level = "warn";
+  if (config->log_level != "debug" && config->log_level != "info" && config->log_level != "warn" &&
+      config->log_level != "error") {
     root->Fault("log_level",
                 fmt::format("`{}` is none of debug, info, warn, error", config->log_level));
   }
@@ -240,7 +249,7 @@ absl::StatusOr<Loaded> Load(base::Files& files, const std::string& path) {
                             info.is_directory ? "is a folder" : "is larger than 1 MiB");
   }
   ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files, path));
-  return Parse(text, path);
+  return Parse(vault::AsUtf8(text).view(), path);
 }
 
 const Store* Config::FindStore(const std::string& name) const {

@@ -164,7 +164,7 @@ TEST(Config, ListsEveryFaultByLine) {
   text = Replaced(text, "disk, type: file", "disk, type: disk");
   text = Replaced(text, "[disk, offsite]", "[disk, ofsite]");
   text = Replaced(text, "daily: 30", "daily: many");
-  text = Replaced(text, "every: 1d", "every: 1 day");
+  text = Replaced(text, "every: 1d", "every: 1 fortnight");
   const std::string faults = FaultOf(text);
   EXPECT_THAT(faults, AllOf(HasSubstr("k.yaml:2: listen:"), HasSubstr("k.yaml:4: stores[0].type"),
                             HasSubstr("k.yaml:17: clusters[0].stores: there is no store `ofsite`; "
@@ -195,12 +195,58 @@ TEST(Config, MetricsAreShownAtAnEndpointForEachEndpoint) {
   EXPECT_THAT(FaultWith("policy:", "pause_max: 1ms\n    policy:"), HasSubstr("pause_max"));
 }
 
+TEST(Config, ReadsOtherSpellingsAsTheSame) {
+  const std::string whole =
+      Whole() + "    hashkv_by_rpc: false\nlog_level: warn\nspool_max: 10GiB\n";
+  ASSERT_OK_AND_ASSIGN(const Loaded plain, Parse(whole, "k.yaml"));
+  const std::pair<const char*, const char*> spellings[] = {
+      {"window: 7d", "window: 7 days"},
+      {"10GiB", "10Gi"},
+      {"rpc: false", "rpc: False"},
+      {"rpc: false", "rpc: no\n    suspect_share: 50%"},
+      {"warn", "WARNING"},
+      {"critical", "Critical"},
+      {"type: s3", "type: S3"},
+      {"127.0.0.1:9380", "9380"},
+      {"prefix: prod", "prefix: /prod/"},
+      {"https://s3.example.org", "s3.example.org/"},
+      {"https://10.0.0.1:2379", "10.0.0.1:2379"},
+      {"https://10.0.0.1:2379", "HTTPS://10.0.0.1:2379/"},
+      {R"(["https://10.0.0.1:2379", "https://10.0.0.2:2379"])", "10.0.0.1:2379, 10.0.0.2:2379"},
+      {"state_dir", "\xef\xbb\xbfstate_dir"}};
+  for (const auto& [from, to] : spellings) {
+    ASSERT_OK_AND_ASSIGN(const Loaded loaded, Parse(Replaced(whole, from, to), "k.yaml"));
+    EXPECT_EQ(loaded.config, plain.config) << to;
+  }
+  ASSERT_OK_AND_ASSIGN(const Loaded open,
+                       Parse(Replaced(whole, "127.0.0.1:9380", "\":9380\""), "k.yaml"));
+  EXPECT_EQ(open.config.listen, "0.0.0.0:9380");
+  EXPECT_THAT(open.warnings, ElementsAre(HasSubstr("from other hosts")));
+}
+
+TEST(Config, ABucketHasARoleOnlyWhereOneIsNamed) {
+  constexpr const char* kFile = "credentials_file: /etc/engram-keeper/s3";
+  ASSERT_OK_AND_ASSIGN(Loaded loaded, Parse(Replaced(Whole(), kFile, "profile: p"), "k.yaml"));
+  EXPECT_EQ(loaded.config.stores[1].role, Store::Role::kNone);
+  ASSERT_OK_AND_ASSIGN(loaded,
+                       Parse(Replaced(Whole(), kFile,
+                                      "credentials_source: instance, addressing: virtual-hosted, "
+                                      "server_side_encryption: \"aws:kms\", kms_key_id: k"),
+                             "k.yaml"));
+  EXPECT_EQ(loaded.config.stores[1].role, Store::Role::kInstance);
+  EXPECT_TRUE(loaded.config.stores[1].virtual_hosted);
+  EXPECT_EQ(Parse(Describe(loaded.config), "k.yaml").value().config, loaded.config);
+  EXPECT_THAT(FaultWith(kFile, "credentials_source: auto"), HasSubstr("none of web-identity"));
+  EXPECT_THAT(FaultWith("prefix: prod", "credentials_source: instance"), HasSubstr("give one"));
+  EXPECT_THAT(FaultWith("prefix: prod", "kms_key_id: k"), HasSubstr("needs server_side"));
+}
+
 TEST(Config, RefusesWrongTypes) {
   EXPECT_THAT(FaultWith("critical", "[critical]"), HasSubstr("policy: expected a map"));
   EXPECT_THAT(FaultWith("[disk, offsite]", "disk"), HasSubstr("stores: expected a list"));
   EXPECT_THAT(FaultWith("127.0.0.1:9380", "{a: b}"), HasSubstr("listen: expected a single value"));
-  EXPECT_THAT(FaultWith("policy:", "hashkv_by_rpc: yes\n    policy:"),
-              HasSubstr("expected true or false, found `yes`"));
+  EXPECT_THAT(FaultWith("policy:", "hashkv_by_rpc: maybe\n    policy:"),
+              HasSubstr("expected true or false, found `maybe`"));
   EXPECT_THAT(FaultWith("hourly: 24", "hourly: -1"), HasSubstr("expected a number"));
   EXPECT_THAT(FaultWith("policy:", "suspect_share: 1.5\n    policy:"), HasSubstr("share above 0"));
   EXPECT_THAT(FaultWith("policy:", "suspect_share: nan\n    policy:"), HasSubstr("share above 0"));
@@ -279,7 +325,7 @@ TEST(Config, RefusesRelativePaths) {
 TEST(Config, RefusesEndpointsThatCannotBe) {
   EXPECT_THAT(FaultWith("https://10.0.0.2:2379", "http://10.0.0.2:2379"), HasSubstr("mixed"));
   for (const char* wrong :
-       {"10.0.0.2:2379", "https://10.0.0.2", "https://10.0.0.2:2379/v3", "unix:///x",
+       {"10.0.0.1:2379/", "https://10.0.0.2", "https://10.0.0.2:2379/v3", "unix:///x",
         "https://:2379", "https://10.0.0.2:0", "https://10.0.0.2:99999", "ftp://10.0.0.2:21",
         "https://10.0.0.1:2379"}) {
     EXPECT_THAT(FaultWith("https://10.0.0.2:2379", wrong), HasSubstr("endpoints")) << wrong;
@@ -294,7 +340,7 @@ TEST(Config, RefusesEndpointsThatCannotBe) {
 TEST(Config, RefusesStoresThatCannotBe) {
   EXPECT_THAT(FaultWith("name: offsite", "name: disk"), HasSubstr("taken by the one in line 4"));
   EXPECT_THAT(FaultWith("bucket: cp-backups", "bucket: CP"), HasSubstr("no bucket name"));
-  EXPECT_THAT(FaultWith("prefix: prod", "prefix: /prod/"), HasSubstr("single slashes"));
+  EXPECT_THAT(FaultWith("prefix: prod", "prefix: a//prod"), HasSubstr("single slashes"));
   EXPECT_THAT(FaultWith("prefix: prod", "path: /x"), HasSubstr("type s3 has no such key"));
   EXPECT_THAT(FaultWith("s3.example.org", "s3.example.org/b"), HasSubstr("has a path"));
   EXPECT_THAT(FaultWith("s3.example.org", "s3.example.org:http"), HasSubstr("wrong port"));

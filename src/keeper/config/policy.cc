@@ -38,7 +38,7 @@ Policy NamedOrFault(Fields* fields, std::string_view key, const std::string& nam
 void ReadRollUps(Fields* fields, std::vector<Duration>* out) {
   const yaml::Value* value = fields->Get("roll_ups");
   if (value == nullptr) return;
-  if (value->is_scalar() && value->text == "none") {
+  if (value->is_scalar() && LowerCase(value->text) == "none") {
     out->clear();
     return;
   }
@@ -117,11 +117,11 @@ Policy ReadPolicy(Fields* cluster) {
   const yaml::Value* value = cluster->Get("policy");
   std::string name = "production";
   if (value == nullptr || value->is_scalar()) {
-    cluster->Text("policy", &name);
+    cluster->Word("policy", &name);
     return NamedOrFault(cluster, "policy", name);
   }
   Fields fields(&cluster->faults(), value, cluster->PathOf("policy"), cluster->LineOf("policy"));
-  fields.Text("like", &name);
+  fields.Word("like", &name);
   Policy policy = NamedOrFault(&fields, "like", name);
   fields.Time("full_every", {.min = seconds(10), .max = hours(24 * 31)}, &policy.full_every);
   fields.Time("segment_every", {.min = milliseconds(100), .max = hours(1), .word_for_none = "none"},

@@ -2,11 +2,30 @@
 
 #include <algorithm>
 #include <charconv>
+#include <span>
 
+#include "config/addresses.h"
 #include "config/sections.h"
+#include "config/units.h"
 
 namespace config {
 namespace {
+
+constexpr std::string_view kS3Keys[] = {"endpoint",
+                                        "bucket",
+                                        "prefix",
+                                        "region",
+                                        "addressing",
+                                        "credentials_file",
+                                        "credentials_env",
+                                        "credentials_command",
+                                        "credentials_source",
+                                        "profile",
+                                        "prune_credentials_file",
+                                        "ca_file",
+                                        "server_side_encryption",
+                                        "kms_key_id"};
+constexpr std::string_view kFileKeys[] = {"path"};
 
 bool AllOf(std::string_view text, std::string_view others) {
   return std::all_of(text.begin(), text.end(), [&](char c) {
@@ -73,8 +92,45 @@ bool IsPrefix(std::string_view prefix) {
   }
 }
 
+void ReadCredentials(Fields* fields, Store* store) {
+  fields->SecretOf("credentials", &store->credentials);
+  fields->Text("profile", &store->profile);
+  fields->Path("prune_credentials_file", &store->prune_credentials_file);
+  std::string source;
+  if (!fields->Word("credentials_source", &source)) return;
+  std::replace(source.begin(), source.end(), '_', '-');
+  for (const Store::Role role :
+       {Store::Role::kWebIdentity, Store::Role::kContainer, Store::Role::kInstance}) {
+    if (source == RoleName(role)) store->role = role;
+  }
+  if (store->role == Store::Role::kNone) {
+    fields->Fault("credentials_source",
+                  fmt::format("`{}` is none of web-identity, container, instance; leave it out for "
+                              "the AWS variables and profiles",
+                              source));
+  } else if (store->credentials.given() || !store->profile.empty()) {
+    fields->Fault("credentials_source", "a role takes the place of other credentials: give one");
+  }
+}
+
+void ReadServerSideEncryption(Fields* fields, Store* store) {
+  std::string& method = store->server_side_encryption;
+  if (fields->Word("server_side_encryption", &method)) {
+    if (method == "aes256") {
+      method = "AES256";
+    } else if (method != "aws:kms" && method != "aws:kms:dsse") {
+      fields->Fault("server_side_encryption",
+                    fmt::format("`{}` is none of AES256, aws:kms, aws:kms:dsse", method));
+    }
+  }
+  if (fields->Text("kms_key_id", &store->kms_key_id) && !method.starts_with("aws:kms")) {
+    fields->Fault("kms_key_id", "needs server_side_encryption: aws:kms");
+  }
+}
+
 void ReadS3(Fields* fields, Store* store) {
   if (fields->RequiredText("endpoint", "https://HOST of the service", &store->endpoint)) {
+    store->endpoint = WithScheme(store->endpoint, "https");
     if (const std::string fault = EndpointFault(store->endpoint); !fault.empty()) {
       fields->Fault("endpoint", fault);
     } else if (store->endpoint.starts_with("http://")) {
@@ -87,21 +143,28 @@ void ReadS3(Fields* fields, Store* store) {
     fields->Fault("bucket", fmt::format("`{}` is no bucket name: 3 to 63 of a-z, 0-9, - and .",
                                         store->bucket));
   }
-  if (fields->Text("prefix", &store->prefix) && !IsPrefix(store->prefix)) {
+  fields->Text("prefix", &store->prefix);
+  store->prefix = WithoutOuterSlashes(store->prefix);
+  if (!store->prefix.empty() && !IsPrefix(store->prefix)) {
     fields->Fault("prefix", fmt::format("`{}`: write names with single slashes between them, such "
                                         "as backups/prod",
                                         store->prefix));
   }
   store->region = "us-east-1";
   fields->Text("region", &store->region);
-  fields->SecretOf("credentials", &store->credentials);
-  fields->Path("prune_credentials_file", &store->prune_credentials_file);
+  std::string addressing = "path";
+  fields->Word("addressing", &addressing);
+  store->virtual_hosted = addressing == "virtual-hosted" || addressing == "virtual";
+  if (!store->virtual_hosted && addressing != "path") {
+    fields->Fault("addressing", fmt::format("`{}` is neither path nor virtual-hosted", addressing));
+  }
+  ReadCredentials(fields, store);
+  ReadServerSideEncryption(fields, store);
   fields->Path("ca_file", &store->ca_file);
 }
 
 // Asks for the keys of the other kind of store, which explains them better than "unknown key".
-void RefuseKeys(Fields* fields, std::initializer_list<std::string_view> keys,
-                std::string_view type) {
+void RefuseKeys(Fields* fields, std::span<const std::string_view> keys, std::string_view type) {
   for (const std::string_view key : keys) {
     if (fields->Has(key))
       fields->Fault(key, fmt::format("a store of type {} has no such key", type));
@@ -109,6 +172,20 @@ void RefuseKeys(Fields* fields, std::initializer_list<std::string_view> keys,
 }
 
 }  // namespace
+
+const char* RoleName(Store::Role role) {
+  switch (role) {
+    case Store::Role::kWebIdentity:
+      return "web-identity";
+    case Store::Role::kContainer:
+      return "container";
+    case Store::Role::kInstance:
+      return "instance";
+    case Store::Role::kNone:
+      break;
+  }
+  return "";
+}
 
 bool IsName(std::string_view name) {
   return !name.empty() && name.size() <= 63 && name.front() != '.' && name.front() != '-' &&
@@ -124,27 +201,22 @@ Store ReadStore(Fields* fields) {
   fields->Rate("bandwidth", &store.bandwidth);
   std::string type;
   if (!fields->RequiredText("type", "file or s3", &type)) {
-    for (const char* key :
-         {"path", "endpoint", "bucket", "prefix", "region", "credentials_file", "credentials_env",
-          "credentials_command", "prune_credentials_file", "ca_file"}) {
-      fields->Get(key);
-    }
+    for (const std::string_view key : kS3Keys) fields->Get(key);
+    fields->Get("path");
     return store;
   }
+  type = LowerCase(type);
   if (type == "s3") {
     store.type = Store::Type::kS3;
     ReadS3(fields, &store);
-    RefuseKeys(fields, {"path"}, type);
+    RefuseKeys(fields, kFileKeys, type);
   } else {
     if (type != "file") fields->Fault("type", fmt::format("`{}` is neither file nor s3", type));
     if (!fields->Has("path") && type == "file") {
       fields->Fault("path", "is missing: the folder to write to");
     }
     fields->Path("path", &store.path);
-    RefuseKeys(fields,
-               {"endpoint", "bucket", "prefix", "region", "credentials_file", "credentials_env",
-                "credentials_command", "prune_credentials_file", "ca_file"},
-               type);
+    RefuseKeys(fields, kS3Keys, type);
   }
   return store;
 }

@@ -6,6 +6,8 @@
 #include <limits>
 #include <utility>
 
+#include "vault/key_text.h"
+
 namespace config {
 namespace {
 
@@ -14,14 +16,34 @@ struct Unit {
   uint64_t scale;
 };
 
-constexpr std::array<Unit, 8> kTimeUnits = {{{"w", 604'800'000'000'000},
-                                             {"d", 86'400'000'000'000},
+constexpr uint64_t kDay = 86'400'000'000'000;
+
+// What is written; more is read.
+constexpr std::array<Unit, 7> kTimeUnits = {{{"d", kDay},
                                              {"h", 3'600'000'000'000},
                                              {"m", 60'000'000'000},
                                              {"s", 1'000'000'000},
                                              {"ms", 1'000'000},
                                              {"us", 1'000},
                                              {"ns", 1}}};
+// Each may have an s at its end.
+constexpr std::array<Unit, 17> kTimeWords = {{{"y", 365 * kDay},
+                                              {"yr", 365 * kDay},
+                                              {"year", 365 * kDay},
+                                              {"mo", 30 * kDay},
+                                              {"month", 30 * kDay},
+                                              {"w", 7 * kDay},
+                                              {"wk", 7 * kDay},
+                                              {"week", 7 * kDay},
+                                              {"day", kDay},
+                                              {"hr", 3'600'000'000'000},
+                                              {"hour", 3'600'000'000'000},
+                                              {"min", 60'000'000'000},
+                                              {"minute", 60'000'000'000},
+                                              {"sec", 1'000'000'000},
+                                              {"second", 1'000'000'000},
+                                              {"msec", 1'000'000},
+                                              {"millisecond", 1'000'000}}};
 constexpr uint64_t kDurationMax = uint64_t{100} * 365 * 86'400 * 1'000'000'000;
 
 constexpr std::array<Unit, 5> kBinaryUnits = {{{"TiB", uint64_t{1} << 40},
@@ -29,9 +51,18 @@ constexpr std::array<Unit, 5> kBinaryUnits = {{{"TiB", uint64_t{1} << 40},
                                                {"MiB", uint64_t{1} << 20},
                                                {"KiB", uint64_t{1} << 10},
                                                {"B", 1}}};
-constexpr std::array<Unit, 4> kDecimalUnits = {
-    {{"TB", 1'000'000'000'000}, {"GB", 1'000'000'000}, {"MB", 1'000'000}, {"kB", 1'000}}};
+// What is read, in lower case and without its b.
+constexpr std::array<Unit, 9> kSizePrefixes = {{{"ti", uint64_t{1} << 40},
+                                                {"gi", uint64_t{1} << 30},
+                                                {"mi", uint64_t{1} << 20},
+                                                {"ki", uint64_t{1} << 10},
+                                                {"t", 1'000'000'000'000},
+                                                {"g", 1'000'000'000},
+                                                {"m", 1'000'000},
+                                                {"k", 1'000},
+                                                {"", 1}}};
 
+bool IsLetter(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 bool IsDigit(char c) { return c >= '0' && c <= '9'; }
 
 std::string_view TakeWhile(std::string_view* text, bool (*fits)(char)) {
@@ -68,8 +99,7 @@ std::optional<Number> TakeNumber(std::string_view* text) {
 
 std::optional<uint64_t> Scale(const Number& number, uint64_t scale) {
   if (number.whole > std::numeric_limits<int64_t>::max() / scale) return std::nullopt;
-  // scale < 2^50 and fraction < 10^6 < 2^20: the product may pass 2^64 only for the largest unit,
-  // hence the division first.
+  // Scale times fraction may pass 2^64, hence the division first.
   const uint64_t part = scale / number.fraction_scale * number.fraction +
                         scale % number.fraction_scale * number.fraction / number.fraction_scale;
   const uint64_t total = number.whole * scale + part;
@@ -85,9 +115,18 @@ const Unit* FindUnit(const std::array<Unit, N>& units, std::string_view name) {
   return nullptr;
 }
 
+const Unit* FindTimeUnit(std::string_view typed) {
+  if (typed == "M") return nullptr;
+  std::string name = LowerCase(typed);
+  if (const Unit* unit = FindUnit(kTimeUnits, name)) return unit;
+  if (name.ends_with('s')) name.pop_back();
+  return FindUnit(kTimeWords, name);
+}
+
 }  // namespace
 
 std::optional<base::Duration> ParseDuration(std::string_view text) {
+  text = vault::Trimmed(text);
   if (text == "0") return base::Duration(0);
   uint64_t total = 0;
   uint64_t last_scale = std::numeric_limits<uint64_t>::max();
@@ -95,8 +134,9 @@ std::optional<base::Duration> ParseDuration(std::string_view text) {
   while (!text.empty()) {
     const std::optional<Number> number = TakeNumber(&text);
     if (!number) return std::nullopt;
-    const Unit* unit =
-        FindUnit(kTimeUnits, TakeWhile(&text, [](char c) { return c >= 'a' && c <= 'z'; }));
+    text = vault::Trimmed(text);
+    const Unit* unit = FindTimeUnit(TakeWhile(&text, IsLetter));
+    text = vault::Trimmed(text);
     if (unit == nullptr || unit->scale >= last_scale) return std::nullopt;
     last_scale = unit->scale;
     const std::optional<uint64_t> part = Scale(*number, unit->scale);
@@ -110,8 +150,7 @@ std::string DurationText(base::Duration d) {
   uint64_t left = static_cast<uint64_t>(d.count());
   std::string text;
   for (const Unit& unit : kTimeUnits) {
-    // Weeks are read but not written: "14d" is what people say.
-    if (unit.name == "w" || left < unit.scale) continue;
+    if (left < unit.scale) continue;
     text += fmt::format("{}{}", left / unit.scale, unit.name);
     left %= unit.scale;
   }
@@ -119,14 +158,16 @@ std::string DurationText(base::Duration d) {
 }
 
 std::optional<uint64_t> ParseSize(std::string_view text) {
+  text = vault::Trimmed(text);
   const std::optional<Number> number = TakeNumber(&text);
   if (!number) return std::nullopt;
   if (text.empty()) {
     return number->fraction_scale == 1 ? Scale(*number, 1) : std::nullopt;
   }
-  if (const Unit* unit = FindUnit(kBinaryUnits, text)) return Scale(*number, unit->scale);
-  if (const Unit* unit = FindUnit(kDecimalUnits, text)) return Scale(*number, unit->scale);
-  return std::nullopt;
+  std::string name = LowerCase(vault::Trimmed(text));
+  if (name.ends_with('b')) name.pop_back();
+  const Unit* unit = FindUnit(kSizePrefixes, name);
+  return unit == nullptr ? std::nullopt : Scale(*number, unit->scale);
 }
 
 std::string SizeText(uint64_t bytes) {
@@ -138,11 +179,30 @@ std::string SizeText(uint64_t bytes) {
 }
 
 std::optional<uint64_t> ParseRate(std::string_view text) {
-  if (!text.ends_with("/s")) return std::nullopt;
-  text.remove_suffix(2);
-  return ParseSize(text);
+  const size_t slash = text.find('/');
+  if (slash == std::string_view::npos) return std::nullopt;
+  const Unit* per = FindTimeUnit(vault::Trimmed(text.substr(slash + 1)));
+  if (per == nullptr || per->scale != 1'000'000'000) return std::nullopt;
+  const std::string_view size = vault::Trimmed(text.substr(0, slash));
+  if (size.ends_with('b') && LowerCase(size) != size) return std::nullopt;
+  return ParseSize(size);
 }
 
 std::string RateText(uint64_t bytes_per_second) { return SizeText(bytes_per_second) + "/s"; }
+
+std::optional<bool> ParseBool(std::string_view text) {
+  const std::string word = LowerCase(vault::Trimmed(text));
+  if (word == "true" || word == "yes" || word == "on") return true;
+  if (word == "false" || word == "no" || word == "off") return false;
+  return std::nullopt;
+}
+
+std::string LowerCase(std::string_view text) {
+  std::string lower(text);
+  for (char& c : lower) {
+    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
+  }
+  return lower;
+}
 
 }  // namespace config

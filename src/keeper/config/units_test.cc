@@ -24,9 +24,8 @@ TEST(Units, ReadsDurations) {
 }
 
 TEST(Units, RefusesWhatIsNoDuration) {
-  for (const char* text :
-       {"", "5", "m", "-5m", "+5m", "5 m", "5M", "5x", "1m1h", "1m1m", "1.h", ".5h", "1.1234567s",
-        "101w999999d", "99999999999999999999s", "5m ", "1e3s"}) {
+  for (const char* text : {"", "5", "m", "-5m", "+5m", "5M", "5x", "1m1h", "1m1m", "1.h", ".5h",
+                           "1.1234567s", "101w999999d", "99999999999999999999s", "5 m s", "1e3s"}) {
     EXPECT_EQ(ParseDuration(text), std::nullopt) << text;
   }
 }
@@ -38,12 +37,28 @@ TEST(Units, ReadsSizesAndRates) {
   EXPECT_EQ(ParseSize("1000"), 1000u);
   EXPECT_EQ(ParseSize("0B"), 0u);
   EXPECT_EQ(ParseRate("20MiB/s"), uint64_t{20} << 20);
-  for (const char* text : {"", "MiB", "64 MiB", "64mib", "-1", "1.5", "16777216TiB", "1MiB/s"}) {
+  for (const char* text :
+       {"", "MiB", "64 Mbit", "6 4MiB", "1,5GiB", "-1", "1.5", "16777216TiB", "1MiB/s"}) {
     EXPECT_EQ(ParseSize(text), std::nullopt) << text;
   }
-  for (const char* text : {"20MiB", "20MiB/h", "/s", "20MiB/s/s"}) {
+  for (const char* text : {"20MiB", "20MiB/h", "/s", "20MiB/s/s", "20Mb/s"}) {
     EXPECT_EQ(ParseRate(text), std::nullopt) << text;
   }
+}
+
+TEST(Units, ReadsWhatPeopleType) {
+  for (const char* week : {"7 days", "7D", "1 week", "6 Days 24 hours", "168 hrs", " 7d "}) {
+    EXPECT_EQ(ParseDuration(week), hours(168)) << week;
+  }
+  EXPECT_EQ(ParseDuration("1y"), hours(24 * 365));
+  EXPECT_EQ(ParseDuration("3 months"), hours(24 * 90));
+  EXPECT_EQ(ParseDuration("1 min 500 ms"), milliseconds(60'500));
+  for (const char* size : {"10Gi", "10 GiB", "10gib", "10240 Mi"}) {
+    EXPECT_EQ(ParseSize(size), uint64_t{10} << 30) << size;
+  }
+  for (const char* size : {"10G", "10 GB", "10gb"})
+    EXPECT_EQ(ParseSize(size), 10'000'000'000U) << size;
+  EXPECT_EQ(ParseRate("20 Mi / sec"), uint64_t{20} << 20);
 }
 
 TEST(Units, WrittenTextsAreReadBack) {
