@@ -11,7 +11,6 @@
 #include "stores/s3_client.h"
 #include "stores/s3_credentials.h"
 #include "stores/s3_errors.h"
-#include "stores/xml.h"
 
 namespace {
 
@@ -19,21 +18,14 @@ bool IsPrintable(std::string_view text) {
   return std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c <= '~'; });
 }
 
-size_t CountElements(const stores::XmlElement& element, size_t depth) {
-  CHECK_OP(depth, <=, stores::kXmlDepthMax);
-  size_t count = 1;
-  for (const stores::XmlElement& child : element.children) count += CountElements(child, depth + 1);
-  return count;
-}
-
 void ReadDocument(std::string_view body) {
-  const auto root = stores::ParseXml(body);
-  if (root.ok()) {
-    CHECK_OP(CountElements(*root, 1), <=, stores::kXmlElementsMax);
-    // Text that was taken out can be put in again.
-    const auto again = stores::ParseXml("<a>" + stores::EscapeXml(root->text) + "</a>");
-    CHECK(again.ok() && again->text == root->text);
+  const auto versions = stores::ParseS3Versions(body);
+  if (versions.ok()) {
+    CHECK(!versions->truncated || !versions->next_key.empty());
+    for (const auto& version : versions->versions)
+      CHECK(!version.key.empty() && !version.id.empty());
   }
+  stores::ParseStsCredentials(body).status().IgnoreError();
   const auto listing = stores::ParseS3Listing(body);
   if (listing.ok()) {
     CHECK(!listing->truncated || !listing->next.empty());

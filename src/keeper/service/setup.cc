@@ -10,76 +10,14 @@
 #include "base/status.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
-#include "stores/decorators.h"
-#include "stores/file_store.h"
-#include "stores/s3_store.h"
+#include "service/store_setup.h"
+#include "vault/key_text.h"
 #include "vault/secret.h"
 
 namespace service {
 namespace {
 
 constexpr base::Duration kDialTimeout = std::chrono::seconds(5);
-
-absl::StatusOr<vault::Secret> ReadSecretOf(Environment env, const config::Secret& secret) {
-  vault::SecretOrigin origin;
-  switch (secret.source) {
-    case config::Secret::Source::kNone:
-      break;
-    case config::Secret::Source::kFile:
-      origin.file = secret.where;
-      break;
-    case config::Secret::Source::kEnvironment:
-      origin.environment = secret.where;
-      break;
-    case config::Secret::Source::kCommand:
-      for (const std::string& word : secret.command) {
-        std::string quoted = "'";
-        for (const char c : word) quoted += c == '\'' ? std::string("'\\''") : std::string(1, c);
-        origin.command += (origin.command.empty() ? "" : " ") + quoted + "'";
-      }
-      break;
-  }
-  return vault::ReadSecret(env.files, origin);
-}
-
-stores::S3CredentialsSource CredentialsOf(Environment env, const config::Secret& secret) {
-  if (!secret.given()) return stores::S3CredentialsFromEnvironment();
-  if (secret.source == config::Secret::Source::kFile) {
-    return stores::S3CredentialsFromFile(env.files, secret.where);
-  }
-  return [env, secret]() -> absl::StatusOr<stores::S3Credentials> {
-    ASSIGN_OR_RETURN(const vault::Secret text, ReadSecretOf(env, secret));
-    return stores::ParseS3Credentials(text.view());
-  };
-}
-
-absl::StatusOr<std::unique_ptr<stores::Store>> OpenPlain(Environment env,
-                                                         const config::Store& store,
-                                                         const std::vector<std::string>& apart) {
-  if (store.type == config::Store::Type::kFile) {
-    return stores::FileStore::Open(env.files, env.clock, env.random,
-                                   {.root = store.path, .apart_from = apart});
-  }
-  return stores::S3Store::Open(env.clock, stores::RealSleeper(),
-                               {.endpoint = {.url = store.endpoint,
-                                             .bucket = store.bucket,
-                                             .region = store.region,
-                                             .ca_file = store.ca_file},
-                                .prefix = store.prefix},
-                               CredentialsOf(env, store.credentials));
-}
-
-absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(Environment env,
-                                                         const config::Store& store,
-                                                         const std::vector<std::string>& apart) {
-  ASSIGN_OR_RETURN(std::unique_ptr<stores::Store> opened, OpenPlain(env, store, apart));
-  if (store.bandwidth > 0) {
-    opened = std::make_unique<stores::BandwidthLimited>(std::move(opened), store.bandwidth,
-                                                        env.clock, stores::RealSleeper());
-  }
-  return std::make_shared<stores::Retrying>(std::move(opened), env.clock, env.random,
-                                            stores::RealSleeper(), stores::RetryPolicy{});
-}
 
 class LateStore final : public stores::Store {
  public:
@@ -244,11 +182,19 @@ absl::StatusOr<std::unique_ptr<capture::Cluster>> OpenCluster(Environment env,
   options.dial_timeout = kDialTimeout;
   options.keepalive_time = std::chrono::seconds(10);
   options.keepalive_timeout = std::chrono::seconds(10);
-  if (cluster.user.has_value()) {
-    options.user = cluster.user->name;
-    ASSIGN_OR_RETURN(const vault::Secret password, ReadSecretOf(env, cluster.user->password));
-    options.password = std::string(password.view());
+  if (!cluster.user.has_value()) return capture::Cluster::Open(std::move(options));
+
+  options.user = cluster.user->name;
+  ASSIGN_OR_RETURN(const vault::Secret saved, ReadSecretOf(env, cluster.user->password));
+  const vault::Secret utf8 = vault::AsUtf8(saved.view());
+  const std::string_view bare = vault::Unquoted(vault::Trimmed(utf8.view()));
+  // Blanks and quotes may belong to the password or to the editor: only the cluster can tell.
+  if (bare != saved.view() && !vault::IsUtf16(saved.view())) {
+    options.password = saved.view();
+    auto opened = capture::Cluster::Open(options);
+    if (!absl::IsInvalidArgument(opened.status())) return opened;
   }
+  options.password = bare;
   return capture::Cluster::Open(std::move(options));
 }
 

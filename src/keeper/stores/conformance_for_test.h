@@ -346,6 +346,15 @@ TEST_P(StoreConformance, ManyThreadsDoNotDisturbEachOther) {
   EXPECT_EQ(List({.prefix = "many/"}).size(), 4U * 6);
 }
 
+TEST_P(StoreConformance, FoldersAreListed) {
+  for (const char* name : {"a/1/x", "a/2", "a-b/x", "a0/x", "loose", "z/x"})
+    ASSERT_OK(Put(name, ""));
+  EXPECT_THAT(ListFolders(store(), "", Soon()),
+              base::IsOkAndHolds(std::vector<std::string>{"a-b", "a", "a0", "z"}));
+  EXPECT_THAT(ListFolders(store(), "a/", Soon()),
+              base::IsOkAndHolds(std::vector<std::string>{"1"}));
+}
+
 TEST_P(StoreConformance, DescribesItself) {
   ASSERT_OK_AND_ASSIGN(const Description description, store().Describe(Soon()));
   EXPECT_NE(description.where, "");

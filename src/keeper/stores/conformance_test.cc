@@ -72,13 +72,8 @@ class FaultyButRetried final : public Holder {
 class Decorated final : public Holder {
  public:
   Decorated() {
-    auto memory = std::make_unique<MemoryStore>(clock_);
-    for (const char* name : {"other", "pre", "pre-fix/x", "pre0"}) {
-      EXPECT_OK(memory->Put(name, BytesContent("not below the prefix"),
-                            Deadline::In(clock_, std::chrono::minutes(1))));
-    }
-    store_ = std::make_unique<Prefixed>(std::move(memory), "pre/");
-    store_ = std::make_unique<ConcurrencyLimited>(std::move(store_), 2, clock_);
+    store_ = std::make_unique<Sweeping>(std::make_unique<MemoryStore>(clock_), clock_,
+                                        [](const auto& swept) { EXPECT_OK(swept); });
     store_ = std::make_unique<BandwidthLimited>(std::move(store_), 10'000'000, clock_, sleeper_);
   }
 };

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "base/status.h"
-#include "stores/names.h"
 
 namespace stores {
 namespace {
@@ -205,130 +204,21 @@ absl::Status BandwidthLimited::Get(std::string_view name, uint64_t offset, uint6
   return inner().Get(name, offset, length, throttled, deadline);
 }
 
-// --- ConcurrencyLimited ---
+// --- Sweeping ---
 
-template <typename Call>
-auto ConcurrencyLimited::Within(const Deadline& deadline, const Call& call) -> decltype(call()) {
-  // How late a deadline on another clock, or a cancellation, may be noticed.
-  constexpr auto kSlice = std::chrono::milliseconds(50);
-  {
-    std::unique_lock lock(mutex_);
-    while (free_ == 0) {
-      RETURN_IF_ERROR(deadline.Check(clock_));
-      freed_.wait_for(lock, kSlice);
-    }
-    --free_;
-  }
-  auto result = call();
-  {
-    std::lock_guard lock(mutex_);
-    ++free_;
-  }
-  freed_.notify_one();
-  return result;
-}
-
-absl::Status ConcurrencyLimited::Put(std::string_view name, const Content& content,
-                                     const Deadline& deadline) {
-  return Within(deadline, [&] { return inner().Put(name, content, deadline); });
-}
-absl::Status ConcurrencyLimited::Replace(std::string_view name, std::string_view bytes,
-                                         const Deadline& deadline) {
-  return Within(deadline, [&] { return inner().Replace(name, bytes, deadline); });
-}
-absl::Status ConcurrencyLimited::Get(std::string_view name, uint64_t offset, uint64_t length,
-                                     vault::Sink& sink, const Deadline& deadline) {
-  return Within(deadline, [&] { return inner().Get(name, offset, length, sink, deadline); });
-}
-absl::StatusOr<uint64_t> ConcurrencyLimited::Stat(std::string_view name, const Deadline& deadline) {
-  return Within(deadline, [&] { return inner().Stat(name, deadline); });
-}
-absl::StatusOr<std::vector<ObjectInfo>> ConcurrencyLimited::List(const ListRequest& request,
-                                                                 const Deadline& deadline) {
-  return Within(deadline, [&] { return inner().List(request, deadline); });
-}
-absl::Status ConcurrencyLimited::Delete(std::string_view name, const Deadline& deadline) {
-  return Within(deadline, [&] { return inner().Delete(name, deadline); });
-}
-absl::StatusOr<Description> ConcurrencyLimited::Describe(const Deadline& deadline) {
-  return Within(deadline, [&] { return inner().Describe(deadline); });
-}
-absl::StatusOr<uint64_t> ConcurrencyLimited::Sweep(base::Duration older_than,
-                                                   const Deadline& deadline) {
-  return Within(deadline, [&] { return inner().Sweep(older_than, deadline); });
-}
-
-// --- DryRun ---
-
-void DryRun::Say(std::string_view line) {
-  std::lock_guard lock(mutex_);
-  say_(line);
-}
-
-absl::Status DryRun::Put(std::string_view name, const Content& content, const Deadline&) {
-  RETURN_IF_ERROR(CheckName(name));
-  Say(fmt::format("would store {}, {} bytes", name, content.bytes()));
-  return absl::OkStatus();
-}
-absl::Status DryRun::Replace(std::string_view name, std::string_view bytes, const Deadline&) {
-  RETURN_IF_ERROR(CheckReplace(name, bytes));
-  Say(fmt::format("would replace {}, {} bytes", name, bytes.size()));
-  return absl::OkStatus();
-}
-absl::Status DryRun::Delete(std::string_view name, const Deadline&) {
-  RETURN_IF_ERROR(CheckName(name));
-  Say(fmt::format("would delete {}", name));
-  return absl::OkStatus();
-}
-absl::StatusOr<Description> DryRun::Describe(const Deadline& deadline) {
-  ASSIGN_OR_RETURN(Description description, inner().Describe(deadline));
-  description.warnings.push_back("dry run: nothing is written or deleted");
-  return description;
-}
-absl::StatusOr<uint64_t> DryRun::Sweep(base::Duration, const Deadline&) {
-  Say("would remove what interrupted uploads left");
-  return 0;
-}
-
-// --- Prefixed ---
-
-absl::Status Prefixed::Put(std::string_view name, const Content& content,
+absl::Status Sweeping::Put(std::string_view name, const Content& content,
                            const Deadline& deadline) {
-  RETURN_IF_ERROR(CheckName(name));
-  return inner().Put(fmt::format("{}{}", prefix_, name), content, deadline);
-}
-absl::Status Prefixed::Replace(std::string_view name, std::string_view bytes,
-                               const Deadline& deadline) {
-  RETURN_IF_ERROR(CheckName(name));
-  return inner().Replace(fmt::format("{}{}", prefix_, name), bytes, deadline);
-}
-absl::Status Prefixed::Get(std::string_view name, uint64_t offset, uint64_t length,
-                           vault::Sink& sink, const Deadline& deadline) {
-  RETURN_IF_ERROR(CheckName(name));
-  return inner().Get(fmt::format("{}{}", prefix_, name), offset, length, sink, deadline);
-}
-absl::StatusOr<uint64_t> Prefixed::Stat(std::string_view name, const Deadline& deadline) {
-  RETURN_IF_ERROR(CheckName(name));
-  return inner().Stat(fmt::format("{}{}", prefix_, name), deadline);
-}
-absl::StatusOr<std::vector<ObjectInfo>> Prefixed::List(const ListRequest& request,
-                                                       const Deadline& deadline) {
-  RETURN_IF_ERROR(CheckListRequest(request));
-  ListRequest wider = request;
-  wider.prefix.insert(0, prefix_);
-  if (!wider.after.empty()) wider.after.insert(0, prefix_);
-  ASSIGN_OR_RETURN(std::vector<ObjectInfo> objects, inner().List(wider, deadline));
-  for (ObjectInfo& object : objects) object.name.erase(0, prefix_.size());
-  return objects;
-}
-absl::Status Prefixed::Delete(std::string_view name, const Deadline& deadline) {
-  RETURN_IF_ERROR(CheckName(name));
-  return inner().Delete(fmt::format("{}{}", prefix_, name), deadline);
-}
-absl::StatusOr<Description> Prefixed::Describe(const Deadline& deadline) {
-  ASSIGN_OR_RETURN(Description description, inner().Describe(deadline));
-  description.where += fmt::format(", below {}", prefix_);
-  return description;
+  constexpr base::Duration kEvery = std::chrono::hours(1);
+  constexpr base::Duration kAbandonedAfter = std::chrono::hours(24);
+  constexpr base::Duration kTimeout = std::chrono::seconds(10);
+  RETURN_IF_ERROR(inner().Put(name, content, deadline));
+  {
+    const std::lock_guard lock(mutex_);
+    if (swept_at_.has_value() && clock_.Monotonic() - *swept_at_ < kEvery) return absl::OkStatus();
+    swept_at_ = clock_.Monotonic();
+  }
+  report_(inner().Sweep(kAbandonedAfter, Deadline::In(clock_, kTimeout, deadline.cancelled)));
+  return absl::OkStatus();
 }
 
 }  // namespace stores

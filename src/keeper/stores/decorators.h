@@ -2,15 +2,15 @@
 // promises of store.h as they are unless it says otherwise. References outlive the decorator.
 #pragma once
 
-#include <condition_variable>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "absl/functional/any_invocable.h"
 #include "base/clock.h"
 #include "base/random.h"
 #include "stores/store.h"
@@ -118,77 +118,22 @@ class BandwidthLimited final : public Decorator {
   Throttle throttle_;
 };
 
-// At most `calls_max` calls are inside at a time; the others wait for their turn or their deadline.
-class ConcurrencyLimited final : public Decorator {
+// Sweeps after a Put that succeeded, at most once an hour: whoever writes to a store removes what
+// killed writers left there a day ago.
+class Sweeping final : public Decorator {
  public:
-  // Requires calls_max > 0.
-  ConcurrencyLimited(std::unique_ptr<Store> inner, int calls_max, const base::Clock& clock)
-      : Decorator(std::move(inner)), clock_(clock), free_(calls_max) {}
-
+  // `report` receives the result of each sweep, from any thread.
+  Sweeping(std::unique_ptr<Store> inner, const base::Clock& clock,
+           std::function<void(const absl::StatusOr<uint64_t>&)> report)
+      : Decorator(std::move(inner)), clock_(clock), report_(std::move(report)) {}
   absl::Status Put(std::string_view name, const Content& content,
                    const Deadline& deadline) override;
-  absl::Status Replace(std::string_view name, std::string_view bytes,
-                       const Deadline& deadline) override;
-  absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
-                   const Deadline& deadline) override;
-  absl::StatusOr<uint64_t> Stat(std::string_view name, const Deadline& deadline) override;
-  absl::StatusOr<std::vector<ObjectInfo>> List(const ListRequest& request,
-                                               const Deadline& deadline) override;
-  absl::Status Delete(std::string_view name, const Deadline& deadline) override;
-  absl::StatusOr<Description> Describe(const Deadline& deadline) override;
-  absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
 
  private:
-  template <typename Call>
-  auto Within(const Deadline& deadline, const Call& call) -> decltype(call());
-
   const base::Clock& clock_;
+  const std::function<void(const absl::StatusOr<uint64_t>&)> report_;
   std::mutex mutex_;  // leaf; guards what follows
-  std::condition_variable freed_;
-  int free_;
-};
-
-// Reads, but says what it would write instead of writing it: its writes are OK and without effect.
-class DryRun final : public Decorator {
- public:
-  // `say` receives one line a write; called by one thread at a time.
-  DryRun(std::unique_ptr<Store> inner, absl::AnyInvocable<void(std::string_view)> say)
-      : Decorator(std::move(inner)), say_(std::move(say)) {}
-  absl::Status Put(std::string_view name, const Content& content,
-                   const Deadline& deadline) override;
-  absl::Status Replace(std::string_view name, std::string_view bytes,
-                       const Deadline& deadline) override;
-  absl::Status Delete(std::string_view name, const Deadline& deadline) override;
-  absl::StatusOr<Description> Describe(const Deadline& deadline) override;
-  absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
-
- private:
-  void Say(std::string_view line);
-
-  std::mutex mutex_;  // leaf; guards say_
-  absl::AnyInvocable<void(std::string_view)> say_;
-};
-
-// Shows what lies below a prefix as a store of its own. Sweep still concerns the whole store.
-class Prefixed final : public Decorator {
- public:
-  // `prefix` is a name and a slash: "prod-trade/".
-  Prefixed(std::unique_ptr<Store> inner, std::string prefix)
-      : Decorator(std::move(inner)), prefix_(std::move(prefix)) {}
-  absl::Status Put(std::string_view name, const Content& content,
-                   const Deadline& deadline) override;
-  absl::Status Replace(std::string_view name, std::string_view bytes,
-                       const Deadline& deadline) override;
-  absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
-                   const Deadline& deadline) override;
-  absl::StatusOr<uint64_t> Stat(std::string_view name, const Deadline& deadline) override;
-  absl::StatusOr<std::vector<ObjectInfo>> List(const ListRequest& request,
-                                               const Deadline& deadline) override;
-  absl::Status Delete(std::string_view name, const Deadline& deadline) override;
-  absl::StatusOr<Description> Describe(const Deadline& deadline) override;
-
- private:
-  const std::string prefix_;
+  std::optional<base::Duration> swept_at_;
 };
 
 }  // namespace stores

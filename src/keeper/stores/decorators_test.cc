@@ -1,9 +1,5 @@
 #include "stores/decorators.h"
 
-#include <condition_variable>
-#include <mutex>
-#include <thread>
-
 #include "base/random.h"
 #include "base/testing.h"
 #include "stores/testing/faulty_store.h"
@@ -119,93 +115,20 @@ TEST_F(DecoratorTest, BandwidthIsKeptOverAllCalls) {
               StatusIs(absl::StatusCode::kDeadlineExceeded));
 }
 
-// Counts the calls inside and holds them until it is told.
-class Gate final : public Decorator {
- public:
-  using Decorator::Decorator;
-  absl::StatusOr<uint64_t> Stat(std::string_view name, const Deadline& deadline) override {
-    std::unique_lock lock(mutex_);
-    ++inside_;
-    most_ = std::max(most_, inside_);
-    changed_.notify_all();
-    changed_.wait(lock, [this] { return open_; });
-    --inside_;
-    lock.unlock();
-    return inner().Stat(name, deadline);
-  }
-  void WaitForInside(int n) {
-    std::unique_lock lock(mutex_);
-    changed_.wait(lock, [&] { return inside_ == n; });
-  }
-  void OpenUp() {
-    std::lock_guard lock(mutex_);
-    open_ = true;
-    changed_.notify_all();
-  }
-  int most() {
-    std::lock_guard lock(mutex_);
-    return most_;
-  }
-
- private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  int inside_ = 0;
-  int most_ = 0;
-  bool open_ = false;
-};
-
-TEST_F(DecoratorTest, ConcurrencyIsBounded) {
-  ASSERT_OK(memory_->Put("a", BytesContent("x"), Soon()));
-  auto gate_owned = std::make_unique<Gate>(std::move(store_));
-  Gate* const gate = gate_owned.get();
-  ConcurrencyLimited limited(std::move(gate_owned), 2, clock_);
-  std::vector<std::thread> threads;
-  for (int i = 0; i < 6; ++i) {
-    threads.emplace_back([&] { EXPECT_THAT(limited.Stat("a", Soon()), IsOkAndHolds(1U)); });
-  }
-  gate->WaitForInside(2);
-  // Whoever waits in vain says so when its time is over.
-  std::thread late([&] {
-    EXPECT_THAT(limited.Stat("a", Within(base::Duration::zero())),
-                StatusIs(absl::StatusCode::kDeadlineExceeded));
+TEST_F(DecoratorTest, SweepingSweepsHourlyWhilePutsSucceed) {
+  int sweeps = 0;
+  Sweeping store(std::move(store_), clock_, [&](const absl::StatusOr<uint64_t>& swept) {
+    EXPECT_OK(swept);
+    ++sweeps;
   });
-  late.join();
-  gate->OpenUp();
-  for (std::thread& thread : threads) thread.join();
-  EXPECT_EQ(gate->most(), 2);
-  EXPECT_THAT(limited.Stat("a", Soon()), IsOkAndHolds(1U)) << "every place was given back";
-}
-
-TEST_F(DecoratorTest, DryRunReadsAndOnlySaysWhatItWouldWrite) {
-  ASSERT_OK(memory_->Put("a", BytesContent("x"), Soon()));
-  std::vector<std::string> said;
-  DryRun dry(std::move(store_), [&](std::string_view line) { said.emplace_back(line); });
-  EXPECT_OK(dry.Put("b", BytesContent("12345"), Soon()));
-  EXPECT_OK(dry.Replace("head", "123", Soon()));
-  EXPECT_OK(dry.Delete("a", Soon()));
-  EXPECT_THAT(dry.Sweep(seconds(1), Soon()), IsOkAndHolds(0U));
-  EXPECT_THAT(dry.Put("../b", BytesContent("1"), Soon()),
-              StatusIs(absl::StatusCode::kInvalidArgument));
-  EXPECT_EQ(said, (std::vector<std::string>{"would store b, 5 bytes", "would replace head, 3 bytes",
-                                            "would delete a",
-                                            "would remove what interrupted uploads left"}));
-  EXPECT_THAT(dry.Stat("b", Soon()), StatusIs(absl::StatusCode::kNotFound));
-  EXPECT_THAT(dry.Stat("a", Soon()), IsOkAndHolds(1U));
-  ASSERT_OK_AND_ASSIGN(const Description description, dry.Describe(Soon()));
-  EXPECT_EQ(description.warnings.size(), 1U);
-}
-
-TEST_F(DecoratorTest, PrefixedShowsOnlyWhatIsBelow) {
-  ASSERT_OK(memory_->Put("p/a", BytesContent("x"), Soon()));
-  ASSERT_OK(memory_->Put("q/a", BytesContent("yy"), Soon()));
-  Prefixed below(std::move(store_), "p/");
-  ASSERT_OK(below.Put("b", BytesContent("z"), Soon()));
-  EXPECT_THAT(memory_->Stat("p/b", Soon()), IsOkAndHolds(1U));
-  EXPECT_EQ(below.List({}, Soon()).value(),
-            (std::vector<ObjectInfo>{{.name = "a", .bytes = 1}, {.name = "b", .bytes = 1}}));
-  EXPECT_EQ(below.List({.after = "a"}, Soon()).value(),
-            (std::vector<ObjectInfo>{{.name = "b", .bytes = 1}}));
+  EXPECT_FALSE(store.Put("../a", BytesContent("x"), Soon()).ok());
+  EXPECT_EQ(sweeps, 0);
+  ASSERT_OK(store.Put("a", BytesContent("x"), Soon()));
+  ASSERT_OK(store.Put("b", BytesContent("x"), Soon()));
+  EXPECT_EQ(sweeps, 1);
+  clock_.Advance(std::chrono::hours(1));
+  ASSERT_OK(store.Put("c", BytesContent("x"), Soon()));
+  EXPECT_EQ(sweeps, 2);
 }
 
 // What the faulty store is for: each way to go wrong is seen by whoever reads back.

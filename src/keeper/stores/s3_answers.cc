@@ -3,9 +3,10 @@
 #include <algorithm>
 #include <charconv>
 #include <chrono>
+#include <pugixml.hpp>
+#include <sstream>
 
 #include "base/status.h"
-#include "stores/xml.h"
 
 namespace stores {
 namespace {
@@ -26,18 +27,33 @@ absl::Status Unexpected(std::string_view what) {
   return base::MakeStatus(absl::StatusCode::kInternal, "the server's answer: {}", what);
 }
 
-// The root, which must be called `name`.
-absl::StatusOr<XmlElement> ParseRoot(std::string_view body, std::string_view name) {
-  absl::StatusOr<XmlElement> root = ParseXml(body);
-  if (!root.ok()) return Unexpected(base::Message(root.status()));
-  if (root->name != name) {
-    return Unexpected(fmt::format("<{}> where <{}> belongs", Shown(root->name), name));
+// The root element, which lives as long as `document`. pugixml expands no entities of a document
+// type and does not recurse, so the size of the body bounds the work.
+absl::StatusOr<pugi::xml_node> ParseDocument(std::string_view body, pugi::xml_document& document) {
+  const pugi::xml_parse_result result = document.load_buffer(
+      body.data(), body.size(), pugi::parse_default | pugi::parse_trim_pcdata, pugi::encoding_utf8);
+  if (!result) {
+    return Unexpected(fmt::format("no XML at byte {}: {}", result.offset, result.description()));
+  }
+  return document.document_element();
+}
+
+// The same for a root whose name begins with `stem`: services differ in how it ends.
+absl::StatusOr<pugi::xml_node> ParseRoot(std::string_view body, std::string_view stem,
+                                         pugi::xml_document& document) {
+  ASSIGN_OR_RETURN(const pugi::xml_node root, ParseDocument(body, document));
+  if (!std::string_view(root.name()).starts_with(stem)) {
+    return Unexpected(fmt::format("<{}> where <{}...> belongs", Shown(root.name()), stem));
   }
   return root;
 }
 
-absl::StatusOr<bool> Truncated(const XmlElement& root) {
-  const std::string_view text = root.TextOf("IsTruncated");
+std::string_view TextOf(pugi::xml_node parent, const char* child) {
+  return parent.child_value(child);
+}
+
+absl::StatusOr<bool> Truncated(pugi::xml_node root) {
+  const std::string_view text = TextOf(root, "IsTruncated");
   if (text == "true") return true;
   if (text == "false" || text.empty()) return false;
   return Unexpected("IsTruncated is neither true nor false");
@@ -55,31 +71,36 @@ std::optional<uint64_t> ParseS3Number(std::string_view text) {
 }
 
 S3Error ParseS3Error(std::string_view body) {
-  const absl::StatusOr<XmlElement> root = ParseXml(body);
-  if (!root.ok() || root->name != "Error") return {};
-  return {.code = Shown(root->TextOf("Code")),
-          .message = Shown(root->TextOf("Message")),
-          .request_id = Shown(root->TextOf("RequestId")),
-          .region = Shown(root->TextOf("Region"))};
+  pugi::xml_document document;
+  if (!ParseDocument(body, document).ok()) return {};
+  // STS wraps it in an ErrorResponse.
+  const pugi::xml_node root = document.child("ErrorResponse").empty()
+                                  ? document.child("Error")
+                                  : document.child("ErrorResponse").child("Error");
+  return {.code = Shown(TextOf(root, "Code")),
+          .message = Shown(TextOf(root, "Message")),
+          .request_id = Shown(TextOf(root, "RequestId")),
+          .region = Shown(TextOf(root, "Region"))};
 }
 
 bool IsS3Error(std::string_view body) {
-  const absl::StatusOr<XmlElement> root = ParseXml(body);
-  return root.ok() && root->name == "Error";
+  pugi::xml_document document;
+  return ParseDocument(body, document).ok() &&
+         !(document.child("Error").empty() && document.child("ErrorResponse").empty());
 }
 
 absl::StatusOr<S3Listing> ParseS3Listing(std::string_view body) {
-  ASSIGN_OR_RETURN(const XmlElement root, ParseRoot(body, "ListBucketResult"));
+  pugi::xml_document document;
+  ASSIGN_OR_RETURN(const pugi::xml_node root, ParseRoot(body, "ListBucket", document));
   S3Listing listing;
-  for (const XmlElement& child : root.children) {
-    if (child.name != "Contents") continue;
-    const std::string_view key = child.TextOf("Key");
-    const std::optional<uint64_t> bytes = ParseS3Number(child.TextOf("Size"));
+  for (const pugi::xml_node child : root.children("Contents")) {
+    const std::string_view key = TextOf(child, "Key");
+    const std::optional<uint64_t> bytes = ParseS3Number(TextOf(child, "Size"));
     if (!IsKey(key) || !bytes.has_value()) return Unexpected("an object without key or size");
     listing.objects.push_back({.key = std::string(key), .bytes = *bytes});
   }
   ASSIGN_OR_RETURN(listing.truncated, Truncated(root));
-  listing.next = root.TextOf("NextContinuationToken");
+  listing.next = TextOf(root, "NextContinuationToken");
   if (listing.truncated && (listing.next.empty() || listing.next.size() > kKeyBytesMax)) {
     return Unexpected("a truncated list that does not say how to go on");
   }
@@ -87,43 +108,95 @@ absl::StatusOr<S3Listing> ParseS3Listing(std::string_view body) {
 }
 
 absl::StatusOr<std::string> ParseS3UploadId(std::string_view body) {
-  ASSIGN_OR_RETURN(const XmlElement root, ParseRoot(body, "InitiateMultipartUploadResult"));
-  const std::string_view id = root.TextOf("UploadId");
+  pugi::xml_document document;
+  ASSIGN_OR_RETURN(const pugi::xml_node root, ParseRoot(body, "InitiateMultipartUpload", document));
+  const std::string_view id = TextOf(root, "UploadId");
   if (!IsKey(id)) return Unexpected("no UploadId");
   return std::string(id);
 }
 
 absl::StatusOr<S3Uploads> ParseS3Uploads(std::string_view body) {
-  ASSIGN_OR_RETURN(const XmlElement root, ParseRoot(body, "ListMultipartUploadsResult"));
+  pugi::xml_document document;
+  ASSIGN_OR_RETURN(const pugi::xml_node root, ParseRoot(body, "ListMultipartUploads", document));
   S3Uploads uploads;
-  for (const XmlElement& child : root.children) {
-    if (child.name != "Upload") continue;
-    const std::string_view key = child.TextOf("Key");
-    const std::string_view id = child.TextOf("UploadId");
-    const std::optional<base::Duration> initiated = ParseS3Time(child.TextOf("Initiated"));
-    if (!IsKey(key) || !IsKey(id) || !initiated.has_value()) {
-      return Unexpected("an upload without key, id or time");
-    }
+  for (const pugi::xml_node child : root.children("Upload")) {
+    const std::string_view key = TextOf(child, "Key");
+    const std::string_view id = TextOf(child, "UploadId");
+    if (!IsKey(key) || !IsKey(id)) return Unexpected("an upload without key or id");
+    const std::optional<base::Duration> initiated = ParseS3Time(TextOf(child, "Initiated"));
     uploads.uploads.push_back(
-        {.key = std::string(key), .id = std::string(id), .initiated = *initiated});
+        {.key = std::string(key), .id = std::string(id), .initiated = initiated});
   }
   ASSIGN_OR_RETURN(uploads.truncated, Truncated(root));
-  uploads.next_key = root.TextOf("NextKeyMarker");
-  uploads.next_id = root.TextOf("NextUploadIdMarker");
+  uploads.next_key = TextOf(root, "NextKeyMarker");
+  uploads.next_id = TextOf(root, "NextUploadIdMarker");
   if (uploads.truncated && !IsKey(uploads.next_key)) {
     return Unexpected("a truncated list that does not say how to go on");
   }
   return uploads;
 }
 
+absl::StatusOr<S3Versions> ParseS3Versions(std::string_view body) {
+  pugi::xml_document document;
+  ASSIGN_OR_RETURN(const pugi::xml_node root, ParseRoot(body, "List", document));
+  if (!root.child("Contents").empty()) return Unexpected("objects where versions belong");
+  S3Versions versions;
+  for (const pugi::xml_node child : root.children("Version")) {
+    const std::string_view key = TextOf(child, "Key");
+    const std::string_view id = TextOf(child, "VersionId");
+    const std::optional<uint64_t> bytes = ParseS3Number(TextOf(child, "Size"));
+    if (!IsKey(key) || !IsKey(id) || !bytes.has_value()) {
+      return Unexpected("a version without key, id or size");
+    }
+    versions.versions.push_back({.key = std::string(key), .id = std::string(id), .bytes = *bytes});
+  }
+  ASSIGN_OR_RETURN(versions.truncated, Truncated(root));
+  versions.next_key = TextOf(root, "NextKeyMarker");
+  versions.next_id = TextOf(root, "NextVersionIdMarker");
+  if (versions.truncated && !IsKey(versions.next_key)) {
+    return Unexpected("a truncated list that does not say how to go on");
+  }
+  return versions;
+}
+
+absl::StatusOr<StsCredentials> ParseStsCredentials(std::string_view body) {
+  pugi::xml_document document;
+  ASSIGN_OR_RETURN(const pugi::xml_node root,
+                   ParseRoot(body, "AssumeRoleWithWebIdentity", document));
+  const pugi::xml_node node = root.child("AssumeRoleWithWebIdentityResult").child("Credentials");
+  return StsCredentials{.access_key = node.child_value("AccessKeyId"),
+                        .secret_key = node.child_value("SecretAccessKey"),
+                        .session_token = node.child_value("SessionToken"),
+                        .expiration = node.child_value("Expiration")};
+}
+
+std::string S3CompletionBody(const std::vector<S3CompletedPart>& parts) {
+  pugi::xml_document document;
+  pugi::xml_node root = document.append_child("CompleteMultipartUpload");
+  unsigned number = 0;
+  for (const S3CompletedPart& part : parts) {
+    pugi::xml_node node = root.append_child("Part");
+    node.append_child("PartNumber").text().set(++number);
+    node.append_child("ETag").text().set(part.etag.c_str());
+    if (!part.checksum.empty()) {
+      node.append_child("ChecksumSHA256").text().set(part.checksum.c_str());
+    }
+  }
+  std::ostringstream out;
+  document.save(out, "", pugi::format_raw | pugi::format_no_declaration);
+  return out.str();
+}
+
 absl::StatusOr<bool> ParseS3Versioning(std::string_view body) {
-  ASSIGN_OR_RETURN(const XmlElement root, ParseRoot(body, "VersioningConfiguration"));
-  return root.TextOf("Status") == "Enabled";
+  pugi::xml_document document;
+  ASSIGN_OR_RETURN(const pugi::xml_node root, ParseRoot(body, "VersioningConfiguration", document));
+  return TextOf(root, "Status") == "Enabled";
 }
 
 absl::StatusOr<bool> ParseS3ObjectLock(std::string_view body) {
-  ASSIGN_OR_RETURN(const XmlElement root, ParseRoot(body, "ObjectLockConfiguration"));
-  return root.TextOf("ObjectLockEnabled") == "Enabled";
+  pugi::xml_document document;
+  ASSIGN_OR_RETURN(const pugi::xml_node root, ParseRoot(body, "ObjectLockConfiguration", document));
+  return TextOf(root, "ObjectLockEnabled") == "Enabled";
 }
 
 std::optional<S3ContentRange> ParseS3ContentRange(std::string_view text) {

@@ -41,7 +41,7 @@ struct S3Uploads {
   struct Upload {
     std::string key;
     std::string id;
-    base::Duration initiated{};  // since 1970
+    std::optional<base::Duration> initiated;  // since 1970; not every service says
   };
   std::vector<Upload> uploads;
   bool truncated = false;
@@ -49,6 +49,36 @@ struct S3Uploads {
   std::string next_id;
 };
 absl::StatusOr<S3Uploads> ParseS3Uploads(std::string_view body);
+
+// One page of ListObjectVersions, without the delete markers.
+struct S3Versions {
+  struct Version {
+    std::string key;
+    std::string id;
+    uint64_t bytes = 0;
+  };
+  std::vector<Version> versions;
+  bool truncated = false;
+  std::string next_key;  // not empty when truncated
+  std::string next_id;
+};
+absl::StatusOr<S3Versions> ParseS3Versions(std::string_view body);
+
+// What STS answers to AssumeRoleWithWebIdentity.
+struct StsCredentials {
+  std::string access_key;
+  std::string secret_key;
+  std::string session_token;
+  std::string expiration;
+};
+absl::StatusOr<StsCredentials> ParseStsCredentials(std::string_view body);
+
+// The one document that we send: the body of CompleteMultipartUpload.
+struct S3CompletedPart {
+  std::string etag;
+  std::string checksum;  // SHA-256 in base64; empty: none was sent
+};
+std::string S3CompletionBody(const std::vector<S3CompletedPart>& parts);
 
 // Whether a body that came with status 200 is nevertheless an error, as CompleteMultipartUpload may
 // have it.

@@ -1,9 +1,10 @@
 // What servers say: whole, cut off, flipped, too long, too deep.
 #include "stores/s3_answers.h"
 
+#include <cstdlib>
+
 #include "base/testing.h"
 #include "stores/s3_credentials.h"
-#include "stores/xml.h"
 
 namespace stores {
 namespace {
@@ -147,54 +148,39 @@ TEST(S3Time, TakesOneForm) {
   }
 }
 
-TEST(Xml, RefusesWhatItDoesNotKnow) {
-  for (const char* bad : {"",
-                          "text",
-                          "<a>",
-                          "<a></b>",
-                          "<a",
-                          "<a b></a>",
-                          "<a b=c></a>",
-                          "<a b=\"c></a>",
-                          "<a/><b/>",
-                          "<a>&unknown;</a>",
-                          "<a>&#0;</a>",
-                          "<a>&#x110000;</a>",
-                          "<a>&#xd800;</a>",
-                          "<a>&#12</a>",
-                          "<a>&#;</a>",
-                          "<!DOCTYPE a><a/>",
-                          "<a><![CDATA[x]]></a>",
-                          "<a><?x?></a>",
-                          "<a><!-- x</a>",
-                          "<></>",
-                          "< a/>",
-                          "<a>x</a>y"}) {
-    EXPECT_THAT(ParseXml(bad), StatusIs(absl::StatusCode::kInvalidArgument)) << bad;
+TEST(S3Answers, RootsMayEndDifferently) {
+  EXPECT_OK(ParseS3Listing("<ListBucketResultV2/>").status());
+  EXPECT_EQ(
+      ParseS3UploadId("<InitiateMultipartUpload><UploadId>1</UploadId></InitiateMultipartUpload>")
+          .value(),
+      "1");
+}
+
+TEST(S3Answers, DepthAndEntitiesCostNothing) {
+  std::string deep = "<ListBucketResult>";
+  for (int i = 0; i < 200'000; ++i) deep += "<a>";
+  EXPECT_THAT(ParseS3Listing(deep), StatusIs(absl::StatusCode::kInternal));
+  EXPECT_EQ(
+      ParseS3Error("<!DOCTYPE Error [<!ENTITY e \"x\">]><Error><Code>&e;</Code></Error>").code,
+      "&e;");
+}
+
+TEST(S3Credentials, AreReadAsPeopleSaveThem) {
+  for (const char* text :
+       {"\xef\xbb\xbf[default]\r\naws_access_key_id=AK \r\naws_secret_access_key=s/k\t\r\n",
+        "export AWS_ACCESS_KEY_ID=\"AK\"\nexport AWS_SECRET_ACCESS_KEY='s/k'",
+        "; mine\n[only]\nregion = x\naccess_key: AK # since May\nsecret_key = s/k\n",
+        "[a]\naccess_key=A\nsecret_key=a\n[default]\naccess_key=AK\nsecret_key=s/k\n",
+        R"({"Version": 1, "AccessKeyId": "AK", "SecretAccessKey": "s/k"})"}) {
+    ::unsetenv("AWS_PROFILE");
+    ASSERT_OK_AND_ASSIGN(const S3Credentials credentials, ParseS3Credentials(text));
+    EXPECT_EQ(credentials.access_key, "AK") << text;
+    EXPECT_EQ(credentials.secret_key.view(), "s/k") << text;
   }
-  ASSERT_OK_AND_ASSIGN(const XmlElement root,
-                       ParseXml("\xef\xbb\xbf<?xml version='1.0'?><!-- c --><a x = 'y' >"
-                                " t&#x20ac;&#233;&#x1F600; <b/></a > "));
-  EXPECT_EQ(root.text, "t\xe2\x82\xac\xc3\xa9\xf0\x9f\x98\x80");
-  EXPECT_NE(root.Child("b"), nullptr);
-  EXPECT_EQ(root.Child("c"), nullptr);
-}
-
-TEST(Xml, IsBounded) {
-  std::string deep;
-  for (size_t i = 0; i <= kXmlDepthMax; ++i) deep += "<a>";
-  EXPECT_THAT(ParseXml(deep),
-              StatusIs(absl::StatusCode::kInvalidArgument, HasSubstr("too deeply")));
-  std::string wide = "<a>";
-  for (size_t i = 0; i < kXmlElementsMax; ++i) wide += "<b/>";
-  EXPECT_THAT(ParseXml(wide + "</a>"),
-              StatusIs(absl::StatusCode::kInvalidArgument, HasSubstr("too many")));
-}
-
-TEST(Xml, EscapedTextComesBack) {
-  const std::string text = "a<b>&\"c'";
-  ASSERT_OK_AND_ASSIGN(const XmlElement root, ParseXml("<a>" + EscapeXml(text) + "</a>"));
-  EXPECT_EQ(root.text, text);
+  const char* two = "[a]\naccess_key=A\nsecret_key=a\n[profile b]\naccess_key=B\nsecret_key=b\n";
+  EXPECT_EQ(ParseS3Credentials(two, "b").value().access_key, "B");
+  EXPECT_THAT(ParseS3Credentials(two),
+              StatusIs(absl::StatusCode::kInvalidArgument, HasSubstr("`profile`")));
 }
 
 TEST(S3Credentials, AreLinesOfNamesAndValues) {
@@ -205,11 +191,10 @@ TEST(S3Credentials, AreLinesOfNamesAndValues) {
   EXPECT_EQ(credentials.access_key, "AK");
   EXPECT_EQ(credentials.secret_key.view(), "s3/c=ret");
   EXPECT_EQ(credentials.session_token.view(), "t");
-  for (const char* bad : {"", "access_key = AK", "secret_key = hunter2",
-                          "access_key = AK\nsecret_key = hunter2\nregion = x",
-                          "access_key = AK\nsecret_key =", "access_key = AK\nhunter2",
-                          "access_key = AK\nsecret_key = hunter2\n[other]",
-                          "access_key = AK\nsecret_key = hunter2 \x01z"}) {
+  for (const char* bad :
+       {"", "access_key = AK", "secret_key = hunter2",
+        "access_key = AK\nsecret_key =", "access_key = AK\nhunter2",
+        "{\"SecretAccessKey\": \"hunter2", "access_key = AK\nsecret_key = hunter2 \x01z"}) {
     EXPECT_THAT(ParseS3Credentials(bad),
                 StatusIs(absl::StatusCode::kInvalidArgument, Not(HasSubstr("hunter2"))))
         << bad;

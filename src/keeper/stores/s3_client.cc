@@ -12,7 +12,6 @@
 #include "base/check.h"
 #include "base/status.h"
 #include "stores/s3_errors.h"
-#include "vault/crypto.h"
 
 namespace stores {
 namespace {
@@ -211,12 +210,6 @@ size_t OnBody(char* data, size_t size, size_t count, void* user) {
 
 }  // namespace
 
-std::string S3Checksum(const base::Digest& sha256) { return vault::ToBase64(sha256) + "="; }
-
-std::string S3ChecksumHeader(const base::Digest& sha256) {
-  return fmt::format("x-amz-checksum-sha256: {}", S3Checksum(sha256));
-}
-
 std::string PercentEncode(std::string_view text, bool keep_slashes) {
   std::string out;
   for (const char c : text) {
@@ -251,7 +244,7 @@ S3Client::S3Client(const base::Clock& clock, S3Endpoint endpoint, std::string ba
     : clock_(clock),
       endpoint_(std::move(endpoint)),
       base_url_(std::move(base_url)),
-      credentials_(std::move(credentials)) {}
+      credentials_(clock, std::move(credentials)) {}
 
 S3Client::~S3Client() = default;
 
@@ -293,13 +286,17 @@ std::string S3Client::UrlOf(const S3Request& request) const {
 
 absl::StatusOr<S3Answer> S3Client::Send(const S3Request& request, const Deadline& deadline) {
   RETURN_IF_ERROR(deadline.Check(clock_));
-  absl::StatusOr<S3Credentials> credentials = absl::InternalError("");
-  {
-    std::lock_guard lock(credentials_mutex_);
-    credentials = credentials_();
-  }
-  RETURN_IF_ERROR(credentials.status());
+  ASSIGN_OR_RETURN(const auto credentials, credentials_.Get());
+  ASSIGN_OR_RETURN(S3Answer answer, SendAs(*credentials, request, deadline));
+  // Credentials may be revoked before they expire. ExpiredToken and InvalidToken come as 400.
+  if (answer.status != 400 && answer.status != 401 && answer.status != 403) return answer;
+  const auto renewed = credentials_.Renew(*credentials);
+  if (renewed == nullptr) return answer;
+  return SendAs(*renewed, request, deadline);
+}
 
+absl::StatusOr<S3Answer> S3Client::SendAs(const S3Credentials& credentials,
+                                          const S3Request& request, const Deadline& deadline) {
   std::unique_ptr<Handle> handle = TakeHandle();
   Transfer transfer{.request = request, .deadline = deadline};
   BodyContext body{.transfer = &transfer, .curl = handle->curl};
@@ -312,8 +309,8 @@ absl::StatusOr<S3Answer> S3Client::Send(const S3Request& request, const Deadline
     CHECK(headers != nullptr);
   };
   add_header(fmt::format("x-amz-content-sha256: {}", base::DigestToHex(request.sha256)));
-  if (!credentials->session_token.empty()) {
-    add_header(fmt::format("x-amz-security-token: {}", credentials->session_token.view()));
+  if (!credentials.session_token.empty()) {
+    add_header(fmt::format("x-amz-security-token: {}", credentials.session_token.view()));
   }
   for (const std::string& line : request.headers) add_header(line);
 
@@ -326,11 +323,14 @@ absl::StatusOr<S3Answer> S3Client::Send(const S3Request& request, const Deadline
   if (!endpoint_.ca_file.empty()) {
     handle->Set(CURLOPT_CAINFO, endpoint_.ca_file.c_str());
     handle->Set(CURLOPT_CAPATH, static_cast<const char*>(nullptr));
+  } else if (const std::string bundle = EnvironmentVariable("SSL_CERT_FILE"); !bundle.empty()) {
+    // Where the system keeps its CAs elsewhere than the one libcurl was built on. libcurl copies.
+    handle->Set(CURLOPT_CAINFO, bundle.c_str());
   }
   handle->Set(CURLOPT_AWS_SIGV4, provider.c_str());
-  handle->Set(CURLOPT_USERNAME, credentials->access_key.c_str());
+  handle->Set(CURLOPT_USERNAME, credentials.access_key.c_str());
   // Ends in a zero, being the whole of a string.
-  handle->Set(CURLOPT_PASSWORD, credentials->secret_key.view().data());
+  handle->Set(CURLOPT_PASSWORD, credentials.secret_key.view().data());
   handle->Set(CURLOPT_HTTPHEADER, headers);
   handle->Set(CURLOPT_CONNECTTIMEOUT_MS, kConnectTimeoutMs);
   const auto left = std::chrono::duration_cast<std::chrono::milliseconds>(deadline.Left(clock_));
@@ -396,6 +396,7 @@ absl::Status S3Client::ErrorOf(const S3Request& request, const S3Answer& answer)
                     .http_status = answer.status,
                     .error = ParseS3Error(answer.body),
                     .clock_skew = clock_skew()};
+  failure.delete_marker = answer.Header("x-amz-delete-marker") == "true";
   if (failure.error.region.empty()) failure.error.region = answer.Header("x-amz-bucket-region");
   if (failure.error.request_id.empty())
     failure.error.request_id = answer.Header("x-amz-request-id");

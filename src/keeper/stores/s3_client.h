@@ -88,6 +88,8 @@ class S3Client {
   struct Handle;
   S3Client(const base::Clock& clock, S3Endpoint endpoint, std::string base_url,
            S3CredentialsSource credentials);
+  absl::StatusOr<S3Answer> SendAs(const S3Credentials& credentials, const S3Request& request,
+                                  const Deadline& deadline);
   std::unique_ptr<Handle> TakeHandle();
   void GiveBack(std::unique_ptr<Handle> handle);
   std::string UrlOf(const S3Request& request) const;
@@ -99,15 +101,10 @@ class S3Client {
   mutable std::mutex mutex_;                   // leaf; guards what follows
   std::vector<std::unique_ptr<Handle>> idle_;  // with their connections
   std::optional<base::Duration> clock_skew_;
-  std::mutex credentials_mutex_;  // guards what follows
-  S3CredentialsSource credentials_;
+  S3CredentialsCache credentials_;
 };
 
-// The header "x-amz-checksum-sha256" of bytes with that digest. Buckets with an object lock take no
-// object without a checksum; others keep it.
-std::string S3ChecksumHeader(const base::Digest& sha256);
-// Its value.
-std::string S3Checksum(const base::Digest& sha256);
+inline constexpr std::string_view kIfAbsentHeader = "if-none-match: *";
 
 // Everything but letters, digits, and "-._~" as %XX; slashes stay where `keep_slashes`.
 std::string PercentEncode(std::string_view text, bool keep_slashes);

@@ -1,5 +1,7 @@
 #include "stores/s3_errors.h"
 
+#include <algorithm>
+#include <cctype>
 #include <chrono>
 
 #include "base/status.h"
@@ -45,6 +47,10 @@ constexpr Rule kRules[] = {
      "correct the store's region {region}"},
     {"PermanentRedirect", Code::kFailedPrecondition, "correct the store's region or endpoint"},
     {"TemporaryRedirect", Code::kUnavailable, ""},
+    {"SecondLevelDomainForbidden", Code::kFailedPrecondition,
+     "set the store's addressing to virtual-hosted"},
+    {"PathStyleDomainForbidden", Code::kFailedPrecondition,
+     "set the store's addressing to virtual-hosted"},
     {"InvalidRange", Code::kOutOfRange, ""},
     {"QuotaExceeded", Code::kResourceExhausted,
      "free space there, or let prune remove old backups"},
@@ -111,7 +117,20 @@ std::string Fill(std::string_view advice, const S3Failure& failure) {
   return text;
 }
 
+// Several services refuse a header that they do not know with 400 and a general code.
+bool SaysUnsupported(const S3Failure& failure) {
+  std::string said = failure.error.code + " " + failure.error.message;
+  std::transform(said.begin(), said.end(), said.begin(),
+                 [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
+  const auto has = [&](std::string_view words) { return said.find(words) != std::string::npos; };
+  return failure.http_status == 400 &&
+         (has("unsupported") || has("not supported") || has("not implemented"));
+}
+
 Verdict Judge(const S3Failure& failure) {
+  if (failure.http_status == 404 && failure.delete_marker) {
+    return {Code::kNotFound, "a delete marker hides it: --include-deleted reads its last version"};
+  }
   for (const Rule& rule : kRules) {
     if (failure.error.code != rule.error) continue;
     Verdict verdict{rule.code, Fill(rule.advice, failure)};
@@ -120,6 +139,7 @@ Verdict Judge(const S3Failure& failure) {
     }
     return verdict;
   }
+  if (SaysUnsupported(failure)) return {Code::kUnimplemented, ""};
   return ByHttpStatus(failure.http_status, !failure.error.code.empty());
 }
 

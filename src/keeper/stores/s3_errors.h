@@ -19,6 +19,7 @@ struct S3Failure {
   long http_status = 0;
   S3Error error;
   std::optional<base::Duration> clock_skew;
+  bool delete_marker = false;  // the key has versions behind one
 };
 
 // By the error's code where there is one, else by the HTTP status:
@@ -31,7 +32,7 @@ struct S3Failure {
 //   OutOfRange          InvalidRange, 416
 //   Unavailable         SlowDown, 429, 5xx
 //   Aborted             conflicts, damage on the way
-//   Unimplemented       501
+//   Unimplemented       501, a 400 that calls a header unsupported
 //   Internal            everything else
 absl::Status ToStatus(const S3Failure& failure);
 

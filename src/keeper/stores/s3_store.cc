@@ -7,29 +7,30 @@
 #include "stores/names.h"
 #include "stores/s3_answers.h"
 #include "stores/s3_upload.h"
+#include "stores/s3_versions.h"
 
 namespace stores {
 namespace {
 
-constexpr std::string_view kSha256Header = "x-amz-meta-sha256";
-constexpr std::string_view kIfAbsent = "if-none-match: *";
-// Not a name (names.h), so no listing shows it.
-constexpr std::string_view kProbeName = ".write-once-probe";
+// Not names (names.h), so no listing shows them.
+constexpr std::string_view kWriteOnceProbeName = ".write-once-probe";
+constexpr std::string_view kUploadProbeName = ".upload-probe";
 constexpr size_t kPageMax = 1'000;  // S3's
-// How often, and after what first delay (doubled each time), an object is looked for that a Put was
-// refused for.
-constexpr int kLooks = 7;
-constexpr base::Duration kLookDelay = std::chrono::milliseconds(20);
 
-std::string Sha256Header(const base::Digest& digest) {
-  return fmt::format("{}: {}", kSha256Header, base::DigestToHex(digest));
+S3WriterOptions WriterOptions(const S3StoreOptions& options) {
+  S3WriterOptions writer{.conditional_writes = options.conditional_writes,
+                         .parts_in_parallel = options.parts_in_parallel,
+                         .part_retry_delay = options.part_retry_delay};
+  if (!options.server_side_encryption.empty()) {
+    writer.encryption_headers.push_back("x-amz-server-side-encryption: " +
+                                        options.server_side_encryption);
+  }
+  if (!options.kms_key_id.empty()) {
+    writer.encryption_headers.push_back("x-amz-server-side-encryption-aws-kms-key-id: " +
+                                        options.kms_key_id);
+  }
+  return writer;
 }
-
-class NullSink final : public vault::Sink {
- public:
-  absl::Status Write(std::string_view) override { return absl::OkStatus(); }
-  absl::Status Finish() override { return absl::OkStatus(); }
-};
 
 // Whether the answer's body is the range that was asked for.
 absl::Status CheckRange(const S3Answer& answer, uint64_t offset, uint64_t length) {
@@ -53,10 +54,10 @@ absl::Status CheckRange(const S3Answer& answer, uint64_t offset, uint64_t length
 S3Store::S3Store(const base::Clock& clock, Sleeper& sleeper, S3StoreOptions options,
                  std::unique_ptr<S3Client> client)
     : clock_(clock),
-      sleeper_(sleeper),
       options_(std::move(options)),
       key_prefix_(options_.prefix.empty() ? "" : options_.prefix + "/"),
-      client_(std::move(client)) {}
+      client_(std::move(client)),
+      writer_(*client_, clock, sleeper, WriterOptions(options_)) {}
 
 absl::StatusOr<std::unique_ptr<S3Store>> S3Store::Open(const base::Clock& clock, Sleeper& sleeper,
                                                        S3StoreOptions options,
@@ -71,8 +72,25 @@ std::string S3Store::KeyOf(std::string_view name) const {
   return fmt::format("{}{}", key_prefix_, name);
 }
 
-absl::StatusOr<S3Store::Head> S3Store::HeadOf(std::string_view name, const Deadline& deadline) {
-  const auto answer = client_->SendOk({.method = "HEAD", .key = KeyOf(name)}, deadline);
+absl::Status S3Store::CheckWritable() const {
+  if (!options_.include_deleted) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kPermissionDenied,
+                          "{}: nothing is written while deleted objects are included",
+                          client_->where());
+}
+
+absl::StatusOr<S3Request> S3Store::RequestFor(std::string method, std::string_view name,
+                                              const Deadline& deadline) {
+  S3Request request{.method = std::move(method), .key = KeyOf(name)};
+  if (options_.include_deleted) {
+    ASSIGN_OR_RETURN(request.query["versionId"], NewestVersionId(*client_, request.key, deadline));
+  }
+  return request;
+}
+
+absl::StatusOr<uint64_t> S3Store::SizeOf(std::string_view name, const Deadline& deadline) {
+  ASSIGN_OR_RETURN(const S3Request request, RequestFor("HEAD", name, deadline));
+  const auto answer = client_->SendOk(request, deadline);
   if (absl::IsNotFound(answer.status()) && !bucket_seen_.load()) {
     // The answer to HEAD has no body, so it may be the bucket that is missing; a list tells.
     ListRequest any;
@@ -86,109 +104,41 @@ absl::StatusOr<S3Store::Head> S3Store::HeadOf(std::string_view name, const Deadl
     return base::MakeStatus(absl::StatusCode::kInternal,
                             "the server's answer: no length of object {}", name);
   }
-  return Head{.bytes = *bytes, .sha256 = std::string(answer->Header(kSha256Header))};
-}
-
-absl::Status S3Store::PutWhole(const std::string& key, const Content& content,
-                               const Deadline& deadline) {
-  RETURN_IF_ERROR(HashParts(content, kToTheEnd / 2, clock_, deadline).status());
-  S3Request request{.method = "PUT",
-                    .key = key,
-                    .headers = {Sha256Header(content.sha256()), S3ChecksumHeader(content.sha256())},
-                    .content = &content,
-                    .bytes = content.bytes(),
-                    .sha256 = content.sha256()};
-  if (options_.conditional_writes) request.headers.emplace_back(kIfAbsent);
-  return client_->SendOk(request, deadline).status();
+  return *bytes;
 }
 
 absl::Status S3Store::Put(std::string_view name, const Content& content, const Deadline& deadline) {
   RETURN_IF_ERROR(CheckName(name));
-  const bool in_parts = content.bytes() > kPartBytesMin;
-  const bool trusted = options_.conditional_writes && write_once_.load() != 0;
-  // Looked for first where sending in vain would cost much, or where the server would not refuse.
-  if (in_parts || !trusted) {
-    absl::Status found = HeadOf(name, deadline).status();
-    if (found.ok()) return PutAgain(name, content, deadline);
-    // Some policies let nobody look: the server's own check remains.
-    if (!absl::IsNotFound(found) && !(trusted && absl::IsPermissionDenied(found))) return found;
-  }
-  absl::Status status;
-  if (in_parts) {
-    S3UploadPlan plan{
-        .key = KeyOf(name),
-        .headers = {Sha256Header(content.sha256()), "x-amz-checksum-algorithm: SHA256"},
-        .part_bytes = PartBytes(content.bytes()),
-        .parallel = options_.parts_in_parallel,
-        .retry_delay = options_.part_retry_delay};
-    if (options_.conditional_writes) plan.conditions.emplace_back(kIfAbsent);
-    status = UploadInParts(*client_, content, plan, clock_, sleeper_, deadline);
-  } else {
-    status = PutWhole(KeyOf(name), content, deadline);
-  }
-  if (!absl::IsAlreadyExists(status)) return status;
-  // A service may refuse for the sake of another's object before it shows that one.
-  base::Duration delay = kLookDelay;
-  for (int look = 1;; ++look) {
-    status = PutAgain(name, content, deadline);
-    if (!absl::IsNotFound(status)) return status;
-    if (look == kLooks) break;
-    sleeper_.Sleep(delay, deadline);
-    delay *= 2;
-  }
-  return base::MakeStatus(absl::StatusCode::kAborted,
-                          "{}/{}: was refused for an object that is not there", client_->where(),
-                          KeyOf(name));
-}
-
-absl::Status S3Store::PutAgain(std::string_view name, const Content& content,
-                               const Deadline& deadline) {
-  ASSIGN_OR_RETURN(const Head head, HeadOf(name, deadline));
-  bool same = head.bytes == content.bytes();
-  if (same && head.sha256.empty()) {
-    // Put there by something else: only its bytes can tell.
-    NullSink null;
-    vault::HashingSink hash(null);
-    RETURN_IF_ERROR(Get(name, 0, kToTheEnd, hash, deadline));
-    RETURN_IF_ERROR(hash.Finish());
-    same = hash.digest() == content.sha256();
-  } else if (same) {
-    same = head.sha256 == base::DigestToHex(content.sha256());
-  }
-  if (same) return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kAlreadyExists,
-                          "{}/{}: exists with other content, and objects are written once",
-                          client_->where(), KeyOf(name));
+  RETURN_IF_ERROR(CheckWritable());
+  return writer_.Put(KeyOf(name), content, deadline);
 }
 
 absl::Status S3Store::Replace(std::string_view name, std::string_view bytes,
                               const Deadline& deadline) {
   RETURN_IF_ERROR(CheckReplace(name, bytes));
-  const base::Digest sha256 = base::Sha256(bytes);
-  return client_
-      ->SendOk({.method = "PUT",
-                .key = KeyOf(name),
-                .headers = {Sha256Header(sha256), S3ChecksumHeader(sha256)},
-                .bytes = bytes.size(),
-                .body = std::string(bytes),
-                .sha256 = sha256},
-               deadline)
-      .status();
+  RETURN_IF_ERROR(CheckWritable());
+  return writer_.Replace(KeyOf(name), BytesContent(bytes), deadline);
 }
 
 absl::Status S3Store::Get(std::string_view name, uint64_t offset, uint64_t length,
                           vault::Sink& sink, const Deadline& deadline) {
   RETURN_IF_ERROR(CheckName(name));
+  return GetRange(name, offset, length, sink, deadline);
+}
+
+absl::Status S3Store::GetRange(std::string_view name, uint64_t offset, uint64_t length,
+                               vault::Sink& sink, const Deadline& deadline) {
   // No range names no bytes, and none begins at the end.
   const auto nothing = [&]() -> absl::Status {
-    ASSIGN_OR_RETURN(const Head head, HeadOf(name, deadline));
-    const bool inside = offset <= head.bytes && (length == kToTheEnd || length == 0);
-    if (inside && (length == 0 || offset == head.bytes)) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const uint64_t size, SizeOf(name, deadline));
+    const bool inside = offset <= size && (length == kToTheEnd || length == 0);
+    if (inside && (length == 0 || offset == size)) return absl::OkStatus();
     return base::MakeStatus(absl::StatusCode::kOutOfRange, "{}: has {} bytes, fewer than asked for",
-                            name, head.bytes);
+                            name, size);
   };
   if (length == 0) return nothing();
-  S3Request request{.method = "GET", .key = KeyOf(name), .sink = &sink};
+  ASSIGN_OR_RETURN(S3Request request, RequestFor("GET", name, deadline));
+  request.sink = &sink;
   const bool whole = offset == 0 && length == kToTheEnd;
   if (!whole) {
     if (length != kToTheEnd && length > kToTheEnd - offset) {
@@ -215,13 +165,13 @@ absl::Status S3Store::Get(std::string_view name, uint64_t offset, uint64_t lengt
 
 absl::StatusOr<uint64_t> S3Store::Stat(std::string_view name, const Deadline& deadline) {
   RETURN_IF_ERROR(CheckName(name));
-  ASSIGN_OR_RETURN(const Head head, HeadOf(name, deadline));
-  return head.bytes;
+  return SizeOf(name, deadline);
 }
 
 absl::StatusOr<std::vector<ObjectInfo>> S3Store::List(const ListRequest& request,
                                                       const Deadline& deadline) {
   RETURN_IF_ERROR(CheckListRequest(request));
+  if (options_.include_deleted) return ListWithDeleted(request, deadline);
   std::vector<ObjectInfo> objects;
   S3Request page{.method = "GET", .query = {{"list-type", "2"}, {"prefix", KeyOf(request.prefix)}}};
   if (!request.after.empty()) page.query["start-after"] = KeyOf(request.after);
@@ -245,8 +195,24 @@ absl::StatusOr<std::vector<ObjectInfo>> S3Store::List(const ListRequest& request
   }
 }
 
+absl::StatusOr<std::vector<ObjectInfo>> S3Store::ListWithDeleted(const ListRequest& request,
+                                                                 const Deadline& deadline) {
+  std::vector<ObjectInfo> objects;
+  const auto take = [&](const S3Versions::Version& version) {
+    if (!version.key.starts_with(key_prefix_)) return true;
+    std::string name = version.key.substr(key_prefix_.size());
+    if (CheckName(name).ok()) objects.push_back({.name = std::move(name), .bytes = version.bytes});
+    return objects.size() < request.limit;
+  };
+  RETURN_IF_ERROR(ForEachNewestVersion(*client_, KeyOf(request.prefix),
+                                       request.after.empty() ? "" : KeyOf(request.after), deadline,
+                                       take));
+  return objects;
+}
+
 absl::Status S3Store::Delete(std::string_view name, const Deadline& deadline) {
   RETURN_IF_ERROR(CheckName(name));
+  RETURN_IF_ERROR(CheckWritable());
   const absl::Status status =
       client_->SendOk({.method = "DELETE", .key = KeyOf(name)}, deadline).status();
   return absl::IsNotFound(status) ? absl::OkStatus() : status;
@@ -265,29 +231,10 @@ absl::StatusOr<std::optional<bool>> S3Store::AskBucket(
     }
     return answer.status();
   }
+  // A service that does not know the question takes it for a request to list the bucket.
+  if (ParseS3Listing(answer->body).ok()) return std::optional<bool>();
   ASSIGN_OR_RETURN(const bool value, parse(answer->body));
   return std::optional<bool>(value);
-}
-
-absl::StatusOr<bool> S3Store::ProbeWriteOnce(const Deadline& deadline) {
-  if (const int known = write_once_.load(); known >= 0) return known == 1;
-  const auto put = [&](std::string_view body) {
-    const S3Request request{
-        .method = "PUT",
-        .key = KeyOf(kProbeName),
-        .headers = {std::string(kIfAbsent), S3ChecksumHeader(base::Sha256(body))},
-        .bytes = body.size(),
-        .body = std::string(body),
-        .sha256 = base::Sha256(body)};
-    return client_->SendOk(request, deadline).status();
-  };
-  // The first makes sure that there is something to refuse the second for.
-  absl::Status status = put("first");
-  if (status.ok()) status = put("second");
-  const bool refused = absl::IsAlreadyExists(status);
-  if (!status.ok() && !refused && !absl::IsUnimplemented(status)) return status;
-  write_once_.store(refused ? 1 : 0);
-  return refused;
 }
 
 absl::StatusOr<Description> S3Store::Describe(const Deadline& deadline) {
@@ -297,8 +244,9 @@ absl::StatusOr<Description> S3Store::Describe(const Deadline& deadline) {
   RETURN_IF_ERROR(List(any, deadline).status());
   ASSIGN_OR_RETURN(description.versioning, AskBucket("versioning", &ParseS3Versioning, deadline));
   ASSIGN_OR_RETURN(description.object_lock, AskBucket("object-lock", &ParseS3ObjectLock, deadline));
-  if (options_.conditional_writes) {
-    const absl::StatusOr<bool> write_once = ProbeWriteOnce(deadline);
+  if (!options_.include_deleted) {
+    const absl::StatusOr<bool> write_once =
+        writer_.ProbeWriteOnce(KeyOf(kWriteOnceProbeName), deadline);
     if (write_once.ok()) {
       description.write_once = *write_once;
     } else if (absl::IsPermissionDenied(write_once.status())) {
@@ -307,8 +255,6 @@ absl::StatusOr<Description> S3Store::Describe(const Deadline& deadline) {
     } else {
       return write_once.status();
     }
-  } else {
-    description.write_once = false;
   }
   if (description.write_once == false) {
     description.warnings.push_back(
@@ -322,21 +268,37 @@ absl::StatusOr<Description> S3Store::Describe(const Deadline& deadline) {
 }
 
 absl::StatusOr<uint64_t> S3Store::Sweep(base::Duration older_than, const Deadline& deadline) {
-  const base::Duration oldest = clock_.Wall() - older_than;
-  uint64_t swept = 0;
-  S3Request page{.method = "GET", .query = {{"prefix", key_prefix_}, {"uploads", ""}}};
-  while (true) {
-    ASSIGN_OR_RETURN(const S3Answer answer, client_->SendOk(page, deadline));
-    ASSIGN_OR_RETURN(const S3Uploads uploads, ParseS3Uploads(answer.body));
-    for (const S3Uploads::Upload& upload : uploads.uploads) {
-      if (!upload.key.starts_with(key_prefix_) || upload.initiated > oldest) continue;
-      RETURN_IF_ERROR(AbortUpload(*client_, upload.key, upload.id, deadline));
-      ++swept;
-    }
-    if (!uploads.truncated) return swept;
-    page.query["key-marker"] = uploads.next_key;
-    page.query["upload-id-marker"] = uploads.next_id;
-  }
+  RETURN_IF_ERROR(CheckWritable());
+  const auto old = [&](const S3Uploads::Upload& upload) {
+    // By the service's clock: ours may be ahead, and another keeper may be uploading.
+    const base::Duration now = clock_.Wall() + client_->clock_skew().value_or(base::Duration(0));
+    return upload.initiated.has_value() && *upload.initiated <= now - older_than;
+  };
+  return AbortUploads(*client_, key_prefix_, old, deadline);
+}
+
+absl::StatusOr<S3ProbeResult> S3Store::Probe(const Deadline& deadline) {
+  RETURN_IF_ERROR(CheckWritable());
+  const std::string key = KeyOf(kUploadProbeName);
+  // Never the same twice, so that what an earlier probe left confirms nothing.
+  const std::string whole = fmt::format("whole {}", clock_.Wall().count());
+  const std::string parts = fmt::format("parts {}", clock_.Wall().count());
+  RETURN_IF_ERROR(base::Annotate(writer_.Replace(key, BytesContent(whole), deadline), "upload"));
+  RETURN_IF_ERROR(base::Annotate(writer_.ReplaceInParts(key, BytesContent(parts), deadline),
+                                 "multipart upload, which objects over 16 MiB need"));
+
+  std::string range;
+  vault::StringSink sink(&range, parts.size());
+  absl::Status read = GetRange(kUploadProbeName, 1, 4, sink, deadline);
+  if (read.ok() && range != parts.substr(1, 4)) read = absl::DataLossError("other bytes came");
+  RETURN_IF_ERROR(base::Annotate(read, "reading a range"));
+
+  // Writing backups needs no right to delete; the next probe replaces what stays.
+  const absl::Status deleted = client_->SendOk({.method = "DELETE", .key = key}, deadline).status();
+  if (!absl::IsPermissionDenied(deleted)) RETURN_IF_ERROR(base::Annotate(deleted, "deleting"));
+  const auto none = [](const S3Uploads::Upload&) { return false; };
+  return S3ProbeResult{.features = writer_.features(),
+                       .sweep = AbortUploads(*client_, key_prefix_, none, deadline).status()};
 }
 
 }  // namespace stores

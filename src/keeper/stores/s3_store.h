@@ -1,12 +1,8 @@
 // A store in a bucket of any S3-compatible service. Thread-safe.
 //
-// An object is one PUT, or, beyond kPartBytes, a multipart upload whose parts go in parallel; both
-// carry `If-None-Match: *`, so the server itself refuses a second one. The object's sha256 is kept
-// in its metadata (x-amz-meta-sha256), which is how a Put whose answer was lost is recognised.
-// Every byte is sent under a hash that the server checks.
-//
-// The credentials need s3:PutObject, s3:GetObject and s3:ListBucket; s3:DeleteObject only where
-// Delete is used, s3:AbortMultipartUpload and s3:ListBucketMultipartUploads for Sweep.
+// An object is one PUT, or, beyond kPartBytesMin, a multipart upload whose parts go in parallel.
+// s3_writer.h says how an upload is confirmed and how it adapts to the service. The rights that the
+// credentials need are in docs/keeper/rights.md.
 #pragma once
 
 #include <atomic>
@@ -19,12 +15,10 @@
 
 #include "base/clock.h"
 #include "stores/s3_client.h"
+#include "stores/s3_writer.h"
 #include "stores/store.h"
 
 namespace stores {
-
-inline constexpr uint64_t kPartBytesMin = uint64_t{16} << 20;
-inline constexpr uint64_t kPartsMax = 10'000;  // S3's
 
 struct S3StoreOptions {
   S3Endpoint endpoint;
@@ -35,6 +29,16 @@ struct S3StoreOptions {
   int parts_in_parallel = 4;
   // Pauses between the attempts to send one part.
   base::Duration part_retry_delay = std::chrono::seconds(1);
+  std::string server_side_encryption;  // "AES256", "aws:kms"; empty: the bucket's default
+  std::string kms_key_id;
+  // A view for reading only, in which delete markers hide nothing (s3_versions.h).
+  bool include_deleted = false;
+};
+
+// What trying a service out showed.
+struct S3ProbeResult {
+  S3Features features;
+  absl::Status sweep;  // why unfinished uploads cannot be listed
 };
 
 class S3Store final : public Store {
@@ -57,33 +61,34 @@ class S3Store final : public Store {
   absl::StatusOr<Description> Describe(const Deadline& deadline) override;
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
 
- private:
-  struct Head {
-    uint64_t bytes = 0;
-    std::string sha256;  // "" when the object does not say
-  };
+  // Stores a few bytes in one request and by a multipart upload, under a key that no listing shows,
+  // and reads a range of them. An error means that backups would fail; it names the step.
+  absl::StatusOr<S3ProbeResult> Probe(const Deadline& deadline);
 
+ private:
   S3Store(const base::Clock& clock, Sleeper& sleeper, S3StoreOptions options,
           std::unique_ptr<S3Client> client);
   std::string KeyOf(std::string_view name) const;
-  absl::StatusOr<Head> HeadOf(std::string_view name, const Deadline& deadline);
-  absl::Status PutWhole(const std::string& key, const Content& content, const Deadline& deadline);
-  // What a Put does that finds its name taken.
-  absl::Status PutAgain(std::string_view name, const Content& content, const Deadline& deadline);
-  // Whether the service itself refuses a second Put; asks it once.
-  absl::StatusOr<bool> ProbeWriteOnce(const Deadline& deadline);
+  absl::Status CheckWritable() const;
+  // A request for the version of an object that this view shows.
+  absl::StatusOr<S3Request> RequestFor(std::string method, std::string_view name,
+                                       const Deadline& deadline);
+  absl::StatusOr<uint64_t> SizeOf(std::string_view name, const Deadline& deadline);
+  absl::Status GetRange(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
+                        const Deadline& deadline);
+  absl::StatusOr<std::vector<ObjectInfo>> ListWithDeleted(const ListRequest& request,
+                                                          const Deadline& deadline);
   // Answers that may be refused to us without the store being unusable: nothing then.
   absl::StatusOr<std::optional<bool>> AskBucket(const std::string& question,
                                                 absl::StatusOr<bool> (*parse)(std::string_view),
                                                 const Deadline& deadline);
 
   const base::Clock& clock_;
-  Sleeper& sleeper_;
   const S3StoreOptions options_;
   const std::string key_prefix_;  // "" or "prefix/"
   const std::unique_ptr<S3Client> client_;
+  S3Writer writer_;
   std::atomic<bool> bucket_seen_{false};
-  std::atomic<int> write_once_{-1};  // -1: not known yet
 };
 
 }  // namespace stores

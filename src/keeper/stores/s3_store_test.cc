@@ -4,6 +4,8 @@
 
 #include <atomic>
 #include <cstdlib>
+#include <functional>
+#include <optional>
 
 #include "base/testing.h"
 #include "stores/s3_errors.h"
@@ -29,6 +31,15 @@ std::string ErrorBody(const std::string& code, const std::string& more = "") {
       code, more);
 }
 
+// The response to a HEAD of an object that is stored as it was sent.
+std::string HeadOfStored(std::string_view bytes) {
+  return fmt::format(
+      "HTTP/1.1 200 OK\r\ncontent-length: {}\r\nx-amz-meta-sha256: {}\r\n"
+      "x-amz-checksum-sha256: {}\r\n\r\n",
+      bytes.size(), base::DigestToHex(base::Sha256(bytes)), S3Checksum(base::Sha256(bytes)));
+}
+constexpr char kHeadOfNothing[] = "HTTP/1.1 404 Not Found\r\n\r\n";
+
 class S3StoreTest : public testing::Test {
  protected:
   // Whatever proxy the machine has, loopback is not behind it.
@@ -36,6 +47,7 @@ class S3StoreTest : public testing::Test {
 
   // What the server answers from now on; replaced before the store is used.
   void Script(ScriptedServer::Script script) {
+    store_.reset();  // a server does not end while a connection to it is open
     server_ = std::make_unique<ScriptedServer>(std::move(script));
     Open({});
   }
@@ -57,6 +69,19 @@ class S3StoreTest : public testing::Test {
                     const std::vector<std::string>& headers = {}) {
     Script([=](const HttpRequest&) { return ScriptedServer::Answer(status, body, headers); });
   }
+  // A service that keeps one object, and answers a HEAD of it as `head` says.
+  void KeepOne(const std::function<std::string(const std::string& stored)>& head) {
+    Script([head, stored = std::optional<std::string>()](const HttpRequest& request) mutable {
+      if (request.method == "PUT") stored = request.body;
+      if (request.method == "HEAD") return stored ? head(*stored) : kHeadOfNothing;
+      return ScriptedServer::Answer(200, request.method == "GET" ? stored.value_or("") : "");
+    });
+  }
+  std::string Methods() const {
+    std::string methods;
+    for (const HttpRequest& request : server_->requests()) methods += request.method + " ";
+    return methods;
+  }
   Deadline Soon() const { return Deadline::In(clock_, std::chrono::minutes(2)); }
   absl::StatusOr<std::string> Get(uint64_t offset, uint64_t length) {
     std::string bytes;
@@ -75,12 +100,12 @@ class S3StoreTest : public testing::Test {
 };
 
 TEST_F(S3StoreTest, SignsEverythingThatMatters) {
-  AlwaysAnswer(200, "");
+  KeepOne(HeadOfStored);
   Open({}, "token/1");
   ASSERT_OK(store_->Put("x=1/a", BytesContent("hello"), Soon()));
   const std::vector<HttpRequest> requests = server_->requests();
-  ASSERT_EQ(requests.size(), 1U);
-  const HttpRequest& put = requests[0];
+  ASSERT_EQ(Methods(), "HEAD PUT HEAD ");
+  const HttpRequest& put = requests[1];
   EXPECT_EQ(put.method, "PUT");
   EXPECT_EQ(put.target, "/bucket/pre/x%3D1/a");
   EXPECT_EQ(put.body, "hello");
@@ -97,9 +122,31 @@ TEST_F(S3StoreTest, SignsEverythingThatMatters) {
 }
 
 TEST_F(S3StoreTest, ReplaceIsUnconditional) {
-  AlwaysAnswer(200, "");
+  KeepOne(HeadOfStored);
   ASSERT_OK(store_->Replace("head", "h", Soon()));
+  EXPECT_EQ(Methods(), "PUT HEAD ");
   EXPECT_EQ(server_->requests().at(0).Header("if-none-match"), "");
+}
+
+TEST_F(S3StoreTest, AnAcknowledgementWithoutAnObjectIsAnError) {
+  KeepOne([](const std::string&) { return kHeadOfNothing; });
+  const auto lost = StatusIs(absl::StatusCode::kUnavailable, HasSubstr("acknowledged, but"));
+  EXPECT_THAT(store_->Put("a", BytesContent("hello"), Soon()), lost);
+  EXPECT_THAT(store_->Replace("a", "hello", Soon()), lost);
+  KeepOne([](const std::string&) { return HeadOfStored("older"); });
+  EXPECT_THAT(store_->Replace("a", "hello", Soon()), lost);
+}
+
+TEST_F(S3StoreTest, AnMd5EtagConfirmsAndAnyOtherMakesItReadBack) {
+  for (const auto& [etag, methods] :
+       {std::pair("5d41402abc4b2a76b9719d911017c592", "HEAD PUT HEAD "),
+        std::pair("00000000000000000000000000000000", "HEAD PUT HEAD GET ")}) {
+    KeepOne([etag = etag](const std::string&) {
+      return fmt::format("HTTP/1.1 200 OK\r\ncontent-length: 5\r\netag: \"{}\"\r\n\r\n", etag);
+    });
+    EXPECT_OK(store_->Put("a", BytesContent("hello"), Soon()));
+    EXPECT_EQ(Methods(), methods);
+  }
 }
 
 TEST_F(S3StoreTest, QueriesAreSortedAndEncoded) {
@@ -113,7 +160,8 @@ TEST_F(S3StoreTest, QueriesAreSortedAndEncoded) {
 
 TEST_F(S3StoreTest, EndpointsAndBucketsAreChecked) {
   const auto open = [&](const std::string& url, const std::string& bucket) {
-    return S3Client::Open(clock_, {.url = url, .bucket = bucket}, S3CredentialsFromEnvironment())
+    return S3Client::Open(clock_, {.url = url, .bucket = bucket},
+                          [] { return MakeS3Credentials("a", "s", ""); })
         .status();
   };
   EXPECT_OK(open("https://s3.example.org", "cp-backups"));
@@ -188,12 +236,8 @@ TEST_F(S3StoreTest, ARefusalWithoutAWordIsPutDownToAWrongClock) {
 // The first Put's answer is lost; the second is refused by its own effect.
 TEST_F(S3StoreTest, APutWhoseAnswerWasLostIsRecognised) {
   std::atomic<int> puts{0};
-  const std::string digest = base::DigestToHex(base::Sha256("hello"));
   Script([&](const HttpRequest& request) -> std::string {
-    if (request.method == "HEAD") {
-      return fmt::format("HTTP/1.1 200 OK\r\ncontent-length: 5\r\nx-amz-meta-sha256: {}\r\n\r\n",
-                         digest);
-    }
+    if (request.method == "HEAD") return puts == 0 ? kHeadOfNothing : HeadOfStored("hello");
     return puts++ == 0 ? "" : ScriptedServer::Answer(412, ErrorBody("PreconditionFailed"));
   });
   EXPECT_THAT(store_->Put("a", BytesContent("hello"), Soon()),
@@ -206,14 +250,12 @@ TEST_F(S3StoreTest, APutWhoseAnswerWasLostIsRecognised) {
 TEST_F(S3StoreTest, WhoeverWasFirstMayNotBeSeenYet) {
   std::atomic<int> looks{0};
   std::atomic<int> seen_after{2};
-  const std::string digest = base::DigestToHex(base::Sha256("hello"));
   Script([&](const HttpRequest& request) -> std::string {
     if (request.method == "PUT")
       return ScriptedServer::Answer(412, ErrorBody("PreconditionFailed"));
     if (request.method == "GET") return ScriptedServer::Answer(200, "<ListBucketResult/>");
     if (++looks <= seen_after) return "HTTP/1.1 404 Not Found\r\n\r\n";
-    return fmt::format("HTTP/1.1 200 OK\r\ncontent-length: 5\r\nx-amz-meta-sha256: {}\r\n\r\n",
-                       digest);
+    return HeadOfStored("hello");
   });
   EXPECT_THAT(store_->Put("a", BytesContent("jello"), Soon()),
               StatusIs(absl::StatusCode::kAlreadyExists));
@@ -309,8 +351,9 @@ class UploadTest : public S3StoreTest {
     Script([this](const HttpRequest& request) { return Answer(request); });
   }
   std::string Answer(const HttpRequest& request) {
-    if (request.method == "HEAD") return "HTTP/1.1 404 Not Found\r\n\r\n";
-    if (request.method == "GET") return ScriptedServer::Answer(200, "<ListBucketResult/>");
+    if (request.method == "HEAD") return completed_ ? HeadOfCompleted() : kHeadOfNothing;
+    if (request.method == "GET")
+      return ScriptedServer::Answer(200, "<ListMultipartUploadsResult/>");
     if (request.target.ends_with("?uploads=")) {
       return ScriptedServer::Answer(200,
                                     "<InitiateMultipartUploadResult><UploadId>id/1</UploadId>"
@@ -328,8 +371,20 @@ class UploadTest : public S3StoreTest {
       received_bytes_ += request.body.size();
       return ScriptedServer::Answer(200, "", {"etag: \"e<1>\""});
     }
-    return ScriptedServer::Answer(
-        200, complete_fails_ ? ErrorBody("InternalError") : "<CompleteMultipartUploadResult/>");
+    if (complete_fails_) return ScriptedServer::Answer(200, ErrorBody("InternalError"));
+    if (complete_breaks_off_) return ScriptedServer::Answer(200, " ");
+    completed_ = true;
+    return ScriptedServer::Answer(200, "<CompleteMultipartUploadResult/>");
+  }
+  std::string HeadOfCompleted() const {
+    std::string digests;
+    for (size_t at = 0; at < bytes_.size(); at += kPartBytesMin) {
+      const base::Digest part = base::Sha256(std::string_view(bytes_).substr(at, kPartBytesMin));
+      digests.append(part.begin(), part.end());
+    }
+    return fmt::format(
+        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\nx-amz-checksum-sha256: {}-3\r\n\r\n",
+        bytes_.size(), S3Checksum(base::Sha256(digests)));
   }
   // The request that made the object visible; empty when there was none.
   HttpRequest Completion() const {
@@ -343,6 +398,8 @@ class UploadTest : public S3StoreTest {
   std::atomic<int> part_failures_{0};
   std::atomic<int> part_status_{503};
   std::atomic<bool> complete_fails_{false};
+  std::atomic<bool> complete_breaks_off_{false};
+  std::atomic<bool> completed_{false};
   std::atomic<int> aborts_{0};
   std::atomic<uint64_t> received_bytes_{0};
   const std::string bytes_ = std::string((33 << 20) + 5, 'm');
@@ -394,6 +451,12 @@ TEST_F(UploadTest, AnErrorUnderStatus200IsAnError) {
   EXPECT_THAT(store_->Put("big", BytesContent(bytes_), Soon()),
               StatusIs(absl::StatusCode::kUnavailable, HasSubstr("InternalError")));
   EXPECT_EQ(aborts_, 1);
+}
+
+TEST_F(UploadTest, AnEmptyBodyUnderStatus200IsNoObject) {
+  complete_breaks_off_ = true;
+  EXPECT_THAT(store_->Put("big", BytesContent(bytes_), Soon()),
+              StatusIs(absl::StatusCode::kUnavailable, HasSubstr("the object is not there")));
 }
 
 TEST(PartBytes, MakesNoMorePartsThanAllowed) {

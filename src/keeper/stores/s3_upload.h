@@ -6,41 +6,38 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "base/clock.h"
-#include "base/sha256.h"
 #include "stores/content.h"
 #include "stores/deadline.h"
+#include "stores/s3_answers.h"
 #include "stores/s3_client.h"
+#include "stores/s3_digests.h"
 
 namespace stores {
 
-// The digests of a content's parts. DataLoss unless all of it has the digest it says.
-absl::StatusOr<std::vector<base::Digest>> HashParts(const Content& content, uint64_t part_bytes,
-                                                    const base::Clock& clock,
-                                                    const Deadline& deadline);
-
-// The smallest size of a part, in whole MiB, that makes no more parts than S3 allows.
-uint64_t PartBytes(uint64_t content_bytes);
-
-// How an object is sent: `headers` with the request that begins it, `conditions` with the one that
-// makes it visible.
 struct S3UploadPlan {
   std::string key;
-  std::vector<std::string> headers;
-  std::vector<std::string> conditions;
-  uint64_t part_bytes = 0;
+  std::vector<std::string> headers;  // of the request that begins it
+  std::vector<S3Part> parts;
+  bool sha256_checksums = true;  // else Content-MD5
+  // Whether it is completed with `If-None-Match: *`. A service that does not implement that for
+  // multipart uploads is asked again without, so the caller looks for the key beforehand.
+  bool if_absent = true;
   int parallel = 4;
   base::Duration retry_delay{};
 };
 
-// Nothing of a failed upload stays on the server, as far as it can be reached; what stays is
-// aborted by S3Store::Sweep.
+// OK is only the service's word. Nothing of a failed upload stays on the server, as far as it can
+// be reached; what stays is aborted by AbortUploads.
 absl::Status UploadInParts(S3Client& client, const Content& content, const S3UploadPlan& plan,
                            const base::Clock& clock, Sleeper& sleeper, const Deadline& deadline);
 
-// Also where the upload is gone already.
-absl::Status AbortUpload(S3Client& client, const std::string& key, const std::string& upload_id,
-                         const Deadline& deadline);
+// Aborts the unfinished uploads below a prefix of keys that `abandoned` selects; returns how many.
+absl::StatusOr<uint64_t> AbortUploads(S3Client& client, const std::string& prefix,
+                                      absl::FunctionRef<bool(const S3Uploads::Upload&)> abandoned,
+                                      const Deadline& deadline);
 
 }  // namespace stores

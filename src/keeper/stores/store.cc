@@ -74,6 +74,25 @@ absl::Status VerifyObject(Store& store, std::string_view name, uint64_t bytes,
   return check.Found(name, bytes, sha256);
 }
 
+absl::StatusOr<std::vector<std::string>> ListFolders(Store& store, std::string_view prefix,
+                                                     const Deadline& deadline) {
+  std::vector<std::string> folders;
+  ListRequest request{.prefix = std::string(prefix), .after = "", .limit = 1};
+  while (true) {
+    ASSIGN_OR_RETURN(const std::vector<ObjectInfo> next, store.List(request, deadline));
+    if (next.empty()) return folders;
+    const std::string& name = next.front().name;
+    const size_t slash = name.find('/', prefix.size());
+    if (slash == std::string::npos) {
+      request.after = name;
+      continue;
+    }
+    folders.push_back(name.substr(prefix.size(), slash - prefix.size()));
+    // '0' follows '/', so this sorts behind everything in the folder and before any other.
+    request.after = name.substr(0, slash) + "0";
+  }
+}
+
 absl::Status ProbeDelete(Store& store, std::string_view prefix, const Deadline& deadline) {
   return store.Delete(fmt::format("{}may-it-be-deleted", prefix), deadline);
 }

@@ -9,8 +9,8 @@
 // what: PermissionDenied, ResourceExhausted (full), FailedPrecondition (bucket, folder,
 // certificate, clock), DataLoss. Messages are one line and never hold a credential.
 //
-// What no store promises: that List knows of the latest Put or Delete, and that an OK was true.
-// Whoever needs to know reads back.
+// What no store promises: that List knows of the latest Put or Delete, and that an object stays as
+// it was when Put confirmed it. Whoever needs to know reads back.
 #pragma once
 
 #include <cstdint>
@@ -106,6 +106,11 @@ absl::Status ForEachObject(Store& store, std::string_view prefix, const Deadline
 // A whole small object: ResourceExhausted when it has more than `bytes_max`.
 absl::StatusOr<std::string> GetBytes(Store& store, std::string_view name, size_t bytes_max,
                                      const Deadline& deadline);
+
+// The names of the folders right below a prefix that is empty or ends with '/'. Costs one List for
+// each, however many objects they hold.
+absl::StatusOr<std::vector<std::string>> ListFolders(Store& store, std::string_view prefix,
+                                                     const Deadline& deadline);
 
 // Reads what lies at `offset` back: DataLoss unless those `bytes` have that digest, or the object
 // ends before; NotFound when it is gone.

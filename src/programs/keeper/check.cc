@@ -7,6 +7,7 @@
 #include "capture/cluster.h"
 #include "commands.h"
 #include "config/load.h"
+#include "service/store_setup.h"
 
 namespace keeper {
 namespace {
@@ -45,6 +46,32 @@ class Checks {
 constexpr base::Duration kCheckTimeout = std::chrono::seconds(10);
 constexpr base::Duration kStoreSkewMax = std::chrono::seconds(60);
 
+constexpr base::Duration kProbeTimeout = std::chrono::minutes(1);
+
+// Tries what backups will need of an S3 service.
+void CheckBucket(const Session& session, const config::Store& store, Checks& checks) {
+  const std::string what = "store " + store.name;
+  const auto bucket = service::OpenBucket(session.env, store);
+  if (!bucket.ok()) return checks.Failed(what, std::string(base::Message(bucket.status())));
+  const auto probed = (*bucket)->Probe(stores::Deadline::In(session.env.clock, kProbeTimeout));
+  if (!probed.ok()) return checks.Failed(what, std::string(base::Message(probed.status())));
+  const auto by = [](bool sha256) { return sha256 ? "SHA-256" : "MD5"; };
+  checks.Ok(what, fmt::format("uploads ({}), multipart uploads ({}) and ranged reads work",
+                              by(probed->features.checksums), by(probed->features.part_checksums)));
+  if (!probed->sweep.ok()) {
+    checks.Warning(what, fmt::format("abandoned multipart uploads cannot be removed, so give the "
+                                     "bucket a lifecycle rule for them: {}",
+                                     base::Message(probed->sweep)));
+  }
+}
+
+void CheckRetention(const config::Cluster& cluster, Checks& checks) {
+  if (cluster.retention.every > base::Duration(0)) return;
+  checks.Warning("cluster " + cluster.name,
+                 "no retention runs, so the stores grow until `prune --yes` is run: add "
+                 "`retention: {every: 1h}` to the cluster");
+}
+
 void CheckStores(const Session& session, const config::Cluster& cluster, Checks& checks) {
   for (const service::OpenedStore& store :
        service::OpenStores(session.env, session.config, cluster)) {
@@ -65,6 +92,11 @@ void CheckStores(const Session& session, const config::Cluster& cluster, Checks&
     }
     checks.Ok(what, text);
     for (const std::string& warning : description->warnings) checks.Warning(what, warning);
+    // A host that only reads needs no right to write.
+    const config::Store& configured = *session.config.FindStore(store.name);
+    if (configured.type == config::Store::Type::kS3 && !session.config.signing_key_file.empty()) {
+      CheckBucket(session, configured, checks);
+    }
     if (description->clock_skew.has_value() &&
         std::chrono::abs(*description->clock_skew) > kStoreSkewMax) {
       checks.Failed(what,
@@ -156,6 +188,7 @@ int RunChecks(const Invocation& invocation) {
                 free.ok() ? SizeText(*free) + " free" : std::string());
   for (const config::Cluster* cluster : clusters) {
     CheckClock(session, *cluster, checks);
+    CheckRetention(*cluster, checks);
     CheckCluster(session, *cluster, checks);
     CheckStores(session, *cluster, checks);
   }

@@ -71,8 +71,9 @@ def usage_errors_are_one_line(kind):
             assert r.keeper.plain(*words).code == OK, words
         target = r.folder / "there"
         target.mkdir()
+        (target / "member").mkdir()
         refused = r.keeper.fails(UNSAFE, "restore", "--data-dir", str(target))
-        assert "exists already" in one_line(refused) and not list(target.iterdir()), refused
+        assert "exists already" in one_line(refused) and [p.name for p in target.iterdir()] == ["member"], refused
         for flags in (["--bump-to", "1"], ["--bump-to", str(2**63 - 1)], ["--bump-to", str(2**64 - 1)], ["--initial-cluster", "rubbish"],
                       ["--name", "m3", "--initial-cluster", "m1=http://10.0.0.1:2380"]):
             one_line(r.keeper.fails(USAGE, "restore", "--data-dir", str(r.folder / "y"), *flags))

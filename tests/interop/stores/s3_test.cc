@@ -33,9 +33,15 @@ std::string FreshPrefix() {
   return fmt::format("run-{:x}/{}", base::SystemRandom().Next(), next.fetch_add(1));
 }
 
+S3CredentialsSource TestCredentials() {
+  return [] {
+    return MakeS3Credentials(Environment("AWS_ACCESS_KEY_ID"), Environment("AWS_SECRET_ACCESS_KEY"),
+                             "");
+  };
+}
+
 std::unique_ptr<S3Store> OpenStore(S3StoreOptions options) {
-  return S3Store::Open(base::SystemClock(), RealSleeper(), std::move(options),
-                       S3CredentialsFromEnvironment())
+  return S3Store::Open(base::SystemClock(), RealSleeper(), std::move(options), TestCredentials())
       .value();
 }
 
@@ -168,8 +174,8 @@ TEST_F(S3StoreTest, AFailedUploadLeavesNothing) {
 TEST_F(S3StoreTest, StaleUploadsAreSwept) {
   const std::string prefix = FreshPrefix();
   const auto store = OpenStore({.endpoint = TestEndpoint(), .prefix = prefix});
-  ASSERT_OK_AND_ASSIGN(const auto client, S3Client::Open(base::SystemClock(), TestEndpoint(),
-                                                         S3CredentialsFromEnvironment()));
+  ASSERT_OK_AND_ASSIGN(const auto client,
+                       S3Client::Open(base::SystemClock(), TestEndpoint(), TestCredentials()));
   for (const char* key : {"/stale-1", "/stale-2", "-other/stale"}) {
     ASSERT_OK(
         client->SendOk({.method = "POST", .key = prefix + key, .query = {{"uploads", ""}}}, Soon())
@@ -186,8 +192,8 @@ TEST_F(S3StoreTest, StaleUploadsAreSwept) {
 TEST_F(S3StoreTest, WhatOthersPutThereIsReadAndCompared) {
   const std::string prefix = FreshPrefix();
   const auto store = OpenStore({.endpoint = TestEndpoint(), .prefix = prefix});
-  ASSERT_OK_AND_ASSIGN(const auto client, S3Client::Open(base::SystemClock(), TestEndpoint(),
-                                                         S3CredentialsFromEnvironment()));
+  ASSERT_OK_AND_ASSIGN(const auto client,
+                       S3Client::Open(base::SystemClock(), TestEndpoint(), TestCredentials()));
   const std::string body = "by another tool";
   for (const char* key : {"/plain", "/with space", "/.hidden"}) {
     ASSERT_OK(client
@@ -240,6 +246,32 @@ TEST_F(S3StoreTest, ABucketWithALockTakesObjectsAndSaysSo) {
   ASSERT_OK(store->Replace("head", "one", Soon()));
   ASSERT_OK(store->Replace("head", "two", Soon()));
   EXPECT_THAT(GetBytes(*store, "head", 10, Soon()), IsOkAndHolds("two"));
+}
+
+TEST_F(S3StoreTest, WhatDeleteMarkersHideCanBeRead) {
+  S3StoreOptions options{.endpoint = TestEndpoint(), .prefix = FreshPrefix()};
+  options.endpoint.bucket = Environment("ENGRAM_S3_LOCKED_BUCKET");
+  const auto store = OpenStore(options);
+  ASSERT_OK(store->Put("a/kept", BytesContent("kept"), Soon()));
+  ASSERT_OK(store->Replace("b/head", "old", Soon()));
+  ASSERT_OK(store->Replace("b/head", "newest", Soon()));
+  ASSERT_OK(store->Delete("b/head", Soon()));
+  ASSERT_THAT(store->Stat("b/head", Soon()), StatusIs(absl::StatusCode::kNotFound));
+  options.include_deleted = true;
+  const auto view = OpenStore(options);
+  EXPECT_EQ(view->List({}, Soon()).value(),
+            (std::vector<ObjectInfo>{{"a/kept", 4}, {"b/head", 6}}));
+  EXPECT_THAT(ListFolders(*view, "", Soon()), IsOkAndHolds(std::vector<std::string>{"a", "b"}));
+  EXPECT_THAT(GetBytes(*view, "b/head", 10, Soon()), IsOkAndHolds("newest"));
+  EXPECT_THAT(view->Stat("b/he", Soon()), StatusIs(absl::StatusCode::kNotFound));
+  EXPECT_THAT(view->Delete("a/kept", Soon()), StatusIs(absl::StatusCode::kPermissionDenied));
+}
+
+TEST_F(S3StoreTest, AProbeFindsEverythingSupported) {
+  const auto store = OpenStore({.endpoint = TestEndpoint(), .prefix = FreshPrefix()});
+  ASSERT_OK_AND_ASSIGN(const S3ProbeResult result, store->Probe(Soon()));
+  EXPECT_TRUE(result.features.checksums && result.features.part_checksums);
+  EXPECT_OK(result.sweep);
 }
 
 // Encrypted connections: `run` starts a second server with a certificate of its own CA, and a third

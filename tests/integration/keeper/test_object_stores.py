@@ -1,0 +1,126 @@
+"""The keeper on S3 services that lose uploads or refuse features, as mocks."""
+import time
+
+import pytest
+from bucket_rig import back_up_verify_prune_restore, fill_past_one_part, use_bucket
+from fake_s3 import FakeS3, Response, Upload, error
+from rig import UNREACHABLE, rig
+
+
+@pytest.fixture
+def s3():
+    service = FakeS3()
+    yield service
+    service.close()
+
+
+@pytest.fixture
+def r(s3):
+    with rig("engram", segment=0) as made:
+        use_bucket(made, s3.url)
+        made.client.put("/a", "1")
+        yield made
+
+
+def is_snapshot(request):
+    return "/fulls/" in request.key
+
+
+def completes(request):
+    return request.method == "POST" and "uploadId" in request.query
+
+
+def not_implemented():
+    return error(501, "NotImplemented", "not here")
+
+
+def b2(request):
+    return not_implemented() if "if-none-match" in request.headers else None
+
+
+def b2_of_2024(request):
+    if any(name.startswith("x-amz-checksum-") for name in request.headers):
+        return error(400, "InvalidArgument", "Unsupported header received")
+    return b2(request)
+
+
+def r2(request):
+    return not_implemented() if "partNumber" in request.query and "x-amz-checksum-sha256" in request.headers else None
+
+
+def assert_backup_fails_and_nothing_is_lost(r, s3):
+    failed = r.keeper.fails(UNREACHABLE, "backup", "--timeout", "3s")
+    assert "stored" not in failed.out
+    spooled = [p.name for p in r.keeper.state_dir.rglob("*.db.zst.age")]
+    assert spooled, "the only copy was dropped"
+    s3.quirk = lambda request: None
+    r.keeper.ok("backup")
+    assert r.keeper.json("verify", "--all")["ok"]
+    assert any(key.endswith(spooled[0]) for key in s3.objects())
+
+
+@pytest.mark.parametrize("fault", ["dropped", "cut", "flipped"])
+def test_an_acknowledged_put_is_no_backup(r, s3, fault):
+    def quirk(request):
+        if request.method != "PUT" or not is_snapshot(request):
+            return None
+        if fault != "dropped" and s3.serve(request).status == 200:
+            stored = s3.versions[request.key][-1]
+            stored.body = stored.body[:-1] + (b"" if fault == "cut" else bytes([stored.body[-1] ^ 1]))
+        return Response()
+    s3.quirk = quirk
+    assert_backup_fails_and_nothing_is_lost(r, s3)
+
+
+@pytest.mark.slow
+def test_a_completion_with_an_empty_body_is_no_backup(r, s3):
+    fill_past_one_part(r)
+    s3.quirk = lambda request: Response() if completes(request) else None
+    assert_backup_fails_and_nothing_is_lost(r, s3)
+    assert not s3.uploads, "the uploads that were never completed stay open"
+
+
+@pytest.mark.parametrize("service", [pytest.param(b2, marks=pytest.mark.slow), b2_of_2024, r2])
+def test_the_keeper_adapts_to_what_a_service_refuses(r, s3, service):
+    s3.quirk = service
+    back_up_verify_prune_restore(r)
+    assert not s3.uploads
+    stored = [q for q in s3.requests if q.method == "PUT" and service(q) is None]
+    assert all("content-md5" in q.headers or "x-amz-checksum-sha256" in q.headers for q in stored)
+    assert len([q for q in stored if "partNumber" in q.query and is_snapshot(q)]) == 2, "parts were sent twice"
+    assert ("does not refuse to overwrite" in r.keeper.ok("check").out) == (service is not r2)
+
+
+def test_check_fails_where_large_backups_would(r, s3):
+    s3.quirk = lambda request: not_implemented() if request.method == "POST" else None
+    checked = r.keeper.run("check")
+    assert checked.code == UNREACHABLE and "multipart upload, which objects over 16 MiB need" in checked.out, checked
+
+
+def test_check_warns_without_retention(r):
+    assert "retention" not in r.keeper.ok("check").out
+    r.keeper.configure(cluster_more="")
+    assert "no retention runs" in r.keeper.ok("check").out
+
+
+def test_virtual_hosted_addressing_and_encryption_headers(r, s3):
+    def strict(request):
+        if not request.headers["host"].startswith("backups."):
+            return error(403, "SecondLevelDomainForbidden")
+        creates = "uploads" in request.query and request.key or request.method == "PUT" and "partNumber" not in request.query
+        sent = request.headers.get("x-amz-server-side-encryption"), request.headers.get("x-amz-server-side-encryption-aws-kms-key-id")
+        return None if sent == (("aws:kms", "key-1") if creates else (None, None)) else error(403, "AccessDenied")
+    s3.quirk = strict
+    assert "addressing" in r.keeper.run("check").out
+    # libcurl takes every name below localhost for loopback, without asking a resolver.
+    use_bucket(r, f"http://localhost:{s3.port}/", addressing="virtual-hosted", server_side_encryption="aws:kms", kms_key_id="key-1")
+    r.keeper.ok("check")
+    r.keeper.ok("backup")
+
+
+def test_abandoned_uploads_are_swept(r, s3):
+    two_days_ago = time.time() - 2 * 86400
+    s3.uploads.update(old=Upload("site/prod/x", initiated=two_days_ago), running=Upload("site/prod/y"),
+                      foreign=Upload("site2/prod/x", initiated=two_days_ago))
+    r.keeper.ok("backup")
+    assert set(s3.uploads) == {"running", "foreign"}
