@@ -102,8 +102,10 @@ absl::Status CorruptionChecker::CheckAtStart() {
   base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
   while (true) {
     const bool out_of_time = clock_.Monotonic() >= deadline;
-    const HashRound round = AskPeers(local, /*with_read=*/true);
+    HashRound round = AskPeers(local, /*with_read=*/true);
     if (stop_.is_set()) return member::StoppedError();
+    // A member that has lost its keys must not serve, and the peers' compactions have had time.
+    round.compare_without_keys = out_of_time;
     const StartDecision decision = DecideAtStart(round, out_of_time);
     if (decision != StartDecision::kAskAgain || out_of_time) LogPeerHashes(round);
 
@@ -172,7 +174,7 @@ void CorruptionChecker::CheckCompactions() {
 }
 
 absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
-  // In a store without keys HashKV includes the records that a compaction has yet to remove.
+  // See mvcc::HashKv::has_keys.
   while (true) {
     const mvcc::StoreStats stats = member_.store().stats();
     if (stats.live_keys > 0 || stats.compactions_running == 0) break;

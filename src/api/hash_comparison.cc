@@ -46,8 +46,12 @@ PeerAgreement Compare(const HashRound& round, const PeerHash& peer) {
 
   const mvcc::HashKv& hash = *peer.hash;
   if (IsAhead(round, hash)) return PeerAgreement::kDifferent;
-  if (IsComparable(hash, round.local))
-    return hash.hash == round.local.hash ? PeerAgreement::kSame : PeerAgreement::kDifferent;
+  if (IsComparable(hash, round.local)) {
+    if (hash.hash == round.local.hash) return PeerAgreement::kSame;
+    const bool reliable =
+        round.local.has_keys || round.local.compact_revision <= 0 || round.compare_without_keys;
+    return reliable ? PeerAgreement::kDifferent : PeerAgreement::kNotComparable;
+  }
   const bool behind = hash.hash_revision < round.local.hash_revision ||
                       hash.compact_revision < round.local.compact_revision;
   return behind ? PeerAgreement::kBehind : PeerAgreement::kNotComparable;

@@ -32,13 +32,16 @@ struct HashRound {
     int64_t compact = 0;
   };
   std::optional<Revisions> after_read;
+
+  // Whether a hash of a store without keys (see mvcc::HashKv) counts as different all the same.
+  bool compare_without_keys = false;
 };
 
 enum class PeerAgreement {
   kSame,
   kDifferent,      // another hash, or ahead of HashRound::after_read
   kBehind,         // it has not reached the local revision or compact revision
-  kNotComparable,  // it has moved on
+  kNotComparable,  // it has moved on, or the store has no keys
   kNoResponse,
 };
 PeerAgreement Compare(const HashRound& round, const PeerHash& peer);

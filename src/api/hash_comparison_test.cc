@@ -52,6 +52,15 @@ TEST(HashComparison, PeersThatLagOrHaveMovedOnRaiseNoAlarm) {
   EXPECT_THAT(CorruptMembers(round), testing::IsEmpty());
 }
 
+TEST(HashComparison, AStoreWithoutKeysMayDifferWhileItIsCompacted) {
+  HashRound round = RoundWith({OtherHash(2), OtherHash(2)});
+  round.local.has_keys = false;
+  EXPECT_THAT(CorruptMembers(round), testing::IsEmpty());
+  EXPECT_EQ(DecideAtStart(round, false), StartDecision::kAskAgain);
+  round.compare_without_keys = true;
+  EXPECT_EQ(DecideAtStart(round, true), StartDecision::kRefuse);
+}
+
 TEST(HashComparison, APeerAheadOfALinearizableReadDiffers) {
   mvcc::HashKv ahead = kLocalHash;
   ahead.current_revision = 13;

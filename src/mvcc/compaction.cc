@@ -147,6 +147,7 @@ bool CompactionJob::TakeNext() {
   resume_key_.clear();
   drops_ = {};
   any_kept_ = false;
+  any_live_ = false;
   from_ = {};
   hash_ = base::Crc32c(0, BucketName(Bucket::kKey));
   return true;
@@ -175,6 +176,7 @@ void CompactionJob::StepIndex() {
   const auto record = [this](const RevisionKey& change, bool kept) {
     if (kept) {
       any_kept_ = true;
+      any_live_ = any_live_ || !change.tombstone;
     } else {
       drops_.Add(change);
     }
@@ -266,7 +268,8 @@ void CompactionJob::Finish() {
       hashes_.push_back({.hash = hash_,
                          .hash_revision = current_.revision,
                          .compact_revision = current_.previous,
-                         .current_revision = 0});
+                         .current_revision = 0,
+                         .has_keys = any_live_});
       std::sort(hashes_.begin(), hashes_.end(),
                 [](const HashKv& a, const HashKv& b) { return a.hash_revision > b.hash_revision; });
       if (hashes_.size() > kHashesMax) hashes_.resize(kHashesMax);

@@ -99,6 +99,7 @@ class CompactionJob final : public BackendJob {
   std::string resume_key_;
   DropSet drops_;
   bool any_kept_ = false;  // keep(revision) of the hash is not empty
+  bool any_live_ = false;  // and holds more than tombstones
   Revision from_;          // where the walk of the file goes on
   uint32_t hash_ = 0;
   base::Duration started_{};

@@ -73,6 +73,9 @@ struct HashKv {
   int64_t hash_revision = 0;
   int64_t compact_revision = 0;  // -1 if never compacted
   int64_t current_revision = 0;
+  // Whether any key was live at hash_revision. If not, the hash also covers the records that a
+  // compaction has yet to remove, as in etcd, and healthy members can differ.
+  bool has_keys = true;
 };
 
 // The lessor's side of key-lease attachment. Called on the apply thread for each change, in order.

@@ -76,6 +76,7 @@ absl::StatusOr<HashKv> Store::HashAt(int64_t revision) const {
     return true;
   }));
   result.hash = hash;
+  result.has_keys = keep_any;
   return result;
 }
 

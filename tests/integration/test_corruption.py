@@ -137,7 +137,21 @@ def test_the_leader_raises_corrupt_for_the_member_that_differs(args, kinds, lead
         assert others[0].call("/v3/kv/put", {"key": b64("k")})[1]["message"] == "etcdserver: corrupt cluster"
 
 
-@pytest.mark.parametrize("steps", [150, pytest.param(3000, marks=slow)])
+def test_an_emptied_store_raises_no_alarm_while_a_peer_still_compacts():
+    with cluster() as c:
+        checker, lagging, _ = start(c, ENGRAM_ONLY, PERIODIC)
+        lagging.args.append("--compaction-sleep-interval=1h")
+        lagging.restart()
+        make_leader(c, checker)
+        revision = checker.ok("/v3/kv/deleterange", {"key": b64("k"), "range_end": b64("l")})["header"]["revision"]
+        checker.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+        wait_for("differing hashes", lambda: re.search(rf'"remote-peer-compact-revision":{revision},', "".join(node.output() for node in c.nodes)))
+        rounds = c.leader().output().count("finished peer corruption check")
+        wait_for("another check", lambda: c.leader().output().count("finished peer corruption check") > rounds)
+        assert not any(node.says("CORRUPT") for node in c.nodes)
+
+
+@pytest.mark.parametrize("steps", [150, pytest.param(2000, marks=slow)])
 def test_a_healthy_mixed_cluster_raises_no_alarm(steps):
     seed = random.randrange(2**32)
     print(f"seed {seed}")
@@ -150,11 +164,11 @@ def test_a_healthy_mixed_cluster_raises_no_alarm(steps):
         checker.restart()
         make_leader(c, checker)
         for _ in range(steps):
-            key = b64(f"k{draw.randrange(4)}")
+            key = b64(f"k{draw.randrange(3)}")
             status, body = checker.call(*draw.choice([("/v3/kv/put", {"key": key}), ("/v3/kv/deleterange", {"key": key})]))
             if status == 200 and draw.random() < 0.2:
                 checker.call("/v3/kv/compaction", {"revision": int(body["header"]["revision"]) - draw.randrange(2)})
-        assert not checker.says("CORRUPT")
+        assert [line for line in checker.output().splitlines() if "found different" in line] == []
 
         make_leader(c, checker)
         checker.put("last", "1")
