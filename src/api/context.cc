@@ -115,10 +115,7 @@ rpc::Message Context::WithHeader(int64_t revision) const {
   return message;
 }
 
-absl::Status UnmarshalError() {
-  return absl::InternalError(
-      "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data");
-}
+absl::Status UnmarshalError() { return member::MalformedRequestError(); }
 
 void RegisterUnary(rpc::Server& server, const Context& context, std::string_view path,
                    UnaryHandler handler) {

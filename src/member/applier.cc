@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "base/wire.h"
+#include "member/auth_entries.h"
 #include "member/errors.h"
 #include "member/txn.h"
 #include "proto/internal.pb.h"
@@ -74,6 +75,27 @@ absl::Status BadEntry(const raft::Entry& entry, std::string_view why,
                           entry.term, why);
 }
 
+// Whether every member gets this error for the entry. Any other one comes from this machine, a
+// page that cannot be read for example, and the others have applied the entry.
+bool IsSameOnAllMembers(const absl::Status& error) {
+  return error == KeyNotFoundError() || error == NoSpaceError() || error == CorruptError() ||
+         error == AnswerTooLargeError() || error == mvcc::CompactedError() ||
+         error == mvcc::FutureRevisionError() || error == lease::LeaseNotFoundError() ||
+         error == lease::LeaseExistsError() || error == lease::LeaseTtlTooLargeError();
+}
+
+// Whether the fields of a message can be walked to its end.
+bool HasWholeFields(std::string_view message) {
+  wire::Reader r(message);
+  while (r.Next()) {
+  }
+  return r.ok();
+}
+
+int64_t Int64Field(std::string_view message, uint32_t field) {
+  return static_cast<int64_t>(VarintField(message, field));
+}
+
 std::string ConfStateJson(const cluster::Membership::View& view) {
   const auto list = [](const std::vector<uint64_t>& ids) {
     std::string out = "[";
@@ -107,22 +129,23 @@ absl::Status Applier::ApplyNormal(const raft::Entry& entry, ProposalPtr proposal
     return absl::OkStatus();
   }
   RequestView request;
-  if (!DecodeRequest(entry.data.view(), &request))
-    return BadEntry(entry, "it is no InternalRaftRequest");
   const base::Duration begun = clock_.Monotonic();
-  auto result = Dispatch(request, &proposal);
-  if (!result.ok()) return BadEntry(entry, base::Message(result.status()), result.status().code());
+  ApplyResult result = DecodeRequest(entry.data.view(), &request)
+                           ? Dispatch(request, &proposal)
+                           : Failed(absl::DataLossError("it is no InternalRaftRequest"));
+  if (!result.status.ok() && !IsSameOnAllMembers(result.status)) {
+    // The consistent index stays below this entry, so that a restart does not skip it.
+    s_.backend.EndEntry(0, 0);
+    return BadEntry(entry, base::Message(result.status), result.status.code());
+  }
   s_.backend.EndEntry(entry.index, entry.term);
-  const auto code = result->status.code();
   observer_->OnApplied(OperationName(request.kind), clock_.Monotonic() - begun,
-                       result->status.ok() || code == absl::StatusCode::kOutOfRange);
-  if (code == absl::StatusCode::kInternal) return result->status;
-  if (proposal != nullptr) proposal->Done(*std::move(result));
+                       result.status.ok() || absl::IsOutOfRange(result.status));
+  if (proposal != nullptr) proposal->Done(std::move(result));
   return absl::OkStatus();
 }
 
-absl::StatusOr<ApplyResult> Applier::Dispatch(const RequestView& request,
-                                              std::unique_ptr<Proposal>* proposal) {
+ApplyResult Applier::Dispatch(const RequestView& request, std::unique_ptr<Proposal>* proposal) {
   switch (request.kind) {
     case RequestKind::kPut:
       return Put(request);
@@ -149,28 +172,17 @@ absl::StatusOr<ApplyResult> Applier::Dispatch(const RequestView& request,
     case RequestKind::kRange:  // etcd has never proposed one since 3.4, but its schema allows it:
                                // it changes nothing
     case RequestKind::kDowngradeVersionTest:
-    // An etcd member asks these by way of the log. While auth is off, and here it always is, they
-    // change nothing.
-    case RequestKind::kAuthDisable:
-    case RequestKind::kAuthenticate:
-    case RequestKind::kAuthStatus:
-    case RequestKind::kAuthUserGet:
-    case RequestKind::kAuthUserList:
-    case RequestKind::kAuthRoleList:
-    case RequestKind::kAuthRoleGet:
       return ApplyResult{.revision = s_.store.current_revision()};
     default:
       break;
   }
-  constexpr uint32_t kAuthFields = 1000;
-  constexpr uint32_t kAuthFieldsEnd = 1300;
-  if (request.field >= kAuthFields && request.field < kAuthFieldsEnd) {
-    return absl::UnimplementedError(
-        "it changes users, roles or whether auth is on, which this release cannot follow yet");
+  if (IsAuthRequest(request)) {
+    return {.status = ApplyAuthRequest(request, s_.backend),
+            .revision = s_.store.current_revision()};
   }
-  return base::MakeStatus(absl::StatusCode::kUnimplemented,
-                          "request field {} is of a release that knows more than this one",
-                          request.field);
+  return Failed(base::MakeStatus(absl::StatusCode::kUnimplemented,
+                                 "request field {} is of a release that knows more than this one",
+                                 request.field));
 }
 
 ApplyResult Applier::Failed(absl::Status status) const {
@@ -216,18 +228,16 @@ ApplyResult Applier::Txn(const RequestView& request) {
 }
 
 ApplyResult Applier::Compact(const RequestView& request, std::unique_ptr<Proposal>* proposal) {
-  pb::CompactionRequest compaction;
-  if (!compaction.ParseFromArray(request.message.data(),
-                                 static_cast<int>(request.message.size()))) {
+  if (!HasWholeFields(request.message)) {
     return Failed(absl::InternalError("malformed compaction in the log"));
   }
   if (absl::Status status = CheckAlarms(false); !status.ok()) return Failed(std::move(status));
-  const int64_t revision = compaction.revision();
+  const int64_t revision = Int64Field(request.message, 1);
   const int64_t header_revision = s_.store.current_revision();
   // The answer leaves when the schedule (or, if asked for, the removal) is durable; whoever comes
   // first takes the proposal.
   auto waiting = std::make_shared<std::unique_ptr<Proposal>>();
-  const bool physical = compaction.physical();
+  const bool physical = VarintField(request.message, 2) != 0;
   const auto answer = [waiting, header_revision](const absl::Status& status) {
     if (*waiting == nullptr) return;
     const auto taken = std::exchange(*waiting, nullptr);
@@ -259,26 +269,27 @@ ApplyResult Applier::Compact(const RequestView& request, std::unique_ptr<Proposa
 }
 
 ApplyResult Applier::LeaseGrant(const RequestView& request) {
-  pb::LeaseGrantRequest grant;
-  if (!grant.ParseFromArray(request.message.data(), static_cast<int>(request.message.size()))) {
+  if (!HasWholeFields(request.message)) {
     return Failed(absl::InternalError("malformed lease grant in the log"));
   }
   if (absl::Status status = CheckAlarms(true); !status.ok()) return Failed(std::move(status));
-  const auto ttl = s_.lessor.Grant(grant.id(), grant.ttl());
+  const int64_t id = Int64Field(request.message, 2);
+  if (id == 0) return Failed(lease::LeaseNotFoundError());
+  const auto ttl = s_.lessor.Grant(id, Int64Field(request.message, 1));
   if (!ttl.ok()) return Failed(ttl.status());
   ApplyResult result{.revision = s_.store.current_revision()};
-  wire::AppendNonZero(&result.body, 2, static_cast<uint64_t>(grant.id()));
+  wire::AppendNonZero(&result.body, 2, static_cast<uint64_t>(id));
   wire::AppendNonZero(&result.body, 3, static_cast<uint64_t>(*ttl));
   return result;
 }
 
 ApplyResult Applier::LeaseRevoke(const RequestView& request) {
-  pb::LeaseRevokeRequest revoke;
-  if (!revoke.ParseFromArray(request.message.data(), static_cast<int>(request.message.size()))) {
+  if (!HasWholeFields(request.message)) {
     return Failed(absl::InternalError("malformed lease revoke in the log"));
   }
   if (absl::Status status = CheckAlarms(false); !status.ok()) return Failed(std::move(status));
-  const auto keys = s_.lessor.AttachedKeys(revoke.id());
+  const int64_t id = Int64Field(request.message, 1);
+  const auto keys = s_.lessor.AttachedKeys(id);
   if (!keys.ok()) return Failed(keys.status());
   mvcc::WriteTxn txn = s_.store.BeginWrite();
   for (const std::string& key : *keys) {
@@ -288,7 +299,7 @@ ApplyResult Applier::LeaseRevoke(const RequestView& request) {
                         base::Message(deleted.status()));
   }
   const int64_t revision = txn.End();
-  if (absl::Status status = s_.lessor.Revoke(revoke.id()); !status.ok())
+  if (absl::Status status = s_.lessor.Revoke(id); !status.ok())
     return Failed(std::move(status));
   return {.revision = revision};
 }
@@ -308,14 +319,13 @@ ApplyResult Applier::LeaseCheckpoint(const RequestView& request) {
 }
 
 ApplyResult Applier::Alarm(const RequestView& request) {
-  pb::AlarmRequest alarm;
-  if (!alarm.ParseFromArray(request.message.data(), static_cast<int>(request.message.size()))) {
+  if (!HasWholeFields(request.message)) {
     return Failed(absl::InternalError("malformed alarm in the log"));
   }
-  const member::Alarm wanted{.member_id = alarm.memberid(),
-                             .type = static_cast<int>(alarm.alarm())};
+  const member::Alarm wanted{.member_id = VarintField(request.message, 2),
+                             .type = static_cast<int>(VarintField(request.message, 3))};
   std::vector<member::Alarm> answer;
-  switch (alarm.action()) {
+  switch (static_cast<int32_t>(VarintField(request.message, 1))) {
     case pb::AlarmRequest::GET:
       answer = s_.alarms.List(wanted.type);
       break;

@@ -60,8 +60,7 @@ class Applier {
   absl::StatusOr<ConfChangeVerdict> ApplyConfChange(const raft::Entry& entry);
 
  private:
-  absl::StatusOr<ApplyResult> Dispatch(const RequestView& request,
-                                       std::unique_ptr<Proposal>* proposal);
+  ApplyResult Dispatch(const RequestView& request, std::unique_ptr<Proposal>* proposal);
   ApplyResult Put(const RequestView& request);
   ApplyResult DeleteRange(const RequestView& request);
   ApplyResult Txn(const RequestView& request);

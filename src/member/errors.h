@@ -9,6 +9,8 @@ namespace member {
 #define ENGRAM_ERROR(name, code, text) \
   inline absl::Status name() { return absl::Status(absl::StatusCode::code, text); }
 
+ENGRAM_ERROR(MalformedRequestError, kInternal,
+             "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data")
 ENGRAM_ERROR(EmptyKeyError, kInvalidArgument, "etcdserver: key is not provided")
 ENGRAM_ERROR(KeyNotFoundError, kInvalidArgument, "etcdserver: key not found")
 ENGRAM_ERROR(ValueProvidedError, kInvalidArgument, "etcdserver: value is provided")

@@ -13,6 +13,7 @@
 #include "base/status.h"
 #include "member/errors.h"
 #include "member/join.h"
+#include "member/strict_wire.h"
 #include "proto/internal.pb.h"
 #include "wal/snap_file.h"
 #include "wal/v2_store.h"
@@ -254,6 +255,10 @@ bool Member::Wrap(RequestKind kind, std::string_view message, Proposal* proposal
   if (entry.size() > options_.max_request_bytes) {
     base::LimitReached(base::Limit::kRequestBytes);
     proposal->Done({.status = RequestTooLargeError()});
+    return false;
+  }
+  if (!ParsesInGo(*pb::InternalRaftRequest::descriptor(), entry)) {
+    proposal->Done({.status = MalformedRequestError()});
     return false;
   }
   proposal->data = raft::Buffer::Own(std::move(entry));

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "base/check.h"
+#include "base/log.h"
 #include "base/status.h"
 #include "base/wire.h"
 #include "member/errors.h"
@@ -30,6 +31,21 @@ constexpr uint32_t kOpPut = 2;
 constexpr uint32_t kOpDelete = 3;
 constexpr uint32_t kOpTxn = 4;
 
+// Decodes the record that the index names for `key`. One that is damaged but still decodes would
+// send this member down another branch than the others.
+absl::StatusOr<mvcc::KeyValue> DecodeRecordOf(std::string_view key, std::string_view stored) {
+  ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
+  if (kv.key == key) return kv;
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "the db record of key {} is damaged",
+                          base::JsonString(key));
+}
+
+// Ends the process when a write fails half way: ending the transaction would publish that half.
+void CheckNotPartial(const mvcc::WriteTxn& txn, const absl::Status& status) {
+  if (!status.ok() && txn.changed())
+    base::CheckFailed(__FILE__, __LINE__, "the store is readable", base::Message(status));
+}
+
 // What the compares of a txn look at: the state before the txn.
 class CompareSource {
  public:
@@ -53,7 +69,7 @@ class WriteSource final : public CompareSource {
           status = stored.status();
           return false;
         }
-        auto decoded = mvcc::DecodeKeyValue(*stored);
+        auto decoded = DecodeRecordOf(k, *stored);
         if (!decoded.ok()) {
           status = decoded.status();
           return false;
@@ -188,8 +204,8 @@ absl::Status CheckPath(const TxnView& txn, const mvcc::WriteTxn& write, const mv
   for (const OpView& op : succeeded ? txn.success : txn.failure) {
     if (const auto* range = std::get_if<RangeView>(&op)) {
       const int64_t revision = range->query.revision;
-      // A negative revision means current, as in a plain range (R48).
-      if (revision <= 0) continue;
+      // As in etcd, a negative revision counts as compacted; -1 only after the first compaction.
+      if (revision == 0) continue;
       if (revision > write.base_revision()) return mvcc::FutureRevisionError();
       if (revision < store.compact_revision()) return mvcc::CompactedError();
     } else if (const auto* put = std::get_if<PutView>(&op)) {
@@ -217,7 +233,7 @@ absl::Status ExecutePut(mvcc::WriteTxn& txn, const PutView& put, std::string* ou
     ASSIGN_OR_RETURN(const auto stored, txn.Get(put.key));
     if (stored) {
       previous = *stored;
-      ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(previous));
+      ASSIGN_OR_RETURN(const mvcc::KeyValue kv, DecodeRecordOf(put.key, previous));
       if (put.ignore_value) value = kv.value;
       if (put.ignore_lease) lease = kv.lease;
       if (put.prev_kv) mvcc::AppendField(kPutPrevKv, previous, out);
@@ -318,6 +334,7 @@ absl::StatusOr<Outcome> ApplyPut(mvcc::Store& store, const lease::Lessor& lessor
   Outcome outcome;
   absl::Status status = CheckPut(txn, lessor, put);
   if (status.ok()) status = ExecutePut(txn, put, &outcome.body);
+  CheckNotPartial(txn, status);
   outcome.revision = txn.End();
   if (!status.ok()) return status;
   return outcome;
@@ -328,6 +345,7 @@ absl::StatusOr<Outcome> ApplyDeleteRange(mvcc::Store& store, const DeleteRangeVi
   std::string previous;
   const auto deleted = txn.DeleteRange(request.key, request.range_end,
                                        request.prev_kv ? &previous : nullptr, kDeletePrevKvs);
+  CheckNotPartial(txn, deleted.status());
   Outcome outcome;
   outcome.revision = txn.End();
   RETURN_IF_ERROR(deleted.status());
@@ -348,12 +366,10 @@ absl::StatusOr<Outcome> ApplyTxn(mvcc::Store& store, const lease::Lessor& lessor
     status = CheckPath(request, txn, store, lessor, path, &position);
   }
   if (status.ok()) {
-    // From here on only a damaged file can fail, and half a transaction must not be published.
     Executor executor(txn, path, range_bytes_max);
-    const absl::Status executed = executor.Run(request, &outcome.body);
-    if (!executed.ok())
-      base::CheckFailed(__FILE__, __LINE__, "the store is readable", base::Message(executed));
-    if (executor.too_large()) status = AnswerTooLargeError();
+    status = executor.Run(request, &outcome.body);
+    CheckNotPartial(txn, status);
+    if (status.ok() && executor.too_large()) status = AnswerTooLargeError();
   }
   outcome.revision = txn.End();
   if (!status.ok()) return status;

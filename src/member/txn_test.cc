@@ -330,9 +330,9 @@ TEST_F(TxnTest, AFailureLeavesNothing) {
   ignoring.mutable_request_put()->set_key("c");
   ignoring.mutable_request_put()->set_ignore_value(true);
   EXPECT_EQ(Refusal(with(ignoring)), KeyNotFoundError());
-  // A negative revision is the current one, in a txn as outside.
-  EXPECT_OK(t.Do(RequestKind::kTxn, with(RangeOp("a", "", -2))).status);
-  EXPECT_EQ(t.revision(), 4);
+  // etcd members refuse these entries, so all must.
+  EXPECT_EQ(Refusal(with(RangeOp("a", "", -1))), mvcc::CompactedError());
+  EXPECT_EQ(Refusal(with(RangeOp("a", "", -2))), mvcc::CompactedError());
 }
 
 TEST_F(TxnTest, ReadsOfTheirOwnAreAtOneRevision) {

@@ -75,6 +75,22 @@ bool DecodeTxnAt(int depth, std::string_view bytes, TxnView* out) {
 
 }  // namespace
 
+uint64_t VarintField(std::string_view message, uint32_t field) {
+  uint64_t value = 0;
+  for (wire::Reader r(message); r.Next();) {
+    if (r.field() == field && r.type() == wire::Type::kVarint) value = r.varint();
+  }
+  return value;
+}
+
+std::optional<std::string_view> BytesField(std::string_view message, uint32_t field) {
+  std::optional<std::string_view> value;
+  for (wire::Reader r(message); r.Next();) {
+    if (r.field() == field && r.type() == wire::Type::kBytes) value = r.bytes();
+  }
+  return value;
+}
+
 bool DecodePut(std::string_view bytes, PutView* out) {
   wire::Reader r(bytes);
   while (r.Next()) {

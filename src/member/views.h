@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string_view>
 #include <variant>
 #include <vector>
@@ -13,6 +14,11 @@
 #include "mvcc/store.h"
 
 namespace member {
+
+// The last value of one field, for requests too small to need a view. Unlike the C++ protobuf
+// library these get past every unknown field that an etcd member may have copied into the log.
+uint64_t VarintField(std::string_view message, uint32_t field);
+std::optional<std::string_view> BytesField(std::string_view message, uint32_t field);
 
 struct PutView {
   std::string_view key;

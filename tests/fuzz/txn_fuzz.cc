@@ -7,6 +7,7 @@
 
 #include "api/validate.h"
 #include "base/check.h"
+#include "member/strict_wire.h"
 #include "member/views.h"
 #include "proto/rpc.pb.h"
 
@@ -82,6 +83,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const absl::Status valid = api::ValidateTxn(ours, 128);
     CHECK(valid.ok() || absl::IsInvalidArgument(valid));
   }
+  // An etcd member may put into the log whatever it can parse.
+  CHECK(decoded || !member::ParsesInGo(*pb::TxnRequest::descriptor(),
+                                       {reinterpret_cast<const char*>(data), size}));
   // Libraries differ in the overlong tags and lengths that they take; what one writes, all read.
   pb::TxnRequest theirs;
   if (!theirs.ParseFromArray(data, static_cast<int>(size))) return 0;
