@@ -112,4 +112,7 @@ absl::StatusOr<Version> ParseVersion(std::string_view text);
 // storage version is not supported`.
 absl::Status CheckStorageVersion(const Version& own, std::string_view storage);
 
+// The cluster version until every member has told its own. It is no storage version.
+inline constexpr char kUndecidedClusterVersion[] = "3.0.0";
+
 }  // namespace cluster

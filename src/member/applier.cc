@@ -354,7 +354,8 @@ ApplyResult Applier::ClusterVersionSet(const RequestView& request) {
   s_.backend.Put(Bucket::kCluster, "clusterVersion", set.ver());
   // The storage version follows: the schema of this release differs from older ones by nothing but
   // this mark.
-  s_.backend.Put(Bucket::kMeta, "storageVersion", set.ver());
+  if (set.ver() != cluster::kUndecidedClusterVersion)
+    s_.backend.Put(Bucket::kMeta, "storageVersion", set.ver());
   observer_->OnClusterVersion(set.ver());
   return {.revision = s_.store.current_revision()};
 }

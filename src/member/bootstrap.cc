@@ -6,6 +6,8 @@
 #include "base/bytes.h"
 #include "base/ids.h"
 #include "base/status.h"
+#include "base/utf8.h"
+#include "member/db_check.h"
 #include "member/join.h"
 #include "raft/codec.h"
 #include "wal/scan.h"
@@ -56,11 +58,16 @@ absl::Status PrepareDirectories(base::Files& files, const DataPaths& paths,
   return files.Remove(probe);
 }
 
-absl::Status CheckSchema(const mvcc::Backend& backend, const cluster::Membership::View& membership,
+absl::Status CheckSchema(mvcc::Backend& backend, const cluster::Membership::View& membership,
                          const std::string& own_version) {
   ASSIGN_OR_RETURN(const cluster::Version own, cluster::ParseVersion(own_version));
   const mvcc::ViewPtr view = backend.View();
-  ASSIGN_OR_RETURN(const auto storage, view->Get(Bucket::kMeta, "storageVersion"));
+  ASSIGN_OR_RETURN(auto storage, view->Get(Bucket::kMeta, "storageVersion"));
+  if (storage == cluster::kUndecidedClusterVersion) {
+    // Earlier releases stored it here, where etcd refuses it too.
+    backend.Delete(Bucket::kMeta, "storageVersion");
+    storage.reset();
+  }
   RETURN_IF_ERROR(cluster::CheckStorageVersion(own, storage.value_or("")));
   return CheckClusterVersion(membership, own_version);
 }
@@ -120,8 +127,8 @@ absl::Status RecoverSnapshotDb(const MemberOptions& options, const wal::Snapshot
     return Failed(fmt::format(
         "failed to recover v3 backend from snapshot: failed to find database snapshot file "
         "(snap: snapshot file doesn't exist); {} holds raft entries up to {}, the log begins "
-        "after {}",
-        b->paths.db, b->backend->consistent_index(), start.index));
+        "after {}. {}",
+        b->paths.db, b->backend->consistent_index(), start.index, kWrongDbAdvice));
   }
   return b->backend->ReplaceFile(received);
 }
@@ -188,29 +195,10 @@ absl::Status ForceNewCluster(const MemberOptions& options, Bootstrapped* b) {
   return absl::OkStatus();
 }
 
-// Where the log says that this member was one of the cluster before the db's last entry, the db
-// must know it, or have seen it go. With files of two members it would wait for a leader without
-// end.
-absl::Status CheckSameMember(const Bootstrapped& b, const wal::ConfState& start) {
-  const uint64_t id = b.member_id;
-  const auto has = [id](const std::vector<uint64_t>& ids) {
-    return std::find(ids.begin(), ids.end(), id) != ids.end();
-  };
-  bool added = has(start.voters) || has(start.learners);
-  for (const raft::Entry& entry : b.entries) {
-    if (added || entry.index > b.backend->consistent_index()) break;
-    if (entry.type != raft::EntryType::kConfChange) continue;
-    ASSIGN_OR_RETURN(const raft::ConfChange change, raft::DecodeConfChange(entry.data.view()));
-    added = change.node_id == id && change.type != raft::ConfChangeType::kRemoveNode;
-  }
-  if (!added) return absl::OkStatus();
-  ASSIGN_OR_RETURN(const auto view, LoadMembership(*b.backend->View(), b.paths.db));
-  if (view.Find(id) != nullptr || view.removed.contains(id)) return absl::OkStatus();
-  return absl::Status(
-      absl::StatusCode::kDataLoss,
-      fmt::format("the db file {} does not know member {}, whose log is in {}: they are of two "
-                  "members. Put back the pair that belongs together",
-                  b.paths.db, base::IdToHex(id), b.paths.wal_dir));
+// A received snapshot replaces the log, but the WAL still holds the entries that were in it. Terms
+// never decrease along a log, so entries that end in an older term than the snapshot's are those.
+void DropEntriesReplacedBySnapshot(Bootstrapped* b) {
+  if (!b->entries.empty() && b->entries.back().term < b->start_term) b->entries.clear();
 }
 
 absl::Status StartExisting(const MemberOptions& options, peer::Transport& transport,
@@ -267,17 +255,9 @@ absl::Status StartExisting(const MemberOptions& options, peer::Transport& transp
                           .type = static_cast<raft::EntryType>(entry.type),
                           .data = raft::Buffer::Own(std::move(entry.data))});
   }
-  const uint64_t last = b->entries.empty() ? start.index : b->entries.back().index;
-  const uint64_t consistent = b->backend->consistent_index();
-  if (consistent > last) {
-    return absl::Status(
-        absl::StatusCode::kDataLoss,
-        fmt::format("the db file {} holds raft entries up to {}, but the log in {} ends at {}: "
-                    "they are not of the same "
-                    "time. Restore a snapshot, or put back the log that belongs to this db file",
-                    b->paths.db, consistent, b->paths.wal_dir, last));
-  }
-  RETURN_IF_ERROR(CheckSameMember(*b, start.conf_state));
+  DropEntriesReplacedBySnapshot(b);
+  RETURN_IF_ERROR(CheckDbMatchesLog(*b, start));
+  const uint64_t last = start.index + b->entries.size();
   // The log begins with its snapshot record, so commit is at least that, whatever state was written
   // last.
   b->hard_state.commit = std::clamp(b->hard_state.commit, start.index, last);
@@ -371,6 +351,11 @@ absl::StatusOr<Bootstrapped> Bootstrap(const MemberOptions& options,
   Bootstrapped b;
   base::Files& files = *options.files;
   b.paths = PathsOf(options);
+  // These are published through the log, as strings of a protobuf message.
+  if (!base::IsUtf8(options.name) ||
+      !std::all_of(options.client_urls.begin(), options.client_urls.end(), base::IsUtf8)) {
+    return Failed("--name and --advertise-client-urls must be valid UTF-8");
+  }
   RETURN_IF_ERROR(PrepareDirectories(files, b.paths, options.data_dir, &b.notes));
   backend_options.files = options.files;
   backend_options.clock = options.clock;

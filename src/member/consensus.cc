@@ -23,19 +23,6 @@ raft::Buffer ContextBuffer(uint64_t context) {
 
 }  // namespace
 
-MemberLogStorage::MemberLogStorage(raft::HardState hard_state, raft::ConfState conf_state,
-                                   uint64_t start_index, uint64_t start_term)
-    : initial_{.hard_state = hard_state, .conf_state = conf_state} {
-  memory_.SetHardState(hard_state);
-  if (start_index > 0) {
-    auto snapshot = std::make_shared<raft::Snapshot>();
-    snapshot->metadata = {
-        .conf_state = std::move(conf_state), .index = start_index, .term = start_term};
-    const absl::Status applied = memory_.ApplySnapshot(std::move(snapshot));
-    CHECK(applied.ok());
-  }
-}
-
 Consensus::Consensus(std::unique_ptr<raft::RawNode> node, MemberLogStorage& storage, wal::Log& log,
                      ApplyLoop& apply, PendingProposals& pending, peer::Transport& transport,
                      const base::Clock& clock, ConsensusOptions options,
@@ -350,12 +337,13 @@ absl::Status Consensus::PersistSnapshot(const raft::Snapshot& snapshot,
                                            .conf_state = {.voters = metadata.conf_state.voters,
                                                           .learners = metadata.conf_state.learners,
                                                           .auto_leave = false}}));
-  // The log may begin at a snapshot only once its index is known to be committed.
+  // The log may begin at a snapshot only once its index is known to be committed. No more than
+  // that is claimed: the entries after it are not written yet.
   std::optional<wal::HardState> commit;
   if (!state.empty())
-    commit = wal::HardState{.term = state.term, .vote = state.vote, .commit = state.commit};
+    commit = wal::HardState{.term = state.term, .vote = state.vote, .commit = metadata.index};
   RETURN_IF_ERROR(log_.Save({}, commit, /*sync=*/true));
-  return storage_.memory().ApplySnapshot(std::make_shared<raft::Snapshot>(snapshot));
+  return storage_.ApplySnapshot(std::make_shared<raft::Snapshot>(snapshot));
 }
 
 absl::Status Consensus::InstallSnapshot(const raft::Snapshot& snapshot) {

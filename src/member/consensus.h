@@ -19,35 +19,12 @@
 #include "base/clock.h"
 #include "base/random.h"
 #include "member/apply_loop.h"
+#include "member/log_storage.h"
 #include "peer/transport.h"
 #include "raft/raw_node.h"
 #include "wal/log.h"
 
 namespace member {
-
-// The part of the log that raft reads, with the configuration a restart begins from (which does not
-// come from a snapshot file, but from the db).
-class MemberLogStorage final : public raft::LogStorage {
- public:
-  MemberLogStorage(raft::HardState hard_state, raft::ConfState conf_state, uint64_t start_index,
-                   uint64_t start_term);
-  absl::StatusOr<InitialState> Load() override { return initial_; }
-  raft::Index FirstIndex() const override { return memory_.FirstIndex(); }
-  raft::Index LastIndex() const override { return memory_.LastIndex(); }
-  std::optional<raft::Term> TermAt(raft::Index index) const override {
-    return memory_.TermAt(index);
-  }
-  absl::Status Entries(raft::Index low, raft::Index high, uint64_t bytes_max,
-                       std::vector<raft::Entry>* out) const override {
-    return memory_.Entries(low, high, bytes_max, out);
-  }
-  absl::StatusOr<raft::SnapshotPtr> GetSnapshot() override { return memory_.GetSnapshot(); }
-  raft::MemoryStorage& memory() { return memory_; }
-
- private:
-  const InitialState initial_;
-  raft::MemoryStorage memory_;
-};
 
 struct ConsensusOptions {
   base::Duration tick = std::chrono::milliseconds(100);

@@ -16,7 +16,6 @@
 #include "member/strict_wire.h"
 #include "proto/internal.pb.h"
 #include "wal/snap_file.h"
-#include "wal/v2_store.h"
 
 namespace member {
 namespace {
@@ -28,22 +27,9 @@ constexpr size_t kExpiredPerRound = 500;
 constexpr size_t kCheckpointsPerRound = 1000;
 constexpr base::Duration kVersionCheckInterval = std::chrono::seconds(4);
 constexpr base::Duration kVersionTimeout = std::chrono::seconds(1);
-// After a snapshot was sent: the follower asks for what came since.
-constexpr base::Duration kKeepLogAfterSnapshot = std::chrono::seconds(30);
+// Unacknowledged entries per follower; also what the raft loop reads from the WAL in one go.
+constexpr uint64_t kInflightBytesMax = 16 << 20;
 constexpr base::Duration kHousekeepingInterval = std::chrono::seconds(30);
-
-wal::V2Membership ToV2(const cluster::Membership::View& view) {
-  wal::V2Membership v2{.removed_members = {view.removed.begin(), view.removed.end()},
-                       .cluster_version = view.cluster_version};
-  for (const auto& [id, member] : view.members) {
-    v2.members.push_back({.id = id,
-                          .peer_urls = member.peer_urls,
-                          .is_learner = member.is_learner,
-                          .name = member.name,
-                          .client_urls = member.client_urls});
-  }
-  return v2;
-}
 
 std::string ClusterVersionOf(const std::string& version) {
   return version.substr(0, version.rfind('.')) + ".0";
@@ -139,19 +125,19 @@ absl::Status Member::Init() {
   const uint64_t last = b.entries.empty() ? b.start_index : b.entries.back().index;
   const uint64_t applied =
       std::min(std::max(b.start_index, backend_->consistent_index()), b.hard_state.commit);
-  snapshot_index_ = b.start_index;
   apply_ = std::make_unique<ApplyLoop>(
       *applier_, pending_, applied,
       ApplyLoop::Callbacks{.batch_end = [this](uint64_t index) { OnBatchEnd(index); },
                            .fatal = [this](const absl::Status& status) { Fatal(status); }});
 
   storage_ =
-      std::make_unique<MemberLogStorage>(b.hard_state, b.conf_state, b.start_index, b.start_term);
+      std::make_unique<MemberLogStorage>(*log_, b.hard_state, b.conf_state, b.start_index, b.start_term);
   storage_->memory().Append(std::move(b.entries));
   raft::Config config;
   config.id = id_;
   config.election_ticks = options_.election_ticks;
   config.applied = applied;
+  config.max_inflight_bytes = kInflightBytesMax;
   config.check_quorum = true;
   config.pre_vote = options_.pre_vote;
   ASSIGN_OR_RETURN(auto node, raft::RawNode::Create(config, storage_.get(), options_.random));
@@ -190,12 +176,18 @@ absl::Status Member::Init() {
               },
           .conf_change = [this](const raft::ConfChange& change) { OnConfChange(change); },
           .save_snapshot =
-              [this](const raft::Snapshot& snapshot) { return SaveReceivedSnapshot(snapshot); },
+              [this](const raft::Snapshot& snapshot) { return snapshotter_->SaveReceived(snapshot); },
           .install_snapshot =
               [this](const raft::Snapshot& snapshot) { return InstallReceivedSnapshot(snapshot); },
           .fsync = [this](base::Duration took) { observer_.OnFsync(took); },
           .fatal = [this](const absl::Status& status) { Fatal(status); },
           .tick = [this] { Tick(); }});
+  snapshotter_ = std::make_unique<Snapshotter>(
+      Snapshotter::Parts{options_, paths_, *backend_, *log_, *storage_, membership_, *apply_, *consensus_},
+      [this](uint64_t index) {
+        observer_.OnSnapshotSaved(index);
+        WakeHelper(&housekeeping_due_);
+      });
   NoteOwnRole();
   transport_.Open({.member_id = id_, .cluster_id = cluster_id_}, *this);
   for (const cluster::Member& remote : b.remote_members)
@@ -231,10 +223,10 @@ absl::Status Member::Stop() {
   return status;
 }
 
-void Member::RunOnce() {
+void Member::RunOnce(bool db_stalls) {
   if (!fatal_.load()) consensus_->RunOnce();
   if (!fatal_.load()) apply_->Drain();
-  if (!fatal_.load()) backend_->RunOnce();
+  if (!fatal_.load() && !db_stalls) backend_->RunOnce();
   if (!fatal_.load() && housekeeping_due_.exchange(false)) Housekeeping();
 }
 
@@ -322,6 +314,8 @@ void Member::Tick() {
   Publish();
   if (published_.load() && !ready_.load() && !AwaitsPromotion()) MarkReady();
   CheckLeaderMove();
+  snapshotter_->Tick();
+  AutoCompact();  // followers take samples, so that a new leader has them
   if (!is_leader()) return;
   PromoteReadyLearners();
   if (now - last_version_check_ >= kVersionCheckInterval) {
@@ -334,9 +328,6 @@ void Member::Tick() {
     last_expiry_ = now;
     ExpireLeases();
   }
-  AutoCompact();
-  if (storage_->memory().MemoryBytes() > options_.log_bytes_max)
-    RequestSnapshot(apply_->applied_index());
 }
 
 void Member::Publish() {
@@ -418,7 +409,8 @@ void Member::NegotiateClusterVersion() {
   const auto text = [](const cluster::Version& v) {
     return fmt::format("{}.{}.0", v.major, v.minor);
   };
-  if (view->cluster_version.empty()) return ProposeClusterVersion(lowest ? text(*lowest) : "3.0.0");
+  if (view->cluster_version.empty())
+    return ProposeClusterVersion(lowest ? text(*lowest) : cluster::kUndecidedClusterVersion);
   const auto present = cluster::ParseVersion(view->cluster_version);
   if (!lowest || !present.ok() || lowest->major != present->major ||
       lowest->minor <= present->minor) {
@@ -484,57 +476,7 @@ void Member::LiftNoSpaceIfDue() {
 void Member::OnBatchEnd(uint64_t applied_index) {
   observer_.OnBatchEnd();
   hub_->WakeGroups();
-  if (applied_index - snapshot_index_.load() > options_.snapshot_count)
-    RequestSnapshot(applied_index);
-}
-
-void Member::RequestSnapshot(uint64_t index) {
-  if (index <= snapshot_index_.load() || snapshot_running_.exchange(true)) return;
-  const uint64_t term = apply_->applied_term();
-  auto view = membership_.view();
-  // The db must hold everything up to `index` durably before the log may forget it.
-  backend_->RequestCommit(
-      [this, index, term, view = std::move(view)](const absl::Status& status) mutable {
-        if (!status.ok()) return;
-        consensus_->Post([this, index, term, view = std::move(view)]() mutable {
-          SaveSnapshot(index, term, view);
-        });
-      });
-}
-
-void Member::SaveSnapshot(uint64_t index, uint64_t term, const cluster::Membership::ViewPtr& view) {
-  CHECK_OP(backend_->durable_index(), >=, index);
-  const wal::SnapshotRecord record{
-      .index = index,
-      .term = term,
-      .conf_state = {.voters = view->Voters(), .learners = view->Learners(), .auto_leave = false}};
-  const std::string data = wal::EncodeV2Store(ToV2(*view));
-  absl::Status status =
-      wal::WriteSnapFile(*options_.files, paths_.snap_dir, {.record = record, .data = data});
-  if (status.ok()) status = log_->SaveSnapshotRecord(record);
-  if (!status.ok()) return consensus_->Fail(status);
-  log_->ReleaseTo(index);
-  raft::MemoryStorage& memory = storage_->memory();
-  const auto made = memory.CreateSnapshot(
-      index, {.voters = view->Voters(), .learners = view->Learners()}, raft::Buffer::Copy(data));
-  if (made.ok()) {
-    uint64_t keep = options_.snapshot_catchup_entries;
-    if (memory.MemoryBytes() > options_.log_bytes_max)
-      keep = std::min<uint64_t>(keep, memory.EntryCount() / 4);
-    // Who has just got a snapshot goes on with the entries after it.
-    const bool awaited = (snapshots_being_sent_.load() > 0 ||
-                          options_.clock->Monotonic().count() < keep_log_until_ns_.load()) &&
-                         memory.MemoryBytes() <= options_.log_bytes_max;
-    if (!awaited && index > keep && index - keep >= memory.FirstIndex()) {
-      const absl::Status compacted = memory.Compact(index - keep);
-      CHECK(compacted.ok());
-    }
-  }
-  snapshot_index_.store(index);
-  snapshot_running_.store(false);
-  LOG_INFO("saved snapshot to disk", {"snapshot-index", index});
-  observer_.OnSnapshotSaved(index);
-  WakeHelper(&housekeeping_due_);
+  snapshotter_->OnApplied(applied_index);
 }
 
 void Member::HelperMain() {
@@ -560,7 +502,7 @@ void Member::Housekeeping() {
   if (!snaps.ok()) LOG_WARN("failed to purge snapshot files", {"error", snaps.status()});
   // Received, but overtaken by the log.
   const auto databases =
-      wal::RemoveSnapDbsBelow(*options_.files, paths_.snap_dir, snapshot_index_.load());
+      wal::RemoveSnapDbsBelow(*options_.files, paths_.snap_dir, snapshotter_->index());
   if (!databases.ok())
     LOG_WARN("failed to remove received databases", {"error", databases.status()});
   for (const auto* names : {&purged, &snaps, &databases}) {
@@ -570,59 +512,6 @@ void Member::Housekeeping() {
 }
 
 // --- what the transport asks and tells ---
-
-class Member::ImageSource final : public peer::SnapshotSource {
- public:
-  ImageSource(Member& member, std::unique_ptr<mvcc::BackendImage> image)
-      : member_(member), image_(std::move(image)) {
-    member_.snapshots_being_sent_.fetch_add(1);
-  }
-  ~ImageSource() override {
-    member_.keep_log_until_ns_.store(
-        (member_.options_.clock->Monotonic() + kKeepLogAfterSnapshot).count());
-    member_.snapshots_being_sent_.fetch_sub(1);
-  }
-  uint64_t size_bytes() const override { return image_->size_bytes(); }
-  absl::Status Read(uint64_t offset, char* out, size_t n) const override {
-    return image_->Read(offset, out, n);
-  }
-
- private:
-  Member& member_;
-  const std::unique_ptr<mvcc::BackendImage> image_;
-};
-
-namespace {
-
-// A database on its way in: beside its name until it is whole.
-class FileSink final : public peer::SnapshotSink {
- public:
-  FileSink(base::Files& files, std::unique_ptr<base::File> file, std::string path)
-      : files_(files), file_(std::move(file)), path_(std::move(path)) {}
-  ~FileSink() override {
-    if (file_ == nullptr) return;
-    const std::string path = file_->path();
-    file_.reset();
-    files_.Remove(path).IgnoreError();  // else the next start does it
-  }
-  absl::Status Write(std::string_view bytes) override {
-    return bytes.empty() ? absl::OkStatus() : file_->Append(bytes);
-  }
-  absl::Status Commit() override {
-    RETURN_IF_ERROR(file_->Sync());
-    if (base::Exists(files_, path_)) return absl::OkStatus();  // sent twice; one will do
-    RETURN_IF_ERROR(files_.Rename(file_->path(), path_));
-    file_.reset();
-    return files_.SyncDirectory(base::DirName(path_));
-  }
-
- private:
-  base::Files& files_;
-  std::unique_ptr<base::File> file_;
-  const std::string path_;
-};
-
-}  // namespace
 
 void Member::OnMessage(raft::Message message) { consensus_->Step(std::move(message)); }
 
@@ -644,48 +533,16 @@ void Member::OnSelfRemoved() {
 }
 
 absl::StatusOr<peer::OutgoingSnapshot> Member::OpenSnapshot() {
-  ASSIGN_OR_RETURN(auto image, backend_->Image());
-  ASSIGN_OR_RETURN(const cluster::Membership::View view, LoadMembership(*image, paths_.db));
-  auto snapshot = std::make_shared<raft::Snapshot>();
-  snapshot->metadata = {.conf_state = {.voters = view.Voters(), .learners = view.Learners()},
-                        .index = image->consistent_index(),
-                        .term = image->term()};
-  snapshot->data = raft::Buffer::Own(wal::EncodeV2Store(ToV2(view)));
-  return peer::OutgoingSnapshot{.snapshot = std::move(snapshot),
-                                .database = std::make_unique<ImageSource>(*this, std::move(image))};
+  return snapshotter_->OpenOutgoing();
 }
 
 absl::StatusOr<std::unique_ptr<peer::SnapshotSink>> Member::ReceiveSnapshot(raft::Index index) {
-  // The name is not known to anybody and begins as scratch files do.
-  const std::string scratch =
-      base::JoinPath(paths_.snap_dir, fmt::format("tmp{:016x}", NextRequestId()));
-  ASSIGN_OR_RETURN(
-      auto file, options_.files->Open(scratch, {.write = true, .create = true, .exclusive = true}));
-  return std::make_unique<FileSink>(*options_.files, std::move(file),
-                                    base::JoinPath(paths_.snap_dir, wal::SnapDbFileName(index)));
-}
-
-absl::Status Member::SaveReceivedSnapshot(const raft::Snapshot& snapshot) {
-  const raft::SnapshotMetadata& metadata = snapshot.metadata;
-  const std::string database = base::JoinPath(paths_.snap_dir, wal::SnapDbFileName(metadata.index));
-  if (!base::Exists(*options_.files, database)) {
-    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                            "a snapshot at {} came without its database {}", metadata.index,
-                            database);
-  }
-  const wal::SnapshotRecord record{.index = metadata.index,
-                                   .term = metadata.term,
-                                   .conf_state = {.voters = metadata.conf_state.voters,
-                                                  .learners = metadata.conf_state.learners,
-                                                  .auto_leave = false}};
-  std::string data(snapshot.data.view());
-  if (data.empty()) data = wal::EncodeV2Store(ToV2(*membership_.view()));
-  return wal::WriteSnapFile(*options_.files, paths_.snap_dir, {.record = record, .data = data});
+  return snapshotter_->OpenIncoming(index);
 }
 
 absl::Status Member::InstallReceivedSnapshot(const raft::Snapshot& snapshot) {
   const uint64_t index = snapshot.metadata.index;
-  LOG_INFO("applying snapshot", {"current-snapshot-index", snapshot_index_.load()},
+  LOG_INFO("applying snapshot", {"current-snapshot-index", snapshotter_->index()},
            {"current-applied-index", apply_->applied_index()},
            {"incoming-leader-snapshot-index", index});
   RETURN_IF_ERROR(store_->Reload(base::JoinPath(paths_.snap_dir, wal::SnapDbFileName(index))));
@@ -712,7 +569,7 @@ absl::Status Member::InstallReceivedSnapshot(const raft::Snapshot& snapshot) {
     if (id != id_) transport_.AddPeer(id, member.peer_urls);
   }
   NoteOwnRole();
-  snapshot_index_.store(index);
+  snapshotter_->OnInstalled(index);
   LOG_INFO("applied snapshot", {"current-applied-index", index},
            {"current-rev", store_->current_revision()});
   return absl::OkStatus();

@@ -30,6 +30,7 @@
 #include "member/options.h"
 #include "member/proposal.h"
 #include "member/request.h"
+#include "member/snapshotter.h"
 #include "mvcc/store.h"
 #include "mvcc/watch_hub.h"
 #include "peer/transport.h"
@@ -68,8 +69,8 @@ class Member final : private peer::Host {
 
   // Commits everything acknowledged and ends the threads. Idempotent.
   absl::Status Stop();
-  // A step of every loop; only with options.threads == false.
-  void RunOnce();
+  // A step of every loop; only with options.threads == false. `db_stalls` leaves out the commit.
+  void RunOnce(bool db_stalls = false);
 
   // Calls `done` once the member has published itself through the log, i.e. an entry of this term
   // is applied.
@@ -143,9 +144,6 @@ class Member final : private peer::Host {
   void RaiseNoSpace(absl::AnyInvocable<void(const absl::Status&)> done);
 
  private:
-  class BackendFacts;
-
-  class ImageSource;
   struct LeaderMove {
     uint64_t to = 0;
     base::Duration deadline{};
@@ -164,7 +162,6 @@ class Member final : private peer::Host {
   absl::StatusOr<peer::OutgoingSnapshot> OpenSnapshot() override;
   absl::StatusOr<std::unique_ptr<peer::SnapshotSink>> ReceiveSnapshot(raft::Index index) override;
 
-  absl::Status SaveReceivedSnapshot(const raft::Snapshot& snapshot);
   absl::Status InstallReceivedSnapshot(const raft::Snapshot& snapshot);
   void OnConfChange(const raft::ConfChange& change);
   bool IsConnected(uint64_t id, base::Duration at_least) const;
@@ -187,8 +184,6 @@ class Member final : private peer::Host {
   void AutoCompact();
   void LiftNoSpaceIfDue();
   void OnBatchEnd(uint64_t applied_index);
-  void RequestSnapshot(uint64_t index);
-  void SaveSnapshot(uint64_t index, uint64_t term, const cluster::Membership::ViewPtr& view);
   void HelperMain();
   void Housekeeping();
   void Fatal(const absl::Status& status);
@@ -219,6 +214,7 @@ class Member final : private peer::Host {
   std::unique_ptr<ApplyLoop> apply_;
   std::unique_ptr<MemberLogStorage> storage_;
   std::unique_ptr<Consensus> consensus_;
+  std::unique_ptr<Snapshotter> snapshotter_;
 
   // Consensus thread.
   base::Duration last_expiry_{};
@@ -230,11 +226,6 @@ class Member final : private peer::Host {
   base::Duration promotion_asked_{};
   std::vector<LeaderMove> leader_moves_;
 
-  std::atomic<uint64_t> snapshot_index_{0};  // of the last raft snapshot recorded
-  std::atomic<bool> snapshot_running_{false};
-  // The log is kept for followers that are being sent a snapshot, and a while after.
-  std::atomic<int> snapshots_being_sent_{0};
-  std::atomic<int64_t> keep_log_until_ns_{0};
   std::atomic<bool> version_check_due_{false};
   std::atomic<bool> removed_{false};
   std::atomic<bool> learner_{false};

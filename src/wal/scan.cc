@@ -212,6 +212,9 @@ absl::StatusOr<SnapshotScan> ValidSnapshotRecords(base::Files& files, const std:
   std::erase_if(scan.snapshots, [&scan](const SnapshotRecord& snapshot) {
     return snapshot.index > scan.state.commit;
   });
+  // Earlier releases could record a member's own snapshot after a newer one that it had received.
+  std::stable_sort(scan.snapshots.begin(), scan.snapshots.end(),
+                   [](const auto& a, const auto& b) { return a.index < b.index; });
   if (scan.snapshots.empty()) {
     return base::MakeStatus(absl::StatusCode::kDataLoss,
                             "wal: no snapshot record at or below the commit index {} in {}",

@@ -24,8 +24,7 @@ absl::StatusOr<std::vector<SegmentName>> ListSegments(base::Files& files, const 
 
 // What a first pass over all segments tells.
 struct SnapshotScan {
-  // Snapshot records with index <= state.commit, in the order of the log. The last one is where a
-  // start begins.
+  // Snapshot records with index <= state.commit, by index. The last one is where a start begins.
   std::vector<SnapshotRecord> snapshots;
   HardState state;    // the last one recorded
   Metadata metadata;  // of the first segment that has it
