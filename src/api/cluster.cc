@@ -26,9 +26,11 @@ void Fill(const cluster::Member& member, pb::Member* out) {
 }
 
 template <typename Response>
-void FillMembers(const Context& context, Response* response) {
-  for (const auto& [id, member] : context.member.membership()->members)
-    Fill(member, response->add_members());
+void FillMembers(const Context& context, Response* response, uint64_t except = raft::kNoNode) {
+  const auto view = context.member.membership();
+  for (const auto& [id, member] : view->members) {
+    if (id != except) Fill(member, response->add_members());
+  }
 }
 
 // A membership change on its way; answers with all members once it is applied.
@@ -36,17 +38,21 @@ template <typename Response>
 class ChangeProposal final : public member::Proposal {
  public:
   ChangeProposal(const Context& context, rpc::CallPtr call)
-      : context_(context), call_(std::move(call)) {}
+      : context_(context), call_(std::move(call)) {
+    DropIfAbandoned(*call_, this);
+  }
   // Of an addition: whose record the answer shows. Set before the change is proposed.
   std::shared_ptr<uint64_t> added;
+  // Of a removal. A member that removes itself may be told so before it has applied the change.
+  uint64_t removed = raft::kNoNode;
 
   void Done(member::ApplyResult result) override {
     net::Loop& loop = call_->loop();
     context_.answers.Deliver(loop, [&context = context_, call = std::move(call_), added = added,
-                                    status = result.status] {
+                                    removed = removed, status = result.status] {
       if (!status.ok()) return call->Finish(status);
       Response response;
-      FillMembers(context, &response);
+      FillMembers(context, &response, removed);
       if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
         const auto view = context.member.membership();
         if (const cluster::Member* member = view->Find(*added))
@@ -89,9 +95,10 @@ void MemberAdd(const Context& context, rpc::CallPtr call, std::string_view reque
 void MemberRemove(const Context& context, rpc::CallPtr call, std::string_view request) {
   pb::MemberRemoveRequest remove;
   if (!Parse(request, &remove)) return call->Finish(UnmarshalError());
-  context.member.RemoveMember(
-      remove.id(),
-      std::make_unique<ChangeProposal<pb::MemberRemoveResponse>>(context, std::move(call)));
+  auto proposal =
+      std::make_unique<ChangeProposal<pb::MemberRemoveResponse>>(context, std::move(call));
+  proposal->removed = remove.id();
+  context.member.RemoveMember(remove.id(), std::move(proposal));
 }
 
 void MemberUpdate(const Context& context, rpc::CallPtr call, std::string_view request) {

@@ -6,34 +6,29 @@
 
 namespace api {
 
-HelperPool::HelperPool(int threads, size_t queue_max) : queue_max_(queue_max) {
-  for (int i = 0; i < threads; ++i) threads_.emplace_back([this] { Main(); });
-}
-
-HelperPool::~HelperPool() { Stop(); }
-
-bool HelperPool::Post(absl::AnyInvocable<void()> task) {
+bool TaskLane::Post(absl::AnyInvocable<void()> task) {
   {
     const std::lock_guard lock(mutex_);
     if (stopping_ || queue_.size() >= queue_max_) return false;
     queue_.push_back(std::move(task));
+    while (std::ssize(threads_) < thread_count_) threads_.emplace_back([this] { Main(); });
   }
   wake_.notify_one();
   return true;
 }
 
-void HelperPool::Stop() {
+void TaskLane::Stop() {
+  std::vector<std::thread> threads;
   {
     const std::lock_guard lock(mutex_);
     stopping_ = true;
+    threads.swap(threads_);
   }
   wake_.notify_all();
-  for (std::thread& thread : threads_) {
-    if (thread.joinable()) thread.join();
-  }
+  for (std::thread& thread : threads) thread.join();
 }
 
-void HelperPool::Main() {
+void TaskLane::Main() {
   while (true) {
     absl::AnyInvocable<void()> task;
     {

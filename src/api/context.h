@@ -45,24 +45,47 @@ struct ApiOptions {
   int helpers = 2;
 };
 
-// Threads for what may take long: hashes, snapshots, defragmentation, cold ranges. Thread-safe.
-class HelperPool {
+// Threads that run tasks in the order of a bounded queue; they start with the first task.
+// Thread-safe.
+class TaskLane {
  public:
-  HelperPool(int threads, size_t queue_max);
-  ~HelperPool();
-  // False when the queue is full; the caller answers "too many requests".
+  TaskLane(int threads, size_t queue_max) : thread_count_(threads), queue_max_(queue_max) {}
+  ~TaskLane() { Stop(); }
   bool Post(absl::AnyInvocable<void()> task);
-  // Runs what is queued, then joins. Idempotent.
   void Stop();
 
  private:
   void Main();
+  const int thread_count_;
   const size_t queue_max_;
   std::mutex mutex_;
   std::condition_variable wake_;
   std::deque<absl::AnyInvocable<void()>> queue_;  // guarded by mutex_
   bool stopping_ = false;                         // guarded by mutex_
-  std::vector<std::thread> threads_;
+  std::vector<std::thread> threads_;              // guarded by mutex_
+};
+
+// Threads for what must not run on a loop. Each Post is false when its queue is full; the caller
+// answers "too many requests". Thread-safe.
+class HelperPool {
+ public:
+  HelperPool(int threads, size_t queue_max)
+      : work_(threads, queue_max), peer_calls_(kPeerCallThreads, queue_max) {}
+  // What may take long: hashes, snapshots, defragmentation, cold ranges.
+  bool Post(absl::AnyInvocable<void()> task) { return work_.Post(std::move(task)); }
+  // A request to another member. These have their own threads, so that a lease renewal does not
+  // wait for a defragmentation, nor a snapshot for a leader.
+  bool PostPeerCall(absl::AnyInvocable<void()> task) { return peer_calls_.Post(std::move(task)); }
+  // Runs what is queued, then joins. Idempotent.
+  void Stop() {
+    work_.Stop();
+    peer_calls_.Stop();
+  }
+
+ private:
+  static constexpr int kPeerCallThreads = 4;
+  TaskLane work_;
+  TaskLane peer_calls_;
 };
 
 // A number of bytes that many buffers may hold together. Thread-safe; owned by a shared_ptr.

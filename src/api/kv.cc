@@ -38,7 +38,14 @@ void AnswerRange(const Context& context, const rpc::CallPtr& call, const mvcc::R
 // Whether a range may be long: such ones leave the loop to others and run on a helper.
 bool MayBeLong(const Context& context, const mvcc::RangeQuery& query) {
   if (query.range_end.empty() || query.count_only) return false;
-  return query.limit <= 0 || static_cast<size_t>(query.limit) > context.options.inline_keys_max;
+  const auto inline_max = static_cast<int64_t>(context.options.inline_keys_max);
+  if (query.limit <= 0 || query.limit > inline_max) return true;
+  // Sorting and filtering read the whole interval, whatever the limit.
+  const bool reads_all = query.sort_order == mvcc::SortOrder::kDescend ||
+                         query.sort_target != mvcc::SortTarget::kKey ||
+                         query.min_mod_revision != 0 || query.max_mod_revision != 0 ||
+                         query.min_create_revision != 0 || query.max_create_revision != 0;
+  return reads_all && context.member.store().stats().live_keys > inline_max;
 }
 
 void Range(const Context& context, rpc::CallPtr call, std::string_view request) {
@@ -100,12 +107,29 @@ void DeleteRange(const Context& context, rpc::CallPtr call, std::string_view req
   ProposeFor(context, std::move(call), member::RequestKind::kDeleteRange, request);
 }
 
-void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const member::TxnView& txn) {
-  auto outcome = member::ReadTxn(context.member.store(), txn);
+void RespondToReadTxn(const Context& context, const rpc::CallPtr& call,
+                      const absl::StatusOr<member::Outcome>& outcome) {
   if (!outcome.ok()) return call->Finish(outcome.status());
   rpc::Message message = context.WithHeader(outcome->revision);
   message.bytes()->append(outcome->body);
   call->Respond(std::move(message));
+}
+
+// `txn` is `request` decoded. A long one runs on a helper: the loops carry raft's heartbeats too.
+void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const member::TxnView& txn,
+                   std::string_view request) {
+  if (member::IsShort(txn))
+    return RespondToReadTxn(context, call, member::ReadTxn(context.member.store(), txn));
+  OnHelper(
+      context, call,
+      [&context, bytes = std::string(request)]() -> absl::StatusOr<member::Outcome> {
+        member::TxnView again;
+        if (!member::DecodeTxn(bytes, &again)) return UnmarshalError();
+        return member::ReadTxn(context.member.store(), again);
+      },
+      [&context](const rpc::CallPtr& done, const absl::StatusOr<member::Outcome>& outcome) {
+        RespondToReadTxn(context, done, outcome);
+      });
 }
 
 void Txn(const Context& context, rpc::CallPtr call, std::string_view request) {
@@ -120,11 +144,11 @@ void Txn(const Context& context, rpc::CallPtr call, std::string_view request) {
   if (!member::IsReadOnly(txn))
     return ProposeFor(context, std::move(call), member::RequestKind::kTxn, request);
   if (member::IsSerializable(txn) || context.member.ReadNow())
-    return AnswerReadTxn(context, call, txn);
+    return AnswerReadTxn(context, call, txn, request);
   WhenLinearizable(context, call, [&context, call, bytes = std::string(request)] {
     member::TxnView again;
     if (!member::DecodeTxn(bytes, &again)) return call->Finish(UnmarshalError());
-    AnswerReadTxn(context, call, again);
+    AnswerReadTxn(context, call, again, bytes);
   });
 }
 

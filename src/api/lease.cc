@@ -2,9 +2,9 @@
 
 #include <deque>
 #include <limits>
-#include <thread>
 #include <utility>
 
+#include "api/leader_call.h"
 #include "api/write.h"
 #include "base/status.h"
 #include "base/wire.h"
@@ -37,71 +37,47 @@ void Revoke(const Context& context, rpc::CallPtr call, std::string_view request)
   ProposeFor(context, std::move(call), member::RequestKind::kLeaseRevoke, request);
 }
 
-constexpr base::Duration kLeaderTimeout = std::chrono::seconds(2);
-constexpr int kOk = 200;
 constexpr int kNotFound = 404;
 
-// Asks the leader until it answers `wanted` statuses, or the request's time is over.
-absl::StatusOr<peer::Answer> AskLeaderFor(const Context& context, const peer::Question& question) {
-  const base::Duration deadline = context.clock.Monotonic() + context.member.request_timeout();
-  while (true) {
-    auto answer = context.member.AskLeader(question, kLeaderTimeout);
-    if (answer.ok() && (answer->status == kOk || answer->status == kNotFound)) return answer;
-    if (context.clock.Monotonic() >= deadline) return member::TimeoutError();
-    // The leader may be changing.
-    constexpr base::Duration kPause = std::chrono::milliseconds(50);
-    std::this_thread::sleep_for(kPause);
-  }
+peer::Question LeaseRequest(std::string path, std::string body) {
+  return {.method = "POST",
+          .path = std::move(path),
+          .headers = {{"Content-Type", "application/protobuf"}},
+          .body = std::move(body)};
 }
 
-absl::StatusOr<int64_t> RenewAtLeader(const Context& context, int64_t id) {
-  pb::LeaseKeepAliveRequest request;
-  request.set_id(id);
-  ASSIGN_OR_RETURN(const peer::Answer answer,
-                   AskLeaderFor(context, {.method = "POST",
-                                          .path = "/leases",
-                                          .headers = {{"Content-Type", "application/protobuf"}},
-                                          .body = request.SerializeAsString()}));
-  if (answer.status == kNotFound) return 0;
+// The TTL in the leader's response to a renewal.
+absl::StatusOr<int64_t> RenewedTtl(const absl::StatusOr<peer::Answer>& answer) {
+  RETURN_IF_ERROR(answer.status());
+  if (answer->status == kNotFound) return 0;
   pb::LeaseKeepAliveResponse response;
-  if (!Parse(answer.body, &response)) return UnmarshalError();
+  if (!Parse(answer->body, &response)) return UnmarshalError();
   return response.ttl();
 }
 
-void TimeToLiveAtLeader(const Context& context, rpc::CallPtr call,
+void TimeToLiveAtLeader(const Context& context, const rpc::CallPtr& call,
                         const pb::LeaseTimeToLiveRequest& ask) {
-  OnHelper(
-      context, std::move(call),
-      [&context, ask]() -> absl::StatusOr<pb::LeaseTimeToLiveResponse> {
-        ASSIGN_OR_RETURN(
-            const peer::Answer answer,
-            AskLeaderFor(context, {.method = "POST",
-                                   .path = "/leases/internal",
-                                   .headers = {{"Content-Type", "application/protobuf"}},
-                                   .body = WrapInternal(ask.SerializeAsString())}));
-        pb::LeaseTimeToLiveResponse response;
-        if (answer.status == kNotFound) {
-          response.set_id(ask.id());
-          response.set_ttl(-1);
-          return response;
-        }
-        const auto inner = UnwrapInternal(answer.body);
-        if (!inner || !Parse(*inner, &response)) return UnmarshalError();
-        return response;
-      },
-      [&context](const rpc::CallPtr& done, absl::StatusOr<pb::LeaseTimeToLiveResponse> response) {
-        if (!response.ok()) return done->Finish(response.status());
-        response->clear_header();
-        rpc::Message message = context.WithHeader(context.member.store().current_revision());
-        response->AppendToString(message.bytes());
-        done->Respond(std::move(message));
-      });
+  CallLeader(context, call, LeaseRequest("/leases/internal", WrapInternal(ask.SerializeAsString())),
+             [&context, call, id = ask.id()](const absl::StatusOr<peer::Answer>& answer) {
+               if (!answer.ok()) return call->Finish(answer.status());
+               pb::LeaseTimeToLiveResponse response;
+               if (answer->status == kNotFound) {
+                 response.set_id(id);
+                 response.set_ttl(-1);
+               } else if (const auto inner = UnwrapInternal(answer->body);
+                          !inner || !Parse(*inner, &response)) {
+                 return call->Finish(UnmarshalError());
+               }
+               response.clear_header();
+               rpc::Message message = context.WithHeader(context.member.store().current_revision());
+               response.AppendToString(message.bytes());
+               call->Respond(std::move(message));
+             });
 }
 
-void AnswerTimeToLive(const Context& context, rpc::CallPtr call,
+void AnswerTimeToLive(const Context& context, const rpc::CallPtr& call,
                       const pb::LeaseTimeToLiveRequest& ask, bool confirmed) {
-  if (!context.member.lessor().is_primary())
-    return TimeToLiveAtLeader(context, std::move(call), ask);
+  if (!context.member.lessor().is_primary()) return TimeToLiveAtLeader(context, call, ask);
   pb::LeaseTimeToLiveResponse response;
   const bool found = FillTimeToLive(context.member.lessor(), ask, &response);
   // A new leader may not have applied the grant yet; an old one may not know its successor.
@@ -115,10 +91,11 @@ void AnswerTimeToLive(const Context& context, rpc::CallPtr call,
   call->Respond(std::move(message));
 }
 
+// NOLINTNEXTLINE(performance-unnecessary-value-param): it is a UnaryHandler
 void TimeToLive(const Context& context, rpc::CallPtr call, std::string_view request) {
   pb::LeaseTimeToLiveRequest ask;
   if (!Parse(request, &ask)) return call->Finish(UnmarshalError());
-  AnswerTimeToLive(context, std::move(call), ask, /*confirmed=*/false);
+  AnswerTimeToLive(context, call, ask, /*confirmed=*/false);
 }
 
 // NOLINTNEXTLINE(performance-unnecessary-value-param): it is a UnaryHandler
@@ -196,22 +173,21 @@ class KeepAliveStream final : public rpc::StreamReceiver {
     }
   };
 
-  // Only the leader knows how long leases live. Asked by a helper; the answers keep their order.
+  // Only the leader knows how long leases live. The answers keep their order.
   static void AskLeader(const Context& context, const std::shared_ptr<Shared>& shared,
                         std::shared_ptr<Answer> answer) {
     if (shared->call == nullptr) return;
-    const bool posted = context.helpers.Post([&context, shared = shared, answer = std::move(answer),
-                                              loop = &shared->call->loop()]() mutable {
-      auto ttl = RenewAtLeader(context, answer->id);
-      loop->Post(
-          [&context, shared = std::move(shared), answer = std::move(answer), ttl = std::move(ttl)] {
-            if (!ttl.ok()) return shared->Finish(ttl.status());
-            answer->ttl = *ttl;
-            answer->ready = true;
-            shared->SendReady(context);
-          });
-    });
-    if (!posted) shared->Finish(member::TooManyRequestsError());
+    pb::LeaseKeepAliveRequest request;
+    request.set_id(answer->id);
+    CallLeader(context, shared->call, LeaseRequest("/leases", request.SerializeAsString()),
+               [&context, shared,
+                answer = std::move(answer)](const absl::StatusOr<peer::Answer>& response) {
+                 const auto ttl = RenewedTtl(response);
+                 if (!ttl.ok()) return shared->Finish(ttl.status());
+                 answer->ttl = *ttl;
+                 answer->ready = true;
+                 shared->SendReady(context);
+               });
   }
 
   const Context& context_;
@@ -276,6 +252,8 @@ void RenewHere(const Context& context, int64_t id, net::Loop& loop, bool confirm
               });
         });
   };
+  // A follower passes the renewal on at once, however slow its own disk is.
+  if (!context.member.lessor().is_primary()) return done(lease::NotPrimaryError());
   // What a leader that was replaced promises, its successor does not keep.
   if (!confirmed && context.member.stalled()) return confirm();
   const auto renewal = context.member.lessor().Renew(id);

@@ -8,7 +8,9 @@ namespace {
 class CallProposal final : public member::Proposal {
  public:
   CallProposal(const Context& context, rpc::CallPtr call)
-      : context_(context), call_(std::move(call)) {}
+      : context_(context), call_(std::move(call)) {
+    DropIfAbandoned(*call_, this);
+  }
 
   void Done(member::ApplyResult result) override {
     net::Loop& loop = call_->loop();
@@ -37,6 +39,14 @@ void RunConsensus(member::Member& member, net::Loop& loop) {
 }
 
 }  // namespace
+
+void DropIfAbandoned(rpc::Call& call, member::Proposal* proposal) {
+  auto cancelled = std::make_shared<std::atomic<bool>>(false);
+  proposal->deadline = call.deadline();
+  proposal->cancelled = cancelled;
+  call.SetCancelCallback(
+      [cancelled = std::move(cancelled)](const absl::Status&) { cancelled->store(true); });
+}
 
 bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost) {
   if (context.member.HasRoom(cost)) return true;

@@ -17,6 +17,9 @@ namespace api {
 void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind kind,
                 std::string_view message, uint64_t cost = 0);
 
+// Has `proposal` dropped if the client of `call` cancels or times out before it is proposed.
+void DropIfAbandoned(rpc::Call& call, member::Proposal* proposal);
+
 // Whether there is room; if not, the call is answered with NoSpace once the alarm is up.
 bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost);
 

@@ -23,6 +23,7 @@ using mvcc::Bucket;
 
 // The flat part of a put's cost: its record beside key and value.
 constexpr uint64_t kRecordOverheadBytes = 256;
+constexpr uint64_t kInlinePendingBytesMax = 8 << 20;
 
 std::string_view OperationName(RequestKind kind) {
   switch (kind) {
@@ -67,7 +68,15 @@ uint64_t BranchCost(const std::vector<OpView>& ops) {
   return cost;
 }
 
-bool HasPut(const TxnView& request) { return TxnCost(request) > 0; }
+// Whether the request's work is bounded by its own size: it names each key that it touches.
+bool TouchesNamedKeysOnly(const RequestView& request) {
+  if (request.kind == RequestKind::kLeaseRevoke) return false;
+  if (request.kind == RequestKind::kDeleteRange)
+    return BytesField(request.message, 2).value_or("").empty();
+  if (request.kind != RequestKind::kTxn) return true;
+  TxnView txn;
+  return DecodeTxn(request.message, &txn) && IsShort(txn);
+}
 
 absl::Status BadEntry(const raft::Entry& entry, std::string_view why,
                       absl::StatusCode code = absl::StatusCode::kDataLoss) {
@@ -145,18 +154,28 @@ absl::Status Applier::ApplyNormal(const raft::Entry& entry, ProposalPtr proposal
   return absl::OkStatus();
 }
 
+bool Applier::MayApplyInline(const std::vector<raft::Entry>& entries) const {
+  if (s_.membership.view()->members.size() <= 1) return true;  // nobody awaits heartbeats
+  // The db is falling behind, and an entry may have to wait for its commit.
+  if (s_.backend.sizes().pending_bytes > kInlinePendingBytesMax) return false;
+  return std::all_of(entries.begin(), entries.end(), [](const raft::Entry& entry) {
+    RequestView request;
+    return DecodeRequest(entry.data.view(), &request) && TouchesNamedKeysOnly(request);
+  });
+}
+
 ApplyResult Applier::Dispatch(const RequestView& request, std::unique_ptr<Proposal>* proposal) {
   switch (request.kind) {
     case RequestKind::kPut:
-      return Put(request);
+      return Put(request, *proposal != nullptr);
     case RequestKind::kDeleteRange:
       return DeleteRange(request);
     case RequestKind::kTxn:
-      return Txn(request);
+      return Txn(request, *proposal != nullptr);
     case RequestKind::kCompaction:
       return Compact(request, proposal);
     case RequestKind::kLeaseGrant:
-      return LeaseGrant(request);
+      return LeaseGrant(request, *proposal != nullptr);
     case RequestKind::kLeaseRevoke:
       return LeaseRevoke(request);
     case RequestKind::kLeaseCheckpoint:
@@ -189,9 +208,10 @@ ApplyResult Applier::Failed(absl::Status status) const {
   return {.status = std::move(status), .revision = s_.store.current_revision()};
 }
 
-absl::Status Applier::CheckAlarms(bool costs) const {
+absl::Status Applier::Admit(uint64_t cost, bool awaited) {
   if (s_.alarms.HasCorrupt()) return CorruptError();
-  if (costs && s_.alarms.HasNoSpace()) return NoSpaceError();
+  if (cost > 0 && s_.alarms.HasNoSpace()) return NoSpaceError();
+  if (!awaited) s_.quota.NoteRemoteWrite(cost);
   return absl::OkStatus();
 }
 
@@ -202,11 +222,12 @@ ApplyResult ToResult(absl::StatusOr<Outcome> outcome, const mvcc::Store& store) 
 }
 }  // namespace
 
-ApplyResult Applier::Put(const RequestView& request) {
+ApplyResult Applier::Put(const RequestView& request, bool awaited) {
   PutView put;
   if (!DecodePut(request.message, &put))
     return Failed(absl::InternalError("malformed put in the log"));
-  if (absl::Status status = CheckAlarms(true); !status.ok()) return Failed(std::move(status));
+  if (absl::Status status = Admit(PutCost(put.key.size(), put.value.size()), awaited); !status.ok())
+    return Failed(std::move(status));
   return ToResult(ApplyPut(s_.store, s_.lessor, put), s_.store);
 }
 
@@ -214,16 +235,17 @@ ApplyResult Applier::DeleteRange(const RequestView& request) {
   DeleteRangeView view;
   if (!DecodeDeleteRange(request.message, &view))
     return Failed(absl::InternalError("malformed delete in the log"));
-  if (absl::Status status = CheckAlarms(false); !status.ok()) return Failed(std::move(status));
+  if (absl::Status status = Admit(); !status.ok()) return Failed(std::move(status));
   return ToResult(ApplyDeleteRange(s_.store, view), s_.store);
 }
 
-ApplyResult Applier::Txn(const RequestView& request) {
+ApplyResult Applier::Txn(const RequestView& request, bool awaited) {
   TxnView txn;
   if (!DecodeTxn(request.message, &txn))
     return Failed(absl::InternalError("malformed txn in the log"));
-  if (absl::Status status = CheckAlarms(HasPut(txn)); !status.ok())
+  if (absl::Status status = Admit(TxnCost(txn), awaited); !status.ok())
     return Failed(std::move(status));
+  if (!awaited) return ToResult(ApplyTxnWrites(s_.store, s_.lessor, txn), s_.store);
   return ToResult(ApplyTxn(s_.store, s_.lessor, txn), s_.store);
 }
 
@@ -231,7 +253,7 @@ ApplyResult Applier::Compact(const RequestView& request, std::unique_ptr<Proposa
   if (!HasWholeFields(request.message)) {
     return Failed(absl::InternalError("malformed compaction in the log"));
   }
-  if (absl::Status status = CheckAlarms(false); !status.ok()) return Failed(std::move(status));
+  if (absl::Status status = Admit(); !status.ok()) return Failed(std::move(status));
   const int64_t revision = Int64Field(request.message, 1);
   const int64_t header_revision = s_.store.current_revision();
   // The answer leaves when the schedule (or, if asked for, the removal) is durable; whoever comes
@@ -268,11 +290,12 @@ ApplyResult Applier::Compact(const RequestView& request, std::unique_ptr<Proposa
   return Failed(status);
 }
 
-ApplyResult Applier::LeaseGrant(const RequestView& request) {
+ApplyResult Applier::LeaseGrant(const RequestView& request, bool awaited) {
   if (!HasWholeFields(request.message)) {
     return Failed(absl::InternalError("malformed lease grant in the log"));
   }
-  if (absl::Status status = CheckAlarms(true); !status.ok()) return Failed(std::move(status));
+  if (absl::Status status = Admit(kLeaseGrantCost, awaited); !status.ok())
+    return Failed(std::move(status));
   const int64_t id = Int64Field(request.message, 2);
   if (id == 0) return Failed(lease::LeaseNotFoundError());
   const auto ttl = s_.lessor.Grant(id, Int64Field(request.message, 1));
@@ -287,7 +310,7 @@ ApplyResult Applier::LeaseRevoke(const RequestView& request) {
   if (!HasWholeFields(request.message)) {
     return Failed(absl::InternalError("malformed lease revoke in the log"));
   }
-  if (absl::Status status = CheckAlarms(false); !status.ok()) return Failed(std::move(status));
+  if (absl::Status status = Admit(); !status.ok()) return Failed(std::move(status));
   const int64_t id = Int64Field(request.message, 1);
   const auto keys = s_.lessor.AttachedKeys(id);
   if (!keys.ok()) return Failed(keys.status());
@@ -299,8 +322,7 @@ ApplyResult Applier::LeaseRevoke(const RequestView& request) {
                         base::Message(deleted.status()));
   }
   const int64_t revision = txn.End();
-  if (absl::Status status = s_.lessor.Revoke(id); !status.ok())
-    return Failed(std::move(status));
+  if (absl::Status status = s_.lessor.Revoke(id); !status.ok()) return Failed(std::move(status));
   return {.revision = revision};
 }
 

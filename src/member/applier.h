@@ -15,6 +15,7 @@
 #include "lease/lessor.h"
 #include "member/alarms.h"
 #include "member/proposal.h"
+#include "member/quota.h"
 #include "member/request.h"
 #include "member/views.h"
 #include "mvcc/store.h"
@@ -41,6 +42,7 @@ struct ApplierState {
   lease::Lessor& lessor;
   cluster::Membership& membership;
   Alarms& alarms;
+  Quota& quota;
 };
 
 class Applier {
@@ -50,6 +52,10 @@ class Applier {
   // Errors are fatal: a damaged file, an entry this release does not know. `proposal` is whoever
   // waits here, or null.
   absl::Status ApplyNormal(const raft::Entry& entry, ProposalPtr proposal);
+
+  // Whether the consensus thread may apply `entries` itself: they cannot delay a heartbeat. Any
+  // thread.
+  bool MayApplyInline(const std::vector<raft::Entry>& entries) const;
 
   struct ConfChangeVerdict {
     bool skipped = false;     // at or below the consistent index: raft has it already
@@ -61,19 +67,20 @@ class Applier {
 
  private:
   ApplyResult Dispatch(const RequestView& request, std::unique_ptr<Proposal>* proposal);
-  ApplyResult Put(const RequestView& request);
+  ApplyResult Put(const RequestView& request, bool awaited);
   ApplyResult DeleteRange(const RequestView& request);
-  ApplyResult Txn(const RequestView& request);
+  ApplyResult Txn(const RequestView& request, bool awaited);
   ApplyResult Compact(const RequestView& request, std::unique_ptr<Proposal>* proposal);
-  ApplyResult LeaseGrant(const RequestView& request);
+  ApplyResult LeaseGrant(const RequestView& request, bool awaited);
   ApplyResult LeaseRevoke(const RequestView& request);
   ApplyResult LeaseCheckpoint(const RequestView& request);
   ApplyResult Alarm(const RequestView& request);
   ApplyResult ClusterVersionSet(const RequestView& request);
   ApplyResult ClusterMemberAttrSet(const RequestView& request);
   ApplyResult DowngradeInfoSet(const RequestView& request);
-  // NOSPACE and CORRUPT refuse writes of cost > 0, or all of them.
-  absl::Status CheckAlarms(bool costs) const;
+  // NOSPACE and CORRUPT refuse writes of cost > 0, or all of them. `awaited`: a client of this
+  // member waits for the write, so the quota was checked before it was proposed.
+  absl::Status Admit(uint64_t cost = 0, bool awaited = false);
   ApplyResult Failed(absl::Status status) const;
 
   ApplierState s_;

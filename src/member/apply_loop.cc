@@ -1,5 +1,7 @@
 #include "member/apply_loop.h"
 
+#include <algorithm>
+
 #include "base/status.h"
 #include "member/errors.h"
 
@@ -25,26 +27,19 @@ ProposalPtr PendingProposals::Take(uint64_t request_id) {
   return proposal;
 }
 
-std::vector<ProposalPtr> PendingProposals::TakeOlder(base::Duration started_before) {
-  std::vector<ProposalPtr> old;
+std::vector<ProposalPtr> PendingProposals::TakeIf(
+    absl::FunctionRef<bool(const Proposal&)> matches) {
+  std::vector<ProposalPtr> taken;
   const std::lock_guard lock(mutex_);
   for (auto it = map_.begin(); it != map_.end();) {
-    if (it->second->started < started_before) {
-      old.push_back(std::move(it->second));
+    if (matches(*it->second)) {
+      taken.push_back(std::move(it->second));
       map_.erase(it++);
     } else {
       ++it;
     }
   }
-  return old;
-}
-
-std::vector<ProposalPtr> PendingProposals::TakeAll() {
-  std::vector<ProposalPtr> all;
-  const std::lock_guard lock(mutex_);
-  for (auto& [id, proposal] : map_) all.push_back(std::move(proposal));
-  map_.clear();
-  return all;
+  return taken;
 }
 
 size_t PendingProposals::size() const {
@@ -72,7 +67,7 @@ void ApplyLoop::Stop() {
   }
   wake_.notify_all();
   if (thread_.joinable()) thread_.join();
-  FailWaiters(StoppedError());
+  FailWaitersAfter(0, StoppedError());
 }
 
 void ApplyLoop::Push(std::vector<raft::Entry> entries) {
@@ -86,7 +81,9 @@ void ApplyLoop::TryRun(size_t entries_max) {
   {
     const std::lock_guard lock(queue_mutex_);
     if (queue_.empty() && tasks_.empty()) return;
-    small = queued_entries_ <= entries_max;
+    small = queued_entries_ <= entries_max &&
+            std::all_of(queue_.begin(), queue_.end(),
+                        [this](const auto& batch) { return applier_.MayApplyInline(batch); });
   }
   if (small || !thread_.joinable()) {
     std::unique_lock run(run_mutex_, std::try_to_lock);
@@ -134,13 +131,14 @@ void ApplyLoop::WhenApplied(uint64_t index, absl::AnyInvocable<void(const absl::
   done(absl::OkStatus());
 }
 
-void ApplyLoop::FailWaiters(const absl::Status& status) {
-  decltype(waiters_) all;
+void ApplyLoop::FailWaitersAfter(uint64_t index, const absl::Status& status) {
+  decltype(waiters_) failed;
   {
     const std::lock_guard lock(waiters_mutex_);
-    all.swap(waiters_);
+    for (auto& waiter : std::exchange(waiters_, {}))
+      (waiter.first > index ? failed : waiters_).push_back(std::move(waiter));
   }
-  for (auto& [index, done] : all) done(status);
+  for (auto& waiter : failed) waiter.second(status);
 }
 
 void ApplyLoop::ReleaseWaiters() {

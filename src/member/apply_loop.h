@@ -28,9 +28,7 @@ class PendingProposals {
   void Add(ProposalPtr proposal);
   // Null when nobody here waits for it (any more).
   ProposalPtr Take(uint64_t request_id);
-  // Those started before `started_before`, or all.
-  std::vector<ProposalPtr> TakeOlder(base::Duration started_before);
-  std::vector<ProposalPtr> TakeAll();
+  std::vector<ProposalPtr> TakeIf(absl::FunctionRef<bool(const Proposal&)> matches);
   size_t size() const;
 
  private:
@@ -60,8 +58,8 @@ class ApplyLoop {
   void Stop();
 
   void Push(std::vector<raft::Entry> entries);
-  // Applies what is queued unless another thread is at it, or there is so much that the apply
-  // thread should take it.
+  // Applies what is queued unless another thread is at it, or it may take so long that the
+  // apply thread should do it.
   void TryRun(size_t entries_max);
   // Applies everything queued before it returns.
   void Drain();
@@ -81,8 +79,8 @@ class ApplyLoop {
   uint64_t applied_term() const { return applied_term_.load(std::memory_order_acquire); }
   // Calls `done` once applied_index() >= index; at once if it is.
   void WhenApplied(uint64_t index, absl::AnyInvocable<void(const absl::Status&)> done);
-  // Ends all waits with `status`.
-  void FailWaiters(const absl::Status& status);
+  // Ends the waits for entries after `index` with `status`.
+  void FailWaitersAfter(uint64_t index, const absl::Status& status);
 
   // Runs `task` on the thread that applies, between two entries, as an entry-less step of its own.
   void PostTask(absl::AnyInvocable<void()> task);

@@ -6,6 +6,7 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <utility>
@@ -43,6 +44,15 @@ class Network {
   // What is on its way to `id` waits until it is let through.
   void Hold(raft::NodeId id, bool hold) { hold ? (void)held_.insert(id) : (void)held_.erase(id); }
   void set_loss_percent(uint64_t percent) { loss_percent_ = percent; }
+  // Messages take so many further calls of Deliver.
+  void set_delay_steps(size_t steps) { delay_steps_ = steps; }
+  // Tells the others that the port of `id` refuses connections.
+  void ReportDown(raft::NodeId id) {
+    for (const auto& [other, host] : hosts_) {
+      if (other != id) host->OnPeerDown(id);
+    }
+  }
+  peer::Host& host(const Member& member) { return *hosts_.at(member.id()); }
 
   void Send(raft::Message message) {
     if (message.type == raft::MessageType::kSnap) {
@@ -54,8 +64,12 @@ class Network {
 
   void Deliver() {
     for (auto& message : std::exchange(snapshots_, {})) Transfer(std::move(message));
+    delayed_.push_back(std::exchange(messages_, {}));
+    std::deque<raft::Message> due;
+    for (; delayed_.size() > delay_steps_; delayed_.pop_front())
+      due.insert(due.end(), delayed_.front().begin(), delayed_.front().end());
     std::deque<raft::Message> later;
-    for (auto& message : std::exchange(messages_, {})) {
+    for (auto& message : due) {
       if (held_.contains(message.to)) {
         later.push_back(std::move(message));
         continue;
@@ -79,6 +93,8 @@ class Network {
   }
 
   uint64_t snapshots_sent = 0;
+  // Called once, between reading the next snapshot at its sender and its arrival.
+  std::function<void()> while_snapshot_travels;
 
  private:
   peer::Host* HostFor(raft::NodeId from, raft::NodeId to) {
@@ -103,6 +119,7 @@ class Network {
     ASSIGN_OR_RETURN(const auto sink, to.ReceiveSnapshot(message.snapshot->metadata.index));
     std::string bytes(outgoing.database->size_bytes(), '\0');
     RETURN_IF_ERROR(outgoing.database->Read(0, bytes.data(), bytes.size()));
+    if (while_snapshot_travels) std::exchange(while_snapshot_travels, nullptr)();
     RETURN_IF_ERROR(sink->Write(bytes));
     RETURN_IF_ERROR(sink->Commit());
     to.OnMessage(std::move(message));
@@ -115,6 +132,8 @@ class Network {
   std::set<raft::NodeId> parted_;  // cut off from all others
   std::set<raft::NodeId> held_;
   std::deque<raft::Message> messages_;
+  std::deque<std::deque<raft::Message>> delayed_;
+  size_t delay_steps_ = 0;
   std::vector<raft::Message> snapshots_;
   uint64_t loss_percent_ = 0;
 };
@@ -168,8 +187,9 @@ struct Node {
   RecordingObserver observer;
   MemberOptions options;
   std::unique_ptr<Member> member;
-  bool doomed = false;   // one of its next operations on the disk fails, and the power with it
-  bool stopped = false;  // the process stands still
+  bool doomed = false;     // one of its next operations on the disk fails, and the power with it
+  bool stopped = false;    // the process stands still
+  bool db_stalls = false;  // the db file commits nothing
 };
 
 class TestCluster {
@@ -193,7 +213,7 @@ class TestCluster {
     clock_.now += passed;
     for (auto& node : nodes_) {
       if (node->member == nullptr || node->stopped) continue;
-      node->member->RunOnce();
+      node->member->RunOnce(node->db_stalls);
       EndIfDoomed(*node);
       ASSERT_OK(node->observer.fatal);
     }
@@ -234,6 +254,115 @@ class TestCluster {
   base::SeededRandom random_;
   Network network_;
   std::vector<std::unique_ptr<Node>> nodes_;
+};
+
+class ClusterTest : public testing::Test, protected TestCluster {
+ protected:
+  ClusterTest() : TestCluster(/*seed=*/1) {}
+
+  void Start() {
+    StartAll();
+    ASSERT_TRUE(Until([this] { return AllReady() && Applied(); }));
+  }
+  // The one that the others follow.
+  Node& Leader() {
+    Node* leader = nullptr;
+    EXPECT_TRUE(Until([&] {
+      for (auto& node : nodes_) {
+        if (node->member == nullptr || node->stopped || !node->member->is_leader()) continue;
+        if (leader == nullptr || node->member->term() > leader->member->term()) leader = node.get();
+      }
+      return leader != nullptr;
+    }));
+    return *leader;
+  }
+  Node& Follower() {
+    Node& leader = Leader();
+    return nodes_[0].get() == &leader ? *nodes_[1] : *nodes_[0];
+  }
+  void MakeLeader(Node& node) {
+    std::optional<absl::Status> moved;
+    Leader().member->MoveLeader(node.member->id(), [&](const absl::Status& s) { moved = s; });
+    ASSERT_TRUE(Until([&] { return moved.has_value(); }));
+    ASSERT_OK(*moved);
+    ASSERT_TRUE(Until([&] { return node.member->lessor().is_primary() && AllReady(); }));
+  }
+
+  // Empty until the proposal is done.
+  using Result = std::shared_ptr<std::optional<ApplyResult>>;
+  static ProposalPtr Into(Result* result) {
+    *result = std::make_shared<std::optional<ApplyResult>>();
+    return std::make_unique<CallbackProposal>(
+        [result = *result](ApplyResult done) { *result = std::move(done); });
+  }
+  ApplyResult Await(const Result& result) {
+    EXPECT_TRUE(Until([&] { return result->has_value(); }));
+    return result->value_or(ApplyResult{.status = absl::UnknownError("no result")});
+  }
+  ApplyResult Do(Node& via, RequestKind kind, const google::protobuf::MessageLite& message) {
+    Result result;
+    via.member->Propose(kind, message.SerializeAsString(), Into(&result));
+    return Await(result);
+  }
+  static std::string PutOf(const std::string& key, const std::string& value = "") {
+    pb::PutRequest put;
+    put.set_key(key);
+    put.set_value(value);
+    return put.SerializeAsString();
+  }
+  static Result BeginPut(Node& via, const std::string& key, const std::string& value = "") {
+    Result result;
+    via.member->Propose(RequestKind::kPut, PutOf(key, value), Into(&result));
+    return result;
+  }
+  static Result BeginRead(Node& via) {
+    Result result;
+    via.member->Read([proposal = Into(&result)](const absl::Status& status) {
+      proposal->Done({.status = status});
+    });
+    return result;
+  }
+  int64_t Put(Node& via, const std::string& key, int64_t lease = 0) {
+    pb::PutRequest put;
+    put.set_key(key);
+    put.set_lease(lease);
+    const ApplyResult result = Do(via, RequestKind::kPut, put);
+    EXPECT_OK(result.status);
+    return result.revision;
+  }
+  int64_t PutMany(Node& via, int count) {
+    int64_t revision = 0;
+    for (int i = 0; i < count; ++i) revision = Put(via, "k");
+    return revision;
+  }
+  void Grant(Node& via, int64_t id, int64_t ttl) {
+    pb::LeaseGrantRequest grant;
+    grant.set_id(id);
+    grant.set_ttl(ttl);
+    EXPECT_OK(Do(via, RequestKind::kLeaseGrant, grant).status);
+  }
+  void Compact(Node& via, int64_t revision) {
+    pb::CompactionRequest compaction;
+    compaction.set_revision(revision);
+    compaction.set_physical(true);
+    EXPECT_OK(Do(via, RequestKind::kCompaction, compaction).status);
+  }
+  static int64_t Count(const Node& node, const std::string& key) {
+    std::string found;
+    const auto range = node.member->store().Range({.key = key}, &found);
+    EXPECT_OK(range);
+    return range.ok() ? range->count : -1;
+  }
+  void ExpectEqual() {
+    ASSERT_TRUE(Until([this] { return AllReady() && Applied(); }));
+    std::vector<uint32_t> hashes;
+    for (auto& node : nodes_) {
+      const auto hash = node->member->store().HashByRevision(0);
+      ASSERT_OK(hash);
+      hashes.push_back(hash->hash);
+    }
+    EXPECT_THAT(hashes, testing::ElementsAre(hashes[0], hashes[0], hashes[0]));
+  }
 };
 
 }  // namespace member

@@ -26,7 +26,7 @@ class Nemesis : private TestCluster {
   }
 
   void Disturb() {
-    switch (random_.Below(7)) {
+    switch (random_.Below(9)) {
       case 0:
         if (Node& node = Any(); node.member != nullptr && Alive() > 1)
           node.Kill(random_.OneIn(2) ? &random_ : nullptr);
@@ -36,6 +36,12 @@ class Nemesis : private TestCluster {
           node.doomed = true;
           node.disk.FailAt(1 + random_.Below(100), absl::UnavailableError("the power goes"));
         }
+        break;
+      case 7:
+        Any().db_stalls = random_.OneIn(2);
+        break;
+      case 8:  // rightly or wrongly
+        if (Node& node = Any(); node.member != nullptr) network_.ReportDown(node.member->id());
         break;
       case 1:
         StartAll();
@@ -69,6 +75,7 @@ class Nemesis : private TestCluster {
     network_.set_loss_percent(0);
     for (auto& node : nodes_) {
       if (node->doomed) node->Kill(&random_);
+      node->db_stalls = false;
     }
     StartAll();
     const size_t before = acknowledged_.size();
@@ -85,6 +92,9 @@ class Nemesis : private TestCluster {
       const auto hash = node->member->store().HashByRevision(0);
       ASSERT_OK(hash);
       hashes.push_back(hash->hash);
+      // Every put has a key of its own.
+      const mvcc::StoreStats stats = node->member->store().stats();
+      ASSERT_EQ(stats.current_revision, stats.live_keys + 1) << "a put was applied twice";
       for (const std::string& key : acknowledged_) {
         std::string found;
         const auto range = node->member->store().Range({.key = key}, &found);

@@ -15,96 +15,12 @@ namespace {
 using base::StatusIs;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
-using testing::ElementsAre;
 
 std::vector<int64_t> FromTo(int64_t first, int64_t last) {
   std::vector<int64_t> all;
   for (int64_t i = first; i <= last; ++i) all.push_back(i);
   return all;
 }
-
-class ClusterTest : public testing::Test, protected TestCluster {
- protected:
-  ClusterTest() : TestCluster(/*seed=*/1) {}
-
-  void Start() {
-    StartAll();
-    ASSERT_TRUE(Until([this] { return AllReady() && Applied(); }));
-  }
-  // The one that the others follow.
-  Node& Leader() {
-    Node* leader = nullptr;
-    EXPECT_TRUE(Until([&] {
-      for (auto& node : nodes_) {
-        if (node->member == nullptr || node->stopped || !node->member->is_leader()) continue;
-        if (leader == nullptr || node->member->term() > leader->member->term()) leader = node.get();
-      }
-      return leader != nullptr;
-    }));
-    return *leader;
-  }
-  Node& Follower() {
-    Node& leader = Leader();
-    return nodes_[0].get() == &leader ? *nodes_[1] : *nodes_[0];
-  }
-  void MakeLeader(Node& node) {
-    std::optional<absl::Status> moved;
-    Leader().member->MoveLeader(node.member->id(), [&](const absl::Status& s) { moved = s; });
-    ASSERT_TRUE(Until([&] { return moved.has_value(); }));
-    ASSERT_OK(*moved);
-    ASSERT_TRUE(Until([&] { return node.member->lessor().is_primary() && AllReady(); }));
-  }
-
-  ApplyResult Do(Node& via, RequestKind kind, const google::protobuf::MessageLite& message) {
-    const auto result = std::make_shared<std::optional<ApplyResult>>();
-    via.member->Propose(kind, message.SerializeAsString(),
-                        std::make_unique<CallbackProposal>(
-                            [result](ApplyResult done) { *result = std::move(done); }));
-    EXPECT_TRUE(Until([&] { return result->has_value(); }));
-    return result->value_or(ApplyResult{.status = absl::UnknownError("no result")});
-  }
-  int64_t Put(Node& via, const std::string& key, int64_t lease = 0) {
-    pb::PutRequest put;
-    put.set_key(key);
-    put.set_lease(lease);
-    const ApplyResult result = Do(via, RequestKind::kPut, put);
-    EXPECT_OK(result.status);
-    return result.revision;
-  }
-  int64_t PutMany(Node& via, int count) {
-    int64_t revision = 0;
-    for (int i = 0; i < count; ++i) revision = Put(via, "k");
-    return revision;
-  }
-  void Grant(Node& via, int64_t id, int64_t ttl) {
-    pb::LeaseGrantRequest grant;
-    grant.set_id(id);
-    grant.set_ttl(ttl);
-    EXPECT_OK(Do(via, RequestKind::kLeaseGrant, grant).status);
-  }
-  void Compact(Node& via, int64_t revision) {
-    pb::CompactionRequest compaction;
-    compaction.set_revision(revision);
-    compaction.set_physical(true);
-    EXPECT_OK(Do(via, RequestKind::kCompaction, compaction).status);
-  }
-  static int64_t Count(const Node& node, const std::string& key) {
-    std::string found;
-    const auto range = node.member->store().Range({.key = key}, &found);
-    EXPECT_OK(range);
-    return range.ok() ? range->count : -1;
-  }
-  void ExpectEqual() {
-    ASSERT_TRUE(Until([this] { return AllReady() && Applied(); }));
-    std::vector<uint32_t> hashes;
-    for (auto& node : nodes_) {
-      const auto hash = node->member->store().HashByRevision(0);
-      ASSERT_OK(hash);
-      hashes.push_back(hash->hash);
-    }
-    EXPECT_THAT(hashes, ElementsAre(hashes[0], hashes[0], hashes[0]));
-  }
-};
 
 TEST_F(ClusterTest, R08_ATransactionThatReadsWhatIsCompactedFailsOnAllMembers) {
   Start();

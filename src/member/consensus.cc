@@ -3,25 +3,12 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/bytes.h"
-#include "base/check.h"
 #include "base/limit.h"
 #include "base/status.h"
 #include "member/errors.h"
+#include "raft/codec.h"
 
 namespace member {
-namespace {
-
-// An unanswered ReadIndex is asked again after this long; messages may have been lost.
-constexpr base::Duration kReadRetry = std::chrono::milliseconds(500);
-
-raft::Buffer ContextBuffer(uint64_t context) {
-  std::string bytes(8, '\0');
-  base::StoreBe64(bytes.data(), context);
-  return raft::Buffer::Own(std::move(bytes));
-}
-
-}  // namespace
 
 Consensus::Consensus(std::unique_ptr<raft::RawNode> node, MemberLogStorage& storage, wal::Log& log,
                      ApplyLoop& apply, PendingProposals& pending, peer::Transport& transport,
@@ -31,13 +18,20 @@ Consensus::Consensus(std::unique_ptr<raft::RawNode> node, MemberLogStorage& stor
       storage_(storage),
       log_(log),
       apply_(apply),
-      pending_(pending),
       transport_(transport),
       clock_(clock),
       options_(options),
       callbacks_(std::move(callbacks)),
       next_tick_(clock.Monotonic() + options.tick),
-      read_context_(options.first_read_context),
+      router_(*node_, apply, pending,
+              {.self = options.id,
+               .request_timeout = options.request_timeout,
+               .election_timeout = options.tick * options.election_ticks,
+               .held_bytes_max = options.inbox_bytes_max}),
+      reads_(*node_, apply, options.first_read_context, options.request_timeout),
+      failover_(*node_, {.self = options.id,
+                         .turn = options.tick / 4,
+                         .patience = options.tick * options.election_ticks}),
       last_tick_(clock.Monotonic()) {
   PublishState();
 }
@@ -63,10 +57,8 @@ void Consensus::Stop() {
   }
   for (ProposalPtr& proposal : left.proposals) proposal->Done({.status = StoppedError()});
   for (auto& done : left.reads) done(StoppedError());
-  for (ProposalPtr& proposal : std::exchange(leaderless_, {}))
-    proposal->Done({.status = StoppedError()});
-  for (ProposalPtr& proposal : pending_.TakeAll()) proposal->Done({.status = StoppedError()});
-  FailReads(StoppedError(), base::Duration::max());
+  router_.FailAll(StoppedError());
+  reads_.FailAll(StoppedError());
 }
 
 void Consensus::Propose(ProposalPtr proposal) { Enqueue(std::move(proposal), /*quietly=*/false); }
@@ -78,7 +70,7 @@ bool Consensus::ProposeQuietly(ProposalPtr proposal) {
 // More is worth a wake-up: then sockets, log and store work side by side.
 bool Consensus::IsLittleLocked() const {
   return inbox_.proposals.size() <= options_.inline_apply_max && inbox_.reads.empty() &&
-         inbox_.messages.empty() && inbox_.tasks.empty();
+         inbox_.messages.empty() && inbox_.tasks.empty() && inbox_.peers_down.empty();
 }
 
 bool Consensus::Enqueue(ProposalPtr proposal, bool quietly) {
@@ -129,15 +121,13 @@ bool Consensus::RunIfIdle() {
   return little && more;
 }
 
-void Consensus::ProposeConfChange(raft::ConfChange change, ProposalPtr proposal) {
-  Post([this, change = std::move(change), proposal = std::move(proposal)]() mutable {
-    proposal->started = clock_.Monotonic();
-    const uint64_t id = proposal->request_id;
-    pending_.Add(std::move(proposal));
-    const absl::Status proposed = node_->ProposeConfChange(change);
-    if (proposed.ok()) return;
-    if (ProposalPtr refused = pending_.Take(id)) refused->Done({.status = proposed});
-  });
+void Consensus::ProposeConfChange(const raft::ConfChange& change, ProposalPtr proposal) {
+  std::string data;
+  raft::EncodeConfChange(change, &data);
+  proposal->type = raft::EntryType::kConfChange;
+  proposal->data = raft::Buffer::Own(std::move(data));
+  proposal->started = clock_.Monotonic();
+  Propose(std::move(proposal));
 }
 
 void Consensus::Read(absl::AnyInvocable<void(const absl::Status&)> done) {
@@ -174,6 +164,19 @@ bool Consensus::Step(raft::Message message) {
   return true;
 }
 
+void Consensus::OnPeerDown(raft::NodeId id) {
+  if (!options_.pre_vote) return;
+  const std::lock_guard lock(mutex_);
+  if (stopping_) return;
+  inbox_.peers_down.push_back(id);
+  waiting_ = false;
+  wake_.notify_one();
+}
+
+void Consensus::OnSelfRemoved() {
+  Post([this] { router_.OnSelfRemoved(); });
+}
+
 void Consensus::Post(absl::AnyInvocable<void()> task) {
   const std::lock_guard lock(mutex_);
   if (stopping_) return;
@@ -189,9 +192,10 @@ void Consensus::ThreadMain() {
     if (stopping_) return;
     if (!inbox_.empty()) continue;
     const base::Duration now = clock_.Monotonic();
-    if (next_tick_ <= now) continue;
+    const base::Duration due = NextDue();
+    if (due <= now) continue;
     waiting_ = true;
-    wake_.wait_for(lock, next_tick_ - now, [this] { return stopping_ || !inbox_.empty(); });
+    wake_.wait_for(lock, due - now, [this] { return stopping_ || !inbox_.empty(); });
     returned_.wait(lock, [this] { return !lent_; });
     waiting_ = false;
   }
@@ -215,61 +219,36 @@ base::Duration Consensus::RunOnce() {
         std::max(next_tick_ + options_.tick, now - options_.tick * options_.election_ticks);
     now = clock_.Monotonic();
   }
-  if (!failed_) ProcessReady();
+  if (!failed_) failover_.Run(now);
+  // Twice, since the first round of work may end an election that proposals were held for.
+  for (int round = 0; round < 2 && !failed_; ++round) {
+    router_.Flush(clock_.Monotonic());
+    ProcessReady();
+  }
   if (!failed_) PublishState();
-  return next_tick_ - now;
+  return NextDue() - now;
 }
+
+base::Duration Consensus::NextDue() const { return std::min(next_tick_, failover_.due()); }
 
 void Consensus::Handle(Inbox inbox) {
   for (auto& task : inbox.tasks) task();
   if (failed_) return;  // a task found the disk broken
+
+  const base::Duration now = clock_.Monotonic();
   for (raft::Message& message : inbox.messages) {
+    if (message.type == raft::MessageType::kProp) {
+      router_.AddForwarded(std::move(message), now);
+      continue;
+    }
+    router_.Observe(message, now);
     const absl::Status status = node_->Step(std::move(message));
     if (absl::IsDataLoss(status)) return Fail(status);
   }
-  if (!inbox.proposals.empty()) ProposeAll(std::move(inbox.proposals));
-  if (!inbox.reads.empty()) {
-    const base::Duration now = clock_.Monotonic();
-    for (auto& done : inbox.reads) next_round_.reads.emplace_back(now, std::move(done));
-    if (round_.reads.empty()) StartReadRound();
-  }
-}
-
-void Consensus::ProposeAll(std::vector<ProposalPtr> proposals) {
-  if (node_->role() != raft::Role::kLeader) {
-    std::erase_if(proposals, [](ProposalPtr& proposal) {
-      if (proposal->as_leader) proposal->Done({.status = NotLeaderError()});
-      return proposal->as_leader;
-    });
-    if (proposals.empty()) return;
-  }
-  if (node_->lead() == raft::kNoNode) {
-    // There will be one soon; until then the clients wait, up to their deadline.
-    for (ProposalPtr& proposal : proposals) {
-      if (proposal->started == base::Duration{}) proposal->started = clock_.Monotonic();
-      leaderless_.push_back(std::move(proposal));
-    }
-    return;
-  }
-  std::vector<raft::Entry> entries(proposals.size());
-  const base::Duration now = clock_.Monotonic();
-  for (size_t i = 0; i < proposals.size(); ++i) {
-    entries[i].data = std::move(proposals[i]->data);
-    if (proposals[i]->started == base::Duration{}) proposals[i]->started = now;
-  }
-  // Registered first: an entry may be applied before ProposeBatch's caller sees it return.
-  std::vector<uint64_t> ids;
-  ids.reserve(proposals.size());
-  for (ProposalPtr& proposal : proposals) {
-    ids.push_back(proposal->request_id);
-    pending_.Add(std::move(proposal));
-  }
-  const absl::Status proposed = node_->ProposeBatch(std::move(entries));
-  if (proposed.ok()) return;
-  // Leadership is being handed over, say.
-  for (const uint64_t id : ids) {
-    if (ProposalPtr refused = pending_.Take(id)) refused->Done({.status = proposed});
-  }
+  // After the messages, among which may be the last ones of that peer.
+  for (const raft::NodeId id : inbox.peers_down) failover_.OnPeerDown(id, now);
+  router_.Add(std::move(inbox.proposals));
+  reads_.Add(std::move(inbox.reads), now);
 }
 
 void Consensus::ProcessReady() {
@@ -278,12 +257,6 @@ void Consensus::ProcessReady() {
     if (ready.soft_state) {
       PublishState();
       callbacks_.soft_state(ready.soft_state->lead, ready.soft_state->role, node_->term());
-      if (last_leader_ != ready.soft_state->lead && last_leader_ != raft::kNoNode) {
-        FailReads(LeaderChangedError(), base::Duration::max());
-      }
-      last_leader_ = ready.soft_state->lead;
-      // Not from within a batch of raft's.
-      if (last_leader_ != raft::kNoNode) Post([this] { OnLeaderFound(); });
     }
     if (!ready.messages.empty()) transport_.Send(std::move(ready.messages));
     if (ready.snapshot != nullptr) {
@@ -306,8 +279,9 @@ void Consensus::ProcessReady() {
     if (failed_) return;
     if (!leads && !ready.messages_after_write.empty())
       transport_.Send(std::move(ready.messages_after_write));
-    if (!ready.read_states.empty()) FinishReads(ready.read_states);
+    if (!ready.read_states.empty()) reads_.OnConfirmed(ready.read_states, clock_.Monotonic());
     node_->Advance();
+    if (ready.soft_state) OnLeaderChange(ready.soft_state->lead);
     PublishState();
   }
 }
@@ -387,46 +361,14 @@ void Consensus::PassConfChanges() {
   }
 }
 
-void Consensus::OnLeaderFound() {
-  if (!leaderless_.empty()) ProposeAll(std::exchange(leaderless_, {}));
-  if (!round_.reads.empty()) AskAgain();
-}
-
-void Consensus::AskAgain() {
-  for (auto& read : round_.reads) next_round_.reads.push_back(std::move(read));
-  StartReadRound();
-}
-
-void Consensus::StartReadRound() {
-  round_ = std::exchange(next_round_, {});
-  if (round_.reads.empty()) return;
-  round_.context = ++read_context_;
-  round_.asked = clock_.Monotonic();
-  node_->ReadIndex(ContextBuffer(round_.context));
-}
-
-void Consensus::FinishReads(const std::vector<raft::ReadState>& states) {
-  for (const raft::ReadState& state : states) {
-    if (state.context.size() != 8 || base::LoadBe64(state.context.view().data()) != round_.context)
-      continue;
-    for (auto& [since, done] : std::exchange(round_.reads, {}))
-      apply_.WhenApplied(state.index, std::move(done));
-  }
-  if (round_.reads.empty()) StartReadRound();
-}
-
-void Consensus::FailReads(const absl::Status& status, base::Duration asked_before) {
-  for (ReadRound* round : {&round_, &next_round_}) {
-    decltype(round->reads) kept;
-    for (auto& [since, done] : round->reads) {
-      if (since < asked_before) {
-        done(status);
-      } else {
-        kept.emplace_back(since, std::move(done));
-      }
-    }
-    round->reads = std::move(kept);
-  }
+void Consensus::OnLeaderChange(raft::NodeId leader) {
+  if (std::exchange(last_leader_, leader) == leader) return;
+  const base::Duration now = clock_.Monotonic();
+  if (leader != raft::kNoNode) return reads_.Request(now);
+  if (router_.InTransfer(now)) return;
+  // There may be no other leader for long; clients do better to try another member.
+  reads_.FailAll(LeaderChangedError());
+  apply_.FailWaitersAfter(node_->commit_index(), LeaderChangedError());
 }
 
 bool Consensus::stalled() const {
@@ -442,20 +384,8 @@ void Consensus::TickOnce(base::Duration now) {
   last_tick_.store(now);
   node_->Tick();
   CampaignIfAlone();
-  for (ProposalPtr& proposal : pending_.TakeOlder(now - options_.request_timeout)) {
-    proposal->Done({.status = TimeoutError()});
-  }
-  std::erase_if(leaderless_, [&](ProposalPtr& proposal) {
-    const bool late = proposal->started < now - options_.request_timeout;
-    if (late) proposal->Done({.status = TimeoutError()});
-    return late;
-  });
-  FailReads(TimeoutError(), now - options_.request_timeout);
-  if (round_.reads.empty()) {
-    StartReadRound();
-  } else if (now - round_.asked > kReadRetry) {
-    AskAgain();
-  }
+  router_.Tick(now);
+  reads_.Tick(now);
   callbacks_.tick();
 }
 

@@ -19,7 +19,10 @@
 #include "base/clock.h"
 #include "base/random.h"
 #include "member/apply_loop.h"
+#include "member/fast_failover.h"
 #include "member/log_storage.h"
+#include "member/proposal_router.h"
+#include "member/read_index_queue.h"
 #include "peer/transport.h"
 #include "raft/raw_node.h"
 #include "wal/log.h"
@@ -27,6 +30,7 @@
 namespace member {
 
 struct ConsensusOptions {
+  raft::NodeId id = raft::kNoNode;
   base::Duration tick = std::chrono::milliseconds(100);
   int election_ticks = 10;
   bool pre_vote = true;
@@ -90,7 +94,7 @@ class Consensus {
   [[nodiscard]] bool RunIfIdle();
   // A membership change; its id must be the proposal's request id, and its result arrives once it
   // is applied (body empty).
-  void ProposeConfChange(raft::ConfChange change, ProposalPtr proposal);
+  void ProposeConfChange(const raft::ConfChange& change, ProposalPtr proposal);
   // `done` is called once a read of applied state is linearizable, or with why not.
   void Read(absl::AnyInvocable<void(const absl::Status&)> done);
   // Whether a read of applied state is linearizable right now without a round: the only voter leads
@@ -98,6 +102,10 @@ class Consensus {
   bool ReadNow() const { return read_now_.load(std::memory_order_acquire); }
   // A received message. False, with the message dropped, when too many wait.
   bool Step(raft::Message message);
+  // The connections to a peer broke, and its port refuses new ones.
+  void OnPeerDown(raft::NodeId id);
+  // This member is no longer part of the cluster.
+  void OnSelfRemoved();
   // Runs `task` on the consensus thread.
   void Post(absl::AnyInvocable<void()> task);
 
@@ -113,39 +121,28 @@ class Consensus {
  private:
   struct Inbox {
     std::vector<ProposalPtr> proposals;
-    std::vector<absl::AnyInvocable<void(const absl::Status&)>> reads;
+    std::vector<ReadIndexQueue::Done> reads;
     std::vector<raft::Message> messages;
     std::vector<absl::AnyInvocable<void()>> tasks;
+    std::vector<raft::NodeId> peers_down;
     bool empty() const {
-      return proposals.empty() && reads.empty() && messages.empty() && tasks.empty();
+      return proposals.empty() && reads.empty() && messages.empty() && tasks.empty() &&
+             peers_down.empty();
     }
-  };
-  // A ReadIndex round: all reads that wait for the same confirmation.
-  struct ReadRound {
-    uint64_t context = 0;
-    base::Duration asked{};
-    std::vector<std::pair<base::Duration, absl::AnyInvocable<void(const absl::Status&)>>>
-        reads;  // (since, done)
   };
 
   bool Enqueue(ProposalPtr proposal, bool quietly);
   bool IsLittleLocked() const;
   void ThreadMain();
   void Handle(Inbox inbox);
-  void ProposeAll(std::vector<ProposalPtr> proposals);
   void ProcessReady();
   absl::Status Persist(const raft::Ready& ready);
   absl::Status PersistSnapshot(const raft::Snapshot& snapshot, const raft::HardState& state);
   absl::Status InstallSnapshot(const raft::Snapshot& snapshot);
   void ApplyCommitted(std::vector<raft::Entry> entries);
   void PassConfChanges();
-  // What waited for a leader goes on its way.
-  void OnLeaderFound();
-  void StartReadRound();
-  // The answer to the running round may be lost.
-  void AskAgain();
-  void FinishReads(const std::vector<raft::ReadState>& states);
-  void FailReads(const absl::Status& status, base::Duration asked_before);
+  void OnLeaderChange(raft::NodeId leader);
+  base::Duration NextDue() const;
   void TickOnce(base::Duration now);
   void PublishState();
 
@@ -153,7 +150,6 @@ class Consensus {
   MemberLogStorage& storage_;
   wal::Log& log_;
   ApplyLoop& apply_;
-  PendingProposals& pending_;
   peer::Transport& transport_;
   const base::Clock& clock_;
   const ConsensusOptions options_;
@@ -161,12 +157,11 @@ class Consensus {
 
   // Consensus thread.
   base::Duration next_tick_{};
-  ReadRound round_;       // asked of raft; empty reads = none
-  ReadRound next_round_;  // collected meanwhile
-  uint64_t read_context_ = 0;
+  ProposalRouter router_;
+  ReadIndexQueue reads_;
+  FastFailover failover_;
   uint64_t last_leader_ = 0;
-  std::vector<ProposalPtr> leaderless_;  // wait until there is a leader
-  std::vector<wal::EntryView> views_;    // scratch
+  std::vector<wal::EntryView> views_;  // scratch
   bool failed_ = false;
 
   std::mutex mutex_;

@@ -26,6 +26,7 @@ constexpr base::Duration kExpiryInterval = std::chrono::milliseconds(500);
 constexpr size_t kExpiredPerRound = 500;
 constexpr size_t kCheckpointsPerRound = 1000;
 constexpr base::Duration kVersionCheckInterval = std::chrono::seconds(4);
+constexpr base::Duration kLiftCheckInterval = std::chrono::seconds(4);
 constexpr base::Duration kVersionTimeout = std::chrono::seconds(1);
 // Unacknowledged entries per follower; also what the raft loop reads from the WAL in one go.
 constexpr uint64_t kInflightBytesMax = 16 << 20;
@@ -46,9 +47,7 @@ absl::StatusOr<std::unique_ptr<Member>> Member::Start(MemberOptions options,
 }
 
 Member::Member(MemberOptions options, peer::Transport& transport, MemberObserver& observer)
-    : options_(std::move(options)), transport_(transport), observer_(observer) {
-  quota_bytes_ = options_.quota_bytes == 0 ? kDefaultQuotaBytes : options_.quota_bytes;
-}
+    : options_(std::move(options)), transport_(transport), observer_(observer) {}
 
 Member::~Member() {
   const absl::Status stopped = Stop();
@@ -85,6 +84,7 @@ absl::Status Member::Init() {
   cluster_id_ = b.cluster_id;
   backend_ = std::move(b.backend);
   log_ = std::move(b.log);
+  quota_ = std::make_unique<Quota>(options_, *backend_);
   for (const std::string& note : b.notes) LOG_WARN(note);
   LOG_INFO("opened backend db", {"path", paths_.db},
            {"took", base::DurationText(clock.Monotonic() - begun)});
@@ -120,7 +120,8 @@ absl::Status Member::Init() {
                                                     .store = *store_,
                                                     .lessor = *lessor_,
                                                     .membership = membership_,
-                                                    .alarms = *alarms_},
+                                                    .alarms = *alarms_,
+                                                    .quota = *quota_},
                                        clock, &observer_);
   const uint64_t last = b.entries.empty() ? b.start_index : b.entries.back().index;
   const uint64_t applied =
@@ -130,8 +131,8 @@ absl::Status Member::Init() {
       ApplyLoop::Callbacks{.batch_end = [this](uint64_t index) { OnBatchEnd(index); },
                            .fatal = [this](const absl::Status& status) { Fatal(status); }});
 
-  storage_ =
-      std::make_unique<MemberLogStorage>(*log_, b.hard_state, b.conf_state, b.start_index, b.start_term);
+  storage_ = std::make_unique<MemberLogStorage>(*log_, b.hard_state, b.conf_state, b.start_index,
+                                                b.start_term);
   storage_->memory().Append(std::move(b.entries));
   raft::Config config;
   config.id = id_;
@@ -157,7 +158,8 @@ absl::Status Member::Init() {
       options_.auto_compaction_revisions, clock.Monotonic());
   consensus_ = std::make_unique<Consensus>(
       std::move(node), *storage_, *log_, *apply_, pending_, transport_, clock,
-      ConsensusOptions{.tick = options_.tick,
+      ConsensusOptions{.id = id_,
+                       .tick = options_.tick,
                        .election_ticks = options_.election_ticks,
                        .pre_vote = options_.pre_vote,
                        .request_timeout = request_timeout(),
@@ -176,14 +178,17 @@ absl::Status Member::Init() {
               },
           .conf_change = [this](const raft::ConfChange& change) { OnConfChange(change); },
           .save_snapshot =
-              [this](const raft::Snapshot& snapshot) { return snapshotter_->SaveReceived(snapshot); },
+              [this](const raft::Snapshot& snapshot) {
+                return snapshotter_->SaveReceived(snapshot);
+              },
           .install_snapshot =
               [this](const raft::Snapshot& snapshot) { return InstallReceivedSnapshot(snapshot); },
           .fsync = [this](base::Duration took) { observer_.OnFsync(took); },
           .fatal = [this](const absl::Status& status) { Fatal(status); },
           .tick = [this] { Tick(); }});
   snapshotter_ = std::make_unique<Snapshotter>(
-      Snapshotter::Parts{options_, paths_, *backend_, *log_, *storage_, membership_, *apply_, *consensus_},
+      Snapshotter::Parts{options_, paths_, *backend_, *log_, *storage_, membership_, *apply_,
+                         *consensus_},
       [this](uint64_t index) {
         observer_.OnSnapshotSaved(index);
         WakeHelper(&housekeeping_due_);
@@ -266,17 +271,10 @@ bool Member::ProposeQuietly(RequestKind kind, std::string_view message, Proposal
   return Wrap(kind, message, proposal.get()) && consensus_->ProposeQuietly(std::move(proposal));
 }
 
-bool Member::HasRoom(uint64_t cost) const {
-  if (cost == 0 || quota_bytes_ < 0) return true;
-  const mvcc::BackendSizes sizes = backend_->sizes();
-  const uint64_t used = options_.quota_counts_live_pages ? sizes.live_bytes : sizes.file_bytes;
-  return used + cost < static_cast<uint64_t>(quota_bytes_);
-}
-
 void Member::RaiseNoSpace(absl::AnyInvocable<void(const absl::Status&)> done) {
   if (alarms_->HasNoSpace()) return done(absl::OkStatus());
   const mvcc::BackendSizes sizes = backend_->sizes();
-  LOG_WARN("message exceeded backend quota; raising alarm", {"quota-size-bytes", quota_bytes_},
+  LOG_WARN("message exceeded backend quota; raising alarm", {"quota-size-bytes", quota_bytes()},
            {"db-size-bytes", sizes.file_bytes}, {"local-member-id", base::IdToHex(id_)});
   pb::AlarmRequest request;
   request.set_action(pb::AlarmRequest::ACTIVATE);
@@ -316,12 +314,15 @@ void Member::Tick() {
   CheckLeaderMove();
   snapshotter_->Tick();
   AutoCompact();  // followers take samples, so that a new leader has them
+  // In a cluster of one, such a write is only replayed: it was admitted here before.
+  if (quota_->TakeExceeded() && membership()->members.size() > 1)
+    RaiseNoSpace([](const absl::Status&) {});  // if that fails, the next write tries again
+  LiftNoSpaceIfDue(now);
   if (!is_leader()) return;
   PromoteReadyLearners();
   if (now - last_version_check_ >= kVersionCheckInterval) {
     last_version_check_ = now;
     SetClusterVersionIfDue();
-    LiftNoSpaceIfDue();
     WakeHelper(&version_check_due_);
   }
   if (now - last_expiry_ >= kExpiryInterval) {
@@ -343,6 +344,8 @@ void Member::Publish() {
     request.mutable_member_attributes()->add_client_urls(url);
   Propose(RequestKind::kClusterMemberAttrSet, request.SerializeAsString(),
           std::make_unique<CallbackProposal>([this](const ApplyResult& result) {
+            if (result.status == TimeoutLeaderFailError())
+              consensus_->Post([this] { publishing_ = false; });
             if (!result.status.ok() || published_.exchange(true)) return;
             LOG_INFO("published local member to cluster through raft",
                      {"local-member-id", base::IdToHex(id_)},
@@ -459,8 +462,12 @@ void Member::AutoCompact() {
           }));
 }
 
-void Member::LiftNoSpaceIfDue() {
-  if (!options_.auto_disarm_no_space || !alarms_->HasNoSpace()) return;
+void Member::LiftNoSpaceIfDue(base::Duration now) {
+  if (!options_.auto_disarm_no_space || now - last_lift_check_ < kLiftCheckInterval) return;
+  last_lift_check_ = now;
+  const std::vector<Alarm> raised = alarms_->List(pb::NOSPACE);
+  const auto is_own = [this](const Alarm& alarm) { return alarm.member_id == id_; };
+  if (std::none_of(raised.begin(), raised.end(), is_own)) return;
   // Room for the largest request, so that the alarm does not flap.
   if (!HasRoom(options_.max_request_bytes)) return;
   pb::AlarmRequest request;
@@ -529,6 +536,7 @@ void Member::OnSelfRemoved() {
   if (removed_.exchange(true)) return;
   LOG_WARN("server error", {"error", "the member has been permanently removed from the cluster"});
   LOG_WARN("data-dir used by this member must be removed");
+  consensus_->OnSelfRemoved();
   observer_.OnRemoved();
 }
 

@@ -29,6 +29,7 @@
 #include "member/consensus.h"
 #include "member/options.h"
 #include "member/proposal.h"
+#include "member/quota.h"
 #include "member/request.h"
 #include "member/snapshotter.h"
 #include "mvcc/store.h"
@@ -137,9 +138,9 @@ class Member final : private peer::Host {
   }
 
   // Effective quota in bytes, negative when there is none.
-  int64_t quota_bytes() const { return quota_bytes_; }
+  int64_t quota_bytes() const { return quota_->bytes(); }
   // Whether a request of this cost has room. One without cost always has.
-  bool HasRoom(uint64_t cost) const;
+  bool HasRoom(uint64_t cost) const { return quota_->HasRoom(cost); }
   // Raises this member's NOSPACE alarm through the log, unless it is up; `done` when it is applied.
   void RaiseNoSpace(absl::AnyInvocable<void(const absl::Status&)> done);
 
@@ -157,6 +158,7 @@ class Member final : private peer::Host {
   void OnMessage(raft::Message message) override;
   bool IsRemoved(raft::NodeId id) const override;
   void OnUnreachable(raft::NodeId id) override;
+  void OnPeerDown(raft::NodeId id) override { consensus_->OnPeerDown(id); }
   void OnSnapshotSent(raft::NodeId id, bool ok) override;
   void OnSelfRemoved() override;
   absl::StatusOr<peer::OutgoingSnapshot> OpenSnapshot() override;
@@ -182,7 +184,7 @@ class Member final : private peer::Host {
   void SetClusterVersionIfDue();
   void ExpireLeases();
   void AutoCompact();
-  void LiftNoSpaceIfDue();
+  void LiftNoSpaceIfDue(base::Duration now);
   void OnBatchEnd(uint64_t applied_index);
   void HelperMain();
   void Housekeeping();
@@ -196,13 +198,13 @@ class Member final : private peer::Host {
   MemberOptions options_;
   peer::Transport& transport_;
   MemberObserver& observer_;
-  int64_t quota_bytes_ = 0;
   uint64_t id_ = 0;
   uint64_t cluster_id_ = 0;
   DataPaths paths_;
   std::unique_ptr<base::IdGenerator> ids_;
   std::unique_ptr<mvcc::Backend> backend_;
   std::unique_ptr<wal::Log> log_;
+  std::unique_ptr<Quota> quota_;
   std::unique_ptr<lease::LeaseStorage> lease_storage_;
   std::unique_ptr<lease::Lessor> lessor_;
   std::unique_ptr<mvcc::Store> store_;
@@ -219,6 +221,7 @@ class Member final : private peer::Host {
   // Consensus thread.
   base::Duration last_expiry_{};
   base::Duration last_version_check_{};
+  base::Duration last_lift_check_{};
   base::Duration publish_asked_{};
   bool publishing_ = false;
   std::atomic<bool> published_{false};
@@ -230,7 +233,6 @@ class Member final : private peer::Host {
   std::atomic<bool> removed_{false};
   std::atomic<bool> learner_{false};
   std::atomic<bool> housekeeping_due_{true};  // without threads RunOnce() does the helper's work
-  std::atomic<bool> raising_no_space_{false};
   std::atomic<bool> ready_{false};
   std::atomic<bool> stopped_{false};
   std::atomic<bool> fatal_{false};

@@ -1,5 +1,6 @@
 // The part of Member that changes who is in the cluster and who leads it.
 #include <algorithm>
+#include <thread>
 #include <utility>
 
 #include "base/bytes.h"
@@ -26,7 +27,7 @@ void Member::ProposeChange(raft::ConfChangeType type, const cluster::ChangeConte
   const absl::Status valid =
       membership_.Validate(static_cast<int>(type), context, context.member.id);
   if (!valid.ok()) return proposal->Done({.status = valid});
-  consensus_->ProposeConfChange(std::move(change), std::move(proposal));
+  consensus_->ProposeConfChange(change, std::move(proposal));
 }
 
 uint64_t Member::AddMember(std::vector<std::string> peer_urls, bool learner, ProposalPtr proposal) {
@@ -47,7 +48,7 @@ uint64_t Member::AddMember(std::vector<std::string> peer_urls, bool learner, Pro
       proposal->Done({.status = UnhealthyError()});
       return id;
     }
-    if (!learner && voters == 1) {
+    if (!learner && voters == 1 && view->Learners().size() < options_.max_learners) {
       // As a voter that has not started it would make a quorum of two, and stop every write.
       LOG_WARN(
           "the second member of a cluster of one is added as a learner, so that writes go on; it "
@@ -261,7 +262,11 @@ void Member::HandOverLeadership() {
   if (!wait->over || !wait->status.ok()) {
     LOG_WARN("leadership transfer failed", {"local-member-id", base::IdToHex(id_)},
              {"error", wait->over ? wait->status : TimeoutLeaderTransferError()});
+    return;
   }
+  // Proposals that were sent here before the others knew the successor are still to be passed on.
+  lock.unlock();
+  std::this_thread::sleep_for(std::chrono::milliseconds(100));
 }
 
 }  // namespace member

@@ -262,6 +262,19 @@ TEST_F(MemberTest, ALearnerIsAddedUpdatedAndRemoved) {
   EXPECT_FALSE(result->status.ok());
 }
 
+TEST_F(MemberTest, AVoterCanBeAddedBesideALearner) {
+  ASSERT_OK(t.StartReady());
+  for (const bool learner : {true, false}) {
+    std::optional<ApplyResult> result;
+    t.member->AddMember(
+        {learner ? "http://127.0.0.8:2380" : "http://127.0.0.9:2380"}, learner,
+        std::make_unique<CallbackProposal>([&](ApplyResult done) { result = std::move(done); }));
+    ASSERT_OK(t.Until([&] { return result.has_value(); }));
+    EXPECT_OK(result->status);
+  }
+  EXPECT_EQ(t.member->membership()->Voters().size(), 2u);
+}
+
 TEST_F(MemberTest, AFailingDiskEndsItWithoutAnAnswer) {
   ASSERT_OK(t.StartReady());
   t.disk.FailAt(1, absl::InternalError("input/output error"));

@@ -3,6 +3,7 @@
 // thread of the member; it must not block.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -28,9 +29,15 @@ class Proposal {
   // Exactly once.
   virtual void Done(ApplyResult result) = 0;
 
+  // --- the proposer's: it is dropped if its client gives up before it is proposed ---
+  base::Duration deadline = base::Duration::max();     // monotonic
+  std::shared_ptr<const std::atomic<bool>> cancelled;  // may be null
+
   // --- the member's ---
+  raft::EntryType type = raft::EntryType::kNormal;
+  raft::Term term = 0;  // in which it was handed to raft
   uint64_t request_id = 0;
-  raft::Buffer data;         // the encoded InternalRaftRequest; taken over when it is proposed
+  raft::Buffer data;         // of its entry; taken over when it is proposed
   base::Duration started{};  // monotonic
   // Decided by the leader's own clocks: dropped, and not passed on, once this member leads no more.
   bool as_leader = false;

@@ -287,6 +287,51 @@ TEST_F(RestartTest, TheDbOfOneMemberAndTheLogOfAnotherAreRefused) {
               StatusIs(absl::StatusCode::kDataLoss, HasSubstr("they are of two members")));
 }
 
+TEST_F(RestartTest, ADbOfAnotherHistoryIsRefused) {
+  ASSERT_OK(t.StartReady());
+  ASSERT_OK(t.Restart());  // a further term
+  t.Put("theirs", "1");
+  ASSERT_OK(t.member->Stop());
+  t.member.reset();
+  const auto db = Files(kDb);
+  Replace("/data/", {});
+  ASSERT_OK(t.StartReady());
+  for (int i = 0; i < 20; ++i) t.Put("ours", "1");
+  t.Kill();
+  Replace(kDb, db);
+  EXPECT_THAT(t.Start(), StatusIs(absl::StatusCode::kDataLoss,
+                                  AllOf(HasSubstr("different histories"), HasSubstr("Put back"))));
+}
+
+TEST_F(RestartTest, ADbThatLacksAFoundingMemberIsRefused) {
+  t.options.initial_cluster["two"] = {"http://127.0.0.2:2380"};
+  ASSERT_OK(t.Start());
+  t.Step();
+  ASSERT_OK(t.member->Stop());
+  t.member.reset();
+  const auto db = Files(kDb);
+  Replace("/data/", {});
+  t.options.initial_cluster["two"] = {"http://127.0.0.3:2380"};
+  ASSERT_OK(t.Start());
+  t.Step();
+  t.Kill();
+  Replace(kDb, db);
+  EXPECT_THAT(t.Start(), StatusIs(absl::StatusCode::kDataLoss, HasSubstr("of two clusters")));
+}
+
+TEST_F(RestartTest, AnOlderCopyOfTheDbIsCompletedFromTheLog) {
+  ASSERT_OK(t.StartReady());
+  t.Put("a", "1");
+  ASSERT_OK(t.member->backend().ForceCommit());
+  const auto db = Files(kDb);
+  ASSERT_OK(t.Restart());
+  t.Put("a", "2");
+  t.Kill();
+  Replace(kDb, db);
+  ASSERT_OK(t.StartReady());
+  EXPECT_THAT(t.Keys(), ElementsAre("a=2 c2 m3 v2 l0"));
+}
+
 TEST_F(RestartTest, ASnapshotThatCannotBeSavedEndsItBeforeAnyAnswer) {
   t.options.snapshot_count = 5;
   ASSERT_OK(t.StartReady());

@@ -203,7 +203,8 @@ absl::StatusOr<std::unique_ptr<peer::SnapshotSink>> Snapshotter::OpenIncoming(ra
 
 absl::Status Snapshotter::SaveReceived(const raft::Snapshot& snapshot) {
   const raft::SnapshotMetadata& metadata = snapshot.metadata;
-  const std::string database = base::JoinPath(parts_.paths.snap_dir, wal::SnapDbFileName(metadata.index));
+  const std::string database =
+      base::JoinPath(parts_.paths.snap_dir, wal::SnapDbFileName(metadata.index));
   if (!base::Exists(*parts_.options.files, database)) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                             "a snapshot at {} came without its database {}", metadata.index,
@@ -216,7 +217,8 @@ absl::Status Snapshotter::SaveReceived(const raft::Snapshot& snapshot) {
                                                   .auto_leave = false}};
   std::string data(snapshot.data.view());
   if (data.empty()) data = wal::EncodeV2Store(ToV2(*parts_.membership.view()));
-  return wal::WriteSnapFile(*parts_.options.files, parts_.paths.snap_dir, {.record = record, .data = data});
+  return wal::WriteSnapFile(*parts_.options.files, parts_.paths.snap_dir,
+                            {.record = record, .data = data});
 }
 
 }  // namespace member

@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "base/wire.h"
 #include "member/errors.h"
+#include "member/txn_size.h"
 #include "mvcc/key_value.h"
 
 namespace member {
@@ -217,6 +218,28 @@ absl::Status CheckPath(const TxnView& txn, const mvcc::WriteTxn& write, const mv
   return absl::OkStatus();
 }
 
+// Appends the operations on the chosen path, in the order in which they run.
+void ListPath(const TxnView& txn, const std::vector<bool>& path, size_t* position,
+              std::vector<const OpView*>* ops) {
+  for (const OpView& op : path[(*position)++] ? txn.success : txn.failure) {
+    if (const auto* nested = std::get_if<TxnView>(&op)) {
+      ListPath(*nested, path, position, ops);
+    } else {
+      ops->push_back(&op);
+    }
+  }
+}
+
+absl::StatusOr<bool> IsCertainlyTooLarge(const mvcc::Store& store, int64_t revision,
+                                         const TxnView& txn, const std::vector<bool>& path,
+                                         uint64_t range_bytes_max) {
+  if (IsShort(txn)) return false;
+  std::vector<const OpView*> ops;
+  size_t position = 0;
+  ListPath(txn, path, &position, &ops);
+  return RangesCertainlyExceed(store, revision, ops, range_bytes_max);
+}
+
 void AppendHeader(int64_t revision, std::string* out) {
   std::string header;
   wire::AppendNonZero(&header, kHeaderRevision, static_cast<uint64_t>(revision));
@@ -248,7 +271,8 @@ class Executor {
       : txn_(txn), path_(path), range_bytes_max_(range_bytes_max) {}
 
   // The answer is given up; writes go on.
-  bool too_large() const { return range_bytes_ > range_bytes_max_; }
+  void GiveUpResponse() { given_up_ = true; }
+  bool given_up() const { return given_up_; }
 
   // Appends succeeded and responses; the caller has written the header.
   absl::Status Run(const TxnView& request, std::string* out) {
@@ -258,7 +282,7 @@ class Executor {
       std::string response;
       uint32_t field = 0;
       RETURN_IF_ERROR(RunOp(op, &response, &field));
-      if (too_large()) continue;
+      if (given_up_) continue;
       std::string response_op;
       if (field != 0) wire::AppendBytes(&response_op, field, response);
       wire::AppendBytes(out, kTxnResponses, response_op);
@@ -269,12 +293,13 @@ class Executor {
  private:
   absl::Status RunOp(const OpView& op, std::string* response, uint32_t* field) {
     if (const auto* range = std::get_if<RangeView>(&op)) {
-      if (too_large()) return absl::OkStatus();
+      if (given_up_) return absl::OkStatus();
       *field = kOpRange;
       AppendHeader(txn_.header_revision(), response);
       ASSIGN_OR_RETURN(const mvcc::RangeResult result, txn_.Range(range->query, response));
       AppendRangeTail(result, response);
       range_bytes_ += response->size();
+      given_up_ = range_bytes_ > range_bytes_max_;
     } else if (const auto* put = std::get_if<PutView>(&op)) {
       *field = kOpPut;
       AppendHeader(txn_.write_revision(), response);
@@ -300,8 +325,41 @@ class Executor {
   const std::vector<bool>& path_;
   const uint64_t range_bytes_max_;
   uint64_t range_bytes_ = 0;
+  bool given_up_ = false;
   size_t position_ = 0;
 };
+
+// Without `range_bytes_max` no response is built.
+absl::StatusOr<Outcome> RunWriteTxn(mvcc::Store& store, const lease::Lessor& lessor,
+                                    const TxnView& request,
+                                    std::optional<uint64_t> range_bytes_max) {
+  mvcc::WriteTxn txn = store.BeginWrite();
+  Outcome outcome;
+  const auto run = [&]() -> absl::Status {
+    WriteSource source(txn);
+    std::vector<bool> path;
+    RETURN_IF_ERROR(ChoosePath(request, source, &path));
+    size_t position = 0;
+    RETURN_IF_ERROR(CheckPath(request, txn, store, lessor, path, &position));
+
+    // The checks have passed, so every member performs the writes: any error below is a local one.
+    absl::StatusOr<bool> no_response = true;
+    if (range_bytes_max)
+      no_response =
+          IsCertainlyTooLarge(store, txn.base_revision(), request, path, *range_bytes_max);
+    Executor executor(txn, path, range_bytes_max.value_or(0));
+    if (no_response.value_or(true)) executor.GiveUpResponse();
+    const absl::Status executed =
+        no_response.ok() ? executor.Run(request, &outcome.body) : no_response.status();
+    CheckNotPartial(txn, executed);
+    if (!executed.ok()) return absl::DataLossError(executed.message());
+    return range_bytes_max && executor.given_up() ? AnswerTooLargeError() : absl::OkStatus();
+  };
+  const absl::Status status = run();
+  outcome.revision = txn.End();
+  if (!status.ok()) return status;
+  return outcome;
+}
 
 }  // namespace
 
@@ -326,6 +384,22 @@ bool IsSerializable(const TxnView& request) {
     });
   };
   return serializable(request.success) && serializable(request.failure);
+}
+
+bool IsShort(const TxnView& request) {
+  constexpr size_t kShortOpsMax = 8;
+  const auto is_interval = [](const CompareView& compare) { return !compare.range_end.empty(); };
+  const auto may_be_long = [](const OpView& op) {
+    if (const auto* range = std::get_if<RangeView>(&op)) return !range->query.range_end.empty();
+    if (const auto* deletion = std::get_if<DeleteRangeView>(&op))
+      return !deletion->range_end.empty();
+    return std::holds_alternative<TxnView>(op);
+  };
+  return request.compares.size() + request.success.size() + request.failure.size() <=
+             kShortOpsMax &&
+         std::none_of(request.compares.begin(), request.compares.end(), is_interval) &&
+         std::none_of(request.success.begin(), request.success.end(), may_be_long) &&
+         std::none_of(request.failure.begin(), request.failure.end(), may_be_long);
 }
 
 absl::StatusOr<Outcome> ApplyPut(mvcc::Store& store, const lease::Lessor& lessor,
@@ -356,24 +430,12 @@ absl::StatusOr<Outcome> ApplyDeleteRange(mvcc::Store& store, const DeleteRangeVi
 
 absl::StatusOr<Outcome> ApplyTxn(mvcc::Store& store, const lease::Lessor& lessor,
                                  const TxnView& request, uint64_t range_bytes_max) {
-  mvcc::WriteTxn txn = store.BeginWrite();
-  WriteSource source(txn);
-  std::vector<bool> path;
-  Outcome outcome;
-  absl::Status status = ChoosePath(request, source, &path);
-  if (status.ok()) {
-    size_t position = 0;
-    status = CheckPath(request, txn, store, lessor, path, &position);
-  }
-  if (status.ok()) {
-    Executor executor(txn, path, range_bytes_max);
-    status = executor.Run(request, &outcome.body);
-    CheckNotPartial(txn, status);
-    if (status.ok() && executor.too_large()) status = AnswerTooLargeError();
-  }
-  outcome.revision = txn.End();
-  if (!status.ok()) return status;
-  return outcome;
+  return RunWriteTxn(store, lessor, request, range_bytes_max);
+}
+
+absl::StatusOr<Outcome> ApplyTxnWrites(mvcc::Store& store, const lease::Lessor& lessor,
+                                       const TxnView& request) {
+  return RunWriteTxn(store, lessor, request, std::nullopt);
 }
 
 namespace {
@@ -383,6 +445,9 @@ absl::StatusOr<Outcome> ReadTxnAt(const mvcc::Store& store, const TxnView& reque
   ReadSource source(store, revision);
   std::vector<bool> path;
   RETURN_IF_ERROR(ChoosePath(request, source, &path));
+  ASSIGN_OR_RETURN(const bool too_large,
+                   IsCertainlyTooLarge(store, revision, request, path, range_bytes_max));
+  if (too_large) return AnswerTooLargeError();
   const bool succeeded = path.front();
   Outcome outcome{.revision = revision};
   wire::AppendNonZero(&outcome.body, kTxnSucceeded, succeeded ? 1 : 0);

@@ -25,15 +25,19 @@ bool IsReadOnly(const TxnView& request);
 // Whether every range in both branches is serializable (also when there is none).
 bool IsSerializable(const TxnView& request);
 
+// Whether it has only a few compares and operations, each on a single key.
+bool IsShort(const TxnView& request);
+
 struct Outcome {
   int64_t revision = 0;  // for the header
   std::string body;
 };
 
 // No gRPC message can be larger. A small txn may ask for the whole key space thousands of times,
-// and one that writes does so on every member and again at a restart: so its ranges are read only
-// until they have given this much, and its answer is AnswerTooLargeError. Its writes take effect
-// all the same, as with etcd, which fails when it comes to send.
+// and one that writes does so on every member and again at a restart: so its ranges are not read if
+// their sizes add up to more, or else only until they have given this much, and its answer is
+// AnswerTooLargeError. Its writes take effect all the same, as with etcd, which fails when it comes
+// to send.
 inline constexpr uint64_t kTxnRangeBytesMax = INT32_MAX;
 
 // Each runs one request in a store transaction of its own. Other errors leave the store as it was.
@@ -43,6 +47,9 @@ absl::StatusOr<Outcome> ApplyDeleteRange(mvcc::Store& store, const DeleteRangeVi
 absl::StatusOr<Outcome> ApplyTxn(mvcc::Store& store, const lease::Lessor& lessor,
                                  const TxnView& request,
                                  uint64_t range_bytes_max = kTxnRangeBytesMax);
+// ApplyTxn where nobody waits for the response: the ranges are checked, but not read.
+absl::StatusOr<Outcome> ApplyTxnWrites(mvcc::Store& store, const lease::Lessor& lessor,
+                                       const TxnView& request);
 // A read-only txn at one revision, on any thread.
 absl::StatusOr<Outcome> ReadTxn(const mvcc::Store& store, const TxnView& request,
                                 uint64_t range_bytes_max = kTxnRangeBytesMax);

@@ -5,6 +5,7 @@
 #include "lease/lessor.h"
 #include "member/errors.h"
 #include "member/fixture_for_test.h"
+#include "member/txn_size.h"
 #include "mvcc/store.h"
 
 namespace member {
@@ -123,6 +124,27 @@ TEST_F(TxnTest, RangesEndWhereNoAnswerCouldBeSentAndWritesGoOn) {
   store.backend().EndEntry(0, 0);
   EXPECT_EQ(t.Keys().size(), 3U);
   EXPECT_EQ(t.revision(), revision + 1);
+}
+
+TEST_F(TxnTest, AResponseThatIsTooLargeIsRefusedFromTheSizes) {
+  for (const char* key : {"a", "b", "c", "d"}) t.Put(key, std::string(1000, 'x'));
+  const mvcc::Store& store = t.member->store();
+  const auto exceeds = [&](const std::vector<pb::RequestOp>& ops) {
+    pb::TxnRequest txn;
+    for (const pb::RequestOp& op : ops) *txn.add_success() = op;
+    const std::string bytes = txn.SerializeAsString();
+    const TxnView view = Decoded(bytes);
+    std::vector<const OpView*> list;
+    for (const OpView& op : view.success) list.push_back(&op);
+    return RangesCertainlyExceed(store, t.revision(), list, 10000).value();
+  };
+  const pb::RequestOp all = RangeOp("a", kToEnd);
+  EXPECT_FALSE(exceeds({all, all}));
+  EXPECT_TRUE(exceeds({all, all, all}));
+  EXPECT_TRUE(exceeds({PutOp("new", "1"), all, all, all}));
+  // The txn's own writes make these small enough.
+  EXPECT_FALSE(exceeds({PutOp("a", "1"), all, all, all}));
+  EXPECT_FALSE(exceeds({all, DeleteOp("a", kToEnd), all, all}));
 }
 
 TEST_F(TxnTest, IgnoreValueAndIgnoreLease) {

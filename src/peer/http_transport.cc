@@ -232,7 +232,8 @@ void HttpTransport::OnMessage(const std::shared_ptr<net::HttpExchange>& exchange
     auto message = raft::DecodeMessage(*body);
     if (!message.ok()) return Refuse(*exchange, 400, "error unmarshalling raft message");
     if (!running() || message->to != link_.identity.member_id ||
-        message->from == link_.identity.member_id || link_.host->IsRemoved(message->from)) {
+        (message->from == link_.identity.member_id && !MayBeRelayed(message->type)) ||
+        link_.host->IsRemoved(message->from)) {
       return Refuse(*exchange, 500, "error processing raft message");
     }
     if (const auto peer = Find(message->from)) peer->CountReceived(body->size());

@@ -247,6 +247,57 @@ TEST_F(HttpTransportTest, MessagesArriveInBothDirectionsOverStreamsAndWithoutThe
   EXPECT_FALSE(one.transport().ActiveSince(3).has_value());
 }
 
+TEST_F(HttpTransportTest, AProposalIsNotPostedAgainWhenItsResponseIsLost) {
+  // A peer without streams that takes every message, and cuts the connection after a proposal.
+  RecordingHost seen;
+  net::FunctionHandler handler([&](const std::shared_ptr<net::HttpExchange>& exchange) {
+    if (exchange->path() != "/raft") return exchange->Respond(404, "", "");
+    exchange->ReadBody(1 << 20, [&seen, exchange](const absl::StatusOr<std::string>& body) {
+      ASSERT_OK(body);
+      ASSERT_OK_AND_ASSIGN(const raft::Message message, raft::DecodeMessage(*body));
+      seen.OnMessage(message);
+      message.type == raft::MessageType::kProp ? exchange->Abort() : exchange->Respond(204, "", "");
+    });
+  });
+  net::LoopPool loops(1);
+  net::Server server(loops);
+  net::ListenerOptions options;
+  options.address = net::ListenAddress::Tcp("127.0.0.1", 0);
+  options.http = &handler;
+  options.http2 = false;
+  ASSERT_OK_AND_ASSIGN(const net::Listener* listener, server.Listen(std::move(options)));
+
+  Endpoint one(1);
+  one.transport().AddPeer(2, {fmt::format("http://127.0.0.1:{}", listener->port())});
+  one.Send(2, raft::MessageType::kHeartbeatResp, 1);  // leaves a connection open
+  EXPECT_TRUE(seen.WaitFor([&] { return !seen.messages.empty(); }));
+  one.Send(2, raft::MessageType::kProp, 2);
+  one.Send(2, raft::MessageType::kHeartbeatResp, 3);
+  EXPECT_TRUE(seen.WaitFor([&] { return seen.messages.back().index == 3; }));
+  seen.Note([&] { EXPECT_EQ(seen.messages.size(), 3u); });
+  server.Shutdown({});
+  loops.Stop();
+}
+
+TEST_F(HttpTransportTest, AProposalThatIsPassedOnKeepsItsSender) {
+  Endpoint one(1);
+  Endpoint two(2);
+  Connect(one, two);
+  for (const raft::NodeId origin : {3u, 2u}) {  // a third member, and the receiver itself
+    const auto arrived = [&] {
+      return std::any_of(two.host.messages.begin(), two.host.messages.end(),
+                         [&](const raft::Message& m) { return m.from == origin; });
+    };
+    bool there = false;
+    for (base::Duration waited{}; !there && waited < kPatience; waited += kResend) {
+      if (one.transport().ActiveSince(2))  // mostly by a stream then
+        one.transport().Send({{.type = raft::MessageType::kProp, .to = 2, .from = origin}});
+      there = two.host.WaitFor(arrived, kResend);
+    }
+    EXPECT_TRUE(there) << "from " << origin;
+  }
+}
+
 TEST_F(HttpTransportTest, LargeEntriesPassWhole) {
   Endpoint one(1);
   Endpoint two(2);

@@ -13,6 +13,10 @@ constexpr int kOk = 200;
 constexpr int kGone = 410;
 // Between two attempts.
 constexpr base::Duration kRetry = std::chrono::milliseconds(100);
+// The first attempts after a stream broke follow at once, to tell whether the peer has crashed. Its
+// port may stay open a moment longer than its connections.
+constexpr base::Duration kQuickRetry = std::chrono::milliseconds(5);
+constexpr int kQuickRetries = 5;
 // A stream carries something, a link heartbeat if nothing else, every 5/3 s.
 constexpr base::Duration kSilenceMax = std::chrono::seconds(5);
 constexpr size_t kErrorBytesMax = 4 << 10;
@@ -31,6 +35,7 @@ IncomingStream::~IncomingStream() {
 }
 
 void IncomingStream::ThreadMain() {
+  int quick_retries = 0;
   while (!interrupt_.is_set()) {
     if (const auto url = urls_.Pick()) {
       const absl::Status ended = Run(*url);
@@ -40,6 +45,12 @@ void IncomingStream::ThreadMain() {
                  {"stream-reader-type", StreamName(kind_)},
                  {"local-member-id", base::IdToHex(link_.identity.member_id)},
                  {"remote-peer-id", base::IdToHex(remote_)}, {"error", ended});
+        quick_retries = kQuickRetries;
+      } else if (quick_retries > 0 && base::Message(ended).ends_with("connection refused")) {
+        quick_retries = 0;
+        link_.host->OnPeerDown(remote_);
+      } else if (quick_retries > 0) {
+        --quick_retries;
       }
       activity_.OnFailure("reading a stream", base::Message(ended));
       urls_.Unreachable(*url);
@@ -48,7 +59,7 @@ void IncomingStream::ThreadMain() {
         return;
       }
     }
-    if (interrupt_.WaitFor(kRetry)) return;
+    if (interrupt_.WaitFor(quick_retries > 0 ? kQuickRetry : kRetry)) return;
   }
 }
 
@@ -100,8 +111,10 @@ absl::Status IncomingStream::CheckAnswer(const net::HttpResponseHead& head) {
 void IncomingStream::Deliver(raft::Message message) {
   // The request named both ends; what claims to be between others is not believed. A snapshot
   // without its database is worth nothing.
-  if (message.to != link_.identity.member_id || message.from != remote_ ||
-      raft::IsLocalMessage(message.type) || message.type == raft::MessageType::kSnap) {
+  const bool from_fits = message.from == remote_ ||
+                         (MayBeRelayed(message.type) && !link_.host->IsRemoved(message.from));
+  if (message.to != link_.identity.member_id || !from_fits || raft::IsLocalMessage(message.type) ||
+      message.type == raft::MessageType::kSnap) {
     return;
   }
   link_.host->OnMessage(std::move(message));

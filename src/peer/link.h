@@ -42,6 +42,13 @@ struct Link {
 absl::Status CheckSender(const Link& link, std::string_view version,
                          std::string_view min_cluster_version, std::string_view cluster_id);
 
+// Whether a message of this type keeps its sender when a member passes it on to the leader. It may
+// then arrive from another member than `from`, and even at `from` itself.
+inline bool MayBeRelayed(raft::MessageType type) {
+  return type == raft::MessageType::kProp || type == raft::MessageType::kReadIndex ||
+         type == raft::MessageType::kTransferLeader;
+}
+
 // The URLs of one member: one is used until it fails. Thread-safe.
 class UrlPicker {
  public:

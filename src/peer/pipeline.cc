@@ -11,6 +11,8 @@ namespace {
 
 constexpr size_t kPipelineMessagesMax = 64;
 constexpr base::Duration kAnswerTimeout = std::chrono::seconds(5);
+// After that its client may have given up and written something newer.
+constexpr base::Duration kProposalAgeMax = std::chrono::seconds(2);
 constexpr size_t kPipelineAnswerBytesMax = 4 << 10;
 constexpr int kNoContent = 204;
 
@@ -28,7 +30,7 @@ bool Pipeline::Push(raft::Message message) {
   {
     const std::lock_guard lock(mutex_);
     if (stopping_ || queue_.size() >= kPipelineMessagesMax) return false;
-    queue_.push_back(std::move(message));
+    queue_.push_back({.message = std::move(message), .since = base::SystemClock().Monotonic()});
     if (!thread_.joinable()) thread_ = std::thread([this] { ThreadMain(); });
   }
   wake_.notify_one();
@@ -46,15 +48,15 @@ void Pipeline::Interrupt() {
 
 void Pipeline::ThreadMain() {
   while (true) {
-    raft::Message message;
+    Queued queued;
     {
       std::unique_lock lock(mutex_);
       wake_.wait(lock, [this] { return stopping_ || !queue_.empty(); });
       if (stopping_) return;
-      message = std::move(queue_.front());
+      queued = std::move(queue_.front());
       queue_.pop_front();
     }
-    const absl::Status posted = Post(message);
+    const absl::Status posted = Post(queued);
     if (absl::IsCancelled(posted)) return;
     if (posted.ok()) {
       activity_.OnSuccess();
@@ -65,13 +67,13 @@ void Pipeline::ThreadMain() {
   }
 }
 
-absl::Status Pipeline::Post(const raft::Message& message) {
+absl::Status Pipeline::Post(const Queued& queued) {
   const auto url = urls_.Pick();
   if (!url) return absl::UnavailableError("no usable URL");
   net::HttpRequest request{.method = "POST", .target = "/raft", .headers = link_.RequestHeaders()};
   request.headers.emplace_back("Content-Type", "application/protobuf");
-  raft::EncodeMessage(message, &request.body);
-  absl::Status status = PostOn(*url, request);
+  raft::EncodeMessage(queued.message, &request.body);
+  absl::Status status = PostOn(*url, request, queued);
   if (status.ok()) {
     activity_.CountSent(request.body.size());
   } else {
@@ -81,13 +83,20 @@ absl::Status Pipeline::Post(const raft::Message& message) {
   return status;
 }
 
-absl::Status Pipeline::PostOn(const base::Url& url, const net::HttpRequest& request) {
+absl::Status Pipeline::PostOn(const base::Url& url, const net::HttpRequest& request,
+                              const Queued& queued) {
+  // Raft copes with any message that comes twice but a proposal, which it would append twice. On a
+  // new connection there is no second attempt, and no need for one.
+  const bool is_proposal = queued.message.type == raft::MessageType::kProp;
+  if (is_proposal) client_.reset();
   while (true) {
     const bool kept = client_ != nullptr && client_->reusable();
     if (!kept) {
       ASSIGN_OR_RETURN(client_, net::HttpClient::Connect(url, link_.options.client, interrupt_));
       client_->set_timeout(kAnswerTimeout);
     }
+    if (is_proposal && base::SystemClock().Monotonic() - queued.since > kProposalAgeMax)
+      return absl::DeadlineExceededError("dropped a proposal that waited too long to be sent");
     absl::Status status = client_->SendRequest(request);
     absl::StatusOr<net::HttpResponseHead> head;
     if (status.ok()) {

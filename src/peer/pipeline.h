@@ -1,5 +1,6 @@
 // Messages one by one over POST /raft, for when there is no stream: a thread with a bounded queue
-// and a connection that it keeps. Owned by its RemoteMember. Push and Interrupt: any thread.
+// and a connection that it keeps. A proposal is posted at most once, and never long after it was
+// queued. Owned by its RemoteMember. Push and Interrupt: any thread.
 #pragma once
 
 #include <condition_variable>
@@ -24,9 +25,14 @@ class Pipeline {
   void Interrupt();
 
  private:
+  struct Queued {
+    raft::Message message;
+    base::Duration since{};
+  };
+
   void ThreadMain();
-  absl::Status Post(const raft::Message& message);
-  absl::Status PostOn(const base::Url& url, const net::HttpRequest& request);
+  absl::Status Post(const Queued& queued);
+  absl::Status PostOn(const base::Url& url, const net::HttpRequest& request, const Queued& queued);
 
   const Link& link_;
   const raft::NodeId remote_;
@@ -37,9 +43,9 @@ class Pipeline {
 
   std::mutex mutex_;
   std::condition_variable wake_;
-  std::deque<raft::Message> queue_;  // guarded by mutex_
-  bool stopping_ = false;            // guarded by mutex_
-  std::thread thread_;               // guarded by mutex_ until it runs
+  std::deque<Queued> queue_;  // guarded by mutex_
+  bool stopping_ = false;     // guarded by mutex_
+  std::thread thread_;        // guarded by mutex_ until it runs
 };
 
 }  // namespace peer

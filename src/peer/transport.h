@@ -51,6 +51,8 @@ class Host {
   virtual bool IsRemoved(raft::NodeId id) const = 0;
   // Messages to `id` were or may be lost.
   virtual void OnUnreachable(raft::NodeId id) = 0;
+  // A stream from `id` broke and its port refuses connections: its process has probably ended.
+  virtual void OnPeerDown(raft::NodeId /*id*/) {}
   // How sending a snapshot to `id` went.
   virtual void OnSnapshotSent(raft::NodeId id, bool ok) = 0;
   // The others say that this member was removed.

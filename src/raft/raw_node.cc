@@ -24,6 +24,10 @@ Message StorageApplyResponse(NodeId self, const std::vector<Entry>& entries) {
 
 }  // namespace
 
+bool IsTransferVote(const Message& message) {
+  return message.type == MessageType::kVote && message.context.view() == kCampaignTransfer;
+}
+
 RawNode::RawNode(std::unique_ptr<Machine> machine, bool async_storage_writes)
     : machine_(std::move(machine)),
       async_(async_storage_writes),
@@ -226,6 +230,7 @@ void RawNode::Advance() {
 
 Role RawNode::role() const { return machine_->role(); }
 NodeId RawNode::lead() const { return machine_->lead(); }
+NodeId RawNode::lead_transferee() const { return machine_->lead_transferee(); }
 Term RawNode::term() const { return machine_->term(); }
 Index RawNode::commit_index() const { return machine_->log().committed(); }
 Index RawNode::applied_index() const { return machine_->log().applied(); }

@@ -153,6 +153,9 @@ struct BootstrapPeer {
   std::string context;  // goes into the peer's configuration change
 };
 
+// Whether `message` asks for a vote because the leader has told its sender to take over.
+bool IsTransferVote(const Message& message);
+
 class RawNode {
  public:
   // `storage` and `random` must outlive the node. kInvalidArgument for a configuration that makes
@@ -219,6 +222,8 @@ class RawNode {
 
   Role role() const;
   NodeId lead() const;
+  // To whom this leader is transferring its leadership; kNoNode otherwise.
+  NodeId lead_transferee() const;
   Term term() const;
   Index commit_index() const;
   // The last index handed out and acknowledged by Advance() or MsgStorageApplyResp.

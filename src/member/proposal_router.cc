@@ -1,0 +1,191 @@
+#include "member/proposal_router.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "base/bytes.h"
+#include "base/limit.h"
+#include "base/log.h"
+#include "member/errors.h"
+#include "raft/codec.h"
+
+namespace member {
+
+ProposalRouter::ProposalRouter(raft::RawNode& node, const ApplyLoop& apply,
+                               PendingProposals& pending, ProposalRouterOptions options)
+    : node_(node), apply_(apply), pending_(pending), options_(options) {}
+
+void ProposalRouter::Add(std::vector<ProposalPtr> proposals) {
+  std::move(proposals.begin(), proposals.end(), std::back_inserter(held_));
+}
+
+void ProposalRouter::AddForwarded(raft::Message proposal, base::Duration now) {
+  forwarded_.push_back({.message = std::move(proposal), .received = now});
+}
+
+void ProposalRouter::Observe(const raft::Message& message, base::Duration now) {
+  if (message.term < node_.term()) return;
+  if (message.type == raft::MessageType::kTimeoutNow) NoteTransfer(message.term + 1, now);
+  if (raft::IsTransferVote(message)) NoteTransfer(message.term, now);
+}
+
+void ProposalRouter::NoteTransfer(raft::Term successor_term, base::Duration now) {
+  transfer_term_ = successor_term;
+  transfer_until_ = now + options_.election_timeout;
+}
+
+bool ProposalRouter::InTransfer(base::Duration now) const {
+  return now < transfer_until_ && node_.term() <= transfer_term_;
+}
+
+bool ProposalRouter::CanPropose() const {
+  return node_.lead() != raft::kNoNode && node_.lead_transferee() == raft::kNoNode;
+}
+
+void ProposalRouter::Flush(base::Duration now) {
+  if (node_.lead_transferee() != raft::kNoNode) NoteTransfer(node_.term() + 1, now);
+  if (!forwarded_.empty()) FlushForwarded(now);
+  if (!held_.empty()) FlushOwn(now);
+}
+
+absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Duration now) const {
+  if (proposal.cancelled != nullptr && proposal.cancelled->load())
+    return absl::CancelledError("context canceled");
+  if (now >= proposal.deadline) return absl::DeadlineExceededError("context deadline exceeded");
+  if (now - proposal.started > options_.request_timeout) return TimeoutError();
+  if (proposal.as_leader && node_.role() != raft::Role::kLeader) return NotLeaderError();
+  return absl::OkStatus();
+}
+
+void ProposalRouter::FlushOwn(base::Duration now) {
+  std::vector<ProposalPtr> batch;
+  uint64_t held_bytes = 0;
+  for (ProposalPtr& proposal : std::exchange(held_, {})) {
+    if (absl::Status reason = ReasonToDrop(*proposal, now); !reason.ok()) {
+      proposal->Done({.status = std::move(reason)});
+      continue;
+    }
+    const bool is_change = proposal->type != raft::EntryType::kNormal;
+    if (is_change) ProposeBatch(std::exchange(batch, {}));  // HoldChange may begin a transfer
+    if (CanPropose() && !(is_change && HoldChange(proposal->data, now))) {
+      if (is_change && RemovesSelf(proposal->data)) own_removal_id_ = proposal->request_id;
+      batch.push_back(std::move(proposal));
+    } else if (held_bytes <= options_.held_bytes_max) {
+      held_bytes += proposal->data.size();
+      held_.push_back(std::move(proposal));
+    } else {
+      base::LimitReached(base::Limit::kProposalQueueBytes);
+      proposal->Done({.status = TooManyRequestsError()});
+    }
+  }
+  ProposeBatch(std::move(batch));
+}
+
+void ProposalRouter::ProposeBatch(std::vector<ProposalPtr> proposals) {
+  if (proposals.empty()) return;
+  std::vector<raft::Entry> entries;
+  std::vector<uint64_t> ids;
+  entries.reserve(proposals.size());
+  ids.reserve(proposals.size());
+  for (ProposalPtr& proposal : proposals) {
+    entries.push_back({.type = proposal->type, .data = std::move(proposal->data)});
+    ids.push_back(proposal->request_id);
+    proposal->term = node_.term();
+    pending_.Add(std::move(proposal));
+  }
+
+  const absl::Status proposed = node_.ProposeBatch(std::move(entries));
+  if (proposed.ok()) return;
+  for (const uint64_t id : ids) {
+    if (ProposalPtr refused = pending_.Take(id)) refused->Done({.status = proposed});
+  }
+}
+
+// Nobody here knows whether the client of a forwarded proposal still waits, so one is held only
+// for the moments that a transfer takes. Its member times out those that are dropped.
+void ProposalRouter::FlushForwarded(base::Duration now) {
+  uint64_t held_bytes = 0;
+  for (Forwarded& forwarded : std::exchange(forwarded_, {})) {
+    if (now - forwarded.received > 2 * options_.election_timeout) continue;
+    const std::vector<raft::Entry>& entries = forwarded.message.entries;
+    const auto has_to_wait = [&](const raft::Entry& entry) {
+      return entry.type == raft::EntryType::kConfChange && HoldChange(entry.data, now);
+    };
+    if (CanPropose() && std::none_of(entries.begin(), entries.end(), has_to_wait)) {
+      const absl::Status stepped = node_.Step(std::move(forwarded.message));
+      if (!stepped.ok()) LOG_DEBUG("dropped a forwarded proposal", {"error", stepped});
+    } else if ((node_.lead() != raft::kNoNode || InTransfer(now)) &&
+               held_bytes <= options_.held_bytes_max) {
+      held_bytes += sizeof forwarded + raft::EncodedBytes(forwarded.message);
+      forwarded_.push_back(std::move(forwarded));
+    }
+  }
+}
+
+bool ProposalRouter::HoldChange(const raft::Buffer& data, base::Duration now) {
+  // Until it has applied its first entry, a leader replaces changes by empty entries.
+  if (apply_.applied_term() < node_.term()) return true;
+  // Still the leader after a transfer: that one failed, and the removal goes on without.
+  const bool tried = InTransfer(now) && node_.term() < transfer_term_;
+  if (node_.role() != raft::Role::kLeader || tried || !RemovesSelf(data)) return false;
+  const raft::NodeId successor = Successor();
+  if (successor == raft::kNoNode) return false;
+
+  LOG_INFO("transferring leadership before this member is removed",
+           {"transferee-member-id", base::IdToHex(successor)});
+  node_.TransferLeader(successor);
+  NoteTransfer(node_.term() + 1, now);
+  return true;
+}
+
+bool ProposalRouter::RemovesSelf(const raft::Buffer& data) const {
+  const auto change = raft::DecodeConfChange(data.view());
+  return change.ok() && change->type == raft::ConfChangeType::kRemoveNode &&
+         change->node_id == options_.self;
+}
+
+// Of the other voters that are being replicated to, the one with the longest log.
+raft::NodeId ProposalRouter::Successor() const {
+  raft::MemberProgress best;
+  for (const raft::MemberProgress& other : node_.GetStatus().progress) {
+    if (other.id == options_.self || other.learner) continue;
+    if (other.state != raft::ProgressState::kReplicate) continue;
+    if (best.id == raft::kNoNode ||
+        std::pair(other.match, other.recent_active) > std::pair(best.match, best.recent_active)) {
+      best = other;
+    }
+  }
+  return best.id;
+}
+
+void ProposalRouter::Tick(base::Duration now) {
+  const auto timed_out = [&](const Proposal& proposal) {
+    return now - proposal.started > options_.request_timeout;
+  };
+  for (ProposalPtr& proposal : pending_.TakeIf(timed_out))
+    proposal->Done({.status = TimeoutError()});
+
+  // One tick after the new term's first entry: the vote request that marks a transfer travels on
+  // another stream than that entry, and may come after it.
+  const raft::Term term = apply_.applied_term();
+  if (std::exchange(noticed_term_, term) != term || term == settled_term_) return;
+  settled_term_ = term;
+  if (InTransfer(now)) return;
+  const auto of_earlier_term = [term](const Proposal& proposal) { return proposal.term < term; };
+  for (ProposalPtr& proposal : pending_.TakeIf(of_earlier_term))
+    proposal->Done({.status = TimeoutLeaderFailError()});
+}
+
+void ProposalRouter::OnSelfRemoved() {
+  if (ProposalPtr removal = pending_.Take(own_removal_id_)) removal->Done({});
+}
+
+void ProposalRouter::FailAll(const absl::Status& status) {
+  forwarded_.clear();
+  for (ProposalPtr& proposal : std::exchange(held_, {})) proposal->Done({.status = status});
+  for (ProposalPtr& proposal : pending_.TakeIf([](const Proposal&) { return true; }))
+    proposal->Done({.status = status});
+}
+
+}  // namespace member

@@ -1,0 +1,83 @@
+// Decides when a proposal is handed to raft, and when its client stops waiting. Each is handed over
+// at most once. Until then it has not left this member, so it may be held or dropped; afterwards
+// only its applied entry tells the outcome. Consensus thread.
+//
+//   no leader, or the leadership is being transferred   held, up to the request timeout
+//   its client has gone while it was held               dropped
+//   it removes the leader                               the leader transfers its leadership first
+//   a later term began without a transfer               fails: it may have been lost
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "base/clock.h"
+#include "member/apply_loop.h"
+#include "member/proposal.h"
+#include "raft/raw_node.h"
+
+namespace member {
+
+struct ProposalRouterOptions {
+  raft::NodeId self = raft::kNoNode;
+  base::Duration request_timeout{};
+  base::Duration election_timeout{};
+  uint64_t held_bytes_max = 0;  // of own and of forwarded proposals, each
+};
+
+class ProposalRouter {
+ public:
+  // The references outlive the router.
+  ProposalRouter(raft::RawNode& node, const ApplyLoop& apply, PendingProposals& pending,
+                 ProposalRouterOptions options);
+
+  // These only queue; Flush must follow.
+  void Add(std::vector<ProposalPtr> proposals);
+  void AddForwarded(raft::Message proposal, base::Duration now);
+  // To be shown every other message of a peer, before raft steps it.
+  void Observe(const raft::Message& message, base::Duration now);
+
+  // Hands raft what can go now.
+  void Flush(base::Duration now);
+  // Ends the proposals whose entries are overdue.
+  void Tick(base::Duration now);
+  // Whether the present change of leader, if there is one, is a transfer.
+  bool InTransfer(base::Duration now) const;
+  // The peers say that this member was removed; they will not send it the entry any more.
+  void OnSelfRemoved();
+  void FailAll(const absl::Status& status);
+
+ private:
+  struct Forwarded {
+    raft::Message message;
+    base::Duration received{};
+  };
+
+  bool CanPropose() const;
+  // Whether a membership change has to wait although other proposals can go.
+  bool HoldChange(const raft::Buffer& data, base::Duration now);
+  bool RemovesSelf(const raft::Buffer& data) const;
+  raft::NodeId Successor() const;
+  absl::Status ReasonToDrop(const Proposal& proposal, base::Duration now) const;
+  void FlushOwn(base::Duration now);
+  void FlushForwarded(base::Duration now);
+  void ProposeBatch(std::vector<ProposalPtr> proposals);
+  void NoteTransfer(raft::Term successor_term, base::Duration now);
+
+  raft::RawNode& node_;
+  const ApplyLoop& apply_;
+  PendingProposals& pending_;
+  const ProposalRouterOptions options_;
+
+  std::vector<ProposalPtr> held_;
+  std::vector<Forwarded> forwarded_;
+  raft::Term transfer_term_ = 0;  // in which the target of the latest transfer campaigns
+  base::Duration transfer_until_{};
+  uint64_t own_removal_id_ = 0;  // of the latest request to remove this member
+  // The applied term at the last tick, and the one before which all proposals are settled.
+  raft::Term noticed_term_ = 0;
+  raft::Term settled_term_ = 0;
+};
+
+}  // namespace member

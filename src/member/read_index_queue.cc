@@ -1,0 +1,58 @@
+#include "member/read_index_queue.h"
+
+#include <string>
+#include <utility>
+
+#include "base/bytes.h"
+#include "member/errors.h"
+
+namespace member {
+namespace {
+constexpr base::Duration kReadRetry = std::chrono::milliseconds(500);
+}  // namespace
+
+ReadIndexQueue::ReadIndexQueue(raft::RawNode& node, ApplyLoop& apply, uint64_t first_context,
+                               base::Duration timeout)
+    : node_(node), apply_(apply), timeout_(timeout), next_context_(first_context) {}
+
+void ReadIndexQueue::Add(std::vector<Done> reads, base::Duration now) {
+  for (Done& done : reads)
+    reads_.push_back({.context = next_context_, .since = now, .done = std::move(done)});
+  RequestUnlessInFlight(now);
+}
+
+void ReadIndexQueue::RequestUnlessInFlight(base::Duration now) {
+  if (!reads_.empty() && reads_.front().context == next_context_) Request(now);
+}
+
+void ReadIndexQueue::Request(base::Duration now) {
+  if (reads_.empty()) return;
+  std::string context(8, '\0');
+  base::StoreBe64(context.data(), next_context_++);
+  requested_ = now;
+  node_.ReadIndex(raft::Buffer::Own(std::move(context)));
+}
+
+void ReadIndexQueue::OnConfirmed(const std::vector<raft::ReadState>& states, base::Duration now) {
+  for (const raft::ReadState& state : states) {
+    if (state.context.size() != 8) continue;
+    const uint64_t context = base::LoadBe64(state.context.view().data());
+    if (context >= next_context_) continue;  // not a request of this run
+    for (; !reads_.empty() && reads_.front().context <= context; reads_.pop_front())
+      apply_.WhenApplied(state.index, std::move(reads_.front().done));
+  }
+  RequestUnlessInFlight(now);
+}
+
+void ReadIndexQueue::Tick(base::Duration now) {
+  for (; !reads_.empty() && now - reads_.front().since > timeout_; reads_.pop_front())
+    reads_.front().done(TimeoutError());
+  RequestUnlessInFlight(now);
+  if (now - requested_ > kReadRetry) Request(now);
+}
+
+void ReadIndexQueue::FailAll(const absl::Status& status) {
+  for (Read& read : std::exchange(reads_, {})) read.done(status);
+}
+
+}  // namespace member
