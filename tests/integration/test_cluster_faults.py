@@ -1,0 +1,205 @@
+"""Real members through lost quorums, swapped db files and changes of the leader."""
+import concurrent.futures
+import contextlib
+import http.client
+import json
+import re
+import shutil
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+from engram_testing import BIN, b64, running, wait_for
+from server_testing import cluster, http_get
+
+# Long enough that an overloaded machine causes no election of its own.
+STEADY = ["--election-timeout=3000"]
+
+
+def metric(node, name):
+    return sum(float(value) for value in re.findall(rf"^{name}\S* (\S+)$", http_get(node.client_port, "/metrics")[1], re.MULTILINE))
+
+
+def begin_call(node, path, request):
+    """Sends a gateway call and returns its connection without waiting for the response."""
+    connection = http.client.HTTPConnection("127.0.0.1", node.client_port, timeout=120)
+    connection.request("POST", path, json.dumps(request))
+    return connection
+
+
+def leave_alone(c):
+    """Kills all members but one, and returns that one once it has no leader."""
+    last, *others = c.nodes
+    for node in others:
+        node.kill()
+    wait_for("the loss of the leader", lambda: "leader" not in last.status())
+    return last
+
+
+def test_two_of_three_new_members_start_again():
+    with cluster() as c:
+        first, second, _ = (c.add_node(f"m{i}") for i in range(3))
+
+        def start_both():
+            for node in (first, second):
+                node.cluster = c.names()
+                node.start(wait=False)
+            for node in (first, second):
+                node.await_ready()
+
+        start_both()
+        wait_for("the provisional cluster version", lambda: '"etcdcluster":"3.0.0"' in http_get(first.client_port, "/version")[1])
+        first.put("k", "v")
+        for node in (first, second):
+            node.stop()
+        start_both()
+        assert second.get("k")["kvs"][0]["value"] == b64("v")
+
+
+def test_a_put_that_its_client_gave_up_is_not_applied_when_a_leader_returns():
+    puts = 'grpc_server_{}_total{{(?=\\S*grpc_method="Put")'
+    with cluster() as c:
+        last = leave_alone(c.start_new(3, args=STEADY))
+        with contextlib.closing(begin_call(last, "/v3/kv/put", {"key": b64("abandoned")})):
+            wait_for("the put to arrive", lambda: metric(last, puts.format("started")) == 1)
+        wait_for("the put to be cancelled", lambda: metric(last, puts.format("handled")) == 1)
+        c.nodes[1].start()
+        wait_for("a write", lambda: last.try_put("later", "v"))
+        assert "kvs" not in last.get("abandoned")
+
+
+def test_keep_alives_without_a_leader_hold_up_nothing_else():
+    with cluster() as c, contextlib.ExitStack() as stack:
+        c.start_new(3)
+        lease = c.nodes[0].ok("/v3/lease/grant", {"TTL": 600})["ID"]
+        c.nodes[0].put("k", "v")
+        last = leave_alone(c)
+        for _ in range(20):
+            stack.enter_context(contextlib.closing(begin_call(last, "/v3/lease/keepalive", {"ID": lease})))
+        keep_alives = 'grpc_server_{}_total{{(?=\\S*grpc_method="LeaseKeepAlive")'
+        wait_for("the keep-alives to arrive", lambda: metric(last, keep_alives.format("started")) == 20)
+        assert last.everything(serializable=True)["count"] == "1"
+        assert last.http("POST", "/v3/maintenance/snapshot", "{}")[0] == 200
+        assert metric(last, keep_alives.format("handled")) < 20, "the other calls waited for the keep-alives to time out"
+
+
+def save_snapshot(node, path):
+    subprocess.run([f"{BIN}/engramctl", f"--endpoints={node.endpoint}", "snapshot", "save", path], check=True, capture_output=True)
+    return path
+
+
+def restore(snapshot, node, data_dir):
+    """Restores a data directory with the ids that `node` and its cluster have."""
+    subprocess.run([f"{BIN}/engramutl", "snapshot", "restore", snapshot, f"--data-dir={data_dir}", f"--name={node.name}", f"--initial-cluster={node.cluster}",
+                    "--initial-cluster-token=test", f"--initial-advertise-peer-urls={node.peer_url}"], check=True, capture_output=True)
+    return Path(data_dir) / "member/snap/db"
+
+
+@pytest.mark.parametrize("origin", ["new", "restored"])
+def test_a_swapped_db_file_is_completed_from_the_log_or_refused(origin, tmp_path):
+    with cluster() as c:
+        c.start_new(3)
+        victim, other, _ = c.nodes
+        other.put("k", "oldest")
+        if origin == "restored":
+            oldest = save_snapshot(other, tmp_path / "oldest.db")
+            c.kill_all()
+            for node in c.nodes:
+                shutil.rmtree(node.data_dir)
+                restore(oldest, node, node.data_dir)
+                node.start(wait=False)
+            for node in c.nodes:
+                node.await_ready()
+            wait_for("a raft snapshot", lambda: victim.says("saved snapshot to disk"))
+        other.put("k", "old")
+        raw = save_snapshot(other, tmp_path / "raw.db")
+        other.put("k", "new")
+        with running(tmp_path / "foreign") as stranger:
+            stranger.put("k", "foreign")
+            foreign = save_snapshot(stranger, tmp_path / "foreign.db")
+        c.check_equal()
+        victim.stop()
+
+        db = Path(victim.data_dir) / "member/snap/db"
+        for wrong in (restore(raw, victim, tmp_path / "restored"), foreign):
+            shutil.copy(wrong, db)
+            victim.start(wait=False)
+            wait_for("the start to end", lambda: victim.died() or victim.says("ready to serve client requests"))
+            assert victim.process.returncode == 1 and victim.says("Put back this member's own db file"), wrong
+        shutil.copy(raw, db)
+        victim.start()
+        assert victim.get("k")["kvs"][0]["value"] == b64("new")
+        c.check_equal(c.nodes)
+
+
+@pytest.mark.parametrize("change", ["transfer", "stop", "remove", "remove itself"])
+def test_a_planned_change_of_the_leader_fails_no_call(change):
+    with cluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
+        c.start_new(3, args=STEADY)
+        leader, followers = c.leader(), c.followers()
+        leader_id = leader.status()["header"]["member_id"]
+        done = threading.Event()
+
+        def write(node):
+            count = 0
+            while not done.is_set():
+                node.put("k", "v")
+                node.get("k")
+                count += 1
+            return count
+
+        def revision():
+            return int(followers[0].get("k", serializable=True)["header"]["revision"])
+
+        def await_writes():
+            target = revision() + 30
+            wait_for("further writes", lambda: revision() >= target or any(writer.done() for writer in writers))
+
+        def remove(via):
+            # Refused until the members have been connected for some seconds.
+            status, body = via.call("/v3/cluster/member/remove", {"ID": leader_id})
+            assert status == 200 or "unhealthy cluster" in body["message"], body
+            return body if status == 200 else None
+
+        writers = [pool.submit(write, node) for node in followers * 2]
+        try:
+            await_writes()
+            if change == "transfer":
+                leader.ok("/v3/maintenance/transfer-leadership", {"targetID": followers[0].status()["header"]["member_id"]})
+            elif change == "stop":
+                assert leader.stop() == 0
+            else:
+                assert len(wait_for("the removal", lambda: remove(leader if change == "remove itself" else followers[0]))["members"]) == 2
+                assert leader.process.wait(timeout=60) == 0
+            await_writes()
+        finally:
+            done.set()
+        assert sum(writer.result() for writer in writers) + 1 == int(followers[0].get("k")["header"]["revision"])
+
+
+def test_followers_notice_a_crashed_leader_by_its_closed_port():
+    with cluster() as c:
+        c.start_new(3, args=STEADY)
+        leader, followers = c.leader(), c.followers()
+        leader_id = f'{int(leader.status()["header"]["member_id"]):x}'
+        established = re.compile(rf'established TCP streaming.*stream-reader-type.*"remote-peer-id":"{leader_id}"')
+        wait_for("the streams", lambda: all(len(established.findall(node.output())) >= 2 for node in followers))
+        leader.kill()
+        wait_for("a write", lambda: followers[0].try_put("k", "v"))
+        assert any(node.says("starting an election early") for node in followers)
+
+
+@pytest.mark.parametrize("writes", [[], [{"request_put": {"key": b64("other")}}]], ids=["read-only", "writing"])
+def test_a_txn_whose_response_is_too_large_is_refused_without_building_it(writes, tmp_path):
+    with running(tmp_path / "data") as server:
+        def peak_kib():
+            return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1])
+
+        for i in range(20):
+            server.put(f"k{i}", "x" * 1_000_000)
+        before = peak_kib()
+        status, body = server.call("/v3/kv/txn", {"success": writes + [{"request_range": {"key": b64("k"), "range_end": b64("l")}}] * 127})
+        assert status != 200 and "exceed 2 GiB" in body["message"], body
+        assert peak_kib() - before < 256 << 10
+        assert ("kvs" in server.get("other")) == bool(writes)
