@@ -136,7 +136,7 @@ def test_random_and_malformed_requests_have_one_effect_on_all_members():
     print(f"ENGRAM_SEED={seed}")
     requests = Requests(seed)
     with cluster() as c:
-        c.start_new(3, programs=[ENGRAM, ENGRAM, server_program("etcd")])
+        c.start_new(3, programs=[ENGRAM, ENGRAM, server_program("etcd")], args=["--election-timeout=3000"])
         accepted = 0
         for number in range(1, count + 1):
             node = requests.random.choices(c.nodes, [2, 2, 1])[0]
