@@ -560,11 +560,12 @@ void Server::Stop() {
   constexpr base::Duration kGrace = std::chrono::milliseconds(500);
   p.corruption_checker.reset();
   if (p.member != nullptr) p.member->HandOverLeadership();
-  // Requests between members are streams without an end: they are cut.
-  if (p.peer_server != nullptr) p.peer_server->Shutdown({});
   for (auto* server : {&p.client_server, &p.metrics_server}) {
     if (*server != nullptr) (*server)->Shutdown(kGrace);
   }
+  // After the clients, whose running calls need the peers. Streams between members never end by
+  // themselves: they are cut.
+  if (p.peer_server != nullptr) p.peer_server->Shutdown({});
   if (p.api != nullptr) p.api->StopHelpers();
   if (p.member != nullptr) {
     const absl::Status stopped = p.member->Stop();
