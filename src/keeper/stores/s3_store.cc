@@ -35,7 +35,11 @@ S3WriterOptions WriterOptions(const S3StoreOptions& options) {
 // Whether the answer's body is the range that was asked for.
 absl::Status CheckRange(const S3Answer& answer, uint64_t offset, uint64_t length) {
   const auto range = ParseS3ContentRange(answer.Header("content-range"));
-  if (answer.status != 206 || !range.has_value() || range->first != offset) {
+  // rclone sends a range with status 200; its length tells it from the whole object.
+  const bool ranged = range.has_value() &&
+                      (answer.status == 206 || ParseS3Number(answer.Header("content-length")) ==
+                                                   range->last - range->first + 1);
+  if (!ranged || range->first != offset) {
     return absl::InternalError("the server did not answer with the range that was asked for");
   }
   const uint64_t end = length == kToTheEnd ? range->total : offset + length;

@@ -282,8 +282,11 @@ TEST_F(S3StoreTest, OnlyTheRangeThatWasAskedForIsPassedOn) {
   EXPECT_THAT(Get(2, 5), IsOkAndHolds("23456"));
   EXPECT_EQ(server_->requests().at(0).Header("range"), "bytes=2-6");
   EXPECT_THAT(server_->requests().at(0).Header("authorization"), HasSubstr("range;"));
+  AlwaysAnswer(200, "23456", {"content-range: bytes 2-6/10"});
+  EXPECT_THAT(Get(2, 5), IsOkAndHolds("23456"));
   for (const auto& [status, range, code] :
        {std::tuple(200, "", absl::StatusCode::kInternal),
+        std::tuple(200, "content-range: bytes 2-3/10", absl::StatusCode::kInternal),
         std::tuple(206, "", absl::StatusCode::kInternal),
         std::tuple(206, "content-range: bytes 3-7/10", absl::StatusCode::kInternal),
         std::tuple(206, "content-range: bytes 2-5/10", absl::StatusCode::kUnavailable),

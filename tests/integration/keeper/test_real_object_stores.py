@@ -71,6 +71,7 @@ def test_seaweedfs(r):
                   "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=64", "-volume.max=30", "-volume.minFreeSpace=0", "-filer.localSocket=filer.sock",
                   "-s3.localSocket=s3.sock", *(f"-{flag}={port}" for flag, port in ports.items())]) as url:
         wait_for("the bucket", lambda: request("PUT", f"{url}/backups"))
-        wait_for("a volume", lambda: request("PUT", f"{url}/backups/ready", "content-type: text/plain", body="yes"), seconds=120)
+        # A new server takes one object, and then stalls until it has made its volumes.
+        wait_for("volumes", lambda: all(request("PUT", f"{url}/backups/ready/{i}", "content-type: a/b", body="yes") for i in range(3)), seconds=120)
         use_bucket(r, url)
         back_up_verify_prune_restore(r)
