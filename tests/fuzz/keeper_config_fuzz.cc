@@ -6,10 +6,14 @@
 
 #include "base/check.h"
 #include "base/status.h"
+#include "config/kubeadm.h"
 #include "config/load.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
+  // `init` reads the API server's manifest.
+  const auto plane = config::ParseApiServerPod(text);
+  if (plane.ok()) CHECK(!plane->endpoints.empty());
   const auto loaded = config::Parse(text, "k.yaml");
   if (!loaded.ok()) {
     CHECK(loaded.status().code() == absl::StatusCode::kInvalidArgument);

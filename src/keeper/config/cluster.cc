@@ -205,7 +205,7 @@ Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
     fields->Fault("name", fmt::format("`{}`: letters, digits, - _ and . are allowed, up to 63",
                                       cluster.name));
   }
-  ReadEndpoints(fields, &cluster);
+  if (surroundings.needs_endpoints || fields->Has("endpoints")) ReadEndpoints(fields, &cluster);
   ReadTls(fields, &cluster);
   ReadUser(fields, &cluster);
   cluster.policy = ReadPolicy(fields);

@@ -2,6 +2,7 @@
 
 #include "base/log.h"
 #include "config/load.h"
+#include "config/sections.h"
 #include "config/units.h"
 
 namespace config {
@@ -153,6 +154,13 @@ void DescribeCluster(const Cluster& cluster, std::string* out) {
 
 }  // namespace
 
+std::string StoreText(const Store& store) {
+  std::string out;
+  Lines entry(&out, "    ");
+  DescribeStore(store, &entry);
+  return out;
+}
+
 std::string Describe(const Config& config) {
   std::string out;
   Lines lines(&out, "");
@@ -171,10 +179,7 @@ std::string Describe(const Config& config) {
   lines.Text("signing_key_file", config.signing_key_file);
   if (!config.trusted_signers.empty()) lines.Raw("trusted_signers", List(config.trusted_signers));
   lines.Raw("stores", "");
-  for (const Store& store : config.stores) {
-    Lines entry(&out, "    ");
-    DescribeStore(store, &entry);
-  }
+  for (const Store& store : config.stores) out += StoreText(store);
   lines.Raw("clusters", "");
   for (const Cluster& cluster : config.clusters) DescribeCluster(cluster, &out);
   return out;

@@ -57,8 +57,11 @@ std::vector<std::string> Faults::Texts(Lines lines) const {
   std::stable_sort(lines.begin(), lines.end(),
                    [](const auto& a, const auto& b) { return a.first < b.first; });
   std::vector<std::string> texts;
-  for (const auto& [line, text] : lines)
-    texts.push_back(fmt::format("{}:{}: {}", file_, line, text));
+  for (const auto& [line, text] : lines) {
+    // What comes from flags has no line.
+    texts.push_back(line == 0 ? fmt::format("{}: {}", file_, text)
+                              : fmt::format("{}:{}: {}", file_, line, text));
+  }
   return texts;
 }
 

@@ -1,4 +1,6 @@
 // check: is everything in place before it is needed? One line each.
+#include "check.h"
+
 #include <fmt/format.h>
 
 #include <cmath>
@@ -11,37 +13,6 @@
 
 namespace keeper {
 namespace {
-
-class Checks {
- public:
-  void Ok(std::string what, std::string text) { Add("ok", std::move(what), std::move(text)); }
-  void Failed(std::string what, std::string text) {
-    Add("FAILED", std::move(what), std::move(text));
-    failed_ = true;
-  }
-  void Warning(std::string what, std::string text) {
-    Add("warning", std::move(what), std::move(text));
-  }
-  void Status(const std::string& what, const absl::Status& status, std::string text) {
-    status.ok() ? Ok(what, std::move(text)) : Failed(what, std::string(base::Message(status)));
-  }
-  bool failed() const { return failed_; }
-  const std::vector<std::vector<std::string>>& rows() const { return rows_; }
-  nlohmann::json Json() const {
-    nlohmann::json out = nlohmann::json::array();
-    for (const auto& row : rows_) {
-      out.push_back({{"result", row[0]}, {"what", row[1]}, {"text", row[2]}});
-    }
-    return out;
-  }
-
- private:
-  void Add(std::string result, std::string what, std::string text) {
-    rows_.push_back({std::move(result), std::move(what), std::move(text)});
-  }
-  std::vector<std::vector<std::string>> rows_;
-  bool failed_ = false;
-};
 
 constexpr base::Duration kCheckTimeout = std::chrono::seconds(10);
 constexpr base::Duration kStoreSkewMax = std::chrono::seconds(60);
@@ -150,13 +121,21 @@ int RunChecks(const Invocation& invocation) {
   std::vector<const config::Cluster*> clusters;
   const int opened = OpenForClusters(invocation, &session, &clusters);
   if (opened != kOk) return opened;
-  Checks checks;
   const auto loaded = config::Load(session.env.files, invocation.flags->String("config"));
+  if (!loaded.ok()) return Fail(kUsage, base::Message(loaded.status()));
+  const Checks checks = CheckAll(session, clusters, loaded->warnings);
+  Print(session, checks.Json(), [&] { return Table(checks.rows()); });
+  return checks.failed() ? kUnreachable : kOk;
+}
+
+}  // namespace
+
+Checks CheckAll(const Session& session, const std::vector<const config::Cluster*>& clusters,
+                const std::vector<std::string>& warnings) {
+  Checks checks;
   checks.Ok("configuration", fmt::format("{} clusters, {} stores", session.config.clusters.size(),
                                          session.config.stores.size()));
-  if (loaded.ok()) {
-    for (const std::string& warning : loaded->warnings) checks.Warning("configuration", warning);
-  }
+  for (const std::string& warning : warnings) checks.Warning("configuration", warning);
   const auto writer = service::LoadWriterKeys(session.env, session.config);
   if (session.config.signing_key_file.empty()) {
     checks.Ok("keys", "no signing key: this host only reads");
@@ -192,11 +171,8 @@ int RunChecks(const Invocation& invocation) {
     CheckCluster(session, *cluster, checks);
     CheckStores(session, *cluster, checks);
   }
-  Print(session, checks.Json(), [&] { return Table(checks.rows()); });
-  return checks.failed() ? kUnreachable : kOk;
+  return checks;
 }
-
-}  // namespace
 
 Command CheckCommand() {
   return {.name = "check",

@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "build_info/build_info.h"
 #include "commands.h"
+#include "source.h"
 
 namespace keeper {
 namespace {
@@ -45,6 +46,7 @@ Command RootCommand() {
       .summary = "Backups of etcd and Engram clusters that are proven, and restores to any moment.",
       .persistent_flags = kGlobalFlags,
       .commands = {
+          InitCommand(),
           RunCommand(),
           BackupCommand(),
           ListCommand(),
@@ -86,7 +88,9 @@ int main(int argc, char** argv) {
   const std::vector<std::string> arguments(argv + 1, argv + argc);
   // Commands speak for themselves; the daemon sets its own level.
   base::SetLogLevel(base::LogLevel::kError);
-  const int code = engramctl::RunCommandLine(keeper::RootCommand(), "engram-keeper", arguments);
+  keeper::Command root = keeper::RootCommand();
+  keeper::AddSourceFlags(&root);
+  const int code = engramctl::RunCommandLine(root, "engram-keeper", arguments);
   int status = code == engramctl::kExitBadArguments ? keeper::kUsage : code;
   // An export on a full disk must not pass for a whole one.
   if (std::fflush(stdout) != 0 || std::ferror(stdout) != 0) {

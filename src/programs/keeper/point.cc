@@ -14,6 +14,7 @@
 #include "restore/fetch.h"
 #include "service/history.h"
 #include "service/monitor.h"
+#include "source.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -192,12 +193,10 @@ int TimelineFlag(const Session& session, std::optional<catalog::Timeline>* timel
 }
 
 std::string RestoreCommandFor(const Session& session, const catalog::GoodPoint& point) {
-  const engramctl::FlagSet& flags = *session.invocation->flags;
   std::string command = "engram-keeper restore " + text::ShellQuote(session.cluster->name);
   // Those that say where the backups are, and whom to trust.
-  for (const char* name : {"config", "store", "identity", "trust-any-signer"}) {
-    if (flags.Find(name) == nullptr || !flags.Changed(name)) continue;
-    command += " " + text::ShellQuote(fmt::format("--{}={}", name, flags.Printed(name)));
+  for (const std::string& word : SourceFlags(*session.invocation)) {
+    command += " " + text::ShellQuote(word);
   }
   const std::string directory = fmt::format("{}-{}", session.cluster->name, point.revision);
   return fmt::format("{} --timeline {} --to {} --data-dir {}", command, point.timeline.Name(),

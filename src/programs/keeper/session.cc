@@ -12,10 +12,10 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
-#include "config/load.h"
 #include "restore/fetch.h"
 #include "restore/restore.h"
 #include "service/audit.h"
+#include "source.h"
 #include "text/escape.h"
 #include "text/times.h"
 
@@ -88,7 +88,7 @@ bool OnlyLooks(std::string_view path) {
 }
 
 void AuditBegin(const Invocation& invocation, const Session& session) {
-  if (OnlyLooks(invocation.path)) return;
+  if (OnlyLooks(invocation.path) || HasNoConfigFile(invocation)) return;
   std::string command;
   for (const std::string& word : invocation.arguments) {
     command += (command.empty() ? "" : " ") + word;
@@ -119,7 +119,7 @@ bool Given(const engramctl::FlagSet& flags, std::string_view flag) {
   return flags.Changed(flag) || std::getenv(EnvironmentName(flag).c_str()) != nullptr;
 }
 
-int Open(const Invocation& invocation, Session* session, size_t words_max) {
+int Begin(const Invocation& invocation, Session* session, size_t words_max) {
   session->invocation = &invocation;
   const absl::Status taken = TakeEnvironment(*invocation.flags);
   if (!taken.ok()) return Fail(kUsage, base::Message(taken));
@@ -133,10 +133,14 @@ int Open(const Invocation& invocation, Session* session, size_t words_max) {
   }
   session->terminal = isatty(STDOUT_FILENO) == 1 && session->output == Output::kTable;
   session->words = invocation.words;
-  if (session->words.size() > words_max) return FailUsage(invocation);
-  const auto loaded = config::Load(session->env.files, invocation.flags->String("config"));
-  if (!loaded.ok()) return Fail(kUsage, base::Message(loaded.status()));
-  session->config = loaded->config;
+  return session->words.size() > words_max ? FailUsage(invocation) : kOk;
+}
+
+int Open(const Invocation& invocation, Session* session, size_t words_max) {
+  const int begun = Begin(invocation, session, words_max);
+  if (begun != kOk) return begun;
+  const int loaded = LoadSource(invocation, session);
+  if (loaded != kOk) return loaded;
   AuditBegin(invocation, *session);
   return kOk;
 }
@@ -172,6 +176,7 @@ int OpenForClusters(const Invocation& invocation, Session* session,
 }
 
 int LoadKnown(const Session& session, bool trust_any_signer, Known* known) {
+  trust_any_signer = trust_any_signer || TrustsAnySigner(*session.invocation);
   known->stores = service::OpenStores(session.env, session.config, *session.cluster);
   auto readable = service::Readable(known->stores);
   if (!readable.ok()) return Fail(readable.status());
@@ -182,12 +187,16 @@ int LoadKnown(const Session& session, bool trust_any_signer, Known* known) {
   if (known->keys.trusted.empty() && !trust_any_signer) {
     return Fail(kKey,
                 "no key is known by which the logs could be checked: give signing_key_file or "
-                "trusted_signers, or, where both are lost, --trust-any-signer");
+                "trusted_signers (--trusted-signer), or, where both are lost, --trust-any-signer");
   }
   known->trust_any_signer = trust_any_signer;
   auto catalog = LoadAgain(session, *known);
   if (!catalog.ok()) return Fail(catalog.status());
   known->catalog = *std::move(catalog);
+  // That costs requests, so only where it is asked for or would explain an empty store.
+  if (known->catalog.logs == 0 || session.invocation->command->name == "verify") {
+    FindHiddenLogs(session, known);
+  }
   for (const service::OpenedStore& store : known->stores) {
     if (store.store == nullptr) {
       Warn(fmt::format("store {}: {}", store.name, base::Message(store.status)));
@@ -214,9 +223,7 @@ restore::Fetcher FetcherOf(const Session& session, const Known& known) {
 int OpenKnown(const Invocation& invocation, Session* session, Known* known, size_t words) {
   const int opened = OpenForCluster(invocation, session, words);
   if (opened != kOk) return opened;
-  const bool trust_any_signer = invocation.flags->Find(kTrustAnySigner.name) != nullptr &&
-                                invocation.flags->Bool(kTrustAnySigner.name);
-  return LoadKnown(*session, trust_any_signer, known);
+  return LoadKnown(*session, TrustsAnySigner(invocation), known);
 }
 
 service::StateFile RememberedBy(const Session& session, const config::Cluster& cluster) {

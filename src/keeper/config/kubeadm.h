@@ -1,0 +1,30 @@
+// What a kubeadm control-plane host says about its etcd. Thread-safe.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "base/files.h"
+#include "config/config.h"
+
+namespace config {
+
+// Paths are those of the host, not of the API server's container.
+struct ControlPlane {
+  std::vector<std::string> endpoints;
+  Tls tls;
+  std::vector<std::string> paths;  // of the files that a new host would need
+};
+
+// From the static pod of kube-apiserver: `paths` are all that its flags name, but for its logs.
+// InvalidArgument where it is no such pod. Pure.
+absl::StatusOr<ControlPlane> ParseApiServerPod(std::string_view text);
+
+// The same from ROOT/etc/kubernetes/manifests, with `root` ("" or a folder) before each path.
+// `paths` are then what a bundle should hold: the PKI, the manifests, the kubeconfig files, and the
+// other named files that exist. NotFound on other hosts.
+absl::StatusOr<ControlPlane> FindControlPlane(base::Files& files, const std::string& root);
+
+}  // namespace config
