@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <atomic>
 #include <condition_variable>
+#include <deque>
 #include <optional>
 #include <unordered_set>
 #include <utility>
@@ -36,6 +37,8 @@ constexpr base::Duration kSilenceMax = std::chrono::seconds(20);
 constexpr base::Duration kStepMin = std::chrono::seconds(1);
 // Of leases that were met; forgotten all at once, which costs a look-up each.
 constexpr size_t kKnownLeasesMax = 1'000'000;
+// Measurements of the lag that wait for their revision; an hour's.
+constexpr size_t kOwedMax = 3600;
 
 }  // namespace
 
@@ -114,6 +117,7 @@ class Archiver::Session {
   }
 
   ArchiveEnd Open() {
+    const base::Duration began = s_.clock.Monotonic();
     const auto source = ChooseArchiveSource(s_.cluster.SurveyQuorum(kCallTimeout));
     if (!source.ok()) return Failed(std::string(base::Message(source.status())));
     source_ = *source;
@@ -142,6 +146,7 @@ class Archiver::Session {
     not_yet_seen_ = options_.position.at <= now ? options_.position.at : base::Duration(0);
     heard_ = base::Now(s_.clock);
     stream_heard_ = heard_.steady;
+    owed_.push_back({.revision = source_.revision, .asked = began});
     progress_asked_ = heard_.steady - kProgressEvery;
     return {};
   }
@@ -204,12 +209,31 @@ class Archiver::Session {
     if (*newest == delivered) {
       not_yet_seen_ = std::max(not_yet_seen_, asked.wall);
       stream_heard_ = asked.steady;
-      if (!writer_.has_value()) s_.sink.Watched(options_.position.revision, asked.wall);
-    } else if (asked.steady - stream_heard_ > kSilenceMax) {
-      return Gap(fmt::format("{} is at revision {}, but its watch sends nothing after {}",
-                             source_.endpoint, *newest, delivered));
+      if (writer_.has_value()) return std::nullopt;
+      s_.sink.Watched(options_.position.revision, asked.wall);
+      ReportCovered(asked.wall);
+      return std::nullopt;
     }
-    return std::nullopt;
+    if (owed_.size() < kOwedMax) owed_.push_back({.revision = *newest, .asked = asked.steady});
+    if (asked.steady - stream_heard_ <= kSilenceMax) return std::nullopt;
+    return Gap(fmt::format("{} is at revision {}, but its watch sends nothing after {}",
+                           source_.endpoint, *newest, delivered));
+  }
+
+  // Everything that came by `seen` is archived. That covers `seen` unless the quorum is known to
+  // have had more.
+  void ReportCovered(base::Duration seen) {
+    std::optional<base::Duration> met;
+    for (; !owed_.empty() && owed_.front().revision <= options_.position.revision;
+         owed_.pop_front()) {
+      met = owed_.front().asked;
+    }
+    if (owed_.empty()) {
+      s_.sink.Covered(seen);
+    } else if (met.has_value()) {
+      const base::Instant now = base::Now(s_.clock);
+      s_.sink.Covered(now.wall - (now.steady - *met));
+    }
   }
 
   std::optional<ArchiveEnd> Take(const etcdserverpb::WatchResponse& response) {
@@ -347,6 +371,7 @@ class Archiver::Session {
                          .at = object.last_seen.to,
                          .previous_sha256 = object.plain_sha256};
     s_.sink.Watched(object.last_revision, object.last_seen.to);
+    ReportCovered(object.last_seen.to);
     return true;
   }
 
@@ -373,6 +398,11 @@ class Archiver::Session {
   base::Instant heard_;             // when the clocks were last compared
   base::Duration stream_heard_{0};  // when the stream last sent events, or owed none
   base::Duration progress_asked_{0};
+  struct Owed {
+    int64_t revision = 0;     // that the quorum had
+    base::Duration asked{0};  // by the steady clock
+  };
+  std::deque<Owed> owed_;  // not archived yet, oldest first
 };
 
 Archiver::Archiver(Cluster& cluster, base::Files& files, base::Clock& clock, base::Random& random,

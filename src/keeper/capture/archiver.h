@@ -56,6 +56,9 @@ class ArchiveSink {
   virtual void Seen(const WholeRevision& revision, uint64_t member_id) = 0;
   // At `at` the newest revision was `revision`, and all up to it are archived.
   virtual void Watched(int64_t revision, base::Duration at) = 0;
+  // All that the quorum had at `at` is archived. While the watch lags, that is long before the time
+  // at which the newest revision came.
+  virtual void Covered(base::Duration at) = 0;
 };
 
 // How Run() ended.

@@ -66,8 +66,9 @@ absl::StatusOr<int64_t> QuorumRevision(client::Client& member, base::Duration ti
   return answer.header().revision();
 }
 
-absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Open(client::Options options) {
-  std::unique_ptr<Cluster> cluster(new Cluster(options));
+absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Open(client::Options options,
+                                                       PasswordSource read_password) {
+  std::unique_ptr<Cluster> cluster(new Cluster(options, std::move(read_password)));
   if (options.user.empty() || options.endpoints.size() < 2) {
     ASSIGN_OR_RETURN(cluster->any_, client::Client::Open(std::move(options)));
     return cluster;
@@ -87,10 +88,29 @@ absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Open(client::Options options) 
 }
 
 absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Only(const std::string& endpoint,
-                                                              uint32_t read_ahead_bytes) const {
+                                                              uint32_t read_ahead_bytes) {
   client::Options options = options_;
   options.read_ahead_bytes = read_ahead_bytes;
   options.endpoints = {endpoint};
+  return Connect(std::move(options));
+}
+
+absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Connect(client::Options options) {
+  {
+    const std::lock_guard lock(mutex_);
+    options.password = password_;
+  }
+  auto client = client::Client::Open(options);
+  const bool rejected =
+      base::Message(client.status()).starts_with("etcdserver: authentication failed");
+  if (!rejected || !read_password_) return client;
+
+  ASSIGN_OR_RETURN(const std::string renewed, read_password_());
+  if (renewed == options.password) return client;
+  {
+    const std::lock_guard lock(mutex_);
+    options.password = password_ = renewed;
+  }
   return client::Client::Open(std::move(options));
 }
 
@@ -103,7 +123,7 @@ absl::StatusOr<std::shared_ptr<client::Client>> Cluster::ClientOf(const std::str
   client::Options options = options_;
   options.endpoints = {endpoint};
   options.dial_timeout = timeout;
-  ASSIGN_OR_RETURN(std::shared_ptr<client::Client> client, client::Client::Open(options));
+  ASSIGN_OR_RETURN(std::shared_ptr<client::Client> client, Connect(std::move(options)));
   const std::lock_guard lock(mutex_);
   clients_[endpoint] = client;
   return client;
@@ -113,11 +133,13 @@ MemberState Cluster::Ask(const std::string& endpoint, base::Duration timeout, bo
   MemberState state{.endpoint = endpoint};
   const auto client = ClientOf(endpoint, timeout);
   const absl::Status status = client.ok() ? ReadStatus(**client, timeout, &state) : client.status();
-  if (status.ok()) {
+  if (!status.ok()) {
+    state.status = state.quorum = NameCertificate(status, options_.tls);
+  } else {
     if (read) state.quorum = ReadWithQuorum(**client, timeout, &state);
-    return state;
+    // Without a quorum the client is kept: its token could not be replaced.
+    if (state.quorum.ok() || IsUnreachable(state.quorum)) return state;
   }
-  state.status = state.quorum = NameCertificate(status, options_.tls);
   const std::lock_guard lock(mutex_);
   clients_.erase(endpoint);
   return state;

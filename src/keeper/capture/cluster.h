@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -43,8 +44,11 @@ struct MemberState {
 class Cluster {
  public:
   // `options` with the endpoints of all members. Makes no connection, unless there is a user: that
-  // one's token is asked for. Errors: Client::Open's.
-  static absl::StatusOr<std::unique_ptr<Cluster>> Open(client::Options options);
+  // one's token is asked for. Errors: Client::Open's. `read_password`, where given, is asked again
+  // whenever a member rejects the password; from any thread.
+  using PasswordSource = std::function<absl::StatusOr<std::string>()>;
+  static absl::StatusOr<std::unique_ptr<Cluster>> Open(client::Options options,
+                                                       PasswordSource read_password = {});
 
   // For a single call to whichever member answers. It keeps the certificate that it began with.
   client::Client& any() { return *any_; }
@@ -70,17 +74,23 @@ class Cluster {
 
   // A client of the one endpoint; `read_ahead_bytes` as in client::Options.
   absl::StatusOr<std::unique_ptr<client::Client>> Only(const std::string& endpoint,
-                                                       uint32_t read_ahead_bytes = 0) const;
+                                                       uint32_t read_ahead_bytes = 0);
 
  private:
-  explicit Cluster(client::Options options) : options_(std::move(options)) {}
+  Cluster(client::Options options, PasswordSource read_password)
+      : options_(std::move(options)),
+        read_password_(std::move(read_password)),
+        password_(options_.password) {}
 
+  absl::StatusOr<std::unique_ptr<client::Client>> Connect(client::Options options);
   std::vector<MemberState> AskAll(base::Duration timeout, bool read);
   MemberState Ask(const std::string& endpoint, base::Duration timeout, bool read);
 
   const client::Options options_;
+  const PasswordSource read_password_;
   std::unique_ptr<client::Client> any_;
   std::mutex mutex_;
+  std::string password_ ABSL_GUARDED_BY(mutex_);
   std::map<std::string, std::shared_ptr<client::Client>> clients_ ABSL_GUARDED_BY(mutex_);
   std::string quorum_endpoint_ ABSL_GUARDED_BY(mutex_);  // empty: the last survey found no quorum
   // When a survey last found members but no quorum, by the steady clock.

@@ -187,6 +187,7 @@ class Guard final : private capture::ArchiveSink {
   void Waits(const absl::Status& why) override;
   void Seen(const capture::WholeRevision& whole, uint64_t member_id) override;
   void Watched(int64_t revision, base::Duration at) override;
+  void Covered(base::Duration at) override;
 
   const Environment env_;
   const config::Config& config_;

@@ -54,7 +54,7 @@ class Monitor {
 
   // Of the thread in Run().
   std::unique_ptr<capture::Cluster> opened_;
-  std::vector<std::string> published_;
+  std::optional<std::vector<std::string>> published_;  // none: the file is an earlier process's
   base::Duration published_at_{0};
 
   std::atomic<bool> stopping_ = false;

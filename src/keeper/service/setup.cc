@@ -188,14 +188,22 @@ absl::StatusOr<std::unique_ptr<capture::Cluster>> OpenCluster(Environment env,
   ASSIGN_OR_RETURN(const vault::Secret saved, ReadSecretOf(env, cluster.user->password));
   const vault::Secret utf8 = vault::AsUtf8(saved.view());
   const std::string_view bare = vault::Unquoted(vault::Trimmed(utf8.view()));
+  // A password that is renewed is read in the form that worked for this one.
+  const auto reader = [env, secret = cluster.user->password](bool as_saved) {
+    return [env, secret, as_saved]() -> absl::StatusOr<std::string> {
+      ASSIGN_OR_RETURN(const vault::Secret renewed, ReadSecretOf(env, secret));
+      if (as_saved) return std::string(renewed.view());
+      return std::string(vault::Unquoted(vault::Trimmed(vault::AsUtf8(renewed.view()).view())));
+    };
+  };
   // Blanks and quotes may belong to the password or to the editor: only the cluster can tell.
   if (bare != saved.view() && !vault::IsUtf16(saved.view())) {
     options.password = saved.view();
-    auto opened = capture::Cluster::Open(options);
+    auto opened = capture::Cluster::Open(options, reader(/*as_saved=*/true));
     if (!absl::IsInvalidArgument(opened.status())) return opened;
   }
   options.password = bare;
-  return capture::Cluster::Open(std::move(options));
+  return capture::Cluster::Open(std::move(options), reader(/*as_saved=*/false));
 }
 
 absl::Status ProbeSnapshot(client::Client& client) {

@@ -82,11 +82,7 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
     if (!until.has_value()) {
       verdict->risks.emplace_back("nothing can be restored yet: run `engram-keeper backup`");
     } else if (*until <= now + kClockSkewMax) {
-      const base::Duration stored = std::max(base::Duration(0), now - *until);
-      // A time that is ahead of our clock must not flatter the daemon's own measure.
-      if (!verdict->rpo.has_value() || (*until <= now && stored < *verdict->rpo)) {
-        verdict->rpo = stored;
-      }
+      verdict->rpo = evidence.daemon_rpo.value_or(std::max(base::Duration(0), now - *until));
     } else if (!verdict->rpo.has_value()) {
       verdict->risks.push_back(
           fmt::format("the newest record is {} ahead of this machine's clock, which was set back "

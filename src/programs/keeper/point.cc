@@ -168,6 +168,18 @@ absl::StatusOr<catalog::Found> FindTarget(const Session& session,
   return catalog::Find(inventory, target, timeline);
 }
 
+// The exit status for a target that cannot be restored: whether only damage is in its way.
+int ExitStatusFor(catalog::Inventory inventory, const catalog::Target& target,
+                  const std::optional<catalog::Timeline>& timeline) {
+  for (catalog::Object& object : inventory.objects) {
+    if (object.damaged.empty()) continue;
+    object.stores = object.damaged;
+    object.damaged.clear();
+  }
+  const auto intact = catalog::Find(inventory, target, timeline);
+  return intact.ok() && std::holds_alternative<catalog::RestorePoint>(*intact) ? kDamaged : kHole;
+}
+
 void WarnOfDoubts(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
   const std::string why = catalog::WhySuspect(inventory, point.timeline, point.revision);
   if (!why.empty()) {
@@ -232,8 +244,11 @@ int FindPoint(const Session& session, const Known& known, const catalog::Target&
       fine->shown_twice = shown_twice;
     }
   }
-  if (!found.ok()) return Fail(kHole, base::Message(found.status()));
-  if (const auto* hole = std::get_if<catalog::InHole>(&*found)) return Fail(kHole, HoleText(*hole));
+  if (!found.ok() || std::holds_alternative<catalog::InHole>(*found)) {
+    return Fail(ExitStatusFor(inventory, target, timeline),
+                found.ok() ? HoleText(std::get<catalog::InHole>(*found))
+                           : std::string(base::Message(found.status())));
+  }
   *point = std::get<catalog::RestorePoint>(*found);
   WarnOfDoubts(inventory, *point);
   return kOk;

@@ -1,10 +1,11 @@
 """`status` and the metrics claim no more than is true, and backups go on through changes around the cluster."""
 import os
 import shutil
+import subprocess
 import time
 
 import pytest
-from rig import HOLE, SEED, UNPROVEN, UNREACHABLE, Tls, b64, rig, wait_for
+from rig import HOLE, SEED, UNPROVEN, UNREACHABLE, Tls, b64, program, rig, wait_for
 from storage import block, unblock
 
 
@@ -124,3 +125,23 @@ def test_the_archive_goes_on_after_a_compaction_at_a_deletion(archived):
         assert len(r.keeper.windows()) == 1
         exported = r.keeper.ok("export").out
         assert "/gone" not in exported and "/stays" in exported and "/next" in exported, exported
+
+
+@pytest.mark.slow
+def test_a_changed_password_is_picked_up():
+    with rig("etcd") as r:
+        r.client.call("/v3/auth/user/add", {"name": "root", "password": "first"})
+        r.client.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        r.client.call("/v3/auth/enable")
+        password = r.folder / "password"
+        password.touch(0o600)
+        password.write_text("first")
+        r.keeper.configure(cluster_more=f"user: {{name: root, password_file: {password}}}")
+        r.keeper.start()
+        etcdctl = [program("etcd", "etcdctl"), "--endpoints", r.member.url, "--command-timeout", "60s", "--dial-timeout", "60s"]
+        subprocess.run([*etcdctl, "--user", "root:first", "user", "passwd", "root", "--interactive=false"], input=b"second\n", check=True)
+        wait_for("the old password to fail", lambda: "authentication failed" in r.keeper.log())
+        password.write_text("second")
+        subprocess.run([*etcdctl, "--user", "root:second", "put", "/a", "1"], check=True)
+        r.keeper.archived(2)
+        wait_for("protection", lambda: r.keeper.metric("protected") == 1)
