@@ -195,6 +195,9 @@ struct Inventory {
   std::map<Timeline, std::pair<int64_t, Time>> watched;
   // The order in which the timelines were first seen: the last one is the living one.
   std::vector<Timeline> timelines;
+  // By an object's first name: the time of the last pin, note or suspicion of it. The next one is
+  // dated later, whatever its host's clock shows.
+  std::map<std::string, Time> decided;
 };
 
 }  // namespace catalog

@@ -1,6 +1,7 @@
 // Chunks and heads of a log as bytes.
 #include <fmt/format.h>
 
+#include <iterator>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -98,15 +99,56 @@ std::string EncodeChunk(const Place& place, uint64_t first_seq, uint64_t last_se
          SignatureLine(key, ChunkStatement(place, first_seq, last_seq, last_sha256));
 }
 
+const base::Digest* KnownLines::Find(uint64_t seq) const {
+  auto run = runs_.upper_bound(seq);
+  if (run == runs_.begin()) return nullptr;
+  --run;
+  return seq - run->first < run->second.size() ? &run->second[seq - run->first] : nullptr;
+}
+
+bool KnownLines::Contains(uint64_t seq, const base::Digest& digest) const {
+  const base::Digest* const first = Find(seq);
+  return first != nullptr && (*first == digest || forked_.contains(digest));
+}
+
+void KnownLines::Add(uint64_t seq, const base::Digest& digest) {
+  if (Find(seq) != nullptr) {
+    forked_.insert(digest);
+  } else if (Find(seq - 1) != nullptr) {
+    std::prev(runs_.upper_bound(seq - 1))->second.push_back(digest);
+  } else {
+    runs_[seq].push_back(digest);
+  }
+}
+
+uint64_t KnownLines::last() const {
+  return runs_.empty() ? 0 : runs_.rbegin()->first + runs_.rbegin()->second.size() - 1;
+}
+
+namespace {
+
+// How a record that is not known contradicts those that are; empty: it does not.
+std::string ConflictOf(const Record& record, const KnownLines& known) {
+  if (known.Find(record.seq) != nullptr) {
+    return fmt::format("it differs from the chunks that hold the same records: in record {}",
+                       record.seq);
+  }
+  base::Digest previous{};
+  const bool follows =
+      base::ParseDigest(record.previous, &previous) && known.Contains(record.seq - 1, previous);
+  if (follows || known.Find(record.seq - 1) == nullptr) return "";
+  return fmt::format("record {} does not follow the one before it: the log forked", record.seq);
+}
+
+}  // namespace
+
 absl::StatusOr<Chunk> DecodeChunk(const Place& place, std::string_view bytes, const SeqRange& range,
-                                  const std::deque<base::Digest>& known,
+                                  const KnownLines& known,
                                   const std::vector<vault::VerifyingKey>& trusted) {
   Chunk chunk;
   LineDecoder decoder(place.Folder());
   base::Digest last{};  // of the line before
-  if (range.first > 1) last = known[range.first - 2];
-  uint64_t seq = range.first;
-  while (true) {
+  for (uint64_t seq = range.first;; ++seq) {
     const std::optional<std::string_view> line = TakeLine(&bytes);
     if (!line.has_value()) {
       return base::MakeStatus(absl::StatusCode::kDataLoss, "cut off after record {}", seq - 1);
@@ -118,33 +160,54 @@ absl::StatusOr<Chunk> DecodeChunk(const Place& place, std::string_view bytes, co
       if (seq - 1 == range.last) return chunk;
       return base::MakeStatus(absl::StatusCode::kDataLoss, "it ends with record {}", seq - 1);
     }
+
     const base::Digest digest = base::Sha256({line->data(), line->size() + 1});
-    if (seq > known.size() || known[seq - 1] != digest) {
-      absl::StatusOr<Record> record = decoder.Decode(*line);
-      if (!record.ok()) {
-        return base::Annotate(record.status(), fmt::format("at record {}", seq));
-      }
-      if (record->seq != seq) {
-        return base::MakeStatus(absl::StatusCode::kDataLoss, "record {} stands where {} should",
-                                record->seq, seq);
-      }
-      if (seq <= known.size()) {
-        return base::MakeStatus(
-            absl::StatusCode::kDataLoss,
-            "it differs from the chunks that hold the same records: in record {}", seq);
-      }
-      if (record->previous != base::DigestToHex(last)) {
-        return base::MakeStatus(absl::StatusCode::kDataLoss,
-                                "record {} does not follow the one before it: that was edited, "
-                                "removed or exchanged",
-                                seq);
-      }
-      chunk.records.push_back(*std::move(record));
-      chunk.digests.push_back(digest);
+    const base::Digest before = std::exchange(last, digest);
+    const bool is_known = known.Contains(seq, digest);
+    // Only the lines after a new one tie it to the signature, so from there on all are decoded.
+    if (is_known && chunk.records.empty()) continue;
+    absl::StatusOr<Record> record = decoder.Decode(*line);
+    if (!record.ok()) return base::Annotate(record.status(), fmt::format("at record {}", seq));
+    if (record->seq != seq) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss, "record {} stands where {} should",
+                              record->seq, seq);
     }
-    last = digest;
-    ++seq;
+    if ((seq > range.first || seq == 1) && record->previous != base::DigestToHex(before)) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss,
+                              "record {} does not follow the one before it: that was edited, "
+                              "removed or exchanged",
+                              seq);
+    }
+    if (is_known) continue;
+    if (chunk.records.empty()) chunk.conflict = ConflictOf(*record, known);
+    chunk.records.push_back(*std::move(record));
+    chunk.digests.push_back(digest);
   }
+}
+
+std::optional<base::Digest> SignedLastLine(const Place& place, std::string_view bytes,
+                                           const SeqRange& range,
+                                           const std::vector<vault::VerifyingKey>& trusted) {
+  std::string_view record, signature;
+  while (const std::optional<std::string_view> line = TakeLine(&bytes)) {
+    record = std::exchange(signature, *line);
+  }
+  if (record.empty()) return std::nullopt;
+  const base::Digest digest = base::Sha256({record.data(), record.size() + 1});
+  const std::string statement =
+      ChunkStatement(place, range.first, range.last, base::DigestToHex(digest));
+  if (!CheckSignature(signature, statement, trusted).ok()) return std::nullopt;
+  return digest;
+}
+
+std::optional<vault::VerifyingKey> KeyNamedByHead(std::string_view bytes) {
+  const json head = json::parse(bytes.substr(0, bytes.find('\n')), nullptr,
+                                /*allow_exceptions=*/false);
+  if (!head.is_object() || !head.contains("public_key") || !head["public_key"].is_string()) {
+    return std::nullopt;
+  }
+  const auto key = vault::VerifyingKey::Parse(head["public_key"].get<std::string>());
+  return key.ok() ? std::optional(*key) : std::nullopt;
 }
 
 std::string EncodeHead(const Place& place, const Head& head, const vault::SigningKey& key) {
@@ -152,6 +215,7 @@ std::string EncodeHead(const Place& place, const Head& head, const vault::Signin
                {"sha256", head.sha256},
                {"at", base::Rfc3339(head.at)},
                {"chunks", json::array()},
+               {"public_key", key.verifying_key().ToString()},
                {"watched_revision", head.watched.revision},
                {"watched_at", base::Rfc3339(head.watched.at)}};
   for (const SeqRange& chunk : head.chunks) {

@@ -100,7 +100,7 @@ bool Gatherer::Awaited(const catalog::Object& object, For what) const {
 
 void Gatherer::Apply(const Place& place, Record record) {
   const uint64_t seq = record.seq;
-  const absl::Status applied = builder_.Apply(std::move(record), place.timeline);
+  const absl::Status applied = builder_.Apply(std::move(record), place.timeline, place.writer);
   if (applied.ok()) return;
   findings_.push_back(
       fmt::format("{}: record {}: {}", place.Folder(), seq, base::Message(applied)));

@@ -10,6 +10,7 @@ namespace ledger {
 struct FactApplier {
   const Time at;
   const catalog::Timeline& timeline;
+  const std::string_view writer;
   InventoryBuilder& builder;
   catalog::Inventory& inventory;
 
@@ -24,6 +25,22 @@ struct FactApplier {
   template <typename F>
   absl::Status Change(const std::string& name, F change) const {
     ASSIGN_OR_RETURN(catalog::Object * object, Find(name));
+    change(*object);
+    return absl::OkStatus();
+  }
+
+  // Where two logs decide at the same instant, the `cautious` decision counts.
+  using Matter = InventoryBuilder::Matter;
+  template <typename F>
+  absl::Status Decide(const std::string& name, Matter matter, bool cautious, F change) const {
+    ASSIGN_OR_RETURN(catalog::Object * object, Find(name));
+    const auto [entry, first] = builder.decisions_.try_emplace({object, matter});
+    InventoryBuilder::Decision& last = entry->second;
+    const bool later = last.writer == writer || at > last.at || (at == last.at && cautious);
+    if (!first && !later) return absl::OkStatus();
+    last = {.at = std::max(last.at, at), .writer = std::string(writer)};
+    Time& decided = inventory.decided[object->FirstName()];
+    decided = std::max(decided, at);
     change(*object);
     return absl::OkStatus();
   }
@@ -64,13 +81,7 @@ struct FactApplier {
     }
   }
 
-  absl::Status operator()(const Opened&) const {
-    if (std::find(inventory.timelines.begin(), inventory.timelines.end(), timeline) ==
-        inventory.timelines.end()) {
-      inventory.timelines.push_back(timeline);
-    }
-    return absl::OkStatus();
-  }
+  absl::Status operator()(const Opened&) const { return absl::OkStatus(); }
   absl::Status operator()(Stored& f) const {
     // A keeper that was killed after it noted an object, and before it cleared its spool, notes it
     // once more.
@@ -241,13 +252,14 @@ struct FactApplier {
     return Change(f.name, [&](catalog::Object& o) { o.proofs.push_back(f.proof); });
   }
   absl::Status operator()(const Suspected& f) const {
-    return Change(f.name, [&](catalog::Object& o) { o.suspect = f.why; });
+    return Decide(f.name, Matter::kSuspicion, !f.why.empty(),
+                  [&](catalog::Object& o) { o.suspect = f.why; });
   }
   absl::Status operator()(const Pinned& f) const {
-    return Change(f.name, [&](catalog::Object& o) { o.pinned = f.pinned; });
+    return Decide(f.name, Matter::kPin, f.pinned, [&](catalog::Object& o) { o.pinned = f.pinned; });
   }
   absl::Status operator()(const Annotated& f) const {
-    return Change(f.name, [&](catalog::Object& o) { o.note = f.note; });
+    return Decide(f.name, Matter::kNote, false, [&](catalog::Object& o) { o.note = f.note; });
   }
   absl::Status operator()(const Pruned& f) const {
     return Change(f.name, [&](catalog::Object& o) {
@@ -268,8 +280,14 @@ struct FactApplier {
   }
 };
 
-absl::Status InventoryBuilder::Apply(Record record, const catalog::Timeline& timeline) {
-  return std::visit(FactApplier{record.at, timeline, *this, inventory_}, record.fact);
+absl::Status InventoryBuilder::Apply(Record record, const catalog::Timeline& timeline,
+                                     std::string_view writer) {
+  // The record that opened its log may be lost.
+  std::vector<catalog::Timeline>& timelines = inventory_.timelines;
+  if (std::find(timelines.rbegin(), timelines.rend(), timeline) == timelines.rend()) {
+    timelines.push_back(timeline);
+  }
+  return std::visit(FactApplier{record.at, timeline, writer, *this, inventory_}, record.fact);
 }
 
 const catalog::Object* InventoryBuilder::Find(std::string_view name) const {

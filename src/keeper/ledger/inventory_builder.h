@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -26,7 +27,10 @@ class InventoryBuilder {
   // Takes a record of a log of `timeline`. Facts of objects that are not known are NotFound: a log
   // states an object before it says anything of it, and a container after what it holds. What is
   // said of copies under a name that the object no longer has is passed over.
-  absl::Status Apply(Record record, const catalog::Timeline& timeline);
+  // Of pins, notes and suspicions the latest counts: within the log of one `writer` by its order,
+  // between logs by time.
+  absl::Status Apply(Record record, const catalog::Timeline& timeline,
+                     std::string_view writer = "");
   void Watched(const catalog::Timeline& timeline, int64_t revision, Time at);
   // The object that has, or had, this name; null when there is none.
   const catalog::Object* Find(std::string_view name) const;
@@ -47,6 +51,12 @@ class InventoryBuilder {
   // By all names that an object has had. It holds them itself, and stays where it is.
   absl::flat_hash_map<std::string_view, catalog::Object*> by_name_;
   std::unordered_map<std::string, std::vector<Listed>> parts_;  // of containers, by their names
+  enum class Matter { kPin, kNote, kSuspicion };
+  struct Decision {
+    Time at{0};
+    std::string writer;
+  };
+  std::map<std::pair<const catalog::Object*, Matter>, Decision> decisions_;  // that count
   catalog::SharedPool<std::string> texts_;
   catalog::SharedPool<std::vector<std::string>> lists_;
   catalog::SharedPool<std::set<std::string>> sets_;

@@ -7,9 +7,10 @@
 #include <optional>
 #include <utility>
 
-#include "absl/functional/function_ref.h"
+#include "base/sha256.h"
 #include "base/status.h"
 #include "ledger/gatherer.h"
+#include "ledger/locate.h"
 #include "ledger/names.h"
 
 namespace ledger {
@@ -19,48 +20,28 @@ namespace {
 struct FoundCopy {
   size_t store = 0;                  // place in the list of stores
   std::vector<std::string> objects;  // of the log's folder
-  uint64_t last_listed = 0;          // the newest record that a chunk's name speaks of
-  uint64_t records = 0;              // that could be read
 };
 struct FoundLog {
   Place place;
   std::vector<FoundCopy> copies;
 };
 
-// Calls `visit` with the range and the bytes of each chunk that a log may begin with, until it
-// returns true.
-absl::Status ForEachFirstChunk(
-    stores::Store& store, const std::vector<std::string>& names, const stores::Deadline& deadline,
-    absl::FunctionRef<bool(const SeqRange&, std::string_view bytes)> visit) {
-  for (const std::string& name : names) {
-    const auto range = ChunkRange(name);
-    if (!range.has_value() || range->first != 1) continue;
-    const auto bytes = stores::GetBytes(store, name, kChunkBytesMax, deadline);
-    if (absl::IsNotFound(bytes.status())) continue;  // merged into a larger one meanwhile
-    RETURN_IF_ERROR(bytes.status());
-    if (visit(*range, *bytes)) return absl::OkStatus();
-  }
-  return absl::OkStatus();
+// So many chunks are tried to learn when a log began.
+constexpr int kBeginningChunksMax = 8;
+
+// An acknowledgement is a note on a name that no object has, which older programs can read.
+std::string FindingsFolder(const std::string& cluster) { return cluster + "/findings/"; }
+std::string NameOfFinding(const std::string& cluster, const std::string& finding) {
+  return FindingsFolder(cluster) + base::DigestToHex(base::Sha256(finding));
 }
 
-// The key that a log's first record names, taken on trust.
-absl::StatusOr<vault::VerifyingKey> KeyNamedBy(stores::Store& store, const Place& place,
-                                               const std::vector<std::string>& names,
-                                               const stores::Deadline& deadline) {
-  absl::StatusOr<vault::VerifyingKey> key =
-      base::MakeStatus(absl::StatusCode::kNotFound, "{}: the log names no key", place.Folder());
-  RETURN_IF_ERROR(
-      ForEachFirstChunk(store, names, deadline, [&](const SeqRange&, std::string_view bytes) {
-        const auto record = DecodeLine(bytes.substr(0, bytes.find('\n')), place.Folder());
-        if (!record.ok()) {
-          key = record.status();
-          return false;
-        }
-        const auto* opened = std::get_if<Opened>(&record->fact);
-        if (opened != nullptr) key = vault::VerifyingKey::Parse(opened->public_key);
-        return opened != nullptr;
-      }));
-  return key;
+// The key that the first record of a chunk names, unchecked.
+std::optional<vault::VerifyingKey> KeyNamedByOpening(const Place& place, std::string_view bytes) {
+  const auto record = DecodeLine(bytes.substr(0, bytes.find('\n')), place.Folder());
+  const auto* opened = record.ok() ? std::get_if<Opened>(&record->fact) : nullptr;
+  if (opened == nullptr) return std::nullopt;
+  const auto key = vault::VerifyingKey::Parse(opened->public_key);
+  return key.ok() ? std::optional(*key) : std::nullopt;
 }
 
 // What a log's first record says; the end of time where it cannot be read.
@@ -100,12 +81,19 @@ class Loader {
         stores_(stores),
         cluster_(cluster),
         options_(options),
+        trusted_(options.trusted),
         failures_(stores.size()),
+        listings_(stores.size()),
         gatherer_(cluster) {}
 
   absl::StatusOr<Catalog> Run() {
     for (size_t store = 0; store < stores_.size(); ++store) failures_[store] = FindLogs(store);
+    if (options_.trust_any_signer) {
+      for (const auto& [folder, log] : logs_) TrustKeysOf(log);
+    }
     for (FoundLog* log : InOrder()) Read(*log);
+    catalog_.inventory = gatherer_.Finish(&catalog_.findings);
+    Locate();
 
     std::string reasons;
     for (size_t store = 0; store < stores_.size(); ++store) {
@@ -118,8 +106,12 @@ class Loader {
       return base::MakeStatus(absl::StatusCode::kUnavailable, "no store can be read: {}", reasons);
     }
     catalog_.logs = logs_.size();
-    for (const auto& [folder, log] : logs_) SayWhoIsBehind(folder, log);
-    catalog_.inventory = gatherer_.Finish(&catalog_.findings);
+    for (const StoredLog& log : catalog_.stored_logs) SayWhoIsBehind(log);
+    std::erase_if(catalog_.findings, [&](const std::string& finding) {
+      if (!IsAcknowledged(catalog_, finding)) return false;
+      catalog_.acknowledged.push_back(finding);
+      return true;
+    });
     return std::move(catalog_);
   }
 
@@ -128,24 +120,50 @@ class Loader {
     return stores::Deadline::In(clock_, options_.timeout, options_.cancelled);
   }
 
+  NextDeadline Deadlines() const {
+    return [this] { return Soon(); };
+  }
+
   absl::Status FindLogs(size_t store) {
-    return stores::ForEachObject(
-        *stores_[store].store, cluster_ + "/", Soon(), [&](const stores::ObjectInfo& object) {
-          const auto place = Place::OfName(object.name);
-          if (!place.has_value() || !object.name.starts_with(LogFolder(*place))) {
-            return absl::OkStatus();
-          }
-          FoundLog& log = logs_[place->Folder()];
-          log.place = *place;
-          if (log.copies.empty() || log.copies.back().store != store) {
-            log.copies.push_back({.store = store});
-          }
-          FoundCopy& copy = log.copies.back();
-          const auto range = ChunkRange(object.name);
-          if (range.has_value()) copy.last_listed = std::max(copy.last_listed, range->last);
-          copy.objects.push_back(object.name);
-          return absl::OkStatus();
-        });
+    return ListAll(*stores_[store].store, cluster_ + "/", Deadlines(),
+                   [&](const stores::ObjectInfo& object) {
+                     const auto place = Place::OfName(object.name);
+                     if (!place.has_value()) return;
+                     if (!object.name.starts_with(LogFolder(*place))) {
+                       return listings_[store].Add(object);
+                     }
+                     FoundLog& log = logs_[place->Folder()];
+                     log.place = *place;
+                     if (log.copies.empty() || log.copies.back().store != store) {
+                       log.copies.push_back({.store = store});
+                     }
+                     log.copies.back().objects.push_back(object.name);
+                   });
+  }
+
+  // What cannot be read here is said when the whole log is.
+  absl::StatusOr<std::string> Peek(const FoundCopy& copy, const std::string& name) const {
+    RETURN_IF_ERROR(failures_[copy.store]);
+    return stores::GetBytes(*stores_[copy.store].store, name,
+                            ChunkRange(name).has_value() ? kChunkBytesMax : kHeadBytesMax, Soon());
+  }
+
+  void TrustKeysOf(const FoundLog& log) {
+    for (const FoundCopy& copy : log.copies) {
+      for (const std::string& name : copy.objects) {
+        const auto range = ChunkRange(name);
+        if (range.has_value() ? range->first != 1 : name != HeadName(log.place)) continue;
+        const auto bytes = Peek(copy, name);
+        if (!bytes.ok()) continue;
+        const auto key =
+            range.has_value() ? KeyNamedByOpening(log.place, *bytes) : KeyNamedByHead(*bytes);
+        if (!key.has_value() || std::count(trusted_.begin(), trusted_.end(), *key) > 0) continue;
+        trusted_.push_back(*key);
+        catalog_.warnings.push_back(
+            fmt::format("store {}: {}: signed by key {}, believed unseen: {}",
+                        stores_[copy.store].name, log.place.Folder(), key->Id(), key->ToString()));
+      }
+    }
   }
 
   // Timelines are listed in the order of their beginnings, and the logs of one in that of their
@@ -164,78 +182,90 @@ class Loader {
     return logs;
   }
 
-  // Where it cannot be read, that is said when the whole log is.
+  // By the first intact chunk; where none is, by the head.
   Beginning BeginningOf(const FoundLog& log) const {
+    Beginning beginning;
     for (const FoundCopy& copy : log.copies) {
-      if (!failures_[copy.store].ok()) continue;
-      const stores::Deadline deadline = Soon();
-      const Trust trust = Trusted(log.place, copy, deadline);
-      std::optional<Beginning> beginning;
-      ForEachFirstChunk(*stores_[copy.store].store, copy.objects, deadline,
-                        [&](const SeqRange& range, std::string_view bytes) {
-                          const auto chunk = DecodeChunk(log.place, bytes, range, {}, trust.keys);
-                          if (!chunk.ok()) return false;
-                          const Record& first = chunk->records.front();
-                          beginning = {.at = first.at};
-                          if (const auto* opened = std::get_if<Opened>(&first.fact)) {
-                            beginning->follows = catalog::Timeline::Parse(opened->follows);
-                          }
-                          return true;
-                        })
-          .IgnoreError();
-      if (beginning.has_value()) return *beginning;
+      int tries = 0;
+      for (const std::string& name : copy.objects) {
+        const auto range = ChunkRange(name);
+        if (range.has_value() && ++tries > kBeginningChunksMax) continue;
+        const auto bytes = Peek(copy, name);
+        if (!bytes.ok()) continue;
+        if (!range.has_value()) {
+          const auto head = DecodeHead(log.place, *bytes, trusted_);
+          if (head.ok()) beginning.at = std::min(beginning.at, head->at);
+          continue;
+        }
+        const auto chunk = DecodeChunk(log.place, *bytes, *range, {}, trusted_);
+        if (!chunk.ok()) continue;
+        const Record& first = chunk->records.front();
+        if (const auto* opened = std::get_if<Opened>(&first.fact)) {
+          return {.at = first.at, .follows = catalog::Timeline::Parse(opened->follows)};
+        }
+        beginning.at = std::min(beginning.at, first.at);
+        break;
+      }
     }
-    return {};
+    return beginning;
   }
 
-  // The copy with the most records is read first: where two copies differ, the longer one counts.
+  std::unique_ptr<base::File> LocalCopyOf(const Place& place) const {
+    if (options_.files == nullptr) return nullptr;
+    auto file = options_.files->Open(LocalLogPath(options_.logs_dir, place), {});
+    return file.ok() ? *std::move(file) : nullptr;  // most logs are other hosts'
+  }
+
   void Read(FoundLog& log) {
-    std::stable_sort(
-        log.copies.begin(), log.copies.end(),
-        [](const FoundCopy& a, const FoundCopy& b) { return a.last_listed > b.last_listed; });
-    std::optional<Time> last_record;
-    LogReader reader(log.place, [&](Record record) {
-      last_record = record.at;
-      gatherer_.Take(log.place, std::move(record));
-    });
+    std::erase_if(log.copies, [&](const FoundCopy& copy) { return !failures_[copy.store].ok(); });
+    std::vector<LogSource> sources;
     for (FoundCopy& copy : log.copies) {
-      if (failures_[copy.store].ok()) failures_[copy.store] = ReadCopy(reader, copy);
+      sources.push_back({stores_[copy.store].store.get(), std::move(copy.objects)});
     }
+    std::optional<Time> last_record;
+    const std::string findings_folder = FindingsFolder(cluster_);
+    std::vector<LogCopy> copies =
+        ReadLog(log.place, sources,
+                {.trusted = trusted_, .deadline = Deadlines(), .local = LocalCopyOf(log.place)},
+                [&](Record record) {
+                  last_record = record.at;
+                  const auto* note = std::get_if<Annotated>(&record.fact);
+                  if (note != nullptr && note->name.starts_with(findings_folder)) {
+                    catalog_.acknowledgements.insert(note->name);
+                  } else {
+                    gatherer_.Take(log.place, std::move(record));
+                  }
+                });
     if (last_record.has_value()) Signed(log.place, *last_record);
+
+    catalog_.stored_logs.push_back({.place = log.place});
+    for (size_t i = 0; i < copies.size(); ++i) {
+      const size_t store = log.copies[i].store;
+      LogCopy& copy = copies[i];
+      failures_[store] = copy.failure;
+      if (!copy.failure.ok()) continue;
+      for (const std::string& finding : copy.findings) Finding(stores_[store], finding);
+      if (copy.head.has_value()) {
+        gatherer_.Saw(log.place, copy.head->watched);
+        Signed(log.place, copy.head->at);
+      }
+      catalog_.stored_logs.back().copies[stores_[store].name] = std::move(copy);
+    }
   }
 
-  struct Trust {
-    std::vector<vault::VerifyingKey> keys;
-    std::string finding;  // where a key is believed that only the log itself names
-  };
-  Trust Trusted(const Place& place, const FoundCopy& copy, const stores::Deadline& deadline) const {
-    Trust trust{.keys = options_.trusted, .finding = ""};
-    if (!options_.trust_any_signer) return trust;
-    const auto key = KeyNamedBy(*stores_[copy.store].store, place, copy.objects, deadline);
-    if (key.ok()) {
-      trust.keys.push_back(*key);
-      trust.finding =
-          fmt::format("{}: signed by key {}, believed unseen", place.Folder(), key->Id());
-    } else {
-      trust.finding = base::Message(key.status());
+  void Locate() {
+    std::set<std::string> names;
+    for (const ReadableStore& store : stores_) names.insert(store.name);
+    std::map<std::string, const Listing*> listings;
+    for (size_t store = 0; store < stores_.size(); ++store) {
+      if (failures_[store].ok()) listings[stores_[store].name] = &listings_[store];
     }
-    return trust;
-  }
-
-  absl::Status ReadCopy(LogReader& reader, FoundCopy& copy) {
-    const ReadableStore& from = stores_[copy.store];
-    const stores::Deadline deadline = Soon();
-    const Trust trust = Trusted(reader.place(), copy, deadline);
-    if (!trust.finding.empty()) Finding(from, trust.finding);
-    ASSIGN_OR_RETURN(const LogCopy read,
-                     reader.Read(*from.store, copy.objects, trust.keys, deadline));
-    for (const std::string& finding : read.findings) Finding(from, finding);
-    copy.records = read.records;
-    if (read.head.has_value()) {
-      gatherer_.Saw(reader.place(), read.head->watched);
-      Signed(reader.place(), read.head->at);
+    AdoptRenamedCopies(names, listings, &catalog_.inventory);
+    for (size_t store = 0; options_.mark_missing && store < stores_.size(); ++store) {
+      if (!failures_[store].ok()) continue;
+      failures_[store] = MarkMissingCopies(stores_[store].name, *stores_[store].store,
+                                           listings_[store], Deadlines(), &catalog_.inventory);
     }
-    return absl::OkStatus();
   }
 
   void Signed(const Place& place, Time at) {
@@ -243,13 +273,13 @@ class Loader {
     last = std::max(last, at);
   }
 
-  void SayWhoIsBehind(const std::string& folder, const FoundLog& log) {
-    std::vector<uint64_t> records(stores_.size());
-    for (const FoundCopy& copy : log.copies) records[copy.store] = copy.records;
-    const uint64_t most = *std::max_element(records.begin(), records.end());
+  void SayWhoIsBehind(const StoredLog& log) {
+    uint64_t most = 0;
+    for (const auto& [store, copy] : log.copies) most = std::max(most, copy.records);
     for (size_t store = 0; store < stores_.size(); ++store) {
-      if (failures_[store].ok() && records[store] < most) {
-        catalog_.behind[stores_[store].name].insert(folder);
+      const auto copy = log.copies.find(stores_[store].name);
+      if (failures_[store].ok() && (copy == log.copies.end() ? 0 : copy->second.records) < most) {
+        catalog_.behind[stores_[store].name].insert(log.place.Folder());
       }
     }
   }
@@ -262,13 +292,23 @@ class Loader {
   const std::vector<ReadableStore>& stores_;
   const std::string& cluster_;
   const LoadOptions& options_;
+  std::vector<vault::VerifyingKey> trusted_;
   std::map<std::string, FoundLog> logs_;  // by folder
   std::vector<absl::Status> failures_;    // of each store
+  std::vector<Listing> listings_;         // of each store
   Gatherer gatherer_;
   Catalog catalog_;
 };
 
 }  // namespace
+
+Fact Acknowledgement(const std::string& cluster, const std::string& finding) {
+  return Annotated{.name = NameOfFinding(cluster, finding), .note = finding};
+}
+
+bool IsAcknowledged(const Catalog& catalog, const std::string& finding) {
+  return catalog.acknowledgements.contains(NameOfFinding(catalog.inventory.cluster, finding));
+}
 
 absl::StatusOr<Catalog> LoadCatalog(base::Clock& clock, const std::vector<ReadableStore>& stores,
                                     const std::string& cluster, const LoadOptions& options) {

@@ -10,8 +10,10 @@
 
 #include "absl/status/statusor.h"
 #include "base/clock.h"
+#include "base/files.h"
 #include "catalog/inventory.h"
 #include "ledger/log.h"
+#include "ledger/log_reader.h"
 #include "stores/store.h"
 
 namespace ledger {
@@ -23,12 +25,23 @@ struct ReadableStore {
 
 struct LoadOptions {
   std::vector<vault::VerifyingKey> trusted;
-  // Believe each log the key that it names itself: for a host on which nothing but the store is
-  // left. Each such key becomes a finding.
+  // Trust the keys that the logs name themselves: for a host on which nothing but the store is
+  // left. Each such key becomes a warning.
   bool trust_any_signer = false;
-  // For listing a store, and for each log that is read out of one.
+  // For each request to a store.
   base::Duration timeout = std::chrono::minutes(2);
   const std::atomic<bool>* cancelled = nullptr;  // ends the load early; outlives it
+  // Whether a copy that the logs state, and that its store no longer has, counts as damaged.
+  bool mark_missing = false;
+  // The logs of a state directory. They fill in records that no store has intact.
+  base::Files* files = nullptr;
+  std::string logs_dir;
+};
+
+// What the stores have of one log.
+struct StoredLog {
+  Place place;
+  std::map<std::string, LogCopy> copies;  // by store
 };
 
 struct Catalog {
@@ -43,7 +56,15 @@ struct Catalog {
   std::vector<std::string> findings;
   // Stores that could not be read, and why.
   std::vector<std::pair<std::string, absl::Status>> unreadable;
+  std::vector<std::string> acknowledged;  // findings that a person accepted; not among `findings`
+  std::vector<std::string> warnings;      // a line each; no damage
+  std::vector<StoredLog> stored_logs;
+  std::set<std::string> acknowledgements;  // for IsAcknowledged
 };
+
+// The fact by which a person accepts a finding, so that deletion resumes.
+Fact Acknowledgement(const std::string& cluster, const std::string& finding);
+bool IsAcknowledged(const Catalog& catalog, const std::string& finding);
 
 // Facts are gathered as they are read, each log once however many stores have it: a record is kept
 // only while it speaks of an object that a log states which is read later. Unavailable when no

@@ -143,7 +143,7 @@ TEST_F(LoadTest, TimelinesAreInTheOrderOfTheirBeginningsWhateverStoreTellsOfThem
   bytes.replace(bytes.find("1970-"), 5, "1990-");
   files_.Put(path, bytes);
   ASSERT_OK_AND_ASSIGN(const Catalog edited, Load());
-  EXPECT_THAT(edited.inventory.timelines, ElementsAre(young.timeline));
+  EXPECT_THAT(edited.inventory.timelines, ElementsAre(old.timeline, young.timeline));
   EXPECT_THAT(edited.findings, Contains(HasSubstr("store offsite: " + old.Folder())));
 }
 
@@ -164,7 +164,7 @@ TEST_F(LoadTest, WhatOneStoreLacksAnotherHas) {
 
 // A state directory that was put back from a copy: one store had seen more by then, another has
 // what came after.
-TEST_F(LoadTest, WhereCopiesDifferTheLongerOneCountsAndItIsSaid) {
+TEST_F(LoadTest, WhereCopiesDifferAllSignedRecordsCountAndItIsSaid) {
   const Place place = PlaceOf('a');
   std::vector<Record> records = {Of(1, 1, OpeningOf()), Of(2, 2, Stored{Segment(place, 20)})};
   Write(place, records, {0});
@@ -172,11 +172,29 @@ TEST_F(LoadTest, WhereCopiesDifferTheLongerOneCountsAndItIsSaid) {
   records.push_back(Of(3, 4, Stored{Segment(place, 31)}));
   Write(place, records, {1});
   ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
-  ASSERT_EQ(known.inventory.objects.size(), 2u);
+  ASSERT_EQ(known.inventory.objects.size(), 3u);
+  EXPECT_EQ(known.inventory.objects[2].name, Segment(place, 20).name);
   EXPECT_EQ(known.inventory.objects[0].name, Segment(place, 30).name);
   EXPECT_EQ(known.inventory.objects[1].name, Segment(place, 31).name);
   EXPECT_THAT(known.findings, Contains(AllOf(HasSubstr("store disk: "), HasSubstr("differs"),
                                              HasSubstr("in record 2"))));
+}
+
+TEST_F(LoadTest, TheLatestPinCountsWhateverTheWritersAreCalled) {
+  for (const auto& [one, other] : {std::pair('a', 'b'), std::pair('b', 'a')}) {
+    for (const bool keep : {true, false}) {
+      EXPECT_OK(base::RemoveTree(files_, "/disk/prod"));
+      const catalog::Object segment = Segment(PlaceOf(one), 20);
+      Write(PlaceOf(one),
+            {Of(1, 1, OpeningOf()), Of(2, 2, Stored{segment}), Of(3, 3, Pinned{segment.name, keep}),
+             Of(4, 9, Pinned{segment.name, keep})},
+            {0});
+      Write(PlaceOf(other), {Of(1, 4, OpeningOf()), Of(2, 5, Pinned{segment.name, !keep})}, {0});
+      ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
+      EXPECT_EQ(known.inventory.objects.at(0).pinned, keep);
+      EXPECT_EQ(known.inventory.decided.at(segment.name), catalog::Time(9));
+    }
+  }
 }
 
 TEST_F(LoadTest, SaysWhichStoresLackRecordsOfWhichLogs) {
@@ -401,7 +419,7 @@ catalog::Inventory InPasses(const Keepers& keepers) {
     for (size_t writer = 0; writer < keepers.places().size(); ++writer) {
       for (const Record& record : keepers.records(writer)) {
         if (pass_of(record.fact) != pass) continue;
-        EXPECT_OK(builder.Apply(record, kTimeline));
+        EXPECT_OK(builder.Apply(record, kTimeline, keepers.places()[writer].writer));
       }
     }
   }

@@ -1,5 +1,5 @@
 // The signed log of one writer: append-only, hash-chained, Ed25519. It lies whole in the keeper's
-// state directory, and in stores in write-once chunks. LogWriter: any thread; LogReader: one.
+// state directory, and in stores in write-once chunks. Any thread. To read it: log_reader.h.
 //
 //   <cluster>/<timeline>/<writer>/log/<first seq>-<last seq>.jsonl   16 hex digits each
 //       the records' lines, then one line that signs them
@@ -8,15 +8,16 @@
 //       seen, signed; replaced every minute, so that a cut tail and a keeper that stands still both
 //       show
 //
-// Chunks may overlap (two processes shipped at once, or small chunks were merged); a reader takes
-// the longest one that goes on from where it stands.
+// Chunks may overlap (two processes shipped at once, or small chunks were merged). Each is signed
+// for itself, so the loss of one costs no record of another.
 #pragma once
 
 #include <cstdint>
 #include <deque>
-#include <functional>
+#include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -65,17 +66,36 @@ std::string EncodeChunk(const Place& place, uint64_t first_seq, uint64_t last_se
                         std::string_view lines, const std::string& last_sha256,
                         const vault::SigningKey& key);
 
+// The digests of the lines of one log that were accepted so far.
+class KnownLines {
+ public:
+  // Of the first line that was accepted as record `seq`; null when there is none.
+  const base::Digest* Find(uint64_t seq) const;
+  // Also of a log that forked, and has several lines with one number.
+  bool Contains(uint64_t seq, const base::Digest& digest) const;
+  void Add(uint64_t seq, const base::Digest& digest);
+  // The highest number; 0 when there is none.
+  uint64_t last() const;
+
+ private:
+  std::map<uint64_t, std::deque<base::Digest>> runs_;  // without gaps, by their first record
+  std::set<base::Digest> forked_;
+};
+
 struct Chunk {
   std::vector<Record> records;        // those that were not known
   std::vector<base::Digest> digests;  // of their lines
+  std::string conflict;               // how it contradicts the known lines; empty: it does not
 };
-// Checks the chain and the signature of the chunk with these records. `known` are the digests of
-// the log's lines from record 1 on, as far as they have been decoded, and reach to the chunk at
-// least: lines of a chunk that are known must be the same ones. DataLoss saying which record;
+// Checks the chain within the chunk, and its signature. DataLoss saying which record;
 // PermissionDenied when the signature is by nobody in `trusted`.
 absl::StatusOr<Chunk> DecodeChunk(const Place& place, std::string_view bytes, const SeqRange& range,
-                                  const std::deque<base::Digest>& known,
+                                  const KnownLines& known,
                                   const std::vector<vault::VerifyingKey>& trusted);
+// The digest of the last record of a chunk, if its signature is right, whatever else is damaged.
+std::optional<base::Digest> SignedLastLine(const Place& place, std::string_view bytes,
+                                           const SeqRange& range,
+                                           const std::vector<vault::VerifyingKey>& trusted);
 
 // A head names so many chunks at most.
 inline constexpr size_t kHeadChunksMax = 256;
@@ -93,7 +113,13 @@ std::string EncodeHead(const Place& place, const Head& head, const vault::Signin
 absl::StatusOr<Head> DecodeHead(const Place& place, std::string_view bytes,
                                 const std::vector<vault::VerifyingKey>& trusted);
 
+// The key that a head claims to be signed with, unchecked. Heads of older keepers name none.
+std::optional<vault::VerifyingKey> KeyNamedByHead(std::string_view bytes);
+
 // --- writing ---
+
+// Whether an error of a LogWriter says that a store has records of its log that it has not.
+bool IsDiverged(const absl::Status& status);
 
 // Thread-safe, and safe beside other processes on the same state directory: each change is made
 // under a lock of the file.
@@ -113,11 +139,20 @@ class LogWriter {
                                                                     const std::string& cluster,
                                                                     const std::string& writer);
 
-  // Appends one record for each fact; durable on return.
-  absl::Status Append(const std::vector<Fact>& facts);
-  // Sends the records that `store` does not have yet. `name` is that of the configuration.
+  // Appends one record for each fact, dated `not_before` at the earliest; durable on return.
+  // InvalidArgument for a fact that no reader could read: it is not written.
+  absl::Status Append(const std::vector<Fact>& facts, Time not_before = Time(0));
+  // Sends the records that `store` does not have yet, and confirms that it has the newest one.
+  // `name` is that of the configuration. Sends nothing to a store that has diverged (IsDiverged).
   absl::Status Ship(const std::string& name, stores::Store& store,
                     const stores::Deadline& deadline);
+  // Changes nothing. OK when this log continues what `store` has of it, else see IsDiverged.
+  absl::Status CheckContinues(stores::Store& store, const stores::Deadline& deadline);
+  // How often Ship found that the store had lost records which it had confirmed before.
+  uint64_t Losses(const std::string& name);
+  // The chunk of these records, or the first of several if they are many, as Ship would send it.
+  // `range` becomes what it holds. OutOfRange unless this log has the records.
+  absl::StatusOr<std::string> ChunkFrom(SeqRange* range);
   // Puts larger chunks in the place of many small ones, with the same records: one step of it, OK
   // when there is nothing to do. `pruning` is the same store with the right to delete. A chunk is
   // deleted only when the one that holds its records was listed and read back, in a later step than
@@ -141,41 +176,6 @@ class LogWriter {
   struct State;
   explicit LogWriter(std::unique_ptr<State> state);
   const std::unique_ptr<State> state_;
-};
-
-// --- reading ---
-
-// A log as one store has it.
-struct LogCopy {
-  uint64_t records = 0;  // as far as it could be followed
-  std::optional<Head> head;
-  // What is wrong, a line each, naming object and record.
-  std::vector<std::string> findings;
-};
-
-// Reads a log out of the stores that have it, one after the other. It keeps no more of a record
-// than the digest of its line. One thread.
-class LogReader {
- public:
-  // `visit` gets each record once, in order, from the first copy that has it: when the chunk that
-  // holds it was found right.
-  LogReader(Place place, std::function<void(Record)> visit);
-
-  // `chunks` are the objects of the log's folder as the store lists them; names that are no chunks
-  // are passed over. Records that another copy had are the same ones here, or it is a finding.
-  // Damage is a finding; an error is that the store cannot be read.
-  absl::StatusOr<LogCopy> Read(stores::Store& store, const std::vector<std::string>& chunks,
-                               const std::vector<vault::VerifyingKey>& trusted,
-                               const stores::Deadline& deadline);
-
-  const Place& place() const { return place_; }
-
- private:
-  friend class Follower;
-  const Place place_;
-  const std::function<void(Record)> visit_;
-  std::deque<base::Digest> digests_;  // of the lines of all records that were visited
-  bool opens_ = false;                // whether the first one is its opening
 };
 
 }  // namespace ledger

@@ -1,221 +1,242 @@
+#include "ledger/log_reader.h"
+
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <limits>
 #include <set>
+#include <tuple>
 #include <utility>
+#include <variant>
 
 #include "base/status.h"
-#include "ledger/log.h"
 #include "ledger/names.h"
+#include "ledger/salvage.h"
 
 namespace ledger {
 namespace {
 
 // How often a store is listed again because a chunk is gone.
-constexpr int kListAgainMax = 4;
+constexpr int kListAgainMax = 8;
 
-bool Holds(const SeqRange& range, uint64_t seq) { return range.first <= seq && seq <= range.last; }
-
-// Of chunks that begin alike, the longest is first.
-bool Before(const SeqRange& a, const SeqRange& b) {
-  return a.first != b.first ? a.first < b.first : a.last > b.last;
+// Whether an error of Get is of the store rather than of the object.
+bool StoreFailed(const absl::Status& status) {
+  return !status.ok() && !absl::IsNotFound(status) && !absl::IsDataLoss(status) &&
+         !absl::IsResourceExhausted(status) && !absl::IsOutOfRange(status);
 }
 
-}  // namespace
-
-// Follows one copy of a log from chunk to chunk.
-class Follower {
- public:
-  Follower(LogReader& log, stores::Store& store, const std::vector<std::string>& names,
-           const std::vector<vault::VerifyingKey>& trusted, const stores::Deadline& deadline)
-      : log_(log), place_(log.place_), store_(store), trusted_(trusted), deadline_(deadline) {
-    for (const std::string& name : names) Listed(name);
-    std::sort(chunks_.begin(), chunks_.end(), Before);
+struct Candidate {
+  SeqRange range;
+  size_t source = 0;
+  // By the first record; of chunks that begin alike, the longest is first.
+  friend bool operator<(const Candidate& a, const Candidate& b) {
+    return std::tie(a.range.first, b.range.last, a.source) <
+           std::tie(b.range.first, a.range.last, b.source);
   }
+};
 
-  absl::StatusOr<LogCopy> Run() {
-    RETURN_IF_ERROR(ReadHead());
-    while (true) {
-      ASSIGN_OR_RETURN(const bool more, TakeNextChunk());
-      if (!more) break;
+// Takes the chunks of all sources in the order of their records.
+class LogMerger {
+ public:
+  LogMerger(const Place& place, const std::vector<LogSource>& sources, ReadOptions options,
+            absl::FunctionRef<void(Record)> visit)
+      : place_(place),
+        sources_(sources),
+        options_(std::move(options)),
+        visit_(visit),
+        salvage_(place, std::move(options_.local)),
+        copies_(sources.size()),
+        progress_(sources.size()) {}
+
+  std::vector<LogCopy> Run() {
+    for (size_t source = 0; source < sources_.size(); ++source) Begin(source);
+    while (!queue_.empty()) {
+      const Candidate next = queue_.extract(queue_.begin()).value();
+      if (copies_[next.source].failure.ok()) Take(next);
     }
-    RETURN_IF_ERROR(CheckTheOthers());
-    Judge();
-    return std::move(copy_);
+    Accept(salvage_.Recover({known_.last() + 1, std::numeric_limits<uint64_t>::max()}));
+    for (size_t source = 0; source < sources_.size(); ++source) Judge(source);
+    return std::move(copies_);
   }
 
  private:
-  // Whether an error is of the store rather than of what it holds.
-  static bool Unreadable(const absl::Status& status) {
-    return !absl::IsNotFound(status) && !absl::IsDataLoss(status) &&
-           !absl::IsResourceExhausted(status) && !absl::IsOutOfRange(status);
-  }
+  struct Progress {
+    std::set<std::pair<uint64_t, uint64_t>> queued;
+    std::vector<SeqRange> absent;  // chunks that were asked for in vain
+    int listings_left = kListAgainMax;
+    absl::Status head;
+  };
 
-  void Listed(const std::string& name) {
-    const auto range = ChunkRange(name);
-    if (range.has_value()) chunks_.push_back(*range);
-  }
-
-  // A keeper may have merged chunks since they were listed. Whether the store was asked again.
-  absl::StatusOr<bool> ListAgain() {
-    if (listed_again_ == kListAgainMax) return false;
-    ++listed_again_;
-    chunks_.clear();
-    begun_ = 0;
-    open_.clear();
-    RETURN_IF_ERROR(stores::ForEachObject(store_, LogFolder(place_), deadline_,
-                                          [&](const stores::ObjectInfo& object) {
-                                            Listed(object.name);
-                                            return absl::OkStatus();
-                                          }));
-    std::sort(chunks_.begin(), chunks_.end(), Before);
+  bool Queue(size_t source, const SeqRange& range) {
+    if (!progress_[source].queued.emplace(range.first, range.last).second) return false;
+    queue_.insert({range, source});
     return true;
   }
 
-  void Finding(std::string text) { copy_.findings.push_back(std::move(text)); }
-
-  absl::Status ReadHead() {
-    const std::string name = HeadName(place_);
-    const auto bytes = stores::GetBytes(store_, name, kHeadBytesMax, deadline_);
-    if (!bytes.ok() && Unreadable(bytes.status())) return bytes.status();
-    if (!bytes.ok()) {
-      Finding(fmt::format("{}: {}", name, base::Message(bytes.status())));
-      return absl::OkStatus();
+  void Begin(size_t source) {
+    std::vector<SeqRange> chunks;
+    for (const std::string& name : sources_[source].listed) {
+      if (const auto range = ChunkRange(name)) chunks.push_back(*range);
     }
-    auto head = DecodeHead(place_, *bytes, trusted_);
-    if (head.ok()) {
-      copy_.head = *std::move(head);
-    } else {
-      Finding(fmt::format("{}: {}", name, base::Message(head.status())));
+    ReadHead(source);
+    if (const std::optional<Head>& head = copies_[source].head) {
+      // Listings may lag: what the head speaks of is asked for by its name.
+      const std::vector<SeqRange> unlisted = Uncovered({1, head->seq}, chunks);
+      for (const SeqRange& named : head->chunks) {
+        const auto overlaps = [&](const SeqRange& gap) {
+          return named.first <= gap.last && gap.first <= named.last;
+        };
+        if (std::any_of(unlisted.begin(), unlisted.end(), overlaps)) chunks.push_back(named);
+      }
+      for (const SeqRange& guess : Uncovered({1, head->seq}, chunks)) chunks.push_back(guess);
     }
-    return absl::OkStatus();
+    for (const SeqRange& range : chunks) Queue(source, range);
   }
 
-  // The chunks that hold a record, the longest first.
-  std::vector<SeqRange> ChunksWith(uint64_t seq) {
-    for (; begun_ < chunks_.size() && chunks_[begun_].first <= seq; ++begun_) {
-      open_.push_back(chunks_[begun_]);
-    }
-    std::erase_if(open_, [&](const SeqRange& range) { return range.last < seq; });
-    std::vector<SeqRange> found = open_;
-    if (found.empty() && copy_.head.has_value() && seq <= copy_.head->seq) {
-      // Listings may lag. What the head speaks of can be asked for by its name; where an older
-      // keeper signed it, that is known of the last chunk alone.
-      for (const SeqRange& range : copy_.head->chunks) {
-        if (Holds(range, seq)) found.push_back(range);
-      }
-      if (found.empty()) found.push_back({.first = seq, .last = copy_.head->seq});
-    }
-    std::sort(found.begin(), found.end(),
-              [](const SeqRange& a, const SeqRange& b) { return a.last > b.last; });
-    return found;
+  void ReadHead(size_t source) {
+    const auto bytes = stores::GetBytes(*sources_[source].store, HeadName(place_), kHeadBytesMax,
+                                        options_.deadline());
+    if (StoreFailed(bytes.status())) copies_[source].failure = bytes.status();
+    absl::StatusOr<Head> head =
+        bytes.ok() ? DecodeHead(place_, *bytes, options_.trusted) : bytes.status();
+    progress_[source].head = head.status();
+    if (!head.ok()) return;
+    base::Digest digest{};
+    if (base::ParseDigest(head->sha256, &digest)) salvage_.Expect(head->seq, digest);
+    copies_[source].head = *std::move(head);
   }
 
-  // Takes the longest readable chunk that goes on from where the log stands.
-  absl::StatusOr<bool> TakeNextChunk() {
-    std::vector<std::string> faults;
-    for (const SeqRange& range : ChunksWith(copy_.records + 1)) {
-      const absl::Status taken = Take(range);
-      if (absl::IsNotFound(taken)) {
-        ASSIGN_OR_RETURN(const bool again, ListAgain());
-        if (again) return true;
-      }
-      if (taken.ok()) {
-        taken_.emplace(range.first, range.last);
-        // What stood beside a chunk that served is a fault of the store all the same.
-        for (std::string& fault : faults) Finding(std::move(fault));
-        return true;
-      }
-      if (Unreadable(taken) && !absl::IsPermissionDenied(taken) && !absl::IsUnimplemented(taken)) {
-        return taken;
-      }
-      faults.push_back(fmt::format("{}: {}", ChunkName(place_, range), base::Message(taken)));
+  // A keeper may have merged chunks since they were listed.
+  void ListAgain(size_t source) {
+    int& left = progress_[source].listings_left;
+    if (left == 0) return;
+    bool news = false;
+    copies_[source].failure = ListAll(*sources_[source].store, LogFolder(place_), options_.deadline,
+                                      [&](const stores::ObjectInfo& object) {
+                                        const auto range = ChunkRange(object.name);
+                                        if (range.has_value() && Queue(source, *range)) news = true;
+                                      });
+    if (news) --left;
+  }
+
+  void Take(const Candidate& candidate) {
+    const SeqRange& range = candidate.range;
+    LogCopy& copy = copies_[candidate.source];
+    const std::string name = ChunkName(place_, range);
+    const auto bytes = stores::GetBytes(*sources_[candidate.source].store, name, kChunkBytesMax,
+                                        options_.deadline());
+    if (absl::IsNotFound(bytes.status())) {
+      if (Uncovered(range, copy.intact).empty()) return;  // merged into one that was read
+      progress_[candidate.source].absent.push_back(range);
+      return ListAgain(candidate.source);
     }
-    for (std::string& fault : faults) Finding(std::move(fault));
-    return false;
+    if (StoreFailed(bytes.status()) && !absl::IsPermissionDenied(bytes.status())) {
+      copy.failure = bytes.status();
+      return;
+    }
+
+    absl::StatusOr<Chunk> chunk =
+        bytes.ok() ? DecodeChunk(place_, *bytes, range, known_, options_.trusted) : bytes.status();
+    if (!chunk.ok()) {
+      copy.findings.push_back(fmt::format("{}: {}", name, base::Message(chunk.status())));
+      if (!bytes.ok()) return;
+      const auto last = SignedLastLine(place_, *bytes, range, options_.trusted);
+      if (last.has_value()) salvage_.Expect(range.last, *last);
+      salvage_.Offer(range, *bytes);
+      copy.damaged.push_back(range);
+      return;
+    }
+
+    copy.intact.push_back(range);
+    if (!chunk->conflict.empty()) {
+      copy.findings.push_back(fmt::format("{}: {}", name, chunk->conflict));
+    }
+    if (range.first - 1 > known_.last()) {
+      base::Digest previous{};
+      if (base::ParseDigest(chunk->records.front().previous, &previous)) {
+        salvage_.Expect(range.first - 1, previous);
+      }
+      Accept(salvage_.Recover({known_.last() + 1, range.first - 1}));
+    }
+    Accept(*std::move(chunk));
   }
 
-  absl::StatusOr<Chunk> Fetch(const SeqRange& range) {
-    ASSIGN_OR_RETURN(const std::string bytes,
-                     stores::GetBytes(store_, ChunkName(place_, range), kChunkBytesMax, deadline_));
-    return DecodeChunk(place_, bytes, range, log_.digests_, trusted_);
-  }
-
-  absl::Status Take(const SeqRange& range) {
-    ASSIGN_OR_RETURN(Chunk chunk, Fetch(range));
+  void Accept(Chunk chunk) {
     for (size_t i = 0; i < chunk.records.size(); ++i) {
-      if (log_.digests_.empty()) {
-        log_.opens_ = std::holds_alternative<Opened>(chunk.records[i].fact);
-      }
-      log_.digests_.push_back(chunk.digests[i]);
-      log_.visit_(std::move(chunk.records[i]));
-    }
-    copy_.records = range.last;
-    return absl::OkStatus();
-  }
-
-  // Chunks that were not needed, because others hold their records, must hold the same ones.
-  absl::Status CheckTheOthers() {
-    for (const SeqRange& range : chunks_) {
-      if (taken_.contains({range.first, range.last}) || range.last > copy_.records) continue;
-      absl::Status found = Fetch(range).status();
-      if (found.ok() || absl::IsNotFound(found)) continue;  // merged and gone by now
-      if (Unreadable(found) && !absl::IsPermissionDenied(found) && !absl::IsUnimplemented(found)) {
-        return found;
-      }
-      Finding(fmt::format("{}: {}", ChunkName(place_, range), base::Message(found)));
-    }
-    return absl::OkStatus();
-  }
-
-  void Judge() {
-    const uint64_t have = copy_.records;
-    if (have == 0 && copy_.findings.empty()) {
-      Finding(fmt::format("{}: the log is empty", place_.Folder()));
-    }
-    if (have > 0 && !log_.opens_) {
-      Finding(fmt::format("{}: the log does not begin with its opening", place_.Folder()));
-    }
-    uint64_t listed = 0;
-    for (const SeqRange& range : chunks_) listed = std::max(listed, range.last);
-    if (listed > have) {
-      Finding(fmt::format("{}: record {} is missing, though there are later ones up to {}",
-                          place_.Folder(), have + 1, listed));
-    }
-    if (!copy_.head.has_value()) return;
-    const Head& head = *copy_.head;
-    if (head.seq > have) {
-      Finding(
-          fmt::format("{}: the log's tail is missing: the head speaks of {} records, {} are "
-                      "there",
-                      place_.Folder(), head.seq, have));
-    } else if (head.seq > 0 && base::DigestToHex(log_.digests_[head.seq - 1]) != head.sha256) {
-      Finding(fmt::format("{}: record {} is not the one that the head speaks of", place_.Folder(),
-                          head.seq));
+      Record& record = chunk.records[i];
+      if (record.seq == 1 && !std::holds_alternative<Opened>(record.fact)) opens_ = false;
+      known_.Add(record.seq, chunk.digests[i]);
+      visit_(std::move(record));
     }
   }
 
-  LogReader& log_;
+  // A finding keeps its text while the log grows: that is what an acknowledgement refers to.
+  void Judge(size_t source) {
+    LogCopy& copy = copies_[source];
+    const std::string folder = place_.Folder();
+    const auto finding = [&](std::string text) { copy.findings.push_back(std::move(text)); };
+    uint64_t last = 0;
+    for (const SeqRange& range : copy.intact) last = std::max(last, range.last);
+    copy.records = last;
+
+    for (const SeqRange& range : progress_[source].absent) {
+      if (Uncovered(range, copy.intact).empty()) continue;
+      finding(fmt::format("{}: the chunk is missing", ChunkName(place_, range)));
+    }
+    for (const SeqRange& gap : Uncovered({1, last}, copy.intact)) {
+      copy.records -= gap.last - gap.first + 1;
+      finding(fmt::format("{}: record {} is missing, and the log goes on with record {}", folder,
+                          gap.first, gap.last + 1));
+    }
+    if (!opens_) finding(fmt::format("{}: the log does not begin with its opening", folder));
+
+    if (!copy.head.has_value()) {
+      return finding(fmt::format("{}: {}; the log ends with record {}", HeadName(place_),
+                                 base::Message(progress_[source].head), last));
+    }
+    const Head& head = *copy.head;
+    base::Digest digest{};
+    if (head.seq > last) {
+      finding(
+          fmt::format("{}: the log's tail is missing: the head speaks of {} records, {} are there",
+                      folder, head.seq, last));
+    } else if (known_.Find(head.seq) != nullptr &&
+               !(base::ParseDigest(head.sha256, &digest) && known_.Contains(head.seq, digest))) {
+      finding(
+          fmt::format("{}: record {} is not the one that the head speaks of", folder, head.seq));
+    } else if (last == 0 && copy.findings.empty()) {
+      finding(fmt::format("{}: the log is empty", folder));
+    }
+  }
+
   const Place& place_;
-  stores::Store& store_;
-  const std::vector<vault::VerifyingKey>& trusted_;
-  const stores::Deadline& deadline_;
-  std::vector<SeqRange> chunks_;  // that are listed, in order
-  size_t begun_ = 0;              // so many of them begin at or before the last record asked for
-  std::vector<SeqRange> open_;    // and of those, the ones that do not end before it
-  std::set<std::pair<uint64_t, uint64_t>> taken_;  // those that gave records
-  int listed_again_ = 0;
-  LogCopy copy_;
+  const std::vector<LogSource>& sources_;
+  ReadOptions options_;
+  const absl::FunctionRef<void(Record)> visit_;
+  Salvage salvage_;
+  KnownLines known_;
+  bool opens_ = true;  // unless record 1 was read and is no opening
+  std::set<Candidate> queue_;
+  std::vector<LogCopy> copies_;     // of each source
+  std::vector<Progress> progress_;  // of each source
 };
 
-LogReader::LogReader(Place place, std::function<void(Record)> visit)
-    : place_(std::move(place)), visit_(std::move(visit)) {}
+}  // namespace
 
-absl::StatusOr<LogCopy> LogReader::Read(stores::Store& store,
-                                        const std::vector<std::string>& chunks,
-                                        const std::vector<vault::VerifyingKey>& trusted,
-                                        const stores::Deadline& deadline) {
-  return Follower(*this, store, chunks, trusted, deadline).Run();
+absl::Status ListAll(stores::Store& store, const std::string& prefix, const NextDeadline& deadline,
+                     absl::FunctionRef<void(const stores::ObjectInfo&)> visit) {
+  stores::ListRequest request{.prefix = prefix, .limit = stores::kListLimitMax};
+  while (true) {
+    ASSIGN_OR_RETURN(const std::vector<stores::ObjectInfo> page, store.List(request, deadline()));
+    for (const stores::ObjectInfo& object : page) visit(object);
+    if (page.size() < request.limit) return absl::OkStatus();
+    request.after = page.back().name;
+  }
+}
+
+std::vector<LogCopy> ReadLog(const Place& place, const std::vector<LogSource>& sources,
+                             ReadOptions options, absl::FunctionRef<void(Record)> visit) {
+  return LogMerger(place, sources, std::move(options), visit).Run();
 }
 
 }  // namespace ledger

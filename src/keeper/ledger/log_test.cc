@@ -8,7 +8,9 @@
 #include "base/testing.h"
 #include "ledger/inventory_builder.h"
 #include "ledger/load.h"
+#include "ledger/log_reader.h"
 #include "ledger/names.h"
+#include "ledger/repair.h"
 #include "stores/decorators.h"
 #include "stores/file_store.h"
 #include "stores/testing/manual_time.h"
@@ -125,14 +127,18 @@ class LogTest : public testing::Test {
   Contents Read(const std::vector<std::string>& names) { return Read(*store_, kPlace, names); }
   Contents Read(stores::Store& store, const Place& place, const std::vector<std::string>& names) {
     Contents contents;
-    LogReader reader(place, [&](Record record) { contents.records.push_back(std::move(record)); });
-    const auto copy = reader.Read(store, names, trusted_, deadline());
-    EXPECT_OK(copy.status());
-    if (!copy.ok()) return contents;
-    EXPECT_EQ(copy->records, contents.records.size());
-    contents.head = copy->head;
-    contents.findings = copy->findings;
+    const LogCopy copy = ReadLog(place, {{&store, names}}, Options(), [&](Record record) {
+      contents.records.push_back(std::move(record));
+    })[0];
+    EXPECT_OK(copy.failure);
+    contents.head = copy.head;
+    contents.findings = copy.findings;
     return contents;
+  }
+  ReadOptions Options() {
+    ReadOptions options{.trusted = trusted_, .deadline = deadline};
+    if (use_local_) options.local = *files_.Open(LocalLogPath("/state", kPlace), {});
+    return options;
   }
   std::string PathOf(const std::string& name) const { return "/store/" + name; }
   std::string ChunkPath(uint64_t first, uint64_t last) const {
@@ -140,6 +146,7 @@ class LogTest : public testing::Test {
   }
   std::string Bytes(const std::string& path) { return *base::ReadFile(files_, path); }
 
+  bool use_local_ = false;
   MemoryFiles files_;
   base::SeededRandom random_;
   vault::SigningKey key_;
@@ -307,8 +314,134 @@ TEST_F(LogTest, ARemovedChunkIsFound) {
   WriteLog(4);
   ASSERT_OK(files_.Remove(ChunkPath(3, 3)));
   const Contents contents = Read();
-  EXPECT_EQ(contents.records.size(), 2u);
+  EXPECT_EQ(contents.records.size(), 4u) << "the later chunks still count";
   EXPECT_THAT(contents.findings, Contains(HasSubstr("record 3 is missing")));
+  use_local_ = true;
+  EXPECT_EQ(Read().records.size(), 5u);
+  EXPECT_EQ(Read().findings, contents.findings) << "the store still lacks it";
+}
+
+TEST_F(LogTest, OneFlippedBitCostsNoRecordAndInventsNone) {
+  WriteLog(3);
+  const auto lines = [&] {
+    std::string text;
+    for (const Record& record : Read().records) text += EncodeLine(record);
+    return text;
+  };
+  const std::string wanted = lines();
+  for (const std::string& name : Names()) {
+    const std::string whole = Bytes(PathOf(name));
+    for (size_t at = 0; at < whole.size(); at += 61) {
+      std::string flipped = whole;
+      flipped[at] = static_cast<char>(flipped[at] ^ (1 << at % 8));
+      if (whole[at] == '\n' || flipped[at] == '\n') continue;
+      files_.Put(PathOf(name), flipped);
+      EXPECT_EQ(lines(), wanted) << name << " at " << at;
+    }
+    files_.Put(PathOf(name), whole);
+  }
+}
+
+TEST_F(LogTest, AnEditedRecordIsNotSalvaged) {
+  WriteLog(3);
+  std::string bytes = Bytes(ChunkPath(1, 2));
+  bytes.replace(bytes.find("first seen"), 10, "first SEEN");
+  files_.Put(ChunkPath(1, 2), bytes);
+  const Contents contents = Read();
+  ASSERT_EQ(contents.records.size(), 3u);
+  EXPECT_EQ(contents.records[0].seq, 2u);
+}
+
+TEST_F(LogTest, RecordsOfADamagedLastChunkAreShippedAgain) {
+  WriteLog(2);
+  files_.Put(ChunkPath(3, 3), "garbage");
+  ASSERT_OK(Open()->Ship("disk", *store_, deadline()));
+  const Contents contents = Read();
+  EXPECT_EQ(contents.records.size(), 3u);
+  EXPECT_THAT(contents.findings, testing::ElementsAre(HasSubstr(ChunkName(kPlace, {3, 3}))));
+}
+
+TEST_F(LogTest, AStoreThatWasEmptiedGetsTheWholeLogAgain) {
+  WriteLog(2);
+  const auto log = Open();
+  ASSERT_OK(log->Ship("disk", *store_, deadline()));
+  ASSERT_OK(base::RemoveTree(files_, "/store/prod"));
+  ASSERT_OK(log->Append({Stored{Segment(30, 30)}}));
+  ASSERT_OK(log->SignHead("disk", *store_, {}, deadline()));
+  EXPECT_EQ(log->Losses("disk"), 1u);
+  EXPECT_EQ(Read().records.size(), 4u);
+  EXPECT_THAT(Read().findings, IsEmpty());
+}
+
+TEST_F(LogTest, AnOldStateDirectoryThatGrewPastTheStoreIsRefused) {
+  WriteLog(1);
+  const std::string path = LocalLogPath("/state", kPlace);
+  const std::string old = Bytes(path);
+  ASSERT_OK(Open()->Append({Stored{Segment(30, 30)}}));
+  ASSERT_OK(Open()->Ship("disk", *store_, deadline()));
+  files_.Put(path, old);
+  const std::vector<std::string> before = Names();
+  const auto log = Open();
+  ASSERT_OK(log->Append({Stored{Segment(40, 40)}, Stored{Segment(41, 41)}}));
+  EXPECT_TRUE(IsDiverged(log->CheckContinues(*store_, deadline())));
+  EXPECT_TRUE(IsDiverged(log->SignHead("disk", *store_, {}, deadline())));
+  EXPECT_EQ(Names(), before);
+}
+
+TEST_F(LogTest, ARecordThatNoReaderCouldReadIsNotWritten) {
+  WriteLog(1);
+  const auto log = Open();
+  EXPECT_THAT(log->Append({Annotated{.name = "x", .note = std::string(kRecordBytesMax, 'n')}}),
+              StatusIs(absl::StatusCode::kInvalidArgument, HasSubstr("the limit is")));
+  EXPECT_THAT(log->Append({Stored{Segment(5, 4)}}),
+              StatusIs(absl::StatusCode::kInvalidArgument, HasSubstr("in no order")));
+  ASSERT_OK(log->Append({Stored{Segment(5, 5)}}));
+  EXPECT_EQ(log->last_seq(), 3u);
+}
+
+TEST_F(LogTest, IsRepairedFromTheStateDirectory) {
+  WriteLog(5);
+  files_.Put(ChunkPath(1, 2), "garbage");
+  files_.Put(ChunkPath(4, 4), "");
+  ASSERT_OK(files_.Remove(ChunkPath(5, 5)));
+  ASSERT_OK(files_.Remove(PathOf(HeadName(kPlace))));
+  const std::vector<ReadableStore> stores = {{"disk", {std::shared_ptr<void>(), store_.get()}}};
+  ASSERT_OK_AND_ASSIGN(const Catalog known,
+                       LoadCatalog(base::SystemClock(), stores, "prod", {.trusted = trusted_}));
+  const auto log = Open();
+  EXPECT_THAT(
+      RepairLogs(base::SystemClock(), stores, known, [&](const Place&) { return log.get(); })
+          .failed,
+      IsEmpty());
+  EXPECT_THAT(Read().findings, IsEmpty());
+  EXPECT_EQ(Read().records.size(), 6u);
+}
+
+// Every request takes a minute.
+class SlowStore final : public stores::Decorator {
+ public:
+  SlowStore(std::unique_ptr<stores::Store> inner, stores::ManualClock& clock)
+      : Decorator(std::move(inner)), clock_(clock) {}
+  absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
+                   const stores::Deadline& deadline) override {
+    clock_.Advance(std::chrono::minutes(1));
+    return Decorator::Get(name, offset, length, sink, deadline);
+  }
+
+ private:
+  stores::ManualClock& clock_;
+};
+
+TEST_F(LogTest, MayTakeAnyTimeToReadWhileTheStoreAnswers) {
+  WriteLog(10);
+  stores::ManualClock clock;
+  ASSERT_OK_AND_ASSIGN(auto store,
+                       stores::FileStore::Open(files_, clock, random_, {.root = "/store"}));
+  ASSERT_OK_AND_ASSIGN(
+      const Catalog known,
+      LoadCatalog(clock, {{"disk", std::make_shared<SlowStore>(std::move(store), clock)}}, "prod",
+                  {.trusted = trusted_}));
+  EXPECT_EQ(known.inventory.objects.size(), 10u);
 }
 
 TEST_F(LogTest, ACutTailIsFound) {
@@ -474,15 +607,15 @@ TEST_F(LogTest, CopiesOfALogAreReadOnce) {
                                                                   random_, {.root = "/store2"}));
   ASSERT_OK(Open()->Append({Stored{Segment(500, 501)}}));
   ASSERT_OK(Open()->SignHead("offsite", *second, {}, deadline()));
-  ASSERT_OK(files_.Remove(ChunkPath(4, 4)));  // the first copy can be followed to record 3
+  ASSERT_OK(files_.Remove(ChunkPath(4, 4)));
 
   std::vector<uint64_t> seen;
-  LogReader reader(kPlace, [&](const Record& record) { seen.push_back(record.seq); });
-  ASSERT_OK_AND_ASSIGN(const LogCopy a, reader.Read(*store_, Names(), trusted_, deadline()));
-  EXPECT_EQ(a.records, 3u);
+  const std::vector<LogCopy> copies =
+      ReadLog(kPlace, {{store_.get(), Names()}, {second.get(), {ChunkName(kPlace, {1, 6})}}},
+              Options(), [&](const Record& record) { seen.push_back(record.seq); });
+  const LogCopy &a = copies[0], &b = copies[1];
+  EXPECT_EQ(a.records, 4u);
   EXPECT_THAT(a.findings, Contains(HasSubstr("record 4 is missing")));
-  const std::vector<std::string> names = {ChunkName(kPlace, {1, 6})};
-  ASSERT_OK_AND_ASSIGN(const LogCopy b, reader.Read(*second, names, trusted_, deadline()));
   EXPECT_EQ(b.records, 6u);
   EXPECT_THAT(b.findings, IsEmpty());
   EXPECT_THAT(seen, testing::ElementsAre(1, 2, 3, 4, 5, 6));
@@ -491,15 +624,17 @@ TEST_F(LogTest, CopiesOfALogAreReadOnce) {
 TEST_F(LogTest, CopiesOfALogThatDifferAreFound) {
   WriteLog(2);
   const std::vector<std::string> names = Names();
-  LogReader reader(kPlace, [](const Record&) {});
-  ASSERT_OK_AND_ASSIGN(const LogCopy a, reader.Read(*store_, names, trusted_, deadline()));
-  EXPECT_THAT(a.findings, IsEmpty());
+  ASSERT_OK(files_.Rename("/store", "/first"));
+  ASSERT_OK(files_.MakeDirectory("/store", 0700));
+  ASSERT_OK_AND_ASSIGN(const auto first, stores::FileStore::Open(files_, base::SystemClock(),
+                                                                 random_, {.root = "/first"}));
   // The same key signs another history: a state directory that was copied.
-  for (const std::string& name : names) ASSERT_OK(files_.Remove(PathOf(name)));
   ASSERT_OK(base::RemoveTree(files_, "/state"));
   WriteLog(2);
-  ASSERT_OK_AND_ASSIGN(const LogCopy b, reader.Read(*store_, names, trusted_, deadline()));
-  EXPECT_EQ(b.records, 0u);
+  const std::vector<LogCopy> copies = ReadLog(kPlace, {{first.get(), names}, {store_.get(), names}},
+                                              Options(), [](const Record&) {});
+  EXPECT_THAT(copies[0].findings, IsEmpty());
+  const LogCopy& b = copies[1];
   EXPECT_THAT(b.findings, Contains(HasSubstr("it differs from the chunks that hold the same "
                                              "records: in record 1")));
 }
@@ -598,7 +733,7 @@ TEST_F(LogTest, AChunkBesideAMergedOneMustBeEqual) {
   files_.Put(ChunkPath(5, 5),
              EncodeChunk(kPlace, 5, 5, line, base::DigestToHex(base::Sha256(line)), key_));
   EXPECT_THAT(Read().findings, testing::ElementsAre(HasSubstr("it differs from the chunks")));
-  EXPECT_EQ(Read().records.size(), 101u);
+  EXPECT_EQ(Read().records.size(), 102u) << "both are signed";
 }
 
 TEST_F(LogTest, TamperingWithMergedChunksIsFound) {

@@ -1,6 +1,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <deque>
 #include <map>
@@ -26,6 +27,7 @@ constexpr base::Duration kLockTimeout = std::chrono::seconds(30);
 constexpr base::Duration kLockRetry = std::chrono::milliseconds(2);
 // So much of a log is read at a time when it is opened.
 constexpr uint64_t kPieceBytes = uint64_t{1} << 20;
+constexpr std::string_view kDiverged = "the state directory is behind the store";
 
 // Whether a line says, as this program writes it, that it is record `seq` and follows the line with
 // this digest. Lines that others wrote may say so in other ways.
@@ -69,6 +71,8 @@ struct LogWriter::State {
   struct Shipping {
     std::mutex mutex;  // one shipment to a store at a time; taken before State::mutex
     std::optional<uint64_t> seq;
+    std::optional<SeqRange> top;  // the chunk that ends with it
+    std::atomic<uint64_t> losses = 0;
     std::deque<SeqRange> newest;  // chunks that the next head names
     bool head_read = false;       // and what the one in the store named is among them
   };
@@ -151,17 +155,36 @@ struct LogWriter::State {
     ends.push_back(size() + line.size());
   }
 
-  absl::Status Append(const std::vector<Fact>& facts) {
+  absl::Status CatchUp() {
+    const std::lock_guard lock(mutex);
+    ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, path + ".lock"));
+    return Refresh();
+  }
+
+  absl::Status Append(const std::vector<Fact>& facts, Time not_before) {
     const std::lock_guard lock(mutex);
     ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, path + ".lock"));
     RETURN_IF_ERROR(Refresh());
-    for (const Fact& fact : facts) RETURN_IF_ERROR(AppendOne(fact));
+    LineDecoder decoder(place.Folder());
+    for (const Fact& fact : facts) RETURN_IF_ERROR(AppendOne(fact, not_before, decoder));
     return absl::OkStatus();
   }
 
-  absl::Status AppendOne(const Fact& fact) {
-    const std::string line = EncodeLine(
-        {.seq = ends.size() + 1, .previous = last_sha256, .at = clock.Wall(), .fact = fact});
+  absl::Status AppendOne(const Fact& fact, Time not_before, LineDecoder& decoder) {
+    const std::string line = EncodeLine({.seq = ends.size() + 1,
+                                         .previous = last_sha256,
+                                         .at = std::max(clock.Wall(), not_before),
+                                         .fact = fact});
+    const absl::Status readable =
+        line.size() > kRecordBytesMax
+            ? base::MakeStatus(absl::StatusCode::kOutOfRange, "it has {} bytes, the limit is {}",
+                               line.size(), kRecordBytesMax)
+            : decoder.Decode(std::string_view(line).substr(0, line.size() - 1)).status();
+    if (!readable.ok()) {
+      return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                              "{}: refusing to write an unreadable record: {}", path,
+                              base::Message(readable));
+    }
     // Nobody knows what of it is on the disk after a failure: then this log takes nothing more
     // until it is opened anew.
     failure = file->WriteAt(size(), line);
@@ -177,11 +200,16 @@ struct LogWriter::State {
     std::string last_sha256;
   };
   absl::StatusOr<Lines> LinesFrom(uint64_t first) {
+    const uint64_t last = EndOfChunk(first);
+    const std::lock_guard lock(mutex);
+    return ReadLines(first, last);
+  }
+  uint64_t EndOfChunk(uint64_t first) {
     const std::lock_guard lock(mutex);
     const uint64_t begin = first == 1 ? 0 : ends[first - 2];
     uint64_t last = first;
     while (last < ends.size() && ends[last] - begin <= kChunkBytes) ++last;
-    return ReadLines(first, last);
+    return last;
   }
   // The lines of these records, which are there; with mutex held.
   absl::StatusOr<Lines> ReadLines(uint64_t first, uint64_t last) {
@@ -206,46 +234,123 @@ struct LogWriter::State {
     return *entry;
   }
 
-  absl::StatusOr<uint64_t> FindShipped(stores::Store& store,
-                                       const stores::Deadline& deadline) const {
-    uint64_t shipped = 0;
+  absl::Status Diverged(uint64_t seq) const {
+    return base::MakeStatus(absl::StatusCode::kDataLoss,
+                            "{}: the store has another record {} of {}, so the directory was put "
+                            "back from a copy or is used on two hosts; restart the keeper, and a "
+                            "new writer begins",
+                            kDiverged, seq, place.Folder());
+  }
+
+  // Whether a store's chunk holds these records of this log; false when it is damaged or gone.
+  absl::StatusOr<bool> HasChunk(stores::Store& store, const SeqRange& range,
+                                const stores::Deadline& deadline) {
+    const auto bytes = stores::GetBytes(store, ChunkName(place, range), kChunkBytesMax, deadline);
+    if (absl::IsNotFound(bytes.status()) || absl::IsResourceExhausted(bytes.status())) return false;
+    RETURN_IF_ERROR(bytes.status());
+    const absl::Status decoded =
+        DecodeChunk(place, *bytes, range, {}, {key.verifying_key()}).status();
+    if (absl::IsDataLoss(decoded)) return false;  // else intact, perhaps under an earlier key
+
+    RETURN_IF_ERROR(CatchUp());
+    const std::lock_guard lock(mutex);
+    if (range.last > ends.size()) return Diverged(range.last);
+    ASSIGN_OR_RETURN(const Lines lines, ReadLines(range.first, range.last));
+    if (bytes->starts_with(lines.bytes)) return true;
+    if (absl::IsUnimplemented(decoded)) return false;  // a kind that was garbled
+    return Diverged(range.last);
+  }
+
+  absl::Status CheckHead(stores::Store& store, const stores::Deadline& deadline) {
+    const auto bytes = stores::GetBytes(store, HeadName(place), kHeadBytesMax, deadline);
+    if (absl::IsNotFound(bytes.status()) || absl::IsResourceExhausted(bytes.status())) {
+      return absl::OkStatus();
+    }
+    RETURN_IF_ERROR(bytes.status());
+    const absl::StatusOr<Head> head = DecodeHead(place, *bytes, {key.verifying_key()});
+    if (!head.ok() || head->seq == 0) return absl::OkStatus();  // the chunks decide
+
+    RETURN_IF_ERROR(CatchUp());
+    const std::lock_guard lock(mutex);
+    if (head->seq > ends.size()) return Diverged(head->seq);
+    ASSIGN_OR_RETURN(const Lines lines, ReadLines(head->seq, head->seq));
+    return lines.last_sha256 == head->sha256 ? absl::OkStatus() : Diverged(head->seq);
+  }
+
+  // The store's newest intact chunk. By the chain it proves that all records before it are those
+  // of this log.
+  absl::StatusOr<std::optional<SeqRange>> FindTop(stores::Store& store,
+                                                  const stores::Deadline& deadline) {
+    std::vector<SeqRange> chunks;
     RETURN_IF_ERROR(stores::ForEachObject(store, LogFolder(place), deadline,
                                           [&](const stores::ObjectInfo& object) {
                                             const auto range = ChunkRange(object.name);
-                                            if (range.has_value()) {
-                                              shipped = std::max(shipped, range->last);
-                                            }
+                                            if (range.has_value()) chunks.push_back(*range);
                                             return absl::OkStatus();
                                           }));
-    return shipped;
+    RETURN_IF_ERROR(CheckHead(store, deadline));
+    std::sort(chunks.begin(), chunks.end(),
+              [](const SeqRange& a, const SeqRange& b) { return a.last > b.last; });
+    for (const SeqRange& range : chunks) {
+      ASSIGN_OR_RETURN(const bool intact, HasChunk(store, range, deadline));
+      if (intact) return std::optional(range);
+    }
+    return std::optional<SeqRange>();
+  }
+
+  // Finds out how far the store has the log: it may have been emptied or swapped at any time.
+  absl::Status Survey(Shipping& to, stores::Store& store, const stores::Deadline& deadline) {
+    if (to.top.has_value()) {
+      absl::Status there = store.Stat(ChunkName(place, *to.top), deadline).status();
+      if (!absl::IsNotFound(there)) return there;
+    }
+    ASSIGN_OR_RETURN(to.top, FindTop(store, deadline));
+    const uint64_t seq = to.top.has_value() ? to.top->last : 0;
+    if (seq < to.seq.value_or(0)) {
+      ++to.losses;
+      to.newest.clear();
+    }
+    to.seq = seq;
+    return absl::OkStatus();
+  }
+
+  absl::Status PutChunk(stores::Store& store, const SeqRange& range,
+                        const stores::Deadline& deadline) {
+    const std::string name = ChunkName(place, range);
+    ASSIGN_OR_RETURN(const std::string bytes, ChunkBytes(range));
+    RETURN_IF_ERROR(store.Put(name, stores::BytesContent(bytes), deadline));
+    const absl::StatusOr<uint64_t> size = store.Stat(name, deadline);
+    if (size.ok() ? *size == bytes.size() : !absl::IsNotFound(size.status())) return size.status();
+    return base::MakeStatus(absl::StatusCode::kUnavailable,
+                            "{}: the store accepted it but does not have it", name);
+  }
+
+  // Stores the records of `range`, or at least the first one; returns the chunk that it made.
+  absl::StatusOr<SeqRange> PutRecords(stores::Store& store, SeqRange range,
+                                      const stores::Deadline& deadline) {
+    const absl::Status put = PutChunk(store, range, deadline);
+    if (put.ok()) return range;
+    if (!absl::IsAlreadyExists(put)) return put;
+    ASSIGN_OR_RETURN(const bool intact, HasChunk(store, range, deadline));
+    if (intact) return range;
+    // A damaged chunk has the name. It stays as evidence, and the records get another name.
+    if (range.first < range.last) {
+      --range.last;
+    } else if (range.first > 1) {
+      --range.first;
+    }
+    RETURN_IF_ERROR(PutChunk(store, range, deadline));
+    return range;
   }
 
   absl::Status ShipLocked(Shipping& to, stores::Store& store, const stores::Deadline& deadline) {
-    {
-      const std::lock_guard lock(mutex);
-      ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, path + ".lock"));
-      RETURN_IF_ERROR(Refresh());
-    }
-    if (!to.seq.has_value()) {
-      ASSIGN_OR_RETURN(to.seq, FindShipped(store, deadline));
-      // A store that has more than we is another log under our name.
-      if (*to.seq > last_seq()) {
-        return base::MakeStatus(
-            absl::StatusCode::kDataLoss,
-            "the store has {} records of {} and the state directory {}: it was put back from a "
-            "copy; remove it, so that a new writer begins",
-            *to.seq, place.Folder(), last_seq());
-      }
-    }
+    RETURN_IF_ERROR(CatchUp());
+    RETURN_IF_ERROR(Survey(to, store, deadline));
     while (*to.seq < last_seq()) {
       const uint64_t first = *to.seq + 1;
-      ASSIGN_OR_RETURN(const Lines lines, LinesFrom(first));
-      const std::string bytes =
-          EncodeChunk(place, first, lines.last_seq, lines.bytes, lines.last_sha256, key);
-      RETURN_IF_ERROR(store.Put(ChunkName(place, {first, lines.last_seq}),
-                                stores::BytesContent(bytes), deadline));
-      to.seq = lines.last_seq;
-      to.newest.push_back({first, lines.last_seq});
+      ASSIGN_OR_RETURN(to.top, PutRecords(store, {first, EndOfChunk(first)}, deadline));
+      to.seq = to.top->last;
+      to.newest.push_back(*to.top);
       if (to.newest.size() > kHeadChunksMax) to.newest.pop_front();
     }
     return absl::OkStatus();
@@ -257,11 +362,7 @@ struct LogWriter::State {
   }
 
   absl::Status ForEachRecord(uint64_t first, absl::FunctionRef<absl::Status(const Record&)> visit) {
-    {
-      const std::lock_guard lock(mutex);
-      ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, path + ".lock"));
-      RETURN_IF_ERROR(Refresh());
-    }
+    RETURN_IF_ERROR(CatchUp());
     LineDecoder decoder(place.Folder());
     while (first <= last_seq()) {
       ASSIGN_OR_RETURN(const Lines lines, LinesFrom(first));
@@ -383,8 +484,7 @@ absl::StatusOr<std::unique_ptr<LogWriter>> LogWriter::Open(base::Files& files, b
                                                            const vault::SigningKey& key) {
   auto state = std::make_unique<State>(files, clock, place, key);
   RETURN_IF_ERROR(base::MakeDirectoriesDurably(files, dir, 0700));
-  state->path =
-      base::JoinPath(dir, FileBegin(place.cluster) + place.timeline.Name() + FileEnd(place.writer));
+  state->path = LocalLogPath(dir, place);
   ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, state->path + ".lock"));
   const bool is_new = !base::Exists(files, state->path);
   ASSIGN_OR_RETURN(state->file, files.Open(state->path, {.write = true, .create = true}));
@@ -411,7 +511,28 @@ absl::StatusOr<std::vector<catalog::Timeline>> LogWriter::TimelinesIn(base::File
   return timelines;
 }
 
-absl::Status LogWriter::Append(const std::vector<Fact>& facts) { return state_->Append(facts); }
+bool IsDiverged(const absl::Status& status) {
+  return absl::IsDataLoss(status) && base::Message(status).find(kDiverged) != std::string::npos;
+}
+
+absl::Status LogWriter::Append(const std::vector<Fact>& facts, Time not_before) {
+  return state_->Append(facts, not_before);
+}
+
+absl::Status LogWriter::CheckContinues(stores::Store& store, const stores::Deadline& deadline) {
+  return state_->FindTop(store, deadline).status();
+}
+
+uint64_t LogWriter::Losses(const std::string& name) { return state_->ShippingTo(name).losses; }
+
+absl::StatusOr<std::string> LogWriter::ChunkFrom(SeqRange* range) {
+  if (range->last > last_seq()) {
+    return base::MakeStatus(absl::StatusCode::kOutOfRange, "{} has no record {}", state_->path,
+                            range->last);
+  }
+  range->last = std::min(range->last, state_->EndOfChunk(range->first));
+  return state_->ChunkBytes(*range);
+}
 
 absl::Status LogWriter::Ship(const std::string& name, stores::Store& store,
                              const stores::Deadline& deadline) {

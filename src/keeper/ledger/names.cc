@@ -2,7 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "base/bytes.h"
+#include "base/files.h"
 
 namespace ledger {
 namespace {
@@ -12,6 +15,25 @@ constexpr std::string_view kChunkEnding = ".jsonl";
 constexpr size_t kSeqDigits = 16;
 
 }  // namespace
+
+std::string LocalLogPath(const std::string& dir, const Place& place) {
+  return base::JoinPath(
+      dir, fmt::format("{}.{}.{}.jsonl", place.cluster, place.timeline.Name(), place.writer));
+}
+
+std::vector<SeqRange> Uncovered(const SeqRange& within, std::vector<SeqRange> ranges) {
+  std::sort(ranges.begin(), ranges.end(),
+            [](const SeqRange& a, const SeqRange& b) { return a.first < b.first; });
+  std::vector<SeqRange> gaps;
+  uint64_t have = within.first - 1;
+  for (const SeqRange& range : ranges) {
+    if (range.first > within.last) break;
+    if (range.first - 1 > have) gaps.push_back({have + 1, range.first - 1});
+    have = std::max(have, range.last);
+  }
+  if (have < within.last) gaps.push_back({have + 1, within.last});
+  return gaps;
+}
 
 std::string LogFolder(const Place& place) { return fmt::format("{}{}", place.Folder(), kLogPart); }
 

@@ -1,0 +1,70 @@
+#include "ledger/locate.h"
+
+namespace ledger {
+namespace {
+
+// A listing may lag, so an object that it lacks is asked for. Once so many were really missing the
+// listing is trusted: an emptied store must not cost a request for each object.
+constexpr int kMissingConfirmedMax = 32;
+
+// Places the copy that the logs have in store `from` in store `to`.
+void AddCopyAs(const std::string& from, const std::string& to, catalog::Object* object) {
+  object->stores.insert(to);
+  if (object->held.contains(from)) object->held[to] = object->held[from];
+  if (object->rolls.contains(from)) object->rolls.insert(to);
+}
+
+}  // namespace
+
+void AdoptRenamedCopies(const std::set<std::string>& names,
+                        const std::map<std::string, const Listing*>& listings,
+                        catalog::Inventory* inventory) {
+  catalog::SharedPool<std::set<std::string>> pool;
+  for (catalog::Object& object : inventory->objects) {
+    const catalog::Shared<std::set<std::string>> stated = object.stores;
+    for (const std::string& old : stated) {
+      if (names.contains(old)) continue;
+      bool adopted = false;
+      for (const auto& [name, listing] : listings) {
+        // What was rolled up since the store got its new name is stated under that name.
+        const bool restated = object.held.contains(name) && !object.held.contains(old);
+        if (stated.contains(name) && !restated) continue;
+        if (object.stores.contains(name)) {
+          adopted = true;
+        } else if (!object.damaged.contains(name) && listing->Has(object.In(old).name)) {
+          AddCopyAs(old, name, &object);
+          adopted = true;
+        }
+      }
+      if (!adopted) continue;
+      object.stores.erase(old);
+      object.held.erase(old);
+      pool.Join(&object.stores);
+    }
+  }
+}
+
+absl::Status MarkMissingCopies(const std::string& name, stores::Store& store,
+                               const Listing& listing, const NextDeadline& deadline,
+                               catalog::Inventory* inventory) {
+  std::map<std::string, bool> asked;  // whether it is there, by the name in the store
+  int missing = 0;
+  for (catalog::Object& object : inventory->objects) {
+    if (object.pruned || !object.stores.contains(name)) continue;
+    const catalog::Extent extent = object.In(name);
+    if (listing.Has(extent.name)) continue;
+    const auto [there, fresh] = asked.try_emplace(*extent.name, false);
+    if (fresh && (missing < kMissingConfirmedMax || object.kind == catalog::Kind::kFull)) {
+      absl::Status found = store.Stat(extent.name, deadline()).status();
+      if (!found.ok() && !absl::IsNotFound(found)) return found;
+      there->second = found.ok();
+      missing += found.ok() ? 0 : 1;
+    }
+    if (there->second) continue;
+    object.stores.erase(name);
+    object.damaged.insert(name);
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace ledger

@@ -1,0 +1,43 @@
+// Corrects what the logs say of where objects are by what the stores list. For this layer's own
+// use; blocking, one thread.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "absl/container/flat_hash_set.h"
+#include "absl/status/status.h"
+#include "catalog/inventory.h"
+#include "ledger/log_reader.h"
+#include "stores/store.h"
+
+namespace ledger {
+
+// The objects that a store lists, in a few bytes each: there may be a million.
+class Listing {
+ public:
+  void Add(const stores::ObjectInfo& object) { hashes_.insert(Hash(object.name)); }
+  bool Has(std::string_view name) const { return hashes_.contains(Hash(name)); }
+
+ private:
+  static size_t Hash(std::string_view name) { return std::hash<std::string_view>()(name); }
+  absl::flat_hash_set<size_t> hashes_;
+};
+
+// Logs call a store what the configuration of their writer called it. A copy that they place in a
+// store whose name is not among `names` is placed in each store that lists it instead.
+void AdoptRenamedCopies(const std::set<std::string>& names,
+                        const std::map<std::string, const Listing*>& listings,
+                        catalog::Inventory* inventory);
+
+// Marks the copies as damaged that store `name` should have and has not. An error is of the store.
+absl::Status MarkMissingCopies(const std::string& name, stores::Store& store,
+                               const Listing& listing, const NextDeadline& deadline,
+                               catalog::Inventory* inventory);
+
+}  // namespace ledger

@@ -1,0 +1,53 @@
+// Reads one log out of all the stores that have it. Every record that is signed counts, whatever is
+// damaged or missing before it; the damage is a finding. Blocking; any thread.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
+#include "base/files.h"
+#include "ledger/log.h"
+#include "stores/store.h"
+
+namespace ledger {
+
+// The deadline of the next request to a store: a log may take any time while the store answers.
+using NextDeadline = std::function<stores::Deadline()>;
+
+// As stores::ForEachObject, with a deadline for each page.
+absl::Status ListAll(stores::Store& store, const std::string& prefix, const NextDeadline& deadline,
+                     absl::FunctionRef<void(const stores::ObjectInfo&)> visit);
+
+struct LogSource {
+  stores::Store* store = nullptr;
+  std::vector<std::string> listed;  // the log's folder; names that are no chunks are passed over
+};
+
+// A log as one store has it.
+struct LogCopy {
+  absl::Status failure;           // the store cannot be read; the rest is incomplete then
+  uint64_t records = 0;           // in its intact chunks
+  std::vector<SeqRange> intact;   // chunks
+  std::vector<SeqRange> damaged;  // chunks that are there, and not as they were signed
+  std::optional<Head> head;
+  std::vector<std::string> findings;  // what is wrong, a line each, naming object and record
+};
+
+struct ReadOptions {
+  std::vector<vault::VerifyingKey> trusted;
+  NextDeadline deadline;
+  std::unique_ptr<base::File> local;  // the log in a state directory, to fill gaps; may be null
+};
+
+// Calls `visit` once for each record, in order, and keeps no more of it than a digest. Returns an
+// entry for each source.
+std::vector<LogCopy> ReadLog(const Place& place, const std::vector<LogSource>& sources,
+                             ReadOptions options, absl::FunctionRef<void(Record)> visit);
+
+}  // namespace ledger
