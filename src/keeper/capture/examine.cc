@@ -16,12 +16,16 @@ namespace {
 // Prefixes that are counted apart; a cluster whose keys have no order to them is not described by
 // ten thousand lines.
 constexpr size_t kPrefixesMax = 1000;
+// What is counted goes into the snapshot's record, whose size clients must not decide.
+constexpr size_t kPrefixBytesMax = 128;
+constexpr size_t kEncryptionsMax = 256;
 constexpr std::string_view kOtherPrefixes = "(other)";
 constexpr std::string_view kEncryptionMark = "k8s:enc:";
 constexpr size_t kEncryptionBytesMax = 256;
 
 void CountPrefix(std::string_view key, Examination* out) {
-  const std::string prefix(TopPrefix(key));
+  const std::string_view top = TopPrefix(key);
+  const std::string prefix(top.size() <= kPrefixBytesMax ? top : kOtherPrefixes);
   const auto at = out->prefix_counts.find(prefix);
   if (at != out->prefix_counts.end()) {
     ++at->second;
@@ -86,7 +90,9 @@ absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
     CountPrefix(key, out);
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
     const std::string_view encryption = EncryptionOf(kv.value);
-    if (!encryption.empty()) out->encryptions.emplace(encryption);
+    if (!encryption.empty() && out->encryptions.size() < kEncryptionsMax) {
+      out->encryptions.emplace(encryption);
+    }
   }
   return absl::OkStatus();
 }

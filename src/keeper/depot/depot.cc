@@ -8,6 +8,7 @@
 #include <deque>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <thread>
 #include <utility>
@@ -20,6 +21,38 @@ namespace depot {
 namespace {
 
 constexpr std::string_view kFactsEnding = ".facts";
+// The first release put client keys of any length into an object's facts.
+constexpr size_t kFactsBytesMax = size_t{1} << 20;
+
+// Makes facts that an earlier writer of this state directory spooled those of `place`.
+void AdoptFacts(const ledger::Place& place, std::string* line) {
+  const std::string begin = fmt::format(R"("name":"{}/{}/)", place.cluster, place.timeline.Name());
+  const size_t at = line->find(begin);
+  if (at != std::string::npos) line->replace(at + begin.size(), place.writer.size(), place.writer);
+}
+
+absl::Status ConfirmSize(stores::Store& store, const catalog::Object& object,
+                         const stores::Deadline& deadline) {
+  const absl::StatusOr<uint64_t> size = store.Stat(object.name, deadline);
+  if (size.ok() ? *size == object.stored_bytes : !absl::IsNotFound(size.status())) {
+    return size.status();
+  }
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: the store accepted it but has {}",
+                          object.name,
+                          size.ok() ? fmt::format("{} of {} bytes", *size, object.stored_bytes)
+                                    : std::string("no such object"));
+}
+
+// Under this name, or re-wrapped under one that begins alike.
+absl::StatusOr<bool> HasSnapshot(stores::Store& store, const std::string& name,
+                                 const stores::Deadline& deadline) {
+  const absl::Status found = store.Stat(name, deadline).status();
+  if (found.ok()) return true;
+  if (!absl::IsNotFound(found)) return found;
+  const std::string stem = name.substr(0, name.find('.', name.rfind('/')));
+  ASSIGN_OR_RETURN(const auto listed, store.List({.prefix = stem + "-", .limit = 1}, deadline));
+  return !listed.empty();
+}
 
 }  // namespace
 
@@ -55,6 +88,7 @@ class Depot::Impl {
   }
 
   absl::Status Submit(catalog::Object object, const std::string& path) {
+    while (const std::shared_ptr<Item> dropped = DropOldest(object.stored_bytes)) Release(*dropped);
     {
       const std::lock_guard lock(mutex_);
       if (spool_bytes_ + object.stored_bytes > options_.spool_bytes_max) {
@@ -92,19 +126,23 @@ class Depot::Impl {
   absl::Status WaitStored(const std::string& name, size_t copies, base::Duration timeout) {
     std::unique_lock lock(mutex_);
     const size_t wanted = copies == 0 ? workers_.size() : std::min(copies, workers_.size());
-    const auto there = [&] {
-      const auto at = items_.find(name);
-      return at == items_.end() || at->second->stores.size() >= wanted;
-    };
-    if (changed_.wait_for(lock, timeout, there)) return absl::OkStatus();
+    const auto found = items_.find(name);
+    const auto dropped = dropped_.find(name);
+    if (found == items_.end() && dropped == dropped_.end()) return absl::OkStatus();
+    const std::shared_ptr<Item> item = found != items_.end() ? found->second : dropped->second;
+    changed_.wait_for(lock, timeout,
+                      [&] { return item->leaving || item->confirmed.size() >= wanted; });
+    if (item->confirmed.size() >= wanted) return absl::OkStatus();
+
     std::string missing;
     for (const auto& worker : workers_) {
-      if (items_.at(name)->stores.contains(worker->store.name)) continue;
+      if (item->confirmed.contains(worker->store.name)) continue;
+      const char* const otherwise = item->leaving ? "the spool was full" : "not done yet";
       missing += fmt::format("{}{}: {}", missing.empty() ? "" : "; ", worker->store.name,
-                             worker->error.empty() ? "not done yet" : worker->error);
+                             worker->error.empty() ? otherwise : worker->error.c_str());
     }
     return base::MakeStatus(absl::StatusCode::kDeadlineExceeded, "stored in {} of {}: {}",
-                            items_.at(name)->stores.size(), workers_.size(), missing);
+                            item->confirmed.size(), workers_.size(), missing);
   }
 
   void WaitIdle(base::Duration timeout) {
@@ -123,10 +161,31 @@ class Depot::Impl {
 
   void SignHeads() {
     for (const auto& worker : workers_) {
-      const absl::Status status =
+      absl::Status status =
           log_.SignHead(worker->store.name, *worker->store.store, watched(), Soon());
+      NoticeLoss(*worker);
+      if (status.ok()) status = CheckNewestSnapshot(*worker);
       Report(*worker, status);
     }
+  }
+
+  void SetNewestSnapshot(const std::string& name) {
+    const std::lock_guard lock(mutex_);
+    if (newest_snapshot_.empty()) newest_snapshot_ = name;
+  }
+
+  bool SnapshotWanted() const {
+    const std::lock_guard lock(mutex_);
+    return std::any_of(workers_.begin(), workers_.end(), [](const auto& worker) {
+      return worker->lost_up_to.has_value() && worker->error.empty() &&
+             std::none_of(worker->queue.begin(), worker->queue.end(),
+                          [&](const auto& item) { return Restarts(*item, *worker); });
+    });
+  }
+
+  absl::Status Diverged() const {
+    const std::lock_guard lock(mutex_);
+    return diverged_;
   }
 
   std::vector<StoreState> states() const {
@@ -136,7 +195,12 @@ class Depot::Impl {
       StoreState state{.name = worker->store.name,
                        .up = worker->error.empty(),
                        .error = worker->error,
-                       .objects_waiting = worker->queue.size()};
+                       .objects_waiting = worker->queue.size(),
+                       .lacks_snapshot = worker->lost_up_to.has_value()};
+      if (state.up && state.lacks_snapshot) {
+        state.up = false;
+        state.error = "it lacks backups and has no new snapshot yet";
+      }
       for (const auto& item : worker->queue) {
         state.behind = std::max(state.behind, clock_.Monotonic() - item->submitted);
       }
@@ -155,7 +219,10 @@ class Depot::Impl {
     catalog::Object object;
     std::string path;
     base::Duration submitted{0};
-    std::set<std::string> stores;  // that have it; guarded by mutex_
+    uint64_t number = 0;              // from 1, in the order of submission
+    std::set<std::string> stores;     // that the log states; guarded by mutex_, as is what follows
+    std::set<std::string> confirmed;  // of them: that have its record too
+    bool leaving = false;             // it is in no queue any more
   };
   struct Worker {
     explicit Worker(NamedStore s) : store(std::move(s)) {}
@@ -163,8 +230,76 @@ class Depot::Impl {
     std::deque<std::shared_ptr<Item>> queue;  // guarded by mutex_, as is error
     std::string error;                        // of the last attempt
     bool head_signed = false;                 // by the worker's own thread, which alone uses this
+    // Guarded by mutex_:
+    uint64_t newest_confirmed = 0;       // an item's number
+    uint64_t log_losses = 0;             // that were noticed
+    std::optional<uint64_t> lost_up_to;  // it may lack any item up to this number
     std::thread thread;
   };
+
+  // Whether an item is a snapshot from which the store can restore what follows.
+  static bool Restarts(const Item& item, const Worker& worker) {
+    return item.object.kind == catalog::Kind::kFull && item.number > worker.lost_up_to.value_or(0);
+  }
+
+  // With mutex_ held.
+  static void MarkLost(Worker& worker, uint64_t up_to, const char* why) {
+    if (!worker.lost_up_to.has_value()) {
+      LOG_ERROR("a store lacks backups: it gets a new snapshot, and `copy` brings back the rest",
+                {"store", worker.store.name}, {"why", why});
+    }
+    worker.lost_up_to = std::max(worker.lost_up_to.value_or(0), up_to);
+  }
+
+  // Whether the store lost part of the log since the last call.
+  bool NoticeLoss(Worker& worker) {
+    const uint64_t losses = log_.Losses(worker.store.name);
+    const std::lock_guard lock(mutex_);
+    if (losses <= worker.log_losses) return false;
+    worker.log_losses = losses;
+    MarkLost(worker, worker.newest_confirmed, "it was emptied or swapped");
+    return true;
+  }
+
+  absl::Status CheckNewestSnapshot(Worker& worker) {
+    std::string name;
+    {
+      const std::lock_guard lock(mutex_);
+      const auto item = items_.find(newest_snapshot_);
+      if (item == items_.end() || item->second->confirmed.contains(worker.store.name)) {
+        name = newest_snapshot_;
+      }
+    }
+    if (name.empty()) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const bool there, HasSnapshot(*worker.store.store, name, Soon()));
+    const std::lock_guard lock(mutex_);
+    if (!there && name == newest_snapshot_) {
+      MarkLost(worker, worker.newest_confirmed, "the newest snapshot is not there");
+    }
+    return absl::OkStatus();
+  }
+
+  // Takes the oldest item that some store has out of the queues, if `bytes` more do not fit. So a
+  // store that stays down does not stop the others.
+  std::shared_ptr<Item> DropOldest(uint64_t bytes) {
+    const std::lock_guard lock(mutex_);
+    if (spool_bytes_ + bytes <= options_.spool_bytes_max || bytes > options_.spool_bytes_max) {
+      return nullptr;
+    }
+    std::shared_ptr<Item> oldest;
+    for (const auto& [name, item] : items_) {
+      if (item->leaving || item->confirmed.empty()) continue;
+      if (oldest == nullptr || item->number < oldest->number) oldest = item;
+    }
+    if (oldest == nullptr) return nullptr;
+    oldest->leaving = true;
+    for (const auto& worker : workers_) {
+      if (std::erase(worker->queue, oldest) == 0) continue;
+      MarkLost(*worker, oldest->number, "it was down or slow until the spool was full");
+    }
+    if (oldest->object.kind != catalog::Kind::kSegment) dropped_[oldest->object.name] = oldest;
+    return oldest;
+  }
 
   ledger::Watched watched() const {
     const std::lock_guard lock(mutex_);
@@ -188,8 +323,10 @@ class Depot::Impl {
       const std::string bytes_path = path.substr(0, path.size() - kFactsEnding.size());
       ASSIGN_OR_RETURN(std::string line, base::ReadFile(files_, path));
       if (!line.empty() && line.back() == '\n') line.pop_back();
+      AdoptFacts(log_.place(), &line);
       auto object = ledger::DecodeObject(line, log_.place().Folder());
       if (!object.ok()) continue;  // of another timeline, whose depot takes it up
+      if (line.size() > kFactsBytesMax) object->prefix_counts.clear();
       if (!base::Exists(files_, bytes_path)) {
         // Everybody has it, and only the facts were not removed yet.
         RETURN_IF_ERROR(files_.Remove(path));
@@ -208,6 +345,8 @@ class Depot::Impl {
     item->object = std::move(object);
     item->path = path;
     item->submitted = clock_.Monotonic();
+    item->number = ++submitted_;
+    if (item->object.kind == catalog::Kind::kFull) newest_snapshot_ = item->object.name;
     items_[item->object.name] = item;
     for (const auto& worker : workers_) worker->queue.push_back(item);
     changed_.notify_all();
@@ -233,7 +372,8 @@ class Depot::Impl {
       if (changed_.wait_for(lock, pause, [&] { return stopping_; })) return;
       pause = std::min(pause * 2, options_.retry_max);
       // What fails for a reason of its own must not hold up what stands behind it.
-      worker.queue.push_back(worker.queue.front());
+      if (worker.queue.empty() || worker.queue.front() != item) continue;  // it was dropped
+      worker.queue.push_back(item);
       worker.queue.pop_front();
     }
   }
@@ -250,12 +390,18 @@ class Depot::Impl {
     RETURN_IF_ERROR(
         store.Put(item.object.name, content,
                   stores::Deadline::ForBytes(clock_, item.object.stored_bytes, &cancelled_)));
+    RETURN_IF_ERROR(ConfirmSize(store, item.object, Soon()));
     RETURN_IF_ERROR(NoteStored(worker.store.name, item));
-    if (worker.head_signed) return log_.Ship(worker.store.name, store, Soon());
+    const bool had_head = worker.head_signed;
+    if (had_head) RETURN_IF_ERROR(log_.Ship(worker.store.name, store, Soon()));
+    const bool lost = NoticeLoss(worker);
+    if (had_head && !lost) return absl::OkStatus();
+
     // A log without a head looks like one whose tail was cut.
+    worker.head_signed = false;
     RETURN_IF_ERROR(log_.SignHead(worker.store.name, store, watched(), Soon()));
     worker.head_signed = true;
-    return absl::OkStatus();
+    return lost ? ConfirmSize(store, item.object, Soon()) : absl::OkStatus();
   }
 
   // The object's own record comes before that of any copy.
@@ -283,22 +429,25 @@ class Depot::Impl {
     {
       const std::lock_guard lock(mutex_);
       std::erase(worker.queue, item);
+      item->confirmed.insert(worker.store.name);
+      worker.newest_confirmed = std::max(worker.newest_confirmed, item->number);
+      if (Restarts(*item, worker)) worker.lost_up_to.reset();
       changed_.notify_all();
-      const bool everywhere =
-          std::none_of(workers_.begin(), workers_.end(), [&](const auto& other) {
-            return std::find(other->queue.begin(), other->queue.end(), item) != other->queue.end();
-          });
-      if (!everywhere) return;
+      if (item->leaving || item->confirmed.size() < workers_.size()) return;
+      item->leaving = true;
     }
-    // The bytes go first: facts without bytes say that everybody has the object, and are cleared
-    // away by the next start.
-    for (const std::string& path : {item->path, item->path + std::string(kFactsEnding)}) {
+    Release(*item);
+  }
+
+  void Release(const Item& item) {
+    // The bytes go first: facts without bytes are cleared away by the next start.
+    for (const std::string& path : {item.path, item.path + std::string(kFactsEnding)}) {
       const absl::Status removed = files_.Remove(path);
       if (!removed.ok()) LOG_WARN("the spool cannot be cleared", {"error", removed});
     }
     const std::lock_guard lock(mutex_);
-    items_.erase(item->object.name);
-    spool_bytes_ -= item->object.stored_bytes;
+    items_.erase(item.object.name);
+    spool_bytes_ -= item.object.stored_bytes;
     changed_.notify_all();
   }
 
@@ -311,6 +460,7 @@ class Depot::Impl {
       return true;
     }
     if (absl::IsCancelled(status) && stopping_) return false;
+    if (ledger::IsDiverged(status)) diverged_ = status;
     if (worker.error.empty()) {
       LOG_WARN("a store failed; its copies wait in the spool", {"store", worker.store.name},
                {"error", status});
@@ -329,7 +479,11 @@ class Depot::Impl {
   std::mutex note_mutex_;  // taken before mutex_
   mutable std::mutex mutex_;
   std::condition_variable changed_;
-  std::map<std::string, std::shared_ptr<Item>> items_;  // that are not everywhere yet
+  std::map<std::string, std::shared_ptr<Item>> items_;    // that are not everywhere yet
+  std::map<std::string, std::shared_ptr<Item>> dropped_;  // that somebody may wait for
+  uint64_t submitted_ = 0;
+  std::string newest_snapshot_;
+  absl::Status diverged_;
   uint64_t spool_bytes_ = 0;
   ledger::Watched watched_;
   bool stopping_ = false;
@@ -361,6 +515,9 @@ absl::Status Depot::WaitStored(const std::string& name, size_t copies, base::Dur
 void Depot::WaitIdle(base::Duration timeout) { impl_->WaitIdle(timeout); }
 void Depot::SetWatched(const ledger::Watched& watched) { impl_->SetWatched(watched); }
 void Depot::SignHeads() { impl_->SignHeads(); }
+void Depot::SetNewestSnapshot(const std::string& name) { impl_->SetNewestSnapshot(name); }
+bool Depot::SnapshotWanted() const { return impl_->SnapshotWanted(); }
+absl::Status Depot::Diverged() const { return impl_->Diverged(); }
 std::vector<StoreState> Depot::states() const { return impl_->states(); }
 uint64_t Depot::spool_bytes() const { return impl_->spool_bytes(); }
 

@@ -4,7 +4,7 @@
 //
 // An object in the spool is two files: the sealed bytes, and its facts as a line of JSON, which is
 // written last and makes it count. Both go once every store has it. Killed anywhere, the next start
-// goes on with what is there.
+// goes on with what is there. A store has an object once it confirmed its size and has its record.
 //
 // Thread-safe. One thread for each store moves the objects.
 #pragma once
@@ -43,6 +43,9 @@ struct StoreState {
   std::string error;  // of the last attempt, when it failed
   uint64_t objects_waiting = 0;
   base::Duration behind{0};  // how long the oldest of them waits
+  // It was emptied or swapped, or missed objects while the spool was full, and has got no snapshot
+  // since: the newest state cannot be restored from it. It is not `up` then.
+  bool lacks_snapshot = false;
 };
 
 class Depot {
@@ -59,8 +62,9 @@ class Depot {
   std::string NewPath(const std::string& object_name) const;
 
   // Takes over the file at `path`, which NewPath gave and which is durable, as `object` (whose
-  // stores are empty). Returns once it is durable in the spool. ResourceExhausted when the spool is
-  // full: the file stays the caller's.
+  // stores are empty). Returns once it is durable in the spool. A full spool first drops the oldest
+  // objects that at least one store has. ResourceExhausted when that makes no room: the file stays
+  // the caller's.
   absl::Status Submit(catalog::Object object, const std::string& path);
 
   // Notes facts of objects in the log and ships it to the stores that are up.
@@ -77,6 +81,14 @@ class Depot {
   void SetWatched(const ledger::Watched& watched);
   // Signs the heads of the log in all stores that are up.
   void SignHeads();
+
+  // The newest snapshot of an earlier process. SignHeads looks whether the stores still have it.
+  void SetNewestSnapshot(const std::string& name);
+  // Whether a store that answers lacks a snapshot (StoreState), and none is on its way there.
+  bool SnapshotWanted() const;
+  // Not OK once a store was found to have another log under this writer's id. Nothing more reaches
+  // that store until the process starts again, as a new writer.
+  absl::Status Diverged() const;
 
   std::vector<StoreState> states() const;
   uint64_t spool_bytes() const;

@@ -55,10 +55,10 @@ class DepotTest : public testing::Test {
     return absl::OkStatus();
   }
 
-  absl::Status Submit(int n) {
+  absl::Status Submit(int n, catalog::Kind kind = catalog::Kind::kSegment) {
     const std::string bytes = fmt::format("the bytes of object {}", n);
     catalog::Object object;
-    object.kind = catalog::Kind::kSegment;
+    object.kind = kind;
     object.name = fmt::format("{}/archive/live/{}.seg", kPlace.Folder(), n);
     object.timeline = kPlace.timeline;
     object.writer = kPlace.writer;
@@ -90,8 +90,8 @@ class DepotTest : public testing::Test {
   }
 
   catalog::Inventory Load(const std::shared_ptr<stores::FaultyStore>& store) {
-    auto catalog = ledger::LoadCatalog(base::SystemClock(), {{"x", store}}, "prod",
-                                       {.trusted = {key_.verifying_key()}});
+    auto catalog = ledger::LoadCatalog(base::SystemClock(), {{store == a_ ? "a" : "b", store}},
+                                       "prod", {.trusted = {key_.verifying_key()}});
     EXPECT_OK(catalog.status());
     if (!catalog.ok()) return {};
     EXPECT_THAT(catalog->findings, IsEmpty());
@@ -162,6 +162,72 @@ TEST_F(DepotTest, AFullSpoolRefusesAndTakesAgainOnceThereIsRoom) {
   b_->SetDown(false);
   WaitEmpty();
   EXPECT_OK(Submit(n));
+}
+
+TEST_F(DepotTest, AFullSpoolDoesNotStopTheStoreThatAnswers) {
+  b_->SetDown(true);
+  ASSERT_OK(Open());
+  for (int n = 1; n <= 100; ++n) {
+    ASSERT_OK(Submit(n, n == 1 ? catalog::Kind::kFull : catalog::Kind::kSegment));
+    ASSERT_OK(depot_->WaitStored(Name(n), 1, kLong));
+  }
+  EXPECT_EQ(Load(a_).objects.size(), 100u);
+  EXPECT_THAT(depot_->WaitStored(Name(1), 0, kLong),
+              StatusIs(absl::StatusCode::kDeadlineExceeded, HasSubstr("stored in 1 of 2: b:")));
+
+  // The store that comes back lacks the snapshot that its segments build on.
+  b_->SetDown(false);
+  WaitEmpty();
+  EXPECT_TRUE(depot_->SnapshotWanted());
+  EXPECT_FALSE(depot_->states()[1].up);
+  ASSERT_OK(Submit(101, catalog::Kind::kFull));
+  EXPECT_FALSE(depot_->SnapshotWanted());
+  ASSERT_OK(depot_->WaitStored(Name(101), 0, kLong));
+  EXPECT_TRUE(depot_->states()[1].up);
+}
+
+TEST_F(DepotTest, AStoreThatWasEmptiedWantsASnapshot) {
+  const auto empty = [&] {
+    const stores::Deadline deadline = stores::Deadline::In(base::SystemClock(), kLong);
+    ASSERT_OK_AND_ASSIGN(const auto objects, a_->List({.prefix = "prod/"}, deadline));
+    for (const stores::ObjectInfo& object : objects) ASSERT_OK(a_->Delete(object.name, deadline));
+  };
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(1, catalog::Kind::kFull));
+  WaitEmpty();
+  empty();
+  ASSERT_OK(Submit(2));
+  WaitEmpty();
+  EXPECT_TRUE(depot_->SnapshotWanted());
+  EXPECT_TRUE(depot_->states()[0].lacks_snapshot);
+  EXPECT_FALSE(depot_->states()[1].lacks_snapshot);
+  EXPECT_EQ(Load(a_).objects.size(), 2u) << "the log is whole again";
+  ASSERT_OK(Submit(3, catalog::Kind::kFull));
+  WaitEmpty();
+  depot_->SignHeads();
+  EXPECT_FALSE(depot_->SnapshotWanted());
+
+  // And while no keeper ran.
+  empty();
+  ASSERT_OK(Open());
+  depot_->SetNewestSnapshot(Name(3));
+  depot_->SignHeads();
+  EXPECT_TRUE(depot_->SnapshotWanted());
+}
+
+TEST_F(DepotTest, AnObjectWhoseRecordAStoreRefusesIsNotStored) {
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(1));
+  WaitEmpty();
+  // The state directory is lost but for the writer's id.
+  depot_.reset();
+  log_.reset();
+  ASSERT_OK(base::RemoveTree(files_, "/state"));
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(2));
+  WaitUntil([this] { return !depot_->Diverged().ok(); });
+  EXPECT_THAT(depot_->WaitStored(Name(2), 1, base::Duration(0)),
+              StatusIs(absl::StatusCode::kDeadlineExceeded, HasSubstr("stored in 0 of 2")));
 }
 
 TEST_F(DepotTest, WhatOneStoreRefusesForGoodDoesNotHoldUpTheRest) {

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <sstream>
 #include <string_view>
 #include <unordered_map>
 #include <utility>
@@ -34,6 +35,7 @@ struct Assembled {
   base::Digest sha256{};
 };
 
+constexpr int kNamesMax = 100;  // that are tried for one container
 // So many records are read before what is done is forgotten.
 constexpr uint64_t kForgetEvery = 20'000;
 
@@ -48,7 +50,7 @@ class Worker {
  public:
   // The objects of `of` into containers of the writer `by`.
   Worker(base::Files& files, base::Clock& clock, const catalog::Inventory& inventory,
-         const std::unordered_set<uint64_t>& done, const std::vector<RollUpStore>& stores,
+         const std::unordered_map<uint64_t, uint64_t>& done, const std::vector<RollUpStore>& stores,
          const ledger::Place& of, const std::string& by, const Noting& note,
          const RollUpOptions& options)
       : files_(files),
@@ -63,6 +65,7 @@ class Worker {
         folder_(of.Folder() + "/archive/") {
     for (const catalog::Object& object : inventory.objects) {
       if (object.kind == catalog::Kind::kRollUp || IsOf(object)) by_name_[object.name] = &object;
+      if (object.kind == catalog::Kind::kRollUp) containers_[ShortDigest(object.name)] = &object;
     }
   }
 
@@ -71,6 +74,8 @@ class Worker {
     for (const RollUpStore& store : stores_) {
       RETURN_IF_ERROR(In(store, stores::ProbeDelete(*store.pruning, folder_, Soon())));
     }
+    RETURN_IF_ERROR(LoadPending());
+    RETURN_IF_ERROR(RemovePending());
     bool whole_everywhere = true;
     for (const RollUpStore& store : stores_) {
       const auto at = behind.find(store.name);
@@ -122,42 +127,85 @@ class Worker {
     return done && options_.pause && options_.pause(clock_.Monotonic() - began);
   }
 
-  // Removes what a store has beside the container that holds it, and containers of which no log
-  // speaks: those were put when a keeper was killed.
+  // Containers are named in a file before they are put, until a record states them.
+  std::string PendingPath() const { return options_.scratch_path + ".pending"; }
+  absl::Status LoadPending() {
+    if (!base::Exists(files_, PendingPath())) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files_, PendingPath()));
+    std::istringstream lines(text);
+    for (std::string name; std::getline(lines, name);) pending_.insert(name);
+    return absl::OkStatus();
+  }
+  absl::Status SavePending() {
+    if (pending_.empty()) return files_.Remove(PendingPath());
+    std::string text;
+    for (const std::string& name : pending_) text += name + "\n";
+    return base::WriteFileAtomically(files_, PendingPath(), text, 0600);
+  }
+  // Removes the containers that this writer put and was killed before it stated them.
+  absl::Status RemovePending() {
+    if (of_.writer != by_) return absl::OkStatus();
+    const size_t before = pending_.size();
+    for (const std::string& name : std::set(pending_)) {
+      if (!name.starts_with(folder_)) continue;
+      if (!by_name_.contains(name) && !options_.policy.taken.contains(name)) {
+        for (const RollUpStore& store : stores_) {
+          RETURN_IF_ERROR(In(store, store.pruning->Delete(name, Soon())));
+        }
+      }
+      pending_.erase(name);
+    }
+    return pending_.size() == before ? absl::OkStatus() : SavePending();
+  }
+
+  // Removes what a store has beside the container that holds it, once that was read back there.
   absl::Status CleanUp(const RollUpStore& store) {
-    std::vector<std::string> gone;
+    std::map<std::string, std::vector<std::string>> held_by;
     RETURN_IF_ERROR(
         stores::ForEachObject(*store.store, folder_, Soon(), [&](const stores::ObjectInfo& info) {
-          const auto at = by_name_.find(info.name);
-          const bool may_go = at == by_name_.end()
-                                  ? IsLeftover(info.name) || done_.contains(ShortDigest(info.name))
-                                  : MayGo(*at->second, store.name);
-          if (may_go) gone.push_back(info.name);
+          const catalog::Object* const container = Replacing(info.name, store.name);
+          if (container != nullptr) held_by[container->name].push_back(info.name);
           return absl::OkStatus();
         }));
-    for (const std::string& name : gone) {
-      RETURN_IF_ERROR(store.pruning->Delete(name, Soon()));
+    for (const auto& [container, names] : held_by) {
+      const absl::Status read = ReadBack(store, *by_name_.at(container));
+      if (OfTheObject(read)) {
+        failure_ = base::MakeStatus(absl::StatusCode::kDataLoss,
+                                    "store {}: roll-up {} is damaged, so its parts stay ({}); "
+                                    "`copy --check` repairs it",
+                                    store.name, container, base::Message(read));
+        continue;
+      }
+      RETURN_IF_ERROR(read);
+      for (const std::string& name : names) RETURN_IF_ERROR(store.pruning->Delete(name, Soon()));
     }
     return absl::OkStatus();
   }
-  // Segments without a record are on their way, as re-wrapped containers may be, and all of another
-  // writer; own containers are only made here.
-  bool IsLeftover(std::string_view name) const {
-    const std::string_view level = name.substr(folder_.size());
-    return of_.writer == by_ && !level.empty() && level[0] >= '1' && level[0] <= '9' &&
-           !catalog::IsRewrappedName(name);
-  }
-  bool MayGo(const catalog::Object& object, const std::string& store) const {
-    const auto held = object.held.find(store);
-    if (held == object.held.end() || !object.reread.has_value() ||
-        clock_.Wall() - *object.reread < options_.parts_stay) {
-      return false;
+  // The container for which an object may go from a store now; null: it stays.
+  const catalog::Object* Replacing(const std::string& name, const std::string& store) const {
+    const catalog::Object* container = nullptr;
+    if (const auto at = by_name_.find(name); at != by_name_.end()) {
+      const catalog::Object& object = *at->second;
+      if (!object.held.contains(store) || !object.reread.has_value() ||
+          clock_.Wall() - *object.reread < options_.parts_stay) {
+        return nullptr;
+      }
+      container = Container(ShortDigest(object.In(store).name));
+    } else {
+      auto held = done_.find(ShortDigest(name));
+      for (int level = 0; held != done_.end() && level < ledger::kLevelMax; ++level) {
+        container = Container(held->second);
+        held = done_.find(held->second);
+      }
+      if (container != nullptr) container = Container(ShortDigest(container->In(store).name));
     }
-    const auto container = by_name_.find(held->second.name);
-    if (container == by_name_.end()) return false;
+    if (container == nullptr || !container->stores.contains(store)) return nullptr;
     // The store must know of it by its own logs: that of a third keeper may not be whole there.
-    const std::string& writer = container->second->writer;
-    return container->second->stores.contains(store) && (writer == by_ || writer == of_.writer);
+    return container->writer == by_ || container->writer == of_.writer ? container : nullptr;
+  }
+  const catalog::Object* Container(uint64_t short_digest) const {
+    const auto at = containers_.find(short_digest);
+    return at == containers_.end() || at->second->pruned ? nullptr : at->second;
   }
 
   // Brings a container that a log states to the stores that have its parts, and reads it back.
@@ -216,19 +264,15 @@ class Worker {
   absl::StatusOr<bool> Make(const catalog::RollUp& due) {
     ASSIGN_OR_RETURN(const Assembled made, Assemble(due.parts));
     // What is whole in no store stays for itself, to be healed.
-    const catalog::RollUp whole{.level = due.level, .number = due.number, .parts = made.parts};
+    catalog::RollUp whole{.level = due.level, .number = due.number, .parts = made.parts};
     if (whole.parts.size() < 2) return false;
-    catalog::Object container = catalog::ContainerOf(whole, by_);
-    if (by_name_.contains(container.name)) return false;
-    container.plain_sha256 = container.stored_sha256 = base::DigestToHex(made.sha256);
+    if (by_name_.contains(catalog::ContainerOf(whole, by_).name)) return false;
+    ASSIGN_OR_RETURN(catalog::Object container, NameContainer(&whole, made));
+    pending_.insert(container.name);
+    RETURN_IF_ERROR(SavePending());
     absl::Status failure;
     for (const RollUpStore& store : stores_) {
-      absl::Status put = Put(store, container.name, made);
-      if (absl::IsAlreadyExists(put)) {
-        // Other bytes under a name that no log states: put by a keeper that was killed then.
-        put = store.pruning->Delete(container.name, Soon());
-        if (put.ok()) put = Put(store, container.name, made);
-      }
+      const absl::Status put = Put(store, container.name, made);
       if (put.ok()) {
         container.stores.insert(store.name);
       } else if (failure.ok()) {
@@ -244,11 +288,35 @@ class Worker {
       if (!read.ok() && failure.ok()) failure = In(store, read);
     }
     RETURN_IF_ERROR(note_(facts));
+    pending_.erase(container.name);
+    RETURN_IF_ERROR(SavePending());
     RETURN_IF_ERROR(failure);
     LOG_INFO("segments were rolled up", {"container", container.name},
              {"parts", static_cast<uint64_t>(whole.parts.size())},
              {"bytes", container.stored_bytes});
     return true;
+  }
+
+  // Raises the roll-up's number until no store has an object of its name. What lies there and no
+  // log states is left alone.
+  absl::StatusOr<catalog::Object> NameContainer(catalog::RollUp* roll_up, const Assembled& made) {
+    for (int tries = 0; tries < kNamesMax; ++tries, ++roll_up->number) {
+      catalog::Object container = catalog::ContainerOf(*roll_up, by_);
+      container.plain_sha256 = container.stored_sha256 = base::DigestToHex(made.sha256);
+      bool taken =
+          by_name_.contains(container.name) || options_.policy.taken.contains(container.name);
+      for (const RollUpStore& store : stores_) {
+        const absl::Status found = store.store->Stat(container.name, Soon()).status();
+        if (!found.ok() && !absl::IsNotFound(found)) return In(store, found);
+        // An own attempt that was interrupted is repeated under its name.
+        taken = taken || (found.ok() &&
+                          !(pending_.contains(container.name) && ReadBack(store, container).ok()));
+      }
+      if (!taken) return container;
+    }
+    return base::MakeStatus(absl::StatusCode::kAlreadyExists,
+                            "{} and {} names before it are taken by objects that no log states",
+                            catalog::ContainerOf(*roll_up, by_).name, kNamesMax);
   }
 
   absl::Status Put(const RollUpStore& store, const std::string& name, const Assembled& made) {
@@ -322,7 +390,7 @@ class Worker {
   base::Files& files_;
   base::Clock& clock_;
   const catalog::Inventory& inventory_;
-  const std::unordered_set<uint64_t>& done_;
+  const std::unordered_map<uint64_t, uint64_t>& done_;
   const std::vector<RollUpStore>& stores_;
   const ledger::Place& of_;
   const std::string& by_;
@@ -332,6 +400,8 @@ class Worker {
   const std::string folder_;  // what a store has of this writer's archive lies below it
   // Its objects, and the containers of all.
   std::unordered_map<std::string_view, const catalog::Object*> by_name_;
+  std::unordered_map<uint64_t, const catalog::Object*> containers_;  // by ShortDigest
+  std::set<std::string> pending_;
 };
 
 // The file that held one container at a time goes, whatever came of it.
@@ -347,9 +417,10 @@ absl::Status RollUpFor(base::Files& files, base::Clock& clock,
                        const std::vector<RollUpStore>& stores, const ledger::Catalog& known,
                        const ledger::Place& of, const std::string& by, const Noting& note,
                        const RollUpOptions& options) {
+  const std::unordered_map<uint64_t, uint64_t> none;
   return RemoveScratch(
       files, options.scratch_path,
-      Worker(files, clock, known.inventory, {}, stores, of, by, note, options).Run(known.behind));
+      Worker(files, clock, known.inventory, none, stores, of, by, note, options).Run(known.behind));
 }
 
 RollUps::RollUps(base::Files& files, base::Clock& clock, const std::vector<RollUpStore>& stores,
@@ -429,7 +500,17 @@ bool RollUps::IsDone(const catalog::Object& object, catalog::Time now) const {
 
 void RollUps::ForgetWhatIsDone() {
   const catalog::Time now = clock_.Wall();
-  Forget([&](const catalog::Object& object) { return IsDone(object, now); }, true);
+  // What stores hold in different containers is remembered in full.
+  const auto held_alike = [](const catalog::Object& object) {
+    return std::all_of(object.held.begin(), object.held.end(), [&](const auto& held) {
+      return held.second.name == object.held.begin()->second.name;
+    });
+  };
+  Forget(
+      [&](const catalog::Object& object) {
+        return IsDone(object, now) && (object.pruned || held_alike(object));
+      },
+      true);
 }
 
 template <typename F>
@@ -439,9 +520,10 @@ void RollUps::Forget(F done, bool clear_away) {
   std::vector<catalog::Object> stay;
   for (catalog::Object& object : before.objects) {
     if (done(object)) {
-      if (clear_away && object.kind == catalog::Kind::kSegment && !object.pruned) {
-        done_.insert(ShortDigest(object.name));
-        for (const std::string& name : object.former_names) done_.insert(ShortDigest(name));
+      if (clear_away && !object.held.empty() && !object.pruned) {
+        const uint64_t container = ShortDigest(object.held.begin()->second.name);
+        done_[ShortDigest(object.name)] = container;
+        for (const std::string& name : object.former_names) done_[ShortDigest(name)] = container;
       }
       if (object.kind == catalog::Kind::kRollUp) options_.policy.taken.insert(object.name);
       continue;

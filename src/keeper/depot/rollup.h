@@ -1,7 +1,8 @@
 // Puts segments that are in the stores together into containers, which replace them. What is done
 // is told by the log and the stores alone, so that a keeper that is killed anywhere goes on with
-// its next pass: a container without a record is overwritten or removed, one with a record is
-// brought to every store and read back, and only then do its parts go.
+// its next pass: a container with a record is brought to every store and read back, and its parts
+// go from a store only right after it was read back there once more. A container without a record
+// is removed only if the state directory says that this keeper was about to make it.
 //
 // A pass uploads by itself, beside the spool: it never stands before a segment or a full. Blocking;
 // one thread, one at a time for a writer.
@@ -12,7 +13,7 @@
 #include <functional>
 #include <memory>
 #include <string>
-#include <unordered_set>
+#include <unordered_map>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -90,9 +91,9 @@ class RollUps {
   uint64_t read_ = 0;  // the last record
   absl::Status broken_;
   ledger::InventoryBuilder builder_;
-  // Segments that every store holds in a container; by the first eight bytes of their names'
-  // SHA-256.
-  std::unordered_set<uint64_t> done_;
+  // What every store holds in a container, and that container; both by the first eight bytes of
+  // their names' SHA-256.
+  std::unordered_map<uint64_t, uint64_t> done_;
 };
 
 }  // namespace depot

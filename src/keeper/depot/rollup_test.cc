@@ -287,7 +287,7 @@ TEST_F(RollUpTest, AContainerThatIsDamagedBeforeItsPartsGoIsMadeAgain) {
   EXPECT_EQ(Listed("a"), Listed("b"));
 }
 
-TEST_F(RollUpTest, WhatLiesUnderItsNameUnstatedIsOverwritten) {
+TEST_F(RollUpTest, WhatNoLogStatesIsLeftAlone) {
   ASSERT_OK(Pass());
   std::string container;
   for (const std::string& name : Listed("a")) {
@@ -301,8 +301,23 @@ TEST_F(RollUpTest, WhatLiesUnderItsNameUnstatedIsOverwritten) {
   ASSERT_OK(stores_[0].store->Put(fresh, stores::BytesContent("not noted yet"), Soon()));
   ASSERT_OK(Passes(6));
   CheckEachStore();
-  EXPECT_FALSE(Listed("a").contains(stray));
+  EXPECT_THAT(stores::GetBytes(*stores_[0].store, container, 100, Soon()),
+              base::IsOkAndHolds("half of it"));
+  EXPECT_TRUE(Listed("a").contains(stray));
   EXPECT_TRUE(Listed("a").contains(fresh)) << "the spool may be about to note it";
+}
+
+TEST_F(RollUpTest, PartsStayWhereTheirContainerWasDamagedAfterItWasMade) {
+  ASSERT_OK(Pass());
+  const std::set<std::string> before = Listed("a");
+  for (const std::string& name : before) {
+    if (name.find("/archive/1/") == std::string::npos) continue;
+    ASSERT_OK(faulty_["a"]->DamageObject(name, 3, Soon()));
+  }
+  clock_->Advance(kPartsStay + std::chrono::seconds(1));
+  EXPECT_THAT(Pass(), StatusIs(absl::StatusCode::kDataLoss, HasSubstr("its parts stay")));
+  EXPECT_THAT(Listed("a"), testing::IsSupersetOf(before));
+  EXPECT_THAT(Listed("b"), testing::Not(testing::IsSupersetOf(before)));
 }
 
 TEST_F(RollUpTest, AStoreThatIsDownStopsThePass) {
