@@ -52,6 +52,7 @@ class Retainer {
   void KeepChain(const Branch& branch, int64_t target, const std::string& why);
   void KeepUnstoredAndDamaged();
   void KeepBundlesAndDrills();
+  void KeepBundles(std::vector<const Object*> bundles, const std::set<Time>& points);
   void Thin(const Branch& branch);
   std::string ReasonToStay(const Branch& branch, const Object& full, bool newest_of_period,
                            const std::set<const Object*>& kept) const;
@@ -249,7 +250,7 @@ void Retainer::KeepUnstoredAndDamaged() {
 
 // A bundle goes with the points that it belongs to: the newest one taken before each kept full.
 void Retainer::KeepBundlesAndDrills() {
-  std::vector<const Object*> bundles;
+  std::map<std::string, std::vector<const Object*>> bundles;  // by writer: each host has its own
   const Object* newest_drill = nullptr;
   Time oldest_point = newest_;
   std::set<Time> points;
@@ -259,12 +260,16 @@ void Retainer::KeepBundlesAndDrills() {
   if (!points.empty()) oldest_point = std::min(oldest_point, *points.begin());
   for (const Object& object : inventory_.objects) {
     if (object.pruned || !Usable(object)) continue;
-    if (object.kind == Kind::kBundle) bundles.push_back(&object);
+    if (object.kind == Kind::kBundle) bundles[object.writer].push_back(&object);
     if (object.kind != Kind::kDrill) continue;
     if (newest_drill == nullptr || TimeOf(object) > TimeOf(*newest_drill)) newest_drill = &object;
     if (TimeOf(object) >= oldest_point) Keep(&object, "no older than the oldest point");
   }
   if (newest_drill != nullptr) Keep(newest_drill, "the newest drill");
+  for (auto& [writer, of_writer] : bundles) KeepBundles(std::move(of_writer), points);
+}
+
+void Retainer::KeepBundles(std::vector<const Object*> bundles, const std::set<Time>& points) {
   std::stable_sort(bundles.begin(), bundles.end(),
                    [](const Object* a, const Object* b) { return TimeOf(*a) < TimeOf(*b); });
   for (size_t i = 0; i < bundles.size(); ++i) {

@@ -8,16 +8,21 @@
 #include <unordered_map>
 #include <unordered_set>
 #include <utility>
+#include <variant>
 
 #include "base/status.h"
+#include "catalog/plan.h"
 #include "events/segment.h"
 #include "mvcc/key_value.h"
+#include "restore/heal.h"
 
 namespace restore {
 namespace {
 
 // Segments that are fetched while one is replayed.
 constexpr size_t kAhead = 8;
+// So many sets of materials are tried for one revision.
+constexpr int kAttemptsMax = 32;
 
 class Builder {
  public:
@@ -29,6 +34,8 @@ class Builder {
         materials_(materials),
         observer_(observer) {
     built_.path = std::move(path);
+    built_.base = materials.base.name;
+    built_.segments = materials.segments.size();
     total_bytes_ = materials.base.plain_bytes;
     for (const catalog::Object& segment : materials.segments) total_bytes_ += segment.plain_bytes;
   }
@@ -45,10 +52,20 @@ class Builder {
                                   base::Message(status), built_.path, base::Message(removed));
   }
 
+  // The object for lack of which Run failed; null: it was something else.
+  const catalog::Object* unreadable() const { return unreadable_; }
+
  private:
+  absl::Status Fetched(const catalog::Object& object, absl::Status status) {
+    if (IsDamage(status) || absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
+      unreadable_ = &object;
+    }
+    return status;
+  }
+
   absl::Status RunSteps() {
     const base::Duration began = clock_.Monotonic();
-    RETURN_IF_ERROR(FetchBase());
+    RETURN_IF_ERROR(Fetched(materials_.base, FetchBase()));
     built_.fetch_time = clock_.Monotonic() - began;
     return ReplayRows();
   }
@@ -139,7 +156,7 @@ class Builder {
       fetch_more();
       absl::StatusOr<std::string> bytes = coming.front().get();
       coming.pop_front();
-      RETURN_IF_ERROR(bytes.status());
+      RETURN_IF_ERROR(Fetched(segment, bytes.status()));
       RETURN_IF_ERROR(base::Annotate(ReplaySegment(replay, segment, *bytes), segment.name));
       done += segment.plain_bytes;
       if (observer_.fetched) observer_.fetched(done, total_bytes_);
@@ -202,15 +219,80 @@ class Builder {
   const BuildObserver& observer_;
   uint64_t total_bytes_ = 0;
   std::unordered_map<int64_t, int64_t> ttl_of_;
+  const catalog::Object* unreadable_ = nullptr;
   BuiltDb built_;
 };
+
+void LeaveOut(const catalog::Object& unreadable, catalog::Inventory* inventory) {
+  for (catalog::Object& object : inventory->objects) {
+    if (object.FirstName() != unreadable.FirstName()) continue;
+    object.damaged = object.stores;
+    object.stores.clear();
+  }
+}
+
+// Other materials for the same revision. A suspect snapshot never stands in for a sound one.
+std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
+                                        const Materials& wanted) {
+  const auto found = catalog::Find(inventory, wanted.revision, wanted.base.timeline);
+  const auto* point = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr;
+  if (point == nullptr || (wanted.base.suspect.empty() && !point->base->suspect.empty())) {
+    return std::nullopt;
+  }
+  Materials other = wanted;
+  other.base = *point->base;
+  other.segments.clear();
+  for (const catalog::Piece& piece : point->segments) other.segments.push_back(*piece.segment);
+  return other;
+}
+
+// Adds to an error where else to go.
+absl::Status WithNearestPoint(const absl::Status& failure, const catalog::Inventory& inventory,
+                              const Materials& wanted) {
+  const catalog::Parts parts = catalog::PartsOf(inventory, wanted.base.timeline);
+  int64_t nearest = 0;
+  for (const catalog::Range& range :
+       catalog::Restorable(parts.fulls, catalog::Archived(parts.segments))) {
+    if (range.last < wanted.revision) nearest = range.last;
+  }
+  if (nearest == 0) return failure;
+  return base::MakeStatus(failure.code(), "{}; the newest earlier revision without it is {}",
+                          base::Message(failure), nearest);
+}
 
 }  // namespace
 
 absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock, Fetcher& fetcher,
                                 const Materials& materials, const std::string& path,
                                 const BuildObserver& observer) {
-  return Builder(files, clock, fetcher, materials, path, observer).Run();
+  std::optional<Materials> other;
+  std::optional<ledger::Catalog> known;
+  std::vector<std::string> notes;
+  absl::Status first_failure;
+  for (int attempt = 1;; ++attempt) {
+    Builder builder(files, clock, fetcher, other.has_value() ? *other : materials, path, observer);
+    absl::StatusOr<BuiltDb> built = builder.Run();
+    if (built.ok()) built->notes.insert(built->notes.begin(), notes.begin(), notes.end());
+    if (built.ok() || builder.unreadable() == nullptr) return built;
+
+    first_failure.Update(built.status());
+    if (!known.has_value()) {
+      absl::StatusOr<ledger::Catalog> loaded = fetcher.LoadCatalog();
+      if (!loaded.ok()) return first_failure;  // which is what the user has to know
+      known = *std::move(loaded);
+    }
+    LeaveOut(*builder.unreadable(), &known->inventory);
+    other = OtherMaterials(known->inventory, materials);
+    if (!other.has_value() || attempt == kAttemptsMax) {
+      return WithNearestPoint(first_failure, known->inventory, materials);
+    }
+    notes.push_back(fmt::format(
+        "{}; revision {} is built from {} and {} segments instead, with that snapshot's users and "
+        "roles",
+        base::Message(built.status()), materials.revision, other->base.name,
+        other->segments.size()));
+    fetcher.Warn(notes.back());
+  }
 }
 
 }  // namespace restore

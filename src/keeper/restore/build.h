@@ -43,6 +43,9 @@ struct BuildObserver {
 
 struct BuiltDb {
   std::string path;
+  // What it was made of: the materials, unless some of them could not be read.
+  std::string base;
+  size_t segments = 0;
   snapshot::Bounds bounds;  // bounds.revision is the moment wanted
   snapshot::ReplayStats replay;
   std::optional<HashProof> proof;  // nothing when the log states no HashKV of the base
@@ -51,8 +54,10 @@ struct BuiltDb {
   base::Duration fetch_time{0}, replay_time{0}, proof_time{0};
 };
 
-// Builds `path`. Errors: Fetcher's; DataLoss, saying where, when materials do not fit together or
-// the HashKV is not the one that was proven. The file is removed then.
+// Builds `path`. Where no store has an object of the materials intact, the same revision is built
+// from others, if the fetcher's catalog has any; a note says so. Errors: Fetcher's; DataLoss,
+// saying where, when materials do not fit together or the HashKV is not the one that was proven.
+// The file is removed then.
 absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock, Fetcher& fetcher,
                                 const Materials& materials, const std::string& path,
                                 const BuildObserver& observer);

@@ -19,10 +19,9 @@ constexpr size_t kPieceBytes = size_t{4} << 20;
 }  // namespace
 
 absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog::Object& object,
-                                vault::Sink& to, bool* wrong_key) {
+                                const catalog::Extent& extent, vault::Sink& to, bool* wrong_key) {
   const stores::Deadline deadline = stores::Deadline::ForBytes(clock_, object.stored_bytes);
-  const catalog::Extent extent = object.In(from.name);
-  RETURN_IF_ERROR(CheckCopy(clock_, from, object, false));
+  RETURN_IF_ERROR(CheckExtent(clock_, from, object, extent, false));
   vault::OpeningOptions options{.encrypted = !object.recipients.empty(),
                                 .plain_bytes_max = object.plain_bytes};
   options.plain_sha256.emplace();
@@ -36,7 +35,7 @@ absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog
   const auto opening = vault::OpeningSource::Open(options, identities_, source);
   if (absl::IsPermissionDenied(opening.status())) {
     // A header in which a bit fell looks like one that was made for others.
-    RETURN_IF_ERROR(CheckCopy(clock_, from, object, true));
+    RETURN_IF_ERROR(CheckExtent(clock_, from, object, extent, true));
     *wrong_key = true;
   }
   RETURN_IF_ERROR(opening.status());
@@ -54,10 +53,11 @@ Fetcher::Attempt Fetcher::FetchAsStated(
       .bad_copies = {}};
   for (const ledger::ReadableStore& store : stores_) {
     if (!object.stores.contains(store.name) && !object.damaged.contains(store.name)) continue;
-    const auto sink = make();
+    const std::vector<catalog::Extent> extents = ExtentsOf(object, store.name);
+    auto sink = make();
     if (!sink.ok()) return {.status = sink.status(), .missing = false, .bad_copies = {}};
     bool wrong_key = false;
-    absl::Status status = FetchFrom(store, object, **sink, &wrong_key);
+    absl::Status status = FetchFrom(store, object, extents[0], **sink, &wrong_key);
     const bool lacks = absl::IsNotFound(status);
     attempt.missing = lacks || (attempt.missing && !attempt.bad_copies.empty());
     // A store that lets nobody in is no question of the identities.
@@ -68,7 +68,14 @@ Fetcher::Attempt Fetcher::FetchAsStated(
     attempt.status = base::Annotate(status, fmt::format("{} in store {}", object.name, store.name));
     // A wrong key is wrong for every copy.
     if (status.ok() || wrong_key) return attempt;
-    attempt.bad_copies.push_back({object.name, store.name, std::move(status)});
+    attempt.bad_copies.push_back({object.name, store.name, status});
+    for (size_t i = 1; i < extents.size() && IsDamage(status); ++i) {
+      sink = make();
+      if (!sink.ok()) return {.status = sink.status(), .missing = false, .bad_copies = {}};
+      if (!FetchFrom(store, object, extents[i], **sink, &wrong_key).ok()) continue;
+      attempt.status = absl::OkStatus();
+      return attempt;
+    }
   }
   return attempt;
 }
@@ -130,6 +137,12 @@ absl::StatusOr<std::string> Fetcher::FetchBytes(const catalog::Object& object) {
     return std::make_unique<vault::StringSink>(&bytes, object.plain_bytes);
   }));
   return bytes;
+}
+
+absl::StatusOr<ledger::Catalog> Fetcher::LoadCatalog() {
+  if (!reload_) return absl::FailedPreconditionError("the catalog cannot be loaded again");
+  const std::lock_guard lock(reload_mutex_);
+  return reload_();
 }
 
 std::vector<BadCopy> Fetcher::bad_copies() const {

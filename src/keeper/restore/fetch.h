@@ -56,11 +56,13 @@ class Fetcher {
   // find that a daemon rolled up or re-wrapped objects meanwhile. What is not where it was is then
   // looked for where the logs have it now, once, before it counts as missing.
   Fetcher(base::Clock& clock, std::vector<ledger::ReadableStore> stores,
-          std::vector<vault::Identity> identities, Reload reload = nullptr)
+          std::vector<vault::Identity> identities, Reload reload = nullptr,
+          std::function<void(const std::string&)> warn = nullptr)
       : clock_(clock),
         stores_(std::move(stores)),
         identities_(std::move(identities)),
-        reload_(std::move(reload)) {}
+        reload_(std::move(reload)),
+        warn_(std::move(warn)) {}
 
   // A stage for each attempt: `make` is called for every store that is tried and begins anew. The
   // plain bytes are right only if Fetch returns OK: both digests and the length are those that the
@@ -71,6 +73,14 @@ class Fetcher {
                      absl::FunctionRef<absl::StatusOr<std::unique_ptr<vault::Sink>>()> make);
   // The same of a small object, as a string.
   absl::StatusOr<std::string> FetchBytes(const catalog::Object& object);
+
+  // The catalog as it is now; FailedPrecondition without `reload`.
+  absl::StatusOr<ledger::Catalog> LoadCatalog();
+
+  // Passes on to `warn`, if there is one, what a reader had to work around.
+  void Warn(const std::string& line) const {
+    if (warn_) warn_(line);
+  }
 
   // Copies that were found damaged or missing so far.
   std::vector<BadCopy> bad_copies() const;
@@ -88,12 +98,13 @@ class Fetcher {
   absl::StatusOr<catalog::Object> StatedNow(const catalog::Object& object, uint64_t reloads);
   // `wrong_key`: the object is whole, and no identity opens it.
   absl::Status FetchFrom(const ledger::ReadableStore& from, const catalog::Object& object,
-                         vault::Sink& to, bool* wrong_key);
+                         const catalog::Extent& extent, vault::Sink& to, bool* wrong_key);
 
   base::Clock& clock_;
   const std::vector<ledger::ReadableStore> stores_;
   const std::vector<vault::Identity> identities_;
   const Reload reload_;
+  const std::function<void(const std::string&)> warn_;
   std::mutex reload_mutex_;  // of what follows; held while the logs are read again
   uint64_t reloads_ = 0;
   std::map<std::string, catalog::Object> stated_;  // by their first names, since the last reload

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <optional>
 #include <set>
 #include <utility>
 
@@ -14,19 +15,32 @@
 namespace restore {
 namespace {
 
-constexpr base::Duration kHealTimeout = std::chrono::minutes(10);
+stores::Deadline DeadlineFor(base::Clock& clock, const catalog::Object& object) {
+  return stores::Deadline::ForBytes(clock, object.stored_bytes);
+}
+
+absl::Status DownloadExtent(base::Clock& clock, const ledger::ReadableStore& from,
+                            const catalog::Object& object, const catalog::Extent& extent,
+                            base::File& file, uint64_t at) {
+  vault::FileSink to_file(file, at);
+  vault::HashingSink hashing(to_file);
+  RETURN_IF_ERROR(from.store->Get(extent.name, extent.offset, object.stored_bytes, hashing,
+                                  DeadlineFor(clock, object)));
+  RETURN_IF_ERROR(hashing.Finish());
+  if (base::DigestToHex(hashing.digest()) == object.stored_sha256) return absl::OkStatus();
+  return absl::DataLossError("its bytes are not those that the log states");
+}
 
 // The stored bytes of an object into an open file, checked.
 absl::Status Download(base::Clock& clock, const ledger::ReadableStore& from,
                       const catalog::Object& object, base::File& file, uint64_t at) {
-  const catalog::Extent extent = object.In(from.name);
-  vault::FileSink to_file(file, at);
-  vault::HashingSink hashing(to_file);
-  RETURN_IF_ERROR(from.store->Get(extent.name, extent.offset, object.stored_bytes, hashing,
-                                  stores::Deadline::In(clock, kHealTimeout)));
-  RETURN_IF_ERROR(hashing.Finish());
-  if (base::DigestToHex(hashing.digest()) == object.stored_sha256) return absl::OkStatus();
-  return absl::DataLossError("its bytes are not those that the log states");
+  absl::Status first_failure;
+  for (const catalog::Extent& extent : ExtentsOf(object, from.name)) {
+    absl::Status got = DownloadExtent(clock, from, object, extent, file, at);
+    if (got.ok()) return got;
+    first_failure.Update(got);
+  }
+  return first_failure;
 }
 
 absl::Status Upload(base::Files& files, base::Clock& clock, const ledger::ReadableStore& to,
@@ -37,20 +51,66 @@ absl::Status Upload(base::Files& files, base::Clock& clock, const ledger::Readab
     return absl::DataLossError("the log states no digest of it");
   }
   if (replaces) {
-    RETURN_IF_ERROR(to.store->Delete(object.name, stores::Deadline::In(clock, kHealTimeout)));
+    RETURN_IF_ERROR(to.store->Delete(object.name, DeadlineFor(clock, object)));
   }
   return to.store->Put(object.name, stores::FileContent(*file, object.stored_bytes, digest),
-                       stores::Deadline::In(clock, kHealTimeout));
+                       DeadlineFor(clock, object));
 }
 
 }  // namespace
 
 absl::Status CheckCopy(base::Clock& clock, const ledger::ReadableStore& store,
                        const catalog::Object& object, bool read_back) {
-  const catalog::Extent extent = object.In(store.name);
+  return CheckExtent(clock, store, object, object.In(store.name), read_back);
+}
+
+std::vector<catalog::Extent> ExtentsOf(const catalog::Object& object, const std::string& store) {
+  std::vector<catalog::Extent> extents = {object.In(store)};
+  if (!object.held.contains(store)) return extents;
+  if (!object.container.empty() && object.container != extents[0].name) {
+    extents.push_back({.name = object.container, .offset = object.container_offset});
+  }
+  extents.push_back({.name = object.name, .offset = 0});
+  return extents;
+}
+
+bool IsDamage(const absl::Status& status) {
+  return absl::IsNotFound(status) || absl::IsDataLoss(status) || absl::IsOutOfRange(status);
+}
+
+void RecheckDamage(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
+                   catalog::Inventory* inventory) {
+  for (const ledger::ReadableStore& store : stores) {
+    // Listed once: after a store was emptied there are too many to ask for each.
+    std::optional<std::set<std::string>> listed;
+    for (catalog::Object& object : inventory->objects) {
+      if (object.pruned || !object.stores.empty() || object.damaged.empty()) continue;
+      if (!listed.has_value()) {
+        listed.emplace();
+        // What cannot be listed stays as damaged as the logs say.
+        ledger::ListAll(
+            *store.store, inventory->cluster + "/",
+            [&] { return stores::Deadline::ForBytes(clock, 0); },
+            [&](const stores::ObjectInfo& info) { listed->insert(info.name); })
+            .IgnoreError();
+      }
+      for (const catalog::Extent& extent : ExtentsOf(object, store.name)) {
+        if (!listed->contains(extent.name)) continue;
+        if (!CheckExtent(clock, store, object, extent, true).ok()) continue;
+        object.stores.insert(store.name);
+        object.damaged.erase(store.name);
+        break;
+      }
+    }
+  }
+}
+
+absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
+                         const catalog::Object& object, const catalog::Extent& extent,
+                         bool read_back) {
   const bool held = extent.name != object.name;  // in a container
   ASSIGN_OR_RETURN(const uint64_t bytes,
-                   store.store->Stat(extent.name, stores::Deadline::In(clock, kHealTimeout)));
+                   store.store->Stat(extent.name, DeadlineFor(clock, object)));
   if (held && bytes < extent.offset + object.stored_bytes) {
     return base::MakeStatus(absl::StatusCode::kDataLoss, "{} ends at {}, before the end of it",
                             extent.name, bytes);
@@ -64,7 +124,7 @@ absl::Status CheckCopy(base::Clock& clock, const ledger::ReadableStore& store,
   if (!base::ParseDigest(object.stored_sha256, &digest)) {
     return absl::DataLossError("the log states no digest of it");
   }
-  const stores::Deadline deadline = stores::Deadline::In(clock, kHealTimeout);
+  const stores::Deadline deadline = DeadlineFor(clock, object);
   return held ? stores::VerifyRange(*store.store, extent.name, extent.offset, object.stored_bytes,
                                     digest, deadline)
               : stores::VerifyObject(*store.store, object.name, object.stored_bytes, digest,
@@ -85,6 +145,9 @@ class Healer {
         path_(std::move(path)) {
     for (const catalog::Object& object : inventory.objects) {
       if (object.kind == catalog::Kind::kRollUp) containers_[object.name] = &object;
+      for (const std::string& store : object.damaged) {
+        if (!object.pruned) doubtful_.emplace(object.In(store).name, store);
+      }
     }
   }
 
@@ -121,12 +184,15 @@ class Healer {
     std::vector<const ledger::ReadableStore*> whole, lacking;
     for (const ledger::ReadableStore& store : stores_) {
       if (IsHeld(object, store.name)) continue;
-      const absl::Status copy = CheckCopy(clock_, store, object, check_);
+      const bool doubtful = doubtful_.contains({object.name, store.name});
+      const bool stated = object.stores.contains(store.name);
+      const absl::Status copy = CheckCopy(clock_, store, object, check_ || doubtful || !stated);
       // A store that cannot be asked is neither.
-      const bool lacks =
-          absl::IsNotFound(copy) || absl::IsDataLoss(copy) || absl::IsOutOfRange(copy);
+      const bool lacks = IsDamage(copy);
       if (copy.ok()) whole.push_back(&store);
       if (copy.ok()) NoteWhole(object, store);
+      // A run that was interrupted, or a person, put it there.
+      if (copy.ok() && (doubtful || !stated)) State(object, store, doubtful, store.name);
       if (lacks) lacking.push_back(&store);
       if (!copy.ok() && !lacks) result_.failed.push_back({object.name, store.name, copy});
     }
@@ -173,10 +239,8 @@ class Healer {
   void Bring(const catalog::Object& object, const ledger::ReadableStore& store,
              const absl::Status& got, const std::string& from) {
     const bool replaces = object.stores.contains(store.name) || object.damaged.contains(store.name);
-    const bool container = object.kind == catalog::Kind::kRollUp;
     absl::Status put = got.ok() ? Upload(files_, clock_, store, object, path_, replaces) : got;
-    // What is about to stand for others is read back.
-    if (put.ok() && container) put = CheckCopy(clock_, store, object, true);
+    if (put.ok()) put = CheckCopy(clock_, store, object, true);
     if (!put.ok()) {
       result_.failed.push_back({object.name, store.name, put});
       return;
@@ -185,13 +249,21 @@ class Healer {
     ++result_.copied;
     result_.healed += replaces;
     result_.bytes += object.stored_bytes;
+    State(object, store, replaces, from);
+  }
+
+  // Of a copy that was read back.
+  void State(const catalog::Object& object, const ledger::ReadableStore& store, bool healed,
+             const std::string& from) {
     std::vector<ledger::Fact>& facts = result_.facts[object.timeline];
-    if (replaces) {
+    if (healed) {
       facts.emplace_back(ledger::Healed{.name = object.name, .store = store.name, .from = from});
     } else {
       facts.emplace_back(ledger::Copied{.name = object.name, .store = store.name});
     }
-    if (container) facts.emplace_back(ledger::Reread{.name = object.name, .store = store.name});
+    if (object.kind == catalog::Kind::kRollUp) {
+      facts.emplace_back(ledger::Reread{.name = object.name, .store = store.name});
+    }
   }
 
   base::Files& files_;
@@ -201,7 +273,8 @@ class Healer {
   const bool check_;
   const std::string path_;                                    // holds one object at a time
   std::map<std::string, const catalog::Object*> containers_;  // by name
-  std::set<std::pair<std::string, std::string>> whole_;  // (container, store), found or brought
+  std::set<std::pair<std::string, std::string>> whole_;     // (container, store), found or brought
+  std::set<std::pair<std::string, std::string>> doubtful_;  // (object, store): damage is recorded
   HealResult result_;
 };
 

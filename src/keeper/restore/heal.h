@@ -36,4 +36,20 @@ absl::StatusOr<HealResult> Heal(base::Files& files, base::Clock& clock,
 absl::Status CheckCopy(base::Clock& clock, const ledger::ReadableStore& store,
                        const catalog::Object& object, bool read_back);
 
+// Where a store may have an object: first where the logs say, then where it was before it was
+// rolled up, since those copies stay for a while.
+std::vector<catalog::Extent> ExtentsOf(const catalog::Object& object, const std::string& store);
+// CheckCopy for one of them.
+absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
+                         const catalog::Object& object, const catalog::Extent& extent,
+                         bool read_back);
+
+// Whether an error of these is about the copy, not about reaching its store.
+bool IsDamage(const absl::Status& status);
+
+// Reads back the objects of which no intact copy is known, and clears the mark of those that are
+// whole: somebody may have put the file back, or mounted the disk again.
+void RecheckDamage(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
+                   catalog::Inventory* inventory);
+
 }  // namespace restore

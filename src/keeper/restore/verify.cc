@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <optional>
 #include <set>
 #include <utility>
 
@@ -14,8 +15,6 @@
 
 namespace restore {
 namespace {
-
-constexpr base::Duration kListTimeout = std::chrono::minutes(10);
 
 // Takes everything and keeps nothing.
 class NullSink final : public vault::Sink {
@@ -30,6 +29,7 @@ absl::Status OpenDeep(base::Clock& clock, const ledger::ReadableStore& store,
   Fetcher fetcher(clock, {store}, identities);
   if (object.kind == catalog::Kind::kSegment) {
     ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(object));
+    if (!fetcher.bad_copies().empty()) return fetcher.bad_copies().front().why;
     return events::ReadSegment(bytes, [](const events::RevisionView&) { return absl::OkStatus(); })
         .status();
   }
@@ -67,6 +67,67 @@ void LookAgain(base::Clock& clock, const std::vector<ledger::ReadableStore>& sto
   });
 }
 
+// Of a container only the segments are damaged that do not read back: the others still restore.
+void StateDamage(base::Clock& clock, const catalog::Inventory& inventory,
+                 const ledger::ReadableStore& store, const catalog::Object& object,
+                 const absl::Status& why, std::vector<ledger::Fact>* facts) {
+  const auto state = [&](const catalog::Object& damaged) {
+    facts->emplace_back(ledger::Damaged{damaged.name, store.name, std::string(base::Message(why))});
+  };
+  if (!object.stores.contains(store.name)) return;  // it is stated already
+  if (object.kind != catalog::Kind::kRollUp) return state(object);
+  if (object.held.contains(store.name)) return;
+  if (absl::IsNotFound(why) || !object.rolls.contains(store.name)) return state(object);
+  for (const catalog::Object& part : inventory.objects) {
+    const bool held = part.kind == catalog::Kind::kSegment && part.stores.contains(store.name) &&
+                      part.In(store.name).name == object.name;
+    if (held && IsDamage(CheckCopy(clock, store, part, true))) state(part);
+  }
+}
+
+void StateAllDamage(base::Clock& clock, const catalog::Inventory& inventory,
+                    const std::vector<ledger::ReadableStore>& stores, VerifyResult* result) {
+  std::map<std::pair<std::string, std::string>, const absl::Status*> bad;
+  for (const BadCopy& copy : result->bad) {
+    if (IsDamage(copy.why)) bad[{copy.name, copy.store}] = &copy.why;
+  }
+  if (bad.empty()) return;
+  for (const ledger::ReadableStore& store : stores) {
+    for (const catalog::Object& object : inventory.objects) {
+      const auto why = bad.find({object.name, store.name});
+      if (why == bad.end()) continue;
+      // What a damaged container holds is stated with it.
+      const std::string holder = object.In(store.name).name;
+      if (holder != object.name && bad.contains({holder, store.name})) continue;
+      StateDamage(clock, inventory, store, object, *why->second, &result->facts[object.timeline]);
+    }
+  }
+  std::erase_if(result->facts, [](const auto& entry) { return entry.second.empty(); });
+}
+
+// Why nothing can be restored from a store alone, damage aside; empty: something can.
+std::string WhyEmpty(const ledger::Catalog& catalog, const std::string& store, uint64_t copies) {
+  if (copies == 0) {
+    return fmt::format(
+        "store {} holds no backup of cluster {}: check its path and the cluster's name, or run {}",
+        store, catalog.inventory.cluster,
+        catalog.inventory.objects.empty() ? "`backup`" : "`copy`");
+  }
+  std::set<std::string> unlogged;
+  for (const ledger::StoredLog& log : catalog.stored_logs) {
+    if (!log.copies.contains(store)) unlogged.insert(log.place.Folder());
+  }
+  for (const catalog::Object& object : catalog.inventory.objects) {
+    if (unlogged.empty()) break;
+    if (object.pruned || !object.stores.contains(store)) continue;
+    const std::optional<ledger::Place> place = ledger::Place::OfName(object.name);
+    if (!place.has_value() || !unlogged.contains(place->Folder())) continue;
+    return fmt::format("store {} has objects of {} but not its log: run `copy`", store,
+                       place->Folder());
+  }
+  return "";
+}
+
 }  // namespace
 
 VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Catalog& catalog,
@@ -80,20 +141,35 @@ VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Cata
   for (const catalog::Object& object : objects) {
     stated.insert(object.name);
     stated.insert(object.former_names.begin(), object.former_names.end());
-    if (object.kind == catalog::Kind::kFull && !object.pruned) newest_full = &object;
+    if (object.kind != catalog::Kind::kFull || object.pruned) continue;
+    // Timelines come in their order; the writers of one do not.
+    if (newest_full == nullptr || newest_full->timeline != object.timeline ||
+        std::pair(newest_full->last_revision, newest_full->last_seen.to) <=
+            std::pair(object.last_revision, object.last_seen.to)) {
+      newest_full = &object;
+    }
   }
   const uint64_t total = objects.size() * stores.size();
   uint64_t done = 0;
   for (const ledger::ReadableStore& store : stores) {
+    std::set<std::string> doubtful;  // objects of the store in which damage is recorded
+    for (const catalog::Object& object : objects) {
+      if (!object.pruned && object.damaged.contains(store.name)) {
+        doubtful.insert(object.In(store.name).name);
+      }
+    }
+
+    const uint64_t before = result.objects;
     for (const catalog::Object& object : objects) {
       if (progress) progress(++done, total);
-      if (object.pruned || !object.stores.contains(store.name)) continue;
+      const bool again = doubtful.contains(object.name);
+      if (object.pruned || !(again || object.stores.contains(store.name))) continue;
       // What lies in a container is looked at with it; opening it is another matter.
       if (object.held.contains(store.name) && !options.deep) continue;
       ++result.objects;
       absl::Status status = CheckCopy(clock, store, object, false);
       const bool chosen =
-          &object == newest_full || static_cast<int>(random.Below(100)) < options.percent;
+          again || &object == newest_full || static_cast<int>(random.Below(100)) < options.percent;
       if (status.ok() && chosen) {
         // Reports of drills are stored as they are, and containers of what is opened for itself.
         const bool open = options.deep && object.kind != catalog::Kind::kDrill &&
@@ -103,20 +179,28 @@ VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Cata
         ++result.read_back;
         result.bytes_read += object.stored_bytes;
       }
+      if (status.ok() && again) {
+        result.facts[object.timeline].emplace_back(
+            ledger::Healed{.name = object.name, .store = store.name, .from = store.name});
+      }
       if (!status.ok()) result.bad.push_back({object.name, store.name, std::move(status)});
     }
-    const absl::Status listed = stores::ForEachObject(
-        *store.store, catalog.inventory.cluster + "/", stores::Deadline::In(clock, kListTimeout),
+    std::string empty = WhyEmpty(catalog, store.name, result.objects - before);
+    if (!empty.empty()) result.empty.push_back(std::move(empty));
+
+    const absl::Status listed = ledger::ListAll(
+        *store.store, catalog.inventory.cluster + "/",
+        [&] { return stores::Deadline::ForBytes(clock, 0); },
         [&](const stores::ObjectInfo& object) {
           const bool is_log = object.name.find("/log/") != std::string::npos;
           if (!is_log && !stated.contains(object.name)) {
             result.strangers.push_back(fmt::format("{} in store {}", object.name, store.name));
           }
-          return absl::OkStatus();
         });
     if (!listed.ok()) result.bad.push_back({catalog.inventory.cluster + "/", store.name, listed});
   }
   if (options.reload) LookAgain(clock, stores, options, &result);
+  StateAllDamage(clock, catalog.inventory, stores, &result);
   return result;
 }
 

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -16,8 +17,8 @@
 namespace restore {
 
 struct VerifyOptions {
-  // Of the objects, how many per cent are read back, chosen at random; the newest full always is.
-  // The others are looked for and measured.
+  // Of the objects, how many per cent are read back, chosen at random; the newest full always is,
+  // and so is every copy that the logs call damaged. The others are looked for and measured.
   int percent = 0;
   // What is read back is opened too: decrypted, unpacked, segments parsed. Needs identities.
   bool deep = false;
@@ -33,6 +34,10 @@ struct VerifyResult {
   std::vector<BadCopy> bad;  // missing, of another length, damaged
   // Objects in the store that no log speaks of: nothing that is restored, but not ours.
   std::vector<std::string> strangers;
+  // Stores from which nothing can be restored though nothing in them is damaged, a line each.
+  std::vector<std::string> empty;
+  // What the logs should say of damage that is new, and of damage that is gone; by timeline.
+  std::map<catalog::Timeline, std::vector<ledger::Fact>> facts;
 };
 
 VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Catalog& catalog,

@@ -16,6 +16,7 @@
 #include "service/history.h"
 #include "service/notes.h"
 #include "service/requests.h"
+#include "service/writer.h"
 
 namespace service {
 namespace {
@@ -100,7 +101,10 @@ absl::Status Guard::Attach() {
                             "another engram-keeper works on {}", dir_);
   }
   stores_ = OpenStores(env_, config_, cluster_config_);
-  RETURN_IF_ERROR(Readable(stores_).status());
+  ASSIGN_OR_RETURN(const auto opened, Readable(stores_));
+  if (!took_up_old_books_) {
+    ASSIGN_OR_RETURN(writer_, ProvenWriterId(env_, config_, cluster_config_, opened));
+  }
   // Before the cluster is asked: a dead one's last segments must reach the stores.
   if (!took_up_old_books_) RETURN_IF_ERROR(TakeUpOldBooks());
   took_up_old_books_ = true;
@@ -225,6 +229,7 @@ absl::Status Guard::Enter(const StateFile& state, const std::string& why,
   if (entered == nullptr) {
     ASSIGN_OR_RETURN(entered, OpenBooks(state.timeline));
   }
+  if (state.last_full.has_value()) entered->depot->SetNewestSnapshot(state.last_full->name);
   if (entered->log->last_seq() == 0) {
     RETURN_IF_ERROR(entered->log->Append(
         {OpeningOf(cluster_config_, state.timeline, keys_->signing,

@@ -8,6 +8,7 @@
 #include "base/status.h"
 #include "catalog/schedule.h"
 #include "ledger/load.h"
+#include "restore/heal.h"
 #include "service/audit.h"
 #include "service/guard.h"
 #include "service/news.h"
@@ -23,7 +24,7 @@ constexpr base::Duration kRetainAgainAfter = std::chrono::minutes(5);
 
 // Why not every copy that should go went; empty: all did.
 std::string RefusalsOf(const PruneResult& result) {
-  std::string refusals;
+  std::string refusals = result.withheld;
   for (const auto& [store, why] : result.refused) {
     refusals += fmt::format("{}store {} keeps its copies: {}", refusals.empty() ? "" : "; ", store,
                             base::Message(why));
@@ -75,9 +76,13 @@ absl::StatusOr<RetentionRun> Guard::PruneOnce() {
   const std::vector<OpenedStore> stores = OpenStores(env_, config_, cluster_config_);
   ASSIGN_OR_RETURN(const auto readable, Readable(stores));
   ASSIGN_OR_RETURN(const ReaderKeys keys, LoadReaderKeys(env_, config_));
-  ASSIGN_OR_RETURN(
-      const ledger::Catalog known,
-      ledger::LoadCatalog(env_.clock, readable, cluster_config_.name, {.trusted = keys.trusted}));
+  ASSIGN_OR_RETURN(ledger::Catalog known,
+                   ledger::LoadCatalog(env_.clock, readable, cluster_config_.name,
+                                       {.trusted = keys.trusted,
+                                        .mark_missing = true,
+                                        .files = &env_.files,
+                                        .logs_dir = LogsDir(config_)}));
+  restore::RecheckDamage(env_.clock, readable, &known.inventory);
   const StoreClocks clocks = AskClocks(env_, stores);
   if (clocks.Agree()) clock_watch_.Confirm();
   const catalog::RetentionPlan plan =

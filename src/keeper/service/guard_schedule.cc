@@ -148,6 +148,7 @@ void Guard::RunSchedule() {
 }
 
 bool Guard::FullIsDue() {
+  if (books()->depot->SnapshotWanted()) return true;
   const std::lock_guard lock(mutex_);
   std::optional<catalog::Time> last;
   if (state_.last_full.has_value()) last = state_.last_full->first_seen.from;

@@ -131,7 +131,10 @@ absl::StatusOr<ledger::Catalog> Housekeeper::LoadAll() {
   for (const depot::RollUpStore& store : stores_) readable.push_back({store.name, store.store});
   ASSIGN_OR_RETURN(const ReaderKeys keys, LoadReaderKeys(env_, config_));
   ASSIGN_OR_RETURN(ledger::Catalog known, ledger::LoadCatalog(env_.clock, readable, cluster_.name,
-                                                              {.trusted = keys.trusted}));
+                                                              {.trusted = keys.trusted,
+                                                               .cancelled = &cancelled_,
+                                                               .files = &env_.files,
+                                                               .logs_dir = LogsDir(config_)}));
   if (!known.unreadable.empty()) return known.unreadable.front().second;
   if (!known.findings.empty()) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,

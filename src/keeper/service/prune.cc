@@ -1,15 +1,20 @@
 #include "service/prune.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
+#include <map>
 #include <set>
 
 #include "base/status.h"
+#include "catalog/replacements.h"
+#include "catalog/rollup.h"
+#include "restore/heal.h"
 
 namespace service {
 namespace {
 
 constexpr base::Duration kPruneTimeout = std::chrono::minutes(1);
-constexpr base::Duration kListTimeout = std::chrono::minutes(10);
 // So many go into the log at a time, and then out of the stores.
 constexpr size_t kBatch = 256;
 
@@ -19,22 +24,123 @@ struct Emptied {
   std::shared_ptr<stores::Store> store;
 };
 
-// Names below which nothing may lie any more.
-std::set<std::string> Gone(const catalog::Inventory& inventory) {
-  std::set<std::string> gone, needed;
+// Names below which nothing may lie any more, and whose they were.
+std::map<std::string, const catalog::Object*> Gone(const catalog::Inventory& inventory) {
+  std::map<std::string, const catalog::Object*> gone;
   for (const catalog::Object& object : inventory.objects) {
-    std::set<std::string>& names = object.pruned ? gone : needed;
-    names.insert(object.name);
-    gone.insert(object.former_names.begin(), object.former_names.end());
+    if (object.pruned) gone[object.name] = &object;
+    for (const std::string& name : object.former_names) gone[name] = &object;
   }
-  for (const std::string& name : needed) gone.erase(name);
+  for (const catalog::Object& object : inventory.objects) {
+    if (!object.pruned) gone.erase(object.name);
+  }
   return gone;
+}
+
+// Reads back what replaces objects, each copy once.
+class ReplacementReader {
+ public:
+  ReplacementReader(base::Clock& clock, const std::vector<OpenedStore>& stores,
+                    const catalog::Inventory& inventory, const catalog::RetentionPlan& plan)
+      : clock_(clock), stores_(stores), replacements_(inventory, plan), containers_(inventory) {}
+
+  // OK when `object` may go from the store; what replaces it is its new name unless it `goes`.
+  absl::Status Allows(const catalog::Object& object, bool goes, const std::string& name) {
+    const auto store = std::find_if(stores_.begin(), stores_.end(),
+                                    [&](const OpenedStore& one) { return one.name == name; });
+    if (store == stores_.end() || object.kind == catalog::Kind::kDrill) return absl::OkStatus();
+    const std::vector<const catalog::Object*> needed =
+        goes ? replacements_.Of(object) : std::vector{&object};
+    if (needed.empty()) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss, "nothing intact replaces {}",
+                              object.name);
+    }
+    for (const catalog::Object* one : needed) {
+      RETURN_IF_ERROR(base::Annotate(
+          ReadBack({store->name, store->store}, *one),
+          fmt::format("{} in store {}, which replaces {}", one->name, name, object.name)));
+    }
+    return absl::OkStatus();
+  }
+
+  const std::map<catalog::Timeline, std::vector<ledger::Fact>>& damage() const { return damage_; }
+
+ private:
+  absl::Status ReadBack(const ledger::ReadableStore& store, const catalog::Object& object) {
+    if (const auto read = read_.find({&object, store.name}); read != read_.end()) {
+      return read->second;
+    }
+    // One request for a whole roll-up, not one for each of its segments.
+    const catalog::Object* const container = containers_.Find(object.In(store.name).name);
+    const bool held = container != nullptr && container != &object;
+    if (held && ReadBack(store, *container).ok()) return absl::OkStatus();
+
+    absl::Status read = restore::CheckCopy(clock_, store, object, true);
+    if (restore::IsDamage(read) && object.stores.contains(store.name) &&
+        object.kind != catalog::Kind::kRollUp) {
+      damage_[object.timeline].emplace_back(
+          ledger::Damaged{object.name, store.name, std::string(base::Message(read))});
+    }
+    read_[{&object, store.name}] = read;
+    return read;
+  }
+
+  base::Clock& clock_;
+  const std::vector<OpenedStore>& stores_;
+  const catalog::Replacements replacements_;
+  const catalog::Containers containers_;
+  std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_;
+  std::map<catalog::Timeline, std::vector<ledger::Fact>> damage_;
+};
+
+// Why nothing may go; empty: the newest snapshot has an intact copy, or there is none.
+std::string NewestSnapshotIsLost(const catalog::Inventory& inventory) {
+  const catalog::Object* newest = nullptr;
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.kind != catalog::Kind::kFull || object.pruned) continue;
+    if (object.timeline != inventory.timelines.back()) continue;
+    if (newest == nullptr || std::pair(newest->last_revision, newest->last_seen.to) <=
+                                 std::pair(object.last_revision, object.last_seen.to)) {
+      newest = &object;
+    }
+  }
+  if (newest == nullptr || catalog::Usable(*newest)) return "";
+  return fmt::format("the newest snapshot, {}, is damaged or missing: take a new backup",
+                     newest->name);
+}
+
+// Takes damaged objects out of the plan that the policy would keep if they were intact.
+void KeepWhatMayComeBack(catalog::Time now, const catalog::Inventory& inventory,
+                         const catalog::RetentionPolicy& policy, catalog::RetentionPlan* plan) {
+  const auto lost = [](const catalog::Object* object) { return !catalog::Usable(*object); };
+  const auto has_lost = [&](const catalog::Deletion& deletion) {
+    return std::any_of(deletion.objects.begin(), deletion.objects.end(), lost);
+  };
+  if (std::none_of(plan->deletions.begin(), plan->deletions.end(), has_lost)) return;
+
+  catalog::Inventory intact = inventory;
+  for (catalog::Object& object : intact.objects) {
+    if (object.stores.empty()) object.stores = object.damaged;
+    object.damaged.clear();
+  }
+  std::set<std::string> would_go;
+  for (const catalog::Deletion& deletion : catalog::Retain(now, intact, policy).deletions) {
+    would_go.insert(deletion.name);
+  }
+  std::erase_if(plan->deletions, [&](const catalog::Deletion& deletion) {
+    if (!has_lost(deletion) || would_go.contains(deletion.name)) return false;
+    for (const catalog::Object* object : deletion.objects) {
+      plan->keeps.push_back({.object = object, .why = "damaged, and needed if it is repaired"});
+    }
+    return true;
+  });
 }
 
 class Pruner {
  public:
-  Pruner(Environment env, const catalog::Inventory& inventory, const Noting& note)
-      : env_(env), inventory_(inventory), note_(note) {}
+  Pruner(Environment env, const catalog::Inventory& inventory, const Noting& note,
+         ReplacementReader& reader)
+      : env_(env), inventory_(inventory), note_(note), reader_(reader) {}
 
   void Open(const config::Config& config, const std::string& store) {
     auto opened = OpenForPruning(env_, config, store);
@@ -48,13 +154,16 @@ class Pruner {
     }
   }
 
-  absl::Status Run(const catalog::RetentionPlan& plan) {
+  absl::Status Run(const catalog::RetentionPlan& wanted) {
     if (stores_.empty()) {
       if (result_.refused.empty()) return absl::OkStatus();
       const auto& [store, why] = result_.refused.front();
       return base::Annotate(why, "nothing may be deleted from store " + store);
     }
     SweepLeftovers();
+    const catalog::RetentionPlan plan = WithEvidence(wanted);
+    for (const auto& [timeline, facts] : reader_.damage()) RETURN_IF_ERROR(note_(timeline, facts));
+
     for (size_t at = 0; at < plan.deletions.size() && !stores_.empty();) {
       const catalog::Timeline timeline = plan.deletions[at].objects.front()->timeline;
       size_t end = at;
@@ -83,6 +192,37 @@ class Pruner {
  private:
   stores::Deadline Soon() const { return stores::Deadline::In(env_.clock, kPruneTimeout); }
 
+  bool Allowed(const catalog::Object& object, bool goes, const std::string& store) {
+    const absl::Status allowed = reader_.Allows(object, goes, store);
+    if (!allowed.ok() && result_.withheld.empty()) {
+      result_.withheld = fmt::format("not everything was deleted: {}; run `copy`, or a new backup",
+                                     base::Message(allowed));
+    }
+    return allowed.ok();
+  }
+
+  // The deletions for which there is evidence.
+  catalog::RetentionPlan WithEvidence(const catalog::RetentionPlan& wanted) {
+    catalog::RetentionPlan plan;
+    for (const catalog::Deletion& deletion : wanted.deletions) {
+      std::set<std::string> stores;
+      for (const catalog::Object* object : deletion.objects) {
+        stores.insert(object->stores.begin(), object->stores.end());
+      }
+      const auto allowed = [&](const std::string& store) {
+        return Allowed(*deletion.objects.front(), true, store);
+      };
+      if (std::all_of(stores.begin(), stores.end(), allowed)) plan.deletions.push_back(deletion);
+    }
+    // A snapshot that stays may need one of the bundles.
+    if (plan.deletions.size() < wanted.deletions.size()) {
+      std::erase_if(plan.deletions, [](const catalog::Deletion& deletion) {
+        return deletion.objects.front()->kind == catalog::Kind::kBundle;
+      });
+    }
+    return plan;
+  }
+
   // A store that refuses is left alone for the rest of this run.
   void Refused(const std::string& store, const absl::Status& why) {
     result_.refused.emplace_back(store, why);
@@ -99,19 +239,19 @@ class Pruner {
 
   // What an interrupted run, a store that was away, or a copy that came late left behind.
   void SweepLeftovers() {
-    const std::set<std::string> gone = Gone(inventory_);
+    const std::map<std::string, const catalog::Object*> gone = Gone(inventory_);
     if (gone.empty()) return;
     const std::vector<Emptied> stores = stores_;
     for (const Emptied& store : stores) {
       std::vector<std::string> left;
-      absl::Status status = stores::ForEachObject(*store.store, inventory_.cluster + "/",
-                                                  stores::Deadline::In(env_.clock, kListTimeout),
-                                                  [&](const stores::ObjectInfo& object) {
-                                                    if (gone.contains(object.name))
-                                                      left.push_back(object.name);
-                                                    return absl::OkStatus();
-                                                  });
+      absl::Status status = ledger::ListAll(
+          *store.store, inventory_.cluster + "/", [this] { return Soon(); },
+          [&](const stores::ObjectInfo& object) {
+            if (gone.contains(object.name)) left.push_back(object.name);
+          });
       for (size_t i = 0; i < left.size() && status.ok(); ++i) {
+        const catalog::Object& object = *gone.at(left[i]);
+        if (!Allowed(object, object.pruned, store.name)) continue;
         status = store.store->Delete(left[i], Soon());
         result_.leftovers += status.ok();
       }
@@ -122,6 +262,7 @@ class Pruner {
   const Environment env_;
   const catalog::Inventory& inventory_;
   const Noting& note_;
+  ReplacementReader& reader_;
   std::vector<Emptied> stores_;
   PruneResult result_;
 };
@@ -141,25 +282,31 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
     return {.stopped = "store " + store + " cannot be read: " + std::string(base::Message(why))};
   }
   if (!known.findings.empty())
-    return {.stopped = "a log is not as it should be: " + known.findings[0]};
+    return {.stopped = "a log is not as it should be: " + known.findings[0] + "; see `verify`"};
   if (std::string objection = ClockObjection(clocks); !objection.empty()) {
     return {.stopped = std::move(objection)};
   }
   if (clock.ahead > base::Duration(0)) return {.stopped = ClockText(clock, retention)};
-  return catalog::Retain(now, known.inventory,
-                         {.window = retention.window,
-                          .hourly = retention.hourly,
-                          .daily = retention.daily,
-                          .weekly = retention.weekly,
-                          .monthly = retention.monthly,
-                          .keep_proven = retention.keep_proven});
+  if (std::string lost = NewestSnapshotIsLost(known.inventory); !lost.empty()) {
+    return {.stopped = std::move(lost)};
+  }
+  const catalog::RetentionPolicy policy{.window = retention.window,
+                                        .hourly = retention.hourly,
+                                        .daily = retention.daily,
+                                        .weekly = retention.weekly,
+                                        .monthly = retention.monthly,
+                                        .keep_proven = retention.keep_proven};
+  catalog::RetentionPlan plan = catalog::Retain(now, known.inventory, policy);
+  KeepWhatMayComeBack(now, known.inventory, policy, &plan);
+  return plan;
 }
 
 absl::StatusOr<PruneResult> Prune(Environment env, const config::Config& config,
                                   const std::vector<OpenedStore>& stores,
                                   const catalog::RetentionPlan& plan,
                                   const catalog::Inventory& inventory, const Noting& note) {
-  Pruner pruner(env, inventory, note);
+  ReplacementReader reader(env.clock, stores, inventory, plan);
+  Pruner pruner(env, inventory, note, reader);
   for (const OpenedStore& store : stores) pruner.Open(config, store.name);
   RETURN_IF_ERROR(pruner.Run(plan));
   return pruner.Take();

@@ -21,7 +21,8 @@ namespace service {
 // What may go now. Its `stopped` also tells of a store that could not be opened or read, and of
 // logs that are not as they should be: who does not see everything deletes nothing. Nor does who
 // does not know what time it is: whose clock is ahead of a store's, or was set ahead (`clock`) and
-// is confirmed by nothing.
+// is confirmed by nothing. Nothing goes while the newest snapshot is damaged, and nothing damaged
+// goes that would stay if it were intact: its disk may only be unmounted.
 catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
                                    const ClockState& clock, const config::Retention& retention,
                                    const std::vector<OpenedStore>& stores,
@@ -39,12 +40,16 @@ struct PruneResult {
   // Stores that do not let their copies go, and why. What the others deleted stays deleted; these
   // are tried again by the next run.
   std::vector<std::pair<std::string, absl::Status>> refused;
+  // Not empty: some of the plan was not carried out, for this reason.
+  std::string withheld;
 };
 
 // Carries out `plan`, made over `known.inventory`, with the credentials that each store has for it.
-// The log says first what goes, so that nothing is missed that was deleted on purpose; a run that
-// was interrupted between is made up for by the next one. Before that each store is asked whether
-// it lets anything go: PermissionDenied, with nothing changed, when none does.
+// An object goes only when what replaces it was read back from every store that has the object;
+// damage that this finds is noted. The log says first what goes, so that nothing is missed that was
+// deleted on purpose; a run that was interrupted between is made up for by the next one. Before
+// that each store is asked whether it lets anything go: PermissionDenied, with nothing changed,
+// when none does.
 absl::StatusOr<PruneResult> Prune(Environment env, const config::Config& config,
                                   const std::vector<OpenedStore>& stores,
                                   const catalog::RetentionPlan& plan,

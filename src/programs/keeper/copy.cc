@@ -24,15 +24,27 @@ int RunCopy(const Invocation& invocation) {
   if (opened != kOk) return opened;
   const auto folder = service::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
-  const auto result =
-      restore::Heal(session.env.files, session.env.clock, known.catalog.inventory, known.readable,
-                    invocation.flags->Bool("check"), (*folder)->path());
+  auto result = restore::Heal(session.env.files, session.env.clock, known.catalog.inventory,
+                              known.readable, invocation.flags->Bool("check"), (*folder)->path());
   if (!result.ok()) return Fail(result.status());
-  for (const auto& [timeline, facts] : result->facts) {
-    const absl::Status noted = service::NoteFacts(session.env, session.config, *session.cluster,
-                                                  known.readable, timeline, facts);
-    if (!noted.ok()) return Fail(noted);
+
+  // A store is of no use without the logs, whoever wrote them.
+  const auto logs = service::RepairLogs(session.env, session.config, known.readable, known.catalog);
+  if (!logs.ok()) return Fail(logs.status());
+  const absl::Status noted = service::NoteAllFacts(session.env, session.config, *session.cluster,
+                                                   known.readable, result->facts);
+  if (!noted.ok()) return Fail(noted);
+  for (const ledger::LogRepair::Failure& failure : logs->failed) {
+    result->failed.push_back({failure.name, failure.store, failure.why});
   }
+  for (const service::OpenedStore& store : known.stores) {
+    if (store.store != nullptr) continue;
+    result->failed.push_back({session.cluster->name + "/", store.name, store.status});
+  }
+  for (const auto& [store, why] : known.catalog.unreadable) {
+    result->failed.push_back({session.cluster->name + "/", store, why});
+  }
+
   nlohmann::json failed = nlohmann::json::array();
   std::string text;
   for (const restore::BadCopy& bad : result->failed) {
@@ -41,12 +53,14 @@ int RunCopy(const Invocation& invocation) {
     text +=
         fmt::format("FAILED     {} to store {}: {}\n", bad.name, bad.store, base::Message(bad.why));
   }
-  text += fmt::format("copied     {} objects, {}; {} damaged ones healed\n",
-                      CountText(result->copied), SizeText(result->bytes), result->healed);
+  text += fmt::format("copied     {} objects, {}; {} damaged ones healed; {} objects of logs\n",
+                      CountText(result->copied), SizeText(result->bytes), result->healed,
+                      CountText(logs->written));
   Print(session,
         {{"copied", result->copied},
          {"healed", result->healed},
          {"bytes", result->bytes},
+         {"log_objects", logs->written},
          {"failed", failed}},
         [&] { return text; });
   return result->failed.empty() ? kOk : kUnreachable;

@@ -27,8 +27,13 @@ constexpr FlagSpec kPruneFlags[] = {
 // Notes facts of an object in this keeper's log of its timeline.
 int Note(const Session& session, const Known& known, const catalog::Object& object,
          const std::vector<ledger::Fact>& facts) {
+  // It overrules what this host has seen, also where another host's clock was ahead.
+  const auto& decided = known.catalog.inventory.decided;
+  const auto last = decided.find(object.FirstName());
+  const catalog::Time not_before =
+      last == decided.end() ? catalog::Time(0) : last->second + std::chrono::milliseconds(1);
   const absl::Status noted = service::NoteFacts(session.env, session.config, *session.cluster,
-                                                known.readable, object.timeline, facts);
+                                                known.readable, object.timeline, facts, not_before);
   return noted.ok() ? kOk : Fail(noted);
 }
 
@@ -104,6 +109,7 @@ int RunPrune(const Invocation& invocation) {
     Warn(fmt::format("store {} keeps its copies, until a later run may delete them: {}", store,
                      base::Message(why)));
   }
+  if (!pruned->withheld.empty()) return Fail(kDamaged, pruned->withheld);
   return pruned->refused.empty() ? kOk : kUnreachable;
 }
 

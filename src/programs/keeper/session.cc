@@ -13,8 +13,10 @@
 #include "base/time_text.h"
 #include "commands.h"
 #include "restore/fetch.h"
+#include "restore/heal.h"
 #include "restore/restore.h"
 #include "service/audit.h"
+#include "service/notes.h"
 #include "source.h"
 #include "text/escape.h"
 #include "text/times.h"
@@ -85,6 +87,17 @@ bool OnlyLooks(std::string_view path) {
     if (path == fmt::format("engram-keeper {}", name)) return true;
   }
   return false;
+}
+
+std::string_view PathOf(const Session& session) {
+  return session.invocation == nullptr ? std::string_view() : session.invocation->path;
+}
+
+// Whether recorded damage is looked at again before the command acts on it. `verify` and `copy` do
+// that themselves, and record the result.
+bool NeedsIntactObjects(const Session& session) {
+  const std::string_view path = PathOf(session);
+  return !OnlyLooks(path) && path != "engram-keeper verify" && path != "engram-keeper copy";
 }
 
 void AuditBegin(const Invocation& invocation, const Session& session) {
@@ -197,6 +210,10 @@ int LoadKnown(const Session& session, bool trust_any_signer, Known* known) {
   if (known->catalog.logs == 0 || session.invocation->command->name == "verify") {
     FindHiddenLogs(session, known);
   }
+  if (NeedsIntactObjects(session)) {
+    restore::RecheckDamage(session.env.clock, known->readable, &known->catalog.inventory);
+  }
+  for (const std::string& warning : known->catalog.warnings) Warn(warning);
   for (const service::OpenedStore& store : known->stores) {
     if (store.store == nullptr) {
       Warn(fmt::format("store {}: {}", store.name, base::Message(store.status)));
@@ -212,12 +229,18 @@ int LoadKnown(const Session& session, bool trust_any_signer, Known* known) {
 absl::StatusOr<ledger::Catalog> LoadAgain(const Session& session, const Known& known) {
   return ledger::LoadCatalog(
       session.env.clock, known.readable, session.cluster->name,
-      {.trusted = known.keys.trusted, .trust_any_signer = known.trust_any_signer});
+      {.trusted = known.keys.trusted,
+       .trust_any_signer = known.trust_any_signer,
+       .mark_missing = OnlyLooks(PathOf(session)) || PathOf(session) == "engram-keeper prune",
+       .files = &session.env.files,
+       .logs_dir = service::LogsDir(session.config)});
 }
 
 restore::Fetcher FetcherOf(const Session& session, const Known& known) {
-  return restore::Fetcher(session.env.clock, known.readable, known.keys.identities,
-                          [&session, &known] { return LoadAgain(session, known); });
+  return restore::Fetcher(
+      session.env.clock, known.readable, known.keys.identities,
+      [&session, &known] { return LoadAgain(session, known); },
+      [](const std::string& line) { Warn(line); });
 }
 
 int OpenKnown(const Invocation& invocation, Session* session, Known* known, size_t words) {

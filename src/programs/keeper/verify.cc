@@ -2,9 +2,17 @@
 #include "restore/verify.h"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
 
 #include "base/status.h"
 #include "commands.h"
+#include "restore/heal.h"
+#include "service/notes.h"
 
 namespace keeper {
 namespace {
@@ -16,8 +24,158 @@ constexpr FlagSpec kVerifyFlags[] = {
      .help = "how many of 100 objects are read back"},
     {.name = "all", .type = FlagType::kBool, .help = "read back every object"},
     {.name = "deep", .type = FlagType::kBool, .help = "decrypt and unpack what is read back"},
+    {.name = "acknowledge",
+     .type = FlagType::kBool,
+     .help = "repair the logs and accept what is lost for good, so that deletion resumes"},
     kTrustAnySigner,
 };
+
+// Files that root wrote beside a daemon of another user would be unreadable to that daemon.
+bool MayRecord(const Session& session) {
+  struct stat info {};
+  return !session.config.signing_key_file.empty() &&
+         (::stat(session.config.state_dir.c_str(), &info) != 0 || info.st_uid == ::geteuid());
+}
+
+void RecordDamage(const Session& session, const Known& known, const restore::VerifyResult& result) {
+  if (result.facts.empty()) return;
+  const absl::Status noted =
+      MayRecord(session)
+          ? service::NoteAllFacts(session.env, session.config, *session.cluster, known.readable,
+                                  result.facts)
+          : absl::PermissionDeniedError("that takes the signing key and the daemon's user");
+  if (!noted.ok()) Warn(fmt::format("the result is not recorded: {}", base::Message(noted)));
+}
+
+// What an acknowledgement of a bad copy refers to.
+std::string LossText(const restore::BadCopy& copy) {
+  return fmt::format("store {}: {} is lost", copy.store, copy.name);
+}
+
+// The findings, and the bad copies that `copy` cannot repair.
+std::vector<std::string> Irreparable(const Known& known, const restore::VerifyResult& result) {
+  std::map<std::string, std::set<std::string>> bad_in;
+  for (const restore::BadCopy& copy : result.bad) {
+    if (restore::IsDamage(copy.why)) bad_in[copy.name].insert(copy.store);
+  }
+  std::vector<std::string> lost = known.catalog.findings;
+  for (const catalog::Object& object : known.catalog.inventory.objects) {
+    const auto bad = bad_in.find(object.name);
+    if (bad == bad_in.end() || !std::includes(bad->second.begin(), bad->second.end(),
+                                              object.stores.begin(), object.stores.end())) {
+      continue;
+    }
+    for (const std::string& store : bad->second) {
+      std::string text = LossText({.name = object.name, .store = store});
+      if (!ledger::IsAcknowledged(known.catalog, text)) lost.push_back(std::move(text));
+    }
+  }
+  return lost;
+}
+
+absl::Status RepairLogsOf(const Session& session, Known* known) {
+  if (known->catalog.findings.empty()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(
+      const ledger::LogRepair repair,
+      service::RepairLogs(session.env, session.config, known->readable, known->catalog));
+  for (const ledger::LogRepair::Failure& failure : repair.failed) {
+    Warn(fmt::format("{} in store {} is not repaired: {}", failure.name, failure.store,
+                     base::Message(failure.why)));
+  }
+  ASSIGN_OR_RETURN(known->catalog, LoadAgain(session, *known));
+  return absl::OkStatus();
+}
+
+absl::Status Acknowledge(const Session& session, const restore::VerifyResult& result,
+                         Known* known) {
+  const std::vector<catalog::Timeline>& timelines = known->catalog.inventory.timelines;
+  std::vector<ledger::Fact> facts;
+  for (const std::string& text : Irreparable(*known, result)) {
+    facts.push_back(ledger::Acknowledgement(session.cluster->name, text));
+  }
+  if (facts.empty()) return absl::OkStatus();
+  if (timelines.empty()) {
+    return absl::DataLossError("no log can be read, so nothing is acknowledged: take a backup");
+  }
+  RETURN_IF_ERROR(service::NoteFacts(session.env, session.config, *session.cluster, known->readable,
+                                     timelines.back(), facts));
+  ASSIGN_OR_RETURN(known->catalog, LoadAgain(session, *known));
+  return absl::OkStatus();
+}
+
+// Takes the stores that cannot be read out of `known->readable`; returns why, by store.
+std::map<std::string, std::string> TakeUnreachable(Known* known) {
+  std::map<std::string, std::string> unreachable;
+  for (const service::OpenedStore& store : known->stores) {
+    if (store.store == nullptr) unreachable[store.name] = base::Message(store.status);
+  }
+  for (const auto& [store, why] : known->catalog.unreadable)
+    unreachable[store] = base::Message(why);
+  std::erase_if(known->readable,
+                [&](const auto& store) { return unreachable.contains(store.name); });
+  return unreachable;
+}
+
+int ReportVerified(const Session& session, const Known& known, const restore::VerifyResult& result,
+                   const std::map<std::string, std::string>& unreachable, bool deep) {
+  nlohmann::json bad = nlohmann::json::array();
+  std::vector<std::string> acknowledged = known.catalog.acknowledged;
+  std::string text;
+  bool key_missing = false;
+  bool damaged = !known.catalog.findings.empty() || !result.empty.empty();
+  for (const restore::BadCopy& copy : result.bad) {
+    if (restore::IsDamage(copy.why) && ledger::IsAcknowledged(known.catalog, LossText(copy))) {
+      acknowledged.push_back(LossText(copy));
+      continue;
+    }
+    bad.push_back({{"name", copy.name},
+                   {"store", copy.store},
+                   {"what", std::string(base::Message(copy.why))}});
+    const bool unread = absl::IsUnavailable(copy.why) || absl::IsDeadlineExceeded(copy.why);
+    text += fmt::format("{:<10} {} in store {}: {}\n", unread ? "UNREAD" : "DAMAGED", copy.name,
+                        copy.store, base::Message(copy.why));
+    key_missing = key_missing || absl::IsPermissionDenied(copy.why);
+    damaged = damaged || !unread;
+  }
+
+  const auto lines = [&](std::string_view label, const std::vector<std::string>& what,
+                         std::string_view end = "") {
+    for (const std::string& line : what) text += fmt::format("{:<10} {}{}\n", label, line, end);
+  };
+  lines("LOG", known.catalog.findings);
+  lines("EMPTY", result.empty);
+  for (const auto& [store, why] : unreachable) {
+    text += fmt::format("UNREAD     store {}: {}\n", store, why);
+  }
+  lines("accepted", acknowledged);
+  lines("stranger", result.strangers, ": no log speaks of it");
+  if (!known.catalog.findings.empty() || (damaged && !bad.empty() && !key_missing)) {
+    text +=
+        "next       `copy` repairs from intact copies; `verify --acknowledge` accepts the rest\n";
+  }
+
+  const bool ok = !damaged && bad.empty() && unreachable.empty();
+  const char* const failed = damaged ? "DAMAGED" : "INCOMPLETE";
+  text += fmt::format("{:<10}  {} logs, {} copies, {} read back ({}{})\n", ok ? "ok" : failed,
+                      known.catalog.logs, CountText(result.objects), CountText(result.read_back),
+                      SizeText(result.bytes_read), deep ? ", opened" : "");
+  Print(session,
+        {{"ok", ok},
+         {"logs", known.catalog.logs},
+         {"copies", result.objects},
+         {"read_back", result.read_back},
+         {"bytes_read", result.bytes_read},
+         {"bad", bad},
+         {"log_findings", known.catalog.findings},
+         {"strangers", result.strangers},
+         {"empty", result.empty},
+         {"unreachable", unreachable},
+         {"acknowledged", acknowledged}},
+        [&] { return text; });
+  if (key_missing) return kKey;
+  if (damaged) return kDamaged;
+  return ok ? kOk : kUnreachable;
+}
 
 int RunVerify(const Invocation& invocation) {
   Session session;
@@ -34,6 +192,17 @@ int RunVerify(const Invocation& invocation) {
   Known known;
   const int loaded = LoadKnown(session, flags.Bool("trust-any-signer"), &known);
   if (loaded != kOk) return loaded;
+  const std::map<std::string, std::string> unreachable = TakeUnreachable(&known);
+  const bool acknowledge = flags.Bool("acknowledge");
+  if (acknowledge) {
+    if (!unreachable.empty()) {
+      return Fail(kUnreachable, fmt::format("nothing is acknowledged while store {} cannot be read",
+                                            unreachable.begin()->first));
+    }
+    const absl::Status repaired = RepairLogsOf(session, &known);
+    if (!repaired.ok()) return Fail(repaired);
+  }
+
   options.reload = [&] { return LoadAgain(session, known); };
   restore::VerifyResult result;
   {
@@ -42,40 +211,12 @@ int RunVerify(const Invocation& invocation) {
                              known.keys.identities, options,
                              [&](uint64_t done, uint64_t total) { progress.At(done, total); });
   }
-  nlohmann::json bad = nlohmann::json::array();
-  std::string text;
-  bool key_missing = false;
-  for (const restore::BadCopy& copy : result.bad) {
-    bad.push_back({{"name", copy.name},
-                   {"store", copy.store},
-                   {"what", std::string(base::Message(copy.why))}});
-    text += fmt::format("DAMAGED    {} in store {}: {}\n", copy.name, copy.store,
-                        base::Message(copy.why));
-    key_missing = key_missing || absl::IsPermissionDenied(copy.why);
+  RecordDamage(session, known, result);
+  if (acknowledge) {
+    const absl::Status acknowledged = Acknowledge(session, result, &known);
+    if (!acknowledged.ok()) return Fail(acknowledged);
   }
-  for (const std::string& finding : known.catalog.findings) {
-    text += fmt::format("LOG        {}\n", finding);
-  }
-  for (const std::string& stranger : result.strangers) {
-    text += fmt::format("stranger   {}: no log speaks of it\n", stranger);
-  }
-  const bool damaged = !result.bad.empty() || !known.catalog.findings.empty();
-  text += fmt::format("{}  {} logs, {} copies, {} read back ({}{})\n",
-                      damaged ? "DAMAGED   " : "ok        ", known.catalog.logs,
-                      CountText(result.objects), CountText(result.read_back),
-                      SizeText(result.bytes_read), options.deep ? ", opened" : "");
-  Print(session,
-        {{"ok", !damaged},
-         {"logs", known.catalog.logs},
-         {"copies", result.objects},
-         {"read_back", result.read_back},
-         {"bytes_read", result.bytes_read},
-         {"bad", bad},
-         {"log_findings", known.catalog.findings},
-         {"strangers", result.strangers}},
-        [&] { return text; });
-  if (key_missing) return kKey;
-  return damaged ? kDamaged : kOk;
+  return ReportVerified(session, known, result, unreachable, options.deep);
 }
 
 }  // namespace

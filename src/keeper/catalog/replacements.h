@@ -1,0 +1,34 @@
+// Which of the objects that stay take the place of one that is deleted. They are read back first.
+// Pure; pointers into the inventory are valid as long as it is unchanged.
+#pragma once
+
+#include <map>
+#include <vector>
+
+#include "catalog/coverage.h"
+#include "catalog/inventory.h"
+#include "catalog/retention.h"
+#include "catalog/windows.h"
+
+namespace catalog {
+
+class Replacements {
+ public:
+  Replacements(const Inventory& inventory, const RetentionPlan& plan);
+
+  // For a snapshot, segment or roll-up: the next snapshot that stays, else the newest of all. For a
+  // snapshot also whatever restores its revision from now on. For a bundle the next one of its
+  // writer. Empty for a drill's report, and when nothing intact stays.
+  std::vector<const Object*> Of(const Object& object) const;
+
+ private:
+  struct Staying {
+    Parts parts;
+    std::vector<Range> archived;
+  };
+  std::map<Timeline, Staying> staying_;
+  std::vector<const Object*> bundles_;  // oldest first
+  const Object* newest_snapshot_ = nullptr;
+};
+
+}  // namespace catalog

@@ -1,0 +1,128 @@
+"""Every object of a small store in turn is flipped, and then removed. The reader has the store and the keys, and no state directory."""
+import json
+import shutil
+
+import pytest
+from rig import DAMAGED, HOLE, OK, SEED, b64, rig, rng, wait_for
+
+
+def fill(r):
+    """Snapshots, segments and a roll-up, with the history compacted before each snapshot. Returns {revision: keys} as the cluster had them."""
+    states = {}
+
+    def change():
+        revision = r.client.put(f"/key/{len(states) % 3}", f"value {len(states)}")
+        states[revision] = r.client.state()[1]
+        r.keeper.archived(revision)
+
+    def snapshot():
+        r.client.compact(r.client.revision())
+        r.keeper.ok("backup")
+
+    r.keeper.start()
+    wait_for("a roll-up", lambda: change() or any(path.parent.name == "1" for path in r.keeper.objects(kind="archive")))
+    r.keeper.stop()
+    r.keeper.configure(policy_more=", roll_ups: none")
+    r.keeper.start()
+    snapshot()
+    change()
+    change()
+    snapshot()
+    change()
+    r.keeper.stop()
+    return states
+
+
+def restorable(objects, lost):
+    """The revisions that the objects give without those called `lost`; worked out here, not by the keeper."""
+    left = [o for o in objects if o["name"] not in lost]
+    archived = {n for o in left if o["kind"] == "segment" for n in range(o["first_revision"], o["last_revision"] + 1)}
+    revisions = set()
+    for snapshot in (o for o in left if o["kind"] == "full"):
+        last = snapshot["last_revision"]
+        while last + 1 in archived:
+            last += 1
+        revisions.update(range(max(1, snapshot["compact_revision"]), last + 1))
+    return revisions
+
+
+def lost_with(name, path, objects, flipped_at):
+    """What is gone with an object: itself, what it holds, or for a chunk of the log that is removed, what it states."""
+    if path.suffix == ".jsonl" and flipped_at is None:
+        records = [json.loads(line) for line in path.read_text().splitlines()[:-1]]
+        names = {record["fact"]["name"] for record in records if record["kind"] in ("stored", "reread")}
+    else:
+        names = {name}
+    for o in objects:
+        held = o["held_in"].get("store0")
+        if held and held["container"] in names and (flipped_at is None or 0 <= flipped_at - held["offset"] < o["stored_bytes"]):
+            names.add(o["name"])
+    return names
+
+
+def exported(keeper, revision):
+    """The keys in the form of Client.state; None when the revision is refused."""
+    run = keeper.run("export", "--at", str(revision))
+    assert run.code in (OK, DAMAGED, HOLE), run
+    if run.code != OK:
+        return None
+    rows = [json.loads(line) for line in run.out.splitlines()]
+    return {row["key"]: (b64(row["value"]), row["create_revision"], row["mod_revision"], row["version"], int(row.get("lease", 0))) for row in rows}
+
+
+def sweep(how, choose):
+    print("seed", SEED)
+    random = rng("sweep")
+    with rig("engram", segment=0.1, policy_more=", roll_ups: [1s], parts_stay: 0s") as r:
+        keeper, store = r.keeper, r.keeper.store()
+        states = fill(r)
+        objects = keeper.json("list", "--all")
+        stated = {o["name"] for o in objects if not o["held_in"]}
+        paths = [path for path in keeper.objects() if "log" in path.parts or str(path.relative_to(store)) in stated]
+        shutil.copytree(store, r.folder / "store")
+        shutil.move(keeper.state_dir, r.folder / "state")
+
+        for path in choose(paths, random):
+            shutil.rmtree(store)
+            shutil.copytree(r.folder / "store", store)
+            name, data = str(path.relative_to(store)), bytearray(path.read_bytes())
+            at = random.choice([i for i, byte in enumerate(data) if byte | 1 != 0x0B]) if how == "flipped" else None  # no newline comes or goes
+            wanted = restorable(objects, lost_with(name, path, objects, at))
+            if at is None:
+                path.unlink()
+            else:
+                data[at] ^= 1
+                path.write_bytes(data)
+            what = f"{name} {how} at {at}"
+
+            for revision in {max(states), *random.sample(sorted(states), 2)}:
+                got = exported(keeper, revision)
+                assert got == states[revision] or (got is None and revision not in wanted), f"{what}: revision {revision}"
+            verified = keeper.run("verify", "--all")
+            assert verified.code == DAMAGED and path.name in verified.out, f"{what}: {verified}"
+
+            # The next backup is the old writer's, and is read without its state directory.
+            shutil.rmtree(keeper.state_dir)
+            shutil.copytree(r.folder / "state", keeper.state_dir)
+            r.client.put("/next", what)
+            keeper.ok("backup")
+            shutil.rmtree(keeper.state_dir)
+            assert exported(keeper, "latest") == r.client.state()[1], what
+
+
+def one_of_each_kind(paths, random):
+    kinds = {}
+    for path in paths:
+        kinds.setdefault((path.parent.name, path.suffix), []).append(path)
+    return [random.choice(of_kind) for of_kind in kinds.values()]
+
+
+@pytest.mark.parametrize("how", ["flipped", "removed"])
+def test_one_object_of_each_kind(how):
+    sweep(how, one_of_each_kind)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["flipped", "removed"])
+def test_every_object(how):
+    sweep(how, lambda paths, _: paths)

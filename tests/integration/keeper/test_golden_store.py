@@ -1,0 +1,99 @@
+"""Stores and state directories of the first release open whole, and backups into them go on. See tests/data/keeper/README.md."""
+import json
+import shutil
+import tarfile
+
+import pytest
+from rig import ROOT, Keeper, Member, compare, scratch
+
+
+class Golden:
+    def __init__(self, folder):
+        self.folder = folder
+        with tarfile.open(ROOT / "tests/data/keeper/format1.tar.xz") as tar:
+            tar.extractall(folder, numeric_owner=True, members=[self.owned(member) for member in tar])
+        self.expected = json.loads((folder / "expected.json").read_text())
+        self.points = {point["what"]: point for point in self.expected["points"]}
+        self.member = Member("engram", folder / "cluster")
+        self.keeper = Keeper(folder / "keeper", self.member.url, stores=0, segment=0.1)
+        self.keeper.configure(stores=[{"name": name, "type": "file", "path": str(folder / name)} for name in ("store0", "store1")],
+                              state_dir=folder / "state", sign=folder / "sign", identity=folder / "identity",
+                              recipients=self.expected["recipients"], more=f"trusted_signers: {json.dumps(self.expected['signers'])}")
+
+    @staticmethod
+    def owned(member):
+        member.uid = member.gid = -1  # whoever runs the test
+        return member
+
+    def stored_points(self):
+        return [point for point in self.expected["points"] if point["what"] != "spooled"]
+
+    def verifies(self):
+        verified = self.keeper.json("verify", "--all", "--deep")
+        assert verified["ok"] and not verified["strangers"], verified
+
+    def restores(self, point, *flags):
+        folder, _ = self.keeper.restore(point["revision"], "restored", "--no-bump", "--timeline", point["timeline"], *flags)
+        member = Member("engram", folder)
+        member.name = "default"
+        try:
+            revision, keys = member.start().client().state()
+        finally:
+            member.kill()
+        shutil.rmtree(folder)
+        assert revision == point["revision"]
+        compare({key: tuple(value) for key, value in point["keys"].items()}, keys, point["what"])
+
+
+@pytest.fixture
+def golden():
+    with scratch() as folder:
+        made = Golden(folder)
+        try:
+            yield made
+        finally:
+            made.keeper.kill()
+            if made.member.process is not None:
+                made.member.kill()
+
+
+def test_it_verifies_and_restores_without_its_state_directory(golden):
+    golden.keeper.configure(state_dir=golden.folder / "new-state")
+    golden.verifies()
+    objects = golden.keeper.json("list", "--all")
+    assert len({o["timeline"] for o in objects}) == len({o["writer"] for o in objects}) == 2
+    assert {o["level"] for o in objects} == {0, 1, 2}
+    pinned = golden.keeper.json("describe", golden.expected["pinned"])
+    assert pinned["pinned"] and pinned["note"] == "before the upgrade" and pinned["name"] != golden.expected["pinned"], pinned
+    for number, point in enumerate(golden.stored_points()):
+        golden.restores(point, "--from", f"store{number % 2}")
+    golden.keeper.ok("bundle", "extract", "--into", str(golden.folder / "files"))
+    assert [path.read_text() for path in (golden.folder / "files").rglob("admin.txt")] == ["a file of the control plane\n"]
+
+
+def test_backups_go_on_and_a_prune_keeps_what_it_should(golden):
+    keeper = golden.keeper
+    writer = (keeper.state_dir / "writer").read_text()
+    client = golden.member.start().client()
+    keeper.start()
+    keeper.archived(client.put("/new", "archived"))
+    keeper.stop()
+    client.put("/new", "in a snapshot")
+    keeper.ok("backup")
+    revision, keys = client.state()
+    newest = {"what": "new", "timeline": golden.points["spooled"]["timeline"], "revision": revision, "keys": keys}
+    assert (keeper.state_dir / "writer").read_text() == writer, "the old log was not continued"
+    assert golden.points["spooled"]["revision"] in [o["last_revision"] for o in keeper.json("list") if o["kind"] == "full"]
+
+    # A silence counts for one day of the window, so this holds on any date.
+    keeper.configure(cluster_more="retention: {window: 30d}")
+    keeper.ok("prune", "--yes", "--clock-is-right")
+    golden.verifies()
+    for point in [*golden.expected["points"], newest]:
+        golden.restores(point)
+
+    keeper.configure(cluster_more="retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}")
+    assert keeper.json("prune", "--yes", "--clock-is-right")
+    golden.verifies()
+    for point in (golden.points["pinned"], newest):
+        golden.restores(point)
