@@ -13,6 +13,7 @@
 #include "commands.h"
 #include "restore/heal.h"
 #include "service/notes.h"
+#include "source.h"
 
 namespace keeper {
 namespace {
@@ -73,6 +74,22 @@ std::vector<std::string> Irreparable(const Known& known, const restore::VerifyRe
   return lost;
 }
 
+// The loader has done this for its own findings; those of FindHiddenLogs come later.
+void SetAsideAcknowledged(ledger::Catalog* catalog) {
+  std::erase_if(catalog->findings, [&](const std::string& finding) {
+    if (!ledger::IsAcknowledged(*catalog, finding)) return false;
+    catalog->acknowledged.push_back(finding);
+    return true;
+  });
+}
+
+absl::Status ReloadFindings(const Session& session, Known* known) {
+  ASSIGN_OR_RETURN(known->catalog, LoadAgain(session, *known));
+  FindHiddenLogs(session, known);
+  SetAsideAcknowledged(&known->catalog);
+  return absl::OkStatus();
+}
+
 absl::Status RepairLogsOf(const Session& session, Known* known) {
   if (known->catalog.findings.empty()) return absl::OkStatus();
   ASSIGN_OR_RETURN(
@@ -82,8 +99,7 @@ absl::Status RepairLogsOf(const Session& session, Known* known) {
     Warn(fmt::format("{} in store {} is not repaired: {}", failure.name, failure.store,
                      base::Message(failure.why)));
   }
-  ASSIGN_OR_RETURN(known->catalog, LoadAgain(session, *known));
-  return absl::OkStatus();
+  return ReloadFindings(session, known);
 }
 
 absl::Status Acknowledge(const Session& session, const restore::VerifyResult& result,
@@ -99,8 +115,7 @@ absl::Status Acknowledge(const Session& session, const restore::VerifyResult& re
   }
   RETURN_IF_ERROR(service::NoteFacts(session.env, session.config, *session.cluster, known->readable,
                                      timelines.back(), facts));
-  ASSIGN_OR_RETURN(known->catalog, LoadAgain(session, *known));
-  return absl::OkStatus();
+  return ReloadFindings(session, known);
 }
 
 // Takes the stores that cannot be read out of `known->readable`; returns why, by store.
@@ -192,6 +207,7 @@ int RunVerify(const Invocation& invocation) {
   Known known;
   const int loaded = LoadKnown(session, flags.Bool("trust-any-signer"), &known);
   if (loaded != kOk) return loaded;
+  SetAsideAcknowledged(&known.catalog);
   const std::map<std::string, std::string> unreachable = TakeUnreachable(&known);
   const bool acknowledge = flags.Bool("acknowledge");
   if (acknowledge) {
