@@ -1,6 +1,7 @@
 """The container image: the programs, their libraries, a shell and CA certificates in one layer, written as an OCI archive."""
 import hashlib
 import json
+import os
 import shutil
 import time
 from pathlib import Path
@@ -24,7 +25,8 @@ def image_tag(build: Build) -> str:
 def copy_into(root: Path, file: Path, path: Path) -> Path:
     target = root / path.relative_to("/")
     target.parent.mkdir(parents=True, exist_ok=True)
-    shutil.copy(file, target)
+    shutil.copyfile(file, target)
+    target.chmod(0o755 if os.access(file, os.X_OK) else 0o644)  # whatever the umask of the build was
     return target
 
 
@@ -46,6 +48,7 @@ def build_rootfs(build: Build, root: Path) -> None:
 
     write(root / "etc/passwd", "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/bin/sh\n")
     write(root / "etc/group", "root:x:0:\nnogroup:x:65534:\n")
+    write(root / "etc/hosts", "127.0.0.1 localhost\n::1 localhost\n")  # a container runtime replaces it
     write(root / "etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n")
     for folder, mode in {"tmp": 0o1777, "root": 0o700, "dev": 0o755, "proc": 0o755, "var/lib": 0o755}.items():
         (root / folder).mkdir(parents=True)

@@ -2,8 +2,7 @@
 # Starts @PROGRAM@ with the loader and the libraries of this folder instead of the system's.
 # LD_LIBRARY_PATH stays as it is: the system's programs that Engram starts must not load our libraries.
 
-# The second readlink is for a PATH without the system's folders.
-launcher=$(readlink -f -- "$0" 2>/dev/null || command -p readlink -f -- "$0") || exit 127
+launcher=$(PATH=/usr/bin:/bin:$PATH readlink -f -- "$0") || exit 127
 root=${launcher%/*/*}
 case $root in
   *[:\;\$]*)
@@ -28,7 +27,7 @@ case $launcher in
   */engram-keeper)
     # The keeper starts itself by argv[0] for a scheduled drill, and a drill finds `engram` by PATH.
     name=$launcher
-    export PATH="$root/bin:$PATH"
+    export PATH="$root/bin${PATH:+:$PATH}"
     ;;
 esac
 
