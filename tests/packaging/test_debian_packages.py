@@ -1,18 +1,39 @@
 """The Debian packages, in a bare Debian 12."""
+import hashlib
+import re
 import shutil
 
 import pytest
-from journey import back_up_restore_and_drill
-from machine import VERSION, blocks_of
+from journey import back_up_restore_and_drill, engramctl
+from machine import VERSION, blocks_of, run
 
 pytestmark = pytest.mark.slow
 PACKAGES = ["engram", "engram-keeper"]
 KEPT = ["/var/lib/engram", "/var/lib/engram-keeper", "/etc/engram-keeper", "/var/backups/etcd"]
 
 
+def tree(machine, *folders):
+    """Owner, mode, time and content of everything in the folders."""
+    paths = [path for folder in folders for path in [machine.path(folder), *machine.path(folder).rglob("*")]]
+    return {path: (path.stat().st_uid, path.stat().st_mode, path.stat().st_mtime_ns, path.is_file() and hashlib.sha256(path.read_bytes()).digest())
+            for path in paths}
+
+
 def traces(machine):
     """What is named after Engram, outside the packages' own archives."""
     return sorted(f"/{path.relative_to(machine.root)}" for path in machine.root.rglob("*engram*") if path.suffix != ".deb")
+
+
+def follow(machine, block):
+    """Runs a block of the manual, with start_unit in place of systemctl."""
+    for line in block.splitlines():
+        if unit := re.fullmatch(r"systemctl enable --now (\S+)", line):
+            machine.start_unit(unit[1])
+        else:
+            machine.shell(line)
+        config = machine.path("/etc/engram-keeper/keeper.yaml")
+        if line.startswith("engram-keeper init"):
+            config.write_text(machine.localise(re.sub(r"(?m)^listen:.*\n", "", config.read_text()) + "listen: 127.0.0.1:9380\n"))
 
 
 @pytest.fixture
@@ -36,3 +57,41 @@ def test_they_serve_back_up_restore_and_drill(installed):
 def test_purging_unused_packages_leaves_nothing(installed):
     installed.run("apt-get", "purge", "-y", *PACKAGES)
     assert traces(installed) == []
+
+
+def test_the_units_run_as_documented_and_upgrade_removal_and_purge_keep_data_and_keys(installed, dist, tmp_path):
+    for block in blocks_of("docs/install.md", "Debian packages")[1:]:
+        follow(installed, block)
+    server, daemon = installed.processes
+    daemon.wait_until("the cluster is protected", installed.is_protected)
+    # The daemon takes this one, in folders that root's commands created.
+    installed.run("engram-keeper", "backup")
+    installed.run("engram-keeper", "status", "--check")
+    assert daemon.stop() == 0
+    server.stop()
+
+    settings = installed.path("/etc/engram/engram.env")
+    settings.write_text(settings.read_text() + "ETCD_SNAPSHOT_COUNT=5000\n")
+    before = tree(installed, *KEPT)
+    assert len(before) > 20
+
+    for package in PACKAGES:
+        run("dpkg-deb", "--raw-extract", *dist("deb").glob(f"{package}_*.deb"), tmp_path / package)
+        control = tmp_path / package / "DEBIAN/control"
+        control.write_text(control.read_text().replace(f"Version: {VERSION}", f"Version: {VERSION}+next"))
+        run("dpkg-deb", "-Znone", "--build", tmp_path / package, installed.path(f"/next-{package}.deb"))
+    installed.shell("apt-get install -y ./next-*.deb")
+    assert installed.run("dpkg-query", "--show", *PACKAGES).count("+next") == 2
+    assert tree(installed, *KEPT) == before and "ETCD_SNAPSHOT_COUNT=5000" in settings.read_text()
+
+    installed.run("apt-get", "remove", "-y", *PACKAGES)
+    assert tree(installed, *KEPT) == before and settings.exists()
+    assert "kept /var/lib/engram," in installed.run("apt-get", "purge", "-y", *PACKAGES)
+    assert tree(installed, *KEPT) == before
+    assert [path for path in traces(installed) if not path.startswith(tuple(f"{folder}/" for folder in KEPT))] == sorted(KEPT[:3])
+
+    installed.shell("apt-get install -y ./engram_*.deb ./engram-keeper_*.deb")
+    assert tree(installed, *KEPT) == before
+    installed.start_unit("engram")
+    assert engramctl(installed, installed.localise("127.0.0.1:2379"), "get", "greeting") == "greeting\nhello\n"
+    installed.run("engram-keeper", "drill", "run")

@@ -9,7 +9,7 @@ import pytest
 import rig
 import yaml
 from engram_testing import ROOT
-from journey import back_up_restore_and_drill
+from journey import back_up_restore_and_drill, configure_keeper
 from machine import Pod, blocks_of, fetch, run
 
 pytestmark = pytest.mark.slow
@@ -129,6 +129,24 @@ def test_three_members_move_from_etcd_3_6_one_at_a_time_and_back_to_3_7(image, t
     wait_for_cluster_version("3.7")
     for index in range(3):
         move(index, etcd_3_7)
+
+
+def test_the_keepers_pod_protects_the_single_members_pod(image, kubeadm, new_machine):
+    node = new_machine()
+    run_kubeadm(kubeadm, node)
+    member = Pod(node, shipped("static-pod/engram.yaml"), image).wait_for_probes()
+    etcdctl(member, "put", "key", "value")
+
+    node.path("/backup/etcd").mkdir(parents=True)
+    with_config = {"root": image / "rootfs", "read_only": True, "binds": [(node.path("/etc/engram-keeper"), "/etc/engram-keeper", False)]}
+    configure_keeper(node, "kubeadm.yaml", lambda *words: node.run(*words, **with_config))
+    keeper = Pod(node, shipped("keeper/engram-keeper.yaml"), image).wait_for_probes()
+    keeper.process.wait_until("the cluster is protected", node.is_protected)
+
+    keeper.exec("engram-keeper", "bundle", "take")
+    keeper.exec("engram-keeper", "drill", "run")
+    assert "value" in keeper.exec("engram-keeper", "get", "key", "--at", "2")
+    assert keeper.process.stop() == 0
 
 
 def test_the_manifest_that_kubeadm_writes_for_the_image_starts(image, dist, kubeadm, new_machine):

@@ -1,13 +1,19 @@
 """The tarball, on this machine, on a bare Debian and on a system without glibc."""
+import contextlib
+import http.server
+import json
 import re
 import shutil
+import ssl
 import subprocess
+import threading
+import time
 from pathlib import Path
 
 import pytest
 from engram_testing import running
-from journey import back_up_restore_and_drill, engramctl
-from machine import VERSION, run
+from journey import back_up_restore_and_drill, configure_keeper, engramctl, serve
+from machine import VERSION, blocks_of, run
 
 
 def unpack(dist, folder):
@@ -68,3 +74,80 @@ def test_without_any_system_library_it_serves_backs_up_restores_and_drills(forei
     # A drill finds the server beside the keeper, without help from PATH.
     foreign.path("/bin/engram").unlink()
     foreign.run("engram-keeper", "drill", "run")
+
+
+@pytest.mark.slow
+def test_the_daemon_starts_itself_for_a_scheduled_drill(foreign):
+    endpoint = serve(foreign, "/var/lib/member")
+    engramctl(foreign, endpoint, "put", "key", "value")
+    foreign.path("/var/backups/etcd").mkdir(parents=True)
+    configure_keeper(foreign, "dev.yaml")
+    config = foreign.path("/etc/engram-keeper/keeper.yaml")
+    config.write_text(config.read_text().replace("policy: dev\n", "policy: dev\n    drill: {every: 10m}\n"))
+
+    daemon = foreign.start("engram-keeper", "run")
+    (schedule,) = daemon.wait_until("the schedule is saved", lambda: list(foreign.path("/var/lib/engram-keeper").rglob("drill.json")))
+    assert daemon.stop() == 0
+    # As if the daemon had been stopped for longer than the interval.
+    schedule.write_text(json.dumps({"counted_from": time.time_ns() - 3600 * 10**9}))
+
+    daemon = foreign.start("engram-keeper", "run")
+    assert daemon.wait_until("a drill has run", lambda: foreign.keeper_metric("engram_keeper_drill_success")) == "1"
+
+
+@contextlib.contextmanager
+def https_server(certificate, key):
+    """Yields its port and the list of requests that arrived. It denies them all."""
+    requests = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def deny(self):
+            requests.append(self.path)
+            self.send_error(403)
+        do_GET = do_HEAD = do_PUT = do_DELETE = deny
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield server.server_port, requests
+        finally:
+            server.shutdown()
+
+
+@pytest.mark.slow
+def test_it_trusts_the_ca_certificates_of_another_distribution(foreign, tmp_path):
+    for name in ("store", "other"):
+        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
+            "-addext", "subjectAltName=DNS:store.test", "-keyout", tmp_path / f"{name}.key", "-out", tmp_path / f"{name}.crt")
+    foreign.run("engram-keeper", "keys", "generate", "--signing", "/sign")
+    foreign.write("/credentials", "aws_access_key_id = id\naws_secret_access_key = secret\n")
+    foreign.path("/credentials").chmod(0o600)
+
+    with https_server(tmp_path / "store.crt", tmp_path / "store.key") as (port, requests):
+        foreign.write("/etc/engram-keeper/keeper.yaml", foreign.localise(f"""
+            encryption: none
+            signing_key_file: /sign
+            stores: [{{name: s3, type: s3, endpoint: "https://store.test:{port}", bucket: backups, credentials_file: /credentials}}]
+            clusters: [{{name: prod, endpoints: ["http://127.0.0.1:2379"]}}]
+        """))
+        for trusted in ("other", "store"):
+            foreign.write("/etc/pki/tls/certs/ca-bundle.crt", (tmp_path / f"{trusted}.crt").read_text())
+            listed = subprocess.run(foreign.command(["engram-keeper", "list"]), capture_output=True, text=True, timeout=300)
+            assert bool(requests) == (trusted == "store"), listed.stderr
+
+
+@pytest.mark.slow
+def test_on_a_bare_debian_it_installs_as_documented_and_its_units_start(debian, dist):
+    for file in [*dist("tarball").glob("*.tar.gz"), dist("tarball") / "SHA256SUMS"]:
+        shutil.copy(file, debian.root)
+    for block in [blocks_of("docs/install.md", "Install Engram")[0], *blocks_of("docs/install.md", "Tarball")]:
+        debian.shell(block)
+
+    debian.start_unit("engram")
+    assert engramctl(debian, debian.localise("127.0.0.1:2379"), "put", "key", "value") == "OK\n"
+    back_up_restore_and_drill(debian)
+    daemon = debian.start_unit("engram-keeper")
+    daemon.wait_until("the cluster is protected", debian.is_protected)
