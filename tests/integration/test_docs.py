@@ -4,6 +4,8 @@ tests/integration/docs runs the examples of README.md, operations.md and the kee
 """
 import contextlib
 import functools
+import json
+import lzma
 import os
 import re
 import shlex
@@ -82,6 +84,33 @@ def test_migration_example_runs_against_etcd(tmp_path):
     assert fetch.returncode == 0, fetch.stderr
     run_examples(blocks("docs/operations.md", "sh etcd"), tmp_path, program=f"{fetch.stdout.strip()}/etcd")
     assert (tmp_path / "before-the-move.db").exists()
+
+
+def test_store_format_examples_open_the_golden_store(tmp_path):
+    archive = lzma.decompress((ROOT / "tests/data/keeper/format1.tar.xz").read_bytes())
+    subprocess.run(["tar", "-xf", "-", "--no-same-owner", "-C", tmp_path], input=archive, check=True)
+    (tmp_path / "proto").symlink_to(ROOT / "proto")
+    (tmp_path / "etcdutl").symlink_to(f"{BIN}/engramutl")
+    store = tmp_path / "store0"
+    chunk = max(store.glob("*/*/*/log/*.jsonl"), key=lambda path: path.stat().st_size)
+    records = [json.loads(line) for path in store.glob("*/*/*/log/*.jsonl") for line in path.read_text().splitlines()[:-1]]
+    roll_ups = [record["fact"].get("roll_up", record["fact"]) for record in records if record["kind"] in ("stored", "rewrapped_roll_up")]
+    roll_up = next(one for one in roll_ups if one.get("level") == 1 and len(one["parts"]) > 1 and (store / one["name"]).exists())
+    part = roll_up["parts"][1]
+
+    def newest(pattern):
+        return max(store.glob(f"*/*/*/{pattern}"))
+
+    snapshot, segment, rolled_up, bundle, chain = (
+        run_shell(script, tmp_path, PATH=f"{tmp_path}:{os.environ['PATH']}", IDENTITY=tmp_path / "identity", SNAPSHOT=newest("fulls/*"),
+                  SEGMENT=newest("archive/live/*"), BUNDLE=newest("bundles/*"), CHUNK=chunk,
+                  ROLL_UP=store / roll_up["name"], OFFSET=part["offset"], STORED_BYTES=part["bytes"])
+        for script in blocks("docs/keeper/formats.md", "sh"))
+    assert "TOTAL KEYS" in snapshot and (tmp_path / "restored/member/snap/db").exists()
+    assert "last_revision" in segment and "last_revision" in rolled_up
+    assert "-rw" in bundle
+    previous = [json.loads(line)["previous"] for line in chunk.read_text().splitlines()[1:-1]]
+    assert previous and re.findall(r"[0-9a-f]{64}", chain)[:-1] == previous
 
 
 @pytest.mark.parametrize("command", [line for block in blocks("CONTRIBUTING.md", "sh") for line in block.splitlines()])
