@@ -131,10 +131,6 @@ void Consensus::ProposeConfChange(const raft::ConfChange& change, ProposalPtr pr
 }
 
 void Consensus::Read(absl::AnyInvocable<void(const absl::Status&)> done) {
-  if (ReadNow()) {
-    done(absl::OkStatus());
-    return;
-  }
   bool stopped = false;
   {
     const std::lock_guard lock(mutex_);

@@ -271,6 +271,12 @@ bool Member::ProposeQuietly(RequestKind kind, std::string_view message, Proposal
   return Wrap(kind, message, proposal.get()) && consensus_->ProposeQuietly(std::move(proposal));
 }
 
+void Member::Read(absl::AnyInvocable<void(const absl::Status&)> done) {
+  // ReadNow() alone is enough for clients, but a learner may apply faster than the only voter.
+  if (ReadNow() && membership()->members.size() == 1) return done(absl::OkStatus());
+  consensus_->Read(std::move(done));
+}
+
 void Member::RaiseNoSpace(absl::AnyInvocable<void(const absl::Status&)> done) {
   if (alarms_->HasNoSpace()) return done(absl::OkStatus());
   const mvcc::BackendSizes sizes = backend_->sizes();

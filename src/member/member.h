@@ -133,9 +133,8 @@ class Member final : private peer::Host {
 
   // Whether applied state may be read at once as a linearizable read.
   bool ReadNow() const { return consensus_->ReadNow(); }
-  void Read(absl::AnyInvocable<void(const absl::Status&)> done) {
-    consensus_->Read(std::move(done));
-  }
+  // Calls `done` once this member has applied all that any member had applied before the call.
+  void Read(absl::AnyInvocable<void(const absl::Status&)> done);
 
   // Effective quota in bytes, negative when there is none.
   int64_t quota_bytes() const { return quota_->bytes(); }

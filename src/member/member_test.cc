@@ -275,6 +275,18 @@ TEST_F(MemberTest, AVoterCanBeAddedBesideALearner) {
   EXPECT_EQ(t.member->membership()->Voters().size(), 2u);
 }
 
+TEST_F(MemberTest, AReadBesideALearnerWaitsForTheCommitIndex) {
+  ASSERT_OK(t.StartReady());
+  t.member->AddMember({"http://127.0.0.8:2380"}, /*learner=*/true,
+                      std::make_unique<CallbackProposal>(nullptr));
+  ASSERT_OK(t.Until([&] { return t.member->membership()->members.size() == 2; }));
+  std::optional<absl::Status> read;
+  t.member->Read([&](const absl::Status& status) { read = status; });
+  EXPECT_FALSE(read.has_value());
+  ASSERT_OK(t.Until([&] { return read.has_value(); }));
+  EXPECT_OK(*read);
+}
+
 TEST_F(MemberTest, AFailingDiskEndsItWithoutAnAnswer) {
   ASSERT_OK(t.StartReady());
   t.disk.FailAt(1, absl::InternalError("input/output error"));
