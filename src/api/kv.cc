@@ -1,6 +1,7 @@
 #include "api/kv.h"
 
 #include <algorithm>
+#include <memory>
 #include <utility>
 
 #include "api/long_range.h"
@@ -108,10 +109,16 @@ void DeleteRange(const Context& context, rpc::CallPtr call, std::string_view req
 }
 
 void RespondToReadTxn(const Context& context, const rpc::CallPtr& call,
-                      const absl::StatusOr<member::Outcome>& outcome) {
+                      absl::StatusOr<member::Outcome> outcome) {
   if (!outcome.ok()) return call->Finish(outcome.status());
   rpc::Message message = context.WithHeader(outcome->revision);
-  message.bytes()->append(outcome->body);
+  // Copying a large body would hold up the loop.
+  constexpr size_t kCopiedBodyBytesMax = 1 << 20;
+  if (outcome->body.size() <= kCopiedBodyBytesMax) {
+    message.bytes()->append(outcome->body);
+  } else {
+    message.AddShared(std::make_shared<const std::string>(std::move(outcome->body)));
+  }
   call->Respond(std::move(message));
 }
 
@@ -127,8 +134,8 @@ void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const membe
         if (!member::DecodeTxn(bytes, &again)) return UnmarshalError();
         return member::ReadTxn(context.member.store(), again);
       },
-      [&context](const rpc::CallPtr& done, const absl::StatusOr<member::Outcome>& outcome) {
-        RespondToReadTxn(context, done, outcome);
+      [&context](const rpc::CallPtr& done, absl::StatusOr<member::Outcome> outcome) {
+        RespondToReadTxn(context, done, std::move(outcome));
       });
 }
 

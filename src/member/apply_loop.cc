@@ -8,6 +8,12 @@
 namespace member {
 namespace {
 thread_local bool t_in_batch = false;
+
+uint64_t QueuedBytesOf(const std::vector<raft::Entry>& entries) {
+  uint64_t bytes = 0;
+  for (const raft::Entry& entry : entries) bytes += sizeof entry + entry.data.size();
+  return bytes;
+}
 }  // namespace
 
 bool ApplyLoop::InBatch() { return t_in_batch; }
@@ -48,9 +54,10 @@ size_t PendingProposals::size() const {
 }
 
 ApplyLoop::ApplyLoop(Applier& applier, PendingProposals& pending, uint64_t applied_index,
-                     Callbacks callbacks)
+                     uint64_t backlog_bytes_max, Callbacks callbacks)
     : applier_(applier),
       pending_(pending),
+      backlog_bytes_max_(backlog_bytes_max),
       callbacks_(std::move(callbacks)),
       applied_index_(applied_index) {}
 
@@ -73,6 +80,7 @@ void ApplyLoop::Stop() {
 void ApplyLoop::Push(std::vector<raft::Entry> entries) {
   const std::lock_guard lock(queue_mutex_);
   queued_entries_ += entries.size();
+  queued_bytes_ += QueuedBytesOf(entries);
   queue_.push_back(std::move(entries));
 }
 
@@ -192,6 +200,7 @@ void ApplyLoop::RunLocked() {
         batch = std::move(queue_.front());
         queue_.pop_front();
         queued_entries_ -= batch.size();
+        queued_bytes_ -= QueuedBytesOf(batch);
       }
     }
     if (tasks.empty() && batch.empty()) return;

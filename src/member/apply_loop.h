@@ -46,7 +46,7 @@ class ApplyLoop {
   };
 
   ApplyLoop(Applier& applier, PendingProposals& pending, uint64_t applied_index,
-            Callbacks callbacks);
+            uint64_t backlog_bytes_max, Callbacks callbacks);
   ~ApplyLoop();
 
   // Whether the calling thread is applying a batch right now, so that batch_end will follow.
@@ -75,6 +75,8 @@ class ApplyLoop {
   // them on to raft.
   std::vector<ConfChange> TakeConfChanges();
 
+  // More than backlog_bytes_max of entries are queued: no further ones should enter the log.
+  bool backlogged() const { return queued_bytes_.load() > backlog_bytes_max_; }
   uint64_t applied_index() const { return applied_index_.load(std::memory_order_acquire); }
   uint64_t applied_term() const { return applied_term_.load(std::memory_order_acquire); }
   // Calls `done` once applied_index() >= index; at once if it is.
@@ -94,6 +96,7 @@ class ApplyLoop {
 
   Applier& applier_;
   PendingProposals& pending_;
+  const uint64_t backlog_bytes_max_;
   const Callbacks callbacks_;
 
   std::mutex run_mutex_;  // held by whoever applies; taken before queue_mutex_
@@ -105,6 +108,7 @@ class ApplyLoop {
   size_t queued_entries_ = 0;                      // guarded by queue_mutex_
   bool stopping_ = false;                          // guarded by queue_mutex_
   bool failed_ = false;                            // under run_mutex_
+  std::atomic<uint64_t> queued_bytes_{0};
   std::atomic<uint64_t> applied_index_;
   std::atomic<uint64_t> applied_term_{0};
 

@@ -237,6 +237,9 @@ void Consensus::Handle(Inbox inbox) {
       router_.AddForwarded(std::move(message), now);
       continue;
     }
+    // Entries stay in memory until they are applied. The leader sends these again.
+    if (message.type == raft::MessageType::kApp && !message.entries.empty() && apply_.backlogged())
+      continue;
     router_.Observe(message, now);
     const absl::Status status = node_->Step(std::move(message));
     if (absl::IsDataLoss(status)) return Fail(status);

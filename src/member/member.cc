@@ -127,7 +127,7 @@ absl::Status Member::Init() {
   const uint64_t applied =
       std::min(std::max(b.start_index, backend_->consistent_index()), b.hard_state.commit);
   apply_ = std::make_unique<ApplyLoop>(
-      *applier_, pending_, applied,
+      *applier_, pending_, applied, options_.log_bytes_max,
       ApplyLoop::Callbacks{.batch_end = [this](uint64_t index) { OnBatchEnd(index); },
                            .fatal = [this](const absl::Status& status) { Fatal(status); }});
 

@@ -40,7 +40,8 @@ bool ProposalRouter::InTransfer(base::Duration now) const {
 }
 
 bool ProposalRouter::CanPropose() const {
-  return node_.lead() != raft::kNoNode && node_.lead_transferee() == raft::kNoNode;
+  return node_.lead() != raft::kNoNode && node_.lead_transferee() == raft::kNoNode &&
+         !apply_.backlogged();
 }
 
 void ProposalRouter::Flush(base::Duration now) {
@@ -103,7 +104,8 @@ void ProposalRouter::ProposeBatch(std::vector<ProposalPtr> proposals) {
 }
 
 // Nobody here knows whether the client of a forwarded proposal still waits, so one is held only
-// for the moments that a transfer takes. Its member times out those that are dropped.
+// briefly, and without a leader only during a transfer. Its member times out those that are
+// dropped.
 void ProposalRouter::FlushForwarded(base::Duration now) {
   uint64_t held_bytes = 0;
   for (Forwarded& forwarded : std::exchange(forwarded_, {})) {

@@ -3,6 +3,7 @@
 // only its applied entry tells the outcome. Consensus thread.
 //
 //   no leader, or the leadership is being transferred   held, up to the request timeout
+//   applying is far behind                              the same
 //   its client has gone while it was held               dropped
 //   it removes the leader                               the leader transfers its leadership first
 //   a later term began without a transfer               fails: it may have been lost
