@@ -204,3 +204,13 @@ def test_a_txn_whose_response_is_too_large_is_refused_without_building_it(writes
         assert status != 200 and "exceed 2 GiB" in body["message"], body
         assert peak_kib() - before < 256 << 10
         assert ("kvs" in server.get("other")) == bool(writes)
+
+
+def test_a_long_read_only_txn_gives_its_whole_response(tmp_path):
+    with running(tmp_path / "data") as server:
+        values = [b64(str(i) * 300_000) for i in range(2)]
+        for i, value in enumerate(values):
+            server.ok("/v3/kv/put", {"key": b64(f"k{i}"), "value": value})
+        descending = {"request_range": {"key": b64("k"), "range_end": b64("l"), "sort_order": "DESCEND"}}
+        responses = server.ok("/v3/kv/txn", {"success": [descending] * 3})["responses"]
+        assert [[kv["value"] for kv in r["response_range"]["kvs"]] for r in responses] == [values[::-1]] * 3
