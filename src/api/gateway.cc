@@ -336,7 +336,7 @@ void HandleStream(rpc::Server& server, const std::shared_ptr<net::HttpExchange>&
         bad = request.status();
       }
     });
-    if (!fine) bad = absl::InvalidArgumentError("the body is no sequence of JSON objects");
+    if (!fine) bad = absl::InvalidArgumentError("the body is not a sequence of JSON objects");
     if (bad.ok() && last && !state->splitter.empty())
       bad = absl::InvalidArgumentError("unexpected EOF");
     if (!bad.ok()) {

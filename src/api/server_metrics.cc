@@ -135,7 +135,7 @@ struct ServerMetrics::Impl {
         leader_changes(m.Counter("etcd_server_leader_changes_seen_total", "Leader changes seen.")),
         committed(m.Gauge("etcd_server_proposals_committed_total", "Committed raft index.")),
         applied(m.Gauge("etcd_server_proposals_applied_total", "Applied raft index.")),
-        pending(m.Gauge("etcd_server_proposals_pending", "Proposals waiting for their answer.")),
+        pending(m.Gauge("etcd_server_proposals_pending", "Proposals waiting to be applied.")),
         failed(m.Counter("etcd_server_proposals_failed_total", "Proposals that failed.")),
         slow_apply(m.Counter("etcd_server_slow_apply_total",
                              "Applies slower than --warning-apply-duration.")),
@@ -330,9 +330,9 @@ struct ServerMetrics::Impl {
           watches.delivered);
     set("engram_watch_lag_revisions", "Revisions the slowest watcher is behind.", watches.max_lag);
     set("etcd_disk_wal_write_bytes_total", "Bytes written to the WAL.", member->wal_bytes());
-    set("engram_network_waiting_output_bytes", "Answers that their clients have not taken yet.",
+    set("engram_network_waiting_output_bytes", "Bytes of responses that clients have not read yet.",
         net::WaitingOutput::All());
-    set("engram_network_unfinished_input_bytes", "Requests that have not arrived whole yet.",
+    set("engram_network_unfinished_input_bytes", "Bytes of incomplete requests.",
         net::UnfinishedInput::All());
     for (size_t i = 0; i < base::kLimitFlags.size(); ++i) {
       RaiseTo(m.Counter("engram_limit_reached_total",

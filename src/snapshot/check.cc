@@ -45,8 +45,8 @@ class Checker {
       } else {
         RETURN_IF_ERROR(trailer.status());
         Tell(*trailer
-                 ? fmt::format("{}: sha256 fits {} bytes", path, info.size_bytes - kTrailerBytes)
-                 : fmt::format("{}: no sha256 in the file, values cannot be vouched for", path));
+                 ? fmt::format("{}: sha256 matches {} bytes", path, info.size_bytes - kTrailerBytes)
+                 : fmt::format("{}: no sha256 in the file, so values cannot be verified", path));
       }
     }
     auto db = bolt::DB::Open(files_, path,
@@ -222,11 +222,11 @@ class Checker {
     const uint64_t index = db_.consistent_index;
     if (index < start.index &&
         !base::Exists(files_, base::JoinPath(snap_dir, wal::SnapDbFileName(start.index)))) {
-      Find(db_path, fmt::format("consistent index {} lies below the log's snapshot at {}", index,
+      Find(db_path, fmt::format("consistent index {} is before the WAL's snapshot at {}", index,
                                 start.index));
     }
     if (index > report.last_index) {
-      Find(db_path, fmt::format("consistent index {} lies above the log's last entry {}", index,
+      Find(db_path, fmt::format("consistent index {} is after the WAL's last entry {}", index,
                                 report.last_index));
     }
     if (db_.term > report.state.term) {

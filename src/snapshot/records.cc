@@ -47,10 +47,10 @@ absl::Status ForEachRecord(const bolt::ReadTx& tx,
   if (!bucket.has_value()) return absl::OkStatus();
   return ForEach(*bucket, [&](std::string_view key, std::string_view value) -> absl::Status {
     const std::optional<mvcc::RevisionKey> revision = mvcc::ParseRevisionKey(key);
-    if (!revision.has_value()) return NoRecord(tx, key, "the key is no revision");
+    if (!revision.has_value()) return NoRecord(tx, key, "the key is not a revision");
     KeyRecord record{.revision = *revision, .stored_key = key, .value = value, .user_key = {}};
     if (!mvcc::DecodeKey(value, &record.user_key))
-      return NoRecord(tx, key, "the value is no key-value message");
+      return NoRecord(tx, key, "the value is not a key-value message");
     return f(record);
   });
 }
@@ -62,7 +62,7 @@ absl::StatusOr<int64_t> LatestRevision(const bolt::ReadTx& tx) {
   ASSIGN_OR_RETURN(const bool any, cursor.Last());
   if (!any) return 0;
   const std::optional<mvcc::RevisionKey> revision = mvcc::ParseRevisionKey(cursor.key());
-  if (!revision.has_value()) return NoRecord(tx, cursor.key(), "the key is no revision");
+  if (!revision.has_value()) return NoRecord(tx, cursor.key(), "the key is not a revision");
   return revision->revision.main;
 }
 

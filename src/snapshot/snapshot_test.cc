@@ -605,10 +605,10 @@ TEST(Check, NamesWhatDoesNotFitTogether) {
   EXPECT_THAT(findings(), IsEmpty());
   set_meta("consistent_index", 9);
   EXPECT_THAT(findings(),
-              ElementsAre(HasSubstr("consistent index 9 lies above the log's last entry 1")));
+              ElementsAre(HasSubstr("consistent index 9 is after the WAL's last entry 1")));
   set_meta("consistent_index", 0);
   EXPECT_THAT(findings(),
-              ElementsAre(HasSubstr("consistent index 0 lies below the log's snapshot at 1")));
+              ElementsAre(HasSubstr("consistent index 0 is before the WAL's snapshot at 1")));
   set_meta("consistent_index", 1);
   set_meta("term", 5);
   EXPECT_THAT(findings(), ElementsAre(HasSubstr("term 5 is above the log's term 1")));

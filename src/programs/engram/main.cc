@@ -41,8 +41,8 @@ std::string VersionText(const std::string& program) {
 void Die(const absl::Status& status) {
   base::Log(base::LogLevel::kFatal, "", "engram/main.cc:1",
             absl::IsUnimplemented(status)
-                ? "the server ends: its cluster uses what this release does not support"
-                : "the server ends: its files can no longer be trusted to hold what is written",
+                ? "exiting: the cluster uses a feature that this release does not support"
+                : "exiting after a storage error",
             {{"error", status}});
   ::_exit(kExitFailure);
 }

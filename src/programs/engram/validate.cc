@@ -90,7 +90,7 @@ absl::StatusOr<LogRotation> ParseLogRotation(std::string_view text) {
   if (json.is_discarded())
     return Invalid(fmt::format("improperly formatted log rotation config: {}", text));
   if (!json.is_object())
-    return Invalid(fmt::format("invalid log rotation config: {} is no object", text));
+    return Invalid(fmt::format("invalid log rotation config: {} is not a JSON object", text));
   LogRotation rotation;
   for (const auto& [name, value] :
        {std::pair("maxsize", &rotation.megabytes), std::pair("maxbackups", &rotation.backups),

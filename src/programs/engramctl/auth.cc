@@ -456,7 +456,7 @@ Command UserCommand() {
                .run = RunUserGet},
               {.name = "grant-role",
                .usage = "<user name> <role name>",
-               .summary = "Give a user a role",
+               .summary = "Grant a role to a user",
                .run = RunUserGrantRole},
               {.name = "list", .usage = "", .summary = "List all users", .run = RunUserList},
               {.name = "passwd",
@@ -466,7 +466,7 @@ Command UserCommand() {
                .run = RunUserPasswd},
               {.name = "revoke-role",
                .usage = "<user name> <role name>",
-               .summary = "Take a role from a user",
+               .summary = "Revoke a role from a user",
                .run = RunUserRevokeRole},
           }};
 }
@@ -495,7 +495,7 @@ Command RoleCommand() {
           {.name = "list", .usage = "", .summary = "List all roles", .run = RunRoleList},
           {.name = "revoke-permission",
            .usage = "<role name> <key> [endkey]",
-           .summary = "Take a permission from a role",
+           .summary = "Revoke a permission from a role",
            .flags = kPermissionFlags,
            .run = RunRevokePermission},
       }};

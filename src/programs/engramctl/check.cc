@@ -321,17 +321,17 @@ int RunDataScale(const Invocation& invocation) {
 Command CheckCommand() {
   return {.name = "check",
           .usage = "",
-          .summary = "Measure what a cluster can take",
+          .summary = "Run performance tests against a cluster",
           .group = kUtilityGroup,
           .commands = {
               {.name = "datascale",
                .usage = "[options]",
-               .summary = "Measure the memory that a number of keys takes",
+               .summary = "Measure memory use for a number of keys",
                .flags = kDataScaleFlags,
                .run = RunDataScale},
               {.name = "perf",
                .usage = "[options]",
-               .summary = "Write for a minute and judge throughput and latency",
+               .summary = "Write for a minute and check throughput and latency",
                .flags = kPerfFlags,
                .run = RunPerf},
           }};

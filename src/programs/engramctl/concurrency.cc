@@ -19,7 +19,7 @@ namespace {
 constexpr FlagSpec kLockFlags[] = {{.name = "ttl",
                                     .type = FlagType::kInt,
                                     .default_value = "10",
-                                    .help = "seconds the lock survives its holder"}};
+                                    .help = "TTL of the lock's lease in seconds"}};
 constexpr FlagSpec kElectFlags[] = {
     {.name = "listen", .type = FlagType::kBool, .help = "only show who leads", .shorthand = 'l'}};
 constexpr int64_t kElectTtlSeconds = 60;

@@ -36,8 +36,8 @@ constexpr FlagSpec kGetFlags[] = {
 constexpr FlagSpec kPutFlags[] = {
     {.name = "lease", .default_value = "0", .help = "lease id in hex to bind the key to"},
     {.name = "prev-kv", .type = FlagType::kBool, .help = "show what the key held before"},
-    {.name = "ignore-value", .type = FlagType::kBool, .help = "keep the value the key has"},
-    {.name = "ignore-lease", .type = FlagType::kBool, .help = "keep the lease the key has"},
+    {.name = "ignore-value", .type = FlagType::kBool, .help = "keep the key's current value"},
+    {.name = "ignore-lease", .type = FlagType::kBool, .help = "keep the key's current lease"},
 };
 
 constexpr FlagSpec kDelFlags[] = {

@@ -174,7 +174,7 @@ Command AlarmCommand() {
 Command DefragCommand() {
   return {.name = "defrag",
           .usage = "",
-          .summary = "Give free space of the db file back, member by member",
+          .summary = "Defragment the db file of each endpoint",
           .group = kMaintenanceGroup,
           .flags = kDefragFlags,
           .run = RunDefrag};
@@ -183,7 +183,7 @@ Command DefragCommand() {
 Command MoveLeaderCommand() {
   return {.name = "move-leader",
           .usage = "<transferee-member-id>",
-          .summary = "Hand leadership to another member",
+          .summary = "Transfer leadership to another member",
           .group = kMaintenanceGroup,
           .run = RunMoveLeader};
 }
@@ -196,7 +196,7 @@ Command DowngradeCommand() {
           .commands = {
               {.name = "cancel",
                .usage = "",
-               .summary = "Stop a downgrade under way",
+               .summary = "Cancel a downgrade in progress",
                .run = RunDowngradeCancel},
               {.name = "enable",
                .usage = "<TARGET_VERSION>",

@@ -220,7 +220,7 @@ Command MemberCommand() {
            .run = RunMemberList},
           {.name = "promote",
            .usage = "<memberID>",
-           .summary = "Give a learner its vote",
+           .summary = "Promote a learner to a voting member",
            .run = RunPromote},
           {.name = "remove", .usage = "<memberID>", .summary = "Remove a member", .run = RunRemove},
           {.name = "update",

@@ -26,7 +26,7 @@ constexpr FlagSpec kMirrorFlags[] = {
     {.name = "max-txn-ops",
      .type = FlagType::kUint,
      .default_value = "128",
-     .help = "operations in one transaction at most"},
+     .help = "maximum operations in one transaction"},
     {.name = "dest-cert", .help = "TLS certificate file for the destination"},
     {.name = "dest-key", .help = "TLS key file for the destination"},
     {.name = "dest-cacert", .help = "CA bundle of the destination"},

@@ -110,7 +110,7 @@ Command DelCommand() {
 Command CompactionCommand() {
   return {.name = "compaction",
           .usage = "[options] <revision>",
-          .summary = "Forget the history below a revision",
+          .summary = "Discard the history before a revision",
           .group = kKeyValueGroup,
           .flags = kCompactionFlags,
           .run = RunCompaction};

@@ -32,7 +32,7 @@ int RunCheck(const Invocation& invocation) {
   const std::string& format = invocation.flags->String("write-out");
   if (format != "simple" && format != "json") {
     return engramctl::Fail(engramctl::kExitBadFeature,
-                           "check knows the output formats simple and json");
+                           "check supports only the output formats simple and json");
   }
   const auto result = snapshot::Check(
       base::PosixFiles(), base::SystemClock(), invocation.words[0],
@@ -59,7 +59,7 @@ int RunCheck(const Invocation& invocation) {
 Command CheckCommand() {
   return {.name = "check",
           .usage = "<data directory or file>",
-          .summary = "Look for damage in a snapshot file, a db file or a data directory",
+          .summary = "Check a snapshot file, a db file or a data directory for damage",
           .flags = kCheckFlags,
           .run = RunCheck};
 }

@@ -103,7 +103,7 @@ int RunMigrate(const Invocation& invocation) {
 Command MigrateCommand() {
   return {.name = "migrate",
           .usage = "",
-          .summary = "Make the files of a stopped member fit servers of another version",
+          .summary = "Change the storage version of a stopped member",
           .flags = kMigrateFlags,
           .run = RunMigrate};
 }

@@ -65,7 +65,7 @@ constexpr FlagSpec kRestoreFlags[] = {
     {.name = "initial-cluster-token",
      .type = FlagType::kString,
      .default_value = "etcd-cluster",
-     .help = "token that makes the ids of the new cluster its own"},
+     .help = "token from which the new cluster and member ids are derived"},
     {.name = "initial-advertise-peer-urls",
      .type = FlagType::kString,
      .default_value = "http://localhost:2380",
@@ -84,7 +84,7 @@ constexpr FlagSpec kRestoreFlags[] = {
      .help = "how much to raise the newest revision by"},
     {.name = "mark-compacted",
      .type = FlagType::kBool,
-     .help = "mark the raised revision as compacted (goes with --bump-revision only)"},
+     .help = "mark the raised revision as compacted (requires --bump-revision)"},
 };
 
 absl::StatusOr<std::string> Resolve(const std::string& host) {
