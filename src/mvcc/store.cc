@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "base/check.h"
+#include "base/log.h"
 #include "base/status.h"
 #include "mvcc/store_impl.h"
 #include "mvcc/watch_hub.h"
@@ -171,11 +172,16 @@ absl::Status Store::Load() {
   }
   backend_.SetJob(impl_->compaction.get());
   if (resume) {
+    // No request waits for this one, so nobody else reports it.
+    LOG_INFO("resume scheduled compaction", {"scheduled-compact-revision", loaded.scheduled});
+    const auto report = [revision = loaded.scheduled](const absl::Status& status) {
+      if (status.ok()) LOG_INFO("finished scheduled compaction", {"compact-revision", revision});
+    };
     impl_->compaction->Enqueue({.revision = loaded.scheduled,
                                 .previous = loaded.compacted,
                                 .resumed = true,
                                 .ready = true,
-                                .done = nullptr});
+                                .done = report});
   }
   return absl::OkStatus();
 }

@@ -104,8 +104,8 @@ absl::Status CheckLoadable(const bolt::ReadTx& tx) {
 
 absl::Status CheckVersions(const bolt::ReadTx& tx, const cluster::Version& server) {
   ASSIGN_OR_RETURN(const std::string storage, StorageVersion(tx));
-  // 3.0.0 is the placeholder of a cluster whose members have not all started yet.
-  if (storage != "3.0.0") {
+  // The server removes this placeholder, which earlier releases stored.
+  if (storage != cluster::kUndecidedClusterVersion) {
     RETURN_IF_ERROR(base::Annotate(cluster::CheckStorageVersion(server, storage),
                                    "storage version " + storage));
   }

@@ -46,9 +46,16 @@ def assert_does_not_serve(node, reason):
     assert node.says(reason)
 
 
-def make_leader(c, node):
-    target = member_id(node)
-    wait_for(f"{node.name} to lead", lambda: c.leader() is node or c.leader().call("/v3/maintenance/transfer-leadership", {"targetID": target}) is None)
+def wait_as_leader(c, node, what, condition=lambda: True):
+    """Waits for `condition`, and keeps `node` the leader meanwhile: only the leader checks."""
+    def poll():
+        leader = c.leader()
+        if leader is node:
+            return condition()
+        leader.call("/v3/maintenance/transfer-leadership", {"targetID": member_id(node)})
+        return None
+
+    return wait_for(what, poll)
 
 
 def alarms(node):
@@ -131,9 +138,8 @@ def test_the_leader_raises_corrupt_for_the_member_that_differs(args, kinds, lead
         checker.restart()
         if args is AT_COMPACTION:
             wait_for("a compaction", lambda: checker.call("/v3/kv/compaction", {"revision": 8, "physical": True})[0] in (200, 400))
-        make_leader(c, checker)
 
-        assert wait_for("an alarm", lambda: alarms(others[0])) == [{"memberID": victim_id, "alarm": "CORRUPT"}]
+        assert wait_as_leader(c, checker, "an alarm", lambda: alarms(others[0])) == [{"memberID": victim_id, "alarm": "CORRUPT"}]
         assert others[0].call("/v3/kv/put", {"key": b64("k")})[1]["message"] == "etcdserver: corrupt cluster"
 
 
@@ -142,13 +148,17 @@ def test_an_emptied_store_raises_no_alarm_while_a_peer_still_compacts():
         checker, lagging, _ = start(c, ENGRAM_ONLY, PERIODIC)
         lagging.args.append("--compaction-sleep-interval=1h")
         lagging.restart()
-        make_leader(c, checker)
+        wait_as_leader(c, checker, "a leader")
         revision = checker.ok("/v3/kv/deleterange", {"key": b64("k"), "range_end": b64("l")})["header"]["revision"]
         checker.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
-        wait_for("differing hashes", lambda: re.search(rf'"remote-peer-compact-revision":{revision},', "".join(node.output() for node in c.nodes)))
-        rounds = c.leader().output().count("finished peer corruption check")
-        wait_for("another check", lambda: c.leader().output().count("finished peer corruption check") > rounds)
+        wait_as_leader(c, checker, "differing hashes", lambda: checker.says(f'"remote-peer-compact-revision":{revision},'))
+        rounds = checker.output().count("finished peer corruption check")
+        wait_as_leader(c, checker, "another check", lambda: checker.output().count("finished peer corruption check") > rounds)
         assert not any(node.says("CORRUPT") for node in c.nodes)
+
+        lagging.args.pop()
+        lagging.restart()
+        wait_for("the compaction to be resumed", lambda: lagging.says("finished scheduled compaction"))
 
 
 @pytest.mark.parametrize("steps", [150, pytest.param(2000, marks=slow)])
@@ -162,7 +172,7 @@ def test_a_healthy_mixed_cluster_raises_no_alarm(steps):
         checker = c.nodes[0]
         checker.args += args
         checker.restart()
-        make_leader(c, checker)
+        wait_as_leader(c, checker, "a leader")
         for _ in range(steps):
             key = b64(f"k{draw.randrange(3)}")
             status, body = checker.call(*draw.choice([("/v3/kv/put", {"key": key}), ("/v3/kv/deleterange", {"key": key})]))
@@ -170,11 +180,12 @@ def test_a_healthy_mixed_cluster_raises_no_alarm(steps):
                 checker.call("/v3/kv/compaction", {"revision": int(body["header"]["revision"]) - draw.randrange(2)})
         assert [line for line in checker.output().splitlines() if "found different" in line] == []
 
-        make_leader(c, checker)
+        wait_as_leader(c, checker, "a leader")
         checker.put("last", "1")
         checker.ok("/v3/kv/compaction", {"revision": checker.put("last", "2")["header"]["revision"], "physical": True})
         revision = checker.put("last", "3")["header"]["revision"]
         checker.ok("/v3/kv/compaction", {"revision": revision})
-        wait_for("the last compaction to be compared", lambda: re.search(rf'hash on whole cluster.*"revision":{revision}\b', checker.output()))
-        assert re.search(r'finished peer corruption check.*"number-of-peers-checked":2', checker.output())
+        wait_as_leader(c, checker, "the last compaction to be compared",
+                       lambda: re.search(rf'hash on whole cluster.*"revision":{revision}\b', checker.output()))
+        wait_as_leader(c, checker, "a periodic check", lambda: re.search(r'finished peer corruption check.*"number-of-peers-checked":2', checker.output()))
         assert not checker.says("CORRUPT")
