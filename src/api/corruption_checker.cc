@@ -100,9 +100,11 @@ absl::Status CorruptionChecker::CheckAtStart() {
            {"timeout", base::DurationText(member_.request_timeout())});
   ASSIGN_OR_RETURN(mvcc::HashKv local, HashStore());
   base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
+  std::map<uint64_t, int64_t> peer_revisions;
   while (true) {
     const bool out_of_time = clock_.Monotonic() >= deadline;
     HashRound round = AskPeers(local, /*with_read=*/true);
+    if (out_of_time) FindStalledPeers(&round, &peer_revisions);
     if (stop_.is_set()) return member::StoppedError();
     // A member that has lost its keys must not serve, and the peers' compactions have had time.
     round.compare_without_keys = out_of_time;
@@ -118,10 +120,13 @@ absl::Status CorruptionChecker::CheckAtStart() {
                  {"local-member-id", id});
         return absl::OkStatus();
       case StartDecision::kRefuse:
-        return base::MakeStatus(
-            absl::StatusCode::kDataLoss,
-            "{} found data inconsistency with peers: {} of {} have the same data; {}", id,
-            PeersThatAre(round, PeerAgreement::kSame), round.peers.size(), kCorruptionAdvice);
+        return base::MakeStatus(absl::StatusCode::kDataLoss,
+                                "{} found data inconsistency with peers: of {} peers, {} differ "
+                                "and {} are behind. If the "
+                                "others agree with each other ('engramctl endpoint hashkv'), {}",
+                                id, round.peers.size(),
+                                PeersThatAre(round, PeerAgreement::kDifferent),
+                                PeersThatAre(round, PeerAgreement::kBehind), kCorruptionAdvice);
       case StartDecision::kAskAgain:
         break;
     }
@@ -191,7 +196,9 @@ HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read)
   for (const auto& entry : view->members) {
     if (entry.first == member_.id()) continue;
     calls.push_back(std::async(std::launch::async, [this, &entry, revision] {
-      return PeerHash{.id = entry.first, .hash = AskPeer(entry.second.peer_urls, revision)};
+      return PeerHash{.id = entry.first,
+                      .hash = AskPeer(entry.second.peer_urls, revision),
+                      .is_learner = entry.second.is_learner};
     }));
   }
 
@@ -221,6 +228,19 @@ absl::StatusOr<mvcc::HashKv> CorruptionChecker::AskPeer(const std::vector<std::s
     failure = response.status();
   }
   return failure;
+}
+
+void CorruptionChecker::FindStalledPeers(HashRound* round, std::map<uint64_t, int64_t>* revisions) {
+  const auto view = member_.membership();
+  for (PeerHash& peer : round->peers) {
+    const cluster::Member* const member = view->Find(peer.id);
+    if (member == nullptr || Compare(*round, peer) != PeerAgreement::kBehind) continue;
+    // Only a successful response has the peer's revision.
+    const absl::StatusOr<mvcc::HashKv> current = AskPeer(member->peer_urls, 0);
+    if (!current.ok()) continue;
+    peer.stalled = std::exchange((*revisions)[peer.id], current->current_revision) ==
+                   current->current_revision;
+  }
 }
 
 absl::Status CorruptionChecker::ReadLinearizably() {

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <future>
+#include <map>
 #include <string>
 #include <thread>
 #include <vector>
@@ -48,6 +49,8 @@ class CorruptionChecker {
   // `with_read`: also fills HashRound::after_read, if a linearizable read succeeds.
   HashRound AskPeers(const mvcc::HashKv& local, bool with_read);
   absl::StatusOr<mvcc::HashKv> AskPeer(const std::vector<std::string>& urls, int64_t revision);
+  // Sets PeerHash::stalled. `revisions` are the peers' at the last call, by id, and are updated.
+  void FindStalledPeers(HashRound* round, std::map<uint64_t, int64_t>* revisions);
   absl::Status ReadLinearizably();
   // Raises the alarms that `round` calls for; false if it calls for none.
   bool RaiseAlarms(HashRound round);

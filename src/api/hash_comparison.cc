@@ -84,7 +84,13 @@ std::vector<uint64_t> CorruptMembers(const HashRound& round) {
   return has_majority ? minority : std::vector{kUnidentifiedMember};
 }
 
-StartDecision DecideAtStart(const HashRound& round, bool out_of_time) {
+StartDecision DecideAtStart(HashRound round, bool out_of_time) {
+  // A learner may take arbitrarily long to start or to catch up; nobody waits for it.
+  std::erase_if(round.peers, [&](const PeerHash& peer) {
+    const PeerAgreement agreement = Compare(round, peer);
+    return peer.is_learner && agreement != PeerAgreement::kSame &&
+           agreement != PeerAgreement::kDifferent;
+  });
   const size_t majority = MajorityOf(round);
   const size_t same = 1 + CountPeers(round, PeerAgreement::kSame);
   const size_t different = CountPeers(round, PeerAgreement::kDifferent);
@@ -96,9 +102,11 @@ StartDecision DecideAtStart(const HashRound& round, bool out_of_time) {
   if (round.peers.size() + 1 - different < majority) return StartDecision::kRefuse;
   if (!out_of_time) return StartDecision::kAskAgain;
 
-  // A member that applied entries twice is ahead of peers that never catch up. A single peer that
-  // is behind may only be slow, and leaving would take the quorum from it.
-  if (different > 0 || behind >= majority) return StartDecision::kRefuse;
+  // A member that applied entries twice is ahead of a majority that never catches up. Other peers
+  // that are behind may only be slow, and leaving could take the quorum from them.
+  const auto stalled = static_cast<size_t>(std::count_if(
+      round.peers.begin(), round.peers.end(), [](const PeerHash& peer) { return peer.stalled; }));
+  if (different > 0 || stalled >= majority) return StartDecision::kRefuse;
   return behind > 0 && same == 1 ? StartDecision::kAskAgain : StartDecision::kServeUnverified;
 }
 

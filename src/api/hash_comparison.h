@@ -18,6 +18,9 @@ struct PeerHash {
   uint64_t id = 0;
   // mvcc::FutureRevisionError, mvcc::CompactedError, or why there was no usable response.
   absl::StatusOr<mvcc::HashKv> hash;
+  bool is_learner = false;
+  // It is behind, and its revision has not changed for a request timeout.
+  bool stalled = false;
 };
 
 struct HashRound {
@@ -59,8 +62,8 @@ enum class StartDecision {
   kAskAgain,
 };
 // For a member that has caught up and does not serve yet. `out_of_time`: the peers have had long
-// enough to respond and to apply what this member has applied.
-StartDecision DecideAtStart(const HashRound& round, bool out_of_time);
+// enough to respond.
+StartDecision DecideAtStart(HashRound round, bool out_of_time);
 
 // A response of a peer's /members/hashkv to a request for `revision`.
 absl::StatusOr<mvcc::HashKv> ParsePeerHash(int http_status, std::string_view body,

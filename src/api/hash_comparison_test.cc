@@ -90,7 +90,7 @@ TEST(HashComparison, AStartIsDecidedByTheMajorityOrAfterWaitingForOne) {
       {{OtherHash(2), OtherHash(3)}, kRefuse, kRefuse},
       {{OtherHash(2)}, kRefuse, kRefuse},
       {{OtherHash(2), PeerDown()}, kAskAgain, kRefuse},
-      {{behind, behind}, kAskAgain, kRefuse},
+      {{behind, behind}, kAskAgain, kAskAgain},
       {{behind, PeerDown()}, kAskAgain, kAskAgain},
       {{PeerDown(), mvcc::CompactedError()}, kAskAgain, kServeUnverified},
       {{kLocalHash, behind, PeerDown(), PeerDown()}, kAskAgain, kServeUnverified},
@@ -100,6 +100,22 @@ TEST(HashComparison, AStartIsDecidedByTheMajorityOrAfterWaitingForOne) {
     EXPECT_EQ(DecideAtStart(RoundWith(c.peers), false), c.at_once);
     EXPECT_EQ(DecideAtStart(RoundWith(c.peers), true), c.out_of_time);
   }
+}
+
+TEST(HashComparison, AMemberAheadOfAStalledMajorityIsRefused) {
+  HashRound round = RoundWith({mvcc::FutureRevisionError(), mvcc::FutureRevisionError()});
+  round.peers[0].stalled = true;
+  EXPECT_EQ(DecideAtStart(round, true), StartDecision::kAskAgain);
+  round.peers[1].stalled = true;
+  EXPECT_EQ(DecideAtStart(round, true), StartDecision::kRefuse);
+}
+
+TEST(HashComparison, AStartWaitsForNoLearnerButHeedsItsHash) {
+  HashRound round = RoundWith({mvcc::FutureRevisionError(), PeerDown()});
+  for (PeerHash& peer : round.peers) peer.is_learner = true;
+  EXPECT_EQ(DecideAtStart(round, false), StartDecision::kServe);
+  round.peers[1].hash = OtherHash(2);
+  EXPECT_EQ(DecideAtStart(round, false), StartDecision::kRefuse);
 }
 
 TEST(HashComparison, ReadsTheResponsesOfPeers) {

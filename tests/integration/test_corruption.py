@@ -2,6 +2,7 @@
 import random
 import re
 import shutil
+import struct
 import subprocess
 from pathlib import Path
 
@@ -119,6 +120,20 @@ def test_a_member_with_the_db_of_a_restored_snapshot_does_not_start():
         assert_does_not_serve(victim.start(wait=False), '"level":"fatal"')
 
 
+@slow
+def test_a_member_with_revisions_that_its_peers_never_reach_does_not_start():
+    with cluster() as c:
+        victim, *_ = start(c, ENGRAM_ONLY, AT_START)
+        newest = int(victim.status()["header"]["revision"])
+        victim.stop()
+        # Only the key of the newest record changes, so the db still matches the WAL.
+        old, new = (struct.pack(">QcQ", revision, b"_", 0) for revision in (newest, newest + 1000))
+        data = db_of(victim).read_bytes()
+        assert old in data
+        db_of(victim).write_bytes(data.replace(old, new))
+        assert_does_not_serve(victim.start(wait=False), "0 differ and 2 are behind")
+
+
 @pytest.mark.parametrize(("args", "kinds", "leader"), [
     (PERIODIC, ENGRAM_ONLY, 0),
     (AT_COMPACTION, ("etcd", "engram", "etcd"), 1),
@@ -182,7 +197,11 @@ def test_a_healthy_mixed_cluster_raises_no_alarm(steps):
 
         wait_as_leader(c, checker, "a leader")
         checker.put("last", "1")
-        checker.ok("/v3/kv/compaction", {"revision": checker.put("last", "2")["header"]["revision"], "physical": True})
+        # A compaction leaves a hash only on members that had finished the one before.
+        revision = checker.put("last", "2")["header"]["revision"]
+        checker.ok("/v3/kv/compaction", {"revision": revision})
+        finished = f'"finished scheduled compaction","compact-revision":{revision},'
+        wait_for("all members to compact", lambda: all(node.says(finished) for node in c.nodes))
         revision = checker.put("last", "3")["header"]["revision"]
         checker.ok("/v3/kv/compaction", {"revision": revision})
         wait_as_leader(c, checker, "the last compaction to be compared",
