@@ -4,9 +4,9 @@
 #include <cstdint>
 #include <string_view>
 
+#include "../../src/programs/engram/flags.h"
+#include "../../src/programs/engram/yaml_document.h"
 #include "base/check.h"
-#include "flags.h"
-#include "yaml_document.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
