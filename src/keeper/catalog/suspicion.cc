@@ -8,6 +8,10 @@
 namespace catalog {
 namespace {
 
+// Counts the keys of prefixes that a snapshot does not count apart: there are too many, or too
+// long.
+constexpr char kUncountedPrefixes[] = "(other)";
+
 uint64_t CountOf(const Object& full, const std::string& prefix) {
   const auto found = full.prefix_counts.find(prefix);
   return found == full.prefix_counts.end() ? 0 : found->second;
@@ -39,8 +43,10 @@ std::string Suspicion(const Object& before, const Object& full, const SuspicionL
     reasons.push_back(Lost("in all", keys_before, keys_now));
   }
   for (const auto& [prefix, count] : before.prefix_counts) {
-    if (limits.expiring.contains(prefix)) continue;
+    if (limits.expiring.contains(prefix) || prefix == kUncountedPrefixes) continue;
     const uint64_t now = CountOf(full, prefix);
+    // Which prefixes are counted apart differs from one snapshot to the next.
+    if (now == 0 && CountOf(full, kUncountedPrefixes) >= limits.vanished_keys_min) continue;
     if (now == 0 && count >= limits.vanished_keys_min) {
       reasons.push_back(fmt::format("{}: all {} keys are gone", prefix, count));
     } else if (count >= limits.prefix_keys_min && LostShare(count, now, limits.share)) {

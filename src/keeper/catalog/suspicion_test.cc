@@ -55,6 +55,12 @@ TEST(Suspicion, WhatExpiresByItselfSaysNothing) {
               HasSubstr("in all: 45 keys of 50"));
 }
 
+TEST(Suspicion, APrefixThatIsNoLongerCountedApartIsNotGone) {
+  const Object before = With(10, {{"a/", 20}, {"b/", 20}, {"(other)", 500}});
+  EXPECT_EQ(Suspicion(before, With(20, {{"c/", 20}, {"b/", 20}, {"(other)", 500}})), "");
+  EXPECT_THAT(Suspicion(before, With(20, {{"c/", 20}, {"(other)", 100}})), HasSubstr("in all"));
+}
+
 TEST(Suspicion, ATinyClusterIsBeingSetUp) {
   EXPECT_EQ(Suspicion(With(10, {{"a/", 9}}), With(20, {})), "");
   EXPECT_THAT(Suspicion(With(10, {{"a/", 10}}), With(20, {})), HasSubstr("all 10 keys"));
