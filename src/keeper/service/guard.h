@@ -155,7 +155,8 @@ class Guard final : private capture::ArchiveSink {
   std::unique_ptr<capture::SourceWatch> WatchSource(const capture::MemberState& member);
   void EndWatch(const std::string& endpoint, const capture::SourceWatch& watch);
   catalog::Object Describe(const capture::Full& full, uint64_t number);
-  void Prove(const capture::Full& full, const std::optional<catalog::Object>& previous,
+  // Returns what JudgeSnapshot does.
+  bool Prove(const capture::Full& full, const std::optional<catalog::Object>& previous,
              catalog::Object* object);
   absl::Status ProveByRpc(const capture::Full& full, catalog::Object* object);
   void RunArchive();

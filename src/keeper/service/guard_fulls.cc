@@ -86,7 +86,12 @@ absl::StatusOr<BackupResult> Guard::BackupLocked(
   object.strain = full.member.quorum.ok() ? strain
                                           : fmt::format("{}{}{}", catalog::kNoQuorum,
                                                         strain.empty() ? "" : "; ", strain);
-  Prove(full, previous, &object);
+  if (Prove(full, previous, &object) && full.origin.voters == 1 && previous.has_value()) {
+    // With no other member to be wrong, this is another history that outgrew the old one unseen.
+    RETURN_IF_ERROR(CheckHistory(object.suspect, object.timeline));
+    taken = true;  // entering the new timeline asks for a snapshot by itself
+    return BackupLocked(progress);
+  }
   if (cluster_config_.hashkv_by_rpc) RETURN_IF_ERROR(ProveByRpc(full, &object));
   RETURN_IF_ERROR(Submit(full, object, auth_version, *books));
   taken = true;
@@ -234,7 +239,7 @@ catalog::Object Guard::Describe(const capture::Full& full, uint64_t number) {
   return object;
 }
 
-void Guard::Prove(const capture::Full& full, const std::optional<catalog::Object>& previous,
+bool Guard::Prove(const capture::Full& full, const std::optional<catalog::Object>& previous,
                   catalog::Object* object) {
   std::string source;
   const auto rows = capture::RowDigests::Load(env_.files, PathOf(kRowsName), &source);
@@ -248,7 +253,7 @@ void Guard::Prove(const capture::Full& full, const std::optional<catalog::Object
     const bool known = state_.last_full.has_value() && state_.last_full->name == source;
     evidence.witnesses.push_back({source, known ? state_.last_full->member_id : 0, &*rows});
   }
-  JudgeSnapshot(full, evidence, object);
+  return JudgeSnapshot(full, evidence, object);
 }
 
 absl::Status Guard::ProveByRpc(const capture::Full& full, catalog::Object* object) {

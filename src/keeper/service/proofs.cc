@@ -54,7 +54,7 @@ void CompareWithWitness(const capture::Full& full, const Witness& witness, catal
 
 }  // namespace
 
-void JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
+bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
                    catalog::Object* object) {
   const snapshot::HashKv& hash = full.examination.hash;
   object->proofs.push_back({.method = catalog::Proof::Method::kHashOfFile,
@@ -63,19 +63,21 @@ void JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
                             .hash = hash.hash,
                             .at = evidence.now});
 
-  // Of several reasons the last one stands: it tells the most.
-  if (evidence.previous.has_value()) {
-    object->suspect =
-        catalog::Suspicion(*evidence.previous, *object, {.share = evidence.suspect_share});
-    CompareEarlierHash(full, *evidence.previous, object);
-  }
+  if (evidence.previous.has_value()) CompareEarlierHash(full, *evidence.previous, object);
   for (const Witness& witness : evidence.witnesses) {
     CompareWithWitness(full, witness, evidence.now, object);
   }
-  if (!evidence.history_break.has_value()) return;
-  const std::string broke = catalog::JudgeBreak(*evidence.history_break, full.member.cluster_id,
-                                                full.origin.restore_mark);
-  if (!broke.empty()) object->suspect = broke;
+  if (!object->suspect.empty()) return true;
+
+  if (evidence.history_break.has_value()) {
+    object->suspect = catalog::JudgeBreak(*evidence.history_break, full.member.cluster_id,
+                                          full.origin.restore_mark);
+  }
+  if (object->suspect.empty() && evidence.previous.has_value()) {
+    object->suspect =
+        catalog::Suspicion(*evidence.previous, *object, {.share = evidence.suspect_share});
+  }
+  return false;
 }
 
 }  // namespace service

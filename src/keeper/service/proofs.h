@@ -30,8 +30,9 @@ struct SnapshotEvidence {
 };
 
 // Sets `proofs` and `suspect` of the object that describes `full`. In a cluster of several voters,
-// a member's agreement with itself is no proof.
-void JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
+// a member's agreement with itself is no proof. Returns whether it differs from another delivery of
+// the same revisions.
+bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
                    catalog::Object* object);
 
 }  // namespace service

@@ -161,7 +161,9 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
     risks.push_back(
         fmt::format("the backups are unknown: {}", base::Message(evidence.stores.status())));
   }
-  if (!evidence.cluster.ok()) {
+  if (cluster.endpoints.empty()) {
+    risks.emplace_back("the state of the cluster is unknown: give --endpoints");
+  } else if (!evidence.cluster.ok()) {
     risks.push_back(
         fmt::format("the cluster does not answer: {}", base::Message(evidence.cluster.status())));
   } else if (!evidence.cluster->quorum) {

@@ -34,7 +34,7 @@ class VerdictTest : public testing::Test {
                                         .stores = {"disk"}});
   }
 
-  config::Cluster cluster_{.name = "prod", .stores = {"disk"}};
+  config::Cluster cluster_{.name = "prod", .endpoints = {"http://m1:2379"}, .stores = {"disk"}};
   ledger::Catalog known_;
   Evidence evidence_;
   catalog::Time now_ = At(1010);

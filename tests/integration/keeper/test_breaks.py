@@ -109,12 +109,15 @@ def test_the_daemon_raises_the_alarm_when_most_keys_are_deleted():
 def test_a_wiped_member_that_outgrew_the_backups_is_seen_by_a_fresh_machine():
     with rig("etcd", segment=0) as r:
         fill(r.client, 5)
+        good = r.client.state()
         r.keeper.ok("backup")
         wipe(r)
         shutil.rmtree(r.keeper.state_dir)
         for i in range(20):
             r.client.put(f"/registry/pods/{i}", "another")
         r.keeper.fails(UNPROVEN, "backup")
+        assert len(r.keeper.windows()) == 2, "two histories share a timeline"
+        assert_alarm(r, r.keeper, good)
 
 
 def test_two_keepers_agree_on_the_timeline_of_a_recovered_cluster():
