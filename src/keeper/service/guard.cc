@@ -409,6 +409,7 @@ GuardState Guard::state() {
     }
   }
   if (books_ != nullptr) {
+    out.fatal = books_->depot->Diverged();
     out.stores = books_->depot->states();
     out.spool_bytes = books_->depot->spool_bytes();
   }

@@ -54,7 +54,8 @@ struct BundleResult {
 struct GuardState {
   std::string cluster;
   catalog::Timeline timeline;
-  std::string error;  // why the cluster or the archive is not guarded at the moment
+  std::string error;   // why the cluster or the archive is not guarded at the moment
+  absl::Status fatal;  // not OK: only a new process can go on
   int64_t archived_revision = 0;
   // How long ago the newest time was that a store can restore, by the steady clock; none: never.
   std::optional<base::Duration> uncovered_for;

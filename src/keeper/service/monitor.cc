@@ -119,8 +119,9 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
   ASSIGN_OR_RETURN(const auto readable, Readable(stores));
   ASSIGN_OR_RETURN(const ReaderKeys keys, LoadReaderKeys(env_, config_));
   ASSIGN_OR_RETURN(const ledger::Catalog known,
-                   ledger::LoadCatalog(env_.clock, readable, cluster_.name,
-                                       {.trusted = keys.trusted, .cancelled = &stopping_}));
+                   ledger::LoadCatalog(
+                       env_.clock, readable, cluster_.name,
+                       {.trusted = keys.trusted, .cancelled = &stopping_, .mark_missing = true}));
   guard_.Observe(known.inventory);
   return Summarize(cluster_, known, NamesOfUnopened(stores), env_.clock.Wall());
 }

@@ -117,9 +117,10 @@ absl::Status CheckRestorable(const Session& session, catalog::Object* snapshot,
   for (const service::OpenedStore& store :
        service::OpenStores(session.env, session.config, *session.cluster)) {
     RETURN_IF_ERROR(base::Annotate(store.status, "store " + store.name));
-    ASSIGN_OR_RETURN(const ledger::Catalog known,
-                     ledger::LoadCatalog(session.env.clock, {{store.name, store.store}},
-                                         session.cluster->name, {.trusted = keys.trusted}));
+    ASSIGN_OR_RETURN(
+        const ledger::Catalog known,
+        ledger::LoadCatalog(session.env.clock, {{store.name, store.store}}, session.cluster->name,
+                            {.trusted = keys.trusted, .mark_missing = true}));
     const catalog::Object* listed = FindObject(known.inventory, snapshot->name);
     if (listed == nullptr || !catalog::Usable(*listed)) {
       return base::MakeStatus(absl::StatusCode::kDataLoss,

@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "base/status.h"
+#include "catalog/coverage.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "commands.h"
@@ -185,6 +186,15 @@ void WarnOfDoubts(const catalog::Inventory& inventory, const catalog::RestorePoi
   if (!why.empty()) {
     Warn(fmt::format("revision {} of timeline {} may not be what you want: {}", point.revision,
                      point.timeline.Name(), text::Escape(why)));
+  }
+  const auto passed_over = [&](const catalog::Object& o) {
+    return o.kind == catalog::Kind::kFull && o.timeline == point.timeline && !o.pruned &&
+           !o.damaged.empty() && !catalog::Usable(o) && o.last_revision <= point.revision &&
+           o.last_seen.to > point.base->last_seen.to;
+  };
+  if (std::any_of(inventory.objects.begin(), inventory.objects.end(), passed_over)) {
+    Warn(fmt::format("a later snapshot is damaged: users and roles are as of {}",
+                     MomentText(point.base->last_seen.to)));
   }
   if (catalog::TakenWithoutQuorum(*point.base) && point.revision == point.base->last_revision) {
     Warn("this snapshot was taken without a quorum: other members may have had later writes");

@@ -52,6 +52,22 @@ absl::StatusOr<net::ListenAddress> ParseListen(const std::string& listen) {
   return net::ListenAddress::Tcp(host, static_cast<uint16_t>(std::stoul(listen.substr(colon + 1))));
 }
 
+// Returns at a signal, or with the failure after which only a new process can go on.
+absl::Status AwaitEnd(const sigset_t& signals,
+                      const std::vector<std::unique_ptr<service::Guard>>& guards) {
+  constexpr timespec kLookEverySecond = {.tv_sec = 1, .tv_nsec = 0};
+  while (true) {
+    if (const int taken = sigtimedwait(&signals, nullptr, &kLookEverySecond); taken > 0) {
+      LOG_INFO("stopping", {"signal", taken});
+      return absl::OkStatus();
+    }
+    for (const auto& guard : guards) {
+      const service::GuardState state = guard->state();
+      RETURN_IF_ERROR(base::Annotate(state.fatal, state.cluster));
+    }
+  }
+}
+
 int RunDaemon(const Invocation& invocation) {
   Session session;
   const int opened = Open(invocation, &session);
@@ -60,7 +76,7 @@ int RunDaemon(const Invocation& invocation) {
   base::ParseLogLevel(session.config.log_level, &level);
   base::SetLogLevel(level);
 
-  // Blocked before any thread is made, so that only sigwait below gets them.
+  // Blocked before any thread is made, so that only AwaitEnd gets them.
   sigset_t signals;
   sigemptyset(&signals);
   sigaddset(&signals, SIGTERM);
@@ -114,15 +130,13 @@ int RunDaemon(const Invocation& invocation) {
   for (const auto& monitor : monitors) threads.emplace_back([&monitor] { monitor->Run(); });
   auto drills =
       std::make_unique<DrillSchedule>(session, invocation.flags->String("config"), monitor_of);
-  int taken = 0;
-  sigwait(&signals, &taken);
+  const absl::Status ended = AwaitEnd(signals, guards);
   drills.reset();
-  LOG_INFO("stopping", {"signal", taken});
   for (const auto& guard : guards) guard->Stop();
   for (const auto& monitor : monitors) monitor->Stop();
   for (std::thread& thread : threads) thread.join();
   server.Shutdown(std::chrono::seconds(1));
-  return kOk;
+  return ended.ok() ? kOk : Fail(ended);
 }
 
 }  // namespace

@@ -5,7 +5,7 @@ import subprocess
 import time
 
 import pytest
-from rig import HOLE, SEED, UNPROVEN, UNREACHABLE, Tls, b64, program, rig, wait_for
+from rig import DAMAGED, HOLE, OK, SEED, UNPROVEN, UNREACHABLE, Tls, b64, program, rig, wait_for
 from storage import block, unblock
 
 
@@ -145,3 +145,30 @@ def test_a_changed_password_is_picked_up():
         subprocess.run([*etcdctl, "--user", "root:second", "put", "/a", "1"], check=True)
         r.keeper.archived(2)
         wait_for("protection", lambda: r.keeper.metric("protected") == 1)
+
+
+def test_a_removed_snapshot_ends_protection_until_the_next_one():
+    with rig("etcd", segment=0) as r:
+        for value in "12":
+            r.client.put("/a", value)
+            r.keeper.ok("backup")
+        r.keeper.objects(kind="fulls")[-1].unlink()
+        assert "the newest snapshot is damaged or missing" in risks(r.keeper)
+        r.keeper.ok("backup")
+        assert "the newest snapshot" not in " ".join(r.keeper.json("status")[0]["risks"])
+
+
+@pytest.mark.slow
+def test_a_daemon_whose_state_directory_is_used_elsewhere_too_ends():
+    with rig("etcd", segment=0) as r:
+        r.keeper.start()
+        wait_for("protection", lambda: r.keeper.metric("protected") == 1)
+        clone = r.another_keeper("clone", segment=0)
+        clone.configure(stores=r.keeper.stores, sign=r.keeper.sign, recipients=r.keeper.recipients, identity=r.keeper.identity)
+        shutil.copytree(r.keeper.state_dir, clone.state_dir)
+        clone.ok("backup")
+        r.client.put("/a", "1")
+        assert r.keeper.run("backup", "--timeout", "5s").code != OK
+        assert r.keeper.daemon.wait(timeout=120) == DAMAGED
+        r.keeper.start()
+        r.keeper.ok("backup")
