@@ -1,6 +1,7 @@
 #include "snapshot/replay.h"
 
 #include <algorithm>
+#include <map>
 #include <optional>
 #include <utility>
 
@@ -10,13 +11,13 @@
 #include "bolt/check.h"
 #include "bolt/db.h"
 #include "bolt/tx.h"
+#include "mvcc/key_value.h"
 #include "snapshot/records.h"
 #include "snapshot/trailer.h"
 
 namespace snapshot {
 namespace {
 
-constexpr std::string_view kLeaseBucket = "lease";
 constexpr std::string_view kAlarmBucket = "alarm";
 // What a transaction may hold in memory before it is committed.
 constexpr uint64_t kCommitBytes = uint64_t{64} << 20;
@@ -29,12 +30,19 @@ std::string LeaseKey(int64_t id) {
   return key;
 }
 
-// leasepb.Lease with a remaining time of 0: the granted one counts from the start.
-std::string LeaseRecord(int64_t id, int64_t ttl_seconds) {
-  std::string record;
-  base::wire::AppendNonZero(&record, 1, static_cast<uint64_t>(id));
-  base::wire::AppendNonZero(&record, 2, static_cast<uint64_t>(ttl_seconds));
-  return record;
+// The lease of each key that has one at `revision`. The keys point into the transaction.
+absl::StatusOr<std::map<std::string_view, int64_t>> LeasesAt(const bolt::ReadTx& tx,
+                                                             int64_t revision) {
+  std::map<std::string_view, int64_t> leases;
+  RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) -> absl::Status {
+    if (record.revision.revision.main > revision) return absl::OkStatus();
+    leases.erase(record.user_key);
+    if (record.revision.tombstone || record.value.empty()) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(record.value));
+    if (kv.lease != 0) leases[record.user_key] = kv.lease;
+    return absl::OkStatus();
+  }));
+  return leases;
 }
 
 absl::Status CutTrailer(base::Files& files, const std::string& path) {
@@ -45,6 +53,14 @@ absl::Status CutTrailer(base::Files& files, const std::string& path) {
 }
 
 }  // namespace
+
+// leasepb.Lease with a remaining time of 0: the granted one counts from the start.
+std::string LeaseRecord(int64_t id, int64_t ttl_seconds) {
+  std::string record;
+  base::wire::AppendNonZero(&record, 1, static_cast<uint64_t>(id));
+  base::wire::AppendNonZero(&record, 2, static_cast<uint64_t>(ttl_seconds));
+  return record;
+}
 
 absl::StatusOr<Bounds> BoundsOf(const bolt::ReadTx& tx) {
   ASSIGN_OR_RETURN(const auto finished, MetaRevision(tx, kFinishedCompactKey));
@@ -94,7 +110,7 @@ absl::Status Replay::Commit() {
   return absl::OkStatus();
 }
 
-absl::Status Replay::LeaveOutAfter(int64_t revision) {
+absl::Status Replay::LeaveOutAfter(int64_t revision, int64_t lease_ttl_seconds) {
   // Revision 1 is the empty store.
   const int64_t oldest = std::max(int64_t{1}, bounds_.compact_revision);
   if (revision < oldest || revision > bounds_.revision) {
@@ -102,6 +118,11 @@ absl::Status Replay::LeaveOutAfter(int64_t revision) {
                             "{}: revision {} is not in it: it holds {} to {}", path_, revision,
                             oldest, bounds_.revision);
   }
+
+  const std::unique_ptr<bolt::ReadTx> before = db_->BeginRead();
+  ASSIGN_OR_RETURN(const auto leases, LeasesAt(*before, revision));
+  for (const auto& [key, lease] : leases) RETURN_IF_ERROR(EnsureLease(lease, lease_ttl_seconds));
+
   const mvcc::RevisionKeyBytes first_left_out({revision + 1, 0});
   ASSIGN_OR_RETURN(stats_.rows_left_out, keys_->DeleteRange(first_left_out.view(), std::nullopt));
   bounds_.revision = revision;

@@ -43,6 +43,10 @@ struct Bounds {
 };
 absl::StatusOr<Bounds> BoundsOf(const bolt::ReadTx& tx);
 
+inline constexpr std::string_view kLeaseBucket = "lease";
+// The value in that bucket of a lease whose whole time to live is still ahead.
+std::string LeaseRecord(int64_t id, int64_t ttl_seconds);
+
 struct ReplayStats {
   uint64_t rows_left_out = 0;
   uint64_t rows_added = 0;
@@ -65,8 +69,9 @@ class Replay {
   absl::StatusOr<HashKv> HashAsOpened(int64_t revision);
 
   // Leaves out every row above `revision`. OutOfRange when the file does not hold that revision.
-  // Before the first Append.
-  absl::Status LeaveOutAfter(int64_t revision);
+  // Before the first Append. A lease that held keys then and ended later is granted again, with
+  // `lease_ttl_seconds`: without it those keys would never expire.
+  absl::Status LeaveOutAfter(int64_t revision, int64_t lease_ttl_seconds = 60);
 
   // Adds one row; copied. Rows come in order and without a gap: the first has the revision after
   // bounds().revision, or after the row before; sub-revisions count from 0. DataLoss otherwise.

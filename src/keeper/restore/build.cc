@@ -120,7 +120,8 @@ class Builder {
     std::future<absl::Status> proven =
         std::async(std::launch::async, [&] { return Prove(*replay); });
     if (materials_.revision < replay->bounds().revision) {
-      RETURN_IF_ERROR(replay->LeaveOutAfter(materials_.revision));
+      RETURN_IF_ERROR(
+          replay->LeaveOutAfter(materials_.revision, materials_.lease_ttl_default_seconds));
     }
     RETURN_IF_ERROR(ReplaySegments(*replay));
     RETURN_IF_ERROR(proven.get());
