@@ -98,14 +98,23 @@ void Contents::ParseDocuments() {
 
 const File* Contents::At(std::string_view absolute) const {
   std::string path = Normal(absolute);
-  constexpr int kLinksMax = 8;
-  for (int i = 0; i < kLinksMax; ++i) {
-    const auto found = files_.find(path);
-    if (found == files_.end() || found->second.entry.type == Entry::Type::kFolder) return nullptr;
-    if (found->second.entry.type == Entry::Type::kFile) return &found->second;
-    const std::string& target = found->second.entry.target;
-    path = target.starts_with('/') ? Normal(target)
-                                   : Normal(path.substr(0, path.rfind('/') + 1) + target);
+  constexpr int kLinksMax = 40;
+  int links = 0;
+  for (size_t end = path.find('/'); links < kLinksMax;) {
+    const std::string head = path.substr(0, end);
+    const auto found = files_.find(head);
+    if (found != files_.end() && found->second.entry.type == Entry::Type::kLink) {
+      const std::string& target = found->second.entry.target;
+      const std::string folder = target.starts_with('/') ? "" : head.substr(0, head.rfind('/') + 1);
+      path = Normal(folder + target + path.substr(head.size()));
+      end = path.find('/');
+      ++links;
+    } else if (end != std::string::npos) {
+      end = path.find('/', end + 1);
+    } else {
+      const bool file = found != files_.end() && found->second.entry.type == Entry::Type::kFile;
+      return file ? &found->second : nullptr;
+    }
   }
   return nullptr;
 }

@@ -43,6 +43,10 @@ class Contents {
   std::vector<std::pair<std::string, std::string>> unparsed_;
 };
 
+// The encryption configurations in use: those that the API server's manifest names, whatever they
+// are called. All that the bundle has where no manifest names one.
+std::vector<Document> EncryptionConfigsOf(const Contents& contents);
+
 void Add(Report* report, Finding::Level level, std::string subject, std::string text);
 
 // The three subjects; each adds its findings.

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "bundle/contents.h"
+#include "bundle/static_pods.h"
 #include "client/client.h"
 
 namespace bundle {
@@ -190,12 +191,32 @@ class Reader {
 
 }  // namespace
 
+std::vector<Document> EncryptionConfigsOf(const Contents& contents) {
+  std::vector<Document> configs;
+  bool named = false;
+  for (const StaticPod& pod : StaticPodsOf(contents)) {
+    const std::string path = pod.HostPath(pod.Flag("encryption-provider-config"));
+    if (pod.program != "kube-apiserver" || path.empty()) continue;
+    named = true;
+    // One that is missing or does not parse names no key, which the callers report.
+    const File* file = contents.At(path);
+    if (file == nullptr) continue;
+    for (yaml::Value& value : yaml::Parse(file->content).value_or(std::vector<yaml::Value>())) {
+      configs.push_back({.path = file->entry.path, .value = std::move(value)});
+    }
+  }
+  if (!named) configs = contents.documents();
+  std::erase_if(configs, [](const Document& document) {
+    const std::string_view kind = document.value.TextOf("kind");
+    return kind != "EncryptionConfiguration" && kind != "EncryptionConfig";
+  });
+  return configs;
+}
+
 void CheckEncryption(const Contents& contents, const CheckOptions& options, Report* report) {
   std::set<KeyName> keys;
   std::string configs;
-  for (const Document& document : contents.documents()) {
-    const std::string_view kind = document.value.TextOf("kind");
-    if (kind != "EncryptionConfiguration" && kind != "EncryptionConfig") continue;
+  for (const Document& document : EncryptionConfigsOf(contents)) {
     keys.merge(Reader(document, options, report).Read());
     configs += (configs.empty() ? "" : ", ") + document.path;
   }

@@ -7,11 +7,13 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
+#include <filesystem>
 #include <map>
 #include <set>
 
 #include "base/status.h"
 #include "bundle/descriptor.h"
+#include "bundle/static_pods.h"
 
 namespace bundle {
 namespace {
@@ -56,6 +58,34 @@ absl::StatusOr<std::map<std::string, Entry>> Survey(std::string_view tar) {
                                 "{}: lies below {}, which is no folder", path, above->first);
       }
     }
+  }
+  return entries;
+}
+
+// Each entry as it is written, by its path in the tar.
+absl::StatusOr<std::map<std::string, Entry>> Placed(std::string_view tar,
+                                                    const ExtractOptions& options) {
+  ASSIGN_OR_RETURN(auto entries, Survey(tar));
+  for (auto& [path, entry] : entries) {
+    if (entry.type != Entry::Type::kLink || !entry.target.starts_with('/')) continue;
+    const std::filesystem::path target = std::filesystem::path(entry.target).lexically_normal();
+    const std::string inside = (target / "").string().substr(1);
+    const auto below = entries.lower_bound(inside);
+    const bool bundled =
+        !inside.empty() && (entries.contains(inside.substr(0, inside.size() - 1)) ||
+                            (below != entries.end() && below->first.starts_with(inside)));
+    if (bundled && options.into != "/") {
+      entry.target = target.lexically_relative(std::filesystem::path("/" + path).parent_path());
+    }
+  }
+  if (options.hold_manifests.empty()) return entries;
+
+  ASSIGN_OR_RETURN(const std::vector<StaticPod> pods, StaticPodsOf(tar));
+  for (const StaticPod& pod : pods) {
+    if (pod.program.empty()) continue;
+    const std::filesystem::path held =
+        std::filesystem::path(options.hold_manifests) / std::filesystem::path(pod.path).filename();
+    entries.at(pod.path.substr(1)).path = held.lexically_normal().relative_path();
   }
   return entries;
 }
@@ -158,6 +188,10 @@ absl::Status Extractor::Compare(const Entry& entry, std::string_view content) {
   if (::fstatat(place.folder.get(), place.name.c_str(), &info, AT_SYMLINK_NOFOLLOW) != 0) {
     return errno == ENOENT ? absl::OkStatus() : SystemError(entry.path, "stat");
   }
+  if (options_.keep_existing && entry.type == Entry::Type::kLink && S_ISDIR(info.st_mode)) {
+    result_.kept.push_back(entry.path);
+    return absl::OkStatus();
+  }
   if (entry.type == Entry::Type::kFolder || S_ISDIR(info.st_mode)) {
     if (entry.type != Entry::Type::kFolder || !S_ISDIR(info.st_mode)) {
       return base::MakeStatus(StatusCode::kFailedPrecondition,
@@ -169,6 +203,8 @@ absl::Status Extractor::Compare(const Entry& entry, std::string_view content) {
   ASSIGN_OR_RETURN(const bool same, Same(place, entry, content));
   if (same) {
     unchanged_.insert(entry.path);
+  } else if (options_.keep_existing) {
+    result_.kept.push_back(entry.path);
   } else if (!options_.overwrite) {
     conflicts_.push_back(entry.path);
   }
@@ -236,6 +272,7 @@ absl::Status Extractor::Write(const Entry& entry, std::string_view content) {
     result_.unchanged.push_back(entry.path);
     return absl::OkStatus();
   }
+  if (std::count(result_.kept.begin(), result_.kept.end(), entry.path) > 0) return absl::OkStatus();
   ASSIGN_OR_RETURN(const Place place, Find(entry.path, true));
   const int folder = place.folder.get();
   switch (entry.type) {
@@ -288,7 +325,11 @@ absl::StatusOr<Extracted> Extract(std::string_view tar, const ExtractOptions& op
   if (!options.into.starts_with('/')) {
     return base::MakeStatus(StatusCode::kInvalidArgument, "`{}` is a relative path", options.into);
   }
-  ASSIGN_OR_RETURN(const auto entries, Survey(tar));
+  if (!options.hold_manifests.empty() && !options.hold_manifests.starts_with('/')) {
+    return base::MakeStatus(StatusCode::kInvalidArgument, "`{}` is a relative path",
+                            options.hold_manifests);
+  }
+  ASSIGN_OR_RETURN(const auto entries, Placed(tar, options));
   if (::mkdir(options.into.c_str(), 0700) != 0 && errno != EEXIST) {
     return SystemError(options.into, "make folder");
   }
@@ -296,11 +337,11 @@ absl::StatusOr<Extracted> Extract(std::string_view tar, const ExtractOptions& op
   if (!root.open()) return SystemError(options.into, "open");
   Extractor extractor(std::move(root), options);
   RETURN_IF_ERROR(ReadTar(tar, [&](const Entry& entry, std::string_view content) {
-    return extractor.Compare(entry, content);
+    return extractor.Compare(entries.at(entry.path), content);
   }));
   RETURN_IF_ERROR(extractor.RefuseConflicts());
   RETURN_IF_ERROR(ReadTar(tar, [&](const Entry& entry, std::string_view content) {
-    return extractor.Write(entry, content);
+    return extractor.Write(entries.at(entry.path), content);
   }));
   RETURN_IF_ERROR(extractor.SettleFolders(entries));
   return extractor.Result();

@@ -1,80 +1,29 @@
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
-#include <set>
 
+#include "base/split.h"
 #include "bundle/contents.h"
+#include "bundle/static_pods.h"
 
 namespace bundle {
 namespace {
 
 using Level = Finding::Level;
 
-// Flags of kube-apiserver that name a file without which it does not start or cannot read.
-constexpr std::string_view kFileFlags[] = {
-    "client-ca-file",
-    "encryption-provider-config",
-    "etcd-cafile",
-    "etcd-certfile",
-    "etcd-keyfile",
-    "kubelet-certificate-authority",
-    "kubelet-client-certificate",
-    "kubelet-client-key",
-    "proxy-client-cert-file",
-    "proxy-client-key-file",
-    "requestheader-client-ca-file",
-    "service-account-key-file",
-    "service-account-signing-key-file",
-    "tls-cert-file",
-    "tls-private-key-file",
-};
+// How the names of flags end whose value is a file that the program needs in order to start.
+constexpr std::string_view kFileFlagEndings[] = {
+    "file", "config", "-certificate-authority", "-client-certificate", "-client-key", "-cert-key"};
 
-std::vector<std::string> Split(std::string_view text, char separator) {
-  std::vector<std::string> parts;
-  while (true) {
-    const size_t at = text.find(separator);
-    if (!text.substr(0, at).empty()) parts.emplace_back(text.substr(0, at));
-    if (at == std::string_view::npos) return parts;
-    text.remove_prefix(at + 1);
-  }
-}
-
-std::string Join(const std::vector<std::string>& parts) {
-  std::string text;
-  for (const std::string& part : parts) text += (text.empty() ? "" : ", ") + part;
-  return text;
-}
-
-// The words of a container's command line, `command` then `args`.
-std::vector<std::string> CommandLine(const yaml::Value& container) {
-  std::vector<std::string> words;
-  for (const std::string_view key : {"command", "args"}) {
-    const yaml::Value* list = container.Find(key);
-    for (size_t i = 0; list != nullptr && i < list->items.size(); ++i) {
-      words.push_back(list->items[i].text);
-    }
-  }
-  return words;
-}
-
-bool RunsApiServer(const std::vector<std::string>& words) {
-  return std::any_of(words.begin(), words.end(), [](const std::string& word) {
-    return word == "kube-apiserver" || word.ends_with("/kube-apiserver");
-  });
-}
-
-// The values of --NAME=VALUE or --NAME VALUE; a flag may be repeated.
-std::vector<std::string> FlagValues(const std::vector<std::string>& words, std::string_view name) {
-  std::vector<std::string> values;
-  const std::string flag = "--" + std::string(name);
-  for (size_t i = 0; i < words.size(); ++i) {
-    if (words[i].starts_with(flag + "=")) {
-      values.push_back(words[i].substr(flag.size() + 1));
-    } else if (words[i] == flag && i + 1 < words.size()) {
-      values.push_back(words[i + 1]);
-    }
-  }
-  return values;
+// The files that a flag names. --tls-sni-cert-key has "cert,key:domain,domain".
+std::vector<std::string> FilesNamedBy(std::string_view flag, std::string_view value) {
+  const bool names_file = std::any_of(std::begin(kFileFlagEndings), std::end(kFileFlagEndings),
+                                      [&](std::string_view end) { return flag.ends_with(end); });
+  if (!names_file || flag.ends_with("log-file") || !value.starts_with('/')) return {};
+  if (flag != "tls-sni-cert-key") return {std::string(value)};
+  const auto files = base::SplitAtCommas(value.substr(0, value.find(':')));
+  return {files.begin(), files.end()};
 }
 
 // The member on the API server's own host, as a static pod usually names it.
@@ -84,31 +33,39 @@ bool IsLoopback(std::string_view url) {
          url.find("://[::1]:") != std::string_view::npos;
 }
 
-void CheckServers(const std::string& path, const std::vector<std::string>& words,
-                  const CheckOptions& options, Report* report) {
-  std::vector<std::string> servers;
-  for (const std::string& value : FlagValues(words, "etcd-servers")) {
-    for (std::string& server : Split(value, ',')) servers.push_back(std::move(server));
+void CheckServers(const StaticPod& pod, const CheckOptions& options, Report* report) {
+  const std::string path = pod.path.substr(1);
+  std::vector<std::string_view> servers;
+  for (const auto& [flag, value] : pod.flags) {
+    if (flag != "etcd-servers") continue;
+    for (const std::string_view server : base::SplitAtCommas(value)) {
+      if (!server.empty()) servers.push_back(server);
+    }
   }
   if (servers.empty()) {
     Add(report, Level::kFailed, path, "its kube-apiserver names no --etcd-servers");
     return;
   }
-  std::vector<std::string> others;
-  for (const std::string& server : servers) {
+  std::vector<std::string_view> others;
+  for (const std::string_view server : servers) {
     const bool ours = std::find(options.endpoints.begin(), options.endpoints.end(), server) !=
                       options.endpoints.end();
     if (!ours && !IsLoopback(server)) others.push_back(server);
   }
   if (others.empty()) {
-    Add(report, Level::kOk, path, fmt::format("names {}, which is backed up", Join(servers)));
+    Add(report, Level::kOk, path,
+        fmt::format("names {}, which is backed up", fmt::join(servers, ", ")));
+  } else if (options.endpoints.empty()) {
+    Add(report, Level::kWarning, path,
+        fmt::format("names {}; no endpoints are given to compare with", fmt::join(servers, ", ")));
   } else {
     Add(report, Level::kFailed, path,
         fmt::format("its --etcd-servers name {}, which is not what is backed up ({}): after a "
                     "restore it would speak to another cluster",
-                    Join(others), Join(options.endpoints)));
+                    fmt::join(others, ", "), fmt::join(options.endpoints, ", ")));
   }
-  for (const std::string& value : FlagValues(words, "etcd-servers-overrides")) {
+  for (const auto& [flag, value] : pod.flags) {
+    if (flag != "etcd-servers-overrides") continue;
     Add(report, Level::kWarning, path,
         fmt::format(
             "keeps some objects elsewhere (--etcd-servers-overrides={}): that cluster wants "
@@ -117,13 +74,42 @@ void CheckServers(const std::string& path, const std::vector<std::string>& words
   }
 }
 
-void CheckFiles(const std::string& path, const std::vector<std::string>& words,
-                const Contents& contents, Report* report) {
-  for (const std::string_view flag : kFileFlags) {
-    for (const std::string& file : FlagValues(words, flag)) {
-      if (contents.At(file) != nullptr) continue;
-      Add(report, Level::kFailed, path,
-          fmt::format("--{} names {}, which is not in the bundle: list it", flag, file));
+// Files that a configuration file names in turn: admission plugins' settings, webhooks' kubeconfigs
+// and their certificates.
+void FilesNamedIn(const yaml::Value& value, std::vector<std::string>* files) {
+  constexpr std::string_view kKeys[] = {"path",
+                                        "kubeConfigFile",
+                                        "caBundle",
+                                        "clientCert",
+                                        "clientKey",
+                                        "tokenFile",
+                                        "client-key",
+                                        "certificate-authority",
+                                        "client-certificate"};
+  for (const std::string_view key : kKeys) {
+    if (value.TextOf(key).starts_with('/')) files->emplace_back(value.TextOf(key));
+  }
+  for (const yaml::Value& item : value.items) FilesNamedIn(item, files);
+}
+
+void CheckFiles(const StaticPod& pod, const Contents& contents, Level level, Report* report) {
+  for (const auto& [flag, value] : pod.flags) {
+    std::vector<std::string> files = FilesNamedBy(flag, value);
+    std::vector<const File*> read;
+    for (size_t i = 0; i < files.size(); ++i) {
+      const std::string on_host = pod.HostPath(files[i]);
+      const File* file = contents.At(on_host);
+      if (file == nullptr) {
+        Add(report, level, pod.path.substr(1),
+            fmt::format("--{} {} {}, which is not in the bundle: list it", flag,
+                        read.empty() || flag == "tls-sni-cert-key" ? "names" : "leads to",
+                        on_host));
+      } else if (std::find(read.begin(), read.end(), file) == read.end()) {
+        read.push_back(file);
+        for (const Document& document : contents.documents()) {
+          if (document.path == file->entry.path) FilesNamedIn(document.value, &files);
+        }
+      }
     }
   }
 }
@@ -138,22 +124,14 @@ std::string VersionOf(std::string_view image) {
   return version ? std::string(tag) : std::string();
 }
 
-void CheckPod(const Document& document, const Contents& contents, const CheckOptions& options,
-              Report* report) {
-  const yaml::Value* spec = document.value.Find("spec");
-  const yaml::Value* containers = spec == nullptr ? nullptr : spec->Find("containers");
-  if (containers == nullptr || !containers->is_sequence() || containers->items.empty()) {
-    Add(report, Level::kFailed, document.path, "is a pod without containers");
-    return;
-  }
-  for (const yaml::Value& container : containers->items) {
-    const std::vector<std::string> words = CommandLine(container);
-    if (!RunsApiServer(words)) continue;
-    if (report->kubernetes_version.empty()) {
-      report->kubernetes_version = VersionOf(container.TextOf("image"));
-    }
-    CheckServers(document.path, words, options, report);
-    CheckFiles(document.path, words, contents, report);
+void CheckApiServer(const StaticPod& pod, const Contents& contents, const CheckOptions& options,
+                    Report* report) {
+  if (report->kubernetes_version.empty()) report->kubernetes_version = VersionOf(pod.image);
+  CheckServers(pod, options, report);
+  CheckFiles(pod, contents, Level::kFailed, report);
+  if (!options.value_prefixes.empty() && pod.Flag("encryption-provider-config").empty()) {
+    Add(report, Level::kWarning, pod.path.substr(1),
+        "has no --encryption-provider-config, although values in etcd are encrypted");
   }
 }
 
@@ -164,7 +142,20 @@ void CheckManifests(const Contents& contents, const CheckOptions& options, Repor
     Add(report, Level::kFailed, path, fmt::format("does not parse as YAML: line {}", fault));
   }
   for (const Document& document : contents.documents()) {
-    if (document.value.TextOf("kind") == "Pod") CheckPod(document, contents, options, report);
+    if (document.value.TextOf("kind") != "Pod") continue;
+    const yaml::Value* spec = document.value.Find("spec");
+    const yaml::Value* containers = spec == nullptr ? nullptr : spec->Find("containers");
+    if (containers == nullptr || !containers->is_sequence() || containers->items.empty()) {
+      Add(report, Level::kFailed, document.path, "is a pod without containers");
+    }
+  }
+  for (const StaticPod& pod : StaticPodsOf(contents)) {
+    if (pod.program == "kube-apiserver") {
+      CheckApiServer(pod, contents, options, report);
+    } else if (!pod.program.empty()) {
+      // kubeadm can make these again from the CA.
+      CheckFiles(pod, contents, Level::kWarning, report);
+    }
   }
 }
 

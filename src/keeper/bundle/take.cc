@@ -8,8 +8,10 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <filesystem>
 #include <memory>
 #include <set>
+#include <system_error>
 
 #include "base/status.h"
 #include "bundle/descriptor.h"
@@ -18,6 +20,7 @@ namespace bundle {
 namespace {
 
 constexpr int kDepthMax = 64;
+constexpr int kLinksOnTheWayMax = 40;  // as Linux
 
 std::string SystemText(int error) { return std::strerror(error); }
 
@@ -54,17 +57,29 @@ int ReadAll(int fd, uint64_t bytes_max, std::string* out) {
   }
 }
 
+// Whether a link leads to a file, or to a folder in which it does not lie itself.
+bool LeadsToFiles(const std::string& link) {
+  std::error_code error;
+  const std::filesystem::path target = std::filesystem::canonical(link, error);
+  if (error || link.starts_with((target / "").string())) return false;
+  return std::filesystem::is_directory(target, error) ||
+         std::filesystem::is_regular_file(target, error);
+}
+
 class Walk {
  public:
   Walk(Sink sink, const TakeLimits& limits) : writer_(sink), limits_(limits) {}
 
-  absl::Status Visit(const std::string& path, int depth);
+  // Takes what `path` leads to, under its real name, and every link on the way there.
+  absl::Status Follow(const std::string& path, int depth);
   absl::StatusOr<Taken> Finish() {
     RETURN_IF_ERROR(writer_.Finish());
     return std::move(taken_);
   }
 
  private:
+  // No folder above `path` is a link.
+  absl::Status Visit(const std::string& path, int depth);
   absl::Status AddFile(const std::string& path);
   absl::Status AddFolder(const std::string& path, const struct stat& info, int depth);
   absl::Status AddLink(const std::string& path, const struct stat& info);
@@ -148,7 +163,7 @@ absl::Status Walk::AddLink(const std::string& path, const struct stat& info) {
 }
 
 absl::Status Walk::AddFolder(const std::string& path, const struct stat& info, int depth) {
-  if (depth == kDepthMax) {
+  if (depth >= kDepthMax) {
     Refuse(path, "is nested too deep");
     return absl::OkStatus();
   }
@@ -185,10 +200,40 @@ absl::Status Walk::Visit(const std::string& path, int depth) {
     return absl::OkStatus();
   }
   if (S_ISDIR(info.st_mode)) return AddFolder(path, info, depth);
-  if (S_ISLNK(info.st_mode)) return AddLink(path, info);
+  if (S_ISLNK(info.st_mode)) {
+    RETURN_IF_ERROR(AddLink(path, info));
+    return LeadsToFiles(path) ? Follow(path, depth) : absl::OkStatus();
+  }
   if (S_ISREG(info.st_mode)) return AddFile(path);
   Refuse(path, KindText(info.st_mode));
   return absl::OkStatus();
+}
+
+absl::Status Walk::Follow(const std::string& path, int depth) {
+  std::filesystem::path real = "/";
+  const std::filesystem::path whole(path);
+  std::vector<std::filesystem::path> left(whole.begin(), whole.end());
+  for (int links = 0; !left.empty();) {
+    const std::filesystem::path part = left.front();
+    left.erase(left.begin());
+    if (part.empty() || part == ".") continue;
+    real = part == ".." ? real.parent_path() : real / part;
+    struct stat info {};
+    if (::lstat(real.c_str(), &info) != 0 || !S_ISLNK(info.st_mode)) continue;
+    // Its target is a process id, which means nothing to whoever extracts the bundle.
+    if (real == "/proc/self") continue;
+
+    std::error_code error;
+    const std::filesystem::path target = std::filesystem::read_symlink(real, error);
+    if (error || ++links > kLinksOnTheWayMax) {
+      Refuse(path, "cannot be read: " + SystemText(error ? error.value() : ELOOP));
+      return absl::OkStatus();
+    }
+    if (seen_.insert(real).second) RETURN_IF_ERROR(AddLink(real, info));
+    real = real.parent_path();
+    left.insert(left.begin(), target.begin(), target.end());
+  }
+  return Visit(real, depth);
 }
 
 }  // namespace
@@ -201,7 +246,7 @@ absl::StatusOr<Taken> Take(const std::vector<std::string>& paths, Sink sink,
     if (!path.starts_with('/')) {
       return base::MakeStatus(absl::StatusCode::kInvalidArgument, "`{}` is a relative path", path);
     }
-    RETURN_IF_ERROR(walk.Visit(path, 0));
+    RETURN_IF_ERROR(walk.Follow(path, 0));
   }
   return walk.Finish();
 }
