@@ -11,6 +11,7 @@
 
 #include <cerrno>
 #include <cstring>
+#include <string_view>
 #include <thread>
 
 #include "base/status.h"
@@ -28,8 +29,20 @@ std::string HowItEnded(int status) {
   return "ended";
 }
 
+std::vector<char*> EnvironmentWithout(std::string_view prefix) {
+  std::vector<char*> kept;
+  for (char** variable = ::environ; *variable != nullptr; ++variable) {
+    if (prefix.empty() || !std::string_view(*variable).starts_with(prefix)) {
+      kept.push_back(*variable);
+    }
+  }
+  kept.push_back(nullptr);
+  return kept;
+}
+
 // In the child, between fork and exec: async-signal-safe calls only.
-[[noreturn]] void Become(char* const* argv, int log_fd, int error_fd, pid_t parent) {
+[[noreturn]] void Become(char* const* argv, char* const* environment, int log_fd, int error_fd,
+                         pid_t parent) {
   // The default mask and dispositions: the daemon blocks what it waits for.
   sigset_t none;
   sigemptyset(&none);
@@ -39,7 +52,7 @@ std::string HowItEnded(int status) {
   if (::getppid() != parent) ::_exit(127);
   ::dup2(log_fd, STDOUT_FILENO);
   ::dup2(log_fd, STDERR_FILENO);
-  ::execvp(argv[0], argv);
+  ::execvpe(argv[0], argv, environment);
   const int error = errno;
   // Nothing is left to be done if this fails.
   [[maybe_unused]] const ssize_t n = ::write(error_fd, &error, sizeof error);
@@ -50,12 +63,14 @@ std::string HowItEnded(int status) {
 
 absl::StatusOr<std::unique_ptr<Child>> Child::Start(const std::string& program,
                                                     const std::vector<std::string>& arguments,
-                                                    const std::string& log_path) {
+                                                    const std::string& log_path,
+                                                    std::string_view hidden_prefix) {
   std::vector<std::string> words = {program};
   words.insert(words.end(), arguments.begin(), arguments.end());
   std::vector<char*> argv;
   for (std::string& word : words) argv.push_back(word.data());
   argv.push_back(nullptr);
+  std::vector<char*> environment = EnvironmentWithout(hidden_prefix);
   const int log_fd = ::open(log_path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
   if (log_fd < 0) {
     return base::MakeStatus(absl::StatusCode::kInternal, "open {}: {}", log_path,
@@ -68,7 +83,7 @@ absl::StatusOr<std::unique_ptr<Child>> Child::Start(const std::string& program,
   }
   const pid_t parent = ::getpid();
   const pid_t pid = ::fork();
-  if (pid == 0) Become(argv.data(), log_fd, errors[1], parent);
+  if (pid == 0) Become(argv.data(), environment.data(), log_fd, errors[1], parent);
   ::close(log_fd);
   ::close(errors[1]);
   int error = pid < 0 ? errno : 0;
@@ -88,6 +103,7 @@ bool Child::Running(std::string* how) {
     if (ended == 0) return true;
     how_ = ended == pid_ ? HowItEnded(status) : "is gone";
     pid_ = 0;
+    on_signal_.reset();
   }
   *how = how_;
   return false;

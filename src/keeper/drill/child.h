@@ -4,23 +4,28 @@
 #include <sys/types.h>
 
 #include <memory>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/files.h"
+#include "restore/cleanup.h"
 
 namespace drill {
 
 class Child {
  public:
   // `program` is a path, or a name to be found on PATH. NotFound when it cannot be started. It dies
-  // with this process too, however that ends.
+  // with this process too, however that ends. It gets no environment variable that begins with
+  // `hidden_prefix`.
   static absl::StatusOr<std::unique_ptr<Child>> Start(const std::string& program,
                                                       const std::vector<std::string>& arguments,
-                                                      const std::string& log_path);
+                                                      const std::string& log_path,
+                                                      std::string_view hidden_prefix = {});
   // SIGTERM, and SIGKILL when that takes too long.
   ~Child();
   Child(const Child&) = delete;
@@ -32,11 +37,13 @@ class Child {
   std::string LastWords(base::Files& files) const;
 
  private:
-  Child(pid_t pid, std::string log_path) : pid_(pid), log_path_(std::move(log_path)) {}
+  Child(pid_t pid, std::string log_path)
+      : pid_(pid), log_path_(std::move(log_path)), on_signal_(std::in_place, pid) {}
 
   pid_t pid_;  // 0 once it was waited for
   const std::string log_path_;
   std::string how_;
+  std::optional<restore::KillOnSignal> on_signal_;  // while it runs
 };
 
 // A TCP port of the loopback address that nobody listens on at the moment.

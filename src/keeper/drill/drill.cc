@@ -1,6 +1,7 @@
 #include "drill/drill.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <map>
@@ -27,7 +28,6 @@ namespace {
 
 constexpr base::Duration kCallTimeout = std::chrono::seconds(10);
 constexpr int64_t kPageKeys = 1'000;
-constexpr std::string_view kEncryptionKind = "EncryptionConfiguration";
 
 class Drill {
  public:
@@ -98,10 +98,11 @@ class Drill {
                                    .name = "drill",
                                    .peer_urls = fmt::format("http://127.0.0.1:{}", peer_port),
                                    .bump = options_.bump,
-                                   .bump_to = options_.bump_to},
+                                   .bump_to = options_.bump_to,
+                                   .for_inspection = true},
                                   {}));
     std::string text = fmt::format("{} objects, all hashes right; rev {}",
-                                   1 + plan_.materials.segments.size(), point_.revision);
+                                   1 + restored_.built.segments, point_.revision);
     if (restored_.built.proof.has_value()) {
       text += fmt::format("; rows and HashKV equal at ({}, {})", restored_.built.proof->revision,
                           restored_.built.proof->compact_revision);
@@ -119,8 +120,9 @@ class Drill {
                      RestoredServer::Start(files_, clock_, options_.server, restored_, endpoint_,
                                            base::JoinPath(options_.scratch_dir, "server.log"),
                                            options_.start_timeout));
-    return fmt::format("{} {}, loopback, a cluster of its own", base::BaseName(options_.server),
-                       server_->version());
+    return fmt::format("{} {}, loopback, a cluster of its own{}", base::BaseName(options_.server),
+                       server_->version(),
+                       restored_.auth_enabled ? ", with authentication turned off" : "");
   }
 
   // Nothing that a client saw before may come again under the same number.
@@ -278,15 +280,12 @@ class Drill {
     if (!options_.encryption_config_file.empty()) return options_.encryption_config_file;
     if (!options_.bundle_tar.has_value()) return std::string();
     ASSIGN_OR_RETURN(const bundle::Contents contents, bundle::Contents::Read(*options_.bundle_tar));
-    for (const bundle::Document& document : contents.documents()) {
-      const yaml::Value* kind = document.value.Find("kind");
-      if (kind == nullptr || kind->text != kEncryptionKind) continue;
-      const std::string path = base::JoinPath(options_.scratch_dir, "encryption.yaml");
-      RETURN_IF_ERROR(base::WriteFileAtomically(files_, path,
-                                                contents.files().at(document.path).content, 0600));
-      return path;
-    }
-    return std::string();
+    const std::vector<bundle::Document> configs = bundle::EncryptionConfigsOf(contents);
+    if (configs.empty()) return std::string();
+    const std::string path = base::JoinPath(options_.scratch_dir, "encryption.yaml");
+    RETURN_IF_ERROR(base::WriteFileAtomically(files_, path,
+                                              contents.files().at(configs[0].path).content, 0600));
+    return path;
   }
 
   void CheckKube() {
@@ -307,8 +306,10 @@ class Drill {
       if (objects.failures.empty()) {
         return fmt::format(
             "{} objects of {} kinds decoded, 0 undecodable · {} Secrets read · {} "
-            "CRDs",
-            objects.objects, objects.kinds, objects.secrets, objects.crds);
+            "CRDs{}{}",
+            objects.objects, objects.kinds, objects.secrets, objects.crds,
+            objects.skipped.empty() ? "" : " · not checked, served or converted by others: ",
+            fmt::join(objects.skipped, ", "));
       }
       std::string text;
       for (const std::string& failure : objects.failures) {

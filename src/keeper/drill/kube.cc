@@ -6,6 +6,8 @@
 #include <openssl/pem.h>
 
 #include <algorithm>
+#include <map>
+#include <set>
 #include <thread>
 #include <utility>
 
@@ -56,6 +58,50 @@ std::string FailedChecks(std::string_view body) {
   return failed;
 }
 
+// Sends all connections to webhooks, aggregated APIs and nodes to a socket that does not exist.
+json NoEgress() {
+  json selections = json::array();
+  for (const char* name : {"cluster", "controlplane"}) {
+    const json nowhere = {{"uds", {{"udsName", "/dev/null/drills-reach-nothing"}}}};
+    selections.push_back(
+        {{"name", name},
+         {"connection", {{"proxyProtocol", "HTTPConnect"}, {"transport", nowhere}}}});
+  }
+  return {{"apiVersion", "apiserver.k8s.io/v1beta1"},
+          {"kind", "EgressSelectorConfiguration"},
+          {"egressSelections", selections}};
+}
+
+struct ListedKind {
+  std::string path;
+  std::string name;
+  bool needs_webhook = false;  // some objects may be stored in another version than `path` has
+};
+
+// A custom resource in the version in which it is stored, which needs no conversion; no path where
+// it is not served at all.
+ListedKind KindOfDefinition(const json& definition) {
+  const json spec = definition.value("spec", json::object());
+  const json status = definition.value("status", json::object());
+  ListedKind kind{.name = spec.value("names", json::object()).value("plural", "")};
+  std::string listed;
+  for (const json& version : spec.value("versions", json::array())) {
+    if (version.value("served", false) && (listed.empty() || version.value("storage", false))) {
+      listed = version.value("name", "");
+    }
+  }
+  const json conditions = status.value("conditions", json::array());
+  const bool established = std::any_of(conditions.begin(), conditions.end(), [](const json& c) {
+    return c.value("type", "") == "Established" && c.value("status", "") == "True";
+  });
+  if (listed.empty() || !established) return kind;
+  kind.path = fmt::format("/apis/{}/{}/{}", spec.value("group", ""), listed, kind.name);
+  kind.needs_webhook =
+      spec.value("conversion", json::object()).value("strategy", "") == "Webhook" &&
+      status.value("storedVersions", json::array()) != json::array({listed});
+  return kind;
+}
+
 }  // namespace
 
 struct KubeApiserver::Impl {
@@ -78,6 +124,47 @@ struct KubeApiserver::Impl {
     }
     return names;
   }
+
+  // Every kind that is stored in etcd. What cannot be looked into goes to `out`.
+  absl::StatusOr<std::vector<ListedKind>> Kinds(KubeObjects* out) const {
+    // Where these two cannot be listed, that is reported with the other kinds below.
+    const auto list = [&](const char* path) {
+      return api.List(path).value_or(std::vector<json>());
+    };
+    std::set<std::string> aggregated;
+    for (const json& service : list("/apis/apiregistration.k8s.io/v1/apiservices")) {
+      const json spec = service.value("spec", json::object());
+      if (!spec.value("service", json()).is_object()) continue;
+      aggregated.insert(spec.value("group", "") + "/" + spec.value("version", ""));
+    }
+    out->skipped.assign(aggregated.begin(), aggregated.end());
+
+    std::vector<ListedKind> kinds;
+    std::set<std::string> custom;  // "widgets.example.com"
+    for (const json& definition : list("/apis/apiextensions.k8s.io/v1/customresourcedefinitions")) {
+      custom.insert(definition.value("metadata", json::object()).value("name", ""));
+      if (ListedKind kind = KindOfDefinition(definition); !kind.path.empty()) kinds.push_back(kind);
+    }
+
+    std::map<std::string, std::string> groups = {{"", "/api/v1"}};
+    ASSIGN_OR_RETURN(const json discovery, api.Get("/apis"));
+    for (const json& group : discovery.value("groups", json::array())) {
+      const std::string preferred =
+          group.value("preferredVersion", json::object()).value("groupVersion", "");
+      if (!aggregated.contains(preferred)) groups[group.value("name", "")] = "/apis/" + preferred;
+    }
+    for (const auto& [group, path] : groups) {
+      const auto names = ListableOf(path);
+      if (!names.ok()) {
+        out->failures.push_back(fmt::format("{}: {}", path, base::Message(names.status())));
+        continue;
+      }
+      for (const std::string& name : *names) {
+        if (!custom.contains(name + "." + group)) kinds.push_back({path + "/" + name, name});
+      }
+    }
+    return kinds;
+  }
 };
 
 KubeApiserver::KubeApiserver(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
@@ -98,6 +185,8 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
   const std::string tokens = in_scratch("tokens.csv");
   RETURN_IF_ERROR(base::WriteFileAtomically(
       files, tokens, fmt::format("{},admin,admin,system:masters\n", token), 0600));
+  const std::string egress = in_scratch("egress.json");
+  RETURN_IF_ERROR(base::WriteFileAtomically(files, egress, NoEgress().dump(), 0600));
   ASSIGN_OR_RETURN(const int port, FreePort());
   auto impl =
       std::unique_ptr<Impl>(new Impl{files,
@@ -113,7 +202,10 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
       "--service-cluster-ip-range=10.96.0.0/16", "--cert-dir=" + in_scratch("kube-certs"),
       fmt::format("--secure-port={}", port), "--bind-address=127.0.0.1",
       "--token-auth-file=" + tokens, "--authorization-mode=RBAC",
-      // Webhooks of the real cluster are not to be called.
+      // Without an address it needs a default route; a loopback one cannot be an Endpoint.
+      "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
+      "--egress-selector-config-file=" + egress,
+      // Admission webhooks could not be reached, and would refuse every write.
       ("--disable-admission-plugins=ServiceAccount,"
        "MutatingAdmissionWebhook,ValidatingAdmissionWebhook")};
   if (!options.encryption_config_file.empty()) {
@@ -148,23 +240,13 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
 
 absl::StatusOr<KubeObjects> KubeApiserver::ListEverything() {
   KubeObjects out;
-  std::vector<std::pair<std::string, std::string>> kinds;  // path, name for people
-  std::vector<std::string> versions = {"/api/v1"};
-  ASSIGN_OR_RETURN(const json groups, impl_->api.Get("/apis"));
-  for (const json& group : groups.value("groups", json::array())) {
-    const json preferred = group.value("preferredVersion", json::object());
-    versions.push_back("/apis/" + preferred.value("groupVersion", ""));
-  }
-  for (const std::string& version : versions) {
-    const auto names = impl_->ListableOf(version);
-    if (!names.ok()) {
-      out.failures.push_back(fmt::format("{}: {}", version, base::Message(names.status())));
+  ASSIGN_OR_RETURN(const std::vector<ListedKind> kinds, impl_->Kinds(&out));
+  for (const auto& [path, name, needs_webhook] : kinds) {
+    const auto count = impl_->api.Count(path);
+    if (!count.ok() && needs_webhook) {
+      out.skipped.push_back(name);
       continue;
     }
-    for (const std::string& name : *names) kinds.push_back({version + "/" + name, name});
-  }
-  for (const auto& [path, name] : kinds) {
-    const auto count = impl_->api.Count(path);
     if (!count.ok()) {
       out.failures.push_back(fmt::format("{}: {}", name, base::Message(count.status())));
       continue;

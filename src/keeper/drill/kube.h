@@ -1,5 +1,6 @@
 // A kube-apiserver on a restored cluster, to see whether it can read everything in it. Loopback
-// only, with keys and tokens of its own. Blocking; one thread.
+// only, with keys and tokens of its own; it can reach no webhook and no aggregated API.
+// Blocking; one thread.
 #pragma once
 
 #include <cstdint>
@@ -29,6 +30,8 @@ struct KubeObjects {
   uint64_t secrets = 0;
   uint64_t crds = 0;
   std::vector<std::string> failures;  // "secrets: …", one for each kind that cannot be listed
+  // Aggregated APIs, and kinds that only a conversion webhook can read: both are outside the drill.
+  std::vector<std::string> skipped;
 };
 
 class KubeApiserver {

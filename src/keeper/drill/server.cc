@@ -26,18 +26,19 @@ std::string LastLine(base::Files& files, const std::string& path) {
 absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
     base::Files& files, base::Clock& clock, const std::string& program,
     const restore::Report& restored, const std::string& endpoint, const std::string& log_path,
-    base::Duration timeout) {
+    base::Duration timeout, const std::string& advertised) {
   std::unique_ptr<RestoredServer> server(new RestoredServer());
+  // ETCD_WAL_DIR and its like are the settings of this host's real member.
   ASSIGN_OR_RETURN(
       server->child_,
       Child::Start(
           program,
           {"--name", restored.name, "--data-dir", restored.data_dir, "--listen-client-urls",
-           endpoint, "--advertise-client-urls", endpoint, "--listen-peer-urls", restored.peer_urls,
-           "--initial-advertise-peer-urls", restored.peer_urls, "--initial-cluster",
-           restored.initial_cluster, "--initial-cluster-token", restored.token,
-           "--quota-backend-bytes", "17179869184"},
-          log_path));
+           endpoint, "--advertise-client-urls", advertised.empty() ? endpoint : advertised,
+           "--listen-peer-urls", restored.peer_urls, "--initial-advertise-peer-urls",
+           restored.peer_urls, "--initial-cluster", restored.initial_cluster,
+           "--initial-cluster-token", restored.token, "--quota-backend-bytes", "17179869184"},
+          log_path, "ETCD_"));
   ASSIGN_OR_RETURN(server->client_, client::Client::Open({.endpoints = {endpoint}}));
   const base::Duration until = clock.Monotonic() + timeout;
   absl::Status last;

@@ -18,11 +18,12 @@ class RestoredServer {
  public:
   // Starts `program`, any etcd-compatible server, as the member that was restored, and waits until
   // it leads its cluster of one and raises no alarm. Unavailable, with its last words, when it
-  // ends; DeadlineExceeded after `timeout`; NotFound when there is no such program.
+  // ends; DeadlineExceeded after `timeout`; NotFound when there is no such program. `advertised` is
+  // the client URL that it names as its own; empty: `endpoint`.
   static absl::StatusOr<std::unique_ptr<RestoredServer>> Start(
       base::Files& files, base::Clock& clock, const std::string& program,
       const restore::Report& restored, const std::string& endpoint, const std::string& log_path,
-      base::Duration timeout);
+      base::Duration timeout, const std::string& advertised = "");
 
   client::Client& client() { return *client_; }
   // The etcd version that it says it is.

@@ -199,14 +199,19 @@ class HistoryGatherer {
 absl::StatusOr<std::vector<Change>> HistoryOf(base::Files& files, base::Clock& clock,
                                               base::Random& random, Fetcher& fetcher,
                                               const catalog::Inventory& inventory,
+                                              std::optional<catalog::Timeline> timeline,
                                               const std::string& key, const std::string& dir) {
   RETURN_IF_ERROR(base::MakeDirectories(files, dir, 0700));
   if (inventory.timelines.empty()) return absl::NotFoundError("there are no backups");
-  const catalog::Parts parts = catalog::PartsOf(inventory, inventory.timelines.back());
+  if (!timeline.has_value()) timeline = inventory.timelines.back();
+  if (std::count(inventory.timelines.begin(), inventory.timelines.end(), *timeline) == 0) {
+    return absl::NotFoundError("there is no timeline " + timeline->Name());
+  }
+  const catalog::Parts parts = catalog::PartsOf(inventory, *timeline);
   HistoryGatherer gatherer(files, clock, random, fetcher, key, dir);
   // A full is opened only where it holds revisions that neither a segment nor a later full has.
   const std::vector<catalog::Range> archived = catalog::Archived(parts.segments);
-  const catalog::Timetable times(inventory, inventory.timelines.back());
+  const catalog::Timetable times(inventory, *timeline);
   for (size_t i = 0; i < parts.fulls.size(); ++i) {
     const catalog::Object& full = *parts.fulls[i];
     const bool last = i + 1 == parts.fulls.size();

@@ -65,10 +65,12 @@ struct Change {
   uint64_t bytes = 0;  // of the value
 };
 
-// Every version of a key that backups of the living timeline hold, oldest first.
+// Every version of a key that backups of one timeline hold, oldest first; by default of the current
+// one. NotFound when there is no such timeline.
 absl::StatusOr<std::vector<Change>> HistoryOf(base::Files& files, base::Clock& clock,
                                               base::Random& random, Fetcher& fetcher,
                                               const catalog::Inventory& inventory,
+                                              std::optional<catalog::Timeline> timeline,
                                               const std::string& key, const std::string& dir);
 
 }  // namespace restore

@@ -7,7 +7,10 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/breaks.h"
-#include "catalog/timetable.h"
+#include "restore/database.h"
+#include "restore/destination.h"
+#include "restore/loss.h"
+#include "restore/members.h"
 #include "snapshot/origin.h"
 #include "snapshot/restore.h"
 
@@ -15,58 +18,57 @@ namespace restore {
 namespace {
 
 constexpr std::string_view kNoProof = "no proof";
-constexpr int64_t kMarginMin = 1'000'000;
-constexpr int64_t kPaceFactor = 10;
 constexpr int64_t kRevisionMax = int64_t{1} << 62;
 
-// The most revisions a second that a segment saw, over at least a second each.
-double PeakRate(const catalog::Inventory& inventory, const catalog::Timeline& timeline) {
-  double peak = 0;
-  for (const catalog::Object& object : inventory.objects) {
-    if (object.kind != catalog::Kind::kSegment || object.timeline != timeline) continue;
-    const double seconds = std::max(
-        1.0, std::chrono::duration<double>(object.last_seen.to - object.first_seen.from).count());
-    peak = std::max(
-        peak, static_cast<double>(object.last_revision - object.first_revision + 1) / seconds);
-  }
-  return peak;
+size_t MemberCount(const std::string& initial_cluster) {
+  const auto members = ParseMembers(initial_cluster);
+  return members.ok() ? members->size() : 1;
 }
 
-// Removes the folder in which a restore works, however it ended.
-class WorkFolder {
- public:
-  // Made, or taken over from a restore that was cut off. AlreadyExists while one is at work in it.
-  static absl::StatusOr<std::unique_ptr<WorkFolder>> Take(base::Files& files, std::string path) {
-    constexpr char kLockName[] = "lock";
-    RETURN_IF_ERROR(base::MakeDirectories(files, path, 0700));
-    ASSIGN_OR_RETURN(auto lock, files.Open(base::JoinPath(path, kLockName),
-                                           {.write = true, .create = true, .mode = 0600}));
-    ASSIGN_OR_RETURN(const bool locked, lock->TryLock(base::LockKind::kFlockExclusive));
-    ASSIGN_OR_RETURN(const bool in_place, lock->IsInPlace());
-    if (!locked || !in_place) {
-      return base::MakeStatus(absl::StatusCode::kAlreadyExists, "another restore is at work in {}",
-                              path);
-    }
-    ASSIGN_OR_RETURN(const auto left, files.List(path));
-    for (const std::string& name : left) {
-      if (name != kLockName) RETURN_IF_ERROR(base::RemoveTree(files, base::JoinPath(path, name)));
-    }
-    return std::unique_ptr<WorkFolder>(new WorkFolder(files, std::move(path), std::move(lock)));
+// 0: the revision is kept.
+absl::StatusOr<int64_t> BumpTarget(const Plan& plan, const Options& options) {
+  if (!options.bump) return 0;
+  int64_t target = options.bump_to;
+  if (target == 0) {
+    target = MemberCount(options.initial_cluster) > 1 ? CommonRevision(plan.safe_revision)
+                                                      : plan.safe_revision;
   }
-  ~WorkFolder() {
-    // What stays is cleared by the next restore to this place.
-    base::RemoveTree(files_, path_).IgnoreError();
+  if (target <= plan.materials.revision) {
+    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                            "--bump-to {} is not above revision {}", target,
+                            plan.materials.revision);
   }
-  const std::string& path() const { return path_; }
+  if (target > kRevisionMax) {
+    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                            "--bump-to {} leaves too little room for revisions to come: take at "
+                            "most {}",
+                            target, kRevisionMax);
+  }
+  return target;
+}
 
- private:
-  WorkFolder(base::Files& files, std::string path, std::unique_ptr<base::File> lock)
-      : files_(files), path_(std::move(path)), lock_(std::move(lock)) {}
+// Raft cannot tell that members began with different data, but it refuses those of another cluster.
+std::string TokenBoundToData(const Plan& plan, const Report& report, const DbFacts& facts) {
+  // A bump compacts all history; without one, how much of it is there matters too.
+  const int64_t compacted =
+      report.bumped_to > 0 ? report.bumped_to : report.built.bounds.compact_revision;
+  return fmt::format("{} {} {} {} {} {}", report.token, plan.materials.base.timeline.Name(),
+                     plan.materials.revision, report.bumped_to, compacted,
+                     facts.unversioned_digest);
+}
 
-  base::Files& files_;
-  const std::string path_;
-  const std::unique_ptr<base::File> lock_;
-};
+snapshot::RestoreOptions MemberOptions(const MemberFlags& member, const std::string& token,
+                                       const Destination& destination) {
+  return {.snapshot_path = destination.db_path(),
+          .name = member.name,
+          .data_dir = destination.built_data_dir(),
+          .wal_dir = destination.built_wal_dir(),
+          .initial_cluster = member.initial_cluster,
+          .initial_advertise_peer_urls = member.peer_urls,
+          .initial_cluster_token = token,
+          .skip_hash_check = true,
+          .take_snapshot = true};
+}
 
 }  // namespace
 
@@ -87,14 +89,7 @@ Plan MakePlan(const catalog::Inventory& inventory, const catalog::RestorePoint& 
   plan.revisions_after = point.revisions_after;
   plan.time_after = point.time_after;
   plan.bytes_to_fetch = point.bytes_to_fetch;
-  const catalog::Time newest_at =
-      catalog::Timetable(inventory, point.timeline).end().value_or(point.seen.to);
-  const double since = std::max(0.0, std::chrono::duration<double>(now - newest_at).count());
-  const double grown = kPaceFactor * PeakRate(inventory, point.timeline) * since;
-  // A rate and a time that make no sense must not make a revision that leaves no room.
-  const int64_t margin = static_cast<int64_t>(std::min(grown, 1e15));
-  plan.safe_revision =
-      std::max(point.revision, catalog::NewestRevision(inventory)) + std::max(kMarginMin, margin);
+  plan.safe_revision = SafeRevision(inventory, now);
   return plan;
 }
 
@@ -102,54 +97,27 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
                            Fetcher& fetcher, const Plan& plan, Options options,
                            const BuildObserver& observer) {
   const base::Duration began = clock.Monotonic();
-  while (options.data_dir.size() > 1 && options.data_dir.ends_with('/')) {
-    options.data_dir.pop_back();
-  }
-  if (base::Exists(files, options.data_dir)) {
-    return base::MakeStatus(absl::StatusCode::kAlreadyExists, "{} exists already",
-                            options.data_dir);
-  }
   Report report{.data_dir = options.data_dir,
-                .name = options.name,
                 .token = options.token,
-                .initial_cluster = options.initial_cluster,
-                .peer_urls = options.peer_urls};
-  if (report.token.empty()) {
-    report.token =
-        fmt::format("engram-{}-{:08x}", base::CompactUtc(clock.Wall()), random.Next() & 0xffffffff);
-  }
-  if (report.initial_cluster.empty()) {
-    report.initial_cluster = fmt::format("{}={}", report.name, report.peer_urls);
-  }
-  if (options.bump) {
-    report.bumped_to = options.bump_to > 0 ? options.bump_to : plan.safe_revision;
-    if (report.bumped_to <= plan.materials.revision) {
-      return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                              "--bump-to {} is not above revision {}", report.bumped_to,
-                              plan.materials.revision);
-    }
-    if (report.bumped_to > kRevisionMax) {
-      return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                              "--bump-to {} leaves too little room for revisions to come: take at "
-                              "most {}",
-                              report.bumped_to, kRevisionMax);
-    }
-  }
+                .member_count = MemberCount(options.initial_cluster)};
+  while (report.data_dir.size() > 1 && report.data_dir.ends_with('/')) report.data_dir.pop_back();
+  if (report.token.empty()) report.token = NewToken(clock, random);
+  ASSIGN_OR_RETURN(report.bumped_to, BumpTarget(plan, options));
+  ASSIGN_OR_RETURN(const auto destination,
+                   Destination::Open(files, {.data_dir = options.data_dir,
+                                             .wal_dir = options.wal_dir,
+                                             .move_old_to = options.move_old_to,
+                                             .owner = options.owner}));
 
-  const std::string work_dir = options.data_dir + ".restoring";
-  const std::string db = base::JoinPath(work_dir, "db");
-  const std::string built_dir = base::JoinPath(work_dir, "data");
-  snapshot::RestoreOptions member{.snapshot_path = db,
-                                  .name = report.name,
-                                  .data_dir = built_dir,
-                                  .initial_cluster = report.initial_cluster,
-                                  .initial_advertise_peer_urls = report.peer_urls,
-                                  .initial_cluster_token = report.token,
-                                  .skip_hash_check = true,
-                                  .take_snapshot = true};
   // Whether the members fit together shows before anything is fetched.
-  ASSIGN_OR_RETURN(const snapshot::RestorePlan planned, snapshot::PlanRestore(files, member));
-  ASSIGN_OR_RETURN(const auto work, WorkFolder::Take(files, work_dir));
+  const MemberFlags given{.name = options.name,
+                          .peer_urls = options.peer_urls,
+                          .initial_cluster = options.initial_cluster};
+  snapshot::RestoreOptions member =
+      MemberOptions(CompleteMember(given, {}, HostName(), 0), report.token, *destination);
+  RETURN_IF_ERROR(snapshot::PlanRestore(files, member).status());
+
+  const std::string db = destination->db_path();
   ASSIGN_OR_RETURN(report.built, BuildDb(files, clock, fetcher, plan.materials, db, observer));
   if (!report.built.proof.has_value() && !options.unproven) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
@@ -157,19 +125,38 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
                             "the same",
                             kNoProof, plan.materials.base.name);
   }
+  ASSIGN_OR_RETURN(const DbFacts facts, ReadDbFacts(files, clock, db));
+  report.recorded = facts.members;
+  report.auth_enabled = facts.auth_enabled;
+  if (options.for_inspection) RETURN_IF_ERROR(PrepareForInspection(files, clock, db));
+
+  member = MemberOptions(
+      CompleteMember(given, facts.members, HostName(), plan.materials.base.member_id),
+      report.member_count > 1 ? TokenBoundToData(plan, report, facts) : report.token, *destination);
   if (options.bump) {
-    member.bump_revision = static_cast<uint64_t>(report.bumped_to - plan.materials.revision);
+    member.bump_revision = static_cast<uint64_t>(report.bumped_to - facts.last_row_revision);
     member.mark_compacted = true;
   }
+  report.name = member.name;
+  report.peer_urls = member.initial_advertise_peer_urls;
+  report.initial_cluster = member.initial_cluster;
+  ASSIGN_OR_RETURN(const snapshot::RestorePlan identity, snapshot::PlanRestore(files, member));
+  report.cluster_id = identity.cluster_id;
   RETURN_IF_ERROR(snapshot::WriteRestoreMark(
-      files, clock, db, catalog::RestoreMark(planned.cluster_id, plan.replaces)));
+      files, clock, db, catalog::RestoreMark(identity.cluster_id, plan.replaces)));
   snapshot::RestoreObserver quiet;
   RETURN_IF_ERROR(snapshot::Restore(files, clock, std::move(member), quiet).status());
-  RETURN_IF_ERROR(files.Rename(built_dir, options.data_dir));
-  RETURN_IF_ERROR(files.SyncDirectory(base::DirName(options.data_dir)));
+
+  if (options.before_publishing) RETURN_IF_ERROR(options.before_publishing(report.cluster_id));
+  RETURN_IF_ERROR(destination->Publish());
   report.bad_copies = fetcher.bad_copies();
   report.took = clock.Monotonic() - began;
   return report;
+}
+
+std::string NewToken(base::Clock& clock, base::Random& random) {
+  return fmt::format("engram-{}-{:08x}", base::CompactUtc(clock.Wall()),
+                     random.Next() & 0xffffffff);
 }
 
 bool IsUnproven(const absl::Status& status) {

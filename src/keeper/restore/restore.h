@@ -1,9 +1,10 @@
-// A restore from its plan to a member's data directory. Everything is made beside the target and
-// renamed; an interrupted one leaves nothing that could be taken for a member, and the next one
-// starts clean. Blocking; one thread.
+// A restore from its plan to a member's data directory. destination.h says where it is built.
+// Blocking; one thread.
 #pragma once
 
 #include <cstdint>
+#include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -13,8 +14,10 @@
 #include "base/random.h"
 #include "catalog/inventory.h"
 #include "catalog/plan.h"
+#include "cluster/membership.h"
 #include "restore/build.h"
 #include "restore/fetch.h"
+#include "restore/owner.h"
 
 namespace restore {
 
@@ -28,8 +31,7 @@ struct Plan {
   int64_t revisions_after = 0;
   base::Duration time_after{0};
   uint64_t bytes_to_fetch = 0;
-  // The revision that nothing seen before reaches: the newest one known of any timeline, and a
-  // margin of a million or ten times what the cluster's fastest pace would have added since.
+  // A revision that no client has seen: SafeRevision of loss.h.
   int64_t safe_revision = 0;
   catalog::Timeline replaces;  // the current one; see catalog::RestoreMark
 };
@@ -38,30 +40,50 @@ Plan MakePlan(const catalog::Inventory& inventory, const catalog::RestorePoint& 
               base::Duration lease_ttl_default, catalog::Time now);
 
 struct Options {
+  // See Directories in destination.h.
   std::string data_dir;
-  std::string name = "default";
+  std::string wal_dir;
+  std::string move_old_to;
+  std::optional<Owner> owner;
+
+  // What is empty comes from the backup: see CompleteMember in members.h.
+  std::string name;
   std::string initial_cluster;  // empty: this member alone
   std::string token;            // empty: a new one
-  std::string peer_urls = "http://localhost:2380";
+  std::string peer_urls;
+
   bool bump = true;
-  int64_t bump_to = 0;  // 0: plan.safe_revision
+  int64_t bump_to = 0;  // 0: plan.safe_revision, or its CommonRevision for several members
   bool unproven = false;
+  bool for_inspection = false;  // see PrepareForInspection in database.h
+  // Called with the new cluster's id once the member is built; an error ends the restore.
+  std::function<absl::Status(uint64_t cluster_id)> before_publishing;
 };
 
 struct Report {
   BuiltDb built;
   std::string data_dir, name, token, initial_cluster, peer_urls;
-  int64_t bumped_to = 0;  // 0: the revision was kept
+  uint64_t cluster_id = 0;
+  size_t member_count = 0;                // of the new cluster
+  std::vector<cluster::Member> recorded;  // the members of the old one
+  bool auth_enabled = false;              // in the backup
+  int64_t bumped_to = 0;                  // 0: the revision was kept
   std::vector<BadCopy> bad_copies;
   base::Duration took{0};
 };
 
-// Errors: BuildDb's; AlreadyExists when the data directory is there; InvalidArgument for a member
+// The ids of a cluster of several members depend on the restored data as well as on the token, so
+// members that were restored to different data never form one cluster.
+//
+// Errors: BuildDb's; CheckDirectories'; InvalidArgument for a member
 // that is not in its cluster or a bump below the revision; FailedPrecondition "no proof: ..." when
 // the log states nothing by which the result could be checked.
 absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random& random,
                            Fetcher& fetcher, const Plan& plan, Options options,
                            const BuildObserver& observer);
+
+// A cluster token that was never used.
+std::string NewToken(base::Clock& clock, base::Random& random);
 
 // Whether an error of Run says that a proof failed or is missing, rather than that something is
 // damaged.

@@ -413,7 +413,7 @@ TEST_F(RestoreTest, WithoutAnyProofItMustBeAskedFor) {
 }
 
 TEST_F(RestoreTest, ATargetThatExistsIsNotTouched) {
-  ASSERT_OK(base::MakeDirectories(files_, "/out/m", 0700));
+  ASSERT_OK(base::MakeDirectories(files_, "/out/m/member", 0700));
   EXPECT_THAT(RunTo(catalog::Latest{}), StatusIs(absl::StatusCode::kAlreadyExists, testing::_));
 }
 

@@ -6,6 +6,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "capture/sealed_file.h"
+#include "restore/members.h"
 #include "service/guard.h"
 
 namespace service {
@@ -25,6 +26,7 @@ absl::StatusOr<BundleResult> Guard::TakeBundle() {
   catalog::Object& object = result.object;
   object.kind = catalog::Kind::kBundle;
   object.timeline = books->log->place().timeline;
+  object.host = restore::HostName();
   object.writer = writer_;
   object.keeper_version = ENGRAM_VERSION;
   object.first_seen = object.last_seen = {env_.clock.Wall(), env_.clock.Wall()};

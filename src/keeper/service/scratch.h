@@ -1,5 +1,5 @@
 // A folder of this process's own in the state directory, for backups that lie readable while they
-// are looked into. One thread.
+// are looked into. A fatal signal removes it too. One thread.
 #pragma once
 
 #include <memory>
@@ -7,6 +7,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/files.h"
+#include "restore/cleanup.h"
 #include "service/setup.h"
 
 namespace service {
@@ -27,11 +28,12 @@ class ScratchFolder {
 
  private:
   ScratchFolder(base::Files& files, std::string path, std::unique_ptr<base::File> lock)
-      : files_(files), path_(std::move(path)), lock_(std::move(lock)) {}
+      : files_(files), path_(std::move(path)), lock_(std::move(lock)), on_signal_(path_) {}
 
   base::Files& files_;
   const std::string path_;
   const std::unique_ptr<base::File> lock_;  // the folder itself, locked: somebody works in it
+  const restore::RemoveOnSignal on_signal_;
 };
 
 }  // namespace service

@@ -6,9 +6,12 @@
 #include "capture/examine.h"
 #include "client/methods.h"
 #include "commands.h"
+#include "host.h"
 #include "proto/rpc.pb.h"
 #include "restore/fetch.h"
+#include "restore/host_bundles.h"
 #include "service/guard.h"
+#include "text/escape.h"
 
 namespace keeper {
 namespace {
@@ -16,7 +19,10 @@ namespace {
 constexpr FlagSpec kExtractFlags[] = {
     {.name = "into", .help = "the folder to put the files into; / puts them back in their places"},
     {.name = "overwrite", .type = FlagType::kBool, .help = "replace files that differ"},
-    {.name = "point", .help = "the name of a bundle; the newest one otherwise"},
+    {.name = "keep-existing", .type = FlagType::kBool, .help = "write only files that are missing"},
+    {.name = "hold-manifests",
+     .help = "put the control plane's static pod manifests into this folder instead"},
+    {.name = "point", .help = "the name of a bundle (default: this host's newest)"},
     kTrustAnySigner,
 };
 
@@ -97,10 +103,10 @@ int RunTake(const Invocation& invocation) {
   const absl::Status stored = by_daemon ? WaitListed(session, result->object.name, kBundleTimeout)
                                         : (*guard)->WaitStored(result->object.name, kBundleTimeout);
   for (const bundle::Trouble& t : result->taken.refused) {
-    Warn(fmt::format("not in the bundle: {}: {}", t.path, t.what));
+    Warn(fmt::format("not in the bundle: {}: {}", text::Escape(t.path), t.what));
   }
   for (const bundle::Trouble& t : result->taken.changed) {
-    Warn(fmt::format("changed while it was read: {}: {}", t.path, t.what));
+    Warn(fmt::format("changed while it was read: {}: {}", text::Escape(t.path), t.what));
   }
   nlohmann::json json = ReportJson(result->report);
   json["passed"] = result->report.Passed() && result->taken.refused.empty();
@@ -140,30 +146,60 @@ int RunExtract(const Invocation& invocation) {
   if (opened != kOk) return opened;
   const engramctl::FlagSet& flags = *invocation.flags;
   if (flags.String("into").empty()) return Fail(kUsage, "bundle extract: give --into DIR");
+  if (flags.Bool("overwrite") && flags.Bool("keep-existing")) {
+    return Fail(kUsage, "--overwrite and --keep-existing exclude each other");
+  }
   Known known;
   const int loaded = LoadKnown(session, flags.Bool("trust-any-signer"), &known);
   if (loaded != kOk) return loaded;
-  const catalog::Object* found = FindBundle(known.catalog.inventory, flags.String("point"));
-  if (found == nullptr) return Fail(kHole, "there is no such bundle");
+  const catalog::Object* found = nullptr;
+  if (!flags.String("point").empty()) {
+    found = FindBundle(known.catalog.inventory, flags.String("point"));
+    if (found == nullptr) return Fail(kHole, "there is no such bundle");
+  } else {
+    const auto picked = restore::PickBundle(known.catalog.inventory, ThisHostOf(session));
+    if (!picked.ok()) {
+      return Fail(absl::IsNotFound(picked.status()) ? kHole : kUnsafe,
+                  base::Message(picked.status()));
+    }
+    found = picked->object;
+    if (!picked->own) {
+      Warn(
+          fmt::format("this keeper took no bundle: these are the files of {}, which may be another "
+                      "host",
+                      restore::OriginOf(*found)));
+    }
+  }
   restore::Fetcher fetcher = FetcherOf(session, known);
   const auto tar = fetcher.FetchBytes(*found);
   if (!tar.ok()) return Fail(tar.status());
-  const auto extracted =
-      bundle::Extract(*tar, {.into = flags.String("into"), .overwrite = flags.Bool("overwrite")});
+  const auto extracted = bundle::Extract(*tar, {.into = flags.String("into"),
+                                                .overwrite = flags.Bool("overwrite"),
+                                                .keep_existing = flags.Bool("keep-existing"),
+                                                .hold_manifests = flags.String("hold-manifests")});
   if (!extracted.ok()) {
     return absl::IsAlreadyExists(extracted.status())
                ? Fail(kUnsafe, base::Message(extracted.status()))
                : Fail(extracted.status());
   }
   if (!extracted->owners_kept) Warn("owners are not put back: that takes root");
-  return Print(
-      session,
-      {{"name", found->name}, {"written", extracted->written}, {"unchanged", extracted->unchanged}},
-      [&] {
-        return fmt::format("bundle     {} (taken {})\nwritten    {} files, {} unchanged\n",
-                           found->name, MomentText(found->last_seen.to), extracted->written.size(),
-                           extracted->unchanged.size());
-      });
+  return Print(session,
+               {{"name", found->name},
+                {"host", *found->host},
+                {"written", extracted->written},
+                {"unchanged", extracted->unchanged},
+                {"kept", extracted->kept}},
+               [&] {
+                 std::string out = fmt::format(
+                     "bundle     {} ({}, taken {})\nwritten    {} files, {} unchanged\n",
+                     found->name, restore::OriginOf(*found), MomentText(found->last_seen.to),
+                     extracted->written.size(), extracted->unchanged.size());
+                 for (const std::string& path : extracted->kept) {
+                   out +=
+                       fmt::format("kept       {} differs from the bundle's\n", text::Escape(path));
+                 }
+                 return out;
+               });
 }
 
 }  // namespace

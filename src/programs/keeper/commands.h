@@ -19,6 +19,7 @@
 #include "ledger/load.h"
 #include "restore/restore.h"
 #include "service/setup.h"
+#include "service/shared_files.h"
 #include "service/state_file.h"
 
 namespace keeper {
@@ -58,7 +59,7 @@ struct Session {
   std::vector<std::string> words;            // without the cluster's name
   Output output = Output::kTable;
   bool terminal = false;  // standard output is one: progress bars and colour
-  service::Environment env{base::PosixFiles(), base::SystemClock(), base::SystemRandom()};
+  service::Environment env{service::SharedFiles(), base::SystemClock(), base::SystemRandom()};
 };
 
 // Loads the configuration. An exit status after an error was printed; 0 otherwise. More words than

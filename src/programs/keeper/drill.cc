@@ -7,9 +7,13 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
+#include "host.h"
 #include "ledger/log.h"
+#include "point.h"
 #include "service/notes.h"
 #include "service/scratch.h"
+#include "service/writer.h"
+#include "text/escape.h"
 
 namespace keeper {
 namespace {
@@ -19,6 +23,7 @@ constexpr FlagSpec kDrillFlags[] = {
      .type = FlagType::kString,
      .default_value = "latest",
      .help = "latest, random, a revision, or a moment"},
+    kTimelineFlag,
     {.name = "no-bump",
      .type = FlagType::kBool,
      .help = "keep the revision, to see what a restore like that does to clients"},
@@ -34,7 +39,7 @@ constexpr FlagSpec kDrillFlags[] = {
 
 std::string PhaseLine(const drill::Phase& phase) {
   return fmt::format("{:<24}  {:>8}  {}{}\n", phase.name, SpanText(phase.took),
-                     phase.passed ? "" : "FAILED: ", phase.text);
+                     phase.passed ? "" : "FAILED: ", text::Escape(phase.text));
 }
 
 // The report becomes an object beside the backups, and the log says so.
@@ -42,8 +47,9 @@ absl::StatusOr<std::string> Keep(const Session& session, const Known& known,
                                  const drill::Report& report, const catalog::Object& base) {
   // Without a record it would be a stranger in the stores.
   RETURN_IF_ERROR(service::LoadWriterKeys(session.env, session.config).status());
-  ASSIGN_OR_RETURN(const std::string writer,
-                   service::WriterId(session.env, session.config.state_dir));
+  ASSIGN_OR_RETURN(
+      const std::string writer,
+      service::ProvenWriterId(session.env, session.config, *session.cluster, known.readable));
   const ledger::Place place{
       .cluster = session.cluster->name, .timeline = report.timeline, .writer = writer};
   const std::string stem =
@@ -89,11 +95,14 @@ absl::StatusOr<std::string> Keep(const Session& session, const Known& known,
   return stem + ".json";
 }
 
-// A revision of the living timeline's windows, all equally likely.
-std::optional<int64_t> RandomRevision(const catalog::Inventory& inventory, base::Random& random) {
+// A revision of a timeline's windows (by default the current one's), all equally likely.
+std::optional<int64_t> RandomRevision(const catalog::Inventory& inventory,
+                                      const std::optional<catalog::Timeline>& wanted,
+                                      base::Random& random) {
   std::vector<catalog::Window> windows;
   for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
-    if (timeline.living) windows = timeline.windows;
+    if (wanted.has_value() ? timeline.timeline == *wanted : timeline.living)
+      windows = timeline.windows;
   }
   uint64_t total = 0;
   for (const catalog::Window& w : windows) {
@@ -120,7 +129,9 @@ int RunDrill(const Invocation& invocation) {
   }
   catalog::Target target = catalog::Latest{};
   if (flags.String("to") == "random") {
-    const auto revision = RandomRevision(known.catalog.inventory, session.env.random);
+    std::optional<catalog::Timeline> timeline;
+    if (const int read = TimelineFlag(session, &timeline); read != kOk) return read;
+    const auto revision = RandomRevision(known.catalog.inventory, timeline, session.env.random);
     if (!revision.has_value()) return Fail(kHole, "nothing can be restored yet");
     target = *revision;
   } else {
@@ -139,7 +150,7 @@ int RunDrill(const Invocation& invocation) {
   if (!folder.ok()) return Fail(folder.status());
   drill::Options options{
       .cluster = session.cluster->name,
-      .scratch_dir = (*folder)->path(),
+      .scratch_dir = base::JoinPath((*folder)->path(), "drill"),
       .server = program("server", configured.server),
       .known_keys = configured.known_keys,
       .lease_ttl_default = session.cluster->lease_ttl_default,
@@ -157,7 +168,11 @@ int RunDrill(const Invocation& invocation) {
   restore::Fetcher fetcher = FetcherOf(session, known);
   options.endpoints = session.cluster->endpoints;
   options.bundle_expected = !session.cluster->bundle.paths.empty();
-  if (const catalog::Object* bundle = FindBundle(known.catalog.inventory, ""); bundle != nullptr) {
+  // Any host's bundle serves a drill; this host's names the KMS sockets that are here.
+  const auto picked = restore::PickBundle(known.catalog.inventory, ThisHostOf(session));
+  const catalog::Object* bundle =
+      picked.ok() ? picked->object : FindBundle(known.catalog.inventory, "");
+  if (bundle != nullptr) {
     auto tar = fetcher.FetchBytes(*bundle);
     if (!tar.ok()) return Fail(tar.status());
     options.bundle_tar = *std::move(tar);

@@ -8,6 +8,7 @@
 #include "restore/rewrap.h"
 #include "service/notes.h"
 #include "service/prune.h"
+#include "service/writer.h"
 #include "vault/age_keys.h"
 #include "vault/signing.h"
 
@@ -172,7 +173,8 @@ int Rewrap(const Invocation& invocation) {
   }
   const auto writer = service::LoadWriterKeys(session.env, session.config);
   if (!writer.ok()) return Fail(kKey, base::Message(writer.status()));
-  const auto writer_id = service::WriterId(session.env, session.config.state_dir);
+  const auto writer_id =
+      service::ProvenWriterId(session.env, session.config, *session.cluster, known.readable);
   if (!writer_id.ok()) return Fail(writer_id.status());
   const restore::RewrapPlan plan =
       restore::PlanRewrap(known.catalog.inventory, writer->seal.recipients);

@@ -9,6 +9,7 @@
 #include "base/time_text.h"
 #include "catalog/plan.h"
 #include "commands.h"
+#include "point.h"
 #include "service/scratch.h"
 #include "text/escape.h"
 
@@ -17,12 +18,16 @@ namespace {
 
 constexpr FlagSpec kGetFlags[] = {
     {.name = "at", .type = FlagType::kString, .default_value = "latest", .help = kMomentHelp},
+    kTimelineFlag,
 };
 constexpr FlagSpec kExportFlags[] = {
     {.name = "at", .type = FlagType::kString, .default_value = "latest", .help = kMomentHelp},
+    kTimelineFlag,
     {.name = "prefix", .help = "only keys that begin so"},
 };
-constexpr FlagSpec kPrefixFlags[] = {{.name = "prefix", .help = "only keys that begin so"}};
+constexpr FlagSpec kPrefixFlags[] = {{.name = "prefix", .help = "only keys that begin so"},
+                                     kTimelineFlag};
+constexpr FlagSpec kHistoryFlags[] = {kTimelineFlag};
 
 struct OpenedMoment {
   std::unique_ptr<service::ScratchFolder> folder;
@@ -152,12 +157,14 @@ int RunHistory(const Invocation& invocation) {
   Known known;
   const int opened = OpenKnown(invocation, &session, &known, /*words=*/1);
   if (opened != kOk) return opened;
+  std::optional<catalog::Timeline> timeline;
+  if (const int read = TimelineFlag(session, &timeline); read != kOk) return read;
   const auto folder = service::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
   restore::Fetcher fetcher = FetcherOf(session, known);
   const auto history =
       restore::HistoryOf(session.env.files, session.env.clock, session.env.random, fetcher,
-                         known.catalog.inventory, session.words[0], (*folder)->path());
+                         known.catalog.inventory, timeline, session.words[0], (*folder)->path());
   if (!history.ok()) return Fail(history.status());
   nlohmann::json json = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"}};
@@ -176,6 +183,10 @@ int RunHistory(const Invocation& invocation) {
                     change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
   }
   const std::string& key = session.words[0];
+  if (!timeline.has_value() && known.catalog.inventory.timelines.size() > 1) {
+    Inform(
+        "this is the current timeline; --timeline shows an earlier one, as `windows` names them");
+  }
   if (history->empty()) {
     Inform(fmt::format(
         "no key matches {0}: history takes a whole key; `export --prefix {0}` lists the keys that "
@@ -187,7 +198,8 @@ int RunHistory(const Invocation& invocation) {
     std::string text = Table(rows);
     if (history->back().deleted) {
       const int64_t before = history->back().revision - 1;
-      text += fmt::format("`get --at {} {}{}` shows what was deleted\n", before,
+      text += fmt::format("`get --at {} {}{}{}` shows what was deleted\n", before,
+                          timeline.has_value() ? "--timeline " + timeline->Name() + " " : "",
                           key.starts_with('-') ? "-- " : "", text::ShellQuote(key));
     }
     return text;
@@ -221,6 +233,7 @@ Command HistoryCommand() {
   return {.name = "history",
           .usage = "[cluster] <key>",
           .summary = "Show every version of a key with its time",
+          .flags = kHistoryFlags,
           .run = RunHistory};
 }
 

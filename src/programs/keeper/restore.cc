@@ -5,30 +5,34 @@
 
 #include <algorithm>
 
+#include "base/split.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/plan.h"
 #include "commands.h"
+#include "host.h"
+#include "restore/destination.h"
+#include "restore/loss.h"
+#include "restore/runbook.h"
+#include "survey.h"
+#include "text/escape.h"
 
 namespace keeper {
 namespace {
 
 constexpr FlagSpec kRestoreFlags[] = {
     {.name = "to", .type = FlagType::kString, .default_value = "latest", .help = kMomentHelp},
-    {.name = "data-dir", .help = "the directory to make; must not exist"},
-    {.name = "name",
-     .type = FlagType::kString,
-     .default_value = "default",
-     .help = "the member's name"},
+    {.name = "data-dir", .help = "the member's data directory; must be missing or empty"},
+    kWalDirFlag,
+    kOwnerFlag,
+    {.name = "name", .help = "the member's name (default: as in the backup)"},
     {.name = "initial-cluster",
      .type = FlagType::kString,
      .default_value = "",
      .help = "all members of the new cluster, name=peer-url,..."},
     {.name = "initial-cluster-token", .help = "of the new cluster; empty: a new one is made"},
     {.name = "initial-advertise-peer-urls",
-     .type = FlagType::kString,
-     .default_value = "http://localhost:2380",
-     .help = "the member's peer URLs"},
+     .help = "the member's peer URLs (default: as in --initial-cluster, or in the backup)"},
     {.name = "bump-to", .type = FlagType::kUint, .help = "raise the revision to this one"},
     {.name = "no-bump",
      .type = FlagType::kBool,
@@ -39,7 +43,7 @@ constexpr FlagSpec kRestoreFlags[] = {
     kTrustAnySigner,
 };
 
-std::string PlanText(const restore::Plan& plan) {
+std::string PlanText(const restore::Plan& plan, const restore::Loss& loss) {
   std::string out = fmt::format("plan       full rev {} ({})", plan.materials.base.last_revision,
                                 MomentText(plan.materials.base.last_seen.to));
   if (plan.materials.base.last_revision > plan.materials.revision) {
@@ -58,16 +62,54 @@ std::string PlanText(const restore::Plan& plan) {
                                        "taken is the first time: a revision is exact"
                                      : "");
   }
-  out += fmt::format("\n           you lose what came after: {} revisions, {}\n",
-                     CountText(static_cast<uint64_t>(plan.revisions_after)),
-                     SpanText(plan.time_after));
+  return out + fmt::format("\n           you lose what came after: {}\n", loss.Text());
+}
+
+// How the member is started, and how the other members get the same data.
+std::string NextStepsText(const Invocation& invocation, const Session& session,
+                          const restore::Plan& plan, const restore::Report& report) {
+  const auto peer_urls = base::SplitAtCommas(report.peer_urls);
+  restore::MemberPlan member{.name = report.name,
+                             .peer_urls = {peer_urls.begin(), peer_urls.end()},
+                             .data_dir = report.data_dir,
+                             .wal_dir = invocation.flags->String("wal-dir")};
+  for (const cluster::Member& old : report.recorded) {
+    if (old.peer_urls == member.peer_urls) member.client_urls = old.client_urls;
+  }
+  const restore::HostCommands start = restore::StartOf(member);
+  std::string out;
+  for (const std::string& note : start.notes) out += fmt::format("           {}\n", note);
+  for (const std::string& command : start.commands)
+    out += fmt::format("             {}\n", command);
+
+  if (report.member_count > 1) {
+    std::vector<std::string> same = {"--to",
+                                     std::to_string(plan.materials.revision),
+                                     "--timeline",
+                                     plan.materials.base.timeline.Name(),
+                                     "--initial-cluster",
+                                     report.initial_cluster,
+                                     "--initial-cluster-token",
+                                     report.token};
+    same.push_back(report.bumped_to > 0 ? fmt::format("--bump-to={}", report.bumped_to)
+                                        : "--no-bump");
+    out += fmt::format(
+        "           Only members with the same data form a cluster. Restore the others with:\n"
+        "             {}\n",
+        restore::ShellCommand(same));
+  } else if (report.recorded.size() > 1) {
+    out += fmt::format(
+        "           This is a cluster of one; the old one had {} members. `engram-keeper plan {}` "
+        "restores all of them.\n",
+        report.recorded.size(), session.cluster->name);
+  }
   return out;
 }
 
 std::string ReportText(const Session& session, const restore::Plan& plan,
                        const restore::Report& report) {
   std::string out = fmt::format("fetch      {} objects, {}, all hashes right\n",
-                                1 + plan.materials.segments.size(), SizeText(plan.bytes_to_fetch));
+                                1 + report.built.segments, SizeText(plan.bytes_to_fetch));
   out +=
       fmt::format("write      {} rows replayed in {} · {} rows left out · {} leases added\n",
                   CountText(report.built.replay.rows_added), SpanText(report.built.replay_time),
@@ -93,16 +135,14 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
     out +=
         fmt::format("damaged    {} in store {}: {}\n", bad.name, bad.store, base::Message(bad.why));
   }
+  if (report.auth_enabled) {
+    out += "note       users and roles are those of the snapshot: later changes are not restored\n";
+  }
   out += fmt::format(
-      "ready      {} (0700) in {}. Start it with:\n             etcd --name {} --data-dir {} "
-      "--initial-cluster '{}' --initial-advertise-peer-urls {} --initial-cluster-token {} …\n",
-      report.data_dir, SpanText(report.took), report.name, report.data_dir, report.initial_cluster,
-      report.peer_urls, report.token);
-  out += fmt::format(
-      "           Not restored by this: API server certificates, manifests, encryption keys{}.\n",
+      "note       not restored by this: API server certificates, manifests, encryption keys{}\n",
       session.cluster->bundle.paths.empty()
           ? std::string()
-          : fmt::format(": `engram-keeper bundle extract {}` has them", session.cluster->name));
+          : fmt::format("; `engram-keeper bundle extract {}` has them", session.cluster->name));
   return out;
 }
 
@@ -115,6 +155,7 @@ int RunRestore(const Invocation& invocation) {
   const auto target = ParseTarget(flags.String("to"), session.env.clock.Wall());
   if (!target.ok()) return Fail(kUsage, "--to " + std::string(base::Message(target.status())));
   restore::Options options{.data_dir = flags.String("data-dir"),
+                           .wal_dir = flags.String("wal-dir"),
                            .name = flags.String("name"),
                            .initial_cluster = flags.String("initial-cluster"),
                            .token = flags.String("initial-cluster-token"),
@@ -125,10 +166,8 @@ int RunRestore(const Invocation& invocation) {
   if (flags.Changed("bump-to") && flags.Bool("no-bump")) {
     return Fail(kUsage, "--bump-to and --no-bump exclude each other");
   }
-  if (base::Exists(session.env.files, options.data_dir)) {
-    return Fail(kUnsafe, fmt::format("{} exists already: choose another directory or move it away",
-                                     options.data_dir));
-  }
+  const absl::Status fits = PrepareDirectories(session, flags.String("owner"), &options);
+  if (!fits.ok()) return FailRestore(fits);
   Known known;
   const int loaded = LoadKnown(session, flags.Bool("trust-any-signer"), &known);
   if (loaded != kOk) return loaded;
@@ -149,8 +188,12 @@ int RunRestore(const Invocation& invocation) {
   catalog::RestorePoint point;
   const int found = FindPoint(session, known, *target, timeline, &point);
   if (found != kOk) return found;
-  const restore::Plan plan = PlanFor(session, known, point);
-  if (session.output == Output::kTable) Emit(PlanText(plan));
+  const std::vector<restore::LiveMember> live = LiveMembers(session);
+  const restore::Loss loss = restore::CountLoss(known.catalog.inventory, point, live);
+  restore::Plan plan = PlanFor(session, known, point);
+  plan.safe_revision =
+      restore::SafeRevision(known.catalog.inventory, session.env.clock.Wall(), live);
+  if (session.output == Output::kTable) Emit(PlanText(plan, loss));
   restore::Fetcher fetcher = FetcherOf(session, known);
   absl::StatusOr<restore::Report> report;
   {
@@ -162,19 +205,23 @@ int RunRestore(const Invocation& invocation) {
   if (!report.ok()) {
     return FailRestore(report.status());
   }
+  RestrictDirectories(options);
   nlohmann::json json = {
       {"revision", plan.materials.revision},
       {"possibly", plan.possibly},
       {"shown_twice", plan.shown_twice},
-      {"base", plan.materials.base.name},
-      {"segments", plan.materials.segments.size()},
+      {"base", report->built.base},
+      {"segments", report->built.segments},
       {"data_dir", report->data_dir},
       {"token", report->token},
       {"name", report->name},
+      {"initial_cluster", report->initial_cluster},
+      {"cluster_id", fmt::format("{:x}", report->cluster_id)},
       {"bumped_to", report->bumped_to},
       {"rows_replayed", report->built.replay.rows_added},
       {"replay_seconds", std::chrono::duration<double>(report->built.replay_time).count()},
-      {"revisions_lost", plan.revisions_after},
+      {"revisions_lost", loss.revisions},
+      {"loss_exact", loss.exact},
       {"seconds_lost", std::chrono::duration<double>(plan.time_after).count()},
       {"seconds", std::chrono::duration<double>(report->took).count()}};
   if (report->built.proof.has_value()) {
@@ -182,7 +229,12 @@ int RunRestore(const Invocation& invocation) {
                      {"compact_revision", report->built.proof->compact_revision},
                      {"hash", report->built.proof->hash}};
   }
-  return Print(session, json, [&] { return ReportText(session, plan, *report); });
+  return Print(session, json, [&] {
+    return ReportText(session, plan, *report) +
+           fmt::format("ready      {} in {}{}\n", text::Escape(report->data_dir),
+                       SpanText(report->took), OwnerText(options)) +
+           NextStepsText(invocation, session, plan, *report);
+  });
 }
 
 }  // namespace

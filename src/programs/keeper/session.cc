@@ -12,6 +12,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
+#include "host.h"
 #include "restore/fetch.h"
 #include "restore/heal.h"
 #include "restore/restore.h"
@@ -154,6 +155,7 @@ int Open(const Invocation& invocation, Session* session, size_t words_max) {
   if (begun != kOk) return begun;
   const int loaded = LoadSource(invocation, session);
   if (loaded != kOk) return loaded;
+  PrepareStateDir(*session);
   AuditBegin(invocation, *session);
   return kOk;
 }

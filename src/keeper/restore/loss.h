@@ -1,0 +1,47 @@
+// What a restore loses, and how far its revision must be raised. Pure functions, thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "catalog/inventory.h"
+#include "catalog/plan.h"
+
+namespace restore {
+
+// What a member that still answers says of itself.
+struct LiveMember {
+  uint64_t cluster_id = 0;
+  int64_t revision = 0;
+  bool has_quorum = false;
+};
+
+struct Loss {
+  // Known to have come after the restore point: on its timeline, on later ones, on live members.
+  int64_t revisions = 0;
+  // Only a quorum can tell that nothing else came. Otherwise `revisions` is a lower bound.
+  bool exact = false;
+  std::optional<catalog::Time> known_until;  // the last time at which the keeper saw the cluster
+
+  // "3 revisions", "at least 3 revisions; ..." or "unknown; ...".
+  std::string Text() const;
+};
+Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint& point,
+               const std::vector<LiveMember>& live);
+
+// Whether a member of the cluster that was backed up last has revisions that cannot be restored.
+bool IsAheadOfBackups(const catalog::Inventory& inventory, const LiveMember& member);
+
+// A revision that the old cluster has not reached and will not reach before it is stopped: the
+// newest one known plus a margin. The margin is ten times what the cluster's highest write rate
+// adds from the last time it was seen until an hour from now, and at least a million.
+int64_t SafeRevision(const catalog::Inventory& inventory, catalog::Time now,
+                     const std::vector<LiveMember>& live = {});
+
+// The revision above `safe` that hosts arrive at without talking to each other, although each
+// computes `safe` at another time: the next multiple of 10^12.
+int64_t CommonRevision(int64_t safe);
+
+}  // namespace restore

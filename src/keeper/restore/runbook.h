@@ -1,0 +1,50 @@
+// A recovery plan as steps that run as printed in a POSIX shell. Pure functions, thread-safe.
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <string>
+#include <vector>
+
+#include "restore/recovery.h"
+
+namespace restore {
+
+// How the commands of a runbook reach the backups and the cluster.
+struct Access {
+  std::vector<std::string> keeper_flags;  // the words that named the configuration or the store
+  std::string ctl = "etcdctl";            // or engramctl
+  std::string ca_file, cert_file, key_file;
+  std::string user;           // empty: none
+  std::string password_file;  // empty: etcdctl asks for the password
+};
+
+struct HostCommands {
+  std::string member;  // on whose host they run; empty: where the plan was made
+  std::vector<std::string> notes;
+  std::vector<std::string> commands;
+};
+
+// Done on every host before the next one begins.
+struct RunbookStep {
+  std::string title;
+  std::vector<HostCommands> hosts;
+};
+
+std::vector<RunbookStep> MakeRunbook(const RecoveryPlan& plan, const Access& access);
+
+// Every line is a comment, blank or a command. "## on NAME" and "## on this host" say where the
+// commands below run.
+std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>& steps);
+nlohmann::json RunbookJson(const std::vector<RunbookStep>& steps);
+
+// "etcdctl --endpoints ..." with certificates and user.
+std::string EtcdctlCommand(const std::vector<std::string>& endpoints, const Access& access);
+
+// How a member that is no static pod is started: a whole command where no certificate is needed
+// and its client URLs are known, else a note with the flags that its service must have.
+HostCommands StartOf(const MemberPlan& member);
+
+// The words as one shell command.
+std::string ShellCommand(const std::vector<std::string>& words);
+
+}  // namespace restore

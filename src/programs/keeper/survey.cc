@@ -1,0 +1,109 @@
+#include "survey.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <utility>
+
+#include "base/urls.h"
+#include "net/http_client.h"
+
+namespace keeper {
+namespace {
+
+constexpr base::Duration kSurveyTimeout = std::chrono::seconds(3);
+constexpr base::Duration kQuickConnectTimeout = std::chrono::seconds(1);
+
+// What is at an endpoint that did not answer our call: a member that refuses our certificate is
+// alive all the same. Plain HTTP needs none, and a TLS server too responds to it, or hangs up.
+enum class Presence { kNone, kSilent, kAlive };
+
+Presence PresenceAt(const std::string& endpoint) {
+  auto url = base::ParseUrl(endpoint);
+  if (!url.ok()) return Presence::kNone;
+  url->scheme = "http";
+  const net::Interrupt never;
+  const auto connection =
+      net::HttpClient::Connect(*url, {.connect_timeout = kSurveyTimeout}, never);
+  if (!connection.ok()) return Presence::kNone;
+  (*connection)->set_timeout(kSurveyTimeout);
+  if (!(*connection)->SendRequest({.target = "/version"}).ok()) return Presence::kAlive;
+  return absl::IsDeadlineExceeded((*connection)->ReadHead().status()) ? Presence::kSilent
+                                                                      : Presence::kAlive;
+}
+
+// Whether a call is worth its timeout: not where every connection is refused at once.
+bool AnyoneListens(const std::vector<std::string>& endpoints, base::Duration timeout) {
+  return std::any_of(endpoints.begin(), endpoints.end(), [&](const std::string& endpoint) {
+    auto url = base::ParseUrl(endpoint);
+    if (!url.ok() || url->is_unix()) return true;
+    url->scheme = "http";
+    const net::Interrupt never;
+    return net::HttpClient::Connect(*url, {.connect_timeout = timeout}, never).ok();
+  });
+}
+
+Survey AskMembers(const Session& session, base::Duration connect_timeout) {
+  Survey survey;
+  if (!AnyoneListens(session.cluster->endpoints, connect_timeout)) return survey;
+  // With authentication, opening takes a quorum and the right password; PresenceAt finds the rest.
+  const auto cluster = service::OpenCluster(session.env, *session.cluster);
+  if (!cluster.ok()) return survey;
+  for (capture::MemberState& member : (*cluster)->Survey(kSurveyTimeout)) {
+    if (!member.status.ok()) continue;
+    survey.has_quorum = survey.has_quorum || member.leader != 0;
+    survey.answering.push_back(std::move(member));
+  }
+  if (!survey.has_quorum) return survey;
+  if (const auto now = (*cluster)->Now(kSurveyTimeout); now.ok() && now->quorum) {
+    survey.confirmed = {
+        .cluster_id = now->cluster_id, .revision = now->revision, .has_quorum = true};
+  }
+  return survey;
+}
+
+}  // namespace
+
+std::vector<restore::LiveMember> Survey::Live() const {
+  std::vector<restore::LiveMember> live;
+  for (const capture::MemberState& member : answering) {
+    live.push_back({.cluster_id = member.cluster_id, .revision = member.revision});
+  }
+  if (confirmed.has_value()) live.push_back(*confirmed);
+  return live;
+}
+
+Survey SurveyCluster(const Session& session) {
+  Survey survey = AskMembers(session, kSurveyTimeout);
+  for (const std::string& endpoint : session.cluster->endpoints) {
+    const auto answered = [&](const capture::MemberState& m) { return m.endpoint == endpoint; };
+    if (std::any_of(survey.answering.begin(), survey.answering.end(), answered)) continue;
+    const Presence presence = PresenceAt(endpoint);
+    if (presence == Presence::kAlive) survey.refusing = endpoint;
+    if (presence == Presence::kSilent) survey.silent.push_back(endpoint);
+  }
+  return survey;
+}
+
+std::vector<restore::LiveMember> LiveMembers(const Session& session) {
+  return AskMembers(session, kQuickConnectTimeout).Live();
+}
+
+void WarnOfSilent(const Survey& survey) {
+  for (const std::string& endpoint : survey.silent) {
+    Warn(
+        fmt::format("{} accepts connections and does not answer, like a new member that waits for "
+                    "the others: make sure that it is not an old one",
+                    endpoint));
+  }
+}
+
+std::string RefusingText(const Survey& survey) {
+  return fmt::format(
+      "{} is alive, but refuses this keeper: fix `tls` or `user` in the configuration to see what "
+      "it is; stop it if it is an old member; or remove it from `endpoints` if it is none",
+      survey.refusing);
+}
+
+}  // namespace keeper

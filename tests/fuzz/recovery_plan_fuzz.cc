@@ -1,0 +1,17 @@
+// Arbitrary bytes as the plan that `apply` reads, and as the value of --members.
+#include <cstddef>
+#include <cstdint>
+#include <string_view>
+
+#include "base/check.h"
+#include "restore/members.h"
+#include "restore/recovery.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  const std::string_view input(reinterpret_cast<const char*>(data), size);
+  if (const auto members = restore::ParseMembers(input); members.ok()) {
+    CHECK(restore::PlanMembers(*members, {}, {}, {}).ok());
+  }
+  if (const auto plan = restore::ParsePlan(input); plan.ok()) CHECK(!plan->members.empty());
+  return 0;
+}

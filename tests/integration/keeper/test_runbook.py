@@ -1,0 +1,75 @@
+"""The runbook that `plan` prints is executed unedited, on three hosts with mutual TLS."""
+import json
+import re
+import shutil
+
+import pytest
+from control_plane_hosts import SERVICE_USER, control_plane, run_runbook
+from rig import ENGRAM, UNSAFE, program, wait_for
+
+
+def put(host, key):
+    return json.loads(host.ok(host.etcdctl(f"put {key} x -w json")))["header"]["revision"]
+
+
+def check_recovered(hosts, printed, keys):
+    hashes = re.findall(r"^https://\S+, (\d+)", printed, re.M)
+    assert len(hashes) == 3 and len(set(hashes)) == 1, printed
+    for host in hosts:
+        assert host.ok(host.etcdctl("get --prefix / --keys-only")).split() == keys
+        assert host.starts == 2, "etcd is started once at first, and once by the runbook"
+        assert sorted(path.name for path in host.manifests.iterdir()) == ["etcd.yaml", "kube-apiserver.yaml"]
+        assert (host.data_dir / "lost+found").is_dir() and not (host.data_dir / "member/wal").exists()
+        assert {path.stat().st_uid for path in (host.data_dir / "member").rglob("*")} == {SERVICE_USER}
+        assert not list(host.root.rglob("*.restoring"))
+
+
+def test_a_lost_quorum_is_recovered_with_the_survivors_data():
+    with control_plane(program("etcd", "etcd")) as hosts:
+        survivor, crashed, burnt = hosts
+        put(survivor, "/backed-up")
+        survivor.ok("engram-keeper backup")
+        newest = put(survivor, "/later")
+        certificate = (burnt.pki / "member.crt").read_bytes()
+        crashed.kill()
+        burnt.kill()
+        for lost in (burnt.kubernetes, burnt.data_dir / "member", burnt.wal_dir, burnt.root / "keeper"):
+            shutil.rmtree(lost)
+        unsure = burnt.shell("engram-keeper bundle extract --into /nonexistent/bundle")
+        assert unsure.returncode == UNSAFE and unsure.stderr.count("--point") == 3, unsure
+        wait_for("the survivor to have no leader", lambda: "alive" not in json.loads(survivor.ok("engram-keeper plan -o json")))
+
+        runbook = survivor.ok("engram-keeper plan")
+        assert f"to revision {newest} " in runbook and "Lost: unknown" in runbook and "…" not in runbook, runbook
+        printed = run_runbook(runbook, hosts, survivor)
+
+        check_recovered(hosts, printed, ["/backed-up", "/later"])
+        assert (burnt.pki / "member.crt").read_bytes() == certificate
+        for host in (survivor, crashed):
+            assert list(host.data_dir.glob("before-*/member/snap/db")) and list(host.wal_dir.glob("before-*/*.wal"))
+
+
+@pytest.mark.parametrize("kind", [pytest.param("etcd", marks=pytest.mark.slow), "engram"])
+def test_a_healthy_cluster_is_rolled_back(kind):
+    with control_plane(program("etcd", "etcd") if kind == "etcd" else ENGRAM) as hosts:
+        planner = hosts[1]
+        good = put(planner, "/good")
+        put(planner, "/mistake")
+        planner.ok("engram-keeper backup")
+        put(planner, "/not-backed-up")
+        assert "Do not restore" in planner.ok("engram-keeper plan")
+        elsewhere = planner.shell(f"engram-keeper plan --to {good} --data-dir /srv/other")
+        assert elsewhere.returncode == 1 and "would not use it" in elsewhere.stderr, elsewhere
+
+        runbook = planner.ok(f"engram-keeper plan --to {good}")
+        assert "Lost: 2 revisions." in runbook, runbook
+        too_early = hosts[0].shell(next(line for line in runbook.splitlines() if line.startswith("ls ")))
+        assert too_early.returncode != 0 and "restored-" in too_early.stderr, too_early
+        check_recovered(hosts, run_runbook(runbook, hosts, planner), ["/good"])
+
+        # A command that is pasted twice must not replace the new member.
+        again = hosts[0].shell(next(line for line in runbook.splitlines() if " apply " in line))
+        assert again.returncode == UNSAFE and "restored already" in again.stderr, again
+        for host in hosts:
+            host.ok("engram-keeper bundle extract --into \"$PWD/out\"")
+            assert (host.root / "out" / host.pki.relative_to("/") / "member.crt").read_bytes() == (host.pki / "member.crt").read_bytes()
