@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <chrono>
 
-#include "base/bytes.h"
 #include "base/status.h"
+#include "catalog/inventory.h"
 #include "service/store_setup.h"
 
 namespace service {
@@ -14,11 +14,8 @@ namespace {
 
 constexpr base::Duration kFoldersTimeout = std::chrono::minutes(2);
 
-// "<cluster id>-<revision>".
-bool IsTimelineFolder(std::string_view name) {
-  uint64_t number = 0;
-  return name.size() == 33 && name[16] == '-' && base::ParseHex16(name.substr(0, 16), &number) &&
-         base::ParseHex16(name.substr(17), &number);
+bool IsTimelineFolder(const std::string& name) {
+  return catalog::Timeline::Parse(name).has_value();
 }
 
 }  // namespace

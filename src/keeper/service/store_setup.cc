@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "base/status.h"
+#include "catalog/inventory.h"
 #include "stores/aws_sources.h"
 #include "stores/decorators.h"
 #include "stores/file_store.h"
@@ -45,6 +46,14 @@ absl::StatusOr<std::unique_ptr<stores::Store>> OpenPlain(Environment env,
   if (store.type == config::Store::Type::kS3) return OpenBucket(env, store);
   return stores::FileStore::Open(env.files, env.clock, env.random,
                                  {.root = store.path, .apart_from = apart});
+}
+
+// "<cluster>/<timeline>/...".
+bool IsBackupName(std::string_view name) {
+  const size_t first = name.find('/');
+  if (first == std::string_view::npos) return false;
+  name.remove_prefix(first + 1);
+  return catalog::Timeline::Parse(std::string(name.substr(0, name.find('/')))).has_value();
 }
 
 void LogSweep(const std::string& store, const absl::StatusOr<uint64_t>& swept) {
@@ -90,6 +99,7 @@ absl::StatusOr<std::unique_ptr<stores::S3Store>> OpenBucket(Environment env,
                                 .prefix = store.prefix,
                                 .server_side_encryption = store.server_side_encryption,
                                 .kms_key_id = store.kms_key_id,
+                                .is_own_name = &IsBackupName,
                                 .include_deleted = store.include_deleted},
                                CredentialsOf(env, store));
 }

@@ -274,6 +274,9 @@ absl::StatusOr<Description> S3Store::Describe(const Deadline& deadline) {
 absl::StatusOr<uint64_t> S3Store::Sweep(base::Duration older_than, const Deadline& deadline) {
   RETURN_IF_ERROR(CheckWritable());
   const auto old = [&](const S3Uploads::Upload& upload) {
+    const std::string_view name = std::string_view(upload.key).substr(key_prefix_.size());
+    if (options_.is_own_name && !options_.is_own_name(name) && name != kUploadProbeName)
+      return false;
     // By the service's clock: ours may be ahead, and another keeper may be uploading.
     const base::Duration now = clock_.Wall() + client_->clock_skew().value_or(base::Duration(0));
     return upload.initiated.has_value() && *upload.initiated <= now - older_than;

@@ -7,6 +7,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -31,6 +32,8 @@ struct S3StoreOptions {
   base::Duration part_retry_delay = std::chrono::seconds(1);
   std::string server_side_encryption;  // "AES256", "aws:kms"; empty: the bucket's default
   std::string kms_key_id;
+  // Which names Sweep may touch, since others may upload below the same prefix. Null: all.
+  std::function<bool(std::string_view name)> is_own_name;
   // A view for reading only, in which delete markers hide nothing (s3_versions.h).
   bool include_deleted = false;
 };

@@ -149,7 +149,8 @@ absl::Status S3Writer::Send(Upload& upload, bool if_absent) {
     if (upload.in_parts && conditional != may_be_conditional) continue;
     // After a look that failed, only the service's own check keeps an object from being replaced.
     // While there is one the upload goes ahead: its error has a body, and so says more.
-    if (!looked.ok() && (!conditional || upload.in_parts)) {
+    // A large one only where a policy hides missing keys behind 403, as one for a prefix does.
+    if (!looked.ok() && (!conditional || (upload.in_parts && !absl::IsPermissionDenied(looked)))) {
       return first_refusal.ok() || !absl::IsUnimplemented(looked) ? looked : first_refusal;
     }
     absl::Status status = SendAs(upload, conditional, checksums);

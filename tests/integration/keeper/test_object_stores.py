@@ -91,6 +91,13 @@ def test_the_keeper_adapts_to_what_a_service_refuses(r, s3, service):
     assert ("does not refuse to overwrite" in r.keeper.ok("check").out) == (service is not r2)
 
 
+@pytest.mark.slow
+def test_a_policy_that_hides_missing_keys_does_not_stop_large_uploads(r, s3):
+    fill_past_one_part(r)
+    s3.quirk = lambda request: Response(403) if request.method == "HEAD" and is_snapshot(request) and request.key not in s3.objects() else None
+    r.keeper.ok("backup")
+
+
 def test_check_fails_where_large_backups_would(r, s3):
     s3.quirk = lambda request: not_implemented() if request.method == "POST" else None
     checked = r.keeper.run("check")
@@ -120,7 +127,8 @@ def test_virtual_hosted_addressing_and_encryption_headers(r, s3):
 
 def test_abandoned_uploads_are_swept(r, s3):
     two_days_ago = time.time() - 2 * 86400
-    s3.uploads.update(old=Upload("site/prod/x", initiated=two_days_ago), running=Upload("site/prod/y"),
-                      foreign=Upload("site2/prod/x", initiated=two_days_ago))
+    ours = f"prod/{1:016x}-{2:016x}/{3:016x}/fulls/x"
+    s3.uploads.update(old=Upload(f"site/{ours}", initiated=two_days_ago), running=Upload(f"site/{ours}2"),
+                      other_store=Upload(f"site2/{ours}", initiated=two_days_ago), other_program=Upload("site/video/x", initiated=two_days_ago))
     r.keeper.ok("backup")
-    assert set(s3.uploads) == {"running", "foreign"}
+    assert set(s3.uploads) == {"running", "other_store", "other_program"}
