@@ -400,6 +400,13 @@ TEST(Config, GivesOneLineForBrokenInput) {
   }
 }
 
+TEST(Config, NamesWhatAnEditorOrAPasteDid) {
+  EXPECT_THAT(FaultOf("a:\n\tb: 1\n"), HasSubstr("tabs"));
+  EXPECT_THAT(FaultOf("a: 1\nb:\xc2\xa0x\nc: 2\n"), HasSubstr("no-break spaces"));
+  EXPECT_THAT(FaultOf("a: 1\rb: 2\r"), HasSubstr("CR alone"));
+  EXPECT_THAT(FaultOf("```yaml\na: 1\n```\n"), HasSubstr("pasted"));
+}
+
 TEST(Config, ATruncatedFileIsNeverTaken) {
   const std::string whole = Whole();
   // Cut within its last cluster it may still be a whole, smaller file; before that never.

@@ -38,6 +38,17 @@ absl::Status CheckText(std::string_view text) {
   return absl::OkStatus();
 }
 
+// What an editor or a paste may have done that the parser's message does not name, and that one
+// cannot see.
+std::string_view LikelyCause(std::string_view text) {
+  const auto has = [&](std::string_view part) { return text.find(part) != std::string_view::npos; };
+  if (has("\n\t") || has(" \t")) return "; the file has tabs, and YAML is indented with spaces";
+  if (has("\xc2\xa0")) return "; the file has no-break spaces: replace them with spaces";
+  if (has("\r") && !has("\n")) return "; its lines end in CR alone: save it with LF or CRLF";
+  if (has("```")) return "; remove the ``` lines that were pasted with it";
+  return "";
+}
+
 struct Size {
   size_t values = 1;
   size_t bytes = 0;
@@ -215,7 +226,7 @@ absl::StatusOr<std::vector<Value>> Parse(std::string_view text, const Limits& li
     while (builder.fault().ok() && parser.HandleNextDocument(builder)) {
     }
   } catch (const YAML::Exception& error) {
-    return At(std::max(error.mark.line, 0) + 1, error.msg);
+    return At(std::max(error.mark.line, 0) + 1, fmt::format("{}{}", error.msg, LikelyCause(text)));
   }
   if (!builder.fault().ok()) return builder.fault();
   return builder.Take();
