@@ -62,6 +62,7 @@ Command RootCommand() {
           ApplyCommand(),
           SandboxCommand(),
           CopyCommand(),
+          ImportCommand(),
           AuditCommand(),
           HistoryCommand(),
           GetCommand(),

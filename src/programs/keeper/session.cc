@@ -208,6 +208,7 @@ int LoadKnown(const Session& session, bool trust_any_signer, Known* known) {
   auto catalog = LoadAgain(session, *known);
   if (!catalog.ok()) return Fail(catalog.status());
   known->catalog = *std::move(catalog);
+  NoteImports(session, known);
   // That costs requests, so only where it is asked for or would explain an empty store.
   if (known->catalog.logs == 0 || session.invocation->command->name == "verify") {
     FindHiddenLogs(session, known);

@@ -9,10 +9,12 @@
 #include <filesystem>
 #include <string_view>
 #include <system_error>
+#include <utility>
 
 #include "base/status.h"
 #include "config/keys.h"
 #include "config/load.h"
+#include "service/import.h"
 #include "service/store_contents.h"
 #include "stores/aws_sources.h"
 
@@ -143,6 +145,17 @@ int LoadFromFile(const engramctl::FlagSet& flags, Session* session) {
   return kOk;
 }
 
+// A cluster's imports are read like a cluster of the configuration, when they are asked for.
+void AddImportsNamed(const std::string& name, config::Config* config) {
+  const auto owner = std::ranges::find_if(config->clusters, [&](const config::Cluster& cluster) {
+    return service::ImportedName(cluster.name) == name;
+  });
+  if (owner == config->clusters.end() || config->FindCluster(name) != nullptr) return;
+  config::Cluster imports = *owner;
+  imports.name = name;
+  config->clusters.push_back(std::move(imports));
+}
+
 }  // namespace
 
 void AddSourceFlags(Command* root) { AddFlagsBelow(root, ""); }
@@ -163,9 +176,14 @@ int LoadSource(const Invocation& invocation, Session* session) {
   const engramctl::FlagSet& flags = *invocation.flags;
   const int loaded =
       HasNoConfigFile(invocation) ? LoadFromStore(flags, session) : LoadFromFile(flags, session);
-  if (loaded != kOk || !HasSourceFlags(flags)) return loaded;
-
+  if (loaded != kOk) return loaded;
   config::Config& config = session->config;
+  const std::string_view verb = invocation.command->name;
+  if (!session->words.empty() && (HasSourceFlags(flags) || verb == "copy" || verb == "rewrap")) {
+    AddImportsNamed(session->words.front(), &config);
+  }
+  if (!HasSourceFlags(flags)) return kOk;
+
   if (!flags.String("identity").empty()) config.encryption.identity_file = flags.String("identity");
   const auto signers = SignersOfFlags(flags);
   if (!signers.ok()) return Fail(kUsage, base::Message(signers.status()));

@@ -32,6 +32,10 @@ std::vector<std::string> SourceFlags(const Invocation& invocation);
 // Adds a finding for each bucket in which delete markers hide logs of the session's cluster.
 void FindHiddenLogs(const Session& session, Known* known);
 
+Command ImportCommand();
+// Orders a catalog of imports, and reminds of a cluster's imports where its keys are changed.
+void NoteImports(const Session& session, Known* known);
+
 // `init`, and what it shares with those commands.
 Command InitCommand();
 inline constexpr FlagSpec kStoreOption = {
