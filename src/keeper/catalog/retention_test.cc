@@ -5,6 +5,7 @@
 #include "base/testing.h"
 #include "catalog/calendar.h"
 #include "catalog/plan.h"
+#include "catalog/replacements.h"
 #include "catalog/test_inventory.h"
 #include "catalog/timetable.h"
 
@@ -275,6 +276,29 @@ TEST(Retention, BundlesStayWithTheirPoints) {
   EXPECT_EQ(WhyKept(plan, "bundle-4"), "not kept");
   EXPECT_EQ(WhyKept(plan, "drill-3"), "not kept");
   EXPECT_EQ(WhyKept(plan, "drill-4"), "no older than the oldest point");
+}
+
+TEST(Retention, KeepsTheNewestBundleOfEachWriter) {
+  Inventory inventory = Of({Full(1, 1, kMonday + 9 * kDay)});
+  for (int64_t day = 0; day < 4; ++day) {
+    Object bundle = Named(Full(0, 0, kMonday + day * kDay), "bundle-" + std::to_string(day));
+    bundle.kind = Kind::kBundle;
+    bundle.writer = day < 2 ? "host a" : "host b";
+    inventory.objects.push_back(bundle);
+  }
+  EXPECT_THAT(Deleted(Retain(At(kMonday + 10 * kDay), inventory, {.daily = 1})),
+              ElementsAre("bundle-0", "bundle-2"));
+}
+
+TEST(Retention, AThinnedSnapshotIsReplacedByItsNeighboursAndTheArchive) {
+  const Inventory inventory = Of({Full(10, 10, 100), Segment(11, 20, 101, 200), Full(20, 20, 200),
+                                  Segment(21, 30, 201, 300), Full(30, 30, 300)});
+  const auto& objects = inventory.objects;
+  RetentionPlan plan;
+  for (const size_t i : {0u, 1u, 3u, 4u}) plan.keeps.push_back({.object = &objects[i]});
+  EXPECT_THAT(Replacements(inventory, plan).Of(objects[2]),
+              UnorderedElementsAre(&objects[0], &objects[1], &objects[4]));
+  EXPECT_THAT(Replacements(inventory, {}).Of(objects[2]), IsEmpty());
 }
 
 RetentionPolicy RandomPolicy(base::Random* random) {

@@ -23,6 +23,9 @@ namespace {
 constexpr std::string_view kFactsEnding = ".facts";
 // The first release put client keys of any length into an object's facts.
 constexpr size_t kFactsBytesMax = size_t{1} << 20;
+// Snapshots and bundles are waited for right after they were submitted.
+constexpr size_t kDroppedMax = 64;
+constexpr base::Duration kRoomTimeout = std::chrono::seconds(20);
 
 // Makes facts that an earlier writer of this state directory spooled those of `place`.
 void AdoptFacts(const ledger::Place& place, std::string* line) {
@@ -88,6 +91,7 @@ class Depot::Impl {
   }
 
   absl::Status Submit(catalog::Object object, const std::string& path) {
+    WaitForRoom(object.stored_bytes);
     while (const std::shared_ptr<Item> dropped = DropOldest(object.stored_bytes)) Release(*dropped);
     {
       const std::lock_guard lock(mutex_);
@@ -127,9 +131,10 @@ class Depot::Impl {
     std::unique_lock lock(mutex_);
     const size_t wanted = copies == 0 ? workers_.size() : std::min(copies, workers_.size());
     const auto found = items_.find(name);
-    const auto dropped = dropped_.find(name);
+    const auto dropped = std::find_if(dropped_.begin(), dropped_.end(),
+                                      [&](const auto& one) { return one->object.name == name; });
     if (found == items_.end() && dropped == dropped_.end()) return absl::OkStatus();
-    const std::shared_ptr<Item> item = found != items_.end() ? found->second : dropped->second;
+    const std::shared_ptr<Item> item = found != items_.end() ? found->second : *dropped;
     changed_.wait_for(lock, timeout,
                       [&] { return item->leaving || item->confirmed.size() >= wanted; });
     if (item->confirmed.size() >= wanted) return absl::OkStatus();
@@ -147,11 +152,7 @@ class Depot::Impl {
 
   void WaitIdle(base::Duration timeout) {
     std::unique_lock lock(mutex_);
-    changed_.wait_for(lock, timeout, [&] {
-      return std::all_of(workers_.begin(), workers_.end(), [](const auto& worker) {
-        return worker->queue.empty() || !worker->error.empty();
-      });
-    });
+    changed_.wait_for(lock, timeout, [this] { return IsIdle(); });
   }
 
   void SetWatched(const ledger::Watched& watched) {
@@ -279,25 +280,46 @@ class Depot::Impl {
     return absl::OkStatus();
   }
 
+  // Whether `bytes` more fit beside the items that no store has. With mutex_ held.
+  bool CanMakeRoom(uint64_t bytes) const {
+    if (spool_bytes_ + bytes <= options_.spool_bytes_max) return true;
+    for (const auto& [name, item] : items_) {
+      if (item->confirmed.empty()) bytes += item->object.stored_bytes;
+    }
+    return bytes <= options_.spool_bytes_max;
+  }
+
+  // A process that starts on a full spool does not know yet which items a store has.
+  void WaitForRoom(uint64_t bytes) {
+    std::unique_lock lock(mutex_);
+    changed_.wait_for(lock, kRoomTimeout, [&] { return CanMakeRoom(bytes) || IsIdle(); });
+  }
+
+  // Whether every store that does not fail has all objects. With mutex_ held.
+  bool IsIdle() const {
+    return std::all_of(workers_.begin(), workers_.end(), [](const auto& worker) {
+      return worker->queue.empty() || !worker->error.empty();
+    });
+  }
+
   // Takes the oldest item that some store has out of the queues, if `bytes` more do not fit. So a
   // store that stays down does not stop the others.
   std::shared_ptr<Item> DropOldest(uint64_t bytes) {
     const std::lock_guard lock(mutex_);
-    if (spool_bytes_ + bytes <= options_.spool_bytes_max || bytes > options_.spool_bytes_max) {
-      return nullptr;
-    }
+    if (spool_bytes_ + bytes <= options_.spool_bytes_max) return nullptr;
     std::shared_ptr<Item> oldest;
     for (const auto& [name, item] : items_) {
       if (item->leaving || item->confirmed.empty()) continue;
       if (oldest == nullptr || item->number < oldest->number) oldest = item;
     }
-    if (oldest == nullptr) return nullptr;
+    if (oldest == nullptr || !CanMakeRoom(bytes)) return nullptr;
     oldest->leaving = true;
     for (const auto& worker : workers_) {
       if (std::erase(worker->queue, oldest) == 0) continue;
       MarkLost(*worker, oldest->number, "it was down or slow until the spool was full");
     }
-    if (oldest->object.kind != catalog::Kind::kSegment) dropped_[oldest->object.name] = oldest;
+    if (oldest->object.kind != catalog::Kind::kSegment) dropped_.push_back(oldest);
+    if (dropped_.size() > kDroppedMax) dropped_.pop_front();
     return oldest;
   }
 
@@ -363,6 +385,7 @@ class Depot::Impl {
         item = worker.queue.front();
       }
       const absl::Status status = Bring(worker, *item);
+      if (absl::IsNotFound(status) && IsLeaving(*item)) continue;  // dropped before it was opened
       if (Report(worker, status)) {
         pause = options_.retry_min;
         Done(worker, item);
@@ -376,6 +399,11 @@ class Depot::Impl {
       worker.queue.push_back(item);
       worker.queue.pop_front();
     }
+  }
+
+  bool IsLeaving(const Item& item) const {
+    const std::lock_guard lock(mutex_);
+    return item.leaving;
   }
 
   absl::Status Bring(Worker& worker, Item& item) {
@@ -479,8 +507,8 @@ class Depot::Impl {
   std::mutex note_mutex_;  // taken before mutex_
   mutable std::mutex mutex_;
   std::condition_variable changed_;
-  std::map<std::string, std::shared_ptr<Item>> items_;    // that are not everywhere yet
-  std::map<std::string, std::shared_ptr<Item>> dropped_;  // that somebody may wait for
+  std::map<std::string, std::shared_ptr<Item>> items_;  // that are not everywhere yet
+  std::deque<std::shared_ptr<Item>> dropped_;           // that somebody may wait for
   uint64_t submitted_ = 0;
   std::string newest_snapshot_;
   absl::Status diverged_;

@@ -174,6 +174,10 @@ TEST_F(DepotTest, AFullSpoolDoesNotStopTheStoreThatAnswers) {
   EXPECT_EQ(Load(a_).objects.size(), 100u);
   EXPECT_THAT(depot_->WaitStored(Name(1), 0, kLong),
               StatusIs(absl::StatusCode::kDeadlineExceeded, HasSubstr("stored in 1 of 2: b:")));
+  // Nor the next process, which finds the spool full.
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(1000));
+  ASSERT_OK(depot_->WaitStored(Name(1000), 1, kLong));
 
   // The store that comes back lacks the snapshot that its segments build on.
   b_->SetDown(false);
