@@ -60,6 +60,17 @@ def lost_with(name, path, objects, flipped_at):
     return names
 
 
+def records_of(chunk):
+    first, last = (int(number, 16) for number in chunk.stem.split("-"))
+    return set(range(first, last + 1))
+
+
+def is_redundant(path):
+    """Whether it is a chunk whose records other chunks hold too, as they do for a while after a merge: it may go unnoticed."""
+    others = [records_of(other) for other in path.parent.glob("*.jsonl") if other != path]
+    return path.suffix == ".jsonl" and records_of(path) <= set().union(*others)
+
+
 def exported(keeper, revision):
     """The keys in the form of Client.state; None when the revision is refused."""
     run = keeper.run("export", "--at", str(revision))
@@ -79,6 +90,7 @@ def sweep(how, choose):
         objects = keeper.json("list", "--all")
         stated = {o["name"] for o in objects if not o["held_in"]}
         paths = [path for path in keeper.objects() if "log" in path.parts or str(path.relative_to(store)) in stated]
+        paths = [path for path in paths if how == "flipped" or not is_redundant(path)]
         shutil.copytree(store, r.folder / "store")
         shutil.move(keeper.state_dir, r.folder / "state")
 
@@ -99,7 +111,9 @@ def sweep(how, choose):
                 got = exported(keeper, revision)
                 assert got == states[revision] or (got is None and revision not in wanted), f"{what}: revision {revision}"
             verified = keeper.run("verify", "--all")
-            assert verified.code == DAMAGED and path.name in verified.out, f"{what}: {verified}"
+            # A merged chunk that is gone is named by its records: nothing remembers what it was called.
+            merged = how == "removed" and path.suffix == ".jsonl" and len(records_of(path)) >= 32
+            assert verified.code == DAMAGED and ("is missing" if merged else path.name) in verified.out, f"{what}: {verified}"
 
             # The next backup is the old writer's, and is read without its state directory.
             shutil.rmtree(keeper.state_dir)
