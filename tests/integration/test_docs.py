@@ -77,13 +77,26 @@ def test_tool_examples_run(page, tmp_path):
     run_examples(blocks(page, "sh"), tmp_path)
 
 
-def test_migration_example_runs_against_etcd(tmp_path):
+@pytest.fixture
+def etcd_bin():
     fetch = subprocess.run([ROOT / "tests/interop/fetch", "--path", "etcd"], capture_output=True, text=True)
     if fetch.returncode == 77:
         pytest.skip("no etcd")
     assert fetch.returncode == 0, fetch.stderr
-    run_examples(blocks("docs/operations.md", "sh etcd"), tmp_path, program=f"{fetch.stdout.strip()}/etcd")
+    return fetch.stdout.strip()
+
+
+def test_migration_example_runs_against_etcd(etcd_bin, tmp_path):
+    run_examples(blocks("docs/operations.md", "sh etcd"), tmp_path, program=f"{etcd_bin}/etcd")
     assert (tmp_path / "before-the-move.db").exists()
+
+
+def test_keeper_user_example_runs_against_etcd(etcd_bin, tmp_path):
+    (script,) = blocks("docs/keeper/rights.md", "sh etcd")
+    (tmp_path / "password").write_text("secret\n")
+    with running(tmp_path / "data", program=f"{etcd_bin}/etcd") as server:
+        run_shell(script, tmp_path, PATH=f"{etcd_bin}:{os.environ['PATH']}", ETCDCTL_ENDPOINTS=server.endpoint, PASSWORD_FILE=tmp_path / "password")
+        assert server.ok("/v3/auth/user/get", {"name": "keeper"})["roles"] == ["root"]
 
 
 def test_store_format_examples_open_the_golden_store(tmp_path):
