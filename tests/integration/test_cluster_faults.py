@@ -72,7 +72,7 @@ def test_a_put_that_its_client_gave_up_is_not_applied_when_a_leader_returns():
 
 def test_keep_alives_without_a_leader_hold_up_nothing_else():
     with cluster() as c, contextlib.ExitStack() as stack:
-        c.start_new(3)
+        c.start_new(3, args=STEADY)
         lease = c.nodes[0].ok("/v3/lease/grant", {"TTL": 600})["ID"]
         c.nodes[0].put("k", "v")
         last = leave_alone(c)
@@ -82,7 +82,7 @@ def test_keep_alives_without_a_leader_hold_up_nothing_else():
         wait_for("the keep-alives to arrive", lambda: metric(last, keep_alives.format("started")) == 20)
         assert last.everything(serializable=True)["count"] == "1"
         assert last.http("POST", "/v3/maintenance/snapshot", "{}")[0] == 200
-        assert metric(last, keep_alives.format("handled")) < 20, "the other calls waited for the keep-alives to time out"
+        assert metric(last, keep_alives.format("handled")) == 0, "the other calls waited for the keep-alives to time out"
 
 
 def save_snapshot(node, path):
