@@ -1,6 +1,8 @@
 #include "stores/s3_store.h"
 
 #include <algorithm>
+#include <iterator>
+#include <map>
 #include <utility>
 
 #include "base/status.h"
@@ -176,6 +178,10 @@ absl::StatusOr<std::vector<ObjectInfo>> S3Store::List(const ListRequest& request
                                                       const Deadline& deadline) {
   RETURN_IF_ERROR(CheckListRequest(request));
   if (options_.include_deleted) return ListWithDeleted(request, deadline);
+  if (!request.after.empty() || order_.load() == Order::kOther) {
+    ASSIGN_OR_RETURN(const bool in_order, ListsInOrder(deadline));
+    if (!in_order) return ListAndSort(request, deadline);
+  }
   std::vector<ObjectInfo> objects;
   S3Request page{.method = "GET", .query = {{"list-type", "2"}, {"prefix", KeyOf(request.prefix)}}};
   if (!request.after.empty()) page.query["start-after"] = KeyOf(request.after);
@@ -190,13 +196,59 @@ absl::StatusOr<std::vector<ObjectInfo>> S3Store::List(const ListRequest& request
       // What others keep in the bucket may be called anything.
       if (!CheckName(name).ok() || name <= request.after) continue;
       if (!objects.empty() && name <= objects.back().name) {
-        return absl::InternalError("the server's answer: a list that is not in order");
+        order_.store(Order::kOther);
+        return ListAndSort(request, deadline);
       }
       objects.push_back({.name = std::move(name), .bytes = object.bytes});
     }
-    if (!listing.truncated || objects.size() >= request.limit) return objects;
+    if (!objects.empty()) object_listed_.store(true);
+    if (!listing.truncated) return objects;
+    if (objects.size() >= request.limit) break;
     page.query["continuation-token"] = std::move(listing.next);
   }
+  // These are the first ones only if the rest sorts behind them.
+  ASSIGN_OR_RETURN(const bool in_order, ListsInOrder(deadline));
+  if (in_order) return objects;
+  return ListAndSort(request, deadline);
+}
+
+absl::StatusOr<bool> S3Store::ListsInOrder(const Deadline& deadline) {
+  if (const Order known = order_.load(); known != Order::kUnknown) return known == Order::kByKey;
+  const bool has_objects = object_listed_.load();
+  const std::string behind_all = KeyOf("~");  // no name has so high a character
+  const S3Request request{.method = "GET",
+                          .query = {{"list-type", "2"},
+                                    {"max-keys", "1"},
+                                    {"prefix", key_prefix_},
+                                    {"start-after", behind_all}}};
+  ASSIGN_OR_RETURN(const S3Answer answer, client_->SendOk(request, deadline));
+  ASSIGN_OR_RETURN(const S3Listing listing, ParseS3Listing(answer.body));
+  const bool in_order = listing.objects.empty() || listing.objects.front().key > behind_all;
+  // An empty store shows nothing.
+  if (has_objects || !in_order) order_.store(in_order ? Order::kByKey : Order::kOther);
+  return in_order;
+}
+
+absl::StatusOr<std::vector<ObjectInfo>> S3Store::ListAndSort(const ListRequest& request,
+                                                             const Deadline& deadline) {
+  std::map<std::string, uint64_t> first;  // sizes by name, `limit` at most
+  S3Request page{.method = "GET", .query = {{"list-type", "2"}, {"prefix", KeyOf(request.prefix)}}};
+  for (bool more = true; more;) {
+    ASSIGN_OR_RETURN(const S3Answer answer, client_->SendOk(page, deadline));
+    ASSIGN_OR_RETURN(S3Listing listing, ParseS3Listing(answer.body));
+    for (const S3Listing::Object& object : listing.objects) {
+      if (!object.key.starts_with(key_prefix_)) continue;
+      const std::string name = object.key.substr(key_prefix_.size());
+      if (CheckName(name).ok() && name > request.after) first[name] = object.bytes;
+      if (first.size() > request.limit) first.erase(std::prev(first.end()));
+    }
+    more = listing.truncated;
+    page.query["continuation-token"] = std::move(listing.next);
+  }
+  std::vector<ObjectInfo> objects;
+  objects.reserve(first.size());
+  for (const auto& [name, bytes] : first) objects.push_back({.name = name, .bytes = bytes});
+  return objects;
 }
 
 absl::StatusOr<std::vector<ObjectInfo>> S3Store::ListWithDeleted(const ListRequest& request,

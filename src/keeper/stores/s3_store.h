@@ -79,6 +79,12 @@ class S3Store final : public Store {
   absl::StatusOr<uint64_t> SizeOf(std::string_view name, const Deadline& deadline);
   absl::Status GetRange(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
                         const Deadline& deadline);
+  // Whether the service lists by key, as S3 does. rclone lists by age, and takes `start-after` for
+  // a place in that order, so that keys would be missed.
+  absl::StatusOr<bool> ListsInOrder(const Deadline& deadline);
+  // For a service that does not: reads every page.
+  absl::StatusOr<std::vector<ObjectInfo>> ListAndSort(const ListRequest& request,
+                                                      const Deadline& deadline);
   absl::StatusOr<std::vector<ObjectInfo>> ListWithDeleted(const ListRequest& request,
                                                           const Deadline& deadline);
   // Answers that may be refused to us without the store being unusable: nothing then.
@@ -92,6 +98,9 @@ class S3Store final : public Store {
   const std::unique_ptr<S3Client> client_;
   S3Writer writer_;
   std::atomic<bool> bucket_seen_{false};
+  std::atomic<bool> object_listed_{false};
+  enum class Order { kUnknown, kByKey, kOther };
+  std::atomic<Order> order_{Order::kUnknown};
 };
 
 }  // namespace stores

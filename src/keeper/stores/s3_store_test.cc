@@ -152,7 +152,7 @@ TEST_F(S3StoreTest, AnMd5EtagConfirmsAndAnyOtherMakesItReadBack) {
 TEST_F(S3StoreTest, QueriesAreSortedAndEncoded) {
   AlwaysAnswer(200, "<ListBucketResult/>");
   ASSERT_OK(store_->List({.prefix = "a=/", .after = "a=/b", .limit = 7}, Soon()).status());
-  EXPECT_EQ(server_->requests().at(0).target,
+  EXPECT_EQ(server_->requests().back().target,
             "/bucket?list-type=2&max-keys=7&prefix=pre%2Fa%3D%2F&start-after=pre%2Fa%3D%2Fb");
   EXPECT_EQ(EncodeQuery({{"uploads", ""}, {"prefix", "a:b c"}}), "prefix=a%3Ab%20c&uploads=");
   EXPECT_EQ(PercentEncode("a/b~\xc3", true), "a/b~%C3");
@@ -323,14 +323,41 @@ TEST_F(S3StoreTest, ListsThatMakeNoSenseAreErrors) {
                    object("pre/f"))
                 .value(),
             (std::vector<ObjectInfo>{{.name = "a", .bytes = 1}, {.name = "f", .bytes = 1}}));
-  EXPECT_THAT(answer(object("pre/b") + object("pre/a")),
-              StatusIs(absl::StatusCode::kInternal, HasSubstr("not in order")));
-  EXPECT_THAT(answer(object("pre/a") + object("pre/a")), StatusIs(absl::StatusCode::kInternal));
   AlwaysAnswer(200, "<html/>");
   EXPECT_THAT(store_->List({}, Soon()), StatusIs(absl::StatusCode::kInternal));
   AlwaysAnswer(200, std::string(9 << 20, ' '));
   EXPECT_THAT(store_->List({}, Soon()),
               StatusIs(absl::StatusCode::kInternal, HasSubstr("more than")));
+}
+
+// As rclone does: by age, and from behind the very key that is named, or else from the start.
+TEST_F(S3StoreTest, AServiceThatListsOutOfOrderLosesNoObject) {
+  const auto by_age = [](const HttpRequest& request) {
+    const std::string keys = "bdac";
+    size_t at = 0;
+    for (const std::string marker : {"start-after=pre%2F", "continuation-token="}) {
+      const size_t found = request.target.find(marker);
+      if (found != std::string::npos) at = keys.find(request.target[found + marker.size()]) + 1;
+    }
+    if (at == keys.size()) return ScriptedServer::Answer(200, "<ListBucketResult/>");
+    return ScriptedServer::Answer(
+        200,
+        fmt::format("<ListBucketResult><IsTruncated>{0}</IsTruncated><NextContinuationToken>{1}"
+                    "</NextContinuationToken><Contents><Key>pre/{1}</Key><Size>1</Size>"
+                    "</Contents></ListBucketResult>",
+                    at + 1 < keys.size(), keys[at]));
+  };
+  const auto names = [&](const ListRequest& request) {
+    Script(by_age);
+    const std::vector<ObjectInfo> objects = store_->List(request, Soon()).value();
+    std::string all;
+    for (const ObjectInfo& object : objects) all += object.name;
+    return all;
+  };
+  EXPECT_EQ(names({}), "abcd");
+  EXPECT_EQ(names({.limit = 1}), "a");
+  EXPECT_EQ(names({.after = "a"}), "bcd");
+  EXPECT_EQ(names({.after = "c"}), "d");
 }
 
 TEST_F(S3StoreTest, AListGoesOnWithItsToken) {

@@ -4,7 +4,7 @@ import random
 from pathlib import Path
 from typing import Any
 
-from rig import SEED, compare
+from rig import OK, SEED, compare
 
 RETENTION = "retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}"
 
@@ -44,5 +44,11 @@ def back_up_verify_prune_restore(r: Any) -> None:
     assert pruned
     r.keeper.ok("prune", "--yes")
     assert not {o["name"] for o in r.keeper.json("list")} & {o["name"] for o in pruned}
-    folder, _ = r.keeper.restore("latest", "restored", "--no-bump")
+    store = r.keeper.stores[0]
+    options = [f"--store-option={key}={store[key]}" for key in ("endpoint", "addressing") if key in store]
+    folder = r.folder / "restored"
+    r.keeper.env["TMPDIR"] = str(r.folder)
+    restored = r.keeper.plain("restore", "--store=s3://backups/site", *options, f"--identity={r.keeper.recovery}", "--trust-any-signer",
+                              f"--data-dir={folder}", "--no-bump")
+    assert restored.code == OK, restored
     compare(r.client.state()[1], r.on(folder).client().state()[1], "restored from the bucket")
