@@ -83,7 +83,7 @@ std::string StaticPod::Flag(std::string_view name) const {
 }
 
 std::string StaticPod::HostPath(const std::string& path_in_container) const {
-  const std::string wanted = WithoutLastSlash(path_in_container);
+  std::string wanted = WithoutLastSlash(path_in_container);
   // In reverse order a mount comes before those that contain it.
   for (auto mount = mounts.rbegin(); mount != mounts.rend() && !wanted.empty(); ++mount) {
     if ((wanted + "/").starts_with(mount->first + "/")) {

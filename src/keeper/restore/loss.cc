@@ -51,7 +51,7 @@ double PeakRate(const catalog::Inventory& inventory) {
 }  // namespace
 
 std::string Loss::Text() const {
-  const std::string count = fmt::format("{} revision{}", revisions, revisions == 1 ? "" : "s");
+  std::string count = fmt::format("{} revision{}", revisions, revisions == 1 ? "" : "s");
   if (exact) return count;
   const std::string since =
       known_until ? "since " + catalog::TimeText(*known_until) : std::string("since the backup");
