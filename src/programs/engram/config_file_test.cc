@@ -44,6 +44,12 @@ TEST(ConfigFileForms, AnyLineEndAndEncodingGivesTheSame) {
   }
 }
 
+TEST(ConfigFileForms, Latin1IsAcceptedInCommentsOnly) {
+  EXPECT_EQ(LoadedFrom("# M\xfcnchen\nname: 'n1' # K\xf6ln\n").name, "n1");
+  EXPECT_THAT(LoadErrorOf("# x\nname: K\xf6ln"), testing::HasSubstr("save the file as UTF-8"));
+  EXPECT_THAT(LoadErrorOf("name: 'a # K\xf6ln'"), testing::HasSubstr("save the file as UTF-8"));
+}
+
 TEST(ConfigFileForms, TheLastOfTwoKeysWinsWithAWarning) {
   const Config config = LoadedFrom(
       "name: a\nname: b\n"

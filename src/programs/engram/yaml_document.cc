@@ -13,6 +13,7 @@
 
 #include "base/go_text.h"
 #include "base/status.h"
+#include "base/utf8.h"
 
 namespace engram {
 namespace {
@@ -31,6 +32,33 @@ std::string_view YamlText(const yaml_char_t* text) {
 
 absl::Status LineError(size_t line, std::string_view what) {
   return base::MakeStatus(absl::StatusCode::kInvalidArgument, "line {}: {}", line, what);
+}
+
+// libyaml refuses a file for one Latin-1 letter in a comment. So does etcd, but a member that has
+// been running with such a file must still start. A `#` after an open quote may be part of a value.
+std::string WithValidComments(std::string_view original) {
+  std::string text(original);
+  if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) return text;  // UTF-16
+  bool in_comment = false;
+  char open_quote = 0;
+  for (size_t i = 0; i < text.size();) {
+    const char c = text[i];
+    const size_t length = base::Utf8Length(std::string_view(text).substr(i));
+    if (c == '\n' || c == '\r') {
+      in_comment = false;
+      open_quote = 0;
+    } else if (in_comment) {
+      if (length == 0) text[i] = '?';
+    } else if (open_quote != 0) {
+      if (c == open_quote) open_quote = 0;
+    } else if (c == '"' || c == '\'') {
+      open_quote = c;
+    } else if (c == '#') {
+      in_comment = i == 0 || std::string_view(" \t\r\n").find(text[i - 1]) != std::string::npos;
+    }
+    i += std::max<size_t>(length, 1);
+  }
+  return text;
 }
 
 // Builds the tree from libyaml's events. Each Read function starts at the first event of its node
@@ -216,7 +244,7 @@ absl::StatusOr<YamlDocument> ParseYamlDocument(std::string_view text) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,
                             "the file has {} bytes; the limit is {}", text.size(), kYamlBytesMax);
   }
-  return YamlReader(text).Read();
+  return YamlReader(WithValidComments(text)).Read();
 }
 
 }  // namespace engram
