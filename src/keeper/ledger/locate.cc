@@ -1,5 +1,7 @@
 #include "ledger/locate.h"
 
+#include <algorithm>
+
 namespace ledger {
 namespace {
 
@@ -14,12 +16,35 @@ void AddCopyAs(const std::string& from, const std::string& to, catalog::Object* 
   if (object->rolls.contains(from)) object->rolls.insert(to);
 }
 
+// An object that no store under its present name is said to have is expected in the stores that
+// took over from its old ones, so that it is found missing there and does not count as intact.
+void ExpectInSuccessors(const std::set<std::string>& names,
+                        const std::map<std::string, std::set<std::string>>& successors,
+                        catalog::Inventory* inventory) {
+  for (catalog::Object& object : inventory->objects) {
+    const catalog::Shared<std::set<std::string>> stated = object.stores;
+    const auto named = [&](const std::string& store) { return names.contains(store); };
+    if (object.pruned || std::any_of(stated.begin(), stated.end(), named)) continue;
+    for (const std::string& old : stated) {
+      const auto found = successors.find(old);
+      if (found == successors.end()) continue;
+      for (const std::string& name : found->second) {
+        if (object.stores.contains(name) || object.damaged.contains(name)) continue;
+        AddCopyAs(old, name, &object);
+      }
+      object.stores.erase(old);
+      object.held.erase(old);
+    }
+  }
+}
+
 }  // namespace
 
 void AdoptRenamedCopies(const std::set<std::string>& names,
                         const std::map<std::string, const Listing*>& listings,
                         catalog::Inventory* inventory) {
   catalog::SharedPool<std::set<std::string>> pool;
+  std::map<std::string, std::set<std::string>> successors;  // by old name
   for (catalog::Object& object : inventory->objects) {
     const catalog::Shared<std::set<std::string>> stated = object.stores;
     for (const std::string& old : stated) {
@@ -35,6 +60,7 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
           AddCopyAs(old, name, &object);
           adopted = true;
         }
+        if (object.stores.contains(name)) successors[old].insert(name);
       }
       if (!adopted) continue;
       object.stores.erase(old);
@@ -42,6 +68,7 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
       pool.Join(&object.stores);
     }
   }
+  if (!successors.empty()) ExpectInSuccessors(names, successors, inventory);
 }
 
 absl::Status MarkMissingCopies(const std::string& name, stores::Store& store,

@@ -268,6 +268,16 @@ def test_verify_fails_without_backups_and_with_a_store_that_is_away():
         assert r.keeper.run("verify").code == DAMAGED
 
 
+def test_what_a_store_under_another_name_lacks_is_missing():
+    with rig("engram", segment=0) as r:
+        backups(r, 2)
+        r.keeper.objects(kind="fulls")[-1].unlink()
+        bare = r.keeper.plain("verify", "--all", "--store", str(r.keeper.store()), "--trust-any-signer")
+        assert bare.code == DAMAGED, bare
+        r.keeper.configure(stores=[{**r.keeper.stores[0], "name": "renamed"}])
+        r.keeper.fails(DAMAGED, "verify", "--all")
+
+
 def test_a_store_under_another_name_is_the_same_store():
     with rig("engram", segment=0, cluster_more=KEEP_ONE) as r:
         old = backups(r, 2)[0]
