@@ -63,6 +63,20 @@ class ReplacementReader {
     return absl::OkStatus();
   }
 
+  // The stores that have an object although the logs call it damaged there or do not state it, as
+  // after a disk was not mounted for a while.
+  std::set<std::string> UnstatedHolders(const catalog::Object& object) const {
+    std::set<std::string> holders;
+    if (object.stores.empty()) return holders;  // RecheckDamage has read every copy
+    for (const OpenedStore& store : stores_) {
+      if (store.store == nullptr || object.stores.contains(store.name)) continue;
+      const absl::Status copy =
+          restore::CheckCopy(clock_, {store.name, store.store}, object, false);
+      if (!restore::IsDamage(copy)) holders.insert(store.name);
+    }
+    return holders;
+  }
+
   const std::map<catalog::Timeline, std::vector<ledger::Fact>>& damage() const { return damage_; }
 
  private:
@@ -205,7 +219,7 @@ class Pruner {
   catalog::RetentionPlan WithEvidence(const catalog::RetentionPlan& wanted) {
     catalog::RetentionPlan plan;
     for (const catalog::Deletion& deletion : wanted.deletions) {
-      std::set<std::string> stores;
+      std::set<std::string> stores = reader_.UnstatedHolders(*deletion.objects.front());
       for (const catalog::Object* object : deletion.objects) {
         stores.insert(object->stores.begin(), object->stores.end());
       }

@@ -206,6 +206,23 @@ def test_prune_keeps_good_snapshots_while_their_replacement_is_damaged(verified)
         assert r.keeper.json("prune", "--yes")
 
 
+def test_prune_keeps_the_snapshots_of_a_store_that_was_unmounted():
+    with rig("engram", segment=0, stores=2, cluster_more=KEEP_ONE) as r:
+        backups(r, 2)
+        store, snapshots = r.keeper.store(1), r.keeper.objects(1, "fulls")
+        store.rename(r.folder / "disk")
+        store.mkdir()
+        r.keeper.fails(DAMAGED, "verify")
+        backups(r, 1)
+        shutil.rmtree(store)
+        (r.folder / "disk").rename(store)
+        r.keeper.fails(DAMAGED, "prune", "--yes")
+        assert r.keeper.objects(1, "fulls") == snapshots
+        r.keeper.ok("copy")
+        r.keeper.ok("prune", "--yes")
+        assert len(r.keeper.objects(1, "fulls")) < 3
+
+
 def test_prune_needs_the_replacement_in_each_store():
     with rig("engram", segment=0, stores=2, cluster_more=KEEP_ONE) as r:
         backups(r, 3)
