@@ -122,8 +122,10 @@ void OrderImportsByTime(catalog::Inventory* inventory) {
     if (object.member_id != 0) return;  // a keeper took it from a member
     taken_at[object.timeline] = object.last_seen.to;
   }
-  std::ranges::stable_sort(inventory->timelines, {},
-                           [&](const catalog::Timeline& timeline) { return taken_at[timeline]; });
+  // Files that were copied together have the same time.
+  std::ranges::stable_sort(inventory->timelines, {}, [&](const catalog::Timeline& timeline) {
+    return std::pair(taken_at[timeline], timeline.first_revision);
+  });
 }
 
 absl::StatusOr<ImportResult> ImportSnapshot(Environment env, const config::Config& config,

@@ -48,6 +48,16 @@ def test_plain_gzip_and_zip_files_restore(r):
     r.keeper.leaves_nothing_readable()
 
 
+def test_of_files_with_one_time_the_highest_revision_is_latest(r):
+    paths = [r.folder / name for name in ("9.db", "10.db")]
+    for path in paths:
+        content, revision, _ = snapshot(r, path.name)
+        path.write_bytes(content)
+        os.utime(path, (1767225600,) * 2)
+    r.keeper.ok("import", *map(str, paths))
+    assert r.keeper.restore("latest", "restored", "prod-imported")[1]["revision"] == revision
+
+
 def test_imports_follow_a_change_of_keys(r):
     snapshot(r, "a")
     r.keeper.ok("import", str(r.folder / "saved"))
