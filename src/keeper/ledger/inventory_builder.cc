@@ -81,7 +81,10 @@ struct FactApplier {
     }
   }
 
-  absl::Status operator()(const Opened&) const { return absl::OkStatus(); }
+  absl::Status operator()(const Opened& f) const {
+    if (f.why == "first seen" && f.follows.empty()) builder.blind_starts_.insert(timeline);
+    return absl::OkStatus();
+  }
   absl::Status operator()(Stored& f) const {
     // A keeper that was killed after it noted an object, and before it cleared its spool, notes it
     // once more.
@@ -288,6 +291,36 @@ absl::Status InventoryBuilder::Apply(Record record, const catalog::Timeline& tim
     timelines.push_back(timeline);
   }
   return std::visit(FactApplier{record.at, timeline, writer, *this, inventory_}, record.fact);
+}
+
+catalog::Inventory InventoryBuilder::Take() {
+  for (const catalog::Timeline& timeline : blind_starts_) JudgeBlindStart(timeline);
+  return std::move(inventory_);
+}
+
+// A keeper that could not read the earlier backups, because their store was down or their signer
+// unknown, could not see that the cluster had been wiped. A reader of both timelines can.
+void InventoryBuilder::JudgeBlindStart(const catalog::Timeline& timeline) {
+  catalog::Object* first = nullptr;
+  for (catalog::Object& object : inventory_.objects) {
+    if (object.timeline != timeline || object.kind != catalog::Kind::kFull) continue;
+    if (first == nullptr || object.last_seen.to < first->last_seen.to) first = &object;
+  }
+  if (first == nullptr || first->pruned || !first->suspect.empty()) return;
+  if (decisions_.contains({first, Matter::kSuspicion})) return;  // it was accepted
+
+  for (const catalog::Object& earlier : inventory_.objects) {
+    const bool has_data =
+        earlier.kind == catalog::Kind::kFull || earlier.kind == catalog::Kind::kSegment;
+    if (!has_data || earlier.pruned || earlier.timeline == timeline) continue;
+    if (earlier.last_seen.to >= first->last_seen.from) continue;
+    if (earlier.timeline.cluster_id != timeline.cluster_id ||
+        earlier.last_revision > first->last_revision) {
+      first->suspect = "it does not continue timeline " + earlier.timeline.Name() +
+                       ", which its keeper could not read";
+      return;
+    }
+  }
 }
 
 const catalog::Object* InventoryBuilder::Find(std::string_view name) const {

@@ -35,12 +35,15 @@ class InventoryBuilder {
   // The object that has, or had, this name; null when there is none.
   const catalog::Object* Find(std::string_view name) const;
 
-  catalog::Inventory Take() { return std::move(inventory_); }
+  catalog::Inventory Take();
   const catalog::Inventory& inventory() const { return inventory_; }
 
  private:
   friend struct FactApplier;
+  void JudgeBlindStart(const catalog::Timeline& timeline);
+
   catalog::Inventory inventory_;
+  std::set<catalog::Timeline> blind_starts_;  // begun by a keeper that knew of no other timeline
   // An object that a container lists. Two containers may list the same one, when two keepers were
   // at it at once.
   struct Listed {

@@ -39,6 +39,37 @@ def assert_alarm(r, keeper, good):
     return target
 
 
+def test_a_wipe_that_a_keeper_with_new_keys_cannot_see_is_found_by_a_reader():
+    with rig("etcd", segment=0) as r:
+        good = fill(r.client, 20)
+        r.keeper.ok("backup")
+        wipe(r)
+        r.client.put("/one", "1")
+        rebuilt = r.another_keeper("rebuilt", segment=0)
+        rebuilt.configure(stores=r.keeper.stores)
+        rebuilt.run("backup")
+        refused = rebuilt.fails(UNPROVEN, "restore", "--trust-any-signer", "--data-dir", str(r.folder / "restored"))
+        assert f"--to {good}" in refused.err
+
+
+def test_a_wipe_during_the_outage_of_a_store_is_found_when_it_returns():
+    with rig("etcd", segment=0, stores=2) as r:
+        good = fill(r.client, 20), r.client.state()[1]
+        r.keeper.ok("backup")
+        wipe(r)
+        r.client.put("/one", "1")
+        both = r.keeper.stores
+        shutil.rmtree(r.keeper.state_dir)
+        shutil.rmtree(r.keeper.store(1))
+        r.keeper.store(1).mkdir()
+        r.keeper.configure(stores=both[1:])
+        r.keeper.ok("backup")
+        r.keeper.configure(stores=both)
+        assert_alarm(r, r.keeper, good)
+        r.keeper.ok("accept")
+        assert not r.keeper.run("status", "-o", "json").json[0]["suspect"]
+
+
 def test_a_wiped_member_is_suspect_until_accepted():
     with rig("etcd", segment=0) as r:
         fill(r.client, 200)
