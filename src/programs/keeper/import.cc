@@ -14,6 +14,7 @@
 
 #include "base/status.h"
 #include "commands.h"
+#include "restore/loss.h"
 #include "source.h"
 
 namespace keeper {
@@ -115,6 +116,21 @@ int RunImport(const Invocation& invocation) {
 }
 
 }  // namespace
+
+absl::StatusOr<int64_t> SafeRevisionAboveOwnBackups(const Session& session, const Known& known) {
+  const std::string& name = session.cluster->name;
+  const std::string suffix = service::ImportedName("");
+  if (!name.ends_with(suffix) || name == suffix) return 0;
+  const std::string owner = name.substr(0, name.size() - suffix.size());
+  ASSIGN_OR_RETURN(const ledger::Catalog own,
+                   ledger::LoadCatalog(session.env.clock, known.readable, owner,
+                                       {.trusted = known.keys.trusted,
+                                        .trust_any_signer = known.trust_any_signer}));
+  if (own.inventory.objects.empty()) return 0;
+  Warn(fmt::format("cluster {} has backups of its own, which the count of lost revisions omits",
+                   owner));
+  return restore::SafeRevision(own.inventory, session.env.clock.Wall());
+}
 
 void NoteImports(const Session& session, Known* known) {
   if (session.cluster->name.ends_with(service::ImportedName(""))) {

@@ -167,12 +167,13 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(const Session& session, c
   if (members.empty()) {
     ASSIGN_OR_RETURN(members, RecordedMembers(session, fetcher, materials));
   }
+  ASSIGN_OR_RETURN(const int64_t above_own, SafeRevisionAboveOwnBackups(session, known));
+  const int64_t safe = restore::SafeRevision(inventory, session.env.clock.Wall(), survey.Live());
   restore::RecoveryPlan plan{
       .agreement = {.cluster = session.cluster->name,
                     .timeline = point.timeline,
                     .revision = point.revision,
-                    .bump_to =
-                        restore::SafeRevision(inventory, session.env.clock.Wall(), survey.Live()),
+                    .bump_to = std::max(safe, above_own),
                     .token = restore::NewToken(session.env.clock, session.env.random),
                     .initial_cluster = restore::InitialCluster(members)},
       .seen = point.seen.to,

@@ -14,6 +14,7 @@
 #include "restore/destination.h"
 #include "restore/loss.h"
 #include "restore/runbook.h"
+#include "source.h"
 #include "survey.h"
 #include "text/escape.h"
 
@@ -191,8 +192,10 @@ int RunRestore(const Invocation& invocation) {
   const std::vector<restore::LiveMember> live = LiveMembers(session);
   const restore::Loss loss = restore::CountLoss(known.catalog.inventory, point, live);
   restore::Plan plan = PlanFor(session, known, point);
-  plan.safe_revision =
-      restore::SafeRevision(known.catalog.inventory, session.env.clock.Wall(), live);
+  const absl::StatusOr<int64_t> above_own = SafeRevisionAboveOwnBackups(session, known);
+  if (!above_own.ok()) return Fail(above_own.status());
+  plan.safe_revision = std::max(
+      *above_own, restore::SafeRevision(known.catalog.inventory, session.env.clock.Wall(), live));
   if (session.output == Output::kTable) Emit(PlanText(plan, loss));
   restore::Fetcher fetcher = FetcherOf(session, known);
   absl::StatusOr<restore::Report> report;

@@ -35,6 +35,9 @@ void FindHiddenLogs(const Session& session, Known* known);
 Command ImportCommand();
 // Orders a catalog of imports, and reminds of a cluster's imports where its keys are changed.
 void NoteImports(const Session& session, Known* known);
+// When imports are restored: the revision to stay above because of their cluster's own backups,
+// of which it warns. 0 for any other cluster, and where there are none.
+absl::StatusOr<int64_t> SafeRevisionAboveOwnBackups(const Session& session, const Known& known);
 
 // `init`, and what it shares with those commands.
 Command InitCommand();

@@ -58,6 +58,19 @@ def test_of_files_with_one_time_the_highest_revision_is_latest(r):
     assert r.keeper.restore("latest", "restored", "prod-imported")[1]["revision"] == revision
 
 
+def test_an_import_is_bumped_above_the_clusters_own_backups(r):
+    snapshot(r, "old")
+    r.keeper.ok("import", str(r.folder / "saved"))
+    r.member.wipe()
+    subprocess.run([program("etcd", "etcdutl"), "snapshot", "restore", r.folder / "saved", "--data-dir", r.member.data_dir,
+                    "--bump-revision", "50000000", "--mark-compacted"], check=True, capture_output=True)
+    r.member.start()
+    own = r.keeper.json("backup")
+    assert own["revision"] > 50_000_000
+    r.member.kill()
+    assert r.keeper.restore("latest", "restored", "prod-imported")[1]["bumped_to"] > own["revision"]
+
+
 def test_imports_follow_a_change_of_keys(r):
     snapshot(r, "a")
     r.keeper.ok("import", str(r.folder / "saved"))
