@@ -212,7 +212,7 @@ def test_prune_keeps_the_snapshots_of_a_store_that_was_unmounted():
         store, snapshots = r.keeper.store(1), r.keeper.objects(1, "fulls")
         store.rename(r.folder / "disk")
         store.mkdir()
-        r.keeper.fails(DAMAGED, "verify")
+        assert r.keeper.run("verify").code == DAMAGED
         backups(r, 1)
         shutil.rmtree(store)
         (r.folder / "disk").rename(store)
@@ -292,7 +292,7 @@ def test_what_a_store_under_another_name_lacks_is_missing():
         bare = r.keeper.plain("verify", "--all", "--store", str(r.keeper.store()), "--trust-any-signer")
         assert bare.code == DAMAGED, bare
         r.keeper.configure(stores=[{**r.keeper.stores[0], "name": "renamed"}])
-        r.keeper.fails(DAMAGED, "verify", "--all")
+        assert r.keeper.run("verify", "--all").code == DAMAGED
 
 
 def test_a_store_under_another_name_is_the_same_store():
