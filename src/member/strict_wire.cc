@@ -3,8 +3,11 @@
 #include <google/protobuf/descriptor.h>
 
 #include <cstdint>
+#include <tuple>
+#include <utility>
 #include <vector>
 
+#include "absl/container/inlined_vector.h"
 #include "base/utf8.h"
 
 namespace member {
@@ -63,10 +66,23 @@ bool ConsumeValue(uint64_t wire_type, std::string_view* in, std::string_view* pa
   return true;
 }
 
-bool ParsesAtDepth(const Descriptor& type, std::string_view in, size_t depth) {
-  if (depth > kGoDepthMax) return false;
+}  // namespace
+
+// Not recursive: the sender chooses the depth.
+bool ParsesInGo(const Descriptor& outermost, std::string_view in) {
+  const Descriptor* type = &outermost;
+  // Of each message around the present one: its type, and what is left of it.
+  absl::InlinedVector<std::pair<const Descriptor*, std::string_view>, 8> enclosing;
   std::vector<uint64_t> open_groups;
-  while (!in.empty()) {
+  while (true) {
+    if (in.empty()) {
+      if (!open_groups.empty()) return false;
+      if (enclosing.empty()) return true;
+      std::tie(type, in) = enclosing.back();
+      enclosing.pop_back();
+      continue;
+    }
+
     uint64_t tag = 0;
     if (!ConsumeVarint(&in, &tag)) return false;
     const uint64_t number = tag >> 3;
@@ -89,21 +105,15 @@ bool ParsesAtDepth(const Descriptor& type, std::string_view in, size_t depth) {
     if (!ConsumeValue(wire_type, &in, &payload)) return false;
     // A field with another wire type than its own counts as unknown, and so does all in a group.
     if (wire_type != kWireBytes || !open_groups.empty()) continue;
-    const FieldDescriptor* field = type.FindFieldByNumber(static_cast<int>(number));
+    const FieldDescriptor* field = type->FindFieldByNumber(static_cast<int>(number));
     if (field == nullptr) continue;
     if (field->type() == FieldDescriptor::TYPE_STRING && !base::IsUtf8(payload)) return false;
-    if (field->type() == FieldDescriptor::TYPE_MESSAGE &&
-        !ParsesAtDepth(*field->message_type(), payload, depth + 1)) {
-      return false;
-    }
+    if (field->type() != FieldDescriptor::TYPE_MESSAGE) continue;
+    enclosing.emplace_back(type, in);
+    if (enclosing.size() >= kGoDepthMax) return false;
+    type = field->message_type();
+    in = payload;
   }
-  return open_groups.empty();
-}
-
-}  // namespace
-
-bool ParsesInGo(const Descriptor& type, std::string_view bytes) {
-  return ParsesAtDepth(type, bytes, 1);
 }
 
 }  // namespace member
