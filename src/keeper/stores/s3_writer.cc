@@ -75,7 +75,7 @@ S3Features S3Writer::features() const {
 absl::Status S3Writer::Put(const std::string& key, const Content& content,
                            const Deadline& deadline) {
   Upload upload(key, content, deadline, content.bytes() > kPartBytesMin);
-  const absl::Status sent = Send(upload, /*if_absent=*/true);
+  absl::Status sent = Send(upload, /*if_absent=*/true);
   if (!sent.ok() && !absl::IsAlreadyExists(sent)) return sent;
 
   // A service may refuse for the sake of another writer's object before it shows that one.
