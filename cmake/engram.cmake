@@ -14,8 +14,11 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
        -Wno-stringop-overread -Wno-dangling-pointer)
 endif()
 
-# Headers that nearly every file reads, parsed once: a third of a cold build was reading them. Only GCC's builds use them; the fuzz preset
-# is built without, so an include that is missing is still found.
+# Clang accepts a precompiled header only with the same threading flag, and ccache can keep one only without a timestamp.
+add_compile_options(-pthread "$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")
+
+# Headers that nearly every file reads, parsed once: a third of a cold build was reading them. The debug preset is built without, so an
+# include that is missing is still found.
 function(engram_precompiled name)
   cmake_parse_arguments(arg "" "" "LINK;OPTIONS;HEADERS" ${ARGN})
   file(GENERATE OUTPUT ${CMAKE_BINARY_DIR}/${name}.cc CONTENT "")
@@ -30,7 +33,7 @@ set(ENGRAM_COMMON_HEADERS <algorithm> <array> <atomic> <chrono> <condition_varia
     <google/protobuf/repeated_field.h> <google/protobuf/unknown_field_set.h> <nlohmann/json.hpp>)
 # Tests spend their time in the libraries: optimising their own code costs more time than it saves.
 set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release,Sanitize>:-O0>)
-if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+if(ENGRAM_UNITY)
   set(common_libraries absl::any_invocable absl::function_ref absl::status absl::statusor fmt::fmt protobuf::libprotobuf nlohmann_json::nlohmann_json)
   engram_precompiled(engram_common_headers LINK ${common_libraries} HEADERS ${ENGRAM_COMMON_HEADERS})
   engram_precompiled(engram_test_headers LINK ${common_libraries} GTest::gmock OPTIONS ${ENGRAM_TEST_OPTIONS}
@@ -40,13 +43,38 @@ endif()
 # Ten files of a target are compiled as one: what they share is parsed and instantiated once, which halves a cold build. So names of a target's
 # unnamed namespaces may not meet; a file that must stay alone sets SKIP_UNITY_BUILD_INCLUSION. The debug preset compiles each file by itself,
 # which is quicker for one change and finds missing includes.
+# CMake's own unity files name their parts by absolute path, so ccache would miss in every other checkout.
 function(engram_unite target)
-  if(ENGRAM_UNITY)
-    set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 10)
-    if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-      # Said of every type with a member from an unnamed namespace that is not in the file given to the compiler.
-      target_compile_options(${target} PRIVATE -Wno-subobject-linkage)
+  if(NOT ENGRAM_UNITY)
+    return()
+  endif()
+  get_target_property(sources ${target} SOURCES)
+  set(units)
+  set(includes)
+  foreach(source ${sources})
+    get_source_file_property(alone ${source} SKIP_UNITY_BUILD_INCLUSION)
+    if(alone)
+      list(APPEND units ${source})
+    else()
+      cmake_path(ABSOLUTE_PATH source)
+      cmake_path(RELATIVE_PATH source BASE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
+      list(APPEND includes "#include \"${source}\"\n")
     endif()
+  endforeach()
+  list(LENGTH includes count)
+  foreach(first RANGE 0 ${count} 10)
+    if(first LESS count)
+      list(SUBLIST includes ${first} 10 batch)
+      string(JOIN "" text ${batch})
+      set(unit ${CMAKE_CURRENT_BINARY_DIR}/${target}_unity_${first}.cc)
+      file(CONFIGURE OUTPUT ${unit} CONTENT "${text}" @ONLY)
+      list(APPEND units ${unit})
+    endif()
+  endforeach()
+  set_target_properties(${target} PROPERTIES SOURCES "${units}")
+  if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+    # Said of every type with a member from an unnamed namespace that is not in the file given to the compiler.
+    target_compile_options(${target} PRIVATE -Wno-subobject-linkage)
   endif()
 endfunction()
 
