@@ -105,9 +105,14 @@ endfunction()
 
 # TEST_DEPS: what only the tests may use. LABELS: ctest labels of the unit test.
 # DEEP_TESTS: the tests recurse too deeply for a sanitizer unless they are optimised like the library.
+# SUBFOLDERS: the sources in subfolders belong to the layer too.
 function(engram_library name)
-  cmake_parse_arguments(arg "DEEP_TESTS" "" "DEPS;EXTERNAL;TEST_DEPS;LABELS" ${ARGN})
-  file(GLOB sources CONFIGURE_DEPENDS *.cc)
+  cmake_parse_arguments(arg "DEEP_TESTS;SUBFOLDERS" "" "DEPS;EXTERNAL;TEST_DEPS;LABELS" ${ARGN})
+  if(arg_SUBFOLDERS)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.cc)
+  else()
+    file(GLOB sources CONFIGURE_DEPENDS *.cc)
+  endif()
   set(tests ${sources})
   list(FILTER sources EXCLUDE REGEX "_(test|benchmark)\\.cc$")
   list(FILTER tests INCLUDE REGEX "_test\\.cc$")
