@@ -8,9 +8,9 @@ find_package(CURL REQUIRED)
 target_link_libraries(engramctl_lib PUBLIC engramutl_cli engramutl_snapshot client resolv CURL::libcurl)
 target_include_directories(engramctl_lib PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 target_compile_definitions(engramctl_lib PRIVATE ENGRAM_VERSION="${PROJECT_VERSION}")
-engram_compile(engramctl_lib)
 # The resolver's headers define words like DELETE.
 set_source_files_properties(discovery.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+engram_compile(engramctl_lib)
 
 add_executable(engramctl main.cc)
 target_link_libraries(engramctl PRIVATE engramctl_lib)
