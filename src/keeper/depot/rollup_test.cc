@@ -108,7 +108,7 @@ class RollUpTest : public testing::Test {
     return std::move(catalog.inventory);
   }
 
-  // One pass of a keeper that starts, as service/housekeeper.cc makes it.
+  // One pass of a keeper that starts, as maintenance/housekeeper.cc makes it.
   absl::Status Pass() {
     ASSIGN_OR_RETURN(const auto log,
                      ledger::LogWriter::Open(*files_, *clock_, "/state/logs", kRollUpPlace, key_));
@@ -339,7 +339,7 @@ const ledger::Place kOther{
 // The segments are those of a keeper that is gone; others roll them up.
 class OthersTest : public RollUpTest {
  protected:
-  // As service/housekeeper.cc does it, by a keeper that starts.
+  // As maintenance/housekeeper.cc does it, by a keeper that starts.
   absl::Status PassOf(const ledger::Place& own, bool see_all = true) {
     ASSIGN_OR_RETURN(const auto log,
                      ledger::LogWriter::Open(*files_, *clock_, "/state/logs", own, key_));

@@ -31,7 +31,7 @@ constexpr int64_t kPageKeys = 1'000;
 
 class Drill {
  public:
-  Drill(base::Files& files, base::Clock& clock, base::Random& random, restore::Fetcher& fetcher,
+  Drill(base::Files& files, base::Clock& clock, base::Random& random, repository::Fetcher& fetcher,
         const catalog::Inventory& inventory, const catalog::RestorePoint& point,
         const Options& options, const std::function<void(const Phase&)>& on_phase)
       : files_(files),
@@ -343,7 +343,7 @@ class Drill {
   base::Files& files_;
   base::Clock& clock_;
   base::Random& random_;
-  restore::Fetcher& fetcher_;
+  repository::Fetcher& fetcher_;
   const catalog::Inventory& inventory_;
   const catalog::RestorePoint& point_;
   const Options& options_;
@@ -360,7 +360,7 @@ class Drill {
 }  // namespace
 
 absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random& random,
-                           restore::Fetcher& fetcher, const catalog::Inventory& inventory,
+                           repository::Fetcher& fetcher, const catalog::Inventory& inventory,
                            const catalog::RestorePoint& point, const Options& options,
                            const std::function<void(const Phase&)>& on_phase) {
   return Drill(files, clock, random, fetcher, inventory, point, options, on_phase).Run();

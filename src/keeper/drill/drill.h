@@ -15,7 +15,7 @@
 #include "catalog/plan.h"
 #include "drill/control_plane.h"
 #include "drill/report.h"
-#include "restore/fetch.h"
+#include "repository/fetch.h"
 
 namespace drill {
 
@@ -46,7 +46,7 @@ struct Options {
 // An error says that the drill could not be carried out at all; what went wrong in it is in the
 // report. `on_phase` is called after each phase.
 absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random& random,
-                           restore::Fetcher& fetcher, const catalog::Inventory& inventory,
+                           repository::Fetcher& fetcher, const catalog::Inventory& inventory,
                            const catalog::RestorePoint& point, const Options& options,
                            const std::function<void(const Phase&)>& on_phase);
 

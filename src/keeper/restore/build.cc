@@ -14,7 +14,7 @@
 #include "catalog/plan.h"
 #include "events/segment.h"
 #include "mvcc/key_value.h"
-#include "restore/heal.h"
+#include "repository/heal.h"
 
 namespace restore {
 namespace {
@@ -26,8 +26,8 @@ constexpr int kAttemptsMax = 32;
 
 class Builder {
  public:
-  Builder(base::Files& files, base::Clock& clock, Fetcher& fetcher, const Materials& materials,
-          std::string path, const BuildObserver& observer)
+  Builder(base::Files& files, base::Clock& clock, repository::Fetcher& fetcher,
+          const Materials& materials, std::string path, const BuildObserver& observer)
       : files_(files),
         clock_(clock),
         fetcher_(fetcher),
@@ -57,7 +57,8 @@ class Builder {
 
  private:
   absl::Status Fetched(const catalog::Object& object, absl::Status status) {
-    if (IsDamage(status) || absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
+    if (repository::IsDamage(status) || absl::IsUnavailable(status) ||
+        absl::IsDeadlineExceeded(status)) {
       unreadable_ = &object;
     }
     return status;
@@ -74,7 +75,7 @@ class Builder {
     return fetcher_.Fetch(materials_.base, [&]() -> absl::StatusOr<std::unique_ptr<vault::Sink>> {
       ASSIGN_OR_RETURN(auto file,
                        files_.Open(built_.path, {.write = true, .create = true, .truncate = true}));
-      return std::make_unique<OwnFileSink>(std::move(file), [this](uint64_t bytes) {
+      return std::make_unique<repository::OwnFileSink>(std::move(file), [this](uint64_t bytes) {
         if (observer_.fetched) observer_.fetched(bytes, total_bytes_);
       });
     });
@@ -215,7 +216,7 @@ class Builder {
 
   base::Files& files_;
   base::Clock& clock_;
-  Fetcher& fetcher_;
+  repository::Fetcher& fetcher_;
   const Materials& materials_;
   const BuildObserver& observer_;
   uint64_t total_bytes_ = 0;
@@ -263,9 +264,9 @@ absl::Status WithNearestPoint(const absl::Status& failure, const catalog::Invent
 
 }  // namespace
 
-absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock, Fetcher& fetcher,
-                                const Materials& materials, const std::string& path,
-                                const BuildObserver& observer) {
+absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
+                                repository::Fetcher& fetcher, const Materials& materials,
+                                const std::string& path, const BuildObserver& observer) {
   std::optional<Materials> other;
   std::optional<ledger::Catalog> known;
   std::vector<std::string> notes;

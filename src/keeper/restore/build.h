@@ -13,7 +13,7 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "catalog/inventory.h"
-#include "restore/fetch.h"
+#include "repository/fetch.h"
 #include "snapshot/replay.h"
 
 namespace restore {
@@ -58,8 +58,8 @@ struct BuiltDb {
 // from others, if the fetcher's catalog has any; a note says so. Errors: Fetcher's; DataLoss,
 // saying where, when materials do not fit together or the HashKV is not the one that was proven.
 // The file is removed then.
-absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock, Fetcher& fetcher,
-                                const Materials& materials, const std::string& path,
-                                const BuildObserver& observer);
+absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
+                                repository::Fetcher& fetcher, const Materials& materials,
+                                const std::string& path, const BuildObserver& observer);
 
 }  // namespace restore

@@ -2,7 +2,8 @@
 //
 // The first RemoveOnSignal installs a handler for each fatal signal that is neither ignored nor
 // handled already. The handler kills the registered children, removes the registered folders and
-// lets the signal end the process. SIGKILL cannot be handled: see service::ScratchFolder::Sweep.
+// lets the signal end the process. SIGKILL cannot be handled: see
+// maintenance::ScratchFolder::Sweep.
 #pragma once
 
 #include <sys/types.h>

@@ -76,7 +76,8 @@ Moment& Moment::operator=(Moment&&) noexcept = default;
 Moment::~Moment() = default;
 
 absl::StatusOr<Moment> Moment::Open(base::Files& files, base::Clock& clock, base::Random& random,
-                                    Fetcher& fetcher, const catalog::Inventory& inventory,
+                                    repository::Fetcher& fetcher,
+                                    const catalog::Inventory& inventory,
                                     const catalog::RestorePoint& point, const std::string& dir) {
   RETURN_IF_ERROR(base::MakeDirectories(files, dir, 0700));
   Moment moment;
@@ -121,8 +122,8 @@ namespace {
 // Gathers the changes of one key, each once, from whatever holds it.
 class HistoryGatherer {
  public:
-  HistoryGatherer(base::Files& files, base::Clock& clock, base::Random& random, Fetcher& fetcher,
-                  const std::string& key, const std::string& dir)
+  HistoryGatherer(base::Files& files, base::Clock& clock, base::Random& random,
+                  repository::Fetcher& fetcher, const std::string& key, const std::string& dir)
       : files_(files), clock_(clock), random_(random), fetcher_(fetcher), key_(key), dir_(dir) {}
 
   // Its rows came at any time up to it: when, `times` tells closest.
@@ -131,7 +132,7 @@ class HistoryGatherer {
     RETURN_IF_ERROR(fetcher_.Fetch(full, [&]() -> absl::StatusOr<std::unique_ptr<vault::Sink>> {
       ASSIGN_OR_RETURN(auto out,
                        files_.Open(file.path(), {.write = true, .create = true, .truncate = true}));
-      return std::make_unique<OwnFileSink>(std::move(out), nullptr);
+      return std::make_unique<repository::OwnFileSink>(std::move(out), nullptr);
     }));
     ASSIGN_OR_RETURN(const snapshot::OpenedDb db,
                      snapshot::OpenChecked(files_, clock_, file.path(), {}));
@@ -188,7 +189,7 @@ class HistoryGatherer {
   base::Files& files_;
   base::Clock& clock_;
   base::Random& random_;
-  Fetcher& fetcher_;
+  repository::Fetcher& fetcher_;
   const std::string& key_;
   const std::string& dir_;
   std::map<int64_t, Change> changes_;
@@ -197,7 +198,7 @@ class HistoryGatherer {
 }  // namespace
 
 absl::StatusOr<std::vector<Change>> HistoryOf(base::Files& files, base::Clock& clock,
-                                              base::Random& random, Fetcher& fetcher,
+                                              base::Random& random, repository::Fetcher& fetcher,
                                               const catalog::Inventory& inventory,
                                               std::optional<catalog::Timeline> timeline,
                                               const std::string& key, const std::string& dir) {

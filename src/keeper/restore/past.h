@@ -15,7 +15,7 @@
 #include "base/random.h"
 #include "catalog/inventory.h"
 #include "catalog/plan.h"
-#include "restore/fetch.h"
+#include "repository/fetch.h"
 
 namespace restore {
 
@@ -41,7 +41,8 @@ class Moment {
 
   // Builds the moment's db in `dir`, which is made; proven as a restore's. Errors: BuildDb's.
   static absl::StatusOr<Moment> Open(base::Files& files, base::Clock& clock, base::Random& random,
-                                     Fetcher& fetcher, const catalog::Inventory& inventory,
+                                     repository::Fetcher& fetcher,
+                                     const catalog::Inventory& inventory,
                                      const catalog::RestorePoint& point, const std::string& dir);
 
   int64_t revision() const;
@@ -68,7 +69,7 @@ struct Change {
 // Every version of a key that backups of one timeline hold, oldest first; by default of the current
 // one. NotFound when there is no such timeline.
 absl::StatusOr<std::vector<Change>> HistoryOf(base::Files& files, base::Clock& clock,
-                                              base::Random& random, Fetcher& fetcher,
+                                              base::Random& random, repository::Fetcher& fetcher,
                                               const catalog::Inventory& inventory,
                                               std::optional<catalog::Timeline> timeline,
                                               const std::string& key, const std::string& dir);

@@ -22,7 +22,7 @@ namespace {
 
 constexpr char kDefaultDataDir[] = "/var/lib/etcd";
 
-HostBundle ReadBundle(Fetcher& fetcher, const catalog::Object& object,
+HostBundle ReadBundle(repository::Fetcher& fetcher, const catalog::Object& object,
                       const catalog::Object& snapshot) {
   HostBundle read{.name = object.name, .host = *object.host, .origin = OriginOf(object)};
   const absl::Status status = [&]() -> absl::Status {
@@ -133,7 +133,8 @@ int64_t PlanNumber(const nlohmann::json& object, const std::string& name) {
 
 }  // namespace
 
-std::vector<HostBundle> ReadHostBundles(Fetcher& fetcher, const catalog::Inventory& inventory,
+std::vector<HostBundle> ReadHostBundles(repository::Fetcher& fetcher,
+                                        const catalog::Inventory& inventory,
                                         const catalog::Object& snapshot) {
   const auto serves = [](const HostBundle& b) {
     return b.unread.empty() && b.undecryptable.empty();

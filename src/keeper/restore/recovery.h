@@ -12,7 +12,7 @@
 #include "bundle/static_pods.h"
 #include "catalog/inventory.h"
 #include "cluster/membership.h"
-#include "restore/fetch.h"
+#include "repository/fetch.h"
 #include "restore/loss.h"
 
 namespace restore {
@@ -43,7 +43,8 @@ struct HostBundle {
 };
 // For each host the newest bundle that can decrypt what `snapshot` holds, else its newest.
 // Blocking.
-std::vector<HostBundle> ReadHostBundles(Fetcher& fetcher, const catalog::Inventory& inventory,
+std::vector<HostBundle> ReadHostBundles(repository::Fetcher& fetcher,
+                                        const catalog::Inventory& inventory,
                                         const catalog::Object& snapshot);
 
 struct MemberPlan {

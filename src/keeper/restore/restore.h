@@ -15,8 +15,8 @@
 #include "catalog/inventory.h"
 #include "catalog/plan.h"
 #include "cluster/membership.h"
+#include "repository/fetch.h"
 #include "restore/build.h"
-#include "restore/fetch.h"
 #include "restore/owner.h"
 
 namespace restore {
@@ -68,7 +68,7 @@ struct Report {
   std::vector<cluster::Member> recorded;  // the members of the old one
   bool auth_enabled = false;              // in the backup
   int64_t bumped_to = 0;                  // 0: the revision was kept
-  std::vector<BadCopy> bad_copies;
+  std::vector<repository::BadCopy> bad_copies;
   base::Duration took{0};
 };
 
@@ -79,7 +79,7 @@ struct Report {
 // that is not in its cluster or a bump below the revision; FailedPrecondition "no proof: ..." when
 // the log states nothing by which the result could be checked.
 absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random& random,
-                           Fetcher& fetcher, const Plan& plan, Options options,
+                           repository::Fetcher& fetcher, const Plan& plan, Options options,
                            const BuildObserver& observer);
 
 // A cluster token that was never used.

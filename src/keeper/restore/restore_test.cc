@@ -8,9 +8,9 @@
 #include "bolt/db.h"
 #include "catalog/rollup.h"
 #include "events/segment.h"
+#include "maintenance/verify.h"
 #include "mvcc/key_value.h"
-#include "restore/heal.h"
-#include "restore/verify.h"
+#include "repository/heal.h"
 #include "snapshot/records.h"
 #include "stores/testing/faulty_store.h"
 #include "stores/testing/memory_store.h"
@@ -125,14 +125,16 @@ class RestoreTest : public testing::Test {
     return Put(segment, writer.Finish({{4000 + first + (3 - first % 3) % 3, 77}}));
   }
 
-  Fetcher NewFetcher() { return Fetcher(base::SystemClock(), {{"a", a_}, {"b", b_}}, {identity_}); }
+  repository::Fetcher NewFetcher() {
+    return repository::Fetcher(base::SystemClock(), {{"a", a_}, {"b", b_}}, {identity_});
+  }
   catalog::RestorePoint Point(catalog::Target target) {
     const auto found = catalog::Find(inventory_, target);
     EXPECT_OK(found.status());
     return std::get<catalog::RestorePoint>(*found);
   }
   absl::StatusOr<Report> RunTo(catalog::Target target, Options options = {.data_dir = "/out/m"}) {
-    Fetcher fetcher = NewFetcher();
+    repository::Fetcher fetcher = NewFetcher();
     const Plan plan =
         MakePlan(inventory_, Point(target), std::chrono::minutes(1), base::Duration(0));
     return restore::Run(files_, base::SystemClock(), random_, fetcher, plan, options, {});
@@ -164,14 +166,15 @@ class RestoreTest : public testing::Test {
   }
   const catalog::Object& container() const { return inventory_.objects.back(); }
 
-  VerifyResult Verified(int percent, bool deep) {
+  maintenance::VerifyResult Verified(int percent, bool deep) {
     const ledger::Catalog catalog{
         .inventory = inventory_, .logs = {}, .findings = {}, .unreadable = {}};
-    return Verify(base::SystemClock(), random_, catalog, {{"a", a_}, {"b", b_}}, {identity_},
-                  {.percent = percent, .deep = deep}, {});
+    return maintenance::Verify(base::SystemClock(), random_, catalog, {{"a", a_}, {"b", b_}},
+                               {identity_}, {.percent = percent, .deep = deep}, {});
   }
-  absl::StatusOr<HealResult> Healed() {
-    return Heal(files_, base::SystemClock(), inventory_, {{"a", a_}, {"b", b_}}, true, "/heal");
+  absl::StatusOr<repository::HealResult> Healed() {
+    return repository::Heal(files_, base::SystemClock(), inventory_, {{"a", a_}, {"b", b_}}, true,
+                            "/heal");
   }
   absl::Status Restored() {
     RETURN_IF_ERROR(base::RemoveTree(files_, "/out/m"));
@@ -237,7 +240,7 @@ TEST_F(RestoreTest, ADamagedCopyIsNamedAndTheOtherOneServes) {
   ASSERT_OK(a_->LoseObject(inventory_.objects[2].name, Soon()));
   ASSERT_OK_AND_ASSIGN(const Report report, RunTo(catalog::Latest{}));
   EXPECT_EQ(report.bad_copies.size(), 3u);
-  for (const BadCopy& bad : report.bad_copies) EXPECT_EQ(bad.store, "a");
+  for (const repository::BadCopy& bad : report.bad_copies) EXPECT_EQ(bad.store, "a");
   ASSERT_OK(base::RemoveTree(files_, "/out/m"));
   ASSERT_OK(b_->DamageObject(inventory_.objects[0].name, 2000, Soon()));
   EXPECT_THAT(RunTo(catalog::Latest{}), StatusIs(absl::StatusCode::kDataLoss, testing::_));
@@ -274,7 +277,7 @@ TEST_F(RestoreTest, AContainerInOneStoreAndItsPartsInTheOther) {
   EXPECT_EQ(Verified(100, false).bad.size(), 1u);
   EXPECT_EQ(Verified(100, true).bad.size(), 4u) << "each part that is opened is missed";
   // No store has the container, and yet it comes back.
-  ASSERT_OK_AND_ASSIGN(const HealResult healed, Healed());
+  ASSERT_OK_AND_ASSIGN(const repository::HealResult healed, Healed());
   EXPECT_THAT(healed.failed, IsEmpty());
   EXPECT_THAT(Verified(100, true).bad, IsEmpty());
   ASSERT_OK(Restored());
@@ -286,10 +289,10 @@ TEST_F(RestoreTest, ADamagedContainerIsFoundAndHealedFromTheOtherStore) {
   EXPECT_THAT(Verified(100, true).bad, IsEmpty());
   EXPECT_THAT(Verified(100, false).strangers, IsEmpty());
   ASSERT_OK(a_->DamageObject(container().name, 40, Soon()));
-  const VerifyResult found = Verified(100, false);
+  const maintenance::VerifyResult found = Verified(100, false);
   ASSERT_EQ(found.bad.size(), 1u);
   EXPECT_EQ(found.bad[0].name, container().name);
-  ASSERT_OK_AND_ASSIGN(const HealResult healed, Healed());
+  ASSERT_OK_AND_ASSIGN(const repository::HealResult healed, Healed());
   EXPECT_EQ(healed.healed, 1u);
   EXPECT_THAT(healed.failed, IsEmpty());
   EXPECT_THAT(Verified(100, true).bad, IsEmpty());
@@ -301,7 +304,7 @@ TEST_F(RestoreTest, ANewStoreGetsContainersNotTheirParts) {
     ASSERT_OK(b_->Delete(inventory_.objects[i].name, Soon()));
     inventory_.objects[i].stores.erase("b");
   }
-  ASSERT_OK_AND_ASSIGN(const HealResult result, Healed());
+  ASSERT_OK_AND_ASSIGN(const repository::HealResult result, Healed());
   EXPECT_EQ(result.copied, 1u);
   EXPECT_THAT(result.failed, IsEmpty());
   EXPECT_EQ(result.facts.at(kTimeline).size(), 2u) << "copied, and read back";
@@ -312,10 +315,10 @@ TEST_F(RestoreTest, ANewStoreGetsContainersNotTheirParts) {
 TEST_F(RestoreTest, WhatMovedWhileItWasVerifiedIsNotMissing) {
   ledger::Catalog before{.inventory = inventory_, .logs = {}, .findings = {}, .unreadable = {}};
   RollUpIn({"a", "b"});
-  VerifyOptions options{.percent = 100};
+  maintenance::VerifyOptions options{.percent = 100};
   const auto verify = [&] {
-    return Verify(base::SystemClock(), random_, before, {{"a", a_}, {"b", b_}}, {identity_},
-                  options, {});
+    return maintenance::Verify(base::SystemClock(), random_, before, {{"a", a_}, {"b", b_}},
+                               {identity_}, options, {});
   };
   EXPECT_EQ(verify().bad.size(), 6u);
   options.reload = [&]() -> absl::StatusOr<ledger::Catalog> {
@@ -334,7 +337,7 @@ TEST_F(RestoreTest, WhatMovesWhileItIsRestoredIsReadFromItsNewPlace) {
   int reloads = 0;
   const auto restored = [&](std::function<void()> while_it_runs) {
     EXPECT_OK(base::RemoveTree(files_, "/out/m"));
-    Fetcher fetcher(base::SystemClock(), {{"a", a_}, {"b", b_}}, {identity_}, [&] {
+    repository::Fetcher fetcher(base::SystemClock(), {{"a", a_}, {"b", b_}}, {identity_}, [&] {
       ++reloads;
       return absl::StatusOr<ledger::Catalog>(
           ledger::Catalog{.inventory = inventory_, .logs = {}, .findings = {}, .unreadable = {}});
@@ -373,7 +376,7 @@ TEST_F(RestoreTest, WhatWasRewrappedWhileItIsReadIsReadUnderItsNewName) {
     ASSERT_OK(store->Delete(before.name, Soon()));
   }
   EXPECT_THAT(NewFetcher().FetchBytes(before), StatusIs(absl::StatusCode::kDataLoss, testing::_));
-  Fetcher fetcher(base::SystemClock(), {{"a", a_}, {"b", b_}}, {identity_}, [&] {
+  repository::Fetcher fetcher(base::SystemClock(), {{"a", a_}, {"b", b_}}, {identity_}, [&] {
     return absl::StatusOr<ledger::Catalog>(
         ledger::Catalog{.inventory = inventory_, .logs = {}, .findings = {}, .unreadable = {}});
   });

@@ -3,7 +3,7 @@
 
 #include "catalog/breaks.h"
 #include "commands.h"
-#include "service/notes.h"
+#include "repository/notes.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -37,8 +37,8 @@ int RunAccept(const Invocation& invocation) {
                          text::Escape(snapshot->suspect));
   }
   const absl::Status noted =
-      service::NoteFacts(session.env, session.config, *session.cluster, known.readable,
-                         alarm->suspects.front()->timeline, facts);
+      repository::NoteFacts(session.env, session.config, *session.cluster, known.readable,
+                            alarm->suspects.front()->timeline, facts);
   if (!noted.ok()) return Fail(noted);
   return Print(session, accepted, [&] {
     return lines +

@@ -161,7 +161,7 @@ int RunApply(const Invocation& invocation) {
   catalog::RestorePoint point;
   const int found = FindPoint(session, known, agreed.revision, agreed.timeline, &point);
   if (found != kOk) return found;
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   const auto report = restore::Run(session.env.files, session.env.clock, session.env.random,
                                    fetcher, PlanFor(session, known, point), options, {});
   if (!report.ok()) return FailRestore(report.status());

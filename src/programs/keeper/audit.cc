@@ -1,5 +1,5 @@
 // audit: who asked for what.
-#include "service/audit.h"
+#include "repository/audit.h"
 
 #include <fmt/format.h>
 
@@ -14,11 +14,11 @@ int Run(const Invocation& invocation) {
   Session session;
   const int opened = Open(invocation, &session);
   if (opened != kOk) return opened;
-  const auto entries = service::ReadAudit(session.env, session.config);
+  const auto entries = repository::ReadAudit(session.env, session.config);
   if (!entries.ok()) return Fail(entries.status());
   nlohmann::json json = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows = {{"WHEN", "WHO", "COMMAND", "OUTCOME"}};
-  for (const service::AuditEntry& entry : *entries) {
+  for (const repository::AuditEntry& entry : *entries) {
     json.push_back({{"at", base::Rfc3339(entry.at)},
                     {"who", entry.who},
                     {"command", entry.command},

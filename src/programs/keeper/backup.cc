@@ -3,13 +3,13 @@
 
 #include <fmt/format.h>
 
+#include "agent/guard.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/breaks.h"
 #include "catalog/coverage.h"
 #include "commands.h"
 #include "point.h"
-#include "service/guard.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -39,7 +39,7 @@ std::string ProofText(const catalog::Proof& proof) {
   return {};
 }
 
-nlohmann::json ResultJson(const service::BackupResult& result) {
+nlohmann::json ResultJson(const agent::BackupResult& result) {
   const catalog::Object& o = result.object;
   nlohmann::json proofs = nlohmann::json::array();
   for (const catalog::Proof& proof : o.proofs) {
@@ -60,7 +60,7 @@ nlohmann::json ResultJson(const service::BackupResult& result) {
           {"proofs", proofs}};
 }
 
-std::string ResultText(const service::BackupResult& result) {
+std::string ResultText(const agent::BackupResult& result) {
   const catalog::Object& o = result.object;
   const double seconds = std::max(1e-3, std::chrono::duration<double>(result.received_in).count());
   std::string out =
@@ -87,20 +87,20 @@ std::string ResultText(const service::BackupResult& result) {
 }
 
 struct TakenSnapshot {
-  service::BackupResult result;
+  agent::BackupResult result;
   absl::Status stored;  // why not every store has it; its copy waits in the spool then
 };
 
-absl::StatusOr<TakenSnapshot> TakeAndStore(const Session& session, service::Guard& guard,
+absl::StatusOr<TakenSnapshot> TakeAndStore(const Session& session, agent::Guard& guard,
                                            base::Duration timeout) {
-  ASSIGN_OR_RETURN(std::optional<service::BackupResult> by_daemon, guard.OwnOrAskFull(timeout));
+  ASSIGN_OR_RETURN(std::optional<agent::BackupResult> by_daemon, guard.OwnOrAskFull(timeout));
   if (by_daemon.has_value()) {
     const absl::Status listed = WaitListed(session, by_daemon->object.name, timeout);
     return TakenSnapshot{*std::move(by_daemon), listed};
   }
   RETURN_IF_ERROR(guard.Attach());
   Progress progress(session, "snapshot");
-  ASSIGN_OR_RETURN(service::BackupResult result,
+  ASSIGN_OR_RETURN(agent::BackupResult result,
                    guard.Backup([&](uint64_t received, uint64_t remaining) {
                      progress.At(received, received + remaining);
                    }));
@@ -112,10 +112,10 @@ absl::StatusOr<TakenSnapshot> TakeAndStore(const Session& session, service::Guar
 // the snapshot becomes suspect and `last_good` is set.
 absl::Status CheckRestorable(const Session& session, catalog::Object* snapshot,
                              std::optional<catalog::GoodPoint>* last_good) {
-  ASSIGN_OR_RETURN(const service::ReaderKeys keys,
-                   service::LoadReaderKeys(session.env, session.config));
-  for (const service::OpenedStore& store :
-       service::OpenStores(session.env, session.config, *session.cluster)) {
+  ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
+                   repository::LoadReaderKeys(session.env, session.config));
+  for (const repository::OpenedStore& store :
+       repository::OpenStores(session.env, session.config, *session.cluster)) {
     RETURN_IF_ERROR(base::Annotate(store.status, "store " + store.name));
     ASSIGN_OR_RETURN(
         const ledger::Catalog known,
@@ -141,8 +141,8 @@ int RunBackup(const Invocation& invocation) {
   const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
   // What a backup costs must not be felt by the member beside it.
-  if (!service::StepBack()) Warn("the process cannot be made to step back");
-  auto guard = service::Guard::Create(session.env, session.config, *session.cluster);
+  if (!repository::StepBack()) Warn("the process cannot be made to step back");
+  auto guard = agent::Guard::Create(session.env, session.config, *session.cluster);
   if (!guard.ok()) return Fail(kKey, base::Message(guard.status()));
   auto taken = TakeAndStore(session, **guard, invocation.flags->Duration("timeout"));
   if (!taken.ok()) return Fail(taken.status());
@@ -185,7 +185,7 @@ int RunBackup(const Invocation& invocation) {
 
 absl::StatusOr<catalog::Object> TakeBackup(const Session& session, base::Duration timeout) {
   ASSIGN_OR_RETURN(const auto guard,
-                   service::Guard::Create(session.env, session.config, *session.cluster));
+                   agent::Guard::Create(session.env, session.config, *session.cluster));
   ASSIGN_OR_RETURN(TakenSnapshot taken, TakeAndStore(session, *guard, timeout));
   RETURN_IF_ERROR(taken.stored);
   std::optional<catalog::GoodPoint> last_good;

@@ -1,6 +1,7 @@
 // bundle take | check | extract: the control plane's files that are not in etcd.
 #include <fmt/format.h>
 
+#include "agent/guard.h"
 #include "base/status.h"
 #include "bundle/extract.h"
 #include "capture/examine.h"
@@ -8,9 +9,8 @@
 #include "commands.h"
 #include "host.h"
 #include "proto/rpc.pb.h"
-#include "restore/fetch.h"
+#include "repository/fetch.h"
 #include "restore/host_bundles.h"
-#include "service/guard.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -62,7 +62,7 @@ std::string ReportText(const bundle::Report& report) {
 // How Secrets are encrypted at the moment, as far as a page of them shows.
 std::set<std::string> EncryptionsOf(const Session& session) {
   std::set<std::string> prefixes;
-  const auto cluster = service::OpenCluster(session.env, *session.cluster);
+  const auto cluster = repository::OpenCluster(session.env, *session.cluster);
   if (!cluster.ok()) return prefixes;
   etcdserverpb::RangeRequest request;
   request.set_key("/registry/secrets/");
@@ -86,12 +86,12 @@ int RunTake(const Invocation& invocation) {
   Session session;
   const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
-  auto guard = service::Guard::Create(session.env, session.config, *session.cluster);
+  auto guard = agent::Guard::Create(session.env, session.config, *session.cluster);
   if (!guard.ok()) return Fail(kKey, base::Message(guard.status()));
   auto asked = (*guard)->OwnOrAskBundle(kBundleTimeout);
   if (!asked.ok()) return Fail(asked.status());
   const bool by_daemon = asked->has_value();
-  absl::StatusOr<service::BundleResult> result;
+  absl::StatusOr<agent::BundleResult> result;
   if (by_daemon) {
     result = **std::move(asked);
   } else {
@@ -170,7 +170,7 @@ int RunExtract(const Invocation& invocation) {
                       restore::OriginOf(*found)));
     }
   }
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   const auto tar = fetcher.FetchBytes(*found);
   if (!tar.ok()) return Fail(tar.status());
   const auto extracted = bundle::Extract(*tar, {.into = flags.String("into"),

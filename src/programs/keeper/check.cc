@@ -9,7 +9,7 @@
 #include "capture/cluster.h"
 #include "commands.h"
 #include "config/load.h"
-#include "service/store_setup.h"
+#include "repository/store_setup.h"
 
 namespace keeper {
 namespace {
@@ -22,7 +22,7 @@ constexpr base::Duration kProbeTimeout = std::chrono::minutes(1);
 // Tries what backups will need of an S3 service.
 void CheckBucket(const Session& session, const config::Store& store, Checks& checks) {
   const std::string what = "store " + store.name;
-  const auto bucket = service::OpenBucket(session.env, store);
+  const auto bucket = repository::OpenBucket(session.env, store);
   if (!bucket.ok()) return checks.Failed(what, std::string(base::Message(bucket.status())));
   const auto probed = (*bucket)->Probe(stores::Deadline::In(session.env.clock, kProbeTimeout));
   if (!probed.ok()) return checks.Failed(what, std::string(base::Message(probed.status())));
@@ -44,8 +44,8 @@ void CheckRetention(const config::Cluster& cluster, Checks& checks) {
 }
 
 void CheckStores(const Session& session, const config::Cluster& cluster, Checks& checks) {
-  for (const service::OpenedStore& store :
-       service::OpenStores(session.env, session.config, cluster)) {
+  for (const repository::OpenedStore& store :
+       repository::OpenStores(session.env, session.config, cluster)) {
     const std::string what = "store " + store.name;
     if (store.store == nullptr) {
       checks.Failed(what, std::string(base::Message(store.status)));
@@ -80,8 +80,8 @@ void CheckStores(const Session& session, const config::Cluster& cluster, Checks&
 
 // As the daemon saw it: it alone can tell that a clock was set.
 void CheckClock(const Session& session, const config::Cluster& cluster, Checks& checks) {
-  const service::ClockState clock = RememberedBy(session, cluster).clock;
-  const std::string text = service::ClockText(clock, cluster.retention);
+  const maintenance::ClockState clock = RememberedBy(session, cluster).clock;
+  const std::string text = maintenance::ClockText(clock, cluster.retention);
   if (!text.empty()) return checks.Warning("clock", text);
   checks.Ok("clock", clock.looked == catalog::Time(0)
                          ? "no daemon has watched it yet"
@@ -90,7 +90,7 @@ void CheckClock(const Session& session, const config::Cluster& cluster, Checks& 
 
 void CheckCluster(const Session& session, const config::Cluster& cluster, Checks& checks) {
   const std::string what = "cluster " + cluster.name;
-  const auto opened = service::OpenCluster(session.env, cluster);
+  const auto opened = repository::OpenCluster(session.env, cluster);
   if (!opened.ok()) return checks.Failed(what, std::string(base::Message(opened.status())));
   const std::vector<capture::MemberState> members = (*opened)->Survey(kCheckTimeout);
   size_t answering = 0;
@@ -113,7 +113,7 @@ void CheckCluster(const Session& session, const config::Cluster& cluster, Checks
   // Snapshot needs the root role where auth is on: the first piece of one says whether it is there.
   const auto client = (*opened)->Only(chosen->endpoint);
   if (!client.ok()) return checks.Failed(what, std::string(base::Message(client.status())));
-  checks.Status(what, service::ProbeSnapshot(**client), "a snapshot may be taken");
+  checks.Status(what, repository::ProbeSnapshot(**client), "a snapshot may be taken");
 }
 
 int RunChecks(const Invocation& invocation) {
@@ -136,7 +136,7 @@ Checks CheckAll(const Session& session, const std::vector<const config::Cluster*
   checks.Ok("configuration", fmt::format("{} clusters, {} stores", session.config.clusters.size(),
                                          session.config.stores.size()));
   for (const std::string& warning : warnings) checks.Warning("configuration", warning);
-  const auto writer = service::LoadWriterKeys(session.env, session.config);
+  const auto writer = repository::LoadWriterKeys(session.env, session.config);
   if (session.config.signing_key_file.empty()) {
     checks.Ok("keys", "no signing key: this host only reads");
   } else {
@@ -144,7 +144,7 @@ Checks CheckAll(const Session& session, const std::vector<const config::Cluster*
         "keys", writer.status(),
         fmt::format("{} recipients, a signing key", session.config.encryption.recipients.size()));
   }
-  const auto reader = service::LoadReaderKeys(session.env, session.config);
+  const auto reader = repository::LoadReaderKeys(session.env, session.config);
   if (!reader.ok()) {
     checks.Failed("keys", std::string(base::Message(reader.status())));
   } else if (writer.ok() && !reader->identities.empty()) {

@@ -11,16 +11,16 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "agent/state_file.h"
 #include "base/clock.h"
 #include "catalog/plan.h"
 #include "command.h"
 #include "config/config.h"
 #include "flags.h"
 #include "ledger/load.h"
+#include "repository/setup.h"
+#include "repository/shared_files.h"
 #include "restore/restore.h"
-#include "service/setup.h"
-#include "service/shared_files.h"
-#include "service/state_file.h"
 
 namespace keeper {
 
@@ -59,7 +59,7 @@ struct Session {
   std::vector<std::string> words;            // without the cluster's name
   Output output = Output::kTable;
   bool terminal = false;  // standard output is one: progress bars and colour
-  service::Environment env{service::SharedFiles(), base::SystemClock(), base::SystemRandom()};
+  repository::Environment env{repository::SharedFiles(), base::SystemClock(), base::SystemRandom()};
 };
 
 // Loads the configuration. An exit status after an error was printed; 0 otherwise. More words than
@@ -83,9 +83,9 @@ void AuditEnd(int code);
 // The catalog of the session's cluster; what the stores lack is printed as warnings. An error was
 // printed when the result is not 0.
 struct Known {
-  std::vector<service::OpenedStore> stores;
+  std::vector<repository::OpenedStore> stores;
   std::vector<ledger::ReadableStore> readable;
-  service::ReaderKeys keys;
+  repository::ReaderKeys keys;
   ledger::Catalog catalog;
   bool trust_any_signer = false;
 };
@@ -93,13 +93,13 @@ int LoadKnown(const Session& session, bool trust_any_signer, Known* known);
 // The same catalog as the stores have it by now.
 absl::StatusOr<ledger::Catalog> LoadAgain(const Session& session, const Known& known);
 // Reads what is known. Both outlive it.
-restore::Fetcher FetcherOf(const Session& session, const Known& known);
+repository::Fetcher FetcherOf(const Session& session, const Known& known);
 // OpenForCluster and LoadKnown; trusts as the command's flag says, where it has one.
 int OpenKnown(const Invocation& invocation, Session* session, Known* known, size_t words = 0);
 
 // What the daemon on this state directory remembers of a cluster; all empty where it never ran, or
 // is not for us to read.
-service::StateFile RememberedBy(const Session& session, const config::Cluster& cluster);
+agent::StateFile RememberedBy(const Session& session, const config::Cluster& cluster);
 
 // "latest", a revision, or a moment as ParseMoment takes it.
 absl::StatusOr<catalog::Target> ParseTarget(const std::string& text, base::Duration now);

@@ -4,9 +4,9 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "commands.h"
-#include "restore/heal.h"
-#include "service/notes.h"
-#include "service/scratch.h"
+#include "maintenance/scratch.h"
+#include "repository/heal.h"
+#include "repository/notes.h"
 
 namespace keeper {
 namespace {
@@ -22,22 +22,24 @@ int RunCopy(const Invocation& invocation) {
   Known known;
   const int opened = OpenKnown(invocation, &session, &known);
   if (opened != kOk) return opened;
-  const auto folder = service::ScratchFolder::Make(session.env, session.config.state_dir);
+  const auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
-  auto result = restore::Heal(session.env.files, session.env.clock, known.catalog.inventory,
-                              known.readable, invocation.flags->Bool("check"), (*folder)->path());
+  auto result =
+      repository::Heal(session.env.files, session.env.clock, known.catalog.inventory,
+                       known.readable, invocation.flags->Bool("check"), (*folder)->path());
   if (!result.ok()) return Fail(result.status());
 
   // A store is of no use without the logs, whoever wrote them.
-  const auto logs = service::RepairLogs(session.env, session.config, known.readable, known.catalog);
+  const auto logs =
+      repository::RepairLogs(session.env, session.config, known.readable, known.catalog);
   if (!logs.ok()) return Fail(logs.status());
-  const absl::Status noted = service::NoteAllFacts(session.env, session.config, *session.cluster,
-                                                   known.readable, result->facts);
+  const absl::Status noted = repository::NoteAllFacts(session.env, session.config, *session.cluster,
+                                                      known.readable, result->facts);
   if (!noted.ok()) return Fail(noted);
   for (const ledger::LogRepair::Failure& failure : logs->failed) {
     result->failed.push_back({failure.name, failure.store, failure.why});
   }
-  for (const service::OpenedStore& store : known.stores) {
+  for (const repository::OpenedStore& store : known.stores) {
     if (store.store != nullptr) continue;
     result->failed.push_back({session.cluster->name + "/", store.name, store.status});
   }
@@ -47,7 +49,7 @@ int RunCopy(const Invocation& invocation) {
 
   nlohmann::json failed = nlohmann::json::array();
   std::string text;
-  for (const restore::BadCopy& bad : result->failed) {
+  for (const repository::BadCopy& bad : result->failed) {
     failed.push_back(
         {{"name", bad.name}, {"store", bad.store}, {"what", std::string(base::Message(bad.why))}});
     text +=

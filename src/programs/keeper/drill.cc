@@ -9,10 +9,10 @@
 #include "commands.h"
 #include "host.h"
 #include "ledger/log.h"
+#include "maintenance/scratch.h"
 #include "point.h"
-#include "service/notes.h"
-#include "service/scratch.h"
-#include "service/writer.h"
+#include "repository/notes.h"
+#include "repository/writer.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -46,10 +46,10 @@ std::string PhaseLine(const drill::Phase& phase) {
 absl::StatusOr<std::string> Keep(const Session& session, const Known& known,
                                  const drill::Report& report, const catalog::Object& base) {
   // Without a record it would be a stranger in the stores.
-  RETURN_IF_ERROR(service::LoadWriterKeys(session.env, session.config).status());
+  RETURN_IF_ERROR(repository::LoadWriterKeys(session.env, session.config).status());
   ASSIGN_OR_RETURN(
       const std::string writer,
-      service::ProvenWriterId(session.env, session.config, *session.cluster, known.readable));
+      repository::ProvenWriterId(session.env, session.config, *session.cluster, known.readable));
   const ledger::Place place{
       .cluster = session.cluster->name, .timeline = report.timeline, .writer = writer};
   const std::string stem =
@@ -90,8 +90,8 @@ absl::StatusOr<std::string> Keep(const Session& session, const Known& known,
                                              .against = stem + ".json",
                                              .at = session.env.clock.Wall()}});
   }
-  RETURN_IF_ERROR(service::NoteFacts(session.env, session.config, *session.cluster, known.readable,
-                                     report.timeline, facts));
+  RETURN_IF_ERROR(repository::NoteFacts(session.env, session.config, *session.cluster,
+                                        known.readable, report.timeline, facts));
   return stem + ".json";
 }
 
@@ -146,7 +146,7 @@ int RunDrill(const Invocation& invocation) {
   const auto program = [&](const char* flag, const std::string& configured_program) {
     return Given(flags, flag) ? flags.String(flag) : configured_program;
   };
-  const auto folder = service::ScratchFolder::Make(session.env, session.config.state_dir);
+  const auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
   drill::Options options{
       .cluster = session.cluster->name,
@@ -165,7 +165,7 @@ int RunDrill(const Invocation& invocation) {
   if (options.control_plane.Any() && options.kube_apiserver.empty()) {
     return Fail(kUsage, "a controller manager, a scheduler or kwok needs --kube-apiserver");
   }
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   options.endpoints = session.cluster->endpoints;
   options.bundle_expected = !session.cluster->bundle.paths.empty();
   // Any host's bundle serves a drill; this host's names the KMS sockets that are here.

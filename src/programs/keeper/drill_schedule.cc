@@ -21,7 +21,7 @@ const char* OwnProgram() {
 }  // namespace
 
 DrillSchedule::DrillSchedule(const Session& session, std::string config_path,
-                             std::map<std::string, service::Monitor*> monitors)
+                             std::map<std::string, agent::Monitor*> monitors)
     : session_(session),
       config_path_(std::move(config_path)),
       monitors_(std::move(monitors)),
@@ -37,42 +37,42 @@ DrillSchedule::~DrillSchedule() {
 }
 
 void DrillSchedule::Work() {
-  std::map<std::string, service::DrillRecord> records;
+  std::map<std::string, agent::DrillRecord> records;
   for (const config::Cluster& cluster : session_.config.clusters) {
     if (cluster.drill.every == base::Duration(0)) continue;
     records[cluster.name] =
-        service::LoadDrillRecord(session_.env, session_.config.state_dir, cluster.name);
+        agent::LoadDrillRecord(session_.env, session_.config.state_dir, cluster.name);
   }
   while (!records.empty() && !Pause(std::chrono::seconds(1))) {
     for (auto& [name, record] : records) RunIfDue(*session_.config.FindCluster(name), &record);
   }
 }
 
-void DrillSchedule::RunIfDue(const config::Cluster& cluster, service::DrillRecord* record) {
+void DrillSchedule::RunIfDue(const config::Cluster& cluster, agent::DrillRecord* record) {
   const catalog::Time now = session_.env.clock.Wall();
   if (record->counted_from.has_value()) {
     if (catalog::NextDue(now, record->counted_from, cluster.drill.every) > now) return;
     // There is no `latest` to drill yet, or it waits for a person.
-    service::Monitor& monitor = *monitors_.at(cluster.name);
-    const service::Verdict verdict = monitor.report().verdict;
+    agent::Monitor& monitor = *monitors_.at(cluster.name);
+    const agent::Verdict verdict = monitor.report().verdict;
     if (verdict.suspect || !verdict.rpo.has_value()) return;
-    const std::optional<service::DrillResult> result = Run(cluster.name);
+    const std::optional<agent::DrillResult> result = Run(cluster.name);
     if (!result.has_value()) return;
     record->last = result;
     monitor.OnDrill(*result);
   }
   record->counted_from = now;
   const absl::Status saved =
-      service::SaveDrillRecord(session_.env, session_.config.state_dir, cluster.name, *record);
+      agent::SaveDrillRecord(session_.env, session_.config.state_dir, cluster.name, *record);
   if (!saved.ok()) {
     LOG_WARN("the drill schedule cannot be saved", {"cluster", cluster.name}, {"error", saved});
   }
 }
 
-std::optional<service::DrillResult> DrillSchedule::Run(const std::string& cluster) {
+std::optional<agent::DrillResult> DrillSchedule::Run(const std::string& cluster) {
   const std::string log = base::JoinPath(session_.config.state_dir, "drill-" + cluster + ".log");
   const base::Instant began = base::Now(session_.env.clock);
-  service::DrillResult result{.began = began.wall};
+  agent::DrillResult result{.began = began.wall};
   auto child =
       drill::Child::Start(OwnProgram(), {"--config", config_path_, "drill", "run", cluster}, log);
   if (!child.ok()) {

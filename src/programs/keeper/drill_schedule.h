@@ -10,9 +10,9 @@
 #include <thread>
 
 #include "absl/base/thread_annotations.h"
+#include "agent/daemon_files.h"
+#include "agent/monitor.h"
 #include "commands.h"
-#include "service/daemon_files.h"
-#include "service/monitor.h"
 
 namespace keeper {
 
@@ -20,20 +20,20 @@ class DrillSchedule {
  public:
   // Starts a thread. `session` and the monitors, by cluster, outlive the schedule.
   DrillSchedule(const Session& session, std::string config_path,
-                std::map<std::string, service::Monitor*> monitors);
+                std::map<std::string, agent::Monitor*> monitors);
   // Ends a drill that runs, and the thread.
   ~DrillSchedule();
 
  private:
   void Work();
-  void RunIfDue(const config::Cluster& cluster, service::DrillRecord* record);
+  void RunIfDue(const config::Cluster& cluster, agent::DrillRecord* record);
   // Nothing when the daemon stops first.
-  std::optional<service::DrillResult> Run(const std::string& cluster);
+  std::optional<agent::DrillResult> Run(const std::string& cluster);
   bool Pause(base::Duration time);
 
   const Session& session_;
   const std::string config_path_;
-  const std::map<std::string, service::Monitor*> monitors_;
+  const std::map<std::string, agent::Monitor*> monitors_;
   std::mutex mutex_;
   std::condition_variable changed_;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;

@@ -11,11 +11,11 @@
 #include <vector>
 
 #include "base/status.h"
+#include "maintenance/scratch.h"
+#include "repository/shared_files.h"
 #include "restore/destination.h"
 #include "restore/members.h"
 #include "restore/owner.h"
-#include "service/scratch.h"
-#include "service/shared_files.h"
 
 namespace keeper {
 
@@ -24,8 +24,8 @@ void PrepareStateDir(const Session& session) {
   for (const config::Store& store : session.config.stores) {
     if (store.type == config::Store::Type::kFile) store_dirs.push_back(store.path);
   }
-  service::ShareFolders(session.config.state_dir, store_dirs);
-  service::ScratchFolder::Sweep(session.env, session.config.state_dir);
+  repository::ShareFolders(session.config.state_dir, store_dirs);
+  maintenance::ScratchFolder::Sweep(session.env, session.config.state_dir);
 }
 
 bool IsOnPath(const std::string& program) {
@@ -38,7 +38,7 @@ bool IsOnPath(const std::string& program) {
 }
 
 restore::ThisHost ThisHostOf(const Session& session) {
-  // Not service::WriterId, which would make one.
+  // Not repository::WriterId, which would make one.
   const auto id =
       base::ReadFile(session.env.files, base::JoinPath(session.config.state_dir, "writer"));
   return {.writer = id.ok() ? id->substr(0, id->find('\n')) : "", .name = restore::HostName()};

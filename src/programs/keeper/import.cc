@@ -1,5 +1,5 @@
 // import: snapshots that etcdctl or k3s made, into the stores.
-#include "service/import.h"
+#include "maintenance/import.h"
 
 #include <fmt/format.h>
 #include <sys/stat.h>
@@ -47,11 +47,11 @@ absl::StatusOr<std::vector<std::pair<catalog::Time, std::string>>> FilesByAge(
 
 // What the stores hold of the cluster's imports.
 absl::StatusOr<ledger::Catalog> LoadImports(const Session& session) {
-  ASSIGN_OR_RETURN(const auto keys, service::LoadReaderKeys(session.env, session.config));
-  ASSIGN_OR_RETURN(const auto stores, service::Readable(service::OpenStores(
+  ASSIGN_OR_RETURN(const auto keys, repository::LoadReaderKeys(session.env, session.config));
+  ASSIGN_OR_RETURN(const auto stores, repository::Readable(repository::OpenStores(
                                           session.env, session.config, *session.cluster)));
   return ledger::LoadCatalog(session.env.clock, stores,
-                             service::ImportedName(session.cluster->name),
+                             maintenance::ImportedName(session.cluster->name),
                              {.trusted = keys.trusted, .mark_missing = true});
 }
 
@@ -68,7 +68,7 @@ int RunImport(const Invocation& invocation) {
   if (session.cluster == nullptr || words.empty()) {
     return Fail(kUsage, fmt::format("usage: {} {}", invocation.path, invocation.command->usage));
   }
-  const std::string name = service::ImportedName(session.cluster->name);
+  const std::string name = maintenance::ImportedName(session.cluster->name);
   if (name.size() > 63 || session.config.FindCluster(name) != nullptr) {
     return Fail(kUsage, fmt::format("imports are kept as `{}`, which is another cluster's name or "
                                     "over 63 characters: rename a cluster",
@@ -84,8 +84,8 @@ int RunImport(const Invocation& invocation) {
   std::vector<std::vector<std::string>> rows = {{"FILE", "REVISION", "KEYS", "TIME", "RESULT"}};
   for (const auto& [time, path] : *files) {
     auto result =
-        service::ImportSnapshot(session.env, session.config, *session.cluster, known->inventory,
-                                path, time, invocation.flags->Duration("timeout"));
+        maintenance::ImportSnapshot(session.env, session.config, *session.cluster, known->inventory,
+                                    path, time, invocation.flags->Duration("timeout"));
     if (!result.ok()) {
       code = Fail(base::Annotate(result.status(), path));
       // One bad file does not hold up the others; a store that is down would fail them all.
@@ -119,7 +119,7 @@ int RunImport(const Invocation& invocation) {
 
 absl::StatusOr<int64_t> SafeRevisionAboveOwnBackups(const Session& session, const Known& known) {
   const std::string& name = session.cluster->name;
-  const std::string suffix = service::ImportedName("");
+  const std::string suffix = maintenance::ImportedName("");
   if (!name.ends_with(suffix) || name == suffix) return 0;
   const std::string owner = name.substr(0, name.size() - suffix.size());
   ASSIGN_OR_RETURN(const ledger::Catalog own,
@@ -133,11 +133,11 @@ absl::StatusOr<int64_t> SafeRevisionAboveOwnBackups(const Session& session, cons
 }
 
 void NoteImports(const Session& session, Known* known) {
-  if (session.cluster->name.ends_with(service::ImportedName(""))) {
-    return service::OrderImportsByTime(&known->catalog.inventory);
+  if (session.cluster->name.ends_with(maintenance::ImportedName(""))) {
+    return maintenance::OrderImportsByTime(&known->catalog.inventory);
   }
   if (session.invocation->command->name != "rewrap") return;
-  const std::string name = service::ImportedName(session.cluster->name);
+  const std::string name = maintenance::ImportedName(session.cluster->name);
   for (const ledger::ReadableStore& store : known->readable) {
     const auto any =
         store.store->List({.prefix = name + "/", .limit = 1},

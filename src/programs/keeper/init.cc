@@ -9,8 +9,8 @@
 #include "config/flags.h"
 #include "config/kubeadm.h"
 #include "config/load.h"
-#include "service/first_start.h"
-#include "service/store_contents.h"
+#include "ops/first_start.h"
+#include "repository/store_contents.h"
 #include "source.h"
 #include "text/escape.h"
 
@@ -71,7 +71,7 @@ absl::StatusOr<config::Cluster> FirstCluster(const Session& session,
     access.tls.key_file = plane->tls.key_file;
   }
   ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(access, store));
-  if (discover) cluster.endpoints = service::MemberEndpoints(session.env, cluster);
+  if (discover) cluster.endpoints = ops::MemberEndpoints(session.env, cluster);
   cluster.bundle.paths = plane->paths;
   return cluster;
 }
@@ -110,7 +110,7 @@ absl::Status MakeStoreFolder(base::Files& files, const config::Store& store) {
 void CheckStoreIsUnused(const Session& session, Checks& checks) {
   const config::Store& store = session.config.stores.front();
   const std::string& name = session.config.clusters.front().name;
-  const auto clusters = service::ClustersIn(session.env, store);
+  const auto clusters = repository::ClustersIn(session.env, store);
   if (!clusters.ok()) {
     return checks.Failed("store " + store.name, std::string(base::Message(clusters.status())));
   }
@@ -122,9 +122,9 @@ void CheckStoreIsUnused(const Session& session, Checks& checks) {
                              name));
 }
 
-std::string NextStepsText(const std::string& path, const service::FirstKeys& keys,
+std::string NextStepsText(const std::string& path, const ops::FirstKeys& keys,
                           const std::string& store) {
-  const auto key = [](const service::KeyFile& file) {
+  const auto key = [](const ops::KeyFile& file) {
     return text::Escape(file.path) + (file.is_new ? "" : " (was there, kept)");
   };
   const std::string command = path == base::JoinPath(kDefaultDir, "keeper.yaml")
@@ -157,7 +157,7 @@ int RunInit(const Invocation& invocation) {
   auto config = FirstConfig(session, flags, dir);
   if (!config.ok()) return Fail(kUsage, base::Message(config.status()));
 
-  const auto keys = service::EnsureKeys(session.env, dir);
+  const auto keys = ops::EnsureKeys(session.env, dir);
   if (!keys.ok()) return Fail(kKey, base::Message(keys.status()));
   config->encryption = {.recipients = {keys->identity.public_key, keys->recovery.public_key},
                         .identity_file = keys->identity.path};
@@ -180,7 +180,7 @@ int RunInit(const Invocation& invocation) {
                                           path));
   }
 
-  const absl::Status written = service::WriteNewFile(session.env, path, text);
+  const absl::Status written = ops::WriteNewFile(session.env, path, text);
   if (!written.ok()) return Fail(kUsage, base::Message(written));
   const std::string where = store.path.empty()
                                 ? fmt::format("{} at {}", flags.String("store"), store.endpoint)

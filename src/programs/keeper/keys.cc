@@ -5,10 +5,10 @@
 
 #include "base/status.h"
 #include "commands.h"
-#include "restore/rewrap.h"
-#include "service/notes.h"
-#include "service/prune.h"
-#include "service/writer.h"
+#include "maintenance/prune.h"
+#include "maintenance/rewrap.h"
+#include "repository/notes.h"
+#include "repository/writer.h"
 #include "vault/age_keys.h"
 #include "vault/signing.h"
 
@@ -59,7 +59,7 @@ int List(const Invocation& invocation) {
   Session session;
   const int opened = Open(invocation, &session);
   if (opened != kOk) return opened;
-  const auto keys = service::LoadReaderKeys(session.env, session.config);
+  const auto keys = repository::LoadReaderKeys(session.env, session.config);
   if (!keys.ok()) return Fail(kKey, base::Message(keys.status()));
   nlohmann::json out = {{"recipients", session.config.encryption.recipients},
                         {"identities", nlohmann::json::array()},
@@ -90,13 +90,13 @@ constexpr FlagSpec kRewrapFlags[] = {
 std::vector<ledger::ReadableStore> OpenEmptied(const Session& session, const Known& known) {
   std::vector<ledger::ReadableStore> emptied;
   for (const ledger::ReadableStore& store : known.readable) {
-    auto opened = service::OpenForPruning(session.env, session.config, store.name);
+    auto opened = repository::OpenForPruning(session.env, session.config, store.name);
     if (opened.ok()) emptied.push_back({store.name, *std::move(opened)});
   }
   return emptied;
 }
 
-int PrintPlan(const Session& session, const restore::RewrapPlan& plan) {
+int PrintPlan(const Session& session, const maintenance::RewrapPlan& plan) {
   nlohmann::json objects = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows = {{"WHAT", "SIZE", "WRAPPED FOR"}};
   for (const catalog::Object* object : plan.objects) {
@@ -108,7 +108,7 @@ int PrintPlan(const Session& session, const restore::RewrapPlan& plan) {
   }
   size_t segments = 0;
   nlohmann::json roll_ups = nlohmann::json::array();
-  for (const restore::RewrapPlan::RollUp& roll_up : plan.roll_ups) {
+  for (const maintenance::RewrapPlan::RollUp& roll_up : plan.roll_ups) {
     segments += roll_up.segments.size();
     roll_ups.push_back({{"name", roll_up.container->name},
                         {"stored_bytes", roll_up.container->stored_bytes},
@@ -125,11 +125,11 @@ int PrintPlan(const Session& session, const restore::RewrapPlan& plan) {
   });
 }
 
-int PrintResult(const Session& session, const restore::RewrapResult& result) {
+int PrintResult(const Session& session, const maintenance::RewrapResult& result) {
   nlohmann::json failed = nlohmann::json::array(), left = nlohmann::json::array();
   std::string text;
   int code = kOk;
-  for (const restore::BadCopy& bad : result.failed) {
+  for (const repository::BadCopy& bad : result.failed) {
     failed.push_back(
         {{"name", bad.name}, {"store", bad.store}, {"what", std::string(base::Message(bad.why))}});
     text += fmt::format("FAILED     {}{}: {}\n", bad.name,
@@ -140,7 +140,7 @@ int PrintResult(const Session& session, const restore::RewrapResult& result) {
     // A key that is missing is what somebody has to see to first.
     if (code != kKey) code = worse;
   }
-  for (const restore::BadCopy& bad : result.left) {
+  for (const repository::BadCopy& bad : result.left) {
     left.push_back({{"name", bad.name}, {"store", bad.store}});
     text +=
         fmt::format("left       {} in store {}: {}\n", bad.name, bad.store, base::Message(bad.why));
@@ -171,13 +171,13 @@ int Rewrap(const Invocation& invocation) {
       known.readable.size() != known.stores.size()) {
     return Fail(kUnsafe, "nothing is re-wrapped while a log or a store is not as it should be");
   }
-  const auto writer = service::LoadWriterKeys(session.env, session.config);
+  const auto writer = repository::LoadWriterKeys(session.env, session.config);
   if (!writer.ok()) return Fail(kKey, base::Message(writer.status()));
   const auto writer_id =
-      service::ProvenWriterId(session.env, session.config, *session.cluster, known.readable);
+      repository::ProvenWriterId(session.env, session.config, *session.cluster, known.readable);
   if (!writer_id.ok()) return Fail(writer_id.status());
-  const restore::RewrapPlan plan =
-      restore::PlanRewrap(known.catalog.inventory, writer->seal.recipients);
+  const maintenance::RewrapPlan plan =
+      maintenance::PlanRewrap(known.catalog.inventory, writer->seal.recipients);
   Warn(
       "re-wrapping lets new keys open old backups; it does not revoke the old ones: whoever has an "
       "old key and read an old copy can still open it");
@@ -185,14 +185,14 @@ int Rewrap(const Invocation& invocation) {
   const std::vector<ledger::ReadableStore> emptied = OpenEmptied(session, known);
   Progress progress(session, "rewrap");
   const auto note = [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts) {
-    return service::NoteFacts(session.env, session.config, *session.cluster, known.readable,
-                              timeline, facts);
+    return repository::NoteFacts(session.env, session.config, *session.cluster, known.readable,
+                                 timeline, facts);
   };
   // Old copies that an earlier run could not delete any more.
-  const auto swept =
-      service::Prune(session.env, session.config, known.stores, {}, known.catalog.inventory, note);
+  const auto swept = maintenance::Prune(session.env, session.config, known.stores, {},
+                                        known.catalog.inventory, note);
   if (!swept.ok()) Warn(base::Message(swept.status()));
-  const auto result = restore::Rewrap(
+  const auto result = maintenance::Rewrap(
       {.files = session.env.files,
        .clock = session.env.clock,
        .random = session.env.random,

@@ -3,8 +3,8 @@
 
 #include "base/status.h"
 #include "commands.h"
-#include "service/notes.h"
-#include "service/prune.h"
+#include "maintenance/prune.h"
+#include "repository/notes.h"
 
 namespace keeper {
 namespace {
@@ -32,8 +32,9 @@ int Note(const Session& session, const Known& known, const catalog::Object& obje
   const auto last = decided.find(object.FirstName());
   const catalog::Time not_before =
       last == decided.end() ? catalog::Time(0) : last->second + std::chrono::milliseconds(1);
-  const absl::Status noted = service::NoteFacts(session.env, session.config, *session.cluster,
-                                                known.readable, object.timeline, facts, not_before);
+  const absl::Status noted =
+      repository::NoteFacts(session.env, session.config, *session.cluster, known.readable,
+                            object.timeline, facts, not_before);
   return noted.ok() ? kOk : Fail(noted);
 }
 
@@ -76,11 +77,11 @@ int RunPrune(const Invocation& invocation) {
   Known known;
   const int opened = OpenKnown(invocation, &session, &known);
   if (opened != kOk) return opened;
-  service::ClockState clock = RememberedBy(session, *session.cluster).clock;
+  maintenance::ClockState clock = RememberedBy(session, *session.cluster).clock;
   if (invocation.flags->Bool("clock-is-right")) clock.ahead = base::Duration(0);
-  const catalog::RetentionPlan plan =
-      service::PlanPruning(session.env.clock.Wall(), service::AskClocks(session.env, known.stores),
-                           clock, session.cluster->retention, known.stores, known.catalog);
+  const catalog::RetentionPlan plan = maintenance::PlanPruning(
+      session.env.clock.Wall(), maintenance::AskClocks(session.env, known.stores), clock,
+      session.cluster->retention, known.stores, known.catalog);
   if (!plan.stopped.empty()) return Fail(kUnsafe, "nothing is pruned: " + plan.stopped);
   nlohmann::json json = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows = {{"WHAT", "SIZE", "WHY"}};
@@ -98,11 +99,11 @@ int RunPrune(const Invocation& invocation) {
                                      yes ? "" : ". --yes does it");
   });
   if (!yes) return kOk;
-  const auto pruned = service::Prune(
+  const auto pruned = maintenance::Prune(
       session.env, session.config, known.stores, plan, known.catalog.inventory,
       [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts) {
-        return service::NoteFacts(session.env, session.config, *session.cluster, known.readable,
-                                  timeline, facts);
+        return repository::NoteFacts(session.env, session.config, *session.cluster, known.readable,
+                                     timeline, facts);
       });
   if (!pruned.ok()) return Fail(pruned.status());
   for (const auto& [store, why] : pruned->refused) {

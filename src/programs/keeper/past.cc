@@ -9,8 +9,8 @@
 #include "base/time_text.h"
 #include "catalog/plan.h"
 #include "commands.h"
+#include "maintenance/scratch.h"
 #include "point.h"
-#include "service/scratch.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -30,7 +30,7 @@ constexpr FlagSpec kPrefixFlags[] = {{.name = "prefix", .help = "only keys that 
 constexpr FlagSpec kHistoryFlags[] = {kTimelineFlag};
 
 struct OpenedMoment {
-  std::unique_ptr<service::ScratchFolder> folder;
+  std::unique_ptr<maintenance::ScratchFolder> folder;
   restore::Moment moment;  // goes before its folder
 };
 
@@ -40,10 +40,10 @@ int OpenMoment(const Session& session, const Known& known, const std::string& at
   catalog::RestorePoint point;
   const int found = FindPoint(session, known, "", at, &point);
   if (found != kOk) return found;
-  auto folder = service::ScratchFolder::Make(session.env, session.config.state_dir);
+  auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
   to->folder = *std::move(folder);
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   auto opened = restore::Moment::Open(session.env.files, session.env.clock, session.env.random,
                                       fetcher, known.catalog.inventory, point, to->folder->path());
   if (!opened.ok()) return Fail(opened.status());
@@ -159,9 +159,9 @@ int RunHistory(const Invocation& invocation) {
   if (opened != kOk) return opened;
   std::optional<catalog::Timeline> timeline;
   if (const int read = TimelineFlag(session, &timeline); read != kOk) return read;
-  const auto folder = service::ScratchFolder::Make(session.env, session.config.state_dir);
+  const auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   const auto history =
       restore::HistoryOf(session.env.files, session.env.clock, session.env.random, fetcher,
                          known.catalog.inventory, timeline, session.words[0], (*folder)->path());

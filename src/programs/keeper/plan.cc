@@ -11,12 +11,12 @@
 #include "catalog/timetable.h"
 #include "commands.h"
 #include "host.h"
+#include "maintenance/scratch.h"
 #include "point.h"
 #include "restore/database.h"
 #include "restore/members.h"
 #include "restore/recovery.h"
 #include "restore/runbook.h"
-#include "service/scratch.h"
 #include "source.h"
 #include "survey.h"
 
@@ -113,10 +113,10 @@ void SaveSurvivor(const Session& session, const Survey& survey, Known* known) {
 }
 
 absl::StatusOr<std::vector<cluster::Member>> RecordedMembers(const Session& session,
-                                                             restore::Fetcher& fetcher,
+                                                             repository::Fetcher& fetcher,
                                                              const restore::Plan& plan) {
   ASSIGN_OR_RETURN(const auto folder,
-                   service::ScratchFolder::Make(session.env, session.config.state_dir));
+                   maintenance::ScratchFolder::Make(session.env, session.config.state_dir));
   const std::string db = base::JoinPath(folder->path(), "db");
   RETURN_IF_ERROR(
       restore::BuildDb(session.env.files, session.env.clock, fetcher, plan.materials, db, {})
@@ -163,7 +163,7 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(const Session& session, c
                                                        const restore::HostFlags& host_flags) {
   const catalog::Inventory& inventory = known.catalog.inventory;
   const restore::Plan materials = PlanFor(session, known, point);
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   if (members.empty()) {
     ASSIGN_OR_RETURN(members, RecordedMembers(session, fetcher, materials));
   }

@@ -6,15 +6,15 @@
 
 #include <algorithm>
 
+#include "agent/history.h"
+#include "agent/monitor.h"
 #include "base/status.h"
 #include "catalog/coverage.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "commands.h"
 #include "events/segment.h"
-#include "restore/fetch.h"
-#include "service/history.h"
-#include "service/monitor.h"
+#include "repository/fetch.h"
 #include "source.h"
 #include "text/escape.h"
 
@@ -45,7 +45,7 @@ struct NewestAt {
 };
 absl::StatusOr<NewestAt> NewestBy(const Session& session, const Known& known,
                                   const catalog::Piece& piece, catalog::Time time) {
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(*piece.segment));
   NewestAt newest;
   RETURN_IF_ERROR(events::ReadSegment(bytes, [&](const events::RevisionView& revision) {
@@ -101,10 +101,10 @@ std::optional<int64_t> UnchangedRevision(const Session& session,
   const std::vector<catalog::Window> windows = catalog::FindWindows(inventory, current).windows;
   if (windows.empty()) return std::nullopt;
   std::unique_ptr<capture::Cluster> opened;
-  const auto now = service::AskCluster(session.env, *session.cluster, &opened);
+  const auto now = agent::AskCluster(session.env, *session.cluster, &opened);
   const bool unchanged =
       now.ok() && now->quorum && now->revision == windows.back().last_revision &&
-      capture::WhyAnotherHistory(service::MarkOf(inventory, current), *now).empty();
+      capture::WhyAnotherHistory(agent::MarkOf(inventory, current), *now).empty();
   return unchanged ? std::optional(now->revision) : std::nullopt;
 }
 

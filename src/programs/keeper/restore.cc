@@ -132,7 +132,7 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
              ? fmt::format("revision bumped to {} and marked compacted\n", report.bumped_to)
              : std::string("revision kept\n");
   for (const std::string& note : report.built.notes) out += fmt::format("note       {}\n", note);
-  for (const restore::BadCopy& bad : report.bad_copies) {
+  for (const repository::BadCopy& bad : report.bad_copies) {
     out +=
         fmt::format("damaged    {} in store {}: {}\n", bad.name, bad.store, base::Message(bad.why));
   }
@@ -197,7 +197,7 @@ int RunRestore(const Invocation& invocation) {
   plan.safe_revision = std::max(
       *above_own, restore::SafeRevision(known.catalog.inventory, session.env.clock.Wall(), live));
   if (session.output == Output::kTable) Emit(PlanText(plan, loss));
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   absl::StatusOr<restore::Report> report;
   {
     Progress progress(session, "fetch");

@@ -8,18 +8,18 @@
 #include <thread>
 #include <vector>
 
+#include "agent/guard.h"
+#include "agent/monitor.h"
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/status.h"
 #include "commands.h"
 #include "drill_schedule.h"
+#include "http_api/metrics.h"
+#include "maintenance/scratch.h"
 #include "net/http.h"
 #include "net/loop.h"
 #include "net/server.h"
-#include "service/guard.h"
-#include "service/metrics.h"
-#include "service/monitor.h"
-#include "service/scratch.h"
 
 namespace keeper {
 namespace {
@@ -54,7 +54,7 @@ absl::StatusOr<net::ListenAddress> ParseListen(const std::string& listen) {
 
 // Returns at a signal, or with the failure after which only a new process can go on.
 absl::Status AwaitEnd(const sigset_t& signals,
-                      const std::vector<std::unique_ptr<service::Guard>>& guards) {
+                      const std::vector<std::unique_ptr<agent::Guard>>& guards) {
   constexpr timespec kLookEverySecond = {.tv_sec = 1, .tv_nsec = 0};
   while (true) {
     if (const int taken = sigtimedwait(&signals, nullptr, &kLookEverySecond); taken > 0) {
@@ -62,7 +62,7 @@ absl::Status AwaitEnd(const sigset_t& signals,
       return absl::OkStatus();
     }
     for (const auto& guard : guards) {
-      const service::GuardState state = guard->state();
+      const agent::GuardState state = guard->state();
       RETURN_IF_ERROR(base::Annotate(state.fatal, state.cluster));
     }
   }
@@ -97,24 +97,24 @@ int RunDaemon(const Invocation& invocation) {
     return Fail(kUnsafe, fmt::format("another daemon uses {}", session.config.state_dir));
   }
 
-  service::ScratchFolder::Sweep(session.env, session.config.state_dir);
+  maintenance::ScratchFolder::Sweep(session.env, session.config.state_dir);
 
-  std::vector<std::unique_ptr<service::Guard>> guards;
-  std::vector<std::unique_ptr<service::Monitor>> monitors;
-  std::map<std::string, service::Monitor*> monitor_of;
+  std::vector<std::unique_ptr<agent::Guard>> guards;
+  std::vector<std::unique_ptr<agent::Monitor>> monitors;
+  std::map<std::string, agent::Monitor*> monitor_of;
   for (const config::Cluster& cluster : session.config.clusters) {
-    auto guard = service::Guard::Create(session.env, session.config, cluster);
+    auto guard = agent::Guard::Create(session.env, session.config, cluster);
     if (!guard.ok()) {
       return Fail(kKey, fmt::format("{}: {}", cluster.name, base::Message(guard.status())));
     }
     guards.push_back(*std::move(guard));
     monitors.push_back(
-        std::make_unique<service::Monitor>(session.env, session.config, cluster, *guards.back()));
+        std::make_unique<agent::Monitor>(session.env, session.config, cluster, *guards.back()));
     monitor_of[cluster.name] = monitors.back().get();
   }
 
   base::Metrics metrics;
-  service::ExportMetrics(monitors, metrics);
+  http_api::ExportMetrics(monitors, metrics);
   const auto address = ParseListen(session.config.listen);
   if (!address.ok()) return Fail(kUsage, base::Message(address.status()));
   net::LoopPool loops(1, "http");

@@ -6,9 +6,9 @@
 #include "commands.h"
 #include "drill/read_only_proxy.h"
 #include "drill/server.h"
+#include "maintenance/scratch.h"
 #include "point.h"
 #include "restore/restore.h"
-#include "service/scratch.h"
 
 namespace keeper {
 namespace {
@@ -48,11 +48,11 @@ int RunSandbox(const Invocation& invocation) {
   if (!peer_port.ok() || !free_port.ok() || !inner_port.ok())
     return Fail(kUnreachable, "no free port");
   const int64_t port = flags.Int("port") > 0 ? flags.Int("port") : *free_port;
-  const auto folder = service::ScratchFolder::Make(session.env, session.config.state_dir);
+  const auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
   const std::string& dir = (*folder)->path();
   const std::string data_dir = base::JoinPath(dir, "data");
-  restore::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = FetcherOf(session, known);
   const restore::Plan plan = PlanFor(session, known, point);
   const std::string peer_url = fmt::format("http://127.0.0.1:{}", *peer_port);
   // The revision stays: it is the past that is looked at.

@@ -13,11 +13,11 @@
 #include "base/time_text.h"
 #include "commands.h"
 #include "host.h"
-#include "restore/fetch.h"
-#include "restore/heal.h"
+#include "repository/audit.h"
+#include "repository/fetch.h"
+#include "repository/heal.h"
+#include "repository/notes.h"
 #include "restore/restore.h"
-#include "service/audit.h"
-#include "service/notes.h"
 #include "source.h"
 #include "text/escape.h"
 #include "text/times.h"
@@ -72,7 +72,7 @@ constexpr base::Duration kPollEvery = std::chrono::milliseconds(100);
 
 // The command that runs, once it is in the audit log.
 struct Audited {
-  service::Environment env;
+  repository::Environment env;
   config::Config config;
   std::string command;
 };
@@ -107,7 +107,7 @@ void AuditBegin(const Invocation& invocation, const Session& session) {
   for (const std::string& word : invocation.arguments) {
     command += (command.empty() ? "" : " ") + word;
   }
-  const absl::Status written = service::Audit(session.env, session.config, command, "");
+  const absl::Status written = repository::Audit(session.env, session.config, command, "");
   // A restore on a bare host must not fail for want of a place for this.
   if (!written.ok()) return Warn(fmt::format("no audit entry: {}", base::Message(written)));
   CurrentCommand().emplace(Audited{session.env, session.config, std::move(command)});
@@ -118,8 +118,8 @@ void AuditBegin(const Invocation& invocation, const Session& session) {
 void AuditEnd(int code) {
   const std::optional<Audited>& current = CurrentCommand();
   if (!current.has_value()) return;
-  const absl::Status written = service::Audit(current->env, current->config, current->command,
-                                              fmt::format("exit status {}", code));
+  const absl::Status written = repository::Audit(current->env, current->config, current->command,
+                                                 fmt::format("exit status {}", code));
   if (!written.ok()) Warn(fmt::format("no audit entry: {}", base::Message(written)));
 }
 
@@ -192,11 +192,11 @@ int OpenForClusters(const Invocation& invocation, Session* session,
 
 int LoadKnown(const Session& session, bool trust_any_signer, Known* known) {
   trust_any_signer = trust_any_signer || TrustsAnySigner(*session.invocation);
-  known->stores = service::OpenStores(session.env, session.config, *session.cluster);
-  auto readable = service::Readable(known->stores);
+  known->stores = repository::OpenStores(session.env, session.config, *session.cluster);
+  auto readable = repository::Readable(known->stores);
   if (!readable.ok()) return Fail(readable.status());
   known->readable = *std::move(readable);
-  auto keys = service::LoadReaderKeys(session.env, session.config);
+  auto keys = repository::LoadReaderKeys(session.env, session.config);
   if (!keys.ok()) return Fail(kKey, base::Message(keys.status()));
   known->keys = *std::move(keys);
   if (known->keys.trusted.empty() && !trust_any_signer) {
@@ -214,10 +214,10 @@ int LoadKnown(const Session& session, bool trust_any_signer, Known* known) {
     FindHiddenLogs(session, known);
   }
   if (NeedsIntactObjects(session)) {
-    restore::RecheckDamage(session.env.clock, known->readable, &known->catalog.inventory);
+    repository::RecheckDamage(session.env.clock, known->readable, &known->catalog.inventory);
   }
   for (const std::string& warning : known->catalog.warnings) Warn(warning);
-  for (const service::OpenedStore& store : known->stores) {
+  for (const repository::OpenedStore& store : known->stores) {
     if (store.store == nullptr) {
       Warn(fmt::format("store {}: {}", store.name, base::Message(store.status)));
     }
@@ -236,11 +236,11 @@ absl::StatusOr<ledger::Catalog> LoadAgain(const Session& session, const Known& k
        .trust_any_signer = known.trust_any_signer,
        .mark_missing = OnlyLooks(PathOf(session)) || PathOf(session) == "engram-keeper prune",
        .files = &session.env.files,
-       .logs_dir = service::LogsDir(session.config)});
+       .logs_dir = repository::LogsDir(session.config)});
 }
 
-restore::Fetcher FetcherOf(const Session& session, const Known& known) {
-  return restore::Fetcher(
+repository::Fetcher FetcherOf(const Session& session, const Known& known) {
+  return repository::Fetcher(
       session.env.clock, known.readable, known.keys.identities,
       [&session, &known] { return LoadAgain(session, known); },
       [](const std::string& line) { Warn(line); });
@@ -252,10 +252,10 @@ int OpenKnown(const Invocation& invocation, Session* session, Known* known, size
   return LoadKnown(*session, TrustsAnySigner(invocation), known);
 }
 
-service::StateFile RememberedBy(const Session& session, const config::Cluster& cluster) {
-  const auto state = service::LoadState(session.env.files,
-                                        service::StatePath(session.config.state_dir, cluster.name));
-  return state.ok() ? *state : service::StateFile();
+agent::StateFile RememberedBy(const Session& session, const config::Cluster& cluster) {
+  const auto state =
+      agent::LoadState(session.env.files, agent::StatePath(session.config.state_dir, cluster.name));
+  return state.ok() ? *state : agent::StateFile();
 }
 
 absl::StatusOr<catalog::Target> ParseTarget(const std::string& text, base::Duration now) {
@@ -287,9 +287,9 @@ absl::Status WaitListed(const Session& session, const std::string& name, base::D
   const base::Duration end = session.env.clock.Monotonic() + timeout;
   while (true) {
     std::set<std::string> missing(session.cluster->stores.begin(), session.cluster->stores.end());
-    const auto opened = service::OpenStores(session.env, session.config, *session.cluster);
-    ASSIGN_OR_RETURN(const auto readable, service::Readable(opened));
-    ASSIGN_OR_RETURN(const auto keys, service::LoadReaderKeys(session.env, session.config));
+    const auto opened = repository::OpenStores(session.env, session.config, *session.cluster);
+    ASSIGN_OR_RETURN(const auto readable, repository::Readable(opened));
+    ASSIGN_OR_RETURN(const auto keys, repository::LoadReaderKeys(session.env, session.config));
     ASSIGN_OR_RETURN(const ledger::Catalog known,
                      ledger::LoadCatalog(session.env.clock, readable, session.cluster->name,
                                          {.trusted = keys.trusted}));

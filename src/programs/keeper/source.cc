@@ -14,8 +14,8 @@
 #include "base/status.h"
 #include "config/keys.h"
 #include "config/load.h"
-#include "service/import.h"
-#include "service/store_contents.h"
+#include "maintenance/import.h"
+#include "repository/store_contents.h"
 #include "stores/aws_sources.h"
 
 namespace keeper {
@@ -101,7 +101,7 @@ int LoadFromStore(const engramctl::FlagSet& flags, Session* session) {
   absl::StatusOr<config::Store> store = StoreOfFlags(flags);
   if (!store.ok()) return Fail(kUsage, base::Message(store.status()));
   store->include_deleted = flags.Bool("include-deleted");
-  const auto names = service::ClustersIn(session->env, *store);
+  const auto names = repository::ClustersIn(session->env, *store);
   if (!names.ok()) {
     return Fail(kUnreachable,
                 fmt::format("{}: {}", flags.String("store"), base::Message(names.status())));
@@ -148,7 +148,7 @@ int LoadFromFile(const engramctl::FlagSet& flags, Session* session) {
 // A cluster's imports are read like a cluster of the configuration, when they are asked for.
 void AddImportsNamed(const std::string& name, config::Config* config) {
   const auto owner = std::ranges::find_if(config->clusters, [&](const config::Cluster& cluster) {
-    return service::ImportedName(cluster.name) == name;
+    return maintenance::ImportedName(cluster.name) == name;
   });
   if (owner == config->clusters.end() || config->FindCluster(name) != nullptr) return;
   config::Cluster imports = *owner;
@@ -227,7 +227,7 @@ void FindHiddenLogs(const Session& session, Known* known) {
     const config::Store& store = *session.config.FindStore(readable.name);
     const auto is_this = [&](const auto& unreadable) { return unreadable.first == store.name; };
     if (store.include_deleted || std::ranges::any_of(known->catalog.unreadable, is_this)) continue;
-    const auto hidden = service::HiddenLogHeads(session.env, store, session.cluster->name);
+    const auto hidden = repository::HiddenLogHeads(session.env, store, session.cluster->name);
     if (!hidden.ok()) {
       Warn(fmt::format("store {}: cannot look for deleted backups: {}", store.name,
                        base::Message(hidden.status())));

@@ -4,13 +4,13 @@
 
 #include <algorithm>
 
+#include "agent/daemon_files.h"
+#include "agent/monitor.h"
+#include "agent/verdict.h"
 #include "base/time_text.h"
 #include "catalog/schedule.h"
 #include "commands.h"
 #include "point.h"
-#include "service/daemon_files.h"
-#include "service/monitor.h"
-#include "service/verdict.h"
 
 namespace keeper {
 namespace {
@@ -22,7 +22,7 @@ constexpr FlagSpec kStatusFlags[] = {
     kTrustAnySigner,
 };
 
-std::string RetentionText(const config::Retention& policy, const service::RetentionRun& last,
+std::string RetentionText(const config::Retention& policy, const agent::RetentionRun& last,
                           base::Duration now) {
   if (policy.every == base::Duration(0)) return "by hand";
   if (!last.stopped.empty()) return "STOPPED: " + last.stopped;
@@ -32,7 +32,7 @@ std::string RetentionText(const config::Retention& policy, const service::Retent
                      left <= base::Duration(0) ? "now" : "in " + SpanText(left));
 }
 
-nlohmann::json RetentionJson(const config::Retention& policy, const service::RetentionRun& last) {
+nlohmann::json RetentionJson(const config::Retention& policy, const agent::RetentionRun& last) {
   nlohmann::json out = {{"every_seconds", std::chrono::duration<double>(policy.every).count()},
                         {"deleted_objects", last.objects},
                         {"deleted_bytes", last.bytes},
@@ -45,34 +45,33 @@ nlohmann::json RetentionJson(const config::Retention& policy, const service::Ret
 
 // All that is shown of one cluster.
 struct ClusterStatus {
-  service::StoreSummary stores;
-  service::Verdict verdict;
-  service::RetentionRun retention;
+  agent::StoreSummary stores;
+  agent::Verdict verdict;
+  agent::RetentionRun retention;
   catalog::Time now{0};
 };
 
 ClusterStatus StatusOf(const Session& session, const Known& known) {
   const config::Cluster& cluster = *session.cluster;
   const std::string& state_dir = session.config.state_dir;
-  const service::StateFile remembered = RememberedBy(session, cluster);
+  const agent::StateFile remembered = RememberedBy(session, cluster);
   const catalog::Time now = session.env.clock.Wall();
   std::unique_ptr<capture::Cluster> opened;
-  const service::Evidence evidence{
-      .stores =
-          service::Summarize(cluster, known.catalog, service::NamesOfUnopened(known.stores), now),
-      .cluster = service::AskCluster(session.env, cluster, &opened),
-      .daemon_problems = service::LoadProblems(session.env, state_dir, cluster.name),
-      .scheduled_drill = service::LoadDrillRecord(session.env, state_dir, cluster.name).last,
+  const agent::Evidence evidence{
+      .stores = agent::Summarize(cluster, known.catalog, agent::NamesOfUnopened(known.stores), now),
+      .cluster = agent::AskCluster(session.env, cluster, &opened),
+      .daemon_problems = agent::LoadProblems(session.env, state_dir, cluster.name),
+      .scheduled_drill = agent::LoadDrillRecord(session.env, state_dir, cluster.name).last,
       .clock = remembered.clock};
   return {.stores = *evidence.stores,
-          .verdict = service::Judge(cluster, evidence, now),
+          .verdict = agent::Judge(cluster, evidence, now),
           .retention = remembered.retention,
           .now = now};
 }
 
 std::vector<std::string> StatusRow(const config::Cluster& cluster, const ClusterStatus& status) {
-  const service::StoreSummary& summary = status.stores;
-  const service::Verdict& verdict = status.verdict;
+  const agent::StoreSummary& summary = status.stores;
+  const agent::Verdict& verdict = status.verdict;
   std::string stores;
   for (const std::string& name : cluster.stores) {
     const bool down = std::count(summary.unreadable.begin(), summary.unreadable.end(), name) > 0;
@@ -93,8 +92,8 @@ std::vector<std::string> StatusRow(const config::Cluster& cluster, const Cluster
 }
 
 nlohmann::json StatusJson(const config::Cluster& cluster, const ClusterStatus& status) {
-  const service::StoreSummary& summary = status.stores;
-  const service::Verdict& verdict = status.verdict;
+  const agent::StoreSummary& summary = status.stores;
+  const agent::Verdict& verdict = status.verdict;
   nlohmann::json out = {{"cluster", cluster.name},
                         {"holes", summary.holes},
                         {"window_seconds", std::chrono::duration<double>(summary.window).count()},

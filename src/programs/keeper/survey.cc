@@ -48,7 +48,7 @@ Survey AskMembers(const Session& session, base::Duration connect_timeout) {
   Survey survey;
   if (!AnyoneListens(session.cluster->endpoints, connect_timeout)) return survey;
   // With authentication, opening takes a quorum and the right password; PresenceAt finds the rest.
-  const auto cluster = service::OpenCluster(session.env, *session.cluster);
+  const auto cluster = repository::OpenCluster(session.env, *session.cluster);
   if (!cluster.ok()) return survey;
   for (capture::MemberState& member : (*cluster)->Survey(kSurveyTimeout)) {
     if (!member.status.ok()) continue;

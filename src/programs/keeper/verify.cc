@@ -1,5 +1,5 @@
 // verify: are the logs whole, and do the stores hold what they state?
-#include "restore/verify.h"
+#include "maintenance/verify.h"
 
 #include <fmt/format.h>
 #include <sys/stat.h>
@@ -11,8 +11,8 @@
 
 #include "base/status.h"
 #include "commands.h"
-#include "restore/heal.h"
-#include "service/notes.h"
+#include "repository/heal.h"
+#include "repository/notes.h"
 #include "source.h"
 
 namespace keeper {
@@ -38,26 +38,27 @@ bool MayRecord(const Session& session) {
          (::stat(session.config.state_dir.c_str(), &info) != 0 || info.st_uid == ::geteuid());
 }
 
-void RecordDamage(const Session& session, const Known& known, const restore::VerifyResult& result) {
+void RecordDamage(const Session& session, const Known& known,
+                  const maintenance::VerifyResult& result) {
   if (result.facts.empty()) return;
   const absl::Status noted =
       MayRecord(session)
-          ? service::NoteAllFacts(session.env, session.config, *session.cluster, known.readable,
-                                  result.facts)
+          ? repository::NoteAllFacts(session.env, session.config, *session.cluster, known.readable,
+                                     result.facts)
           : absl::PermissionDeniedError("that takes the signing key and the daemon's user");
   if (!noted.ok()) Warn(fmt::format("the result is not recorded: {}", base::Message(noted)));
 }
 
 // What an acknowledgement of a bad copy refers to.
-std::string LossText(const restore::BadCopy& copy) {
+std::string LossText(const repository::BadCopy& copy) {
   return fmt::format("store {}: {} is lost", copy.store, copy.name);
 }
 
 // The findings, and the bad copies that `copy` cannot repair.
-std::vector<std::string> Irreparable(const Known& known, const restore::VerifyResult& result) {
+std::vector<std::string> Irreparable(const Known& known, const maintenance::VerifyResult& result) {
   std::map<std::string, std::set<std::string>> bad_in;
-  for (const restore::BadCopy& copy : result.bad) {
-    if (restore::IsDamage(copy.why)) bad_in[copy.name].insert(copy.store);
+  for (const repository::BadCopy& copy : result.bad) {
+    if (repository::IsDamage(copy.why)) bad_in[copy.name].insert(copy.store);
   }
   std::vector<std::string> lost = known.catalog.findings;
   for (const catalog::Object& object : known.catalog.inventory.objects) {
@@ -94,7 +95,7 @@ absl::Status RepairLogsOf(const Session& session, Known* known) {
   if (known->catalog.findings.empty()) return absl::OkStatus();
   ASSIGN_OR_RETURN(
       const ledger::LogRepair repair,
-      service::RepairLogs(session.env, session.config, known->readable, known->catalog));
+      repository::RepairLogs(session.env, session.config, known->readable, known->catalog));
   for (const ledger::LogRepair::Failure& failure : repair.failed) {
     Warn(fmt::format("{} in store {} is not repaired: {}", failure.name, failure.store,
                      base::Message(failure.why)));
@@ -102,7 +103,7 @@ absl::Status RepairLogsOf(const Session& session, Known* known) {
   return ReloadFindings(session, known);
 }
 
-absl::Status Acknowledge(const Session& session, const restore::VerifyResult& result,
+absl::Status Acknowledge(const Session& session, const maintenance::VerifyResult& result,
                          Known* known) {
   const std::vector<catalog::Timeline>& timelines = known->catalog.inventory.timelines;
   std::vector<ledger::Fact> facts;
@@ -113,15 +114,15 @@ absl::Status Acknowledge(const Session& session, const restore::VerifyResult& re
   if (timelines.empty()) {
     return absl::DataLossError("no log can be read, so nothing is acknowledged: take a backup");
   }
-  RETURN_IF_ERROR(service::NoteFacts(session.env, session.config, *session.cluster, known->readable,
-                                     timelines.back(), facts));
+  RETURN_IF_ERROR(repository::NoteFacts(session.env, session.config, *session.cluster,
+                                        known->readable, timelines.back(), facts));
   return ReloadFindings(session, known);
 }
 
 // Takes the stores that cannot be read out of `known->readable`; returns why, by store.
 std::map<std::string, std::string> TakeUnreachable(Known* known) {
   std::map<std::string, std::string> unreachable;
-  for (const service::OpenedStore& store : known->stores) {
+  for (const repository::OpenedStore& store : known->stores) {
     if (store.store == nullptr) unreachable[store.name] = base::Message(store.status);
   }
   for (const auto& [store, why] : known->catalog.unreadable)
@@ -131,15 +132,16 @@ std::map<std::string, std::string> TakeUnreachable(Known* known) {
   return unreachable;
 }
 
-int ReportVerified(const Session& session, const Known& known, const restore::VerifyResult& result,
+int ReportVerified(const Session& session, const Known& known,
+                   const maintenance::VerifyResult& result,
                    const std::map<std::string, std::string>& unreachable, bool deep) {
   nlohmann::json bad = nlohmann::json::array();
   std::vector<std::string> acknowledged = known.catalog.acknowledged;
   std::string text;
   bool key_missing = false;
   bool damaged = !known.catalog.findings.empty() || !result.empty.empty();
-  for (const restore::BadCopy& copy : result.bad) {
-    if (restore::IsDamage(copy.why) && ledger::IsAcknowledged(known.catalog, LossText(copy))) {
+  for (const repository::BadCopy& copy : result.bad) {
+    if (repository::IsDamage(copy.why) && ledger::IsAcknowledged(known.catalog, LossText(copy))) {
       acknowledged.push_back(LossText(copy));
       continue;
     }
@@ -197,7 +199,7 @@ int RunVerify(const Invocation& invocation) {
   const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
   const engramctl::FlagSet& flags = *invocation.flags;
-  restore::VerifyOptions options{
+  maintenance::VerifyOptions options{
       .percent = flags.Bool("all") ? 100 : static_cast<int>(flags.Int("percent")),
       .deep = flags.Bool("deep"),
       .reload = nullptr};
@@ -220,12 +222,12 @@ int RunVerify(const Invocation& invocation) {
   }
 
   options.reload = [&] { return LoadAgain(session, known); };
-  restore::VerifyResult result;
+  maintenance::VerifyResult result;
   {
     Progress progress(session, "verify");
-    result = restore::Verify(session.env.clock, session.env.random, known.catalog, known.readable,
-                             known.keys.identities, options,
-                             [&](uint64_t done, uint64_t total) { progress.At(done, total); });
+    result = maintenance::Verify(session.env.clock, session.env.random, known.catalog,
+                                 known.readable, known.keys.identities, options,
+                                 [&](uint64_t done, uint64_t total) { progress.At(done, total); });
   }
   RecordDamage(session, known, result);
   if (acknowledge) {

@@ -1,0 +1,86 @@
+#include "agent/daemon_files.h"
+
+#include <nlohmann/json.hpp>
+#include <string_view>
+
+#include "agent/state_file.h"
+#include "base/files.h"
+
+namespace agent {
+namespace {
+
+constexpr std::string_view kProblemsFile = "problems.json";
+constexpr std::string_view kDrillFile = "drill.json";
+
+std::string BesideState(const std::string& state_dir, const std::string& cluster,
+                        std::string_view name) {
+  return base::JoinPath(base::DirName(StatePath(state_dir, cluster)), name);
+}
+
+absl::Status SaveJsonFile(repository::Environment env, const std::string& path,
+                          const nlohmann::json& value) {
+  const std::string text = value.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace);
+  return base::WriteFileAtomically(env.files, path, text + "\n", 0600);
+}
+
+// Always an object.
+nlohmann::json LoadJsonFile(repository::Environment env, const std::string& path) {
+  const nlohmann::json value = nlohmann::json::parse(base::ReadFile(env.files, path).value_or(""),
+                                                     nullptr, /*allow_exceptions=*/false);
+  return value.is_object() ? value : nlohmann::json::object();
+}
+
+std::optional<base::Duration> NanosecondsIn(const nlohmann::json& object, const char* name) {
+  const auto found = object.find(name);
+  if (found == object.end() || !found->is_number_integer()) return std::nullopt;
+  const auto count = found->get<int64_t>();
+  return count < 0 ? std::nullopt : std::optional(base::Duration(count));
+}
+
+}  // namespace
+
+absl::Status SaveProblems(repository::Environment env, const std::string& state_dir,
+                          const std::string& cluster, const std::vector<std::string>& problems) {
+  return SaveJsonFile(env, BesideState(state_dir, cluster, kProblemsFile),
+                      {{"at", env.clock.Wall().count()}, {"problems", problems}});
+}
+
+std::vector<std::string> LoadProblems(repository::Environment env, const std::string& state_dir,
+                                      const std::string& cluster) {
+  const nlohmann::json saved = LoadJsonFile(env, BesideState(state_dir, cluster, kProblemsFile));
+  const std::optional<catalog::Time> at = NanosecondsIn(saved, "at");
+  std::vector<std::string> problems;
+  if (!at.has_value() || std::chrono::abs(env.clock.Wall() - *at) > 2 * kProblemsEvery) {
+    return problems;
+  }
+  for (const nlohmann::json& problem : saved.value("problems", nlohmann::json::array())) {
+    if (problem.is_string()) problems.push_back(problem.get<std::string>());
+  }
+  return problems;
+}
+
+absl::Status SaveDrillRecord(repository::Environment env, const std::string& state_dir,
+                             const std::string& cluster, const DrillRecord& record) {
+  nlohmann::json out = nlohmann::json::object();
+  if (record.counted_from.has_value()) out["counted_from"] = record.counted_from->count();
+  if (record.last.has_value()) {
+    out["began"] = record.last->began.count();
+    out["took"] = record.last->took.count();
+    out["passed"] = record.last->passed;
+  }
+  return SaveJsonFile(env, BesideState(state_dir, cluster, kDrillFile), out);
+}
+
+DrillRecord LoadDrillRecord(repository::Environment env, const std::string& state_dir,
+                            const std::string& cluster) {
+  const nlohmann::json saved = LoadJsonFile(env, BesideState(state_dir, cluster, kDrillFile));
+  DrillRecord record{.counted_from = NanosecondsIn(saved, "counted_from")};
+  if (const std::optional<catalog::Time> began = NanosecondsIn(saved, "began")) {
+    record.last = {.began = *began,
+                   .took = NanosecondsIn(saved, "took").value_or(base::Duration(0)),
+                   .passed = saved.value("passed", nlohmann::json()) == true};
+  }
+  return record;
+}
+
+}  // namespace agent

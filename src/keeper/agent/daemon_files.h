@@ -1,0 +1,33 @@
+// What the daemon leaves in a cluster's state directory for `status` and for its own next start.
+// A file that is missing or damaged reads as empty. Blocking; any thread, one writer a file.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "agent/verdict.h"
+#include "catalog/inventory.h"
+#include "repository/setup.h"
+
+namespace agent {
+
+// A running daemon saves its problems at least so often; older ones are of one that was killed.
+inline constexpr base::Duration kProblemsEvery = std::chrono::seconds(30);
+
+absl::Status SaveProblems(repository::Environment env, const std::string& state_dir,
+                          const std::string& cluster, const std::vector<std::string>& problems);
+std::vector<std::string> LoadProblems(repository::Environment env, const std::string& state_dir,
+                                      const std::string& cluster);
+
+struct DrillRecord {
+  std::optional<catalog::Time> counted_from;  // the next scheduled drill is due an interval later
+  std::optional<DrillResult> last;
+};
+absl::Status SaveDrillRecord(repository::Environment env, const std::string& state_dir,
+                             const std::string& cluster, const DrillRecord& record);
+DrillRecord LoadDrillRecord(repository::Environment env, const std::string& state_dir,
+                            const std::string& cluster);
+
+}  // namespace agent

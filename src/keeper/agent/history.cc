@@ -1,0 +1,122 @@
+#include "agent/history.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "base/status.h"
+#include "catalog/breaks.h"
+#include "catalog/windows.h"
+
+namespace agent {
+namespace {
+
+bool Remembers(const HistoryEvidence& evidence, const catalog::Timeline& timeline) {
+  return evidence.remembered.has_value() && evidence.remembered->timeline == timeline;
+}
+
+// Why the cluster is not on `timeline` any more; empty: nothing speaks against it.
+std::string WhyEnded(const catalog::Inventory& stored, const HistoryEvidence& evidence,
+                     const catalog::Timeline& timeline) {
+  capture::HistoryMark mark = MarkOf(stored, timeline);
+  if (Remembers(evidence, timeline)) {
+    if (!evidence.diverged.empty()) return evidence.diverged;
+    mark.revision = std::max(mark.revision, evidence.remembered->mark.revision);
+    mark.raft_index = std::max(mark.raft_index, evidence.remembered->mark.raft_index);
+  }
+  return capture::WhyAnotherHistory(mark, evidence.now);
+}
+
+// The break between the newest of `earlier` that has a snapshot and the cluster as it is. None
+// where there is nothing to lose, or the two are one history under two names.
+std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
+                                         const HistoryEvidence& evidence,
+                                         const std::vector<catalog::Timeline>& earlier) {
+  for (size_t i = earlier.size(); i-- > 0;) {
+    const bool own = Remembers(evidence, earlier[i]);
+    // The first snapshot after an earlier break was never taken.
+    if (own && evidence.remembered->history_break.has_value()) {
+      return catalog::Break{.why = evidence.remembered->history_break->why, .earlier = earlier};
+    }
+    const bool has_snapshot = catalog::NewestSnapshot(stored, earlier[i]) != nullptr ||
+                              (own && evidence.remembered->last_full.has_value());
+    if (!has_snapshot) continue;
+    std::string why = WhyEnded(stored, evidence, earlier[i]);
+    // A cluster may outgrow an older timeline, but not once a later one was seen to end.
+    if (why.empty()) why = WhyEnded(stored, evidence, earlier.back());
+    if (why.empty()) return std::nullopt;
+    return catalog::Break{.why = std::move(why), .earlier = earlier};
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+capture::HistoryMark MarkOf(const catalog::Inventory& inventory,
+                            const catalog::Timeline& timeline) {
+  capture::HistoryMark mark{.cluster_id = timeline.cluster_id};
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.timeline != timeline) continue;
+    mark.revision = std::max(mark.revision, object.last_revision);
+    mark.raft_index = std::max(mark.raft_index, object.raft_index);
+  }
+  return mark;
+}
+
+absl::Status SurvivorIsBehind(const std::string& why) {
+  return base::MakeStatus(
+      absl::StatusCode::kUnavailable,
+      "the cluster has no quorum, and no member that answers has all that was seen before: {}",
+      why);
+}
+
+absl::StatusOr<TimelineChoice> ChooseTimeline(
+    const catalog::Inventory& stored, const HistoryEvidence& evidence,
+    absl::FunctionRef<bool(const catalog::Timeline&)> taken) {
+  const capture::HistoryMark& now = evidence.now;
+  std::vector<catalog::Timeline> known = catalog::TimelinesOf(stored);
+  const auto is_known = [&](const catalog::Timeline& timeline) {
+    return std::find(known.begin(), known.end(), timeline) != known.end();
+  };
+  TimelineChoice choice;
+  if (evidence.remembered.has_value()) {
+    if (!is_known(evidence.remembered->timeline)) known.push_back(evidence.remembered->timeline);
+    choice.state.retention = evidence.remembered->retention;
+    choice.state.clock = evidence.remembered->clock;
+  }
+  choice.state.mark = now;
+  choice.why = known.empty() ? "first seen" : WhyEnded(stored, evidence, known.back());
+
+  // The current timeline goes on.
+  if (choice.why.empty() && Remembers(evidence, known.back())) {
+    choice.state = *evidence.remembered;
+    choice.state.mark.revision = now.revision;
+    choice.state.mark.quorum = now.quorum;
+    choice.state.mark.raft_index = std::max(choice.state.mark.raft_index, now.raft_index);
+    return choice;
+  }
+  if (choice.why.empty()) {
+    choice.why = "another writer joined";
+    choice.state.timeline = known.back();
+    known.pop_back();
+    if (catalog::NewestSnapshot(stored, choice.state.timeline) == nullptr) {
+      choice.state.history_break = BreakAfter(stored, evidence, known);
+    }
+    return choice;
+  }
+
+  // A new one begins.
+  if (!known.empty()) {
+    if (!now.quorum) return SurvivorIsBehind(choice.why);
+    choice.follows = known.back();
+    choice.state.history_break = BreakAfter(stored, evidence, known);
+  }
+  // A cluster may come back to the very revision at which another timeline began.
+  choice.state.timeline = {.cluster_id = now.cluster_id, .first_revision = now.revision};
+  while (is_known(choice.state.timeline) || (!known.empty() && taken(choice.state.timeline))) {
+    ++choice.state.timeline.first_revision;
+  }
+  return choice;
+}
+
+}  // namespace agent

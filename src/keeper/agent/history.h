@@ -1,0 +1,45 @@
+// Which timeline a cluster is on, from what this keeper remembers, what the stores hold and what
+// the cluster says. Pure functions; any thread.
+//
+// The stores come first, so keepers that see one history agree on its timeline, whichever of them
+// saw it first, and an old copy of a state directory hides nothing.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "agent/state_file.h"
+#include "capture/timeline.h"
+#include "catalog/inventory.h"
+
+namespace agent {
+
+// How far a timeline is known to have come.
+capture::HistoryMark MarkOf(const catalog::Inventory& inventory, const catalog::Timeline& timeline);
+
+struct HistoryEvidence {
+  std::optional<StateFile> remembered;
+  // Read after `remembered` and the stores: it must not be older than anything they know.
+  capture::HistoryMark now;
+  // Why the remembered timeline is known to have ended; empty: it is not.
+  std::string diverged;
+};
+
+struct TimelineChoice {
+  StateFile state;                           // to go on with
+  std::string why;                           // this keeper enters the timeline; empty: it was on it
+  std::optional<catalog::Timeline> follows;  // set when the timeline is a new one after another
+};
+
+// The error for a cluster without a quorum whose survivor does not continue the history: it may
+// only lag, so it begins no timeline.
+absl::Status SurvivorIsBehind(const std::string& why);
+
+// `taken` says whether a name is in use beyond the stores' timelines. Errors: SurvivorIsBehind.
+absl::StatusOr<TimelineChoice> ChooseTimeline(
+    const catalog::Inventory& stored, const HistoryEvidence& evidence,
+    absl::FunctionRef<bool(const catalog::Timeline&)> taken);
+
+}  // namespace agent

@@ -1,0 +1,92 @@
+#include "agent/history.h"
+
+#include "base/testing.h"
+#include "catalog/test_inventory.h"
+
+namespace agent {
+namespace {
+
+using catalog::kFirst;
+using catalog::kSecond;
+using testing::ElementsAre;
+using testing::HasSubstr;
+
+StateFile StateAt(const catalog::Timeline& timeline, int64_t revision) {
+  return {.timeline = timeline, .mark = {.cluster_id = timeline.cluster_id, .revision = revision}};
+}
+
+absl::StatusOr<TimelineChoice> Chosen(const catalog::Inventory& stored,
+                                      const HistoryEvidence& evidence) {
+  return ChooseTimeline(stored, evidence, [](const catalog::Timeline&) { return false; });
+}
+
+catalog::Inventory BackedUpTo200() { return catalog::Of({catalog::Full(1, 200, 100)}); }
+
+TEST(ChooseTimeline, SeesNoBreakInAFirstOrAGrowingCluster) {
+  const auto first = Chosen({}, {.now = {.cluster_id = 7, .revision = 5}});
+  EXPECT_EQ(first->state.timeline, (catalog::Timeline{7, 5}));
+  EXPECT_FALSE(first->state.history_break.has_value());
+
+  const capture::HistoryMark grown{.cluster_id = kFirst.cluster_id, .revision = 300};
+  EXPECT_EQ(Chosen(BackedUpTo200(), {.remembered = StateAt(kFirst, 200), .now = grown})->why, "");
+  const auto joined = Chosen(BackedUpTo200(), {.now = grown});
+  EXPECT_EQ(joined->state.timeline, kFirst);
+  EXPECT_FALSE(joined->state.history_break.has_value());
+}
+
+TEST(ChooseTimeline, SeesAWipeWhateverTheStateDirectoryRemembers) {
+  const capture::HistoryMark wiped{.cluster_id = kFirst.cluster_id, .revision = 1};
+  for (const auto& remembered : std::vector<std::optional<StateFile>>{
+           std::nullopt, StateAt(kFirst, 1), StateAt(kFirst, 200)}) {
+    const auto choice = Chosen(BackedUpTo200(), {.remembered = remembered, .now = wiped});
+    EXPECT_EQ(choice->state.timeline, (catalog::Timeline{kFirst.cluster_id, 2}));
+    EXPECT_EQ(choice->follows, kFirst);
+    ASSERT_TRUE(choice->state.history_break.has_value());
+    EXPECT_THAT(choice->state.history_break->why, HasSubstr("from 200 to 1"));
+  }
+}
+
+TEST(ChooseTimeline, JoinsTheTimelineThatAnotherKeeperBegan) {
+  catalog::Inventory stored = BackedUpTo200();
+  stored.timelines.push_back(kSecond);
+  const HistoryEvidence evidence{.remembered = StateAt(kFirst, 200),
+                                 .now = {.cluster_id = kSecond.cluster_id, .revision = 50}};
+  const auto unjudged = Chosen(stored, evidence);
+  EXPECT_EQ(unjudged->state.timeline, kSecond);
+  ASSERT_TRUE(unjudged->state.history_break.has_value());
+  EXPECT_THAT(unjudged->state.history_break->earlier, ElementsAre(kFirst));
+
+  stored.objects.push_back(catalog::Full(1, 40, 200));
+  stored.objects.back().timeline = kSecond;
+  EXPECT_FALSE(Chosen(stored, evidence)->state.history_break.has_value());
+}
+
+TEST(ChooseTimeline, SettlesOnOneOfTwoNamesForOneHistory) {
+  const catalog::Timeline twin{.cluster_id = kFirst.cluster_id, .first_revision = 3};
+  catalog::Inventory stored = BackedUpTo200();
+  stored.timelines.push_back(twin);
+  const auto choice = Chosen(stored, {.remembered = StateAt(kFirst, 200),
+                                      .now = {.cluster_id = kFirst.cluster_id, .revision = 210}});
+  EXPECT_EQ(choice->state.timeline, twin);
+  EXPECT_FALSE(choice->state.history_break.has_value());
+}
+
+TEST(ChooseTimeline, CarriesABreakThatNoSnapshotHasRecordedYet) {
+  StateFile remembered = StateAt(kSecond, 5);
+  remembered.history_break = {.why = "wiped", .earlier = {kFirst}};
+  const auto choice =
+      Chosen({}, {.remembered = remembered, .now = {.cluster_id = 9, .revision = 1}});
+  ASSERT_TRUE(choice->state.history_break.has_value());
+  EXPECT_EQ(choice->state.history_break->why, "wiped");
+}
+
+TEST(ChooseTimeline, BeginsNoTimelineOnTheWordOfASurvivor) {
+  HistoryEvidence evidence{
+      .now = {.cluster_id = kFirst.cluster_id, .revision = 199, .quorum = false}};
+  EXPECT_THAT(Chosen(BackedUpTo200(), evidence), base::StatusIs(absl::StatusCode::kUnavailable));
+  evidence.now.revision = 201;
+  EXPECT_EQ(Chosen(BackedUpTo200(), evidence)->state.timeline, kFirst);
+}
+
+}  // namespace
+}  // namespace agent

@@ -1,0 +1,169 @@
+#include "agent/monitor.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "agent/daemon_files.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "catalog/coverage.h"
+#include "ledger/load.h"
+
+namespace agent {
+namespace {
+
+constexpr base::Duration kMonitorTick = std::chrono::milliseconds(500);
+constexpr base::Duration kAskClusterEvery = std::chrono::seconds(5);
+constexpr base::Duration kAskClusterTimeout = std::chrono::seconds(3);
+
+// Reading every log is dear in a large or remote store, so the pause follows what it took: half a
+// percent of the time while all is well, five while a change is awaited.
+base::Duration PauseAfterReading(base::Duration took, bool settled) {
+  using std::chrono::minutes;
+  using std::chrono::seconds;
+  return settled ? std::clamp<base::Duration>(200 * took, seconds(10), minutes(15))
+                 : std::clamp<base::Duration>(20 * took, seconds(2), minutes(5));
+}
+
+std::vector<std::string> ProblemsOf(const GuardState& state) {
+  std::vector<std::string> problems;
+  if (!state.error.empty()) problems.push_back("the daemon reports: " + state.error);
+  for (const depot::StoreState& store : state.stores) {
+    if (store.up) continue;
+    problems.push_back(fmt::format("store {} cannot be written: {}", store.name, store.error));
+  }
+  return problems;
+}
+
+// Whether the stores were last read after the daemon's last snapshot had reached them.
+bool HasSeenLastSnapshot(const absl::StatusOr<StoreSummary>& stores, const GuardState& state) {
+  return stores.ok() && stores->timeline == state.timeline && stores->newest_snapshot.has_value() &&
+         stores->newest_snapshot->last_revision >= state.last_full_revision;
+}
+
+}  // namespace
+
+absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
+                                                const config::Cluster& cluster,
+                                                std::unique_ptr<capture::Cluster>* opened) {
+  if (*opened == nullptr) {
+    ASSIGN_OR_RETURN(*opened, repository::OpenCluster(env, cluster));
+  }
+  return (*opened)->Now(kAskClusterTimeout);
+}
+
+std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedStore>& stores) {
+  std::vector<std::string> names;
+  for (const repository::OpenedStore& store : stores) {
+    if (store.store == nullptr) names.push_back(store.name);
+  }
+  return names;
+}
+
+Monitor::Monitor(repository::Environment env, const config::Config& config,
+                 const config::Cluster& cluster, Guard& guard)
+    : env_(env), config_(config), cluster_(cluster), guard_(guard) {
+  evidence_.scheduled_drill = LoadDrillRecord(env, config.state_dir, cluster.name).last;
+}
+
+void Monitor::Run() {
+  std::optional<base::Duration> read_at;
+  base::Duration read_took{0};
+  base::Duration ask_due{0};
+  while (!Pause(kMonitorTick)) {
+    const Report before = report();
+    PublishProblems(ProblemsOf(before.state));
+
+    // A snapshot that is not suspect changes no verdict that says protected.
+    const base::Duration now = env_.clock.Monotonic();
+    const base::Duration pause = PauseAfterReading(read_took, before.verdict.Protected());
+    const bool read = !read_at.has_value() || now - *read_at >= pause;
+    if (!read && now < ask_due) continue;
+    absl::StatusOr<StoreSummary> stores;
+    if (read) {
+      stores = ReadStores();
+      read_at = env_.clock.Monotonic();
+      read_took = *read_at - now;
+    }
+    if (stopping_) break;
+    absl::StatusOr<capture::HistoryMark> cluster = AskCluster(env_, cluster_, &opened_);
+    ask_due = env_.clock.Monotonic() + kAskClusterEvery;
+
+    const std::lock_guard lock(mutex_);
+    evidence_.cluster = std::move(cluster);
+    if (!read) continue;
+    if (stores.ok()) {
+      stores_lost_data_ =
+          before.state.uncovered_for.has_value() &&
+          (!stores->newest_snapshot.has_value() || !catalog::Usable(*stores->newest_snapshot));
+    }
+    evidence_.stores = std::move(stores);
+  }
+  PublishProblems({});
+}
+
+void Monitor::Stop() {
+  const std::lock_guard lock(mutex_);
+  stopping_ = true;
+  stopped_.notify_all();
+}
+
+bool Monitor::Pause(base::Duration time) {
+  std::unique_lock lock(mutex_);
+  return stopped_.wait_for(lock, time, [this] { return stopping_.load(); });
+}
+
+absl::StatusOr<StoreSummary> Monitor::ReadStores() {
+  const std::vector<repository::OpenedStore> stores =
+      repository::OpenStores(env_, config_, cluster_);
+  ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
+  ASSIGN_OR_RETURN(const repository::ReaderKeys keys, repository::LoadReaderKeys(env_, config_));
+  ASSIGN_OR_RETURN(const ledger::Catalog known,
+                   ledger::LoadCatalog(
+                       env_.clock, readable, cluster_.name,
+                       {.trusted = keys.trusted, .cancelled = &stopping_, .mark_missing = true}));
+  guard_.Observe(known.inventory);
+  return Summarize(cluster_, known, NamesOfUnopened(stores), env_.clock.Wall());
+}
+
+void Monitor::PublishProblems(const std::vector<std::string>& problems) {
+  const base::Duration now = env_.clock.Monotonic();
+  const bool changed = problems != published_;
+  if (!changed && (problems.empty() || now - published_at_ < kProblemsEvery)) return;
+  published_ = problems;
+  published_at_ = now;
+  const absl::Status saved = SaveProblems(env_, config_.state_dir, cluster_.name, problems);
+  if (!saved.ok() && changed) {
+    LOG_WARN("`status` cannot be told of the daemon's problems", {"cluster", cluster_.name},
+             {"error", saved});
+  }
+}
+
+Monitor::Report Monitor::report() {
+  Report out{.state = guard_.state()};
+  const GuardState& state = out.state;
+  Evidence evidence;
+  {
+    const std::lock_guard lock(mutex_);
+    evidence = evidence_;
+    if (!stores_lost_data_) evidence.daemon_rpo = state.uncovered_for;
+  }
+  evidence.daemon_problems = ProblemsOf(state);
+  evidence.clock = state.clock;
+  // Once the stores show the snapshot, they also say whether a person has accepted it.
+  if (evidence.stores.ok() && evidence.stores->alarm.empty() && !state.suspect.empty() &&
+      !HasSeenLastSnapshot(evidence.stores, state)) {
+    evidence.stores->alarm = "the last snapshot is suspect: " + state.suspect;
+  }
+  out.verdict = Judge(cluster_, evidence, env_.clock.Wall());
+  return out;
+}
+
+void Monitor::OnDrill(const DrillResult& result) {
+  const std::lock_guard lock(mutex_);
+  evidence_.scheduled_drill = result;
+}
+
+}  // namespace agent

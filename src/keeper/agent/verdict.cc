@@ -1,0 +1,188 @@
+#include "agent/verdict.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "agent/history.h"
+#include "base/status.h"
+#include "catalog/coverage.h"
+#include "catalog/windows.h"
+#include "config/units.h"
+
+namespace agent {
+namespace {
+
+// The newest time that a record tells may be ahead of our clock by so much.
+constexpr base::Duration kClockSkewMax = std::chrono::minutes(1);
+// A segment that one store has is on its way to the others for so long.
+constexpr base::Duration kSegmentUnderWay = std::chrono::minutes(1);
+
+std::string WholeSeconds(base::Duration span) {
+  return config::DurationText(std::chrono::floor<std::chrono::seconds>(span));
+}
+
+void KeepLaterDrill(const std::optional<DrillResult>& drill, std::optional<DrillResult>* last) {
+  if (drill.has_value() && (!last->has_value() || (*last)->began <= drill->began)) *last = drill;
+}
+
+void SummarizeObjects(const config::Cluster& cluster, const catalog::Inventory& inventory,
+                      const std::optional<catalog::Alarm>& alarm, catalog::Time now,
+                      StoreSummary* summary) {
+  const catalog::Object* proven = nullptr;
+  for (const catalog::Object& o : inventory.objects) {
+    // Of a roll-up it matters where its parts are.
+    if (o.pruned || o.kind == catalog::Kind::kRollUp) continue;
+    if (o.kind == catalog::Kind::kFull && o.Proven() && catalog::Usable(o) &&
+        catalog::WhySuspect(alarm, o).empty() &&
+        (proven == nullptr || proven->timeline != o.timeline ||
+         proven->last_revision <= o.last_revision)) {
+      proven = &o;
+    }
+    if (o.kind == catalog::Kind::kDrill && (o.note == "passed" || o.note == "failed")) {
+      KeepLaterDrill(DrillResult{.began = o.last_seen.from,
+                                 .took = o.last_seen.to - o.last_seen.from,
+                                 .passed = o.note == "passed"},
+                     &summary->drill);
+    }
+    if (o.kind == catalog::Kind::kSegment && o.damaged.empty() &&
+        std::chrono::abs(now - o.last_seen.to) < kSegmentUnderWay) {
+      continue;
+    }
+    for (const std::string& store : cluster.stores) {
+      if (!o.stores.contains(store)) ++summary->copies_missing;
+    }
+  }
+  if (proven != nullptr) summary->newest_proven = *proven;
+}
+
+void JudgeHistory(const config::Cluster& cluster, const StoreSummary& stores,
+                  const absl::StatusOr<capture::HistoryMark>& now, Verdict* verdict) {
+  if (!stores.alarm.empty()) {
+    verdict->suspect = true;
+    verdict->risks.push_back(
+        fmt::format("{}; restore the last good point, or run `engram-keeper accept {}` if this "
+                    "was intended",
+                    stores.alarm, cluster.name));
+  }
+  if (!now.ok() || !now->quorum || !stores.timeline.has_value()) return;
+  const std::string why = capture::WhyAnotherHistory(stores.mark, *now);
+  if (why.empty()) return;
+  verdict->suspect = true;
+  verdict->risks.push_back("the cluster is suspect: its history has diverged from the backups: " +
+                           why);
+}
+
+void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now,
+              Verdict* verdict) {
+  verdict->rpo = evidence.daemon_rpo;
+  if (evidence.stores.ok()) {
+    const std::optional<catalog::Time>& until = evidence.stores->restorable_until;
+    if (!until.has_value()) {
+      verdict->risks.emplace_back("nothing can be restored yet: run `engram-keeper backup`");
+    } else if (*until <= now + kClockSkewMax) {
+      verdict->rpo = evidence.daemon_rpo.value_or(std::max(base::Duration(0), now - *until));
+    } else if (!verdict->rpo.has_value()) {
+      verdict->risks.push_back(
+          fmt::format("the newest record is {} ahead of this machine's clock, which was set back "
+                      "or is wrong: how old it is cannot be told",
+                      WholeSeconds(*until - now)));
+    }
+  }
+  if (verdict->rpo.has_value() && *verdict->rpo > RpoLimit(cluster.policy)) {
+    verdict->risks.push_back(fmt::format(
+        "the newest restore point is {} old, and the policy allows {}: is the daemon running?",
+        WholeSeconds(*verdict->rpo), WholeSeconds(RpoLimit(cluster.policy))));
+  }
+}
+
+void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
+  if (const std::optional<catalog::Object>& newest = stores.newest_snapshot; newest.has_value()) {
+    if (!catalog::Usable(*newest) || !newest->damaged.empty()) {
+      risks->push_back(fmt::format("the newest snapshot is damaged or missing: {}", newest->name));
+    }
+    if (catalog::TakenWithoutQuorum(*newest)) {
+      risks->emplace_back("the newest snapshot was taken without a quorum and may lack writes");
+    }
+  }
+  for (const std::string& store : stores.unreadable) {
+    risks->push_back(fmt::format("store {} cannot be read", store));
+  }
+  if (stores.copies_missing > 0) {
+    risks->push_back(fmt::format("{} copies missing in a store", stores.copies_missing));
+  }
+  if (stores.findings > 0)
+    risks->push_back(fmt::format("{} findings in the logs", stores.findings));
+}
+
+}  // namespace
+
+base::Duration RpoLimit(const config::Policy& policy) {
+  return 3 * (policy.archive()
+                  ? std::max(policy.segment_every, base::Duration(std::chrono::minutes(1)))
+                  : policy.full_every);
+}
+
+StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& known,
+                       const std::vector<std::string>& unopened, catalog::Time now) {
+  const catalog::Inventory& inventory = known.inventory;
+  StoreSummary summary{.findings = known.findings.size(), .unreadable = unopened};
+  for (const auto& [store, why] : known.unreadable) summary.unreadable.push_back(store);
+
+  for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
+    summary.holes += timeline.holes.size();
+    if (!timeline.living) continue;
+    summary.timeline = timeline.timeline;
+    summary.mark = MarkOf(inventory, timeline.timeline);
+    if (const catalog::Object* newest = catalog::NewestSnapshot(inventory, timeline.timeline)) {
+      summary.newest_snapshot = *newest;
+    }
+    if (timeline.windows.empty()) continue;
+    summary.restorable_until = timeline.windows.back().to;
+    summary.window = timeline.windows.back().to - timeline.windows.back().from;
+  }
+
+  const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
+  if (alarm.has_value()) {
+    summary.alarm = alarm->why;
+    summary.last_good = alarm->last_good;
+  }
+  SummarizeObjects(cluster, inventory, alarm, now, &summary);
+  return summary;
+}
+
+Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now) {
+  Verdict verdict{.quorum = evidence.cluster.ok() && evidence.cluster->quorum};
+  std::vector<std::string>& risks = verdict.risks;
+  if (evidence.stores.ok()) {
+    JudgeHistory(cluster, *evidence.stores, evidence.cluster, &verdict);
+  } else {
+    risks.push_back(
+        fmt::format("the backups are unknown: {}", base::Message(evidence.stores.status())));
+  }
+  if (cluster.endpoints.empty()) {
+    risks.emplace_back("the state of the cluster is unknown: give --endpoints");
+  } else if (!evidence.cluster.ok()) {
+    risks.push_back(
+        fmt::format("the cluster does not answer: {}", base::Message(evidence.cluster.status())));
+  } else if (!evidence.cluster->quorum) {
+    risks.emplace_back("the cluster has no quorum");
+  }
+  JudgeRpo(cluster, evidence, now, &verdict);
+  if (evidence.stores.ok()) JudgeStores(*evidence.stores, &risks);
+
+  verdict.drill = evidence.scheduled_drill;
+  if (evidence.stores.ok()) KeepLaterDrill(evidence.stores->drill, &verdict.drill);
+  if (verdict.drill.has_value() && !verdict.drill->passed) {
+    risks.push_back(fmt::format(
+        "the last drill failed: run `engram-keeper drill run {}` to see why", cluster.name));
+  }
+  if (std::string text = maintenance::ClockText(evidence.clock, cluster.retention); !text.empty()) {
+    risks.push_back(std::move(text));
+  }
+  risks.insert(risks.end(), evidence.daemon_problems.begin(), evidence.daemon_problems.end());
+  return verdict;
+}
+
+}  // namespace agent

@@ -1,0 +1,79 @@
+// Whether a cluster is protected: the one verdict behind `status` and the metrics. Pure functions;
+// any thread.
+//
+// Protected means that there is no risk: the stores can restore a time that is recent enough for
+// the policy, every store answers and has its copies, the newest snapshot is intact and not
+// suspect, the cluster has a quorum and continues the history that was backed up, and the last
+// drill did not fail. What is not known is a risk.
+#pragma once
+
+#include <cstddef>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "capture/timeline.h"
+#include "catalog/breaks.h"
+#include "catalog/inventory.h"
+#include "config/config.h"
+#include "ledger/load.h"
+#include "maintenance/clock_watch.h"
+
+namespace agent {
+
+struct DrillResult {
+  catalog::Time began{0};
+  base::Duration took{0};
+  bool passed = false;
+};
+
+// What the verdict needs of a catalog. Its size does not grow with the stores.
+struct StoreSummary {
+  // Of the current timeline.
+  std::optional<catalog::Timeline> timeline;
+  capture::HistoryMark mark;
+  std::optional<catalog::Time> restorable_until;  // none: nothing can be restored
+  base::Duration window{0};                       // the newest one
+  std::optional<catalog::Object> newest_snapshot;
+
+  std::optional<catalog::Object> newest_proven;
+  std::string alarm;  // empty: there is none
+  std::optional<catalog::GoodPoint> last_good;
+  std::optional<DrillResult> drill;
+  size_t holes = 0;
+  size_t copies_missing = 0;
+  size_t findings = 0;
+  std::vector<std::string> unreadable;  // stores, by name
+};
+// `unopened` names the stores that could not even be opened.
+StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& known,
+                       const std::vector<std::string>& unopened, catalog::Time now);
+
+struct Evidence {
+  absl::StatusOr<StoreSummary> stores = absl::UnavailableError("not read yet");
+  // Asked after the stores were read.
+  absl::StatusOr<capture::HistoryMark> cluster = absl::UnavailableError("not asked yet");
+  // What the daemon on this state directory adds, if there is one. It knows what has reached a
+  // store to the second, while the stores learn of an idle cluster once a minute.
+  std::optional<base::Duration> daemon_rpo;
+  std::vector<std::string> daemon_problems;
+  std::optional<DrillResult> scheduled_drill;  // which may have failed before it had a report
+  maintenance::ClockState clock;
+};
+
+struct Verdict {
+  std::vector<std::string> risks;  // for people, the gravest first
+  // None where nothing can be restored, or this machine's clock is behind the newest record.
+  std::optional<base::Duration> rpo;
+  bool suspect = false;  // the history broke, or a snapshot is suspect
+  bool quorum = false;
+  std::optional<DrillResult> drill;  // the last one
+  bool Protected() const { return risks.empty(); }
+};
+Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now);
+
+// The largest RPO that counts as protected.
+base::Duration RpoLimit(const config::Policy& policy);
+
+}  // namespace agent

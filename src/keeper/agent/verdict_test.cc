@@ -1,0 +1,106 @@
+#include "agent/verdict.h"
+
+#include "base/testing.h"
+#include "catalog/test_inventory.h"
+
+namespace agent {
+namespace {
+
+using catalog::At;
+using testing::Contains;
+using testing::ElementsAre;
+using testing::HasSubstr;
+using testing::IsEmpty;
+
+// A healthy cluster with one snapshot, ten seconds old.
+class VerdictTest : public testing::Test {
+ protected:
+  VerdictTest() {
+    cluster_.policy.segment_every = At(1);
+    known_.inventory = catalog::Of({catalog::Full(1, 200, 1000)});
+    evidence_.cluster =
+        capture::HistoryMark{.cluster_id = catalog::kFirst.cluster_id, .revision = 200};
+  }
+
+  Verdict Judged() {
+    evidence_.stores = Summarize(cluster_, known_, {}, now_);
+    return Judge(cluster_, evidence_, now_);
+  }
+  void AddDrill(int64_t at, const char* result) {
+    known_.inventory.objects.push_back({.kind = catalog::Kind::kDrill,
+                                        .timeline = catalog::kFirst,
+                                        .last_seen = catalog::SeenAt(at),
+                                        .note = result,
+                                        .stores = {"disk"}});
+  }
+
+  config::Cluster cluster_{.name = "prod", .endpoints = {"http://m1:2379"}, .stores = {"disk"}};
+  ledger::Catalog known_;
+  Evidence evidence_;
+  catalog::Time now_ = At(1010);
+};
+
+TEST_F(VerdictTest, OneFreshSnapshotProtects) {
+  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_EQ(Judged().rpo, At(10));
+}
+
+TEST_F(VerdictTest, KnowingNothingIsNotProtected) {
+  EXPECT_FALSE(Judge(cluster_, {}, now_).Protected());
+  known_.inventory = {};
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("nothing can be restored")));
+}
+
+TEST_F(VerdictTest, AnOldRestorePointIsARiskUnlessTheDaemonKnowsANewerOne) {
+  now_ = At(1000) + RpoLimit(cluster_.policy) + At(1);
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the policy allows 3m")));
+  evidence_.daemon_rpo = At(2);
+  EXPECT_THAT(Judged().risks, IsEmpty());
+}
+
+TEST_F(VerdictTest, AClusterThatIsDownOrHasNoQuorumIsNotProtected) {
+  evidence_.cluster->quorum = false;
+  EXPECT_THAT(Judged().risks, ElementsAre("the cluster has no quorum"));
+  evidence_.cluster = absl::UnavailableError("refused");
+  EXPECT_THAT(Judged().risks, ElementsAre("the cluster does not answer: refused"));
+}
+
+TEST_F(VerdictTest, AWipeIsSeenBeforeAnyKeeperHasRecordedIt) {
+  evidence_.cluster->revision = 2;
+  EXPECT_TRUE(Judged().suspect);
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("from 200 to 2")));
+}
+
+TEST_F(VerdictTest, ASuspectSnapshotOutlastsTheNextOne) {
+  known_.inventory.objects.push_back(catalog::Full(1, 150, 900));
+  known_.inventory.objects.back().suspect = "keys are gone";
+  EXPECT_TRUE(Judged().suspect);
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("engram-keeper accept prod")));
+}
+
+TEST_F(VerdictTest, ADamagedNewestSnapshotOrASilentStoreIsARisk) {
+  known_.inventory.objects.push_back(catalog::Full(1, 150, 990));
+  known_.inventory.objects[0].stores.clear();
+  known_.inventory.objects[0].damaged = {"disk"};
+  known_.unreadable.emplace_back("offsite", absl::UnavailableError("down"));
+  EXPECT_THAT(Judged().risks, Contains(HasSubstr("the newest snapshot is damaged")));
+  EXPECT_THAT(Judged().risks, Contains("store offsite cannot be read"));
+}
+
+TEST_F(VerdictTest, ASurvivorsSnapshotIsARisk) {
+  known_.inventory.objects[0].strain = catalog::kNoQuorum;
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("without a quorum")));
+}
+
+TEST_F(VerdictTest, TheLastDrillCountsWhereverItIsRecorded) {
+  AddDrill(1005, "failed");
+  AddDrill(1003, "passed");
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the last drill failed")));
+  AddDrill(1007, "passed");
+  EXPECT_THAT(Judged().risks, IsEmpty());
+  evidence_.scheduled_drill = DrillResult{.began = At(1008), .passed = false};
+  EXPECT_FALSE(Judged().Protected());
+}
+
+}  // namespace
+}  // namespace agent

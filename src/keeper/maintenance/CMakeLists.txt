@@ -1,0 +1,2 @@
+engram_library(maintenance DEPS repository restore EXTERNAL engram_proto nlohmann_json::nlohmann_json TEST_DEPS stores_testing test_support)
+target_compile_definitions(maintenance PRIVATE ENGRAM_VERSION="${PROJECT_VERSION}")

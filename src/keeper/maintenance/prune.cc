@@ -1,0 +1,330 @@
+#include "maintenance/prune.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
+
+#include "base/status.h"
+#include "catalog/replacements.h"
+#include "catalog/rollup.h"
+#include "repository/heal.h"
+
+namespace maintenance {
+namespace {
+
+constexpr base::Duration kPruneTimeout = std::chrono::minutes(1);
+// So many go into the log at a time, and then out of the stores.
+constexpr size_t kBatch = 256;
+
+// A store that may be deleted from.
+struct Emptied {
+  std::string name;
+  std::shared_ptr<stores::Store> store;
+};
+
+// Names below which nothing may lie any more, and whose they were.
+std::map<std::string, const catalog::Object*> Gone(const catalog::Inventory& inventory) {
+  std::map<std::string, const catalog::Object*> gone;
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.pruned) gone[object.name] = &object;
+    for (const std::string& name : object.former_names) gone[name] = &object;
+  }
+  for (const catalog::Object& object : inventory.objects) {
+    if (!object.pruned) gone.erase(object.name);
+  }
+  return gone;
+}
+
+// Reads back what replaces objects, each copy once.
+class ReplacementReader {
+ public:
+  ReplacementReader(base::Clock& clock, const std::vector<repository::OpenedStore>& stores,
+                    const catalog::Inventory& inventory, const catalog::RetentionPlan& plan)
+      : clock_(clock), stores_(stores), replacements_(inventory, plan), containers_(inventory) {}
+
+  // OK when `object` may go from the store; what replaces it is its new name unless it `goes`.
+  absl::Status Allows(const catalog::Object& object, bool goes, const std::string& name) {
+    const auto store =
+        std::find_if(stores_.begin(), stores_.end(),
+                     [&](const repository::OpenedStore& one) { return one.name == name; });
+    if (store == stores_.end() || object.kind == catalog::Kind::kDrill) return absl::OkStatus();
+    const std::vector<const catalog::Object*> needed =
+        goes ? replacements_.Of(object) : std::vector{&object};
+    if (needed.empty()) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss, "nothing intact replaces {}",
+                              object.name);
+    }
+    for (const catalog::Object* one : needed) {
+      RETURN_IF_ERROR(base::Annotate(
+          ReadBack({store->name, store->store}, *one),
+          fmt::format("{} in store {}, which replaces {}", one->name, name, object.name)));
+    }
+    return absl::OkStatus();
+  }
+
+  // The stores that have an object although the logs call it damaged there or do not state it, as
+  // after a disk was not mounted for a while.
+  std::set<std::string> UnstatedHolders(const catalog::Object& object) const {
+    std::set<std::string> holders;
+    if (object.stores.empty()) return holders;  // RecheckDamage has read every copy
+    for (const repository::OpenedStore& store : stores_) {
+      if (store.store == nullptr || object.stores.contains(store.name)) continue;
+      const absl::Status copy =
+          repository::CheckCopy(clock_, {store.name, store.store}, object, false);
+      if (!repository::IsDamage(copy)) holders.insert(store.name);
+    }
+    return holders;
+  }
+
+  const std::map<catalog::Timeline, std::vector<ledger::Fact>>& damage() const { return damage_; }
+
+ private:
+  absl::Status ReadBack(const ledger::ReadableStore& store, const catalog::Object& object) {
+    if (const auto read = read_.find({&object, store.name}); read != read_.end()) {
+      return read->second;
+    }
+    // One request for a whole roll-up, not one for each of its segments.
+    const catalog::Object* const container = containers_.Find(object.In(store.name).name);
+    const bool held = container != nullptr && container != &object;
+    if (held && ReadBack(store, *container).ok()) return absl::OkStatus();
+
+    absl::Status read = repository::CheckCopy(clock_, store, object, true);
+    if (repository::IsDamage(read) && object.stores.contains(store.name) &&
+        object.kind != catalog::Kind::kRollUp) {
+      damage_[object.timeline].emplace_back(
+          ledger::Damaged{object.name, store.name, std::string(base::Message(read))});
+    }
+    read_[{&object, store.name}] = read;
+    return read;
+  }
+
+  base::Clock& clock_;
+  const std::vector<repository::OpenedStore>& stores_;
+  const catalog::Replacements replacements_;
+  const catalog::Containers containers_;
+  std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_;
+  std::map<catalog::Timeline, std::vector<ledger::Fact>> damage_;
+};
+
+// Why nothing may go; empty: the newest snapshot has an intact copy, or there is none.
+std::string NewestSnapshotIsLost(const catalog::Inventory& inventory) {
+  const catalog::Object* newest = nullptr;
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.kind != catalog::Kind::kFull || object.pruned) continue;
+    if (object.timeline != inventory.timelines.back()) continue;
+    if (newest == nullptr || std::pair(newest->last_revision, newest->last_seen.to) <=
+                                 std::pair(object.last_revision, object.last_seen.to)) {
+      newest = &object;
+    }
+  }
+  if (newest == nullptr || catalog::Usable(*newest)) return "";
+  return fmt::format("the newest snapshot, {}, is damaged or missing: take a new backup",
+                     newest->name);
+}
+
+// Takes damaged objects out of the plan that the policy would keep if they were intact.
+void KeepWhatMayComeBack(catalog::Time now, const catalog::Inventory& inventory,
+                         const catalog::RetentionPolicy& policy, catalog::RetentionPlan* plan) {
+  const auto lost = [](const catalog::Object* object) { return !catalog::Usable(*object); };
+  const auto has_lost = [&](const catalog::Deletion& deletion) {
+    return std::any_of(deletion.objects.begin(), deletion.objects.end(), lost);
+  };
+  if (std::none_of(plan->deletions.begin(), plan->deletions.end(), has_lost)) return;
+
+  catalog::Inventory intact = inventory;
+  for (catalog::Object& object : intact.objects) {
+    if (object.stores.empty()) object.stores = object.damaged;
+    object.damaged.clear();
+  }
+  std::set<std::string> would_go;
+  for (const catalog::Deletion& deletion : catalog::Retain(now, intact, policy).deletions) {
+    would_go.insert(deletion.name);
+  }
+  std::erase_if(plan->deletions, [&](const catalog::Deletion& deletion) {
+    if (!has_lost(deletion) || would_go.contains(deletion.name)) return false;
+    for (const catalog::Object* object : deletion.objects) {
+      plan->keeps.push_back({.object = object, .why = "damaged, and needed if it is repaired"});
+    }
+    return true;
+  });
+}
+
+class Pruner {
+ public:
+  Pruner(repository::Environment env, const catalog::Inventory& inventory, const Noting& note,
+         ReplacementReader& reader)
+      : env_(env), inventory_(inventory), note_(note), reader_(reader) {}
+
+  void Open(const config::Config& config, const std::string& store) {
+    auto opened = repository::OpenForPruning(env_, config, store);
+    const absl::Status status =
+        opened.ok() ? stores::ProbeDelete(**opened, inventory_.cluster + "/", Soon())
+                    : opened.status();
+    if (status.ok()) {
+      stores_.push_back({store, *std::move(opened)});
+    } else {
+      result_.refused.emplace_back(store, status);
+    }
+  }
+
+  absl::Status Run(const catalog::RetentionPlan& wanted) {
+    if (stores_.empty()) {
+      if (result_.refused.empty()) return absl::OkStatus();
+      const auto& [store, why] = result_.refused.front();
+      return base::Annotate(why, "nothing may be deleted from store " + store);
+    }
+    SweepLeftovers();
+    const catalog::RetentionPlan plan = WithEvidence(wanted);
+    for (const auto& [timeline, facts] : reader_.damage()) RETURN_IF_ERROR(note_(timeline, facts));
+
+    for (size_t at = 0; at < plan.deletions.size() && !stores_.empty();) {
+      const catalog::Timeline timeline = plan.deletions[at].objects.front()->timeline;
+      size_t end = at;
+      std::vector<ledger::Fact> facts;
+      while (end < plan.deletions.size() && end - at < kBatch &&
+             plan.deletions[end].objects.front()->timeline == timeline) {
+        for (const catalog::Object* object : plan.deletions[end].objects) {
+          // What a roll-up holds goes with it, and needs no record of its own.
+          if (object->kind != catalog::Kind::kRollUp && !object->container.empty()) continue;
+          facts.push_back(ledger::Pruned{.name = object->name, .why = plan.deletions[end].why});
+        }
+        ++end;
+      }
+      RETURN_IF_ERROR(note_(timeline, facts));
+      for (; at < end; ++at) {
+        for (const std::string& name : plan.deletions[at].names) DeleteEverywhere(name);
+        ++result_.objects;
+        result_.bytes += plan.deletions[at].stored_bytes;
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  PruneResult Take() { return std::move(result_); }
+
+ private:
+  stores::Deadline Soon() const { return stores::Deadline::In(env_.clock, kPruneTimeout); }
+
+  bool Allowed(const catalog::Object& object, bool goes, const std::string& store) {
+    const absl::Status allowed = reader_.Allows(object, goes, store);
+    if (!allowed.ok() && result_.withheld.empty()) {
+      result_.withheld = fmt::format("not everything was deleted: {}; run `copy`, or a new backup",
+                                     base::Message(allowed));
+    }
+    return allowed.ok();
+  }
+
+  // The deletions for which there is evidence.
+  catalog::RetentionPlan WithEvidence(const catalog::RetentionPlan& wanted) {
+    catalog::RetentionPlan plan;
+    for (const catalog::Deletion& deletion : wanted.deletions) {
+      std::set<std::string> stores = reader_.UnstatedHolders(*deletion.objects.front());
+      for (const catalog::Object* object : deletion.objects) {
+        stores.insert(object->stores.begin(), object->stores.end());
+      }
+      const auto allowed = [&](const std::string& store) {
+        return Allowed(*deletion.objects.front(), true, store);
+      };
+      if (std::all_of(stores.begin(), stores.end(), allowed)) plan.deletions.push_back(deletion);
+    }
+    // A snapshot that stays may need one of the bundles.
+    if (plan.deletions.size() < wanted.deletions.size()) {
+      std::erase_if(plan.deletions, [](const catalog::Deletion& deletion) {
+        return deletion.objects.front()->kind == catalog::Kind::kBundle;
+      });
+    }
+    return plan;
+  }
+
+  // A store that refuses is left alone for the rest of this run.
+  void Refused(const std::string& store, const absl::Status& why) {
+    result_.refused.emplace_back(store, why);
+    std::erase_if(stores_, [&](const Emptied& s) { return s.name == store; });
+  }
+
+  void DeleteEverywhere(const std::string& name) {
+    const std::vector<Emptied> stores = stores_;
+    for (const Emptied& store : stores) {
+      const absl::Status deleted = store.store->Delete(name, Soon());
+      if (!deleted.ok()) Refused(store.name, deleted);
+    }
+  }
+
+  // What an interrupted run, a store that was away, or a copy that came late left behind.
+  void SweepLeftovers() {
+    const std::map<std::string, const catalog::Object*> gone = Gone(inventory_);
+    if (gone.empty()) return;
+    const std::vector<Emptied> stores = stores_;
+    for (const Emptied& store : stores) {
+      std::vector<std::string> left;
+      absl::Status status = ledger::ListAll(
+          *store.store, inventory_.cluster + "/", [this] { return Soon(); },
+          [&](const stores::ObjectInfo& object) {
+            if (gone.contains(object.name)) left.push_back(object.name);
+          });
+      for (size_t i = 0; i < left.size() && status.ok(); ++i) {
+        const catalog::Object& object = *gone.at(left[i]);
+        if (!Allowed(object, object.pruned, store.name)) continue;
+        status = store.store->Delete(left[i], Soon());
+        result_.leftovers += status.ok();
+      }
+      if (!status.ok()) Refused(store.name, status);
+    }
+  }
+
+  const repository::Environment env_;
+  const catalog::Inventory& inventory_;
+  const Noting& note_;
+  ReplacementReader& reader_;
+  std::vector<Emptied> stores_;
+  PruneResult result_;
+};
+
+}  // namespace
+
+catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
+                                   const ClockState& clock, const config::Retention& retention,
+                                   const std::vector<repository::OpenedStore>& stores,
+                                   const ledger::Catalog& known) {
+  for (const repository::OpenedStore& store : stores) {
+    if (store.store != nullptr) continue;
+    return {.stopped =
+                "store " + store.name + " is away: " + std::string(base::Message(store.status))};
+  }
+  for (const auto& [store, why] : known.unreadable) {
+    return {.stopped = "store " + store + " cannot be read: " + std::string(base::Message(why))};
+  }
+  if (!known.findings.empty())
+    return {.stopped = "a log is not as it should be: " + known.findings[0] + "; see `verify`"};
+  if (std::string objection = ClockObjection(clocks); !objection.empty()) {
+    return {.stopped = std::move(objection)};
+  }
+  if (clock.ahead > base::Duration(0)) return {.stopped = ClockText(clock, retention)};
+  if (std::string lost = NewestSnapshotIsLost(known.inventory); !lost.empty()) {
+    return {.stopped = std::move(lost)};
+  }
+  const catalog::RetentionPolicy policy{.window = retention.window,
+                                        .hourly = retention.hourly,
+                                        .daily = retention.daily,
+                                        .weekly = retention.weekly,
+                                        .monthly = retention.monthly,
+                                        .keep_proven = retention.keep_proven};
+  catalog::RetentionPlan plan = catalog::Retain(now, known.inventory, policy);
+  KeepWhatMayComeBack(now, known.inventory, policy, &plan);
+  return plan;
+}
+
+absl::StatusOr<PruneResult> Prune(repository::Environment env, const config::Config& config,
+                                  const std::vector<repository::OpenedStore>& stores,
+                                  const catalog::RetentionPlan& plan,
+                                  const catalog::Inventory& inventory, const Noting& note) {
+  ReplacementReader reader(env.clock, stores, inventory, plan);
+  Pruner pruner(env, inventory, note, reader);
+  for (const repository::OpenedStore& store : stores) pruner.Open(config, store.name);
+  RETURN_IF_ERROR(pruner.Run(plan));
+  return pruner.Take();
+}
+
+}  // namespace maintenance

@@ -1,0 +1,209 @@
+#include "maintenance/verify.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <optional>
+#include <set>
+#include <utility>
+
+#include "base/status.h"
+#include "events/segment.h"
+#include "repository/heal.h"
+#include "vault/stream.h"
+
+namespace maintenance {
+namespace {
+
+// Takes everything and keeps nothing.
+class NullSink final : public vault::Sink {
+ public:
+  absl::Status Write(std::string_view) override { return absl::OkStatus(); }
+  absl::Status Finish() override { return absl::OkStatus(); }
+};
+
+absl::Status OpenDeep(base::Clock& clock, const ledger::ReadableStore& store,
+                      const catalog::Object& object,
+                      const std::vector<vault::Identity>& identities) {
+  repository::Fetcher fetcher(clock, {store}, identities);
+  if (object.kind == catalog::Kind::kSegment) {
+    ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(object));
+    if (!fetcher.bad_copies().empty()) return fetcher.bad_copies().front().why;
+    return events::ReadSegment(bytes, [](const events::RevisionView&) { return absl::OkStatus(); })
+        .status();
+  }
+  return fetcher.Fetch(object, []() -> absl::StatusOr<std::unique_ptr<vault::Sink>> {
+    return std::make_unique<NullSink>();
+  });
+}
+
+// What was missing, or spoken of by no log, may have been moved, re-wrapped, pruned or stored
+// meanwhile.
+void LookAgain(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
+               const VerifyOptions& options, VerifyResult* result) {
+  const bool missing =
+      std::any_of(result->bad.begin(), result->bad.end(),
+                  [](const repository::BadCopy& bad) { return absl::IsNotFound(bad.why); });
+  if (!missing && result->strangers.empty()) return;
+  const auto now = options.reload();
+  if (!now.ok()) return;  // what was found stays
+  std::map<std::string, const catalog::Object*> by_name;
+  for (const catalog::Object& object : now->inventory.objects) {
+    by_name[object.name] = &object;
+    for (const std::string& former : object.former_names) by_name[former] = &object;
+  }
+  std::erase_if(result->bad, [&](const repository::BadCopy& bad) {
+    const auto object = by_name.find(bad.name);
+    if (!absl::IsNotFound(bad.why) || object == by_name.end()) return false;
+    if (object->second->pruned) return true;
+    const auto store = std::find_if(
+        stores.begin(), stores.end(),
+        [&](const ledger::ReadableStore& candidate) { return candidate.name == bad.store; });
+    const bool moved = object->second->held.contains(bad.store) || object->second->name != bad.name;
+    return store != stores.end() && moved &&
+           repository::CheckCopy(clock, *store, *object->second, true).ok();
+  });
+  std::erase_if(result->strangers, [&](const std::string& stranger) {
+    return by_name.contains(stranger.substr(0, stranger.find(" in store ")));
+  });
+}
+
+// Of a container only the segments are damaged that do not read back: the others still restore.
+void StateDamage(base::Clock& clock, const catalog::Inventory& inventory,
+                 const ledger::ReadableStore& store, const catalog::Object& object,
+                 const absl::Status& why, std::vector<ledger::Fact>* facts) {
+  const auto state = [&](const catalog::Object& damaged) {
+    facts->emplace_back(ledger::Damaged{damaged.name, store.name, std::string(base::Message(why))});
+  };
+  if (!object.stores.contains(store.name)) return;  // it is stated already
+  if (object.kind != catalog::Kind::kRollUp) return state(object);
+  if (object.held.contains(store.name)) return;
+  if (absl::IsNotFound(why) || !object.rolls.contains(store.name)) return state(object);
+  for (const catalog::Object& part : inventory.objects) {
+    const bool held = part.kind == catalog::Kind::kSegment && part.stores.contains(store.name) &&
+                      part.In(store.name).name == object.name;
+    if (held && repository::IsDamage(repository::CheckCopy(clock, store, part, true))) state(part);
+  }
+}
+
+void StateAllDamage(base::Clock& clock, const catalog::Inventory& inventory,
+                    const std::vector<ledger::ReadableStore>& stores, VerifyResult* result) {
+  std::map<std::pair<std::string, std::string>, const absl::Status*> bad;
+  for (const repository::BadCopy& copy : result->bad) {
+    if (repository::IsDamage(copy.why)) bad[{copy.name, copy.store}] = &copy.why;
+  }
+  if (bad.empty()) return;
+  for (const ledger::ReadableStore& store : stores) {
+    for (const catalog::Object& object : inventory.objects) {
+      const auto why = bad.find({object.name, store.name});
+      if (why == bad.end()) continue;
+      // What a damaged container holds is stated with it.
+      const std::string holder = object.In(store.name).name;
+      if (holder != object.name && bad.contains({holder, store.name})) continue;
+      StateDamage(clock, inventory, store, object, *why->second, &result->facts[object.timeline]);
+    }
+  }
+  std::erase_if(result->facts, [](const auto& entry) { return entry.second.empty(); });
+}
+
+// Why nothing can be restored from a store alone, damage aside; empty: something can.
+std::string WhyEmpty(const ledger::Catalog& catalog, const std::string& store, uint64_t copies) {
+  if (copies == 0) {
+    return fmt::format(
+        "store {} holds no backup of cluster {}: check its path and the cluster's name, or run {}",
+        store, catalog.inventory.cluster,
+        catalog.inventory.objects.empty() ? "`backup`" : "`copy`");
+  }
+  std::set<std::string> unlogged;
+  for (const ledger::StoredLog& log : catalog.stored_logs) {
+    if (!log.copies.contains(store)) unlogged.insert(log.place.Folder());
+  }
+  for (const catalog::Object& object : catalog.inventory.objects) {
+    if (unlogged.empty()) break;
+    if (object.pruned || !object.stores.contains(store)) continue;
+    const std::optional<ledger::Place> place = ledger::Place::OfName(object.name);
+    if (!place.has_value() || !unlogged.contains(place->Folder())) continue;
+    return fmt::format("store {} has objects of {} but not its log: run `copy`", store,
+                       place->Folder());
+  }
+  return "";
+}
+
+}  // namespace
+
+VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Catalog& catalog,
+                    const std::vector<ledger::ReadableStore>& stores,
+                    const std::vector<vault::Identity>& identities, const VerifyOptions& options,
+                    const std::function<void(uint64_t done, uint64_t total)>& progress) {
+  VerifyResult result;
+  const std::deque<catalog::Object>& objects = catalog.inventory.objects;
+  const catalog::Object* newest_full = nullptr;
+  std::set<std::string> stated;  // what is there by right, or waits to be deleted
+  for (const catalog::Object& object : objects) {
+    stated.insert(object.name);
+    stated.insert(object.former_names.begin(), object.former_names.end());
+    if (object.kind != catalog::Kind::kFull || object.pruned) continue;
+    // Timelines come in their order; the writers of one do not.
+    if (newest_full == nullptr || newest_full->timeline != object.timeline ||
+        std::pair(newest_full->last_revision, newest_full->last_seen.to) <=
+            std::pair(object.last_revision, object.last_seen.to)) {
+      newest_full = &object;
+    }
+  }
+  const uint64_t total = objects.size() * stores.size();
+  uint64_t done = 0;
+  for (const ledger::ReadableStore& store : stores) {
+    std::set<std::string> doubtful;  // objects of the store in which damage is recorded
+    for (const catalog::Object& object : objects) {
+      if (!object.pruned && object.damaged.contains(store.name)) {
+        doubtful.insert(object.In(store.name).name);
+      }
+    }
+
+    const uint64_t before = result.objects;
+    for (const catalog::Object& object : objects) {
+      if (progress) progress(++done, total);
+      const bool again = doubtful.contains(object.name);
+      if (object.pruned || !(again || object.stores.contains(store.name))) continue;
+      // What lies in a container is looked at with it; opening it is another matter.
+      if (object.held.contains(store.name) && !options.deep) continue;
+      ++result.objects;
+      absl::Status status = repository::CheckCopy(clock, store, object, false);
+      const bool chosen =
+          again || &object == newest_full || static_cast<int>(random.Below(100)) < options.percent;
+      if (status.ok() && chosen) {
+        // Reports of drills are stored as they are, and containers of what is opened for itself.
+        const bool open = options.deep && object.kind != catalog::Kind::kDrill &&
+                          object.kind != catalog::Kind::kRollUp;
+        status = open ? OpenDeep(clock, store, object, identities)
+                      : repository::CheckCopy(clock, store, object, true);
+        ++result.read_back;
+        result.bytes_read += object.stored_bytes;
+      }
+      if (status.ok() && again) {
+        result.facts[object.timeline].emplace_back(
+            ledger::Healed{.name = object.name, .store = store.name, .from = store.name});
+      }
+      if (!status.ok()) result.bad.push_back({object.name, store.name, std::move(status)});
+    }
+    std::string empty = WhyEmpty(catalog, store.name, result.objects - before);
+    if (!empty.empty()) result.empty.push_back(std::move(empty));
+
+    const absl::Status listed = ledger::ListAll(
+        *store.store, catalog.inventory.cluster + "/",
+        [&] { return stores::Deadline::ForBytes(clock, 0); },
+        [&](const stores::ObjectInfo& object) {
+          const bool is_log = object.name.find("/log/") != std::string::npos;
+          if (!is_log && !stated.contains(object.name)) {
+            result.strangers.push_back(fmt::format("{} in store {}", object.name, store.name));
+          }
+        });
+    if (!listed.ok()) result.bad.push_back({catalog.inventory.cluster + "/", store.name, listed});
+  }
+  if (options.reload) LookAgain(clock, stores, options, &result);
+  StateAllDamage(clock, catalog.inventory, stores, &result);
+  return result;
+}
+
+}  // namespace maintenance

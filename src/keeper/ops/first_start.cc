@@ -1,0 +1,112 @@
+#include "ops/first_start.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+
+#include "base/status.h"
+#include "client/methods.h"
+#include "proto/rpc.pb.h"
+#include "vault/secret.h"
+
+namespace ops {
+namespace {
+
+constexpr base::Duration kDiscoveryTimeout = std::chrono::seconds(5);
+
+// `generate` gives the text of a new file, `public_key` what a text is the secret of.
+template <typename Generate, typename PublicKey>
+absl::StatusOr<KeyFile> EnsureKey(repository::Environment env, const std::string& path,
+                                  const Generate& generate, const PublicKey& public_key) {
+  KeyFile key{.path = path, .is_new = !base::Exists(env.files, path)};
+  if (key.is_new) RETURN_IF_ERROR(WriteNewFile(env, path, generate().view()));
+  ASSIGN_OR_RETURN(const vault::Secret text, vault::ReadSecret(env.files, {.file = path}));
+  const absl::StatusOr<std::string> read = public_key(text.view());
+  if (!read.ok()) return base::Annotate(read.status(), path);
+  key.public_key = *read;
+  return key;
+}
+
+absl::StatusOr<KeyFile> EnsureIdentity(repository::Environment env, const std::string& path) {
+  return EnsureKey(
+      env, path,
+      [&] {
+        const vault::Identity identity = vault::Identity::Generate(env.random);
+        return vault::Secret(fmt::format("# public key: {}\n{}\n", identity.recipient().ToString(),
+                                         identity.ToSecret().view()));
+      },
+      [](std::string_view text) -> absl::StatusOr<std::string> {
+        ASSIGN_OR_RETURN(const auto identities, vault::ParseIdentities(text));
+        return identities.front().recipient().ToString();
+      });
+}
+
+absl::StatusOr<KeyFile> EnsureSigningKey(repository::Environment env, const std::string& path) {
+  return EnsureKey(
+      env, path, [&] { return vault::SigningKey::Generate(env.random).ToSecret(); },
+      [](std::string_view text) -> absl::StatusOr<std::string> {
+        ASSIGN_OR_RETURN(const vault::SigningKey key, vault::SigningKey::Parse(text));
+        return key.verifying_key().ToString();
+      });
+}
+
+}  // namespace
+
+absl::Status WriteNewFile(repository::Environment env, const std::string& path,
+                          std::string_view text) {
+  const std::string partial = fmt::format("{}.{:016x}.tmp", path, env.random.Next());
+  ASSIGN_OR_RETURN(const auto file,
+                   env.files.Open(partial, {.write = true, .create = true, .exclusive = true}));
+  absl::Status status = file->Append(text);
+  if (status.ok()) status = file->Sync();
+  if (status.ok()) status = env.files.RenameNew(partial, path);
+  if (status.ok()) return env.files.SyncDirectory(base::DirName(path));
+  env.files.Remove(partial).IgnoreError();  // the first error is what counts
+  return status;
+}
+
+absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::string& dir) {
+  RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, dir, 0700));
+  FirstKeys keys;
+  ASSIGN_OR_RETURN(keys.identity, EnsureIdentity(env, base::JoinPath(dir, "identity")));
+  ASSIGN_OR_RETURN(keys.recovery, EnsureIdentity(env, base::JoinPath(dir, "recovery-identity")));
+  ASSIGN_OR_RETURN(keys.signing, EnsureSigningKey(env, base::JoinPath(dir, "signing.key")));
+  return keys;
+}
+
+std::vector<std::string> MemberEndpoints(repository::Environment env,
+                                         const config::Cluster& cluster) {
+  // Why the given endpoints do not answer is for `check` to say.
+  const auto given = repository::OpenCluster(env, cluster);
+  if (!given.ok()) return cluster.endpoints;
+  const auto list = (*given)->any().Call(client::kMemberList, etcdserverpb::MemberListRequest(),
+                                         {.timeout = kDiscoveryTimeout});
+  if (!list.ok()) return cluster.endpoints;
+
+  const std::string scheme = cluster.endpoints.front().starts_with("https:") ? "https:" : "http:";
+  config::Cluster all = cluster;
+  all.endpoints.clear();
+  for (const etcdserverpb::Member& member : list->members()) {
+    if (member.islearner()) continue;
+    const auto url = std::find_if(member.clienturls().begin(), member.clienturls().end(),
+                                  [&](const std::string& one) { return one.starts_with(scheme); });
+    // Members that all advertise localhost cannot be told apart from here.
+    if (url == member.clienturls().end() ||
+        std::find(all.endpoints.begin(), all.endpoints.end(), *url) != all.endpoints.end()) {
+      return cluster.endpoints;
+    }
+    all.endpoints.push_back(*url);
+  }
+  std::sort(all.endpoints.begin(), all.endpoints.end());
+  const auto opened = repository::OpenCluster(env, all);
+  if (!opened.ok()) return cluster.endpoints;
+  for (const capture::MemberState& member : (*opened)->Survey(kDiscoveryTimeout)) {
+    if (!member.status.ok() || member.cluster_id != list->header().cluster_id()) {
+      return cluster.endpoints;
+    }
+  }
+  return all.endpoints;
+}
+
+}  // namespace ops

@@ -1,0 +1,37 @@
+// The steps of `init` that touch the disk or the cluster. Blocking; any thread.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "config/config.h"
+#include "repository/setup.h"
+
+namespace ops {
+
+// Creates a file whole or not at all, and durably. AlreadyExists: nothing is ever replaced.
+absl::Status WriteNewFile(repository::Environment env, const std::string& path,
+                          std::string_view text);
+
+struct KeyFile {
+  std::string path;
+  std::string public_key;
+  bool is_new = false;
+};
+struct FirstKeys {
+  KeyFile identity;  // stays on the host, for restores and drills
+  KeyFile recovery;  // goes into the safe
+  KeyFile signing;
+};
+// Makes the keys that `dir` lacks and reads all three back. A file that is there is used as it is.
+absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::string& dir);
+
+// A client URL of each voting member, if all of them answer there with the cluster's certificates;
+// else the cluster's endpoints as they are.
+std::vector<std::string> MemberEndpoints(repository::Environment env,
+                                         const config::Cluster& cluster);
+
+}  // namespace ops

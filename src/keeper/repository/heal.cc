@@ -1,0 +1,295 @@
+#include "repository/heal.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+#include <set>
+#include <utility>
+
+#include "base/sha256.h"
+#include "base/status.h"
+#include "catalog/rollup.h"
+#include "vault/stream.h"
+
+namespace repository {
+namespace {
+
+stores::Deadline DeadlineFor(base::Clock& clock, const catalog::Object& object) {
+  return stores::Deadline::ForBytes(clock, object.stored_bytes);
+}
+
+absl::Status DownloadExtent(base::Clock& clock, const ledger::ReadableStore& from,
+                            const catalog::Object& object, const catalog::Extent& extent,
+                            base::File& file, uint64_t at) {
+  vault::FileSink to_file(file, at);
+  vault::HashingSink hashing(to_file);
+  RETURN_IF_ERROR(from.store->Get(extent.name, extent.offset, object.stored_bytes, hashing,
+                                  DeadlineFor(clock, object)));
+  RETURN_IF_ERROR(hashing.Finish());
+  if (base::DigestToHex(hashing.digest()) == object.stored_sha256) return absl::OkStatus();
+  return absl::DataLossError("its bytes are not those that the log states");
+}
+
+// The stored bytes of an object into an open file, checked.
+absl::Status Download(base::Clock& clock, const ledger::ReadableStore& from,
+                      const catalog::Object& object, base::File& file, uint64_t at) {
+  absl::Status first_failure;
+  for (const catalog::Extent& extent : ExtentsOf(object, from.name)) {
+    absl::Status got = DownloadExtent(clock, from, object, extent, file, at);
+    if (got.ok()) return got;
+    first_failure.Update(got);
+  }
+  return first_failure;
+}
+
+absl::Status Upload(base::Files& files, base::Clock& clock, const ledger::ReadableStore& to,
+                    const catalog::Object& object, const std::string& path, bool replaces) {
+  ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
+  base::Digest digest;
+  if (!base::ParseDigest(object.stored_sha256, &digest)) {
+    return absl::DataLossError("the log states no digest of it");
+  }
+  if (replaces) {
+    RETURN_IF_ERROR(to.store->Delete(object.name, DeadlineFor(clock, object)));
+  }
+  return to.store->Put(object.name, stores::FileContent(*file, object.stored_bytes, digest),
+                       DeadlineFor(clock, object));
+}
+
+}  // namespace
+
+absl::Status CheckCopy(base::Clock& clock, const ledger::ReadableStore& store,
+                       const catalog::Object& object, bool read_back) {
+  return CheckExtent(clock, store, object, object.In(store.name), read_back);
+}
+
+std::vector<catalog::Extent> ExtentsOf(const catalog::Object& object, const std::string& store) {
+  std::vector<catalog::Extent> extents = {object.In(store)};
+  if (!object.held.contains(store)) return extents;
+  if (!object.container.empty() && object.container != extents[0].name) {
+    extents.push_back({.name = object.container, .offset = object.container_offset});
+  }
+  extents.push_back({.name = object.name, .offset = 0});
+  return extents;
+}
+
+bool IsDamage(const absl::Status& status) {
+  return absl::IsNotFound(status) || absl::IsDataLoss(status) || absl::IsOutOfRange(status);
+}
+
+void RecheckDamage(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
+                   catalog::Inventory* inventory) {
+  for (const ledger::ReadableStore& store : stores) {
+    // Listed once: after a store was emptied there are too many to ask for each.
+    std::optional<std::set<std::string>> listed;
+    for (catalog::Object& object : inventory->objects) {
+      if (object.pruned || !object.stores.empty() || object.damaged.empty()) continue;
+      if (!listed.has_value()) {
+        listed.emplace();
+        // What cannot be listed stays as damaged as the logs say.
+        ledger::ListAll(
+            *store.store, inventory->cluster + "/",
+            [&] { return stores::Deadline::ForBytes(clock, 0); },
+            [&](const stores::ObjectInfo& info) { listed->insert(info.name); })
+            .IgnoreError();
+      }
+      for (const catalog::Extent& extent : ExtentsOf(object, store.name)) {
+        if (!listed->contains(extent.name)) continue;
+        if (!CheckExtent(clock, store, object, extent, true).ok()) continue;
+        object.stores.insert(store.name);
+        object.damaged.erase(store.name);
+        break;
+      }
+    }
+  }
+}
+
+absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
+                         const catalog::Object& object, const catalog::Extent& extent,
+                         bool read_back) {
+  const bool held = extent.name != object.name;  // in a container
+  ASSIGN_OR_RETURN(const uint64_t bytes,
+                   store.store->Stat(extent.name, DeadlineFor(clock, object)));
+  if (held && bytes < extent.offset + object.stored_bytes) {
+    return base::MakeStatus(absl::StatusCode::kDataLoss, "{} ends at {}, before the end of it",
+                            extent.name, bytes);
+  }
+  if (!held && bytes != object.stored_bytes) {
+    return base::MakeStatus(absl::StatusCode::kDataLoss, "it has {} bytes and should have {}",
+                            bytes, object.stored_bytes);
+  }
+  if (!read_back) return absl::OkStatus();
+  base::Digest digest;
+  if (!base::ParseDigest(object.stored_sha256, &digest)) {
+    return absl::DataLossError("the log states no digest of it");
+  }
+  const stores::Deadline deadline = DeadlineFor(clock, object);
+  return held ? stores::VerifyRange(*store.store, extent.name, extent.offset, object.stored_bytes,
+                                    digest, deadline)
+              : stores::VerifyObject(*store.store, object.name, object.stored_bytes, digest,
+                                     deadline);
+}
+
+namespace {
+
+class Healer {
+ public:
+  Healer(base::Files& files, base::Clock& clock, const catalog::Inventory& inventory,
+         const std::vector<ledger::ReadableStore>& stores, bool check, std::string path)
+      : files_(files),
+        clock_(clock),
+        inventory_(inventory),
+        stores_(stores),
+        check_(check),
+        path_(std::move(path)) {
+    for (const catalog::Object& object : inventory.objects) {
+      if (object.kind == catalog::Kind::kRollUp) containers_[object.name] = &object;
+      for (const std::string& store : object.damaged) {
+        if (!object.pruned) doubtful_.emplace(object.In(store).name, store);
+      }
+    }
+  }
+
+  absl::StatusOr<HealResult> Run() {
+    // A container that is whole stands for all that it holds, so the outermost come first.
+    std::vector<const catalog::Object*> objects;
+    for (const catalog::Object& object : inventory_.objects) {
+      if (!object.pruned) objects.push_back(&object);
+    }
+    std::stable_sort(
+        objects.begin(), objects.end(),
+        [](const catalog::Object* a, const catalog::Object* b) { return a->level > b->level; });
+    for (const catalog::Object* object : objects) RETURN_IF_ERROR(HealOne(*object));
+    return std::move(result_);
+  }
+
+ private:
+  // Whether a container in the store stands for the object; also one that was only just brought.
+  bool IsHeld(const catalog::Object& object, const std::string& store) const {
+    if (object.held.contains(store)) return true;
+    for (std::string name = object.container; !name.empty();) {
+      if (whole_.contains({name, store})) return true;
+      const auto outer = containers_.find(name);
+      name = outer == containers_.end() ? "" : *outer->second->container;
+    }
+    return false;
+  }
+
+  void NoteWhole(const catalog::Object& object, const ledger::ReadableStore& store) {
+    if (object.kind == catalog::Kind::kRollUp) whole_.emplace(object.name, store.name);
+  }
+
+  absl::Status HealOne(const catalog::Object& object) {
+    std::vector<const ledger::ReadableStore*> whole, lacking;
+    for (const ledger::ReadableStore& store : stores_) {
+      if (IsHeld(object, store.name)) continue;
+      const bool doubtful = doubtful_.contains({object.name, store.name});
+      const bool stated = object.stores.contains(store.name);
+      const absl::Status copy = CheckCopy(clock_, store, object, check_ || doubtful || !stated);
+      // A store that cannot be asked is neither.
+      const bool lacks = IsDamage(copy);
+      if (copy.ok()) whole.push_back(&store);
+      if (copy.ok()) NoteWhole(object, store);
+      // A run that was interrupted, or a person, put it there.
+      if (copy.ok() && (doubtful || !stated)) State(object, store, doubtful, store.name);
+      if (lacks) lacking.push_back(&store);
+      if (!copy.ok() && !lacks) result_.failed.push_back({object.name, store.name, copy});
+    }
+    if (lacking.empty()) return absl::OkStatus();
+    // Where one store has it in a container, it is brought to the others from there.
+    for (const ledger::ReadableStore& store : stores_) {
+      if (object.held.contains(store.name)) whole.push_back(&store);
+    }
+    ASSIGN_OR_RETURN(const auto file,
+                     files_.Open(path_, {.write = true, .create = true, .truncate = true}));
+    std::string from;
+    const absl::Status got = Get(object, whole, *file, &from);
+    for (const ledger::ReadableStore* store : lacking) Bring(object, *store, got, from);
+    return absl::OkStatus();
+  }
+
+  absl::Status Get(const catalog::Object& object,
+                   const std::vector<const ledger::ReadableStore*>& whole, base::File& file,
+                   std::string* from) {
+    absl::Status got = absl::DataLossError("no store has it whole");
+    for (const ledger::ReadableStore* source : whole) {
+      got = Download(clock_, *source, object, file, 0);
+      *from = source->name;
+      if (got.ok()) return got;
+    }
+    // Its parts may be whole here and there where the container is not.
+    if (object.kind != catalog::Kind::kRollUp) return got;
+    *from = "its parts";
+    uint64_t end = 0;
+    for (const catalog::Object* part : catalog::PartsOf(inventory_, object)) {
+      if (part->container_offset != end) break;
+      end += part->stored_bytes;
+      got = absl::DataLossError("no store has it whole");
+      for (const ledger::ReadableStore& store : stores_) {
+        if (!got.ok()) got = Download(clock_, store, *part, file, part->container_offset);
+      }
+      if (!got.ok()) return base::Annotate(got, "its part " + part->name);
+    }
+    return end == object.stored_bytes
+               ? absl::OkStatus()
+               : absl::DataLossError("no store has it, or all its parts, whole");
+  }
+
+  void Bring(const catalog::Object& object, const ledger::ReadableStore& store,
+             const absl::Status& got, const std::string& from) {
+    const bool replaces = object.stores.contains(store.name) || object.damaged.contains(store.name);
+    absl::Status put = got.ok() ? Upload(files_, clock_, store, object, path_, replaces) : got;
+    if (put.ok()) put = CheckCopy(clock_, store, object, true);
+    if (!put.ok()) {
+      result_.failed.push_back({object.name, store.name, put});
+      return;
+    }
+    NoteWhole(object, store);
+    ++result_.copied;
+    result_.healed += replaces;
+    result_.bytes += object.stored_bytes;
+    State(object, store, replaces, from);
+  }
+
+  // Of a copy that was read back.
+  void State(const catalog::Object& object, const ledger::ReadableStore& store, bool healed,
+             const std::string& from) {
+    std::vector<ledger::Fact>& facts = result_.facts[object.timeline];
+    if (healed) {
+      facts.emplace_back(ledger::Healed{.name = object.name, .store = store.name, .from = from});
+    } else {
+      facts.emplace_back(ledger::Copied{.name = object.name, .store = store.name});
+    }
+    if (object.kind == catalog::Kind::kRollUp) {
+      facts.emplace_back(ledger::Reread{.name = object.name, .store = store.name});
+    }
+  }
+
+  base::Files& files_;
+  base::Clock& clock_;
+  const catalog::Inventory& inventory_;
+  const std::vector<ledger::ReadableStore>& stores_;
+  const bool check_;
+  const std::string path_;                                    // holds one object at a time
+  std::map<std::string, const catalog::Object*> containers_;  // by name
+  std::set<std::pair<std::string, std::string>> whole_;     // (container, store), found or brought
+  std::set<std::pair<std::string, std::string>> doubtful_;  // (object, store): damage is recorded
+  HealResult result_;
+};
+
+}  // namespace
+
+absl::StatusOr<HealResult> Heal(base::Files& files, base::Clock& clock,
+                                const catalog::Inventory& inventory,
+                                const std::vector<ledger::ReadableStore>& stores, bool check,
+                                const std::string& scratch_dir) {
+  RETURN_IF_ERROR(base::MakeDirectories(files, scratch_dir, 0700));
+  ASSIGN_OR_RETURN(
+      HealResult result,
+      Healer(files, clock, inventory, stores, check, base::JoinPath(scratch_dir, "object")).Run());
+  RETURN_IF_ERROR(base::RemoveTree(files, scratch_dir));
+  return result;
+}
+
+}  // namespace repository

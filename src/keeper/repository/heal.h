@@ -1,0 +1,55 @@
+// Brings every object to every store, from a store that has it whole. Blocking; one thread.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "base/clock.h"
+#include "base/files.h"
+#include "catalog/inventory.h"
+#include "ledger/load.h"
+#include "repository/fetch.h"
+
+namespace repository {
+
+struct HealResult {
+  uint64_t copied = 0;
+  uint64_t healed = 0;  // of them: replaced a damaged or missing copy
+  uint64_t bytes = 0;
+  std::vector<BadCopy> failed;  // no store has it whole, or the store does not take it
+  // What the logs should say of it, by timeline.
+  std::map<catalog::Timeline, std::vector<ledger::Fact>> facts;
+};
+
+// With `check` every copy that should be there is read back; else only its presence and length are
+// looked at. `scratch_dir` holds one stored object at a time.
+absl::StatusOr<HealResult> Heal(base::Files& files, base::Clock& clock,
+                                const catalog::Inventory& inventory,
+                                const std::vector<ledger::ReadableStore>& stores, bool check,
+                                const std::string& scratch_dir);
+
+// Whether a store has an object whole: present, of its length, and, when read back, with its
+// digest.
+absl::Status CheckCopy(base::Clock& clock, const ledger::ReadableStore& store,
+                       const catalog::Object& object, bool read_back);
+
+// Where a store may have an object: first where the logs say, then where it was before it was
+// rolled up, since those copies stay for a while.
+std::vector<catalog::Extent> ExtentsOf(const catalog::Object& object, const std::string& store);
+// CheckCopy for one of them.
+absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
+                         const catalog::Object& object, const catalog::Extent& extent,
+                         bool read_back);
+
+// Whether an error of these is about the copy, not about reaching its store.
+bool IsDamage(const absl::Status& status);
+
+// Reads back the objects of which no intact copy is known, and clears the mark of those that are
+// whole: somebody may have put the file back, or mounted the disk again.
+void RecheckDamage(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
+                   catalog::Inventory* inventory);
+
+}  // namespace repository

@@ -1,0 +1,242 @@
+#include "repository/setup.h"
+
+#include <fmt/format.h>
+#include <sys/resource.h>
+
+#include <mutex>
+#include <utility>
+
+#include "base/bytes.h"
+#include "base/status.h"
+#include "client/methods.h"
+#include "proto/rpc.pb.h"
+#include "repository/store_setup.h"
+#include "vault/key_text.h"
+#include "vault/secret.h"
+
+namespace repository {
+namespace {
+
+constexpr base::Duration kDialTimeout = std::chrono::seconds(5);
+
+class LateStore final : public stores::Store {
+ public:
+  LateStore(Environment env, const config::Store& store, const std::string& state_dir)
+      : env_(env), config_(store), state_dir_(state_dir) {}
+
+  absl::Status Put(std::string_view name, const stores::Content& content,
+                   const stores::Deadline& deadline) override {
+    ASSIGN_OR_RETURN(const auto store, Opened());
+    return store->Put(name, content, deadline);
+  }
+  absl::Status Replace(std::string_view name, std::string_view bytes,
+                       const stores::Deadline& deadline) override {
+    ASSIGN_OR_RETURN(const auto store, Opened());
+    return store->Replace(name, bytes, deadline);
+  }
+  absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
+                   const stores::Deadline& deadline) override {
+    ASSIGN_OR_RETURN(const auto store, Opened());
+    return store->Get(name, offset, length, sink, deadline);
+  }
+  absl::StatusOr<uint64_t> Stat(std::string_view name, const stores::Deadline& deadline) override {
+    ASSIGN_OR_RETURN(const auto store, Opened());
+    return store->Stat(name, deadline);
+  }
+  absl::StatusOr<std::vector<stores::ObjectInfo>> List(const stores::ListRequest& request,
+                                                       const stores::Deadline& deadline) override {
+    ASSIGN_OR_RETURN(const auto store, Opened());
+    return store->List(request, deadline);
+  }
+  absl::Status Delete(std::string_view name, const stores::Deadline& deadline) override {
+    ASSIGN_OR_RETURN(const auto store, Opened());
+    return store->Delete(name, deadline);
+  }
+  absl::StatusOr<stores::Description> Describe(const stores::Deadline& deadline) override {
+    ASSIGN_OR_RETURN(const auto store, Opened());
+    return store->Describe(deadline);
+  }
+  absl::StatusOr<uint64_t> Sweep(base::Duration older_than,
+                                 const stores::Deadline& deadline) override {
+    ASSIGN_OR_RETURN(const auto store, Opened());
+    return store->Sweep(older_than, deadline);
+  }
+
+ private:
+  absl::StatusOr<std::shared_ptr<stores::Store>> Opened() {
+    const std::lock_guard lock(mutex_);
+    if (store_ == nullptr) {
+      ASSIGN_OR_RETURN(store_, OpenStore(env_, config_, {state_dir_}));
+    }
+    return store_;
+  }
+
+  const Environment env_;
+  const config::Store& config_;
+  const std::string state_dir_;
+  std::mutex mutex_;
+  std::shared_ptr<stores::Store> store_;  // null until it could be opened
+};
+
+constexpr int kSteppedBack = 10;  // nice
+
+}  // namespace
+
+absl::StatusOr<WriterKeys> LoadWriterKeys(Environment env, const config::Config& config) {
+  if (config.signing_key_file.empty()) {
+    return absl::PermissionDeniedError(
+        "this host only reads: what it would state about backups is signed with signing_key_file, "
+        "which its configuration does not give");
+  }
+  ASSIGN_OR_RETURN(const vault::Secret text,
+                   vault::ReadSecret(env.files, {.file = config.signing_key_file}));
+  absl::StatusOr<vault::SigningKey> signing = vault::SigningKey::Parse(text.view());
+  if (!signing.ok()) return base::Annotate(signing.status(), config.signing_key_file);
+  WriterKeys keys{.signing = *std::move(signing), .seal = {}};
+  for (const std::string& recipient : config.encryption.recipients) {
+    ASSIGN_OR_RETURN(const vault::Recipient parsed, vault::Recipient::Parse(recipient));
+    keys.seal.recipients.push_back(parsed);
+  }
+  return keys;
+}
+
+absl::StatusOr<ReaderKeys> LoadReaderKeys(Environment env, const config::Config& config) {
+  ReaderKeys keys;
+  for (const std::string& text : config.trusted_signers) {
+    ASSIGN_OR_RETURN(const vault::VerifyingKey key, vault::VerifyingKey::Parse(text));
+    keys.trusted.push_back(key);
+  }
+  if (base::Exists(env.files, config.signing_key_file)) {
+    ASSIGN_OR_RETURN(const WriterKeys own, LoadWriterKeys(env, config));
+    keys.trusted.push_back(own.signing.verifying_key());
+  }
+  if (!config.encryption.identity_file.empty()) {
+    ASSIGN_OR_RETURN(const vault::Secret text,
+                     vault::ReadSecret(env.files, {.file = config.encryption.identity_file}));
+    auto identities = vault::ParseIdentities(text.view());
+    if (!identities.ok()) {
+      return base::Annotate(identities.status(), config.encryption.identity_file);
+    }
+    keys.identities = *std::move(identities);
+  }
+  return keys;
+}
+
+bool StepBack() { return ::setpriority(PRIO_PROCESS, 0, kSteppedBack) == 0; }
+
+std::vector<OpenedStore> OpenStores(Environment env, const config::Config& config,
+                                    const config::Cluster& cluster) {
+  std::vector<OpenedStore> opened;
+  for (const std::string& name : cluster.stores) {
+    OpenedStore entry{.name = name};
+    auto store = OpenStore(env, *config.FindStore(name), {config.state_dir});
+    if (store.ok()) {
+      entry.store = *std::move(store);
+    } else {
+      entry.status = store.status();
+    }
+    opened.push_back(std::move(entry));
+  }
+  return opened;
+}
+
+std::shared_ptr<stores::Store> OpenStoreLate(Environment env, const config::Config& config,
+                                             const std::string& name) {
+  return std::make_shared<LateStore>(env, *config.FindStore(name), config.state_dir);
+}
+
+absl::StatusOr<std::shared_ptr<stores::Store>> OpenForPruning(Environment env,
+                                                              const config::Config& config,
+                                                              const std::string& name) {
+  config::Store store = *config.FindStore(name);
+  if (!store.prune_credentials_file.empty()) {
+    store.credentials = {.source = config::Secret::Source::kFile,
+                         .where = store.prune_credentials_file};
+  }
+  return OpenStore(env, store, {config.state_dir});
+}
+
+absl::StatusOr<std::vector<ledger::ReadableStore>> Readable(
+    const std::vector<OpenedStore>& stores) {
+  std::vector<ledger::ReadableStore> readable;
+  std::string reasons;
+  for (const OpenedStore& store : stores) {
+    if (store.store != nullptr) {
+      readable.push_back({store.name, store.store});
+    } else {
+      reasons += fmt::format("{}{}: {}", reasons.empty() ? "" : "; ", store.name,
+                             base::Message(store.status));
+    }
+  }
+  if (!readable.empty()) return readable;
+  return base::MakeStatus(absl::StatusCode::kUnavailable, "no store can be opened: {}", reasons);
+}
+
+absl::StatusOr<std::unique_ptr<capture::Cluster>> OpenCluster(Environment env,
+                                                              const config::Cluster& cluster) {
+  client::Options options;
+  options.endpoints = cluster.endpoints;
+  options.tls.ca_file = cluster.tls.ca_file;
+  options.tls.cert_file = cluster.tls.cert_file;
+  options.tls.key_file = cluster.tls.key_file;
+  options.dial_timeout = kDialTimeout;
+  options.keepalive_time = std::chrono::seconds(10);
+  options.keepalive_timeout = std::chrono::seconds(10);
+  if (!cluster.user.has_value()) return capture::Cluster::Open(std::move(options));
+
+  options.user = cluster.user->name;
+  ASSIGN_OR_RETURN(const vault::Secret saved, ReadSecretOf(env, cluster.user->password));
+  const vault::Secret utf8 = vault::AsUtf8(saved.view());
+  const std::string_view bare = vault::Unquoted(vault::Trimmed(utf8.view()));
+  // A password that is renewed is read in the form that worked for this one.
+  const auto reader = [env, secret = cluster.user->password](bool as_saved) {
+    return [env, secret, as_saved]() -> absl::StatusOr<std::string> {
+      ASSIGN_OR_RETURN(const vault::Secret renewed, ReadSecretOf(env, secret));
+      if (as_saved) return std::string(renewed.view());
+      return std::string(vault::Unquoted(vault::Trimmed(vault::AsUtf8(renewed.view()).view())));
+    };
+  };
+  // Blanks and quotes may belong to the password or to the editor: only the cluster can tell.
+  if (bare != saved.view() && !vault::IsUtf16(saved.view())) {
+    options.password = saved.view();
+    auto opened = capture::Cluster::Open(options, reader(/*as_saved=*/true));
+    if (!absl::IsInvalidArgument(opened.status())) return opened;
+  }
+  options.password = bare;
+  return capture::Cluster::Open(std::move(options), reader(/*as_saved=*/false));
+}
+
+absl::Status ProbeSnapshot(client::Client& client) {
+  ASSIGN_OR_RETURN(const auto stream,
+                   client.OpenServerStream(client::kSnapshotMethod, etcdserverpb::SnapshotRequest(),
+                                           {.timeout = kDialTimeout}));
+  etcdserverpb::SnapshotResponse piece;
+  if (stream->Read(&piece, kDialTimeout) == client::Stream::ReadResult::kMessage) {
+    return absl::OkStatus();
+  }
+  stream->Cancel();
+  const absl::Status status = stream->Finish();
+  if (absl::IsPermissionDenied(status)) {
+    return base::Annotate(status, "the user needs the root role to take snapshots");
+  }
+  return status.ok() ? absl::UnavailableError("no snapshot came") : status;
+}
+
+absl::StatusOr<std::string> WriterId(Environment env, const std::string& state_dir) {
+  RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, state_dir, 0700));
+  const std::string path = base::JoinPath(state_dir, "writer");
+  if (!base::Exists(env.files, path)) {
+    RETURN_IF_ERROR(base::WriteFileAtomically(env.files, path,
+                                              fmt::format("{:016x}\n", env.random.Next()), 0600));
+  }
+  ASSIGN_OR_RETURN(std::string id, base::ReadFile(env.files, path));
+  if (!id.empty() && id.back() == '\n') id.pop_back();
+  if (uint64_t number = 0; !base::ParseHex16(id, &number)) {
+    return base::MakeStatus(
+        absl::StatusCode::kDataLoss,
+        "{} does not hold a writer's id: remove it, so that a new writer begins", path);
+  }
+  return id;
+}
+
+}  // namespace repository

@@ -1,0 +1,108 @@
+#include "repository/shared_files.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <memory>
+#include <mutex>
+#include <utility>
+
+#include "absl/base/thread_annotations.h"
+#include "base/status.h"
+
+namespace repository {
+namespace {
+
+absl::Status InheritOwner(const std::string& path) {
+  // Through one descriptor, so that a file can only go to the owner of the folder that it is in.
+  const int folder = ::open(base::DirName(path).c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
+  struct stat info {};
+  const bool done =
+      folder >= 0 && ::fstat(folder, &info) == 0 &&
+      (info.st_uid == 0 || ::fchownat(folder, base::BaseName(path).c_str(), info.st_uid,
+                                      info.st_gid, AT_SYMLINK_NOFOLLOW) == 0);
+  const int error = errno;
+  if (folder >= 0) ::close(folder);
+  // Where root may not change owners (NFS with root_squash, FAT), the file system decides them.
+  if (done || error == EPERM || error == ENOENT) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kInternal, "chown {}: {}", path, std::strerror(error));
+}
+
+class OwnerInheritingFiles final : public base::Files {
+ public:
+  void Share(std::vector<std::string> prefixes, std::string private_prefix) {
+    const std::lock_guard lock(mutex_);
+    prefixes_ = std::move(prefixes);
+    private_prefix_ = std::move(private_prefix);
+  }
+
+  absl::StatusOr<std::unique_ptr<base::File>> Open(const std::string& path,
+                                                   const base::OpenOptions& options) override {
+    const bool inherits = options.create && IsNewAndShared(path);
+    ASSIGN_OR_RETURN(auto file, real_.Open(path, options));
+    if (inherits) RETURN_IF_ERROR(InheritOwner(path));
+    return file;
+  }
+  absl::Status MakeDirectory(const std::string& path, uint32_t mode) override {
+    const bool inherits = IsNewAndShared(path);
+    RETURN_IF_ERROR(real_.MakeDirectory(path, mode));
+    return inherits ? InheritOwner(path) : absl::OkStatus();
+  }
+
+  absl::StatusOr<base::FileInfo> Stat(const std::string& path) override { return real_.Stat(path); }
+  absl::StatusOr<std::vector<std::string>> List(const std::string& dir) override {
+    return real_.List(dir);
+  }
+  absl::Status Rename(const std::string& from, const std::string& to) override {
+    return real_.Rename(from, to);
+  }
+  absl::Status RenameNew(const std::string& from, const std::string& to) override {
+    return real_.RenameNew(from, to);
+  }
+  absl::Status Remove(const std::string& path) override { return real_.Remove(path); }
+  absl::Status SyncDirectory(const std::string& dir) override { return real_.SyncDirectory(dir); }
+  absl::StatusOr<uint64_t> FreeBytes(const std::string& path) override {
+    return real_.FreeBytes(path);
+  }
+
+ private:
+  bool IsNewAndShared(const std::string& path) {
+    const std::lock_guard lock(mutex_);
+    return std::any_of(prefixes_.begin(), prefixes_.end(),
+                       [&](const std::string& prefix) { return path.starts_with(prefix); }) &&
+           !path.starts_with(private_prefix_) && !base::Exists(real_, path);
+  }
+
+  base::Files& real_ = base::PosixFiles();
+  std::mutex mutex_;
+  std::vector<std::string> prefixes_ ABSL_GUARDED_BY(mutex_);
+  std::string private_prefix_ ABSL_GUARDED_BY(mutex_);
+};
+
+OwnerInheritingFiles& TheSharedFiles() {
+  static auto* const files = new OwnerInheritingFiles();
+  return *files;
+}
+
+}  // namespace
+
+base::Files& SharedFiles() {
+  if (::geteuid() != 0) return base::PosixFiles();
+  return TheSharedFiles();
+}
+
+void ShareFolders(const std::string& state_dir, const std::vector<std::string>& store_dirs) {
+  std::vector<std::string> prefixes = store_dirs;
+  prefixes.push_back(state_dir);
+  std::erase(prefixes, std::string());
+  for (std::string& prefix : prefixes) {
+    if (!prefix.ends_with('/')) prefix += '/';
+  }
+  TheSharedFiles().Share(std::move(prefixes), base::JoinPath(state_dir, "scratch") + "/");
+}
+
+}  // namespace repository

@@ -1,0 +1,22 @@
+// What a store holds, found out from its names alone. Blocking; any thread.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "config/config.h"
+#include "repository/setup.h"
+
+namespace repository {
+
+// The clusters that have a timeline in the store. FailedPrecondition where the store's location is
+// the folder of one cluster.
+absl::StatusOr<std::vector<std::string>> ClustersIn(Environment env, const config::Store& store);
+
+// The heads of a cluster's logs that delete markers hide. The keeper never deletes a head, so
+// somebody else deleted backups. Empty for a folder, and where versions cannot be listed.
+absl::StatusOr<std::vector<std::string>> HiddenLogHeads(Environment env, const config::Store& store,
+                                                        const std::string& cluster);
+
+}  // namespace repository

@@ -1,0 +1,122 @@
+#include "repository/store_setup.h"
+
+#include <utility>
+
+#include "base/log.h"
+#include "base/status.h"
+#include "catalog/inventory.h"
+#include "stores/aws_sources.h"
+#include "stores/decorators.h"
+#include "stores/file_store.h"
+
+namespace repository {
+namespace {
+
+stores::S3CredentialsSource CredentialsOf(Environment env, const config::Store& store) {
+  if (store.credentials.source == config::Secret::Source::kFile) {
+    return stores::S3CredentialsFromFile(env.files, store.credentials.where, store.profile);
+  }
+  if (store.credentials.given()) {
+    return [env, store]() -> absl::StatusOr<stores::S3Credentials> {
+      ASSIGN_OR_RETURN(const vault::Secret text, ReadSecretOf(env, store.credentials));
+      ASSIGN_OR_RETURN(stores::S3Credentials credentials,
+                       stores::ParseS3Credentials(text.view(), store.profile));
+      credentials.cacheable = store.credentials.source == config::Secret::Source::kCommand;
+      return credentials;
+    };
+  }
+  return [host = stores::RealAwsHost(env.files), store] {
+    switch (store.role) {
+      case config::Store::Role::kWebIdentity:
+        return stores::WebIdentityCredentials(host, store.region);
+      case config::Store::Role::kContainer:
+        return stores::ContainerCredentials(host);
+      case config::Store::Role::kInstance:
+        return stores::InstanceCredentials(host);
+      case config::Store::Role::kNone:
+        break;
+    }
+    return stores::LocalCredentials(host, store.profile);
+  };
+}
+
+absl::StatusOr<std::unique_ptr<stores::Store>> OpenPlain(Environment env,
+                                                         const config::Store& store,
+                                                         const std::vector<std::string>& apart) {
+  if (store.type == config::Store::Type::kS3) return OpenBucket(env, store);
+  return stores::FileStore::Open(env.files, env.clock, env.random,
+                                 {.root = store.path, .apart_from = apart});
+}
+
+// "<cluster>/<timeline>/...".
+bool IsBackupName(std::string_view name) {
+  const size_t first = name.find('/');
+  if (first == std::string_view::npos) return false;
+  name.remove_prefix(first + 1);
+  return catalog::Timeline::Parse(std::string(name.substr(0, name.find('/')))).has_value();
+}
+
+void LogSweep(const std::string& store, const absl::StatusOr<uint64_t>& swept) {
+  if (!swept.ok()) {
+    LOG_WARN("cannot remove abandoned uploads", {"store", store}, {"error", swept.status()});
+  } else if (*swept > 0) {
+    LOG_INFO("removed abandoned uploads", {"store", store}, {"uploads", *swept});
+  }
+}
+
+}  // namespace
+
+absl::StatusOr<vault::Secret> ReadSecretOf(Environment env, const config::Secret& secret) {
+  vault::SecretOrigin origin;
+  switch (secret.source) {
+    case config::Secret::Source::kNone:
+      break;
+    case config::Secret::Source::kFile:
+      origin.file = secret.where;
+      break;
+    case config::Secret::Source::kEnvironment:
+      origin.environment = secret.where;
+      break;
+    case config::Secret::Source::kCommand:
+      for (const std::string& word : secret.command) {
+        std::string quoted = "'";
+        for (const char c : word) quoted += c == '\'' ? std::string("'\\''") : std::string(1, c);
+        origin.command += (origin.command.empty() ? "" : " ") + quoted + "'";
+      }
+      break;
+  }
+  return vault::ReadSecret(env.files, origin);
+}
+
+absl::StatusOr<std::unique_ptr<stores::S3Store>> OpenBucket(Environment env,
+                                                            const config::Store& store) {
+  return stores::S3Store::Open(env.clock, stores::RealSleeper(),
+                               {.endpoint = {.url = store.endpoint,
+                                             .bucket = store.bucket,
+                                             .region = store.region,
+                                             .ca_file = store.ca_file,
+                                             .path_style = !store.virtual_hosted},
+                                .prefix = store.prefix,
+                                .server_side_encryption = store.server_side_encryption,
+                                .kms_key_id = store.kms_key_id,
+                                .is_own_name = &IsBackupName,
+                                .include_deleted = store.include_deleted},
+                               CredentialsOf(env, store));
+}
+
+absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(Environment env,
+                                                         const config::Store& store,
+                                                         const std::vector<std::string>& apart) {
+  ASSIGN_OR_RETURN(std::unique_ptr<stores::Store> opened, OpenPlain(env, store, apart));
+  opened = std::make_unique<stores::Sweeping>(
+      std::move(opened), env.clock,
+      [name = store.name](const absl::StatusOr<uint64_t>& swept) { LogSweep(name, swept); });
+  if (store.bandwidth > 0) {
+    opened = std::make_unique<stores::BandwidthLimited>(std::move(opened), store.bandwidth,
+                                                        env.clock, stores::RealSleeper());
+  }
+  return std::make_shared<stores::Retrying>(std::move(opened), env.clock, env.random,
+                                            stores::RealSleeper(), stores::RetryPolicy{});
+}
+
+}  // namespace repository
