@@ -33,6 +33,10 @@ set(ENGRAM_COMMON_HEADERS <algorithm> <array> <atomic> <chrono> <condition_varia
     <google/protobuf/repeated_field.h> <google/protobuf/unknown_field_set.h> <nlohmann/json.hpp>)
 # Tests spend their time in the libraries: optimising their own code costs more time than it saves.
 set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release,Sanitize>:-O0>)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
+  # Clang's -Wconversion objects to a loop over a list of int literals.
+  list(APPEND ENGRAM_TEST_OPTIONS -Wno-sign-conversion)
+endif()
 if(ENGRAM_UNITY)
   set(common_libraries absl::any_invocable absl::function_ref absl::status absl::statusor fmt::fmt protobuf::libprotobuf nlohmann_json::nlohmann_json)
   engram_precompiled(engram_common_headers LINK ${common_libraries} HEADERS ${ENGRAM_COMMON_HEADERS})

@@ -628,9 +628,10 @@ class Cluster {
       for (const auto* set : {&conf.voters, &conf.voters_outgoing, &conf.learners}) {
         members.insert(set->begin(), set->end());
       }
+      const Index wanted = newest;
       const bool all_there = std::all_of(members.begin(), members.end(), [&](NodeId id) {
         const Node& node = nodes_[id - 1];
-        return Up(node) && node.application.applied == newest;
+        return Up(node) && node.application.applied == wanted;
       });
       for (Node& node : nodes_) {
         // Members that were removed are switched off, but not before all others know of it: their
