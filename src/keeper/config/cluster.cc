@@ -219,6 +219,7 @@ Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
                &cluster.lease_ttl_default);
   cluster.suspect_share = 0.5;
   fields->Share("suspect_share", &cluster.suspect_share);
+  fields->Number("mass_deletion_objects", 1'000'000, &cluster.mass_deletion_objects);
   fields->Rate("snapshot_bandwidth", &cluster.snapshot_bandwidth);
   cluster.pause_max = minutes(5);
   fields->Time("pause_max", {.min = seconds(1), .max = hours(24), .word_for_none = "never"},

@@ -145,10 +145,21 @@ struct Cluster {
   Duration pause_max{0};
   // A full that lost more than this share of keys is suspect.
   double suspect_share = 0;
+  // So many objects deleted within a minute raise the mass-deletion alarm; 0: nothing does.
+  uint32_t mass_deletion_objects = 20;
   // Bytes a second of the Snapshot RPC; 0: as fast as it comes; nothing: it yields to those who
   // write (capture/pace.h).
   std::optional<uint64_t> snapshot_bandwidth;
   friend bool operator==(const Cluster&, const Cluster&) = default;
+};
+
+struct Dashboard {
+  std::string listen = "127.0.0.1:9381";
+  std::string token_file;
+  std::vector<std::string> hosts;  // accepted in `Host`, besides localhost and IP addresses
+  std::string cert_file;           // with key_file, or neither
+  std::string key_file;
+  friend bool operator==(const Dashboard&, const Dashboard&) = default;
 };
 
 struct Config {
@@ -163,6 +174,7 @@ struct Config {
   std::vector<std::string> trusted_signers;
   std::vector<Store> stores;
   std::vector<Cluster> clusters;
+  std::optional<Dashboard> dashboard;  // none: the daemon serves none
   friend bool operator==(const Config&, const Config&) = default;
 
   const Store* FindStore(const std::string& name) const;

@@ -144,12 +144,23 @@ void DescribeCluster(const Cluster& cluster, std::string* out) {
   lines.Raw("hashkv_by_rpc", cluster.hashkv_by_rpc ? "true" : "false");
   lines.Raw("lease_ttl_default", DurationText(cluster.lease_ttl_default));
   lines.Raw("suspect_share", fmt::format("{}", cluster.suspect_share));
+  lines.Raw("mass_deletion_objects", std::to_string(cluster.mass_deletion_objects));
   if (!cluster.metrics_endpoints.empty()) {
     lines.Raw("metrics_endpoints", List(cluster.metrics_endpoints));
   }
   lines.Raw("pause_max", OrWord(cluster.pause_max, "never"));
   const std::optional<uint64_t>& rate = cluster.snapshot_bandwidth;
   lines.Raw("snapshot_bandwidth", !rate ? "auto" : *rate == 0 ? "unlimited" : RateText(*rate));
+}
+
+void DescribeDashboard(const Dashboard& dashboard, std::string* out) {
+  Lines lines(out, "  ");
+  lines.Text("listen", dashboard.listen);
+  lines.Text("token_file", dashboard.token_file);
+  if (!dashboard.hosts.empty()) lines.Raw("hosts", List(dashboard.hosts));
+  if (dashboard.cert_file.empty()) return;
+  lines.Raw("tls", fmt::format("{{cert_file: {}, key_file: {}}}", Quote(dashboard.cert_file),
+                               Quote(dashboard.key_file)));
 }
 
 }  // namespace
@@ -178,6 +189,10 @@ std::string Describe(const Config& config) {
   }
   lines.Text("signing_key_file", config.signing_key_file);
   if (!config.trusted_signers.empty()) lines.Raw("trusted_signers", List(config.trusted_signers));
+  if (config.dashboard.has_value()) {
+    lines.Raw("dashboard", "");
+    DescribeDashboard(*config.dashboard, &out);
+  }
   lines.Raw("stores", "");
   for (const Store& store : config.stores) out += StoreText(store);
   lines.Raw("clusters", "");

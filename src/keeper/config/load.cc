@@ -90,26 +90,70 @@ void ReadSigners(Fields* root, Config* config) {
   }
 }
 
-void ReadListen(Fields* root, Config* config) {
-  config->listen = "127.0.0.1:9380";
-  if (!root->Text("listen", &config->listen)) return;
+// Reads the key `listen`. Returns whether other hosts can reach the address that it gives.
+bool ReadAddress(Fields* fields, std::string* listen) {
+  if (!fields->Text("listen", listen)) return false;
   // As in Go programs, no host means every interface. A bare port stays on this host.
-  if (config->listen.starts_with(':')) config->listen.insert(0, "0.0.0.0");
-  if (config->listen.find_first_not_of("0123456789") == std::string::npos) {
-    config->listen.insert(0, "127.0.0.1:");
+  if (listen->starts_with(':')) listen->insert(0, "0.0.0.0");
+  if (listen->find_first_not_of("0123456789") == std::string::npos) {
+    listen->insert(0, "127.0.0.1:");
   }
-  const absl::StatusOr<base::Url> url = base::ParseUrl("http://" + config->listen);
+  const absl::StatusOr<base::Url> url = base::ParseUrl("http://" + *listen);
   if (!url.ok() || !base::IsBindable(*url) || url->port.size() > 5 ||
       std::stoi(url->port) > 65535) {
-    root->Fault("listen",
-                fmt::format("`{}` is no IP:PORT or localhost:PORT to listen on", config->listen));
-    return;
+    fields->Fault("listen",
+                  fmt::format("`{}` is no IP:PORT or localhost:PORT to listen on", *listen));
+    return false;
   }
-  if (url->host != "localhost" && url->host != "::1" && !url->host.starts_with("127.")) {
-    root->faults().Warn(root->LineOf("listen"),
-                        fmt::format("{} can be reached from other hosts: metrics tell names of "
-                                    "clusters and stores",
-                                    config->listen));
+  return url->host != "localhost" && url->host != "::1" && !url->host.starts_with("127.");
+}
+
+void ReadListen(Fields* root, Config* config) {
+  config->listen = "127.0.0.1:9380";
+  if (!ReadAddress(root, &config->listen)) return;
+  root->faults().Warn(
+      root->LineOf("listen"),
+      fmt::format("{} can be reached from other hosts: metrics tell names of clusters and stores",
+                  config->listen));
+}
+
+void ReadDashboard(Fields* root, Config* config) {
+  const yaml::Value* value = root->Get("dashboard");
+  if (value == nullptr) return;
+  Fields fields(&root->faults(), value, "dashboard", value->line);
+  Dashboard& dashboard = config->dashboard.emplace();
+  const bool reachable = ReadAddress(&fields, &dashboard.listen);
+  if (dashboard.listen == config->listen) {
+    fields.Fault("listen", "is also the address of the metrics: choose another port");
+  }
+
+  fields.Path("token_file", &dashboard.token_file);
+  if (value->is_map() && !fields.Has("token_file")) {
+    fields.Fault("token_file", "is missing: create one with `openssl rand -hex 32`, mode 0600");
+  }
+  std::vector<std::pair<int, std::string>> hosts;
+  fields.Texts("hosts", &hosts);
+  for (const auto& [line, host] : hosts) {
+    if (host.find_first_of(":/* ") != std::string::npos) {
+      fields.faults().Add(
+          line, fmt::format("dashboard.hosts: `{}`: give a host name, without scheme, port or "
+                            "wildcard",
+                            host));
+    }
+    dashboard.hosts.push_back(LowerCase(host));
+  }
+
+  Fields tls(&root->faults(), fields.Get("tls"), "dashboard.tls", fields.LineOf("tls"));
+  tls.Path("cert_file", &dashboard.cert_file);
+  tls.Path("key_file", &dashboard.key_file);
+  if (fields.Has("tls") && !(tls.Has("cert_file") && tls.Has("key_file"))) {
+    fields.Fault("tls", "needs both cert_file and key_file");
+  }
+  if (reachable && !fields.Has("tls")) {
+    fields.faults().Warn(fields.LineOf("listen"),
+                         fmt::format("the dashboard on {} can be reached from other hosts without "
+                                     "TLS: its token and data travel unencrypted",
+                                     dashboard.listen));
   }
 }
 
@@ -202,6 +246,7 @@ void ReadRoot(Fields* root, Config* config) {
   config->state_dir = "/var/lib/engram-keeper";
   root->Path("state_dir", &config->state_dir);
   ReadListen(root, config);
+  ReadDashboard(root, config);
   root->Word("log_level", &config->log_level);
   if (config->log_level == "warning") config->log_level = "warn";
   if (config->log_level != "debug" && config->log_level != "info" && config->log_level != "warn" &&

@@ -465,5 +465,29 @@ trusted_signers: [AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8]
   EXPECT_EQ(Describe(again.config), text);
 }
 
+TEST(Load, ReadsTheDashboardAndDescribesIt) {
+  ASSERT_OK_AND_ASSIGN(
+      const Loaded loaded,
+      Parse(Whole() + "dashboard: {token_file: /t, listen: ':8443', hosts: [Keeper.Example], tls: "
+                      "{cert_file: /c, key_file: /k}}",
+            "k.yaml"));
+  EXPECT_EQ(loaded.config.dashboard,
+            (Dashboard{"0.0.0.0:8443", "/t", {"keeper.example"}, "/c", "/k"}));
+  EXPECT_THAT(loaded.warnings, ElementsAre());
+  ASSERT_OK_AND_ASSIGN(const Loaded again, Parse(Describe(loaded.config), "k.yaml"));
+  EXPECT_EQ(again.config, loaded.config);
+}
+
+TEST(Load, RefusesAnUnsafeDashboard) {
+  EXPECT_THAT(FaultOf(Whole() + "dashboard: {}"), HasSubstr("dashboard.token_file: is missing"));
+  EXPECT_THAT(FaultOf(Whole() + "dashboard: {token_file: /t, tls: {cert_file: /c}}"),
+              HasSubstr("needs both"));
+  EXPECT_THAT(FaultOf(Whole() + "dashboard: {token_file: /t, hosts: ['*']}"),
+              HasSubstr("wildcard"));
+  ASSERT_OK_AND_ASSIGN(const Loaded open,
+                       Parse(Whole() + "dashboard: {token_file: /t, listen: ':1'}", "k.yaml"));
+  EXPECT_THAT(open.warnings, ElementsAre(HasSubstr("without TLS")));
+}
+
 }  // namespace
 }  // namespace config
