@@ -88,8 +88,18 @@ struct KmsKey {
   friend bool operator==(const KmsKey&, const KmsKey&) = default;
 };
 
-// One object that a log says exists. Fields that a kind does not have stay at their defaults. A
-// week's segments are a million of these, so what repeats from one to the next is Shared.
+// A member of the cluster at the time of a snapshot.
+struct Member {
+  uint64_t id = 0;
+  std::string name;
+  std::vector<std::string> peer_urls;
+  std::vector<std::string> client_urls;
+  bool learner = false;
+  friend bool operator==(const Member&, const Member&) = default;
+};
+
+// One object that a log or a manifest states. Fields that a kind does not have stay at their
+// defaults. What repeats from one object to the next is Shared.
 struct Object {
   Kind kind = Kind::kFull;
   std::string name;  // below the store's prefix: <cluster>/<timeline>/<writer>/fulls/...
@@ -155,8 +165,15 @@ struct Object {
   Shared<std::set<std::string>> damaged;  // where it was found damaged or missing since
   std::optional<Time> rewrapped;  // when the log last gave it other bytes under another name
   std::optional<Time> reread;     // when its stored bytes were last read back and right
-  bool pruned = false;            // removed on purpose; listed for the record only
+  bool pruned = false;            // removed on purpose; listed until the next checkpoint
 
+  std::vector<Member> members;  // kFull
+  bool has_manifest = false;    // a store that lacks its manifest is damaged
+  // kSegment: above 0, this is a block. It stands for so many consecutive segments of the roll-up
+  // `container`, is fetched as one segment, and has no plain_sha256.
+  uint32_t segments = 0;
+
+  bool IsBlock() const { return segments > 0; }
   // What the log that stated it called it: the same for ever.
   const std::string& FirstName() const { return former_names.empty() ? name : former_names[0]; }
   // Whether something else than the file itself vouches for it.
@@ -198,6 +215,8 @@ struct Inventory {
   // By an object's first name: the time of the last pin, note or suspicion of it. The next one is
   // dated later, whatever its host's clock shows.
   std::map<std::string, Time> decided;
+  // The newest revision of the pruned objects that are no longer listed.
+  std::map<Timeline, int64_t> pruned_up_to;
 };
 
 }  // namespace catalog

@@ -172,6 +172,8 @@ struct Config {
   // Public lines of signing keys ("engram-signing-public-1 ...") that logs are checked against
   // besides the own key.
   std::vector<std::string> trusted_signers;
+  // Keys whose signatures never count, whatever else trusts them.
+  std::vector<std::string> revoked_signers;
   std::vector<Store> stores;
   std::vector<Cluster> clusters;
   std::optional<Dashboard> dashboard;  // none: the daemon serves none

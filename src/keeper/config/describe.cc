@@ -189,6 +189,7 @@ std::string Describe(const Config& config) {
   }
   lines.Text("signing_key_file", config.signing_key_file);
   if (!config.trusted_signers.empty()) lines.Raw("trusted_signers", List(config.trusted_signers));
+  if (!config.revoked_signers.empty()) lines.Raw("revoked_signers", List(config.revoked_signers));
   if (config.dashboard.has_value()) {
     lines.Raw("dashboard", "");
     DescribeDashboard(*config.dashboard, &out);

@@ -69,20 +69,25 @@ void ReadEncryption(Fields* root, Encryption* encryption) {
   fields.Path("identity_file", &encryption->identity_file);
 }
 
-void ReadSigners(Fields* root, Config* config) {
-  root->Path("signing_key_file", &config->signing_key_file);
+void ReadSignerList(Fields* root, const char* key, std::vector<std::string>* signers) {
   std::vector<std::pair<int, std::string>> texts;
-  root->Texts("trusted_signers", &texts);
+  root->Texts(key, &texts);
   for (const auto& [line, text] : texts) {
     std::optional<std::string> signer = SignerText(text);
     if (!signer) {
-      root->faults().Add(line,
-                         "trusted_signers: expected the public line of a signing key file, "
-                         "`engram-signing-public-1 ` and base64");
+      root->faults().Add(line, std::string(key) +
+                                   ": expected the public line of a signing key file, "
+                                   "`engram-signing-public-1 ` and base64");
       continue;
     }
-    config->trusted_signers.push_back(*std::move(signer));
+    signers->push_back(*std::move(signer));
   }
+}
+
+void ReadSigners(Fields* root, Config* config) {
+  root->Path("signing_key_file", &config->signing_key_file);
+  ReadSignerList(root, "trusted_signers", &config->trusted_signers);
+  ReadSignerList(root, "revoked_signers", &config->revoked_signers);
   if (!root->Has("signing_key_file") && !root->Has("trusted_signers")) {
     root->Fault("signing_key_file",
                 "is missing: the key that signs the log (`engram-keeper keys generate --signing "

@@ -82,7 +82,7 @@ struct FactApplier {
   }
 
   absl::Status operator()(const Opened& f) const {
-    if (f.why == "first seen" && f.follows.empty()) builder.blind_starts_.insert(timeline);
+    if (f.why == kFirstSeen && f.follows.empty()) builder.blind_starts_.insert(timeline);
     return absl::OkStatus();
   }
   absl::Status operator()(Stored& f) const {

@@ -158,6 +158,7 @@ class Loader {
         const auto key =
             range.has_value() ? KeyNamedByOpening(log.place, *bytes) : KeyNamedByHead(*bytes);
         if (!key.has_value() || std::count(trusted_.begin(), trusted_.end(), *key) > 0) continue;
+        if (std::count(options_.revoked.begin(), options_.revoked.end(), *key) > 0) continue;
         trusted_.push_back(*key);
         catalog_.warnings.push_back(
             fmt::format("store {}: {}: signed by key {}, believed unseen: {}",

@@ -36,6 +36,9 @@ struct LoadOptions {
   // The logs of a state directory. They fill in records that no store has intact.
   base::Files* files = nullptr;
   std::string logs_dir;
+  std::vector<vault::VerifyingKey> revoked;  // never trusted
+  // Also checks the redundant copies that a load does not need: each damaged one is a finding.
+  bool thorough = false;
 };
 
 // What the stores have of one log.

@@ -17,13 +17,16 @@ namespace ledger {
 
 using catalog::Time;
 
+// The `why` of a timeline that began without any other being known.
+inline constexpr std::string_view kFirstSeen = "first seen";
+
 // The facts. `name` is that of an object, below the store's prefix.
 struct Opened {  // always the first one of a log, and only there
   std::string cluster;
   uint64_t cluster_id = 0;
   std::string keeper_version;
   std::string public_key;  // that the log is signed with
-  std::string why;         // why a timeline began: "first seen", "the cluster id changed", ...
+  std::string why;         // why a timeline began: kFirstSeen, "the cluster id changed", ...
   // The timeline that lived before, by name, where the writer knew one: clocks may be set, so times
   // alone do not tell which came later.
   std::string follows;

@@ -1,0 +1,122 @@
+#include "repository/repository.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <map>
+#include <set>
+#include <utility>
+
+#include "base/status.h"
+#include "repository/heal.h"
+#include "repository/notes.h"
+
+namespace repository {
+
+absl::StatusOr<Repository> Repository::Open(Environment env, const config::Config& config,
+                                            const config::Cluster& cluster,
+                                            const OpenOptions& options) {
+  std::vector<OpenedStore> stores = OpenStores(env, config, cluster);
+  ASSIGN_OR_RETURN(std::vector<ledger::ReadableStore> readable, Readable(stores));
+
+  absl::StatusOr<ReaderKeys> keys = LoadReaderKeys(env, config);
+  if (!keys.ok()) return absl::PermissionDeniedError(keys.status().message());
+  if (keys->trusted.empty() && !options.trust_any_signer) {
+    return absl::PermissionDeniedError(
+        "no signing key is trusted: give signing_key_file or trusted_signers (--trusted-signer), "
+        "or, if both are lost, --trust-any-signer");
+  }
+
+  Repository repository(std::make_shared<const Source>(Source{
+      env, config, cluster, options, std::move(stores), std::move(readable), *std::move(keys)}));
+  RETURN_IF_ERROR(repository.Reload());
+  return repository;
+}
+
+absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
+  ledger::LoadOptions load{.trusted = keys.trusted,
+                           .trust_any_signer = options.trust_any_signer,
+                           .timeout = options.timeout,
+                           .cancelled = options.cancelled,
+                           .mark_missing = options.mark_missing,
+                           .files = &env.files,
+                           .logs_dir = LogsDir(config),
+                           .thorough = options.thorough};
+  for (const std::string& text : config.revoked_signers) {
+    ASSIGN_OR_RETURN(const vault::VerifyingKey key, vault::VerifyingKey::Parse(text));
+    load.revoked.push_back(key);
+  }
+  ASSIGN_OR_RETURN(ledger::Catalog loaded,
+                   ledger::LoadCatalog(env.clock, readable, cluster.name, load));
+  if (options.recheck_damage) RecheckDamage(env.clock, readable, &loaded.inventory);
+  return loaded;
+}
+
+absl::Status Repository::Reload() {
+  ASSIGN_OR_RETURN(catalog_, Load());
+  return absl::OkStatus();
+}
+
+absl::StatusOr<catalog::Found> Repository::FindPoint(
+    const catalog::Target& target, std::optional<catalog::Timeline> timeline) const {
+  return catalog::Find(inventory(), target, timeline);
+}
+
+Fetcher Repository::NewFetcher(std::function<void(const std::string&)> warn) const {
+  return Fetcher(
+      env().clock, readable(), keys().identities, [source = source_] { return source->Load(); },
+      std::move(warn));
+}
+
+absl::Status Repository::Note(const catalog::Timeline& timeline,
+                              const std::vector<ledger::Fact>& facts,
+                              catalog::Time not_before) const {
+  return NoteFacts(env(), config(), cluster(), readable(), timeline, facts, not_before);
+}
+
+absl::Status Repository::Put(catalog::Object object, const stores::Content& content) const {
+  RETURN_IF_ERROR(LoadWriterKeys(env(), config()).status());
+  object.stores.clear();
+  absl::Status failure;
+  for (const ledger::ReadableStore& store : readable()) {
+    absl::Status put = store.store->Put(object.name, content,
+                                        stores::Deadline::ForBytes(env().clock, content.bytes()));
+    if (put.ok()) put = CheckCopy(env().clock, store, object, /*read_back=*/false);
+    if (put.ok()) object.stores.insert(store.name);
+    failure.Update(base::Annotate(put, "store " + store.name));
+  }
+  if (object.stores.empty()) return failure;
+
+  const catalog::Timeline timeline = object.timeline;
+  return Note(timeline, {ledger::Stored{std::move(object)}});
+}
+
+absl::Status Repository::RecordDamage(const std::vector<BadCopy>& copies) const {
+  if (!MayRecord(env(), config())) return absl::OkStatus();
+  std::map<std::string, std::map<std::string, std::string>> damage;  // by object, then by store
+  for (const BadCopy& copy : copies) {
+    if (IsDamage(copy.why)) damage[copy.name][copy.store] = base::Message(copy.why);
+  }
+  if (damage.empty()) return absl::OkStatus();
+
+  std::map<catalog::Timeline, std::vector<ledger::Fact>> facts;
+  for (const catalog::Object& object : inventory().objects) {
+    const auto found = damage.find(object.name);
+    if (found == damage.end() || object.pruned) continue;
+    for (const auto& [store, what] : found->second) {
+      if (object.damaged.contains(store)) continue;
+      facts[object.timeline].emplace_back(ledger::Damaged{object.name, store, what});
+    }
+  }
+  return NoteAllFacts(env(), config(), cluster(), readable(), facts);
+}
+
+bool MayRecord(Environment env, const config::Config& config) {
+  if (config.signing_key_file.empty() || !base::Exists(env.files, config.signing_key_file)) {
+    return false;
+  }
+  struct stat info {};
+  return ::stat(config.state_dir.c_str(), &info) != 0 || info.st_uid == ::geteuid();
+}
+
+}  // namespace repository
