@@ -1,0 +1,42 @@
+// Arbitrary bytes as a value that kube-apiserver stored, and as the key that it is stored under.
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/check.h"
+#include "kube/decrypter.h"
+#include "kube/diff.h"
+#include "kube/names.h"
+#include "kube/object.h"
+#include "kube/secrets.h"
+#include "kube/yaml_text.h"
+#include "text/escape.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  static const kube::Decrypter decrypter = [] {
+    kube::Decrypter keys;
+    for (const std::string provider : {"aescbc", "aesgcm", "secretbox"}) {
+      CHECK(keys.AddConfig("{kind: EncryptionConfiguration, resources: [{providers: [{" + provider +
+                           ": {keys: [{name: k, secret: " + std::string(43, 'A') + "=}]}}]}]}")
+                .ok());
+    }
+    return keys;
+  }();
+  const std::string_view input(reinterpret_cast<const char*>(data), size);
+  if (const auto key = kube::ParseKey(input)) CHECK(!kube::ShellName(*key).empty());
+
+  auto object = decrypter.Read("/registry/secrets/a/b", input, 1, {.keep_unknown = true});
+  if (!object.ok()) return 0;
+  CHECK(!object->json.dump().empty());
+  kube::EncodeProtobuf(object->json).IgnoreError();
+  kube::ResourceOfCrd(object->json);
+
+  nlohmann::json other = {{"kind", "Secret"}, {"data", {{"a", "b"}}}};
+  kube::HideSecrets(object->json, other);
+  const std::string shown = kube::Omissions(*object) + kube::ToYaml(object->json) +
+                            kube::Summary(kube::Compare(other, object->json)) +
+                            kube::UnifiedDiff(other, object->json);
+  CHECK(text::EscapeLines(shown) == shown);
+  return 0;
+}
