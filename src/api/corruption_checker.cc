@@ -19,9 +19,11 @@ namespace api {
 namespace {
 
 constexpr base::Duration kHashRetryPause = std::chrono::milliseconds(250);
+constexpr base::Duration kAlarmPeriod = std::chrono::seconds(1);
 constexpr size_t kHashResponseBytesMax = 4096;
 constexpr const char* kCorruptionAdvice =
-    "remove the corrupt member from the cluster, delete its data directory and add it again";
+    "restart the corrupt member with --engram-auto-repair, or remove it from the cluster, delete "
+    "its data directory and add it again";
 
 size_t PeersThatAre(const HashRound& round, PeerAgreement agreement) {
   return static_cast<size_t>(std::ranges::count_if(
@@ -80,8 +82,12 @@ void CorruptionChecker::Run() {
 
   base::Duration store_due = NextCheckAt(clock_.Monotonic(), options_.period);
   base::Duration compactions_due = NextCheckAt(clock_.Monotonic(), options_.compaction_period);
-  while (std::min(store_due, compactions_due) != base::Duration::max()) {
-    if (stop_.WaitFor(std::min(store_due, compactions_due) - clock_.Monotonic())) return;
+  const base::Duration alarm_period = options_.exit_for_repair ? kAlarmPeriod : base::Duration{};
+  while (true) {
+    const base::Duration due =
+        std::min({store_due, compactions_due, NextCheckAt(clock_.Monotonic(), alarm_period)});
+    if (due == base::Duration::max() || stop_.WaitFor(due - clock_.Monotonic())) return;
+    if (options_.exit_for_repair) CheckOwnAlarm();
     if (clock_.Monotonic() >= store_due) {
       if (member_.is_leader()) CheckWholeStore();
       store_due = NextCheckAt(clock_.Monotonic(), options_.period);
@@ -98,6 +104,34 @@ absl::Status CorruptionChecker::CheckAtStart() {
   const std::string id = base::IdToHex(member_.id());
   LOG_INFO("starting initial corruption check", {"local-member-id", id},
            {"timeout", base::DurationText(member_.request_timeout())});
+  ASSIGN_OR_RETURN(const bool confirmed, CompareWithMajority());
+  if (!confirmed) {
+    LOG_WARN("initial corruption check could not compare a majority of members; serving anyway",
+             {"local-member-id", id});
+    return absl::OkStatus();
+  }
+
+  LOG_INFO("initial corruption checking passed; no corruption", {"local-member-id", id});
+  if (options_.exit_for_repair && HasAlarm(member_.id())) {
+    LOG_WARN("a majority has this member's data again; clearing its CORRUPT alarm");
+    SetAlarm(member_.id(), /*raised=*/false);
+  }
+  return absl::OkStatus();
+}
+
+void CorruptionChecker::CheckOwnAlarm() {
+  const bool raised = HasAlarm(member_.id());
+  if (std::exchange(own_alarm_checked_, raised) || !raised) return;
+  const absl::Status status = CompareWithMajority().status();
+  if (absl::IsDataLoss(status)) {
+    options_.exit_for_repair(base::Annotate(status, "the next start replaces this member's db"));
+  } else if (!status.ok() && !stop_.is_set()) {
+    LOG_WARN("failed to check this member's CORRUPT alarm", {"error", status});
+  }
+}
+
+absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
+  const std::string id = base::IdToHex(member_.id());
   ASSIGN_OR_RETURN(mvcc::HashKv local, HashStore());
   base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
   std::map<uint64_t, int64_t> peer_revisions;
@@ -113,12 +147,9 @@ absl::Status CorruptionChecker::CheckAtStart() {
 
     switch (decision) {
       case StartDecision::kServe:
-        LOG_INFO("initial corruption checking passed; no corruption", {"local-member-id", id});
-        return absl::OkStatus();
+        return true;
       case StartDecision::kServeUnverified:
-        LOG_WARN("initial corruption check could not compare a majority of members; serving anyway",
-                 {"local-member-id", id});
-        return absl::OkStatus();
+        return false;
       case StartDecision::kRefuse:
         return base::MakeStatus(absl::StatusCode::kDataLoss,
                                 "{} found data inconsistency with peers: of {} peers, {} differ "
@@ -273,27 +304,36 @@ bool CorruptionChecker::RaiseAlarms(HashRound round) {
   return true;
 }
 
-void CorruptionChecker::RaiseAlarm(uint64_t id) {
+bool CorruptionChecker::HasAlarm(uint64_t id) const {
   const auto raised = member_.alarms().List(etcdserverpb::CORRUPT);
-  if (std::ranges::any_of(raised, [id](const auto& alarm) { return alarm.member_id == id; }))
-    return;
+  return std::ranges::any_of(raised, [id](const auto& alarm) { return alarm.member_id == id; });
+}
+
+void CorruptionChecker::RaiseAlarm(uint64_t id) {
+  if (HasAlarm(id)) return;
   LOG_ERROR(id == kUnidentifiedMember
                 ? "members hold different data and no majority agrees; raising the CORRUPT alarm"
                 : "a member's data differs from the majority's; raising the CORRUPT alarm",
             {"member-id", base::IdToHex(id)},
             {"hint", fmt::format("{}; then run 'engramctl alarm disarm'", kCorruptionAdvice)});
+  SetAlarm(id, /*raised=*/true);
+}
 
+void CorruptionChecker::SetAlarm(uint64_t id, bool raised) {
   etcdserverpb::AlarmRequest request;
-  request.set_action(etcdserverpb::AlarmRequest::ACTIVATE);
+  request.set_action(raised ? etcdserverpb::AlarmRequest::ACTIVATE
+                            : etcdserverpb::AlarmRequest::DEACTIVATE);
   request.set_memberid(id);
   request.set_alarm(etcdserverpb::CORRUPT);
-  member_.Propose(member::RequestKind::kAlarm, request.SerializeAsString(),
-                  std::make_unique<member::CallbackProposal>([](const member::ApplyResult& result) {
-                    if (!result.status.ok()) {
-                      LOG_WARN("failed to raise the CORRUPT alarm; the next check tries again",
-                               {"error", result.status});
-                    }
-                  }));
+  member_.Propose(
+      member::RequestKind::kAlarm, request.SerializeAsString(),
+      std::make_unique<member::CallbackProposal>([raised](const member::ApplyResult& result) {
+        if (!result.status.ok()) {
+          LOG_WARN(raised ? "failed to raise the CORRUPT alarm; the next check tries again"
+                          : "failed to clear the CORRUPT alarm; run 'engramctl alarm disarm'",
+                   {"error", result.status});
+        }
+      }));
 }
 
 }  // namespace api

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <future>
 #include <map>
 #include <string>
@@ -25,6 +26,9 @@ struct CorruptionCheckOptions {
   base::Duration period{};             // of the whole store; 0: never
   base::Duration compaction_period{};  // of the hashes that compactions leave; 0: never
   net::HttpClientOptions peer_client;
+  // Set for a member that repairs itself at start. Called when a CORRUPT alarm names it and its
+  // peers confirm that. Such a member also clears its alarm once it passes the check at start.
+  std::function<void(const absl::Status&)> exit_for_repair;
 };
 
 class CorruptionChecker {
@@ -41,7 +45,10 @@ class CorruptionChecker {
 
  private:
   void Run();
+  // Whether a majority has this member's data; false if too few could be compared.
+  absl::StatusOr<bool> CompareWithMajority();
   absl::Status CheckAtStart();
+  void CheckOwnAlarm();
   void CheckWholeStore();
   void CheckCompactions();
 
@@ -55,6 +62,8 @@ class CorruptionChecker {
   // Raises the alarms that `round` calls for; false if it calls for none.
   bool RaiseAlarms(HashRound round);
   void RaiseAlarm(uint64_t id);
+  bool HasAlarm(uint64_t id) const;
+  void SetAlarm(uint64_t id, bool raised);
 
   member::Member& member_;
   const base::Clock& clock_;
@@ -62,6 +71,7 @@ class CorruptionChecker {
   net::Interrupt stop_;
   std::promise<absl::Status> start_result_;
   int64_t checked_compaction_ = 0;  // the newest on which all members agreed
+  bool own_alarm_checked_ = false;
   std::thread thread_;
 };
 

@@ -12,6 +12,7 @@
 #include "raft/codec.h"
 #include "wal/scan.h"
 #include "wal/snap_file.h"
+#include "wal/v2_store.h"
 
 namespace member {
 namespace {
@@ -124,7 +125,7 @@ absl::Status RecoverSnapshotDb(const MemberOptions& options, const wal::Snapshot
   if (start.index <= b->backend->consistent_index()) return absl::OkStatus();
   const std::string received = base::JoinPath(b->paths.snap_dir, wal::SnapDbFileName(start.index));
   if (!base::Exists(*options.files, received)) {
-    return Failed(fmt::format(
+    return absl::DataLossError(fmt::format(
         "failed to recover v3 backend from snapshot: failed to find database snapshot file "
         "(snap: snapshot file doesn't exist); {} holds raft entries up to {}, the log begins "
         "after {}. {}",
@@ -309,6 +310,19 @@ template absl::StatusOr<cluster::Membership::View> LoadMembership(const mvcc::Re
                                                                   const std::string&);
 template absl::StatusOr<cluster::Membership::View> LoadMembership(const mvcc::BackendImage&,
                                                                   const std::string&);
+
+std::string V2StoreOf(const cluster::Membership::View& view) {
+  wal::V2Membership v2{.removed_members = {view.removed.begin(), view.removed.end()},
+                       .cluster_version = view.cluster_version};
+  for (const auto& [id, member] : view.members) {
+    v2.members.push_back({.id = id,
+                          .peer_urls = member.peer_urls,
+                          .is_learner = member.is_learner,
+                          .name = member.name,
+                          .client_urls = member.client_urls});
+  }
+  return wal::EncodeV2Store(v2);
+}
 
 // Serving data that its owner protects by users and roles to anybody would be a breach: refuse what
 // cannot be enforced.

@@ -13,8 +13,10 @@ namespace member {
 
 // How every error about a db file that does not fit its log ends.
 inline constexpr std::string_view kWrongDbAdvice =
-    "Put back this member's own db file, or remove the member and add it again with an empty data "
-    "directory. To restore a snapshot, run 'engramutl snapshot restore' for every member";
+    "Put back this member's own db file, start it with --engram-auto-repair, or remove the member "
+    "and "
+    "add it again with an empty data directory. To restore a snapshot, run 'engramutl snapshot "
+    "restore' for every member";
 
 // `b` has its db open and its entries loaded from `start` on; the db is not behind `start`.
 // DataLoss when the db cannot be the result of applying this log up to its consistent index.

@@ -1,7 +1,7 @@
 find_library(YAML_LIBRARY yaml REQUIRED)
 add_library(engram_program STATIC config.cc config_file.cc flags.cc ineffective_flags.cc peer_options.cc serve.cc validate.cc yaml_document.cc)
 target_include_directories(engram_program PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
-target_link_libraries(engram_program PUBLIC base net rpc api member cluster peer wal ${YAML_LIBRARY})
+target_link_libraries(engram_program PUBLIC base net rpc api repair member cluster peer wal ${YAML_LIBRARY})
 engram_compile(engram_program)
 target_compile_definitions(engram_program PUBLIC ENGRAM_VERSION="${PROJECT_VERSION}")
 add_executable(engram main.cc)

@@ -137,6 +137,7 @@ struct Config {
   // Where Engram differs from etcd on request.
   bool quota_counts_live_pages = false;
   bool auto_disarm_no_space = false;
+  bool auto_repair = false;
   // Limits that etcd does not have.
   uint64_t max_connections = 0;
   uint64_t max_watchers = 5'000'000;

@@ -428,6 +428,8 @@ std::vector<Flag> MakeFlags() {
        kUnsafe, "Count only pages in use against the quota, so that compaction alone frees space."},
       {"engram-auto-disarm-nospace", FlagType::kBool, Bool(M(auto_disarm_no_space)), "", kUnsafe,
        "Clear the NOSPACE alarm automatically once there is space again."},
+      {"engram-auto-repair", FlagType::kBool, Bool(M(auto_repair)), "", kUnsafe,
+       "Compare the db with the peers' at each start, and replace it with theirs if it is wrong."},
   };
   f.insert(f.end(), std::make_move_iterator(rest.begin()), std::make_move_iterator(rest.end()));
   for (const std::string_view name :

@@ -70,7 +70,7 @@ net::HttpClientOptions PeerClientOptions(const Config& config) {
 api::CorruptionCheckOptions CorruptionCheckOptionsOf(const Config& config,
                                                      const std::vector<FeatureGate>& gates,
                                                      bool restarted) {
-  return {.at_start = restarted && IsEnabled(gates, "InitialCorruptCheck"),
+  return {.at_start = restarted && (config.auto_repair || IsEnabled(gates, "InitialCorruptCheck")),
           .period = config.corrupt_check_time,
           .compaction_period = IsEnabled(gates, "CompactHashCheck") ? config.compact_hash_check_time
                                                                     : base::Duration{},

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <condition_variable>
 #include <cstdlib>
 #include <cstring>
@@ -26,6 +27,8 @@
 #include "net/tls.h"
 #include "peer/http_transport.h"
 #include "peer_options.h"
+#include "repair/repair.h"
+#include "repair/service.h"
 #include "wal/scan.h"
 
 namespace engram {
@@ -126,9 +129,11 @@ struct Server::Parts {
   base::Metrics metrics;
   std::unique_ptr<peer::HttpTransport> transport;
   std::unique_ptr<api::ServerMetrics> server_metrics;
+  std::optional<member::MemberOptions> member_options;
   std::unique_ptr<member::Member> member;
   std::unique_ptr<net::LoopPool> loops;
   std::unique_ptr<api::Api> api;
+  std::unique_ptr<repair::Service> repair_service;
   std::unique_ptr<api::CorruptionChecker> corruption_checker;
   std::atomic<api::Api*> api_for_batches{nullptr};
   PeerDoor peer_door;
@@ -282,6 +287,27 @@ void LogConfig(const Config& c, const std::vector<FeatureGate>& gates, bool init
 }  // namespace
 
 absl::Status Server::Start() {
+  const Config given = config_;  // a start fills in what it generates
+  absl::Status started = StartOnce();
+  if (!given.auto_repair || given.force_new_cluster || !absl::IsDataLoss(started) ||
+      !parts_->member_options) {
+    return started;
+  }
+
+  LOG_WARN("this member's data is wrong; fetching the db from a peer", {"error", started});
+  Stop();
+  const absl::Status replaced = repair::ReplaceDb(
+      *parts_->member_options, {.peer_client = PeerClientOptions(config_)}, interrupted_);
+  if (!replaced.ok()) {
+    return base::MakeStatus(started.code(),
+                            "automatic repair failed: {}. It was needed because: {}",
+                            base::Message(replaced), base::Message(started));
+  }
+  config_ = given;
+  return StartOnce();
+}
+
+absl::Status Server::StartOnce() {
   parts_ = std::make_unique<Parts>();
   Parts& p = *parts_;
   ASSIGN_OR_RETURN(const Retention retention, ParseRetention(config_));
@@ -382,9 +408,9 @@ absl::Status Server::Start() {
   p.transport = std::make_unique<peer::HttpTransport>(TransportOptionsOf(config_));
   p.loops = std::make_unique<net::LoopPool>(std::max(2U, std::thread::hardware_concurrency()));
   RETURN_IF_ERROR(StartPeerListeners());
-  ASSIGN_OR_RETURN(p.member, member::Member::Start(
-                                 MemberOptionsOf(config_, retention, gates, *std::move(cluster)),
-                                 *p.transport, *p.server_metrics));
+  p.member_options = MemberOptionsOf(config_, retention, gates, *std::move(cluster));
+  ASSIGN_OR_RETURN(p.member,
+                   member::Member::Start(*p.member_options, *p.transport, *p.server_metrics));
   const base::Duration progress = config_.watch_progress_notify_interval > base::Duration{}
                                       ? config_.watch_progress_notify_interval
                                       : std::chrono::minutes(10);
@@ -422,7 +448,8 @@ absl::Status Server::Start() {
   }
 
   // The others are needed to get ready.
-  p.peer_door.Open(p.api->peer_http());
+  p.repair_service = std::make_unique<repair::Service>(*p.member, p.api->peer_http());
+  p.peer_door.Open(*p.repair_service);
   std::mutex mutex;
   std::condition_variable ready;
   p.member->WhenReady([&] {
@@ -431,16 +458,17 @@ absl::Status Server::Start() {
   });
   {
     std::unique_lock lock(mutex);
-    while (!p.member->ready() && !interrupted_.load())
+    while (!p.member->ready() && !interrupted_.is_set())
       ready.wait_for(lock, std::chrono::milliseconds(50));
   }
-  if (interrupted_.load()) return absl::CancelledError("interrupted");
+  if (interrupted_.is_set()) return absl::CancelledError("interrupted");
 
-  p.corruption_checker = std::make_unique<api::CorruptionChecker>(
-      *p.member, CorruptionCheckOptionsOf(config_, gates, has_log));
+  api::CorruptionCheckOptions checks = CorruptionCheckOptionsOf(config_, gates, has_log);
+  if (config_.auto_repair) checks.exit_for_repair = fatal_;
+  p.corruption_checker = std::make_unique<api::CorruptionChecker>(*p.member, std::move(checks));
   std::future<absl::Status> checked = p.corruption_checker->StartResult();
   while (checked.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
-    if (interrupted_.load()) return absl::CancelledError("interrupted");
+    if (interrupted_.is_set()) return absl::CancelledError("interrupted");
   }
   RETURN_IF_ERROR(checked.get());
   p.api->MarkStarted();
@@ -566,6 +594,7 @@ void Server::Stop() {
   // After the clients, whose running calls need the peers. Streams between members never end by
   // themselves: they are cut.
   if (p.peer_server != nullptr) p.peer_server->Shutdown({});
+  if (p.repair_service != nullptr) p.repair_service->Stop();
   if (p.api != nullptr) p.api->StopHelpers();
   if (p.member != nullptr) {
     const absl::Status stopped = p.member->Stop();

@@ -2,7 +2,6 @@
 // the main thread.
 #pragma once
 
-#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
@@ -10,6 +9,7 @@
 
 #include "absl/status/status.h"
 #include "config.h"
+#include "net/http_client.h"
 
 namespace engram {
 
@@ -27,10 +27,11 @@ class Server {
   // Ends listeners, lets calls finish, commits everything. Idempotent.
   void Stop();
   // Whether Stop was asked for from outside while starting.
-  void Interrupt() { interrupted_.store(true); }
+  void Interrupt() { interrupted_.Set(); }
 
  private:
   struct Parts;
+  absl::Status StartOnce();
   absl::Status StartPeerListeners();
   absl::Status StartClientListeners();
   absl::Status StartMetricsListeners();
@@ -38,7 +39,7 @@ class Server {
   const std::vector<std::string> command_line_;
   const std::function<void(const absl::Status&)> fatal_;
   const std::function<void()> removed_;
-  std::atomic<bool> interrupted_{false};
+  net::Interrupt interrupted_;
   std::unique_ptr<Parts> parts_;
 };
 

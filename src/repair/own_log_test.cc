@@ -1,0 +1,105 @@
+#include "repair/own_log.h"
+
+#include <gtest/gtest.h>
+
+#include "base/random.h"
+#include "base/testing.h"
+#include "support/memory_files.h"
+#include "wal/scan.h"
+#include "wal/snap_file.h"
+
+namespace repair {
+namespace {
+
+constexpr wal::HardState kOldState{.term = 3, .vote = 2, .commit = 4};
+constexpr uint64_t kLastIndex = 6;
+constexpr const char* kDownload = "/data/member/snap/tmp-repair";
+
+// A stopped member whose log has six entries of term 3.
+struct StoppedMember {
+  StoppedMember() {
+    files.Put(paths.db, "wrong");
+    files.Put(kDownload, "right");
+    const auto log = wal::Log::Create(files, paths.wal_dir, {.node_id = 1, .cluster_id = 9},
+                                      {.segment_bytes = 64 << 10})
+                         .value();
+    std::vector<wal::EntryView> entries;
+    for (uint64_t index = 1; index <= kLastIndex; ++index)
+      entries.push_back({.term = 3, .index = index});
+    EXPECT_OK(log->Save(entries, kOldState, /*sync=*/true));
+    EXPECT_OK(log->Close());
+  }
+
+  // `fail_at`: see MemoryFiles::FailAt.
+  absl::Status Install(uint64_t index, uint64_t term, uint64_t fail_at = 0) {
+    OwnLog log = OwnLog::Open(files, paths).value();
+    files.FailAt(fail_at, absl::InternalError("power cut"));
+    return log.Install(
+        {.path = kDownload, .index = index, .term = term, .membership = {.members = {{1, {1}}}}});
+  }
+
+  wal::SnapshotScan Scan() { return wal::ValidSnapshotRecords(files, paths.wal_dir).value(); }
+  std::string Contents(const std::string& path) const { return files.Contents(path).value_or(""); }
+
+  test_support::MemoryFiles files;
+  const member::DataPaths paths = member::PathsOf({.data_dir = "/data"});
+};
+
+TEST(OwnLogTest, ALogThatHasTheDbsEntryIsUnchanged) {
+  StoppedMember m;
+  ASSERT_OK(m.Install(5, 3));
+  EXPECT_EQ(m.Contents(m.paths.db), "right");
+  EXPECT_EQ(m.Contents(ReplacedDbPath(m.paths)), "wrong");
+  EXPECT_EQ(m.Scan().state, kOldState);
+  EXPECT_EQ(OwnLog::Open(m.files, m.paths)->last_index(), kLastIndex);
+}
+
+TEST(OwnLogTest, ADbPastTheLogBecomesASnapshotAndTheVoteStays) {
+  StoppedMember m;
+  ASSERT_OK(m.Install(10, 3));
+  EXPECT_EQ(m.Scan().snapshots.back().index, 10U);
+  EXPECT_EQ(m.Scan().state, (wal::HardState{.term = 3, .vote = 2, .commit = 10}));
+}
+
+TEST(OwnLogTest, AnUncommittedEntryOfAnotherTermIsReplaced) {
+  StoppedMember m;
+  ASSERT_OK(m.Install(5, 4));
+  EXPECT_EQ(m.Scan().snapshots.back().term, 4U);
+  EXPECT_EQ(m.Scan().state, (wal::HardState{.term = 4, .commit = 5}));
+}
+
+TEST(OwnLogTest, ACommittedEntryOfAnotherTermIsRefused) {
+  StoppedMember m;
+  EXPECT_TRUE(absl::IsFailedPrecondition(m.Install(4, 2)));
+  EXPECT_EQ(m.Contents(m.paths.db), "wrong");
+}
+
+TEST(OwnLogTest, APowerCutAtAnyStepLosesNoEntryAndPairsNoSnapshotWithTheWrongDb) {
+  for (uint64_t seed = 1; seed <= 8; ++seed) {
+    base::SeededRandom random(seed);
+    for (uint64_t step = 1;; ++step) {
+      SCOPED_TRACE(testing::Message() << "seed " << seed << ", step " << step);
+      StoppedMember m;
+      const bool installed = m.Install(10, 4, step).ok();
+      m.files.Crash(random);
+
+      const std::string db = m.Contents(m.paths.db);
+      const std::string received =
+          m.Contents(base::JoinPath(m.paths.snap_dir, wal::SnapDbFileName(10)));
+      if (m.Scan().snapshots.back().index == 10) {
+        EXPECT_TRUE(db == "right" || (db.empty() && received == "right"));
+      } else {
+        EXPECT_NE(db, "right");
+        EXPECT_EQ(m.Scan().state, kOldState);
+        EXPECT_GE(OwnLog::Open(m.files, m.paths)->last_index(), kLastIndex);
+      }
+      if (installed) {
+        EXPECT_EQ(db, "right");
+        break;
+      }
+    }
+  }
+}
+
+}  // namespace
+}  // namespace repair

@@ -1,0 +1,257 @@
+#include "repair/repair.h"
+
+#include <algorithm>
+#include <future>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "member/bootstrap.h"
+#include "repair/own_log.h"
+#include "repair/peers.h"
+#include "snapshot/inspect.h"
+#include "snapshot/loadable.h"
+#include "snapshot/records.h"
+
+namespace repair {
+namespace {
+
+constexpr base::Duration kAttemptPause = std::chrono::seconds(1);
+constexpr snapshot::ReadOptions kReadOptions{.lock_timeout = std::chrono::seconds(1)};
+
+// A peer, and what it reported before and after the image of the db was taken.
+struct Witness {
+  cluster::Member member;
+  absl::StatusOr<PeerState> before;
+  absl::StatusOr<PeerState> after = absl::UnavailableError("not asked");
+};
+
+struct Candidate {
+  Replacement db;
+  Fingerprints fingerprints;
+  snapshot::HashKv hash;
+};
+
+absl::StatusOr<Candidate> Examine(const member::MemberOptions& member, const std::string& path) {
+  Candidate candidate{.db = {.path = path}};
+  {
+    ASSIGN_OR_RETURN(const snapshot::OpenedDb opened,
+                     snapshot::OpenChecked(*member.files, *member.clock, path, kReadOptions));
+    RETURN_IF_ERROR(snapshot::CheckLoadable(*opened.tx));
+    ASSIGN_OR_RETURN(candidate.hash, snapshot::HashKvOf(*opened.tx, 0));
+  }
+  ASSIGN_OR_RETURN(const auto backend, mvcc::Backend::Open({.files = member.files,
+                                                            .clock = member.clock,
+                                                            .random = member.random,
+                                                            .path = path,
+                                                            .existing_only = true}));
+  candidate.db.index = backend->consistent_index();
+  candidate.db.term = backend->term();
+  ASSIGN_OR_RETURN(candidate.db.membership, member::LoadMembership(*backend->View(), path));
+  ASSIGN_OR_RETURN(candidate.fingerprints, FingerprintsOf(*backend->View()));
+  return candidate;
+}
+
+class Repair {
+ public:
+  Repair(const member::MemberOptions& member, OwnLog log, const Options& options,
+         const net::Interrupt& interrupt)
+      : member_(member),
+        paths_(member::PathsOf(member)),
+        // A start removes leftover files of this prefix.
+        download_path_(base::JoinPath(paths_.snap_dir, "tmp-repair")),
+        log_(std::move(log)),
+        peers_(log_.identity(), options.peer_client, interrupt),
+        urls_(log_.peer_urls()) {
+    for (const auto& entry : member.initial_cluster)
+      urls_.insert(entry.second.begin(), entry.second.end());
+    for (const std::string& own : member.peer_urls) urls_.erase(own);
+  }
+
+  bool has_peers() const { return !urls_.empty(); }
+
+  // Successive attempts take the db from one peer after the other.
+  absl::StatusOr<Candidate> FetchConfirmedDb(size_t attempt) const {
+    ASSIGN_OR_RETURN(std::vector<Witness> witnesses, AskPeers());
+    std::vector<const cluster::Member*> donors;
+    std::string failures;
+    uint64_t index_min = log_.commit_index();
+    for (const Witness& witness : witnesses) {
+      if (!witness.before.ok()) {
+        failures += Objection(witness, witness.before.status());
+        continue;
+      }
+      donors.push_back(&witness.member);
+      index_min = std::max(index_min, witness.before->index);
+    }
+    if (donors.empty()) return absl::UnavailableError("no peer can send its db" + failures);
+
+    const cluster::Member& donor = *donors[attempt % donors.size()];
+    absl::StatusOr<Candidate> candidate = Download(donor, index_min, &witnesses);
+    const absl::Status status =
+        candidate.ok() ? CheckMajority(*candidate, witnesses) : candidate.status();
+    RETURN_IF_ERROR(base::Annotate(status, "the db of member " + base::IdToHex(donor.id)));
+    return candidate;
+  }
+
+  // A db that is ahead of the log and part of the cluster's history may be this member's own,
+  // beside an old copy of its WAL. The member would then have forgotten votes and acknowledged
+  // entries.
+  absl::Status CheckLogIsCurrent(const Candidate& good) const {
+    const auto opened =
+        snapshot::OpenChecked(*member_.files, *member_.clock, paths_.db, kReadOptions);
+    if (absl::IsDataLoss(opened.status()) || absl::IsNotFound(opened.status()))
+      return absl::OkStatus();
+    RETURN_IF_ERROR(opened.status());
+    if (opened->has_trailer) return absl::OkStatus();  // a snapshot file, which no member ran on
+    ASSIGN_OR_RETURN(const auto index,
+                     snapshot::MetaNumber(*opened->tx, snapshot::kConsistentIndexKey));
+    if (index.value_or(0) <= log_.last_index()) return absl::OkStatus();
+
+    const auto own = snapshot::HashKvOf(*opened->tx, 0);
+    if (!own.ok() || own->hash_revision > good.hash.hash_revision ||
+        own->compact_revision > good.hash.compact_revision) {
+      return absl::OkStatus();
+    }
+    if (own->compact_revision == good.hash.compact_revision) {
+      const auto agreed = snapshot::HashKvOffline(*member_.files, *member_.clock, good.db.path,
+                                                  own->hash_revision, kReadOptions);
+      if (agreed.ok() && agreed->hash != own->hash) return absl::OkStatus();
+    }
+    return absl::FailedPreconditionError(
+        "the db is ahead of the WAL, so the WAL may be an old copy that lacks votes and entries");
+  }
+
+  absl::Status Install(const Candidate& good) {
+    RETURN_IF_ERROR(log_.Install(good.db));
+    LOG_WARN("replaced the db with one that a majority of the voters confirmed",
+             {"index", good.db.index}, {"revision", good.hash.hash_revision},
+             {"old-db", ReplacedDbPath(paths_)});
+    return absl::OkStatus();
+  }
+
+  absl::Status RemoveDownload() const { return base::RemoveTree(*member_.files, download_path_); }
+
+ private:
+  static std::string Objection(const Witness& witness, const absl::Status& why) {
+    return fmt::format("; member {}: {}", base::IdToHex(witness.member.id), base::Message(why));
+  }
+
+  absl::StatusOr<std::vector<Witness>> AskPeers() const {
+    ASSIGN_OR_RETURN(const std::vector<cluster::Member> others, peers_.Find(urls_));
+    std::vector<std::future<Witness>> calls;
+    for (const cluster::Member& other : others) {
+      calls.push_back(std::async(std::launch::async, [this, &other] {
+        return Witness{.member = other, .before = peers_.State(other, 0)};
+      }));
+    }
+    std::vector<Witness> witnesses;
+    for (std::future<Witness>& call : calls) witnesses.push_back(call.get());
+    return witnesses;
+  }
+
+  absl::StatusOr<Candidate> Download(const cluster::Member& donor, uint64_t index_min,
+                                     std::vector<Witness>* witnesses) const {
+    ASSIGN_OR_RETURN(DbDownload download, peers_.OpenDb(donor, index_min));
+    const uint64_t index = download.index;
+    // At once and beside the transfer: the less has changed since `before`, the more is compared.
+    std::vector<std::future<void>> calls;
+    for (Witness& witness : *witnesses) {
+      if (!witness.before.ok()) continue;
+      calls.push_back(std::async(std::launch::async, [this, &witness, index] {
+        witness.after = peers_.State(witness.member, index);
+      }));
+    }
+    {
+      ASSIGN_OR_RETURN(
+          const auto file,
+          member_.files->Open(download_path_, {.write = true, .create = true, .truncate = true}));
+      RETURN_IF_ERROR(download.SaveTo(*file));
+    }
+    for (std::future<void>& call : calls) call.get();
+
+    ASSIGN_OR_RETURN(Candidate candidate, Examine(member_, download_path_));
+    if (candidate.db.index != index) return absl::DataLossError("it has another raft index");
+    if (candidate.db.membership.Find(log_.identity().node_id) == nullptr)
+      return absl::FailedPreconditionError("it does not list this member");
+    return candidate;
+  }
+
+  absl::Status Confirm(const Candidate& candidate, const Witness& witness) const {
+    RETURN_IF_ERROR(witness.before.status());
+    RETURN_IF_ERROR(witness.after.status());
+    if (!LiesBetween(candidate.fingerprints, witness.before->fingerprints,
+                     witness.after->fingerprints)) {
+      return absl::DataLossError("its users, roles, leases, alarms or members differ");
+    }
+    const snapshot::HashKv& own = candidate.hash;
+    // Asked for the compact revision by number, a peer returns its hash from before the compaction.
+    const int64_t revision = own.hash_revision == own.compact_revision ? 0 : own.hash_revision;
+    ASSIGN_OR_RETURN(const mvcc::HashKv theirs, peers_.Hash(witness.member, revision));
+    if (theirs.hash_revision != own.hash_revision ||
+        theirs.compact_revision != own.compact_revision) {
+      return absl::UnavailableError("it is at another revision or compact revision");
+    }
+    return theirs.hash == own.hash ? absl::OkStatus() : absl::DataLossError("its HashKV differs");
+  }
+
+  absl::Status CheckMajority(const Candidate& candidate,
+                             const std::vector<Witness>& witnesses) const {
+    const std::vector<uint64_t> voters = candidate.db.membership.Voters();
+    size_t confirmed = 0;
+    std::string objections;
+    for (const Witness& witness : witnesses) {
+      if (!std::binary_search(voters.begin(), voters.end(), witness.member.id)) continue;
+      const absl::Status status = Confirm(candidate, witness);
+      if (!status.ok()) {
+        objections += Objection(witness, status);
+      } else if (++confirmed > voters.size() / 2) {
+        return absl::OkStatus();
+      }
+    }
+    return base::MakeStatus(absl::StatusCode::kUnavailable, "only {} of {} voters confirm it{}",
+                            confirmed, voters.size(), objections);
+  }
+
+  const member::MemberOptions& member_;
+  const member::DataPaths paths_;
+  const std::string download_path_;
+  OwnLog log_;
+  const Peers peers_;
+  std::set<std::string> urls_;  // where other members may be
+};
+
+absl::Status FetchAndInstall(Repair& repair, base::Clock& clock, base::Duration patience,
+                             const net::Interrupt& interrupt) {
+  const base::Duration deadline = clock.Monotonic() + patience;
+  for (size_t attempt = 0;; ++attempt) {
+    const absl::StatusOr<Candidate> good = repair.FetchConfirmedDb(attempt);
+    if (good.ok()) {
+      RETURN_IF_ERROR(repair.CheckLogIsCurrent(*good));
+      return repair.Install(*good);
+    }
+    // However long a transfer takes, a second peer is tried.
+    if (attempt > 0 && clock.Monotonic() >= deadline) return good.status();
+    LOG_WARN("cannot replace the db yet; trying again", {"error", good.status()});
+    if (interrupt.WaitFor(kAttemptPause)) return absl::CancelledError("interrupted");
+  }
+}
+
+}  // namespace
+
+absl::Status ReplaceDb(const member::MemberOptions& member, const Options& options,
+                       const net::Interrupt& interrupt) {
+  absl::StatusOr<OwnLog> log = OwnLog::Open(*member.files, member::PathsOf(member));
+  RETURN_IF_ERROR(base::Annotate(log.status(), "it needs an intact WAL"));
+  Repair repair(member, *std::move(log), options, interrupt);
+  if (!repair.has_peers()) return absl::FailedPreconditionError("the member has no peers");
+
+  absl::Status status = FetchAndInstall(repair, *member.clock, options.patience, interrupt);
+  status.Update(repair.RemoveDownload());
+  return status;
+}
+
+}  // namespace repair

@@ -1,0 +1,186 @@
+"""--engram-auto-repair: one member's db file is swapped or damaged by hand."""
+import concurrent.futures
+import contextlib
+import shutil
+import threading
+from pathlib import Path
+
+import pytest
+from engram_testing import b64, running, wait_for
+from server_testing import cluster, http_get, server_program
+from test_cluster_faults import restore, save_snapshot
+from test_corruption import alarms, assert_does_not_serve, change_a_value, db_of, member_id, wait_as_leader
+
+REPAIR = ["--engram-auto-repair"]
+REPLACED = "replaced the db with one that a majority"
+slow = pytest.mark.slow
+
+
+def start_three(c, kinds=("engram",) * 3, args=()):
+    c.start_new(3, programs=[server_program(kind) for kind in kinds], args=list(args))
+    victim = c.nodes[0]
+    victim.args += REPAIR
+    victim.ok("/v3/lease/grant", {"ID": 77, "TTL": 600})
+    for i in range(10):
+        victim.put(f"k{i}", f"precious-{i}", lease=77)
+    c.check_equal()
+    return c.nodes
+
+
+def assert_repairs_itself(victim):
+    victim.start()
+    assert victim.says(REPLACED)
+    assert victim.output().index(REPLACED) < victim.output().index("serving client traffic")
+    assert victim.get("k3", serializable=True)["kvs"][0]["value"] == b64("precious-3")
+    assert len(victim.ok("/v3/lease/timetolive", {"ID": 77, "keys": True})["keys"]) == 10
+
+
+@contextlib.contextmanager
+def load_on(node):
+    """Writes and grants leases, and fails if a call does."""
+    done = threading.Event()
+
+    def write():
+        while not done.wait(0.02):
+            node.put("load", "v", lease=node.ok("/v3/lease/grant", {"TTL": 600})["ID"])
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            yield
+        finally:
+            done.set()
+        writer.result()
+
+
+def test_every_kind_of_wrong_db_is_replaced_under_load(tmp_path):
+    with cluster() as c:
+        victim, other, _ = start_three(c, args=["--snapshot-count=10", "--election-timeout=3000"])
+        wait_as_leader(c, other, "another leader")
+        own_id = member_id(victim)
+        older = save_snapshot(other, tmp_path / "older.db")
+        for i in range(30):
+            other.put("later", str(i))
+        with running(tmp_path / "foreign") as stranger:
+            stranger.put("k3", "foreign")
+            foreign = save_snapshot(stranger, tmp_path / "foreign.db")
+        c.check_equal()
+
+        db = db_of(victim)
+        swaps = {
+            "an older copy": lambda: shutil.copy(older, db),
+            "a newer snapshot": lambda: other.put("later", "more") and save_snapshot(other, db),
+            "a restored snapshot": lambda: shutil.copy(restore(older, victim, tmp_path / "restored"), db),
+            "another cluster's": lambda: shutil.copy(foreign, db),
+            "a changed value": lambda: change_a_value(victim),
+            "overwritten pages": lambda: db.write_bytes(db.read_bytes()[:8192] + b"\xff" * (db.stat().st_size - 8192)),
+            "a truncated file": lambda: db.write_bytes(db.read_bytes()[:9000]),
+            "no file": db.unlink,
+        }
+        with load_on(other):
+            for what, swap in swaps.items():
+                print(what)
+                victim.stop()
+                swap()
+                assert_repairs_itself(victim)
+                assert member_id(victim) == own_id
+        c.check_equal()
+
+        victim.restart()
+        assert not victim.says(REPLACED)
+
+
+def test_an_idle_member_keeps_the_old_file_and_etcd_opens_the_result():
+    with cluster() as c:
+        victim, other, _ = start_three(c)
+        change_a_value(victim)
+        assert_repairs_itself(victim)
+        assert b"precious-X" in Path(victim.data_dir, "member/replaced.db").read_bytes()
+
+        victim.stop()
+        other.put("meanwhile", "v")
+        db_of(victim).write_bytes(b"garbage" * 4096)
+        assert_repairs_itself(victim)
+        victim.stop()
+        victim.program, victim.args = server_program("etcd"), []
+        victim.start()
+        other.put("after", "v")
+        c.check_equal()
+
+
+def test_a_member_that_an_alarm_names_exits_and_clears_it_after_the_repair():
+    with cluster() as c:
+        victim, other, third = start_three(c, args=["--corrupt-check-time=200ms", *REPAIR])
+        wait_as_leader(c, other, "another leader")
+        data = db_of(victim)
+        wait_for("a commit", lambda: b"precious-9" in data.read_bytes())
+        with data.open("r+b") as file:
+            changed = file.read().replace(b"precious-3", b"precious-X")
+            file.seek(0)
+            file.write(changed)
+        wait_for("the member to exit", victim.died)
+        assert victim.says("the next start replaces this member's db") and alarms(other)
+
+        victim.start()
+        assert victim.says(REPLACED)
+        wait_for("the alarm to be cleared", lambda: alarms(other) == [])
+        third.put("after", "v")
+        c.check_equal()
+
+
+@pytest.mark.parametrize("wal", ["damaged", "an old copy"])
+def test_a_member_whose_wal_may_be_wrong_does_not_rejoin(wal, tmp_path):
+    with cluster() as c:
+        victim, other, _ = start_three(c)
+        victim.stop()
+        segment = next(Path(victim.data_dir, "member/wal").glob("*.wal"))
+        contents = segment.read_bytes()
+        victim.start()
+        other.put("later", "v")
+        c.check_equal()
+        victim.stop()
+
+        segment.write_bytes(contents.replace(b"precious-3", b"precious-X") if wal == "damaged" else contents)
+        db = db_of(victim).read_bytes()
+        assert_does_not_serve(victim.start(wait=False), "it needs an intact WAL" if wal == "damaged" else "the WAL may be an old copy")
+        assert db_of(victim).read_bytes() == db
+        assert not list(db_of(victim).parent.glob("tmp*"))
+
+
+@pytest.mark.parametrize(("third_is", "objection"), [
+    ("down", "connection refused"),
+    ("holding another lease", "leases, alarms or members differ"),
+    pytest.param("holding another value", "its HashKV differs", marks=slow),
+    pytest.param("etcd", "it is etcd", marks=slow),
+])
+def test_no_db_is_installed_without_a_majority(third_is, objection):
+    with cluster() as c:
+        victim, other, third = start_three(c, ("engram", "engram", "etcd" if third_is == "etcd" else "engram"))
+        other.ok("/v3/lease/grant", {"ID": 78, "TTL": 1000})
+        other.put("last", "v")
+        c.check_equal()
+        if third_is != "etcd":
+            third.stop()
+        if third_is == "holding another value":
+            change_a_value(third)
+        if third_is == "holding another lease":
+            granted = bytes([8, 78, 16, 0xE8, 7])
+            assert granted in db_of(third).read_bytes()
+            db_of(third).write_bytes(db_of(third).read_bytes().replace(granted, bytes([8, 78, 16, 0xE9, 7])))
+        if third_is.startswith("holding"):
+            third.start()
+
+        victim.stop()
+        db_of(victim).write_bytes(b"garbage" * 4096)
+        victim.start(wait=False)
+        wait_for("a refusal", lambda: victim.says("only 1 of 3 voters confirm it"))
+        assert victim.says(objection)
+        victim.stop()
+        assert not victim.says("serving client traffic")
+        assert db_of(victim).read_bytes() == b"garbage" * 4096
+
+
+def test_the_db_is_not_sent_to_a_stranger():
+    with cluster() as c:
+        c.start_new(1)
+        assert http_get(c.nodes[0].peer_port, "/engram/repair/db")[0] == 412
