@@ -1,7 +1,6 @@
 #include "capture/cluster.h"
 
 #include <algorithm>
-#include <thread>
 #include <utility>
 
 #include "base/status.h"
@@ -67,10 +66,11 @@ absl::StatusOr<int64_t> QuorumRevision(client::Client& member, base::Duration ti
 }
 
 absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Open(client::Options options,
-                                                       PasswordSource read_password) {
-  std::unique_ptr<Cluster> cluster(new Cluster(options, std::move(read_password)));
+                                                       PasswordSource read_password,
+                                                       Network& network) {
+  std::unique_ptr<Cluster> cluster(new Cluster(options, std::move(read_password), network));
   if (options.user.empty() || options.endpoints.size() < 2) {
-    ASSIGN_OR_RETURN(cluster->any_, client::Client::Open(std::move(options)));
+    ASSIGN_OR_RETURN(cluster->any_, network.Connect(std::move(options)));
     return cluster;
   }
   // Only a voter that reaches a quorum gives out a token.
@@ -100,7 +100,7 @@ absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Connect(client::Options
     const std::lock_guard lock(mutex_);
     options.password = password_;
   }
-  auto client = client::Client::Open(options);
+  auto client = network_.Connect(options);
   const bool rejected =
       base::Message(client.status()).starts_with("etcdserver: authentication failed");
   if (!rejected || !read_password_) return client;
@@ -111,7 +111,7 @@ absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Connect(client::Options
     const std::lock_guard lock(mutex_);
     options.password = password_ = renewed;
   }
-  return client::Client::Open(std::move(options));
+  return network_.Connect(std::move(options));
 }
 
 absl::StatusOr<std::shared_ptr<client::Client>> Cluster::ClientOf(const std::string& endpoint,
@@ -147,11 +147,8 @@ MemberState Cluster::Ask(const std::string& endpoint, base::Duration timeout, bo
 
 std::vector<MemberState> Cluster::AskAll(base::Duration timeout, bool read) {
   std::vector<MemberState> states(endpoints().size());
-  std::vector<std::thread> threads;
-  for (size_t i = 0; i < states.size(); ++i) {
-    threads.emplace_back([&, i] { states[i] = Ask(endpoints()[i], timeout, read); });
-  }
-  for (std::thread& thread : threads) thread.join();
+  network_.CallAll(states.size(),
+                   [&](size_t i) { states[i] = Ask(endpoints()[i], timeout, read); });
   return states;
 }
 
@@ -160,8 +157,7 @@ std::vector<MemberState> Cluster::Survey(base::Duration timeout) {
 }
 
 std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
-  const base::Clock& clock = base::SystemClock();
-  const base::Duration began = clock.Monotonic();
+  const base::Duration began = network_.Monotonic();
   bool once = false;
   {
     const std::lock_guard lock(mutex_);
@@ -175,8 +171,8 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
     const bool may_change = std::any_of(members.begin(), members.end(), [](const MemberState& m) {
       return IsUnreachable(m.quorum);
     });
-    if (found == members.end() && may_change && !once && clock.Monotonic() - began < timeout) {
-      std::this_thread::sleep_for(kBetweenRounds);
+    if (found == members.end() && may_change && !once && network_.Monotonic() - began < timeout) {
+      network_.Sleep(kBetweenRounds);
       round = std::min(timeout, 2 * round);
       continue;
     }
@@ -184,7 +180,7 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
     const bool missed = found == members.end() && HistoryOf(members).ok();
     const std::lock_guard lock(mutex_);
     quorum_endpoint_ = found == members.end() ? "" : found->endpoint;
-    quorum_missed_at_ = missed ? std::optional(clock.Monotonic()) : std::nullopt;
+    quorum_missed_at_ = missed ? std::optional(network_.Monotonic()) : std::nullopt;
     return members;
   }
 }

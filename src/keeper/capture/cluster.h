@@ -16,6 +16,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
+#include "capture/network.h"
 #include "capture/timeline.h"
 #include "client/client.h"
 
@@ -45,10 +46,11 @@ class Cluster {
  public:
   // `options` with the endpoints of all members. Makes no connection, unless there is a user: that
   // one's token is asked for. Errors: Client::Open's. `read_password`, where given, is asked again
-  // whenever a member rejects the password; from any thread.
+  // whenever a member rejects the password; from any thread. `network` outlives the cluster.
   using PasswordSource = std::function<absl::StatusOr<std::string>()>;
   static absl::StatusOr<std::unique_ptr<Cluster>> Open(client::Options options,
-                                                       PasswordSource read_password = {});
+                                                       PasswordSource read_password = {},
+                                                       Network& network = RealNetwork());
 
   // For a single call to whichever member answers. It keeps the certificate that it began with.
   client::Client& any() { return *any_; }
@@ -77,8 +79,9 @@ class Cluster {
                                                        uint32_t read_ahead_bytes = 0);
 
  private:
-  Cluster(client::Options options, PasswordSource read_password)
-      : options_(std::move(options)),
+  Cluster(client::Options options, PasswordSource read_password, Network& network)
+      : network_(network),
+        options_(std::move(options)),
         read_password_(std::move(read_password)),
         password_(options_.password) {}
 
@@ -86,6 +89,7 @@ class Cluster {
   std::vector<MemberState> AskAll(base::Duration timeout, bool read);
   MemberState Ask(const std::string& endpoint, base::Duration timeout, bool read);
 
+  Network& network_;
   const client::Options options_;
   const PasswordSource read_password_;
   std::unique_ptr<client::Client> any_;

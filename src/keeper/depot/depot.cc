@@ -13,6 +13,8 @@
 #include <thread>
 #include <utility>
 
+#include "absl/functional/function_ref.h"
+#include "base/check.h"
 #include "base/log.h"
 #include "base/sha256.h"
 #include "base/status.h"
@@ -71,7 +73,9 @@ class Depot::Impl {
       cancelled_ = true;
       changed_.notify_all();
     }
-    for (const auto& worker : workers_) worker->thread.join();
+    for (const auto& worker : workers_) {
+      if (worker->thread.joinable()) worker->thread.join();
+    }
   }
 
   absl::Status Start(std::vector<NamedStore> stores) {
@@ -80,10 +84,20 @@ class Depot::Impl {
       workers_.push_back(std::make_unique<Worker>(std::move(store)));
     }
     RETURN_IF_ERROR(TakeUpSpool());
+    if (!options_.threads) return absl::OkStatus();
     for (const auto& worker : workers_) {
       worker->thread = std::thread([this, w = worker.get()] { Work(*w); });
     }
     return absl::OkStatus();
+  }
+
+  void Step() {
+    CHECK(!options_.threads);
+    for (const auto& worker : workers_) {
+      while (const std::shared_ptr<Item> item = Next(*worker)) {
+        if (!Attempt(*worker, item)) break;
+      }
+    }
   }
 
   std::string NewPath(const std::string& object_name) const {
@@ -135,8 +149,7 @@ class Depot::Impl {
                                       [&](const auto& one) { return one->object.name == name; });
     if (found == items_.end() && dropped == dropped_.end()) return absl::OkStatus();
     const std::shared_ptr<Item> item = found != items_.end() ? found->second : *dropped;
-    changed_.wait_for(lock, timeout,
-                      [&] { return item->leaving || item->confirmed.size() >= wanted; });
+    Await(lock, timeout, [&] { return item->leaving || item->confirmed.size() >= wanted; });
     if (item->confirmed.size() >= wanted) return absl::OkStatus();
 
     std::string missing;
@@ -152,7 +165,7 @@ class Depot::Impl {
 
   void WaitIdle(base::Duration timeout) {
     std::unique_lock lock(mutex_);
-    changed_.wait_for(lock, timeout, [this] { return IsIdle(); });
+    Await(lock, timeout, [this] { return IsIdle(); });
   }
 
   void SetWatched(const ledger::Watched& watched) {
@@ -292,7 +305,7 @@ class Depot::Impl {
   // A process that starts on a full spool does not know yet which items a store has.
   void WaitForRoom(uint64_t bytes) {
     std::unique_lock lock(mutex_);
-    changed_.wait_for(lock, kRoomTimeout, [&] { return CanMakeRoom(bytes) || IsIdle(); });
+    Await(lock, kRoomTimeout, [&] { return CanMakeRoom(bytes) || IsIdle(); });
   }
 
   // Whether every store that does not fail has all objects. With mutex_ held.
@@ -374,31 +387,49 @@ class Depot::Impl {
     changed_.notify_all();
   }
 
+  void Await(std::unique_lock<std::mutex>& lock, base::Duration timeout,
+             absl::FunctionRef<bool()> done) {
+    if (options_.threads) {
+      changed_.wait_for(lock, timeout, done);
+    } else if (timeout > base::Duration(0) && !done()) {
+      lock.unlock();
+      Step();
+      lock.lock();
+    }
+  }
+
   void Work(Worker& worker) {
     base::Duration pause = options_.retry_min;
-    while (true) {
-      std::shared_ptr<Item> item;
-      {
-        std::unique_lock lock(mutex_);
-        changed_.wait(lock, [&] { return stopping_ || !worker.queue.empty(); });
-        if (stopping_) return;
-        item = worker.queue.front();
-      }
-      const absl::Status status = Bring(worker, *item);
-      if (absl::IsNotFound(status) && IsLeaving(*item)) continue;  // dropped before it was opened
-      if (Report(worker, status)) {
+    while (const std::shared_ptr<Item> item = Next(worker)) {
+      if (Attempt(worker, item)) {
         pause = options_.retry_min;
-        Done(worker, item);
         continue;
       }
       std::unique_lock lock(mutex_);
       if (changed_.wait_for(lock, pause, [&] { return stopping_; })) return;
       pause = std::min(pause * 2, options_.retry_max);
-      // What fails for a reason of its own must not hold up what stands behind it.
-      if (worker.queue.empty() || worker.queue.front() != item) continue;  // it was dropped
-      worker.queue.push_back(item);
-      worker.queue.pop_front();
     }
+  }
+
+  // With threads it waits for one. Null: there is none, or the depot stops.
+  std::shared_ptr<Item> Next(Worker& worker) {
+    std::unique_lock lock(mutex_);
+    if (options_.threads) changed_.wait(lock, [&] { return stopping_ || !worker.queue.empty(); });
+    return stopping_ || worker.queue.empty() ? nullptr : worker.queue.front();
+  }
+
+  // False when the store failed.
+  bool Attempt(Worker& worker, const std::shared_ptr<Item>& item) {
+    const absl::Status status = Bring(worker, *item);
+    if (absl::IsNotFound(status) && IsLeaving(*item)) return true;  // dropped before it was opened
+    if (Report(worker, status)) {
+      Done(worker, item);
+      return true;
+    }
+    // What fails for a reason of its own must not hold up what stands behind it.
+    const std::lock_guard lock(mutex_);
+    if (std::erase(worker.queue, item) > 0) worker.queue.push_back(item);
+    return false;
   }
 
   bool IsLeaving(const Item& item) const {
@@ -530,6 +561,7 @@ absl::StatusOr<std::unique_ptr<Depot>> Depot::Open(base::Files& files, base::Clo
   return std::unique_ptr<Depot>(new Depot(std::move(impl)));
 }
 
+void Depot::Step() { impl_->Step(); }
 std::string Depot::NewPath(const std::string& object_name) const {
   return impl_->NewPath(object_name);
 }

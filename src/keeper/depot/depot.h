@@ -35,6 +35,8 @@ struct Options {
   // Between two attempts at a store that failed: from the first, doubled up to the second.
   base::Duration retry_min = std::chrono::milliseconds(200);
   base::Duration retry_max = std::chrono::seconds(30);
+  // False: objects move only in Step(), which calls that would wait make once instead.
+  bool threads = true;
 };
 
 struct StoreState {
@@ -57,6 +59,9 @@ class Depot {
                                                      ledger::LogWriter& log);
   // Stops the threads; what is not stored stays in the spool.
   ~Depot();
+
+  // Without threads: one attempt at each object that a store lacks, up to its first failure.
+  void Step();
 
   // A path in the spool for a new object's bytes.
   std::string NewPath(const std::string& object_name) const;

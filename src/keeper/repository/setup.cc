@@ -182,6 +182,9 @@ absl::StatusOr<std::unique_ptr<capture::Cluster>> OpenCluster(Environment env,
   options.dial_timeout = kDialTimeout;
   options.keepalive_time = std::chrono::seconds(10);
   options.keepalive_timeout = std::chrono::seconds(10);
+  if (env.backends != nullptr) {
+    return capture::Cluster::Open(std::move(options), {}, env.backends->network());
+  }
   if (!cluster.user.has_value()) return capture::Cluster::Open(std::move(options));
 
   options.user = cluster.user->name;

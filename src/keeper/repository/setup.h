@@ -19,11 +19,23 @@
 
 namespace repository {
 
+// Stores and a cluster other than those that the configuration names: the simulator's.
+class Backends {
+ public:
+  virtual ~Backends() = default;
+  virtual absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(const config::Store& store) = 0;
+  virtual capture::Network& network() = 0;
+};
+
 // The world outside. The references outlive whatever is given them.
 struct Environment {
   base::Files& files;
   base::Clock& clock;
   base::Random& random;  // thread-safe
+  Backends* backends = nullptr;
+  // False: no thread outlives a call and nothing waits in real time; whoever owns background work
+  // steps it.
+  bool threads = true;
 };
 
 // For writing. FailedPrecondition names the file that is missing or open to others;

@@ -107,6 +107,7 @@ absl::StatusOr<std::unique_ptr<stores::S3Store>> OpenBucket(Environment env,
 absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(Environment env,
                                                          const config::Store& store,
                                                          const std::vector<std::string>& apart) {
+  if (env.backends != nullptr) return env.backends->OpenStore(store);
   ASSIGN_OR_RETURN(std::unique_ptr<stores::Store> opened, OpenPlain(env, store, apart));
   opened = std::make_unique<stores::Sweeping>(
       std::move(opened), env.clock,
