@@ -14,7 +14,6 @@
 namespace agent {
 namespace {
 
-constexpr base::Duration kMonitorTick = std::chrono::milliseconds(500);
 constexpr base::Duration kAskClusterEvery = std::chrono::seconds(5);
 constexpr base::Duration kAskClusterTimeout = std::chrono::seconds(3);
 
@@ -27,7 +26,7 @@ base::Duration PauseAfterReading(base::Duration took, bool settled) {
                  : std::clamp<base::Duration>(20 * took, seconds(2), minutes(5));
 }
 
-std::vector<std::string> ProblemsOf(const GuardState& state) {
+std::vector<std::string> ProblemsOf(const AgentState& state) {
   std::vector<std::string> problems;
   if (!state.error.empty()) problems.push_back("the daemon reports: " + state.error);
   for (const depot::StoreState& store : state.stores) {
@@ -38,7 +37,7 @@ std::vector<std::string> ProblemsOf(const GuardState& state) {
 }
 
 // Whether the stores were last read after the daemon's last snapshot had reached them.
-bool HasSeenLastSnapshot(const absl::StatusOr<StoreSummary>& stores, const GuardState& state) {
+bool HasSeenLastSnapshot(const absl::StatusOr<StoreSummary>& stores, const AgentState& state) {
   return stores.ok() && stores->timeline == state.timeline && stores->newest_snapshot.has_value() &&
          stores->newest_snapshot->last_revision >= state.last_full_revision;
 }
@@ -62,88 +61,79 @@ std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedSto
   return names;
 }
 
-Monitor::Monitor(repository::Environment env, const config::Config& config,
-                 const config::Cluster& cluster, Guard& guard)
-    : env_(env), config_(config), cluster_(cluster), guard_(guard) {
-  evidence_.scheduled_drill = LoadDrillRecord(env, config.state_dir, cluster.name).last;
+Monitor::Monitor(const Context& context, TimelineTracker& tracker,
+                 std::function<AgentState()> state)
+    : context_(context), tracker_(tracker), state_(std::move(state)) {
+  evidence_.scheduled_drill =
+      LoadDrillRecord(context.env, context.config.state_dir, context.cluster.name).last;
 }
 
-void Monitor::Run() {
-  std::optional<base::Duration> read_at;
-  base::Duration read_took{0};
-  base::Duration ask_due{0};
-  while (!Pause(kMonitorTick)) {
-    const Report before = report();
-    PublishProblems(ProblemsOf(before.state));
+base::Duration Monitor::Step() {
+  const base::Clock& clock = context_.env.clock;
+  const AgentReport before = report();
+  PublishProblems(ProblemsOf(before.state));
 
-    // A snapshot that is not suspect changes no verdict that says protected.
-    const base::Duration now = env_.clock.Monotonic();
-    const base::Duration pause = PauseAfterReading(read_took, before.verdict.Protected());
-    const bool read = !read_at.has_value() || now - *read_at >= pause;
-    if (!read && now < ask_due) continue;
-    absl::StatusOr<StoreSummary> stores;
-    if (read) {
-      stores = ReadStores();
-      read_at = env_.clock.Monotonic();
-      read_took = *read_at - now;
-    }
-    if (stopping_) break;
-    absl::StatusOr<capture::HistoryMark> cluster = AskCluster(env_, cluster_, &opened_);
-    ask_due = env_.clock.Monotonic() + kAskClusterEvery;
-
-    const std::lock_guard lock(mutex_);
-    evidence_.cluster = std::move(cluster);
-    if (!read) continue;
-    if (stores.ok()) {
-      stores_lost_data_ =
-          before.state.uncovered_for.has_value() &&
-          (!stores->newest_snapshot.has_value() || !catalog::Usable(*stores->newest_snapshot));
-    }
-    evidence_.stores = std::move(stores);
+  // A snapshot that is not suspect changes no verdict that says protected.
+  const base::Duration now = clock.Monotonic();
+  const base::Duration pause = PauseAfterReading(read_took_, before.verdict.Protected());
+  const bool read = !read_at_.has_value() || now - *read_at_ >= pause;
+  if (!read && now < call_at_) return kStepEvery;
+  absl::StatusOr<StoreSummary> stores;
+  if (read) {
+    stores = ReadStores();
+    read_at_ = clock.Monotonic();
+    read_took_ = clock.Monotonic() - now;
   }
-  PublishProblems({});
-}
+  if (context_.scheduler.stopping()) return kStepEvery;
+  absl::StatusOr<capture::HistoryMark> cluster =
+      AskCluster(context_.env, context_.cluster, &opened_);
+  call_at_ = clock.Monotonic() + kAskClusterEvery;
 
-void Monitor::Stop() {
   const std::lock_guard lock(mutex_);
-  stopping_ = true;
-  stopped_.notify_all();
-}
-
-bool Monitor::Pause(base::Duration time) {
-  std::unique_lock lock(mutex_);
-  return stopped_.wait_for(lock, time, [this] { return stopping_.load(); });
+  evidence_.cluster = std::move(cluster);
+  if (!read) return kStepEvery;
+  if (stores.ok()) {
+    stores_lost_data_ =
+        before.state.uncovered_for.has_value() &&
+        (!stores->newest_snapshot.has_value() || !catalog::Usable(*stores->newest_snapshot));
+  }
+  evidence_.stores = std::move(stores);
+  return kStepEvery;
 }
 
 absl::StatusOr<StoreSummary> Monitor::ReadStores() {
+  const repository::Environment& env = context_.env;
   const std::vector<repository::OpenedStore> stores =
-      repository::OpenStores(env_, config_, cluster_);
+      repository::OpenStores(env, context_.config, context_.cluster);
   ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
-  ASSIGN_OR_RETURN(const repository::ReaderKeys keys, repository::LoadReaderKeys(env_, config_));
+  ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
+                   repository::LoadReaderKeys(env, context_.config));
   ASSIGN_OR_RETURN(const ledger::Catalog known,
-                   ledger::LoadCatalog(
-                       env_.clock, readable, cluster_.name,
-                       {.trusted = keys.trusted, .cancelled = &stopping_, .mark_missing = true}));
-  guard_.Observe(known.inventory);
-  return Summarize(cluster_, known, NamesOfUnopened(stores), env_.clock.Wall());
+                   ledger::LoadCatalog(env.clock, readable, context_.cluster.name,
+                                       {.trusted = keys.trusted,
+                                        .cancelled = &context_.scheduler.stopping(),
+                                        .mark_missing = true}));
+  tracker_.Observe(known.inventory);
+  return Summarize(context_.cluster, known, NamesOfUnopened(stores), env.clock.Wall());
 }
 
 void Monitor::PublishProblems(const std::vector<std::string>& problems) {
-  const base::Duration now = env_.clock.Monotonic();
+  const base::Duration now = context_.env.clock.Monotonic();
   const bool changed = problems != published_;
   if (!changed && (problems.empty() || now - published_at_ < kProblemsEvery)) return;
   published_ = problems;
   published_at_ = now;
-  const absl::Status saved = SaveProblems(env_, config_.state_dir, cluster_.name, problems);
+  const absl::Status saved =
+      SaveProblems(context_.env, context_.config.state_dir, context_.cluster.name, problems);
   if (!saved.ok() && changed) {
-    LOG_WARN("`status` cannot be told of the daemon's problems", {"cluster", cluster_.name},
+    LOG_WARN("`status` cannot be told of the daemon's problems", {"cluster", context_.cluster.name},
              {"error", saved});
   }
 }
 
-Monitor::Report Monitor::report() {
-  Report out{.state = guard_.state()};
-  const GuardState& state = out.state;
+AgentReport Monitor::report() {
+  AgentReport out{.state = state_()};
+  const AgentState& state = out.state;
   Evidence evidence;
   {
     const std::lock_guard lock(mutex_);
@@ -157,7 +147,7 @@ Monitor::Report Monitor::report() {
       !HasSeenLastSnapshot(evidence.stores, state)) {
     evidence.stores->alarm = "the last snapshot is suspect: " + state.suspect;
   }
-  out.verdict = Judge(cluster_, evidence, env_.clock.Wall());
+  out.verdict = Judge(context_.cluster, evidence, context_.env.clock.Wall());
   return out;
 }
 

@@ -1,9 +1,8 @@
 // Keeps the evidence for the daemon's verdict on one cluster current: it reads the stores as
-// `status` does, and asks the cluster. Thread-safe; Run() takes a thread until Stop().
+// `status` does, and calls the cluster. Step() and Finish() from one thread, the rest from any.
 #pragma once
 
-#include <atomic>
-#include <condition_variable>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -11,7 +10,9 @@
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
-#include "agent/guard.h"
+#include "agent/context.h"
+#include "agent/results.h"
+#include "agent/timeline_tracker.h"
 #include "agent/verdict.h"
 #include "capture/cluster.h"
 #include "config/config.h"
@@ -25,42 +26,43 @@ absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 std::unique_ptr<capture::Cluster>* opened);
 std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedStore>& stores);
 
+struct AgentReport {
+  AgentState state;
+  Verdict verdict;
+};
+
 class Monitor {
  public:
-  // `config`, `cluster` and `guard` outlive it.
-  Monitor(repository::Environment env, const config::Config& config, const config::Cluster& cluster,
-          Guard& guard);
+  static constexpr base::Duration kStepEvery = std::chrono::milliseconds(500);
 
-  void Run();
-  void Stop();
+  // `state` is thread-safe and waits for no I/O.
+  Monitor(const Context& context, TimelineTracker& tracker, std::function<AgentState()> state);
 
-  struct Report {
-    GuardState state;
-    Verdict verdict;
-  };
+  base::Duration Step();
+  // Withdraws the problems that `status` was told of.
+  void Finish() { PublishProblems({}); }
+
   // Waits for neither the stores nor the cluster.
-  Report report();
-
+  AgentReport report();
   void OnDrill(const DrillResult& result);
 
  private:
-  bool Pause(base::Duration time);
   absl::StatusOr<StoreSummary> ReadStores();
   void PublishProblems(const std::vector<std::string>& problems);
 
-  const repository::Environment env_;
-  const config::Config& config_;
-  const config::Cluster& cluster_;
-  Guard& guard_;
+  const Context& context_;
+  TimelineTracker& tracker_;
+  const std::function<AgentState()> state_;
 
-  // Of the thread in Run().
+  // Of the thread in Step(); times by the steady clock.
+  std::optional<base::Duration> read_at_;
+  base::Duration read_took_{0};
+  base::Duration call_at_{0};
   std::unique_ptr<capture::Cluster> opened_;
   std::optional<std::vector<std::string>> published_;  // none: the file is an earlier process's
   base::Duration published_at_{0};
 
-  std::atomic<bool> stopping_ = false;
   std::mutex mutex_;
-  std::condition_variable stopped_;
   Evidence evidence_ ABSL_GUARDED_BY(mutex_);
   // The stores lacked what the daemon had put there, so its own measure of the RPO is void.
   bool stores_lost_data_ ABSL_GUARDED_BY(mutex_) = false;

@@ -12,7 +12,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "agent/guard.h"
+#include "agent/results.h"
 #include "base/files.h"
 
 namespace agent {

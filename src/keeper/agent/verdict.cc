@@ -19,6 +19,8 @@ constexpr base::Duration kClockSkewMax = std::chrono::minutes(1);
 // A segment that one store has is on its way to the others for so long.
 constexpr base::Duration kSegmentUnderWay = std::chrono::minutes(1);
 
+constexpr base::Duration kUploadAllowance = std::chrono::seconds(10);
+
 std::string WholeSeconds(base::Duration span) {
   return config::DurationText(std::chrono::floor<std::chrono::seconds>(span));
 }
@@ -74,6 +76,16 @@ void JudgeHistory(const config::Cluster& cluster, const StoreSummary& stores,
                            why);
 }
 
+// The stores hear of an idle cluster only by heartbeats. While the quorum confirms that they have
+// its newest revision, nothing is at stake, and only a daemon that misses heartbeats is a risk.
+base::Duration RpoLimitFor(const config::Policy& policy, const Evidence& evidence) {
+  const bool idle = !evidence.daemon_rpo.has_value() && evidence.stores.ok() &&
+                    evidence.cluster.ok() && evidence.cluster->quorum &&
+                    evidence.cluster->revision == evidence.stores->restorable_revision;
+  return idle && policy.archive() ? std::max(RpoLimit(policy), 3 * kHeartbeatEvery)
+                                  : RpoLimit(policy);
+}
+
 void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now,
               Verdict* verdict) {
   verdict->rpo = evidence.daemon_rpo;
@@ -90,10 +102,11 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
                       WholeSeconds(*until - now)));
     }
   }
-  if (verdict->rpo.has_value() && *verdict->rpo > RpoLimit(cluster.policy)) {
+  const base::Duration limit = RpoLimitFor(cluster.policy, evidence);
+  if (verdict->rpo.has_value() && *verdict->rpo > limit) {
     verdict->risks.push_back(fmt::format(
         "the newest restore point is {} old, and the policy allows {}: is the daemon running?",
-        WholeSeconds(*verdict->rpo), WholeSeconds(RpoLimit(cluster.policy))));
+        WholeSeconds(*verdict->rpo), WholeSeconds(limit)));
   }
 }
 
@@ -119,9 +132,7 @@ void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
 }  // namespace
 
 base::Duration RpoLimit(const config::Policy& policy) {
-  return 3 * (policy.archive()
-                  ? std::max(policy.segment_every, base::Duration(std::chrono::minutes(1)))
-                  : policy.full_every);
+  return 2 * (policy.archive() ? policy.segment_every : policy.full_every) + kUploadAllowance;
 }
 
 StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& known,
@@ -140,6 +151,7 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     }
     if (timeline.windows.empty()) continue;
     summary.restorable_until = timeline.windows.back().to;
+    summary.restorable_revision = timeline.windows.back().last_revision;
     summary.window = timeline.windows.back().to - timeline.windows.back().from;
   }
 

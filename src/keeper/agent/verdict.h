@@ -22,6 +22,9 @@
 
 namespace agent {
 
+// A running daemon tells the stores so often how far it has watched an idle cluster.
+inline constexpr base::Duration kHeartbeatEvery = std::chrono::minutes(1);
+
 struct DrillResult {
   catalog::Time began{0};
   base::Duration took{0};
@@ -34,6 +37,7 @@ struct StoreSummary {
   std::optional<catalog::Timeline> timeline;
   capture::HistoryMark mark;
   std::optional<catalog::Time> restorable_until;  // none: nothing can be restored
+  int64_t restorable_revision = 0;                // the newest one
   base::Duration window{0};                       // the newest one
   std::optional<catalog::Object> newest_snapshot;
 
@@ -73,7 +77,8 @@ struct Verdict {
 };
 Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now);
 
-// The largest RPO that counts as protected.
+// The largest RPO that counts as protected: two intervals of the policy (a segment's, or without an
+// archive a snapshot's), and some seconds for the upload.
 base::Duration RpoLimit(const config::Policy& policy);
 
 }  // namespace agent

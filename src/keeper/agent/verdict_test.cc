@@ -52,10 +52,29 @@ TEST_F(VerdictTest, KnowingNothingIsNotProtected) {
 }
 
 TEST_F(VerdictTest, AnOldRestorePointIsARiskUnlessTheDaemonKnowsANewerOne) {
-  now_ = At(1000) + RpoLimit(cluster_.policy) + At(1);
+  now_ = At(1181);
   EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the policy allows 3m")));
   evidence_.daemon_rpo = At(2);
   EXPECT_THAT(Judged().risks, IsEmpty());
+}
+
+TEST_F(VerdictTest, WritesThatNoStoreHasMustBeYoungerThanThePolicyAllows) {
+  now_ = At(1013);
+  EXPECT_THAT(Judged().risks, IsEmpty());
+  evidence_.cluster->revision = 201;
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("13s old, and the policy allows 12s")));
+  cluster_.policy.segment_every = At(10);
+  EXPECT_THAT(Judged().risks, IsEmpty());
+  evidence_.daemon_rpo = At(31);
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the policy allows 30s")));
+}
+
+TEST_F(VerdictTest, WithoutAnArchiveTheLimitFollowsTheSnapshotInterval) {
+  cluster_.policy = {.full_every = At(600)};
+  now_ = At(2200);
+  EXPECT_THAT(Judged().risks, IsEmpty());
+  now_ = At(2220);
+  EXPECT_FALSE(Judged().Protected());
 }
 
 TEST_F(VerdictTest, AClusterThatIsDownOrHasNoQuorumIsNotProtected) {

@@ -1,8 +1,6 @@
 #include "capture/archiver.h"
 
 #include <algorithm>
-#include <atomic>
-#include <condition_variable>
 #include <deque>
 #include <optional>
 #include <unordered_set>
@@ -29,7 +27,6 @@ constexpr base::Duration kProgressEvery = std::chrono::seconds(1);
 // there is none, for a new connection.
 constexpr base::Duration kLagMax = std::chrono::seconds(3);
 constexpr base::Duration kLagMaxAlone = std::chrono::seconds(10);
-constexpr base::Duration kRetryEvery = std::chrono::seconds(1);
 // A stream that owes revisions and sends nothing is dead, whatever TCP says.
 constexpr base::Duration kSilenceMax = std::chrono::seconds(20);
 // A wall clock that moves by more than this against the steady one was set; what is less is taken
@@ -53,18 +50,12 @@ struct Archiver::State {
   std::unordered_set<int64_t> known_leases;
 
   std::mutex mutex;
-  std::condition_variable stop_changed;
   bool stopping = false;
   client::Stream* stream = nullptr;  // to be cancelled by Stop()
 
   bool Stopping() {
     const std::lock_guard lock(mutex);
     return stopping;
-  }
-  // Whether it was stopped meanwhile.
-  bool Pause(base::Duration time) {
-    std::unique_lock lock(mutex);
-    return stop_changed.wait_for(lock, time, [this] { return stopping; });
   }
 };
 
@@ -73,24 +64,22 @@ class Archiver::Session {
  public:
   explicit Session(State& state) : s_(state), options_(state.options), assembler_(0) {}
 
-  ArchiveEnd Run() {
-    ArchiveEnd end = Open();
-    if (stream_ != nullptr) {
-      {
-        const std::lock_guard lock(s_.mutex);
-        s_.stream = stream_.get();
-        if (s_.stopping) stream_->Cancel();
+  std::optional<ArchiveEnd> Step() {
+    const bool stopping = s_.Stopping();
+    if (!stalled_.ok()) StoreClosed();
+    if (!end_.has_value() && (stopping || stalled_.ok())) {
+      if (stopping) {
+        end_ = ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
+      } else {
+        end_ = stream_ == nullptr ? Open() : Read();
       }
-      end = Loop();
-      const std::lock_guard lock(s_.mutex);
-      s_.stream = nullptr;
+      // What is whole is kept, however the stream ended; of another history nothing is.
+      if (end_.has_value() && end_->why != ArchiveEnd::Why::kAnotherHistory) CloseSegment();
     }
-    // What is whole is kept, however the stream ended; of another history nothing is.
-    if (end.why != ArchiveEnd::Why::kAnotherHistory && writer_.has_value() && !CloseSegment()) {
-      return {.why = ArchiveEnd::Why::kStopped, .text = "stopped before a segment could be stored"};
-    }
-    return end;
+    return stalled_.ok() || stopping ? end_ : std::nullopt;
   }
+
+  const absl::Status& stalled() const { return stalled_; }
 
  private:
   static ArchiveEnd Failed(std::string text) {
@@ -116,7 +105,7 @@ class Archiver::Session {
     return base::Message(answer.status()).ends_with("required revision has been compacted");
   }
 
-  ArchiveEnd Open() {
+  std::optional<ArchiveEnd> Open() {
     const base::Duration began = s_.clock.Monotonic();
     const auto source = ChooseArchiveSource(s_.cluster.SurveyQuorum(kCallTimeout));
     if (!source.ok()) return Failed(std::string(base::Message(source.status())));
@@ -148,30 +137,25 @@ class Archiver::Session {
     stream_heard_ = heard_.steady;
     owed_.push_back({.revision = source_.revision, .asked = began});
     progress_asked_ = heard_.steady - kProgressEvery;
-    return {};
+    const std::lock_guard lock(s_.mutex);
+    s_.stream = stream_.get();
+    return std::nullopt;
   }
 
-  ArchiveEnd Loop() {
-    etcdserverpb::WatchResponse response;
-    while (true) {
-      switch (stream_->Read(&response, UntilNextTimer())) {
-        case client::Stream::ReadResult::kMessage: {
-          std::optional<ArchiveEnd> end = Take(response);
-          if (end.has_value()) return *std::move(end);
-          break;
-        }
-        case client::Stream::ReadResult::kEnd: {
-          if (s_.Stopping()) return {.why = ArchiveEnd::Why::kStopped};
-          const absl::Status status = stream_->Finish();
-          return Failed(status.ok() ? "the server ended the watch" : client::ErrorText(status));
-        }
-        case client::Stream::ReadResult::kTimeout:
-          break;
+  std::optional<ArchiveEnd> Read() {
+    switch (stream_->Read(&response_, UntilNextTimer())) {
+      case client::Stream::ReadResult::kMessage:
+        if (std::optional<ArchiveEnd> end = Take(response_); end.has_value()) return end;
+        break;
+      case client::Stream::ReadResult::kEnd: {
+        if (s_.Stopping()) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
+        const absl::Status status = stream_->Finish();
+        return Failed(status.ok() ? "the server ended the watch" : client::ErrorText(status));
       }
-      if (s_.Stopping()) return {.why = ArchiveEnd::Why::kStopped};
-      std::optional<ArchiveEnd> end = OnTimers();
-      if (end.has_value()) return *std::move(end);
+      case client::Stream::ReadResult::kTimeout:
+        break;
     }
+    return s_.Stopping() ? std::nullopt : OnTimers();
   }
 
   base::Duration UntilNextTimer() const {
@@ -183,9 +167,7 @@ class Archiver::Session {
 
   std::optional<ArchiveEnd> OnTimers() {
     const base::Duration now = s_.clock.Monotonic();
-    if (writer_.has_value() && now - segment_opened_ >= options_.segment_every) {
-      if (!CloseSegment()) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
-    }
+    if (now - segment_opened_ >= options_.segment_every) CloseSegment();
     if (now - progress_asked_ < kProgressEvery) return std::nullopt;
     std::optional<ArchiveEnd> end = MeasureLag();
     progress_asked_ = s_.clock.Monotonic();
@@ -196,7 +178,7 @@ class Archiver::Session {
   // not do: they speak for one member, and etcd sends none to a watch that starts in the future.
   std::optional<ArchiveEnd> MeasureLag() {
     const base::Instant asked = base::Now(s_.clock);
-    if (!FollowClock(asked)) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
+    FollowClock(asked);
     const auto newest =
         QuorumRevision(*client_, s_.cluster.endpoints().size() > 1 ? kLagMax : kLagMaxAlone);
     if (!newest.ok()) {
@@ -209,8 +191,8 @@ class Archiver::Session {
     if (*newest == delivered) {
       not_yet_seen_ = std::max(not_yet_seen_, asked.wall);
       stream_heard_ = asked.steady;
-      if (writer_.has_value()) return std::nullopt;
-      s_.sink.Watched(options_.position.revision, asked.wall);
+      if (writer_.has_value() || !closed_.empty()) return std::nullopt;
+      s_.sink.Watched(options_.position, asked.wall);
       ReportCovered(asked.wall);
       return std::nullopt;
     }
@@ -243,7 +225,7 @@ class Archiver::Session {
                                         response.header().cluster_id()));
     }
     const base::Instant now = base::Now(s_.clock);
-    if (!FollowClock(now)) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
+    FollowClock(now);
     if (response.canceled()) {
       if (response.compact_revision() > 0) {
         return ArchiveEnd{.why = ArchiveEnd::Why::kCompacted,
@@ -265,23 +247,21 @@ class Archiver::Session {
       if (PositionIsCompacted()) return Failed(std::string(base::Message(taken)));
       return AnotherHistory(std::string(base::Message(taken)));
     }
-    if (absl::IsCancelled(taken)) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
     if (!taken.ok()) return Gap(std::string(base::Message(taken)));
     return std::nullopt;
   }
 
   // Where the wall clock was set since the last answer, what comes is told by the clock as it is
-  // now, in a segment of its own: within one, times never run backwards nor jump. False when it was
-  // stopped before the segment could be stored.
-  bool FollowClock(const base::Instant& now) {
+  // now, in a segment of its own: within one, times never run backwards nor jump.
+  void FollowClock(const base::Instant& now) {
     const base::Instant before = std::exchange(heard_, now);
     const base::Duration step = StepBetween(before, now);
-    if (std::chrono::abs(step) < kStepMin) return true;
+    if (std::chrono::abs(step) < kStepMin) return;
     if (not_yet_seen_ > base::Duration(0)) not_yet_seen_ += step;
-    return !writer_.has_value() || CloseSegment();
+    CloseSegment();
   }
 
-  // Aborted: another history. Cancelled: stopped.
+  // Aborted: another history.
   absl::Status TakeRevision(const WholeRevision& revision) {
     if (revision.view.revision == options_.position.revision) {
       if (revision.digest == options_.position.digest) return absl::OkStatus();
@@ -293,9 +273,7 @@ class Archiver::Session {
     writer_->Add(revision.view);
     last_digest_ = revision.digest;
     s_.sink.Seen(revision, source_.member_id);
-    if (writer_->bytes() >= options_.segment_bytes_max && !CloseSegment()) {
-      return absl::CancelledError("stopped");
-    }
+    if (writer_->bytes() >= options_.segment_bytes_max) CloseSegment();
     return absl::OkStatus();
   }
 
@@ -304,12 +282,18 @@ class Archiver::Session {
     if (s_.known_leases.insert(id).second) met_leases_.push_back(id);
   }
 
+  // Of the last segment that was closed.
+  std::string PreviousSha256() const {
+    return closed_.empty() ? options_.position.previous_sha256
+                           : base::DigestToHex(base::Sha256(closed_.back().plain));
+  }
+
   void OpenSegment(int64_t first_revision) {
     uint64_t writer_id = 0;
     CHECK(base::ParseHex16(options_.writer, &writer_id));
     std::string previous;
     base::Digest digest;
-    if (base::ParseDigest(options_.position.previous_sha256, &digest)) {
+    if (base::ParseDigest(PreviousSha256(), &digest)) {
       previous = base::DigestBytes(digest);
     }
     writer_.emplace(events::SegmentHeader{.cluster = options_.cluster,
@@ -339,8 +323,9 @@ class Archiver::Session {
     return grants;
   }
 
-  // Seals what is open and hands it on, as often as it takes. False when stopped before that.
-  bool CloseSegment() {
+  // Closes the open segment, if there is one, and tries to store it.
+  void CloseSegment() {
+    if (!writer_.has_value()) return;
     const events::SegmentWriter& open = *writer_;
     catalog::Object object;
     object.kind = catalog::Kind::kSegment;
@@ -351,28 +336,31 @@ class Archiver::Session {
     object.events = open.events();
     object.first_seen = {open.first_seen_from(), open.first_seen_to()};
     object.last_seen = {open.last_seen_from(), open.last_seen_to()};
-    object.previous_sha256 = options_.position.previous_sha256;
+    object.previous_sha256 = PreviousSha256();
     object.keeper_version = options_.keeper_version;
     object.name = fmt::format("{}/{}/{}/archive/live/{:016x}-{:016x}-{}.seg", options_.cluster,
                               options_.timeline.Name(), options_.writer, object.first_revision,
                               object.last_revision, base::CompactUtc(object.last_seen.to));
-    const std::string plain = writer_->Finish(LookUpLeases());
+    closed_.push_back({.object = std::move(object),
+                       .plain = writer_->Finish(LookUpLeases()),
+                       .last_digest = last_digest_});
     writer_.reset();
-    bool waited = false;
-    while (true) {
-      const absl::Status stored = Store(&object, plain);
-      if (!stored.ok() || waited) s_.sink.Waits(stored);
-      if (stored.ok()) break;
-      waited = true;
-      if (s_.Pause(kRetryEvery)) return false;
+    if (stalled_.ok()) StoreClosed();
+  }
+
+  // In their order, up to the first that fails.
+  void StoreClosed() {
+    for (; !closed_.empty(); closed_.pop_front()) {
+      catalog::Object& object = closed_.front().object;
+      stalled_ = Store(&object, closed_.front().plain);
+      if (!stalled_.ok()) return;
+      options_.position = {.revision = object.last_revision,
+                           .digest = closed_.front().last_digest,
+                           .at = object.last_seen.to,
+                           .previous_sha256 = object.plain_sha256};
+      s_.sink.Watched(options_.position, object.last_seen.to);
+      ReportCovered(object.last_seen.to);
     }
-    options_.position = {.revision = object.last_revision,
-                         .digest = last_digest_,
-                         .at = object.last_seen.to,
-                         .previous_sha256 = object.plain_sha256};
-    s_.sink.Watched(object.last_revision, object.last_seen.to);
-    ReportCovered(object.last_seen.to);
-    return true;
   }
 
   absl::Status Store(catalog::Object* object, const std::string& plain) {
@@ -389,7 +377,16 @@ class Archiver::Session {
   MemberState source_;
   std::shared_ptr<client::Client> client_;  // of source_; outlives stream_
   std::unique_ptr<client::Stream> stream_;
+  etcdserverpb::WatchResponse response_;
+  std::optional<ArchiveEnd> end_;
   Assembler assembler_;
+  struct Closed {
+    catalog::Object object;
+    std::string plain;
+    RowDigest last_digest{};
+  };
+  std::deque<Closed> closed_;  // not stored yet: one segment, and what one response added to it
+  absl::Status stalled_;       // OK exactly while closed_ is empty between calls
   std::optional<events::SegmentWriter> writer_;
   base::Duration segment_opened_{0};
   RowDigest last_digest_{};
@@ -407,18 +404,17 @@ class Archiver::Session {
 
 Archiver::Archiver(Cluster& cluster, base::Files& files, base::Clock& clock, base::Random& random,
                    ArchiverOptions options, ArchiveSink& sink)
-    : state_(new State{cluster, files, clock, random, std::move(options), sink}) {}
+    : state_(new State{cluster, files, clock, random, std::move(options), sink}),
+      session_(std::make_unique<Session>(*state_)) {}
 Archiver::~Archiver() = default;
 
-ArchiveEnd Archiver::Run() { return Session(*state_).Run(); }
+std::optional<ArchiveEnd> Archiver::Step() { return session_->Step(); }
+const absl::Status& Archiver::stalled() const { return session_->stalled(); }
 
 void Archiver::Stop() {
   const std::lock_guard lock(state_->mutex);
   state_->stopping = true;
-  state_->stop_changed.notify_all();
   if (state_->stream != nullptr) state_->stream->Cancel();
 }
-
-const ArchiverOptions& Archiver::options() const { return state_->options; }
 
 }  // namespace capture

@@ -1,6 +1,6 @@
-// The archive of one cluster: a watch on the whole keyspace, whose revisions are put into segments,
-// each closed after an interval or at a size, sealed and handed on. Owned by one thread, which
-// calls Run(); Stop() and state() may come from any.
+// One watch on the whole keyspace, whose revisions are put into segments, each closed after an
+// interval or at a size, sealed and handed on. Owned by one thread, which calls Step(); Stop() may
+// come from any.
 #pragma once
 
 #include <cstdint>
@@ -42,7 +42,7 @@ struct ArchiverOptions {
   ArchivePosition position;  // where to go on
 };
 
-// What an archiver hands out, on the thread of Run().
+// What an archiver hands out, on the thread of Step().
 class ArchiveSink {
  public:
   virtual ~ArchiveSink() = default;
@@ -50,18 +50,16 @@ class ArchiveSink {
   virtual std::string NewPath(const std::string& name) = 0;
   // A sealed segment whose file is durable. An error pauses the archive until it is tried again.
   virtual absl::Status Segment(catalog::Object object, const std::string& path) = 0;
-  // The archive waits, and why: a segment cannot be stored, and is tried again. OK: it goes on.
-  virtual void Waits(const absl::Status& why) = 0;
   // Every revision, as soon as it is whole, and the member that sent it.
   virtual void Seen(const WholeRevision& revision, uint64_t member_id) = 0;
-  // At `at` the newest revision was `revision`, and all up to it are archived.
-  virtual void Watched(int64_t revision, base::Duration at) = 0;
+  // At `at` the newest revision was that of `position`, and all up to it are archived.
+  virtual void Watched(const ArchivePosition& position, base::Duration at) = 0;
   // All that the quorum had at `at` is archived. While the watch lags, that is long before the time
   // at which the newest revision came.
   virtual void Covered(base::Duration at) = 0;
 };
 
-// How Run() ended.
+// How a watch ended.
 struct ArchiveEnd {
   enum class Why {
     kStopped,
@@ -81,17 +79,19 @@ class Archiver {
            ArchiverOptions options, ArchiveSink& sink);
   ~Archiver();
 
-  // Watches until something ends it. What is whole by then is archived first.
-  ArchiveEnd Run();
+  // Opens the watch, or takes its next response, waiting for a second at most. Returns how it ended
+  // once it has and what was whole by then is archived; after that, always the same.
+  std::optional<ArchiveEnd> Step();
+  // The next Step() ends the watch, and makes one last attempt to archive what is whole.
   void Stop();
-
-  // Its position goes on with Run(); read it on the thread of Run() or after it returned.
-  const ArchiverOptions& options() const;
+  // Why a segment could not be stored. Each Step() tries again, and reads nothing until it is.
+  const absl::Status& stalled() const;
 
  private:
   class Session;
   struct State;
   const std::unique_ptr<State> state_;
+  const std::unique_ptr<Session> session_;
 };
 
 }  // namespace capture

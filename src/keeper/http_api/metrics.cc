@@ -7,7 +7,7 @@ namespace {
 
 double InSeconds(base::Duration d) { return std::chrono::duration<double>(d).count(); }
 
-void ExportCluster(const agent::GuardState& state, const agent::Verdict& verdict,
+void ExportCluster(const agent::AgentState& state, const agent::Verdict& verdict,
                    base::Metrics& metrics) {
   const base::MetricLabels labels = {{"cluster", state.cluster}};
   const auto set = [&](const char* name, const char* help, double value) {
@@ -84,11 +84,11 @@ void ExportCluster(const agent::GuardState& state, const agent::Verdict& verdict
 
 }  // namespace
 
-void ExportMetrics(const std::vector<std::unique_ptr<agent::Monitor>>& monitors,
+void ExportMetrics(const std::vector<std::unique_ptr<agent::ClusterAgent>>& agents,
                    base::Metrics& metrics) {
-  metrics.OnScrape([&monitors, &metrics] {
-    for (const auto& monitor : monitors) {
-      const agent::Monitor::Report report = monitor->report();
+  metrics.OnScrape([&agents, &metrics] {
+    for (const auto& one : agents) {
+      const agent::AgentReport report = one->report();
       ExportCluster(report.state, report.verdict, metrics);
     }
   });

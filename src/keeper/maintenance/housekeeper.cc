@@ -4,9 +4,7 @@
 #include <set>
 #include <utility>
 
-#include "base/log.h"
 #include "base/status.h"
-#include "maintenance/news.h"
 #include "repository/notes.h"
 
 namespace maintenance {
@@ -26,38 +24,20 @@ constexpr int kLooksAtOthers = 4;
 
 Housekeeper::Housekeeper(repository::Environment env, const config::Config& config,
                          const config::Cluster& cluster, std::string scratch_path, LogOf log_of,
-                         OpenLog open_log)
+                         OpenLog open_log, const std::atomic<bool>* cancelled,
+                         std::function<bool(base::Duration)> pause)
     : env_(env),
       config_(config),
       cluster_(cluster),
       scratch_path_(std::move(scratch_path)),
       log_of_(std::move(log_of)),
-      open_log_(std::move(open_log)) {}
+      open_log_(std::move(open_log)),
+      cancelled_(*cancelled),
+      pause_(std::move(pause)) {}
 
-void Housekeeper::Stop() {
-  const std::lock_guard lock(mutex_);
-  stopping_ = true;
-  cancelled_ = true;
-  changed_.notify_all();
-}
-
-bool Housekeeper::Pause(base::Duration time) {
-  std::unique_lock lock(mutex_);
-  return changed_.wait_for(lock, time, [this] { return stopping_; });
-}
-
-void Housekeeper::Run() {
+base::Duration Housekeeper::every() const {
   const std::vector<base::Duration>& spans = cluster_.policy.roll_ups;
-  const base::Duration every = spans.empty() ? kPassEvery : std::min(kPassEvery, spans.front());
-  News news;
-  while (!Pause(every)) {
-    const absl::Status status = Pass();
-    // Said once: a store without the right to delete stays so.
-    if (news.Is(base::Message(status)) && !status.ok() && !absl::IsCancelled(status)) {
-      LOG_WARN("objects of the archive and the log are left as they are",
-               {"cluster", cluster_.name}, {"why", base::Message(status)});
-    }
-  }
+  return spans.empty() ? kPassEvery : std::min(kPassEvery, spans.front());
 }
 
 absl::Status Housekeeper::OpenStores() {
@@ -84,7 +64,7 @@ depot::RollUpOptions Housekeeper::Options() {
           .scratch_path = scratch_path_,
           .cancelled = &cancelled_,
           .pause = [this](base::Duration took) {
-            return Pause(std::min(kRestMax, kRestFactor * took));
+            return pause_(std::min(kRestMax, kRestFactor * took));
           }};
 }
 

@@ -1,15 +1,12 @@
 // What the daemon does with the objects of one cluster that are stored already: merges chunks of
 // its log and rolls up segments, so that a store holds few objects: its own in the history that
 // lives at every pass, and more seldom those of histories that ended and of keepers that are gone.
-// Works beside everything else and waits for nothing but the stores. Run() takes a thread until
-// Stop(), which any may call.
+// Works beside everything else and waits for nothing but the stores. One thread.
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
@@ -32,15 +29,17 @@ class Housekeeper {
   using OpenLog =
       std::function<absl::StatusOr<std::shared_ptr<ledger::LogWriter>>(const catalog::Timeline&)>;
   // `config` and the cluster in it outlive it. `scratch_path` is a file for its use alone.
+  // `*cancelled` ends a pass early; `pause` waits, and returns whether it was cancelled.
   Housekeeper(repository::Environment env, const config::Config& config,
               const config::Cluster& cluster, std::string scratch_path, LogOf log_of,
-              OpenLog open_log);
+              OpenLog open_log, const std::atomic<bool>* cancelled,
+              std::function<bool(base::Duration)> pause);
 
-  void Run();
-  void Stop();
+  // Between two passes.
+  base::Duration every() const;
+  absl::Status Pass();
 
  private:
-  absl::Status Pass();
   absl::Status OpenStores();
   absl::Status RollUpOthers(const ledger::Place& own);
   absl::StatusOr<ledger::Catalog> LoadAll();
@@ -48,7 +47,6 @@ class Housekeeper {
   absl::Status NoteIn(const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts);
   depot::RollUpOptions Options();
   stores::Deadline Soon() const;
-  bool Pause(base::Duration time);
 
   const repository::Environment env_;
   const config::Config& config_;
@@ -56,15 +54,13 @@ class Housekeeper {
   const std::string scratch_path_;
   const LogOf log_of_;
   const OpenLog open_log_;
+  const std::atomic<bool>& cancelled_;
+  const std::function<bool(base::Duration)> pause_;
   bool old_heads_signed_ = false;
   std::optional<base::Duration> others_at_;   // when others' segments were last looked at
   std::vector<depot::RollUpStore> stores_;    // once all of them were opened
   std::shared_ptr<ledger::LogWriter> log_;    // of the timeline that lived at the last pass
   std::unique_ptr<depot::RollUps> roll_ups_;  // of that log; none where nothing is rolled up
-  std::atomic<bool> cancelled_ = false;
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  bool stopping_ = false;  // guarded by mutex_
 };
 
 }  // namespace maintenance

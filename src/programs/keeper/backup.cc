@@ -3,7 +3,7 @@
 
 #include <fmt/format.h>
 
-#include "agent/guard.h"
+#include "agent/request_job.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/breaks.h"
@@ -91,20 +91,21 @@ struct TakenSnapshot {
   absl::Status stored;  // why not every store has it; its copy waits in the spool then
 };
 
-absl::StatusOr<TakenSnapshot> TakeAndStore(const Session& session, agent::Guard& guard,
+absl::StatusOr<TakenSnapshot> TakeAndStore(const Session& session, agent::ClusterAgent& local,
                                            base::Duration timeout) {
-  ASSIGN_OR_RETURN(std::optional<agent::BackupResult> by_daemon, guard.OwnOrAskFull(timeout));
+  ASSIGN_OR_RETURN(std::optional<agent::BackupResult> by_daemon,
+                   agent::OwnOrRequestSnapshot(local, timeout));
   if (by_daemon.has_value()) {
     const absl::Status listed = WaitListed(session, by_daemon->object.name, timeout);
     return TakenSnapshot{*std::move(by_daemon), listed};
   }
-  RETURN_IF_ERROR(guard.Attach());
+  RETURN_IF_ERROR(local.Attach());
   Progress progress(session, "snapshot");
   ASSIGN_OR_RETURN(agent::BackupResult result,
-                   guard.Backup([&](uint64_t received, uint64_t remaining) {
+                   local.TakeSnapshot([&](uint64_t received, uint64_t remaining) {
                      progress.At(received, received + remaining);
                    }));
-  const absl::Status stored = guard.WaitStored(result.object.name, timeout);
+  const absl::Status stored = local.WaitStored(result.object.name, timeout);
   return TakenSnapshot{std::move(result), stored};
 }
 
@@ -142,9 +143,9 @@ int RunBackup(const Invocation& invocation) {
   if (opened != kOk) return opened;
   // What a backup costs must not be felt by the member beside it.
   if (!repository::StepBack()) Warn("the process cannot be made to step back");
-  auto guard = agent::Guard::Create(session.env, session.config, *session.cluster);
-  if (!guard.ok()) return Fail(kKey, base::Message(guard.status()));
-  auto taken = TakeAndStore(session, **guard, invocation.flags->Duration("timeout"));
+  auto local = agent::ClusterAgent::Create(session.env, session.config, *session.cluster);
+  if (!local.ok()) return Fail(kKey, base::Message(local.status()));
+  auto taken = TakeAndStore(session, **local, invocation.flags->Duration("timeout"));
   if (!taken.ok()) return Fail(taken.status());
   catalog::Object& snapshot = taken->result.object;
   const auto print = [&] {
@@ -184,9 +185,9 @@ int RunBackup(const Invocation& invocation) {
 }  // namespace
 
 absl::StatusOr<catalog::Object> TakeBackup(const Session& session, base::Duration timeout) {
-  ASSIGN_OR_RETURN(const auto guard,
-                   agent::Guard::Create(session.env, session.config, *session.cluster));
-  ASSIGN_OR_RETURN(TakenSnapshot taken, TakeAndStore(session, *guard, timeout));
+  ASSIGN_OR_RETURN(const auto local,
+                   agent::ClusterAgent::Create(session.env, session.config, *session.cluster));
+  ASSIGN_OR_RETURN(TakenSnapshot taken, TakeAndStore(session, *local, timeout));
   RETURN_IF_ERROR(taken.stored);
   std::optional<catalog::GoodPoint> last_good;
   RETURN_IF_ERROR(CheckRestorable(session, &taken.result.object, &last_good));

@@ -1,7 +1,7 @@
 // bundle take | check | extract: the control plane's files that are not in etcd.
 #include <fmt/format.h>
 
-#include "agent/guard.h"
+#include "agent/request_job.h"
 #include "base/status.h"
 #include "bundle/extract.h"
 #include "capture/examine.h"
@@ -86,22 +86,22 @@ int RunTake(const Invocation& invocation) {
   Session session;
   const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
-  auto guard = agent::Guard::Create(session.env, session.config, *session.cluster);
-  if (!guard.ok()) return Fail(kKey, base::Message(guard.status()));
-  auto asked = (*guard)->OwnOrAskBundle(kBundleTimeout);
+  auto local = agent::ClusterAgent::Create(session.env, session.config, *session.cluster);
+  if (!local.ok()) return Fail(kKey, base::Message(local.status()));
+  auto asked = agent::OwnOrRequestBundle(**local, kBundleTimeout);
   if (!asked.ok()) return Fail(asked.status());
   const bool by_daemon = asked->has_value();
   absl::StatusOr<agent::BundleResult> result;
   if (by_daemon) {
     result = **std::move(asked);
   } else {
-    const absl::Status attached = (*guard)->Attach();
+    const absl::Status attached = (*local)->Attach();
     if (!attached.ok()) return Fail(attached);
-    result = (*guard)->TakeBundle();
+    result = (*local)->TakeBundle();
   }
   if (!result.ok()) return Fail(result.status());
   const absl::Status stored = by_daemon ? WaitListed(session, result->object.name, kBundleTimeout)
-                                        : (*guard)->WaitStored(result->object.name, kBundleTimeout);
+                                        : (*local)->WaitStored(result->object.name, kBundleTimeout);
   for (const bundle::Trouble& t : result->taken.refused) {
     Warn(fmt::format("not in the bundle: {}: {}", text::Escape(t.path), t.what));
   }

@@ -1,20 +1,19 @@
-// run: the daemon. Guards every cluster of the configuration until SIGTERM or SIGINT.
+// run: the daemon. Backs up every cluster of the configuration until SIGTERM or SIGINT.
 #include <fmt/format.h>
 #include <signal.h>
 
-#include <map>
 #include <memory>
 #include <string>
 #include <thread>
 #include <vector>
 
-#include "agent/guard.h"
-#include "agent/monitor.h"
+#include "agent/cluster_agent.h"
+#include "agent/request_job.h"
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/status.h"
 #include "commands.h"
-#include "drill_schedule.h"
+#include "drill_process.h"
 #include "http_api/metrics.h"
 #include "maintenance/scratch.h"
 #include "net/http.h"
@@ -54,15 +53,15 @@ absl::StatusOr<net::ListenAddress> ParseListen(const std::string& listen) {
 
 // Returns at a signal, or with the failure after which only a new process can go on.
 absl::Status AwaitEnd(const sigset_t& signals,
-                      const std::vector<std::unique_ptr<agent::Guard>>& guards) {
+                      const std::vector<std::unique_ptr<agent::ClusterAgent>>& agents) {
   constexpr timespec kLookEverySecond = {.tv_sec = 1, .tv_nsec = 0};
   while (true) {
     if (const int taken = sigtimedwait(&signals, nullptr, &kLookEverySecond); taken > 0) {
       LOG_INFO("stopping", {"signal", taken});
       return absl::OkStatus();
     }
-    for (const auto& guard : guards) {
-      const agent::GuardState state = guard->state();
+    for (const auto& one : agents) {
+      const agent::AgentState state = one->report().state;
       RETURN_IF_ERROR(base::Annotate(state.fatal, state.cluster));
     }
   }
@@ -99,22 +98,20 @@ int RunDaemon(const Invocation& invocation) {
 
   maintenance::ScratchFolder::Sweep(session.env, session.config.state_dir);
 
-  std::vector<std::unique_ptr<agent::Guard>> guards;
-  std::vector<std::unique_ptr<agent::Monitor>> monitors;
-  std::map<std::string, agent::Monitor*> monitor_of;
+  const agent::AgentOptions options{
+      .run_drill = DrillInProcess(session, invocation.flags->String("config"))};
+  std::vector<std::unique_ptr<agent::ClusterAgent>> agents;
   for (const config::Cluster& cluster : session.config.clusters) {
-    auto guard = agent::Guard::Create(session.env, session.config, cluster);
-    if (!guard.ok()) {
-      return Fail(kKey, fmt::format("{}: {}", cluster.name, base::Message(guard.status())));
+    auto created = agent::ClusterAgent::Create(session.env, session.config, cluster, options);
+    if (!created.ok()) {
+      return Fail(kKey, fmt::format("{}: {}", cluster.name, base::Message(created.status())));
     }
-    guards.push_back(*std::move(guard));
-    monitors.push_back(
-        std::make_unique<agent::Monitor>(session.env, session.config, cluster, *guards.back()));
-    monitor_of[cluster.name] = monitors.back().get();
+    agent::ServeRequests(**created);
+    agents.push_back(*std::move(created));
   }
 
   base::Metrics metrics;
-  http_api::ExportMetrics(monitors, metrics);
+  http_api::ExportMetrics(agents, metrics);
   const auto address = ParseListen(session.config.listen);
   if (!address.ok()) return Fail(kUsage, base::Message(address.status()));
   net::LoopPool loops(1, "http");
@@ -122,18 +119,14 @@ int RunDaemon(const Invocation& invocation) {
   net::Server server(loops);
   const auto listener = server.Listen({.address = *address, .http = &endpoints});
   if (!listener.ok()) return Fail(kUsage, base::Message(listener.status()));
-  LOG_INFO("guarding", {"clusters", static_cast<uint64_t>(guards.size())},
+  LOG_INFO("started", {"clusters", static_cast<uint64_t>(agents.size())},
            {"metrics", (*listener)->address()});
 
   std::vector<std::thread> threads;
-  for (const auto& guard : guards) threads.emplace_back([&guard] { guard->Run(); });
-  for (const auto& monitor : monitors) threads.emplace_back([&monitor] { monitor->Run(); });
-  auto drills =
-      std::make_unique<DrillSchedule>(session, invocation.flags->String("config"), monitor_of);
-  const absl::Status ended = AwaitEnd(signals, guards);
-  drills.reset();
-  for (const auto& guard : guards) guard->Stop();
-  for (const auto& monitor : monitors) monitor->Stop();
+  threads.reserve(agents.size());
+  for (const auto& one : agents) threads.emplace_back([&one] { one->Run(); });
+  const absl::Status ended = AwaitEnd(signals, agents);
+  for (const auto& one : agents) one->Stop();
   for (std::thread& thread : threads) thread.join();
   server.Shutdown(std::chrono::seconds(1));
   return ended.ok() ? kOk : Fail(ended);
@@ -144,7 +137,7 @@ int RunDaemon(const Invocation& invocation) {
 Command RunCommand() {
   return {.name = "run",
           .usage = "",
-          .summary = "Guard all clusters of the configuration, until SIGTERM",
+          .summary = "Back up all clusters of the configuration, until SIGTERM",
           .run = RunDaemon};
 }
 

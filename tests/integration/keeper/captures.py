@@ -66,7 +66,7 @@ def r63_a_compaction_that_overtakes_a_stopped_keeper_is_a_hole(kind):
 
 @scenario()
 def a_full_that_overlaps_closes_a_hole_of_the_archive(kind):
-    """The keeper stood still, but what it missed was not compacted away when a full was taken."""
+    """The keeper stood still, but what it missed was not compacted away when snapshot taken."""
     with rig(kind) as r:
         r.keeper.start()
         r.keeper.archived(r.client.put("/a", "1"))
@@ -297,7 +297,7 @@ def a_full_pauses_while_its_member_suffers(kind):
             assert r.keeper.metric("source_paused") == 0 and r.keeper.metric("source_pauses_total") == 1
             assert r.keeper.metric("source_paused_seconds_total") >= 2
             log = r.keeper.log()
-            assert log.count("a full pauses: its member suffers") == 1 and "8.0 ms before" in log and "a full goes on" in log, log
+            assert log.count("snapshot paused: the source member is overloaded") == 1 and "8.0 ms before" in log and "snapshot resumed" in log, log
             full = r.keeper.json("list")[0]
             assert full["strain"].startswith("paused ") and "fsync 40.0 ms, 8.0 ms before" in full["strain"], full
             r.keeper.stop()
@@ -328,7 +328,7 @@ def a_slow_full_does_not_freeze_an_etcd_that_defragments(kind):
     with rig(kind, segment=0) as r:
         begin_endless_full(r)
         r.client.call("/v3/maintenance/defragment")
-        wait_for("the full", lambda: "a full was taken" in r.keeper.log())
+        wait_for("the full", lambda: "snapshot taken" in r.keeper.log())
 
 
 @scenario(kinds=("engram",), quick=("engram",))
@@ -369,7 +369,7 @@ def a_full_yields_to_who_writes_and_ends_when_the_daemon_does(kind):
     with rig(kind, segment=0) as r:
         begin_endless_full(r)
         r.keeper.stop()
-        assert "a full was taken" not in r.keeper.log() and not incoming(r)
+        assert "snapshot taken" not in r.keeper.log() and not incoming(r)
         r.keeper.configure(cluster_more="")
         out = r.keeper.ok("backup").out
         assert "yielding" not in out, out
@@ -413,5 +413,5 @@ def metrics_that_cannot_be_had_are_told_once(kind):
         r.keeper.start()
         first = r.keeper.metric("last_full_timestamp_seconds")
         wait_for("a second full", lambda: r.keeper.metric("last_full_timestamp_seconds") > first, seconds=60)
-        assert r.keeper.log().count("a member's metrics cannot be had") == 1, r.keeper.log()
+        assert r.keeper.log().count("cannot read a member's metrics") == 1, r.keeper.log()
         assert "127.0.0.1:1" in r.keeper.log()

@@ -1,0 +1,231 @@
+#include "agent/active_timeline.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "catalog/breaks.h"
+#include "catalog/schedule.h"
+
+namespace agent {
+namespace {
+
+// In StoredCoverage: what an earlier process left in the spool.
+constexpr std::string_view kBacklog = "";
+// So much longer than a segment's interval, a pause in the writes is a quiet time.
+constexpr base::Duration kQuietAfter = std::chrono::seconds(5);
+
+}  // namespace
+
+ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& cluster,
+                               std::shared_ptr<TimelineWriter> writer, StateFile state)
+    : clock_(clock),
+      policy_(cluster.policy),
+      id_(state.timeline),
+      writer_(std::move(writer)),
+      entered_at_(clock.Monotonic()),
+      state_(std::move(state)),
+      triggers_(cluster.suspect_share),
+      last_revision_at_(entered_at_) {
+  const std::lock_guard lock(mutex_);
+  coverage_.Submitted(std::string(kBacklog));
+  CoverLocked(state_.watched_at);
+  if (state_.last_full.has_value() && !catalog::TakenWithoutQuorum(*state_.last_full)) {
+    CoverLocked(state_.last_full->last_seen.to);
+  }
+}
+
+StateFile ActiveTimeline::state() const {
+  const std::lock_guard lock(mutex_);
+  return state_;
+}
+
+void ActiveTimeline::Report(AgentState* out) {
+  out->timeline = id_;
+  out->fatal = writer_->depot->Diverged();
+  out->stores = writer_->depot->states();
+  out->spool_bytes = writer_->depot->spool_bytes();
+
+  const std::lock_guard lock(mutex_);
+  out->archived_revision = state_.archive.revision;
+  SettleCoverageLocked();
+  if (!state_.last_full.has_value()) return;
+  if (const auto covered = coverage_.covered()) out->uncovered_for = clock_.Monotonic() - *covered;
+  const catalog::Object& snapshot = *state_.last_full;
+  out->last_full_name = snapshot.name;
+  out->last_full_at = snapshot.last_seen.to;
+  out->last_full_revision = snapshot.last_revision;
+  out->suspect = snapshot.suspect;
+  if (snapshot.Proven()) {
+    out->newest_proven_revision = snapshot.last_revision;
+    out->newest_proven_at = snapshot.last_seen.to;
+  }
+}
+
+void ActiveTimeline::OnMark(const capture::HistoryMark& now) {
+  const std::lock_guard lock(mutex_);
+  state_.mark.revision = std::max(state_.mark.revision, now.revision);
+  state_.mark.raft_index = std::max(state_.mark.raft_index, now.raft_index);
+  state_.mark.quorum = now.quorum;
+}
+
+void ActiveTimeline::OnStoredSnapshot(const catalog::Object& snapshot) {
+  const std::lock_guard lock(mutex_);
+  newest_stored_ = snapshot;
+}
+
+capture::ArchivePosition ActiveTimeline::ResumeArchive() {
+  const std::lock_guard lock(mutex_);
+  if (state_.archive.revision != 0) return state_.archive;
+  // After the last snapshot, where there is one: else what came since would be in neither.
+  const std::optional<catalog::Object>& last = state_.last_full;
+  if (last.has_value() && last->timeline == id_) {
+    state_.archive.revision = last->last_revision;
+    state_.archive.at = last->last_seen.to;
+  } else {
+    state_.archive.revision = state_.mark.revision;
+    state_.archive.at = clock_.Wall();
+  }
+  return state_.archive;
+}
+
+void ActiveTimeline::OnRevision(const capture::WholeRevision& revision, uint64_t member_id) {
+  const int64_t number = revision.view.revision;
+  const base::Duration now = clock_.Monotonic();
+  const std::lock_guard lock(mutex_);
+  if (std::exchange(archive_member_, member_id) != member_id) archive_rows_.Clear();
+  archive_rows_.Append(number, revision.digest);
+  state_.mark.revision = std::max(state_.mark.revision, number);
+  if (state_.last_full.has_value()) {
+    triggers_.OnRevision(*state_.last_full, number, revision.keys_added);
+  }
+  if (now - std::exchange(last_revision_at_, now) > policy_.segment_every + kQuietAfter) {
+    writes_resumed_ = true;
+  }
+}
+
+bool ActiveTimeline::TakeWritesResumed() {
+  const std::lock_guard lock(mutex_);
+  return std::exchange(writes_resumed_, false);
+}
+
+void ActiveTimeline::OnSubmitted(std::string name) {
+  const std::lock_guard lock(mutex_);
+  SettleCoverageLocked();
+  coverage_.Submitted(std::move(name));
+}
+
+bool ActiveTimeline::OnWatched(const capture::ArchivePosition& position, catalog::Time at) {
+  writer_->depot->SetWatched({.revision = position.revision, .at = at});
+  const std::lock_guard lock(mutex_);
+  state_.watched_at = at;
+  if (position.revision == state_.archive.revision) return false;
+  state_.archive = position;
+  return true;
+}
+
+void ActiveTimeline::OnCovered(catalog::Time at) {
+  const std::lock_guard lock(mutex_);
+  CoverLocked(at);
+}
+
+std::optional<catalog::Hole> ActiveTimeline::SkipArchiveTo(int64_t revision,
+                                                           const catalog::Object& snapshot) {
+  const std::lock_guard lock(mutex_);
+  catalog::Hole gap{
+      .timeline = id_,
+      .first_revision = state_.archive.revision + 1,
+      .last_revision = snapshot.compact_revision - 1,
+      .from = std::max(state_.watched_at, state_.archive.at),
+      .to = clock_.Wall(),
+      .why = fmt::format("compacted at {} before it was archived", snapshot.compact_revision)};
+  state_.archive.revision = std::max(state_.archive.revision, revision);
+  state_.archive.digest.reset();
+  state_.archive.at = gap.to;
+  archive_rows_.Clear();
+  if (gap.last_revision < gap.first_revision) return std::nullopt;
+  return gap;
+}
+
+void ActiveTimeline::RequestSnapshot(std::string why) {
+  const std::lock_guard lock(mutex_);
+  triggers_.Want(std::move(why));
+}
+
+void ActiveTimeline::OnAuthVersion(const std::string& version) {
+  const std::lock_guard lock(mutex_);
+  if (version != state_.auth_version) triggers_.Want("users or roles changed");
+}
+
+bool ActiveTimeline::SnapshotIsDue() const {
+  if (writer_->depot->SnapshotWanted()) return true;
+  const catalog::Time now = clock_.Wall();
+  const std::lock_guard lock(mutex_);
+  if (!triggers_.why().empty() || !state_.last_full.has_value()) return true;
+  const catalog::Object& last = *state_.last_full;
+  if (catalog::NextDue(now, last.first_seen.from, policy_.full_every) <= now) return true;
+  // What only a survivor has is saved at once, and its snapshot replaced when the quorum is back.
+  if (state_.mark.quorum) return catalog::TakenWithoutQuorum(last);
+  return state_.mark.revision > std::max(last.last_revision, state_.archive.revision);
+}
+
+bool ActiveTimeline::has_quorum() const {
+  const std::lock_guard lock(mutex_);
+  return state_.mark.quorum;
+}
+
+std::optional<catalog::Object> ActiveTimeline::BeginSnapshot() {
+  const std::lock_guard lock(mutex_);
+  triggers_.Begin();
+  const std::optional<catalog::Object>& own = state_.last_full;
+  if (!own.has_value()) return newest_stored_;
+  const bool stored_is_later = newest_stored_.has_value() &&
+                               newest_stored_->last_revision > own->last_revision &&
+                               newest_stored_->last_seen.to > own->last_seen.to;
+  return stored_is_later ? newest_stored_ : own;
+}
+
+void ActiveTimeline::EndSnapshot(bool taken) {
+  const std::lock_guard lock(mutex_);
+  triggers_.End(taken);
+}
+
+bool ActiveTimeline::WithArchiveWitness(absl::FunctionRef<bool(const Witness&)> use) const {
+  const std::lock_guard lock(mutex_);
+  return use({.name = "archive", .member_id = archive_member_, .rows = &archive_rows_});
+}
+
+void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::string& auth_version) {
+  const std::lock_guard lock(mutex_);
+  state_.last_full = snapshot;
+  state_.auth_version = auth_version;
+  state_.history_break.reset();
+  state_.mark.revision = std::max(state_.mark.revision, snapshot.last_revision);
+  SettleCoverageLocked();
+  coverage_.Submitted(snapshot.name);
+  if (!catalog::TakenWithoutQuorum(snapshot)) CoverLocked(snapshot.last_seen.to);
+}
+
+void ActiveTimeline::CoverLocked(catalog::Time at) {
+  if (at == catalog::Time(0)) return;
+  // What is ahead of a clock that was set back was just now, as far as anybody can tell.
+  const base::Instant now = base::Now(clock_);
+  coverage_.Captured(now.steady - std::max(base::Duration(0), now.wall - at));
+}
+
+void ActiveTimeline::SettleCoverageLocked() {
+  depot::Depot& spool = *writer_->depot;
+  const base::Duration since_entered = clock_.Monotonic() - entered_at_;
+  const std::vector<depot::StoreState> stores = spool.states();
+  if (std::none_of(stores.begin(), stores.end(), [](const auto& s) { return s.up; })) return;
+  coverage_.Settle([&](const std::string& name) {
+    if (name != kBacklog) return spool.WaitStored(name, 1, base::Duration(0)).ok();
+    return std::any_of(stores.begin(), stores.end(), [&](const depot::StoreState& store) {
+      return store.objects_waiting == 0 || store.behind < since_entered;
+    });
+  });
+}
+
+}  // namespace agent

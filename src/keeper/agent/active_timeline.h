@@ -1,0 +1,95 @@
+// What the agent knows of the timeline that the cluster is on: how far the archive has come, the
+// last snapshot, and up to which time the stores can restore it. Each timeline gets a new object,
+// so a job that finishes late updates one that nobody reads any more. Thread-safe; no call waits
+// for I/O.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/functional/function_ref.h"
+#include "agent/proofs.h"
+#include "agent/results.h"
+#include "agent/state_file.h"
+#include "agent/stored_coverage.h"
+#include "agent/timeline_writers.h"
+#include "agent/triggers.h"
+#include "capture/assembler.h"
+#include "config/config.h"
+
+namespace agent {
+
+class ActiveTimeline {
+ public:
+  // `clock` and `cluster` outlive it.
+  ActiveTimeline(const base::Clock& clock, const config::Cluster& cluster,
+                 std::shared_ptr<TimelineWriter> writer, StateFile state);
+
+  const catalog::Timeline& id() const { return id_; }
+  const std::shared_ptr<TimelineWriter>& writer() const { return writer_; }
+  StateFile state() const;
+  // Sets the fields about the current timeline.
+  void Report(AgentState* out);
+
+  // The cluster continues this timeline, and has come so far.
+  void OnMark(const capture::HistoryMark& now);
+  // The newest snapshot of it in the stores, by any keeper.
+  void OnStoredSnapshot(const catalog::Object& snapshot);
+
+  // --- the archive ---
+
+  // Where it continues.
+  capture::ArchivePosition ResumeArchive();
+  void OnRevision(const capture::WholeRevision& revision, uint64_t member_id);
+  // Whether writes began after a quiet time, since the last call.
+  bool TakeWritesResumed();
+  // A segment or a snapshot went into the spool.
+  void OnSubmitted(std::string name);
+  // As capture::ArchiveSink's. OnWatched returns whether the position moved.
+  bool OnWatched(const capture::ArchivePosition& position, catalog::Time at);
+  void OnCovered(catalog::Time at);
+  // The archive continues after `revision`, with the help of `snapshot`. Returns the revisions that
+  // neither holds, if there are any.
+  std::optional<catalog::Hole> SkipArchiveTo(int64_t revision, const catalog::Object& snapshot);
+
+  // --- snapshots ---
+
+  void RequestSnapshot(std::string why);
+  void OnAuthVersion(const std::string& version);
+  bool SnapshotIsDue() const;
+  bool has_quorum() const;
+  // Returns the snapshot to compare the new one with. Requests that come between the two calls
+  // stay open, and so do earlier ones unless it was `taken`.
+  std::optional<catalog::Object> BeginSnapshot();
+  void EndSnapshot(bool taken);
+  // Calls `use` with the archive's rows, which stay unchanged meanwhile.
+  bool WithArchiveWitness(absl::FunctionRef<bool(const Witness&)> use) const;
+  // The snapshot went into the spool.
+  void OnSnapshot(const catalog::Object& snapshot, const std::string& auth_version);
+
+ private:
+  void CoverLocked(catalog::Time at) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void SettleCoverageLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  const base::Clock& clock_;
+  const config::Policy& policy_;
+  const catalog::Timeline id_;
+  const std::shared_ptr<TimelineWriter> writer_;
+  const base::Duration entered_at_;  // by the steady clock
+
+  mutable std::mutex mutex_;
+  StateFile state_ ABSL_GUARDED_BY(mutex_);
+  StoredCoverage coverage_ ABSL_GUARDED_BY(mutex_);  // by the steady clock
+  SnapshotTriggers triggers_ ABSL_GUARDED_BY(mutex_);
+  std::optional<catalog::Object> newest_stored_ ABSL_GUARDED_BY(mutex_);
+  capture::RowDigests archive_rows_ ABSL_GUARDED_BY(mutex_);
+  uint64_t archive_member_ ABSL_GUARDED_BY(mutex_) = 0;  // that sent them
+  base::Duration last_revision_at_ ABSL_GUARDED_BY(mutex_);
+  bool writes_resumed_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace agent

@@ -1,0 +1,160 @@
+#include "agent/archive_job.h"
+
+#include <fmt/format.h>
+
+#include <optional>
+#include <utility>
+
+#include "base/log.h"
+#include "base/status.h"
+
+namespace agent {
+namespace {
+
+// So often a watch may fail to send one and the same revision before a snapshot takes its place.
+constexpr int kGapAttemptsMax = 3;
+constexpr base::Duration kArchiveRetryAfter = std::chrono::seconds(1);
+
+}  // namespace
+
+ArchiveJob::ArchiveJob(const Context& context, TimelineTracker& tracker, SnapshotJob& snapshots,
+                       RevisionObserver observer)
+    : context_(context),
+      tracker_(tracker),
+      snapshots_(snapshots),
+      observer_(std::move(observer)),
+      error_(context) {}
+
+base::Duration ArchiveJob::Step() {
+  if (archiver_ != nullptr && tracker_.current() != timeline_) Finish();
+  if (archiver_ == nullptr) {
+    if (const absl::Status started = StartWatch(); !started.ok()) return Retry(started);
+  }
+
+  const std::optional<capture::ArchiveEnd> end = archiver_->Step();
+  if (!end.has_value()) {
+    if (const absl::Status stalled = archiver_->stalled(); !stalled.ok()) {
+      return Retry(base::Annotate(stalled, "a segment cannot be stored"));
+    }
+    error_.Set("");
+    return base::Duration(0);
+  }
+
+  Finish();
+  const absl::Status handled = AfterWatch(*end);
+  return handled.ok() ? base::Duration(0) : Retry(handled);
+}
+
+base::Duration ArchiveJob::Retry(const absl::Status& why) {
+  if (!context_.scheduler.stopping()) {
+    error_.Set(fmt::format("the archive is stalled: {}", base::Message(why)));
+  }
+  return kArchiveRetryAfter;
+}
+
+absl::Status ArchiveJob::StartWatch() {
+  RETURN_IF_ERROR(tracker_.Check());
+  timeline_ = tracker_.current();
+  const config::Policy& policy = context_.cluster.policy;
+  capture::ArchiverOptions options{.cluster = context_.cluster.name,
+                                   .timeline = timeline_->id(),
+                                   .writer = timeline_->writer()->log->place().writer,
+                                   .segment_every = policy.segment_every,
+                                   .segment_bytes_max = policy.segment_bytes_max,
+                                   .seal = context_.keys.seal,
+                                   .keeper_version = ENGRAM_VERSION,
+                                   .position = timeline_->ResumeArchive()};
+  const repository::Environment& env = context_.env;
+  capture::ArchiveSink& sink = *this;
+  const std::lock_guard lock(mutex_);
+  archiver_ = std::make_unique<capture::Archiver>(tracker_.cluster(), env.files, env.clock,
+                                                  env.random, std::move(options), sink);
+  return absl::OkStatus();
+}
+
+void ArchiveJob::Interrupt() {
+  const std::lock_guard lock(mutex_);
+  if (archiver_ != nullptr) archiver_->Stop();
+}
+
+void ArchiveJob::Finish() {
+  if (archiver_ == nullptr) return;
+  archiver_->Stop();
+  archiver_->Step();
+  tracker_.Save();
+  const std::lock_guard lock(mutex_);
+  archiver_.reset();
+}
+
+absl::Status ArchiveJob::AfterWatch(const capture::ArchiveEnd& end) {
+  switch (end.why) {
+    case capture::ArchiveEnd::Why::kStopped:
+      return absl::OkStatus();
+    case capture::ArchiveEnd::Why::kGap:
+      if (++gap_attempts_ < kGapAttemptsMax) break;
+      gap_attempts_ = 0;
+      return CloseGap(/*past_snapshot=*/true);
+    case capture::ArchiveEnd::Why::kCompacted:
+      return CloseGap(/*past_snapshot=*/false);
+    case capture::ArchiveEnd::Why::kAnotherHistory:
+      return tracker_.OnDiverged(*timeline_, end.text);
+    case capture::ArchiveEnd::Why::kFailed:
+      break;
+  }
+  return absl::UnavailableError(end.text);
+}
+
+// Compaction overtook the archive. A snapshot holds what is still there; the rest is lost, and that
+// is recorded.
+absl::Status ArchiveJob::CloseGap(bool past_snapshot) {
+  // A cluster that was restored and marked compacted looks the same at first.
+  RETURN_IF_ERROR(tracker_.Check());
+  if (tracker_.current() != timeline_) return absl::OkStatus();
+  // The next compaction would overtake a slow one.
+  ASSIGN_OR_RETURN(const BackupResult taken, snapshots_.TakeUrgently());
+  if (tracker_.current() != timeline_) return absl::OkStatus();
+
+  const catalog::Object& snapshot = taken.object;
+  const std::optional<catalog::Hole> gap = timeline_->SkipArchiveTo(
+      past_snapshot ? snapshot.last_revision : snapshot.compact_revision, snapshot);
+  tracker_.Save();
+  if (!gap.has_value()) return absl::OkStatus();
+  ++gaps_;
+  LOG_ERROR("revisions were lost: compacted before they were archived",
+            {"cluster", context_.cluster.name}, {"first", gap->first_revision},
+            {"last", gap->last_revision});
+  return timeline_->writer()->depot->Note({ledger::HoleFound{*gap}});
+}
+
+std::string ArchiveJob::NewPath(const std::string& name) {
+  return timeline_->writer()->depot->NewPath(name);
+}
+
+absl::Status ArchiveJob::Segment(catalog::Object object, const std::string& path) {
+  const uint64_t events = object.events;
+  std::string name = object.name;
+  RETURN_IF_ERROR(timeline_->writer()->depot->Submit(std::move(object), path));
+  timeline_->OnSubmitted(std::move(name));
+  events_ += events;
+  gap_attempts_ = 0;
+  return absl::OkStatus();
+}
+
+void ArchiveJob::Seen(const capture::WholeRevision& revision, uint64_t member_id) {
+  timeline_->OnRevision(revision, member_id);
+  if (observer_) observer_(timeline_->id(), revision);
+}
+
+void ArchiveJob::Watched(const capture::ArchivePosition& position, base::Duration at) {
+  if (timeline_->OnWatched(position, at)) tracker_.Save();
+}
+
+void ArchiveJob::Covered(base::Duration at) { timeline_->OnCovered(at); }
+
+void ArchiveJob::Report(AgentState* out) const {
+  error_.AppendTo(&out->error);
+  out->holes = gaps_;
+  out->events = events_;
+}
+
+}  // namespace agent

@@ -1,0 +1,69 @@
+// Keeps the archive going: runs one watch after another (capture::Archiver), submits its segments,
+// and closes gaps with a snapshot. Step() and Finish() from one thread, the rest from any. Requires
+// an attached tracker.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <string>
+
+#include "agent/context.h"
+#include "agent/results.h"
+#include "agent/snapshot_job.h"
+#include "agent/timeline_tracker.h"
+#include "capture/archiver.h"
+
+namespace agent {
+
+// Called on the archive's thread for each revision as soon as it is complete. Revisions may repeat
+// after a restart, and jump after a gap.
+using RevisionObserver =
+    std::function<void(const catalog::Timeline&, const capture::WholeRevision&)>;
+
+class ArchiveJob final : private capture::ArchiveSink {
+ public:
+  // `observer` may be empty.
+  ArchiveJob(const Context& context, TimelineTracker& tracker, SnapshotJob& snapshots,
+             RevisionObserver observer);
+
+  // Waits for the watch for up to a second.
+  base::Duration Step();
+  // Makes a Step() that waits return.
+  void Interrupt();
+  // Submits the open segment and ends the watch.
+  void Finish();
+
+  void Report(AgentState* out) const;
+
+ private:
+  absl::Status StartWatch();
+  absl::Status AfterWatch(const capture::ArchiveEnd& end);
+  // `past_snapshot`: the archive continues after the snapshot, not after the compacted revision.
+  absl::Status CloseGap(bool past_snapshot);
+  base::Duration Retry(const absl::Status& why);
+
+  // capture::ArchiveSink
+  std::string NewPath(const std::string& name) override;
+  absl::Status Segment(catalog::Object object, const std::string& path) override;
+  void Seen(const capture::WholeRevision& revision, uint64_t member_id) override;
+  void Watched(const capture::ArchivePosition& position, base::Duration at) override;
+  void Covered(base::Duration at) override;
+
+  const Context& context_;
+  TimelineTracker& tracker_;
+  SnapshotJob& snapshots_;
+  const RevisionObserver observer_;
+  JobError error_;
+  std::atomic<uint64_t> gaps_ = 0;
+  std::atomic<uint64_t> events_ = 0;
+
+  std::shared_ptr<ActiveTimeline> timeline_;  // of the watch; may no longer be the current one
+  int gap_attempts_ = 0;                      // since the last segment
+  std::mutex mutex_;                          // held to replace archiver_, and by Interrupt()
+  std::unique_ptr<capture::Archiver> archiver_;
+};
+
+}  // namespace agent

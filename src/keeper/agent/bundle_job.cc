@@ -1,0 +1,120 @@
+#include "agent/bundle_job.h"
+
+#include <utility>
+
+#include "base/log.h"
+#include "base/status.h"
+#include "base/time_text.h"
+#include "capture/sealed_file.h"
+#include "restore/members.h"
+
+namespace agent {
+namespace {
+
+constexpr base::Duration kBundleRetryAfter = std::chrono::seconds(10);
+
+}  // namespace
+
+BundleJob::BundleJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers,
+                     std::function<std::set<std::string>()> encryptions)
+    : context_(context),
+      tracker_(tracker),
+      writers_(writers),
+      encryptions_(std::move(encryptions)) {}
+
+void BundleJob::Step() {
+  if (context_.cluster.bundle.paths.empty() || context_.env.clock.Monotonic() < due_.load()) return;
+  Log(Take());
+}
+
+absl::StatusOr<BundleResult> BundleJob::Take() {
+  if (context_.cluster.bundle.paths.empty()) {
+    return absl::FailedPreconditionError("the configuration names no bundle paths");
+  }
+  const std::lock_guard taking(taking_mutex_);
+  const base::Duration began = context_.env.clock.Monotonic();
+  absl::StatusOr<BundleResult> result = TakeLocked();
+  due_ = began + (result.ok() ? context_.cluster.bundle.every : kBundleRetryAfter);
+  return result;
+}
+
+absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
+  const repository::Environment& env = context_.env;
+  const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
+  TimelineWriter& writer = *timeline->writer();
+  const catalog::Time now = env.clock.Wall();
+  BundleResult result;
+  catalog::Object& object = result.object;
+  object.kind = catalog::Kind::kBundle;
+  object.timeline = timeline->id();
+  object.host = restore::HostName();
+  object.writer = writers_.writer_id();
+  object.keeper_version = ENGRAM_VERSION;
+  object.first_seen = object.last_seen = {now, now};
+  object.name = writers_.NewName(writer, "bundles/" + base::CompactUtc(now), ".tar.zst");
+
+  const std::string path = writer.depot->NewPath(object.name);
+  std::string tar;
+  const auto fill = [&](vault::Sink& sink) -> absl::Status {
+    const auto write = [&](std::string_view bytes) {
+      tar += bytes;
+      return sink.Write(bytes);
+    };
+    ASSIGN_OR_RETURN(result.taken, bundle::Take(context_.cluster.bundle.paths, write));
+    return absl::OkStatus();
+  };
+  const auto seal_and_submit = [&]() -> absl::Status {
+    ASSIGN_OR_RETURN(const vault::Sealed sealed,
+                     capture::SealFile(env.files, env.random, path, context_.keys.seal, fill));
+    capture::SetSealed(sealed, &object);
+    bundle::CheckOptions check{.now = now, .endpoints = context_.cluster.endpoints};
+    check.value_prefixes = encryptions_();
+    ASSIGN_OR_RETURN(result.report, bundle::Check(tar, check));
+    object.kubernetes_version = result.report.kubernetes_version;
+    for (const bundle::KmsPlugin& plugin : result.report.kms) {
+      object.kms.push_back({.provider = plugin.name,
+                            .version = plugin.version,
+                            .endpoint = plugin.endpoint,
+                            .key_id = plugin.key_id});
+    }
+    return writer.depot->Submit(object, path);
+  };
+  if (absl::Status submitted = seal_and_submit(); !submitted.ok()) {
+    env.files.Remove(path).IgnoreError();  // the spool clears it at the next start otherwise
+    return submitted;
+  }
+
+  const std::lock_guard lock(mutex_);
+  kubernetes_version_ = result.report.kubernetes_version;
+  certificate_expiry_days_ = result.report.first_expiry_days;
+  return result;
+}
+
+void BundleJob::Log(const absl::StatusOr<BundleResult>& result) const {
+  const std::string& cluster = context_.cluster.name;
+  if (!result.ok()) {
+    LOG_WARN("cannot take a bundle", {"cluster", cluster}, {"error", result.status()});
+    return;
+  }
+  for (const bundle::Trouble& trouble : result->taken.refused) {
+    LOG_WARN("not in the bundle", {"cluster", cluster}, {"path", trouble.path},
+             {"why", trouble.what});
+  }
+  for (const bundle::Finding& finding : result->report.findings) {
+    if (finding.level == bundle::Finding::Level::kOk) continue;
+    LOG_WARN("the bundle check found a problem", {"cluster", cluster}, {"subject", finding.subject},
+             {"what", finding.text});
+  }
+}
+
+std::string BundleJob::kubernetes_version() const {
+  const std::lock_guard lock(mutex_);
+  return kubernetes_version_;
+}
+
+void BundleJob::Report(AgentState* out) const {
+  const std::lock_guard lock(mutex_);
+  out->certificate_expiry_days = certificate_expiry_days_;
+}
+
+}  // namespace agent

@@ -1,0 +1,53 @@
+// Takes bundles of the control plane's files, on schedule and on request. Thread-safe; one bundle
+// at a time. Requires an attached tracker.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <mutex>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/statusor.h"
+#include "agent/context.h"
+#include "agent/results.h"
+#include "agent/timeline_tracker.h"
+
+namespace agent {
+
+class BundleJob {
+ public:
+  // `encryptions` tells which keys the bundle's encryption configuration must have.
+  BundleJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers,
+            std::function<std::set<std::string>()> encryptions);
+
+  // Takes one if it is due; cheap otherwise.
+  void Step();
+  // Takes the files as they are now, checks them and submits them to the spool. FailedPrecondition
+  // when the configuration names none.
+  absl::StatusOr<BundleResult> Take();
+
+  // As the last bundle had it; empty: unknown.
+  std::string kubernetes_version() const;
+  void Report(AgentState* out) const;
+
+ private:
+  absl::StatusOr<BundleResult> TakeLocked();
+  void Log(const absl::StatusOr<BundleResult>& result) const;
+
+  const Context& context_;
+  TimelineTracker& tracker_;
+  TimelineWriters& writers_;
+  const std::function<std::set<std::string>()> encryptions_;
+  std::atomic<base::Duration> due_{base::Duration(0)};  // by the steady clock
+
+  std::mutex taking_mutex_;  // held while one is taken
+  mutable std::mutex mutex_;
+  std::string kubernetes_version_ ABSL_GUARDED_BY(mutex_);
+  std::optional<int64_t> certificate_expiry_days_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace agent

@@ -1,0 +1,31 @@
+// Runs drills on schedule. The schedule and the last result survive a restart. One thread.
+#pragma once
+
+#include <functional>
+#include <optional>
+
+#include "agent/context.h"
+#include "agent/daemon_files.h"
+#include "agent/monitor.h"
+
+namespace agent {
+
+// Runs one drill of the cluster, and waits for it with Scheduler::Sleep. Nothing when the agent
+// stops first.
+using DrillRunner = std::function<std::optional<DrillResult>(const config::Cluster&, Scheduler&)>;
+
+class DrillJob {
+ public:
+  // Requires a cluster with a drill schedule.
+  DrillJob(const Context& context, Monitor& monitor, DrillRunner runner);
+
+  base::Duration Step();
+
+ private:
+  const Context& context_;
+  Monitor& monitor_;
+  const DrillRunner runner_;
+  DrillRecord record_;
+};
+
+}  // namespace agent

@@ -1,0 +1,127 @@
+#include "agent/retention_job.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/log.h"
+#include "base/status.h"
+#include "catalog/schedule.h"
+#include "ledger/load.h"
+#include "maintenance/prune.h"
+#include "repository/audit.h"
+#include "repository/heal.h"
+#include "repository/notes.h"
+
+namespace agent {
+namespace {
+
+// The schedule is by the wall clock, which may be set.
+constexpr base::Duration kRetentionPollEvery = std::chrono::seconds(1);
+// After a run that failed: a store may be back, and the stores must not fill up meanwhile.
+constexpr base::Duration kRetentionRetryAfter = std::chrono::minutes(5);
+
+// Why not every copy that should go went; empty: all did.
+std::string RefusalsOf(const maintenance::PruneResult& result) {
+  std::string refusals = result.withheld;
+  for (const auto& [store, why] : result.refused) {
+    refusals += fmt::format("{}store {} keeps its copies: {}", refusals.empty() ? "" : "; ", store,
+                            base::Message(why));
+  }
+  return refusals;
+}
+
+}  // namespace
+
+base::Duration RetentionJob::Step() {
+  const base::Duration every = context_.cluster.retention.every;
+  const catalog::Time last = tracker_.retention().at;
+  const catalog::Time now = context_.env.clock.Wall();
+  if (last != catalog::Time(0) && catalog::NextDue(now, last, every) > now) {
+    return kRetentionPollEvery;
+  }
+
+  const absl::StatusOr<RetentionRun> pruned = Prune();
+  RetentionRun run =
+      pruned.value_or(RetentionRun{.stopped = std::string(base::Message(pruned.status()))});
+  run.at = pruned.ok() ? context_.env.clock.Wall() : last;
+  LogChange(run.stopped);
+  tracker_.SetRetention(run);
+  tracker_.SetClock(clock_watch_.state());
+  tracker_.Save();
+  return pruned.ok() ? kRetentionPollEvery : std::min(kRetentionRetryAfter, every);
+}
+
+// A store without the right to delete is no news every hour.
+void RetentionJob::LogChange(const std::string& stopped) {
+  if (!news_.Is(stopped)) return;
+  if (stopped.empty()) {
+    LOG_INFO("retention resumed", {"cluster", context_.cluster.name});
+  } else {
+    LOG_WARN("retention cannot delete all that may go", {"cluster", context_.cluster.name},
+             {"why", stopped});
+  }
+}
+
+absl::StatusOr<RetentionRun> RetentionJob::Prune() {
+  const repository::Environment& env = context_.env;
+  const config::Config& config = context_.config;
+  const config::Cluster& cluster = context_.cluster;
+
+  // What is deleted is judged by this time: a clock that is set later is seen by the next run.
+  const catalog::Time now = clock_watch_.Look();
+  const std::vector<repository::OpenedStore> stores = repository::OpenStores(env, config, cluster);
+  ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
+  ASSIGN_OR_RETURN(const repository::ReaderKeys keys, repository::LoadReaderKeys(env, config));
+  ASSIGN_OR_RETURN(ledger::Catalog known,
+                   ledger::LoadCatalog(env.clock, readable, cluster.name,
+                                       {.trusted = keys.trusted,
+                                        .mark_missing = true,
+                                        .files = &env.files,
+                                        .logs_dir = repository::LogsDir(config)}));
+  repository::RecheckDamage(env.clock, readable, &known.inventory);
+  const maintenance::StoreClocks clocks = maintenance::AskClocks(env, stores);
+  if (clocks.Agree()) clock_watch_.Confirm();
+  const catalog::RetentionPlan plan =
+      maintenance::PlanPruning(now, clocks, clock_watch_.state(), cluster.retention, stores, known);
+  if (!plan.stopped.empty()) return RetentionRun{.stopped = plan.stopped};
+
+  const std::string action = fmt::format("(retention of {})", cluster.name);
+  if (!plan.deletions.empty()) RETURN_IF_ERROR(repository::Audit(env, config, action, ""));
+  const auto pruned = maintenance::Prune(
+      env, config, stores, plan, known.inventory,
+      [this](const catalog::Timeline& timeline,
+             const std::vector<ledger::Fact>& facts) -> absl::Status {
+        ASSIGN_OR_RETURN(const auto writer, writers_.Started(timeline, "its objects are pruned"));
+        return writer->depot->Note(facts);
+      });
+  if (!plan.deletions.empty()) {
+    const std::string outcome =
+        pruned.ok() ? fmt::format("deleted {} objects, {} bytes", pruned->objects, pruned->bytes)
+                    : std::string(base::Message(pruned.status()));
+    RETURN_IF_ERROR(repository::Audit(env, config, action, outcome));
+  }
+  RETURN_IF_ERROR(pruned.status());
+
+  if (pruned->objects + pruned->leftovers > 0) {
+    LOG_INFO("retention deleted expired objects", {"cluster", cluster.name},
+             {"objects", pruned->objects}, {"bytes", pruned->bytes},
+             {"leftovers", pruned->leftovers});
+  }
+  pruned_objects_ += pruned->objects;
+  pruned_bytes_ += pruned->bytes;
+  return RetentionRun{
+      .objects = pruned->objects, .bytes = pruned->bytes, .stopped = RefusalsOf(*pruned)};
+}
+
+void RetentionJob::Report(AgentState* out) const {
+  out->retention = tracker_.retention();
+  out->pruned_objects = pruned_objects_;
+  out->pruned_bytes = pruned_bytes_;
+}
+
+}  // namespace agent

@@ -1,0 +1,312 @@
+#include "agent/snapshot_job.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "agent/proofs.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "base/time_text.h"
+#include "capture/quorum.h"
+#include "capture/sealed_file.h"
+#include "catalog/breaks.h"
+#include "client/methods.h"
+#include "proto/rpc.pb.h"
+#include "repository/guard_names.h"
+
+namespace agent {
+namespace {
+
+constexpr std::string_view kSealedName = "full.sealed";
+constexpr base::Duration kSnapshotRetryAfter = std::chrono::seconds(10);
+// AuthStatus costs the cluster a raft entry.
+constexpr base::Duration kPollClusterEvery = std::chrono::seconds(10);
+constexpr base::Duration kAuthTimeout = std::chrono::seconds(2);
+constexpr char kNoQuorumError[] = "the cluster has no quorum";
+
+}  // namespace
+
+SnapshotJob::SnapshotJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers,
+                         std::function<std::string()> kubernetes_version)
+    : context_(context),
+      tracker_(tracker),
+      writers_(writers),
+      kubernetes_version_(std::move(kubernetes_version)),
+      error_(context),
+      throttle_(context) {}
+
+base::Duration SnapshotJob::Step() {
+  const base::Clock& clock = context_.env.clock;
+  // One that is under way may be the one that is due.
+  const std::unique_lock taking(taking_mutex_, std::try_to_lock);
+  if (!taking.owns_lock()) return kPollEvery;
+  if (clock.Monotonic() >= poll_at_ && !tracker_.current()->SnapshotIsDue()) {
+    PollCluster();
+    poll_at_ = clock.Monotonic() + kPollClusterEvery;
+  }
+  if (const auto timeline = tracker_.current(); !timeline->SnapshotIsDue()) {
+    error_.Set(timeline->has_quorum() ? "" : kNoQuorumError);
+    return kPollEvery;
+  }
+  if (clock.Monotonic() < retry_at_) return kPollEvery;
+
+  const absl::StatusOr<BackupResult> taken = TakeLocked({});
+  if (taken.ok()) {
+    error_.Set(taken->member.quorum.ok() ? "" : kNoQuorumError);
+  } else if (!context_.scheduler.stopping()) {
+    error_.Set(fmt::format("cannot take a snapshot: {}", base::Message(taken.status())));
+    retry_at_ = clock.Monotonic() + kSnapshotRetryAfter;
+  }
+  return kPollEvery;
+}
+
+// Looks for reasons to take one early. Users and roles are not in the archive: only a snapshot
+// records a change of them.
+void SnapshotJob::PollCluster() {
+  // A cluster that does not respond is reported by the archive and by the verdict.
+  if (!tracker_.Check().ok() || !context_.cluster.policy.archive()) return;
+  const absl::StatusOr<std::string> version = tracker_.cluster().AuthVersion(kAuthTimeout);
+  if (version.ok()) {
+    auth_failure_logged_ = false;
+    tracker_.current()->OnAuthVersion(*version);
+  } else if (!capture::IsUnreachable(version.status()) &&
+             !std::exchange(auth_failure_logged_, true)) {
+    LOG_WARN("changes of users and roles are backed up by scheduled snapshots only",
+             {"cluster", context_.cluster.name}, {"error", version.status()});
+  }
+}
+
+absl::StatusOr<BackupResult> SnapshotJob::Take(const SnapshotProgress& progress) {
+  const std::lock_guard taking(taking_mutex_);
+  return TakeLocked(progress);
+}
+
+absl::StatusOr<BackupResult> SnapshotJob::TakeUrgently() {
+  ++urgent_;
+  absl::StatusOr<BackupResult> taken = Take({});
+  --urgent_;
+  return taken;
+}
+
+absl::StatusOr<BackupResult> SnapshotJob::TakeLocked(const SnapshotProgress& progress) {
+  RETURN_IF_ERROR(tracker_.Check());
+  // A new timeline is compared with no snapshot of the old one, so there is a second round at most.
+  for (int round = 0; round < 2; ++round) {
+    const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
+    auto taken = TakeOn(*timeline, timeline->BeginSnapshot(), progress);
+    timeline->EndSnapshot(taken.ok() && taken->has_value());
+    RETURN_IF_ERROR(taken.status());
+    if (std::optional<BackupResult>& result = *taken; result.has_value()) return *std::move(result);
+  }
+  return absl::AbortedError("the cluster's history changed twice while its snapshot was taken");
+}
+
+absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
+    ActiveTimeline& timeline, const std::optional<catalog::Object>& previous,
+    const SnapshotProgress& progress) {
+  // Read first: a change in between costs a second snapshot, and is not missed.
+  const std::string auth_version = context_.cluster.policy.archive()
+                                       ? tracker_.cluster().AuthVersion(kMemberTimeout).value_or("")
+                                       : "";
+  ASSIGN_OR_RETURN(const Download download, DownloadFromAnyMember(previous, progress));
+  const capture::Full& full = download.full;
+  RETURN_IF_ERROR(tracker_.Check());
+  if (full.member.cluster_id != timeline.id().cluster_id || tracker_.current().get() != &timeline) {
+    return absl::AbortedError("the cluster was replaced while its snapshot was taken");
+  }
+
+  catalog::Object object = Describe(timeline, download);
+  if (Prove(timeline, full, previous, &object) && full.origin.voters == 1 && previous.has_value()) {
+    // With no other member to be wrong, this is another history that outgrew the old one unseen.
+    RETURN_IF_ERROR(tracker_.OnDiverged(timeline, object.suspect));
+    return std::nullopt;
+  }
+  if (context_.cluster.hashkv_by_rpc) RETURN_IF_ERROR(ProveByRpc(full, &object));
+
+  RETURN_IF_ERROR(Submit(timeline, full, object));
+  timeline.OnSnapshot(object, auth_version);
+  tracker_.Save();
+  return BackupResult{.object = std::move(object),
+                      .member = full.member,
+                      .received_in = full.received_in,
+                      .yielded = full.yielded};
+}
+
+// A member that fails, or is overloaded for too long, is passed over for the next one.
+absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
+    const std::optional<catalog::Object>& previous, const SnapshotProgress& progress) {
+  const repository::Environment& env = context_.env;
+  const std::string scratch = context_.PathOf(repository::kScratchName);
+  std::optional<uint64_t> source;
+  capture::FullOptions options{
+      .scratch_dir = scratch,
+      .sealed_path = base::JoinPath(scratch, kSealedName),
+      .seal = context_.keys.seal,
+      .bytes_per_second = context_.cluster.snapshot_bandwidth,
+      .open_max = std::min(capture::kOpenMax, context_.cluster.policy.full_every / 2),
+      .urgent = [this] { return urgent_ > 0 || throttle_.short_of_space(); },
+      .on_progress = progress,
+      .may_go_on =
+          [&](const capture::MemberState& member) {
+            if (context_.scheduler.stopping()) return absl::CancelledError("stopped");
+            source = member.member_id;
+            return throttle_.AtPiece(member.endpoint);
+          }};
+  if (previous.has_value()) {
+    options.previous_member = previous->member_id;
+    snapshot::Bounds& earlier = options.earlier.emplace();
+    earlier.revision = previous->last_revision;
+    earlier.compact_revision = previous->compact_revision;
+  }
+
+  absl::Status first_failure;
+  while (true) {
+    source.reset();
+    auto full = capture::TakeFull(tracker_.cluster(), env.files, env.clock, env.random, options);
+    std::string strain = throttle_.End();
+    if (full.ok()) return Download{.full = *std::move(full), .strain = std::move(strain)};
+    first_failure.Update(full.status());
+    // A full disk is no fault of the member.
+    if (!source.has_value() || absl::IsResourceExhausted(full.status())) return first_failure;
+    options.failed_members.insert(*source);
+    if (options.failed_members.size() >= context_.cluster.endpoints.size()) return first_failure;
+    LOG_WARN("a snapshot failed; trying another member", {"cluster", context_.cluster.name},
+             {"error", full.status()});
+  }
+}
+
+catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
+                                      const Download& download) const {
+  const capture::Full& full = download.full;
+  const capture::Examination& examination = full.examination;
+  catalog::Object object;
+  object.kind = catalog::Kind::kFull;
+  object.timeline = timeline.id();
+  object.writer = writers_.writer_id();
+  object.last_revision = examination.bounds.revision;
+  object.first_revision = std::max(int64_t{1}, examination.bounds.compact_revision);
+  object.compact_revision = examination.bounds.compact_revision;
+  object.name = writers_.NewName(
+      *timeline.writer(),
+      fmt::format("fulls/{:016x}-{}", object.last_revision, base::CompactUtc(full.seen.from)),
+      ".db.zst");
+  object.first_seen = object.last_seen = full.seen;
+  capture::SetSealed(full.sealed, &object);
+
+  object.member_id = full.member.member_id;
+  object.raft_index = full.member.raft_index;
+  object.server_version = full.member.version;
+  object.storage_version = examination.storage_version;
+  object.keeper_version = ENGRAM_VERSION;
+  object.kubernetes_version = kubernetes_version_();
+  object.key_count = examination.key_count;
+  object.prefix_counts = examination.prefix_counts;
+  object.encryptions = examination.encryptions;
+  object.strain = full.member.quorum.ok()
+                      ? download.strain
+                      : fmt::format("{}{}{}", catalog::kNoQuorum,
+                                    download.strain.empty() ? "" : "; ", download.strain);
+  return object;
+}
+
+bool SnapshotJob::Prove(const ActiveTimeline& timeline, const capture::Full& full,
+                        const std::optional<catalog::Object>& previous,
+                        catalog::Object* object) const {
+  const StateFile state = timeline.state();
+  std::string source;
+  const auto rows = capture::RowDigests::Load(context_.env.files,
+                                              context_.PathOf(repository::kRowsName), &source);
+  const std::optional<ledger::Place> place = ledger::Place::OfName(source);
+
+  return timeline.WithArchiveWitness([&](const Witness& archive) {
+    SnapshotEvidence evidence{.previous = previous,
+                              .witnesses = {archive},
+                              .history_break = state.history_break,
+                              .suspect_share = context_.cluster.suspect_share,
+                              .now = context_.env.clock.Wall()};
+    if (rows.ok() && place.has_value() && place->timeline == timeline.id()) {
+      const bool known = state.last_full.has_value() && state.last_full->name == source;
+      evidence.witnesses.push_back({source, known ? state.last_full->member_id : 0, &*rows});
+    }
+    return JudgeSnapshot(full, evidence, object);
+  });
+}
+
+absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object* object) const {
+  if (!full.member.quorum.ok()) return absl::OkStatus();
+  capture::Cluster& cluster = tracker_.cluster();
+  ASSIGN_OR_RETURN(const capture::MemberState other,
+                   capture::ChooseSnapshotSource(cluster.SurveyQuorum(kMemberTimeout),
+                                                 full.member.member_id, {}));
+  // Of several members, the one that sent the snapshot cannot vouch for it.
+  if (!other.quorum.ok() || (full.origin.voters > 1 && other.member_id == full.member.member_id)) {
+    return absl::OkStatus();
+  }
+
+  ASSIGN_OR_RETURN(const auto member, cluster.Only(other.endpoint));
+  etcdserverpb::HashKVRequest request;
+  request.set_revision(object->last_revision);
+  const auto response =
+      member->Call(client::kHashKV, request, {.timeout = std::chrono::minutes(1)});
+  RETURN_IF_ERROR(base::Annotate(response.status(), other.endpoint));
+
+  // Only equal triples say anything: a compaction in between changes the hash.
+  const int64_t compact = std::max(int64_t{0}, response->compact_revision());
+  if (compact != object->compact_revision) return absl::OkStatus();
+  if (response->hash() != full.examination.hash.hash) {
+    object->suspect = fmt::format(
+        "HashKV at revision {} is {:08x} in the snapshot, and member {:x} answers {:08x}",
+        object->last_revision, full.examination.hash.hash, other.member_id, response->hash());
+    return absl::OkStatus();
+  }
+  object->proofs.push_back({.method = catalog::Proof::Method::kHashByRpc,
+                            .to = object->last_revision,
+                            .compact_revision = compact,
+                            .hash = response->hash(),
+                            .against = fmt::format("{:016x}", other.member_id),
+                            .at = context_.env.clock.Wall()});
+  return absl::OkStatus();
+}
+
+absl::Status SnapshotJob::Submit(const ActiveTimeline& timeline, const capture::Full& full,
+                                 const catalog::Object& object) {
+  base::Files& files = context_.env.files;
+  depot::Depot& spool = *timeline.writer()->depot;
+  const std::string path = spool.NewPath(object.name);
+  RETURN_IF_ERROR(
+      files.Rename(base::JoinPath(context_.PathOf(repository::kScratchName), kSealedName), path));
+  if (absl::Status submitted = spool.Submit(object, path); !submitted.ok()) {
+    files.Remove(path).IgnoreError();  // the spool clears it at the next start otherwise
+    return submitted;
+  }
+
+  LOG_INFO("snapshot taken", {"cluster", context_.cluster.name}, {"revision", object.last_revision},
+           {"bytes", object.stored_bytes});
+  if (!object.suspect.empty()) {
+    LOG_ERROR("the snapshot is suspect", {"cluster", context_.cluster.name},
+              {"snapshot", object.name}, {"why", object.suspect});
+  }
+  const absl::Status saved =
+      full.examination.rows.Save(files, context_.PathOf(repository::kRowsName), object.name);
+  if (!saved.ok()) {
+    LOG_WARN("cannot save the snapshot's row digests; the next one may stay unproven",
+             {"cluster", context_.cluster.name}, {"error", saved});
+  }
+  const std::lock_guard lock(mutex_);
+  encryptions_ = full.examination.encryptions;
+  return absl::OkStatus();
+}
+
+std::set<std::string> SnapshotJob::encryptions() const {
+  const std::lock_guard lock(mutex_);
+  return encryptions_;
+}
+
+void SnapshotJob::Report(AgentState* out) const {
+  error_.AppendTo(&out->error);
+  throttle_.Report(out);
+}
+
+}  // namespace agent

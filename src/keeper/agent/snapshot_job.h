@@ -1,0 +1,78 @@
+// Takes snapshots, on schedule and on request: downloads one, compares it with what else is known
+// of the cluster, and submits it to the spool. Thread-safe; one snapshot at a time, Step() from one
+// thread. Requires an attached tracker.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <mutex>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/statusor.h"
+#include "agent/context.h"
+#include "agent/results.h"
+#include "agent/source_throttle.h"
+#include "agent/timeline_tracker.h"
+#include "capture/full.h"
+
+namespace agent {
+
+class SnapshotJob {
+ public:
+  // `kubernetes_version` is called for each snapshot's record.
+  SnapshotJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers,
+              std::function<std::string()> kubernetes_version);
+
+  base::Duration Step();
+  // Begins after the call.
+  absl::StatusOr<BackupResult> Take(const SnapshotProgress& progress);
+  // The same at full speed, which also goes for one that is under way.
+  absl::StatusOr<BackupResult> TakeUrgently();
+
+  // How values were encrypted in the last one; see capture::Examination.
+  std::set<std::string> encryptions() const;
+  void Report(AgentState* out) const;
+
+ private:
+  struct Download {
+    capture::Full full;
+    std::string strain;
+  };
+  void PollCluster();
+  absl::StatusOr<BackupResult> TakeLocked(const SnapshotProgress& progress);
+  // Nothing where the snapshot showed that another timeline has begun.
+  absl::StatusOr<std::optional<BackupResult>> TakeOn(ActiveTimeline& timeline,
+                                                     const std::optional<catalog::Object>& previous,
+                                                     const SnapshotProgress& progress);
+  absl::StatusOr<Download> DownloadFromAnyMember(const std::optional<catalog::Object>& previous,
+                                                 const SnapshotProgress& progress);
+  catalog::Object Describe(const ActiveTimeline& timeline, const Download& download) const;
+  // Returns what JudgeSnapshot does.
+  bool Prove(const ActiveTimeline& timeline, const capture::Full& full,
+             const std::optional<catalog::Object>& previous, catalog::Object* object) const;
+  absl::Status ProveByRpc(const capture::Full& full, catalog::Object* object) const;
+  absl::Status Submit(const ActiveTimeline& timeline, const capture::Full& full,
+                      const catalog::Object& object);
+
+  const Context& context_;
+  TimelineTracker& tracker_;
+  TimelineWriters& writers_;
+  const std::function<std::string()> kubernetes_version_;
+  JobError error_;
+  std::atomic<int> urgent_ = 0;  // calls of TakeUrgently
+
+  // Of the thread that calls Step(); by the steady clock.
+  base::Duration retry_at_{0};
+  base::Duration poll_at_{0};
+  bool auth_failure_logged_ = false;
+
+  std::mutex taking_mutex_;  // held while one is taken; before the tracker's
+  SourceThrottle throttle_;
+  mutable std::mutex mutex_;
+  std::set<std::string> encryptions_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace agent

@@ -1,0 +1,182 @@
+#include "agent/timeline_tracker.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "base/log.h"
+#include "base/status.h"
+#include "catalog/breaks.h"
+#include "catalog/windows.h"
+#include "ledger/load.h"
+#include "repository/guard_names.h"
+#include "repository/notes.h"
+
+namespace agent {
+namespace {
+
+// A keeper that remembers its timeline goes by that when the stores take longer.
+constexpr base::Duration kStoresPatience = std::chrono::seconds(10);
+
+}  // namespace
+
+absl::Status TimelineTracker::Attach() {
+  const std::lock_guard lock(history_mutex_);
+  ASSIGN_OR_RETURN(cluster_, repository::OpenCluster(context_.env, context_.cluster));
+  const absl::StatusOr<StateFile> remembered =
+      LoadState(context_.env.files, StatePath(context_.config.state_dir, context_.cluster.name));
+  if (!remembered.ok()) {
+    if (!absl::IsNotFound(remembered.status())) {
+      LOG_WARN("cannot read the state file; continuing without it",
+               {"cluster", context_.cluster.name}, {"error", remembered.status()});
+    }
+    return Choose(std::nullopt, "");
+  }
+  SetRetention(remembered->retention);
+  SetClock(remembered->clock);
+  return Choose(*remembered, "");
+}
+
+std::shared_ptr<ActiveTimeline> TimelineTracker::current() const {
+  const std::lock_guard lock(mutex_);
+  return current_;
+}
+
+absl::Status TimelineTracker::Check() {
+  const std::lock_guard lock(history_mutex_);
+  return CheckLocked();
+}
+
+absl::Status TimelineTracker::OnDiverged(const ActiveTimeline& ended, const std::string& why) {
+  const std::lock_guard lock(history_mutex_);
+  return current().get() == &ended ? Choose(ended.state(), why) : CheckLocked();
+}
+
+absl::Status TimelineTracker::CheckLocked() {
+  const std::shared_ptr<ActiveTimeline> timeline = current();
+  // Read before the cluster is called: what the archive sees meanwhile must not look like a fall.
+  const StateFile before = timeline->state();
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, cluster_->Now(kMemberTimeout));
+  const std::string why = capture::WhyAnotherHistory(before.mark, now);
+  if (!why.empty() && !now.quorum) return SurvivorIsBehind(why);
+  if (why.empty()) timeline->OnMark(now);
+  const bool superseded = superseded_.exchange(false);
+  return !why.empty() || superseded ? Choose(before, why) : absl::OkStatus();
+}
+
+absl::StatusOr<catalog::Inventory> TimelineTracker::LoadStored(base::Duration timeout) const {
+  const repository::Environment& env = context_.env;
+  ASSIGN_OR_RETURN(const auto readable, repository::Readable(repository::OpenStores(
+                                            env, context_.config, context_.cluster)));
+  ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
+                   repository::LoadReaderKeys(env, context_.config));
+  ASSIGN_OR_RETURN(ledger::Catalog known,
+                   ledger::LoadCatalog(env.clock, readable, context_.cluster.name,
+                                       {.trusted = keys.trusted, .timeout = timeout}));
+  return std::move(known.inventory);
+}
+
+absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
+                                     const std::string& diverged) {
+  // A dead cluster costs no reading of the stores.
+  RETURN_IF_ERROR(cluster_->Now(kMemberTimeout).status());
+  auto stored =
+      LoadStored(remembered.has_value() ? kStoresPatience : ledger::LoadOptions().timeout);
+  if (!stored.ok()) {
+    if (!remembered.has_value()) return stored.status();
+    LOG_WARN("cannot read the stores; choosing the timeline from the state directory alone",
+             {"cluster", context_.cluster.name}, {"error", stored.status()});
+    stored = catalog::Inventory();
+  }
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, cluster_->Now(kMemberTimeout));
+  ASSIGN_OR_RETURN(
+      const TimelineChoice choice,
+      ChooseTimeline(*stored, {.remembered = remembered, .now = now, .diverged = diverged},
+                     [this](const catalog::Timeline& one) { return writers_.HasSpool(one); }));
+
+  // A running keeper whose own history continues may join a timeline, but starts none: two keepers
+  // of different clusters under one name would take turns at that for ever.
+  const bool continues = current() != nullptr && diverged.empty();
+  if (continues && (choice.why.empty() || choice.follows.has_value())) return absl::OkStatus();
+  if (choice.follows.has_value()) {
+    LOG_WARN("the cluster's history has diverged from the backups: a new timeline begins",
+             {"cluster", context_.cluster.name}, {"why", choice.why},
+             {"timeline", choice.state.timeline.Name()});
+  }
+  RETURN_IF_ERROR(Enter(choice));
+  Observe(*stored);
+  return absl::OkStatus();
+}
+
+absl::Status TimelineTracker::Enter(const TimelineChoice& choice) {
+  const StateFile& state = choice.state;
+  // Rows of another history prove nothing of this one.
+  const std::string rows = context_.PathOf(repository::kRowsName);
+  if (!choice.why.empty() && base::Exists(context_.env.files, rows)) {
+    RETURN_IF_ERROR(context_.env.files.Remove(rows));
+  }
+
+  ASSIGN_OR_RETURN(std::shared_ptr<TimelineWriter> writer, writers_.Of(state.timeline));
+  if (state.last_full.has_value()) writer->depot->SetNewestSnapshot(state.last_full->name);
+  if (writer->log->last_seq() == 0) {
+    RETURN_IF_ERROR(writer->log->Append({repository::OpeningOf(
+        context_.cluster, state.timeline, context_.keys.signing,
+        choice.why.empty() ? "the state file's timeline had no log" : choice.why,
+        choice.follows)}));
+  }
+
+  auto entered = std::make_shared<ActiveTimeline>(context_.env.clock, context_.cluster,
+                                                  std::move(writer), state);
+  if (!choice.why.empty()) entered->RequestSnapshot(choice.why);
+  {
+    const std::lock_guard lock(mutex_);
+    current_ = std::move(entered);
+  }
+  Save();
+  return absl::OkStatus();
+}
+
+void TimelineTracker::Observe(const catalog::Inventory& stored) {
+  const std::shared_ptr<ActiveTimeline> timeline = current();
+  if (timeline == nullptr) return;
+  if (const catalog::Object* newest = catalog::NewestSnapshot(stored, timeline->id())) {
+    timeline->OnStoredSnapshot(*newest);
+  }
+  const std::vector<catalog::Timeline> all = catalog::TimelinesOf(stored);
+  superseded_ = std::find(all.begin(), all.end(), timeline->id()) != all.end() &&
+                all.back() != timeline->id();
+}
+
+RetentionRun TimelineTracker::retention() const {
+  const std::lock_guard lock(mutex_);
+  return retention_;
+}
+
+void TimelineTracker::SetRetention(const RetentionRun& run) {
+  const std::lock_guard lock(mutex_);
+  retention_ = run;
+}
+
+maintenance::ClockState TimelineTracker::clock() const {
+  const std::lock_guard lock(mutex_);
+  return clock_;
+}
+
+void TimelineTracker::SetClock(const maintenance::ClockState& state) {
+  const std::lock_guard lock(mutex_);
+  clock_ = state;
+}
+
+void TimelineTracker::Save() {
+  const std::lock_guard lock(save_mutex_);
+  StateFile state = current()->state();
+  state.retention = retention();
+  state.clock = clock();
+  const absl::Status saved = SaveState(
+      context_.env.files, StatePath(context_.config.state_dir, context_.cluster.name), state);
+  if (!saved.ok()) {
+    LOG_WARN("cannot save the state file", {"cluster", context_.cluster.name}, {"error", saved});
+  }
+}
+
+}  // namespace agent

@@ -1,0 +1,71 @@
+// Follows which timeline the cluster is on (history.h decides), and keeps the state file.
+// Thread-safe; blocking.
+#pragma once
+
+#include <atomic>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "agent/active_timeline.h"
+#include "agent/context.h"
+#include "agent/history.h"
+#include "agent/timeline_writers.h"
+#include "capture/cluster.h"
+
+namespace agent {
+
+class TimelineTracker {
+ public:
+  TimelineTracker(const Context& context, TimelineWriters& writers)
+      : context_(context), writers_(writers) {}
+
+  // Connects to the cluster and enters its timeline. One call at a time, until one succeeds.
+  absl::Status Attach();
+  // Null before that.
+  std::shared_ptr<ActiveTimeline> current() const;
+  // Requires current().
+  capture::Cluster& cluster() const { return *cluster_; }
+
+  // Calls the cluster, and enters another timeline if it does not continue the current one.
+  // Unavailable where that cannot be told.
+  absl::Status Check();
+  // The same, when its data has shown that `ended` is over.
+  absl::Status OnDiverged(const ActiveTimeline& ended, const std::string& why);
+  // Takes note of what the stores hold, which other keepers may have added to.
+  void Observe(const catalog::Inventory& stored);
+
+  // The parts of the state file that belong to no timeline. Setting them saves nothing.
+  RetentionRun retention() const;
+  void SetRetention(const RetentionRun& run);
+  maintenance::ClockState clock() const;
+  void SetClock(const maintenance::ClockState& state);
+  // A failure is logged: the file is a cache.
+  void Save();
+
+ private:
+  absl::Status CheckLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
+  absl::Status Choose(const std::optional<StateFile>& remembered, const std::string& diverged)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
+  absl::Status Enter(const TimelineChoice& choice) ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
+  absl::StatusOr<catalog::Inventory> LoadStored(base::Duration timeout) const;
+
+  const Context& context_;
+  TimelineWriters& writers_;
+  std::unique_ptr<capture::Cluster> cluster_;  // constant once there is a current timeline
+  std::atomic<bool> superseded_ = false;       // the stores have a later timeline
+
+  // In the order in which they are taken.
+  std::mutex history_mutex_;  // held while the timeline is checked or chosen
+  std::mutex save_mutex_;     // so that no older state overwrites a newer one
+  mutable std::mutex mutex_;
+  std::shared_ptr<ActiveTimeline> current_ ABSL_GUARDED_BY(mutex_);
+  RetentionRun retention_ ABSL_GUARDED_BY(mutex_);
+  maintenance::ClockState clock_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace agent

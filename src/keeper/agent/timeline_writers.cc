@@ -1,0 +1,149 @@
+#include "agent/timeline_writers.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "base/status.h"
+#include "repository/guard_names.h"
+#include "repository/notes.h"
+#include "repository/writer.h"
+
+namespace agent {
+
+absl::Status TimelineWriters::Open() {
+  std::vector<repository::OpenedStore> stores =
+      repository::OpenStores(context_.env, context_.config, context_.cluster);
+  ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
+  std::string id = writer_id();
+  if (id.empty()) {
+    ASSIGN_OR_RETURN(
+        id, repository::ProvenWriterId(context_.env, context_.config, context_.cluster, readable));
+  }
+  {
+    const std::lock_guard lock(mutex_);
+    stores_ = std::move(stores);
+    writer_id_ = std::move(id);
+  }
+  return ResumeSpools();
+}
+
+absl::Status TimelineWriters::ResumeSpools() {
+  base::Files& files = context_.env.files;
+  const std::string spool = context_.PathOf(repository::kSpoolName);
+  if (!base::Exists(files, spool)) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(spool));
+  for (const std::string& name : names) {
+    const auto timeline = catalog::Timeline::Parse(name);
+    if (!timeline.has_value()) continue;
+    ASSIGN_OR_RETURN(const auto objects, files.List(SpoolOf(*timeline)));
+    if (!objects.empty()) RETURN_IF_ERROR(Of(*timeline).status());
+  }
+  return absl::OkStatus();
+}
+
+std::string TimelineWriters::writer_id() const {
+  const std::lock_guard lock(mutex_);
+  return writer_id_;
+}
+
+std::string TimelineWriters::SpoolOf(const catalog::Timeline& timeline) const {
+  return base::JoinPath(context_.PathOf(repository::kSpoolName), timeline.Name());
+}
+
+bool TimelineWriters::HasSpool(const catalog::Timeline& timeline) const {
+  return base::Exists(context_.env.files, SpoolOf(timeline));
+}
+
+absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Of(
+    const catalog::Timeline& timeline) {
+  const std::lock_guard lock(mutex_);
+  CHECK(!writer_id_.empty());
+  if (const auto open = writers_.find(timeline); open != writers_.end()) return open->second;
+
+  const repository::Environment& env = context_.env;
+  auto writer = std::make_shared<TimelineWriter>();
+  const ledger::Place place{
+      .cluster = context_.cluster.name, .timeline = timeline, .writer = writer_id_};
+  ASSIGN_OR_RETURN(writer->log, ledger::LogWriter::Open(env.files, env.clock,
+                                                        repository::LogsDir(context_.config), place,
+                                                        context_.keys.signing));
+  std::vector<depot::NamedStore> stores;
+  stores.reserve(stores_.size());
+  for (const repository::OpenedStore& store : stores_) {
+    stores.push_back({store.name, store.store != nullptr ? store.store
+                                                         : repository::OpenStoreLate(
+                                                               env, context_.config, store.name)});
+  }
+  const depot::Options options{.spool_dir = SpoolOf(timeline),
+                               .spool_bytes_max = context_.config.spool_bytes_max,
+                               .threads = env.threads};
+  ASSIGN_OR_RETURN(writer->depot, depot::Depot::Open(env.files, env.clock, options,
+                                                     std::move(stores), *writer->log));
+  writers_[timeline] = writer;
+  return writer;
+}
+
+absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Started(
+    const catalog::Timeline& timeline, const std::string& why) {
+  const std::lock_guard lock(start_mutex_);
+  ASSIGN_OR_RETURN(auto writer, Of(timeline));
+  if (writer->log->last_seq() > 0) return writer;
+  RETURN_IF_ERROR(writer->depot->Note(
+      {repository::OpeningOf(context_.cluster, timeline, context_.keys.signing, why)}));
+  writer->depot->SignHeads();
+  return writer;
+}
+
+void TimelineWriters::CloseUnused() {
+  const std::lock_guard lock(mutex_);
+  std::erase_if(writers_, [](const auto& entry) {
+    return entry.second.use_count() == 1 && entry.second->depot->spool_bytes() == 0;
+  });
+}
+
+void TimelineWriters::StepUploads() {
+  const std::lock_guard lock(mutex_);
+  for (const auto& [timeline, writer] : writers_) writer->depot->Step();
+}
+
+std::string TimelineWriters::NewName(TimelineWriter& writer, std::string_view stem,
+                                     std::string_view ending) {
+  const uint64_t records = writer.log->last_seq();
+  const std::lock_guard lock(mutex_);
+  // The log grows only once a store has the object before this one.
+  uint64_t& number = last_numbers_[std::string(ending)];
+  number = std::max(number + 1, records);
+  for (;; ++number) {
+    std::string name = fmt::format("{}/{}-{}{}{}", writer.log->place().Folder(), stem, number,
+                                   ending, context_.keys.seal.recipients.empty() ? "" : ".age");
+    if (!base::Exists(context_.env.files, writer.depot->NewPath(name))) return name;
+  }
+}
+
+absl::Status TimelineWriters::WaitStored(const std::string& name, base::Duration timeout) {
+  const std::optional<ledger::Place> place = ledger::Place::OfName(name);
+  CHECK(place.has_value());
+  ASSIGN_OR_RETURN(const auto writer, Of(place->timeline));
+  size_t opened = 0;
+  absl::Status unopened;
+  {
+    const std::lock_guard lock(mutex_);
+    for (const repository::OpenedStore& store : stores_) {
+      if (store.store != nullptr) {
+        ++opened;
+        continue;
+      }
+      unopened.Update(base::MakeStatus(absl::StatusCode::kUnavailable, "store {}: {}", store.name,
+                                       base::Message(store.status)));
+    }
+  }
+
+  RETURN_IF_ERROR(writer->depot->WaitStored(name, opened, timeout));
+  writer->depot->SignHeads();
+  return unopened;
+}
+
+}  // namespace agent

@@ -1,0 +1,69 @@
+// This keeper's way into the stores: a log and a spool for each timeline. Thread-safe; blocking.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "agent/context.h"
+#include "depot/depot.h"
+#include "ledger/log.h"
+
+namespace agent {
+
+struct TimelineWriter {
+  std::unique_ptr<ledger::LogWriter> log;
+  std::unique_ptr<depot::Depot> depot;  // uses the log
+};
+
+class TimelineWriters {
+ public:
+  explicit TimelineWriters(const Context& context) : context_(context) {}
+
+  // Opens the stores, settles the writer's id and resumes the uploads that an earlier process left
+  // in the spool, of whichever timeline. May be repeated; the rest requires that it succeeded.
+  absl::Status Open();
+  std::string writer_id() const;
+
+  // The same writer for as long as anybody holds it or its spool has objects.
+  absl::StatusOr<std::shared_ptr<TimelineWriter>> Of(const catalog::Timeline& timeline);
+  // The same, for records about a timeline that this keeper may never have been on. Where it has no
+  // log yet, one is started that gives `why` as its reason.
+  absl::StatusOr<std::shared_ptr<TimelineWriter>> Started(const catalog::Timeline& timeline,
+                                                          const std::string& why);
+  // Whether the spool has, or had, a folder for the timeline.
+  bool HasSpool(const catalog::Timeline& timeline) const;
+  // Closes the writers that nobody holds and whose objects every store has.
+  void CloseUnused();
+  // Without threads, uploads happen only here and in waits.
+  void StepUploads();
+
+  // "<folder>/<stem>-<number><ending>" for a new object in the writer's place. Never the name of an
+  // earlier one, although `stem` tells the time only to the second.
+  std::string NewName(TimelineWriter& writer, std::string_view stem, std::string_view ending);
+
+  // Waits until an object is in every store of the configuration.
+  absl::Status WaitStored(const std::string& name, base::Duration timeout);
+
+ private:
+  absl::Status ResumeSpools();
+  std::string SpoolOf(const catalog::Timeline& timeline) const;
+
+  const Context& context_;
+  mutable std::mutex mutex_;  // held while a writer is opened, so that there is one a timeline
+  std::vector<repository::OpenedStore> stores_ ABSL_GUARDED_BY(mutex_);
+  std::string writer_id_ ABSL_GUARDED_BY(mutex_);  // empty until it is settled
+  std::map<catalog::Timeline, std::shared_ptr<TimelineWriter>> writers_ ABSL_GUARDED_BY(mutex_);
+  std::map<std::string, uint64_t, std::less<>> last_numbers_ ABSL_GUARDED_BY(mutex_);  // by ending
+  std::mutex start_mutex_;  // held while a log is started; taken before mutex_
+};
+
+}  // namespace agent
