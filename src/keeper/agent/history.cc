@@ -7,6 +7,7 @@
 #include "base/status.h"
 #include "catalog/breaks.h"
 #include "catalog/windows.h"
+#include "ledger/record.h"
 
 namespace agent {
 namespace {
@@ -85,7 +86,8 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
     choice.state.clock = evidence.remembered->clock;
   }
   choice.state.mark = now;
-  choice.why = known.empty() ? "first seen" : WhyEnded(stored, evidence, known.back());
+  choice.why =
+      known.empty() ? std::string(ledger::kFirstSeen) : WhyEnded(stored, evidence, known.back());
 
   // The current timeline goes on.
   if (choice.why.empty() && Remembers(evidence, known.back())) {

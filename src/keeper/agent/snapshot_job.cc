@@ -196,6 +196,7 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
   capture::SetSealed(full.sealed, &object);
 
   object.member_id = full.member.member_id;
+  object.members = full.members;
   object.raft_index = full.member.raft_index;
   object.server_version = full.member.version;
   object.storage_version = examination.storage_version;

@@ -14,7 +14,9 @@
 #include "capture/sealed_file.h"
 #include "client/methods.h"
 #include "client/snapshot.h"
+#include "cluster/membership.h"
 #include "proto/rpc.pb.h"
+#include "snapshot/records.h"
 
 namespace capture {
 namespace {
@@ -125,6 +127,22 @@ class SealingAlong {
   std::future<absl::StatusOr<vault::Sealed>> sealing_;
 };
 
+// A record that cannot be read is left out: the snapshot is worth having all the same.
+absl::Status ReadMembers(const bolt::ReadTx& tx, std::vector<catalog::Member>* members) {
+  ASSIGN_OR_RETURN(const auto bucket, snapshot::FindBucket(tx, snapshot::kMembersBucket));
+  if (!bucket.has_value()) return absl::OkStatus();
+  return snapshot::ForEach(*bucket, [&](std::string_view, std::string_view value) {
+    if (const auto member = cluster::DecodeMember(value); member.ok()) {
+      members->push_back({.id = member->id,
+                          .name = member->name,
+                          .peer_urls = member->peer_urls,
+                          .client_urls = member->client_urls,
+                          .learner = member->is_learner});
+    }
+    return absl::OkStatus();
+  });
+}
+
 // Reads what the examination leaves out, from a file that has passed it.
 absl::Status ReadOriginAndEarlierHash(base::Files& files, base::Clock& clock,
                                       const std::string& path, const FullOptions& options,
@@ -133,6 +151,7 @@ absl::Status ReadOriginAndEarlierHash(base::Files& files, base::Clock& clock,
                    bolt::DB::Open(files, path, {.read_only = true, .map_reserve_bytes = 0}, clock));
   const auto tx = db->BeginRead();
   ASSIGN_OR_RETURN(full->origin, snapshot::ReadOrigin(*tx));
+  RETURN_IF_ERROR(ReadMembers(*tx, &full->members));
 
   const snapshot::Bounds& bounds = full->examination.bounds;
   if (!options.earlier.has_value() ||

@@ -7,6 +7,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "base/clock.h"
@@ -54,6 +55,7 @@ struct Full {
   MemberState member;
   Examination examination;
   snapshot::Origin origin;
+  std::vector<catalog::Member> members;  // as the snapshot records them
   // HashKV at FullOptions::earlier; none when a compaction since makes the two incomparable.
   std::optional<uint32_t> earlier_hash;
   vault::Sealed sealed;
