@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "api/cluster.h"
+#include "api/concurrency.h"
 #include "api/kv.h"
 #include "api/lease.h"
 #include "api/maintenance.h"
@@ -76,6 +77,8 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   RegisterCluster(*grpc_, *context_);
   RegisterMaintenance(*grpc_, *context_);
   RegisterHealth(*grpc_, *context_);
+  RegisterLock(*grpc_);
+  RegisterElection(*grpc_);
   server_metrics_.AttachMethods(grpc_->methods());
   server_metrics_.Attach(member, *watch_);
   net::HttpHandler* const raft = http_options.raft;
