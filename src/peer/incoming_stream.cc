@@ -17,8 +17,6 @@ constexpr base::Duration kRetry = std::chrono::milliseconds(100);
 // port may stay open a moment longer than its connections.
 constexpr base::Duration kQuickRetry = std::chrono::milliseconds(5);
 constexpr int kQuickRetries = 5;
-// A stream carries something, a link heartbeat if nothing else, every 5/3 s.
-constexpr base::Duration kSilenceMax = std::chrono::seconds(5);
 constexpr size_t kErrorBytesMax = 4 << 10;
 
 }  // namespace
@@ -45,6 +43,7 @@ void IncomingStream::ThreadMain() {
                  {"stream-reader-type", StreamName(kind_)},
                  {"local-member-id", base::IdToHex(link_.identity.member_id)},
                  {"remote-peer-id", base::IdToHex(remote_)}, {"error", ended});
+        activity_.CountFailure(PeerMetrics::Direction::kReceive);
         quick_retries = kQuickRetries;
       } else if (quick_retries > 0 && base::Message(ended).ends_with("connection refused")) {
         quick_retries = 0;
@@ -66,7 +65,7 @@ void IncomingStream::ThreadMain() {
 absl::Status IncomingStream::Run(const base::Url& url) {
   ASSIGN_OR_RETURN(const auto client,
                    net::HttpClient::Connect(url, link_.options.client, interrupt_));
-  client->set_timeout(kSilenceMax);
+  client->set_timeout(link_.options.read_timeout);
   net::HttpRequest request{.target = "/raft/stream/" + std::string(StreamName(kind_)) + "/" +
                                      base::IdToHex(link_.identity.member_id),
                            .headers = link_.RequestHeaders()};
@@ -79,7 +78,7 @@ absl::Status IncomingStream::Run(const base::Url& url) {
     while (!text.empty() && text.back() == '\n') text.pop_back();
     if (head.status == kGone) return absl::PermissionDeniedError(text);
     return base::MakeStatus(absl::StatusCode::kUnavailable,
-                            "peer {} answered status {} to a request for a stream: {}",
+                            "peer {} responded with status {} to a stream request: {}",
                             base::IdToHex(remote_), head.status, text);
   }
   RETURN_IF_ERROR(CheckAnswer(head));

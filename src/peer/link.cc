@@ -54,7 +54,7 @@ void UrlPicker::Update(const std::vector<std::string>& urls) {
     if (url.ok()) {
       parsed.push_back(*std::move(url));
     } else {
-      LOG_WARN("a member's peer URL cannot be used", {"url", text}, {"error", url.status()});
+      LOG_WARN("ignoring an invalid peer URL", {"url", text}, {"error", url.status()});
     }
   }
   const std::lock_guard lock(mutex_);
@@ -74,6 +74,9 @@ void UrlPicker::Unreachable(const base::Url& url) {
     current_ = (current_ + 1) % urls_.size();
 }
 
+Activity::Activity(const Link& link, raft::NodeId id)
+    : metrics_(link.options.metrics), local_id_(link.identity.member_id), id_(id) {}
+
 void Activity::OnSuccess() {
   {
     const std::lock_guard lock(mutex_);
@@ -89,6 +92,7 @@ void Activity::OnFailure(std::string_view what, std::string_view why) {
     if (!since_) return;
     since_.reset();
   }
+  metrics_.OnDisconnected(local_id_, id_);
   LOG_WARN("peer became inactive (message send to peer failed)", {"peer-id", base::IdToHex(id_)},
            {"while", what}, {"error", why});
 }

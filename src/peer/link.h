@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/urls.h"
 #include "net/http_client.h"
+#include "peer/peer_metrics.h"
 #include "peer/transport.h"
 
 namespace peer {
@@ -23,6 +24,11 @@ struct HttpTransportOptions {
   std::vector<std::string> peer_urls;  // advertised
   net::HttpClientOptions client;       // for dialing
   base::Duration snapshot_answer_timeout = std::chrono::minutes(5);
+  // The longest silence of a stream, and the longest wait for the response to a message. At least
+  // 5 s: a stream carries something, a link heartbeat if nothing else, every 5/3 s.
+  base::Duration read_timeout = std::chrono::seconds(5);
+  base::Duration write_timeout = std::chrono::seconds(5);  // without progress
+  PeerMetrics metrics = PeerMetrics();
 };
 
 using Headers = std::vector<std::pair<std::string, std::string>>;
@@ -68,10 +74,12 @@ class UrlPicker {
 // Whether messages to and from a member get through, and how much. Thread-safe.
 class Activity {
  public:
-  explicit Activity(raft::NodeId id) : id_(id) {}
+  Activity(const Link& link, raft::NodeId id);
   void OnSuccess();
   // `what` and `why` are logged when the member was active until now.
   void OnFailure(std::string_view what, std::string_view why);
+  // A message to the member failed or was dropped, or what it sent could not be read.
+  void CountFailure(PeerMetrics::Direction direction) const { metrics_.OnFailure(direction, id_); }
   std::optional<base::Duration> since() const;
   void CountSent(uint64_t bytes) { sent_bytes_.fetch_add(bytes, std::memory_order_relaxed); }
   void CountReceived(uint64_t bytes) {
@@ -81,6 +89,8 @@ class Activity {
   uint64_t received_bytes() const { return received_bytes_.load(std::memory_order_relaxed); }
 
  private:
+  const PeerMetrics metrics_;
+  const raft::NodeId local_id_;
   const raft::NodeId id_;
   mutable std::mutex mutex_;
   std::optional<base::Duration> since_;  // guarded by mutex_

@@ -10,7 +10,6 @@ namespace peer {
 namespace {
 
 constexpr size_t kPipelineMessagesMax = 64;
-constexpr base::Duration kAnswerTimeout = std::chrono::seconds(5);
 // After that its client may have given up and written something newer.
 constexpr base::Duration kProposalAgeMax = std::chrono::seconds(2);
 constexpr size_t kPipelineAnswerBytesMax = 4 << 10;
@@ -61,6 +60,7 @@ void Pipeline::ThreadMain() {
     if (posted.ok()) {
       activity_.OnSuccess();
     } else {
+      activity_.CountFailure(PeerMetrics::Direction::kSend);
       activity_.OnFailure("posting a message", base::Message(posted));
       link_.host->OnUnreachable(remote_);
     }
@@ -93,13 +93,14 @@ absl::Status Pipeline::PostOn(const base::Url& url, const net::HttpRequest& requ
     const bool kept = client_ != nullptr && client_->reusable();
     if (!kept) {
       ASSIGN_OR_RETURN(client_, net::HttpClient::Connect(url, link_.options.client, interrupt_));
-      client_->set_timeout(kAnswerTimeout);
     }
     if (is_proposal && base::SystemClock().Monotonic() - queued.since > kProposalAgeMax)
       return absl::DeadlineExceededError("dropped a proposal that waited too long to be sent");
+    client_->set_timeout(link_.options.write_timeout);
     absl::Status status = client_->SendRequest(request);
     absl::StatusOr<net::HttpResponseHead> head;
     if (status.ok()) {
+      client_->set_timeout(link_.options.read_timeout);
       head = client_->ReadHead();
       status = head.status();
     }
@@ -114,8 +115,8 @@ absl::Status Pipeline::PostOn(const base::Url& url, const net::HttpRequest& requ
     ASSIGN_OR_RETURN(const std::string body, client_->ReadBody(kPipelineAnswerBytesMax));
     if (head->status == kNoContent) return absl::OkStatus();
     return base::MakeStatus(absl::StatusCode::kUnavailable,
-                            "peer {} answered status {} to a message: {}", base::IdToHex(remote_),
-                            head->status, body);
+                            "peer {} responded with status {} to a message: {}",
+                            base::IdToHex(remote_), head->status, body);
   }
 }
 

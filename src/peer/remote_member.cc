@@ -15,10 +15,13 @@ RemoteMember::RemoteMember(const Link& link, raft::NodeId id, const std::vector<
     : link_(link),
       id_(id),
       urls_(urls),
-      activity_(std::make_shared<Activity>(id)),
+      activity_(std::make_shared<Activity>(link, id)),
       pipeline_(link, id, urls_, *activity_),
       snapshots_(link, id, urls_, *activity_) {
   if (pipeline_only) return;
+  link.options.metrics.OnPeerAdded(link.identity.member_id, id);
+  if (link.options.metrics.enabled())
+    prober_ = std::make_unique<Prober>(link, id, urls_, *activity_);
   for (const StreamKind kind : {StreamKind::kMessage, StreamKind::kMsgApp}) {
     incoming_[SlotOf(kind)] = std::make_unique<IncomingStream>(link, id, kind, urls_, *activity_);
   }
@@ -30,6 +33,7 @@ void RemoteMember::Interrupt() {
   for (const auto& stream : incoming_) {
     if (stream != nullptr) stream->Interrupt();
   }
+  if (prober_ != nullptr) prober_->Interrupt();
   pipeline_.Interrupt();
   snapshots_.Interrupt();
   const std::lock_guard lock(mutex_);
@@ -56,7 +60,9 @@ void RemoteMember::Send(raft::Message message) {
   const auto stream = StreamFor(message.type);
   const bool taken =
       stream != nullptr ? stream->Push(std::move(message)) : pipeline_.Push(std::move(message));
-  if (!taken) link_.host->OnUnreachable(id_);
+  if (taken) return;
+  activity_->CountFailure(PeerMetrics::Direction::kSend);
+  link_.host->OnUnreachable(id_);
 }
 
 void RemoteMember::Attach(std::shared_ptr<net::HttpExchange> exchange, StreamKind kind) {
@@ -78,7 +84,9 @@ void RemoteMember::Attach(std::shared_ptr<net::HttpExchange> exchange, StreamKin
              {"local-member-id", base::IdToHex(link.identity.member_id)},
              {"remote-peer-id", base::IdToHex(id)});
     activity->OnFailure("writing a stream", "the stream ended");
-    if (lost) link.host->OnUnreachable(id);
+    if (!lost) return;
+    activity->CountFailure(PeerMetrics::Direction::kSend);
+    link.host->OnUnreachable(id);
   });
 }
 

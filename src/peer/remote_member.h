@@ -12,6 +12,7 @@
 #include "peer/link.h"
 #include "peer/outgoing_stream.h"
 #include "peer/pipeline.h"
+#include "peer/prober.h"
 #include "peer/snapshot_transfer.h"
 
 namespace peer {
@@ -53,6 +54,7 @@ class RemoteMember {
   std::shared_ptr<OutgoingStream> outgoing_[2];  // by StreamKind; guarded by mutex_
   bool interrupted_ = false;                     // guarded by mutex_
   std::unique_ptr<IncomingStream> incoming_[2];  // last: their threads use what stands above
+  std::unique_ptr<Prober> prober_;               // likewise; null without metrics
 };
 
 }  // namespace peer

@@ -32,13 +32,19 @@ bool SnapshotSender::Send(raft::Message message) {
   if (running_.exchange(true)) return false;
   if (thread_.joinable()) thread_.join();
   thread_ = std::thread([this, message = std::move(message)]() mutable {
+    const PeerMetrics& metrics = link_.options.metrics;
+    const base::Duration begun = base::SystemClock().Monotonic();
+    metrics.OnSnapshotStart(PeerMetrics::Direction::kSend, remote_);
     const absl::Status sent = Transfer(std::move(message));
+    metrics.OnSnapshotEnd(PeerMetrics::Direction::kSend, remote_, sent.ok(),
+                          base::SystemClock().Monotonic() - begun);
     running_.store(false);
     if (absl::IsCancelled(sent)) return;
     if (sent.ok()) {
       activity_.OnSuccess();
     } else {
       LOG_WARN("failed to send database snapshot", {"to", base::IdToHex(remote_)}, {"error", sent});
+      activity_.CountFailure(PeerMetrics::Direction::kSend);
       activity_.OnFailure("sending a snapshot", base::Message(sent));
       link_.host->OnUnreachable(remote_);
     }
@@ -59,7 +65,7 @@ absl::Status SnapshotSender::Transfer(raft::Message message) {
   const auto send = [&]() -> absl::Status {
     ASSIGN_OR_RETURN(const auto client,
                      net::HttpClient::Connect(*url, link_.options.client, interrupt_));
-    client->set_timeout(kWriteTimeout);
+    client->set_timeout(std::max(kWriteTimeout, link_.options.write_timeout));
     net::HttpRequest request{.method = "POST",
                              .target = "/raft/snapshot",
                              .headers = link_.RequestHeaders(),
@@ -80,8 +86,8 @@ absl::Status SnapshotSender::Transfer(raft::Message message) {
     if (answer.status == kInstalled) return absl::OkStatus();
     ASSIGN_OR_RETURN(const std::string body, client->ReadBody(kTransferAnswerBytesMax));
     return base::MakeStatus(absl::StatusCode::kUnavailable,
-                            "peer {} answered status {} to a snapshot: {}", base::IdToHex(remote_),
-                            answer.status, body);
+                            "peer {} responded with status {} to a snapshot: {}",
+                            base::IdToHex(remote_), answer.status, body);
   };
   absl::Status sent = send();
   if (!sent.ok()) {
@@ -207,28 +213,38 @@ SnapshotReceiver::Outcome SnapshotReceiver::Receive() {
   LOG_INFO("receiving database snapshot",
            {"remote-snapshot-sender-id", base::IdToHex(message.from)},
            {"incoming-snapshot-index", index});
-  auto sink = link_.host->ReceiveSnapshot(index);
-  if (!sink.ok()) return unsaved(sink.status());
-  uint64_t bytes = beginning.size();
-  absl::Status written = (*sink)->Write(beginning);
-  while (written.ok()) {
-    auto piece = NextPiece();
-    if (!piece.ok()) {
-      written = piece.status();
-    } else if (!piece->has_value()) {
-      break;
-    } else {
-      bytes += (*piece)->size();
-      written = (*sink)->Write(**piece);
-    }
-  }
-  if (written.ok()) written = (*sink)->Commit();
-  if (!written.ok()) return unsaved(written);
+  const PeerMetrics& metrics = link_.options.metrics;
+  const base::Duration begun = base::SystemClock().Monotonic();
+  metrics.OnSnapshotStart(PeerMetrics::Direction::kReceive, message.from);
+  const absl::StatusOr<uint64_t> bytes = Save(index, beginning);
+  metrics.OnSnapshotEnd(PeerMetrics::Direction::kReceive, message.from, bytes.ok(),
+                        base::SystemClock().Monotonic() - begun);
+  if (!bytes.ok()) return unsaved(bytes.status());
   LOG_INFO("received and saved database snapshot",
            {"remote-snapshot-sender-id", base::IdToHex(message.from)},
-           {"incoming-snapshot-index", index}, {"bytes", bytes});
+           {"incoming-snapshot-index", index}, {"bytes", *bytes});
   link_.host->OnMessage(std::move(message));
   return {kInstalled, ""};
+}
+
+absl::StatusOr<uint64_t> SnapshotReceiver::Save(raft::Index index, std::string_view beginning) {
+  const base::Clock& clock = base::SystemClock();
+  const base::Duration begun = clock.Monotonic();
+  ASSIGN_OR_RETURN(const auto sink, link_.host->ReceiveSnapshot(index));
+  uint64_t bytes = beginning.size();
+  RETURN_IF_ERROR(sink->Write(beginning));
+  while (true) {
+    ASSIGN_OR_RETURN(const std::optional<std::string> piece, NextPiece());
+    if (!piece) break;
+    bytes += piece->size();
+    RETURN_IF_ERROR(sink->Write(*piece));
+  }
+
+  const base::Duration written = clock.Monotonic();
+  RETURN_IF_ERROR(sink->Commit());
+  const base::Duration synced = clock.Monotonic();
+  link_.options.metrics.OnSnapshotSaved(synced - begun, synced - written);
+  return bytes;
 }
 
 }  // namespace peer

@@ -62,6 +62,8 @@ class SnapshotReceiver : public std::enable_shared_from_this<SnapshotReceiver> {
   };
   void ThreadMain();
   Outcome Receive();
+  // Writes the database, of which `beginning` has arrived, and makes it durable. Returns its size.
+  absl::StatusOr<uint64_t> Save(raft::Index index, std::string_view beginning);
   // The next piece of the body; nullopt at its end. Cancelled when it broke off.
   absl::StatusOr<std::optional<std::string>> NextPiece();
   void OnPiece(std::string_view piece, bool last);

@@ -161,7 +161,7 @@ absl::Status StreamDecoder::TakeMessage(std::string_view bytes,
   state_ = FirstState();
   frame_bytes_ = 0;
   if (kind_ == StreamKind::kMsgApp) {
-    if (message.type != raft::MessageType::kApp) return Broken("no append on a stream of appends");
+    if (message.type != raft::MessageType::kApp) return Broken("not a MsgApp on a msgapp stream");
     term_ = message.term;
     index_ = message.entries.empty() ? message.index : message.entries.back().index;
     if (index_ > raft::kTermOrIndexMax) return Broken("index out of range");

@@ -199,7 +199,7 @@ TEST(StreamCodecTest, OnlyAppendsComeOnTheStreamOfAppends) {
   std::vector<raft::Message> got;
   EXPECT_THAT(Decode(StreamKind::kMsgApp, bytes, 100, &got),
               base::StatusIs(absl::StatusCode::kInvalidArgument,
-                             "broken stream: no append on a stream of appends"));
+                             "broken stream: not a MsgApp on a msgapp stream"));
 }
 
 }  // namespace
