@@ -3,6 +3,7 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <map>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <utility>
@@ -33,7 +34,7 @@ absl::StatusOr<RemoteView> AskMembers(peer::Transport& transport, const std::str
   RemoteView view;
   const auto list = nlohmann::json::parse(answer.body, nullptr, /*allow_exceptions=*/false);
   if (!list.is_array() || !base::ParseHexId(answer.cluster_id, &view.cluster_id))
-    return absl::UnavailableError("the answer is no list of members");
+    return absl::UnavailableError("the response is not a list of members");
   for (const auto& item : list) {
     ASSIGN_OR_RETURN(cluster::Member member, cluster::DecodeMember(item.dump()));
     view.members.push_back(std::move(member));
@@ -56,10 +57,48 @@ std::vector<std::string> Sorted(std::vector<std::string> urls) {
   return urls;
 }
 
+// The entry of options.initial_cluster for each member that has one, by id. No entry is used twice,
+// and names are resolved only for what does not match as text.
+std::map<uint64_t, std::string> MatchNames(const MemberOptions& options,
+                                           const std::vector<cluster::Member>& members) {
+  std::map<uint64_t, std::string> names;
+  auto unused = options.initial_cluster;
+  for (const bool resolve : {false, true}) {
+    if (resolve && !options.same_urls) break;
+    for (const cluster::Member& member : members) {
+      if (names.contains(member.id)) continue;
+      const auto named = std::find_if(unused.begin(), unused.end(), [&](const auto& entry) {
+        return resolve ? options.same_urls(entry.second, member.peer_urls)
+                       : Sorted(entry.second) == Sorted(member.peer_urls);
+      });
+      if (named == unused.end()) continue;
+      names[member.id] = named->first;
+      unused.erase(named);
+    }
+  }
+  return names;
+}
+
+// The response is linearizable, so the first one counts.
+bool IsDowngrading(const std::vector<cluster::Member>& others, peer::Transport& transport) {
+  for (const cluster::Member& other : others) {
+    for (const std::string& url : other.peer_urls) {
+      const auto enabled =
+          transport.Ask(url, {.path = "/downgrade/enabled"}, kBootstrapCheckTimeout);
+      if (enabled.ok() && enabled->status == kOk) return enabled->body == "true";
+    }
+  }
+  return false;
+}
+
 absl::Status CheckVersions(const MemberOptions& options, const std::vector<cluster::Member>& others,
                            peer::Transport& transport) {
   ASSIGN_OR_RETURN(const cluster::Version own, cluster::ParseVersion(options.version));
   constexpr std::pair kOldest(3, 0);
+  // During a downgrade only a member of the older version may join.
+  const bool downgrading = IsDowngrading(others, transport);
+  const std::pair newest(own.major, own.minor + (downgrading ? 1 : 0));
+  const std::pair oldest = downgrading ? newest : kOldest;
   bool compatible = false;
   for (const cluster::Member& other : others) {
     const auto versions = AskVersions(transport, other.peer_urls, kBootstrapCheckTimeout);
@@ -71,13 +110,15 @@ absl::Status CheckVersions(const MemberOptions& options, const std::vector<clust
     const auto cluster = cluster::ParseVersion(versions->cluster);
     if (!cluster.ok()) continue;  // not decided yet
     const std::pair minor(cluster->major, cluster->minor);
-    if (minor < kOldest || minor > std::pair(own.major, own.minor)) {
+    if (minor < oldest || minor > newest) {
       compatible = false;
       break;
     }
     compatible = true;
   }
-  return compatible ? absl::OkStatus() : CannotJoin("incompatible with current running cluster");
+  if (compatible) return absl::OkStatus();
+  return CannotJoin(fmt::format("incompatible with current running cluster{}",
+                                downgrading ? ": a downgrade is in progress" : ""));
 }
 
 }  // namespace
@@ -114,21 +155,20 @@ absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options,
   };
   if (remote->members.size() != options.initial_cluster.size())
     return invalid("member count is unequal");
+  const std::map<uint64_t, std::string> names = MatchNames(options, remote->members);
   JoinedCluster joined{.cluster_id = remote->cluster_id};
   size_t learners = 0;
-  for (cluster::Member& member : remote->members) {
+  for (const cluster::Member& member : remote->members) {
     learners += member.is_learner ? 1 : 0;
-    const auto named = std::find_if(
-        options.initial_cluster.begin(), options.initial_cluster.end(),
-        [&](const auto& entry) { return Sorted(entry.second) == Sorted(member.peer_urls); });
-    if (named == options.initial_cluster.end()) {
+    const auto named = names.find(member.id);
+    if (named == names.end()) {
       return invalid(fmt::format("unmatched member while checking PeerURLs (\"{}\")",
                                  fmt::join(member.peer_urls, ",")));
     }
-    if (named == own) {
+    if (named->second == options.name) {
       joined.member_id = member.id;
     } else {
-      joined.others.push_back(std::move(member));
+      joined.others.push_back(member);
     }
   }
   if (joined.member_id == 0) return invalid("unmatched member while checking PeerURLs");

@@ -90,6 +90,26 @@ TEST_F(JoinTest, NeedsACompatibleClusterVersion) {
   EXPECT_EQ(Error(), "incompatible with current running cluster");
 }
 
+TEST_F(JoinTest, IsRefusedDuringADowngrade) {
+  transport.table["http://a:1/downgrade/enabled"] = {.status = 200, .body = "true"};
+  for (const char* version : {"3.7.0", "3.6.0"}) {
+    Version(version);
+    EXPECT_THAT(Error(), HasSubstr("a downgrade is in progress")) << version;
+  }
+  transport.table["http://a:1/downgrade/enabled"].body = "false";
+  EXPECT_OK(JoinCluster(options, transport));
+}
+
+TEST_F(JoinTest, ResolvesOnlyTheUrlsThatDifferAsText) {
+  Members(R"([{"id":5,"peerURLs":["http://alias:1"]},{"id":9,"peerURLs":["http://a:1"]}])");
+  int calls = 0;
+  options.same_urls = [&calls](const auto&, const auto&) { return ++calls > 0; };
+  const auto joined = JoinCluster(options, transport);
+  ASSERT_OK(joined);
+  EXPECT_EQ(joined->member_id, 5U);
+  EXPECT_EQ(calls, 1);
+}
+
 TEST_F(JoinTest, AMemberThatServedOnceDoesNotStartFromNothing) {
   EXPECT_OK(CheckNotBootstrapped(options, 5, transport));
   EXPECT_THAT(CheckNotBootstrapped(options, 906894248056116548u, transport),

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -28,6 +29,9 @@ struct MemberOptions {
   // --initial-cluster-state existing: a member without a log joins the cluster that the others of
   // initial_cluster form already.
   bool join_existing = false;
+  // Whether two lists of peer URLs that differ as text lead to the same member. May block on a
+  // resolver; only called when joining. Null: they never do.
+  std::function<bool(const std::vector<std::string>&, const std::vector<std::string>&)> same_urls;
 
   base::Duration tick = std::chrono::milliseconds(100);
   int election_ticks = 10;

@@ -1,2 +1,4 @@
 find_library(ENGRAM_NGHTTP2 nghttp2 REQUIRED)
-engram_library(net DEPS base EXTERNAL ${ENGRAM_NGHTTP2} OpenSSL::SSL OpenSSL::Crypto absl::any_invocable absl::flat_hash_map)
+# The resolver's headers define words like DELETE.
+set_source_files_properties(srv.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+engram_library(net DEPS base EXTERNAL ${ENGRAM_NGHTTP2} OpenSSL::SSL OpenSSL::Crypto resolv absl::any_invocable absl::flat_hash_map)

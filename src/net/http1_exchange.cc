@@ -139,7 +139,7 @@ int Http1Exchange::CheckFraming(std::string* reason) {
     return 400;
   }
   if (chunked_ && (length_ || minor_ == 0)) {
-    *reason = "transfer encoding beside a length";
+    *reason = "both Transfer-Encoding and Content-Length";
     return 400;
   }
   return 0;

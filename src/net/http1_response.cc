@@ -133,7 +133,7 @@ absl::Status Http1Response::OnHeadEnd() {
       keep_alive_ = false;
     }
   }
-  if (chunked && length) return Malformed("transfer encoding beside a length");
+  if (chunked && length) return Malformed("both Transfer-Encoding and Content-Length");
   if (HasNoBody("GET", head_.status) || (length && *length == 0)) {
     state_ = State::kDone;
   } else if (chunked) {

@@ -81,7 +81,7 @@ void Http2Guard::Refill(base::Duration now) {
 
 const char* Http2Guard::OnUnansweredReset(base::Duration now) {
   if (reset_tokens_ == 0) Refill(now);
-  if (reset_tokens_ == 0) return "too many streams reset before they were answered";
+  if (reset_tokens_ == 0) return "too many streams reset before their response";
   --reset_tokens_;
   return nullptr;
 }

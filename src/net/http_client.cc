@@ -183,26 +183,27 @@ HttpClient::~HttpClient() {
   }
 }
 
-absl::StatusOr<std::unique_ptr<HttpClient>> HttpClient::Connect(const base::Url& url,
-                                                                const HttpClientOptions& options,
-                                                                const Interrupt& interrupt) {
+absl::StatusOr<Fd> DialUrl(const base::Url& url, const HttpClientOptions& options,
+                           const Interrupt& interrupt) {
   ASSIGN_OR_RETURN(const std::vector<Address> addresses, Resolve(url));
   absl::Status failure = Unavailable("dial tcp: no address");
   for (const Address& address : addresses) {
     auto fd = Dial(address, options, interrupt);
-    if (!fd.ok()) {
-      failure = fd.status();
-      if (absl::IsCancelled(failure)) return failure;
-      continue;
-    }
-    std::unique_ptr<HttpClient> client(
-        new HttpClient(interrupt, url.is_unix() ? "localhost" : url.host_port));
-    client->fd_ = *std::move(fd);
-    client->timeout_ = options.connect_timeout;
-    if (url.tls()) RETURN_IF_ERROR(client->StartTls(options.tls, url.host));
-    return client;
+    if (fd.ok() || absl::IsCancelled(fd.status())) return fd;
+    failure = fd.status();
   }
   return failure;
+}
+
+absl::StatusOr<std::unique_ptr<HttpClient>> HttpClient::Connect(const base::Url& url,
+                                                                const HttpClientOptions& options,
+                                                                const Interrupt& interrupt) {
+  std::unique_ptr<HttpClient> client(
+      new HttpClient(interrupt, url.is_unix() ? "localhost" : url.host_port));
+  ASSIGN_OR_RETURN(client->fd_, DialUrl(url, options, interrupt));
+  client->timeout_ = options.connect_timeout;
+  if (url.tls()) RETURN_IF_ERROR(client->StartTls(options.tls, url.host));
+  return client;
 }
 
 absl::Status HttpClient::StartTls(const TlsClientOptions& options, const std::string& host) {
@@ -243,6 +244,13 @@ absl::Status HttpClient::StartTls(const TlsClientOptions& options, const std::st
   }
   ssl_ = SSL_new(context.get());
   if (ssl_ == nullptr || SSL_set_fd(ssl_, fd_.get()) != 1) return failed(TakeOpenSslError());
+  if (!options.alpn.empty()) {
+    const std::string protocols = static_cast<char>(options.alpn.size()) + options.alpn;
+    if (SSL_set_alpn_protos(ssl_, reinterpret_cast<const unsigned char*>(protocols.data()),
+                            static_cast<unsigned>(protocols.size())) != 0) {
+      return failed(TakeOpenSslError());
+    }
+  }
   const std::string& name = options.server_name.empty() ? host : options.server_name;
   if (base::IsIpLiteral(name)) {
     X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl_), name.c_str());

@@ -57,6 +57,7 @@ struct TlsClientOptions {
   // As in TlsOptions, for the server's certificate. Not checked with skip_verify.
   std::vector<std::string> allowed_common_names;
   std::vector<std::string> allowed_hostnames;
+  std::string alpn;  // the protocol to ask for; empty: none
 };
 
 struct HttpClientOptions {
@@ -74,9 +75,14 @@ struct HttpRequest {
   std::optional<uint64_t> body_bytes;
 };
 
+// A connected non-blocking socket, without TLS. Tries the addresses of the URL's host one after the
+// other.
+absl::StatusOr<Fd> DialUrl(const base::Url& url, const HttpClientOptions& options,
+                           const Interrupt& interrupt);
+
 class HttpClient {
  public:
-  // Tries the addresses of the URL's host one after the other. `interrupt` outlives the connection.
+  // `interrupt` outlives the connection.
   static absl::StatusOr<std::unique_ptr<HttpClient>> Connect(const base::Url& url,
                                                              const HttpClientOptions& options,
                                                              const Interrupt& interrupt);
@@ -98,12 +104,14 @@ class HttpClient {
   // Whether any byte of the response to the last request came.
   bool got_bytes() const { return got_bytes_; }
 
+  // The bytes of the connection, for a protocol other than HTTP/1.1. A read of 0 is its end.
+  absl::StatusOr<size_t> ReadSocket(char* out, size_t n);
+  absl::Status WriteAll(std::string_view bytes);
+
  private:
   HttpClient(const Interrupt& interrupt, std::string host);
   absl::Status StartTls(const TlsClientOptions& options, const std::string& host);
   absl::Status Wait(bool write);
-  absl::StatusOr<size_t> ReadSocket(char* out, size_t n);
-  absl::Status WriteAll(std::string_view bytes);
   absl::Status Receive();
   absl::Status Fail(absl::Status status);
 

@@ -262,7 +262,7 @@ absl::StatusOr<std::shared_ptr<ssl_ctx_st>> TlsServer::Context() {
   } else if (state_->context == nullptr) {
     return context.status();
   } else if (stamps != state_->unusable_stamps) {
-    LOG_WARN("cannot use the changed TLS files; those read before stay in use",
+    LOG_WARN("failed to reload the TLS files; keeping the previous ones",
              {"error", base::Message(context.status())});
     state_->unusable_stamps = std::move(stamps);
   }

@@ -90,7 +90,7 @@ WebSocketParser::Event WebSocketParser::Next(std::string_view bytes, size_t* tak
           break;
         case WebSocketOpcode::kText:
         case WebSocketOpcode::kBinary:
-          if (in_message_) return Error(kProtocolError, "message inside a message");
+          if (in_message_) return Error(kProtocolError, "new message inside a fragmented one");
           in_message_ = true;
           break;
         case WebSocketOpcode::kClose:

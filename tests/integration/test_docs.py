@@ -182,7 +182,8 @@ def help_of(*command):
 
 def unknown_words(program, words):
     """The subcommands and flags of a documented command line that the program's help does not list."""
-    command, unknown = [], []
+    # The server's only subcommand is not in the list of its flags.
+    command, unknown = ["gateway"] if (program, words[:1]) == ("engram", ["gateway"]) else [], []
     takes_value = False
     for word in words:
         if word.lstrip("[").startswith("-"):

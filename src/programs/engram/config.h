@@ -25,6 +25,7 @@ struct TransportSecurity {
   std::vector<std::string> allowed_hostname;
   bool auto_tls = false;
   bool skip_client_san_verification = false;
+  std::string server_name;  // verified in place of a URL's host; set by discovery
 };
 
 struct Config {

@@ -271,9 +271,9 @@ std::vector<Flag> MakeFlags() {
       {"socket-reuse-address", FlagType::kBool, Bool(M(reuse_address)),
        "socket-options.reuse-address", kMember, "Set SO_REUSEADDR."},
       {"raft-read-timeout", FlagType::kDuration, Duration(M(raft_read_timeout)), "-", kMember,
-       "Read timeout of peer connections."},
+       "Time without data after which a peer connection is closed (default and minimum 5s)."},
       {"raft-write-timeout", FlagType::kDuration, Duration(M(raft_write_timeout)), "-", kMember,
-       "Write timeout of peer connections."},
+       "Time that a write to a peer may stall (default and minimum 5s)."},
       {"enable-grpc-gateway", FlagType::kBool, Bool(M(enable_grpc_gateway)), "", kMember,
        "Serve the JSON gateway under /v3/ (default true)."},
       {"memory-mlock", FlagType::kBool, Bool(M(memory_mlock)), "", kMember,
@@ -320,9 +320,9 @@ std::vector<Flag> MakeFlags() {
       {"initial-cluster-token", FlagType::kString, String(M(initial_cluster_token)), "", kCluster,
        "Token from which the cluster and member ids are derived; use one per cluster."},
       {"discovery-token", FlagType::kString, String(M(discovery_token)), "discovery-config.token",
-       kCluster, "Token of v3 discovery."},
+       kCluster, "Name of the new cluster in the discovery service."},
       {"discovery-endpoints", FlagType::kStringList, List(M(discovery_endpoints)),
-       "discovery-config.client.endpoints", kCluster, "Endpoints of v3 discovery."},
+       "discovery-config.client.endpoints", kCluster, "Client endpoints of the discovery service."},
       {"discovery-dial-timeout", FlagType::kDuration, Duration(M(discovery_dial_timeout)),
        "discovery-config.client.dial-timeout", kCluster, "Dial timeout of v3 discovery."},
       {"discovery-request-timeout", FlagType::kDuration, Duration(M(discovery_request_timeout)),
@@ -351,7 +351,7 @@ std::vector<Flag> MakeFlags() {
       {"discovery-fallback", FlagType::kEnum, Enum(M(discovery_fallback), {"exit", "proxy"}), "-",
        kCluster, "What to do when discovery fails: exit."},
       {"discovery-srv", FlagType::kString, String(M(discovery_srv)), "", kCluster,
-       "DNS domain to bootstrap from."},
+       "DNS domain whose SRV records list the members at the first start."},
       {"discovery-srv-name", FlagType::kString, String(M(discovery_srv_name)), "", kCluster,
        "Suffix of the SRV name."},
       {"strict-reconfig-check", FlagType::kBool, Bool(M(strict_reconfig_check)), "", kCluster,
@@ -449,6 +449,9 @@ std::string EnvironmentName(std::string_view flag) {
   }
   return name;
 }
+
+constexpr std::string_view kSecretFlag = "discovery-password";
+constexpr const char* kHiddenValue = "<hidden>";
 
 ParseOutcome Refuse(std::string message, std::string_view program) {
   return {.exit_code = 2, .err = std::move(message) + "\n" + SynopsisText(program)};
@@ -548,15 +551,31 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
     }
     config->given[std::string(flag->name)] = true;
     LOG_INFO("recognized and used environment variable", {"variable-name", name},
-             {"variable-value", value});
+             {"variable-value", flag->name == kSecretFlag ? kHiddenValue : value});
   }
   return absl::OkStatus();
+}
+
+std::vector<std::string> WithoutSecrets(std::vector<std::string> args) {
+  bool is_value = false;
+  for (std::string& arg : args) {
+    const size_t name = std::min(arg.find_first_not_of('-'), arg.size());
+    const size_t equals = arg.find('=');
+    if (std::exchange(is_value, false)) {
+      arg = kHiddenValue;
+    } else if (name > 0 && arg.substr(name, equals - name) == kSecretFlag) {
+      is_value = equals == std::string::npos;
+      if (!is_value) arg.replace(equals + 1, std::string::npos, kHiddenValue);
+    }
+  }
+  return args;
 }
 
 std::string SynopsisText(std::string_view program) {
   return fmt::format(
       "Usage:\n\n"
       "  {0} [flags]\n    Start a server.\n\n"
+      "  {0} gateway start [flags]\n    Forward TCP connections to a cluster.\n\n"
       "  {0} --version\n    Show the version.\n\n"
       "  {0} -h | --help\n    Show all flags.\n\n"
       "  {0} --config-file\n    Path to a configuration file; other flags and environment "

@@ -79,6 +79,9 @@ struct LogRotation {
 };
 absl::StatusOr<LogRotation> ParseLogRotation(std::string_view json);
 
+// The command line as it may be logged or served: with passwords hidden.
+std::vector<std::string> WithoutSecrets(std::vector<std::string> args);
+
 std::string HelpText(std::string_view program);
 std::string SynopsisText(std::string_view program);
 

@@ -9,8 +9,7 @@ using NameAndReason = std::pair<std::string_view, std::string_view>;
 
 constexpr std::string_view kNoAuth = "auth is not implemented";
 constexpr std::string_view kNoTracing = "traces are not exported";
-constexpr std::string_view kNoGatewayConnection = "the gateway makes no TLS connection";
-constexpr std::string_view kFixedPeerTimeouts = "the timeouts of peer connections are fixed";
+constexpr std::string_view kNoGatewayConnection = "the JSON gateway makes no TLS connection";
 
 // A name that ends in '-' stands for all flags that begin with it.
 constexpr NameAndReason kIneffectiveFlags[] = {
@@ -20,15 +19,13 @@ constexpr NameAndReason kIneffectiveFlags[] = {
     {"bcrypt-cost", kNoAuth},
     {"client-cert-file", kNoGatewayConnection},
     {"client-key-file", kNoGatewayConnection},
-    {"discovery-", "discovery is not implemented"},
+    {"discovery-keepalive-", "each discovery request has a connection of its own"},
     {"distributed-tracing-", kNoTracing},
     {"downgrade-check-time", "downgrades are not implemented"},
     {"enable-distributed-tracing", kNoTracing},
     {"enable-pprof", "there are no Go profiles"},
     {"initial-election-tick-advance", "the first election timeout is not shortened"},
     {"memory-mlock", "the db file is not locked in memory"},
-    {"raft-read-timeout", kFixedPeerTimeouts},
-    {"raft-write-timeout", kFixedPeerTimeouts},
     {"socket-reuse-address", "SO_REUSEADDR is always set"},
 };
 

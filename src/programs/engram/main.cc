@@ -9,6 +9,7 @@
 
 #include <cstdio>
 #include <cstdlib>
+#include <span>
 #include <string>
 #include <thread>
 #include <vector>
@@ -18,6 +19,7 @@
 #include "base/status.h"
 #include "build_info/build_info.h"
 #include "flags.h"
+#include "gateway/gateway_command.h"
 #include "serve.h"
 
 extern char** environ;
@@ -81,13 +83,14 @@ void OnBusError(int, siginfo_t* info, void*) {
   char text[128];
   const int n = std::snprintf(text, sizeof text,
                               "a page of a mapped file at address %p cannot be read: the db file "
-                              "was cut short or the disk fails\n",
+                              "was truncated or the disk is failing\n",
                               info->si_addr);
   if (n > 0) (void)!::write(STDERR_FILENO, text, static_cast<size_t>(n));
   ::_exit(kExitFailure);
 }
 
 int Run(const std::vector<std::string>& args, const std::string& program) {
+  if (!args.empty() && args[0] == "gateway") return RunGateway(std::span(args).subspan(1), program);
   Config config;
   if (const ParseOutcome outcome = ParseArguments(args, program, &config); outcome.exit_code >= 0) {
     std::fputs(outcome.out.c_str(), stdout);
@@ -123,7 +126,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
   }
   absl::Status valid = ValidateLogging(config);
   if (valid.ok()) valid = ConfigureLogging(config);
-  std::vector<std::string> command_line = args;
+  std::vector<std::string> command_line = WithoutSecrets(args);
   command_line.insert(command_line.begin(), program);
   if (valid.ok()) {
     LOG_INFO("Running: ", {"args", command_line}, {"engram-version", ENGRAM_VERSION});

@@ -56,6 +56,7 @@ net::HttpClientOptions PeerClientOptions(const Config& config) {
       .tls = {.cert_file = tls.client_cert_file.empty() ? tls.cert_file : tls.client_cert_file,
               .key_file = tls.client_cert_file.empty() ? tls.key_file : tls.client_key_file,
               .trusted_ca_file = tls.trusted_ca_file,
+              .server_name = tls.server_name,
               // Certificates that members make for themselves cannot be verified.
               .skip_verify = tls.auto_tls,
               .min_version = config.tls_min_version.empty() ? "TLS1.2" : config.tls_min_version,

@@ -1,9 +1,5 @@
 #include "serve.h"
 
-#include <sys/socket.h>
-#include <sys/un.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <atomic>
 #include <condition_variable>
@@ -19,12 +15,15 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "cluster/membership.h"
+#include "discovery.h"
 #include "flags.h"
 #include "ineffective_flags.h"
 #include "net/held_bytes.h"
 #include "net/loop.h"
 #include "net/server.h"
 #include "net/tls.h"
+#include "net/url_matcher.h"
+#include "notify.h"
 #include "peer/http_transport.h"
 #include "peer_options.h"
 #include "repair/repair.h"
@@ -35,6 +34,9 @@ namespace engram {
 namespace {
 
 using base::Url;
+
+// How long a first start waits for the names in peer URLs to resolve.
+constexpr base::Duration kResolvePatience = std::chrono::seconds(30);
 
 net::ListenAddress AddressOf(const Url& url) {
   if (url.is_unix()) return net::ListenAddress::Unix(url.host_port);
@@ -66,29 +68,6 @@ std::vector<std::string> Hosts(const std::vector<Url>& urls) {
   std::vector<std::string> hosts;
   for (const Url& url : urls) hosts.push_back(url.host_port);
   return hosts;
-}
-
-// sd_notify(3) without its library: one datagram.
-void NotifyReady() {
-  LOG_INFO("notifying init daemon");
-  const char* path = std::getenv("NOTIFY_SOCKET");
-  if (path != nullptr && *path != '\0') {
-    sockaddr_un address{};
-    address.sun_family = AF_UNIX;
-    std::strncpy(address.sun_path, path, sizeof address.sun_path - 1);
-    const socklen_t length =
-        static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + std::strlen(address.sun_path));
-    if (address.sun_path[0] == '@') address.sun_path[0] = '\0';
-    const int fd = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    static constexpr std::string_view kMessage = "READY=1";
-    const bool sent = fd >= 0 && ::sendto(fd, kMessage.data(), kMessage.size(), MSG_NOSIGNAL,
-                                          reinterpret_cast<const sockaddr*>(&address),
-                                          length) == static_cast<ssize_t>(kMessage.size());
-    if (!sent) LOG_ERROR("failed to notify systemd for readiness", {"error", std::strerror(errno)});
-    if (fd >= 0) ::close(fd);
-    if (!sent) return;
-  }
-  LOG_INFO("successfully notified init daemon");
 }
 
 net::TlsOptions TlsOptionsOf(const TransportSecurity& tls, const Config& config) {
@@ -127,6 +106,7 @@ class PeerDoor final : public net::HttpHandler {
 
 struct Server::Parts {
   base::Metrics metrics;
+  std::unique_ptr<net::UrlMatcher> url_matcher;
   std::unique_ptr<peer::HttpTransport> transport;
   std::unique_ptr<api::ServerMetrics> server_metrics;
   std::optional<member::MemberOptions> member_options;
@@ -157,7 +137,7 @@ Server::~Server() { Stop(); }
 namespace {
 
 absl::StatusOr<std::map<std::string, std::vector<std::string>>> InitialCluster(
-    const Config& config) {
+    const Config& config, net::UrlMatcher& matcher) {
   ASSIGN_OR_RETURN(auto cluster, cluster::ParseInitialCluster(config.initial_cluster));
   const auto own = cluster.find(config.name);
   if (own == cluster.end()) {
@@ -169,7 +149,7 @@ absl::StatusOr<std::map<std::string, std::vector<std::string>>> InitialCluster(
   std::vector<std::string> advertised = base::UrlTexts(config.initial_advertise_peer_urls);
   std::sort(listed.begin(), listed.end());
   std::sort(advertised.begin(), advertised.end());
-  if (listed == advertised) return cluster;
+  if (matcher.SameUrls(listed, advertised)) return cluster;
   std::string named;
   for (const std::string& url : listed)
     named += (named.empty() ? "" : ",") + config.name + "=" + url;
@@ -201,7 +181,8 @@ absl::Status UseAutoTls(TransportSecurity* tls, const std::vector<Url>& urls, co
 
 member::MemberOptions MemberOptionsOf(const Config& config, const Retention& retention,
                                       const std::vector<FeatureGate>& gates,
-                                      std::map<std::string, std::vector<std::string>> cluster) {
+                                      std::map<std::string, std::vector<std::string>> cluster,
+                                      net::UrlMatcher& matcher) {
   member::MemberOptions o;
   o.name = config.name;
   o.data_dir = config.data_dir;
@@ -212,6 +193,7 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
   o.cluster_token = config.initial_cluster_token;
   o.force_new_cluster = config.force_new_cluster;
   o.join_existing = config.initial_cluster_state == "existing";
+  o.same_urls = [&matcher](const auto& a, const auto& b) { return matcher.SameUrls(a, b); };
   o.tick = config.tick();
   o.election_ticks = static_cast<int>(config.election_ms / config.heartbeat_ms);
   o.pre_vote = config.pre_vote;
@@ -247,11 +229,14 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
   return o;
 }
 
-peer::HttpTransportOptions TransportOptionsOf(const Config& config) {
+peer::HttpTransportOptions TransportOptionsOf(const Config& config, base::Metrics& metrics) {
   peer::HttpTransportOptions options;
   options.version = kEtcdVersion;
   options.peer_urls = base::UrlTexts(config.initial_advertise_peer_urls);
   options.client = PeerClientOptions(config);
+  options.read_timeout = config.raft_read_timeout;
+  options.write_timeout = config.raft_write_timeout;
+  options.metrics = peer::PeerMetrics(&metrics);
   return options;
 }
 
@@ -320,10 +305,6 @@ absl::Status Server::StartOnce() {
   const bool has_log = log.ok() && *log;
   LOG_INFO("Initialize and start etcd server", {"data-dir", config_.data_dir},
            {"dir-type", initialized ? "member" : "empty"});
-  if (!has_log && (!config_.discovery_srv.empty() || !config_.discovery_endpoints.empty())) {
-    return absl::UnimplementedError(
-        "discovery: joining by discovery is not supported; use --initial-cluster");
-  }
   RETURN_IF_ERROR(net::CheckTlsOptions(TlsOptionsOf(config_.client_tls, config_)));
   LOG_INFO("configuring peer listeners",
            {"listen-peer-urls", base::UrlTexts(config_.listen_peer_urls)});
@@ -378,13 +359,17 @@ absl::Status Server::StartOnce() {
       }
     }
   }
-  auto cluster = InitialCluster(config_);
+  // Before discovery, which cannot take a registration back.
+  RETURN_IF_ERROR(CheckListenUrls(config_));
+  RETURN_IF_ERROR(ChoosePeerLocalAddress(gates, &config_));
+  if (!has_log) RETURN_IF_ERROR(DiscoverCluster(interrupted_, &config_));
+  p.url_matcher = std::make_unique<net::UrlMatcher>(has_log ? base::Duration{} : kResolvePatience,
+                                                    interrupted_);
+  auto cluster = InitialCluster(config_, *p.url_matcher);
   if (!cluster.ok()) {
     if (!has_log) return cluster.status();
     cluster = std::map<std::string, std::vector<std::string>>();
   }
-  RETURN_IF_ERROR(CheckListenUrls(config_));
-  RETURN_IF_ERROR(ChoosePeerLocalAddress(gates, &config_));
   LogConfig(config_, gates, initialized);
   for (const IneffectiveSetting& setting : IneffectiveSettings(config_, gates))
     LOG_WARN("flag has no effect", {"flag", setting.flag}, {"reason", setting.reason});
@@ -405,10 +390,11 @@ absl::Status Server::StartOnce() {
   };
 
   net::held_bytes_max = config_.max_buffered_bytes;
-  p.transport = std::make_unique<peer::HttpTransport>(TransportOptionsOf(config_));
+  p.transport = std::make_unique<peer::HttpTransport>(TransportOptionsOf(config_, p.metrics));
   p.loops = std::make_unique<net::LoopPool>(std::max(2U, std::thread::hardware_concurrency()));
   RETURN_IF_ERROR(StartPeerListeners());
-  p.member_options = MemberOptionsOf(config_, retention, gates, *std::move(cluster));
+  p.member_options =
+      MemberOptionsOf(config_, retention, gates, *std::move(cluster), *p.url_matcher);
   ASSIGN_OR_RETURN(p.member,
                    member::Member::Start(*p.member_options, *p.transport, *p.server_metrics));
   const base::Duration progress = config_.watch_progress_notify_interval > base::Duration{}
@@ -533,10 +519,9 @@ absl::Status Server::StartPeerListeners() {
   options.http1.output.small_bytes = UINT64_MAX;  // slow clients must not cut off members
   // A member that takes nothing for this long is given up; it comes back by itself. A body may
   // pause for longer: the disk of this member, where a snapshot goes, can be slow.
-  constexpr base::Duration kSilence = std::chrono::seconds(5);
-  options.http1.idle_timeout = kSilence;
-  options.http1.read_timeout = 6 * kSilence;
-  options.http1.write_stall_max = kSilence;
+  options.http1.idle_timeout = config_.raft_read_timeout;
+  options.http1.read_timeout = 6 * config_.raft_read_timeout;
+  options.http1.write_stall_max = config_.raft_write_timeout;
   return Open(*p.peer_server, config_.listen_peer_urls, options, p.peer_tls, config_.reuse_port,
               nullptr);
 }
@@ -598,7 +583,7 @@ void Server::Stop() {
   if (p.api != nullptr) p.api->StopHelpers();
   if (p.member != nullptr) {
     const absl::Status stopped = p.member->Stop();
-    if (!stopped.ok()) LOG_ERROR("failed to commit everything", {"error", stopped});
+    if (!stopped.ok()) LOG_ERROR("failed to commit the db file at shutdown", {"error", stopped});
   }
   if (p.loops != nullptr) p.loops->Stop();
   p.client_server.reset();

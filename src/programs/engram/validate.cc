@@ -1,5 +1,6 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
+#include <utility>
 
 #include "base/go_text.h"
 #include "base/log.h"
@@ -151,6 +152,17 @@ absl::Status DeriveDefaults(Config* c) {
       if (!c->initial_cluster.empty()) c->initial_cluster += ",";
       c->initial_cluster += c->name + "=" + url.Text();
     }
+  }
+  // Streams between members carry a heartbeat only every 5/3 s.
+  constexpr base::Duration kPeerTimeoutMin = std::chrono::seconds(5);
+  constexpr base::Duration kPeerTimeoutMax = std::chrono::hours(24);
+  for (const auto& [flag, timeout] : {std::pair("--raft-read-timeout", &c->raft_read_timeout),
+                                      std::pair("--raft-write-timeout", &c->raft_write_timeout)}) {
+    const base::Duration given = *timeout;
+    *timeout = std::clamp(given, kPeerTimeoutMin, kPeerTimeoutMax);
+    if (*timeout == given) continue;
+    LOG_INFO("adjusted a peer timeout to its limit", {"flag", flag},
+             {"given", base::DurationText(given)}, {"used", base::DurationText(*timeout)});
   }
   if (c->data_dir.empty()) {
     c->data_dir = c->name + ".etcd";

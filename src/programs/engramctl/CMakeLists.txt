@@ -5,11 +5,9 @@ list(FILTER tests INCLUDE REGEX "_test\\.cc$")
 list(FILTER sources EXCLUDE REGEX "(_test|/main|/command|/flags|/text)\\.cc$")
 add_library(engramctl_lib STATIC ${sources})
 find_package(CURL REQUIRED)
-target_link_libraries(engramctl_lib PUBLIC engramutl_cli engramutl_snapshot client resolv CURL::libcurl)
+target_link_libraries(engramctl_lib PUBLIC engramutl_cli engramutl_snapshot client snapshot net CURL::libcurl)
 target_include_directories(engramctl_lib PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 target_compile_definitions(engramctl_lib PRIVATE ENGRAM_VERSION="${PROJECT_VERSION}")
-# The resolver's headers define words like DELETE.
-set_source_files_properties(discovery.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 engram_compile(engramctl_lib)
 
 add_executable(engramctl main.cc)
