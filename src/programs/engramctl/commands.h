@@ -26,6 +26,7 @@ Command EndpointCommand();
 Command MemberCommand();
 Command MoveLeaderCommand();
 Command SnapshotCommand();
+Command TopCommand();
 
 Command ElectCommand();
 Command LockCommand();

@@ -111,6 +111,7 @@ int RunTxn(const Invocation& invocation) {
 
 Command TxnCommand() {
   return {.name = "txn",
+          .abbreviation = "t",
           .usage = "[options]",
           .summary = "Run a transaction read from standard input",
           .group = kKeyValueGroup,

@@ -1,0 +1,171 @@
+#include "top_source.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <chrono>
+#include <cstdio>
+#include <cstdlib>
+#include <cstring>
+#include <memory>
+
+#include "base/files.h"
+#include "base/status.h"
+#include "kv_requests.h"
+#include "proto/kv.pb.h"
+#include "proto/rpc.pb.h"
+#include "snapshot/inspect.h"
+#include "text.h"
+
+namespace engramctl {
+namespace {
+
+constexpr base::Duration kTopSilenceMax = std::chrono::seconds(30);
+constexpr base::Duration kTopLockTimeout = std::chrono::seconds(1);
+
+using ReadResult = client::Stream::ReadResult;
+
+struct FileCloser {
+  void operator()(std::FILE* file) const { std::fclose(file); }
+};
+using ScratchFile = std::unique_ptr<std::FILE, FileCloser>;
+
+absl::Status ScratchError(const std::string& directory) {
+  return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                          "cannot write a temporary snapshot in {}: {}; set TMPDIR to another "
+                          "directory",
+                          Quote(directory), std::strerror(errno));
+}
+
+absl::StatusOr<ScratchFile> OpenScratchFile(const std::string& directory) {
+  std::string path = directory + "/engramctl-top-XXXXXX";
+  const int fd = ::mkostemp(path.data(), O_CLOEXEC);
+  if (fd < 0 || ::unlink(path.c_str()) != 0) return ScratchError(directory);
+  ScratchFile file(::fdopen(fd, "w"));
+  if (file == nullptr) return ScratchError(directory);
+  return file;
+}
+
+// The disk may be the member's own, so at least half of its free space is left.
+absl::Status CheckScratchSpace(const std::string& directory, uint64_t bytes) {
+  struct statvfs space {};
+  if (::statvfs(directory.c_str(), &space) != 0) return ScratchError(directory);
+  const uint64_t free_bytes = uint64_t{space.f_bavail} * space.f_frsize;
+  if (bytes <= free_bytes / 2) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                          "a temporary snapshot of {} would take more than half of the {} free in "
+                          "{}; set TMPDIR to another directory",
+                          HumanSize(bytes), HumanSize(free_bytes), Quote(directory));
+}
+
+// A failed call in etcdctl's words, so that it prints like the errors of files.
+absl::Status CallFailure(const absl::Status& status) {
+  return {status.code(), client::ErrorText(status)};
+}
+
+absl::Status MemberSilent() {
+  return base::MakeStatus(absl::StatusCode::kDeadlineExceeded, "the member sent nothing for {}",
+                          FormatDuration(kTopSilenceMax));
+}
+
+absl::Status DownloadSnapshot(client::Client& client, base::Duration timeout, std::FILE* file,
+                              const std::string& directory) {
+  auto stream = client.OpenServerStream(client::kSnapshotMethod, etcdserverpb::SnapshotRequest(),
+                                        {.timeout = timeout});
+  if (!stream.ok()) return CallFailure(stream.status());
+  etcdserverpb::SnapshotResponse chunk;
+  for (bool first = true;; first = false) {
+    const ReadResult read = (*stream)->Read(&chunk, kTopSilenceMax);
+    if (read == ReadResult::kTimeout) return MemberSilent();
+    if (read == ReadResult::kEnd) break;
+    const std::string& blob = chunk.blob();
+    if (first) RETURN_IF_ERROR(CheckScratchSpace(directory, blob.size() + chunk.remaining_bytes()));
+    if (std::fwrite(blob.data(), 1, blob.size(), file) != blob.size())
+      return ScratchError(directory);
+  }
+  if (const absl::Status status = (*stream)->Finish(); !status.ok()) return CallFailure(status);
+  return std::fflush(file) == 0 ? absl::OkStatus() : ScratchError(directory);
+}
+
+absl::StatusOr<snapshot::OpenedDb> OpenForTop(const std::string& path) {
+  return snapshot::OpenChecked(base::PosixFiles(), base::SystemClock(), path,
+                               {.lock_timeout = kTopLockTimeout});
+}
+
+// The next response of a watch; false when none came within `timeout`.
+absl::StatusOr<bool> ReadWatch(client::Stream& stream, base::Duration timeout,
+                               etcdserverpb::WatchResponse* response) {
+  const ReadResult read = stream.Read(response, timeout);
+  if (read == ReadResult::kTimeout) return false;
+  if (read == ReadResult::kEnd) {
+    const absl::Status status = stream.Finish();
+    return status.ok() ? absl::UnavailableError("the watch ended") : CallFailure(status);
+  }
+  if (response->canceled())
+    return absl::UnavailableError("the watch was canceled: " + response->cancel_reason());
+  return true;
+}
+
+}  // namespace
+
+absl::StatusOr<snapshot::UsageReport> UsageOfFile(const std::string& path,
+                                                  const snapshot::Grouping& grouping) {
+  const auto opened = OpenForTop(path);
+  if (absl::IsDeadlineExceeded(opened.status())) {
+    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                            "{} is locked; for a running member use --endpoints instead of --file",
+                            Quote(path));
+  }
+  RETURN_IF_ERROR(opened.status());
+  return snapshot::MeasureUsage(*opened->tx, grouping);
+}
+
+absl::StatusOr<snapshot::UsageReport> UsageOfMember(client::Client& client,
+                                                    const snapshot::Grouping& grouping,
+                                                    const std::string& temp_dir,
+                                                    base::Duration timeout) {
+  ASSIGN_OR_RETURN(const ScratchFile file, OpenScratchFile(temp_dir));
+  RETURN_IF_ERROR(DownloadSnapshot(client, timeout, file.get(), temp_dir));
+  ASSIGN_OR_RETURN(const snapshot::OpenedDb opened,
+                   OpenForTop(fmt::format("/proc/self/fd/{}", ::fileno(file.get()))));
+  if (!opened.has_trailer) return absl::DataLossError("the snapshot ended before its checksum");
+  return snapshot::MeasureUsage(*opened.tx, grouping);
+}
+
+absl::StatusOr<WriteRates> SampleWrites(client::Client& client, const snapshot::Grouping& grouping,
+                                        base::Duration period) {
+  // A member without a leader would show no writes while the others take them.
+  auto stream = client.OpenStream(client::kWatchMethod,
+                                  {.timeout = period + 2 * kTopSilenceMax, .require_leader = true});
+  if (!stream.ok()) return CallFailure(stream.status());
+  const std::string lowest(1, '\0');
+  etcdserverpb::WatchRequest request;
+  etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
+  create.set_key(grouping.prefix.empty() ? lowest : grouping.prefix);
+  create.set_range_end(grouping.prefix.empty() ? lowest : PrefixEnd(grouping.prefix));
+  if (const absl::Status sent = (*stream)->Write(request); !sent.ok()) return CallFailure(sent);
+  etcdserverpb::WatchResponse response;
+  ASSIGN_OR_RETURN(const bool created, ReadWatch(**stream, kTopSilenceMax, &response));
+  if (!created) return MemberSilent();
+
+  const base::Clock& clock = base::SystemClock();
+  const base::Duration end = clock.Monotonic() + period;
+  const double seconds = std::chrono::duration<double>(period).count();
+  WriteRates rates;
+  for (base::Duration left = period; left > base::Duration{}; left = end - clock.Monotonic()) {
+    ASSIGN_OR_RETURN(const bool received, ReadWatch(**stream, left, &response));
+    if (!received) break;
+    for (const mvccpb::Event& event : response.events()) {
+      const mvccpb::KeyValue& kv = event.kv();
+      WriteRate& rate = rates[std::string(grouping.GroupOf(kv.key()))];
+      rate.writes_per_second += 1 / seconds;
+      rate.bytes_per_second += static_cast<double>(kv.key().size() + kv.value().size()) / seconds;
+    }
+  }
+  return rates;
+}
+
+}  // namespace engramctl
