@@ -1,4 +1,4 @@
-// engram-keeper: backups of etcd-compatible clusters that are proven, and restores to any moment.
+// engram-keeper: verified backups of etcd-compatible clusters, and point-in-time restores.
 #include <cstdio>
 #include <string>
 #include <string_view>
@@ -40,45 +40,44 @@ int RunOptions(const Invocation&) {
 }
 
 Command RootCommand() {
-  return {
-      .name = "",
-      .usage = "",
-      .summary = "Backups of etcd and Engram clusters that are proven, and restores to any moment.",
-      .persistent_flags = kGlobalFlags,
-      .commands = {
-          InitCommand(),
-          RunCommand(),
-          BackupCommand(),
-          ListCommand(),
-          DescribeCommand(),
-          WindowsCommand(),
-          StatusCommand(),
-          VerifyCommand(),
-          CheckCommand(),
-          RestoreCommand(),
-          DrillCommand(),
-          BundleCommand(),
-          PlanCommand(),
-          ApplyCommand(),
-          SandboxCommand(),
-          CopyCommand(),
-          ImportCommand(),
-          AuditCommand(),
-          HistoryCommand(),
-          GetCommand(),
-          DiffCommand(),
-          ExportCommand(),
-          KeepCommand(),
-          AnnotateCommand(),
-          AcceptCommand(),
-          PruneCommand(),
-          KeysCommand(),
-          {.name = "version", .usage = "", .summary = "Print the version", .run = RunVersion},
-          {.name = "options",
-           .usage = "",
-           .summary = "List the flags that every command has",
-           .run = RunOptions},
-          {.name = "help", .usage = "[command]", .summary = "Explain a command"}}};
+  return {.name = "",
+          .usage = "",
+          .summary = "Verified backups and point-in-time restores for etcd and Engram clusters.",
+          .persistent_flags = kGlobalFlags,
+          .commands = {
+              InitCommand(),
+              RunCommand(),
+              BackupCommand(),
+              ListCommand(),
+              DescribeCommand(),
+              WindowsCommand(),
+              StatusCommand(),
+              VerifyCommand(),
+              CheckCommand(),
+              RestoreCommand(),
+              DrillCommand(),
+              BundleCommand(),
+              PlanCommand(),
+              ApplyCommand(),
+              SandboxCommand(),
+              CopyCommand(),
+              ImportCommand(),
+              AuditCommand(),
+              HistoryCommand(),
+              GetCommand(),
+              DiffCommand(),
+              ExportCommand(),
+              KeepCommand(),
+              AnnotateCommand(),
+              AcceptCommand(),
+              PruneCommand(),
+              KeysCommand(),
+              {.name = "version", .usage = "", .summary = "Print the version", .run = RunVersion},
+              {.name = "options",
+               .usage = "",
+               .summary = "List the flags that every command has",
+               .run = RunOptions},
+              {.name = "help", .usage = "[command]", .summary = "Show the help of a command"}}};
 }
 
 }  // namespace
@@ -96,7 +95,7 @@ int main(int argc, char** argv) {
   // An export on a full disk must not pass for a whole one.
   if (std::fflush(stdout) != 0 || std::ferror(stdout) != 0) {
     status = keeper::Fail(keeper::kUnreachable,
-                          "what was printed did not all arrive: is the disk full?");
+                          "the output could not be written completely: is the disk full?");
   }
   keeper::AuditEnd(status);
   return status;

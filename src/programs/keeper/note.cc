@@ -1,117 +1,74 @@
-// keep, annotate, prune: what people decide about backups; each is a fact in the log.
+// keep, annotate, prune: what is kept, and what is deleted.
 #include <fmt/format.h>
 
-#include "base/status.h"
 #include "commands.h"
-#include "maintenance/prune.h"
-#include "repository/notes.h"
+#include "ops/decide.h"
+#include "ops/prune.h"
 
 namespace keeper {
 namespace {
 
 constexpr FlagSpec kKeepFlags[] = {
-    {.name = "release", .type = FlagType::kBool, .help = "no longer keep it"},
+    {.name = "release", .type = FlagType::kBool, .help = "remove the pin"},
 };
 constexpr FlagSpec kAnnotateFlags[] = {
-    {.name = "trust",
-     .type = FlagType::kBool,
-     .help = "it is not suspect: what it lacks was meant to go"},
+    {.name = "trust", .type = FlagType::kBool, .help = "also mark the snapshot as not suspect"},
 };
 constexpr FlagSpec kPruneFlags[] = {
-    {.name = "yes", .type = FlagType::kBool, .help = "do what the plan says"},
+    {.name = "yes", .type = FlagType::kBool, .help = "delete; without it, only show the plan"},
     {.name = "clock-is-right",
      .type = FlagType::kBool,
-     .help = "go by this machine's clock, although the daemon saw it set ahead"},
+     .help = "trust this machine's clock, although the daemon saw it jump ahead"},
 };
 
-// Notes facts of an object in this keeper's log of its timeline.
-int Note(const Session& session, const Known& known, const catalog::Object& object,
-         const std::vector<ledger::Fact>& facts) {
-  // It overrules what this host has seen, also where another host's clock was ahead.
-  const auto& decided = known.catalog.inventory.decided;
-  const auto last = decided.find(object.FirstName());
-  const catalog::Time not_before =
-      last == decided.end() ? catalog::Time(0) : last->second + std::chrono::milliseconds(1);
-  const absl::Status noted =
-      repository::NoteFacts(session.env, session.config, *session.cluster, known.readable,
-                            object.timeline, facts, not_before);
-  return noted.ok() ? kOk : Fail(noted);
-}
-
-int RunOnPoint(
-    const Invocation& invocation, size_t words,
-    const std::function<std::vector<ledger::Fact>(const catalog::Object&, const Session&)>& facts) {
-  Session session;
-  const int opened = OpenForCluster(invocation, &session, words);
-  if (opened != kOk) return opened;
-  Known known;
-  const int loaded = LoadKnown(session, false, &known);
-  if (loaded != kOk) return loaded;
-  const catalog::Object* object = FindObject(known.catalog.inventory, session.words[0]);
-  if (object == nullptr) {
-    return Fail(kUsage, fmt::format("{}: no such point; `list --all` shows all", session.words[0]));
-  }
-  const int noted = Note(session, known, *object, facts(*object, session));
-  if (noted == kOk) Emit(fmt::format("noted      {}\n", object->name));
-  return noted;
+int PrintDecision(const Session& session, const absl::StatusOr<ops::DecisionResult>& result) {
+  if (!result.ok()) return Fail(result.status());
+  return Print(session, ops::ToJson(*result),
+               [&] { return fmt::format("noted      {}\n", result->name); });
 }
 
 int RunKeep(const Invocation& invocation) {
-  const bool keep = !invocation.flags->Bool("release");
-  return RunOnPoint(invocation, 1, [keep](const catalog::Object& o, const Session&) {
-    return std::vector<ledger::Fact>{ledger::Pinned{.name = o.name, .pinned = keep}};
-  });
+  Session session;
+  const int opened = OpenForCluster(invocation, &session, /*words=*/1);
+  if (opened != kOk) return opened;
+  return PrintDecision(
+      session, ops::Keep(session.context(),
+                         {.object = session.words[0], .release = session.flags().Bool("release")}));
 }
 
 int RunAnnotate(const Invocation& invocation) {
-  const bool trust = invocation.flags->Bool("trust");
-  return RunOnPoint(invocation, 2, [trust](const catalog::Object& o, const Session& session) {
-    std::vector<ledger::Fact> facts = {ledger::Annotated{.name = o.name, .note = session.words[1]}};
-    if (trust) facts.push_back(ledger::Suspected{.name = o.name, .why = ""});
-    return facts;
-  });
+  Session session;
+  const int opened = OpenForCluster(invocation, &session, /*words=*/2);
+  if (opened != kOk) return opened;
+  return PrintDecision(session,
+                       ops::Annotate(session.context(), {.object = session.words[0],
+                                                         .note = session.words[1],
+                                                         .trust = session.flags().Bool("trust")}));
+}
+
+std::string PruneText(const ops::PruneResult& result) {
+  std::vector<std::vector<std::string>> rows = {{"OBJECT", "SIZE", "REASON"}};
+  uint64_t bytes = 0;
+  for (const ops::PruneResult::Deletion& deletion : result.deletions) {
+    rows.push_back({deletion.name, SizeText(deletion.stored_bytes), deletion.why});
+    bytes += deletion.stored_bytes;
+  }
+  const bool deleted = result.executed && result.outcome.ok();
+  return Table(rows) + fmt::format("{} objects, {}, {}; {} kept{}\n", result.deletions.size(),
+                                   SizeText(bytes), deleted ? "deleted" : "to be deleted",
+                                   result.kept, result.executed ? "" : "; add --yes to delete");
 }
 
 int RunPrune(const Invocation& invocation) {
   Session session;
-  Known known;
-  const int opened = OpenKnown(invocation, &session, &known);
+  const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
-  maintenance::ClockState clock = RememberedBy(session, *session.cluster).clock;
-  if (invocation.flags->Bool("clock-is-right")) clock.ahead = base::Duration(0);
-  const catalog::RetentionPlan plan = maintenance::PlanPruning(
-      session.env.clock.Wall(), maintenance::AskClocks(session.env, known.stores), clock,
-      session.cluster->retention, known.stores, known.catalog);
-  if (!plan.stopped.empty()) return Fail(kUnsafe, "nothing is pruned: " + plan.stopped);
-  nlohmann::json json = nlohmann::json::array();
-  std::vector<std::vector<std::string>> rows = {{"WHAT", "SIZE", "WHY"}};
-  uint64_t bytes = 0;
-  for (const catalog::Deletion& deletion : plan.deletions) {
-    json.push_back(
-        {{"name", deletion.name}, {"stored_bytes", deletion.stored_bytes}, {"why", deletion.why}});
-    rows.push_back({deletion.name, SizeText(deletion.stored_bytes), deletion.why});
-    bytes += deletion.stored_bytes;
-  }
-  const bool yes = invocation.flags->Bool("yes");
-  Print(session, json, [&] {
-    return Table(rows) + fmt::format("{} objects, {}; {} stay{}\n", plan.deletions.size(),
-                                     SizeText(bytes), plan.keeps.size(),
-                                     yes ? "" : ". --yes does it");
-  });
-  if (!yes) return kOk;
-  const auto pruned = maintenance::Prune(
-      session.env, session.config, known.stores, plan, known.catalog.inventory,
-      [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts) {
-        return repository::NoteFacts(session.env, session.config, *session.cluster, known.readable,
-                                     timeline, facts);
-      });
-  if (!pruned.ok()) return Fail(pruned.status());
-  for (const auto& [store, why] : pruned->refused) {
-    Warn(fmt::format("store {} keeps its copies, until a later run may delete them: {}", store,
-                     base::Message(why)));
-  }
-  if (!pruned->withheld.empty()) return Fail(kDamaged, pruned->withheld);
-  return pruned->refused.empty() ? kOk : kUnreachable;
+  const auto result =
+      ops::Prune(session.context(), {.execute = session.flags().Bool("yes"),
+                                     .clock_is_right = session.flags().Bool("clock-is-right")});
+  if (!result.ok()) return Fail(result.status());
+  Print(session, ops::ToJson(*result), [&] { return PruneText(*result); });
+  return Fail(result->outcome);
 }
 
 }  // namespace
@@ -119,14 +76,14 @@ int RunPrune(const Invocation& invocation) {
 Command KeepCommand() {
   return {.name = "keep",
           .usage = "[cluster] <point>",
-          .summary = "Never prune a point, and what it needs",
+          .summary = "Pin a backup, so that it is never pruned",
           .flags = kKeepFlags,
           .run = RunKeep};
 }
 Command AnnotateCommand() {
   return {.name = "annotate",
           .usage = "[cluster] <point> <text>",
-          .summary = "Write a note beside a point",
+          .summary = "Attach a note to a backup",
           .flags = kAnnotateFlags,
           .run = RunAnnotate};
 }

@@ -10,18 +10,18 @@
 #include "catalog/plan.h"
 #include "commands.h"
 #include "maintenance/scratch.h"
-#include "point.h"
+#include "ops/backups.h"
 #include "text/escape.h"
 
 namespace keeper {
 namespace {
 
 constexpr FlagSpec kGetFlags[] = {
-    {.name = "at", .type = FlagType::kString, .default_value = "latest", .help = kMomentHelp},
+    {.name = "at", .type = FlagType::kString, .default_value = "latest", .help = kPointHelp},
     kTimelineFlag,
 };
 constexpr FlagSpec kExportFlags[] = {
-    {.name = "at", .type = FlagType::kString, .default_value = "latest", .help = kMomentHelp},
+    {.name = "at", .type = FlagType::kString, .default_value = "latest", .help = kPointHelp},
     kTimelineFlag,
     {.name = "prefix", .help = "only keys that begin so"},
 };
@@ -35,17 +35,18 @@ struct OpenedMoment {
 };
 
 // Opens the moment that a text names. 0, or the exit status after the error was printed.
-int OpenMoment(const Session& session, const Known& known, const std::string& at,
+int OpenMoment(const Session& session, const ops::Backups& known, const std::string& at,
                OpenedMoment* to) {
-  catalog::RestorePoint point;
-  const int found = FindPoint(session, known, "", at, &point);
-  if (found != kOk) return found;
+  const auto found = ops::FindPoint(session.context(), known,
+                                    {.at = at, .timeline = session.flags().String("timeline")});
+  if (!found.ok()) return Fail(found.status());
+  const catalog::RestorePoint& point = *found;
   auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
   to->folder = *std::move(folder);
-  repository::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = ops::FetcherOf(session.context(), known);
   auto opened = restore::Moment::Open(session.env.files, session.env.clock, session.env.random,
-                                      fetcher, known.catalog.inventory, point, to->folder->path());
+                                      fetcher, known.inventory(), point, to->folder->path());
   if (!opened.ok()) return Fail(opened.status());
   to->moment = *std::move(opened);
   return kOk;
@@ -53,9 +54,11 @@ int OpenMoment(const Session& session, const Known& known, const std::string& at
 
 int RunGet(const Invocation& invocation) {
   Session session;
-  Known known;
-  const int opened = OpenKnown(invocation, &session, &known, /*words=*/1);
+  const int opened = OpenForCluster(invocation, &session, /*words=*/1);
   if (opened != kOk) return opened;
+  const auto backups = ops::OpenBackups(session.context());
+  if (!backups.ok()) return Fail(backups.status());
+  const ops::Backups& known = *backups;
   OpenedMoment opened_moment;
   const int there = OpenMoment(session, known, invocation.flags->String("at"), &opened_moment);
   if (there != kOk) return there;
@@ -84,9 +87,11 @@ int RunGet(const Invocation& invocation) {
 
 int RunExport(const Invocation& invocation) {
   Session session;
-  Known known;
-  const int opened = OpenKnown(invocation, &session, &known);
+  const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
+  const auto backups = ops::OpenBackups(session.context());
+  if (!backups.ok()) return Fail(backups.status());
+  const ops::Backups& known = *backups;
   OpenedMoment opened_moment;
   const int there = OpenMoment(session, known, invocation.flags->String("at"), &opened_moment);
   if (there != kOk) return there;
@@ -108,9 +113,11 @@ int RunExport(const Invocation& invocation) {
 
 int RunDiff(const Invocation& invocation) {
   Session session;
-  Known known;
-  const int opened = OpenKnown(invocation, &session, &known, /*words=*/2);
+  const int opened = OpenForCluster(invocation, &session, /*words=*/2);
   if (opened != kOk) return opened;
+  const auto backups = ops::OpenBackups(session.context());
+  if (!backups.ok()) return Fail(backups.status());
+  const ops::Backups& known = *backups;
   const std::string prefix = invocation.flags->String("prefix");
   std::map<std::string, restore::Entry> states[2];
   for (size_t i = 0; i < 2; ++i) {
@@ -154,17 +161,20 @@ int RunDiff(const Invocation& invocation) {
 
 int RunHistory(const Invocation& invocation) {
   Session session;
-  Known known;
-  const int opened = OpenKnown(invocation, &session, &known, /*words=*/1);
+  const int opened = OpenForCluster(invocation, &session, /*words=*/1);
   if (opened != kOk) return opened;
-  std::optional<catalog::Timeline> timeline;
-  if (const int read = TimelineFlag(session, &timeline); read != kOk) return read;
+  const auto backups = ops::OpenBackups(session.context());
+  if (!backups.ok()) return Fail(backups.status());
+  const ops::Backups& known = *backups;
+  const auto parsed = ops::ParseTimeline(session.flags().String("timeline"));
+  if (!parsed.ok()) return Fail(parsed.status());
+  const std::optional<catalog::Timeline>& timeline = *parsed;
   const auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
   if (!folder.ok()) return Fail(folder.status());
-  repository::Fetcher fetcher = FetcherOf(session, known);
+  repository::Fetcher fetcher = ops::FetcherOf(session.context(), known);
   const auto history =
       restore::HistoryOf(session.env.files, session.env.clock, session.env.random, fetcher,
-                         known.catalog.inventory, timeline, session.words[0], (*folder)->path());
+                         known.inventory(), timeline, session.words[0], (*folder)->path());
   if (!history.ok()) return Fail(history.status());
   nlohmann::json json = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"}};
@@ -178,12 +188,12 @@ int RunHistory(const Invocation& invocation) {
                     {"change", what},
                     {"bytes", change.bytes},
                     {"lease", change.lease}});
-    rows.push_back({std::to_string(change.revision), MomentText(change.seen.to), what,
+    rows.push_back({std::to_string(change.revision), TimeText(change.seen.to), what,
                     change.deleted ? "" : SizeText(change.bytes),
                     change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
   }
   const std::string& key = session.words[0];
-  if (!timeline.has_value() && known.catalog.inventory.timelines.size() > 1) {
+  if (!timeline.has_value() && known.inventory().timelines.size() > 1) {
     Inform(
         "this is the current timeline; --timeline shows an earlier one, as `windows` names them");
   }

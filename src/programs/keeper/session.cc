@@ -1,26 +1,19 @@
+// What every command does before and after its operation.
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cctype>
 #include <cstdlib>
 #include <limits>
-#include <set>
-#include <thread>
+#include <optional>
 
 #include "base/status.h"
-#include "base/time_text.h"
 #include "commands.h"
-#include "host.h"
+#include "ops/host.h"
 #include "repository/audit.h"
-#include "repository/fetch.h"
-#include "repository/heal.h"
-#include "repository/notes.h"
-#include "restore/restore.h"
 #include "source.h"
 #include "text/escape.h"
-#include "text/times.h"
 
 namespace keeper {
 namespace {
@@ -60,15 +53,36 @@ int FailUsage(const Invocation& invocation) {
               fmt::format("usage: {}{}{}", invocation.path, words.empty() ? "" : " ", words));
 }
 
-// The first word should be one's name. A moment of several words that lacks its quotes ends here,
-// too.
+// An unquoted time of several words ends here too.
 int FailNoCluster(const Session& session) {
-  return Fail(kUsage, fmt::format("there is no cluster `{}`; there is {} (what holds blanks needs "
-                                  "quotes)",
-                                  session.words.front(), NamesOf(session.config)));
+  return Fail(
+      kUsage,
+      fmt::format("no cluster `{}`; known clusters: {} (quote an argument that contains spaces)",
+                  session.words.front(), NamesOf(session.config)));
 }
 
-constexpr base::Duration kPollEvery = std::chrono::milliseconds(100);
+// The running command with another restore point. Empty if its flags cannot select one.
+std::function<std::string(const catalog::GoodPoint&)> CommandForPoint(
+    const Invocation& invocation) {
+  const engramctl::FlagSet& flags = *invocation.flags;
+  const std::string name = flags.Find("to") != nullptr ? "to" : "at";
+  if (flags.Find(name) == nullptr || flags.Find(kTimelineFlag.name) == nullptr) return nullptr;
+  return [&arguments = invocation.arguments, flag = "--" + name](const catalog::GoodPoint& point) {
+    const auto dashes = std::find(arguments.begin(), arguments.end(), "--");
+    std::string command = "engram-keeper";
+    for (auto word = arguments.begin(); word != dashes; ++word) {
+      if (*word == flag && word + 1 != dashes) {
+        ++word;
+      } else if (!word->starts_with(flag + "=")) {
+        command += " " + text::ShellQuote(*word);
+      }
+    }
+    command += fmt::format(" --timeline {} {} {}", point.timeline.Name(), flag, point.revision);
+    for (auto word = dashes; word != arguments.end(); ++word)
+      command += " " + text::ShellQuote(*word);
+    return command;
+  };
+}
 
 // The command that runs, once it is in the audit log.
 struct Audited {
@@ -81,8 +95,8 @@ std::optional<Audited>& CurrentCommand() {
   return current;
 }
 
-// Commands that show what is known of backups, and nothing of what is in them.
-bool OnlyLooks(std::string_view path) {
+// Commands that show which backups there are, and nothing of their content.
+bool IsUnaudited(std::string_view path) {
   for (const std::string_view name :
        {"list", "describe", "windows", "status", "check", "audit", "keys list", "drill history"}) {
     if (path == fmt::format("engram-keeper {}", name)) return true;
@@ -90,19 +104,8 @@ bool OnlyLooks(std::string_view path) {
   return false;
 }
 
-std::string_view PathOf(const Session& session) {
-  return session.invocation == nullptr ? std::string_view() : session.invocation->path;
-}
-
-// Whether recorded damage is looked at again before the command acts on it. `verify` and `copy` do
-// that themselves, and record the result.
-bool NeedsIntactObjects(const Session& session) {
-  const std::string_view path = PathOf(session);
-  return !OnlyLooks(path) && path != "engram-keeper verify" && path != "engram-keeper copy";
-}
-
 void AuditBegin(const Invocation& invocation, const Session& session) {
-  if (OnlyLooks(invocation.path) || HasNoConfigFile(invocation)) return;
+  if (IsUnaudited(invocation.path) || HasNoConfigFile(invocation)) return;
   std::string command;
   for (const std::string& word : invocation.arguments) {
     command += (command.empty() ? "" : " ") + word;
@@ -124,7 +127,7 @@ void AuditEnd(int code) {
 }
 
 int64_t BumpTo(const engramctl::FlagSet& flags) {
-  // What no revision can be is too large for restore::Run as well.
+  // restore::Run rejects the largest value as well.
   return static_cast<int64_t>(
       std::min<uint64_t>(flags.Uint("bump-to"), std::numeric_limits<int64_t>::max()));
 }
@@ -143,7 +146,7 @@ int Begin(const Invocation& invocation, Session* session, size_t words_max) {
   } else if (output == "yaml") {
     session->output = Output::kYaml;
   } else if (output != "table") {
-    return Fail(kUsage, fmt::format("--output {}: take table, json or yaml", output));
+    return Fail(kUsage, fmt::format("--output {}: use table, json or yaml", output));
   }
   session->terminal = isatty(STDOUT_FILENO) == 1 && session->output == Output::kTable;
   session->words = invocation.words;
@@ -153,21 +156,23 @@ int Begin(const Invocation& invocation, Session* session, size_t words_max) {
 int Open(const Invocation& invocation, Session* session, size_t words_max) {
   const int begun = Begin(invocation, session, words_max);
   if (begun != kOk) return begun;
-  const int loaded = LoadSource(invocation, session);
-  if (loaded != kOk) return loaded;
-  PrepareStateDir(*session);
+  const absl::Status loaded = LoadSource(invocation, session);
+  if (!loaded.ok()) return Fail(loaded);
+  ops::PrepareStateDir(session->env, session->config);
   AuditBegin(invocation, *session);
   return kOk;
 }
 
-int OpenForCluster(const Invocation& invocation, Session* session, size_t words) {
-  const int opened = Open(invocation, session, words + 1);
+int OpenForCluster(const Invocation& invocation, Session* session, size_t words,
+                   size_t optional_words) {
+  const size_t words_max = words + optional_words;
+  const int opened = Open(invocation, session, words_max + 1);
   if (opened != kOk) return opened;
   if (!session->words.empty()) {
     session->cluster = session->config.FindCluster(session->words.front());
     if (session->cluster != nullptr) {
       session->words.erase(session->words.begin());
-    } else if (session->words.size() > words) {
+    } else if (session->words.size() > words_max) {
       return FailNoCluster(*session);
     }
   }
@@ -175,9 +180,9 @@ int OpenForCluster(const Invocation& invocation, Session* session, size_t words)
     session->cluster = &session->config.clusters.front();
   }
   if (session->cluster == nullptr) {
-    return Fail(kUsage, fmt::format("which cluster? There are {}", NamesOf(session->config)));
+    return Fail(kUsage, fmt::format("name one of the clusters: {}", NamesOf(session->config)));
   }
-  return session->words.size() == words ? kOk : FailUsage(invocation);
+  return session->words.size() >= words ? kOk : FailUsage(invocation);
 }
 
 int OpenForClusters(const Invocation& invocation, Session* session,
@@ -190,196 +195,30 @@ int OpenForClusters(const Invocation& invocation, Session* session,
   return clusters->empty() ? FailNoCluster(*session) : kOk;
 }
 
-int LoadKnown(const Session& session, bool trust_any_signer, Known* known) {
-  trust_any_signer = trust_any_signer || TrustsAnySigner(*session.invocation);
-  known->stores = repository::OpenStores(session.env, session.config, *session.cluster);
-  auto readable = repository::Readable(known->stores);
-  if (!readable.ok()) return Fail(readable.status());
-  known->readable = *std::move(readable);
-  auto keys = repository::LoadReaderKeys(session.env, session.config);
-  if (!keys.ok()) return Fail(kKey, base::Message(keys.status()));
-  known->keys = *std::move(keys);
-  if (known->keys.trusted.empty() && !trust_any_signer) {
-    return Fail(kKey,
-                "no key is known by which the logs could be checked: give signing_key_file or "
-                "trusted_signers (--trusted-signer), or, where both are lost, --trust-any-signer");
-  }
-  known->trust_any_signer = trust_any_signer;
-  auto catalog = LoadAgain(session, *known);
-  if (!catalog.ok()) return Fail(catalog.status());
-  known->catalog = *std::move(catalog);
-  NoteImports(session, known);
-  // That costs requests, so only where it is asked for or would explain an empty store.
-  if (known->catalog.logs == 0 || session.invocation->command->name == "verify") {
-    FindHiddenLogs(session, known);
-  }
-  if (NeedsIntactObjects(session)) {
-    repository::RecheckDamage(session.env.clock, known->readable, &known->catalog.inventory);
-  }
-  for (const std::string& warning : known->catalog.warnings) Warn(warning);
-  for (const repository::OpenedStore& store : known->stores) {
-    if (store.store == nullptr) {
-      Warn(fmt::format("store {}: {}", store.name, base::Message(store.status)));
-    }
-  }
-  for (const auto& [store, why] : known->catalog.unreadable) {
-    Warn(fmt::format("store {}: {}", store, base::Message(why)));
-  }
-  for (const std::string& finding : known->catalog.findings) Warn(finding);
-  return kOk;
+ops::Context Session::context() const {
+  return {.env = env,
+          .config = config,
+          .cluster = *cluster,
+          .messages = messages,
+          .trust_any_signer =
+              flags().Find(kTrustAnySigner.name) != nullptr && flags().Bool(kTrustAnySigner.name),
+          .source_flags = SourceFlags(*invocation),
+          .command_for_point = CommandForPoint(*invocation)};
 }
 
-absl::StatusOr<ledger::Catalog> LoadAgain(const Session& session, const Known& known) {
-  return ledger::LoadCatalog(
-      session.env.clock, known.readable, session.cluster->name,
-      {.trusted = known.keys.trusted,
-       .trust_any_signer = known.trust_any_signer,
-       .mark_missing = OnlyLooks(PathOf(session)) || PathOf(session) == "engram-keeper prune",
-       .files = &session.env.files,
-       .logs_dir = repository::LogsDir(session.config)});
-}
-
-repository::Fetcher FetcherOf(const Session& session, const Known& known) {
-  return repository::Fetcher(
-      session.env.clock, known.readable, known.keys.identities,
-      [&session, &known] { return LoadAgain(session, known); },
-      [](const std::string& line) { Warn(line); });
-}
-
-int OpenKnown(const Invocation& invocation, Session* session, Known* known, size_t words) {
-  const int opened = OpenForCluster(invocation, session, words);
-  if (opened != kOk) return opened;
-  return LoadKnown(*session, TrustsAnySigner(invocation), known);
-}
-
-agent::StateFile RememberedBy(const Session& session, const config::Cluster& cluster) {
-  const auto state =
-      agent::LoadState(session.env.files, agent::StatePath(session.config.state_dir, cluster.name));
-  return state.ok() ? *state : agent::StateFile();
-}
-
-absl::StatusOr<catalog::Target> ParseTarget(const std::string& text, base::Duration now) {
-  if (text == "latest") return catalog::Target(catalog::Latest{});
-  ASSIGN_OR_RETURN(const std::optional<int64_t> revision, text::ParseRevision(text));
-  if (revision.has_value()) return catalog::Target(*revision);
-  ASSIGN_OR_RETURN(const base::Duration moment, ParseMoment(text, now));
-  return catalog::Target(catalog::Time(moment));
-}
-
-restore::Plan PlanFor(const Session& session, const Known& known,
-                      const catalog::RestorePoint& point) {
-  return restore::MakePlan(known.catalog.inventory, point, session.cluster->lease_ttl_default,
-                           session.env.clock.Wall());
-}
-
-const catalog::Object* FindBundle(const catalog::Inventory& inventory, const std::string& name) {
-  const catalog::Object* found = nullptr;
-  for (const catalog::Object& o : inventory.objects) {
-    if (o.kind != catalog::Kind::kBundle || !o.Available()) continue;
-    const bool meant =
-        name.empty() ? found == nullptr || found->last_seen.to <= o.last_seen.to : o.name == name;
-    if (meant) found = &o;
-  }
-  return found;
-}
-
-absl::Status WaitListed(const Session& session, const std::string& name, base::Duration timeout) {
-  const base::Duration end = session.env.clock.Monotonic() + timeout;
-  while (true) {
-    std::set<std::string> missing(session.cluster->stores.begin(), session.cluster->stores.end());
-    const auto opened = repository::OpenStores(session.env, session.config, *session.cluster);
-    ASSIGN_OR_RETURN(const auto readable, repository::Readable(opened));
-    ASSIGN_OR_RETURN(const auto keys, repository::LoadReaderKeys(session.env, session.config));
-    ASSIGN_OR_RETURN(const ledger::Catalog known,
-                     ledger::LoadCatalog(session.env.clock, readable, session.cluster->name,
-                                         {.trusted = keys.trusted}));
-    for (const catalog::Object& object : known.inventory.objects) {
-      if (object.name != name) continue;
-      for (const std::string& store : object.stores) missing.erase(store);
-    }
-    if (missing.empty()) return absl::OkStatus();
-    if (session.env.clock.Monotonic() > end) {
-      return base::MakeStatus(absl::StatusCode::kDeadlineExceeded, "not stored yet in {}",
-                              fmt::join(missing, ", "));
-    }
-    std::this_thread::sleep_for(kPollEvery);
-  }
-}
-
-const catalog::Object* FindObject(const catalog::Inventory& inventory, const std::string& point) {
-  const catalog::Object* found = nullptr;
-  for (const catalog::Object& o : inventory.objects) {
-    const bool meant = o.name == point || o.FirstName() == point ||
-                       (point.size() >= 8 && o.name.ends_with(point)) ||
-                       (o.kind == catalog::Kind::kFull && std::to_string(o.last_revision) == point);
-    if (meant && (found == nullptr || found->pruned || !o.pruned)) found = &o;
-  }
-  return found;
+ops::PointRequest PointOfFlags(const engramctl::FlagSet& flags, std::string_view name) {
+  return {.at = flags.String(name),
+          .timeline = flags.String(kTimelineFlag.name),
+          .flag = fmt::format("--{}", name)};
 }
 
 int RunGroup(const Invocation& invocation) {
   if (!invocation.words.empty()) {
-    return Fail(kUsage, fmt::format("there is no command `{0} {1}`; `{0} --help` lists them",
+    return Fail(kUsage, fmt::format("unknown command `{0} {1}`; `{0} --help` lists the commands",
                                     invocation.path, invocation.words.front()));
   }
   Emit(engramctl::HelpText(*invocation.root, *invocation.command, invocation.path));
   return kOk;
-}
-
-int Fail(int code, std::string_view text) {
-  fmt::print(stderr, "engram-keeper: {}\n", text::EscapeLines(text));
-  return code;
-}
-
-int Fail(const absl::Status& status) {
-  int code = kUsage;
-  switch (status.code()) {
-    case absl::StatusCode::kUnavailable:
-    case absl::StatusCode::kDeadlineExceeded:
-    case absl::StatusCode::kResourceExhausted:
-    case absl::StatusCode::kAborted:
-    case absl::StatusCode::kUnauthenticated:
-      code = kUnreachable;
-      break;
-    case absl::StatusCode::kDataLoss:
-      code = kDamaged;
-      break;
-    case absl::StatusCode::kPermissionDenied:
-      code = kKey;
-      break;
-    default:
-      break;
-  }
-  return Fail(code, base::Message(status));
-}
-
-int FailRestore(const absl::Status& status) {
-  if (absl::IsAlreadyExists(status)) return Fail(kUnsafe, base::Message(status));
-  if (restore::IsUnproven(status)) return Fail(kUnproven, base::Message(status));
-  return Fail(status);
-}
-
-void Warn(std::string_view text) { fmt::print(stderr, "warning: {}\n", text::EscapeLines(text)); }
-void Emit(std::string_view text) {
-  // Whether all of it arrived, main asks in the end.
-  std::fwrite(text.data(), 1, text.size(), stdout);
-}
-
-Progress::Progress(const Session& session, std::string label)
-    : shown_(session.terminal && isatty(STDERR_FILENO) == 1), label_(std::move(label)) {}
-
-Progress::~Progress() {
-  if (shown_ && last_percent_ >= 0) fmt::print(stderr, "\r\033[K");
-}
-
-void Progress::At(uint64_t done, uint64_t total) {
-  if (!shown_ || total == 0) return;
-  const int percent = static_cast<int>(std::min(done, total) * 100 / total);
-  if (percent == last_percent_) return;
-  last_percent_ = percent;
-  std::string bar;
-  for (int i = 0; i < 32; ++i) bar += i * 100 < percent * 32 ? "█" : "░";
-  fmt::print(stderr, "\r{:<10} {}  {} {:3}%", label_, SizeText(total), bar, percent);
 }
 
 }  // namespace keeper

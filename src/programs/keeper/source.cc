@@ -1,31 +1,27 @@
 #include "source.h"
 
 #include <fmt/format.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <deque>
-#include <filesystem>
 #include <string_view>
-#include <system_error>
 #include <utility>
 
 #include "base/status.h"
-#include "config/keys.h"
 #include "config/load.h"
-#include "maintenance/import.h"
-#include "repository/store_contents.h"
-#include "stores/aws_sources.h"
+#include "ops/host.h"
 
 namespace keeper {
 namespace {
 
 constexpr FlagSpec kSourceFlags[] = {
-    {.name = "store", .help = "a folder or s3://BUCKET/PREFIX, in place of a configuration"},
+    {.name = "store", .help = "a directory or s3://BUCKET/PREFIX, instead of a configuration"},
     kStoreOption,
-    {.name = "identity", .help = "the file with the identity that opens backups"},
+    {.name = "identity", .help = "the file with the age identity that decrypts backups"},
     kTrustedSigner,
+    {.name = "revoked-signer",
+     .type = FlagType::kStringList,
+     .help = "a public signing key that is never trusted"},
     kTrustAnySigner,
     {.name = "include-deleted",
      .type = FlagType::kBool,
@@ -34,7 +30,7 @@ constexpr FlagSpec kSourceFlags[] = {
 constexpr FlagSpec kAccessFlags[] = {
     {.name = "endpoints",
      .type = FlagType::kStringList,
-     .help = "with --store: the client URLs of the cluster, if it is to be asked"},
+     .help = "with --store: the client URLs of the live cluster"},
     kCaCert,
     kClientCert,
     kClientKey,
@@ -66,94 +62,33 @@ bool HasSourceFlags(const engramctl::FlagSet& flags) {
   return flags.Find("include-deleted") != nullptr;
 }
 
-config::BucketDefaults DefaultsOfAwsTools() {
-  const stores::AwsHost host = stores::RealAwsHost(base::PosixFiles());
-  // A profile that cannot be read is reported when credentials are taken from it.
-  const auto profile = stores::SharedProfile(host, "");
-  const auto first = [&](const char* variable, const char* other, std::string_view setting) {
-    std::string value = host.variable(variable);
-    if (value.empty()) value = host.variable(other);
-    if (value.empty() && profile.ok()) value = stores::SettingOf(*profile, setting);
-    return value;
-  };
-  return {.endpoint = first("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "endpoint_url"),
-          .region = first("AWS_REGION", "AWS_DEFAULT_REGION", "region")};
+absl::Status LoadFromStore(const engramctl::FlagSet& flags, Session* session) {
+  if (flags.Changed("config")) return ops::Failure(kUsage, "give --config or --store, not both");
+  ASSIGN_OR_RETURN(
+      session->config,
+      ops::ConfigOfStore(session->env, {.store = StoreOfFlags(flags),
+                                        .include_deleted = flags.Bool("include-deleted"),
+                                        .access = AccessOfFlags(flags)}));
+  return absl::OkStatus();
 }
 
-// The same folder each time, so that a command removes what a killed one left decrypted.
-absl::StatusOr<std::string> TemporaryStateDir(base::Files& files) {
-  const std::string parent = AbsolutePath(stores::EnvironmentVariable("TMPDIR"));
-  const std::string path =
-      fmt::format("{}/engram-keeper-{}", parent.empty() ? "/tmp" : parent, ::geteuid());
-  RETURN_IF_ERROR(base::Annotate(files.MakeDirectory(path, 0700), "set TMPDIR to a folder"));
-  struct stat info {};
-  if (::lstat(path.c_str(), &info) != 0 || !S_ISDIR(info.st_mode) || info.st_uid != ::geteuid() ||
-      (info.st_mode & 077) != 0) {
-    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                            "{} is not a private folder of this user: remove it, or set TMPDIR",
-                            path);
-  }
-  return path;
-}
-
-int LoadFromStore(const engramctl::FlagSet& flags, Session* session) {
-  if (flags.Changed("config")) return Fail(kUsage, "give --config or --store, not both");
-  absl::StatusOr<config::Store> store = StoreOfFlags(flags);
-  if (!store.ok()) return Fail(kUsage, base::Message(store.status()));
-  store->include_deleted = flags.Bool("include-deleted");
-  const auto names = repository::ClustersIn(session->env, *store);
-  if (!names.ok()) {
-    return Fail(kUnreachable,
-                fmt::format("{}: {}", flags.String("store"), base::Message(names.status())));
-  }
-  if (names->empty()) {
-    const bool may_hide = store->type == config::Store::Type::kS3 && !store->include_deleted;
-    return Fail(kHole,
-                fmt::format("{} holds no backups: check the location{}", flags.String("store"),
-                            may_hide ? ", or try --include-deleted if they were deleted "
-                                       "from a versioned bucket"
-                                     : ""));
-  }
-  config::ClusterFlags access = AccessOfFlags(flags);
-  for (const std::string& name : *names) {
-    access.name = name;
-    const auto cluster = config::ClusterOf(access, *store);
-    if (!cluster.ok()) return Fail(kUsage, base::Message(cluster.status()));
-    session->config.clusters.push_back(*cluster);
-  }
-  session->config.stores = {*store};
-  const auto state_dir = TemporaryStateDir(session->env.files);
-  if (!state_dir.ok()) return Fail(kUsage, base::Message(state_dir.status()));
-  session->config.state_dir = *state_dir;
-  return kOk;
-}
-
-int LoadFromFile(const engramctl::FlagSet& flags, Session* session) {
+absl::Status LoadFromFile(const engramctl::FlagSet& flags, Session* session) {
   for (const char* name : {"store-option", "endpoints", "cacert", "cert", "key"}) {
     if (HasSourceFlags(flags) && flags.Find(name) != nullptr && flags.Changed(name)) {
-      return Fail(kUsage, fmt::format("--{} goes with --store", name));
+      return ops::Failure(kUsage, fmt::format("--{} requires --store", name));
     }
   }
   const auto loaded = config::Load(session->env.files, flags.String("config"));
   if (absl::IsNotFound(loaded.status()) && !Given(flags, "config")) {
-    return Fail(kUsage,
-                fmt::format("{}; `engram-keeper init` writes one{}", base::Message(loaded.status()),
-                            HasSourceFlags(flags) ? ", and --store reads backups without" : ""));
+    return ops::Failure(
+        kUsage,
+        fmt::format("{}; `engram-keeper init` writes one{}", base::Message(loaded.status()),
+                    HasSourceFlags(flags) ? ", and --store reads backups without one" : ""));
   }
-  if (!loaded.ok()) return Fail(kUsage, base::Message(loaded.status()));
+  if (!loaded.ok()) return ops::WithExit(kUsage, loaded.status());
   session->config = loaded->config;
-  return kOk;
-}
-
-// A cluster's imports are read like a cluster of the configuration, when they are asked for.
-void AddImportsNamed(const std::string& name, config::Config* config) {
-  const auto owner = std::ranges::find_if(config->clusters, [&](const config::Cluster& cluster) {
-    return maintenance::ImportedName(cluster.name) == name;
-  });
-  if (owner == config->clusters.end() || config->FindCluster(name) != nullptr) return;
-  config::Cluster imports = *owner;
-  imports.name = name;
-  config->clusters.push_back(std::move(imports));
+  session->config_warnings = loaded->warnings;
+  return absl::OkStatus();
 }
 
 }  // namespace
@@ -167,32 +102,29 @@ bool HasNoConfigFile(const Invocation& invocation) {
          (flags.Changed("store") || !flags.Changed("config"));
 }
 
-bool TrustsAnySigner(const Invocation& invocation) {
-  return invocation.flags->Find(kTrustAnySigner.name) != nullptr &&
-         invocation.flags->Bool(kTrustAnySigner.name);
-}
-
-int LoadSource(const Invocation& invocation, Session* session) {
+absl::Status LoadSource(const Invocation& invocation, Session* session) {
   const engramctl::FlagSet& flags = *invocation.flags;
-  const int loaded =
-      HasNoConfigFile(invocation) ? LoadFromStore(flags, session) : LoadFromFile(flags, session);
-  if (loaded != kOk) return loaded;
+  RETURN_IF_ERROR(HasNoConfigFile(invocation) ? LoadFromStore(flags, session)
+                                              : LoadFromFile(flags, session));
   config::Config& config = session->config;
   const std::string_view verb = invocation.command->name;
   if (!session->words.empty() && (HasSourceFlags(flags) || verb == "copy" || verb == "rewrap")) {
-    AddImportsNamed(session->words.front(), &config);
+    ops::AddImportsNamed(session->words.front(), &config);
   }
-  if (!HasSourceFlags(flags)) return kOk;
+  if (!HasSourceFlags(flags)) return absl::OkStatus();
 
   if (!flags.String("identity").empty()) config.encryption.identity_file = flags.String("identity");
-  const auto signers = SignersOfFlags(flags);
-  if (!signers.ok()) return Fail(kUsage, base::Message(signers.status()));
-  config.trusted_signers.insert(config.trusted_signers.end(), signers->begin(), signers->end());
+  for (const auto& [flag, list] : {std::pair("trusted-signer", &config.trusted_signers),
+                                   std::pair("revoked-signer", &config.revoked_signers)}) {
+    const auto signers = ops::ParseSigners(flags.List(flag));
+    if (!signers.ok()) return base::Annotate(signers.status(), fmt::format("--{}", flag));
+    list->insert(list->end(), signers->begin(), signers->end());
+  }
   if (flags.Bool("include-deleted")) {
     for (config::Store& store : config.stores) store.include_deleted = true;
     Warn("deleted objects are read too; they last only as long as the bucket keeps old versions");
   }
-  return kOk;
+  return absl::OkStatus();
 }
 
 std::vector<std::string> SourceFlags(const Invocation& invocation) {
@@ -202,10 +134,10 @@ std::vector<std::string> SourceFlags(const Invocation& invocation) {
     if (!value.empty()) words.insert(words.end(), {fmt::format("--{}", flag), value});
   };
   if (!HasNoConfigFile(invocation)) {
-    if (Given(flags, "config")) add("config", AbsolutePath(flags.String("config")));
+    if (Given(flags, "config")) add("config", ops::AbsolutePath(flags.String("config")));
   } else {
     const std::string& store = flags.String("store");
-    add("store", store.find("://") == std::string::npos ? AbsolutePath(store) : store);
+    add("store", store.find("://") == std::string::npos ? ops::AbsolutePath(store) : store);
     for (const std::string& option : flags.List("store-option")) add("store-option", option);
     const config::ClusterFlags access = AccessOfFlags(flags);
     for (const std::string& endpoint : access.endpoints) add("endpoints", endpoint);
@@ -214,84 +146,26 @@ std::vector<std::string> SourceFlags(const Invocation& invocation) {
     add("key", access.tls.key_file);
   }
   if (!HasSourceFlags(flags)) return words;
-  add("identity", AbsolutePath(flags.String("identity")));
-  for (const std::string& signer : flags.List("trusted-signer")) add("trusted-signer", signer);
+  add("identity", ops::AbsolutePath(flags.String("identity")));
+  for (const std::string_view flag : {"trusted-signer", "revoked-signer"}) {
+    for (const std::string& signer : flags.List(flag)) add(flag, signer);
+  }
   for (const std::string_view flag : {"trust-any-signer", "include-deleted"}) {
     if (flags.Bool(flag)) words.push_back(fmt::format("--{}", flag));
   }
   return words;
 }
 
-void FindHiddenLogs(const Session& session, Known* known) {
-  for (const ledger::ReadableStore& readable : known->readable) {
-    const config::Store& store = *session.config.FindStore(readable.name);
-    const auto is_this = [&](const auto& unreadable) { return unreadable.first == store.name; };
-    if (store.include_deleted || std::ranges::any_of(known->catalog.unreadable, is_this)) continue;
-    const auto hidden = repository::HiddenLogHeads(session.env, store, session.cluster->name);
-    if (!hidden.ok()) {
-      Warn(fmt::format("store {}: cannot look for deleted backups: {}", store.name,
-                       base::Message(hidden.status())));
-      continue;
-    }
-    for (const std::string& head : *hidden) {
-      known->catalog.findings.push_back(
-          fmt::format("{}: {} is hidden by a delete marker, so backups were deleted; "
-                      "--include-deleted reads them",
-                      store.name, head));
-    }
-  }
-}
-
-std::string AbsolutePath(const std::string& path) {
-  if (path.empty()) return path;
-  std::error_code error;
-  std::filesystem::path whole = std::filesystem::absolute(path, error);
-  // Behind a symbolic link, only the file system knows where .. leads.
-  if (!error && path.find("..") != std::string::npos) {
-    whole = std::filesystem::weakly_canonical(whole, error);
-  }
-  if (error) return path;  // whoever uses it says what is wrong with it
-  std::string text = whole.lexically_normal().string();
-  if (text.size() > 1 && text.ends_with('/')) text.pop_back();
-  return text;
-}
-
-absl::StatusOr<config::Store> StoreOfFlags(const engramctl::FlagSet& flags) {
-  std::string location = flags.String("store");
-  if (location.starts_with("file://")) location.erase(0, 7);
-  std::vector<std::string> options = flags.List("store-option");
-  for (std::string& option : options) {
-    const size_t value = option.find('=') + 1;
-    if (option.substr(0, value).ends_with("file=")) {
-      option = option.substr(0, value) + AbsolutePath(option.substr(value));
-    }
-  }
-  if (location.find("://") == std::string::npos) {
-    return config::StoreAt(AbsolutePath(location), options, {});
-  }
-  return config::StoreAt(location, options, DefaultsOfAwsTools());
-}
-
-absl::StatusOr<std::vector<std::string>> SignersOfFlags(const engramctl::FlagSet& flags) {
-  std::vector<std::string> signers;
-  for (const std::string& typed : flags.List(kTrustedSigner.name)) {
-    const std::optional<std::string> signer = config::SignerText(typed);
-    if (!signer.has_value()) {
-      return absl::InvalidArgumentError(
-          "--trusted-signer: expected the public line of a signing key file, or its 43 characters "
-          "of base64");
-    }
-    signers.push_back(*signer);
-  }
-  return signers;
+ops::StoreLocation StoreOfFlags(const engramctl::FlagSet& flags) {
+  return {.location = flags.String("store"), .options = flags.List(kStoreOption.name)};
 }
 
 config::ClusterFlags AccessOfFlags(const engramctl::FlagSet& flags) {
   if (flags.Find(kCaCert.name) == nullptr) return {};
   return {.endpoints = flags.List("endpoints"),
-          .tls = {.ca_file = AbsolutePath(flags.String(kCaCert.name)),
-                  .cert_file = AbsolutePath(flags.String(kClientCert.name)),
-                  .key_file = AbsolutePath(flags.String(kClientKey.name))}};
+          .tls = {.ca_file = ops::AbsolutePath(flags.String(kCaCert.name)),
+                  .cert_file = ops::AbsolutePath(flags.String(kClientCert.name)),
+                  .key_file = ops::AbsolutePath(flags.String(kClientKey.name))}};
 }
 
 }  // namespace keeper

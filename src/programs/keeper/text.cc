@@ -1,14 +1,14 @@
-// How numbers, times and tables are printed.
+// Everything that is printed goes through here: tables, JSON, YAML, messages and progress bars.
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
-#include <cmath>
+#include <cstdio>
+#include <utility>
 
 #include "base/status.h"
-#include "base/time_text.h"
 #include "commands.h"
 #include "text/escape.h"
-#include "text/times.h"
 
 namespace keeper {
 namespace {
@@ -97,59 +97,55 @@ std::string Table(const std::vector<std::vector<std::string>>& raw_rows) {
   return out;
 }
 
-std::string SizeText(uint64_t bytes) {
-  constexpr const char* kUnits[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};
-  double value = static_cast<double>(bytes);
-  size_t unit = 0;
-  while (value >= 1024 && unit + 1 < std::size(kUnits)) {
-    value /= 1024;
-    ++unit;
-  }
-  if (unit == 0) return fmt::format("{} B", bytes);
-  return value < 10 ? fmt::format("{:.1f} {}", value, kUnits[unit])
-                    : fmt::format("{:.0f} {}", value, kUnits[unit]);
+int Fail(int code, std::string_view text) {
+  fmt::print(stderr, "engram-keeper: {}\n", text::EscapeLines(text));
+  return code;
 }
 
-std::string SpanText(base::Duration span) {
-  const double seconds = std::chrono::duration<double>(span).count();
-  if (seconds < 10) return fmt::format("{:.1f} s", std::max(0.0, seconds));
-  const int64_t s = std::llround(seconds);
-  if (s < 60) return fmt::format("{} s", s);
-  if (s < 3600) {
-    return s % 60 == 0 ? fmt::format("{} m", s / 60) : fmt::format("{} m {} s", s / 60, s % 60);
-  }
-  if (s < 48 * 3600) {
-    return s / 60 % 60 == 0 ? fmt::format("{} h", s / 3600)
-                            : fmt::format("{} h {} m", s / 3600, s / 60 % 60);
-  }
-  return fmt::format("{} d", s / 86400);
+int Fail(const absl::Status& status) {
+  if (status.ok()) return kOk;
+  // The error follows the result that it refers to. main reports a failure to write.
+  std::fflush(stdout);
+  return Fail(ops::ExitOf(status), base::Message(status));
 }
 
-std::string MomentText(base::Duration wall) {
-  if (wall == base::Duration(0)) return "-";
-  std::string text = base::Rfc3339(wall, 0);
-  text[10] = ' ';
-  return text;
-}
-
-std::string CountText(uint64_t count) {
-  std::string digits = std::to_string(count);
-  for (size_t at = digits.size(); at > 3; at -= 3) digits.insert(at - 3, ",");
-  return digits;
-}
-
-absl::StatusOr<base::Duration> ParseMoment(std::string_view typed, base::Duration now) {
-  ASSIGN_OR_RETURN(const base::Duration time, text::ParseTime(typed, now, text::LocalOffset));
-  // A wrong zone or day must show before anything is restored.
-  if (typed != "now" && !base::ParseRfc3339(typed).has_value()) {
-    Inform(fmt::format("\"{}\" is {}", text::Escape(typed),
-                       text::TimeWithZone(time, text::LocalOffset)));
-  }
-  return time;
-}
+void Warn(std::string_view text) { fmt::print(stderr, "warning: {}\n", text::EscapeLines(text)); }
 
 void Inform(std::string_view message) {
   fmt::print(stderr, "note: {}\n", text::EscapeLines(message));
+}
+
+void PrintMessage(const ops::Message& message) {
+  message.level == ops::Message::Level::kWarning ? Warn(message.text) : Inform(message.text);
+}
+
+void Emit(std::string_view text) {
+  // main reports a failure to write.
+  std::fwrite(text.data(), 1, text.size(), stdout);
+}
+
+Progress::Progress(const Session& session, std::string label)
+    : shown_(session.terminal && isatty(STDERR_FILENO) == 1), label_(std::move(label)) {}
+
+Progress::~Progress() { Clear(); }
+
+void Progress::Clear() {
+  if (last_percent_ >= 0) fmt::print(stderr, "\r\033[K");
+  last_percent_ = -1;
+}
+
+ops::OnProgress Progress::Callback() {
+  return [this](uint64_t done, uint64_t total) { At(done, total); };
+}
+
+void Progress::At(uint64_t done, uint64_t total) {
+  if (!shown_ || total == 0) return;
+  const int percent = static_cast<int>(std::min(done, total) * 100 / total);
+  if (percent == last_percent_) return;
+  last_percent_ = percent;
+  std::string bar;
+  for (int i = 0; i < 32; ++i) bar += i * 100 < percent * 32 ? "█" : "░";
+  fmt::print(stderr, "\r{:<10} {}  {} {:3}%", label_, SizeText(total), bar, percent);
 }
 
 }  // namespace keeper

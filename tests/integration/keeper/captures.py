@@ -53,7 +53,7 @@ def r63_a_compaction_that_overtakes_a_stopped_keeper_is_a_hole(kind):
         living = r.keeper.living()
         assert [(h["first_revision"], h["last_revision"]) for h in living["holes"]] == [(after_start + 1, compacted - 1)], living
         inside = r.keeper.fails(HOLE, "restore", "--to", str(after_start + 100), "--data-dir", str(r.folder / "hole"))
-        assert "hole" in inside.err and str(after_start) in inside.err and str(compacted) in inside.err, inside
+        assert "gap" in inside.err and str(after_start) in inside.err and str(compacted) in inside.err, inside
         assert not (r.folder / "hole").exists()
         load.records[kept[0]], load.records[later[0]] = kept[1], later[1]
         for revision in (kept[0], later[0]):

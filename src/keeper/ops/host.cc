@@ -1,4 +1,4 @@
-#include "host.h"
+#include "ops/host.h"
 
 #include <fmt/format.h>
 #include <sys/stat.h>
@@ -7,7 +7,9 @@
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 #include <sstream>
+#include <system_error>
 #include <vector>
 
 #include "base/status.h"
@@ -17,15 +19,15 @@
 #include "restore/members.h"
 #include "restore/owner.h"
 
-namespace keeper {
+namespace ops {
 
-void PrepareStateDir(const Session& session) {
+void PrepareStateDir(repository::Environment env, const config::Config& config) {
   std::vector<std::string> store_dirs;
-  for (const config::Store& store : session.config.stores) {
+  for (const config::Store& store : config.stores) {
     if (store.type == config::Store::Type::kFile) store_dirs.push_back(store.path);
   }
-  repository::ShareFolders(session.config.state_dir, store_dirs);
-  maintenance::ScratchFolder::Sweep(session.env, session.config.state_dir);
+  repository::ShareFolders(config.state_dir, store_dirs);
+  maintenance::ScratchFolder::Sweep(env, config.state_dir);
 }
 
 bool IsOnPath(const std::string& program) {
@@ -37,14 +39,14 @@ bool IsOnPath(const std::string& program) {
   return false;
 }
 
-restore::ThisHost ThisHostOf(const Session& session) {
+restore::ThisHost ThisHostOf(const Context& context) {
   // Not repository::WriterId, which would make one.
   const auto id =
-      base::ReadFile(session.env.files, base::JoinPath(session.config.state_dir, "writer"));
+      base::ReadFile(context.env.files, base::JoinPath(context.config.state_dir, "writer"));
   return {.writer = id.ok() ? id->substr(0, id->find('\n')) : "", .name = restore::HostName()};
 }
 
-absl::Status PrepareDirectories(const Session& session, const std::string& owner,
+absl::Status PrepareDirectories(const Context& context, const std::string& owner,
                                 restore::Options* options) {
   options->owner = restore::LikelyOwner(options->data_dir);
   if (!owner.empty()) {
@@ -55,22 +57,32 @@ absl::Status PrepareDirectories(const Session& session, const std::string& owner
     }
     options->owner = *parsed;
   }
-  return restore::CheckDirectories(session.env.files, {.data_dir = options->data_dir,
+  return restore::CheckDirectories(context.env.files, {.data_dir = options->data_dir,
                                                        .wal_dir = options->wal_dir,
                                                        .move_old_to = options->move_old_to});
 }
 
-void RestrictDirectories(const restore::Options& options) {
+void RestrictDirectories(const Context& context, const restore::Options& options) {
   for (const std::string& dir : {options.data_dir, options.wal_dir}) {
     if (!dir.empty() && ::chmod(dir.c_str(), 0700) != 0) {
-      Warn(fmt::format("cannot set the mode of {} to 0700: {}", dir, std::strerror(errno)));
+      context.messages.Warn(
+          fmt::format("cannot set the mode of {} to 0700: {}", dir, std::strerror(errno)));
     }
   }
 }
 
-std::string OwnerText(const restore::Options& options) {
-  if (options.owner.has_value()) return ", owned by " + restore::OwnerName(options.owner->uid);
-  return ::geteuid() == 0 ? ", owned by root (--owner names another user)" : "";
+std::string AbsolutePath(const std::string& path) {
+  if (path.empty()) return path;
+  std::error_code error;
+  std::filesystem::path whole = std::filesystem::absolute(path, error);
+  // Behind a symbolic link, only the file system knows where .. leads.
+  if (!error && path.find("..") != std::string::npos) {
+    whole = std::filesystem::weakly_canonical(whole, error);
+  }
+  if (error) return path;  // whoever uses it says what is wrong with it
+  std::string text = whole.lexically_normal().string();
+  if (text.size() > 1 && text.ends_with('/')) text.pop_back();
+  return text;
 }
 
-}  // namespace keeper
+}  // namespace ops

@@ -1,4 +1,4 @@
-#include "survey.h"
+#include "ops/survey.h"
 
 #include <fmt/format.h>
 
@@ -9,7 +9,7 @@
 #include "base/urls.h"
 #include "net/http_client.h"
 
-namespace keeper {
+namespace ops {
 namespace {
 
 constexpr base::Duration kSurveyTimeout = std::chrono::seconds(3);
@@ -44,11 +44,14 @@ bool AnyoneListens(const std::vector<std::string>& endpoints, base::Duration tim
   });
 }
 
-Survey AskMembers(const Session& session, base::Duration connect_timeout) {
+bool UsesRealNetwork(const Context& context) { return context.env.backends == nullptr; }
+
+Survey AskMembers(const Context& context, base::Duration connect_timeout) {
   Survey survey;
-  if (!AnyoneListens(session.cluster->endpoints, connect_timeout)) return survey;
+  if (UsesRealNetwork(context) && !AnyoneListens(context.cluster.endpoints, connect_timeout))
+    return survey;
   // With authentication, opening takes a quorum and the right password; PresenceAt finds the rest.
-  const auto cluster = repository::OpenCluster(session.env, *session.cluster);
+  const auto cluster = repository::OpenCluster(context.env, context.cluster);
   if (!cluster.ok()) return survey;
   for (capture::MemberState& member : (*cluster)->Survey(kSurveyTimeout)) {
     if (!member.status.ok()) continue;
@@ -74,9 +77,10 @@ std::vector<restore::LiveMember> Survey::Live() const {
   return live;
 }
 
-Survey SurveyCluster(const Session& session) {
-  Survey survey = AskMembers(session, kSurveyTimeout);
-  for (const std::string& endpoint : session.cluster->endpoints) {
+Survey SurveyCluster(const Context& context) {
+  Survey survey = AskMembers(context, kSurveyTimeout);
+  if (!UsesRealNetwork(context)) return survey;
+  for (const std::string& endpoint : context.cluster.endpoints) {
     const auto answered = [&](const capture::MemberState& m) { return m.endpoint == endpoint; };
     if (std::any_of(survey.answering.begin(), survey.answering.end(), answered)) continue;
     const Presence presence = PresenceAt(endpoint);
@@ -86,14 +90,14 @@ Survey SurveyCluster(const Session& session) {
   return survey;
 }
 
-std::vector<restore::LiveMember> LiveMembers(const Session& session) {
-  return AskMembers(session, kQuickConnectTimeout).Live();
+std::vector<restore::LiveMember> LiveMembers(const Context& context) {
+  return AskMembers(context, kQuickConnectTimeout).Live();
 }
 
-void WarnOfSilent(const Survey& survey) {
+void WarnOfSilent(const Context& context, const Survey& survey) {
   for (const std::string& endpoint : survey.silent) {
-    Warn(
-        fmt::format("{} accepts connections and does not answer, like a new member that waits for "
+    context.messages.Warn(
+        fmt::format("{} accepts connections and does not respond, like a new member that waits for "
                     "the others: make sure that it is not an old one",
                     endpoint));
   }
@@ -101,9 +105,9 @@ void WarnOfSilent(const Survey& survey) {
 
 std::string RefusingText(const Survey& survey) {
   return fmt::format(
-      "{} is alive, but refuses this keeper: fix `tls` or `user` in the configuration to see what "
-      "it is; stop it if it is an old member; or remove it from `endpoints` if it is none",
+      "{} is alive, but rejects this keeper: fix `tls` or `user` in the configuration, stop it if "
+      "it is an old member, or remove it from `endpoints` if it is not a member",
       survey.refusing);
 }
 
-}  // namespace keeper
+}  // namespace ops

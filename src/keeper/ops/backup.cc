@@ -1,0 +1,231 @@
+#include "ops/backup.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <set>
+#include <thread>
+#include <utility>
+
+#include "agent/request_job.h"
+#include "base/status.h"
+#include "catalog/breaks.h"
+#include "catalog/coverage.h"
+#include "ops/backups.h"
+#include "ops/bundle.h"
+#include "ops/point.h"
+#include "text/escape.h"
+#include "text/format.h"
+
+namespace ops {
+namespace {
+
+constexpr base::Duration kListedPollEvery = std::chrono::milliseconds(100);
+constexpr base::Duration kBundleTimeout = std::chrono::minutes(10);
+
+absl::StatusOr<std::unique_ptr<agent::ClusterAgent>> CreateAgent(const Context& context) {
+  auto created = agent::ClusterAgent::Create(context.env, context.config, context.cluster);
+  if (!created.ok()) return WithExit(kKey, created.status());
+  return created;
+}
+
+// Waits until the logs say that every store has an object that the daemon is uploading.
+absl::Status WaitListed(const Context& context, const std::string& name, base::Duration timeout) {
+  const base::Duration end = context.env.clock.Monotonic() + timeout;
+  while (true) {
+    std::set<std::string> missing(context.cluster.stores.begin(), context.cluster.stores.end());
+    const auto opened = repository::OpenStores(context.env, context.config, context.cluster);
+    ASSIGN_OR_RETURN(const auto readable, repository::Readable(opened));
+    ASSIGN_OR_RETURN(const auto keys, repository::LoadReaderKeys(context.env, context.config));
+    ASSIGN_OR_RETURN(const ledger::Catalog known,
+                     ledger::LoadCatalog(context.env.clock, readable, context.cluster.name,
+                                         {.trusted = keys.trusted}));
+    for (const catalog::Object& object : known.inventory.objects) {
+      if (object.name != name) continue;
+      for (const std::string& store : object.stores) missing.erase(store);
+    }
+    if (missing.empty()) return absl::OkStatus();
+    if (context.env.clock.Monotonic() > end) {
+      return base::MakeStatus(absl::StatusCode::kDeadlineExceeded,
+                              "not yet stored in {}; the daemon keeps trying, and its log says why",
+                              fmt::join(missing, ", "));
+    }
+    std::this_thread::sleep_for(kListedPollEvery);
+  }
+}
+
+// The result's `outcome` says why a store lacks the snapshot, which then waits in the spool.
+absl::StatusOr<BackupResult> TakeAndStoreSnapshot(const Context& context,
+                                                  const BackupRequest& request) {
+  ASSIGN_OR_RETURN(const auto own, CreateAgent(context));
+  ASSIGN_OR_RETURN(std::optional<agent::BackupResult> by_daemon,
+                   agent::OwnOrRequestSnapshot(*own, request.timeout));
+  BackupResult result;
+  if (by_daemon.has_value()) {
+    result.taken = *std::move(by_daemon);
+    result.outcome = WaitListed(context, result.taken.object.name, request.timeout);
+    return result;
+  }
+  RETURN_IF_ERROR(own->Attach());
+  const auto progress = [&](uint64_t received, uint64_t remaining) {
+    if (request.on_progress) request.on_progress(received, received + remaining);
+  };
+  ASSIGN_OR_RETURN(result.taken, own->TakeSnapshot(progress));
+  result.outcome = own->WaitStored(result.taken.object.name, request.timeout);
+  return result;
+}
+
+// The same for a bundle.
+absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context) {
+  ASSIGN_OR_RETURN(const auto own, CreateAgent(context));
+  ASSIGN_OR_RETURN(std::optional<agent::BundleResult> by_daemon,
+                   agent::OwnOrRequestBundle(*own, kBundleTimeout));
+  TakeBundleResult result;
+  if (by_daemon.has_value()) {
+    result.taken = *std::move(by_daemon);
+    result.outcome = WaitListed(context, result.taken.object.name, kBundleTimeout);
+    return result;
+  }
+  RETURN_IF_ERROR(own->Attach());
+  ASSIGN_OR_RETURN(result.taken, own->TakeBundle());
+  result.outcome = own->WaitStored(result.taken.object.name, kBundleTimeout);
+  return result;
+}
+
+// Whether another machine would find the snapshot in each store alone. If a store has an alarm,
+// the snapshot becomes suspect and `last_good` is set.
+absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
+                             std::optional<catalog::GoodPoint>* last_good) {
+  ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
+                   repository::LoadReaderKeys(context.env, context.config));
+  for (const repository::OpenedStore& store :
+       repository::OpenStores(context.env, context.config, context.cluster)) {
+    RETURN_IF_ERROR(base::Annotate(store.status, "store " + store.name));
+    ASSIGN_OR_RETURN(
+        const ledger::Catalog known,
+        ledger::LoadCatalog(context.env.clock, {{store.name, store.store}}, context.cluster.name,
+                            {.trusted = keys.trusted, .mark_missing = true}));
+    const auto listed = FindObject(known.inventory, snapshot->name);
+    if (!listed.ok() || !catalog::Usable(**listed)) {
+      return Failure(kDamaged,
+                     fmt::format("{} was written to store {}, but cannot be restored from it: run "
+                                 "`engram-keeper verify`",
+                                 snapshot->name, store.name));
+    }
+    const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.inventory);
+    if (!alarm.has_value()) continue;
+    if (snapshot->suspect.empty()) snapshot->suspect = catalog::WhySuspect(alarm, **listed);
+    if (!last_good->has_value()) *last_good = alarm->last_good;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status SuspectSnapshotFailure(const Context& context,
+                                    const std::optional<catalog::GoodPoint>& last_good) {
+  std::string message = fmt::format(
+      "the snapshot is stored, but suspect; if the change was intended, run `engram-keeper accept "
+      "{}`",
+      context.cluster.name);
+  if (last_good.has_value()) {
+    message += ". The last good point:\n  " + RestoreCommandFor(context, *last_good);
+  }
+  return Failure(kUnproven, message);
+}
+
+bool BundlePassed(const agent::BundleResult& taken) {
+  return taken.report.Passed() && taken.taken.refused.empty();
+}
+
+}  // namespace
+
+absl::StatusOr<BackupResult> Backup(const Context& context, const BackupRequest& request) {
+  ASSIGN_OR_RETURN(BackupResult result, TakeAndStoreSnapshot(context, request));
+  result.outcome = WithExit(kUnreachable, result.outcome);
+  if (!result.outcome.ok()) return result;
+
+  catalog::Object& snapshot = result.taken.object;
+  std::optional<catalog::GoodPoint> last_good;
+  result.outcome = CheckRestorable(context, &snapshot, &last_good);
+  if (!result.outcome.ok()) return result;
+  result.restorable = true;
+
+  if (catalog::TakenWithoutQuorum(snapshot)) {
+    context.messages.Warn(
+        fmt::format("the cluster has no quorum: this snapshot of {} may lack acknowledged writes",
+                    result.taken.member.endpoint));
+  }
+  if (!snapshot.suspect.empty()) result.outcome = SuspectSnapshotFailure(context, last_good);
+  return result;
+}
+
+nlohmann::json ToJson(const BackupResult& result) {
+  const catalog::Object& o = result.taken.object;
+  nlohmann::json proofs = nlohmann::json::array();
+  for (const catalog::Proof& proof : o.proofs) {
+    proofs.push_back({{"method", catalog::ProofMethodName(proof.method)},
+                      {"to", proof.to},
+                      {"text", ProofText(proof)}});
+  }
+  return {{"name", o.name},
+          {"revision", o.last_revision},
+          {"compact_revision", o.compact_revision},
+          {"endpoint", result.taken.member.endpoint},
+          {"bytes", o.plain_bytes},
+          {"stored_bytes", o.stored_bytes},
+          {"keys", o.key_count},
+          {"proven", o.Proven()},
+          {"without_quorum", catalog::TakenWithoutQuorum(o)},
+          {"suspect", o.suspect},
+          {"proofs", proofs}};
+}
+
+std::string ProofText(const catalog::Proof& proof) {
+  switch (proof.method) {
+    case catalog::Proof::Method::kRows:
+      return fmt::format(
+          "{} revisions match {}", text::CountText(proof.rows),
+          proof.against == "archive" ? "the archive" : base::BaseName(proof.against));
+    case catalog::Proof::Method::kHashOfFile:
+      return fmt::format("HashKV {:08x} at ({}, compact {})", proof.hash, proof.to,
+                         proof.compact_revision);
+    case catalog::Proof::Method::kHashByRpc:
+      return fmt::format("HashKV {:08x} matches member {}", proof.hash, proof.against);
+    case catalog::Proof::Method::kRestored:
+      return "restored in a drill";
+  }
+  return {};
+}
+
+absl::StatusOr<TakeBundleResult> TakeBundle(const Context& context) {
+  ASSIGN_OR_RETURN(TakeBundleResult result, TakeAndStoreBundle(context));
+  for (const bundle::Trouble& t : result.taken.taken.refused) {
+    context.messages.Warn(fmt::format("not in the bundle: {}: {}", text::Escape(t.path), t.what));
+  }
+  for (const bundle::Trouble& t : result.taken.taken.changed) {
+    context.messages.Warn(
+        fmt::format("changed while it was read: {}: {}", text::Escape(t.path), t.what));
+  }
+  result.outcome = WithExit(kUnreachable, result.outcome);
+  if (result.outcome.ok() && !BundlePassed(result.taken)) {
+    result.outcome = Failure(kDamaged, "the bundle is stored, but is incomplete or failed a check");
+  }
+  return result;
+}
+
+nlohmann::json ToJson(const TakeBundleResult& result) {
+  const agent::BundleResult& taken = result.taken;
+  nlohmann::json out = ToJson(taken.report);
+  out["passed"] = BundlePassed(taken);
+  out["refused"] = nlohmann::json::array();
+  for (const bundle::Trouble& t : taken.taken.refused) {
+    out["refused"].push_back({{"path", t.path}, {"what", t.what}});
+  }
+  out["name"] = taken.object.name;
+  out["entries"] = taken.taken.entries;
+  return out;
+}
+
+}  // namespace ops

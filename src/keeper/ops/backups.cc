@@ -1,0 +1,105 @@
+#include "ops/backups.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/status.h"
+#include "maintenance/import.h"
+#include "repository/store_contents.h"
+
+namespace ops {
+namespace {
+
+void WarnOfStoreProblems(const Context& context, const Backups& backups) {
+  Messages& messages = context.messages;
+  for (const std::string& warning : backups.catalog().warnings) messages.Warn(warning);
+  for (const repository::OpenedStore& store : backups.stores()) {
+    if (store.store != nullptr) continue;
+    messages.Warn(fmt::format("store {}: {}", store.name, base::Message(store.status)));
+  }
+  for (const auto& [store, why] : backups.catalog().unreadable) {
+    messages.Warn(fmt::format("store {}: {}", store, base::Message(why)));
+  }
+  for (const std::string& finding : backups.catalog().findings) messages.Warn(finding);
+}
+
+}  // namespace
+
+absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
+  ASSIGN_OR_RETURN(
+      Backups backups,
+      Backups::Open(context.env, context.config, context.cluster,
+                    {.trust_any_signer = context.trust_any_signer,
+                     .mark_missing = purpose == Purpose::kInspect || purpose == Purpose::kPrune,
+                     .recheck_damage = purpose == Purpose::kRead || purpose == Purpose::kPrune,
+                     .thorough = purpose == Purpose::kCopy || purpose == Purpose::kVerify}));
+  if (context.cluster.name.ends_with(maintenance::ImportedName(""))) {
+    maintenance::OrderImportsByTime(&backups.catalog().inventory);
+  }
+  // This costs requests, so it is done only for `verify` or to explain an empty store.
+  if (backups.catalog().logs == 0 || purpose == Purpose::kVerify) FindHiddenLogs(context, &backups);
+  WarnOfStoreProblems(context, backups);
+  return backups;
+}
+
+void FindHiddenLogs(const Context& context, Backups* backups) {
+  for (const ledger::ReadableStore& readable : backups->readable()) {
+    const config::Store& store = *context.config.FindStore(readable.name);
+    const auto is_this = [&](const auto& unreadable) { return unreadable.first == store.name; };
+    if (store.include_deleted || std::ranges::any_of(backups->catalog().unreadable, is_this))
+      continue;
+    const auto hidden = repository::HiddenLogHeads(context.env, store, context.cluster.name);
+    if (!hidden.ok()) {
+      context.messages.Warn(fmt::format("store {}: cannot look for deleted backups: {}", store.name,
+                                        base::Message(hidden.status())));
+      continue;
+    }
+    // Acknowledgements refer to this text, so it must not change.
+    for (const std::string& head : *hidden) {
+      backups->catalog().findings.push_back(
+          fmt::format("{}: {} is hidden by a delete marker, so backups were deleted; "
+                      "--include-deleted reads them",
+                      store.name, head));
+    }
+  }
+}
+
+repository::Fetcher FetcherOf(const Context& context, const Backups& backups) {
+  return backups.NewFetcher(
+      [&messages = context.messages](const std::string& line) { messages.Warn(line); });
+}
+
+void RecordDamage(const Context& context, const Backups& backups,
+                  const repository::Fetcher& fetcher) {
+  const absl::Status recorded = backups.RecordDamage(fetcher.bad_copies());
+  if (recorded.ok()) return;
+  context.messages.Warn(fmt::format("the damage was not recorded ({}): run `engram-keeper verify`",
+                                    base::Message(recorded)));
+}
+
+absl::StatusOr<const catalog::Object*> FindObject(const catalog::Inventory& inventory,
+                                                  const std::string& name) {
+  const catalog::Object* found = nullptr;
+  for (const catalog::Object& o : inventory.objects) {
+    const bool meant = o.name == name || o.FirstName() == name ||
+                       (name.size() >= 8 && o.name.ends_with(name)) ||
+                       (o.kind == catalog::Kind::kFull && std::to_string(o.last_revision) == name);
+    if (meant && (found == nullptr || found->pruned || !o.pruned)) found = &o;
+  }
+  if (found != nullptr) return found;
+  return Failure(kUsage, fmt::format("{}: no such backup; `list --all` shows their names", name));
+}
+
+const catalog::Object* FindBundle(const catalog::Inventory& inventory, const std::string& name) {
+  const catalog::Object* found = nullptr;
+  for (const catalog::Object& o : inventory.objects) {
+    if (o.kind != catalog::Kind::kBundle || !o.Available()) continue;
+    const bool meant =
+        name.empty() ? found == nullptr || found->last_seen.to <= o.last_seen.to : o.name == name;
+    if (meant) found = &o;
+  }
+  return found;
+}
+
+}  // namespace ops

@@ -1,0 +1,215 @@
+#include "ops/drill.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "base/sha256.h"
+#include "base/status.h"
+#include "base/time_text.h"
+#include "catalog/windows.h"
+#include "drill/drill.h"
+#include "ledger/log.h"
+#include "maintenance/scratch.h"
+#include "ops/host.h"
+#include "repository/writer.h"
+
+namespace ops {
+namespace {
+
+// Stores one form of a report.
+absl::Status PutReport(const Backups& backups, const drill::Report& report,
+                       const std::string& writer, const std::string& name,
+                       const std::string& bytes) {
+  catalog::Object object;
+  object.kind = catalog::Kind::kDrill;
+  object.name = name;
+  object.timeline = report.timeline;
+  object.writer = writer;
+  object.plain_bytes = object.stored_bytes = bytes.size();
+  object.plain_sha256 = object.stored_sha256 = base::DigestToHex(base::Sha256(bytes));
+  object.first_revision = object.last_revision = report.revision;
+  object.first_seen = object.last_seen = {report.began, report.began + report.Rto()};
+  object.note = report.Passed() ? "passed" : "failed";
+  return backups.Put(std::move(object), stores::BytesContent(bytes));
+}
+
+// Stores the report beside the backups and records it in the log. Returns its name.
+absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& backups,
+                                        const drill::Report& report,
+                                        const catalog::Object& snapshot) {
+  // A host that only reads must not get a writer id.
+  RETURN_IF_ERROR(repository::LoadWriterKeys(context.env, context.config).status());
+  ASSIGN_OR_RETURN(
+      const std::string writer,
+      repository::ProvenWriterId(context.env, context.config, context.cluster, backups.readable()));
+  const ledger::Place place{
+      .cluster = context.cluster.name, .timeline = report.timeline, .writer = writer};
+  const std::string stem =
+      fmt::format("{}/drills/{}-{:08x}", place.Folder(), base::CompactUtc(report.began),
+                  context.env.random.Next() & 0xffffffff);
+  std::string name = stem + ".json";
+  RETURN_IF_ERROR(PutReport(backups, report, writer, name, drill::ReportJson(report)));
+  RETURN_IF_ERROR(PutReport(backups, report, writer, stem + ".html", drill::ReportHtml(report)));
+  if (!report.Passed()) return name;
+
+  const ledger::Proven proven{.name = snapshot.name,
+                              .proof = {.method = catalog::Proof::Method::kRestored,
+                                        .to = report.revision,
+                                        .against = name,
+                                        .at = context.env.clock.Wall()}};
+  RETURN_IF_ERROR(backups.Note(report.timeline, {proven}));
+  return name;
+}
+
+// A restorable revision of a timeline (by default the current one), all equally likely.
+absl::StatusOr<int64_t> RandomRevision(const catalog::Inventory& inventory,
+                                       const std::optional<catalog::Timeline>& wanted,
+                                       base::Random& random) {
+  std::vector<catalog::Window> windows;
+  for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
+    if (wanted.has_value() ? timeline.timeline == *wanted : timeline.living)
+      windows = timeline.windows;
+  }
+  const auto size = [](const catalog::Window& w) {
+    return static_cast<uint64_t>(w.last_revision - w.first_revision + 1);
+  };
+  uint64_t total = 0;
+  for (const catalog::Window& w : windows) total += size(w);
+  if (total == 0) return Failure(kGap, "nothing can be restored yet: run `engram-keeper backup`");
+
+  uint64_t at = random.Below(total);
+  auto window = windows.begin();
+  for (; at >= size(*window); ++window) at -= size(*window);
+  return window->first_revision + static_cast<int64_t>(at);
+}
+
+absl::StatusOr<catalog::RestorePoint> FindDrillPoint(const Context& context, const Backups& backups,
+                                                     const PointRequest& request) {
+  if (request.at != "random") return FindPoint(context, backups, request);
+  ASSIGN_OR_RETURN(const auto timeline, ParseTimeline(request.timeline));
+  ASSIGN_OR_RETURN(const int64_t revision,
+                   RandomRevision(backups.inventory(), timeline, context.env.random));
+  return FindPoint(context, backups, revision, timeline);
+}
+
+drill::Options DrillOptions(const config::Cluster& cluster, const DrillRequest& request) {
+  const config::Drill& configured = cluster.drill;
+  return {.cluster = cluster.name,
+          .server = request.server.value_or(configured.server),
+          .known_keys = configured.known_keys,
+          .lease_ttl_default = cluster.lease_ttl_default,
+          .bump = request.bump,
+          .bump_to = request.bump_to,
+          .kube_apiserver = request.kube_apiserver.value_or(configured.kube_apiserver),
+          .control_plane = {.controller_manager = request.kube_controller_manager.value_or(
+                                configured.kube_controller_manager),
+                            .scheduler = request.kube_scheduler.value_or(configured.kube_scheduler),
+                            .kwok = request.kwok.value_or(configured.kwok)},
+          .bundle_expected = !cluster.bundle.paths.empty(),
+          .endpoints = cluster.endpoints,
+          .encryption_config_file = request.encryption_config_file};
+}
+
+bool IsJsonReport(const catalog::Object& object) {
+  return object.kind == catalog::Kind::kDrill && object.name.ends_with(".json");
+}
+
+}  // namespace
+
+absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& request) {
+  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
+  const catalog::Inventory& inventory = backups.inventory();
+  ASSIGN_OR_RETURN(const catalog::RestorePoint point,
+                   FindDrillPoint(context, backups, request.point));
+  drill::Options options = DrillOptions(context.cluster, request);
+  if (options.control_plane.Any() && options.kube_apiserver.empty()) {
+    return Failure(kUsage, "a controller manager, a scheduler or kwok needs --kube-apiserver");
+  }
+  ASSIGN_OR_RETURN(const auto folder,
+                   maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
+  options.scratch_dir = base::JoinPath(folder->path(), "drill");
+
+  // Any host's bundle serves a drill; this host's names the KMS sockets that are here.
+  repository::Fetcher fetcher = FetcherOf(context, backups);
+  const auto picked = restore::PickBundle(inventory, ThisHostOf(context));
+  if (const catalog::Object* files = picked.ok() ? picked->object : FindBundle(inventory, "")) {
+    ASSIGN_OR_RETURN(options.bundle_tar, fetcher.FetchBytes(*files));
+  }
+
+  DrillResult result;
+  const auto on_phase = [&](const drill::Phase& phase) {
+    if (request.on_phase) request.on_phase(phase);
+  };
+  ASSIGN_OR_RETURN(result.report,
+                   drill::Run(context.env.files, context.env.clock, context.env.random, fetcher,
+                              inventory, point, options, on_phase));
+  RecordDamage(context, backups, fetcher);
+  const auto stored = StoreReport(context, backups, result.report, *point.base);
+  if (stored.ok()) {
+    result.stored_as = *stored;
+  } else {
+    context.messages.Warn(
+        fmt::format("the report was not stored: {}", base::Message(stored.status())));
+  }
+  if (!result.report.Passed()) {
+    result.outcome =
+        Failure(kUnproven, fmt::format("the drill of revision {} failed", point.revision));
+  }
+  return result;
+}
+
+nlohmann::json ToJson(const DrillResult& result) {
+  return nlohmann::json::parse(drill::ReportJson(result.report));
+}
+
+absl::StatusOr<DrillHistoryResult> DrillHistory(const Context& context) {
+  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kInspect));
+  return DrillHistory(backups);
+}
+
+DrillHistoryResult DrillHistory(const Backups& backups) {
+  DrillHistoryResult result;
+  for (const catalog::Object& o : backups.inventory().objects) {
+    if (!IsJsonReport(o)) continue;
+    result.drills.push_back({.began = o.last_seen.from,
+                             .took = o.last_seen.to - o.last_seen.from,
+                             .revision = o.last_revision,
+                             .result = o.note,
+                             .report = o.name});
+  }
+  return result;
+}
+
+nlohmann::json ToJson(const DrillHistoryResult& result) {
+  nlohmann::json out = nlohmann::json::array();
+  for (const PastDrill& past : result.drills) {
+    out.push_back({{"began", base::Rfc3339(past.began)},
+                   {"revision", past.revision},
+                   {"rto_seconds", std::chrono::duration<double>(past.took).count()},
+                   {"result", past.result},
+                   {"report", past.report}});
+  }
+  return out;
+}
+
+absl::StatusOr<nlohmann::json> DrillReport(const Context& context, const Backups& backups,
+                                           const std::string& name) {
+  const auto& objects = backups.inventory().objects;
+  const auto found = std::find_if(objects.begin(), objects.end(), [&](const catalog::Object& o) {
+    return o.name == name && IsJsonReport(o) && !o.pruned;
+  });
+  if (found == objects.end()) {
+    return Failure(kGap, fmt::format("{}: no such report; `drill history` lists them", name));
+  }
+  repository::Fetcher fetcher = FetcherOf(context, backups);
+  ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(*found));
+  nlohmann::json report = nlohmann::json::parse(bytes, nullptr, /*allow_exceptions=*/false);
+  if (!report.is_object()) return Failure(kDamaged, name + " is not a drill report");
+  return absl::StatusOr<nlohmann::json>(absl::in_place, std::move(report));
+}
+
+}  // namespace ops

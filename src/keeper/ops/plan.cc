@@ -1,0 +1,249 @@
+#include "ops/plan.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "base/status.h"
+#include "catalog/breaks.h"
+#include "catalog/timetable.h"
+#include "maintenance/scratch.h"
+#include "ops/backup.h"
+#include "ops/backups.h"
+#include "ops/host.h"
+#include "ops/import.h"
+#include "ops/survey.h"
+#include "restore/database.h"
+#include "restore/members.h"
+
+namespace ops {
+namespace {
+
+restore::Access RunbookAccess(const Context& context) {
+  const config::Cluster& cluster = context.cluster;
+  restore::Access access{.keeper_flags = context.source_flags,
+                         .ca_file = cluster.tls.ca_file,
+                         .cert_file = cluster.tls.cert_file,
+                         .key_file = cluster.tls.key_file};
+  if (!IsOnPath(access.ctl)) access.ctl = "engramctl";
+  if (cluster.user.has_value()) {
+    access.user = cluster.user->name;
+    if (cluster.user->password.source == config::Secret::Source::kFile) {
+      access.password_file = cluster.user->password.where;
+    }
+  }
+  return access;
+}
+
+ClusterAlive AliveCluster(const Context& context, const Survey& survey) {
+  std::vector<std::string> endpoints;
+  endpoints.reserve(survey.answering.size());
+  for (const capture::MemberState& member : survey.answering) endpoints.push_back(member.endpoint);
+  return {.answering = endpoints.size(),
+          .endpoints = context.cluster.endpoints.size(),
+          .ctl_command = restore::EtcdctlCommand(endpoints, RunbookAccess(context))};
+}
+
+// For a cluster that was wiped or replaced while no keeper was running.
+void WarnOfAnotherHistory(const Context& context, const catalog::Inventory& inventory,
+                          const Survey& survey) {
+  if (inventory.timelines.empty() || !survey.confirmed.has_value()) return;
+  const catalog::Timeline& current = inventory.timelines.back();
+  const int64_t backed_up = catalog::Timetable(inventory, current).newest_revision();
+  const restore::LiveMember& live = *survey.confirmed;
+  if (live.cluster_id == current.cluster_id && live.revision >= backed_up) return;
+  context.messages.Warn(
+      fmt::format("the running cluster ({:x}, revision {}) does not continue the backups ({:x}, "
+                  "revision {}); to bring those back, add --to {}",
+                  live.cluster_id, live.revision, current.cluster_id, backed_up, backed_up));
+}
+
+// The member that outlived the quorum with the most revisions, if the stores lack some of them.
+const capture::MemberState* SurvivorAhead(const catalog::Inventory& inventory,
+                                          const Survey& survey) {
+  const auto newest =
+      std::ranges::max_element(survey.answering, {}, &capture::MemberState::revision);
+  const bool ahead = newest != survey.answering.end() &&
+                     restore::IsAheadOfBackups(inventory, {.cluster_id = newest->cluster_id,
+                                                           .revision = newest->revision});
+  return ahead ? &*newest : nullptr;
+}
+
+void SaveSurvivor(const Context& context, const PlanRequest& request, const Survey& survey,
+                  Backups* backups) {
+  const capture::MemberState* survivor = SurvivorAhead(backups->inventory(), survey);
+  if (survivor == nullptr) return;
+  const std::string found = fmt::format("{} has revision {}, which is newer than the backups",
+                                        survivor->endpoint, survivor->revision);
+  if (!request.save_survivor)
+    return context.messages.Warn(found + ": run `engram-keeper backup` first");
+
+  context.messages.Note(found + ": taking its snapshot");
+  const absl::StatusOr<BackupResult> saved = Backup(context, {});
+  if (!saved.ok() || !saved->restorable) {
+    context.messages.Warn(
+        fmt::format("the survivor's snapshot failed: {}. Do not continue until `engram-keeper "
+                    "backup` or `etcdctl snapshot save` has saved it",
+                    base::Message(saved.ok() ? saved->outcome : saved.status())));
+  }
+  // One store may have it although another one failed.
+  const absl::Status reloaded = backups->Reload();
+  if (!reloaded.ok()) context.messages.Warn(std::string(base::Message(reloaded)));
+}
+
+absl::StatusOr<std::vector<cluster::Member>> RecordedMembers(const Context& context,
+                                                             repository::Fetcher& fetcher,
+                                                             const restore::Plan& plan) {
+  const repository::Environment& env = context.env;
+  ASSIGN_OR_RETURN(const auto folder,
+                   maintenance::ScratchFolder::Make(env, context.config.state_dir));
+  const std::string db = base::JoinPath(folder->path(), "db");
+  RETURN_IF_ERROR(restore::BuildDb(env.files, env.clock, fetcher, plan.materials, db, {}).status());
+  ASSIGN_OR_RETURN(restore::DbFacts facts, restore::ReadDbFacts(env.files, env.clock, db));
+  auto voters = restore::VotersOf(facts.members);
+  if (!voters.ok()) {
+    return base::MakeStatus(voters.status().code(), "{}: give --members name=peer-url,...",
+                            base::Message(voters.status()));
+  }
+  if (voters->size() < facts.members.size()) {
+    context.messages.Warn("learners are left out: add them again afterwards");
+  }
+  return voters;
+}
+
+// What the bundles cannot decrypt, a line each; warns of it.
+std::vector<std::string> CheckDecryption(Messages& messages,
+                                         const std::vector<restore::HostBundle>& bundles,
+                                         const catalog::Object& snapshot) {
+  std::vector<std::string> lacks;
+  for (const restore::HostBundle& one : bundles) {
+    for (const std::string& what : one.undecryptable)
+      lacks.push_back(fmt::format("{}: {}", one.origin, what));
+    if (one.unread.empty()) continue;
+    messages.Warn(fmt::format(
+        "cannot read bundle {}, so it is unknown whether it can decrypt the restored values: {}",
+        one.name, one.unread));
+  }
+  for (const std::string& prefix : snapshot.encryptions) {
+    if (!bundles.empty()) break;
+    lacks.push_back(fmt::format("there is no bundle, and values are encrypted by `{}`", prefix));
+  }
+  for (const std::string& what : lacks)
+    messages.Warn("restored values cannot be decrypted: " + what);
+  return lacks;
+}
+
+// Empty `members`: those recorded in the backup.
+absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(const Context& context,
+                                                       const Backups& backups,
+                                                       const catalog::RestorePoint& point,
+                                                       const Survey& survey,
+                                                       std::vector<cluster::Member> members,
+                                                       const restore::HostFlags& host_flags) {
+  const catalog::Inventory& inventory = backups.inventory();
+  const restore::Plan materials = PlanFor(context, backups, point);
+  repository::Fetcher fetcher = FetcherOf(context, backups);
+  if (members.empty()) {
+    ASSIGN_OR_RETURN(members, RecordedMembers(context, fetcher, materials));
+  }
+  ASSIGN_OR_RETURN(const int64_t above_own, SafeRevisionAboveOwnBackups(context, backups));
+  const int64_t safe = restore::SafeRevision(inventory, context.env.clock.Wall(), survey.Live());
+
+  restore::RecoveryPlan plan{
+      .agreement = {.cluster = context.cluster.name,
+                    .timeline = point.timeline,
+                    .revision = point.revision,
+                    .bump_to = std::max(safe, above_own),
+                    .token = restore::NewToken(context.env.clock, context.env.random),
+                    .initial_cluster = restore::InitialCluster(members)},
+      .seen = point.seen.to,
+      .snapshot_time = point.base->last_seen.to,
+      .loss = restore::CountLoss(inventory, point, survey.Live()),
+      .rollback = survey.has_quorum,
+      .bundles = restore::ReadHostBundles(fetcher, inventory, *point.base),
+      .bytes_to_fetch = materials.bytes_to_fetch,
+      .proof_revision = point.proven == nullptr ? 0 : point.proof.to};
+  ASSIGN_OR_RETURN(plan.members, restore::PlanMembers(members, plan.bundles,
+                                                      context.cluster.endpoints, host_flags));
+  plan.bundles = restore::BundlesInUse(std::move(plan.bundles), plan.members);
+  plan.undecryptable = CheckDecryption(context.messages, plan.bundles, *point.base);
+  return plan;
+}
+
+}  // namespace
+
+absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& request) {
+  std::vector<cluster::Member> members;
+  if (!request.members.empty()) {
+    auto parsed = restore::ParseMembers(request.members);
+    if (!parsed.ok()) return base::Annotate(parsed.status(), "--members");
+    members = *std::move(parsed);
+  }
+  const Survey survey = SurveyCluster(context);
+  WarnOfSilent(context, survey);
+  if (!survey.has_quorum && !survey.refusing.empty()) return Failure(kUnsafe, RefusingText(survey));
+
+  // Replacing a member needs no backups. After a break in history, FindPoint says what to do.
+  const bool latest = request.point.at == "latest" && request.point.timeline.empty();
+  absl::StatusOr<Backups> backups = OpenBackups(context);
+  if (survey.has_quorum && latest && !(backups.ok() && catalog::FindAlarm(backups->inventory()))) {
+    if (backups.ok()) {
+      WarnOfAnotherHistory(context, backups->inventory(), survey);
+    } else {
+      context.messages.Warn(
+          fmt::format("the backups cannot be read: {}", base::Message(backups.status())));
+    }
+    return PlanResult(AliveCluster(context, survey));
+  }
+  RETURN_IF_ERROR(backups.status());
+
+  if (latest && !survey.has_quorum) SaveSurvivor(context, request, survey, &*backups);
+  ASSIGN_OR_RETURN(const catalog::RestorePoint point, FindPoint(context, *backups, request.point));
+  const auto plan =
+      MakeRecoveryPlan(context, *backups, point, survey, std::move(members), request.host);
+  if (!plan.ok()) return RestoreFailure(plan.status());
+  PlanResult result = Recovery{.plan = *plan,
+                               .steps = restore::MakeRunbook(*plan, RunbookAccess(context)),
+                               .file = request.out_file};
+
+  if (!request.out_file.empty()) {
+    const std::string json =
+        ToJson(result).dump(2, ' ', false, nlohmann::json::error_handler_t::replace);
+    RETURN_IF_ERROR(WithExit(
+        kUsage, base::WriteFileAtomically(context.env.files, request.out_file, json + "\n", 0600)));
+  }
+  return result;
+}
+
+nlohmann::json ToJson(const PlanResult& result) {
+  if (const auto* alive = std::get_if<ClusterAlive>(&result)) {
+    return {{"alive", true}, {"answering", alive->answering}, {"endpoints", alive->endpoints}};
+  }
+  const Recovery& recovery = std::get<Recovery>(result);
+  nlohmann::json out = restore::PlanJson(recovery.plan);
+  out["steps"] = restore::RunbookJson(recovery.steps);
+  if (!recovery.file.empty()) out["file"] = recovery.file;
+  return out;
+}
+
+std::string ToText(const PlanResult& result) {
+  if (const auto* recovery = std::get_if<Recovery>(&result)) {
+    return restore::RunbookText(recovery->plan, recovery->steps);
+  }
+  const ClusterAlive& alive = std::get<ClusterAlive>(result);
+  return fmt::format(
+      "The cluster is alive: {1} of {2} endpoints respond and there is a leader. Do not "
+      "restore.\nTo roll it back anyway, give --to a revision or a time.\n"
+      "If a member has failed, replace it:\n"
+      "  1. {0} member list -w table        # shows its ID, NAME and PEER-URL\n"
+      "  2. {0} member remove ID\n"
+      "  3. {0} member add NAME --peer-urls PEER-URL --learner\n"
+      "  4. on its host: move the old data directory away, then start the server with\n"
+      "     --initial-cluster-state existing and the --initial-cluster that step 3 printed\n"
+      "  5. {0} member promote ID           # the new ID, once it has caught up\n",
+      alive.ctl_command, alive.answering, alive.endpoints);
+}
+
+}  // namespace ops

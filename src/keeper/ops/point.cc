@@ -1,0 +1,276 @@
+#include "ops/point.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <memory>
+#include <variant>
+#include <vector>
+
+#include "agent/history.h"
+#include "agent/monitor.h"
+#include "base/status.h"
+#include "base/time_text.h"
+#include "catalog/coverage.h"
+#include "catalog/timetable.h"
+#include "catalog/windows.h"
+#include "events/segment.h"
+#include "text/escape.h"
+#include "text/format.h"
+#include "text/times.h"
+
+namespace ops {
+namespace {
+
+absl::StatusOr<catalog::Target> ParseTargetText(const Context& context, const std::string& typed) {
+  if (typed == "latest") return catalog::Target(catalog::Latest{});
+  ASSIGN_OR_RETURN(const std::optional<int64_t> revision, text::ParseRevision(typed));
+  if (revision.has_value()) return catalog::Target(*revision);
+  ASSIGN_OR_RETURN(const catalog::Time time,
+                   text::ParseTime(typed, context.env.clock.Wall(), text::LocalOffset));
+  // A wrong zone or day must show before anything is restored.
+  if (typed != "now" && !base::ParseRfc3339(typed).has_value()) {
+    context.messages.Note(fmt::format("\"{}\" is {}", text::Escape(typed),
+                                      text::TimeWithZone(time, text::LocalOffset)));
+  }
+  return catalog::Target(time);
+}
+
+std::string InGapText(const catalog::InHole& gap) {
+  std::string message = fmt::format("revision {} is in a gap ({}–{}: {}).", gap.revision,
+                                    gap.hole.first_revision, gap.hole.last_revision, gap.hole.why);
+  std::vector<std::string> nearest;
+  for (const auto& neighbour : {gap.below, gap.above}) {
+    if (!neighbour.has_value()) continue;
+    nearest.push_back(fmt::format("{} ({})", neighbour->revision, text::TimeText(neighbour->time)));
+  }
+  if (!nearest.empty())
+    message += fmt::format("\n  nearest restorable: {}", fmt::join(nearest, " or "));
+  return message;
+}
+
+absl::Status RefuseLatest(const Context& context, const catalog::Alarm& alarm) {
+  std::string message =
+      fmt::format("refusing `latest`: {}. If that was intended, run `engram-keeper accept {}`. ",
+                  text::Escape(alarm.why), context.cluster.name);
+  if (const auto& good = alarm.last_good; good.has_value()) {
+    message += fmt::format("The last good point is revision {} ({}):\n  {}", good->revision,
+                           text::TimeText(good->time),
+                           context.command_for_point ? context.command_for_point(*good)
+                                                     : RestoreCommandFor(context, *good));
+  } else {
+    message += "No earlier point is known to be good; `windows` shows what can be restored";
+  }
+  return Failure(kUnproven, message);
+}
+
+// The newest restorable revision, if the cluster confirms that it is still its newest. The stores
+// alone cannot tell that for a time after the keeper last wrote to them.
+std::optional<int64_t> UnchangedRevision(const Context& context,
+                                         const catalog::Inventory& inventory,
+                                         const catalog::Timeline& current) {
+  const std::vector<catalog::Window> windows = catalog::FindWindows(inventory, current).windows;
+  if (windows.empty()) return std::nullopt;
+  std::unique_ptr<capture::Cluster> opened;
+  const auto now = agent::AskCluster(context.env, context.cluster, &opened);
+  const bool unchanged =
+      now.ok() && now->quorum && now->revision == windows.back().last_revision &&
+      capture::WhyAnotherHistory(agent::MarkOf(inventory, current), *now).empty();
+  return unchanged ? std::optional(now->revision) : std::nullopt;
+}
+
+absl::StatusOr<catalog::Found> FindAtTime(const Context& context,
+                                          const catalog::Inventory& inventory, catalog::Time time,
+                                          const std::optional<catalog::Timeline>& timeline) {
+  auto found = catalog::Find(inventory, time, timeline);
+  if (!absl::IsOutOfRange(found.status())) return found;
+  const catalog::Timeline current = catalog::TimelinesOf(inventory).back();
+  const std::optional<catalog::Time> end = catalog::Timetable(inventory, current).end();
+  if (timeline.value_or(current) != current || !end.has_value() || time <= *end ||
+      time > context.env.clock.Wall()) {
+    return found;
+  }
+  if (const std::optional<int64_t> revision = UnchangedRevision(context, inventory, current)) {
+    return catalog::Find(inventory, *revision, current);
+  }
+  return base::MakeStatus(absl::StatusCode::kOutOfRange,
+                          "{}, and the cluster has changed since or does not respond; `latest` is "
+                          "the newest restore point",
+                          base::Message(found.status()));
+}
+
+// A revision that the current timeline lacks is taken from the only earlier one that has it, unless
+// the current one may still reach it.
+absl::StatusOr<catalog::Found> FindInAnyTimeline(const Context& context,
+                                                 const catalog::Inventory& inventory,
+                                                 int64_t revision) {
+  auto found = catalog::Find(inventory, revision);
+  if (found.ok()) return found;
+  const std::vector<catalog::TimelineWindows> all = catalog::FindWindows(inventory);
+  std::vector<catalog::Timeline> holders;
+  std::vector<std::string> choices;
+  for (const catalog::TimelineWindows& timeline : all) {
+    for (const catalog::Window& window : timeline.windows) {
+      if (revision < window.first_revision || revision > window.last_revision) continue;
+      holders.push_back(timeline.timeline);
+      choices.push_back("--timeline " + timeline.timeline.Name());
+    }
+  }
+  if (holders.empty()) return found;
+
+  const bool before_current =
+      all.back().windows.empty() || revision < all.back().windows.front().first_revision;
+  if (holders.size() == 1 && (before_current || catalog::FindAlarm(inventory).has_value())) {
+    context.messages.Warn(fmt::format("revision {} is taken from the earlier timeline {}", revision,
+                                      holders.front().Name()));
+    return catalog::Find(inventory, revision, holders.front());
+  }
+  return base::MakeStatus(found.status().code(), "{}; an earlier timeline has it: add {}",
+                          base::Message(found.status()), fmt::join(choices, " or "));
+}
+
+absl::StatusOr<catalog::Found> FindInCatalog(const Context& context,
+                                             const catalog::Inventory& inventory,
+                                             const catalog::Target& target,
+                                             const std::optional<catalog::Timeline>& timeline) {
+  if (const auto* time = std::get_if<catalog::Time>(&target)) {
+    return FindAtTime(context, inventory, *time, timeline);
+  }
+  if (const auto* revision = std::get_if<int64_t>(&target); revision != nullptr && !timeline) {
+    return FindInAnyTimeline(context, inventory, *revision);
+  }
+  return catalog::Find(inventory, target, timeline);
+}
+
+// The point of `found`, or why the target cannot be restored.
+absl::StatusOr<catalog::RestorePoint> PointOrFailure(
+    const absl::StatusOr<catalog::Found>& found, const catalog::Inventory& inventory,
+    const catalog::Target& target, const std::optional<catalog::Timeline>& timeline) {
+  if (found.ok() && std::holds_alternative<catalog::RestorePoint>(*found)) {
+    return std::get<catalog::RestorePoint>(*found);
+  }
+  catalog::Inventory repaired = inventory;
+  for (catalog::Object& object : repaired.objects) {
+    if (object.damaged.empty()) continue;
+    object.stores = object.damaged;
+    object.damaged.clear();
+  }
+  const auto intact = catalog::Find(repaired, target, timeline);
+  const bool only_damage = intact.ok() && std::holds_alternative<catalog::RestorePoint>(*intact);
+  return Failure(only_damage ? kDamaged : kGap, found.ok()
+                                                    ? InGapText(std::get<catalog::InHole>(*found))
+                                                    : std::string(base::Message(found.status())));
+}
+
+// The catalog dates whole segments; the times of single revisions are inside `coarse.refine`.
+absl::StatusOr<catalog::Found> RefineByTime(const Context& context, const Backups& backups,
+                                            const catalog::RestorePoint& coarse,
+                                            const catalog::Piece& piece, catalog::Time time) {
+  repository::Fetcher fetcher = FetcherOf(context, backups);
+  ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(*piece.segment));
+  int64_t certainly = 0;
+  int64_t possibly = 0;
+  RETURN_IF_ERROR(events::ReadSegment(bytes, [&](const events::RevisionView& revision) {
+                    if (revision.revision > piece.last) return absl::OkStatus();
+                    if (revision.seen_to <= time) certainly = revision.revision;
+                    if (revision.seen_from <= time) possibly = revision.revision;
+                    return absl::OkStatus();
+                  }).status());
+  if (coarse.possibly > piece.last) possibly = coarse.possibly;  // the segment cannot tell
+
+  absl::StatusOr<catalog::Found> found = catalog::Found(coarse);
+  if (certainly > coarse.revision)
+    found = catalog::Find(backups.inventory(), certainly, coarse.timeline);
+  if (!found.ok()) return WithExit(kGap, found.status());
+  if (auto* fine = std::get_if<catalog::RestorePoint>(&*found)) {
+    fine->possibly = std::max(possibly, fine->revision);
+    fine->shown_twice = coarse.shown_twice;
+  }
+  return found;
+}
+
+void WarnOfDoubts(Messages& messages, const catalog::Inventory& inventory,
+                  const catalog::RestorePoint& point) {
+  const std::string why = catalog::WhySuspect(inventory, point.timeline, point.revision);
+  if (!why.empty()) {
+    messages.Warn(fmt::format("revision {} of timeline {} may not be what you want: {}",
+                              point.revision, point.timeline.Name(), text::Escape(why)));
+  }
+  const auto passed_over = [&](const catalog::Object& o) {
+    return o.kind == catalog::Kind::kFull && o.timeline == point.timeline && !o.pruned &&
+           !o.damaged.empty() && !catalog::Usable(o) && o.last_revision <= point.revision &&
+           o.last_seen.to > point.base->last_seen.to;
+  };
+  if (std::any_of(inventory.objects.begin(), inventory.objects.end(), passed_over)) {
+    messages.Warn(fmt::format("a later snapshot is damaged: users and roles are as of {}",
+                              text::TimeText(point.base->last_seen.to)));
+  }
+  if (catalog::TakenWithoutQuorum(*point.base) && point.revision == point.base->last_revision) {
+    messages.Warn(
+        "this snapshot was taken without a quorum: other members may have had later writes");
+  }
+}
+
+}  // namespace
+
+absl::StatusOr<catalog::Target> ParseTarget(const Context& context, const PointRequest& request) {
+  auto target = ParseTargetText(context, request.at);
+  if (target.ok()) return target;
+  return Failure(kUsage, fmt::format("{}{}{}", request.flag, request.flag.empty() ? "" : " ",
+                                     base::Message(target.status())));
+}
+
+absl::StatusOr<std::optional<catalog::Timeline>> ParseTimeline(const std::string& name) {
+  if (name.empty()) return std::optional<catalog::Timeline>();
+  const std::optional<catalog::Timeline> timeline = catalog::Timeline::Parse(name);
+  if (timeline.has_value()) return timeline;
+  return Failure(kUsage, fmt::format("--timeline {}: not a timeline name; `windows` shows them",
+                                     text::Escape(name)));
+}
+
+absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
+                                                const catalog::Target& target,
+                                                const std::optional<catalog::Timeline>& timeline) {
+  const catalog::Inventory& inventory = backups.inventory();
+  if (std::holds_alternative<catalog::Latest>(target) && !timeline.has_value()) {
+    if (const auto alarm = catalog::FindAlarm(inventory)) return RefuseLatest(context, *alarm);
+  }
+  ASSIGN_OR_RETURN(catalog::RestorePoint point,
+                   PointOrFailure(FindInCatalog(context, inventory, target, timeline), inventory,
+                                  target, timeline));
+
+  const auto* time = std::get_if<catalog::Time>(&target);
+  if (time != nullptr && point.refine.has_value() &&
+      (point.refine->segment->recipients.empty() || !backups.keys().identities.empty())) {
+    ASSIGN_OR_RETURN(const catalog::Found fine,
+                     RefineByTime(context, backups, point, *point.refine, *time));
+    ASSIGN_OR_RETURN(point, PointOrFailure(fine, inventory, target, timeline));
+  }
+  WarnOfDoubts(context.messages, inventory, point);
+  return point;
+}
+
+absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
+                                                const PointRequest& request) {
+  ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context, request));
+  ASSIGN_OR_RETURN(const std::optional<catalog::Timeline> timeline,
+                   ParseTimeline(request.timeline));
+  return FindPoint(context, backups, target, timeline);
+}
+
+restore::Plan PlanFor(const Context& context, const Backups& backups,
+                      const catalog::RestorePoint& point) {
+  return restore::MakePlan(backups.inventory(), point, context.cluster.lease_ttl_default,
+                           context.env.clock.Wall());
+}
+
+std::string RestoreCommandFor(const Context& context, const catalog::GoodPoint& point) {
+  std::string command = "engram-keeper restore " + text::ShellQuote(context.cluster.name);
+  for (const std::string& word : context.source_flags) command += " " + text::ShellQuote(word);
+  const std::string directory = fmt::format("{}-{}", context.cluster.name, point.revision);
+  return fmt::format("{} --timeline {} --to {} --data-dir {}", command, point.timeline.Name(),
+                     point.revision, text::ShellQuote(directory));
+}
+
+}  // namespace ops

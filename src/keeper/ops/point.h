@@ -1,0 +1,45 @@
+// From what a user asks for to a restore point.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "catalog/breaks.h"
+#include "catalog/inventory.h"
+#include "catalog/plan.h"
+#include "ops/backups.h"
+#include "ops/context.h"
+#include "restore/restore.h"
+
+namespace ops {
+
+// A restore point as it is typed.
+struct PointRequest {
+  std::string at = "latest";  // or a revision, or a time as text::ParseTime reads it
+  std::string timeline;       // its name; empty: the current one, or the one current at that time
+  std::string flag;           // where `at` was typed, such as "--to", for error messages
+};
+
+// Both fail with kUsage. A time without a zone adds a note that says how it was read.
+absl::StatusOr<catalog::Target> ParseTarget(const Context& context, const PointRequest& request);
+absl::StatusOr<std::optional<catalog::Timeline>> ParseTimeline(const std::string& name);
+
+// How the target is restored; the point refers to the inventory of `backups`. For a time, the
+// segment that spans it is read if an identity is there. Warns if the point is suspect. Fails with
+// kGap, with kDamaged if only damage is in the way, and with kUnproven for `latest` during an
+// alarm.
+absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
+                                                const catalog::Target& target,
+                                                const std::optional<catalog::Timeline>& timeline);
+absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
+                                                const PointRequest& request);
+
+// What a restore of the point fetches and replays.
+restore::Plan PlanFor(const Context& context, const Backups& backups,
+                      const catalog::RestorePoint& point);
+
+// A shell command that restores the point into a new directory.
+std::string RestoreCommandFor(const Context& context, const catalog::GoodPoint& point);
+
+}  // namespace ops

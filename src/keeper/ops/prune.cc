@@ -1,0 +1,60 @@
+#include "ops/prune.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+#include "base/status.h"
+#include "maintenance/prune.h"
+#include "ops/backups.h"
+#include "ops/status.h"
+
+namespace ops {
+namespace {
+
+absl::Status ExecutePruning(const Context& context, const Backups& backups,
+                            const catalog::RetentionPlan& plan) {
+  const auto note = [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts) {
+    return backups.Note(timeline, facts);
+  };
+  ASSIGN_OR_RETURN(const maintenance::PruneResult pruned,
+                   maintenance::Prune(context.env, context.config, backups.stores(), plan,
+                                      backups.inventory(), note));
+  for (const auto& [store, why] : pruned.refused) {
+    context.messages.Warn(
+        fmt::format("store {} did not delete its copies: {}", store, base::Message(why)));
+  }
+  if (!pruned.withheld.empty()) return Failure(kDamaged, pruned.withheld);
+  if (pruned.refused.empty()) return absl::OkStatus();
+  return Failure(kUnreachable, "some copies were not deleted; the next run tries again");
+}
+
+}  // namespace
+
+absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& request) {
+  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kPrune));
+  maintenance::ClockState clock = SavedState(context.env, context.config, context.cluster).clock;
+  if (request.clock_is_right) clock.ahead = base::Duration(0);
+  const catalog::RetentionPlan plan = maintenance::PlanPruning(
+      context.env.clock.Wall(), maintenance::AskClocks(context.env, backups.stores()), clock,
+      context.cluster.retention, backups.stores(), backups.catalog());
+  if (!plan.stopped.empty()) return Failure(kUnsafe, "nothing is pruned: " + plan.stopped);
+
+  PruneResult result{.kept = plan.keeps.size(), .executed = request.execute};
+  for (const catalog::Deletion& deletion : plan.deletions) {
+    result.deletions.push_back(
+        {.name = deletion.name, .stored_bytes = deletion.stored_bytes, .why = deletion.why});
+  }
+  if (request.execute) result.outcome = ExecutePruning(context, backups, plan);
+  return result;
+}
+
+nlohmann::json ToJson(const PruneResult& result) {
+  nlohmann::json out = nlohmann::json::array();
+  for (const PruneResult::Deletion& one : result.deletions) {
+    out.push_back({{"name", one.name}, {"stored_bytes", one.stored_bytes}, {"why", one.why}});
+  }
+  return out;
+}
+
+}  // namespace ops

@@ -1,0 +1,34 @@
+// `prune`: what retention lets go, and its deletion.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "ops/context.h"
+
+namespace ops {
+
+struct PruneRequest {
+  bool execute = false;         // false: only plan
+  bool clock_is_right = false;  // although the daemon saw it jump ahead
+};
+struct PruneResult {
+  struct Deletion {
+    std::string name;
+    uint64_t stored_bytes = 0;
+    std::string why;
+  };
+  std::vector<Deletion> deletions;  // as planned
+  size_t kept = 0;
+  bool executed = false;
+  absl::Status outcome;  // why some or all of the plan was not carried out
+};
+// Fails with kUnsafe while nothing may be deleted.
+absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& request);
+nlohmann::json ToJson(const PruneResult& result);
+
+}  // namespace ops

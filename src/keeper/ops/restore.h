@@ -1,0 +1,41 @@
+// `restore`: a restore point as a member's data directory.
+#pragma once
+
+#include <functional>
+#include <nlohmann/json_fwd.hpp>
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "ops/backups.h"
+#include "ops/context.h"
+#include "ops/point.h"
+#include "restore/loss.h"
+#include "restore/restore.h"
+
+namespace ops {
+
+// What a restore to the point would lose, by the stores and by the members that still respond.
+restore::Loss LossOf(const Context& context, const Backups& backups,
+                     const catalog::RestorePoint& point);
+
+struct RestoreRequest {
+  PointRequest point;
+  restore::Options options;  // `owner` is set from the field below
+  std::string owner;         // "USER[:GROUP]"; empty: see restore::LikelyOwner
+  std::string from_store;    // empty: any
+  // Called before anything is fetched. May be empty.
+  std::function<void(const restore::Plan&, const restore::Loss&)> on_plan;
+  OnProgress on_progress;
+};
+struct RestoreResult {
+  restore::Plan plan;
+  restore::Loss loss;
+  restore::Report report;
+  std::optional<restore::Owner> owner;  // not set: the files are this process's
+};
+// Fails as FindPoint and RestoreFailure say.
+absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreRequest& request);
+nlohmann::json ToJson(const RestoreResult& result);
+
+}  // namespace ops

@@ -1,0 +1,120 @@
+#include "ops/source.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <optional>
+#include <string_view>
+#include <utility>
+
+#include "base/status.h"
+#include "config/keys.h"
+#include "maintenance/import.h"
+#include "ops/error.h"
+#include "ops/host.h"
+#include "repository/store_contents.h"
+#include "stores/aws_sources.h"
+
+namespace ops {
+namespace {
+
+config::BucketDefaults DefaultsOfAwsTools(base::Files& files) {
+  const stores::AwsHost host = stores::RealAwsHost(files);
+  // A profile that cannot be read is reported when credentials are taken from it.
+  const auto profile = stores::SharedProfile(host, "");
+  const auto first = [&](const char* variable, const char* other, std::string_view setting) {
+    std::string value = host.variable(variable);
+    if (value.empty()) value = host.variable(other);
+    if (value.empty() && profile.ok()) value = stores::SettingOf(*profile, setting);
+    return value;
+  };
+  return {.endpoint = first("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "endpoint_url"),
+          .region = first("AWS_REGION", "AWS_DEFAULT_REGION", "region")};
+}
+
+// The same directory each time, so that a command removes what a killed one left decrypted.
+absl::StatusOr<std::string> TemporaryStateDir(base::Files& files) {
+  const std::string parent = AbsolutePath(stores::EnvironmentVariable("TMPDIR"));
+  const std::string path =
+      fmt::format("{}/engram-keeper-{}", parent.empty() ? "/tmp" : parent, ::geteuid());
+  RETURN_IF_ERROR(WithExit(kUsage, base::Annotate(files.MakeDirectory(path, 0700),
+                                                  "set TMPDIR to a writable directory")));
+  struct stat info {};
+  if (::lstat(path.c_str(), &info) != 0 || !S_ISDIR(info.st_mode) || info.st_uid != ::geteuid() ||
+      (info.st_mode & 077) != 0) {
+    return Failure(kUsage,
+                   path + " is not a private directory of this user: remove it, or set TMPDIR");
+  }
+  return path;
+}
+
+}  // namespace
+
+absl::StatusOr<config::Store> ParseStore(repository::Environment env, const StoreLocation& where) {
+  std::string location = where.location;
+  if (location.starts_with("file://")) location.erase(0, 7);
+  std::vector<std::string> options = where.options;
+  for (std::string& option : options) {
+    const size_t value = option.find('=') + 1;
+    if (option.substr(0, value).ends_with("file=")) {
+      option = option.substr(0, value) + AbsolutePath(option.substr(value));
+    }
+  }
+  if (location.find("://") == std::string::npos) {
+    return config::StoreAt(AbsolutePath(location), options, {});
+  }
+  return config::StoreAt(location, options, DefaultsOfAwsTools(env.files));
+}
+
+absl::StatusOr<std::vector<std::string>> ParseSigners(const std::vector<std::string>& typed) {
+  std::vector<std::string> signers;
+  for (const std::string& one : typed) {
+    const std::optional<std::string> signer = config::SignerText(one);
+    if (!signer.has_value()) {
+      return Failure(
+          kUsage, "expected the public line of a signing key file, or its 43 characters of base64");
+    }
+    signers.push_back(*signer);
+  }
+  return signers;
+}
+
+absl::StatusOr<config::Config> ConfigOfStore(repository::Environment env,
+                                             const StoreConfigRequest& request) {
+  const std::string& location = request.store.location;
+  ASSIGN_OR_RETURN(config::Store store, ParseStore(env, request.store));
+  store.include_deleted = request.include_deleted;
+  const auto names = repository::ClustersIn(env, store);
+  if (!names.ok()) return WithExit(kUnreachable, base::Annotate(names.status(), location));
+  if (names->empty()) {
+    const bool may_hide = store.type == config::Store::Type::kS3 && !store.include_deleted;
+    return Failure(kGap, fmt::format("{} holds no backups: check the location{}", location,
+                                     may_hide ? ", or try --include-deleted if they were deleted "
+                                                "from a versioned bucket"
+                                              : ""));
+  }
+
+  config::Config made{.stores = {store}};
+  config::ClusterFlags access = request.access;
+  for (const std::string& name : *names) {
+    access.name = name;
+    ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(access, store));
+    made.clusters.push_back(std::move(cluster));
+  }
+  ASSIGN_OR_RETURN(made.state_dir, TemporaryStateDir(env.files));
+  return made;
+}
+
+void AddImportsNamed(const std::string& name, config::Config* config) {
+  const auto owner = std::ranges::find_if(config->clusters, [&](const config::Cluster& cluster) {
+    return maintenance::ImportedName(cluster.name) == name;
+  });
+  if (owner == config->clusters.end() || config->FindCluster(name) != nullptr) return;
+  config::Cluster imports = *owner;
+  imports.name = name;
+  config->clusters.push_back(std::move(imports));
+}
+
+}  // namespace ops

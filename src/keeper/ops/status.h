@@ -1,0 +1,42 @@
+// `status`: the verdict on a cluster, from its stores, the cluster itself and the daemon's files.
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "agent/state_file.h"
+#include "agent/verdict.h"
+#include "config/config.h"
+#include "ops/backups.h"
+#include "ops/context.h"
+
+namespace ops {
+
+struct StatusResult {
+  std::string cluster;
+  std::vector<std::string> store_names;
+  agent::StoreSummary stores;
+  agent::Verdict verdict;
+  base::Duration retention_every{0};  // 0: only `prune` deletes
+  agent::RetentionRun retention;
+  catalog::Time now{0};
+  std::string restore_last_good;  // the shell command, if `stores.last_good` is set
+};
+
+// Fails as OpenBackups does. An unreachable cluster is a risk, not an error.
+absl::StatusOr<StatusResult> Status(const Context& context);
+// Of backups that were opened with Purpose::kInspect.
+StatusResult Status(const Context& context, const Backups& backups);
+
+nlohmann::json ToJson(const StatusResult& result);
+// The entry of a cluster whose Status failed.
+nlohmann::json UnknownStatusJson(const std::string& cluster);
+
+// What the daemon of this state directory last saved. Empty if it never ran or cannot be read.
+agent::StateFile SavedState(repository::Environment env, const config::Config& config,
+                            const config::Cluster& cluster);
+
+}  // namespace ops

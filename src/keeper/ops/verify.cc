@@ -1,0 +1,203 @@
+#include "ops/verify.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <set>
+#include <utility>
+
+#include "base/status.h"
+#include "maintenance/verify.h"
+#include "ops/backups.h"
+#include "ops/copy.h"
+#include "repository/heal.h"
+#include "repository/notes.h"
+
+namespace ops {
+namespace {
+
+void RecordVerified(const Context& context, const std::vector<ledger::ReadableStore>& reachable,
+                    const maintenance::VerifyResult& found) {
+  if (found.facts.empty()) return;
+  const absl::Status noted =
+      repository::MayRecord(context.env, context.config)
+          ? repository::NoteAllFacts(context.env, context.config, context.cluster, reachable,
+                                     found.facts)
+          : absl::PermissionDeniedError("that requires the signing key and the daemon's user");
+  if (!noted.ok())
+    context.messages.Warn(fmt::format("the result is not recorded: {}", base::Message(noted)));
+}
+
+// Acknowledgements refer to this text, so it must not change.
+std::string LostCopyText(const repository::BadCopy& copy) {
+  return fmt::format("store {}: {} is lost", copy.store, copy.name);
+}
+
+// The findings, and the bad copies that `copy` cannot repair.
+std::vector<std::string> Irreparable(const Backups& backups,
+                                     const maintenance::VerifyResult& found) {
+  std::map<std::string, std::set<std::string>> bad_in;
+  for (const repository::BadCopy& copy : found.bad) {
+    if (repository::IsDamage(copy.why)) bad_in[copy.name].insert(copy.store);
+  }
+  std::vector<std::string> lost = backups.catalog().findings;
+  for (const catalog::Object& object : backups.inventory().objects) {
+    const auto bad = bad_in.find(object.name);
+    if (bad == bad_in.end() || !std::includes(bad->second.begin(), bad->second.end(),
+                                              object.stores.begin(), object.stores.end())) {
+      continue;
+    }
+    for (const std::string& store : bad->second) {
+      std::string line = LostCopyText({.name = object.name, .store = store});
+      if (!ledger::IsAcknowledged(backups.catalog(), line)) lost.push_back(std::move(line));
+    }
+  }
+  return lost;
+}
+
+// The loader has done this for its own findings; those of FindHiddenLogs come later.
+void SetAsideAcknowledged(ledger::Catalog* known) {
+  std::erase_if(known->findings, [&](const std::string& finding) {
+    if (!ledger::IsAcknowledged(*known, finding)) return false;
+    known->acknowledged.push_back(finding);
+    return true;
+  });
+}
+
+absl::Status ReloadFindings(const Context& context, Backups* backups) {
+  RETURN_IF_ERROR(backups->Reload());
+  FindHiddenLogs(context, backups);
+  SetAsideAcknowledged(&backups->catalog());
+  return absl::OkStatus();
+}
+
+absl::Status RepairDamagedLogs(const Context& context, Backups* backups) {
+  if (backups->catalog().findings.empty()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(
+      const ledger::LogRepair repair,
+      repository::RepairLogs(context.env, context.config, backups->readable(), backups->catalog()));
+  for (const ledger::LogRepair::Failure& failure : repair.failed) {
+    context.messages.Warn(fmt::format("{} in store {} is not repaired: {}", failure.name,
+                                      failure.store, base::Message(failure.why)));
+  }
+  return ReloadFindings(context, backups);
+}
+
+absl::Status AcknowledgeLosses(const Context& context, const maintenance::VerifyResult& found,
+                               Backups* backups) {
+  const std::vector<catalog::Timeline>& timelines = backups->inventory().timelines;
+  std::vector<ledger::Fact> facts;
+  for (const std::string& line : Irreparable(*backups, found)) {
+    facts.push_back(ledger::Acknowledgement(context.cluster.name, line));
+  }
+  if (facts.empty()) return absl::OkStatus();
+  if (timelines.empty())
+    return Failure(kDamaged, "no log can be read, so nothing is acknowledged: take a backup");
+  RETURN_IF_ERROR(backups->Note(timelines.back(), facts));
+  return ReloadFindings(context, backups);
+}
+
+// Why, by store.
+std::map<std::string, std::string> UnreachableStores(const Backups& backups) {
+  std::map<std::string, std::string> unreachable;
+  for (const repository::OpenedStore& store : backups.stores()) {
+    if (store.store == nullptr) unreachable[store.name] = base::Message(store.status);
+  }
+  for (const auto& [store, why] : backups.catalog().unreadable)
+    unreachable[store] = base::Message(why);
+  return unreachable;
+}
+
+absl::Status OutcomeOfVerify(const VerifyResult& result) {
+  const auto lacks_key = [](const repository::BadCopy& c) {
+    return absl::IsPermissionDenied(c.why);
+  };
+  if (std::ranges::any_of(result.bad, lacks_key)) {
+    return Failure(kKey,
+                   "verification failed: a key or permission to read some objects is missing");
+  }
+  if (!result.log_findings.empty() || !std::ranges::all_of(result.bad, WasNotRead)) {
+    return Failure(kDamaged,
+                   "verification found damage: `copy` repairs from intact copies, and `verify "
+                   "--acknowledge` accepts the rest");
+  }
+  if (!result.empty.empty()) {
+    return Failure(kDamaged,
+                   "verification failed: a store holds no backup; run `backup` or `copy`");
+  }
+  if (result.bad.empty() && result.unreachable.empty()) return absl::OkStatus();
+  return Failure(kUnreachable, "verification is incomplete: a store could not be read");
+}
+
+}  // namespace
+
+absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest& request) {
+  if (request.percent < 0 || request.percent > 100)
+    return Failure(kUsage, "--percent must be between 0 and 100");
+  ASSIGN_OR_RETURN(Backups backups, OpenBackups(context, Purpose::kVerify));
+  SetAsideAcknowledged(&backups.catalog());
+  VerifyResult result{.unreachable = UnreachableStores(backups)};
+  if (request.acknowledge) {
+    if (!result.unreachable.empty()) {
+      return Failure(kUnreachable,
+                     fmt::format("nothing is acknowledged while store {} cannot be read",
+                                 result.unreachable.begin()->first));
+    }
+    RETURN_IF_ERROR(RepairDamagedLogs(context, &backups));
+  }
+
+  std::vector<ledger::ReadableStore> reachable = backups.readable();
+  std::erase_if(reachable,
+                [&](const auto& store) { return result.unreachable.contains(store.name); });
+  const maintenance::VerifyResult found =
+      maintenance::Verify(context.env.clock, context.env.random, backups.catalog(), reachable,
+                          backups.keys().identities,
+                          {.percent = static_cast<int>(request.percent),
+                           .deep = request.deep,
+                           .reload = [&] { return backups.Load(); }},
+                          [&](uint64_t done, uint64_t total) {
+                            if (request.on_progress) request.on_progress(done, total);
+                          });
+  RecordVerified(context, reachable, found);
+  if (request.acknowledge) RETURN_IF_ERROR(AcknowledgeLosses(context, found, &backups));
+
+  result.logs = backups.catalog().logs;
+  result.copies = found.objects;
+  result.read_back = found.read_back;
+  result.bytes_read = found.bytes_read;
+  result.log_findings = backups.catalog().findings;
+  result.unrecorded = found.strangers;
+  result.empty = found.empty;
+  result.acknowledged = backups.catalog().acknowledged;
+  for (const repository::BadCopy& copy : found.bad) {
+    if (repository::IsDamage(copy.why) &&
+        ledger::IsAcknowledged(backups.catalog(), LostCopyText(copy))) {
+      result.acknowledged.push_back(LostCopyText(copy));
+    } else {
+      result.bad.push_back(copy);
+    }
+  }
+  result.outcome = OutcomeOfVerify(result);
+  return result;
+}
+
+nlohmann::json ToJson(const VerifyResult& result) {
+  return {{"ok", result.outcome.ok()},
+          {"logs", result.logs},
+          {"copies", result.copies},
+          {"read_back", result.read_back},
+          {"bytes_read", result.bytes_read},
+          {"bad", ToJson(result.bad)},
+          {"log_findings", result.log_findings},
+          {"strangers", result.unrecorded},
+          {"empty", result.empty},
+          {"unreachable", result.unreachable},
+          {"acknowledged", result.acknowledged}};
+}
+
+bool WasNotRead(const repository::BadCopy& copy) {
+  return absl::IsUnavailable(copy.why) || absl::IsDeadlineExceeded(copy.why);
+}
+
+}  // namespace ops

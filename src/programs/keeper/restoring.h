@@ -1,0 +1,24 @@
+// What `restore`, `plan` and `apply` share. Main thread only.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "commands.h"
+#include "restore/owner.h"
+
+namespace keeper {
+
+inline constexpr FlagSpec kWalDirFlag = {.name = "wal-dir",
+                                         .help = "the member's WAL directory, if it has its own"};
+inline constexpr FlagSpec kOwnerFlag = {
+    .name = "owner",
+    .help = "USER[:GROUP] that the server runs as (default, for root: the directory's owner)"};
+inline constexpr FlagSpec kUnprovenFlag = {.name = "unproven",
+                                           .type = FlagType::kBool,
+                                           .help = "restore even if no hash verifies the result"};
+
+// ", owned by etcd".
+std::string OwnerText(const std::optional<restore::Owner>& owner);
+
+}  // namespace keeper
