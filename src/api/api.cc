@@ -55,6 +55,9 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   grpc_options.partial_bytes_max =
       std::max(grpc_options.partial_bytes_max, 2 * uint64_t{grpc_options.receive_bytes_max});
   grpc_options.on_start = [this](rpc::Call& call) { return OnStart(call); };
+  grpc_options.admit = [this](rpc::Call& call, std::string_view request) {
+    return gate_->Admit(call, request);
+  };
   grpc_options.on_traffic = [this](const rpc::MethodInfo& method, const rpc::Traffic& traffic) {
     server_metrics_.OnTraffic(method, traffic);
   };
@@ -73,12 +76,14 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   grpc_ = std::make_unique<rpc::Server>(std::move(grpc_options));
   RegisterKv(*grpc_, *context_);
   watch_ = std::make_unique<WatchService>(*grpc_, *context_);
+  auth_ = std::make_unique<AuthService>(*grpc_, *context_);
   RegisterLease(*grpc_, *context_);
   RegisterCluster(*grpc_, *context_);
   RegisterMaintenance(*grpc_, *context_);
   RegisterHealth(*grpc_, *context_);
   RegisterLock(*grpc_);
   RegisterElection(*grpc_);
+  gate_ = std::make_unique<Gate>(*context_, *grpc_);
   server_metrics_.AttachMethods(grpc_->methods());
   server_metrics_.Attach(member, *watch_);
   net::HttpHandler* const raft = http_options.raft;
@@ -93,7 +98,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   peer_http_ = std::make_unique<PeerHttp>(*context_, raft);
 }
 
-Api::~Api() { helpers_->Stop(); }
+Api::~Api() { StopHelpers(); }
 
 absl::Status Api::OnStart(rpc::Call& call) {
   server_metrics_.OnCallStart(call);

@@ -6,6 +6,8 @@
 #include <memory>
 #include <vector>
 
+#include "api/access.h"
+#include "api/auth_service.h"
 #include "api/context.h"
 #include "api/http_endpoints.h"
 #include "api/leader_monitor.h"
@@ -30,7 +32,10 @@ class Api {
   // Clients are served from now on; until then the member is reported as not ready.
   void MarkStarted() { client_http_->MarkStarted(); }
   // Ends the helpers; calls that wait for them get no answer any more.
-  void StopHelpers() { helpers_->Stop(); }
+  void StopHelpers() {
+    auth_->Stop();
+    helpers_->Stop();
+  }
   // The member's batch of applied entries ended: answers may leave.
   void OnBatchEnd() { answers_->Flush(); }
 
@@ -46,6 +51,8 @@ class Api {
   std::vector<std::unique_ptr<LeaderMonitor>> leader_monitors_;  // by loop
   std::unique_ptr<rpc::Server> grpc_;
   std::unique_ptr<WatchService> watch_;
+  std::unique_ptr<AuthService> auth_;
+  std::unique_ptr<Gate> gate_;
   std::unique_ptr<ClientHttp> client_http_;
   std::unique_ptr<MetricsHttp> metrics_http_;
   std::unique_ptr<PeerHttp> peer_http_;

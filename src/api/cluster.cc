@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "api/access.h"
 #include "api/write.h"
 #include "base/status.h"
 #include "base/urls.h"
@@ -136,12 +137,14 @@ void MemberPromote(const Context& context, rpc::CallPtr call, std::string_view r
         std::make_unique<ChangeProposal<pb::MemberPromoteResponse>>(context, std::move(call)));
   }
   // Only the leader knows how far a learner has come.
+  peer::Question question{.method = "POST",
+                          .path = fmt::format("/members/promote/{}", promote.id())};
+  if (const auto token = TokenOf(*call); token && context.member.auth().enabled())
+    question.headers.push_back({"Authorization", std::string(*token)});
   OnHelper(
       context, std::move(call),
-      [&context, id = promote.id()] {
-        return context.member.AskLeader(
-            {.method = "POST", .path = fmt::format("/members/promote/{}", id)},
-            context.member.request_timeout());
+      [&context, question] {
+        return context.member.AskLeader(question, context.member.request_timeout());
       },
       [&context](const rpc::CallPtr& done, const absl::StatusOr<peer::Answer>& answer) {
         const absl::Status status = answer.ok() ? PromotionStatus(*answer) : answer.status();

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "auth/options.h"
 #include "base/clock.h"
 #include "base/random.h"
 #include "member/errors.h"
@@ -43,6 +44,7 @@ struct ApiOptions {
   // What long ranges built as a whole may hold together.
   uint64_t answer_bytes_max = 128 << 20;
   int helpers = 2;
+  auth::Options auth;
 };
 
 // Threads that run tasks in the order of a bounded queue; they start with the first task.

@@ -177,11 +177,12 @@ rpc::LocalCallOptions CallOptions(net::HttpExchange& exchange, std::string_view 
       if (const auto timeout = rpc::ParseTimeout(value)) options.timeout = *timeout;
     } else if (name.starts_with("grpc-metadata-")) {
       options.metadata.emplace_back(name.substr(14), value);
-    } else if (name == "accept" || name == "user-agent" || name == "content-type" ||
-               name == "authorization") {
+    } else if (name == "user-agent" || name == "content-type" || name == "authorization") {
       options.metadata.emplace_back("grpcgateway-" + name, value);
     }
   }
+  // Always: it tells auth that the call came through the gateway.
+  options.metadata.emplace_back("grpcgateway-accept", std::string(exchange.header("Accept")));
   options.metadata.emplace_back("x-forwarded-for", exchange.connection().remote_ip);
   options.metadata.emplace_back("x-forwarded-host", std::string(exchange.host()));
   options.connection = std::make_shared<net::ConnectionInfo>(exchange.connection());
@@ -386,9 +387,9 @@ void HandleWebSocket(rpc::Server& server, const std::shared_ptr<net::HttpExchang
     while (token.starts_with(' ')) token.remove_prefix(1);
     options.metadata.emplace_back("authorization", "Bearer " + std::string(token));
     protocols = "Bearer";
-  } else if (const std::string_view cookie = exchange->header("Cookie");
-             cookie.find("token=") != std::string_view::npos) {
-    std::string_view token = cookie.substr(cookie.find("token=") + 6);
+  } else if (const std::string cookies = "; " + std::string(exchange->header("Cookie"));
+             cookies.find("; token=") != std::string::npos) {
+    std::string_view token = std::string_view(cookies).substr(cookies.find("; token=") + 8);
     token = token.substr(0, token.find(';'));
     options.metadata.emplace_back("authorization", "Bearer " + std::string(token));
   }

@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "api/access.h"
 #include "api/lease.h"
 #include "base/bytes.h"
 #include "base/log.h"
@@ -88,6 +89,14 @@ ClientHttp::ClientHttp(const Context& context, rpc::Server& grpc, HttpOptions op
 
 void ClientHttp::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
   net::HttpExchange& x = *exchange;
+  if (options_.gateway && context_.options.auth.certificate_names_user &&
+      context_.member.auth().enabled() && Gateway::Owns(x.path()) &&
+      !x.connection().common_name.empty()) {
+    x.AddHeader("X-Content-Type-Options", "nosniff");
+    return x.Respond(400, kTextPlain,
+                     "CommonName of client sending a request against gateway will be ignored and "
+                     "not used as expected\n");
+  }
   const std::string_view origin = x.header("Origin");
   const bool any_origin = Contains(options_.cors, "*");
   if (any_origin || (!origin.empty() && Contains(options_.cors, origin))) {
@@ -425,7 +434,10 @@ void PeerPromote(const Context& context, const std::shared_ptr<net::HttpExchange
     return exchange->Respond(404, kTextPlain,
                              fmt::format("member {} not found in cluster\n", text));
   }
-  context.member.PromoteMember(id, std::make_unique<PeerPromotion>(context, exchange, id));
+  auto promotion = std::make_unique<PeerPromotion>(context, exchange, id);
+  const absl::Status permitted = CheckAdminToken(context, exchange->header("Authorization"));
+  if (!permitted.ok()) return promotion->Done({.status = permitted});
+  context.member.PromoteMember(id, std::move(promotion));
 }
 
 }  // namespace

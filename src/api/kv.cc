@@ -4,14 +4,16 @@
 #include <memory>
 #include <utility>
 
+#include "api/access.h"
 #include "api/long_range.h"
 #include "api/validate.h"
 #include "api/write.h"
 #include "base/limit.h"
+#include "base/status.h"
 #include "base/wire.h"
-#include "member/applier.h"
+#include "member/apply/cost.h"
+#include "member/apply/txn.h"
 #include "member/errors.h"
-#include "member/txn.h"
 #include "proto/rpc.pb.h"
 
 namespace api {
@@ -20,6 +22,9 @@ namespace {
 namespace pb = etcdserverpb;
 
 void AnswerRange(const Context& context, const rpc::CallPtr& call, const mvcc::RangeQuery& query) {
+  const uint64_t auth_generation = context.member.auth().generation();
+  if (absl::Status status = CheckRead(context, *call, query.key, query.range_end); !status.ok())
+    return call->Finish(status);
   rpc::Message message;
   std::string* out = message.bytes();
   // The header comes first but is known last: key-values are appended behind room that is cut to
@@ -28,6 +33,8 @@ void AnswerRange(const Context& context, const rpc::CallPtr& call, const mvcc::R
   context.AppendHeader(out, guess);
   const size_t header_end = out->size();
   const auto result = context.member.store().Range(query, out);
+  if (context.member.auth().generation() != auth_generation)
+    return AnswerRange(context, call, query);
   if (!result.ok()) return call->Finish(result.status());
   member::AppendRangeTail(*result, out);
   if (result->revision == guess) return call->Respond(std::move(message));
@@ -122,17 +129,29 @@ void RespondToReadTxn(const Context& context, const rpc::CallPtr& call,
   call->Respond(std::move(message));
 }
 
+// Any thread.
+absl::StatusOr<member::Outcome> ReadPermittedTxn(const Context& context, const rpc::Call& call,
+                                                 const member::TxnView& txn) {
+  const uint64_t auth_generation = context.member.auth().generation();
+  RETURN_IF_ERROR(CheckRead(context, call, txn));
+  auto outcome = member::ReadTxn(context.member.store(), txn);
+  if (context.member.auth().generation() != auth_generation)
+    RETURN_IF_ERROR(CheckRead(context, call, txn));
+  return outcome;
+}
+
 // `txn` is `request` decoded. A long one runs on a helper: the loops carry raft's heartbeats too.
 void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const member::TxnView& txn,
                    std::string_view request) {
   if (member::IsShort(txn))
-    return RespondToReadTxn(context, call, member::ReadTxn(context.member.store(), txn));
+    return RespondToReadTxn(context, call, ReadPermittedTxn(context, *call, txn));
   OnHelper(
       context, call,
-      [&context, bytes = std::string(request)]() -> absl::StatusOr<member::Outcome> {
+      [&context, &caller = *call,
+       bytes = std::string(request)]() -> absl::StatusOr<member::Outcome> {
         member::TxnView again;
         if (!member::DecodeTxn(bytes, &again)) return UnmarshalError();
-        return member::ReadTxn(context.member.store(), again);
+        return ReadPermittedTxn(context, caller, again);
       },
       [&context](const rpc::CallPtr& done, absl::StatusOr<member::Outcome> outcome) {
         RespondToReadTxn(context, done, std::move(outcome));

@@ -4,12 +4,13 @@
 #include <limits>
 #include <utility>
 
+#include "api/access.h"
 #include "api/leader_call.h"
 #include "api/write.h"
 #include "base/status.h"
 #include "base/wire.h"
 #include "lease/lessor.h"
-#include "member/applier.h"
+#include "member/apply/cost.h"
 #include "member/errors.h"
 #include "proto/rpc.pb.h"
 
@@ -55,6 +56,16 @@ absl::StatusOr<int64_t> RenewedTtl(const absl::StatusOr<peer::Answer>& answer) {
   return response.ttl();
 }
 
+void RespondTimeToLive(const Context& context, rpc::Call& call,
+                       const pb::LeaseTimeToLiveResponse& response) {
+  const absl::Status permitted =
+      CheckLeaseKeys(context, call, {response.keys().begin(), response.keys().end()});
+  if (!permitted.ok()) return call.Finish(permitted);
+  rpc::Message message = context.WithHeader(context.member.store().current_revision());
+  response.AppendToString(message.bytes());
+  call.Respond(std::move(message));
+}
+
 void TimeToLiveAtLeader(const Context& context, const rpc::CallPtr& call,
                         const pb::LeaseTimeToLiveRequest& ask) {
   CallLeader(context, call, LeaseRequest("/leases/internal", WrapInternal(ask.SerializeAsString())),
@@ -69,9 +80,7 @@ void TimeToLiveAtLeader(const Context& context, const rpc::CallPtr& call,
                  return call->Finish(UnmarshalError());
                }
                response.clear_header();
-               rpc::Message message = context.WithHeader(context.member.store().current_revision());
-               response.AppendToString(message.bytes());
-               call->Respond(std::move(message));
+               RespondTimeToLive(context, *call, response);
              });
 }
 
@@ -86,9 +95,7 @@ void AnswerTimeToLive(const Context& context, const rpc::CallPtr& call,
                             [&context, call, ask] { AnswerTimeToLive(context, call, ask, true); });
   }
   if (!found) response.set_ttl(-1);
-  rpc::Message message = context.WithHeader(context.member.store().current_revision());
-  response.AppendToString(message.bytes());
-  call->Respond(std::move(message));
+  RespondTimeToLive(context, *call, response);
 }
 
 // NOLINTNEXTLINE(performance-unnecessary-value-param): it is a UnaryHandler

@@ -4,10 +4,11 @@
 #include <memory>
 #include <utility>
 
+#include "api/access.h"
 #include "base/status.h"
 #include "base/wire.h"
+#include "member/apply/txn.h"
 #include "member/errors.h"
-#include "member/txn.h"
 #include "mvcc/store.h"
 #include "net/held_bytes.h"
 
@@ -44,6 +45,11 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
     api::OnHelper(context_, call_, std::move(work),
                   [self = shared_from_this(), then = std::move(then)](
                       const rpc::CallPtr&, auto result) mutable { then(std::move(result)); });
+  }
+
+  // Any thread.
+  absl::Status CheckCaller() const {
+    return CheckRead(context_, *call_, range_.query.key, range_.query.range_end);
   }
 
   // Reads the next piece as soon as there is room for it.
@@ -101,6 +107,7 @@ class InOneMessage final : public LongRange {
 
   void Start() {
     if (!member::DecodeRange(request_, &range_)) return call_->Finish(UnmarshalError());
+    if (const absl::Status status = CheckCaller(); !status.ok()) return call_->Finish(status);
     OnHelper([this] { return Plan(); },
              [this](absl::StatusOr<Planned> planned) {
                if (!planned.ok()) return call_->Finish(planned.status());
@@ -122,6 +129,7 @@ class InOneMessage final : public LongRange {
     ASSIGN_OR_RETURN(planned.cursor,
                      mvcc::RangeCursor::Open(context_.member.store(), range_.query));
     ASSIGN_OR_RETURN(const mvcc::RangeCursor::Size size, planned.cursor->Plan());
+    RETURN_IF_ERROR(CheckCaller());
     planned.kvs_bytes = size.bytes;
     planned.result.revision = planned.cursor->revision();
     planned.result.count = size.count;
@@ -178,7 +186,9 @@ class InMessages final : public LongRange {
 
   void Start() {
     if (!member::DecodeRange(request_, &range_)) return call_->Finish(UnmarshalError());
+    if (const absl::Status status = CheckCaller(); !status.ok()) return call_->Finish(status);
     auto cursor = mvcc::RangeCursor::Open(context_.member.store(), range_.query);
+    if (const absl::Status status = CheckCaller(); !status.ok()) return call_->Finish(status);
     if (!cursor.ok()) return call_->Finish(cursor.status());
     cursor_ = *std::move(cursor);
     Next();

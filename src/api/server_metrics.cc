@@ -179,7 +179,7 @@ struct ServerMetrics::Impl {
          {"etcd_server_snapshot_apply_in_progress_total", "etcd_grpc_proxy_cache_keys_total",
           "etcd_grpc_proxy_cache_hits_total", "etcd_grpc_proxy_cache_misses_total",
           "etcd_grpc_proxy_watchers_coalescing_total", "etcd_debugging_store_watchers",
-          "etcd_debugging_mvcc_pending_events_total", "etcd_debugging_auth_revision"}) {
+          "etcd_debugging_mvcc_pending_events_total"}) {
       m.Gauge(name, "Always 0 where there is no such thing.");
     }
     for (const char* name :
@@ -302,6 +302,8 @@ struct ServerMetrics::Impl {
         stats.current_revision);
     set("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.",
         stats.compact_revision);
+    set("etcd_debugging_auth_revision", "The current revision of auth store.",
+        member->auth().revision());
     set("engram_mvcc_index_bytes", "Memory of the key index.", stats.index_bytes);
     set("engram_backend_pending_bytes", "Writes that are not in the db file yet.",
         sizes.pending_bytes);

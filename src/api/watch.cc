@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/container/flat_hash_map.h"
+#include "api/access.h"
 #include "base/limit.h"
 #include "base/status.h"
 #include "base/wire.h"
@@ -37,6 +38,14 @@ constexpr size_t kBacklogBytes = 64 << 10;
 constexpr size_t kBacklogResponses = 128;
 
 constexpr std::string_view kFromKey("\0", 1);
+
+// As Go prints a gRPC error. Clients compare it to decide whether to log in again.
+std::string AuthCancelReason(const absl::Status& status) {
+  const std::string_view code = absl::IsUnauthenticated(status)   ? "Unauthenticated"
+                                : absl::IsInvalidArgument(status) ? "InvalidArgument"
+                                                                  : "PermissionDenied";
+  return fmt::format("rpc error: code = {} desc = {}", code, base::Message(status));
+}
 
 }  // namespace
 
@@ -234,6 +243,10 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
                          .prev_kv = request.prev_kv()};
     if (spec.key.empty()) spec.key = kFromKey;
     if (spec.start_revision < 0) return Reject(base::Message(mvcc::CompactedError()));
+    if (const absl::Status status = CheckWatch(context_, *call_, spec.key, spec.range_end);
+        !status.ok()) {
+      return Reject(AuthCancelReason(status));
+    }
     if (!spec.range_end.empty() && spec.range_end != kFromKey && spec.key >= spec.range_end) {
       return Reject("mvcc: watcher range is empty");
     }

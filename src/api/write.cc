@@ -1,5 +1,6 @@
 #include "api/write.h"
 
+#include "api/access.h"
 #include "member/errors.h"
 
 namespace api {
@@ -59,8 +60,11 @@ bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost) 
 void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind kind,
                 std::string_view message, uint64_t cost) {
   if (cost > 0 && !CheckRoom(context, call, cost)) return;
+  auto caller = Identify(context, *call);
+  if (!caller.ok()) return call->Finish(caller.status());
   net::Loop& loop = call->loop();
   auto proposal = std::make_unique<CallProposal>(context, std::move(call));
+  proposal->identity = *std::move(caller);
   if (context.member.ProposeQuietly(kind, message, std::move(proposal)))
     RunConsensus(context.member, loop);
 }

@@ -53,9 +53,9 @@ size_t PendingProposals::size() const {
   return map_.size();
 }
 
-ApplyLoop::ApplyLoop(Applier& applier, PendingProposals& pending, uint64_t applied_index,
+ApplyLoop::ApplyLoop(StateMachine& state, PendingProposals& pending, uint64_t applied_index,
                      uint64_t backlog_bytes_max, Callbacks callbacks)
-    : applier_(applier),
+    : state_(state),
       pending_(pending),
       backlog_bytes_max_(backlog_bytes_max),
       callbacks_(std::move(callbacks)),
@@ -91,7 +91,7 @@ void ApplyLoop::TryRun(size_t entries_max) {
     if (queue_.empty() && tasks_.empty()) return;
     small = queued_entries_ <= entries_max &&
             std::all_of(queue_.begin(), queue_.end(),
-                        [this](const auto& batch) { return applier_.MayApplyInline(batch); });
+                        [this](const auto& batch) { return state_.MayApplyInline(batch); });
   }
   if (small || !thread_.joinable()) {
     std::unique_lock run(run_mutex_, std::try_to_lock);
@@ -219,9 +219,11 @@ bool ApplyLoop::ApplyBatch(std::vector<raft::Entry>& batch) {
       ProposalPtr proposal;
       if (!entry.data.empty() && DecodeRequest(entry.data.view(), &request))
         proposal = pending_.Take(request.id);
-      status = applier_.ApplyNormal(entry, std::move(proposal));
+      auto result = state_.ApplyNormal(entry, &proposal);
+      status = result.status();
+      if (result.ok() && proposal != nullptr) proposal->Done(*std::move(result));
     } else {
-      auto verdict = applier_.ApplyConfChange(entry);
+      auto verdict = state_.ApplyConfChange(entry);
       status = verdict.status();
       if (verdict.ok()) {
         // Answered before raft has heard of it; an answer leaves only after the batch, when both

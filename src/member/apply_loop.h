@@ -1,4 +1,4 @@
-// The queue of committed entries in front of the Applier. Entries are pushed by the consensus
+// The queue of committed entries in front of the StateMachine. Entries are pushed by the consensus
 // thread; whoever holds the loop's run lock applies them: the apply thread, or, when nothing waits,
 // the consensus thread itself, so that a lone client pays for no wake-up. Push, TryRun, Drain,
 // Install: consensus thread. Run: apply thread. The rest is thread-safe.
@@ -18,7 +18,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
-#include "member/applier.h"
+#include "member/apply/state_machine.h"
 
 namespace member {
 
@@ -45,7 +45,7 @@ class ApplyLoop {
     std::function<void(const absl::Status&)> fatal;
   };
 
-  ApplyLoop(Applier& applier, PendingProposals& pending, uint64_t applied_index,
+  ApplyLoop(StateMachine& state, PendingProposals& pending, uint64_t applied_index,
             uint64_t backlog_bytes_max, Callbacks callbacks);
   ~ApplyLoop();
 
@@ -69,7 +69,7 @@ class ApplyLoop {
 
   struct ConfChange {
     uint64_t index = 0;
-    Applier::ConfChangeVerdict verdict;
+    StateMachine::ConfChangeVerdict verdict;
   };
   // Verdicts on the configuration changes applied since the last call; the consensus thread passes
   // them on to raft.
@@ -94,7 +94,7 @@ class ApplyLoop {
   bool ApplyBatch(std::vector<raft::Entry>& batch);
   void ReleaseWaiters();
 
-  Applier& applier_;
+  StateMachine& state_;
   PendingProposals& pending_;
   const uint64_t backlog_bytes_max_;
   const Callbacks callbacks_;

@@ -324,18 +324,6 @@ std::string V2StoreOf(const cluster::Membership::View& view) {
   return wal::EncodeV2Store(v2);
 }
 
-// Serving data that its owner protects by users and roles to anybody would be a breach: refuse what
-// cannot be enforced.
-absl::Status CheckAuth(const mvcc::Backend& backend) {
-  ASSIGN_OR_RETURN(const auto enabled, backend.View()->Get(Bucket::kAuth, "authEnabled"));
-  if (!enabled || enabled->empty() || (*enabled)[0] == '\0') return absl::OkStatus();
-  return absl::UnimplementedError(
-      fmt::format("auth is enabled in {}, and this release cannot enforce it yet: start etcd on it "
-                  "and run 'auth disable' first, "
-                  "or stay with etcd",
-                  backend.path()));
-}
-
 absl::Status CheckClusterVersion(const cluster::Membership::View& membership,
                                  const std::string& own_version) {
   if (membership.cluster_version.empty()) return absl::OkStatus();
@@ -408,7 +396,6 @@ absl::StatusOr<Bootstrapped> Bootstrap(const MemberOptions& options,
   }
   ASSIGN_OR_RETURN(b.membership, LoadMembership(*b.backend->View(), b.paths.db));
   RETURN_IF_ERROR(CheckSchema(*b.backend, b.membership, options.version));
-  RETURN_IF_ERROR(CheckAuth(*b.backend));
   b.conf_state = {.voters = b.membership.Voters(), .learners = b.membership.Learners()};
   if (has_log && !b.is_new && options.force_new_cluster)
     RETURN_IF_ERROR(ForceNewCluster(options, &b));

@@ -59,8 +59,6 @@ absl::StatusOr<cluster::Membership::View> LoadMembership(const Source& source,
                                                          const std::string& path);
 // The membership as the data of a raft snapshot.
 std::string V2StoreOf(const cluster::Membership::View& view);
-// Refuses a database with auth enabled, which cannot be enforced yet.
-absl::Status CheckAuth(const mvcc::Backend& backend);
 // Whether a server of `own_version` may run on this membership's cluster version.
 absl::Status CheckClusterVersion(const cluster::Membership::View& membership,
                                  const std::string& own_version);

@@ -88,31 +88,6 @@ TEST_F(ClusterTest, AMemberThatCannotReadARecordEndsAndDoesNotSkipTheEntry) {
   }
 }
 
-TEST_F(ClusterTest, OnlyAuthThatEtcdReallyEnablesEndsAMember) {
-  Start();
-  Node& leader = Leader();
-  EXPECT_OK(Do(leader, RequestKind::kAuthEnable, pb::AuthEnableRequest()).status);
-  pb::AuthUserAddRequest add;
-  add.set_name("root");
-  add.set_hashedpassword("aGFzaA==");
-  EXPECT_OK(Do(leader, RequestKind::kAuthUserAdd, add).status);
-  EXPECT_OK(Do(leader, RequestKind::kAuthEnable, pb::AuthEnableRequest()).status);
-  pb::AuthUserGrantRoleRequest grant;
-  grant.set_user("root");
-  grant.set_role("root");
-  EXPECT_OK(Do(leader, RequestKind::kAuthUserGrantRole, grant).status);
-
-  Result result;
-  leader.member->Propose(RequestKind::kAuthEnable, "", Into(&result));
-  leader.stopped = true;
-  for (int i = 0; i < 20 && leader.observer.fatal.ok(); ++i) {
-    Step();
-    leader.member->RunOnce();
-  }
-  EXPECT_THAT(leader.observer.fatal,
-              StatusIs(absl::StatusCode::kUnimplemented, HasSubstr("it enables auth")));
-}
-
 TEST_F(ClusterTest, AProposalWhoseClientHasGoneIsDropped) {
   Start();
   Node& cut_off = Follower();

@@ -205,29 +205,5 @@ TEST_F(ClusterTest, R34_ALeaseThatEndedWithoutAQuorumIsRevokedOnceThereIsOne) {
   }
 }
 
-// An etcd member of the same cluster asks such things by way of the log.
-TEST_F(ClusterTest, QuestionsAboutAuthInTheLogChangeNothing) {
-  Start();
-  for (const RequestKind kind : {RequestKind::kAuthStatus, RequestKind::kAuthUserList,
-                                 RequestKind::kAuthRoleList, RequestKind::kAuthenticate}) {
-    EXPECT_OK(Do(*nodes_[0], kind, pb::AuthStatusRequest()).status);
-  }
-  ExpectEqual();
-}
-
-TEST_F(ClusterTest, AReceivedDatabaseWithAuthEnabledIsNotServed) {
-  Start();
-  Node& leader = Leader();
-  Node& follower = Follower();
-  mvcc::Backend& backend = leader.member->backend();
-  ASSERT_OK(backend.BeginEntry());
-  backend.Put(mvcc::Bucket::kAuth, "authEnabled", "\x01");
-  backend.EndEntry(backend.consistent_index() + 1, leader.member->term());
-  ASSERT_OK(network_.SendSnapshot(*leader.member, *follower.member));
-  follower.member->RunOnce();
-  EXPECT_THAT(follower.observer.fatal,
-              StatusIs(absl::StatusCode::kUnimplemented, testing::HasSubstr("auth is enabled in")));
-}
-
 }  // namespace
 }  // namespace member

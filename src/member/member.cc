@@ -84,50 +84,23 @@ absl::Status Member::Init() {
   cluster_id_ = b.cluster_id;
   backend_ = std::move(b.backend);
   log_ = std::move(b.log);
-  quota_ = std::make_unique<Quota>(options_, *backend_);
   for (const std::string& note : b.notes) LOG_WARN(note);
   LOG_INFO("opened backend db", {"path", paths_.db},
            {"took", base::DurationText(clock.Monotonic() - begun)});
   ids_ = std::make_unique<base::IdGenerator>(id_, clock.Wall());
-  membership_.Reset(std::move(b.membership));
-  membership_.set_max_learners(options_.max_learners);
 
-  lease_storage_ = lease::NewBackendLeaseStorage(*backend_);
-  const base::Duration election = options_.tick * options_.election_ticks;
-  const int64_t min_ttl = (3 * election.count() + 2 * 1000000000LL - 1) / (2 * 1000000000LL);
-  lessor_ = std::make_unique<lease::Lessor>(
-      lease_storage_.get(), clock,
-      lease::LessorOptions{.min_ttl_seconds = min_ttl,
-                           .checkpoints = options_.lease_checkpoints,
-                           .expired_retry = request_timeout()});
-  RETURN_IF_ERROR(lessor_->Load(*backend_->View()));
-  mvcc::StoreOptions store_options{.leases = lessor_.get(), .clock = options_.clock};
-  if (options_.compaction_batch_limit > 0)
-    store_options.compaction_batch_records = options_.compaction_batch_limit;
-  if (options_.compaction_sleep > base::Duration{})
-    store_options.compaction_pause = options_.compaction_sleep;
-  if (options_.compaction_slice.has_value())
-    store_options.compaction_slice = *options_.compaction_slice;
+  mvcc::StoreOptions store_options;
   if (!options_.threads) store_options.load_threads = 1;
-  ASSIGN_OR_RETURN(store_, mvcc::Store::Open(*backend_, store_options));
-  lessor_->LoadAttachments(store_->TakeAttachments());
-  hub_ = std::make_unique<mvcc::WatchHub>(*store_, mvcc::WatchHubOptions{});
-  alarms_ = std::make_unique<Alarms>(*backend_);
-  RETURN_IF_ERROR(alarms_->Load());
-  LOG_INFO("kvstore restored", {"current-rev", store_->current_revision()});
+  ASSIGN_OR_RETURN(state_, StateMachine::Open(options_, *backend_, std::move(b.membership),
+                                              observer_, store_options));
+  hub_ = std::make_unique<mvcc::WatchHub>(store(), mvcc::WatchHubOptions{});
+  LOG_INFO("kvstore restored", {"current-rev", store().current_revision()});
 
-  applier_ = std::make_unique<Applier>(ApplierState{.backend = *backend_,
-                                                    .store = *store_,
-                                                    .lessor = *lessor_,
-                                                    .membership = membership_,
-                                                    .alarms = *alarms_,
-                                                    .quota = *quota_},
-                                       clock, &observer_);
   const uint64_t last = b.entries.empty() ? b.start_index : b.entries.back().index;
   const uint64_t applied =
       std::min(std::max(b.start_index, backend_->consistent_index()), b.hard_state.commit);
   apply_ = std::make_unique<ApplyLoop>(
-      *applier_, pending_, applied, options_.log_bytes_max,
+      *state_, pending_, applied, options_.log_bytes_max,
       ApplyLoop::Callbacks{.batch_end = [this](uint64_t index) { OnBatchEnd(index); },
                            .fatal = [this](const absl::Status& status) { Fatal(status); }});
 
@@ -169,10 +142,10 @@ absl::Status Member::Init() {
           .soft_state =
               [this](uint64_t leader, raft::Role role, uint64_t term) {
                 if (role == raft::Role::kLeader) {
-                  lessor_->Promote(options_.tick * options_.election_ticks);
+                  lessor().Promote(options_.tick * options_.election_ticks);
                   WakeHelper(&version_check_due_);
                 } else {
-                  lessor_->Demote();
+                  lessor().Demote();
                 }
                 observer_.OnSoftState(leader, role, term);
               },
@@ -187,8 +160,8 @@ absl::Status Member::Init() {
           .fatal = [this](const absl::Status& status) { Fatal(status); },
           .tick = [this] { Tick(); }});
   snapshotter_ = std::make_unique<Snapshotter>(
-      Snapshotter::Parts{options_, paths_, *backend_, *log_, *storage_, membership_, *apply_,
-                         *consensus_},
+      Snapshotter::Parts{options_, paths_, *backend_, *log_, *storage_, state_->membership(),
+                         *apply_, *consensus_},
       [this](uint64_t index) {
         observer_.OnSnapshotSaved(index);
         WakeHelper(&housekeeping_due_);
@@ -197,7 +170,7 @@ absl::Status Member::Init() {
   transport_.Open({.member_id = id_, .cluster_id = cluster_id_}, *this);
   for (const cluster::Member& remote : b.remote_members)
     transport_.AddPeer(remote.id, remote.peer_urls);
-  for (const auto& [id, remote] : membership_.view()->members) {
+  for (const auto& [id, remote] : membership()->members) {
     if (id != id_) transport_.AddPeer(id, remote.peer_urls);
   }
   if (options_.threads) {
@@ -236,7 +209,7 @@ void Member::RunOnce(bool db_stalls) {
 }
 
 void Member::NoteOwnRole() {
-  const auto view = membership_.view();
+  const auto view = membership();
   const cluster::Member* self = view->Find(id_);
   learner_.store(self != nullptr && self->is_learner, std::memory_order_relaxed);
 }
@@ -248,7 +221,8 @@ std::string Member::storage_version() const {
 
 bool Member::Wrap(RequestKind kind, std::string_view message, Proposal* proposal) {
   proposal->request_id = NextRequestId();
-  std::string entry = EncodeRequest(kind, message, proposal->request_id);
+  std::string entry = EncodeRequest(kind, message, proposal->request_id, proposal->identity.user,
+                                    proposal->identity.revision);
   if (entry.size() > options_.max_request_bytes) {
     base::LimitReached(base::Limit::kRequestBytes);
     proposal->Done({.status = RequestTooLargeError()});
@@ -278,7 +252,7 @@ void Member::Read(absl::AnyInvocable<void(const absl::Status&)> done) {
 }
 
 void Member::RaiseNoSpace(absl::AnyInvocable<void(const absl::Status&)> done) {
-  if (alarms_->HasNoSpace()) return done(absl::OkStatus());
+  if (alarms().HasNoSpace()) return done(absl::OkStatus());
   const mvcc::BackendSizes sizes = backend_->sizes();
   LOG_WARN("message exceeded backend quota; raising alarm", {"quota-size-bytes", quota_bytes()},
            {"db-size-bytes", sizes.file_bytes}, {"local-member-id", base::IdToHex(id_)});
@@ -321,7 +295,7 @@ void Member::Tick() {
   snapshotter_->Tick();
   AutoCompact();  // followers take samples, so that a new leader has them
   // In a cluster of one, such a write is only replayed: it was admitted here before.
-  if (quota_->TakeExceeded() && membership()->members.size() > 1)
+  if (state_->quota().TakeExceeded() && membership()->members.size() > 1)
     RaiseNoSpace([](const absl::Status&) {});  // if that fails, the next write tries again
   LiftNoSpaceIfDue(now);
   if (!is_leader()) return;
@@ -367,7 +341,7 @@ void Member::Publish() {
 
 void Member::SetClusterVersionIfDue() {
   if (!is_leader() || !published_.load()) return;
-  const auto view = membership_.view();
+  const auto view = membership();
   // With other members the lowest version of all counts: NegotiateClusterVersion().
   if (view->members.size() != 1) return;
   const std::string wanted = ClusterVersionOf(options_.version);
@@ -376,7 +350,7 @@ void Member::SetClusterVersionIfDue() {
 }
 
 void Member::ProposeClusterVersion(const std::string& version) {
-  const std::string now = membership_.view()->cluster_version;
+  const std::string now = membership()->cluster_version;
   if (now.empty()) {
     LOG_INFO("setting up initial cluster version using v3 API", {"cluster-version", version});
   } else {
@@ -398,7 +372,7 @@ void Member::WakeHelper(std::atomic<bool>* due) {
 // Helper thread. The leader sets the lowest minor of all members; one that cannot be asked leaves
 // it unknown.
 void Member::NegotiateClusterVersion() {
-  const auto view = membership_.view();
+  const auto view = membership();
   if (!is_leader() || view->members.size() < 2) return;
   const auto own = cluster::ParseVersion(options_.version);
   CHECK(own.ok());
@@ -433,14 +407,15 @@ void Member::ExpireLeases() {
   const auto propose = [this](RequestKind kind, const google::protobuf::MessageLite& request) {
     auto proposal = std::make_unique<CallbackProposal>(nullptr);
     proposal->as_leader = true;
+    proposal->identity = auth().RootIdentity();
     Propose(kind, request.SerializeAsString(), std::move(proposal));
   };
-  for (const int64_t id : lessor_->TakeExpired(kExpiredPerRound)) {
+  for (const int64_t id : lessor().TakeExpired(kExpiredPerRound)) {
     pb::LeaseRevokeRequest request;
     request.set_id(id);
     propose(RequestKind::kLeaseRevoke, request);
   }
-  const auto due = lessor_->TakeCheckpoints(kCheckpointsPerRound);
+  const auto due = lessor().TakeCheckpoints(kCheckpointsPerRound);
   if (due.empty()) return;
   pb::LeaseCheckpointRequest request;
   for (const auto& item : due) {
@@ -453,7 +428,7 @@ void Member::ExpireLeases() {
 
 void Member::AutoCompact() {
   const auto revision =
-      auto_compactor_->Due(options_.clock->Monotonic(), store_->current_revision(), is_leader());
+      auto_compactor_->Due(options_.clock->Monotonic(), store().current_revision(), is_leader());
   if (!revision) return;
   LOG_INFO("starting auto compaction", {"revision", *revision});
   pb::CompactionRequest request;
@@ -471,7 +446,7 @@ void Member::AutoCompact() {
 void Member::LiftNoSpaceIfDue(base::Duration now) {
   if (!options_.auto_disarm_no_space || now - last_lift_check_ < kLiftCheckInterval) return;
   last_lift_check_ = now;
-  const std::vector<Alarm> raised = alarms_->List(pb::NOSPACE);
+  const std::vector<Alarm> raised = alarms().List(pb::NOSPACE);
   const auto is_own = [this](const Alarm& alarm) { return alarm.member_id == id_; };
   if (std::none_of(raised.begin(), raised.end(), is_own)) return;
   // Room for the largest request, so that the alarm does not flap.
@@ -528,7 +503,7 @@ void Member::Housekeeping() {
 
 void Member::OnMessage(raft::Message message) { consensus_->Step(std::move(message)); }
 
-bool Member::IsRemoved(raft::NodeId id) const { return membership_.view()->removed.contains(id); }
+bool Member::IsRemoved(raft::NodeId id) const { return membership()->removed.contains(id); }
 
 void Member::OnUnreachable(raft::NodeId id) {
   consensus_->Post([this, id] { consensus_->node().ReportUnreachable(id); });
@@ -559,23 +534,10 @@ absl::Status Member::InstallReceivedSnapshot(const raft::Snapshot& snapshot) {
   LOG_INFO("applying snapshot", {"current-snapshot-index", snapshotter_->index()},
            {"current-applied-index", apply_->applied_index()},
            {"incoming-leader-snapshot-index", index});
-  RETURN_IF_ERROR(store_->Reload(base::JoinPath(paths_.snap_dir, wal::SnapDbFileName(index))));
-  RETURN_IF_ERROR(CheckAuth(*backend_));
-  if (backend_->consistent_index() < index) {
-    return base::MakeStatus(
-        absl::StatusCode::kDataLoss,
-        "the database received for a snapshot at {} holds entries up to {} only", index,
-        backend_->consistent_index());
-  }
-  RETURN_IF_ERROR(lessor_->Load(*backend_->View()));
-  lessor_->LoadAttachments(store_->TakeAttachments());
-  RETURN_IF_ERROR(alarms_->Load());
-  ASSIGN_OR_RETURN(auto view, LoadMembership(*backend_->View(), paths_.db));
-  RETURN_IF_ERROR(CheckClusterVersion(view, options_.version));
-  if (!view.cluster_version.empty()) observer_.OnClusterVersion(view.cluster_version);
-  const auto before = membership_.view();
-  membership_.Reset(std::move(view));
-  const auto after = membership_.view();
+  const auto before = membership();
+  RETURN_IF_ERROR(
+      state_->InstallSnapshot(base::JoinPath(paths_.snap_dir, wal::SnapDbFileName(index)), index));
+  const auto after = membership();
   for (const auto& [id, member] : before->members) {
     if (after->Find(id) == nullptr) transport_.RemovePeer(id);
   }
@@ -585,7 +547,7 @@ absl::Status Member::InstallReceivedSnapshot(const raft::Snapshot& snapshot) {
   NoteOwnRole();
   snapshotter_->OnInstalled(index);
   LOG_INFO("applied snapshot", {"current-applied-index", index},
-           {"current-rev", store_->current_revision()});
+           {"current-rev", store().current_revision()});
   return absl::OkStatus();
 }
 

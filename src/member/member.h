@@ -21,8 +21,8 @@
 #include "base/ids.h"
 #include "cluster/membership.h"
 #include "lease/lessor.h"
-#include "member/alarms.h"
-#include "member/applier.h"
+#include "member/apply/alarms.h"
+#include "member/apply/state_machine.h"
 #include "member/apply_loop.h"
 #include "member/auto_compact.h"
 #include "member/bootstrap.h"
@@ -81,12 +81,13 @@ class Member final : private peer::Host {
   uint64_t id() const { return id_; }
   uint64_t cluster_id() const { return cluster_id_; }
   const MemberOptions& options() const { return options_; }
-  mvcc::Store& store() { return *store_; }
+  mvcc::Store& store() { return state_->store(); }
   mvcc::Backend& backend() { return *backend_; }
   mvcc::WatchHub& watch_hub() { return *hub_; }
-  lease::Lessor& lessor() { return *lessor_; }
-  const Alarms& alarms() const { return *alarms_; }
-  cluster::Membership::ViewPtr membership() const { return membership_.view(); }
+  lease::Lessor& lessor() { return state_->lessor(); }
+  const Alarms& alarms() const { return state_->alarms(); }
+  const auth::Store& auth() const { return state_->auth(); }
+  cluster::Membership::ViewPtr membership() const { return state_->membership().view(); }
   uint64_t leader() const { return consensus_->leader(); }
   uint64_t term() const { return consensus_->term(); }
   bool is_leader() const { return consensus_->is_leader(); }
@@ -137,9 +138,9 @@ class Member final : private peer::Host {
   void Read(absl::AnyInvocable<void(const absl::Status&)> done);
 
   // Effective quota in bytes, negative when there is none.
-  int64_t quota_bytes() const { return quota_->bytes(); }
+  int64_t quota_bytes() const { return state_->quota().bytes(); }
   // Whether a request of this cost has room. One without cost always has.
-  bool HasRoom(uint64_t cost) const { return quota_->HasRoom(cost); }
+  bool HasRoom(uint64_t cost) const { return state_->quota().HasRoom(cost); }
   // Raises this member's NOSPACE alarm through the log, unless it is up; `done` when it is applied.
   void RaiseNoSpace(absl::AnyInvocable<void(const absl::Status&)> done);
 
@@ -203,14 +204,8 @@ class Member final : private peer::Host {
   std::unique_ptr<base::IdGenerator> ids_;
   std::unique_ptr<mvcc::Backend> backend_;
   std::unique_ptr<wal::Log> log_;
-  std::unique_ptr<Quota> quota_;
-  std::unique_ptr<lease::LeaseStorage> lease_storage_;
-  std::unique_ptr<lease::Lessor> lessor_;
-  std::unique_ptr<mvcc::Store> store_;
+  std::unique_ptr<StateMachine> state_;
   std::unique_ptr<mvcc::WatchHub> hub_;
-  cluster::Membership membership_;
-  std::unique_ptr<Alarms> alarms_;
-  std::unique_ptr<Applier> applier_;
   PendingProposals pending_;
   std::unique_ptr<ApplyLoop> apply_;
   std::unique_ptr<MemberLogStorage> storage_;

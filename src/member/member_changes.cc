@@ -25,7 +25,7 @@ void Member::ProposeChange(raft::ConfChangeType type, const cluster::ChangeConte
     change.context = cluster::EncodeChangeContext(context);
   // Refused here what every member would refuse anyway, so that nothing useless enters the log.
   const absl::Status valid =
-      membership_.Validate(static_cast<int>(type), context, context.member.id);
+      state_->membership().Validate(static_cast<int>(type), context, context.member.id);
   if (!valid.ok()) return proposal->Done({.status = valid});
   consensus_->ProposeConfChange(change, std::move(proposal));
 }
@@ -159,7 +159,7 @@ void Member::PromoteReadyLearners() {
 }
 
 bool Member::AwaitsPromotion() const {
-  const auto view = membership_.view();
+  const auto view = membership();
   const cluster::Member* self = view->Find(id_);
   return self != nullptr && self->promote_when_ready;
 }

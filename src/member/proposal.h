@@ -10,6 +10,7 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
+#include "auth/identity.h"
 #include "base/clock.h"
 #include "raft/types.h"
 
@@ -32,6 +33,7 @@ class Proposal {
   // --- the proposer's: it is dropped if its client gives up before it is proposed ---
   base::Duration deadline = base::Duration::max();     // monotonic
   std::shared_ptr<const std::atomic<bool>> cancelled;  // may be null
+  auth::Identity identity;                             // on whose behalf
 
   // --- the member's ---
   raft::EntryType type = raft::EntryType::kNormal;

@@ -181,29 +181,6 @@ TEST_F(RestartTest, ScratchFilesStayWhileAnotherProcessHasTheDirectory) {
   EXPECT_FALSE(base::Exists(t.disk, scratch));
 }
 
-TEST_F(RestartTest, EnabledAuthIsRefused) {
-  ASSERT_OK(t.StartReady());
-  ASSERT_OK(t.member->Stop());
-  t.member.reset();
-  for (const std::string_view enabled : {std::string_view("\0", 1), std::string_view("\1", 1)}) {
-    {
-      ASSERT_OK_AND_ASSIGN(
-          const auto backend,
-          mvcc::Backend::Open(
-              {.files = &t.disk, .clock = &t.clock, .random = &t.random, .path = kDb}));
-      backend->Put(mvcc::Bucket::kAuth, "authEnabled", enabled);
-      ASSERT_OK(backend->Stop());
-    }
-    if (enabled[0] == 0) {
-      ASSERT_OK(t.Start());
-      t.Kill();
-    } else {
-      EXPECT_THAT(t.Start(),
-                  StatusIs(absl::StatusCode::kUnimplemented, HasSubstr("auth is enabled in")));
-    }
-  }
-}
-
 TEST_F(RestartTest, ANewerSchemaIsRefused) {
   ASSERT_OK(t.StartReady());
   ASSERT_OK(t.Until([&] { return t.member->storage_version() == "3.7.0"; }));

@@ -186,7 +186,8 @@ absl::Status Store::Load() {
   return absl::OkStatus();
 }
 
-absl::Status Store::Reload(const std::string& path) {
+absl::Status Store::Reload(const std::string& path,
+                           const std::function<absl::Status()>& before_visible) {
   CHECK(!impl_->writing);
   backend_.SetJob(nullptr);
   impl_->compaction->Cancel(absl::UnavailableError("compaction: the database was replaced"));
@@ -196,6 +197,7 @@ absl::Status Store::Reload(const std::string& path) {
     impl_->reloading = backend_.View();
   }
   RETURN_IF_ERROR(backend_.ReplaceFile(path));
+  if (before_visible) RETURN_IF_ERROR(before_visible());
   RETURN_IF_ERROR(Load());
   if (impl_->hub != nullptr) impl_->hub->Reset(current_revision());
   return absl::OkStatus();

@@ -12,6 +12,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -137,7 +138,9 @@ class Store {
   // Backend::ReplaceFile) and rebuilds everything from it, under the feet of readers: a query after
   // this sees the new contents, a cursor from before ends with what it pinned. Watchers go on from
   // their next revision. Revisions may have jumped in either direction.
-  absl::Status Reload(const std::string& path);
+  // `before_visible` runs once the backend has the new file, while readers still see the old keys.
+  absl::Status Reload(const std::string& path,
+                      const std::function<absl::Status()>& before_visible = nullptr);
 
   // --- any thread ---
   int64_t current_revision() const { return current_revision_.load(std::memory_order_acquire); }

@@ -97,6 +97,9 @@ class Call : public std::enable_shared_from_this<Call> {
   // streams get OnCancel instead. Called in a later turn when that already happened. Cleared when
   // the call ends.
   virtual void SetCancelCallback(absl::AnyInvocable<void(const absl::Status&)> fn) = 0;
+  // Hands a message that ServerOptions::admit has held back to the handler, and resumes the
+  // delivery of later ones. Ignored once the call is over.
+  virtual void DeliverAdmitted(std::string_view message) = 0;
   // Whether the call is over: finished or cancelled. Loop thread.
   bool done() const { return done_; }
 

@@ -52,13 +52,27 @@ void CallBase::DeliverMessage(std::string_view payload) {
   ReportTrafficSoon();
   ++traffic_.messages_received;
   traffic_.payload_bytes_received += payload.size();
-  if (!takes_one_message()) {
-    if (receiver_ != nullptr) receiver_->OnMessage(payload);
-    return;
+  if (takes_one_message()) {
+    if (std::exchange(got_message_, true)) return;  // a second request means nothing
+    if (!RunOnStart()) return;
   }
-  if (std::exchange(got_message_, true)) return;  // a second request of a unary call means nothing
-  if (!RunOnStart()) return;
-  server_method_->unary(shared_from_this(), payload);
+  // Set first: the message may be admitted before admit() returns.
+  held_back_ = !takes_one_message();
+  if (server_->options.admit && !server_->options.admit(*this, payload)) return;
+  held_back_ = false;
+  RunHandler(payload);
+}
+
+void CallBase::DeliverAdmitted(std::string_view message) {
+  if (done_) return;
+  const bool resumes = std::exchange(held_back_, false);
+  RunHandler(message);
+  if (resumes && !paused_ && !done_) TransportResume();
+}
+
+void CallBase::RunHandler(std::string_view payload) {
+  if (takes_one_message()) return server_method_->unary(shared_from_this(), payload);
+  if (receiver_ != nullptr) receiver_->OnMessage(payload);
 }
 
 void CallBase::DeliverHalfClose() {

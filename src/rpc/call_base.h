@@ -42,6 +42,7 @@ class CallBase : public Call {
   void Respond(Message message) final;
   void NotifyWhenWritable(size_t low_bytes, absl::AnyInvocable<void()> fn) final;
   void PauseReading(bool paused) final;
+  void DeliverAdmitted(std::string_view message) final;
   void SetCancelCallback(absl::AnyInvocable<void(const absl::Status&)> fn) final;
 
  protected:
@@ -60,7 +61,7 @@ class CallBase : public Call {
   // The call ends for a reason outside of the handler, which is told. Nothing is sent.
   void Cancel(const absl::Status& why);
   void DrainedNow();
-  bool reading_paused() const { return paused_; }
+  bool reading_paused() const { return paused_ || held_back_; }
 
   // --- what the transport does ---
   virtual void TransportSend(Message message) = 0;
@@ -83,6 +84,7 @@ class CallBase : public Call {
   // Marks the call as over and reports it.
   void End(absl::StatusCode code);
   bool RunOnStart();
+  void RunHandler(std::string_view payload);
   // Ends the transport's part with a status.
   void FinishTransport(absl::StatusCode code, std::string_view text);
   // Counts a message; false when it is too large, and the call ended for that.
@@ -92,6 +94,7 @@ class CallBase : public Call {
 
   bool started_ = false;  // on_start was called
   bool paused_ = false;
+  bool held_back_ = false;  // a message of a stream waits to be admitted
   bool got_message_ = false;
   std::unique_ptr<StreamReceiver> receiver_;
   absl::AnyInvocable<void(const absl::Status&)> on_cancel_;

@@ -49,6 +49,9 @@ struct ServerOptions {
   // Called before the handler, for registered methods only. Not OK: the call ends with that status
   // and no handler runs. Must be cheap; runs on loop threads, several at once.
   absl::AnyInvocable<absl::Status(Call&) const> on_start;
+  // Called for each request message before the handler gets it. False holds the message back, and
+  // the later ones of a stream: the callee then ends the call, or calls Call::DeliverAdmitted.
+  absl::AnyInvocable<bool(Call&, std::string_view message) const> admit;
   // Called once for each call for which on_start was called.
   absl::AnyInvocable<void(const CallSummary&) const> on_end;
   // Called for an open stream within a second of a message: a watch lasts for days.

@@ -122,10 +122,4 @@ absl::Status CheckVersions(const bolt::ReadTx& tx, const cluster::Version& serve
                           server.minor);
 }
 
-absl::StatusOr<bool> IsAuthEnabled(const bolt::ReadTx& tx) {
-  ASSIGN_OR_RETURN(const std::string_view value,
-                   StoredValue(tx, mvcc::Bucket::kAuth, "authEnabled"));
-  return !value.empty() && value.front() != '\0';
-}
-
 }  // namespace snapshot

@@ -16,6 +16,4 @@ absl::Status CheckLoadable(const bolt::ReadTx& tx);
 // FailedPrecondition if a server of version `server` refuses the file's storage or cluster version.
 absl::Status CheckVersions(const bolt::ReadTx& tx, const cluster::Version& server);
 
-absl::StatusOr<bool> IsAuthEnabled(const bolt::ReadTx& tx);
-
 }  // namespace snapshot

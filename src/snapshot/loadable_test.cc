@@ -63,10 +63,7 @@ class LoadableTest : public testing::Test, public RestoreObserver {
     EXPECT_FALSE(base::Exists(files_, "/data"));
   }
 
-  void FoundAuthEnabled() override { told_of_auth_ = true; }
-
   test_support::MemoryFiles files_;
-  bool told_of_auth_ = false;
 };
 
 TEST_F(LoadableTest, RestoreRefusesRecordsThatAreNone) {
@@ -95,11 +92,9 @@ TEST_F(LoadableTest, RestoreRefusesVersionsThatTheServerDoesNotRead) {
   ExpectRefused({{"cluster", "clusterVersion", "x"}}, "cluster version");
 }
 
-// etcd opens it, and is needed to turn auth off.
-TEST_F(LoadableTest, RestoreReportsEnabledAuthAndGoesOn) {
+TEST_F(LoadableTest, RestoreTakesASnapshotWithAuthEnabled) {
   ASSERT_OK(MakeSnapshot({{"auth", "authEnabled", "\x01"}}));
   EXPECT_OK(RestoreSnapshot());
-  EXPECT_TRUE(told_of_auth_);
 }
 
 }  // namespace

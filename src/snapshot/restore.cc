@@ -184,8 +184,6 @@ class Restorer {
     RETURN_IF_ERROR(CheckLoadable(tx));
     if (options_.server_version.has_value())
       RETURN_IF_ERROR(CheckVersions(tx, *options_.server_version));
-    ASSIGN_OR_RETURN(const bool auth, IsAuthEnabled(tx));
-    if (auth) observer_.FoundAuthEnabled();
     return absl::OkStatus();
   }
 

@@ -70,8 +70,6 @@ class RestoreObserver {
   virtual ~RestoreObserver() = default;
   virtual void Started(const RestorePlan&) {}
   virtual void Copied(uint64_t /*done_bytes*/, uint64_t /*total_bytes*/) {}
-  // Only etcd can serve the restored directory.
-  virtual void FoundAuthEnabled() {}
   virtual void Trimming() {}
   virtual void Bumping(int64_t /*latest*/, uint64_t /*amount*/, int64_t /*bumped*/) {}
   virtual void MarkingCompacted(int64_t /*revision*/) {}

@@ -7,16 +7,12 @@ namespace {
 
 using NameAndReason = std::pair<std::string_view, std::string_view>;
 
-constexpr std::string_view kNoAuth = "auth is not implemented";
 constexpr std::string_view kNoTracing = "traces are not exported";
 constexpr std::string_view kNoGatewayConnection = "the JSON gateway makes no TLS connection";
 
 // A name that ends in '-' stands for all flags that begin with it.
 constexpr NameAndReason kIneffectiveFlags[] = {
-    {"auth-token", kNoAuth},
-    {"auth-token-ttl", kNoAuth},
     {"backend-bbolt-freelist-type", "there is one kind of free list"},
-    {"bcrypt-cost", kNoAuth},
     {"client-cert-file", kNoGatewayConnection},
     {"client-key-file", kNoGatewayConnection},
     {"discovery-keepalive-", "each discovery request has a connection of its own"},

@@ -11,6 +11,8 @@
 #include <utility>
 
 #include "api/api.h"
+#include "auth/options.h"
+#include "auth/password.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -222,11 +224,30 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
   o.auto_compaction_period = retention.period;
   o.auto_compaction_revisions = retention.revisions;
   o.lease_checkpoints = IsEnabled(gates, "LeaseCheckpoint");
+  constexpr uint64_t kTokenSecondsMax = 100ULL * 365 * 86400;  // expiry times must not overflow
+  if (config.auth_token_ttl > 0)
+    o.auth_token_ttl = std::chrono::seconds(std::min(config.auth_token_ttl, kTokenSecondsMax));
   o.version = kEtcdVersion;
   o.files = &base::PosixFiles();
   o.clock = &base::SystemClock();
   o.random = &base::SystemRandom();
   return o;
+}
+
+absl::StatusOr<auth::Options> AuthOptionsOf(const Config& config) {
+  std::vector<std::string> ignored;
+  auto options = auth::ParseTokenFlag(config.auth_token, base::PosixFiles(), &ignored);
+  if (!options.ok()) return base::Annotate(options.status(), "invalid auth options: --auth-token");
+  if (!ignored.empty()) LOG_WARN("unknown --auth-token options", {"keys", ignored});
+  if (config.bcrypt_cost >= auth::kBcryptCostMin && config.bcrypt_cost <= auth::kBcryptCostMax) {
+    options->bcrypt_cost = static_cast<int>(config.bcrypt_cost);
+  } else {
+    LOG_WARN("use default bcrypt cost instead of the invalid given cost",
+             {"min-cost", auth::kBcryptCostMin}, {"max-cost", auth::kBcryptCostMax},
+             {"default-cost", options->bcrypt_cost}, {"given-cost", config.bcrypt_cost});
+  }
+  options->certificate_names_user = config.client_tls.client_cert_auth;
+  return options;
 }
 
 peer::HttpTransportOptions TransportOptionsOf(const Config& config, base::Metrics& metrics) {
@@ -297,6 +318,7 @@ absl::Status Server::StartOnce() {
   Parts& p = *parts_;
   ASSIGN_OR_RETURN(const Retention retention, ParseRetention(config_));
   ASSIGN_OR_RETURN(const auto gates, ResolveFeatureGates(config_.feature_gates));
+  ASSIGN_OR_RETURN(const auth::Options auth_options, AuthOptionsOf(config_));
   const bool initialized = base::Exists(base::PosixFiles(), config_.data_dir + "/member");
   // What says how a cluster begins counts for nothing once there is a log.
   const auto log =
@@ -409,7 +431,8 @@ absl::Status Server::StartOnce() {
                       .watch_progress_interval = progress,
                       .warning_unary_duration = config_.warning_unary_duration > base::Duration{}
                                                     ? config_.warning_unary_duration
-                                                    : std::chrono::milliseconds(300)},
+                                                    : std::chrono::milliseconds(300),
+                      .auth = auth_options},
       api::HttpOptions{.gateway = config_.enable_grpc_gateway,
                        .cors = config_.cors,
                        .host_whitelist = config_.host_whitelist,

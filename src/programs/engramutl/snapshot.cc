@@ -129,11 +129,6 @@ class RestoreReporter final : public snapshot::RestoreObserver {
     std::fflush(stderr);
   }
 
-  void FoundAuthEnabled() override {
-    LOG_WARN(
-        "auth is enabled in this snapshot, so Engram will not start on the restored directory: "
-        "start etcd on it and run 'etcdctl auth disable' first");
-  }
   void Trimming() override { LOG_INFO("Trimming membership information from the backend..."); }
   void Bumping(int64_t latest, uint64_t amount, int64_t bumped) override {
     LOG_INFO("bumping latest revision", {"latest-revision", latest}, {"bump-amount", amount},

@@ -1,4 +1,4 @@
-#include "member/alarms.h"
+#include "member/apply/alarms.h"
 
 #include <algorithm>
 

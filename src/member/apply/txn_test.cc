@@ -1,11 +1,11 @@
 // Semantics of Put and Txn as clients know them, through the log and as reads of their own.
-#include "member/txn.h"
+#include "member/apply/txn.h"
 
 #include "base/wire.h"
 #include "lease/lessor.h"
+#include "member/apply/txn_size.h"
 #include "member/errors.h"
 #include "member/fixture_for_test.h"
-#include "member/txn_size.h"
 #include "mvcc/store.h"
 
 namespace member {

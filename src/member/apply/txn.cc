@@ -1,4 +1,4 @@
-#include "member/txn.h"
+#include "member/apply/txn.h"
 
 #include <algorithm>
 #include <optional>
@@ -8,8 +8,8 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "base/wire.h"
+#include "member/apply/txn_size.h"
 #include "member/errors.h"
-#include "member/txn_size.h"
 #include "mvcc/key_value.h"
 
 namespace member {

@@ -1,4 +1,4 @@
-#include "member/txn_size.h"
+#include "member/apply/txn_size.h"
 
 #include <algorithm>
 #include <variant>
