@@ -46,7 +46,7 @@ void AddEmbedded(const std::string& path, std::string_view what, const std::stri
   all->push_back({.subject = fmt::format("{} ({})", path, what), .pem = ParsePem(text)});
   Pem& pem = all->back().pem;
   if (pem.certificates.empty() && pem.faults.empty()) {
-    pem.faults.emplace_back("it holds no certificate");
+    pem.faults.emplace_back("it contains no certificate");
   }
 }
 
@@ -79,7 +79,7 @@ std::vector<Material> Gather(const Contents& contents) {
     } else if (path.ends_with(".crt") || path.ends_with(".pem")) {
       if (file.entry.type != Entry::Type::kFile) continue;
       all.push_back({.subject = path, .path = path});
-      all.back().pem.faults.emplace_back("it holds no certificate");
+      all.back().pem.faults.emplace_back("it contains no certificate");
     }
   }
   for (const Document& document : contents.documents()) {
@@ -102,7 +102,7 @@ void CheckTimes(const std::string& subject, X509* certificate, const CheckOption
   int seconds = 0;
   if (now == nullptr ||
       ASN1_TIME_diff(&days, &seconds, now.get(), X509_get0_notAfter(certificate)) != 1) {
-    Add(report, Level::kFailed, subject, "its dates do not parse");
+    Add(report, Level::kFailed, subject, "its validity dates cannot be parsed");
     return;
   }
   const std::string name = NameText(X509_get_subject_name(certificate));
@@ -114,11 +114,11 @@ void CheckTimes(const std::string& subject, X509* certificate, const CheckOption
   }
   if (left < 0) {
     Add(report, Level::kFailed, subject,
-        fmt::format("{} expired {} ago: renew it, then take the bundle anew", name,
+        fmt::format("{} expired {} ago: renew it, then run `bundle take`", name,
                     days == 0 ? "less than a day" : fmt::format("{} d", -int64_t{days})));
   } else if (IsLater(X509_get0_notBefore(certificate), now.get())) {
     Add(report, Level::kFailed, subject,
-        fmt::format("{} is not valid yet: it, or this host's clock, is wrong", name));
+        fmt::format("{} is not valid yet: check the certificate and this host's clock", name));
   } else if (left < options.expiry_warning_days) {
     Add(report, Level::kWarning, subject, fmt::format("{} expires in {} d: renew it", name, left));
   } else {
@@ -148,7 +148,7 @@ void CheckIssuer(const std::string& subject, X509* certificate,
                     name));
   } else {
     Add(report, Level::kWarning, subject,
-        fmt::format("its CA {} is not in the bundle: list its file as well", name));
+        fmt::format("its CA {} is not in the bundle: add its file to bundle.paths", name));
   }
 }
 
@@ -180,9 +180,8 @@ void CheckKey(const Material& material, const std::vector<Material>& materials, 
   if (holder->pem.private_key == nullptr) return;  // said where the key was parsed
   if (SameKey(own, holder->pem.private_key.get())) return;
   Add(report, Level::kFailed, material.subject,
-      holder == &material
-          ? std::string("its certificate and its private key do not belong together")
-          : fmt::format("does not belong to the private key {}", holder->path));
+      holder == &material ? std::string("its certificate does not match its private key")
+                          : fmt::format("does not belong to the private key {}", holder->path));
 }
 
 // "sa.pub" beside "sa.key": service accounts are signed by one and checked by the other.
@@ -205,9 +204,12 @@ void CheckPublicKey(const Material& material, const std::vector<Material>& mater
 void CheckCertificates(const Contents& contents, const CheckOptions& options, Report* report) {
   const std::vector<Material> materials = Gather(contents);
   for (const Material& material : materials) {
-    for (const std::string& fault : material.pem.faults) {
-      const bool unknown = fault.find("cannot be said") != std::string::npos;
-      Add(report, unknown ? Level::kWarning : Level::kFailed, material.subject, fault);
+    for (const std::string& fault : material.pem.faults)
+      Add(report, Level::kFailed, material.subject, fault);
+    if (material.pem.has_encrypted_key) {
+      Add(report, Level::kWarning, material.subject,
+          "its private key is encrypted with a password, so it cannot be checked against its "
+          "certificate");
     }
     CheckPublicKey(material, materials, report);
     for (size_t i = 0; i < material.pem.certificates.size(); ++i) {

@@ -27,9 +27,10 @@ struct Pem {
   Key private_key;                        // the first one
   Key public_key;                         // the first one
   bool has_private_key = false;           // a block says so, whether or not it could be read
+  bool has_encrypted_key = false;         // a private key that needs a password
   std::vector<std::string> faults;        // of blocks that do not parse
 };
-// Encrypted private keys are not opened: they are a fault that says so.
+// Encrypted private keys are not opened.
 Pem ParsePem(std::string_view text);
 
 // "CN=etcd-server", one line.

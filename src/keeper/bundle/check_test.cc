@@ -247,7 +247,7 @@ TEST_F(CheckTest, CertificatesMatchTheirKeys) {
   Set("pki/kubelet.pem", Leaf({}) + KeyText(key_.get()));
   EXPECT_THAT(Failures(), IsEmpty());
   Set("pki/kubelet.pem", Leaf({}) + KeyText(other_key_.get()));
-  EXPECT_THAT(Failures(), Contains(HasSubstr("do not belong together")));
+  EXPECT_THAT(Failures(), Contains(HasSubstr("does not match its private key")));
 }
 
 TEST_F(CheckTest, MissingAndUnreadableKeys) {
@@ -280,12 +280,12 @@ TEST_F(CheckTest, CertificatesMatchTheirCa) {
 TEST_F(CheckTest, DamagedCertificates) {
   std::string text = Leaf({});
   Set("pki/apiserver.crt", text.substr(0, text.size() / 2));
-  EXPECT_THAT(Failures(), Contains(HasSubstr("pki/apiserver.crt: it is cut")));
+  EXPECT_THAT(Failures(), Contains(HasSubstr("pki/apiserver.crt: it is truncated")));
   text[text.size() / 2] = '!';
   Set("pki/apiserver.crt", text);
   EXPECT_THAT(Failures(), Contains("pki/apiserver.crt: a certificate in it does not parse"));
   Set("pki/apiserver.crt", "");
-  EXPECT_THAT(Failures(), Contains("pki/apiserver.crt: it holds no certificate"));
+  EXPECT_THAT(Failures(), Contains("pki/apiserver.crt: it contains no certificate"));
 }
 
 TEST_F(CheckTest, LooksIntoKubeconfigs) {
@@ -306,8 +306,8 @@ TEST_F(CheckTest, LooksIntoKubeconfigs) {
               Contains(HasSubstr("admin.conf (user admin): CN = kube-apiserver expired")));
   Set("admin.conf", kubeconfig(other_key_.get(), kNow + kDay));
   EXPECT_THAT(Failures(),
-              Contains(HasSubstr("admin.conf (user admin): its certificate and its private "
-                                 "key do not belong together")));
+              Contains(HasSubstr("admin.conf (user admin): its certificate does not match its "
+                                 "private key")));
 }
 
 TEST_F(CheckTest, ManifestsNameWhatIsBackedUp) {
@@ -323,7 +323,7 @@ TEST_F(CheckTest, ManifestsNameWhatIsBackedUp) {
   Set("manifests/kube-apiserver.yaml",
       kManifest +
           std::string("        - --etcd-servers-overrides=/events#https://10.0.0.9:2379\n"));
-  EXPECT_THAT(Warnings(), Contains(HasSubstr("keeps some objects elsewhere")));
+  EXPECT_THAT(Warnings(), Contains(HasSubstr("stores some objects elsewhere")));
 }
 
 TEST_F(CheckTest, ManifestsNameFilesThatAreThere) {
@@ -349,13 +349,14 @@ TEST_F(CheckTest, ManifestsParse) {
 
 TEST_F(CheckTest, NamesTheDecryptionKeyThatIsMissing) {
   options_.value_prefixes.insert("k8s:enc:aescbc:v1:k6:");
-  EXPECT_THAT(Failures(),
-              Contains("enc.yaml: does not name aescbc key `k6` (v1), by which values in etcd are "
-                       "encrypted: after a restore nobody could read them"));
+  EXPECT_THAT(
+      Failures(),
+      Contains("enc.yaml: does not name aescbc key `k6` (v1), which encrypts values in etcd: "
+               "they would be unreadable after a restore"));
   options_.value_prefixes = {"k8s:enc:secretbox:v1:k7:"};
   EXPECT_THAT(Failures(), Contains(HasSubstr("does not name secretbox key `k7`")));
   options_.value_prefixes = {"k8s:enc:odd"};
-  EXPECT_THAT(Warnings(), Contains(HasSubstr("no known form")));
+  EXPECT_THAT(Warnings(), Contains(HasSubstr("not a known encryption prefix")));
   options_.value_prefixes = {"k8s:enc:aescbc:v1:k7:"};
   Set("enc.yaml", "kind: Other\n");
   EXPECT_THAT(Failures(), Contains(HasSubstr("encryption configuration: is not in the bundle")));
@@ -368,19 +369,19 @@ TEST_F(CheckTest, EncryptionConfigurationsAreWellFormedAndStaySecret) {
   Set("enc.yaml", Encryption("aescbc", "k7", secret));
   const Report report = Run();
   EXPECT_THAT(Texts(report, Finding::Level::kFailed),
-              Contains(HasSubstr("no base64 of a key's length")));
+              Contains(HasSubstr("not a base64 key of a valid length")));
   for (const Finding& finding : report.findings) {
     EXPECT_THAT(finding.text, AllOf(Not(HasSubstr(secret)), Not(HasSubstr(Base64(secret)))));
   }
   Set("enc.yaml", Encryption("rot13", "k7", std::string(32, 's')));
-  EXPECT_THAT(Failures(), Contains(HasSubstr("the provider `rot13` is not known")));
+  EXPECT_THAT(Failures(), Contains(HasSubstr("unknown provider `rot13`")));
   Set("enc.yaml", "kind: EncryptionConfiguration\n");
   EXPECT_THAT(Failures(), Contains("enc.yaml: names no resources"));
   Set("enc.yaml", "kind: EncryptionConfiguration\nresources: [{providers: []}]\n");
   EXPECT_THAT(Failures(), Contains("enc.yaml: has resources without providers"));
   options_.value_prefixes = {"k8s:enc:secretbox:v1:k:"};
   Set("enc.yaml", Encryption("secretbox", "k", std::string(16, 's')));
-  EXPECT_THAT(Failures(), Contains(HasSubstr("secretbox key `k` is no base64")));
+  EXPECT_THAT(Failures(), Contains(HasSubstr("secretbox key `k` is not a base64")));
 }
 
 TEST_F(CheckTest, ReadsTheVersionOfKubernetes) {
@@ -415,10 +416,10 @@ resources:
   EXPECT_EQ(report.kms[0].endpoint, "unix:///run/kms.sock");
   EXPECT_EQ(report.kms[0].key_id, "key-7");
   kms_ = KmsStatus{.version = "v2", .healthz = "the HSM is sealed", .key_id = "key-7"};
-  EXPECT_THAT(Failures(), testing::ElementsAre(HasSubstr("not well: the HSM is sealed")));
+  EXPECT_THAT(Failures(), testing::ElementsAre(HasSubstr("unhealthy: the HSM is sealed")));
   kms_ = absl::UnavailableError("connection refused");
   EXPECT_THAT(Failures(), testing::ElementsAre(
-                              HasSubstr("the plugin at unix:///run/kms.sock does not answer")));
+                              HasSubstr("the plugin at unix:///run/kms.sock does not respond")));
   kms_ = KmsStatus{.version = "v2", .healthz = "ok", .key_id = "key-7"};
   options_.value_prefixes = {"k8s:enc:kms:v1:vault:"};
   EXPECT_THAT(Failures(), Contains(HasSubstr("does not name KMS provider `vault` (v1)")));
@@ -439,7 +440,7 @@ resources:
   ASSERT_EQ(report.kms.size(), 1u);
   EXPECT_EQ(report.kms[0].key_id, "key-7");
   kms_ = absl::UnavailableError("connection refused");
-  EXPECT_THAT(Failures(), testing::ElementsAre(HasSubstr("does not answer")));
+  EXPECT_THAT(Failures(), testing::ElementsAre(HasSubstr("does not respond")));
 }
 
 TEST_F(CheckTest, SaysThatAKmsPluginOfVersion1IsNotAsked) {
@@ -469,7 +470,7 @@ TEST(CheckPaths, TakesWhatIsThereAndNamesWhatIsNot) {
   EXPECT_EQ(report.findings[0].text, "is a pod without containers");
   EXPECT_EQ(report.findings[1].subject, dir / "missing");
   EXPECT_EQ(report.findings[1].text, "does not exist");
-  EXPECT_THAT(Check("no tar", {}), base::StatusIs(absl::StatusCode::kDataLoss));
+  EXPECT_THAT(Check("not a tar", {}), base::StatusIs(absl::StatusCode::kDataLoss));
 }
 
 TEST(Base64, IsReadStrictly) {

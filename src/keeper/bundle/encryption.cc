@@ -77,7 +77,7 @@ class Reader {
 
   void ReadProvider(const yaml::Value& provider) {
     if (!provider.is_map() || provider.keys.size() != 1) {
-      Fail(fmt::format("line {}: a provider is a map of one name", provider.line));
+      Fail(fmt::format("line {}: a provider must be a map with one key", provider.line));
       return;
     }
     const std::string& kind = provider.keys[0];
@@ -85,7 +85,7 @@ class Reader {
     if (kind == "identity") return;
     if (kind == "kms") return ReadKms(settings);
     if (kind != "aescbc" && kind != "aesgcm" && kind != "secretbox") {
-      Fail(fmt::format("line {}: the provider `{}` is not known", provider.line, kind));
+      Fail(fmt::format("line {}: unknown provider `{}`", provider.line, kind));
       return;
     }
     const yaml::Value* keys = settings.Find("keys");
@@ -102,7 +102,7 @@ class Reader {
     if (name.empty()) {
       Fail(fmt::format("line {}: a key of {} has no name", key.line, kind));
     } else if (!secret || !RightLength(kind, secret->size())) {
-      Fail(fmt::format("line {}: the secret of {} key `{}` is no base64 of a key's length",
+      Fail(fmt::format("line {}: the secret of {} key `{}` is not a base64 key of a valid length",
                        key.line, kind, name));
     } else {
       keys_.insert({.provider = kind, .version = "v1", .name = name});
@@ -116,7 +116,7 @@ class Reader {
                      .endpoint = std::string(settings.TextOf("endpoint"))};
     if (plugin.version.empty()) plugin.version = "v1";
     if (plugin.name.empty() || plugin.endpoint.empty()) {
-      Fail(fmt::format("line {}: a KMS provider has a name and an endpoint", settings.line));
+      Fail(fmt::format("line {}: a KMS provider needs a name and an endpoint", settings.line));
       return;
     }
     keys_.insert({.provider = "kms", .version = plugin.version, .name = plugin.name});
@@ -134,7 +134,7 @@ class Reader {
     constexpr std::string_view kUnix = "unix://";
     std::string_view path = plugin.endpoint;
     if (!path.starts_with(kUnix)) {
-      Fail(fmt::format("KMS provider `{}`: the endpoint {} is no unix socket", plugin.name,
+      Fail(fmt::format("KMS provider `{}`: the endpoint {} is not a Unix socket", plugin.name,
                        plugin.endpoint));
       return;
     }
@@ -147,11 +147,12 @@ class Reader {
                       plugin.name, path));
       return;
     }
-    const std::string note = "what it decrypts with lies in the KMS, not in this bundle";
+    const std::string note = "its key is in the KMS, not in this bundle";
     if (plugin.version == "v2") return Try(note, tried);
     Add(report_, Level::kWarning, document_.path,
-        fmt::format("KMS provider `{}` at {} speaks {} and is not asked, so nobody knows whether "
-                    "it decrypts; API servers from 1.29 on use it with --feature-gates=KMSv1=true "
+        fmt::format("KMS provider `{}` at {} speaks {} and is not asked for its status, so it is "
+                    "unknown whether it can decrypt; API servers from 1.29 on use it with "
+                    "--feature-gates=KMSv1=true "
                     "only: move to v2; {}",
                     plugin.name, plugin.endpoint, plugin.version, note));
   }
@@ -161,14 +162,14 @@ class Reader {
                                          : AskKmsPlugin(plugin->endpoint, kKmsTimeout);
     if (!status.ok()) {
       Fail(
-          fmt::format("KMS provider `{}`: the plugin at {} does not answer ({}): start it, or "
+          fmt::format("KMS provider `{}`: the plugin at {} does not respond ({}): start it, or "
                       "nothing it encrypted can be read",
                       plugin->name, plugin->endpoint, client::ErrorText(status.status())));
       return;
     }
     plugin->key_id = status->key_id;
     if (status->healthz != "ok") {
-      Fail(fmt::format("KMS provider `{}`: the plugin at {} says that it is not well: {}",
+      Fail(fmt::format("KMS provider `{}`: the plugin at {} reports that it is unhealthy: {}",
                        plugin->name, plugin->endpoint, status->healthz));
       return;
     }
@@ -225,22 +226,21 @@ void CheckEncryption(const Contents& contents, const CheckOptions& options, Repo
     const std::string subject = configs.empty() ? "encryption configuration" : configs;
     if (!needed) {
       Add(report, Level::kWarning, subject,
-          fmt::format("values in etcd begin with `{}`, which is of no known form", prefix));
+          fmt::format("values in etcd begin with `{}`, which is not a known encryption prefix",
+                      prefix));
     } else if (keys.contains(*needed)) {
       Add(report, Level::kOk, subject,
           fmt::format("names {}, which values in etcd need", Text(*needed)));
     } else if (configs.empty()) {
       Add(report, Level::kFailed, subject,
-          fmt::format(
-              "is not in the bundle, and values in etcd are encrypted by {}: after a restore "
-              "nobody could read them",
-              Text(*needed)));
+          fmt::format("is not in the bundle, and values in etcd are encrypted by {}: they would be "
+                      "unreadable after a restore",
+                      Text(*needed)));
     } else {
       Add(report, Level::kFailed, subject,
-          fmt::format(
-              "does not name {} ({}), by which values in etcd are encrypted: after a restore "
-              "nobody could read them",
-              Text(*needed), needed->version));
+          fmt::format("does not name {} ({}), which encrypts values in etcd: they would be "
+                      "unreadable after a restore",
+                      Text(*needed), needed->version));
     }
   }
 }

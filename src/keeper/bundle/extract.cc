@@ -46,7 +46,7 @@ absl::StatusOr<std::map<std::string, Entry>> Survey(std::string_view tar) {
   RETURN_IF_ERROR(ReadTar(tar, [&](const Entry& entry, std::string_view) {
     return entries.emplace(entry.path, entry).second
                ? absl::OkStatus()
-               : base::MakeStatus(StatusCode::kInvalidArgument, "{}: is in the tar twice",
+               : base::MakeStatus(StatusCode::kInvalidArgument, "{}: appears twice in the tar",
                                   entry.path);
   }));
   for (const auto& [path, entry] : entries) {
@@ -55,7 +55,7 @@ absl::StatusOr<std::map<std::string, Entry>> Survey(std::string_view tar) {
       const auto above = entries.find(path.substr(0, slash));
       if (above != entries.end() && above->second.type != Entry::Type::kFolder) {
         return base::MakeStatus(StatusCode::kInvalidArgument,
-                                "{}: lies below {}, which is no folder", path, above->first);
+                                "{}: is below {}, which is not a directory", path, above->first);
       }
     }
   }
@@ -139,9 +139,10 @@ absl::StatusOr<Extractor::Place> Extractor::Find(const std::string& path, bool m
     if (!next.open()) {
       if (errno == ENOENT && !make) return Place{.folder = Descriptor(), .name = ""};
       if (errno == ELOOP || errno == ENOTDIR) {
-        return base::MakeStatus(StatusCode::kFailedPrecondition,
-                                "{}: {} is a link or no folder there, and links are not followed",
-                                path, so_far);
+        return base::MakeStatus(
+            StatusCode::kFailedPrecondition,
+            "{}: {} is a symbolic link or not a directory, and links are not followed", path,
+            so_far);
       }
       return SystemError(so_far, "open");
     }
@@ -195,8 +196,10 @@ absl::Status Extractor::Compare(const Entry& entry, std::string_view content) {
   if (entry.type == Entry::Type::kFolder || S_ISDIR(info.st_mode)) {
     if (entry.type != Entry::Type::kFolder || !S_ISDIR(info.st_mode)) {
       return base::MakeStatus(StatusCode::kFailedPrecondition,
-                              "{}: {} there, and is never replaced by the other", entry.path,
-                              S_ISDIR(info.st_mode) ? "is a folder" : "is no folder");
+                              "{}: {} in the destination, and files and directories never replace "
+                              "each other: move it away",
+                              entry.path,
+                              S_ISDIR(info.st_mode) ? "is a directory" : "is not a directory");
     }
     return absl::OkStatus();
   }
@@ -219,7 +222,9 @@ absl::Status Extractor::RefuseConflicts() const {
   }
   if (conflicts_.size() > kNamed) names += fmt::format(" and {} more", conflicts_.size() - kNamed);
   return base::MakeStatus(StatusCode::kAlreadyExists,
-                          "there with another content: {}; nothing was written", names);
+                          "these files exist with different content: {}; nothing was written (see "
+                          "--overwrite and --keep-existing)",
+                          names);
 }
 
 absl::Status Extractor::SetAttributes(int fd, const Entry& entry) const {
@@ -301,7 +306,7 @@ absl::Status Extractor::Write(const Entry& entry, std::string_view content) {
       break;
     }
   }
-  if (::fsync(folder) != 0) return SystemError(entry.path, "sync the folder of");
+  if (::fsync(folder) != 0) return SystemError(entry.path, "sync the directory of");
   result_.written.push_back(entry.path);
   return absl::OkStatus();
 }

@@ -178,8 +178,9 @@ TEST_F(BundleTest, NeverReplacesAFolder) {
   const std::string tar = Tar({source_ / "pki/ca.crt"});
   const std::string there = target_.path() + source_.path() + "/pki/ca.crt";
   ASSERT_OK(base::MakeDirectories(Disk(), there, 0755));
-  EXPECT_THAT(Extract(tar, {.into = target_.path(), .overwrite = true}),
-              StatusIs(StatusCode::kFailedPrecondition, HasSubstr("is a folder there")));
+  EXPECT_THAT(
+      Extract(tar, {.into = target_.path(), .overwrite = true}),
+      StatusIs(StatusCode::kFailedPrecondition, HasSubstr("is a directory in the destination")));
 }
 
 TEST_F(BundleTest, DropsSetUidBits) {
@@ -227,7 +228,7 @@ TEST_F(BundleTest, TakesAPathOnceHoweverOftenItIsListed) {
 TEST_F(BundleTest, BoundsWhatItTakes) {
   const auto ignore = [](std::string_view) { return absl::OkStatus(); };
   EXPECT_THAT(Take({source_.path()}, ignore, {.bytes_max = 1000}),
-              StatusIs(StatusCode::kResourceExhausted, HasSubstr("list less")));
+              StatusIs(StatusCode::kResourceExhausted, HasSubstr("narrow bundle.paths")));
   EXPECT_THAT(Take({source_.path()}, ignore, {.entries_max = 3}),
               StatusIs(StatusCode::kResourceExhausted));
   ASSERT_OK_AND_ASSIGN(const Taken taken, Take({source_.path()}, ignore, {.file_bytes_max = 1000}));
@@ -281,9 +282,9 @@ TEST_F(BundleTest, ACutTarIsNeverTaken) {
   for (size_t n = 0; n < tar.size(); n += n < 4096 ? 1 : 509) {
     EXPECT_FALSE(Inspect(tar.substr(0, n)).ok()) << n;
   }
-  EXPECT_THAT(Extract(tar.substr(0, tar.size() - 512), {.into = target_ / "cut"}),
+  EXPECT_THAT(Extract(tar.substr(0, tar.size() - 512), {.into = target_ / "truncated"}),
               StatusIs(StatusCode::kDataLoss));
-  EXPECT_FALSE(base::Exists(Disk(), target_ / "cut"));
+  EXPECT_FALSE(base::Exists(Disk(), target_ / "truncated"));
 }
 
 TEST_F(BundleTest, ADamagedTarNeverLeavesItsFolder) {
@@ -320,7 +321,7 @@ TEST_F(BundleTest, RefusesToWriteThroughALinkOfTheTar) {
   EXPECT_THAT(
       Extract(RawTar({{.path = "a", .type = '2', .target = target_.path()}, {.path = "a/evil"}}),
               {.into = target_ / "in"}),
-      StatusIs(StatusCode::kInvalidArgument, HasSubstr("a/evil: lies below a")));
+      StatusIs(StatusCode::kInvalidArgument, HasSubstr("a/evil: is below a")));
   EXPECT_THAT(
       Extract(RawTar({{.path = "a", .type = '2', .target = target_ / "evil"}, {.path = "a"}}),
               {.into = target_ / "in"}),

@@ -61,16 +61,15 @@ void CheckServers(const StaticPod& pod, const CheckOptions& options, Report* rep
   } else {
     Add(report, Level::kFailed, path,
         fmt::format("its --etcd-servers name {}, which is not what is backed up ({}): after a "
-                    "restore it would speak to another cluster",
+                    "restore it would use another cluster",
                     fmt::join(others, ", "), fmt::join(options.endpoints, ", ")));
   }
   for (const auto& [flag, value] : pod.flags) {
     if (flag != "etcd-servers-overrides") continue;
     Add(report, Level::kWarning, path,
-        fmt::format(
-            "keeps some objects elsewhere (--etcd-servers-overrides={}): that cluster wants "
-            "a backup of its own",
-            value));
+        fmt::format("stores some objects elsewhere (--etcd-servers-overrides={}): that cluster "
+                    "needs its own backup",
+                    value));
   }
 }
 
@@ -101,7 +100,7 @@ void CheckFiles(const StaticPod& pod, const Contents& contents, Level level, Rep
       const File* file = contents.At(on_host);
       if (file == nullptr) {
         Add(report, level, pod.path.substr(1),
-            fmt::format("--{} {} {}, which is not in the bundle: list it", flag,
+            fmt::format("--{} {} {}, which is not in the bundle: add it to bundle.paths", flag,
                         read.empty() || flag == "tls-sni-cert-key" ? "names" : "leads to",
                         on_host));
       } else if (std::find(read.begin(), read.end(), file) == read.end()) {

@@ -34,11 +34,10 @@ void ReadBlock(std::string_view label, std::string_view block, Pem* pem) {
     const bool encrypted = label.starts_with("ENCRYPTED") ||
                            block.find("Proc-Type: 4,ENCRYPTED") != std::string_view::npos;
     Key key(PEM_read_bio_PrivateKey(bio.get(), nullptr, NoPassword, nullptr));
-    if (key == nullptr) {
-      pem->faults.emplace_back(encrypted
-                                   ? "its private key is encrypted with a password: whether it "
-                                     "fits cannot be said"
-                                   : "its private key does not parse");
+    if (key == nullptr && encrypted) {
+      pem->has_encrypted_key = true;
+    } else if (key == nullptr) {
+      pem->faults.emplace_back("its private key does not parse");
     } else if (pem->private_key == nullptr) {
       pem->private_key = std::move(key);
     }
@@ -69,7 +68,7 @@ Pem ParsePem(std::string_view text) {
     const std::string end_line = "-----END " + label + "-----";
     const size_t end = text.find(end_line);
     if (end == std::string_view::npos) {
-      pem.faults.push_back("it is cut: a block `" + label.substr(0, 40) + "` has no end");
+      pem.faults.push_back("it is truncated: a block `" + label.substr(0, 40) + "` has no end");
       return pem;
     }
     ReadBlock(label, text.substr(0, end + end_line.size()), &pem);

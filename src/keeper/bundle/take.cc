@@ -36,7 +36,7 @@ const char* KindText(mode_t mode) {
   if (S_ISSOCK(mode)) return "is a socket";
   if (S_ISFIFO(mode)) return "is a pipe";
   if (S_ISBLK(mode) || S_ISCHR(mode)) return "is a device";
-  return "is no file, folder or link";
+  return "is not a file, directory or symbolic link";
 }
 
 struct CloseFolder {
@@ -106,7 +106,7 @@ absl::Status Walk::Add(const std::string& path, const struct stat& info, Entry e
   taken_.bytes += content.size();
   if (taken_.entries > limits_.entries_max || taken_.bytes > limits_.bytes_max) {
     return base::MakeStatus(absl::StatusCode::kResourceExhausted,
-                            "{}: the bundle passes {} files or {} MiB: list less", path,
+                            "{}: the bundle exceeds {} files or {} MiB: narrow bundle.paths", path,
                             limits_.entries_max, limits_.bytes_max >> 20);
   }
   return writer_.Add(entry, content);

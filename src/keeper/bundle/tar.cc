@@ -59,11 +59,12 @@ unsigned FileType(Entry::Type type) {
 // two entries would go unseen.
 absl::Status CheckEnd(std::string_view tar) {
   if (tar.size() < 2 * kBlock || tar.size() % kBlock != 0) {
-    return absl::DataLossError("the tar is cut: its length is no multiple of a block");
+    return absl::DataLossError(
+        "the tar is truncated: its length is not a multiple of the block size");
   }
   const std::string_view end = tar.substr(tar.size() - 2 * kBlock);
   if (end.find_first_not_of('\0') != std::string_view::npos) {
-    return absl::DataLossError("the tar is cut: its end is missing");
+    return absl::DataLossError("the tar is truncated: its end marker is missing");
   }
   return absl::OkStatus();
 }
@@ -90,15 +91,15 @@ absl::StatusOr<Entry> ToEntry(archive_entry* raw) {
       const char* target = archive_entry_symlink(raw);
       if (target == nullptr) target = archive_entry_symlink_utf8(raw);
       if (target == nullptr || *target == '\0') {
-        return base::MakeStatus(absl::StatusCode::kInvalidArgument, "{}: is a link to nothing",
-                                entry.path);
+        return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                                "{}: is a link without a target", entry.path);
       }
       entry.target = target;
       break;
     }
     default:
       return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                              "{}: is neither a file nor a folder nor a symbolic link", entry.path);
+                              "{}: is not a file, directory or symbolic link", entry.path);
   }
   if (const std::string fault = PathFault(entry.path); !fault.empty()) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument, "`{}`: {}", entry.path, fault);
@@ -114,8 +115,8 @@ absl::StatusOr<Entry> ToEntry(archive_entry* raw) {
 
 absl::StatusOr<std::string> ReadContent(archive* a, const Entry& entry) {
   if (entry.size > kFileBytesMax) {
-    return base::MakeStatus(absl::StatusCode::kInvalidArgument, "{}: larger than a bundle's files",
-                            entry.path);
+    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                            "{}: exceeds the size limit for a file in a bundle", entry.path);
   }
   std::string content(entry.size, '\0');
   size_t done = 0;
@@ -128,7 +129,8 @@ absl::StatusOr<std::string> ReadContent(archive* a, const Entry& entry) {
     done += static_cast<size_t>(n);
   }
   if (done != content.size()) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: its content is cut", entry.path);
+    return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: its content is truncated",
+                            entry.path);
   }
   return content;
 }
@@ -139,13 +141,13 @@ std::string PathFault(std::string_view path) {
   if (path.empty()) return "has no name";
   if (path.size() > kPathBytesMax) return "is too long";
   if (path.front() == '/') return "is absolute";
-  if (path.find('\0') != std::string_view::npos) return "holds a zero byte";
+  if (path.find('\0') != std::string_view::npos) return "contains a zero byte";
   for (std::string_view rest = path;;) {
     const size_t slash = rest.find('/');
     const std::string_view part = rest.substr(0, slash);
-    if (part.empty() || part == ".") return "holds an empty part";
+    if (part.empty() || part == ".") return "has an empty component";
     if (part == "..") return "leads upwards";
-    if (part.size() > kPartBytesMax) return "holds a name that is too long";
+    if (part.size() > kPartBytesMax) return "has a component that is too long";
     if (slash == std::string_view::npos) return "";
     rest.remove_prefix(slash + 1);
   }
@@ -207,7 +209,8 @@ absl::Status ReadTar(std::string_view tar,
   const std::unique_ptr<archive, FreeReader> a(archive_read_new());
   archive_read_support_format_tar(a.get());
   if (archive_read_open_memory(a.get(), tar.data(), tar.size()) != ARCHIVE_OK) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss, "this is no tar: {}", ErrorText(a.get()));
+    return base::MakeStatus(absl::StatusCode::kDataLoss, "not a tar archive: {}",
+                            ErrorText(a.get()));
   }
   for (size_t count = 0;; ++count) {
     archive_entry* raw = nullptr;
@@ -218,7 +221,7 @@ absl::Status ReadTar(std::string_view tar,
       return base::MakeStatus(absl::StatusCode::kDataLoss, "the tar is damaged: {}",
                               ErrorText(a.get()));
     }
-    if (count == kEntriesMax) return absl::InvalidArgumentError("the tar holds too many entries");
+    if (count == kEntriesMax) return absl::InvalidArgumentError("the tar has too many entries");
     ASSIGN_OR_RETURN(const Entry entry, ToEntry(raw));
     ASSIGN_OR_RETURN(const std::string content, ReadContent(a.get(), entry));
     RETURN_IF_ERROR(visit(entry, content));

@@ -43,20 +43,20 @@ void ReadUrls(Fields* fields, std::string_view key, std::string assumed,
     };
     // Not repeated: it may hold a password.
     if (text.find('@') != std::string::npos) {
-      fault("an endpoint holds a user; `user` is a setting of its own");
+      fault("an endpoint contains a user name; use the `user` setting");
       continue;
     }
     const absl::StatusOr<base::Url> url = base::ParseUrl(WithScheme(text, assumed));
     if (!url.ok() || url->is_unix() || url->host.empty() || url->port.size() > 5 ||
         std::stoi(url->port) < 1 || std::stoi(url->port) > 65535) {
-      fault(fmt::format("`{}` is no http://HOST:PORT or https://HOST:PORT", text));
+      fault(fmt::format("`{}` is not http://HOST:PORT or https://HOST:PORT", text));
       continue;
     }
     if (!scheme.empty() && scheme != url->scheme) {
-      fault(fmt::format("`{}`: http and https are mixed; a cluster is spoken to in one way", text));
+      fault(fmt::format("`{}`: http and https are mixed; use one scheme for all endpoints", text));
     }
     if (std::find(out->begin(), out->end(), url->Text()) != out->end()) {
-      fault(fmt::format("`{}` stands here twice", url->Text()));
+      fault(fmt::format("`{}` is listed twice", url->Text()));
     }
     scheme = url->scheme;
     out->push_back(url->Text());
@@ -71,9 +71,11 @@ void ReadEndpoints(Fields* fields, Cluster* cluster) {
   ReadUrls(fields, "metrics_endpoints", "http", &cluster->metrics_endpoints);
   if (fields->Has("metrics_endpoints") &&
       cluster->metrics_endpoints.size() != cluster->endpoints.size()) {
-    fields->Fault("metrics_endpoints",
-                  fmt::format("has {} entries and endpoints {}: one for each, in their order",
-                              cluster->metrics_endpoints.size(), cluster->endpoints.size()));
+    fields->Fault(
+        "metrics_endpoints",
+        fmt::format(
+            "has {} entries and endpoints {}: give one for each endpoint, in the same order",
+            cluster->metrics_endpoints.size(), cluster->endpoints.size()));
   }
 }
 
@@ -108,13 +110,13 @@ void ReadUser(Fields* cluster_fields, Cluster* cluster) {
                  "is missing: give password_file, password_env or password_command");
   }
   if (fields.Has("password")) {
-    fields.Fault("password",
-                 "a password does not stand in this file: write it to a file of its own "
-                 "and name that as password_file");
+    fields.Fault(
+        "password",
+        "a password must not be in this file: write it to a separate file and set password_file");
   }
   if (!Secure(*cluster) && !cluster->endpoints.empty()) {
-    fields.faults().Warn(fields.line(), fmt::format("cluster `{}`: the password of `{}` travels "
-                                                    "unencrypted, its endpoints are http",
+    fields.faults().Warn(fields.line(), fmt::format("cluster `{}`: the password of `{}` is sent "
+                                                    "unencrypted, because the endpoints are http",
                                                     cluster->name, user.name));
   }
   cluster->user = std::move(user);
@@ -146,7 +148,8 @@ void ReadBundle(Fields* cluster_fields, Cluster* cluster) {
   Fields fields(&cluster_fields->faults(), value, cluster_fields->PathOf("bundle"), value->line);
   std::vector<std::pair<int, std::string>> paths;
   if (fields.Texts("paths", &paths) && paths.empty()) fields.Fault("paths", "is an empty list");
-  if (!fields.Has("paths")) fields.Fault("paths", "is missing: the files and folders to keep");
+  if (!fields.Has("paths"))
+    fields.Fault("paths", "is missing: the files and directories to back up");
   for (const auto& [line, path] : paths) {
     const std::string fault = PathFault(path);
     if (!fault.empty()) {
@@ -200,7 +203,7 @@ void ReadDrill(Fields* cluster_fields, const Surroundings& surroundings, Cluster
 
 Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
   Cluster cluster;
-  if (fields->RequiredText("name", "what commands and folders call it", &cluster.name) &&
+  if (fields->RequiredText("name", "the name used in commands and in the stores", &cluster.name) &&
       !IsName(cluster.name)) {
     fields->Fault("name", fmt::format("`{}`: letters, digits, - _ and . are allowed, up to 63",
                                       cluster.name));

@@ -67,14 +67,12 @@ std::vector<std::string> Faults::Texts(Lines lines) const {
 
 std::string PathFault(std::string_view path) {
   if (!path.starts_with('/')) {
-    return fmt::format(
-        "`{}` is a relative path; a daemon's working directory is nobody's choice, "
-        "so write it from /",
-        path);
+    return fmt::format("`{}` is a relative path; give an absolute one", path);
   }
   for (std::string_view rest = path; !rest.empty();) {
     const size_t slash = rest.find('/');
-    if (rest.substr(0, slash) == "..") return fmt::format("`{}` goes upwards by ..", path);
+    if (rest.substr(0, slash) == "..")
+      return fmt::format("`{}` contains `..`; give the path without it", path);
     if (slash == std::string_view::npos) break;
     rest.remove_prefix(slash + 1);
   }
@@ -115,7 +113,7 @@ Fields::~Fields() {
     if (asked_.contains(key)) continue;
     std::string text = fmt::format("unknown key `{}`{}", key.substr(0, 80), where);
     if (key == "<<") {
-      text += "; merge keys are not read, name the settings";
+      text += "; merge keys are not supported, so write the settings out";
     } else if (const std::string near = Nearest(key, asked_); !near.empty()) {
       text += fmt::format("; did you mean `{}`?", near);
     }
@@ -158,7 +156,7 @@ bool Fields::Scalar(std::string_view key, std::string* out) {
   }
   for (const char c : value->text) {
     if (static_cast<unsigned char>(c) >= 0x20 && c != 0x7f) continue;
-    Fault(key, "holds a line break or another control character");
+    Fault(key, "contains a line break or another control character");
     return false;
   }
   *out = value->text;
@@ -169,7 +167,7 @@ bool Fields::Text(std::string_view key, std::string* out) {
   std::string text;
   if (!Scalar(key, &text)) return false;
   if (text.empty()) {
-    Fault(key, "is empty; leave it out where there is none");
+    Fault(key, "is empty; give a value or leave the key out");
     return false;
   }
   *out = std::move(text);
@@ -323,11 +321,11 @@ bool Fields::Texts(std::string_view key, std::vector<std::pair<int, std::string>
     });
     std::string what;
     if (!item.is_scalar()) {
-      what = fmt::format("expected a text, found {}", yaml::KindName(item.kind));
+      what = fmt::format("expected a string, found {}", yaml::KindName(item.kind));
     } else if (item.text.empty() || item.text.size() > kTextBytesMax || control) {
-      what = "is empty, too long or holds control characters";
+      what = "is empty, too long or contains control characters";
     } else if (!seen.insert(item.text).second) {
-      what = fmt::format("`{}` stands here twice", item.text);
+      what = fmt::format("`{}` is listed twice", item.text);
     }
     if (!what.empty()) {
       faults_->Add(item.line, fmt::format("{}: {}", where, what));
@@ -348,7 +346,7 @@ bool Fields::Command(std::string_view key, const yaml::Value& value, Secret* out
   } else if (value.is_sequence()) {
     for (const yaml::Value& item : value.items) {
       if (!item.is_scalar() || item.text.find('\0') != std::string::npos) {
-        Fault(key, "expected the program and its arguments, each a text");
+        Fault(key, "expected the program and its arguments, each a string");
         return false;
       }
       words.push_back(item.text);
@@ -356,8 +354,8 @@ bool Fields::Command(std::string_view key, const yaml::Value& value, Secret* out
   }
   if (words.empty() || !PathFault(words[0]).empty()) {
     Fault(key,
-          "expected the absolute path of a program, or a list of it and its arguments; no "
-          "shell reads it");
+          "expected the absolute path of a program, or a list of it and its arguments; it is not "
+          "run by a shell");
     return false;
   }
   out->command = std::move(words);
@@ -384,7 +382,7 @@ bool Fields::SecretOf(std::string_view name, Secret* out) {
     if (!Text(variable, &secret.where)) return false;
     if (!IsVariableName(secret.where)) {
       // Not repeated: somebody may have put the secret itself here.
-      Fault(variable, "is no name of an environment variable");
+      Fault(variable, "is not a valid environment variable name");
       return false;
     }
   } else {

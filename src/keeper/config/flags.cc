@@ -56,7 +56,7 @@ std::string FirstClusterText(const Cluster& cluster) {
             SettingLine("      ", "password_file", cluster.user->password.where);
   }
   if (!cluster.bundle.paths.empty()) {
-    text += "    bundle:  # files of the control plane that are not in etcd\n      paths:\n" +
+    text += "    bundle:  # control-plane files that are not in etcd\n      paths:\n" +
             ListLines("        ", cluster.bundle.paths);
   }
   const Policy& policy = cluster.policy;
@@ -88,7 +88,7 @@ absl::StatusOr<Store> StoreAt(std::string_view location, const std::vector<std::
     AddText(&map, "prefix", location.substr(slash));
   } else if (location.find("://") != std::string_view::npos) {
     return absl::InvalidArgumentError(
-        "--store takes a folder or s3://BUCKET/PREFIX; the address of a service goes into "
+        "--store takes a directory or s3://BUCKET/PREFIX; the address of a service goes into "
         "--store-option endpoint=URL");
   } else {
     AddText(&map, "type", "file");

@@ -16,11 +16,11 @@ constexpr std::string_view kSignerWord = "engram-signing-public-1 ";
 
 std::string RecipientFault(std::string_view text) {
   if (LowerCase(text).find("age-secret-key-") != std::string::npos) {
-    return "this is a private key: put its public key (age1...) here, and make a new pair, since "
-           "whoever can read this file can now open the backups";
+    return "this is a private key: put its public key (age1...) here, and generate a new pair, "
+           "because anyone who can read this file can decrypt the backups";
   }
   if (!text.starts_with("age1")) {
-    return fmt::format("`{}` is no age recipient: they begin with age1", text);
+    return fmt::format("`{}` is not an age recipient, which begins with age1", text);
   }
   return std::string(base::Message(vault::Recipient::Parse(text).status()));
 }

@@ -27,7 +27,7 @@ TEST(RecipientKey, NoticesEveryMistypedCharacter) {
 }
 
 TEST(RecipientKey, NamesOtherMistakes) {
-  EXPECT_THAT(RecipientFault("ssh-ed25519 AAAA"), HasSubstr("begin with age1"));
+  EXPECT_THAT(RecipientFault("ssh-ed25519 AAAA"), HasSubstr("begins with age1"));
   EXPECT_THAT(RecipientFault("age1abc"), HasSubstr("characters"));
   EXPECT_THAT(RecipientFault(std::string(kRecipient) + "q"), HasSubstr("63 characters"));
   EXPECT_THAT(RecipientFault("age1"), HasSubstr("4 characters"));

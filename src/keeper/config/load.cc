@@ -26,7 +26,7 @@ void ReadRecipients(Fields* fields, Encryption* encryption) {
   }
   for (const auto& [line, text] : texts) {
     const std::string fault =
-        text == kNone ? "`none` stands beside recipients: backups are encrypted or they are not"
+        text == kNone ? "`none` is listed beside recipients: give recipients or `none`, not both"
                       : RecipientFault(text);
     if (!fault.empty()) {
       fields->faults().Add(line, fmt::format("{}: {}", fields->PathOf("recipients"), fault));
@@ -35,7 +35,7 @@ void ReadRecipients(Fields* fields, Encryption* encryption) {
   }
   if (texts.size() == 1) {
     fields->faults().Warn(fields->LineOf("recipients"),
-                          "one recipient only: with its identity every backup is lost; add an "
+                          "one recipient only: if its identity is lost, so is every backup; add an "
                           "offline recovery key");
   }
 }
@@ -46,7 +46,7 @@ void ReadEncryption(Fields* root, Encryption* encryption) {
     root->Fault(
         "encryption",
         "is missing: give recipients (`engram-keeper keys generate` makes a pair), or write "
-        "`encryption: none` to store backups readable for whoever has the store");
+        "`encryption: none` to store backups unencrypted");
     return;
   }
   if (value->is_scalar()) {
@@ -64,7 +64,8 @@ void ReadEncryption(Fields* root, Encryption* encryption) {
   }
   ReadRecipients(&fields, encryption);
   if (fields.Has(kNone)) {
-    fields.Fault(kNone, "backups are encrypted or they are not: write `encryption: none` alone");
+    fields.Fault(kNone,
+                 "`none` cannot be combined with other settings: write `encryption: none` alone");
   }
   fields.Path("identity_file", &encryption->identity_file);
 }
@@ -106,8 +107,7 @@ bool ReadAddress(Fields* fields, std::string* listen) {
   const absl::StatusOr<base::Url> url = base::ParseUrl("http://" + *listen);
   if (!url.ok() || !base::IsBindable(*url) || url->port.size() > 5 ||
       std::stoi(url->port) > 65535) {
-    fields->Fault("listen",
-                  fmt::format("`{}` is no IP:PORT or localhost:PORT to listen on", *listen));
+    fields->Fault("listen", fmt::format("`{}` is not IP:PORT or localhost:PORT", *listen));
     return false;
   }
   return url->host != "localhost" && url->host != "::1" && !url->host.starts_with("127.");
@@ -118,7 +118,7 @@ void ReadListen(Fields* root, Config* config) {
   if (!ReadAddress(root, &config->listen)) return;
   root->faults().Warn(
       root->LineOf("listen"),
-      fmt::format("{} can be reached from other hosts: metrics tell names of clusters and stores",
+      fmt::format("{} can be reached from other hosts: the metrics reveal cluster and store names",
                   config->listen));
 }
 
@@ -183,7 +183,7 @@ void NoteName(Fields* fields, const std::string& name, std::map<std::string, int
   if (name.empty()) return;
   const auto [first, fresh] = lines->emplace(name, fields->LineOf("name"));
   if (!fresh) {
-    fields->Fault("name", fmt::format("`{}` is taken by the one in line {}", name, first->second));
+    fields->Fault("name", fmt::format("`{}` is already used in line {}", name, first->second));
   }
 }
 
@@ -214,11 +214,12 @@ void ReadStores(Fields* root, Config* config) {
     const std::string place = PlaceOf(store);
     const auto [first, fresh] = places.emplace(place, store.name);
     if (!place.empty() && !fresh) {
-      fields->faults().Add(fields->line(), fmt::format("store `{}` is the same place as store `{}`",
-                                                       store.name, first->second));
+      fields->faults().Add(
+          fields->line(),
+          fmt::format("store `{}` has the same location as store `{}`", store.name, first->second));
     }
     if (IsBelow(store.path, config->state_dir)) {
-      fields->Fault("path", fmt::format("lies in state_dir, {}, which may be lost at any time",
+      fields->Fault("path", fmt::format("is inside state_dir, {}, which may be lost at any time",
                                         config->state_dir));
     }
     config->stores.push_back(std::move(store));
@@ -257,7 +258,7 @@ void ReadRoot(Fields* root, Config* config) {
   if (config->log_level != "debug" && config->log_level != "info" && config->log_level != "warn" &&
       config->log_level != "error") {
     root->Fault("log_level",
-                fmt::format("`{}` is none of debug, info, warn, error", config->log_level));
+                fmt::format("`{}` is not one of debug, info, warn, error", config->log_level));
   }
   config->spool_bytes_max = kSpoolBytes;
   root->Size("spool_max", kSpoolBytesMin, &config->spool_bytes_max);
@@ -277,9 +278,9 @@ absl::StatusOr<Loaded> Parse(std::string_view text, std::string_view file) {
                             base::Message(documents.status()));
   }
   if (documents->size() != 1) {
-    return base::MakeStatus(absl::StatusCode::kInvalidArgument, "{}:1: {}", file,
-                            documents->empty() ? "nothing stands in this file"
-                                               : "several documents stand in this file");
+    return base::MakeStatus(
+        absl::StatusCode::kInvalidArgument, "{}:1: {}", file,
+        documents->empty() ? "the file is empty" : "the file has several YAML documents; keep one");
   }
   Faults faults(file);
   Loaded loaded;
@@ -296,7 +297,7 @@ absl::StatusOr<Loaded> Load(base::Files& files, const std::string& path) {
   ASSIGN_OR_RETURN(const base::FileInfo info, files.Stat(path));
   if (info.is_directory || info.size_bytes > kFileBytesMax) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument, "{}:1: {}", path,
-                            info.is_directory ? "is a folder" : "is larger than 1 MiB");
+                            info.is_directory ? "is a directory" : "is larger than 1 MiB");
   }
   ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files, path));
   return Parse(vault::AsUtf8(text).view(), path);

@@ -142,8 +142,8 @@ TEST(Config, RollUpsAreSpansOfWholeSpans) {
   ASSERT_OK_AND_ASSIGN(loaded, Parse(with("none"), "k.yaml"));
   EXPECT_TRUE(loaded.config.clusters[0].policy.roll_ups.empty());
   EXPECT_THAT(FaultOf(with("10m")), HasSubstr("roll_ups: expected a list"));
-  EXPECT_THAT(FaultOf(with("[10m, 25m]")), HasSubstr("25m is no multiple of 10m"));
-  EXPECT_THAT(FaultOf(with("[10m, 5m]")), HasSubstr("5m is no multiple of 10m"));
+  EXPECT_THAT(FaultOf(with("[10m, 25m]")), HasSubstr("25m is not a multiple of 10m"));
+  EXPECT_THAT(FaultOf(with("[10m, 5m]")), HasSubstr("5m is not a multiple of 10m"));
   EXPECT_THAT(FaultOf(with("[10ms]")), HasSubstr("a span from 1s to 31d"));
   EXPECT_THAT(FaultOf(with("[1s, 2s, 4s, 8s, 16s]")), HasSubstr("5 spans: 4 at most"));
 }
@@ -191,7 +191,7 @@ TEST(Config, MetricsAreShownAtAnEndpointForEachEndpoint) {
   EXPECT_THAT(FaultWith("policy:", "metrics_endpoints: [\"http://10.0.0.1:2381\"]\n    policy:"),
               HasSubstr("has 1 entries and endpoints 2"));
   EXPECT_THAT(FaultWith("policy:", "metrics_endpoints: [10.0.0.1]\n    policy:"),
-              HasSubstr("is no http://HOST:PORT"));
+              HasSubstr("is not http://HOST:PORT"));
   EXPECT_THAT(FaultWith("policy:", "pause_max: 1ms\n    policy:"), HasSubstr("pause_max"));
 }
 
@@ -236,8 +236,8 @@ TEST(Config, ABucketHasARoleOnlyWhereOneIsNamed) {
   EXPECT_EQ(loaded.config.stores[1].role, Store::Role::kInstance);
   EXPECT_TRUE(loaded.config.stores[1].virtual_hosted);
   EXPECT_EQ(Parse(Describe(loaded.config), "k.yaml").value().config, loaded.config);
-  EXPECT_THAT(FaultWith(kFile, "credentials_source: auto"), HasSubstr("none of web-identity"));
-  EXPECT_THAT(FaultWith("prefix: prod", "credentials_source: instance"), HasSubstr("give one"));
+  EXPECT_THAT(FaultWith(kFile, "credentials_source: auto"), HasSubstr("not one of web-identity"));
+  EXPECT_THAT(FaultWith("prefix: prod", "credentials_source: instance"), HasSubstr("not both"));
   EXPECT_THAT(FaultWith("prefix: prod", "kms_key_id: k"), HasSubstr("needs server_side"));
 }
 
@@ -272,7 +272,7 @@ TEST(Config, EncryptionIsChosenOnPurpose) {
   EXPECT_THAT(FaultOf(with(fmt::format("encryption: {{none: true, recipients: [{}]}}\n", kDaily))),
               HasSubstr("encryption.none"));
   EXPECT_THAT(FaultOf(with(fmt::format("encryption: {{recipients: [none, {}]}}\n", kDaily))),
-              HasSubstr("`none` stands beside"));
+              HasSubstr("`none` is listed beside"));
   EXPECT_THAT(FaultOf(with(fmt::format("encryption: {{recipients: [{0}, {0}]}}\n", kDaily))),
               HasSubstr("twice"));
   EXPECT_THAT(FaultOf(with("encryption: none\nencryption: none\n")), HasSubstr("twice"));
@@ -286,18 +286,18 @@ TEST(Config, WarnsOfASingleRecipient) {
 
 TEST(Config, SecretsAreNamedNotWritten) {
   EXPECT_THAT(FaultWith("password_file: /etc/engram-keeper/password", "password: hunter2"),
-              AllOf(HasSubstr("does not stand in this file"), Not(HasSubstr("hunter2"))));
+              AllOf(HasSubstr("must not be in this file"), Not(HasSubstr("hunter2"))));
   EXPECT_THAT(FaultWith("password_file: /etc/engram-keeper/password", "password_env: hunter-2!"),
-              AllOf(HasSubstr("no name of an environment variable"), Not(HasSubstr("hunter"))));
+              AllOf(HasSubstr("not a valid environment variable"), Not(HasSubstr("hunter"))));
   EXPECT_THAT(FaultWith("name: backup, password_file: /etc/engram-keeper/password",
                         "name: backup, password_file: /x, password_env: X"),
               HasSubstr("give one of"));
   EXPECT_THAT(FaultWith(", password_file: /etc/engram-keeper/password", ""),
               HasSubstr("password_file: is missing"));
   EXPECT_THAT(FaultWith("https://10.0.0.1:2379", "https://root:hunter2@10.0.0.1:2379"),
-              AllOf(HasSubstr("holds a user"), Not(HasSubstr("hunter2"))));
+              AllOf(HasSubstr("contains a user"), Not(HasSubstr("hunter2"))));
   EXPECT_THAT(FaultWith("https://s3.example.org", "https://id:hunter2@s3.example.org"),
-              AllOf(HasSubstr("holds a user"), Not(HasSubstr("hunter2"))));
+              AllOf(HasSubstr("contains a user"), Not(HasSubstr("hunter2"))));
   EXPECT_THAT(
       FaultWith("credentials_file: /etc/engram-keeper/s3", "credentials_command: vault read"),
       HasSubstr("absolute path of a program"));
@@ -314,7 +314,7 @@ TEST(Config, RefusesRelativePaths) {
   EXPECT_THAT(FaultWith("/var/lib/engram-keeper", "state"),
               HasSubstr("state_dir: `state` is a rel"));
   EXPECT_THAT(FaultWith("/backup/etcd", "backup"), HasSubstr("stores[0].path"));
-  EXPECT_THAT(FaultWith("/backup/etcd", "/backup/../etc"), HasSubstr("goes upwards"));
+  EXPECT_THAT(FaultWith("/backup/etcd", "/backup/../etc"), HasSubstr("contains `..`"));
   EXPECT_THAT(FaultWith("/p/ca.crt", "ca.crt"), HasSubstr("tls.ca_file"));
   EXPECT_THAT(FaultWith("/etc/kubernetes/pki", "pki"), HasSubstr("bundle.paths"));
   EXPECT_THAT(FaultWith("server: engram", "server: ./engram"), HasSubstr("drill.server"));
@@ -338,18 +338,18 @@ TEST(Config, RefusesEndpointsThatCannotBe) {
 }
 
 TEST(Config, RefusesStoresThatCannotBe) {
-  EXPECT_THAT(FaultWith("name: offsite", "name: disk"), HasSubstr("taken by the one in line 4"));
-  EXPECT_THAT(FaultWith("bucket: cp-backups", "bucket: CP"), HasSubstr("no bucket name"));
+  EXPECT_THAT(FaultWith("name: offsite", "name: disk"), HasSubstr("already used in line 4"));
+  EXPECT_THAT(FaultWith("bucket: cp-backups", "bucket: CP"), HasSubstr("not a valid bucket name"));
   EXPECT_THAT(FaultWith("prefix: prod", "prefix: a//prod"), HasSubstr("single slashes"));
   EXPECT_THAT(FaultWith("prefix: prod", "path: /x"), HasSubstr("type s3 has no such key"));
   EXPECT_THAT(FaultWith("s3.example.org", "s3.example.org/b"), HasSubstr("has a path"));
-  EXPECT_THAT(FaultWith("s3.example.org", "s3.example.org:http"), HasSubstr("wrong port"));
+  EXPECT_THAT(FaultWith("s3.example.org", "s3.example.org:http"), HasSubstr("invalid port"));
   EXPECT_THAT(FaultWith("name: disk", "name: ../x"), HasSubstr("stores[0].name"));
   EXPECT_THAT(FaultWith("/backup/etcd", "/var/lib/engram-keeper/store"),
-              HasSubstr("lies in state_dir"));
+              HasSubstr("is inside state_dir"));
   EXPECT_THAT(FaultWith("  - {name: offsite",
                         "  - {name: again, type: file, path: /backup/etcd/}\n  - {name: offsite"),
-              HasSubstr("store `again` is the same place as store `disk`"));
+              HasSubstr("store `again` has the same location as store `disk`"));
 }
 
 TEST(Config, RefusesPoliciesThatCannotHold) {
@@ -361,8 +361,9 @@ TEST(Config, RefusesPoliciesThatCannotHold) {
   EXPECT_THAT(FaultWith("window: 7d, hourly: 24, daily: 30, weekly: 8, monthly: 12",
                         "window: 0s, hourly: 0, daily: 0, weekly: 0, monthly: 0"),
               HasSubstr("keeps nothing"));
-  EXPECT_THAT(FaultWith("window: 7d", "window: 1m"), HasSubstr("shorter than the interval"));
-  EXPECT_THAT(FaultWith("critical", "staging"), HasSubstr("cannot bridge a window"));
+  EXPECT_THAT(FaultWith("window: 7d", "window: 1m"),
+              HasSubstr("shorter than the snapshot interval"));
+  EXPECT_THAT(FaultWith("critical", "staging"), HasSubstr("cannot cover a window"));
   EXPECT_OK(Parse(Replaced(Whole(), "critical", "{like: staging, full_every: 5m}"), "k.yaml"));
   EXPECT_THAT(FaultWith("  identity_file: /etc/engram-keeper/identity\n", ""),
               HasSubstr("needs encryption.identity_file"));
@@ -371,7 +372,7 @@ TEST(Config, RefusesPoliciesThatCannotHold) {
 TEST(Config, RefusesTwoClustersOfOneNameAndWarnsOfSharedEndpoints) {
   const std::string again = "  - {name: NAME, endpoints: [\"https://10.0.0.1:2379\"]}\n";
   EXPECT_THAT(FaultOf(Whole() + Replaced(again, "NAME", "prod-trade")),
-              HasSubstr("`prod-trade` is taken"));
+              HasSubstr("`prod-trade` is already used"));
   ASSERT_OK_AND_ASSIGN(const Loaded loaded,
                        Parse(Whole() + Replaced(again, "NAME", "other"), "k.yaml"));
   EXPECT_THAT(loaded.warnings, ElementsAre(HasSubstr("share the endpoint https://10.0.0.1:2379")));
@@ -425,7 +426,7 @@ TEST(Config, LoadsFromAFile) {
   const std::string path = dir / "k.yaml";
   EXPECT_THAT(Load(files, path), StatusIs(StatusCode::kNotFound));
   EXPECT_THAT(Load(files, dir.path()),
-              StatusIs(StatusCode::kInvalidArgument, HasSubstr("a folder")));
+              StatusIs(StatusCode::kInvalidArgument, HasSubstr("a directory")));
   ASSERT_OK(base::WriteFileAtomically(files, path, Whole(), 0600));
   EXPECT_OK(Load(files, path));
   ASSERT_OK(base::WriteFileAtomically(files, path, std::string((1 << 20) + 1, '#'), 0600));

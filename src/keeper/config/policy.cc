@@ -28,9 +28,9 @@ const std::set<std::string, std::less<>>& PolicyNames() {
 Policy NamedOrFault(Fields* fields, std::string_view key, const std::string& name) {
   if (std::optional<Policy> policy = NamedPolicy(name)) return *policy;
   const std::string near = Nearest(name, PolicyNames());
-  fields->Fault(key, fmt::format("there is no policy `{}`{}: dev, staging, production and critical "
-                                 "are known",
-                                 name, near.empty() ? "" : "; did you mean `" + near + "`?"));
+  fields->Fault(
+      key, fmt::format("there is no policy `{}`{}: use dev, staging, production or critical", name,
+                       near.empty() ? "" : "; did you mean `" + near + "`?"));
   return *NamedPolicy("production");
 }
 
@@ -51,8 +51,9 @@ void ReadRollUps(Fields* fields, std::vector<Duration>* out) {
     if (!span || *span < seconds(1) || *span > hours(24 * 31)) {
       what = fmt::format("expected a span from 1s to 31d, found `{}`", text);
     } else if (!spans.empty() && (*span == spans.back() || *span % spans.back() != Duration(0))) {
-      what = fmt::format("{} is no multiple of {}: each span is made of whole shorter ones", text,
-                         DurationText(spans.back()));
+      what =
+          fmt::format("{} is not a multiple of {}: each span must be a multiple of the one before",
+                      text, DurationText(spans.back()));
     } else {
       spans.push_back(*span);
       continue;
@@ -67,11 +68,10 @@ void ReadRollUps(Fields* fields, std::vector<Duration>* out) {
 
 void CheckPolicy(Fields* fields, const Policy& policy) {
   if (policy.archive() && policy.segment_every > policy.full_every) {
-    fields->Fault(
-        "segment_every",
-        fmt::format("{} is longer than full_every, {}: the archive would always be behind "
-                    "the last full",
-                    DurationText(policy.segment_every), DurationText(policy.full_every)));
+    fields->Fault("segment_every",
+                  fmt::format("{} is longer than full_every, {}: the archive would always be "
+                              "behind the last snapshot",
+                              DurationText(policy.segment_every), DurationText(policy.full_every)));
   }
 }
 
@@ -158,15 +158,16 @@ Retention ReadRetention(Fields* cluster, const Policy& policy) {
             ": keeps nothing: give a window or one of hourly, daily, weekly, monthly");
   }
   if (window && retention.window < policy.full_every) {
-    fields.Fault("window",
-                 fmt::format("{} is shorter than the interval of fulls, {}: at times no "
-                             "full would lie in it",
-                             DurationText(retention.window), DurationText(policy.full_every)));
+    fields.Fault(
+        "window",
+        fmt::format(
+            "{} is shorter than the snapshot interval, {}: at times it would contain no snapshot",
+            DurationText(retention.window), DurationText(policy.full_every)));
   }
   if (window && !policy.archive() && policy.full_every > kBridgedByFulls) {
     fields.Fault(
         "window",
-        fmt::format("fulls every {} cannot bridge a window of {}: points between them "
+        fmt::format("snapshots every {} cannot cover a window of {}: points between them "
                     "would be missing. Set the policy's segment_every, or full_every to {} "
                     "at most, or window: none",
                     DurationText(policy.full_every), DurationText(retention.window),

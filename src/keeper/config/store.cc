@@ -52,9 +52,9 @@ std::string EndpointFault(std::string_view endpoint) {
   }
   // Not repeated: it may hold a password.
   if (rest.find('@') != std::string_view::npos)
-    return "holds a user; credentials have keys of their own";
+    return "contains a user name; credentials have their own settings";
   if (rest.find('/') != std::string_view::npos) {
-    return "has a path: the bucket and the prefix have keys of their own";
+    return "has a path: the bucket and the prefix have their own settings";
   }
   std::string_view host = rest;
   if (rest.starts_with('[')) {
@@ -62,17 +62,17 @@ std::string EndpointFault(std::string_view endpoint) {
     if (close == std::string_view::npos) return fmt::format("`{}` has no ]", endpoint);
     host = rest.substr(1, close - 1);
     rest.remove_prefix(close + 1);
-    if (!AllOf(host, "ABCDEF:.")) return fmt::format("`{}` holds no IPv6 address", endpoint);
+    if (!AllOf(host, "ABCDEF:.")) return fmt::format("`{}` has no valid IPv6 address", endpoint);
   } else {
     host = rest.substr(0, rest.find(':'));
     rest.remove_prefix(host.size());
     if (!AllOf(host, "ABCDEFGHIJKLMNOPQRSTUVWXYZ-._")) {
-      return fmt::format("`{}` holds a character that no host name has", endpoint);
+      return fmt::format("`{}` has an invalid character in its host name", endpoint);
     }
   }
   if (host.empty()) return fmt::format("`{}` names no host", endpoint);
   if (!rest.empty() && (rest.front() != ':' || !IsPort(rest.substr(1)))) {
-    return fmt::format("`{}` has a wrong port", endpoint);
+    return fmt::format("`{}` has an invalid port", endpoint);
   }
   return "";
 }
@@ -104,12 +104,13 @@ void ReadCredentials(Fields* fields, Store* store) {
     if (source == RoleName(role)) store->role = role;
   }
   if (store->role == Store::Role::kNone) {
-    fields->Fault("credentials_source",
-                  fmt::format("`{}` is none of web-identity, container, instance; leave it out for "
-                              "the AWS variables and profiles",
-                              source));
+    fields->Fault(
+        "credentials_source",
+        fmt::format("`{}` is not one of web-identity, container, instance; leave it out for "
+                    "the AWS variables and profiles",
+                    source));
   } else if (store->credentials.given() || !store->profile.empty()) {
-    fields->Fault("credentials_source", "a role takes the place of other credentials: give one");
+    fields->Fault("credentials_source", "give a role or other credentials, not both");
   }
 }
 
@@ -120,7 +121,7 @@ void ReadServerSideEncryption(Fields* fields, Store* store) {
       method = "AES256";
     } else if (method != "aws:kms" && method != "aws:kms:dsse") {
       fields->Fault("server_side_encryption",
-                    fmt::format("`{}` is none of AES256, aws:kms, aws:kms:dsse", method));
+                    fmt::format("`{}` is not one of AES256, aws:kms, aws:kms:dsse", method));
     }
   }
   if (fields->Text("kms_key_id", &store->kms_key_id) && !method.starts_with("aws:kms")) {
@@ -135,13 +136,14 @@ void ReadS3(Fields* fields, Store* store) {
       fields->Fault("endpoint", fault);
     } else if (store->endpoint.starts_with("http://")) {
       fields->faults().Warn(fields->LineOf("endpoint"),
-                            fmt::format("store `{}` is spoken to without TLS", store->name));
+                            fmt::format("store `{}` is accessed without TLS", store->name));
     }
   }
   if (fields->RequiredText("bucket", "the name of the bucket", &store->bucket) &&
       !IsBucket(store->bucket)) {
-    fields->Fault("bucket", fmt::format("`{}` is no bucket name: 3 to 63 of a-z, 0-9, - and .",
-                                        store->bucket));
+    fields->Fault("bucket",
+                  fmt::format("`{}` is not a valid bucket name: use 3 to 63 of a-z, 0-9, - and .",
+                              store->bucket));
   }
   fields->Text("prefix", &store->prefix);
   store->prefix = WithoutOuterSlashes(store->prefix);
@@ -194,7 +196,8 @@ bool IsName(std::string_view name) {
 
 Store ReadStore(Fields* fields) {
   Store store;
-  if (fields->RequiredText("name", "what clusters call it", &store.name) && !IsName(store.name)) {
+  if (fields->RequiredText("name", "the name that clusters refer to", &store.name) &&
+      !IsName(store.name)) {
     fields->Fault(
         "name", fmt::format("`{}`: letters, digits, - _ and . are allowed, up to 63", store.name));
   }
@@ -213,7 +216,7 @@ Store ReadStore(Fields* fields) {
   } else {
     if (type != "file") fields->Fault("type", fmt::format("`{}` is neither file nor s3", type));
     if (!fields->Has("path") && type == "file") {
-      fields->Fault("path", "is missing: the folder to write to");
+      fields->Fault("path", "is missing: the directory to write to");
     }
     fields->Path("path", &store.path);
     RefuseKeys(fields, kS3Keys, type);

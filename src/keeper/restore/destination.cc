@@ -119,7 +119,7 @@ absl::Status CheckDirectories(base::Files& files, const Directories& directories
   const auto foreign = std::find_if_not(names.begin(), names.end(), IsWalFile);
   if (foreign != names.end()) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                            "--wal-dir {} holds {}, which is no part of a WAL", to.wal_dir,
+                            "--wal-dir {} holds {}, which is not part of a WAL", to.wal_dir,
                             *foreign);
   }
   return CheckOldMember(files, to);
@@ -138,7 +138,7 @@ class Destination::WorkFolder {
     ASSIGN_OR_RETURN(const bool locked, lock->TryLock(base::LockKind::kFlockExclusive));
     ASSIGN_OR_RETURN(const bool in_place, lock->IsInPlace());
     if (!locked || !in_place) {
-      return base::MakeStatus(absl::StatusCode::kAlreadyExists, "another restore is at work in {}",
+      return base::MakeStatus(absl::StatusCode::kAlreadyExists, "another restore is running in {}",
                               path);
     }
     ASSIGN_OR_RETURN(const auto left, files.List(path));

@@ -56,8 +56,10 @@ std::string Loss::Text() const {
   const std::string since =
       known_until ? "since " + catalog::TimeText(*known_until) : std::string("since the backup");
   return revisions > 0
-             ? fmt::format("at least {}; no quorum can tell what else was written {}", count, since)
-             : fmt::format("unknown; no quorum can tell what was written {}", since);
+             ? fmt::format(
+                   "at least {}; without a quorum, it is not known what else was written {}", count,
+                   since)
+             : fmt::format("unknown; without a quorum, it is not known what was written {}", since);
 }
 
 Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint& point,

@@ -39,10 +39,10 @@ absl::StatusOr<int64_t> BumpTarget(const Plan& plan, const Options& options) {
                             plan.materials.revision);
   }
   if (target > kRevisionMax) {
-    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                            "--bump-to {} leaves too little room for revisions to come: take at "
-                            "most {}",
-                            target, kRevisionMax);
+    return base::MakeStatus(
+        absl::StatusCode::kInvalidArgument,
+        "--bump-to {} leaves too little room for future revisions: use at most {}", target,
+        kRevisionMax);
   }
   return target;
 }
@@ -121,8 +121,7 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
   ASSIGN_OR_RETURN(report.built, BuildDb(files, clock, fetcher, plan.materials, db, observer));
   if (!report.built.proof.has_value() && !options.unproven) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                            "{}: the log states no HashKV of {}; --unproven restores it all "
-                            "the same",
+                            "{}: the log records no HashKV of {}; --unproven restores it anyway",
                             kNoProof, plan.materials.base.name);
   }
   ASSIGN_OR_RETURN(const DbFacts facts, ReadDbFacts(files, clock, db));

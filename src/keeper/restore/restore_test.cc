@@ -427,7 +427,7 @@ TEST_F(RestoreTest, ASecondRestoreToTheSamePlaceLeavesTheFirstAlone) {
   ASSERT_THAT(lock->TryLock(base::LockKind::kFlockExclusive), base::IsOkAndHolds(true));
   files_.Put("/out/m.restoring/db", "half");
   EXPECT_THAT(RunTo(catalog::Latest{}), StatusIs(absl::StatusCode::kAlreadyExists,
-                                                 testing::HasSubstr("another restore is at work")));
+                                                 testing::HasSubstr("another restore is running")));
   EXPECT_THAT(base::ReadFile(files_, "/out/m.restoring/db"), base::IsOkAndHolds("half"));
 }
 

@@ -249,9 +249,9 @@ std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>
   if (plan.rollback)
     comment("The cluster is healthy: what it writes until step 1 is lost as well.");
   comment(fmt::format("Lost: {}.", plan.loss.Text()));
-  comment(fmt::format("Users and roles are those of the snapshot of {}; leases start anew.",
+  comment(fmt::format("Users and roles are those of the snapshot of {}; leases restart their TTL.",
                       base::Rfc3339(plan.snapshot_time, 0)));
-  comment(fmt::format("The revision is bumped to {} and marked compacted, so clients list anew.",
+  comment(fmt::format("The revision is bumped to {} and marked compacted, so clients relist.",
                       agreed.bump_to));
   comment("Run the commands as root. Finish each step on all hosts before you begin the next.");
 

@@ -291,7 +291,7 @@ def a_kms_plugin_is_tried_and_its_key_recorded(kind):
             phase = next(p for p in drilled["phases"] if p["name"] == "decryption configuration")
             assert phase["passed"] and "`vault` answers, with key key-7" in phase["text"], drilled
             process.kill()
-        faulty("does not answer")
+        faulty("does not respond")
         socket.unlink()
         with plugin("the HSM is sealed"):
             faulty("not well: the HSM is sealed")
