@@ -1,5 +1,7 @@
 """The runbook that `plan` prints is executed unedited, on three hosts with mutual TLS."""
+import base64
 import json
+import os
 import re
 import shutil
 
@@ -21,6 +23,7 @@ def check_recovered(hosts, printed, keys):
         assert sorted(path.name for path in host.manifests.iterdir()) == ["etcd.yaml", "kube-apiserver.yaml"]
         assert (host.data_dir / "lost+found").is_dir() and not (host.data_dir / "member/wal").exists()
         assert {path.stat().st_uid for path in (host.data_dir / "member").rglob("*")} == {SERVICE_USER}
+        assert host.data_dir.is_mount() == host.mounted
         assert not list(host.root.rglob("*.restoring"))
 
 
@@ -73,3 +76,36 @@ def test_a_healthy_cluster_is_rolled_back(kind):
         for host in hosts:
             host.ok("engram-keeper bundle extract --into \"$PWD/out\"")
             assert (host.root / "out" / host.pki.relative_to("/") / "member.crt").read_bytes() == (host.pki / "member.crt").read_bytes()
+
+
+@pytest.mark.slow
+def test_kube_apiserver_serves_the_old_objects_after_every_member_was_lost():
+    apiserver = os.environ.get("ENGRAM_KUBE_APISERVER") or program("kube", "kube-apiserver")
+    with control_plane(ENGRAM, apiserver) as hosts:
+        planner, _, burnt = hosts
+        namespace = "/api/v1/namespaces/default"
+        wait_for("kube-apiserver", lambda: burnt.api("GET", namespace), 300)
+        objects = {"configmaps": {"price": "42"}, "secrets": {"password": base64.b64encode(b"not-a-secret").decode()}}
+        created = {kind: burnt.api("POST", f"{namespace}/{kind}", {"metadata": {"name": "old"}, "data": data}) for kind, data in objects.items()}
+        assert all(created.values())
+        stored = json.loads(planner.ok(planner.etcdctl("get /registry/secrets/default/old -w json")))["kvs"][0]["value"]
+        assert base64.b64decode(stored).startswith(b"k8s:enc:aescbc:")
+        planner.ok("engram-keeper backup")
+        later = burnt.api("POST", f"{namespace}/configmaps", {"metadata": {"name": "not-backed-up"}})
+
+        # The encryption key now exists only in the bundle.
+        for host in hosts:
+            host.kill()
+            shutil.rmtree(host.data_dir / "member")
+            shutil.rmtree(host.wal_dir)
+        shutil.rmtree(burnt.kubernetes)
+        wait_for("kube-apiserver to stop", lambda: burnt.api_process is None)
+        run_runbook(planner.ok("engram-keeper plan"), hosts, planner)
+
+        wait_for("kube-apiserver", lambda: burnt.api("GET", namespace), 300)
+        for kind, before in created.items():
+            assert burnt.api("GET", f"{namespace}/{kind}/old") == before
+        listed = burnt.api("GET", f"{namespace}/configmaps")
+        assert [item["metadata"]["name"] for item in listed["items"]] == ["old"]
+        assert int(listed["metadata"]["resourceVersion"]) > int(later["metadata"]["resourceVersion"])
+        assert burnt.api("POST", f"{namespace}/configmaps", {"metadata": {"name": "new"}})

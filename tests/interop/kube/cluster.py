@@ -24,7 +24,10 @@ TOKEN = "interop-admin"
 
 
 def fetch(*parts):
-    """The folders of the programs of these parts."""
+    """The folders of the programs of these parts. With ENGRAM_KUBE_APISERVER, those of Kubernetes are taken from beside it."""
+    given = os.environ.get("ENGRAM_KUBE_APISERVER")
+    if given and any(part.startswith("kube") for part in parts):
+        return [pathlib.Path(given).parent if part.startswith("kube") else fetch(part)[0] for part in parts]
     done = subprocess.run([FETCH, "--path", *parts], stdout=subprocess.PIPE, text=True)
     if done.returncode == SKIPPED:
         print(done.stdout.strip())
