@@ -11,7 +11,9 @@
 
 #include <cerrno>
 #include <cstring>
+#include <filesystem>
 #include <string_view>
+#include <system_error>
 #include <thread>
 
 #include "base/status.h"
@@ -25,7 +27,7 @@ constexpr size_t kLastWordsBytes = 400;
 
 std::string HowItEnded(int status) {
   if (WIFEXITED(status)) return fmt::format("exited with {}", WEXITSTATUS(status));
-  if (WIFSIGNALED(status)) return fmt::format("was ended by signal {}", WTERMSIG(status));
+  if (WIFSIGNALED(status)) return fmt::format("was killed by signal {}", WTERMSIG(status));
   return "ended";
 }
 
@@ -42,7 +44,7 @@ std::vector<char*> EnvironmentWithout(std::string_view prefix) {
 
 // In the child, between fork and exec: async-signal-safe calls only.
 [[noreturn]] void Become(char* const* argv, char* const* environment, int log_fd, int error_fd,
-                         pid_t parent) {
+                         pid_t parent, const char* working_dir) {
   // The default mask and dispositions: the daemon blocks what it waits for.
   sigset_t none;
   sigemptyset(&none);
@@ -52,7 +54,7 @@ std::vector<char*> EnvironmentWithout(std::string_view prefix) {
   if (::getppid() != parent) ::_exit(127);
   ::dup2(log_fd, STDOUT_FILENO);
   ::dup2(log_fd, STDERR_FILENO);
-  ::execvpe(argv[0], argv, environment);
+  if (working_dir[0] == '\0' || ::chdir(working_dir) == 0) ::execvpe(argv[0], argv, environment);
   const int error = errno;
   // Nothing is left to be done if this fails.
   [[maybe_unused]] const ssize_t n = ::write(error_fd, &error, sizeof error);
@@ -64,8 +66,14 @@ std::vector<char*> EnvironmentWithout(std::string_view prefix) {
 absl::StatusOr<std::unique_ptr<Child>> Child::Start(const std::string& program,
                                                     const std::vector<std::string>& arguments,
                                                     const std::string& log_path,
-                                                    std::string_view hidden_prefix) {
+                                                    std::string_view hidden_prefix,
+                                                    const std::string& working_dir) {
   std::vector<std::string> words = {program};
+  if (!working_dir.empty() && program.find('/') != std::string::npos) {
+    std::error_code failed;
+    const std::filesystem::path whole = std::filesystem::absolute(program, failed);
+    if (!failed) words[0] = whole.string();
+  }
   words.insert(words.end(), arguments.begin(), arguments.end());
   std::vector<char*> argv;
   for (std::string& word : words) argv.push_back(word.data());
@@ -83,7 +91,8 @@ absl::StatusOr<std::unique_ptr<Child>> Child::Start(const std::string& program,
   }
   const pid_t parent = ::getpid();
   const pid_t pid = ::fork();
-  if (pid == 0) Become(argv.data(), environment.data(), log_fd, errors[1], parent);
+  if (pid == 0)
+    Become(argv.data(), environment.data(), log_fd, errors[1], parent, working_dir.c_str());
   ::close(log_fd);
   ::close(errors[1]);
   int error = pid < 0 ? errno : 0;

@@ -217,7 +217,7 @@ absl::StatusOr<std::string> ControlPlane::CheckDeployment() {
                ? std::string()
                : fmt::format("{} of {} pods {}", has, kReplicas, runs ? "run" : "were made");
   }));
-  return fmt::format("a new one has its {} pods{}", kReplicas, runs ? ", and they run" : "");
+  return fmt::format("a new Deployment has its {} pods{}", kReplicas, runs ? ", and they run" : "");
 }
 
 }  // namespace drill

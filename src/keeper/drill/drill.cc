@@ -101,10 +101,10 @@ class Drill {
                                    .bump_to = options_.bump_to,
                                    .for_inspection = true},
                                   {}));
-    std::string text = fmt::format("{} objects, all hashes right; rev {}",
+    std::string text = fmt::format("{} objects, all checksums match; rev {}",
                                    1 + restored_.built.segments, point_.revision);
     if (restored_.built.proof.has_value()) {
-      text += fmt::format("; rows and HashKV equal at ({}, {})", restored_.built.proof->revision,
+      text += fmt::format("; records and HashKV match at ({}, {})", restored_.built.proof->revision,
                           restored_.built.proof->compact_revision);
       if (point_.revision > restored_.built.proof->revision) {
         text += fmt::format(", chain to {}", point_.revision);
@@ -116,11 +116,11 @@ class Drill {
   absl::StatusOr<std::string> Start() {
     ASSIGN_OR_RETURN(const int client_port, FreePort());
     endpoint_ = fmt::format("http://127.0.0.1:{}", client_port);
-    ASSIGN_OR_RETURN(server_,
-                     RestoredServer::Start(files_, clock_, options_.server, restored_, endpoint_,
-                                           base::JoinPath(options_.scratch_dir, "server.log"),
-                                           options_.start_timeout));
-    return fmt::format("{} {}, loopback, a cluster of its own{}", base::BaseName(options_.server),
+    ASSIGN_OR_RETURN(
+        server_, RestoredServer::Start(
+                     files_, clock_, options_.server, restored_, {.endpoint = endpoint_},
+                     base::JoinPath(options_.scratch_dir, "server.log"), options_.start_timeout));
+    return fmt::format("{} {}, loopback, an isolated cluster{}", base::BaseName(options_.server),
                        server_->version(),
                        restored_.auth_enabled ? ", with authentication turned off" : "");
   }
@@ -140,7 +140,7 @@ class Drill {
                               "notice",
                               now, newest);
     }
-    return fmt::format("{}, above all {} that were seen", now, newest);
+    return fmt::format("{}, above the highest revision seen, {}", now, newest);
   }
 
   absl::StatusOr<std::string> CheckCounts() {
@@ -166,15 +166,15 @@ class Drill {
     // The manifest states the counts of the full; with changes on top only their order can be told.
     const catalog::Object& base = plan_.materials.base;
     if (base.last_revision != point_.revision) {
-      return fmt::format("{} keys under {} prefixes ({} and {} in the full below)", keys,
+      return fmt::format("{} keys under {} prefixes ({} and {} in the preceding snapshot)", keys,
                          counts.size(), base.key_count, base.prefix_counts.size());
     }
     if (counts != base.prefix_counts) {
       return base::MakeStatus(absl::StatusCode::kDataLoss,
-                              "{} keys under {} prefixes, and the full has {} under {}", keys,
+                              "{} keys under {} prefixes, and the snapshot has {} under {}", keys,
                               counts.size(), base.key_count, base.prefix_counts.size());
     }
-    return fmt::format("{} keys, {} of {} prefixes as in the full", keys, counts.size(),
+    return fmt::format("{} keys, {} of {} prefixes as in the snapshot", keys, counts.size(),
                        base.prefix_counts.size());
   }
 
@@ -186,7 +186,7 @@ class Drill {
       ASSIGN_OR_RETURN(const auto answer,
                        server_->client().Call(client::kRange, request, {.timeout = kCallTimeout}));
       if (answer.count() == 0) {
-        return base::MakeStatus(absl::StatusCode::kNotFound, "{} is not there", key);
+        return base::MakeStatus(absl::StatusCode::kNotFound, "{} is missing", key);
       }
     }
     return fmt::format("{} of {} there", options_.known_keys.size(), options_.known_keys.size());
@@ -202,9 +202,9 @@ class Drill {
     int watch = 0;
     RETURN_IF_ERROR(watcher->NextWithin(&response, &watch, kCallTimeout));
     if (response.canceled() && response.compact_revision() > 0) {
-      return std::string("compacted, as it must be");
+      return std::string("compacted, as expected");
     }
-    return absl::DataLossError("a watch from before goes on as if nothing had happened");
+    return absl::DataLossError("a watch from before the restore continues without an error");
   }
 
   absl::StatusOr<std::string> CheckWrite() {

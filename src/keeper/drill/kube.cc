@@ -42,7 +42,7 @@ absl::Status WriteServiceAccountKeys(base::Files& files, const std::string& secr
   const std::string secret = key == nullptr ? "" : PemOf(key, true);
   const std::string open = key == nullptr ? "" : PemOf(key, false);
   EVP_PKEY_free(key);
-  if (secret.empty() || open.empty()) return absl::InternalError("no RSA key can be made");
+  if (secret.empty() || open.empty()) return absl::InternalError("cannot generate an RSA key");
   RETURN_IF_ERROR(base::WriteFileAtomically(files, secret_path, secret, 0600));
   return base::WriteFileAtomically(files, public_path, open, 0600);
 }
@@ -275,7 +275,7 @@ absl::StatusOr<std::string> KubeApiserver::CheckInformer(int64_t revision) {
   if (!gone) {
     return base::MakeStatus(absl::StatusCode::kDataLoss,
                             "a client that knows revision {} is not told that it is too old (the "
-                            "API is at {}): it would never list anew",
+                            "API is at {}): it would never relist",
                             revision, now);
   }
   return fmt::format("a watch from revision {} is told 410 Gone; {} namespaces listed at {}",

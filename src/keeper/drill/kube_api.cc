@@ -35,7 +35,7 @@ absl::Status Refusal(const KubeApi::Answer& answer) {
 absl::StatusOr<KubeApi::Answer> KubeApi::Ask(const std::string& path,
                                              const std::string& body) const {
   CURL* curl = curl_easy_init();
-  if (curl == nullptr) return absl::InternalError("curl cannot be set up");
+  if (curl == nullptr) return absl::InternalError("cannot initialize libcurl");
   Answer answer;
   const std::string address = url_ + path;
   curl_slist* headers =

@@ -1,5 +1,5 @@
-// Passes reading calls, gRPC and JSON gateway alike, on to a server on loopback, and refuses all
-// others. etcd has no read-only mode: even with a NOSPACE alarm it takes deletions. Created and
+// Passes reading calls, gRPC and JSON gateway alike, on to a server on a Unix socket, and refuses
+// all others. etcd has no read-only mode: even with a NOSPACE alarm it takes deletions. Created and
 // destroyed on one thread; it serves on threads of its own, one for each of at most 1,000 calls.
 #pragma once
 
@@ -13,7 +13,7 @@ namespace drill {
 
 class ReadOnlyProxy {
  public:
-  // Listens on 127.0.0.1:`port`. `upstream` is "http://127.0.0.1:PORT".
+  // Listens on 127.0.0.1:`port`. `upstream` is "unix://PATH".
   static absl::StatusOr<std::unique_ptr<ReadOnlyProxy>> Start(uint16_t port,
                                                               const std::string& upstream);
   ~ReadOnlyProxy();  // ends all calls

@@ -15,7 +15,7 @@ constexpr size_t kLineBytesMax = 300;
 
 std::string LastLine(base::Files& files, const std::string& path) {
   const auto log = base::ReadFile(files, path);
-  if (!log.ok() || log->empty()) return "it said nothing";
+  if (!log.ok() || log->empty()) return "its log is empty";
   const size_t end = log->find_last_not_of('\n') + 1;
   const size_t begin = log->substr(0, end).rfind('\n') + 1;  // npos + 1: the only line
   return log->substr(begin, std::min(end - begin, kLineBytesMax));
@@ -25,8 +25,12 @@ std::string LastLine(base::Files& files, const std::string& path) {
 
 absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
     base::Files& files, base::Clock& clock, const std::string& program,
-    const restore::Report& restored, const std::string& endpoint, const std::string& log_path,
-    base::Duration timeout, const std::string& advertised) {
+    const restore::Report& restored, const Addresses& addresses, const std::string& log_path,
+    base::Duration timeout) {
+  const std::string& endpoint = addresses.endpoint;
+  const auto given_or = [](const std::string& given, const std::string& other) {
+    return given.empty() ? other : given;
+  };
   std::unique_ptr<RestoredServer> server(new RestoredServer());
   // ETCD_WAL_DIR and its like are the settings of this host's real member.
   ASSIGN_OR_RETURN(
@@ -34,11 +38,12 @@ absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
       Child::Start(
           program,
           {"--name", restored.name, "--data-dir", restored.data_dir, "--listen-client-urls",
-           endpoint, "--advertise-client-urls", advertised.empty() ? endpoint : advertised,
-           "--listen-peer-urls", restored.peer_urls, "--initial-advertise-peer-urls",
+           given_or(addresses.listen, endpoint), "--advertise-client-urls",
+           given_or(addresses.advertise, endpoint), "--listen-peer-urls",
+           given_or(addresses.listen_peers, restored.peer_urls), "--initial-advertise-peer-urls",
            restored.peer_urls, "--initial-cluster", restored.initial_cluster,
            "--initial-cluster-token", restored.token, "--quota-backend-bytes", "17179869184"},
-          log_path, "ETCD_"));
+          log_path, "ETCD_", addresses.working_dir));
   ASSIGN_OR_RETURN(server->client_, client::Client::Open({.endpoints = {endpoint}}));
   const base::Duration until = clock.Monotonic() + timeout;
   absl::Status last;
@@ -56,8 +61,8 @@ absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
     last = status.status();
     std::this_thread::sleep_for(kServerPoll);
   }
-  return base::MakeStatus(absl::StatusCode::kDeadlineExceeded, "no answer in time: {}",
-                          base::Message(last));
+  return base::MakeStatus(absl::StatusCode::kDeadlineExceeded,
+                          "the server did not respond in time: {}", base::Message(last));
 }
 
 }  // namespace drill

@@ -16,14 +16,22 @@ namespace drill {
 
 class RestoredServer {
  public:
+  struct Addresses {
+    std::string endpoint;  // where this process reaches the server
+    // Empty, each: `endpoint`.
+    std::string listen;
+    std::string advertise;
+    std::string listen_peers;  // empty: the restored peer URL
+    std::string working_dir;   // of the server, for Unix sockets with relative names
+  };
+
   // Starts `program`, any etcd-compatible server, as the member that was restored, and waits until
-  // it leads its cluster of one and raises no alarm. Unavailable, with its last words, when it
-  // ends; DeadlineExceeded after `timeout`; NotFound when there is no such program. `advertised` is
-  // the client URL that it names as its own; empty: `endpoint`.
+  // it leads its cluster of one and raises no alarm. Unavailable, with its last log line, if it
+  // exits; DeadlineExceeded after `timeout`; NotFound if there is no such program.
   static absl::StatusOr<std::unique_ptr<RestoredServer>> Start(
       base::Files& files, base::Clock& clock, const std::string& program,
-      const restore::Report& restored, const std::string& endpoint, const std::string& log_path,
-      base::Duration timeout, const std::string& advertised = "");
+      const restore::Report& restored, const Addresses& addresses, const std::string& log_path,
+      base::Duration timeout);
 
   client::Client& client() { return *client_; }
   // The etcd version that it says it is.

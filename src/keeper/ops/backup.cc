@@ -10,12 +10,13 @@
 #include <thread>
 #include <utility>
 
-#include "agent/request_job.h"
+#include "agent/cluster_agent.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
 #include "catalog/coverage.h"
 #include "ops/backups.h"
 #include "ops/bundle.h"
+#include "ops/daemon_client.h"
 #include "ops/point.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -62,7 +63,8 @@ absl::StatusOr<BackupResult> TakeAndStoreSnapshot(const Context& context,
                                                   const BackupRequest& request) {
   ASSIGN_OR_RETURN(const auto own, CreateAgent(context));
   ASSIGN_OR_RETURN(std::optional<agent::BackupResult> by_daemon,
-                   agent::OwnOrRequestSnapshot(*own, request.timeout));
+                   OwnOrRequestSnapshot(
+                       context, [&] { return own->Own(); }, request.timeout));
   BackupResult result;
   if (by_daemon.has_value()) {
     result.taken = *std::move(by_daemon);
@@ -82,7 +84,8 @@ absl::StatusOr<BackupResult> TakeAndStoreSnapshot(const Context& context,
 absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context) {
   ASSIGN_OR_RETURN(const auto own, CreateAgent(context));
   ASSIGN_OR_RETURN(std::optional<agent::BundleResult> by_daemon,
-                   agent::OwnOrRequestBundle(*own, kBundleTimeout));
+                   OwnOrRequestBundle(
+                       context, [&] { return own->Own(); }, kBundleTimeout));
   TakeBundleResult result;
   if (by_daemon.has_value()) {
     result.taken = *std::move(by_daemon);

@@ -33,7 +33,8 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
                     {.trust_any_signer = context.trust_any_signer,
                      .mark_missing = purpose == Purpose::kInspect || purpose == Purpose::kPrune,
                      .recheck_damage = purpose == Purpose::kRead || purpose == Purpose::kPrune,
-                     .thorough = purpose == Purpose::kCopy || purpose == Purpose::kVerify}));
+                     .thorough = purpose == Purpose::kCopy || purpose == Purpose::kVerify,
+                     .cancelled = context.cancelled}));
   if (context.cluster.name.ends_with(maintenance::ImportedName(""))) {
     maintenance::OrderImportsByTime(&backups.catalog().inventory);
   }

@@ -5,6 +5,7 @@
 // An operation that can do part of its work returns a result whose `outcome` is the error.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <mutex>
@@ -63,6 +64,8 @@ struct Context {
   std::vector<std::string> source_flags;
   // The caller's own command with another restore point. Empty: a `restore` is suggested.
   std::function<std::string(const catalog::GoodPoint&)> command_for_point;
+  // Once set, loading the catalog ends early. May be null.
+  const std::atomic<bool>* cancelled = nullptr;
 };
 
 }  // namespace ops

@@ -63,6 +63,7 @@ absl::Status PrepareDirectories(const Context& context, const std::string& owner
 }
 
 void RestrictDirectories(const Context& context, const restore::Options& options) {
+  if (context.env.backends != nullptr) return;  // the directories are simulated too
   for (const std::string& dir : {options.data_dir, options.wal_dir}) {
     if (!dir.empty() && ::chmod(dir.c_str(), 0700) != 0) {
       context.messages.Warn(

@@ -11,12 +11,17 @@
 #include "drill/server.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
+#include "ops/socket_dir.h"
 #include "restore/restore.h"
 
 namespace ops {
 namespace {
 
 constexpr base::Duration kSandboxStartTimeout = std::chrono::minutes(1);
+
+// Older etcd releases accept only socket names of the form HOST:PORT.
+constexpr std::string_view kInnerClientSocket = "localhost:1";
+constexpr std::string_view kInnerPeerSocket = "localhost:2";
 
 std::string LoopbackUrl(int port) { return fmt::format("http://127.0.0.1:{}", port); }
 
@@ -36,6 +41,7 @@ struct Sandbox::State {
   SandboxResult result;
   std::unique_ptr<maintenance::ScratchFolder> folder;
   restore::Report restored;
+  std::optional<SocketDir> sockets;
   std::unique_ptr<drill::RestoredServer> server;
   std::unique_ptr<drill::ReadOnlyProxy> proxy;
 };
@@ -79,16 +85,27 @@ absl::StatusOr<std::unique_ptr<Sandbox>> Sandbox::Restore(const Context& context
 absl::StatusOr<SandboxResult> Sandbox::Serve() {
   State& s = *state_;
   ASSIGN_OR_RETURN(const int free_port, FreeSandboxPort());
-  ASSIGN_OR_RETURN(const int inner_port, FreeSandboxPort());
   const uint16_t port = s.port > 0 ? s.port : static_cast<uint16_t>(free_port);
   s.result.endpoint = LoopbackUrl(port);
-  const std::string inner = s.result.writable ? s.result.endpoint : LoopbackUrl(inner_port);
-  ASSIGN_OR_RETURN(
-      s.server, drill::RestoredServer::Start(s.env.files, s.env.clock, s.program, s.restored, inner,
-                                             base::JoinPath(s.folder->path(), "server.log"),
-                                             kSandboxStartTimeout, s.result.endpoint));
+  drill::RestoredServer::Addresses addresses{.endpoint = s.result.endpoint};
   if (!s.result.writable) {
-    ASSIGN_OR_RETURN(s.proxy, drill::ReadOnlyProxy::Start(port, inner));
+    // The server itself accepts writes, so it gets no TCP port: only sockets in the scratch
+    // directory, which no other user can enter.
+    ASSIGN_OR_RETURN(SocketDir dir, SocketDir::Open(s.folder->path()));
+    addresses = {.endpoint = "unix://" + dir.PathOf(kInnerClientSocket),
+                 .listen = fmt::format("unix://{}", kInnerClientSocket),
+                 .advertise = s.result.endpoint,
+                 .listen_peers = fmt::format("unix://{}", kInnerPeerSocket),
+                 .working_dir = s.folder->path()};
+    s.sockets = std::move(dir);
+  }
+
+  ASSIGN_OR_RETURN(s.server,
+                   drill::RestoredServer::Start(
+                       s.env.files, s.env.clock, s.program, s.restored, addresses,
+                       base::JoinPath(s.folder->path(), "server.log"), kSandboxStartTimeout));
+  if (!s.result.writable) {
+    ASSIGN_OR_RETURN(s.proxy, drill::ReadOnlyProxy::Start(port, addresses.endpoint));
   }
   return s.result;
 }

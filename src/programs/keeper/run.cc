@@ -8,13 +8,13 @@
 #include <vector>
 
 #include "agent/cluster_agent.h"
-#include "agent/request_job.h"
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/status.h"
 #include "commands.h"
 #include "drill_process.h"
 #include "http_api/metrics.h"
+#include "http_api/socket_server.h"
 #include "maintenance/scratch.h"
 #include "net/http.h"
 #include "net/loop.h"
@@ -106,7 +106,6 @@ int RunDaemon(const Invocation& invocation) {
     if (!created.ok()) {
       return Fail(kKey, fmt::format("{}: {}", cluster.name, base::Message(created.status())));
     }
-    agent::ServeRequests(**created);
     agents.push_back(*std::move(created));
   }
 
@@ -119,6 +118,12 @@ int RunDaemon(const Invocation& invocation) {
   net::Server server(loops);
   const auto listener = server.Listen({.address = *address, .http = &endpoints});
   if (!listener.ok()) return Fail(kUsage, base::Message(listener.status()));
+  // Scheduled backups do not need the socket, so they go on without it.
+  auto api = http_api::SocketServer::Start(session.env, session.config, agents);
+  if (!api.ok()) {
+    LOG_ERROR("cannot listen on the socket, so `backup` and `bundle take` will time out",
+              {"error", api.status()});
+  }
   LOG_INFO("started", {"clusters", static_cast<uint64_t>(agents.size())},
            {"metrics", (*listener)->address()});
 
@@ -127,6 +132,7 @@ int RunDaemon(const Invocation& invocation) {
   for (const auto& one : agents) threads.emplace_back([&one] { one->Run(); });
   const absl::Status ended = AwaitEnd(signals, agents);
   for (const auto& one : agents) one->Stop();
+  if (api.ok()) api->reset();
   for (std::thread& thread : threads) thread.join();
   server.Shutdown(std::chrono::seconds(1));
   return ended.ok() ? kOk : Fail(ended);

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 from rig import ENGRAM, KEEPER, OK, CallFailed, Client, b64, program, rig, spawn, wait_for
@@ -92,6 +93,18 @@ def is_up(member):
         return False
 
 
+def listening_ports(pid):
+    """Of a process and its children."""
+    children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    assert children, "the sandbox has no server"
+    sockets = set()
+    for descriptor in (one for process in (pid, *children) for one in Path(f"/proc/{process}/fd").iterdir()):
+        with contextlib.suppress(FileNotFoundError):  # closed meanwhile
+            sockets.add(os.readlink(descriptor))
+    rows = [line.split() for table in Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()[1:]]
+    return {int(row[1].rsplit(":", 1)[1], 16) for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in sockets}
+
+
 @pytest.mark.parametrize("kind", ["engram", "etcd"])
 def test_a_sandbox_refuses_writes_and_keeps_leased_keys(kind):
     etcdctl = program("etcd", "etcdctl")
@@ -124,6 +137,9 @@ def test_a_sandbox_refuses_writes_and_keeps_leased_keys(kind):
             assert ctl("snapshot", "save", str(r.folder / "copy.db")).returncode == 0
             assert client.state() == r.client.state()
             assert int(client.call("/v3/lease/timetolive", {"ID": str(lease)})["TTL"]) > 365 * 86400
+
+            # The server behind the endpoint accepts writes, so it must have no port of its own.
+            assert listening_ports(sandbox.pid) == {int(endpoint.rsplit(":", 1)[1])}
 
             # Open watches do not hold up its end.
             with spawn([etcdctl, "--endpoints", endpoint, "watch", "/leased", f"--rev={revision}"], stdout=subprocess.PIPE) as watch:

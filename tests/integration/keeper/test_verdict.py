@@ -165,7 +165,7 @@ def test_a_daemon_whose_state_directory_is_used_elsewhere_too_ends():
         wait_for("protection", lambda: r.keeper.metric("protected") == 1)
         clone = r.another_keeper("clone", segment=0)
         clone.configure(stores=r.keeper.stores, sign=r.keeper.sign, recipients=r.keeper.recipients, identity=r.keeper.identity)
-        shutil.copytree(r.keeper.state_dir, clone.state_dir)
+        shutil.copytree(r.keeper.state_dir, clone.state_dir, ignore=shutil.ignore_patterns("*.sock"))
         clone.ok("backup")
         r.client.put("/a", "1")
         assert r.keeper.run("backup", "--timeout", "5s").code != OK

@@ -1,0 +1,27 @@
+// Only one process at a time may write a cluster's spool and logs. While that is the daemon, other
+// commands have it take their snapshots and bundles. Blocking.
+#pragma once
+
+#include <optional>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "agent/results.h"
+#include "ops/context.h"
+
+namespace ops {
+
+// Tries to make this process the owner of the cluster's state. False: another process is.
+using TryToOwn = absl::FunctionRef<absl::StatusOr<bool>()>;
+
+// Both return nothing as soon as `try_to_own` succeeds, as it does when a daemon or another command
+// ends. Until then they ask the daemon for a snapshot or bundle that begins after this call, and
+// return once it is in the spool. Errors are the daemon's, or Unavailable after `timeout`.
+absl::StatusOr<std::optional<agent::BackupResult>> OwnOrRequestSnapshot(const Context& context,
+                                                                        TryToOwn try_to_own,
+                                                                        base::Duration timeout);
+absl::StatusOr<std::optional<agent::BundleResult>> OwnOrRequestBundle(const Context& context,
+                                                                      TryToOwn try_to_own,
+                                                                      base::Duration timeout);
+
+}  // namespace ops
