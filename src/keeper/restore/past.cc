@@ -95,13 +95,11 @@ int64_t Moment::revision() const { return impl_->revision; }
 const std::string& Moment::path() const { return impl_->file.path(); }
 
 absl::StatusOr<std::map<std::string, Entry>> Moment::State(
-    const std::string& begin, const std::optional<std::string>& end) const {
+    absl::FunctionRef<bool(std::string_view key)> wanted) const {
   std::map<std::string, Entry> state;
   RETURN_IF_ERROR(snapshot::ForEachRecord(
       *impl_->db.tx, [&](const snapshot::KeyRecord& record) -> absl::Status {
-        if (record.user_key < begin || (end.has_value() && record.user_key >= *end)) {
-          return absl::OkStatus();
-        }
+        if (!wanted(record.user_key)) return absl::OkStatus();
         if (record.revision.tombstone || record.value.empty()) {
           state.erase(std::string(record.user_key));
           return absl::OkStatus();
@@ -119,12 +117,17 @@ absl::StatusOr<std::map<std::string, Entry>> Moment::State(
 
 namespace {
 
-// Gathers the changes of one key, each once, from whatever holds it.
+// Gathers the changes of some keys, each once, from whatever holds it.
 class HistoryGatherer {
  public:
   HistoryGatherer(base::Files& files, base::Clock& clock, base::Random& random,
-                  repository::Fetcher& fetcher, const std::string& key, const std::string& dir)
-      : files_(files), clock_(clock), random_(random), fetcher_(fetcher), key_(key), dir_(dir) {}
+                  repository::Fetcher& fetcher, const HistoryQuery& query, const std::string& dir)
+      : files_(files),
+        clock_(clock),
+        random_(random),
+        fetcher_(fetcher),
+        query_(query),
+        dir_(dir) {}
 
   // Its rows came at any time up to it: when, `times` tells closest.
   absl::Status TakeFull(const catalog::Object& full, const catalog::Timetable& times) {
@@ -137,7 +140,7 @@ class HistoryGatherer {
     ASSIGN_OR_RETURN(const snapshot::OpenedDb db,
                      snapshot::OpenChecked(files_, clock_, file.path(), {}));
     return snapshot::ForEachRecord(*db.tx, [&](const snapshot::KeyRecord& record) -> absl::Status {
-      if (record.user_key != key_ || record.value.empty()) return absl::OkStatus();
+      if (!Wanted(record.user_key) || record.value.empty()) return absl::OkStatus();
       const int64_t revision = record.revision.revision.main;
       return Take(revision, record.revision.tombstone, record.value, times.Of(revision));
     });
@@ -153,7 +156,7 @@ class HistoryGatherer {
                    if (!mvcc::DecodeKey(event.key_value, &key)) {
                      return absl::DataLossError("an event's key-value is malformed");
                    }
-                   if (key != key_) continue;
+                   if (!Wanted(key)) continue;
                    RETURN_IF_ERROR(Take(revision.revision, event.tombstone, event.key_value,
                                         {revision.seen_from, revision.seen_to}));
                  }
@@ -162,26 +165,46 @@ class HistoryGatherer {
         .status();
   }
 
-  std::vector<Change> Changes() const {
-    std::vector<Change> out;
-    for (const auto& [revision, change] : changes_) out.push_back(change);
-    return out;
+  Histories Finish() && {
+    Histories histories;
+    for (auto& [key, known] : keys_) {
+      for (auto& [revision, change] : known.changes) histories[key].push_back(std::move(change));
+    }
+    return histories;
   }
 
  private:
+  struct KeyChanges {
+    std::map<int64_t, Change> changes;
+    std::set<int64_t> with_value;
+  };
+
+  bool Wanted(std::string_view key) const {
+    return query_.keys.contains(key) || (!query_.prefix.empty() && key.starts_with(query_.prefix));
+  }
+
   absl::Status Take(int64_t revision, bool tombstone, std::string_view key_value,
                     catalog::Seen seen) {
+    if (revision > query_.last_revision) return absl::OkStatus();
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(key_value));
-    const Change change{.revision = revision,
-                        .seen = seen,
-                        .deleted = tombstone,
-                        .version = kv.version,
-                        .lease = kv.lease,
-                        .bytes = kv.value.size()};
-    const auto [at, is_new] = changes_.emplace(revision, change);
+    KeyChanges& known = keys_[std::string(kv.key)];
+    const auto [at, is_new] = known.changes.emplace(revision, Change{.revision = revision,
+                                                                     .seen = seen,
+                                                                     .deleted = tombstone,
+                                                                     .version = kv.version,
+                                                                     .lease = kv.lease,
+                                                                     .bytes = kv.value.size()});
     // What is known more closely stays.
     if (!is_new && seen.to - seen.from < at->second.seen.to - at->second.seen.from) {
       at->second.seen = seen;
+    }
+    if (!is_new || query_.values_max == 0) return absl::OkStatus();
+
+    at->second.value = kv.value;
+    known.with_value.insert(revision);
+    if (known.with_value.size() > query_.values_max) {
+      known.changes.at(*known.with_value.begin()).value.reset();
+      known.with_value.erase(known.with_value.begin());
     }
     return absl::OkStatus();
   }
@@ -190,29 +213,32 @@ class HistoryGatherer {
   base::Clock& clock_;
   base::Random& random_;
   repository::Fetcher& fetcher_;
-  const std::string& key_;
+  const HistoryQuery& query_;
   const std::string& dir_;
-  std::map<int64_t, Change> changes_;
+  std::map<std::string, KeyChanges> keys_;
 };
+
+bool MayHoldChanges(const catalog::Object& segment, const HistoryQuery& query) {
+  if (segment.first_revision > query.last_revision) return false;
+  if (!query.only.has_value()) return true;
+  const auto next = std::partition_point(
+      query.only->begin(), query.only->end(),
+      [&](const catalog::Range& range) { return range.last < segment.first_revision; });
+  return next != query.only->end() && next->first <= segment.last_revision;
+}
 
 }  // namespace
 
-absl::StatusOr<std::vector<Change>> HistoryOf(base::Files& files, base::Clock& clock,
-                                              base::Random& random, repository::Fetcher& fetcher,
-                                              const catalog::Inventory& inventory,
-                                              std::optional<catalog::Timeline> timeline,
-                                              const std::string& key, const std::string& dir) {
+absl::StatusOr<Histories> HistoriesOf(base::Files& files, base::Clock& clock, base::Random& random,
+                                      repository::Fetcher& fetcher,
+                                      const catalog::Inventory& inventory,
+                                      const HistoryQuery& query, const std::string& dir) {
   RETURN_IF_ERROR(base::MakeDirectories(files, dir, 0700));
-  if (inventory.timelines.empty()) return absl::NotFoundError("there are no backups");
-  if (!timeline.has_value()) timeline = inventory.timelines.back();
-  if (std::count(inventory.timelines.begin(), inventory.timelines.end(), *timeline) == 0) {
-    return absl::NotFoundError("there is no timeline " + timeline->Name());
-  }
-  const catalog::Parts parts = catalog::PartsOf(inventory, *timeline);
-  HistoryGatherer gatherer(files, clock, random, fetcher, key, dir);
+  const catalog::Parts parts = catalog::PartsOf(inventory, query.timeline);
+  HistoryGatherer gatherer(files, clock, random, fetcher, query, dir);
   // A full is opened only where it holds revisions that neither a segment nor a later full has.
   const std::vector<catalog::Range> archived = catalog::Archived(parts.segments);
-  const catalog::Timetable times(inventory, *timeline);
+  const catalog::Timetable times(inventory, query.timeline);
   for (size_t i = 0; i < parts.fulls.size(); ++i) {
     const catalog::Object& full = *parts.fulls[i];
     const bool last = i + 1 == parts.fulls.size();
@@ -226,9 +252,10 @@ absl::StatusOr<std::vector<Change>> HistoryOf(base::Files& files, base::Clock& c
     RETURN_IF_ERROR(base::Annotate(gatherer.TakeFull(full, times), full.name));
   }
   for (const catalog::Object* segment : parts.segments) {
+    if (!MayHoldChanges(*segment, query)) continue;
     RETURN_IF_ERROR(base::Annotate(gatherer.TakeSegment(*segment), segment->name));
   }
-  return gatherer.Changes();
+  return std::move(gatherer).Finish();
 }
 
 }  // namespace restore

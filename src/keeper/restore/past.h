@@ -2,13 +2,17 @@
 #pragma once
 
 #include <cstdint>
+#include <limits>
 #include <map>
 #include <memory>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
+#include <set>
 #include <string>
+#include <string_view>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/files.h"
@@ -47,9 +51,9 @@ class Moment {
 
   int64_t revision() const;
   const std::string& path() const;  // of the db, until this goes
-  // The live keys in [begin, end), or from `begin` on.
-  absl::StatusOr<std::map<std::string, Entry>> State(const std::string& begin,
-                                                     const std::optional<std::string>& end) const;
+  // The live keys that `wanted` accepts.
+  absl::StatusOr<std::map<std::string, Entry>> State(
+      absl::FunctionRef<bool(std::string_view key)> wanted) const;
 
  private:
   struct Impl;
@@ -63,15 +67,25 @@ struct Change {
   bool deleted = false;
   int64_t version = 0;
   int64_t lease = 0;
-  uint64_t bytes = 0;  // of the value
+  uint64_t bytes = 0;                // of the value
+  std::optional<std::string> value;  // see HistoryQuery::values_max
 };
 
-// Every version of a key that backups of one timeline hold, oldest first; by default of the current
-// one. NotFound when there is no such timeline.
-absl::StatusOr<std::vector<Change>> HistoryOf(base::Files& files, base::Clock& clock,
-                                              base::Random& random, repository::Fetcher& fetcher,
-                                              const catalog::Inventory& inventory,
-                                              std::optional<catalog::Timeline> timeline,
-                                              const std::string& key, const std::string& dir);
+struct HistoryQuery {
+  catalog::Timeline timeline;
+  std::set<std::string, std::less<>> keys;
+  std::string prefix;  // unless empty, also the keys that begin with it
+  // Merged ranges outside of which the archive is known to have no change of these keys.
+  std::optional<std::vector<catalog::Range>> only;
+  int64_t last_revision = std::numeric_limits<int64_t>::max();
+  size_t values_max = 0;  // so many of each key's newest changes come with their value
+};
+using Histories = std::map<std::string, std::vector<Change>>;
+
+// Every version of the keys that the backups of one timeline hold, oldest first.
+absl::StatusOr<Histories> HistoriesOf(base::Files& files, base::Clock& clock, base::Random& random,
+                                      repository::Fetcher& fetcher,
+                                      const catalog::Inventory& inventory,
+                                      const HistoryQuery& query, const std::string& dir);
 
 }  // namespace restore

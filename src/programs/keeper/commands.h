@@ -152,5 +152,6 @@ Command HistoryCommand();
 Command GetCommand();
 Command DiffCommand();
 Command ExportCommand();
+Command UndeleteCommand();
 
 }  // namespace keeper

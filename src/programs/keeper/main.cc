@@ -67,6 +67,7 @@ Command RootCommand() {
               GetCommand(),
               DiffCommand(),
               ExportCommand(),
+              UndeleteCommand(),
               KeepCommand(),
               AnnotateCommand(),
               AcceptCommand(),

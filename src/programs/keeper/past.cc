@@ -1,248 +1,276 @@
-// history, get, diff, export: looking into the past, from backups alone.
-#include "restore/past.h"
+// history, get, diff, export: etcd keys and Kubernetes objects, from backups alone.
+#include "ops/past.h"
 
 #include <fmt/format.h>
 
-#include <map>
+#include <algorithm>
+#include <optional>
+#include <utility>
 
-#include "base/status.h"
-#include "base/time_text.h"
-#include "catalog/plan.h"
 #include "commands.h"
-#include "maintenance/scratch.h"
-#include "ops/backups.h"
+#include "kube/yaml_text.h"
+#include "object_flags.h"
 #include "text/escape.h"
+#include "text/times.h"
 
 namespace keeper {
 namespace {
 
-constexpr FlagSpec kGetFlags[] = {
-    {.name = "at", .type = FlagType::kString, .default_value = "latest", .help = kPointHelp},
-    kTimelineFlag,
-};
-constexpr FlagSpec kExportFlags[] = {
-    {.name = "at", .type = FlagType::kString, .default_value = "latest", .help = kPointHelp},
-    kTimelineFlag,
-    {.name = "prefix", .help = "only keys that begin so"},
-};
-constexpr FlagSpec kPrefixFlags[] = {{.name = "prefix", .help = "only keys that begin so"},
-                                     kTimelineFlag};
-constexpr FlagSpec kHistoryFlags[] = {kTimelineFlag};
+constexpr FlagSpec kPastAtFlag = {.name = "at", .default_value = "latest", .help = kPointHelp};
+constexpr FlagSpec kKeyPrefixFlag = {.name = "prefix", .help = "only etcd keys with this prefix"};
+constexpr FlagSpec kAllNamespacesFlag = {.name = "all-namespaces",
+                                         .type = FlagType::kBool,
+                                         .help = "all Kubernetes objects instead of etcd keys",
+                                         .shorthand = 'A'};
 
-struct OpenedMoment {
-  std::unique_ptr<maintenance::ScratchFolder> folder;
-  restore::Moment moment;  // goes before its folder
-};
+constexpr FlagSpec kGetFlags[] = {kPastAtFlag,           kTimelineFlag,   kObjectNamespaceFlag,
+                                  kObjectEncryptionFlag, kEtcdPrefixFlag, kShowSecretsFlag,
+                                  kShowManagedFieldsFlag};
+constexpr FlagSpec kExportFlags[] = {kPastAtFlag,           kTimelineFlag,      kKeyPrefixFlag,
+                                     kObjectNamespaceFlag,  kAllNamespacesFlag, kObjectSelectorFlag,
+                                     kObjectEncryptionFlag, kEtcdPrefixFlag,    kShowSecretsFlag,
+                                     kShowManagedFieldsFlag};
+constexpr FlagSpec kDiffFlags[] = {kTimelineFlag,      kKeyPrefixFlag,      kObjectNamespaceFlag,
+                                   kAllNamespacesFlag, kObjectSelectorFlag, kObjectEncryptionFlag,
+                                   kEtcdPrefixFlag,    kShowSecretsFlag};
+constexpr FlagSpec kHistoryFlags[] = {
+    kTimelineFlag,
+    kObjectNamespaceFlag,
+    kObjectEncryptionFlag,
+    kEtcdPrefixFlag,
+    kShowSecretsFlag,
+    {.name = "diff", .type = FlagType::kBool, .help = "show each change of an object as a diff"},
+    {.name = "limit",
+     .type = FlagType::kUint,
+     .default_value = "200",
+     .help = "of an object, show so many of the newest changes"}};
 
-// Opens the moment that a text names. 0, or the exit status after the error was printed.
-int OpenMoment(const Session& session, const ops::Backups& known, const std::string& at,
-               OpenedMoment* to) {
-  const auto found = ops::FindPoint(session.context(), known,
-                                    {.at = at, .timeline = session.flags().String("timeline")});
-  if (!found.ok()) return Fail(found.status());
-  const catalog::RestorePoint& point = *found;
-  auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
-  if (!folder.ok()) return Fail(folder.status());
-  to->folder = *std::move(folder);
-  repository::Fetcher fetcher = ops::FetcherOf(session.context(), known);
-  auto opened = restore::Moment::Open(session.env.files, session.env.clock, session.env.random,
-                                      fetcher, known.inventory(), point, to->folder->path());
-  if (!opened.ok()) return Fail(opened.status());
-  to->moment = *std::move(opened);
-  return kOk;
+// Nothing if the command is about etcd keys. Only flags on the command line turn it to objects: a
+// variable that is set for another command must not change the output of an old script.
+absl::StatusOr<std::optional<ops::ObjectQuery>> ObjectQueryOf(const engramctl::FlagSet& flags,
+                                                              const std::string& name) {
+  if (name.empty() && !flags.Changed("namespace") && !flags.Changed("selector") &&
+      !flags.Changed("all-namespaces")) {
+    return std::optional<ops::ObjectQuery>();
+  }
+  if (flags.Changed("prefix")) {
+    return ops::Failure(kUsage, "--prefix selects etcd keys: give it without TYPE, -n, -A and -l");
+  }
+  return std::optional(
+      ops::ObjectQuery{.name = name,
+                       .ns = flags.Bool("all-namespaces") ? "" : flags.String("namespace"),
+                       .selector = flags.String("selector")});
+}
+
+// For commands where a name is always given.
+std::string NamespaceOnCommandLine(const engramctl::FlagSet& flags) {
+  return flags.Changed("namespace") ? flags.String("namespace") : "";
 }
 
 int RunGet(const Invocation& invocation) {
   Session session;
-  const int opened = OpenForCluster(invocation, &session, /*words=*/1);
-  if (opened != kOk) return opened;
-  const auto backups = ops::OpenBackups(session.context());
+  if (const int opened = OpenForCluster(invocation, &session, /*words=*/1); opened != kOk)
+    return opened;
+  const ops::Context context = session.context();
+  const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
-  const ops::Backups& known = *backups;
-  OpenedMoment opened_moment;
-  const int there = OpenMoment(session, known, invocation.flags->String("at"), &opened_moment);
-  if (there != kOk) return there;
-  const restore::Moment& moment = opened_moment.moment;
-  const auto state = moment.State(session.words[0], session.words[0] + '\0');
-  if (!state.ok()) return Fail(state.status());
-  if (state->empty()) {
-    return Fail(kUsage, fmt::format("{} was not there at revision {}",
-                                    text::Escape(session.words[0]), moment.revision()));
-  }
-  const restore::Entry& entry = state->begin()->second;
-  nlohmann::json json = {{"create_revision", entry.create_revision},
-                         {"mod_revision", entry.mod_revision},
-                         {"version", entry.version},
-                         {"lease", entry.lease},
-                         {"revision", moment.revision()}};
-  restore::PutBytes(json, "key", session.words[0]);
-  restore::PutBytes(json, "value", entry.value);
-  if (session.output == Output::kTable && !session.terminal) {
-    // A pipe or a file gets the value's own bytes.
-    Emit(entry.value + "\n");
+  const auto result =
+      ops::Get(context, *backups,
+               {.point = {session.flags().String("at"), session.flags().String("timeline")},
+                .name = session.words[0],
+                .ns = NamespaceOnCommandLine(session.flags()),
+                .options = ObjectOptionsOf(session.flags())});
+  if (!result.ok()) return Fail(result.status());
+
+  if (!result->object.is_null() && session.output != Output::kJson) {
+    Emit(kube::ToYaml(result->object));
     return kOk;
   }
-  return Print(session, json, [&] { return entry.value + "\n"; });
+  if (session.output == Output::kTable && !session.terminal) {
+    // A pipe or a file gets the value's own bytes.
+    Emit(result->entry.value + "\n");
+    return kOk;
+  }
+  return Print(session, ops::ToJson(*result), [&] { return result->entry.value + "\n"; });
 }
 
 int RunExport(const Invocation& invocation) {
   Session session;
-  const int opened = OpenForCluster(invocation, &session);
-  if (opened != kOk) return opened;
-  const auto backups = ops::OpenBackups(session.context());
+  if (const int opened = OpenForCluster(invocation, &session, 0, /*optional_words=*/1);
+      opened != kOk)
+    return opened;
+  const engramctl::FlagSet& flags = session.flags();
+  const auto query = ObjectQueryOf(flags, session.words.empty() ? "" : session.words[0]);
+  if (!query.ok()) return Fail(query.status());
+  const ops::Context context = session.context();
+  const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
-  const ops::Backups& known = *backups;
-  OpenedMoment opened_moment;
-  const int there = OpenMoment(session, known, invocation.flags->String("at"), &opened_moment);
-  if (there != kOk) return there;
-  const restore::Moment& moment = opened_moment.moment;
-  const auto state = moment.State(invocation.flags->String("prefix"), std::nullopt);
-  if (!state.ok()) return Fail(state.status());
-  const std::string& prefix = invocation.flags->String("prefix");
-  if (state->empty() || !state->begin()->first.starts_with(prefix)) {
-    Inform(fmt::format("no key matches the prefix \"{}\" at revision {}", text::Escape(prefix),
-                       moment.revision()));
+  const ops::PointRequest point{flags.String("at"), flags.String("timeline")};
+
+  if (!query->has_value()) {
+    return Fail(ops::ExportKeys(context, *backups, point, flags.String("prefix"),
+                                [](const std::string& key, const restore::Entry& entry) {
+                                  Emit(text::EscapeJson(restore::EntryLine(key, entry)) + "\n");
+                                }));
   }
-  for (const auto& [key, entry] : *state) {
-    if (!key.starts_with(prefix)) break;
-    // One JSON object a line; bytes that are no UTF-8 are given in base64.
-    Emit(text::EscapeJson(restore::EntryLine(key, entry)) + "\n");
+  nlohmann::json items = nlohmann::json::array();
+  const absl::Status outcome = ops::ExportObjects(
+      context, *backups, {point, query->value_or(ops::ObjectQuery()), ObjectOptionsOf(flags)},
+      [&](nlohmann::json object) {
+        if (session.output == Output::kJson) {
+          items.push_back(std::move(object));
+        } else {
+          Emit("---\n" + kube::ToYaml(object));
+        }
+      });
+  if (session.output == Output::kJson && (outcome.ok() || !items.empty())) {
+    Print(session, {{"apiVersion", "v1"}, {"kind", "List"}, {"items", std::move(items)}}, nullptr);
   }
-  return kOk;
+  return Fail(outcome);
+}
+
+bool ReadsAsPoint(const std::string& word) {
+  const auto revision = text::ParseRevision(word);
+  return word == "latest" || !revision.ok() || revision->has_value() ||
+         text::ParseTime(word, base::SystemClock().Wall(), text::LocalOffset).ok();
+}
+
+std::string DifferencesText(const ops::DiffResult& result) {
+  std::string out;
+  for (const ops::Difference& difference : result.differences) {
+    if (!difference.object.has_value()) {
+      out += fmt::format("{:<8}  {}\n", difference.change, text::Escape(difference.key));
+      continue;
+    }
+    const std::string name = text::Escape(kube::DisplayName(*difference.object));
+    const auto side = [&](const char* absent_if, int64_t revision) {
+      return fmt::format("{} ({}revision {})", name,
+                         difference.change == absent_if ? "absent at " : "", revision);
+    };
+    out += fmt::format("--- {}\n+++ {}\n{}", side("created", result.from_revision),
+                       side("deleted", result.to_revision), difference.diff);
+  }
+  return out;
 }
 
 int RunDiff(const Invocation& invocation) {
   Session session;
-  const int opened = OpenForCluster(invocation, &session, /*words=*/2);
-  if (opened != kOk) return opened;
-  const auto backups = ops::OpenBackups(session.context());
+  if (const int opened = OpenForCluster(invocation, &session, 2, /*optional_words=*/1);
+      opened != kOk)
+    return opened;
+  // The objects may also come before the two points.
+  std::vector<std::string> words = session.words;
+  if (words.size() == 3 && !ReadsAsPoint(words[0]))
+    std::rotate(words.begin(), words.begin() + 1, words.end());
+  const engramctl::FlagSet& flags = session.flags();
+  const auto query = ObjectQueryOf(flags, words.size() == 3 ? words[2] : "");
+  if (!query.ok()) return Fail(query.status());
+  const ops::Context context = session.context();
+  const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
-  const ops::Backups& known = *backups;
-  const std::string prefix = invocation.flags->String("prefix");
-  std::map<std::string, restore::Entry> states[2];
-  for (size_t i = 0; i < 2; ++i) {
-    OpenedMoment side;
-    const int there = OpenMoment(session, known, session.words[i], &side);
-    if (there != kOk) return there;
-    auto state = side.moment.State(prefix, std::nullopt);
-    if (!state.ok()) return Fail(state.status());
-    states[i] = *std::move(state);
+
+  const auto result = ops::Diff(context, *backups,
+                                {.from = {words[0], flags.String("timeline")},
+                                 .to = {words[1], flags.String("timeline")},
+                                 .prefix = flags.String("prefix"),
+                                 .query = *query,
+                                 .options = ObjectOptionsOf(flags)});
+  if (!result.ok()) return Fail(result.status());
+  Print(session, ops::ToJson(*result), [&] { return DifferencesText(*result); });
+  return Fail(result->outcome);
+}
+
+std::string KeyHistoryText(const ops::HistoryResult& result, const std::string& timeline) {
+  std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"}};
+  for (const ops::HistoryEntry& entry : result.entries) {
+    const restore::Change& change = entry.change;
+    rows.push_back({std::to_string(change.revision), TimeText(change.seen.to),
+                    ops::ChangeName(change), change.deleted ? "" : SizeText(change.bytes),
+                    change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
   }
-  nlohmann::json json = nlohmann::json::array();
-  std::string text;
-  const auto note = [&](const char* change, const std::string& key, int64_t revision) {
-    if (!key.starts_with(prefix)) return;
-    nlohmann::json one = {{"change", change}, {"revision", revision}};
-    restore::PutBytes(one, "key", key);
-    json.push_back(std::move(one));
-    text += fmt::format("{:<8}  {}\n", change, text::Escape(key));
-  };
-  for (const auto& [key, entry] : states[0]) {
-    const auto after = states[1].find(key);
-    if (after == states[1].end()) {
-      note("deleted", key, entry.mod_revision);
-    } else if (after->second.mod_revision != entry.mod_revision) {
-      note("changed", key, after->second.mod_revision);
-    }
+  const restore::Change& last = result.entries.back().change;
+  if (!last.deleted) return Table(rows);
+  return Table(rows) +
+         fmt::format("`get --at {} {}{}{}` shows what was deleted\n", last.revision - 1,
+                     timeline.empty() ? "" : "--timeline " + timeline + " ",
+                     result.key.starts_with('-') ? "-- " : "", text::ShellQuote(result.key));
+}
+
+std::string ObjectHistoryText(const Session& session, const ops::HistoryResult& result,
+                              const kube::ObjectKey& key) {
+  std::string out;
+  std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "WHAT"}};
+  for (const auto& [change, summary, diff] : result.entries) {
+    rows.push_back({std::to_string(change.revision), TimeText(change.seen.to),
+                    ops::ChangeName(change), summary});
+    out += fmt::format("revision {}, {}: {}\n{}\n", change.revision, TimeText(change.seen.to),
+                       ops::ChangeName(change), diff);
   }
-  for (const auto& [key, entry] : states[1]) {
-    if (!states[0].contains(key)) note("created", key, entry.mod_revision);
+  if (!session.flags().Bool("diff")) out = Table(rows);
+  if (!result.entries.back().change.deleted) return out;
+
+  std::vector<std::string> flags = session.context().source_flags;
+  for (const char* flag : {"timeline", "encryption-config", "etcd-prefix"}) {
+    if (session.flags().Changed(flag))
+      flags.insert(flags.end(), {fmt::format("--{}", flag), session.flags().String(flag)});
   }
-  if (json.empty()) {
-    const auto matches = [&](const auto& state) {
-      return !state.empty() && state.begin()->first.starts_with(prefix);
-    };
-    Inform(matches(states[0]) ? std::string("no key differs")
-                              : fmt::format("no key matches the prefix \"{}\" at either point",
-                                            text::Escape(prefix)));
-  }
-  return Print(session, json, [&] { return text; });
+  out += fmt::format("`engram-keeper undelete {} {}", text::ShellQuote(session.cluster->name),
+                     kube::ShellName(key));
+  for (const std::string& word : flags) out += " " + text::ShellQuote(word);
+  return out + "` shows how to bring it back\n";
 }
 
 int RunHistory(const Invocation& invocation) {
   Session session;
-  const int opened = OpenForCluster(invocation, &session, /*words=*/1);
-  if (opened != kOk) return opened;
-  const auto backups = ops::OpenBackups(session.context());
+  if (const int opened = OpenForCluster(invocation, &session, /*words=*/1); opened != kOk)
+    return opened;
+  const engramctl::FlagSet& flags = session.flags();
+  const ops::Context context = session.context();
+  const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
-  const ops::Backups& known = *backups;
-  const auto parsed = ops::ParseTimeline(session.flags().String("timeline"));
-  if (!parsed.ok()) return Fail(parsed.status());
-  const std::optional<catalog::Timeline>& timeline = *parsed;
-  const auto folder = maintenance::ScratchFolder::Make(session.env, session.config.state_dir);
-  if (!folder.ok()) return Fail(folder.status());
-  repository::Fetcher fetcher = ops::FetcherOf(session.context(), known);
-  const auto history =
-      restore::HistoryOf(session.env.files, session.env.clock, session.env.random, fetcher,
-                         known.inventory(), timeline, session.words[0], (*folder)->path());
-  if (!history.ok()) return Fail(history.status());
-  nlohmann::json json = nlohmann::json::array();
-  std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"}};
-  for (const restore::Change& change : *history) {
-    const std::string what = change.deleted        ? "deleted"
-                             : change.version == 1 ? "created"
-                                                   : "changed";
-    json.push_back({{"revision", change.revision},
-                    {"not_before", base::Rfc3339(change.seen.from)},
-                    {"not_after", base::Rfc3339(change.seen.to)},
-                    {"change", what},
-                    {"bytes", change.bytes},
-                    {"lease", change.lease}});
-    rows.push_back({std::to_string(change.revision), TimeText(change.seen.to), what,
-                    change.deleted ? "" : SizeText(change.bytes),
-                    change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
-  }
-  const std::string& key = session.words[0];
-  if (!timeline.has_value() && known.inventory().timelines.size() > 1) {
-    Inform(
-        "this is the current timeline; --timeline shows an earlier one, as `windows` names them");
-  }
-  if (history->empty()) {
-    Inform(fmt::format(
-        "no key matches {0}: history takes a whole key; `export --prefix {0}` lists the keys that "
-        "begin with it",
-        text::ShellQuote(key)));
-    return Print(session, json, [] { return std::string(); });
-  }
-  return Print(session, json, [&] {
-    std::string text = Table(rows);
-    if (history->back().deleted) {
-      const int64_t before = history->back().revision - 1;
-      text += fmt::format("`get --at {} {}{}{}` shows what was deleted\n", before,
-                          timeline.has_value() ? "--timeline " + timeline->Name() + " " : "",
-                          key.starts_with('-') ? "-- " : "", text::ShellQuote(key));
-    }
-    return text;
+  const auto result = ops::History(context, *backups,
+                                   {.name = session.words[0],
+                                    .ns = NamespaceOnCommandLine(flags),
+                                    .timeline = flags.String("timeline"),
+                                    .limit = flags.Uint("limit"),
+                                    .with_diffs = flags.Bool("diff"),
+                                    .options = ObjectOptionsOf(flags)});
+  if (!result.ok()) return Fail(result.status());
+  Print(session, ops::ToJson(*result), [&]() -> std::string {
+    if (result->entries.empty()) return "";
+    return result->object.has_value() ? ObjectHistoryText(session, *result, *result->object)
+                                      : KeyHistoryText(*result, flags.String("timeline"));
   });
+  return Fail(result->outcome);
 }
 
 }  // namespace
 
 Command GetCommand() {
   return {.name = "get",
-          .usage = "[cluster] <key> [--at T]",
-          .summary = "Show a key as it was",
+          .usage = "[cluster] <key | TYPE/NAME> [-n NAMESPACE] [--at T]",
+          .summary = "Show a key or a Kubernetes object as it was",
           .flags = kGetFlags,
           .run = RunGet};
 }
 Command ExportCommand() {
   return {.name = "export",
-          .usage = "[cluster] [--at T] [--prefix P]",
-          .summary = "Print keys as they were, one JSON object a line",
+          .usage = "[cluster] [--at T] [--prefix P | TYPE[/NAME] -n NAMESPACE]",
+          .summary = "Print keys or Kubernetes objects as they were",
           .flags = kExportFlags,
           .run = RunExport};
 }
 Command DiffCommand() {
   return {.name = "diff",
-          .usage = "[cluster] <A> <B> [--prefix P]",
-          .summary = "Show which keys differ between two moments",
-          .flags = kPrefixFlags,
+          .usage = "[cluster] <A> <B> [--prefix P | TYPE[/NAME] -n NAMESPACE]",
+          .summary = "Show what differs between two restore points",
+          .flags = kDiffFlags,
           .run = RunDiff};
 }
 Command HistoryCommand() {
   return {.name = "history",
-          .usage = "[cluster] <key>",
-          .summary = "Show every version of a key with its time",
+          .usage = "[cluster] <key | TYPE/NAME> [-n NAMESPACE]",
+          .summary = "Show every version of a key or a Kubernetes object",
           .flags = kHistoryFlags,
           .run = RunHistory};
 }

@@ -37,8 +37,8 @@ constexpr FlagSpec kAccessFlags[] = {
 };
 
 constexpr std::string_view kReadingCommands[] = {
-    "list", "describe", "windows", "verify",    "history",       "get",
-    "diff", "export",   "sandbox", "drill run", "drill history", "bundle extract"};
+    "list",   "describe", "windows",   "verify",        "history",        "get",     "diff",
+    "export", "sandbox",  "drill run", "drill history", "bundle extract", "undelete"};
 // These read backups, too, and look at the live cluster.
 constexpr std::string_view kComparingCommands[] = {"status", "restore", "plan", "apply"};
 

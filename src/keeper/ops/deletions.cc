@@ -1,0 +1,438 @@
+#include "ops/deletions.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <limits>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "base/status.h"
+#include "catalog/timetable.h"
+#include "catalog/windows.h"
+#include "events/segment.h"
+#include "kube/diff.h"
+#include "mvcc/key_value.h"
+#include "ops/point.h"
+#include "text/escape.h"
+#include "text/format.h"
+
+namespace ops {
+namespace {
+
+// Of one object, at a time.
+constexpr size_t kVersionsReadMax = 500;
+// How often the search steps back from an object to a deletion that began earlier.
+constexpr int kStepsBackMax = 20;
+constexpr const char* kDefaultSince = "1h ago";
+
+class DeletionFinder {
+ public:
+  DeletionFinder(const Context& context, const Backups& backups, const UndeleteRequest& request,
+                 ObjectReader& reader, UndeleteResult* result)
+      : context_(context),
+        backups_(backups),
+        request_(request),
+        reader_(reader),
+        read_(VersionReader(reader)),
+        result_(result) {}
+
+  absl::StatusOr<Deletions> Find() && {
+    ASSIGN_OR_RETURN(timeline_, FindTimeline(backups_, request_.timeline));
+    int64_t at = 0;
+    if (!request_.at.empty()) {
+      ASSIGN_OR_RETURN(const catalog::RestorePoint point, TypedPoint(request_.at, "--at"));
+      timeline_ = point.timeline;
+      at = point.revision;
+    }
+    ASSIGN_OR_RETURN(filter_, reader_.Resolve(request_.query, timeline_));
+    const bool by_name = !filter_.name.empty();
+    found_.selection = {
+        .selector = filter_.selector, .by_name = by_name, .revert = request_.revert};
+
+    if (!request_.since.empty() || (!by_name && at == 0)) {
+      RETURN_IF_ERROR(FindInRange());
+    } else if (by_name) {
+      RETURN_IF_ERROR(FindNamed(filter_.Key(), at));
+    } else {
+      RETURN_IF_ERROR(LoadState(at));
+      SelectRoots([](const undelete::Version&) { return true; });
+    }
+    return std::move(found_);
+  }
+
+ private:
+  // `latest` is refused during an alarm unless the timeline is named, and a mass deletion is the
+  // commonest cause of one.
+  absl::StatusOr<catalog::RestorePoint> TypedPoint(const std::string& typed,
+                                                   const char* flag) const {
+    return FindPoint(context_, backups_,
+                     {.at = typed,
+                      .timeline = typed == "latest" ? timeline_.Name() : request_.timeline,
+                      .flag = flag});
+  }
+
+  // Events, leases and pods are most of a cluster, and matter only in the namespace concerned.
+  std::optional<kube::ObjectKey> RelevantObject(std::string_view etcd_key) const {
+    std::optional<kube::ObjectKey> key = reader_.ParseKey(etcd_key);
+    if (!key.has_value()) return key;
+    const bool whole_namespace =
+        filter_.resource.has_value() && filter_.resource->plural == "namespaces";
+    const std::string& ns = whole_namespace ? filter_.name : filter_.ns;
+    const bool asked_for = filter_.resource.has_value() && filter_.Matches(*key);
+    const bool heartbeat = key->Is("", "events") || key->Is("coordination.k8s.io", "leases");
+    const bool elsewhere = (heartbeat || (key->Is("", "pods") && !ns.empty())) && key->ns != ns;
+    return elsewhere && !asked_for ? std::nullopt : key;
+  }
+
+  absl::Status LoadState(int64_t revision) {
+    ASSIGN_OR_RETURN(const catalog::RestorePoint point,
+                     FindPoint(context_, backups_, revision, timeline_));
+    ASSIGN_OR_RETURN(const OpenedPoint opened, OpenPoint(context_, backups_, point));
+    ASSIGN_OR_RETURN(auto state, opened.db.State([&](std::string_view key) {
+      return RelevantObject(key).has_value();
+    }));
+    found_.versions.clear();
+    for (auto& [key, entry] : state) {
+      found_.versions[reader_.ParseKey(key).value_or(kube::ObjectKey())] = {
+          .value = std::move(entry.value), .revision = entry.mod_revision};
+    }
+    result_->first_revision = result_->last_revision = revision;
+    return absl::OkStatus();
+  }
+
+  void SelectRoots(absl::FunctionRef<bool(const undelete::Version&)> wanted) {
+    found_.selection.roots.clear();
+    for (const auto& [key, version] : found_.versions) {
+      if (filter_.Matches(key) && wanted(version)) found_.selection.roots.push_back(key);
+    }
+  }
+
+  // Up to `last_revision`; 0: all.
+  absl::StatusOr<std::vector<restore::Change>> ChangesOf(const kube::ObjectKey& key,
+                                                         int64_t last_revision) {
+    restore::HistoryQuery query{
+        .timeline = timeline_, .keys = {reader_.EtcdKey(key)}, .values_max = kVersionsReadMax};
+    if (last_revision != 0) query.last_revision = last_revision;
+    ASSIGN_OR_RETURN(restore::Histories histories, LoadHistories(context_, backups_, query));
+    return std::move(histories[reader_.EtcdKey(key)]);
+  }
+
+  bool IsDeleting(const kube::ObjectKey& key, const restore::Change& change) const {
+    return change.deleted ||
+           (change.value.has_value() &&
+            undelete::IsTerminating(read_, key, {*change.value, change.revision}));
+  }
+
+  // The change with which the newest deletion began; nullptr if there is none.
+  const restore::Change* NewestDeletion(const kube::ObjectKey& key,
+                                        const std::vector<restore::Change>& changes) const {
+    size_t i = changes.size();
+    while (i > 0 && !IsDeleting(key, changes[i - 1])) --i;
+    if (i == 0) return nullptr;
+    while (i > 1 && !changes[i - 2].deleted && IsDeleting(key, changes[i - 2])) --i;
+    return &changes[i - 1];
+  }
+
+  // The object itself, its namespace, its CRD or an owner, if the loaded state has it terminating.
+  std::optional<kube::ObjectKey> TerminatingAncestor(const kube::ObjectKey& key) const {
+    std::vector<kube::ObjectKey> candidates;
+    for (const auto& parent :
+         {undelete::NamespaceOf(key), undelete::CrdOf(key), std::optional(key)}) {
+      if (parent.has_value() && found_.versions.contains(*parent)) candidates.push_back(*parent);
+    }
+    const auto own = found_.versions.find(key);
+    const auto object = own == found_.versions.end()
+                            ? absl::NotFoundError("")
+                            : read_(key, own->second, {.metadata_only = true});
+    if (object.ok()) {
+      for (const nlohmann::json& owner : kube::ListAt(object->json, "metadata.ownerReferences")) {
+        const std::string name = kube::TextAt(owner, "name");
+        for (const auto& [other, version] : found_.versions) {
+          if (other.name != name || !(other.ns.empty() || other.ns == key.ns)) continue;
+          const auto namesake = read_(other, version, {.metadata_only = true});
+          if (namesake.ok() && kube::At(namesake->json, "metadata.uid") == kube::At(owner, "uid")) {
+            candidates.push_back(other);
+          }
+        }
+      }
+    }
+    for (const kube::ObjectKey& candidate : candidates) {
+      if (undelete::IsTerminating(read_, candidate, found_.versions.at(candidate)))
+        return candidate;
+    }
+    return std::nullopt;
+  }
+
+  // Loads the state before `began`, or before the earlier deletion that led to it, but not before
+  // the revision at which the object was `created`.
+  absl::Status LoadStateBefore(const kube::ObjectKey& key, const restore::Change& began,
+                               int64_t created) {
+    result_->deletion = {began.revision, began.seen.to};
+    RETURN_IF_ERROR(
+        base::Annotate(LoadState(began.revision - 1),
+                       fmt::format("the deletion began at revision {}", began.revision)));
+    for (int i = 0; i < kStepsBackMax; ++i) {
+      const std::optional<kube::ObjectKey> cause = TerminatingAncestor(key);
+      if (!cause.has_value()) break;
+      ASSIGN_OR_RETURN(const auto changes, ChangesOf(*cause, result_->first_revision));
+      const restore::Change* earlier = NewestDeletion(*cause, changes);
+      if (earlier == nullptr || earlier->revision <= created ||
+          !IsRestorable(earlier->revision - 1))
+        break;
+      result_->deletion = {earlier->revision, earlier->seen.to};
+      RETURN_IF_ERROR(LoadState(earlier->revision - 1));
+    }
+    return absl::OkStatus();
+  }
+
+  bool IsRestorable(int64_t revision) const {
+    const auto point = backups_.FindPoint(revision, timeline_);
+    return point.ok() && std::holds_alternative<catalog::RestorePoint>(*point);
+  }
+
+  absl::Status FindNamed(const kube::ObjectKey& key, int64_t at) {
+    const std::string name = text::Escape(kube::DisplayName(key));
+    found_.selection.roots = {key};
+    if (at != 0) {
+      RETURN_IF_ERROR(LoadState(at));
+      const auto version = found_.versions.find(key);
+      if (version != found_.versions.end() &&
+          !undelete::IsTerminating(read_, key, version->second)) {
+        return absl::OkStatus();
+      }
+    }
+
+    ASSIGN_OR_RETURN(const std::vector<restore::Change> changes, ChangesOf(key, at));
+    if (changes.empty()) {
+      return Failure(
+          kUsage, fmt::format("the backups hold no version of {}{}: check the name and --namespace",
+                              name, at == 0 ? "" : fmt::format(" up to revision {}", at)));
+    }
+    const bool alive = !IsDeleting(key, changes.back());
+    if (request_.revert && alive && at == 0) return FindRevertTarget(key, changes);
+    const restore::Change* began = NewestDeletion(key, changes);
+    if (began == nullptr || (alive && at != 0)) {
+      return Failure(
+          kGap, fmt::format(
+                    "the backups hold no deletion of {}; its last version is of revision {} ({}). "
+                    "If it is gone, restore that with --at {}",
+                    name, changes.back().revision, text::TimeText(changes.back().seen.to),
+                    NewestPointWith(changes.back().revision)));
+    }
+    found_.alive_again = alive;
+    int64_t created = 0;
+    for (const restore::Change& change : changes) {
+      if (change.version == 1 && change.revision < began->revision) created = change.revision;
+    }
+    RETURN_IF_ERROR(LoadStateBefore(key, *began, created));
+    if (found_.versions.contains(key)) return absl::OkStatus();
+    return Failure(kGap,
+                   fmt::format("the backups do not hold {} as it was before its deletion", name));
+  }
+
+  // The end of the first window of restore points that reaches `revision`.
+  int64_t NewestPointWith(int64_t revision) const {
+    for (const catalog::Window& window :
+         catalog::FindWindows(backups_.inventory(), timeline_).windows) {
+      if (window.last_revision >= revision) return window.last_revision;
+    }
+    return revision;
+  }
+
+  // What the user can set of a version; null if it cannot be read.
+  nlohmann::json SettingsOf(const kube::ObjectKey& key, const restore::Change& change) const {
+    if (change.deleted || !change.value.has_value()) return nullptr;
+    auto object = read_(key, {*change.value, change.revision}, {});
+    if (!object.ok()) return nullptr;
+    for (const char* path : {"status", "metadata.finalizers", "metadata.generation",
+                             "metadata.managedFields", "metadata.resourceVersion"}) {
+      kube::EraseAt(object->json, path);
+    }
+    nlohmann::json& annotations = object->json["metadata"]["annotations"];
+    if (!annotations.is_object()) annotations = nlohmann::json::object();
+    annotations.erase("deployment.kubernetes.io/revision");
+    return std::move(object->json);
+  }
+
+  // The state before the newest change that was not just one of the status.
+  absl::Status FindRevertTarget(const kube::ObjectKey& key,
+                                const std::vector<restore::Change>& changes) {
+    const std::string name = text::Escape(kube::DisplayName(key));
+    const restore::Change& newest = changes.back();
+    RETURN_IF_ERROR(base::Annotate(
+        read_(key, {newest.value.value_or(""), newest.revision}, {}).status(), name));
+    // The newest states, and the revisions with which they began.
+    std::vector<std::pair<nlohmann::json, int64_t>> states;
+    for (size_t i = changes.size(); i-- > 0 && states.size() < 3;) {
+      nlohmann::json settings = SettingsOf(key, changes[i]);
+      if (settings.is_null()) break;
+      if (states.empty() || states.back().first != settings)
+        states.emplace_back(std::move(settings), 0);
+      states.back().second = changes[i].revision;
+    }
+    if (states.size() < 2) {
+      return Failure(kGap,
+                     fmt::format("the backups hold no recent change of {}: `history` shows its "
+                                 "versions, and --at selects one",
+                                 name));
+    }
+    // Or running the command twice would bring the mistake back.
+    if (states.size() == 3 && states[0].first == states[2].first) {
+      context_.messages.Note(
+          fmt::format("the last change of {} undid the one before it, so it is kept; "
+                      "--at {} reverts it all the same",
+                      name, states[0].second - 1));
+      return LoadState(newest.revision);
+    }
+    return LoadState(states[0].second - 1);
+  }
+
+  // The first and the last revision of --since and --until.
+  absl::StatusOr<catalog::Range> TypedRange() {
+    const std::string since = request_.since.empty() ? kDefaultSince : request_.since;
+    ASSIGN_OR_RETURN(const catalog::Target from,
+                     ParseTarget(context_, {.at = since, .flag = "--since"}));
+    const std::vector<catalog::Window> windows =
+        catalog::FindWindows(backups_.inventory(), timeline_).windows;
+    if (windows.empty()) return Failure(kGap, "there are no backups that can be restored");
+    catalog::Range range{windows.front().first_revision + 1, windows.back().last_revision};
+
+    // A time outside of the backups stands for their first or last revision.
+    const auto revision_at = [&](catalog::Time time) -> absl::StatusOr<catalog::RestorePoint> {
+      if (time <= windows.front().from)
+        return catalog::RestorePoint{.revision = windows.front().first_revision};
+      if (time >= windows.back().to)
+        return catalog::RestorePoint{.revision = windows.back().last_revision};
+      return FindPoint(context_, backups_, time, timeline_);
+    };
+    int64_t first = range.last;
+    if (const auto* revision = std::get_if<int64_t>(&from)) first = *revision;
+    if (const auto* time = std::get_if<catalog::Time>(&from)) {
+      ASSIGN_OR_RETURN(const catalog::RestorePoint point, revision_at(*time));
+      first = *time < windows.front().from ? 0 : point.revision + 1;
+    }
+    const std::vector<catalog::Range> archived =
+        catalog::Archived(catalog::PartsOf(backups_.inventory(), timeline_).segments);
+    if (archived.empty()) {
+      return Failure(kGap, "no changes are archived: use --at for what existed at a restore point");
+    }
+    range.first = std::max(range.first, archived.front().first);
+    if (first < range.first) {
+      context_.messages.Note(fmt::format(
+          "the archive begins at revision {}; earlier deletions are not known", range.first));
+    }
+    range.first = std::max(range.first, first);
+    if (range.first > range.last) {
+      return Failure(kGap, fmt::format("the backups end at revision {} ({}), before --since",
+                                       range.last, text::TimeText(windows.back().to)));
+    }
+
+    if (request_.until.empty()) return range;
+    ASSIGN_OR_RETURN(const catalog::Target to,
+                     ParseTarget(context_, {.at = request_.until, .flag = "--until"}));
+    if (const auto* revision = std::get_if<int64_t>(&to))
+      range.last = std::min(range.last, *revision);
+    if (const auto* time = std::get_if<catalog::Time>(&to)) {
+      ASSIGN_OR_RETURN(const catalog::RestorePoint point, revision_at(*time));
+      range.last = std::max(point.revision, point.possibly);
+    }
+    if (range.last < range.first)
+      return Failure(kUsage, "no revision lies between --since and --until");
+    return range;
+  }
+
+  // Loads the state at `base_revision`, and follows the archive up to the end of `range`.
+  absl::Status TrackDeletions(int64_t base_revision, const catalog::Range& range) {
+    const catalog::Parts parts = catalog::PartsOf(backups_.inventory(), timeline_);
+    const catalog::Range needed{base_revision + 1, range.last};
+    if (const auto gaps = catalog::Subtract({needed}, catalog::Archived(parts.segments));
+        !gaps.empty()) {
+      return Failure(
+          kGap, fmt::format("the archive lacks the changes of revisions {} to {}: use --since {}, "
+                            "or --at for all that existed at one restore point",
+                            gaps.back().first, gaps.back().last, gaps.back().last + 1));
+    }
+    RETURN_IF_ERROR(LoadState(base_revision));
+    undelete::DeletionTracker tracker(std::move(found_.versions), read_);
+    repository::Fetcher fetcher = FetcherOf(context_, backups_);
+    for (const catalog::Piece& piece : catalog::Cover(parts.segments, needed)) {
+      ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(*piece.segment));
+      RETURN_IF_ERROR(
+          events::ReadSegment(bytes, [&](const events::RevisionView& view) -> absl::Status {
+            if (view.revision < piece.first || view.revision > piece.last) return absl::OkStatus();
+            for (const events::EventView& event : view.events) {
+              ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(event.key_value));
+              const std::optional<kube::ObjectKey> key = RelevantObject(kv.key);
+              if (key.has_value() && event.tombstone) tracker.Remove(*key, view.revision);
+              if (key.has_value() && !event.tombstone) tracker.Put(*key, kv.value, view.revision);
+            }
+            return absl::OkStatus();
+          }).status());
+    }
+    found_.versions = std::move(tracker).Finish();
+    SelectRoots([&](const undelete::Version& version) {
+      return std::max(version.deletion_began, version.removed) >= range.first;
+    });
+    return absl::OkStatus();
+  }
+
+  absl::Status FindInRange() {
+    ASSIGN_OR_RETURN(const catalog::Range range, TypedRange());
+    int64_t base_revision = range.first - 1;
+    RETURN_IF_ERROR(TrackDeletions(base_revision, range));
+
+    // A deletion that ended in the range may have begun before it.
+    restore::HistoryQuery query{
+        .timeline = timeline_, .last_revision = base_revision, .values_max = kVersionsReadMax};
+    for (const kube::ObjectKey& key : found_.selection.roots) {
+      if (!key.Is("", "pods") && undelete::IsTerminating(read_, key, found_.versions.at(key))) {
+        query.keys.insert(reader_.EtcdKey(key));
+      }
+    }
+    if (!query.keys.empty()) {
+      ASSIGN_OR_RETURN(const restore::Histories histories,
+                       LoadHistories(context_, backups_, query));
+      for (const auto& [key, changes] : histories) {
+        const restore::Change* began =
+            NewestDeletion(reader_.ParseKey(key).value_or(kube::ObjectKey()), changes);
+        if (began != nullptr && IsRestorable(began->revision - 1)) {
+          base_revision = std::min(base_revision, began->revision - 1);
+        }
+      }
+    }
+    if (base_revision < range.first - 1) RETURN_IF_ERROR(TrackDeletions(base_revision, range));
+    result_->range = true;
+    result_->first_revision = range.first;
+    result_->last_revision = range.last;
+    return absl::OkStatus();
+  }
+
+  const Context& context_;
+  const Backups& backups_;
+  const UndeleteRequest& request_;
+  ObjectReader& reader_;
+  const undelete::Reader read_;
+  UndeleteResult* const result_;
+  catalog::Timeline timeline_;
+  ObjectFilter filter_;
+  Deletions found_;
+};
+
+}  // namespace
+
+undelete::Reader VersionReader(ObjectReader& reader) {
+  return [&reader](const kube::ObjectKey& key, const undelete::Version& version,
+                   const kube::DecodeOptions& options) {
+    return reader.Read(key, version.value, version.revision, options);
+  };
+}
+
+absl::StatusOr<Deletions> FindDeletions(const Context& context, const Backups& backups,
+                                        const UndeleteRequest& request, ObjectReader& reader,
+                                        UndeleteResult* result) {
+  return DeletionFinder(context, backups, request, reader, result).Find();
+}
+
+}  // namespace ops

@@ -1,0 +1,30 @@
+// Finds in the backups what an undelete is to restore.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "ops/objects.h"
+#include "ops/undelete.h"
+#include "undelete/plan.h"
+
+namespace ops {
+
+struct Deletions {
+  undelete::Versions versions;
+  undelete::Selection selection;
+  // The named object was created again after the deletion that was found, and the backups end with
+  // it alive.
+  bool alive_again = false;
+};
+
+// Also sets the revisions of `result`.
+absl::StatusOr<Deletions> FindDeletions(const Context& context, const Backups& backups,
+                                        const UndeleteRequest& request, ObjectReader& reader,
+                                        UndeleteResult* result);
+
+// `reader` outlives the result.
+undelete::Reader VersionReader(ObjectReader& reader);
+
+}  // namespace ops

@@ -1,0 +1,405 @@
+#include "ops/past.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
+#include <utility>
+
+#include "base/status.h"
+#include "base/time_text.h"
+#include "kube/diff.h"
+#include "text/escape.h"
+
+namespace ops {
+namespace {
+
+using KeyEntries = std::map<std::string, restore::Entry>;
+
+struct FoundPoint {
+  catalog::Timeline timeline;
+  OpenedPoint opened;
+
+  int64_t revision() const { return opened.db.revision(); }
+};
+
+absl::StatusOr<FoundPoint> FindAndOpen(const Context& context, const Backups& backups,
+                                       const PointRequest& request) {
+  ASSIGN_OR_RETURN(const catalog::RestorePoint point, FindPoint(context, backups, request));
+  ASSIGN_OR_RETURN(OpenedPoint opened, OpenPoint(context, backups, point));
+  return FoundPoint{point.timeline, std::move(opened)};
+}
+
+absl::StatusOr<KeyEntries> KeysWithPrefix(const FoundPoint& point, const std::string& prefix) {
+  return point.opened.db.State([&](std::string_view key) { return key.starts_with(prefix); });
+}
+
+absl::StatusOr<KeyEntries> ObjectsMatching(const FoundPoint& point, const ObjectReader& reader,
+                                           const ObjectFilter& filter) {
+  return point.opened.db.State([&](std::string_view etcd_key) {
+    const std::optional<kube::ObjectKey> key = reader.ParseKey(etcd_key);
+    return key.has_value() && filter.Matches(*key);
+  });
+}
+
+bool MayNameObject(const std::string& name) {
+  return !name.starts_with('/') && std::count(name.begin(), name.end(), '/') == 1;
+}
+
+// The object that TYPE/NAME stands for. Nothing if it is no such name and may be an etcd key.
+absl::StatusOr<std::optional<kube::ObjectKey>> ObjectNamed(
+    ObjectReader& reader, const ObjectQuery& query, const catalog::Timeline& timeline,
+    const std::vector<const OpenedPoint*>& points) {
+  if (!MayNameObject(query.name)) {
+    if (query.ns.empty()) return std::optional<kube::ObjectKey>();
+    return Failure(kUsage, fmt::format("--namespace goes with TYPE/NAME, such as deployment/web, "
+                                       "not with \"{}\"",
+                                       text::Escape(query.name)));
+  }
+  const absl::StatusOr<ObjectFilter> filter = reader.Resolve(query, timeline, points);
+  if (absl::IsNotFound(filter.status()) && query.ns.empty())
+    return std::optional<kube::ObjectKey>();
+  RETURN_IF_ERROR(filter.status());
+  return std::optional(filter->Key());
+}
+
+// Objects that cannot be read do not stop the others.
+class ReadFailures {
+ public:
+  explicit ReadFailures(const Context& context) : context_(context) {}
+
+  void Add(const absl::Status& status) {
+    context_.messages.Warn(std::string(base::Message(status)));
+    first_.Update(status);
+    ++count_;
+  }
+  absl::Status Outcome() const {
+    if (first_.ok()) return first_;
+    return Failure(ExitOf(first_), fmt::format("{} stored value{} could not be read", count_,
+                                               count_ == 1 ? "" : "s"));
+  }
+
+ private:
+  const Context& context_;
+  absl::Status first_;
+  size_t count_ = 0;
+};
+
+// Deletions and changes in the order of keys, then creations.
+std::vector<Difference> DifferingKeys(const KeyEntries& before, const KeyEntries& after) {
+  std::vector<Difference> differences;
+  for (const auto& [key, entry] : before) {
+    const auto later = after.find(key);
+    if (later == after.end()) {
+      differences.push_back({"deleted", key, entry.mod_revision});
+    } else if (later->second.mod_revision != entry.mod_revision) {
+      differences.push_back({"changed", key, later->second.mod_revision});
+    }
+  }
+  for (const auto& [key, entry] : after) {
+    if (!before.contains(key)) differences.push_back({"created", key, entry.mod_revision});
+  }
+  return differences;
+}
+
+absl::StatusOr<DiffResult> DiffKeys(const Context& context, const Backups& backups,
+                                    const DiffRequest& request) {
+  DiffResult result;
+  KeyEntries states[2];
+  for (size_t i = 0; i < 2; ++i) {
+    ASSIGN_OR_RETURN(const FoundPoint point,
+                     FindAndOpen(context, backups, i == 0 ? request.from : request.to));
+    ASSIGN_OR_RETURN(states[i], KeysWithPrefix(point, request.prefix));
+    (i == 0 ? result.from_revision : result.to_revision) = point.revision();
+  }
+  result.differences = DifferingKeys(states[0], states[1]);
+  if (result.differences.empty()) {
+    context.messages.Note(states[0].empty()
+                              ? fmt::format("no key matches the prefix \"{}\" at either point",
+                                            text::Escape(request.prefix))
+                              : "no key differs");
+  }
+  return result;
+}
+
+// Null where the state does not have it.
+absl::StatusOr<nlohmann::json> ShownIn(ObjectReader& reader, const KeyEntries& state,
+                                       const kube::ObjectKey& key) {
+  const auto entry = state.find(reader.EtcdKey(key));
+  if (entry == state.end()) return nlohmann::json();
+  return reader.Show(key, entry->second.value, entry->second.mod_revision);
+}
+
+absl::StatusOr<DiffResult> DiffObjects(const Context& context, const Backups& backups,
+                                       const DiffRequest& request, const ObjectQuery& query) {
+  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
+  ASSIGN_OR_RETURN(const FoundPoint from, FindAndOpen(context, backups, request.from));
+  ASSIGN_OR_RETURN(const FoundPoint to, FindAndOpen(context, backups, request.to));
+  ASSIGN_OR_RETURN(const ObjectFilter filter,
+                   reader.Resolve(query, to.timeline, {&from.opened, &to.opened}));
+  ASSIGN_OR_RETURN(const KeyEntries old_state, ObjectsMatching(from, reader, filter));
+  ASSIGN_OR_RETURN(const KeyEntries new_state, ObjectsMatching(to, reader, filter));
+
+  DiffResult result{.from_revision = from.revision(), .to_revision = to.revision()};
+  ReadFailures failures(context);
+  for (Difference& difference : DifferingKeys(old_state, new_state)) {
+    const kube::ObjectKey key = reader.ParseKey(difference.key).value_or(kube::ObjectKey());
+    difference.object = key;
+    auto before = ShownIn(reader, old_state, key);
+    auto after = ShownIn(reader, new_state, key);
+    if (!before.ok() || !after.ok()) {
+      failures.Add(before.ok() ? after.status() : before.status());
+    } else if ((!before->is_null() && filter.selector.Matches(*before)) ||
+               (!after->is_null() && filter.selector.Matches(*after))) {
+      reader.Conceal(*before, *after);
+      if (difference.change == "changed")
+        difference.summary = kube::Summary(kube::Compare(*before, *after));
+      difference.diff = kube::UnifiedDiff(*before, *after);
+    } else {
+      continue;
+    }
+    result.differences.push_back(std::move(difference));
+  }
+  if (result.differences.empty()) {
+    context.messages.Note(old_state.empty() && new_state.empty()
+                              ? "no object matches at either point"
+                              : "no object differs");
+  }
+  result.outcome = failures.Outcome();
+  return result;
+}
+
+// Fills the entries from `changes`, which come with the values of the newest `limit` + 1.
+void DescribeVersions(const Context& context, ObjectReader& reader, const HistoryRequest& request,
+                      const kube::ObjectKey& key, std::vector<restore::Change> changes,
+                      HistoryResult* result) {
+  const size_t first = changes.size() - std::min(changes.size(), request.limit);
+  if (first > 0) {
+    context.messages.Note(fmt::format("{} older changes are not shown; --limit shows more", first));
+  }
+  ReadFailures failures(context);
+  nlohmann::json previous;  // null: absent or unreadable
+  for (size_t i = first - std::min<size_t>(first, 1); i < changes.size(); ++i) {
+    restore::Change& change = changes[i];
+    absl::StatusOr<nlohmann::json> current = nlohmann::json();
+    if (!change.deleted) current = reader.Show(key, change.value.value_or(""), change.revision);
+    change.value.reset();
+    HistoryEntry entry{.change = change};
+
+    const bool created = !change.deleted && change.version == 1;
+    nlohmann::json before = created ? nlohmann::json() : std::move(previous);
+    previous = current.value_or(nlohmann::json());
+    if (i < first) continue;
+    if (!current.ok()) {
+      failures.Add(current.status());
+      entry.summary = "(cannot be read)";
+    } else if (created || !before.is_null()) {
+      reader.Conceal(before, *current);
+      if (!created && !change.deleted)
+        entry.summary = kube::Summary(kube::Compare(before, *current));
+      if (!created && kube::At(before, "metadata.deletionTimestamp").is_null() &&
+          !kube::At(*current, "metadata.deletionTimestamp").is_null()) {
+        entry.summary = "deletion began";
+      }
+      if (request.with_diffs) entry.diff = kube::UnifiedDiff(before, *current);
+    }
+    result->entries.push_back(std::move(entry));
+  }
+  result->outcome = failures.Outcome();
+}
+
+void AddObjectName(const kube::ObjectKey& key, nlohmann::json& json) {
+  json["object"] = kube::TypeAndName(key);
+  json["namespace"] = key.ns;
+}
+
+}  // namespace
+
+absl::StatusOr<GetResult> Get(const Context& context, const Backups& backups,
+                              const GetRequest& request) {
+  ASSIGN_OR_RETURN(const FoundPoint point, FindAndOpen(context, backups, request.point));
+  const auto entries_of = [&](const std::string& wanted) {
+    return point.opened.db.State([&](std::string_view key) { return key == wanted; });
+  };
+  GetResult result{.revision = point.revision(), .key = request.name};
+  if (request.ns.empty()) {
+    ASSIGN_OR_RETURN(KeyEntries literal, entries_of(request.name));
+    if (!literal.empty()) {
+      result.entry = std::move(literal.begin()->second);
+      return result;
+    }
+  }
+
+  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
+  ASSIGN_OR_RETURN(
+      const std::optional<kube::ObjectKey> key,
+      ObjectNamed(reader, {request.name, request.ns}, point.timeline, {&point.opened}));
+  if (key.has_value()) {
+    result.key = reader.EtcdKey(*key);
+    ASSIGN_OR_RETURN(const KeyEntries stored, entries_of(result.key));
+    ASSIGN_OR_RETURN(result.object, ShownIn(reader, stored, *key));
+  }
+  if (result.object.is_null()) {
+    return Failure(
+        kUsage, fmt::format("{} was not there at revision {}",
+                            text::Escape(key.has_value() ? kube::DisplayName(*key) : request.name),
+                            result.revision));
+  }
+  nlohmann::json none;
+  reader.Conceal(result.object, none);
+  return result;
+}
+
+nlohmann::json ToJson(const GetResult& result) {
+  if (!result.object.is_null()) return result.object;
+  nlohmann::json json = {{"create_revision", result.entry.create_revision},
+                         {"mod_revision", result.entry.mod_revision},
+                         {"version", result.entry.version},
+                         {"lease", result.entry.lease},
+                         {"revision", result.revision}};
+  restore::PutBytes(json, "key", result.key);
+  restore::PutBytes(json, "value", result.entry.value);
+  return json;
+}
+
+absl::Status ExportKeys(const Context& context, const Backups& backups, const PointRequest& point,
+                        const std::string& prefix,
+                        absl::FunctionRef<void(const std::string&, const restore::Entry&)> each) {
+  ASSIGN_OR_RETURN(const FoundPoint found, FindAndOpen(context, backups, point));
+  ASSIGN_OR_RETURN(const KeyEntries state, KeysWithPrefix(found, prefix));
+  if (state.empty()) {
+    context.messages.Note(fmt::format("no key matches the prefix \"{}\" at revision {}",
+                                      text::Escape(prefix), found.revision()));
+  }
+  for (const auto& [key, entry] : state) each(key, entry);
+  return absl::OkStatus();
+}
+
+absl::Status ExportObjects(const Context& context, const Backups& backups,
+                           const ExportRequest& request,
+                           absl::FunctionRef<void(nlohmann::json)> each) {
+  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
+  ASSIGN_OR_RETURN(const FoundPoint point, FindAndOpen(context, backups, request.point));
+  ASSIGN_OR_RETURN(const ObjectFilter filter,
+                   reader.Resolve(request.query, point.timeline, {&point.opened}));
+  ASSIGN_OR_RETURN(const KeyEntries state, ObjectsMatching(point, reader, filter));
+
+  ReadFailures failures(context);
+  bool any = false;
+  for (const auto& [etcd_key, entry] : state) {
+    auto object = reader.Show(reader.ParseKey(etcd_key).value_or(kube::ObjectKey()), entry.value,
+                              entry.mod_revision);
+    if (!object.ok()) {
+      failures.Add(object.status());
+    } else if (filter.selector.Matches(*object)) {
+      nlohmann::json none;
+      reader.Conceal(*object, none);
+      each(*std::move(object));
+      any = true;
+    }
+  }
+  if (!any && failures.Outcome().ok()) {
+    context.messages.Note(fmt::format("no object matches at revision {}", point.revision()));
+  }
+  return failures.Outcome();
+}
+
+absl::StatusOr<DiffResult> Diff(const Context& context, const Backups& backups,
+                                const DiffRequest& request) {
+  return request.query.has_value() ? DiffObjects(context, backups, request, *request.query)
+                                   : DiffKeys(context, backups, request);
+}
+
+nlohmann::json ToJson(const DiffResult& result) {
+  nlohmann::json json = nlohmann::json::array();
+  for (const Difference& difference : result.differences) {
+    nlohmann::json one = {{"change", difference.change}, {"revision", difference.revision}};
+    restore::PutBytes(one, "key", difference.key);
+    if (difference.object.has_value()) {
+      AddObjectName(*difference.object, one);
+      one["summary"] = difference.summary;
+      one["diff"] = difference.diff;
+    }
+    json.push_back(std::move(one));
+  }
+  return json;
+}
+
+absl::StatusOr<HistoryResult> History(const Context& context, const Backups& backups,
+                                      const HistoryRequest& request) {
+  if (request.limit == 0 || request.limit > kHistoryLimitMax) {
+    return Failure(kUsage, fmt::format("--limit: use a number from 1 to {}", kHistoryLimitMax));
+  }
+  ASSIGN_OR_RETURN(const catalog::Timeline timeline, FindTimeline(backups, request.timeline));
+  if (request.timeline.empty() && backups.inventory().timelines.size() > 1) {
+    context.messages.Note(
+        "this is the current timeline; --timeline shows an earlier one, as `windows` names them");
+  }
+  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
+  const bool may_be_key = !request.object.has_value() && request.ns.empty();
+  restore::HistoryQuery query{.timeline = timeline};
+  restore::Histories histories;
+  if (may_be_key) query.keys = {request.name};
+
+  // With a built-in type, one pass over the backups serves both readings of the name. Looking for
+  // a CRD takes a pass of its own, which an etcd key is spared.
+  const bool builtin =
+      MayNameObject(request.name) &&
+      kube::FindResource(request.name.substr(0, request.name.find('/')), {}).ok() &&
+      !request.name.ends_with('/');
+  if (may_be_key && !builtin) {
+    ASSIGN_OR_RETURN(histories, LoadHistories(context, backups, query));
+  }
+  std::optional<kube::ObjectKey> object = request.object;
+  if (!object.has_value() && histories.empty()) {
+    ASSIGN_OR_RETURN(object, ObjectNamed(reader, {request.name, request.ns}, timeline, {}));
+  }
+  if (object.has_value()) {
+    query.keys.insert(reader.EtcdKey(*object));
+    query.values_max = request.limit + 1;
+    ASSIGN_OR_RETURN(histories, LoadHistories(context, backups, query));
+  }
+
+  HistoryResult result{.key = request.name};
+  if (object.has_value() && !(may_be_key && histories.contains(request.name))) {
+    result = {.key = reader.EtcdKey(*object), .object = object};
+    DescribeVersions(context, reader, request, *object, std::move(histories[result.key]), &result);
+    if (result.entries.empty()) {
+      context.messages.Note(fmt::format("the backups hold no version of {}",
+                                        text::Escape(kube::DisplayName(*object))));
+    }
+    return result;
+  }
+  for (restore::Change& change : histories[request.name]) {
+    change.value.reset();
+    result.entries.push_back({.change = std::move(change)});
+  }
+  if (!result.entries.empty()) return result;
+  context.messages.Note(fmt::format(
+      "no key matches {0}: history takes a whole key or TYPE/NAME; `export --prefix {0}` lists the "
+      "keys that begin with it",
+      text::ShellQuote(request.name)));
+  return result;
+}
+
+const char* ChangeName(const restore::Change& change) {
+  return change.deleted ? "deleted" : change.version == 1 ? "created" : "changed";
+}
+
+nlohmann::json ToJson(const HistoryResult& result) {
+  nlohmann::json json = nlohmann::json::array();
+  for (const auto& [change, summary, diff] : result.entries) {
+    json.push_back({{"revision", change.revision},
+                    {"not_before", base::Rfc3339(change.seen.from)},
+                    {"not_after", base::Rfc3339(change.seen.to)},
+                    {"change", ChangeName(change)},
+                    {"bytes", change.bytes},
+                    {"lease", change.lease}});
+    if (result.object.has_value()) json.back()["summary"] = summary;
+    if (!diff.empty()) json.back()["diff"] = diff;
+  }
+  return json;
+}
+
+}  // namespace ops

@@ -1,0 +1,109 @@
+// get, export, diff and history: etcd keys and Kubernetes objects as the backups hold them.
+//
+// Where a request's name can be both, it is an etcd key if the backups have that key and no
+// namespace is given, and else TYPE/NAME.
+#pragma once
+
+#include <cstdint>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "kube/names.h"
+#include "ops/objects.h"
+#include "ops/point.h"
+#include "restore/past.h"
+
+namespace ops {
+
+struct GetRequest {
+  PointRequest point;
+  std::string name;
+  std::string ns;
+  ObjectOptions options;
+};
+struct GetResult {
+  int64_t revision = 0;
+  std::string key;
+  restore::Entry entry;   // of an etcd key
+  nlohmann::json object;  // null for an etcd key
+};
+// Fails with kUsage if it did not exist.
+absl::StatusOr<GetResult> Get(const Context& context, const Backups& backups,
+                              const GetRequest& request);
+nlohmann::json ToJson(const GetResult& result);
+
+// Calls `each` for the keys that begin with `prefix`, in order.
+absl::Status ExportKeys(const Context& context, const Backups& backups, const PointRequest& point,
+                        const std::string& prefix,
+                        absl::FunctionRef<void(const std::string&, const restore::Entry&)> each);
+
+struct ExportRequest {
+  PointRequest point;
+  ObjectQuery query;
+  ObjectOptions options;
+};
+// Calls `each` for the matching objects. One that cannot be read is a warning; after the others
+// the call then fails.
+absl::Status ExportObjects(const Context& context, const Backups& backups,
+                           const ExportRequest& request,
+                           absl::FunctionRef<void(nlohmann::json)> each);
+
+struct DiffRequest {
+  PointRequest from;
+  PointRequest to;
+  std::string prefix;                // of etcd keys
+  std::optional<ObjectQuery> query;  // objects instead of keys
+  ObjectOptions options;
+};
+struct Difference {
+  std::string change;  // "created", "changed" or "deleted"
+  std::string key;
+  int64_t revision = 0;
+  // The rest is for objects.
+  std::optional<kube::ObjectKey> object;
+  std::string summary;
+  std::string diff;  // the hunks of a unified diff
+};
+struct DiffResult {
+  int64_t from_revision = 0;
+  int64_t to_revision = 0;
+  std::vector<Difference> differences;
+  absl::Status outcome;  // an object could not be read
+};
+absl::StatusOr<DiffResult> Diff(const Context& context, const Backups& backups,
+                                const DiffRequest& request);
+nlohmann::json ToJson(const DiffResult& result);
+
+inline constexpr size_t kHistoryLimitMax = 100'000;
+struct HistoryRequest {
+  std::string name;
+  std::string ns;
+  std::optional<kube::ObjectKey> object;  // instead of the two above
+  std::string timeline;
+  size_t limit = 200;  // of an object's changes, the newest
+  bool with_diffs = false;
+  ObjectOptions options;
+};
+struct HistoryEntry {
+  restore::Change change;  // without its value
+  // For objects. Both are empty where the version before is not in the backups.
+  std::string summary;
+  std::string diff;
+};
+struct HistoryResult {
+  std::string key;
+  std::optional<kube::ObjectKey> object;
+  std::vector<HistoryEntry> entries;  // oldest first
+  absl::Status outcome;               // a version could not be read
+};
+absl::StatusOr<HistoryResult> History(const Context& context, const Backups& backups,
+                                      const HistoryRequest& request);
+nlohmann::json ToJson(const HistoryResult& result);
+// "created", "changed" or "deleted".
+const char* ChangeName(const restore::Change& change);
+
+}  // namespace ops

@@ -1,0 +1,174 @@
+#include "ops/undelete.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "base/status.h"
+#include "base/time_text.h"
+#include "ops/deletions.h"
+#include "text/escape.h"
+#include "undelete/execute.h"
+
+namespace ops {
+namespace {
+
+absl::Status CheckUndeleteRequest(const UndeleteRequest& request) {
+  const ObjectQuery& query = request.query;
+  const bool named = query.name.find('/') != std::string::npos;
+  const bool described = !query.name.empty() || !query.selector.empty() || !query.ns.empty();
+  const char* fault = nullptr;
+  if (request.apply && request.kubeconfig.empty()) fault = "--yes needs --kubeconfig FILE";
+  if (!request.at.empty() && !request.since.empty()) fault = "give --at or --since, not both";
+  if (request.since.empty() && !request.until.empty()) fault = "--until needs --since";
+  if (request.revert && !named && request.at.empty()) fault = "--revert needs TYPE/NAME or --at";
+  if (request.wait.count() < 0 || request.retry_for.count() < 0)
+    fault = "a duration cannot be negative";
+  if (!described && request.since.empty()) {
+    fault = "say what to restore: TYPE/NAME such as namespace/shop, --selector, or --since";
+  }
+  return fault == nullptr ? absl::OkStatus() : Failure(kUsage, fault);
+}
+
+absl::StatusOr<undelete::Kubeconfig> LoadKubeconfig(const UndeleteRequest& request) {
+  const auto read = [](const std::string& path) {
+    return ReadNamedFile(path, undelete::kKubeconfigBytesMax);
+  };
+  const absl::StatusOr<std::string> content = read(request.kubeconfig);
+  RETURN_IF_ERROR(base::Annotate(content.status(), "--kubeconfig"));
+  const size_t slash = request.kubeconfig.rfind('/');
+  auto config = undelete::ParseKubeconfig(
+      {.text = *content,
+       .folder = slash == std::string::npos ? "." : request.kubeconfig.substr(0, slash),
+       .context = request.kube_context},
+      read);
+  RETURN_IF_ERROR(
+      base::Annotate(config.status(), "--kubeconfig " + text::Escape(request.kubeconfig)));
+  return config;
+}
+
+absl::Status CheckSameCluster(const Context& context, const UndeleteRequest& request,
+                              const undelete::Plan& plan, undelete::Api& api,
+                              const std::string& server) {
+  const absl::StatusOr<std::string> uid = undelete::ClusterUid(api);
+  if (!uid.ok() && !absl::IsFailedPrecondition(uid.status())) return uid.status();
+  if (uid.ok() && !uid->empty() && *uid == plan.cluster_uid) return absl::OkStatus();
+
+  const std::string why =
+      !uid.ok()
+          ? fmt::format("its namespace kube-system cannot be read: {}", base::Message(uid.status()))
+      : uid->empty() ? "it has no namespace kube-system"
+      : plan.cluster_uid.empty()
+          ? "the backups have no namespace kube-system to compare with"
+          : fmt::format("its namespace kube-system has the UID {}, not {}", *uid, plan.cluster_uid);
+  const std::string doubt = text::Escape(
+      fmt::format("{} may be another cluster than {}: {}", server, context.cluster.name, why));
+  if (!request.allow_other_cluster) {
+    return Failure(kUnsafe, doubt + "; if it is meant, add --allow-other-cluster");
+  }
+  context.messages.Warn(doubt);
+  return absl::OkStatus();
+}
+
+// If the backups end with the object alive and it is gone, the deletion in them is an older one.
+absl::Status CheckDeletionIsNewest(const undelete::Plan& plan, undelete::Api& api,
+                                   int64_t revision) {
+  const auto named = std::ranges::find(plan.steps, true, &undelete::Step::named);
+  if (named == plan.steps.end()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const nlohmann::json live, undelete::LiveObject(api, *named));
+  if (!live.is_null() && !undelete::IsTerminating(live)) return absl::OkStatus();
+  return Failure(
+      kGap, fmt::format("the backups do not have the newest deletion of {} yet: run again in a "
+                        "moment, or use --at latest; --at {} restores the state before an "
+                        "earlier deletion",
+                        text::Escape(kube::DisplayName(named->key)), revision));
+}
+
+absl::Status OutcomeOf(const undelete::Report& report, bool applied) {
+  size_t failed = 0;
+  Exit exit = kUsage;
+  for (const undelete::Item& item : report.items) {
+    if (item.action != undelete::Action::kFail) continue;
+    ++failed;
+    if (exit == kUsage) exit = ExitOf(absl::Status(item.error, ""));
+  }
+  if (failed == 0) return absl::OkStatus();
+  return Failure(
+      exit, fmt::format("{} object{} {} restored; the command can be repeated once that is fixed",
+                        failed, failed == 1 ? "" : "s",
+                        !applied      ? "cannot be"
+                        : failed == 1 ? "was not"
+                                      : "were not"));
+}
+
+}  // namespace
+
+absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& backups,
+                                        const UndeleteRequest& request) {
+  RETURN_IF_ERROR(CheckUndeleteRequest(request));
+  std::optional<undelete::Kubeconfig> kubeconfig;
+  if (!request.kubeconfig.empty()) {
+    ASSIGN_OR_RETURN(kubeconfig, LoadKubeconfig(request));
+  }
+
+  UndeleteResult result;
+  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
+  ASSIGN_OR_RETURN(const Deletions deletions,
+                   FindDeletions(context, backups, request, reader, &result));
+  const undelete::Plan plan =
+      undelete::MakePlan(deletions.versions, deletions.selection, VersionReader(reader));
+  if (!kubeconfig.has_value()) {
+    result.report = undelete::Preview(plan);
+    result.outcome = OutcomeOf(result.report, /*applied=*/false);
+    return result;
+  }
+
+  const auto note = [&](const std::string& line) { context.messages.Note(text::Escape(line)); };
+  result.server = kubeconfig->server;
+  ASSIGN_OR_RETURN(const std::unique_ptr<undelete::Api> api,
+                   undelete::ConnectApi(*std::move(kubeconfig),
+                                        {.retry_for = request.retry_for, .on_retry = note}));
+  RETURN_IF_ERROR(CheckSameCluster(context, request, plan, *api, result.server));
+  if (deletions.alive_again)
+    RETURN_IF_ERROR(CheckDeletionIsNewest(plan, *api, result.first_revision));
+
+  result.applied = request.apply;
+  result.report = undelete::Execute(
+      plan, *api, {.dry_run = !request.apply, .wait = request.wait, .on_note = note});
+  result.outcome = OutcomeOf(result.report, result.applied);
+  return result;
+}
+
+nlohmann::json ToJson(const UndeleteResult& result) {
+  nlohmann::json objects = nlohmann::json::array();
+  for (const undelete::Item& item : result.report.items) {
+    objects.push_back({{"action", undelete::ActionName(item.action)},
+                       {"object", kube::TypeAndName(item.key)},
+                       {"namespace", item.key.ns},
+                       {"group", item.key.group},
+                       {"resource", item.key.resource},
+                       {"name", item.key.name},
+                       {"detail", item.detail}});
+    if (!item.diff.empty()) objects.back()["diff"] = item.diff;
+  }
+  nlohmann::json json = {{"applied", result.applied},
+                         {"server", result.server},
+                         {"objects", std::move(objects)},
+                         {"warnings", result.report.warnings}};
+  if (result.range) {
+    json["since_revision"] = result.first_revision;
+    json["until_revision"] = result.last_revision;
+  } else {
+    json["revision"] = result.first_revision;
+  }
+  if (result.deletion.has_value()) {
+    json["deletion_revision"] = result.deletion->revision;
+    json["deletion_time"] = base::Rfc3339(result.deletion->time);
+  }
+  return json;
+}
+
+}  // namespace ops
