@@ -32,6 +32,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
     : options_(std::move(options)), server_metrics_(server_metrics), member_(member) {
   helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
   answers_ = std::make_unique<Answers>(loops);
+  member.set_response_sink(*answers_);
   context_ = std::make_unique<Context>(
       Context{.member = member,
               .loops = loops,

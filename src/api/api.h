@@ -22,7 +22,7 @@ class Api {
  public:
   Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_metrics,
       base::Metrics& metrics, ApiOptions options, HttpOptions http_options);
-  // The listeners must be closed and the loops stopped.
+  // The listeners must be closed, and the member and the loops stopped.
   ~Api();
 
   rpc::Server& grpc() { return *grpc_; }
@@ -36,8 +36,6 @@ class Api {
     auth_->Stop();
     helpers_->Stop();
   }
-  // The member's batch of applied entries ended: answers may leave.
-  void OnBatchEnd() { answers_->Flush(); }
 
  private:
   absl::Status OnStart(rpc::Call& call);

@@ -1,7 +1,6 @@
 #include "api/cluster.h"
 
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <string>
 #include <utility>
 #include <vector>
@@ -113,19 +112,13 @@ void MemberUpdate(const Context& context, rpc::CallPtr call, std::string_view re
       std::make_unique<ChangeProposal<pb::MemberUpdateResponse>>(context, std::move(call)));
 }
 
-// What another member answered to a promotion, as an error of this one.
-absl::Status PromotionStatus(const peer::Answer& answer) {
-  constexpr int kOk = 200;
-  constexpr int kNotFound = 404;
-  constexpr int kPreconditionFailed = 412;
-  if (answer.status == kOk) return absl::OkStatus();
-  if (answer.status == kNotFound) return member::MemberNotFoundError();
-  if (answer.status == kPreconditionFailed) {
-    return answer.body.starts_with("membership:") ? member::MemberNotLearnerError()
-                                                  : member::LearnerNotReadyError();
-  }
-  return base::MakeStatus(absl::StatusCode::kUnknown, "member promote: unknown error({})",
-                          answer.body);
+void RespondPromoted(const Context& context, rpc::Call& call,
+                     const std::vector<cluster::Member>& members) {
+  pb::MemberPromoteResponse response;
+  for (const cluster::Member& member : members) Fill(member, response.add_members());
+  rpc::Message message = context.WithHeader(0);
+  response.AppendToString(message.bytes());
+  call.Respond(std::move(message));
 }
 
 void MemberPromote(const Context& context, rpc::CallPtr call, std::string_view request) {
@@ -137,29 +130,20 @@ void MemberPromote(const Context& context, rpc::CallPtr call, std::string_view r
         std::make_unique<ChangeProposal<pb::MemberPromoteResponse>>(context, std::move(call)));
   }
   // Only the leader knows how far a learner has come.
-  peer::Question question{.method = "POST",
-                          .path = fmt::format("/members/promote/{}", promote.id())};
-  if (const auto token = TokenOf(*call); token && context.member.auth().enabled())
-    question.headers.push_back({"Authorization", std::string(*token)});
-  OnHelper(
-      context, std::move(call),
-      [&context, question] {
-        return context.member.AskLeader(question, context.member.request_timeout());
-      },
-      [&context](const rpc::CallPtr& done, const absl::StatusOr<peer::Answer>& answer) {
-        const absl::Status status = answer.ok() ? PromotionStatus(*answer) : answer.status();
-        if (!status.ok()) return done->Finish(status);
-        // As the leader sees it, which may be ahead of this member.
-        pb::MemberPromoteResponse response;
-        const auto list = nlohmann::json::parse(answer->body, nullptr, /*allow_exceptions=*/false);
-        for (const auto& item : list) {
-          const auto member = cluster::DecodeMember(item.dump());
-          if (member.ok()) Fill(*member, response.add_members());
-        }
-        rpc::Message message = context.WithHeader(0);
-        response.AppendToString(message.bytes());
-        done->Respond(std::move(message));
-      });
+  const auto view = context.member.membership();
+  const cluster::Member* leader = view->Find(context.member.leader());
+  if (leader == nullptr) return call->Finish(member::NoLeaderError());
+  using Result = absl::StatusOr<std::vector<cluster::Member>>;
+  net::Loop& loop = call->loop();
+  const std::string token(context.member.auth().enabled() ? TokenOf(*call).value_or("") : "");
+  auto respond = [&context, caller = std::move(call)](const Result& members) {
+    if (caller->done()) return;
+    if (!members.ok()) return caller->Finish(members.status());
+    RespondPromoted(context, *caller, *members);  // the leader's view may be ahead of this one's
+  };
+  context.member.peer_client().Promote(*leader, promote.id(), token,
+                                       context.member.request_timeout(),
+                                       context.answers.On<Result>(loop, std::move(respond)));
 }
 
 void AnswerMemberList(const Context& context, const rpc::CallPtr& call) {

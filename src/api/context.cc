@@ -61,16 +61,17 @@ Answers::Answers(net::LoopPool& loops) : loops_(loops) {
 }
 
 void Answers::Deliver(net::Loop& loop, net::Task task) {
-  if (!member::ApplyLoop::InBatch()) {
-    loop.Post(std::move(task));
-    return;
+  if (in_batch_.load()) {
+    Bucket& bucket = *buckets_[loop.index()];
+    const std::lock_guard lock(bucket.mutex);
+    // Another thread may have ended the batch, and emptied this bucket, meanwhile.
+    if (in_batch_.load()) return bucket.tasks.push_back(std::move(task));
   }
-  Bucket& bucket = *buckets_[loop.index()];
-  const std::lock_guard lock(bucket.mutex);
-  bucket.tasks.push_back(std::move(task));
+  loop.Post(std::move(task));
 }
 
-void Answers::Flush() {
+void Answers::EndBatch() {
+  in_batch_.store(false);
   for (size_t i = 0; i < buckets_.size(); ++i) FlushBucket(*buckets_[i], loops_.at(i));
 }
 

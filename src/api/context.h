@@ -53,7 +53,9 @@ class TaskLane {
  public:
   TaskLane(int threads, size_t queue_max) : thread_count_(threads), queue_max_(queue_max) {}
   ~TaskLane() { Stop(); }
+  // False when the queue is full; the caller responds "too many requests".
   bool Post(absl::AnyInvocable<void()> task);
+  // Runs what is queued, then joins. Idempotent.
   void Stop();
 
  private:
@@ -67,28 +69,8 @@ class TaskLane {
   std::vector<std::thread> threads_;              // guarded by mutex_
 };
 
-// Threads for what must not run on a loop. Each Post is false when its queue is full; the caller
-// answers "too many requests". Thread-safe.
-class HelperPool {
- public:
-  HelperPool(int threads, size_t queue_max)
-      : work_(threads, queue_max), peer_calls_(kPeerCallThreads, queue_max) {}
-  // What may take long: hashes, snapshots, defragmentation, cold ranges.
-  bool Post(absl::AnyInvocable<void()> task) { return work_.Post(std::move(task)); }
-  // A request to another member. These have their own threads, so that a lease renewal does not
-  // wait for a defragmentation, nor a snapshot for a leader.
-  bool PostPeerCall(absl::AnyInvocable<void()> task) { return peer_calls_.Post(std::move(task)); }
-  // Runs what is queued, then joins. Idempotent.
-  void Stop() {
-    work_.Stop();
-    peer_calls_.Stop();
-  }
-
- private:
-  static constexpr int kPeerCallThreads = 4;
-  TaskLane work_;
-  TaskLane peer_calls_;
-};
+// For what must not run on a loop: hashes, snapshots, defragmentation, cold ranges.
+using HelperPool = TaskLane;
 
 // A number of bytes that many buffers may hold together. Thread-safe; owned by a shared_ptr.
 class ByteBudget : public std::enable_shared_from_this<ByteBudget> {
@@ -104,14 +86,21 @@ class ByteBudget : public std::enable_shared_from_this<ByteBudget> {
 
 // Carries results of applied writes to the loops of their calls: collected per loop, and each loop
 // is woken once a batch. Thread-safe.
-class Answers {
+class Answers final : public member::ResponseSink {
  public:
   explicit Answers(net::LoopPool& loops);
-  // `task` runs on `loop`: at the end of the batch when called while entries are applied, else at
-  // once.
+  // `task` runs on `loop`: together with the others of a batch if one is open, else at once.
   void Deliver(net::Loop& loop, net::Task task);
-  // The batch ended.
-  void Flush();
+  // A callback for any thread that has `respond` run, and destroyed, on `loop`.
+  template <typename Result, typename Respond>
+  absl::AnyInvocable<void(Result)> On(net::Loop& loop, Respond respond) {
+    return [this, &loop, kept = std::move(respond)](Result result) mutable {
+      Deliver(loop, [run = std::move(kept), value = std::move(result)]() mutable { run(value); });
+    };
+  }
+
+  void BeginBatch() override { in_batch_.store(true); }
+  void EndBatch() override;
 
  private:
   struct Bucket {
@@ -121,6 +110,7 @@ class Answers {
   static void FlushBucket(Bucket& bucket, net::Loop& loop);
   net::LoopPool& loops_;
   std::vector<std::unique_ptr<Bucket>> buckets_;
+  std::atomic<bool> in_batch_{false};
 };
 
 struct Context {

@@ -7,7 +7,6 @@
 #include <utility>
 
 #include "api/access.h"
-#include "api/lease.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -71,12 +70,7 @@ void ProbeLinearizable(const Context& context, const std::shared_ptr<net::HttpEx
 }  // namespace
 
 std::string VersionJson(const Context& context) {
-  const auto view = context.member.membership();
-  const std::string storage = context.member.storage_version();
-  return fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})",
-                     context.options.version,
-                     view->cluster_version.empty() ? "not_decided" : view->cluster_version,
-                     storage.empty() ? "unknown" : storage);
+  return context.member.peer_service().VersionJson();
 }
 
 ClientHttp::ClientHttp(const Context& context, rpc::Server& grpc, HttpOptions options,
@@ -275,12 +269,7 @@ void MetricsHttp::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
 namespace {
 
 void PeerMembers(const Context& context, net::HttpExchange& x) {
-  std::string body = "[";
-  for (const auto& [id, member] : context.member.membership()->members) {
-    if (body.size() > 1) body += ",";
-    body += cluster::EncodeMember(member);
-  }
-  x.Respond(200, "application/json", body + "]\n");
+  x.Respond(200, "application/json", context.member.peer_service().MembersJson());
 }
 
 void PeerProbing(net::HttpExchange& x) {
@@ -330,69 +319,28 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
   });
 }
 
-// Reads a small body, waits until what is committed now is applied, and runs `then` on the loop.
-void WithCaughtUp(const Context& context, const std::shared_ptr<net::HttpExchange>& exchange,
-                  std::function<void(const std::string& body)> then) {
+// POST /leases and /leases/internal.
+void PeerLease(const Context& context, const std::shared_ptr<net::HttpExchange>& exchange) {
   if (exchange->method() != "POST") {
     exchange->AddHeader("X-Content-Type-Options", "nosniff");
     return exchange->Respond(405, kTextPlain, "Method Not Allowed\n");
   }
   constexpr size_t kBodyBytesMax = 64 << 10;
-  exchange->ReadBody(kBodyBytesMax, [&context, exchange = exchange, then = std::move(then)](
-                                        absl::StatusOr<std::string> body) mutable {
+  const bool is_renewal = exchange->path() == "/leases";
+  exchange->ReadBody(kBodyBytesMax, [&context, is_renewal, held = exchange](
+                                        const absl::StatusOr<std::string>& body) mutable {
     if (!body.ok()) {
       const bool large = absl::IsResourceExhausted(body.status());
-      return exchange->Respond(large ? 413 : 400, kTextPlain, "error reading body\n");
+      return held->Respond(large ? 413 : 400, kTextPlain, "error reading body\n");
     }
-    net::Loop& loop = exchange->loop();
-    context.member.Read([&loop, exchange = std::move(exchange), then = std::move(then),
-                         body = *std::move(body)](const absl::Status& status) mutable {
-      loop.Post([exchange = std::move(exchange), then = std::move(then), body = std::move(body),
-                 status] {
-        if (!status.ok()) {
-          return exchange->Respond(
-              408, kTextPlain, "waiting for node to catch up its applied index has timed out\n");
-        }
-        then(body);
-      });
-    });
-  });
-}
-
-void NoLease(net::HttpExchange& x) { x.Respond(404, kTextPlain, "lease not found\n"); }
-void NotPrimary(net::HttpExchange& x) { x.Respond(400, kTextPlain, "not a primary lessor\n"); }
-
-void PeerLeaseKeepAlive(const Context& context,
-                        const std::shared_ptr<net::HttpExchange>& exchange) {
-  WithCaughtUp(context, exchange, [&context, exchange](const std::string& body) {
-    pb::LeaseKeepAliveRequest request;
-    if (!Parse(body, &request))
-      return exchange->Respond(400, kTextPlain, "error unmarshalling request\n");
-    RenewHere(context, request.id(), exchange->loop(), /*confirmed=*/true,
-              [exchange, id = request.id()](const absl::StatusOr<int64_t>& ttl) {
-                if (!ttl.ok()) return NotPrimary(*exchange);
-                if (*ttl == 0) return NoLease(*exchange);
-                pb::LeaseKeepAliveResponse response;
-                response.set_id(id);
-                response.set_ttl(*ttl);
-                exchange->Respond(200, "application/protobuf", response.SerializeAsString());
-              });
-  });
-}
-
-void PeerLeaseTimeToLive(const Context& context,
-                         const std::shared_ptr<net::HttpExchange>& exchange) {
-  WithCaughtUp(context, exchange, [&context, exchange](const std::string& body) {
-    pb::LeaseTimeToLiveRequest ask;
-    const auto inner = UnwrapInternal(body);
-    if (!inner || !Parse(*inner, &ask))
-      return exchange->Respond(400, kTextPlain, "error unmarshalling request\n");
-    const lease::Lessor& lessor = context.member.lessor();
-    if (!lessor.is_primary()) return NotPrimary(*exchange);
-    pb::LeaseTimeToLiveResponse response;
-    response.mutable_header();
-    if (!FillTimeToLive(lessor, ask, &response)) return NoLease(*exchange);
-    exchange->Respond(200, "application/protobuf", WrapInternal(response.SerializeAsString()));
+    net::Loop& loop = held->loop();
+    auto done = context.answers.On<member::PeerResponse>(
+        loop, [to = std::move(held)](member::PeerResponse& response) {
+          to->Respond(response.status, response.content_type, std::move(response.body));
+        });
+    member::PeerService& service = context.member.peer_service();
+    if (is_renewal) return service.RenewLease(*body, std::move(done));
+    service.LeaseTimeToLive(*body, std::move(done));
   });
 }
 
@@ -454,10 +402,8 @@ void PeerHttp::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
     PeerProbing(x);
   } else if (raft_ != nullptr && (path == "/raft" || path.starts_with("/raft/"))) {
     raft_->OnRequest(std::move(exchange));
-  } else if (path == "/leases") {
-    PeerLeaseKeepAlive(context_, exchange);
-  } else if (path == "/leases/internal") {
-    PeerLeaseTimeToLive(context_, exchange);
+  } else if (path == "/leases" || path == "/leases/internal") {
+    PeerLease(context_, exchange);
   } else if (path.starts_with(kPromotePath)) {
     PeerPromote(context_, exchange, path.substr(kPromotePath.size()));
   } else if (path == "/members/hashkv") {

@@ -1,11 +1,13 @@
 #include "api/lease.h"
 
+#include <atomic>
 #include <deque>
 #include <limits>
+#include <memory>
+#include <optional>
 #include <utility>
 
 #include "api/access.h"
-#include "api/leader_call.h"
 #include "api/write.h"
 #include "base/status.h"
 #include "base/wire.h"
@@ -38,26 +40,16 @@ void Revoke(const Context& context, rpc::CallPtr call, std::string_view request)
   ProposeFor(context, std::move(call), member::RequestKind::kLeaseRevoke, request);
 }
 
-constexpr int kNotFound = 404;
-
-peer::Question LeaseRequest(std::string path, std::string body) {
-  return {.method = "POST",
-          .path = std::move(path),
-          .headers = {{"Content-Type", "application/protobuf"}},
-          .body = std::move(body)};
-}
-
-// The TTL in the leader's response to a renewal.
-absl::StatusOr<int64_t> RenewedTtl(const absl::StatusOr<peer::Answer>& answer) {
-  RETURN_IF_ERROR(answer.status());
-  if (answer->status == kNotFound) return 0;
-  pb::LeaseKeepAliveResponse response;
-  if (!Parse(answer->body, &response)) return UnmarshalError();
-  return response.ttl();
-}
-
-void RespondTimeToLive(const Context& context, rpc::Call& call,
-                       const pb::LeaseTimeToLiveResponse& response) {
+void RespondTimeToLive(const Context& context, rpc::Call& call, int64_t id,
+                       const std::optional<member::LeaseTtl>& ttl) {
+  pb::LeaseTimeToLiveResponse response;
+  response.set_id(id);
+  response.set_ttl(-1);
+  if (ttl.has_value()) {
+    response.set_ttl(ttl->remaining_seconds);
+    response.set_grantedttl(ttl->granted_seconds);
+    for (const std::string& key : ttl->keys) response.add_keys(key);
+  }
   const absl::Status permitted =
       CheckLeaseKeys(context, call, {response.keys().begin(), response.keys().end()});
   if (!permitted.ok()) return call.Finish(permitted);
@@ -66,43 +58,19 @@ void RespondTimeToLive(const Context& context, rpc::Call& call,
   call.Respond(std::move(message));
 }
 
-void TimeToLiveAtLeader(const Context& context, const rpc::CallPtr& call,
-                        const pb::LeaseTimeToLiveRequest& ask) {
-  CallLeader(context, call, LeaseRequest("/leases/internal", WrapInternal(ask.SerializeAsString())),
-             [&context, call, id = ask.id()](const absl::StatusOr<peer::Answer>& answer) {
-               if (!answer.ok()) return call->Finish(answer.status());
-               pb::LeaseTimeToLiveResponse response;
-               if (answer->status == kNotFound) {
-                 response.set_id(id);
-                 response.set_ttl(-1);
-               } else if (const auto inner = UnwrapInternal(answer->body);
-                          !inner || !Parse(*inner, &response)) {
-                 return call->Finish(UnmarshalError());
-               }
-               response.clear_header();
-               RespondTimeToLive(context, *call, response);
-             });
-}
-
-void AnswerTimeToLive(const Context& context, const rpc::CallPtr& call,
-                      const pb::LeaseTimeToLiveRequest& ask, bool confirmed) {
-  if (!context.member.lessor().is_primary()) return TimeToLiveAtLeader(context, call, ask);
-  pb::LeaseTimeToLiveResponse response;
-  const bool found = FillTimeToLive(context.member.lessor(), ask, &response);
-  // A new leader may not have applied the grant yet; an old one may not know its successor.
-  if (!confirmed && (!found || context.member.stalled())) {
-    return WhenLinearizable(context, call,
-                            [&context, call, ask] { AnswerTimeToLive(context, call, ask, true); });
-  }
-  if (!found) response.set_ttl(-1);
-  RespondTimeToLive(context, *call, response);
-}
-
-// NOLINTNEXTLINE(performance-unnecessary-value-param): it is a UnaryHandler
 void TimeToLive(const Context& context, rpc::CallPtr call, std::string_view request) {
-  pb::LeaseTimeToLiveRequest ask;
-  if (!Parse(request, &ask)) return call->Finish(UnmarshalError());
-  AnswerTimeToLive(context, call, ask, /*confirmed=*/false);
+  pb::LeaseTimeToLiveRequest query;
+  if (!Parse(request, &query)) return call->Finish(UnmarshalError());
+  using Result = absl::StatusOr<std::optional<member::LeaseTtl>>;
+  net::Loop& loop = call->loop();
+  member::CancelFlag cancelled = CancelFlagOf(*call);
+  auto respond = [&context, id = query.id(), caller = std::move(call)](const Result& ttl) {
+    if (caller->done()) return;
+    if (!ttl.ok()) return caller->Finish(ttl.status());
+    RespondTimeToLive(context, *caller, id, *ttl);
+  };
+  context.member.leases().TimeToLive(query.id(), query.keys(), std::move(cancelled),
+                                     context.answers.On<Result>(loop, std::move(respond)));
 }
 
 // NOLINTNEXTLINE(performance-unnecessary-value-param): it is a UnaryHandler
@@ -120,10 +88,13 @@ void Leases(const Context& context, rpc::CallPtr call, std::string_view) {
 class KeepAliveStream final : public rpc::StreamReceiver {
  public:
   KeepAliveStream(const Context& context, rpc::CallPtr call)
-      : context_(context), shared_(std::make_shared<Shared>()) {
+      : context_(context), loop_(call->loop()), shared_(std::make_shared<Shared>()) {
     shared_->call = std::move(call);
   }
-  ~KeepAliveStream() override { shared_->call.reset(); }
+  ~KeepAliveStream() override {
+    *ended_ = true;
+    shared_->call.reset();
+  }
 
   void OnMessage(std::string_view bytes) override {
     pb::LeaseKeepAliveRequest request;
@@ -133,20 +104,25 @@ class KeepAliveStream final : public rpc::StreamReceiver {
     answer->id = request.id();
     answer->revision = context_.member.store().current_revision();
     shared_->answers.push_back(answer);
-    RenewHere(context_, request.id(), shared_->call->loop(), /*confirmed=*/false,
-              [&context = context_, shared = shared_, answer](const absl::StatusOr<int64_t>& ttl) {
-                if (!ttl.ok()) return AskLeader(context, shared, answer);
-                answer->ttl = *ttl;
-                answer->ready = true;
-                shared->SendReady(context);
-              });
+    using Result = absl::StatusOr<int64_t>;
+    auto respond = [&context = context_, shared = shared_, answer](const Result& ttl) {
+      if (!ttl.ok()) return shared->Finish(ttl.status());
+      answer->ttl = *ttl;
+      answer->ready = true;
+      shared->SendReady(context);
+    };
+    context_.member.leases().Renew(request.id(), ended_,
+                                   context_.answers.On<Result>(loop_, std::move(respond)));
   }
 
   void OnHalfClose() override {
     shared_->half_closed = true;
     shared_->SendReady(context_);
   }
-  void OnCancel(const absl::Status&) override { shared_->call.reset(); }
+  void OnCancel(const absl::Status&) override {
+    *ended_ = true;
+    shared_->call.reset();
+  }
 
  private:
   struct Answer {
@@ -180,110 +156,13 @@ class KeepAliveStream final : public rpc::StreamReceiver {
     }
   };
 
-  // Only the leader knows how long leases live. The answers keep their order.
-  static void AskLeader(const Context& context, const std::shared_ptr<Shared>& shared,
-                        std::shared_ptr<Answer> answer) {
-    if (shared->call == nullptr) return;
-    pb::LeaseKeepAliveRequest request;
-    request.set_id(answer->id);
-    CallLeader(context, shared->call, LeaseRequest("/leases", request.SerializeAsString()),
-               [&context, shared,
-                answer = std::move(answer)](const absl::StatusOr<peer::Answer>& response) {
-                 const auto ttl = RenewedTtl(response);
-                 if (!ttl.ok()) return shared->Finish(ttl.status());
-                 answer->ttl = *ttl;
-                 answer->ready = true;
-                 shared->SendReady(context);
-               });
-  }
-
   const Context& context_;
+  net::Loop& loop_;
   const std::shared_ptr<Shared> shared_;
+  const std::shared_ptr<std::atomic<bool>> ended_ = std::make_shared<std::atomic<bool>>(false);
 };
 
 }  // namespace
-
-bool FillTimeToLive(const lease::Lessor& lessor, const pb::LeaseTimeToLiveRequest& ask,
-                    pb::LeaseTimeToLiveResponse* response) {
-  response->set_id(ask.id());
-  const auto info = lessor.Find(ask.id());
-  if (!info) return false;
-  response->set_ttl(info->remaining_seconds);
-  response->set_grantedttl(info->granted_ttl_seconds);
-  if (!ask.keys()) return true;
-  const auto keys = lessor.Keys(ask.id());
-  if (keys.ok()) {
-    for (const std::string& key : *keys) response->add_keys(key);
-  }
-  return true;
-}
-
-std::string WrapInternal(std::string_view message) {
-  std::string out;
-  wire::AppendBytes(&out, 1, message);
-  return out;
-}
-
-std::optional<std::string_view> UnwrapInternal(std::string_view bytes) {
-  std::string_view inner;
-  wire::Reader reader(bytes);
-  while (reader.Next()) {
-    if (reader.field() == 1) inner = reader.bytes();
-  }
-  if (!reader.ok()) return std::nullopt;
-  return inner;
-}
-
-namespace {
-
-// A lease was renewed in full: what a checkpoint says of its remaining time no longer holds.
-void ClearCheckpoint(const Context& context, int64_t id) {
-  pb::LeaseCheckpointRequest request;
-  request.add_checkpoints()->set_id(id);
-  // Should it fail, the next renewal asks again.
-  context.member.Propose(member::RequestKind::kLeaseCheckpoint, request.SerializeAsString(),
-                         std::make_unique<member::CallbackProposal>(nullptr));
-}
-
-}  // namespace
-
-void RenewHere(const Context& context, int64_t id, net::Loop& loop, bool confirmed,
-               absl::AnyInvocable<void(absl::StatusOr<int64_t> ttl)> done) {
-  const auto confirm = [&] {
-    context.member.Read(
-        [&context, id, &loop, done = std::move(done)](const absl::Status& status) mutable {
-          context.answers.Deliver(
-              loop, [&context, id, &loop, done = std::move(done), status]() mutable {
-                if (!status.ok()) return done(status);
-                RenewHere(context, id, loop, /*confirmed=*/true, std::move(done));
-              });
-        });
-  };
-  // A follower passes the renewal on at once, however slow its own disk is.
-  if (!context.member.lessor().is_primary()) return done(lease::NotPrimaryError());
-  // What a leader that was replaced promises, its successor does not keep.
-  if (!confirmed && context.member.stalled()) return confirm();
-  const auto renewal = context.member.lessor().Renew(id);
-  switch (renewal.outcome) {
-    case lease::Lessor::RenewOutcome::kRenewed:
-      if (renewal.clear_checkpoint) ClearCheckpoint(context, id);
-      return done(renewal.ttl_seconds);
-    case lease::Lessor::RenewOutcome::kNotFound:
-      // A new leader may not have applied the grant yet.
-      return confirmed ? done(0) : confirm();
-    case lease::Lessor::RenewOutcome::kNotPrimary:
-      return done(lease::NotPrimaryError());
-    case lease::Lessor::RenewOutcome::kExpired:
-      // Its end is decided: the answer is TTL 0, once the lease is gone. Another leader may let it
-      // live.
-      return context.member.lessor().OnceRevoked(
-          id, [&context, &loop, done = std::move(done)](bool gone) mutable {
-            context.answers.Deliver(loop, [done = std::move(done), gone]() mutable {
-              gone ? done(0) : done(lease::NotPrimaryError());
-            });
-          });
-  }
-}
 
 void RegisterLease(rpc::Server& server, const Context& context) {
   RegisterUnary(server, context, "/etcdserverpb.Lease/LeaseGrant", Grant);

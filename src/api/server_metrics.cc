@@ -612,10 +612,6 @@ void ServerMetrics::OnCompactionFinished(int64_t revision, base::Duration took) 
            {"took", base::DurationText(took)});
 }
 
-void ServerMetrics::OnBatchEnd() {
-  if (on_batch_end) on_batch_end();
-}
-
 void ServerMetrics::OnSoftState(uint64_t leader, raft::Role role, uint64_t term) {
   if (leader != raft::kNoNode && leader != impl_->last_leader) impl_->leader_changes.Increment();
   const uint64_t before = std::exchange(impl_->last_leader, leader);

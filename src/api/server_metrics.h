@@ -31,7 +31,6 @@ class ServerMetrics final : public member::MemberObserver {
   ~ServerMetrics() override;
 
   // The owner's part of observing. Set before the member starts.
-  std::function<void()> on_batch_end;
   std::function<void(const absl::Status&)> on_fatal;
   std::function<void()> on_removed;
 
@@ -53,7 +52,6 @@ class ServerMetrics final : public member::MemberObserver {
   void OnClusterVersion(const std::string& version) override;
   void OnMembership(const std::string& what, const cluster::Member& member) override;
   void OnCompactionFinished(int64_t revision, base::Duration took) override;
-  void OnBatchEnd() override;
   void OnSoftState(uint64_t leader, raft::Role role, uint64_t term) override;
   void OnFsync(base::Duration took) override;
   void OnSnapshotSaved(uint64_t index) override;

@@ -41,12 +41,15 @@ void RunConsensus(member::Member& member, net::Loop& loop) {
 
 }  // namespace
 
-void DropIfAbandoned(rpc::Call& call, member::Proposal* proposal) {
+member::CancelFlag CancelFlagOf(rpc::Call& call) {
   auto cancelled = std::make_shared<std::atomic<bool>>(false);
+  call.SetCancelCallback([cancelled](const absl::Status&) { cancelled->store(true); });
+  return cancelled;
+}
+
+void DropIfAbandoned(rpc::Call& call, member::Proposal* proposal) {
   proposal->deadline = call.deadline();
-  proposal->cancelled = cancelled;
-  call.SetCancelCallback(
-      [cancelled = std::move(cancelled)](const absl::Status&) { cancelled->store(true); });
+  proposal->cancelled = CancelFlagOf(call);
 }
 
 bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost) {

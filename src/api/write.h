@@ -17,6 +17,9 @@ namespace api {
 void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind kind,
                 std::string_view message, uint64_t cost = 0);
 
+// Set once the client of `call` cancels or times out. Takes the call's cancel callback.
+member::CancelFlag CancelFlagOf(rpc::Call& call);
+
 // Has `proposal` dropped if the client of `call` cancels or times out before it is proposed.
 void DropIfAbandoned(rpc::Call& call, member::Proposal* proposal);
 

@@ -87,7 +87,6 @@ class StallingObserver final : public MemberObserver {
 
 TEST(BacklogTest, AFollowerThatCannotApplyTakesNoMoreEntries) {
   TestMember t;  // its clock stands still, so no election begins
-  t.options.threads = true;
   t.options.log_bytes_max = 32 << 10;
   t.options.initial_cluster["leader"] = {"http://127.0.0.2:2380"};
   ScriptedLeader leader;

@@ -92,6 +92,7 @@ class Network {
         {.type = raft::MessageType::kSnap, .to = to.id(), .from = from.id(), .term = from.term()});
   }
 
+  uint64_t snapshots_begun = 0;
   uint64_t snapshots_sent = 0;
   // Called once, between reading the next snapshot at its sender and its arrival.
   std::function<void()> while_snapshot_travels;
@@ -114,6 +115,7 @@ class Network {
   }
 
   absl::Status TransferTo(peer::Host& from, peer::Host& to, raft::Message message) {
+    ++snapshots_begun;
     ASSIGN_OR_RETURN(const peer::OutgoingSnapshot outgoing, from.OpenSnapshot());
     message.snapshot = outgoing.snapshot;
     ASSIGN_OR_RETURN(const auto sink, to.ReceiveSnapshot(message.snapshot->metadata.index));
@@ -161,12 +163,13 @@ struct Node {
     options.files = &disk;
     options.clock = &clock;
     options.random = &random;
-    options.threads = false;
   }
   static std::string Url(int number) { return fmt::format("http://127.0.0.1:{}", 200 + number); }
 
   absl::Status Start() {
     observer = RecordingObserver();
+    runtime = std::make_unique<ManualRuntime>(*options.clock);
+    options.runtime = runtime.get();
     ASSIGN_OR_RETURN(member, Member::Start(options, transport, observer));
     return absl::OkStatus();
   }
@@ -186,6 +189,7 @@ struct Node {
   WireTransport transport;
   RecordingObserver observer;
   MemberOptions options;
+  std::unique_ptr<ManualRuntime> runtime;
   std::unique_ptr<Member> member;
   bool doomed = false;     // one of its next operations on the disk fails, and the power with it
   bool stopped = false;    // the process stands still
@@ -213,7 +217,7 @@ class TestCluster {
     clock_.now += passed;
     for (auto& node : nodes_) {
       if (node->member == nullptr || node->stopped) continue;
-      node->member->RunOnce(node->db_stalls);
+      node->runtime->RunOnce(node->db_stalls);
       EndIfDoomed(*node);
       ASSERT_OK(node->observer.fatal);
     }

@@ -73,7 +73,7 @@ TEST_F(ClusterTest, AMemberThatCannotReadARecordEndsAndDoesNotSkipTheEntry) {
     damaged.stopped = true;
     ASSERT_OK(Do(leader, RequestKind::kTxn, txn).status);
     for (int i = 0; i < 20 && damaged.observer.fatal.ok(); ++i) {
-      damaged.member->RunOnce();
+      damaged.runtime->RunOnce();
       Step();
     }
     EXPECT_THAT(damaged.observer.fatal,

@@ -48,12 +48,12 @@ TEST_F(ClusterTest, R12_ASecondSnapshotMayFollowTheFirstAtOnce) {
     network_.Hold(follower.member->id(), true);
     PutMany(leader, 40);
     ASSERT_OK(network_.SendSnapshot(*leader.member, *follower.member));
-    if (between) follower.member->RunOnce();
+    if (between) follower.runtime->RunOnce();
     PutMany(leader, 40);
     ASSERT_OK(network_.SendSnapshot(*leader.member, *follower.member));
     ASSERT_OK(network_.SendSnapshot(*leader.member, *follower.member));  // the same again
     const uint64_t sent = leader.member->applied_index();
-    follower.member->RunOnce();
+    follower.runtime->RunOnce();
     EXPECT_GE(follower.member->applied_index(), sent);
     network_.Hold(follower.member->id(), false);
     follower.stopped = false;
@@ -144,7 +144,7 @@ TEST_F(ClusterTest, R31_ALeaderThatStoodStillRevokesNothing) {
   // hears before it has proposed the revocation.
   EXPECT_TRUE(old.member->stalled());
   EXPECT_TRUE(old.member->is_leader());
-  old.member->RunOnce();
+  old.runtime->RunOnce();
   EXPECT_FALSE(old.member->stalled());
   EXPECT_GT(old.member->lessor().stats().expired, 0u);
   old.stopped = false;

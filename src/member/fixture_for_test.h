@@ -15,6 +15,7 @@
 #include "base/testing.h"
 #include "base/wire.h"
 #include "member/member.h"
+#include "member/runtime_for_test.h"
 #include "mvcc/key_value.h"
 #include "proto/rpc.pb.h"
 #include "support/memory_files.h"
@@ -58,13 +59,14 @@ class TestMember {
     options.files = &disk;
     options.clock = &clock;
     options.random = &random;
-    options.threads = false;
   }
   ~TestMember() { Kill(); }
 
   absl::Status Start() {
     member.reset();
     observer = RecordingObserver();
+    runtime = threads ? nullptr : std::make_unique<ManualRuntime>(clock);
+    options.runtime = runtime.get();
     ASSIGN_OR_RETURN(member, Member::Start(options, transport, observer));
     return absl::OkStatus();
   }
@@ -86,7 +88,7 @@ class TestMember {
 
   void Step(base::Duration passed = std::chrono::milliseconds(20)) {
     clock.now += passed;
-    member->RunOnce();
+    runtime->RunOnce();
   }
   absl::Status Until(const std::function<bool()>& holds) {
     for (int i = 0; i < 2000; ++i) {
@@ -160,6 +162,8 @@ class TestMember {
   NoTransport transport;
   RecordingObserver observer;
   MemberOptions options;
+  bool threads = false;  // the runtime of a server, in place of Step()
+  std::unique_ptr<ManualRuntime> runtime;
   std::unique_ptr<Member> member;
 };
 

@@ -1,5 +1,5 @@
 // The log as raft reads it. Recent entries are in memory; older ones that a slow follower may still
-// need are read back from the WAL. Consensus thread.
+// need are read back from the WAL. Raft loop.
 //
 //   forgotten | in the WAL only | in memory and in the WAL
 //             ^ FirstIndex()    ^ memory().FirstIndex()

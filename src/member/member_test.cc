@@ -303,7 +303,7 @@ TEST_F(MemberTest, AFailingDiskEndsItWithoutAnAnswer) {
 // ThreadSanitizer as much as for the count.
 TEST(MemberThreadsTest, CallersThatRunConsensusThemselvesLoseNothing) {
   TestMember t;
-  t.options.threads = true;
+  t.threads = true;
   t.options.clock = &base::SystemClock();
   t.options.tick = std::chrono::milliseconds(1);
   t.options.snapshot_count = 100;

@@ -15,6 +15,8 @@
 
 namespace member {
 
+class Runtime;
+
 enum class AutoCompactionMode { kPeriodic, kRevision };
 
 struct MemberOptions {
@@ -36,6 +38,7 @@ struct MemberOptions {
   base::Duration tick = std::chrono::milliseconds(100);
   int election_ticks = 10;
   bool pre_vote = true;
+  bool initial_election_tick_advance = true;
   uint64_t snapshot_count = 10000;
   uint64_t snapshot_catchup_entries = 5000;
   // The raft log kept in memory beyond what was snapshotted; reaching it brings the next snapshot
@@ -47,6 +50,7 @@ struct MemberOptions {
 
   bool strict_reconfig_check = true;  // refuse membership changes that endanger the quorum
   size_t max_learners = 1;
+  base::Duration downgrade_check_time = std::chrono::seconds(5);
 
   uint64_t max_request_bytes = 1572864;
   uint64_t proposal_queue_bytes_max = 64 << 20;  // not yet in the log; beyond, TooManyRequests
@@ -74,8 +78,12 @@ struct MemberOptions {
   base::Files* files = nullptr;
   base::Clock* clock = nullptr;
   base::Random* random = nullptr;
-  // False: nothing runs by itself; Member::RunOnce() does a step of everything (simulation).
-  bool threads = true;
+  Runtime* runtime = nullptr;  // null: threads
+
+  base::Duration election_timeout() const { return tick * election_ticks; }
+  base::Duration request_timeout() const {
+    return std::chrono::seconds(5) + 2 * election_timeout();
+  }
 };
 
 inline constexpr int64_t kDefaultQuotaBytes = 2LL << 30;

@@ -1,7 +1,6 @@
 #include "member/proposal_router.h"
 
 #include <algorithm>
-#include <iterator>
 #include <utility>
 
 #include "base/bytes.h"
@@ -12,12 +11,17 @@
 
 namespace member {
 
-ProposalRouter::ProposalRouter(raft::RawNode& node, const ApplyLoop& apply,
-                               PendingProposals& pending, ProposalRouterOptions options)
-    : node_(node), apply_(apply), pending_(pending), options_(options) {}
+ProposalRouter::ProposalRouter(Parts parts, ProposalRouterOptions options)
+    : node_(parts.node),
+      apply_(parts.apply),
+      waiters_(parts.waiters),
+      status_(parts.status),
+      observer_(parts.observer),
+      options_(options) {}
 
-void ProposalRouter::Add(std::vector<ProposalPtr> proposals) {
-  std::move(proposals.begin(), proposals.end(), std::back_inserter(held_));
+void ProposalRouter::Fail(Proposal& proposal, absl::Status status) {
+  observer_.OnProposalFailed();
+  proposal.Done({.status = std::move(status)});
 }
 
 void ProposalRouter::AddForwarded(raft::Message proposal, base::Duration now) {
@@ -64,7 +68,7 @@ void ProposalRouter::FlushOwn(base::Duration now) {
   uint64_t held_bytes = 0;
   for (ProposalPtr& proposal : std::exchange(held_, {})) {
     if (absl::Status reason = ReasonToDrop(*proposal, now); !reason.ok()) {
-      proposal->Done({.status = std::move(reason)});
+      Fail(*proposal, std::move(reason));
       continue;
     }
     const bool is_change = proposal->type != raft::EntryType::kNormal;
@@ -77,7 +81,7 @@ void ProposalRouter::FlushOwn(base::Duration now) {
       held_.push_back(std::move(proposal));
     } else {
       base::LimitReached(base::Limit::kProposalQueueBytes);
-      proposal->Done({.status = TooManyRequestsError()});
+      Fail(*proposal, TooManyRequestsError());
     }
   }
   ProposeBatch(std::move(batch));
@@ -93,13 +97,13 @@ void ProposalRouter::ProposeBatch(std::vector<ProposalPtr> proposals) {
     entries.push_back({.type = proposal->type, .data = std::move(proposal->data)});
     ids.push_back(proposal->request_id);
     proposal->term = node_.term();
-    pending_.Add(std::move(proposal));
+    waiters_.Add(std::move(proposal));
   }
 
   const absl::Status proposed = node_.ProposeBatch(std::move(entries));
   if (proposed.ok()) return;
   for (const uint64_t id : ids) {
-    if (ProposalPtr refused = pending_.Take(id)) refused->Done({.status = proposed});
+    if (ProposalPtr refused = waiters_.Take(id)) Fail(*refused, proposed);
   }
 }
 
@@ -126,8 +130,9 @@ void ProposalRouter::FlushForwarded(base::Duration now) {
 }
 
 bool ProposalRouter::HoldChange(const raft::Buffer& data, base::Duration now) {
-  // Until it has applied its first entry, a leader replaces changes by empty entries.
-  if (apply_.applied_term() < node_.term()) return true;
+  // Until it has applied its first entry and the last change, a leader replaces changes by empty
+  // entries.
+  if (status_.applied_term < node_.term() || node_.conf_change_queued()) return true;
   // Still the leader after a transfer: that one failed, and the removal goes on without.
   const bool tried = InTransfer(now) && node_.term() < transfer_term_;
   if (node_.role() != raft::Role::kLeader || tried || !RemovesSelf(data)) return false;
@@ -165,28 +170,27 @@ void ProposalRouter::Tick(base::Duration now) {
   const auto timed_out = [&](const Proposal& proposal) {
     return now - proposal.started > options_.request_timeout;
   };
-  for (ProposalPtr& proposal : pending_.TakeIf(timed_out))
-    proposal->Done({.status = TimeoutError()});
+  for (ProposalPtr& proposal : waiters_.TakeIf(timed_out)) Fail(*proposal, TimeoutError());
 
   // One tick after the new term's first entry: the vote request that marks a transfer travels on
   // another stream than that entry, and may come after it.
-  const raft::Term term = apply_.applied_term();
+  const raft::Term term = status_.applied_term;
   if (std::exchange(noticed_term_, term) != term || term == settled_term_) return;
   settled_term_ = term;
   if (InTransfer(now)) return;
   const auto of_earlier_term = [term](const Proposal& proposal) { return proposal.term < term; };
-  for (ProposalPtr& proposal : pending_.TakeIf(of_earlier_term))
-    proposal->Done({.status = TimeoutLeaderFailError()});
+  for (ProposalPtr& proposal : waiters_.TakeIf(of_earlier_term))
+    Fail(*proposal, TimeoutLeaderFailError());
 }
 
 void ProposalRouter::OnSelfRemoved() {
-  if (ProposalPtr removal = pending_.Take(own_removal_id_)) removal->Done({});
+  if (ProposalPtr removal = waiters_.Take(own_removal_id_)) removal->Done({});
 }
 
 void ProposalRouter::FailAll(const absl::Status& status) {
   forwarded_.clear();
   for (ProposalPtr& proposal : std::exchange(held_, {})) proposal->Done({.status = status});
-  for (ProposalPtr& proposal : pending_.TakeIf([](const Proposal&) { return true; }))
+  for (ProposalPtr& proposal : waiters_.TakeIf([](const Proposal&) { return true; }))
     proposal->Done({.status = status});
 }
 

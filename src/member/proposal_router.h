@@ -1,21 +1,26 @@
 // Decides when a proposal is handed to raft, and when its client stops waiting. Each is handed over
 // at most once. Until then it has not left this member, so it may be held or dropped; afterwards
-// only its applied entry tells the outcome. Consensus thread.
+// only its applied entry tells the outcome. Raft loop.
 //
 //   no leader, or the leadership is being transferred   held, up to the request timeout
 //   applying is far behind                              the same
+//   it is a membership change, and one is not applied   the same
 //   its client has gone while it was held               dropped
 //   it removes the leader                               the leader transfers its leadership first
 //   a later term began without a transfer               fails: it may have been lost
 #pragma once
 
 #include <cstdint>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "base/clock.h"
 #include "member/apply_loop.h"
+#include "member/observer.h"
 #include "member/proposal.h"
+#include "member/status.h"
+#include "member/waiters.h"
 #include "raft/raw_node.h"
 
 namespace member {
@@ -29,12 +34,18 @@ struct ProposalRouterOptions {
 
 class ProposalRouter {
  public:
-  // The references outlive the router.
-  ProposalRouter(raft::RawNode& node, const ApplyLoop& apply, PendingProposals& pending,
-                 ProposalRouterOptions options);
+  // All of them outlive the router.
+  struct Parts {
+    raft::RawNode& node;
+    const ApplyLoop& apply;
+    Waiters& waiters;
+    const MemberStatus& status;
+    MemberObserver& observer;
+  };
+  ProposalRouter(Parts parts, ProposalRouterOptions options);
 
   // These only queue; Flush must follow.
-  void Add(std::vector<ProposalPtr> proposals);
+  void Add(ProposalPtr proposal) { held_.push_back(std::move(proposal)); }
   void AddForwarded(raft::Message proposal, base::Duration now);
   // To be shown every other message of a peer, before raft steps it.
   void Observe(const raft::Message& message, base::Duration now);
@@ -64,11 +75,14 @@ class ProposalRouter {
   void FlushOwn(base::Duration now);
   void FlushForwarded(base::Duration now);
   void ProposeBatch(std::vector<ProposalPtr> proposals);
+  void Fail(Proposal& proposal, absl::Status status);
   void NoteTransfer(raft::Term successor_term, base::Duration now);
 
   raft::RawNode& node_;
   const ApplyLoop& apply_;
-  PendingProposals& pending_;
+  Waiters& waiters_;
+  const MemberStatus& status_;
+  MemberObserver& observer_;
   const ProposalRouterOptions options_;
 
   std::vector<ProposalPtr> held_;

@@ -11,17 +11,19 @@ namespace {
 constexpr base::Duration kReadRetry = std::chrono::milliseconds(500);
 }  // namespace
 
-ReadIndexQueue::ReadIndexQueue(raft::RawNode& node, ApplyLoop& apply, uint64_t first_context,
-                               base::Duration timeout)
-    : node_(node), apply_(apply), timeout_(timeout), next_context_(first_context) {}
+ReadIndexQueue::ReadIndexQueue(raft::RawNode& node, Waiters& waiters, MemberObserver& observer,
+                               uint64_t first_context, base::Duration timeout)
+    : node_(node),
+      waiters_(waiters),
+      observer_(observer),
+      timeout_(timeout),
+      next_context_(first_context) {}
 
-void ReadIndexQueue::Add(std::vector<Done> reads, base::Duration now) {
-  for (Done& done : reads)
-    reads_.push_back({.context = next_context_, .since = now, .done = std::move(done)});
-  RequestUnlessInFlight(now);
+void ReadIndexQueue::Add(StatusCallback done, base::Duration now) {
+  reads_.push_back({.context = next_context_, .since = now, .done = std::move(done)});
 }
 
-void ReadIndexQueue::RequestUnlessInFlight(base::Duration now) {
+void ReadIndexQueue::Flush(base::Duration now) {
   if (!reads_.empty() && reads_.front().context == next_context_) Request(now);
 }
 
@@ -38,21 +40,28 @@ void ReadIndexQueue::OnConfirmed(const std::vector<raft::ReadState>& states, bas
     if (state.context.size() != 8) continue;
     const uint64_t context = base::LoadBe64(state.context.view().data());
     if (context >= next_context_) continue;  // not a request of this run
-    for (; !reads_.empty() && reads_.front().context <= context; reads_.pop_front())
-      apply_.WhenApplied(state.index, std::move(reads_.front().done));
+    for (; !reads_.empty() && reads_.front().context <= context; reads_.pop_front()) {
+      Read& read = reads_.front();
+      waiters_.WhenApplied(state.index, read.since + timeout_, std::move(read.done));
+    }
   }
-  RequestUnlessInFlight(now);
+  Flush(now);
 }
 
 void ReadIndexQueue::Tick(base::Duration now) {
+  for (StatusCallback& done : waiters_.TakeOverdueReads(now)) done(TimeoutError());
+  if (!reads_.empty() && now - reads_.front().since > timeout_)
+    observer_.OnReadIndexFailed(/*timed_out=*/true);
   for (; !reads_.empty() && now - reads_.front().since > timeout_; reads_.pop_front())
     reads_.front().done(TimeoutError());
-  RequestUnlessInFlight(now);
+  Flush(now);
   if (now - requested_ > kReadRetry) Request(now);
 }
 
-void ReadIndexQueue::FailAll(const absl::Status& status) {
+void ReadIndexQueue::FailAfter(raft::Index index, const absl::Status& status) {
+  if (!reads_.empty()) observer_.OnReadIndexFailed(/*timed_out=*/false);
   for (Read& read : std::exchange(reads_, {})) read.done(status);
+  for (StatusCallback& done : waiters_.TakeReadsAfter(index)) done(status);
 }
 
 }  // namespace member

@@ -135,7 +135,7 @@ TEST_F(RestartTest, ADbBehindTheSnapshotIsRefused) {
   ASSERT_FALSE(t.observer.snapshots.empty());
   t.Kill();
   t.disk.Put(kDb, old_db);
-  EXPECT_THAT(t.Start(), StatusIs(absl::StatusCode::kFailedPrecondition,
+  EXPECT_THAT(t.Start(), StatusIs(absl::StatusCode::kDataLoss,
                                   HasSubstr("failed to recover v3 backend from snapshot")));
 }
 

@@ -8,7 +8,6 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "wal/snap_file.h"
-#include "wal/v2_store.h"
 
 namespace member {
 namespace {
@@ -18,19 +17,6 @@ constexpr base::Duration kCatchUpPatience = std::chrono::seconds(30);
 // The WAL retained for a follower may grow by this much, or by the size of the db if that is more.
 // Beyond that another snapshot is cheaper.
 constexpr uint64_t kRetainedBytesMin = 1 << 30;
-
-wal::V2Membership ToV2(const cluster::Membership::View& view) {
-  wal::V2Membership v2{.removed_members = {view.removed.begin(), view.removed.end()},
-                       .cluster_version = view.cluster_version};
-  for (const auto& [id, member] : view.members) {
-    v2.members.push_back({.id = id,
-                          .peer_urls = member.peer_urls,
-                          .is_learner = member.is_learner,
-                          .name = member.name,
-                          .client_urls = member.client_urls});
-  }
-  return v2;
-}
 
 // A database on its way in: beside its name until it is whole.
 class FileSink final : public peer::SnapshotSink {
@@ -82,17 +68,24 @@ class Snapshotter::ImageSource final : public peer::SnapshotSource {
   const std::unique_ptr<mvcc::BackendImage> image_;
 };
 
-Snapshotter::Snapshotter(Parts parts, std::function<void(uint64_t)> on_saved)
-    : parts_(parts),
-      on_saved_(std::move(on_saved)),
-      index_(parts.storage.FirstIndex() - 1),
-      at_restore_point_(parts.storage.TermAt(index_.load()) == raft::Term{1}) {}
+Snapshotter::Snapshotter(Parts parts)
+    : parts_(std::move(parts)),
+      at_restore_point_(parts_.storage.TermAt(parts_.storage.FirstIndex() - 1) == raft::Term{1}) {
+  parts_.status.snapshot_index = parts_.storage.FirstIndex() - 1;
+}
+
+void Snapshotter::Request() {
+  if (parts_.status.applied_index <= parts_.status.snapshot_index || running_.exchange(true))
+    return;
+  parts_.apply.Post([this] { CommitThenSave(parts_.status.applied_index); });
+}
 
 void Snapshotter::OnApplied(uint64_t applied_index) {
   // All restored dbs of a cluster have the same index and term. Once the log begins later, a start
   // refuses another one that was put in the place of this one.
-  const bool leaves_restore_point = at_restore_point_ && parts_.apply.applied_term() > 1;
-  const bool due = applied_index - index_.load() > parts_.options.snapshot_count;
+  const bool leaves_restore_point = at_restore_point_ && parts_.status.applied_term > 1;
+  const uint64_t last = parts_.status.snapshot_index;  // a received one may wait to be installed
+  const bool due = applied_index > last && applied_index - last > parts_.options.snapshot_count;
   if ((!due && !leaves_restore_point) || running_.exchange(true)) return;
   if (leaves_restore_point) at_restore_point_ = false;
   CommitThenSave(applied_index);
@@ -102,11 +95,7 @@ void Snapshotter::Tick() {
   const uint64_t wal_reads = parts_.storage.wal_reads();
   if (std::exchange(wal_reads_seen_, wal_reads) != wal_reads && FollowerIsCatchingUp())
     ExtendCatchUp();
-
-  const bool due = parts_.storage.memory().MemoryBytes() > parts_.options.log_bytes_max &&
-                   parts_.apply.applied_index() > index_.load();
-  if (due && !running_.exchange(true))
-    parts_.apply.PostTask([this] { CommitThenSave(parts_.apply.applied_index()); });
+  if (parts_.storage.memory().MemoryBytes() > parts_.options.log_bytes_max) Request();
 }
 
 // Between two batches, so that the membership is the one at `index`.
@@ -114,9 +103,9 @@ void Snapshotter::CommitThenSave(uint64_t index) {
   parts_.backend.RequestCommit(
       [this, index, view = parts_.membership.view()](const absl::Status& committed) {
         if (!committed.ok()) return;  // the backend ends the process
-        parts_.consensus.Post([this, index, view] {
+        parts_.raft.Post([this, index, view] {
           const absl::Status saved = Save(index, *view);
-          if (!saved.ok()) return parts_.consensus.Fail(saved);
+          if (!saved.ok()) return parts_.on_fatal(saved);
           running_.store(false);
         });
       });
@@ -125,10 +114,10 @@ void Snapshotter::CommitThenSave(uint64_t index) {
 absl::Status Snapshotter::Save(uint64_t index, const cluster::Membership::View& view) {
   // The leader's snapshot came while the db was committing. A record behind that one's would send
   // etcd's tools, and releases that start from the last record, to entries that are gone.
-  if (index <= index_.load()) return absl::OkStatus();
+  if (index <= parts_.status.snapshot_index) return absl::OkStatus();
   CHECK_OP(parts_.backend.durable_index(), >=, index);
 
-  const std::string data = wal::EncodeV2Store(ToV2(view));
+  const std::string data = V2StoreOf(view);
   ASSIGN_OR_RETURN(
       const raft::SnapshotPtr snapshot,
       parts_.storage.memory().CreateSnapshot(
@@ -142,9 +131,9 @@ absl::Status Snapshotter::Save(uint64_t index, const cluster::Membership::View& 
   RETURN_IF_ERROR(parts_.log.SaveSnapshotRecord(record));
 
   TruncateLog(index);
-  index_.store(index);
+  parts_.status.snapshot_index = index;
   LOG_INFO("saved snapshot to disk", {"snapshot-index", index});
-  on_saved_(index);
+  parts_.on_saved(index);
   return absl::OkStatus();
 }
 
@@ -185,7 +174,7 @@ absl::StatusOr<peer::OutgoingSnapshot> Snapshotter::OpenOutgoing() {
   snapshot->metadata = {.conf_state = {.voters = view.Voters(), .learners = view.Learners()},
                         .index = image->consistent_index(),
                         .term = image->term()};
-  snapshot->data = raft::Buffer::Own(wal::EncodeV2Store(ToV2(view)));
+  snapshot->data = raft::Buffer::Own(V2StoreOf(view));
   return peer::OutgoingSnapshot{.snapshot = std::move(snapshot),
                                 .database = std::make_unique<ImageSource>(*this, std::move(image))};
 }
@@ -197,14 +186,16 @@ absl::StatusOr<std::unique_ptr<peer::SnapshotSink>> Snapshotter::OpenIncoming(ra
   const std::string scratch = base::JoinPath(dir, fmt::format("tmp{:016x}", ++received_count_));
   ASSIGN_OR_RETURN(auto file,
                    files.Open(scratch, {.write = true, .create = true, .exclusive = true}));
-  return std::make_unique<FileSink>(files, std::move(file),
-                                    base::JoinPath(dir, wal::SnapDbFileName(index)));
+  return std::make_unique<FileSink>(files, std::move(file), ReceivedDbPath(index));
+}
+
+std::string Snapshotter::ReceivedDbPath(raft::Index index) const {
+  return base::JoinPath(parts_.paths.snap_dir, wal::SnapDbFileName(index));
 }
 
 absl::Status Snapshotter::SaveReceived(const raft::Snapshot& snapshot) {
   const raft::SnapshotMetadata& metadata = snapshot.metadata;
-  const std::string database =
-      base::JoinPath(parts_.paths.snap_dir, wal::SnapDbFileName(metadata.index));
+  const std::string database = ReceivedDbPath(metadata.index);
   if (!base::Exists(*parts_.options.files, database)) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                             "a snapshot at {} came without its database {}", metadata.index,
@@ -216,9 +207,10 @@ absl::Status Snapshotter::SaveReceived(const raft::Snapshot& snapshot) {
                                                   .learners = metadata.conf_state.learners,
                                                   .auto_leave = false}};
   std::string data(snapshot.data.view());
-  if (data.empty()) data = wal::EncodeV2Store(ToV2(*parts_.membership.view()));
-  return wal::WriteSnapFile(*parts_.options.files, parts_.paths.snap_dir,
-                            {.record = record, .data = data});
+  if (data.empty()) data = V2StoreOf(*parts_.membership.view());
+  RETURN_IF_ERROR(wal::WriteSnapFile(*parts_.options.files, parts_.paths.snap_dir,
+                                     {.record = record, .data = data}));
+  return parts_.log.SaveSnapshotRecord(record);
 }
 
 }  // namespace member

@@ -135,6 +135,10 @@ Store::Store(Backend& backend, StoreOptions options)
 
 Store::~Store() {
   CHECK(!impl_->writing);
+  StopCompactions();
+}
+
+void Store::StopCompactions() {
   backend_.SetJob(nullptr);
   if (impl_->compaction != nullptr) {
     impl_->compaction->Cancel(absl::UnavailableError("etcdserver: server stopped"));

@@ -179,6 +179,9 @@ class Store {
   absl::Status Compact(int64_t revision, CompactCallbacks callbacks);
   // Calls back when all compactions accepted so far have finished; at once if there is none.
   void AfterCompactions(absl::AnyInvocable<void(const absl::Status&)> done);
+  // Ends the compactions that are not finished, and calls their callbacks with "server stopped".
+  // The next Open resumes them. The destructor does this too.
+  void StopCompactions();
 
   struct Impl;  // for the files of this layer
 

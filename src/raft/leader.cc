@@ -131,7 +131,7 @@ void Machine::RefuseUnfitConfChanges(std::vector<Entry>* entries) {
     if (entry.type == EntryType::kNormal) continue;
     const absl::StatusOr<ConfChangeV2> change = DecodeConfChangeEntry(entry);
     CHECK(change.ok());
-    const bool pending = self.pending_conf_index > log_.applied();
+    const bool pending = conf_change_queued || self.pending_conf_index > log_.applied();
     const bool joint = group_.config.joint();
     const bool leaves = change->changes.empty();
     if (!config_.disable_conf_change_validation && (pending || joint != leaves)) {

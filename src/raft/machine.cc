@@ -230,7 +230,7 @@ void Machine::Hup(bool transfer) {
   // It would count votes by a configuration that is known to be out of date. (Committed entries are
   // never below the first index, unless a snapshot is pending, and then the node is not
   // promotable.)
-  if (HasConfChangeIn(log_.applied(), log_.committed())) return;
+  if (conf_change_queued || HasConfChangeIn(log_.applied(), log_.committed())) return;
   if (transfer) {
     StartCampaign(Campaign::kTransfer);
   } else {

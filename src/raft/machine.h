@@ -65,6 +65,9 @@ class Machine {
   std::vector<Message> messages_after_append;
   std::vector<ReadState> read_states;
 
+  // See RawNode::SetConfChangeQueued.
+  bool conf_change_queued = false;
+
  private:
   struct Follower {};
   struct Candidate {

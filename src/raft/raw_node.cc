@@ -228,6 +228,9 @@ void RawNode::Advance() {
   self_steps_.clear();
 }
 
+void RawNode::SetConfChangeQueued(bool queued) { machine_->conf_change_queued = queued; }
+bool RawNode::conf_change_queued() const { return machine_->conf_change_queued; }
+
 Role RawNode::role() const { return machine_->role(); }
 NodeId RawNode::lead() const { return machine_->lead(); }
 NodeId RawNode::lead_transferee() const { return machine_->lead_transferee(); }

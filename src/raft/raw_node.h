@@ -97,7 +97,8 @@ struct Config {
 //      applied in order: the machine counts it as applied from then on.
 // Configuration changes are the exception to the queue: ApplyConfChange() must have been called
 // for every change among committed_entries before Advance(), and, unless this node leads, before
-// step 3, so that no vote is given or counted by a configuration known to be out of date.
+// step 3, so that no vote is given or counted by a configuration known to be out of date. An owner
+// that queues them too says so with SetConfChangeQueued().
 // For a leader `messages` holds appends and heartbeats; for all others everything waits for the
 // write.
 //
@@ -196,6 +197,12 @@ class RawNode {
   absl::StatusOr<ConfState> ApplyConfChange(const ConfChange& change) {
     return ApplyConfChange(change.AsV2());
   }
+
+  // True from before the Advance() of a batch whose configuration change is only queued, until
+  // ApplyConfChange() was called for the last such one. Meanwhile this node does not campaign and,
+  // as the leader, accepts no further change.
+  void SetConfChangeQueued(bool queued);
+  bool conf_change_queued() const;
 
   // Takes in a message of a peer or, with async_storage_writes, a response addressed to this node.
   // The transport has verified that `from` is really the sender and is not this node.

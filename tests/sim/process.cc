@@ -40,14 +40,14 @@ absl::Status Process::Start() {
   options.files = &files_;
   options.clock = &clock_;
   options.random = &random_;
-  options.threads = false;
+  options.runtime = &runtime_;
   ASSIGN_OR_RETURN(member_, member::Member::Start(std::move(options), *this, *this));
   return absl::OkStatus();
 }
 
 void Process::Step(base::Duration passed) {
   clock_.now += passed;
-  member_->RunOnce();
+  runtime_.RunOnce();
 }
 
 absl::Status Process::Stop() {

@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/random.h"
 #include "member/member.h"
+#include "member/runtime_for_test.h"
 #include "peer/transport.h"
 #include "sim/sim_files.h"
 
@@ -88,6 +89,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   base::Random& random_;
   const Tuning tuning_;
   SimFiles files_;
+  member::ManualRuntime runtime_{clock_};
   absl::Status fatal_;
   uint64_t snapshots_ = 0;
   uint64_t defragmentations_ = 0;

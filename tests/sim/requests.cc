@@ -152,9 +152,9 @@ void History::OnAnswer(uint64_t number, OpKind kind, const member::ApplyResult& 
   if (result.status.ok() && Over())
     Broken(fmt::format("request {} (kind {}) acknowledged after the fatal error: {}", number,
                        static_cast<int>(kind), base::Message(process_->fatal())));
-  // Between two entries: exactly what the answer says is visible.
+  // What the answer says is visible.
   if (result.status.ok() && kind != OpKind::kCompact &&
-      process_->member().store().current_revision() != result.revision) {
+      process_->member().store().current_revision() < result.revision) {
     Broken(fmt::format("request {} answered with revision {}, visible is {}", number,
                        result.revision, process_->member().store().current_revision()));
   }

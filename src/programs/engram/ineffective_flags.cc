@@ -20,7 +20,6 @@ constexpr NameAndReason kIneffectiveFlags[] = {
     {"downgrade-check-time", "downgrades are not implemented"},
     {"enable-distributed-tracing", kNoTracing},
     {"enable-pprof", "there are no Go profiles"},
-    {"initial-election-tick-advance", "the first election timeout is not shortened"},
     {"memory-mlock", "the db file is not locked in memory"},
     {"socket-reuse-address", "SO_REUSEADDR is always set"},
 };

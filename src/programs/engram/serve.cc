@@ -2,11 +2,9 @@
 
 #include <algorithm>
 #include <atomic>
-#include <condition_variable>
 #include <cstdlib>
 #include <cstring>
 #include <future>
-#include <mutex>
 #include <thread>
 #include <utility>
 
@@ -117,7 +115,6 @@ struct Server::Parts {
   std::unique_ptr<api::Api> api;
   std::unique_ptr<repair::Service> repair_service;
   std::unique_ptr<api::CorruptionChecker> corruption_checker;
-  std::atomic<api::Api*> api_for_batches{nullptr};
   PeerDoor peer_door;
   std::unique_ptr<net::Server> client_server;
   std::unique_ptr<net::Server> peer_server;
@@ -199,6 +196,7 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
   o.tick = config.tick();
   o.election_ticks = static_cast<int>(config.election_ms / config.heartbeat_ms);
   o.pre_vote = config.pre_vote;
+  o.initial_election_tick_advance = config.initial_election_tick_advance;
   o.snapshot_count = config.snapshot_count == 0 ? 10000 : config.snapshot_count;
   o.snapshot_catchup_entries = config.snapshot_catchup_entries;
   o.strict_reconfig_check = config.strict_reconfig_check;
@@ -407,9 +405,6 @@ absl::Status Server::StartOnce() {
                                      .features = std::move(features)});
   p.server_metrics->on_fatal = fatal_;
   p.server_metrics->on_removed = removed_;
-  p.server_metrics->on_batch_end = [&p] {
-    if (api::Api* api = p.api_for_batches.load(std::memory_order_acquire)) api->OnBatchEnd();
-  };
 
   net::held_bytes_max = config_.max_buffered_bytes;
   p.transport = std::make_unique<peer::HttpTransport>(TransportOptionsOf(config_, p.metrics));
@@ -439,7 +434,6 @@ absl::Status Server::StartOnce() {
                        .debug_endpoints = base::LogEnabled(base::LogLevel::kDebug),
                        .command_line = command_line_,
                        .raft = p.transport.get()});
-  p.api_for_batches.store(p.api.get(), std::memory_order_release);
   // Probes and metrics must not wait for a quorum.
   RETURN_IF_ERROR(StartMetricsListeners());
 
@@ -459,16 +453,11 @@ absl::Status Server::StartOnce() {
   // The others are needed to get ready.
   p.repair_service = std::make_unique<repair::Service>(*p.member, p.api->peer_http());
   p.peer_door.Open(*p.repair_service);
-  std::mutex mutex;
-  std::condition_variable ready;
-  p.member->WhenReady([&] {
-    const std::lock_guard lock(mutex);
-    ready.notify_all();
-  });
-  {
-    std::unique_lock lock(mutex);
-    while (!p.member->ready() && !interrupted_.is_set())
-      ready.wait_for(lock, std::chrono::milliseconds(50));
+  const auto ready = std::make_shared<std::promise<void>>();
+  const std::future<void> is_ready = ready->get_future();
+  p.member->WhenReady([ready] { ready->set_value(); });
+  while (!interrupted_.is_set() &&
+         is_ready.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
   }
   if (interrupted_.is_set()) return absl::CancelledError("interrupted");
 
@@ -612,7 +601,6 @@ void Server::Stop() {
   p.client_server.reset();
   p.metrics_server.reset();
   p.peer_server.reset();
-  p.api_for_batches.store(nullptr);
   p.api.reset();
   p.member.reset();
   LOG_INFO("closed etcd server", {"name", config_.name}, {"data-dir", config_.data_dir});

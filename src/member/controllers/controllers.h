@@ -1,0 +1,58 @@
+// All controllers of a member, and which of them hears of what from the raft loop.
+#pragma once
+
+#include <functional>
+#include <utility>
+
+#include "member/controllers/compactor.h"
+#include "member/controllers/controller.h"
+#include "member/controllers/failure_detector.h"
+#include "member/controllers/leader_transfer.h"
+#include "member/controllers/lease_expiry.h"
+#include "member/controllers/no_space.h"
+#include "member/controllers/publisher.h"
+#include "member/controllers/reconfig.h"
+#include "member/controllers/slow_disk.h"
+#include "member/controllers/snapshot_backoff.h"
+#include "member/controllers/version_monitor.h"
+#include "member/raft_loop.h"
+
+namespace member {
+
+class Controllers final : public RaftListener {
+ public:
+  // `on_membership` is called on the raft loop after each configuration change.
+  Controllers(const ControllerContext& shared, std::function<void()> on_membership)
+      : context(shared), on_membership_(std::move(on_membership)) {}
+  Controllers(const Controllers&) = delete;
+  Controllers& operator=(const Controllers&) = delete;
+
+  void OnTick(base::Duration now) override;
+  void OnSoftState(const raft::SoftState& state) override;
+  void OnConfChange() override { on_membership_(); }
+  void OnLeaderSync(raft::Index index, base::Duration begun, base::Duration took) override {
+    slow_disk_.OnLeaderSync(index, begun, took);
+  }
+  void OnFollowerSync(raft::NodeId id, raft::Index index, base::Duration arrived) override {
+    slow_disk_.OnFollowerSync(id, index, arrived);
+  }
+
+  const ControllerContext context;
+  Publisher publisher{context};
+  VersionMonitor version_monitor{context};
+  LeaseExpiry lease_expiry{context};
+  Compactor compactor{context};
+  NoSpaceAlarm no_space{context};
+  Reconfig reconfig{context};
+  LeaderTransfer leader_transfer{context};
+  FailureDetector failure_detector{context};
+  SnapshotBackoff snapshot_backoff{context};
+
+ private:
+  void HandOverIfDiskIsSlow(base::Duration now);
+
+  const std::function<void()> on_membership_;
+  SlowDiskDetector slow_disk_;
+};
+
+}  // namespace member

@@ -1,0 +1,77 @@
+#include "member/controllers/failure_detector.h"
+
+#include <algorithm>
+#include <iterator>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/log.h"
+
+namespace member {
+namespace {
+
+constexpr base::Duration kTickAdvanceWindow = std::chrono::seconds(5);  // as etcd
+
+}  // namespace
+
+FailureDetector::FailureDetector(const ControllerContext& context)
+    : context_(context),
+      advance_until_(context.options.initial_election_tick_advance
+                         ? context.Now() + kTickAdvanceWindow
+                         : base::Duration::min()) {}
+
+void FailureDetector::Tick(base::Duration now) {
+  raft::RawNode& node = context_.node;
+  if (node.lead() != raft::kNoNode) advance_until_ = base::Duration::min();
+  if (now > advance_until_) return;
+
+  const std::vector<raft::NodeId> voters = node.conf_state().voters;
+  const auto is_reached = [this](raft::NodeId id) {
+    return id != context_.id && context_.transport.ActiveSince(id).has_value();
+  };
+  if (std::count_if(voters.begin(), voters.end(), is_reached) < 2) return;
+  advance_until_ = base::Duration::min();
+
+  // The two ticks that are left let the heartbeat of a leader arrive.
+  const int ticks = context_.options.election_ticks - 2;
+  LOG_INFO("initialized peer connections; fast-forwarding election ticks",
+           {"local-member-id", base::IdToHex(context_.id)}, {"forward-ticks", ticks});
+  for (int i = 0; i < ticks; ++i) node.Tick();
+}
+
+void FailureDetector::OnPeerDown(raft::NodeId id) {
+  raft::RawNode& node = context_.node;
+  if (!context_.options.pre_vote || id != node.lead() || node.role() != raft::Role::kFollower)
+    return;
+  std::vector<raft::NodeId> voters = node.conf_state().voters;
+  std::erase(voters, id);
+  if (voters.size() < 2 || !node.ForgetLeader().ok()) return;  // one alone has no quorum
+  LOG_WARN("the leader refuses connections; starting an election early",
+           {"leader-member-id", base::IdToHex(id)});
+
+  const base::Duration now = context_.Now();
+  const base::Duration turn = context_.options.tick / 4;
+  const auto rank = std::count_if(voters.begin(), voters.end(),
+                                  [this](raft::NodeId voter) { return voter < context_.id; });
+  // Half a turn lets the others notice too.
+  CampaignAt(now + turn / 2 + rank * turn, {.number = ++suspicions_,
+                                            .term = node.term(),
+                                            .round = std::ssize(voters) * turn,
+                                            .give_up = now + context_.options.election_timeout()});
+}
+
+void FailureDetector::CampaignAt(base::Duration due, const Suspicion& suspicion) {
+  context_.raft.PostAt(due, [this, suspicion] {
+    raft::RawNode& node = context_.node;
+    const base::Duration now = context_.Now();
+    // In a later term an election is under way, which another campaign would only disturb.
+    if (suspicion.number != suspicions_ || node.lead() != raft::kNoNode ||
+        node.term() != suspicion.term || now > suspicion.give_up) {
+      return;
+    }
+    node.Campaign();
+    CampaignAt(now + suspicion.round, suspicion);
+  });
+}
+
+}  // namespace member

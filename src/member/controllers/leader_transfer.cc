@@ -1,0 +1,56 @@
+#include "member/controllers/leader_transfer.h"
+
+#include <utility>
+
+#include "base/bytes.h"
+#include "base/log.h"
+#include "member/errors.h"
+
+namespace member {
+
+void LeaderTransfer::Move(uint64_t to, StatusCallback done) {
+  const auto view = context_.state.membership().view();
+  const cluster::Member* transferee = view->Find(to);
+  if (context_.node.role() != raft::Role::kLeader) return done(NotLeaderError());
+  if (transferee == nullptr || transferee->is_learner) return done(BadLeaderTransfereeError());
+
+  LOG_INFO("leadership transfer starting", {"local-member-id", base::IdToHex(context_.id)},
+           {"current-leader-member-id", base::IdToHex(context_.id)},
+           {"transferee-member-id", base::IdToHex(to)});
+  context_.node.TransferLeader(to);
+  transfers_.push_back({.to = to,
+                        .deadline = context_.Now() + context_.options.request_timeout(),
+                        .reply = PendingReply<StatusCallback>(std::move(done))});
+}
+
+void LeaderTransfer::Tick(base::Duration now) {
+  const raft::RawNode& node = context_.node;
+  const bool leads = node.role() == raft::Role::kLeader;
+  for (Transfer& transfer : std::exchange(transfers_, {})) {
+    if (node.lead() == transfer.to) {
+      LOG_INFO("leadership transfer finished", {"local-member-id", base::IdToHex(context_.id)},
+               {"transferee-member-id", base::IdToHex(transfer.to)});
+      transfer.reply.Take()(absl::OkStatus());
+    } else if (now >= transfer.deadline || (leads && node.lead_transferee() != transfer.to)) {
+      // Raft gives a transfer up after an election timeout.
+      transfer.reply.Take()(TimeoutLeaderTransferError());
+    } else {
+      transfers_.push_back(std::move(transfer));
+    }
+  }
+}
+
+raft::NodeId LeaderTransfer::LongestConnectedVoter() const {
+  raft::NodeId best = raft::kNoNode;
+  base::Duration earliest = base::Duration::max();
+  for (const uint64_t id : context_.state.membership().view()->Voters()) {
+    const auto since = id == context_.id ? std::nullopt : context_.transport.ActiveSince(id);
+    if (since && *since < earliest) {
+      best = id;
+      earliest = *since;
+    }
+  }
+  return best;
+}
+
+}  // namespace member

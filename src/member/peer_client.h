@@ -1,0 +1,62 @@
+// Calls to the peer port of another member, Engram or etcd. Each returns at once and tries the
+// member's URLs in turn, each for `timeout`. `done` runs on any thread, perhaps the caller's.
+// Thread-safe. The server side is PeerService.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/functional/any_invocable.h"
+#include "absl/status/statusor.h"
+#include "base/clock.h"
+#include "cluster/membership.h"
+#include "member/runtime.h"
+#include "peer/transport.h"
+
+namespace member {
+
+template <typename T>
+using ResultCallback = absl::AnyInvocable<void(absl::StatusOr<T>)>;
+
+struct LeaseTtl {
+  int64_t remaining_seconds = 0;
+  int64_t granted_seconds = 0;
+  std::vector<std::string> keys;  // if they were requested
+};
+
+class PeerClient {
+ public:
+  // The references outlive the client.
+  PeerClient(Runtime& runtime, peer::Transport& transport, const base::Clock& clock)
+      : runtime_(runtime), transport_(transport), clock_(clock) {}
+
+  // The version of etcd that `to` is, or stands for.
+  void ServerVersion(const cluster::Member& to, base::Duration timeout,
+                     ResultCallback<cluster::Version> done);
+  // The lease's TTL, or 0 if it is gone. Unavailable unless `to` is the leader.
+  void RenewLease(const cluster::Member& to, int64_t id, base::Duration timeout,
+                  ResultCallback<int64_t> done);
+  // Empty if the lease is gone. Unavailable unless `to` is the leader.
+  void LeaseTimeToLive(const cluster::Member& to, int64_t id, bool keys, base::Duration timeout,
+                       ResultCallback<std::optional<LeaseTtl>> done);
+  // The members as the leader `to` sees them afterwards. `token` is the client's, or empty.
+  void Promote(const cluster::Member& to, uint64_t id, const std::string& token,
+               base::Duration timeout, ResultCallback<std::vector<cluster::Member>> done);
+
+  // Any other request. A response of any HTTP status counts as a success.
+  void Call(const cluster::Member& to, peer::Question request, base::Duration timeout,
+            ResultCallback<peer::Answer> done);
+
+ private:
+  // `urls` are tried from the last.
+  void CallNext(std::vector<std::string> urls, peer::Question request, base::Duration timeout,
+                ResultCallback<peer::Answer> done);
+
+  Runtime& runtime_;
+  peer::Transport& transport_;
+  const base::Clock& clock_;
+};
+
+}  // namespace member

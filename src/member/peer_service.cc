@@ -1,0 +1,117 @@
+#include "member/peer_service.h"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+#include "base/wire.h"
+#include "proto/rpc.pb.h"
+
+namespace member {
+namespace {
+
+namespace pb = etcdserverpb;
+
+PeerResponse MalformedResponse() {
+  return {.status = 400, .body = "error unmarshalling request\n"};
+}
+PeerResponse NotPrimaryResponse() { return {.status = 400, .body = "not a primary lessor\n"}; }
+PeerResponse NoLeaseResponse() { return {.status = 404, .body = "lease not found\n"}; }
+PeerResponse NotCaughtUpResponse() {
+  return {.status = 408, .body = "waiting for node to catch up its applied index has timed out\n"};
+}
+PeerResponse ProtobufResponse(std::string body) {
+  return {.content_type = "application/protobuf", .body = std::move(body)};
+}
+
+PeerResponse RenewalResponse(int64_t id, const absl::StatusOr<int64_t>& ttl) {
+  if (!ttl.ok()) return NotPrimaryResponse();
+  if (*ttl == 0) return NoLeaseResponse();
+  pb::LeaseKeepAliveResponse response;
+  response.set_id(id);
+  response.set_ttl(*ttl);
+  return ProtobufResponse(response.SerializeAsString());
+}
+
+// Among members the client's messages travel as field 1 of another one.
+bool ParseWrapped(std::string_view body, pb::LeaseTimeToLiveRequest* request) {
+  std::string_view inner;
+  base::wire::Reader reader(body);
+  while (reader.Next()) {
+    if (reader.field() == 1) inner = reader.bytes();
+  }
+  return reader.ok() && request->ParseFromArray(inner.data(), static_cast<int>(inner.size()));
+}
+
+PeerResponse TimeToLiveResponse(int64_t id, const absl::StatusOr<std::optional<LeaseTtl>>& found) {
+  if (!found.ok()) return NotPrimaryResponse();
+  const std::optional<LeaseTtl>& ttl = *found;
+  if (!ttl.has_value()) return NoLeaseResponse();
+  pb::LeaseTimeToLiveResponse response;
+  response.mutable_header();
+  response.set_id(id);
+  response.set_ttl(ttl->remaining_seconds);
+  response.set_grantedttl(ttl->granted_seconds);
+  for (const std::string& key : ttl->keys) response.add_keys(key);
+  std::string body;
+  base::wire::AppendBytes(&body, 1, response.SerializeAsString());
+  return ProtobufResponse(std::move(body));
+}
+
+}  // namespace
+
+std::string PeerService::MembersJson() const {
+  std::string body = "[";
+  const auto view = parts_.membership.view();
+  for (const auto& [id, listed] : view->members) {
+    if (body.size() > 1) body += ",";
+    body += cluster::EncodeMember(listed);
+  }
+  return body + "]\n";
+}
+
+std::string PeerService::VersionJson() const {
+  const auto view = parts_.membership.view();
+  const std::string storage = storage_version();
+  return fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})",
+                     parts_.options.version,
+                     view->cluster_version.empty() ? "not_decided" : view->cluster_version,
+                     storage.empty() ? "unknown" : storage);
+}
+
+std::string PeerService::storage_version() const {
+  const auto stored = parts_.backend.View()->Get(mvcc::Bucket::kMeta, "storageVersion");
+  return stored.ok() ? stored->value_or("") : "";
+}
+
+// The sender may have applied more than this member, the grant of the lease included.
+void PeerService::RenewLease(const std::string& body, Done done) {
+  pb::LeaseKeepAliveRequest request;
+  if (!request.ParseFromString(body)) return done(MalformedResponse());
+  const int64_t id = request.id();
+  parts_.raft.Read([this, id, reply = std::move(done)](const absl::Status& read) mutable {
+    if (!read.ok()) return reply(NotCaughtUpResponse());
+    parts_.leases.RenewHere(
+        id, /*confirmed=*/true,
+        [id, respond = std::move(reply)](const absl::StatusOr<int64_t>& ttl) mutable {
+          respond(RenewalResponse(id, ttl));
+        });
+  });
+}
+
+void PeerService::LeaseTimeToLive(std::string_view body, Done done) {
+  pb::LeaseTimeToLiveRequest request;
+  if (!ParseWrapped(body, &request)) return done(MalformedResponse());
+  const int64_t id = request.id();
+  const bool keys = request.keys();
+  parts_.raft.Read([this, id, keys, reply = std::move(done)](const absl::Status& read) mutable {
+    if (!read.ok()) return reply(NotCaughtUpResponse());
+    parts_.leases.TimeToLiveHere(id, keys, /*confirmed=*/true,
+                                 [id, respond = std::move(reply)](
+                                     const absl::StatusOr<std::optional<LeaseTtl>>& ttl) mutable {
+                                   respond(TimeToLiveResponse(id, ttl));
+                                 });
+  });
+}
+
+}  // namespace member

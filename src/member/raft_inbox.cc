@@ -1,0 +1,117 @@
+#include "member/raft_inbox.h"
+
+#include <string>
+#include <utility>
+
+#include "base/limit.h"
+#include "member/errors.h"
+#include "member/pending_reply.h"
+#include "member/raft_loop.h"
+#include "member/strict_wire.h"
+#include "proto/internal.pb.h"
+#include "raft/codec.h"
+
+namespace member {
+namespace {
+
+constexpr uint64_t kQueuedMessagesMax = 4096;
+constexpr uint64_t kQueuedMessageBytesMax = 256 << 20;
+constexpr uint64_t kUnappliedEntriesMax = 5000;  // as etcd
+
+}  // namespace
+
+RaftInbox::RaftInbox(const MemberOptions& options, raft::NodeId self, base::Executor& executor,
+                     const MemberStatus& status)
+    : options_(options), executor_(executor), status_(status), ids_(self, options.clock->Wall()) {}
+
+void RaftInbox::Propose(RequestKind kind, std::string_view message, ProposalPtr proposal) {
+  if (Wrap(kind, message, *proposal)) Enqueue(std::move(proposal), /*quietly=*/false);
+}
+
+bool RaftInbox::ProposeQuietly(RequestKind kind, std::string_view message, ProposalPtr proposal) {
+  return Wrap(kind, message, *proposal) && Enqueue(std::move(proposal), /*quietly=*/true);
+}
+
+void RaftInbox::ProposeConfChange(raft::ConfChange change, ProposalPtr proposal) {
+  change.id = proposal->request_id = NextRequestId();
+  std::string data;
+  raft::EncodeConfChange(change, &data);
+  proposal->type = raft::EntryType::kConfChange;
+  proposal->data = raft::Buffer::Own(std::move(data));
+  Enqueue(std::move(proposal), /*quietly=*/false);
+}
+
+bool RaftInbox::Wrap(RequestKind kind, std::string_view message, Proposal& proposal) {
+  proposal.request_id = NextRequestId();
+  std::string entry = EncodeRequest(kind, message, proposal.request_id, proposal.identity.user,
+                                    proposal.identity.revision);
+  if (entry.size() > options_.max_request_bytes) {
+    base::LimitReached(base::Limit::kRequestBytes);
+    proposal.Done({.status = RequestTooLargeError()});
+    return false;
+  }
+  if (!ParsesInGo(*etcdserverpb::InternalRaftRequest::descriptor(), entry)) {
+    proposal.Done({.status = MalformedRequestError()});
+    return false;
+  }
+  proposal.data = raft::Buffer::Own(std::move(entry));
+  return true;
+}
+
+bool RaftInbox::Enqueue(ProposalPtr proposal, bool quietly) {
+  const bool full = proposal_bytes_ > options_.proposal_queue_bytes_max;
+  if (full) base::LimitReached(base::Limit::kProposalQueueBytes);
+  const uint64_t committed = status_.committed_index;
+  if (full || committed > status_.applied_index + kUnappliedEntriesMax) {
+    proposal->Done({.status = TooManyRequestsError()});
+    return false;
+  }
+
+  proposal->started = options_.clock->Monotonic();
+  proposal_bytes_ += proposal->data.size();
+  // Two words, which a task holds without an allocation.
+  auto task = [this, reply = PendingReply<ProposalPtr>(std::move(proposal))]() mutable {
+    ProposalPtr taken = reply.Take();
+    proposal_bytes_ -= taken->data.size();
+    loop_->Propose(std::move(taken));
+  };
+  if (quietly) return executor_.PostQuietly(std::move(task));
+  executor_.Post(std::move(task));
+  return false;
+}
+
+void RaftInbox::Read(StatusCallback done) {
+  executor_.Post([this, reply = PendingReply<StatusCallback>(std::move(done))]() mutable {
+    loop_->Read(reply.Take());
+  });
+}
+
+void RaftInbox::Step(raft::Message message) {
+  if (messages_ >= kQueuedMessagesMax || message_bytes_ > kQueuedMessageBytesMax) return;
+  uint64_t bytes = sizeof message;
+  for (const raft::Entry& entry : message.entries) bytes += sizeof entry + entry.data.size();
+  ++messages_;
+  message_bytes_ += bytes;
+  executor_.Post([this, bytes, arrived = options_.clock->Monotonic(),
+                  received = std::move(message)]() mutable {
+    --messages_;
+    message_bytes_ -= bytes;
+    loop_->Step(std::move(received), arrived);
+  });
+}
+
+void RaftInbox::Post(base::Executor::Task task) { executor_.Post(WithRound(std::move(task))); }
+
+void RaftInbox::PostAt(base::Duration due, base::Executor::Task task) {
+  executor_.PostAt(due, WithRound(std::move(task)));
+}
+
+base::Executor::Task RaftInbox::WithRound(base::Executor::Task task) {
+  return [this, run = std::move(task)]() mutable {
+    if (status_.failed) return;
+    run();
+    loop_->ScheduleRound();
+  };
+}
+
+}  // namespace member

@@ -1,0 +1,117 @@
+// Owns the raft state machine and the WAL's tail. All that one batch of its executor brings becomes
+// one round: one write, one fdatasync, one hand-over to the apply loop. It never waits for the
+// apply loop or for a peer. Every method runs on the executor; other threads use RaftInbox.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "base/clock.h"
+#include "base/executor.h"
+#include "member/apply_loop.h"
+#include "member/log_storage.h"
+#include "member/observer.h"
+#include "member/options.h"
+#include "member/proposal_router.h"
+#include "member/read_index_queue.h"
+#include "member/snapshotter.h"
+#include "member/status.h"
+#include "member/waiters.h"
+#include "peer/transport.h"
+#include "raft/raw_node.h"
+#include "wal/log.h"
+
+namespace member {
+
+// What the raft loop tells the controllers. Called on its executor.
+class RaftListener {
+ public:
+  // After raft's own tick.
+  virtual void OnTick(base::Duration now) = 0;
+  virtual void OnSoftState(const raft::SoftState& state) = 0;
+  // A configuration change was applied, and raft knows it.
+  virtual void OnConfChange() = 0;
+  // This member, as the leader, has made its log durable up to `index`.
+  virtual void OnLeaderSync(raft::Index index, base::Duration begun, base::Duration took) = 0;
+  // A follower has done so, and its response arrived at the given time.
+  virtual void OnFollowerSync(raft::NodeId id, raft::Index index, base::Duration arrived) = 0;
+
+ protected:
+  ~RaftListener() = default;
+};
+
+class RaftLoop {
+ public:
+  // The references outlive the loop.
+  struct Parts {
+    const MemberOptions& options;
+    raft::NodeId id = raft::kNoNode;
+    // Where the contexts of ReadIndex begin: no other member's, and no earlier run's, may be equal.
+    uint64_t first_read_context = 1;
+    base::Executor& executor;
+    MemberLogStorage& storage;
+    wal::Log& log;
+    peer::Transport& transport;
+    ApplyLoop& apply;
+    Snapshotter& snapshotter;
+    Waiters& waiters;
+    MemberStatus& status;
+    MemberObserver& observer;
+    std::function<void(const absl::Status&)> on_fatal;
+  };
+  RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts);
+
+  // Before the executor runs. `listener` outlives its last task.
+  void Start(RaftListener& listener);
+  // After the executor has stopped: ends the calls that still wait.
+  void FailAll(const absl::Status& status);
+
+  void Propose(ProposalPtr proposal);
+  // `done` is called once a read of applied state is linearizable, or with why not.
+  void Read(StatusCallback done);
+  void Step(raft::Message message, base::Duration arrived);
+  void OnConfChangeApplied(const AppliedConfChange& applied);
+  // The peers say that this member is no longer part of the cluster.
+  void OnSelfRemoved() { router_.OnSelfRemoved(); }
+
+  // Whoever changes the node calls ScheduleRound.
+  raft::RawNode& node() { return *node_; }
+  void ScheduleRound();
+
+ private:
+  void Tick();
+  void CampaignIfAlone();
+  void RunRound();
+  void StepNode(raft::Message message);
+  void ProcessReady();
+  absl::Status Persist(raft::Ready& ready);
+  absl::Status PersistEntries(const raft::Ready& ready);
+  absl::Status PersistSnapshot(const raft::Snapshot& snapshot, const raft::HardState& state);
+  void HandOverCommitted(std::vector<raft::Entry> entries);
+  void OnLeaderChange(raft::NodeId leader);
+  void PublishStatus();
+  base::Duration Now() const { return parts_.options.clock->Monotonic(); }
+  bool failed() const { return parts_.status.failed; }
+
+  const std::unique_ptr<raft::RawNode> node_;
+  const Parts parts_;
+  RaftListener* listener_ = nullptr;
+  ProposalRouter router_;
+  ReadIndexQueue reads_;
+
+  base::Duration next_tick_{};
+  bool round_scheduled_ = false;
+  raft::NodeId last_leader_ = raft::kNoNode;
+  // Raft's configuration was last set by a snapshot at this index, which covers earlier changes.
+  raft::Index restored_index_ = 0;
+  size_t unapplied_conf_changes_ = 0;
+  // The leader's request to take over, while raft may not campaign because of those changes.
+  std::optional<raft::Message> deferred_take_over_;
+  std::vector<wal::EntryView> views_;  // scratch
+};
+
+}  // namespace member

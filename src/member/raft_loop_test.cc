@@ -1,0 +1,166 @@
+// The raft loop waits for nothing but its WAL. Three members with simulated clock, disks and
+// network.
+#include <algorithm>
+#include <chrono>
+#include <optional>
+#include <string>
+
+#include "member/cluster_for_test.h"
+
+namespace member {
+namespace {
+
+class RaftLoopTest : public ClusterTest {
+ protected:
+  static void StallApply(Node& node, bool stalled) { node.runtime->apply().set_busy(stalled); }
+  void RunFor(int seconds) {
+    for (int i = 0; i < 50 * seconds; ++i) Step();
+  }
+  Node& OtherThan(const Node& a, const Node& b) {
+    const auto is_other = [&](const auto& node) { return node.get() != &a && node.get() != &b; };
+    return **std::find_if(nodes_.begin(), nodes_.end(), is_other);
+  }
+  static Result AddLearner(Node& via) {
+    Result added;
+    via.member->AddMember({Node::Url(9)}, /*learner=*/true, Into(&added));
+    return added;
+  }
+};
+
+TEST_F(RaftLoopTest, AMembershipChangeBehindSlowEntriesDelaysNoHeartbeat) {
+  Start();
+  Node& leader = Leader();
+  Node& follower = Follower();
+  const uint64_t term = leader.member->term();
+  StallApply(leader, true);
+  const Result added = AddLearner(leader);
+  RunFor(1);
+  Result updated;
+  leader.member->UpdateMember(follower.member->id(), {Node::Url(8)}, Into(&updated));
+  RunFor(3);
+
+  Put(follower, "meanwhile");
+  EXPECT_EQ(follower.member->term(), term);
+  EXPECT_EQ(follower.member->membership()->members.size(), 4u);
+  // Raft allows one change at a time, so the second is held and not lost.
+  EXPECT_THAT(follower.member->membership()->Find(follower.member->id())->peer_urls,
+              testing::Not(testing::Contains(Node::Url(8))));
+  StallApply(leader, false);
+  EXPECT_OK(Await(added).status);
+  EXPECT_OK(Await(updated).status);
+}
+
+TEST_F(RaftLoopTest, NobodyCampaignsWithAnOutdatedConfiguration) {
+  Start();
+  Node& leader = Leader();
+  Node& first = Follower();
+  Node& second = OtherThan(leader, first);
+  const uint64_t term = leader.member->term();
+  StallApply(first, true);
+  StallApply(second, true);
+  ASSERT_OK(Await(AddLearner(leader)).status);
+  RunFor(1);
+  leader.Kill(nullptr);
+  RunFor(5);
+  EXPECT_EQ(first.member->term(), term);
+  EXPECT_EQ(second.member->term(), term);
+
+  StallApply(second, false);
+  EXPECT_EQ(&Leader(), &second);
+}
+
+TEST_F(RaftLoopTest, ATransferWaitsForTheSuccessorToApplyAChange) {
+  Start();
+  Node& leader = Leader();
+  Node& successor = Follower();
+  StallApply(successor, true);
+  ASSERT_OK(Await(AddLearner(leader)).status);
+  std::optional<absl::Status> moved;
+  leader.member->MoveLeader(successor.member->id(), [&](const absl::Status& s) { moved = s; });
+  for (int i = 0; i < 15; ++i) Step();
+  StallApply(successor, false);
+  ASSERT_TRUE(Until([&] { return moved.has_value(); }));
+  EXPECT_OK(*moved);
+}
+
+TEST_F(RaftLoopTest, AFollowerReplicatesWhileItInstallsASnapshot) {
+  Start();
+  Node& leader = Leader();
+  Node& behind = Follower();
+  network_.Part({behind.member->id()});
+  PutMany(leader, 100);
+  StallApply(behind, true);
+  network_.Part({OtherThan(leader, behind).member->id()});
+  Put(leader, "needs the follower");
+  EXPECT_EQ(network_.snapshots_sent, 1u);
+  EXPECT_EQ(Count(behind, "k"), 0);
+
+  behind.Kill(&random_);  // before the received db is in place
+  network_.Part({});
+  Start();
+  ExpectEqual();
+}
+
+TEST_F(RaftLoopTest, OnlyShortEntriesAreAppliedOnTheRaftLoop) {
+  Start();
+  Node& leader = Leader();
+  pb::TxnRequest txn;
+  txn.add_success()->mutable_request_put()->set_key("with a range");
+  pb::RangeRequest* const range = txn.add_success()->mutable_request_range();
+  range->set_key("a");
+  range->set_range_end("z");
+
+  leader.stopped = true;
+  const auto run_raft_only = [&] {
+    for (int i = 0; i < 10; ++i) {
+      leader.runtime->raft().RunBatch();
+      Step();
+    }
+  };
+  const Result put = BeginPut(leader, "k");
+  run_raft_only();
+  EXPECT_TRUE(put->has_value());
+  Result result;
+  leader.member->Propose(RequestKind::kTxn, txn.SerializeAsString(), Into(&result));
+  run_raft_only();
+  EXPECT_FALSE(result->has_value());
+  leader.runtime->apply().RunBatch();
+  EXPECT_TRUE(result->has_value());
+}
+
+TEST_F(RaftLoopTest, ASnapshotThatDoesNotFitIsNotSentAgainAtOnce) {
+  Start();
+  Node& leader = Leader();
+  Node& full = Follower();
+  network_.Part({full.member->id()});
+  PutMany(leader, 100);
+  full.disk.SetCapacity(full.disk.used_bytes() + 8192);
+  network_.Part({});
+  RunFor(40);
+  EXPECT_EQ(network_.snapshots_begun, 6u);  // after 0, 1, 3, 7, 15 and 31 s
+  EXPECT_EQ(network_.snapshots_sent, 0u);
+
+  full.disk.SetCapacity(UINT64_MAX);
+  ExpectEqual();
+}
+
+class FirstElection : private TestCluster {
+ public:
+  explicit FirstElection(bool advance) : TestCluster(/*seed=*/1) {
+    for (auto& node : nodes_) node->options.initial_election_tick_advance = advance;
+  }
+  base::Duration Time() {
+    const base::Duration begun = clock_.now;
+    StartAll();
+    EXPECT_TRUE(Until([this] { return nodes_[0]->member->term() > 1; }));
+    return clock_.now - begun;
+  }
+};
+
+TEST(FirstElectionTest, TickAdvanceSkipsAllButTwoTicksOfTheTimeout) {
+  EXPECT_EQ(FirstElection(false).Time() - FirstElection(true).Time(),
+            std::chrono::milliseconds(800));
+}
+
+}  // namespace
+}  // namespace member

@@ -1,0 +1,54 @@
+// Where a member's work runs. Everything else in this layer is single-threaded code behind one of
+// these executors, so the simulator gets the production schedule by replacing only this.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "absl/functional/any_invocable.h"
+#include "absl/status/statusor.h"
+#include "base/clock.h"
+#include "base/executor.h"
+#include "mvcc/backend.h"
+#include "peer/transport.h"
+
+namespace member {
+
+// One HTTP request to a peer port.
+struct PeerCall {
+  std::string url;
+  peer::Question request;
+  base::Duration deadline{};  // monotonic
+  // Called once, on any thread; with "server stopped" if the runtime stops first.
+  absl::AnyInvocable<void(absl::StatusOr<peer::Answer>)> done;
+};
+
+// Serves one member, once. Thread-safe, except Start and Stop.
+class Runtime {
+ public:
+  virtual ~Runtime() = default;
+
+  // The raft loop and the controllers. Waits for the WAL.
+  virtual base::Executor& raft() = 0;
+  // The apply loop. May wait for the db, and for long requests.
+  virtual base::Executor& apply() = 0;
+  // Preallocates and removes files.
+  virtual base::Executor& housekeeping() = 0;
+  // Retries of calls to peers. Never waits, so a slow disk does not delay a lease renewal.
+  virtual base::Executor& retries() = 0;
+  // Returns at once. `transport` outlives Stop().
+  virtual void Call(peer::Transport& transport, PeerCall call) = 0;
+  // For mvcc::StoreOptions.
+  virtual int load_threads() const = 0;
+
+  // Begins to run tasks, and the commits of `backend`, which the caller stops after Stop().
+  virtual void Start(mvcc::Backend& backend) = 0;
+  // Runs the tasks that apply() has queued, drops all others, and waits for those that are running.
+  // Idempotent.
+  virtual void Stop() = 0;
+};
+
+// The runtime of a server: a thread for each executor, and a pool for calls. `clock` outlives it.
+std::unique_ptr<Runtime> NewThreadRuntime(const base::Clock& clock);
+
+}  // namespace member

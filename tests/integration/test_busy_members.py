@@ -1,0 +1,61 @@
+"""Long requests and slow disks cost neither the leader its term nor a client its lease."""
+import concurrent.futures
+import os
+import time
+
+import pytest
+from engram_testing import ROOT, b64, wait_for
+from server_testing import cluster
+
+# Long enough that an overloaded machine causes no election of its own.
+ELECTION_SECONDS = 3
+STEADY = [f"--election-timeout={ELECTION_SECONDS * 1000}"]
+
+
+@pytest.mark.slow
+def test_the_term_stays_under_long_transactions():
+    with cluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
+        leader = c.start_new(3, args=STEADY).leader()
+        for first in range(0, 20000, 125):
+            leader.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"k{i:05}"), "value": b64(str(-i))}} for i in range(first, first + 125)]})
+        term = leader.status()["raftTerm"]
+        ranges = [{"request_range": {"key": b64("k"), "range_end": b64("l"), "sort_target": "VALUE", "sort_order": "DESCEND", "limit": 1}}] * 127
+        end = time.monotonic() + 3 * ELECTION_SECONDS
+
+        def repeat(ops):
+            while time.monotonic() < end:
+                status, body = leader.call("/v3/kv/txn", {"success": ops})
+                assert status == 200 or body["message"] == "etcdserver: request timed out", body
+
+        # With a put, the ranges go through the log.
+        list(pool.map(repeat, [ranges, [*ranges, {"request_put": {"key": b64("written")}}]] * 2))
+        assert [node.status()["raftTerm"] for node in c.nodes] == [term] * 3
+
+
+def test_a_lease_survives_a_follower_that_is_busy_and_whose_disk_stands_still(tmp_path):
+    with cluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
+        for name in ("m1", "m2", "m3"):
+            preload = {"LD_PRELOAD": str(ROOT / "build/release/bin/libengram_stalled_disk.so"), "ENGRAM_STALL_FILE": str(tmp_path / name)}
+            c.add_node(name, args=STEADY, env={**os.environ, **preload})
+        leader, follower = c.start_new(0).leader(), c.followers()[0]
+        lease = follower.ok("/v3/lease/grant", {"TTL": 5})["ID"]
+
+        stall = tmp_path / follower.name
+        stall.touch()
+        leader.put("leased", "v", lease=lease)
+        wait_for("the follower's sync to stall", stall.read_text)
+        end = time.monotonic() + 7
+
+        def repeat(path):
+            while time.monotonic() < end:
+                follower.http("POST", path, "{}")
+                time.sleep(0.1)
+
+        busy = [pool.submit(repeat, f"/v3/maintenance/{call}") for call in ("defragment", "snapshot", "hashkv")]
+        while time.monotonic() < end:
+            assert follower.ok("/v3/lease/keepalive", {"ID": lease})["result"]["TTL"] == "5"
+            time.sleep(0.25)
+        assert follower.ok("/v3/lease/timetolive", {"ID": lease, "keys": True})["keys"] == [b64("leased")]
+        stall.unlink()
+        for work in busy:
+            work.result()
