@@ -1,5 +1,5 @@
-// engram_sim: a whole member on a simulated disk, under as many seeds as wanted. Usage and what it
-// proves: tests/sim/README.md.
+// engram_sim: clusters of production members under simulated faults, for as many seeds as wanted.
+// Usage: tests/sim/README.md.
 #include <fmt/format.h>
 
 #include <cstdlib>
@@ -9,8 +9,8 @@
 #include <string_view>
 
 #include "base/log.h"
-#include "sim/history.h"
 #include "sim/runner.h"
+#include "sim/scenario.h"
 
 namespace sim {
 namespace {
@@ -18,12 +18,12 @@ namespace {
 constexpr char kUsage[] =
     "usage: engram_sim [--seeds N | --all] [--seed S] [--jobs N] [--twice N] [--verbose]\n"
     "       engram_sim --every-operation [--seeds N] [--seed S] [--jobs N]\n"
-    "       engram_sim --break no-fsync|meta-first|index-early [--seeds N] [--seed S]\n"
+    "       engram_sim --break no-fsync|meta-first|index-early|resend [--seeds N] [--seed S]\n"
     "The first seed is --seed, else ENGRAM_TEST_SEED, else 1.\n";
 
 // Seeds enough for each rare event to be met many times over.
-constexpr uint64_t kSeedsForCounters = 1000;
-constexpr uint64_t kAllSeeds = 10'000;
+constexpr uint64_t kSeedsForCounters = 200;
+constexpr uint64_t kAllSeeds = 20'000;
 
 struct Arguments {
   uint64_t seed = 1;
@@ -39,6 +39,7 @@ std::optional<Breakage> ParseBreakage(std::string_view name) {
   if (name == "no-fsync") return Breakage::kNoFsync;
   if (name == "meta-first") return Breakage::kMetaFirst;
   if (name == "index-early") return Breakage::kIndexEarly;
+  if (name == "resend") return Breakage::kResend;
   return std::nullopt;
 }
 
@@ -82,19 +83,20 @@ Outcome RunSeed(uint64_t seed, const Arguments& args) {
   Outcome outcome;
   const int runs = args.twice > 0 && seed % args.twice == 0 ? 2 : 1;
   for (int run = 0; run < runs && outcome.text.empty(); ++run) {
-    History history(seed, args.breakage);
-    const absl::Status status = history.Run();
-    if (!status.ok()) outcome.text = base::Message(status);
-    if (run == 1 && history.digest() != outcome.digest)
+    Scenario scenario(seed, FoundersOf(seed), args.breakage, args.verbose);
+    scenario.Run();
+    World& world = scenario.world();
+    outcome.text = world.failure();
+    if (run == 1 && world.digest() != outcome.digest)
       outcome.text = fmt::format("the second run ended on {:016x}, the first on {:016x}",
-                                 history.digest(), outcome.digest);
-    outcome.counters = history.counters();
-    outcome.digest = history.digest();
+                                 world.digest(), outcome.digest);
+    outcome.counters = world.counters();
+    outcome.digest = world.digest();
   }
   return outcome;
 }
 
-// An error at every operation that the history of a seed reaches, in three kinds.
+// An error at every operation that the script of a seed reaches, in three kinds.
 Outcome RunEveryOperation(uint64_t seed, const Arguments& args) {
   struct Kind {
     const char* name;
@@ -108,34 +110,29 @@ Outcome RunEveryOperation(uint64_t seed, const Arguments& args) {
   for (const Kind& kind : kKinds) {
     bool reached = true;
     for (uint64_t n = 1; reached; ++n) {
-      History history(seed, args.breakage);
-      const absl::Status status = history.RunWithFailure(n, kind.once, kind.power_cut, &reached);
-      outcome.counters.Add(history.counters());
-      outcome.digest = outcome.digest * 31 + history.digest();
-      if (!status.ok()) {
-        outcome.text = fmt::format("{} at operation {}: {}", kind.name, n, base::Message(status));
+      if (args.verbose) fmt::print(stderr, "--- {} at operation {}\n", kind.name, n);
+      Scenario scenario(seed, seed % 4 == 0 ? 3 : 1, args.breakage, args.verbose);
+      reached = scenario.RunWithDiskFailure(n, kind.once, kind.power_cut);
+      World& world = scenario.world();
+      outcome.counters.Add(world.counters());
+      outcome.digest = outcome.digest * 31 + world.digest();
+      if (world.failed()) {
+        outcome.text = fmt::format("{} at operation {}: {}", kind.name, n, world.failure());
         return outcome;
       }
-      outcome.counters.failed_operations += reached ? 1 : 0;
-      if (args.verbose) fmt::print(stderr, "{} {} {}\n", kind.name, n, history.counters().crashes);
     }
   }
   return outcome;
 }
 
-void Print(const Counters& c) {
-  fmt::print(
-      "requests {} (answered {}), reads {}\n"
-      "crashes {}: power cuts {}, ended by an I/O error {}, by a full disk {}\n"
-      "errors survived {}, starts that failed {}, orderly stops {}, failed operations {}\n"
-      "met: torn pages {}, interrupted commits {}, interrupted defragmentations {}, interrupted "
-      "compactions {}\n"
-      "unanswered requests: kept {}, lost {}\n"
-      "done: snapshots {}, defragmentations {}, compactions {}\n",
-      c.operations, c.answered, c.reads, c.crashes, c.power_cuts, c.io_errors, c.full_disks,
-      c.survived_errors, c.failed_starts, c.stops, c.failed_operations, c.torn_pages,
-      c.interrupted_commits, c.interrupted_defragmentations, c.interrupted_compactions,
-      c.kept_unanswered, c.lost_unanswered, c.snapshots, c.defragmentations, c.compactions);
+// Returns whether none is zero.
+bool PrintCounters(const Counters& counters) {
+  bool all_met = true;
+  for (size_t i = 0; i < kCountNames.size(); ++i) {
+    fmt::print("{:>10}  {}\n", counters.values[i], kCountNames[i]);
+    all_met = all_met && counters.values[i] > 0;
+  }
+  return all_met;
 }
 
 // A build that is broken on purpose must be found out.
@@ -174,15 +171,13 @@ int RunAll(const Arguments& args) {
       });
   uint64_t digest = 0;
   for (const auto& [seed, of_seed] : digests) digest = digest * 31 + of_seed;
-  Print(total);
+  const bool all_met = PrintCounters(total);
   fmt::print("{} seeds from {}, digest {:016x}, {} failures\n", digests.size(), args.seed, digest,
              failures);
   if (failures > 0) return 1;
-  if (!args.every_operation && args.seeds < kSeedsForCounters) return 0;
-  const bool all_met = total.torn_pages > 0 && total.interrupted_commits > 0 &&
-                       total.interrupted_defragmentations > 0 && total.interrupted_compactions > 0;
-  if (!all_met) fmt::print("FAILED: something was never met\n");
-  return all_met ? 0 : 1;
+  if (all_met || args.every_operation || args.seeds < kSeedsForCounters) return 0;
+  fmt::print("FAILED: a fault or a rare path was never met\n");
+  return 1;
 }
 
 int Main(int argc, char** argv) {

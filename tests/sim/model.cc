@@ -76,7 +76,31 @@ std::vector<std::string> Model::KeysOf(int64_t lease) const {
   return attached;
 }
 
+bool Model::ChangeAuth(AuthChange change) {
+  switch (change) {
+    case AuthChange::kAddRoot:
+      return !std::exchange(auth_.root, true);
+    case AuthChange::kGrantRoot:
+      auth_.root_has_role = auth_.root;
+      return auth_.root;
+    case AuthChange::kEnable:
+      auth_.enabled = auth_.root_has_role;
+      return auth_.enabled;
+    case AuthChange::kDisable:
+      auth_.enabled = false;
+      return true;
+    case AuthChange::kAddGuest:
+      return !std::exchange(auth_.guest, true);
+    case AuthChange::kDeleteGuest:
+      return std::exchange(auth_.guest, false);
+  }
+  return false;
+}
+
 Answer Model::Apply(const Op& op) {
+  if (auth_.enabled && !op.as_root && (op.kind == OpKind::kPut || !KeysOf(op.lease).empty()))
+    return Now(absl::StatusCode::kPermissionDenied);
+
   Answer answer;
   switch (op.kind) {
     case OpKind::kPut:
@@ -112,6 +136,9 @@ Answer Model::Apply(const Op& op) {
       if (op.revision <= compacted_ || op.revision > revision_)
         return Now(absl::StatusCode::kOutOfRange);
       compacted_ = op.revision;
+      break;
+    case OpKind::kAuth:
+      if (!ChangeAuth(op.auth)) return Now(absl::StatusCode::kFailedPrecondition);
       break;
   }
   answer.revision = End();

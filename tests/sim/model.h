@@ -13,7 +13,8 @@
 
 namespace sim {
 
-enum class OpKind { kPut, kDelete, kTwins, kGrant, kRevoke, kExpire, kCompact };
+enum class OpKind { kPut, kDelete, kTwins, kGrant, kRevoke, kExpire, kCompact, kAuth };
+enum class AuthChange { kAddRoot, kGrantRoot, kEnable, kDisable, kAddGuest, kDeleteGuest };
 
 // A request of a client, or (kExpire) what the member asks of itself.
 struct Op {
@@ -29,6 +30,8 @@ struct Op {
   int twin = 0;
   int64_t revision = 0;  // of a compaction
   bool physical = false;
+  AuthChange auth = AuthChange::kAddRoot;
+  bool as_root = true;  // else as a user without roles
 };
 
 // The keys that are only ever written together, in pairs.
@@ -54,6 +57,22 @@ struct KeyValue {
 };
 using Keys = std::map<std::string, KeyValue>;
 
+struct Change {
+  int64_t main = 0;
+  int64_t sub = 0;
+  bool tombstone = false;
+  std::string key;
+  KeyValue kv;
+};
+
+struct AuthState {
+  bool enabled = false;
+  bool root = false;  // the user exists
+  bool root_has_role = false;
+  bool guest = false;
+  friend bool operator==(const AuthState&, const AuthState&) = default;
+};
+
 class Model {
  public:
   Answer Apply(const Op& op);
@@ -63,6 +82,8 @@ class Model {
   const Keys& keys() const { return keys_; }
   const std::map<int64_t, int64_t>& leases() const { return leases_; }  // id -> TTL
   std::vector<std::string> KeysOf(int64_t lease) const;                 // sorted
+  const AuthState& auth() const { return auth_; }
+  const std::vector<Change>& changes() const { return changes_; }
   // At a revision that is not compacted.
   Keys At(int64_t revision) const;
   // (main, sub) of every record that is left once the compactions are through.
@@ -72,13 +93,8 @@ class Model {
   std::optional<uint32_t> HashAt(int64_t revision) const;
 
  private:
-  struct Change {
-    int64_t main = 0;
-    int64_t sub = 0;
-    bool tombstone = false;
-    std::string key;
-    KeyValue kv;
-  };
+  // False if it is refused.
+  bool ChangeAuth(AuthChange change);
   void Put(const std::string& key, const std::string& value, int64_t lease);
   int64_t Delete(const std::string& key, const std::string& end);
   void Record(bool tombstone, const std::string& key, const KeyValue& kv);
@@ -94,6 +110,7 @@ class Model {
   Keys keys_;
   std::vector<Change> changes_;  // all there ever were
   std::map<int64_t, int64_t> leases_;
+  AuthState auth_;
 };
 
 }  // namespace sim

@@ -1,73 +1,202 @@
 #include "sim/process.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/status.h"
+#include "sim/cluster.h"
 
 namespace sim {
+namespace {
 
-Tuning Tuning::Draw(base::Random& random) {
-  Tuning t;
-  t.snapshot_count = 5 + random.Below(50);
-  t.catchup_entries = 1 + random.Below(20);
-  t.wal_segment_bytes = 4096 * (1 + random.Below(6));
-  t.max_wals = 1 + random.Below(4);
-  t.batch_operations = random.OneIn(3) ? 1 + random.Below(5) : 0;
-  t.batch_interval = std::chrono::milliseconds(5 + random.Below(200));
-  t.compaction_batch = 1 + random.Below(random.OneIn(2) ? 12 : 1000);
-  t.compaction_in_short_slices = random.OneIn(2);
-  t.lease_checkpoints = random.OneIn(3);
-  return t;
+constexpr Lane kLanes[] = {Lane::kRaft, Lane::kApply, Lane::kBackend, Lane::kHousekeeping,
+                           Lane::kRetries};
+
+}  // namespace
+
+Process::Process(Cluster& cluster, Machine& machine)
+    : cluster_(cluster),
+      world_(cluster.world()),
+      machine_(machine),
+      files_(machine.disk(), cluster.breakage(), [this] { WaitForWalSync(); }),
+      runtime_(machine.clock(), [this](member::PeerCall call) {
+        if (!killed_) cluster_.network().Call(machine_, std::move(call));
+      }) {}
+
+Process::~Process() {
+  Kill();
+  watch_.reset();
+  outgoing_snapshots.clear();
+  if (member_ != nullptr) cluster_.network().DropCallsOf(machine_);
+  member_.reset();
 }
 
-absl::Status Process::Start() {
-  member::MemberOptions options;
-  options.name = "sim";
-  options.data_dir = kDataDir;
-  options.peer_urls = {"http://127.0.0.1:2380"};
-  options.client_urls = {"http://127.0.0.1:2379"};
-  options.initial_cluster = {{"sim", options.peer_urls}};
-  options.snapshot_count = tuning_.snapshot_count;
-  options.snapshot_catchup_entries = tuning_.catchup_entries;
-  options.wal_segment_bytes = tuning_.wal_segment_bytes;
-  options.max_wals = tuning_.max_wals;
-  options.max_snapshots = 2;
-  options.backend_batch_interval = tuning_.batch_interval;
-  options.backend_batch_limit = tuning_.batch_operations;
-  options.compaction_batch_limit = tuning_.compaction_batch;
-  if (tuning_.compaction_in_short_slices) options.compaction_slice = base::Duration{};
-  options.lease_checkpoints = tuning_.lease_checkpoints;
+absl::Status Process::Start(member::MemberOptions options) {
   options.files = &files_;
-  options.clock = &clock_;
-  options.random = &random_;
+  options.clock = &machine_.clock();
+  options.random = &world_.random();
   options.runtime = &runtime_;
   ASSIGN_OR_RETURN(member_, member::Member::Start(std::move(options), *this, *this));
+  watch_ = std::make_unique<Watch>(world_, cluster_.oracle().model(), member_->watch_hub(),
+                                   machine_.watch_revision);
   return absl::OkStatus();
 }
 
-void Process::Step(base::Duration passed) {
-  clock_.now += passed;
-  runtime_.RunOnce();
-}
-
 absl::Status Process::Stop() {
+  outgoing_snapshots.clear();
   absl::Status stopped = member_->Stop();
-  Kill();
+  cluster_.network().DropCallsOf(machine_);
+  if (stopped.ok() && fatal_.ok() && open_calls > 0)
+    world_.Fail("{} stops and leaves {} calls without a response", machine_.name(), open_calls);
   return stopped;
 }
 
-void Process::Propose(member::RequestKind kind, std::string_view message, Answered answered) {
-  member_->Propose(kind, message, std::make_unique<member::CallbackProposal>(std::move(answered)));
+void Process::Kill() {
+  killed_ = true;
+  files_.Kill();
+  runtime_.apply().Stop();
+}
+
+// --- scheduling ---
+
+member::ManualExecutor& Process::executor(Lane lane) {
+  if (lane == Lane::kRaft) return runtime_.raft();
+  if (lane == Lane::kApply) return runtime_.apply();
+  return lane == Lane::kHousekeeping ? runtime_.housekeeping() : runtime_.retries();
+}
+
+Duration Process::DueOf(Lane lane) {
+  if (lane == Lane::kRaft && in_sync()) return kNever;
+  Schedule& next = schedule(lane);
+  const Duration ready = lane == Lane::kBackend ? std::max(backend_due_, world_.now())
+                                                : machine_.clock().When(executor(lane).due());
+  if (ready != kNever) next.run_at = std::min(next.run_at, ready + next.latency);
+  return std::max({next.run_at, next.stalled_until, paused_until_});
+}
+
+Duration Process::Due() {
+  Duration due = kNever;
+  for (const Lane lane : kLanes) {
+    if (const Duration at = DueOf(lane); at < due) {
+      due = at;
+      next_lane_ = lane;
+    }
+  }
+  return due;
+}
+
+void Process::Run() {
+  const Lane lane = next_lane_;
+  Schedule& next = schedule(lane);
+  next.run_at = kNever;
+  // Now and then a thread has to wait long for a processor.
+  const Duration latency_max = world_.OneIn(50) ? milliseconds(30) : milliseconds(1);
+  next.latency = world_.Between(microseconds(10), latency_max);
+
+  if (lane == Lane::kBackend) {
+    const Duration wait = member_->backend().RunOnce();
+    const MachineClock& clock = machine_.clock();
+    backend_due_ = wait == kNever ? kNever : clock.When(clock.Monotonic() + wait);
+    return;
+  }
+  const uint64_t applied = member_->applied_index();
+  runtime_.apply().set_busy(world_.now() < schedule(Lane::kApply).stalled_until);
+  executor(lane).RunBatch();
+  // The backend has no executor that would say when it has work.
+  if (lane == Lane::kApply || member_->applied_index() != applied) backend_due_ = world_.now();
+}
+
+void Process::RunInline() {
+  runtime_.apply().set_busy(world_.now() < schedule(Lane::kApply).stalled_until);
+  while (alive() && member_->RunIfIdle()) {
+  }
+  backend_due_ = world_.now();
+}
+
+void Process::WaitForWalSync() {
+  const Duration delay = machine_.wal_sync_delay;
+  if (delay == Duration::zero() || !alive() || !in_sync()) return;
+  world_.Note(Count::kSlowSyncs);
+  world_.RunFor(delay);
+}
+
+void Process::Stall(Lane lane, Duration duration) {
+  schedule(lane).stalled_until = world_.now() + duration;
+}
+
+void Process::Pause(Duration duration) { paused_until_ = world_.now() + duration; }
+
+void Process::Resume() {
+  paused_until_ = {};
+  for (Schedule& lane : lanes_) lane.stalled_until = {};
+}
+
+void Process::StartDefragmentation() {
+  member_->backend().StartDefragment([](const absl::Status&) {});
+  backend_due_ = world_.now();
 }
 
 bool Process::InDefragmentation() {
-  if (!member_->backend().sizes().defragmenting) return false;
-  const auto names = files_.List(base::DirName(kDbPath));
-  if (!names.ok()) return false;
-  for (const std::string& name : *names) {
-    if (name.starts_with("db.tmp.")) return true;
+  const auto names = machine_.disk().List(base::DirName(kDbPath));
+  return names.ok() && std::any_of(names->begin(), names->end(), [](const std::string& name) {
+           return name.starts_with("db.tmp.");
+         });
+}
+
+// --- observer ---
+
+void Process::OnSoftState(uint64_t leader, raft::Role role, uint64_t term) {
+  if (killed_) return;
+  ++role_changes_;
+  world_.Trace("{}: role {}, leader {:x}, term {}", machine_.name(), static_cast<int>(role), leader,
+               term);
+  if (leader != raft::kNoNode) cluster_.oracle().OnLeader(term, leader);
+}
+
+void Process::OnCommitted(std::span<const raft::Entry> entries) {
+  if (killed_) return;
+  cluster_.oracle().OnCommitted(machine_.name(), entries);
+  for (const raft::Entry& entry : entries) {
+    if (entry.type != raft::EntryType::kNormal && runtime_.apply().busy())
+      world_.Note(Count::kChangesBehindApply);
   }
-  return false;
+}
+
+void Process::OnSnapshotInstall(bool running) {
+  if (running) return;
+  world_.Note(Count::kSnapshotsInstalled);
+  world_.Trace("{}: installed a snapshot at {}", machine_.name(),
+               member_->backend().consistent_index());
+}
+
+void Process::OnDefragment(Duration, const absl::Status& status) {
+  if (status.ok()) world_.Note(Count::kDefragmentations);
+}
+
+// --- transport ---
+
+void Process::Send(std::vector<raft::Message> messages) {
+  if (killed_) return;
+  for (raft::Message& message : messages) {
+    if (peers_.contains(message.to)) {
+      cluster_.network().Send(machine_, std::move(message));
+    } else if (message.type == raft::MessageType::kSnap) {
+      host_->OnSnapshotSent(message.to, /*ok=*/false);
+    }
+  }
+}
+
+std::optional<Duration> Process::ActiveSince(raft::NodeId id) const {
+  const Machine* other = cluster_.Find(id);
+  if (other == nullptr || !peers_.contains(id) || !cluster_.network().Connected(machine_, *other))
+    return std::nullopt;
+  // Runs are too short to wait until a connection counts as steady.
+  return machine_.clock().Monotonic() - seconds(5) - (world_.now() - other->started());
+}
+
+absl::StatusOr<peer::Answer> Process::Ask(const std::string& url, const peer::Question& question,
+                                          Duration) {
+  return cluster_.network().Ask(machine_, url, question);
 }
 
 }  // namespace sim

@@ -1,100 +1,132 @@
-// One life of the simulated member: from a start on whatever the disk holds to its end. Threadless;
-// everything happens in Step().
+// One run of a member on a machine, from its start to its end. The member is the production one;
+// this class is its runtime's scheduler, its transport and its observer.
 #pragma once
 
-#include <functional>
+#include <array>
+#include <map>
 #include <memory>
+#include <optional>
+#include <set>
 #include <string>
-#include <string_view>
+#include <vector>
 
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
-#include "base/clock.h"
-#include "base/random.h"
 #include "member/member.h"
 #include "member/runtime_for_test.h"
 #include "peer/transport.h"
 #include "sim/sim_files.h"
+#include "sim/watch.h"
+#include "sim/world.h"
 
 namespace sim {
 
-inline constexpr char kDataDir[] = "/data";
-inline constexpr char kDbPath[] = "/data/member/snap/db";
+class Cluster;
+class Machine;
 
-class ManualClock final : public base::Clock {
- public:
-  base::Duration Monotonic() const override { return now; }
-  base::Duration Wall() const override { return now; }
-  base::Duration now = std::chrono::seconds(1'000'000);
-};
-
-// Sizes at which a member does what it does rarely otherwise. Drawn once a seed.
-struct Tuning {
-  uint64_t snapshot_count = 0;
-  uint64_t catchup_entries = 0;
-  uint64_t wal_segment_bytes = 0;
-  uint64_t max_wals = 0;
-  uint64_t batch_operations = 0;
-  base::Duration batch_interval{};
-  uint64_t compaction_batch = 0;
-  bool compaction_in_short_slices = false;
-  bool lease_checkpoints = false;
-
-  static Tuning Draw(base::Random& random);
-};
+// What would be the threads of a server.
+enum class Lane : uint8_t { kRaft, kApply, kBackend, kHousekeeping, kRetries };
 
 class Process final : public member::MemberObserver, public peer::Transport {
  public:
-  using Answered = std::function<void(const member::ApplyResult&)>;
-
-  Process(base::Files& disk, ManualClock& clock, base::Random& random, const Tuning& tuning,
-          Breakage breakage)
-      : clock_(clock), random_(random), tuning_(tuning), files_(disk, breakage) {}
-  // Abrupt: nothing that the member would still do reaches the disk.
-  ~Process() override { Kill(); }
+  Process(Cluster& cluster, Machine& machine);
+  ~Process() override;
   Process(const Process&) = delete;
   Process& operator=(const Process&) = delete;
 
-  absl::Status Start();
-  // Lets everything run that is due after `passed`.
-  void Step(base::Duration passed);
+  absl::Status Start(member::MemberOptions options);
   // An orderly end.
   absl::Status Stop();
-  void Kill() { files_.Kill(); }
+  // From now on nothing reaches the disk, the network or a client.
+  void Kill();
 
-  void Propose(member::RequestKind kind, std::string_view message, Answered answered);
+  // When a lane has work, and its next batch.
+  Duration Due();
+  void Run();
+  // What the API does after a quiet proposal.
+  void RunInline();
+
+  void StartDefragmentation();
+
+  // The lane does nothing for a while.
+  void Stall(Lane lane, Duration duration);
+  // Nothing runs for a while, though its connections take what comes.
+  void Pause(Duration duration);
+  void Resume();
 
   member::Member& member() { return *member_; }
+  peer::Host& host() { return *host_; }
+  Watch& watch() { return *watch_; }
+  bool alive() const { return member_ != nullptr && !killed_ && fatal_.ok(); }
   bool started() const { return member_ != nullptr; }
+  bool killed() const { return killed_; }
+  bool paused() const { return world_.now() < paused_until_; }
+  // Its raft loop waits for the disk, further up the stack.
+  bool in_sync() { return runtime_.raft().running(); }
+  bool removed() const { return removed_; }
   // Why the member said that the process must end.
   const absl::Status& fatal() const { return fatal_; }
+  // How often its leader or role has changed.
+  uint64_t role_changes() const { return role_changes_; }
   bool InCommit() const { return files_.InCommit(); }
   // A defragmentation has begun its copy.
   bool InDefragmentation();
-  uint64_t snapshots() const { return snapshots_; }
-  uint64_t defragmentations() const { return defragmentations_; }
-  uint64_t compactions() const { return compactions_; }
 
-  // MemberObserver, Transport.
+  // --- for the network ---
+  // Like the real transport, it responds to a sender that it was not told of.
+  void OnHeardFrom(raft::NodeId id) { peers_.insert(id); }
+  // The dbs that are being sent, by receiver.
+  std::map<raft::NodeId, std::unique_ptr<peer::SnapshotSource>> outgoing_snapshots;
+  // Its clients' calls that have no response yet.
+  int open_calls = 0;
+
+  // MemberObserver
   void OnFatal(const absl::Status& status) override { fatal_ = status; }
-  void OnSnapshotSaved(uint64_t) override { ++snapshots_; }
-  void OnCompactionFinished(int64_t, base::Duration) override { ++compactions_; }
-  void OnDefragment(base::Duration, const absl::Status& status) override {
-    if (status.ok()) ++defragmentations_;
-  }
-  void Send(std::vector<raft::Message>) override {}
+  void OnRemoved() override { removed_ = true; }
+  void OnSoftState(uint64_t leader, raft::Role role, uint64_t term) override;
+  void OnCommitted(std::span<const raft::Entry> entries) override;
+  void OnSnapshotSaved(uint64_t) override { world_.Note(Count::kSnapshotsSaved); }
+  void OnSnapshotInstall(bool running) override;
+  void OnCompactionFinished(int64_t, Duration) override { world_.Note(Count::kCompactions); }
+  void OnDefragment(Duration, const absl::Status& status) override;
+
+  // Transport
+  void Open(const peer::Identity&, peer::Host& opened) override { host_ = &opened; }
+  void Send(std::vector<raft::Message> messages) override;
+  void AddPeer(raft::NodeId id, const std::vector<std::string>&) override { peers_.insert(id); }
+  void RemovePeer(raft::NodeId id) override { peers_.erase(id); }
+  std::optional<Duration> ActiveSince(raft::NodeId id) const override;
+  absl::StatusOr<peer::Answer> Ask(const std::string& url, const peer::Question& question,
+                                   Duration timeout) override;
 
  private:
-  ManualClock& clock_;
-  base::Random& random_;
-  const Tuning tuning_;
+  struct Schedule {
+    Duration run_at = kNever;
+    Duration latency{};  // of its next wake-up
+    Duration stalled_until{};
+  };
+
+  Schedule& schedule(Lane lane) { return lanes_[static_cast<size_t>(lane)]; }
+  member::ManualExecutor& executor(Lane lane);
+  Duration DueOf(Lane lane);
+  void WaitForWalSync();
+
+  Cluster& cluster_;
+  World& world_;
+  Machine& machine_;
   SimFiles files_;
-  member::ManualRuntime runtime_{clock_};
+  member::ManualRuntime runtime_;
+  std::array<Schedule, 5> lanes_;
+  Lane next_lane_ = Lane::kRaft;
+  Duration backend_due_{};  // by the world's time
+  Duration paused_until_{};
+  std::set<raft::NodeId> peers_;
+  peer::Host* host_ = nullptr;
   absl::Status fatal_;
-  uint64_t snapshots_ = 0;
-  uint64_t defragmentations_ = 0;
-  uint64_t compactions_ = 0;
+  bool killed_ = false;
+  bool removed_ = false;
+  uint64_t role_changes_ = 0;
   std::unique_ptr<member::Member> member_;
+  std::unique_ptr<Watch> watch_;
 };
 
 }  // namespace sim

@@ -1,4 +1,4 @@
-// Many histories, spread over child processes: one that dies takes nothing with it but itself, and
+// Many runs, spread over child processes: one that dies takes nothing with it but itself, and
 // its death is a finding. One thread.
 #pragma once
 
@@ -6,7 +6,7 @@
 #include <functional>
 #include <string>
 
-#include "sim/history.h"
+#include "sim/counters.h"
 
 namespace sim {
 

@@ -66,6 +66,7 @@ class SimFile final : public base::File {
     return file_->Allocate(size);
   }
   absl::Status Sync() override {
+    if (path().find("/wal/") != std::string::npos) files_.before_wal_sync_();
     RETURN_IF_ERROR(files_.Alive());
     if (files_.breakage_ == Breakage::kNoFsync) return absl::OkStatus();
     if (!held_back_.empty()) return absl::OkStatus();  // the sync before the meta page

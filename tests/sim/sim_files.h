@@ -2,10 +2,12 @@
 // once the process is dead, and a process may be broken on purpose. One thread.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -22,11 +24,15 @@ enum class Breakage {
   kMetaFirst,
   // A commit of the db file claims to hold one raft entry more than it does.
   kIndexEarly,
+  // A forwarded proposal is sent again when its connection breaks. Injected by the network.
+  kResend,
 };
 
 class SimFiles final : public base::Files {
  public:
-  SimFiles(base::Files& disk, Breakage breakage) : disk_(disk), breakage_(breakage) {}
+  // `before_wal_sync` is called before each sync of a WAL segment, and may let time pass.
+  SimFiles(base::Files& disk, Breakage breakage, std::function<void()> before_wal_sync)
+      : disk_(disk), breakage_(breakage), before_wal_sync_(std::move(before_wal_sync)) {}
 
   absl::StatusOr<std::unique_ptr<base::File>> Open(const std::string& path,
                                                    const base::OpenOptions& options) override;
@@ -49,6 +55,7 @@ class SimFiles final : public base::Files {
 
   base::Files& disk_;
   const Breakage breakage_;
+  const std::function<void()> before_wal_sync_;
   bool dead_ = false;
   // By the path under which they were opened, or renamed to.
   std::map<std::string, std::shared_ptr<bool>> unsynced_;

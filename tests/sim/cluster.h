@@ -1,0 +1,63 @@
+// The machines of one seed, what connects them, and the oracle that they are checked against.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "cluster/membership.h"
+#include "member/options.h"
+#include "sim/machine.h"
+#include "sim/network.h"
+#include "sim/oracle.h"
+#include "sim/sim_files.h"
+#include "sim/world.h"
+
+namespace sim {
+
+class Cluster {
+ public:
+  // Draws the members' options. The founders start when the world runs.
+  Cluster(World& world, size_t founders, Breakage breakage);
+  ~Cluster();
+
+  // A machine for a member that is about to be added.
+  Machine& AddMachine();
+  member::MemberOptions OptionsFor(const Machine& machine) const;
+
+  // Null if there is none.
+  Machine* Find(raft::NodeId id) const;
+  Machine* Find(const std::string& url) const;
+  Machine* Leader() const;
+  Machine& Any() { return *machines_[world_.Below(machines_.size())]; }
+
+  // The membership at the highest index that any member has applied.
+  void OnApplied(member::Member& member, raft::Index index);
+  const cluster::Membership::View& members() const { return *members_; }
+  bool IsMember(const Machine& machine) const;
+  void OnRemovalRequested(raft::NodeId id) { removals_.insert(id); }
+  bool MayBeRemoved(raft::NodeId id) const { return removals_.contains(id); }
+
+  World& world() { return world_; }
+  Oracle& oracle() { return oracle_; }
+  Network& network() { return network_; }
+  Breakage breakage() const { return breakage_; }
+  size_t founders() const { return founders_; }
+  const std::vector<std::unique_ptr<Machine>>& machines() const { return machines_; }
+
+ private:
+  World& world_;
+  const size_t founders_;
+  const Breakage breakage_;
+  member::MemberOptions options_;
+  Oracle oracle_;
+  Network network_;
+  raft::Index members_index_ = 0;
+  cluster::Membership::ViewPtr members_ = std::make_shared<cluster::Membership::View>();
+  std::set<raft::NodeId> removals_;
+  std::vector<std::unique_ptr<Machine>> machines_;
+};
+
+}  // namespace sim

@@ -1,0 +1,81 @@
+// How often a run met each fault and each rare path.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <string_view>
+
+namespace sim {
+
+// clang-format off
+#define ENGRAM_SIM_COUNTS(X) \
+  X(kRequests, "requests") \
+  X(kResponses, "requests with a result") \
+  X(kUnknownApplied, "requests without a result that took effect") \
+  X(kUnknownLost, "requests without a result that did not") \
+  X(kAbandoned, "requests cancelled while they were held") \
+  X(kDenied, "requests denied by auth") \
+  X(kReads, "linearizable reads") \
+  X(kRenewals, "lease renewals") \
+  X(kForwardedCalls, "lease calls forwarded to the leader") \
+  X(kExpiries, "expired leases") \
+  X(kWatchEvents, "watch events") \
+  X(kWatchesCompacted, "watches cancelled by a compaction") \
+  X(kPowerCuts, "power cuts") \
+  X(kKills, "killed processes") \
+  X(kIoErrors, "processes ended by an I/O error") \
+  X(kFullDisks, "processes ended by a full disk") \
+  X(kFailedStarts, "starts ended by a fault") \
+  X(kStops, "orderly stops") \
+  X(kPauses, "paused processes") \
+  X(kTornPages, "torn db writes") \
+  X(kInterruptedCommits, "interrupted db commits") \
+  X(kInterruptedDefragmentations, "interrupted defragmentations") \
+  X(kInterruptedCompactions, "interrupted compactions") \
+  X(kSlowSyncs, "slow WAL syncs") \
+  X(kDbStalls, "stalled db commits") \
+  X(kApplyStalls, "stalled apply loops") \
+  X(kPartitions, "partitions") \
+  X(kOneWayPartitions, "one-way partitions") \
+  X(kLostMessages, "lost messages") \
+  X(kDelayedMessages, "delayed messages") \
+  X(kReorderedMessages, "reordered messages") \
+  X(kBrokenConnections, "broken connections") \
+  X(kLeaders, "elected leaders") \
+  X(kTransfers, "leadership transfers") \
+  X(kSlowDiskTransfers, "transfers because of a slow disk") \
+  X(kMembersAdded, "members added") \
+  X(kMembersPromoted, "learners promoted") \
+  X(kMembersRemoved, "members removed") \
+  X(kChangesBehindApply, "membership changes behind a stalled apply loop") \
+  X(kSnapshotsSaved, "snapshots saved") \
+  X(kSnapshotsInstalled, "snapshots installed") \
+  X(kSnapshotsFailed, "failed snapshot transfers") \
+  X(kCompactions, "compactions") \
+  X(kDefragmentations, "defragmentations")
+// clang-format on
+
+enum class Count : uint8_t {
+#define ENGRAM_SIM_ENUMERATOR(name, text) name,
+  ENGRAM_SIM_COUNTS(ENGRAM_SIM_ENUMERATOR)
+#undef ENGRAM_SIM_ENUMERATOR
+};
+
+inline constexpr std::array kCountNames = {
+#define ENGRAM_SIM_NAME(name, text) std::string_view(text),
+    ENGRAM_SIM_COUNTS(ENGRAM_SIM_NAME)
+#undef ENGRAM_SIM_NAME
+};
+
+// Plain numbers: it is sent between processes as it is.
+struct Counters {
+  std::array<uint64_t, kCountNames.size()> values{};
+
+  uint64_t& operator[](Count count) { return values[static_cast<size_t>(count)]; }
+  void Add(const Counters& other) {
+    for (size_t i = 0; i < values.size(); ++i) values[i] += other.values[i];
+  }
+};
+
+}  // namespace sim

@@ -1,0 +1,209 @@
+#include "sim/machine.h"
+
+#include <algorithm>
+
+#include "base/status.h"
+#include "sim/cluster.h"
+#include "sim/verify.h"
+
+namespace sim {
+
+Machine::Machine(Cluster& cluster, size_t number, bool joins)
+    : cluster_(cluster),
+      world_(cluster.world()),
+      number_(number),
+      name_(fmt::format("m{}", number)),
+      url_(fmt::format("http://127.0.0.1:{}", 2000 + number)),
+      joins_(joins),
+      clock_(world_) {}
+
+Duration Machine::Due() {
+  if (process_ == nullptr) return start_at_;
+  if (process_->killed()) return process_->in_sync() ? kNever : world_.now();
+  return MustEnd() ? world_.now() : process_->Due();
+}
+
+void Machine::Run() {
+  if (process_ == nullptr) return Start();
+  if (process_->killed()) return process_.reset();
+  if (MustEnd()) return End();
+  process_->Run();
+  CheckProcess();
+}
+
+void Machine::CheckProcess() {
+  if (process() == nullptr) return;
+  member::Member& member = process_->member();
+  const raft::Index index = member.backend().consistent_index();
+  if (member.ReadNow() && index < cluster_.oracle().floor()) {
+    world_.Fail("stale read: {} serves entry {} after {} was acknowledged", name_, index,
+                cluster_.oracle().floor());
+  }
+  cluster_.OnApplied(member, index);
+}
+
+// --- starts ---
+
+void Machine::Start() {
+  const bool first_start = id_ == raft::kNoNode;
+  if (joins_ && first_start && !cluster_.IsMember(*this)) return StartIn(milliseconds(200));
+  VerifyDbFile();
+
+  ++run_;
+  started_ = world_.now();
+  process_ = std::make_unique<Process>(cluster_, *this);
+  if (const absl::Status started = process_->Start(cluster_.OptionsFor(*this)); !started.ok())
+    return OnStartFailed(started, first_start);
+
+  member::Member& member = process_->member();
+  id_ = member.id();
+  const raft::Index index = member.backend().consistent_index();
+  world_.Trace("{}: started as {:x} at entry {}", name_, id_, index);
+  if (index < stopped_at_)
+    world_.Fail("{} stopped in order at entry {}, and starts at {}", name_, stopped_at_, index);
+  if (member.store().stats().compactions_running > 0) world_.Note(Count::kInterruptedCompactions);
+  Verify(/*thorough=*/true);
+}
+
+void Machine::OnStartFailed(const absl::Status& error, bool first_start) {
+  world_.Trace("{}: does not start: {}", name_, base::Message(error));
+  if (disk_faulty()) {
+    world_.Note(Count::kFailedStarts);
+    return Crash(power_goes_at_end_);
+  }
+  // The others may be out of reach, or not know the new member yet.
+  const std::string_view text = base::Message(error);
+  const bool refused = text.starts_with("cannot fetch cluster info") ||
+                       text.starts_with("error validating peerURLs") ||
+                       text.starts_with("incompatible with current running cluster");
+  if (!joins_ || !first_start || !refused) return world_.Fail("{} does not start: {}", name_, text);
+  process_.reset();
+  StartIn(milliseconds(500));
+}
+
+// --- ends ---
+
+bool Machine::MustEnd() const {
+  return !process_->fatal().ok() || process_->removed() ||
+         (power_goes_at_once_ && disk_.failure_reached());
+}
+
+void Machine::End() {
+  if (!process_->fatal().ok() && !disk_faulty()) {
+    return world_.Fail("{} ends itself on a healthy disk: {}", name_,
+                       base::Message(process_->fatal()));
+  }
+  if (process_->removed()) {
+    world_.Trace("{}: was removed", name_);
+    if (!cluster_.MayBeRemoved(id_)) world_.Fail("{} ends as removed, and is not", name_);
+    Crash(/*power_cut=*/false);
+    start_at_ = kNever;
+    return;
+  }
+  if (!power_goes_at_once_) world_.Note(full_ ? Count::kFullDisks : Count::kIoErrors);
+  Crash(power_goes_at_end_);
+}
+
+void Machine::Crash(bool power_cut) {
+  if (process_ == nullptr || process_->killed()) return;
+  world_.Trace("{}: ends{} {}", name_, power_cut ? " with a power cut" : "",
+               base::Message(process_->fatal()));
+  if (process_->started() && power_cut) {
+    if (process_->InCommit()) world_.Note(Count::kInterruptedCommits);
+    if (process_->InDefragmentation()) world_.Note(Count::kInterruptedDefragmentations);
+  }
+  failure_reached_ = failure_reached();
+  // A fault that was not reached yet waits for the next process.
+  const bool stays_armed =
+      armed_ && !disk_.failure_reached() && fail_in_ > disk_.ChangesSinceFailAt();
+  const uint64_t changes_left = fail_in_ - disk_.ChangesSinceFailAt();
+
+  process_->Kill();
+  if (power_cut) {
+    world_.Note(Count::kPowerCuts);
+    disk_.Crash(world_.random());
+    world_.Note(Count::kTornPages, disk_.TornWrites(kDbPath));
+  } else {
+    disk_.CrashAll(/*keep=*/true);
+    cluster_.network().ReportDown(*this);
+  }
+
+  disk_.SetCapacity(~uint64_t{0});
+  full_ = was_faulty_ = false;
+  if (stays_armed) {
+    FailDiskAt(changes_left, fail_once_, power_goes_at_end_);
+  } else {
+    armed_ = power_goes_at_once_ = power_goes_at_end_ = false;
+  }
+  StartIn(world_.Between(milliseconds(1), downtime_max));
+}
+
+void Machine::Stop() {
+  if (process() == nullptr || process_->in_sync() || MustEnd()) return;
+  world_.Trace("{}: stops", name_);
+  const absl::Status stopped = process_->Stop();
+  if (stopped.ok() && process_->fatal().ok()) {
+    world_.Note(Count::kStops);
+    stopped_at_ = process_->member().backend().consistent_index();
+  } else if (!disk_faulty()) {
+    return world_.Fail("{} does not stop: {}", name_, base::Message(stopped));
+  }
+  Crash(power_goes_at_end_ || world_.OneIn(2));  // nothing may be left to lose
+}
+
+// --- faults ---
+
+void Machine::FailDiskAt(uint64_t n, bool once, bool power_cut) {
+  was_faulty_ = disk_faulty();
+  armed_ = true;
+  fail_in_ = n;
+  fail_once_ = once;
+  power_goes_at_once_ = power_cut && !once;
+  power_goes_at_end_ = power_cut;
+  disk_.FailAt(n,
+               power_goes_at_once_ ? absl::UnavailableError("the power is cut")
+                                   : absl::InternalError("input/output error"),
+               once);
+}
+
+void Machine::FillDisk(uint64_t bytes) {
+  disk_.SetCapacity(disk_.used_bytes() + bytes);
+  full_ = true;
+}
+
+void Machine::Heal() {
+  failure_reached_ = failure_reached();
+  was_faulty_ = disk_faulty();
+  armed_ = power_goes_at_once_ = full_ = false;
+  disk_.FailAt(0, absl::OkStatus());
+  disk_.SetCapacity(~uint64_t{0});
+  wal_sync_delay = {};
+  downtime_max = milliseconds(1);
+  if (start_at_ != kNever) StartIn({});
+  if (process() != nullptr) {
+    process_->Resume();
+  } else if (process_ == nullptr || process_->killed()) {
+    was_faulty_ = false;
+  }
+}
+
+// --- checks ---
+
+void Machine::Verify(bool thorough) {
+  member::Member& member = process_->member();
+  const raft::Index index = member.backend().consistent_index();
+  if (!cluster_.oracle().Seek(replay_, index))
+    return world_.Fail("{} has applied entry {}, which was never committed", name_, index);
+
+  absl::Status same = CompareState(member, replay_.model);
+  if (thorough && same.ok()) same = CompareHistory(member, replay_.model, world_.random());
+  if (thorough && same.ok()) same = CompareRecords(member, replay_.model);
+  if (!same.ok()) world_.Fail("{} at entry {}: {}", name_, index, base::Message(same));
+}
+
+void Machine::VerifyDbFile() {
+  if (const absl::Status whole = CheckDbFile(disk_, kDbPath, clock_); !whole.ok())
+    world_.Fail("the db file of {}: {}", name_, base::Message(whole));
+}
+
+}  // namespace sim

@@ -1,0 +1,112 @@
+// A host with its disk and its clock. It runs one process after the other, as a service manager
+// would, and checks each start and each end.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+
+#include "sim/oracle.h"
+#include "sim/process.h"
+#include "sim/world.h"
+#include "support/memory_files.h"
+
+namespace sim {
+
+inline constexpr char kDataDir[] = "/data";
+inline constexpr char kDbPath[] = "/data/member/snap/db";
+
+class Cluster;
+
+class Machine final : public Actor {
+ public:
+  // One that `joins` starts only once it was added to the cluster.
+  Machine(Cluster& cluster, size_t number, bool joins);
+  Machine(const Machine&) = delete;
+  Machine& operator=(const Machine&) = delete;
+
+  Duration Due() override;
+  void Run() override;
+
+  // --- faults ---
+  // Without power, each unsynced write is kept, lost or torn.
+  void Crash(bool power_cut);
+  void Stop();
+  // For good, without any check.
+  void Shutdown() { process_.reset(); }
+  // The n-th change of the disk from now on fails; all later ones too, unless `once`. If that ends
+  // the process, or at once if not `once`, the power goes with `power_cut`.
+  void FailDiskAt(uint64_t n, bool once, bool power_cut);
+  // The disk has room for `bytes` more.
+  void FillDisk(uint64_t bytes);
+  // Ends all of these, and stalls and pauses. A machine that is down starts at once.
+  void Heal();
+  void StartIn(Duration delay) { start_at_ = world_.now() + delay; }
+  Duration wal_sync_delay{};
+  Duration downtime_max = seconds(3);
+
+  // Compares the member with the model at its index; `thorough`: history and records too.
+  void Verify(bool thorough);
+  void VerifyDbFile();
+
+  // The living process, or null.
+  Process* process() const {
+    return process_ != nullptr && process_->alive() ? process_.get() : nullptr;
+  }
+  // The same, if it is still the one that had this `run()`.
+  Process* process(uint64_t of_run) const { return of_run == run_ ? process() : nullptr; }
+  // Whether that process has met a fatal error, and is not killed yet.
+  bool HasFailed(uint64_t of_run) const {
+    return of_run == run_ && process_ != nullptr && !process_->killed() && !process_->fatal().ok();
+  }
+  uint64_t run() const { return run_; }
+  Duration started() const { return started_; }
+  size_t number() const { return number_; }
+  const std::string& name() const { return name_; }
+  const std::string& url() const { return url_; }
+  raft::NodeId id() const { return id_; }  // once it has run
+  bool joins() const { return joins_; }
+  // Whether its disk has failed, or may have, since the process started.
+  bool disk_faulty() const { return full_ || was_faulty_ || disk_.failure_reached(); }
+  // Whether FailDiskAt's change was ever reached.
+  bool failure_reached() const { return failure_reached_ || disk_.failure_reached(); }
+  test_support::MemoryFiles& disk() { return disk_; }
+  MachineClock& clock() { return clock_; }
+
+  // The next revision that the watch client of this machine expects.
+  int64_t watch_revision = 2;
+
+ private:
+  bool MustEnd() const;
+  void End();
+  void Start();
+  void OnStartFailed(const absl::Status& error, bool first_start);
+  void CheckProcess();
+
+  Cluster& cluster_;
+  World& world_;
+  const size_t number_;
+  const std::string name_;
+  const std::string url_;
+  const bool joins_;
+  test_support::MemoryFiles disk_;
+  MachineClock clock_;
+  Replay replay_;
+  raft::NodeId id_ = raft::kNoNode;
+  uint64_t run_ = 0;
+  Duration start_at_{};
+  Duration started_{};
+  raft::Index stopped_at_ = 0;  // what the db held at the last orderly stop
+
+  bool armed_ = false;
+  uint64_t fail_in_ = 0;
+  bool fail_once_ = false;
+  bool power_goes_at_once_ = false;
+  bool power_goes_at_end_ = false;
+  bool full_ = false;
+  bool was_faulty_ = false;
+  bool failure_reached_ = false;
+  std::unique_ptr<Process> process_;
+};
+
+}  // namespace sim

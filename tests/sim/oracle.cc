@@ -1,0 +1,162 @@
+#include "sim/oracle.h"
+
+#include <utility>
+
+#include "base/status.h"
+#include "member/errors.h"
+#include "sim/requests.h"
+
+namespace sim {
+namespace {
+
+bool IsResultOfEntry(absl::StatusCode code) {
+  return code == absl::StatusCode::kOk || code == absl::StatusCode::kNotFound ||
+         code == absl::StatusCode::kFailedPrecondition || code == absl::StatusCode::kOutOfRange ||
+         code == absl::StatusCode::kPermissionDenied;
+}
+
+// After these errors a client may send its request again without fear.
+bool PromisesNoEffect(const absl::Status& status) {
+  return absl::IsCancelled(status) || absl::IsDeadlineExceeded(status) ||
+         status == member::TooManyRequestsError() ||
+         base::Message(status) == "raft proposal dropped";
+}
+
+std::string AnswerText(const Answer& answer) {
+  return fmt::format("code {} revision {} deleted {} succeeded {}", static_cast<int>(answer.code),
+                     answer.revision, answer.deleted, answer.succeeded);
+}
+
+}  // namespace
+
+void Oracle::OnLeader(raft::Term term, raft::NodeId id) {
+  const auto [it, is_new] = leaders_.try_emplace(term, id);
+  if (is_new) world_.Note(Count::kLeaders);
+  if (it->second != id) world_.Fail("term {} has two leaders: {:x} and {:x}", term, it->second, id);
+}
+
+void Oracle::OnCommitted(const std::string& member, std::span<const raft::Entry> entries) {
+  for (const raft::Entry& entry : entries) {
+    if (entry.index > last_index() + 1)
+      return world_.Fail("{} commits entry {}, the log ends at {}", member, entry.index,
+                         last_index());
+    if (entry.index > last_index()) {
+      Append(entry);
+      continue;
+    }
+    const raft::Entry& known = log_[entry.index - 1].entry;
+    if (known.term != entry.term || known.type != entry.type ||
+        known.data.view() != entry.data.view()) {
+      return world_.Fail("{} commits entry {} of term {}, another one of term {} was committed",
+                         member, entry.index, entry.term, known.term);
+    }
+  }
+}
+
+void Oracle::Append(const raft::Entry& entry) {
+  log_.push_back({.entry = entry});
+  world_.Mix(entry.term);
+  world_.Mix(static_cast<uint64_t>(world_.now().count()));
+  if (const uint64_t number = RequestNumberOf(entry); number != 0) return AppendRequest(number);
+
+  if (const std::optional<Op> expiry = ExpiryOf(entry); expiry.has_value()) {
+    CheckExpiry(expiry->lease, entry.term);
+    model_.Apply(*expiry);
+    log_.back().op = expiry;
+  }
+}
+
+void Oracle::AppendRequest(uint64_t number) {
+  Request& request = requests_.at(number - 1);
+  if (request.index != 0) {
+    return world_.Fail("request {} is applied twice, as entries {} and {}", number, request.index,
+                       last_index());
+  }
+  if (request.forbidden != nullptr)
+    return world_.Fail("request {} is applied although {}", number, request.forbidden);
+  if (request.in_order && std::exchange(last_in_order_, number) > number)
+    return world_.Fail("request {} is applied after a later one", number);
+
+  request.index = last_index();
+  request.expected = model_.Apply(request.op);
+  log_.back().op = request.op;
+  if (request.op.kind == OpKind::kGrant && request.expected.code == absl::StatusCode::kOk)
+    leases_[request.op.lease] = {.granted_index = request.index, .granted = world_.now()};
+}
+
+// A renewal counts only within its term: the next leader may commit a revocation of the last one.
+void Oracle::CheckExpiry(int64_t id, raft::Term term) {
+  const auto ttl = model_.leases().find(id);
+  if (ttl == model_.leases().end()) return;
+  world_.Note(Count::kExpiries);
+  const Lease& lease = leases_.at(id);
+  const Duration since = lease.renewed_term == term ? lease.renewed : lease.granted;
+  if (world_.now() - since < milliseconds(ttl->second * 980)) {  // clocks run up to 1 % fast
+    world_.Fail("lease {} of {} s expires after {} ms", id, ttl->second,
+                (world_.now() - since) / milliseconds(1));
+  }
+}
+
+bool Oracle::Seek(Replay& replay, raft::Index index) const {
+  if (index > last_index()) return false;
+  if (index < replay.index) replay = {};
+  for (; replay.index < index; ++replay.index) {
+    if (const std::optional<Op>& op = log_[replay.index].op; op.has_value())
+      replay.model.Apply(*op);
+  }
+  return true;
+}
+
+uint64_t Oracle::Issue(const Op& op, bool in_order) {
+  world_.Note(Count::kRequests);
+  requests_.push_back({.op = op, .in_order = in_order});
+  return requests_.size();
+}
+
+bool Oracle::OnResult(uint64_t number, const member::ApplyResult& result) {
+  Request& request = requests_.at(number - 1);
+  if (std::exchange(request.completed, true)) world_.Fail("request {} is completed twice", number);
+  world_.Mix(number << 8 | static_cast<uint64_t>(result.status.code()));
+  if (PromisesNoEffect(result.status)) Forbid(number, "it was refused");
+  if (!IsResultOfEntry(result.status.code())) return false;
+
+  request.has_result = true;
+  world_.Note(Count::kResponses);
+  if (absl::IsPermissionDenied(result.status)) world_.Note(Count::kDenied);
+  const Answer answer = DecodeAnswer(request.op.kind, result);
+  if (request.index == 0) {
+    world_.Fail("request {} has a result ({}) and is not in the log", number, AnswerText(answer));
+  } else if (answer != request.expected) {
+    world_.Fail("request {} (entry {}) has the result {} ({}), expected {}", number, request.index,
+                AnswerText(answer), base::Message(result.status), AnswerText(request.expected));
+  }
+  Observe(request.index);
+  return true;
+}
+
+void Oracle::Forbid(uint64_t number, const char* why) {
+  Request& request = requests_.at(number - 1);
+  if (request.forbidden == nullptr) request.forbidden = why;
+  if (request.index != 0) world_.Fail("request {} is applied although {}", number, why);
+}
+
+void Oracle::OnRenewed(int64_t lease, raft::Term term, Duration requested) {
+  const auto it = leases_.find(lease);
+  if (it == leases_.end()) return world_.Fail("lease {} is renewed and was never granted", lease);
+  it->second.renewed_term = term;
+  it->second.renewed = std::max({it->second.granted, it->second.renewed, requested});
+}
+
+void Oracle::OnLeaseMissing(int64_t lease, raft::Index floor) {
+  if (model_.leases().contains(lease) && leases_.at(lease).granted_index <= floor)
+    world_.Fail("lease {} is reported missing, and exists", lease);
+}
+
+void Oracle::CountUnknownOutcomes() {
+  for (const Request& request : requests_) {
+    if (!request.has_result)
+      world_.Note(request.index != 0 ? Count::kUnknownApplied : Count::kUnknownLost);
+  }
+}
+
+}  // namespace sim

@@ -1,0 +1,208 @@
+#include "sim/scenario.h"
+
+#include <optional>
+
+#include "base/status.h"
+
+namespace sim {
+namespace {
+
+constexpr Duration kFaultyTime = seconds(15);
+// The longest wait for another snapshot is 30 s.
+constexpr Duration kSettlingTimeMax = seconds(60);
+constexpr bool kAlways = true;
+
+}  // namespace
+
+size_t FoundersOf(uint64_t seed) {
+  constexpr size_t kSizes[] = {3, 1, 3, 5};
+  return kSizes[seed % 4];
+}
+
+Scenario::Scenario(uint64_t seed, size_t founders, Breakage breakage, bool trace)
+    : world_(seed, trace), seed_(seed), cluster_(world_, founders, breakage) {
+  clients_ = std::make_unique<Clients>(cluster_);
+  Repeat(&kAlways, milliseconds(100), [this] { clients_->PollWatches(); });
+}
+
+// The next step is set up first, since this one may wait for a disk.
+void Scenario::Repeat(const bool* running, Duration pause_max, const std::function<void()>& step) {
+  world_.After(world_.Between({}, pause_max), [this, running, pause_max, again = step] {
+    if (!*running) return;
+    Repeat(running, pause_max, again);
+    again();
+  });
+}
+
+void Scenario::Run() {
+  clients_->auth_changes = world_.OneIn(3);
+  Repeat(&loaded_, milliseconds(120), [this] { clients_->MakeCalls(); });
+  Repeat(&loaded_, seconds(2), [this] {
+    if (Machine& machine = cluster_.Any(); machine.process() != nullptr)
+      machine.Verify(/*thorough=*/true);
+  });
+  if (seed_ % 20 == 2) {
+    RunSlowLeader();
+  } else {
+    RunFaults();
+  }
+  Finish();
+}
+
+void Scenario::RunFaults() {
+  // The others decide on a cluster version, and may restart, before the last founder is there.
+  if (cluster_.founders() > 1 && world_.OneIn(4))
+    cluster_.machines().back()->StartIn(world_.Between(seconds(2), seconds(8)));
+  if (world_.OneIn(6)) cluster_.machines().front()->FailDiskAt(1 + world_.Below(60), false, true);
+
+  nemesis_ = std::make_unique<Nemesis>(cluster_, *clients_);
+  const Duration pause_max = world_.Between(milliseconds(400), milliseconds(2000));
+  Repeat(&faulty_, pause_max, [this] { nemesis_->Strike(); });
+  world_.RunFor(kFaultyTime);
+  faulty_ = false;
+  world_.RunFor(seconds(1));  // for faults that come in two steps
+}
+
+// The only fault is a slow disk: on a follower, which changes nothing, and then on the leader.
+void Scenario::RunSlowLeader() {
+  if (!world_.RunUntil([this] { return cluster_.Leader() != nullptr; }, seconds(20)))
+    return world_.Fail("no leader is elected");
+  world_.RunFor(seconds(1));
+  Machine* const leader = cluster_.Leader();
+  if (leader == nullptr) return world_.Fail("the first leader is deposed without a fault");
+  const raft::Term term = cluster_.oracle().term();
+  clients_->must_succeed = true;
+
+  Machine& follower = *cluster_.machines()[(leader->number() + 1) % cluster_.founders()];
+  follower.wal_sync_delay = milliseconds(150);
+  world_.RunFor(seconds(8));
+  follower.wal_sync_delay = {};
+  if (cluster_.oracle().term() != term) return world_.Fail("a slow follower causes an election");
+
+  leader->wal_sync_delay = milliseconds(150);
+  const auto moved = [&] { return cluster_.Leader() != nullptr && cluster_.Leader() != leader; };
+  if (!world_.RunUntil(moved, seconds(15))) return world_.Fail("a leader with a slow disk stays");
+  world_.Note(Count::kSlowDiskTransfers);
+  world_.RunFor(seconds(1));
+}
+
+bool Scenario::RunWithDiskFailure(uint64_t n, bool once, bool power_cut) {
+  Machine& victim = *cluster_.machines().front();
+  victim.FailDiskAt(n, once, power_cut);
+  victim.downtime_max = milliseconds(100);
+  clients_->short_leases = false;
+
+  for (int part = 0; part < 4 && !world_.failed(); ++part) {
+    const auto serves = [&] {
+      return Clients::Serves(victim) && victim.process()->member().ready();
+    };
+    if (!world_.RunUntil(serves, kSettlingTimeMax)) world_.Fail("{} is not ready", victim.name());
+    if (world_.failed()) break;
+    if (part == 1) victim.process()->StartDefragmentation();
+    if (part == 2) {
+      const int64_t revision = cluster_.oracle().model().revision();
+      clients_->Write(victim, {.kind = OpKind::kCompact, .revision = revision, .physical = true});
+    }
+    for (int i = 0; i < 5; ++i) {
+      clients_->MakeCalls();
+      world_.RunFor(milliseconds(20));
+    }
+    if (part == 2) victim.Stop();
+  }
+  victim.Stop();
+  Finish();
+  return victim.failure_reached();
+}
+
+// --- after the faults ---
+
+void Scenario::Finish() {
+  world_.Trace("the faults end");
+  loaded_ = clients_->must_succeed = false;
+  cluster_.network().Heal();
+  for (const auto& machine : cluster_.machines()) machine->Heal();
+  world_.RunFor(milliseconds(10));
+  if (!Settle()) return;
+
+  clients_->must_succeed = true;
+  for (const auto& machine : cluster_.machines()) {
+    if (!cluster_.IsMember(*machine) || !Clients::Serves(*machine)) continue;
+    clients_->Write(*machine, {.kind = OpKind::kPut, .key = "last", .value = machine->name()});
+    clients_->Read(*machine);
+  }
+  if (!Settle()) return;
+  CompareMembers();
+
+  // What an orderly stop leaves is whole, and all members start from it.
+  clients_->must_succeed = false;
+  for (const auto& machine : cluster_.machines()) machine->Stop();
+  if (!Settle()) return;
+  CompareMembers();
+
+  cluster_.oracle().CountUnknownOutcomes();
+  for (const auto& machine : cluster_.machines())
+    world_.Mix(machine->disk().counters().written_bytes);
+  world_.Mix(world_.random().Next());
+}
+
+// A cluster must stay so for a few heartbeats, which flush what the faults have left on the way.
+bool Scenario::Settle() {
+  Duration since = world_.now();
+  const Duration quiet = cluster_.machines().size() == 1 ? milliseconds(0) : milliseconds(300);
+  const auto settled = [&] {
+    if (Unsettled().empty()) return world_.now() - since >= quiet;
+    since = world_.now();
+    return false;
+  };
+  if (world_.RunUntil(settled, kSettlingTimeMax)) return true;
+  world_.Fail("no progress after the end of all faults: {}", Unsettled());
+  return false;
+}
+
+std::string Scenario::Unsettled() {
+  const Oracle& oracle = cluster_.oracle();
+  const Machine* const leader = cluster_.Leader();
+  if (leader == nullptr || !cluster_.IsMember(*leader)) return "there is no leader";
+  for (const auto& [id, ttl] : oracle.model().leases()) {
+    if (Clients::IsShortLease(ttl)) return fmt::format("lease {} does not expire", id);
+  }
+
+  for (const auto& machine : cluster_.machines()) {
+    if (!cluster_.IsMember(*machine)) continue;
+    const std::string& name = machine->name();
+    Process* const process = machine->process();
+    if (process == nullptr) return name + " does not run";
+    member::Member& member = process->member();
+    if (!member.ready() || member.leader() != leader->id()) return name + " is not ready";
+    if (member.term() != oracle.term() || member.status().applied_term != oracle.term() ||
+        member.applied_index() != oracle.last_index()) {
+      return name + " is behind";
+    }
+    if (process->open_calls > 0) return name + " leaves calls without a response";
+    if (member.store().stats().compactions_running > 0) return name + " does not finish compacting";
+    if (machine->watch_revision <= oracle.model().revision())
+      return name + " withholds watch events";
+  }
+  return "";
+}
+
+void Scenario::CompareMembers() {
+  std::optional<uint32_t> first_hash;
+  for (const auto& machine : cluster_.machines()) {
+    if (!cluster_.IsMember(*machine)) continue;
+    machine->Verify(/*thorough=*/true);
+    member::Member& member = machine->process()->member();
+    const auto hash = member.store().HashByRevision(0);
+    if (!hash.ok())
+      return world_.Fail("{}: HashKV: {}", machine->name(), base::Message(hash.status()));
+    if (first_hash.value_or(hash->hash) != hash->hash)
+      return world_.Fail("{} has another HashKV than the others", machine->name());
+    first_hash = hash->hash;
+
+    const auto view = member.membership();
+    if (view->members != cluster_.members().members || view->removed != cluster_.members().removed)
+      return world_.Fail("{} has other members than the others", machine->name());
+  }
+}
+
+}  // namespace sim
