@@ -87,6 +87,12 @@ struct ServerMetrics::Impl {
   Gauge& applied;
   Gauge& pending;
   Counter& failed;
+  Counter& slow_reads =
+      m.Counter("etcd_server_slow_read_indexes_total", "ReadIndex requests that timed out.");
+  Counter& failed_reads = m.Counter("etcd_server_read_indexes_failed_total",
+                                    "ReadIndex requests that failed for lack of a leader.");
+  Gauge& installing = m.Gauge("etcd_server_snapshot_apply_in_progress_total",
+                              "1 while a received snapshot is being installed.");
   Counter& slow_apply;
   Histogram& wal_fsync;
   Histogram& backend_commit;
@@ -168,18 +174,16 @@ struct ServerMetrics::Impl {
     // What exists in a member but has nothing to count here (no peers, no proxy, no v2 store) is
     // there with 0, since dashboards ask for it.
     for (const char* name :
-         {"etcd_server_heartbeat_send_failures_total", "etcd_server_slow_read_indexes_total",
-          "etcd_server_read_indexes_failed_total", "etcd_server_learner_promote_successes",
+         {"etcd_server_heartbeat_send_failures_total", "etcd_server_learner_promote_successes",
           "etcd_grpc_proxy_events_coalescing_total", "etcd_debugging_store_expires_total",
           "etcd_debugging_store_watch_requests_total",
           "etcd_debugging_server_lease_expired_total"}) {
       m.Counter(name, "Always 0 unless it has happened.");
     }
     for (const char* name :
-         {"etcd_server_snapshot_apply_in_progress_total", "etcd_grpc_proxy_cache_keys_total",
-          "etcd_grpc_proxy_cache_hits_total", "etcd_grpc_proxy_cache_misses_total",
-          "etcd_grpc_proxy_watchers_coalescing_total", "etcd_debugging_store_watchers",
-          "etcd_debugging_mvcc_pending_events_total"}) {
+         {"etcd_grpc_proxy_cache_keys_total", "etcd_grpc_proxy_cache_hits_total",
+          "etcd_grpc_proxy_cache_misses_total", "etcd_grpc_proxy_watchers_coalescing_total",
+          "etcd_debugging_store_watchers", "etcd_debugging_mvcc_pending_events_total"}) {
       m.Gauge(name, "Always 0 where there is no such thing.");
     }
     for (const char* name :
@@ -638,6 +642,14 @@ void ServerMetrics::OnFsync(base::Duration took) {
 }
 
 void ServerMetrics::OnSnapshotSaved(uint64_t) {}
+
+void ServerMetrics::OnSnapshotInstall(bool running) { impl_->installing.Set(running ? 1 : 0); }
+
+void ServerMetrics::OnProposalFailed() { impl_->failed.Increment(); }
+
+void ServerMetrics::OnReadIndexFailed(bool timed_out) {
+  (timed_out ? impl_->slow_reads : impl_->failed_reads).Increment();
+}
 
 void ServerMetrics::OnRemoved() {
   if (on_removed) on_removed();

@@ -1,18 +1,21 @@
 """The metrics of etcd's alerts and dashboard (its "mixin") move when what they measure happens; timeouts of peer connections."""
 import signal
+import threading
 import time
 
 import pytest
 from engram_testing import wait_for
 from server_testing import cluster
 
-HEALTHY = """etcd_server_has_leader etcd_server_leader_changes_seen_total etcd_server_quota_backend_bytes
-    etcd_server_proposals_applied_total etcd_server_proposals_committed_total
-    etcd_disk_wal_fsync_duration_seconds_bucket etcd_disk_backend_commit_duration_seconds_bucket
-    etcd_mvcc_db_total_size_in_bytes etcd_mvcc_db_total_size_in_use_in_bytes
-    etcd_network_client_grpc_received_bytes_total etcd_network_client_grpc_sent_bytes_total
-    etcd_network_peer_received_bytes_total etcd_network_peer_sent_bytes_total etcd_network_peer_round_trip_time_seconds_bucket
-    grpc_server_started_total grpc_server_handled_total grpc_server_handling_seconds_bucket process_resident_memory_bytes""".split()
+HEALTHY = [
+    "etcd_server_has_leader", "etcd_server_leader_changes_seen_total", "etcd_server_quota_backend_bytes",
+    "etcd_server_proposals_applied_total", "etcd_server_proposals_committed_total",
+    "etcd_disk_wal_fsync_duration_seconds_bucket", "etcd_disk_backend_commit_duration_seconds_bucket",
+    "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "etcd_network_client_grpc_received_bytes_total", "etcd_network_client_grpc_sent_bytes_total",
+    "etcd_network_peer_received_bytes_total", "etcd_network_peer_sent_bytes_total", "etcd_network_peer_round_trip_time_seconds_bucket",
+    "grpc_server_started_total", "grpc_server_handled_total", "grpc_server_handling_seconds_bucket", "process_resident_memory_bytes",
+]
 
 
 def series(node, name, label=""):
@@ -52,6 +55,13 @@ def test_no_metric_of_the_mixin_is_missing_or_stuck():
                          "etcd_snap_db_save_total_duration_seconds_count", "etcd_snap_db_fsync_duration_seconds_count")
         wait_for("a snapshot to count as sent", lambda: any(sum(series(node, "etcd_network_snapshot_send_success", to)) for node in made.nodes))
         assert series(behind, "etcd_network_snapshot_receive_inflights_total") == [0]
+
+        leader = made.leader()
+        for follower in made.followers():
+            follower.process.send_signal(signal.SIGSTOP)
+        threading.Thread(target=leader.try_put, args=("k", "lost"), daemon=True).start()
+        await_above_zero(leader, "etcd_server_proposals_pending", "etcd_server_proposals_failed_total")
+        wait_for("the leader to step down", lambda: series(leader, "etcd_server_has_leader") == [0])
 
 
 @pytest.mark.slow
