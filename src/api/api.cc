@@ -5,6 +5,7 @@
 
 #include "api/cluster.h"
 #include "api/concurrency.h"
+#include "api/downgrade.h"
 #include "api/kv.h"
 #include "api/lease.h"
 #include "api/maintenance.h"
@@ -82,6 +83,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   RegisterCluster(*grpc_, *context_);
   RegisterMaintenance(*grpc_, *context_);
   RegisterHealth(*grpc_, *context_);
+  RegisterDowngrade(*grpc_, *context_);
   RegisterLock(*grpc_);
   RegisterElection(*grpc_);
   gate_ = std::make_unique<Gate>(*context_, *grpc_);

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "api/access.h"
+#include "api/downgrade.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -409,7 +410,7 @@ void PeerHttp::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
   } else if (path == "/members/hashkv") {
     if (RequireMethod(x, "GET")) PeerHashKv(context_, exchange);
   } else if (path == "/downgrade/enabled") {
-    if (RequireMethod(x, "GET")) x.Respond(200, kTextPlain, "false");
+    if (RequireMethod(x, "GET")) ServeDowngradeEnabled(context_, exchange);
   } else {
     NotFound(x);
   }

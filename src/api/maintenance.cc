@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "base/wire.h"
+#include "member/downgrade_state.h"
 #include "member/errors.h"
 #include "proto/rpc.pb.h"
 
@@ -43,7 +44,14 @@ void Status(const Context& context, rpc::CallPtr call, std::string_view) {
   response.set_islearner(member.is_learner());
   response.set_storageversion(member.storage_version());
   response.set_dbsizequota(member.quota_bytes());
-  response.mutable_downgradeinfo();
+  const auto downgrade = member::ReadDowngradeTarget(member.backend());
+  pb::DowngradeInfo& info = *response.mutable_downgradeinfo();
+  if (!downgrade.ok()) {
+    response.add_errors(std::string(base::Message(downgrade.status())));
+  } else if (const cluster::DowngradeTarget& target = *downgrade) {
+    info.set_enabled(true);
+    info.set_targetversion(cluster::VersionText(*target));
+  }
   for (std::string& error : StatusErrors(context)) response.add_errors(std::move(error));
   rpc::Message message = context.WithHeader(member.store().current_revision());
   response.AppendToString(message.bytes());

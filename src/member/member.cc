@@ -205,12 +205,11 @@ void Member::ConnectServices() {
                                                                .raft = *inbox_,
                                                                .peers = peer_client_,
                                                                .retries = runtime_.retries()});
-  peer_service_ =
-      std::make_unique<PeerService>(PeerService::Parts{.options = options_,
-                                                       .membership = state_->membership(),
-                                                       .backend = *backend_,
-                                                       .raft = *inbox_,
-                                                       .leases = *leases_});
+  peer_service_ = std::make_unique<PeerService>(PeerService::Parts{.options = options_,
+                                                                   .status = status_,
+                                                                   .state = *state_,
+                                                                   .raft = *inbox_,
+                                                                   .leases = *leases_});
 }
 
 absl::Status Member::Stop() {

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/wire.h"
+#include "member/downgrade_state.h"
 #include "proto/rpc.pb.h"
 
 namespace member {
@@ -62,7 +63,7 @@ PeerResponse TimeToLiveResponse(int64_t id, const absl::StatusOr<std::optional<L
 
 std::string PeerService::MembersJson() const {
   std::string body = "[";
-  const auto view = parts_.membership.view();
+  const auto view = parts_.state.membership().view();
   for (const auto& [id, listed] : view->members) {
     if (body.size() > 1) body += ",";
     body += cluster::EncodeMember(listed);
@@ -71,7 +72,7 @@ std::string PeerService::MembersJson() const {
 }
 
 std::string PeerService::VersionJson() const {
-  const auto view = parts_.membership.view();
+  const auto view = parts_.state.membership().view();
   const std::string storage = storage_version();
   return fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}})",
                      parts_.options.version,
@@ -80,8 +81,7 @@ std::string PeerService::VersionJson() const {
 }
 
 std::string PeerService::storage_version() const {
-  const auto stored = parts_.backend.View()->Get(mvcc::Bucket::kMeta, "storageVersion");
-  return stored.ok() ? stored->value_or("") : "";
+  return ReportedStorageVersion(parts_.state, parts_.options.version, parts_.status.snapshot_index);
 }
 
 // The sender may have applied more than this member, the grant of the lease included.

@@ -7,11 +7,11 @@
 #include <string_view>
 
 #include "absl/functional/any_invocable.h"
-#include "cluster/membership.h"
+#include "member/apply/state_machine.h"
 #include "member/lease_service.h"
 #include "member/options.h"
 #include "member/raft_inbox.h"
-#include "mvcc/backend.h"
+#include "member/status.h"
 
 namespace member {
 
@@ -28,8 +28,8 @@ class PeerService {
   // All of them outlive the service.
   struct Parts {
     const MemberOptions& options;
-    const cluster::Membership& membership;
-    const mvcc::Backend& backend;
+    const MemberStatus& status;
+    StateMachine& state;
     RaftInbox& raft;
     LeaseService& leases;
   };

@@ -15,6 +15,7 @@ ApplyResult ApplyClusterVersionSetRequest(const ApplyContext& c) {
   if (!set.ParseFromArray(c.request.message.data(), static_cast<int>(c.request.message.size()))) {
     return c.Failed(absl::InternalError("malformed cluster version in the log"));
   }
+  c.state.set_version_index(c.index);  // before anybody can see the version
   c.state.membership().SetClusterVersion(set.ver());
   c.state.backend().Put(Bucket::kCluster, "clusterVersion", set.ver());
   // The storage version follows: the schema of this release differs from older ones by nothing but

@@ -211,6 +211,7 @@ absl::Status StateMachine::Load(cluster::Membership::View members) {
   RETURN_IF_ERROR(lessor_.Load(*backend_.View()));
   lessor_.LoadAttachments(store_->TakeAttachments());
   RETURN_IF_ERROR(alarms_.Load());
+  version_index_ = backend_.consistent_index();
   membership_.Reset(std::move(members));
   return absl::OkStatus();
 }

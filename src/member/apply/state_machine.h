@@ -3,6 +3,7 @@
 // effect. One thread at a time applies; the parts say what other threads may do with them.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -75,6 +76,9 @@ class StateMachine {
   cluster::Membership& membership() { return membership_; }
   auth::Store& auth() { return auth_; }
   Quota& quota() { return quota_; }
+  // No applied entry after this one has set the cluster version. Any thread reads it.
+  uint64_t version_index() const { return version_index_; }
+  void set_version_index(uint64_t index) { version_index_ = index; }
 
  private:
   StateMachine(const MemberOptions& options, mvcc::Backend& backend, ApplyObserver& observer);
@@ -95,6 +99,7 @@ class StateMachine {
   cluster::Membership membership_;
   Alarms alarms_;
   auth::Store auth_;
+  std::atomic<uint64_t> version_index_{0};
 };
 
 }  // namespace member

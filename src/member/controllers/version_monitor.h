@@ -1,12 +1,11 @@
-// On the leader, keeps the cluster version at the lowest minor version of all members. It is only
-// ever raised.
+// The leader keeps the cluster version at the lowest minor version of all members, or lowers it for
+// a downgrade. Every member makes its files ready for the older version. A downgrade ends by itself
+// once all members run that version, so under a leader that is not this program.
 #pragma once
 
 #include <cstdint>
-#include <optional>
-#include <string>
 
-#include "cluster/membership.h"
+#include "cluster/downgrade.h"
 #include "member/controllers/controller.h"
 
 namespace member {
@@ -20,16 +19,21 @@ class VersionMonitor final : public Controller {
   void Check();
 
  private:
+  void PrepareForDowngrade();
+  void ReportDowngrade(base::Duration now);
   void OnVersion(uint64_t id, const absl::StatusOr<cluster::Version>& version);
   void Decide();
-  void ProposeVersion(const std::string& version);
+  void ProposeVersion(const cluster::Version& version);
 
   const ControllerContext& context_;
   base::Duration next_check_{};
+  base::Duration last_report_{};
   raft::Term checked_term_ = 0;
-  // Of the running check. One member that cannot be reached leaves the lowest version unknown.
+  bool awaits_snapshot_ = false;
+  // Of the running check.
+  cluster::Membership::ViewPtr checked_view_;
   size_t responses_missing_ = 0;
-  std::optional<cluster::Version> lowest_;
+  cluster::ServerVersions versions_;
 };
 
 }  // namespace member

@@ -304,7 +304,7 @@ std::vector<Flag> MakeFlags() {
        "Interval at which the leader compares compaction hashes, with the gate CompactHashCheck "
        "(default 1m)."},
       {"downgrade-check-time", FlagType::kDuration, Duration(M(downgrade_check_time)), "", kMember,
-       "Interval of downgrade status checks."},
+       "Interval at which the leader logs a downgrade in progress; 0 disables it (default 5s)."},
 
       {"initial-advertise-peer-urls", FlagType::kUrlList, Urls(M(initial_advertise_peer_urls)), "",
        kCluster, "Peer URLs to advertise to the other members (default http://localhost:2380)."},

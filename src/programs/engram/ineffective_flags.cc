@@ -17,7 +17,6 @@ constexpr NameAndReason kIneffectiveFlags[] = {
     {"client-key-file", kNoGatewayConnection},
     {"discovery-keepalive-", "each discovery request has a connection of its own"},
     {"distributed-tracing-", kNoTracing},
-    {"downgrade-check-time", "downgrades are not implemented"},
     {"enable-distributed-tracing", kNoTracing},
     {"enable-pprof", "there are no Go profiles"},
     {"memory-mlock", "the db file is not locked in memory"},

@@ -196,6 +196,7 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
   o.tick = config.tick();
   o.election_ticks = static_cast<int>(config.election_ms / config.heartbeat_ms);
   o.pre_vote = config.pre_vote;
+  o.downgrade_check_time = config.downgrade_check_time;
   o.initial_election_tick_advance = config.initial_election_tick_advance;
   o.snapshot_count = config.snapshot_count == 0 ? 10000 : config.snapshot_count;
   o.snapshot_catchup_entries = config.snapshot_catchup_entries;
@@ -285,7 +286,8 @@ void LogConfig(const Config& c, const std::vector<FeatureGate>& gates, bool init
       {"quota-backend-bytes", c.quota_backend_bytes}, {"max-request-bytes", c.max_request_bytes},
       {"max-concurrent-streams", c.max_concurrent_streams}, {"pre-vote", c.pre_vote},
       {"feature-gates", gate_text}, {"auto-compaction-mode", c.auto_compaction_mode},
-      {"auto-compaction-retention", c.auto_compaction_retention}, {"max-learners", c.max_learners});
+      {"auto-compaction-retention", c.auto_compaction_retention}, {"max-learners", c.max_learners},
+      {"v2-deprecation", "write-only"});
 }
 
 }  // namespace
