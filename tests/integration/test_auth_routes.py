@@ -1,8 +1,10 @@
 """Every gateway route as nobody, with a bad token, as a user without the right, as one with it and as root. Engram and etcd must both give what the
 table says. tests/interop/differential does the same over gRPC, and compares whole responses."""
+import re
+
 import pytest
 from auth_testing import FAST, Caller, enable_auth, log_in, span
-from engram_testing import b64, running
+from engram_testing import ROOT, b64, running
 from server_testing import Stream, server_program
 
 DENIED, EMPTY, INVALID = "permission denied", "user name is empty", "invalid auth token"
@@ -10,6 +12,7 @@ DENIED, EMPTY, INVALID = "permission denied", "user name is empty", "invalid aut
 CALLERS = ["nobody", "forger", "bob", "alice", "root"]
 OPEN, USER, ALICE, ADMIN = CALLERS, CALLERS[2:], CALLERS[3:], CALLERS[4:]
 ALICES_LEASE, ROOTS_LEASE, EMPTY_LEASE = 1, 2, 3
+STALE_LEADER = {"name": b64("a/vote"), "key": b64("a/vote/1"), "rev": 1, "lease": ALICES_LEASE}
 
 
 def nested(op):
@@ -25,8 +28,10 @@ TABLE = [
     ("kv/put", span("a/1"), ALICE), ("kv/put", span("read-only"), ADMIN), ("kv/put", span("write-only"), ALICE),
     ("kv/put", {**span("write-only"), "prev_kv": True}, ADMIN), ("kv/put", {**span("a/1"), "lease": ALICES_LEASE}, ALICE),
     ("kv/put", {**span("a/2"), "lease": ROOTS_LEASE}, ADMIN),
-    ("kv/deleterange", span("a/3", "a/4"), ALICE), ("kv/deleterange", span("z", "\0"), ADMIN), ("kv/deleterange", {**span("write-only"), "prev_kv": True}, ADMIN),
-    ("kv/txn", {"compare": [span("a/1")]}, ALICE), ("kv/txn", {"compare": [span("a/", "\0")]}, ADMIN), ("kv/txn", {"failure": [{"request_range": span("b")}]}, ADMIN),
+    ("kv/deleterange", span("a/3", "a/4"), ALICE), ("kv/deleterange", span("z", "\0"), ADMIN),
+    ("kv/deleterange", {**span("write-only"), "prev_kv": True}, ADMIN),
+    ("kv/txn", {"compare": [span("a/1")]}, ALICE), ("kv/txn", {"compare": [span("a/", "\0")]}, ADMIN),
+    ("kv/txn", {"failure": [{"request_range": span("b")}]}, ADMIN),
     ("kv/txn", nested({"request_put": span("a/5")}), ALICE), ("kv/txn", nested({"request_put": span("b")}), ADMIN),
     ("kv/txn", nested({"request_range": span("b")}), ADMIN), ("kv/txn", nested({"request_delete_range": span("read-only")}), ADMIN),
     ("kv/txn", nested({"request_txn": {"compare": [span("b")]}}), ADMIN), ("kv/txn", nested({"request_put": {**span("a/5"), "lease": ROOTS_LEASE}}), ADMIN),
@@ -43,14 +48,21 @@ TABLE = [
     ("lease/revoke", {"ID": ROOTS_LEASE}, ADMIN),
     ("cluster/member/list", {"linearizable": True}, USER), ("cluster/member/remove", {"ID": 1}, ADMIN, "member not found"),
     ("cluster/member/update", {"ID": 1, "peerURLs": ["http://127.0.0.1:1"]}, ADMIN, "member not found"),
-    ("cluster/member/promote", {"ID": 1}, ADMIN, "member not found"), ("cluster/member/add", {"peerURLs": "OWN", "isLearner": True}, ADMIN, "Peer URLs already exists"),
+    ("cluster/member/promote", {"ID": 1}, ADMIN, "member not found"),
+    ("cluster/member/add", {"peerURLs": "OWN", "isLearner": True}, ADMIN, "Peer URLs already exists"),
     ("maintenance/status", {}, USER), ("maintenance/alarm", {"action": "GET"}, USER), ("maintenance/alarm", {"action": "ACTIVATE"}, ADMIN),
     ("maintenance/alarm", {"action": "DEACTIVATE"}, ADMIN), ("maintenance/defragment", {}, ADMIN), ("maintenance/hash", {}, ADMIN),
-    ("maintenance/hashkv", {}, ADMIN), ("maintenance/snapshot", {}, ADMIN), ("maintenance/transfer-leadership", {"targetID": 1}, ADMIN, "bad leader transferee"),
+    ("maintenance/hashkv", {}, ADMIN), ("maintenance/snapshot", {}, ADMIN),
+    ("maintenance/transfer-leadership", {"targetID": 1}, ADMIN, "bad leader transferee"),
+    ("lock/lock", {"name": b64("a/lock"), "lease": ALICES_LEASE}, ALICE), ("lock/lock", {"name": b64("b"), "lease": EMPTY_LEASE}, ADMIN),
+    ("lock/unlock", {"key": b64("a/lock/1")}, ALICE), ("election/campaign", {"name": b64("a/vote"), "lease": ALICES_LEASE}, ALICE),
+    ("election/leader", {"name": b64("a/vote")}, ALICE), ("election/observe", {"name": b64("a/vote")}, ALICE),
+    ("election/proclaim", {"leader": STALE_LEADER}, ALICE, "election: not leader"), ("election/resign", {"leader": STALE_LEADER}, ALICE),
     ("auth/authenticate", {"name": "bob", "password": "bob-password"}, OPEN), ("auth/status", {}, ["nobody", *USER]), ("auth/enable", {}, ADMIN),
     ("auth/user/add", {"name": "u", "password": "p"}, ADMIN), ("auth/user/changepw", {"name": "u", "password": "q"}, ADMIN),
     ("auth/user/changepw", {"name": "alice", "hashedPassword": "?"}, ADMIN, "auth: authentication failed, password was given for no password user"),
-    ("auth/role/add", {"name": "r"}, ADMIN), ("auth/role/grant", {"name": "r", "perm": span("k")}, ADMIN), ("auth/user/grant", {"user": "u", "role": "r"}, ADMIN),
+    ("auth/role/add", {"name": "r"}, ADMIN), ("auth/role/grant", {"name": "r", "perm": span("k")}, ADMIN),
+    ("auth/user/grant", {"user": "u", "role": "r"}, ADMIN),
     ("auth/user/get", {"name": "alice"}, ALICE), ("auth/user/get", {"name": "u"}, ADMIN), ("auth/user/list", {}, ADMIN),
     ("auth/role/get", {"role": "alice"}, ALICE), ("auth/role/get", {"role": "r"}, ADMIN), ("auth/role/list", {}, ADMIN),
     ("auth/role/revoke", {"role": "r", **span("k")}, ADMIN), ("auth/user/revoke", {"name": "u", "role": "r"}, ADMIN),
@@ -91,8 +103,15 @@ def test_r40_r41_each_route_lets_in_only_who_may(kind, tmp_path):
         for route, request, let_in, *error in TABLE:
             if request.get("peerURLs") == "OWN":
                 request = {**request, "peerURLs": [f"http://127.0.0.1:{server.peer_port}"]}
-            for name, caller in zip(CALLERS, callers):
+            for name, caller in zip(CALLERS, callers, strict=True):
                 expected = "".join(error) if name in let_in else {"nobody": EMPTY, "forger": INVALID}.get(name, DENIED)
+                if kind == "etcd" and route == "election/observe" and expected:
+                    expected = "empty"  # docs/differences.md
                 if (got := outcome(caller, route, request)) != expected:
                     wrong.append(f"{name} {route} {request}: {got!r}, not {expected!r}")
         assert not wrong, "\n".join(wrong)
+
+
+def test_the_table_has_every_route():
+    routes = set(re.findall(r'{"/v3/([a-z/-]+)", "', (ROOT / "src/api/gateway.cc").read_text()))
+    assert routes - {"maintenance/downgrade"} == {row[0] for row in TABLE}

@@ -27,12 +27,13 @@ func main() {
 	tablePrinted := flag.Bool("table", true, "print the table of hits")
 	verbose := flag.Bool("v", false, "name passed cases too")
 	only := flag.String("only", "", "run these groups alone, comma separated; hits are not judged then")
+	withAuth := flag.Bool("auth", false, "enable auth first, and make the calls of all groups as root")
 	flag.Parse()
 	if *etcd == "" || *engram == "" || flag.NArg() > 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
-	ok, err := compare(*etcd, *engram, *masks, *seed, *requests, *tamper, *only, *selfTest, *tablePrinted, *verbose)
+	ok, err := compare(*etcd, *engram, *masks, *seed, *requests, *tamper, *only, *withAuth, *selfTest, *tablePrinted, *verbose)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -42,7 +43,7 @@ func main() {
 	}
 }
 
-func compare(etcd, engram, masks string, seed int64, requests int, tamper, only string, selfTest, tablePrinted, verbose bool) (bool, error) {
+func compare(etcd, engram, masks string, seed int64, requests int, tamper, only string, withAuth, selfTest, tablePrinted, verbose bool) (bool, error) {
 	all, err := readRules(masks)
 	if err != nil {
 		return false, err
@@ -73,13 +74,17 @@ func compare(etcd, engram, masks string, seed int64, requests int, tamper, only 
 		}
 	}
 	fmt.Printf("seed %d\n", seed)
+	if withAuth {
+		r.enableAuth()
+	}
 	groups := []struct {
 		name string
 		run  func()
 	}{
 		{"fresh", r.freshStore}, {"endpoints", r.endpoints}, {"puts", r.puts}, {"ranges", r.ranges}, {"txns", r.txns}, {"leases", r.leases}, {"fields", r.everyField},
 		{"generated", func() { r.generated(requests) }}, {"watches", r.watches}, {"gateway", r.gateway}, {"compactions", r.compactions},
-		{"compacted watches", r.compactedWatches}, {"maintenance", r.maintenance}, {"metrics", r.metrics}, {"deliberate", r.deliberate}, {"members", r.members},
+		{"compacted watches", r.compactedWatches}, {"maintenance", r.maintenance}, {"metrics", r.metrics}, {"auth", r.auth},
+		{"deliberate", r.deliberate}, {"members", r.members},
 	}
 	for _, g := range groups {
 		if only == "" || strings.Contains(","+only+",", ","+g.name+",") {

@@ -28,7 +28,18 @@ type side struct {
 	conn     *grpc.ClientConn
 	memberID uint64
 	peerURL  string
+	token    string // of all calls; empty: none
 }
+
+// GetRequestMetadata and RequireTransportSecurity make a side the credentials of its own connection.
+func (s *side) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	if s.token == "" {
+		return nil, nil
+	}
+	return map[string]string{"token": s.token}, nil
+}
+
+func (s *side) RequireTransportSecurity() bool { return false }
 
 // An outcome is all that a client sees of one call: the status and every response message. Notes hold what is checked over a
 // whole stream where the messages themselves may be cut differently.
@@ -40,12 +51,13 @@ type outcome struct {
 }
 
 func connect(name, endpoint string, more ...grpc.DialOption) (*side, error) {
-	options := append(more, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
+	s := &side{name: name, endpoint: endpoint}
+	options := append(more, grpc.WithPerRPCCredentials(s), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 	conn, err := grpc.NewClient("passthrough:///"+endpoint, options...)
 	if err != nil {
 		return nil, err
 	}
-	s := &side{name: name, endpoint: endpoint, conn: conn}
+	s.conn = conn
 	ctx, cancel := context.WithTimeout(context.Background(), callLimit)
 	defer cancel()
 	members, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{})
@@ -238,6 +250,9 @@ func (s *side) http(method, path, body string, headers map[string]string) (httpA
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+s.endpoint+path, strings.NewReader(body))
 	if err != nil {
 		return httpAnswer{}, err
+	}
+	if s.token != "" {
+		request.Header.Set("Authorization", s.token)
 	}
 	for name, value := range headers {
 		request.Header.Set(name, value)
