@@ -38,10 +38,11 @@ bool MayRepeat(std::string_view method) {
   return std::find(std::begin(kRepeatable), std::end(kRepeatable), method) != std::end(kRepeatable);
 }
 
+constexpr std::string_view kOldAuthRevision = "etcdserver: revision of auth store is old";
+
 bool AsksForNewToken(const absl::Status& status) {
   const std::string_view text = base::Message(status);
-  return text == "etcdserver: invalid auth token" ||
-         text == "etcdserver: revision of auth store is old" ||
+  return text == "etcdserver: invalid auth token" || text == kOldAuthRevision ||
          text == "etcdserver: user name is empty";
 }
 
@@ -84,6 +85,8 @@ class GrpcClient final : public Client {
         RETURN_IF_ERROR(Authenticate(Remaining(deadline)));
         continue;
       }
+      // A certificate is the identity, and a user or role changed meanwhile: nothing was applied.
+      if (base::Message(last) == kOldAuthRevision && options_.jwt_token.empty()) continue;
       if (options.fail_fast) return last;
       if (last.code() != absl::StatusCode::kUnavailable || !MayRepeat(method)) return last;
       if (outcome.connection != nullptr) connections_->MoveOn(outcome.connection);

@@ -122,6 +122,17 @@ TEST(Client, RenewsItsToken) {
   EXPECT_EQ(logins, 2);
 }
 
+TEST(Client, RepeatsAWriteThatMetAChangeOfRolesAlsoWithoutAPassword) {
+  FakeServer server;
+  std::atomic<int> puts{0};
+  server.Handle(kPut.name, [&puts](const auto&, const auto&) {
+    if (++puts > 1) return Answers(pb::PutResponse());
+    return Fails(grpc::StatusCode::INVALID_ARGUMENT, "etcdserver: revision of auth store is old");
+  });
+  EXPECT_OK(Open({server.endpoint()})->Call(kPut, pb::PutRequest(), kTenSeconds));
+  EXPECT_EQ(puts, 2);
+}
+
 TEST(Client, RefusesRequestsThatAreTooLarge) {
   const auto client = Open({"127.0.0.1:1"});
   pb::PutRequest request;
