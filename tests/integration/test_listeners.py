@@ -148,5 +148,5 @@ def test_each_flag_without_effect_is_logged_once(tmp_path):
 
     assert warned("none", ["--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true", "--compact-hash-check-time=1m", "--corrupt-check-time=1h"]) == []
     args = ["--enable-pprof", "--enable-pprof", "--feature-gates=PriorityRequest=true", "--compact-hash-check-time=1m", "--peer-cert-allowed-cn=a"]
-    assert warned("some", args, {"ETCD_BCRYPT_COST": "12"}) == [
-        "--bcrypt-cost", "--compact-hash-check-time", "--enable-pprof", "--feature-gates=PriorityRequest", "--peer-cert-allowed-cn"]
+    assert warned("some", args, {"ETCD_MEMORY_MLOCK": "true", "ETCD_BCRYPT_COST": "12"}) == [
+        "--compact-hash-check-time", "--enable-pprof", "--feature-gates=PriorityRequest", "--memory-mlock", "--peer-cert-allowed-cn"]
