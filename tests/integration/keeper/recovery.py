@@ -245,7 +245,7 @@ def r68_plan_tells_when_no_bundle_decrypts_what_is_restored(kind):
         # Without an identity it cannot be told, which is said.
         r.keeper.configure(identity=None)
         plan, err, _ = planned(second)
-        assert "cannot be told" in err, err
+        assert "cannot read bundle" in err, err
 
 
 @scenario(kinds=("engram",))
@@ -294,4 +294,4 @@ def a_kms_plugin_is_tried_and_its_key_recorded(kind):
         faulty("does not respond")
         socket.unlink()
         with plugin("the HSM is sealed"):
-            faulty("not well: the HSM is sealed")
+            faulty("unhealthy: the HSM is sealed")

@@ -57,7 +57,7 @@ def test_the_printed_command_starts_the_member_of_the_backup(kind):
         for mount in (data, wal):
             (mount / "lost+found").mkdir(parents=True)
         printed = r.keeper.ok("restore", "--data-dir", str(data), "--wal-dir", str(wal)).out
-        assert "what came after: unknown" in printed and "…" not in printed, printed
+        assert "lost by this restore: unknown" in printed and "…" not in printed, printed
         assert sorted(path.name for path in data.iterdir()) == ["lost+found", "member"] and data.stat().st_mode & 0o777 == 0o700
         [command] = re.findall(r"^ +etcd (.*)$", printed, re.M)
         r.member.process = spawn([r.member.program, *shlex.split(command)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
