@@ -22,7 +22,8 @@ from auth_testing import FAST, Caller, enable_auth, log_in, span
 from engram_testing import BIN, ENGRAM, ROOT, Server, b64, running, unpack, wait_for
 from server_testing import Stream, cluster, server_program
 
-BOTH = pytest.mark.parametrize("kind", ["engram", "etcd"])
+KINDS = ["engram", pytest.param("etcd", marks=pytest.mark.slow)]
+BOTH = pytest.mark.parametrize("kind", KINDS)
 INVALID, DENIED, OLD = "invalid auth token", "permission denied", "revision of auth store is old"
 
 
@@ -395,7 +396,7 @@ def test_a_mixed_cluster_enables_auth_under_load():
         assert check_equal(root, c.nodes) == {"barrier", *(key for key, error in outcomes.items() if not error)}
 
 
-@pytest.mark.parametrize("absent_kind", ["engram", "etcd"])
+@pytest.mark.parametrize("absent_kind", KINDS)
 def test_r09_r10_r44_a_member_that_catches_up_by_snapshot_has_the_same_rights(absent_kind):
     with cluster() as c:
         c.start_new(3, programs=[ENGRAM, ENGRAM, server_program(absent_kind)], args=[*FAST, "--snapshot-count=10", "--snapshot-catchup-entries=2"])

@@ -54,6 +54,7 @@ TABLE = [
     ("maintenance/alarm", {"action": "DEACTIVATE"}, ADMIN), ("maintenance/defragment", {}, ADMIN), ("maintenance/hash", {}, ADMIN),
     ("maintenance/hashkv", {}, ADMIN), ("maintenance/snapshot", {}, ADMIN),
     ("maintenance/transfer-leadership", {"targetID": 1}, ADMIN, "bad leader transferee"),
+    ("maintenance/downgrade", {"action": "VALIDATE", "version": "3.1"}, ADMIN, "invalid downgrade target version"),
     ("lock/lock", {"name": b64("a/lock"), "lease": ALICES_LEASE}, ALICE), ("lock/lock", {"name": b64("b"), "lease": EMPTY_LEASE}, ADMIN),
     ("lock/unlock", {"key": b64("a/lock/1")}, ALICE), ("election/campaign", {"name": b64("a/vote"), "lease": ALICES_LEASE}, ALICE),
     ("election/leader", {"name": b64("a/vote")}, ALICE), ("election/observe", {"name": b64("a/vote")}, ALICE),
@@ -114,4 +115,4 @@ def test_r40_r41_each_route_lets_in_only_who_may(kind, tmp_path):
 
 def test_the_table_has_every_route():
     routes = set(re.findall(r'{"/v3/([a-z/-]+)", "', (ROOT / "src/api/gateway.cc").read_text()))
-    assert routes - {"maintenance/downgrade"} == {row[0] for row in TABLE}
+    assert routes == {row[0] for row in TABLE}

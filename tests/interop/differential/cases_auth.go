@@ -112,6 +112,7 @@ func (r *run) everyRPC(group string) {
 		{"hash of keys", rpcHashKV, &pb.HashKVRequest{Revision: 1 << 40}},
 		{"snapshot", rpcSnapshot, &pb.SnapshotRequest{}},
 		{"move the leader", rpcMove, &pb.MoveLeaderRequest{TargetID: 404}},
+		{"downgrade", "etcdserverpb.Maintenance/Downgrade", &pb.DowngradeRequest{Version: "3.6"}},
 		{"health", rpcHealthCheck, &healthpb.HealthCheckRequest{}},
 		{"health list", rpcHealthList, &healthpb.HealthListRequest{}},
 		{"health watch", rpcHealthWatch, &healthpb.HealthCheckRequest{}},
