@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "catalog/coverage.h"
+#include "catalog/plan.h"
 #include "catalog/windows.h"
 
 namespace catalog {
@@ -36,6 +37,7 @@ struct Turn {
 Turn TurnOf(const Inventory& inventory, const Timeline& timeline) {
   Turn turn;
   for (const Object* snapshot : SnapshotsOf(inventory, timeline)) {
+    if (IsDistrusted(*snapshot)) continue;
     if (!snapshot->suspect.empty()) {
       turn.first_suspect = snapshot;
       break;
@@ -63,14 +65,56 @@ std::string SuspectSnapshotText(const Object& snapshot) {
                      snapshot.suspect);
 }
 
+// Empty: a restore of the revision begins with a snapshot that is not distrusted, or with none.
+std::string WhyBaseIsDistrusted(const Inventory& inventory, const Timeline& timeline,
+                                int64_t revision) {
+  if (std::ranges::none_of(inventory.objects, IsDistrusted)) return "";
+  const Parts parts = PartsOf(inventory, timeline);
+  const Object* base = ChooseBase(parts, Archived(parts.segments), revision);
+  return base != nullptr && IsDistrusted(*base) ? SuspectSnapshotText(*base) : "";
+}
+
 }  // namespace
+
+// The texts are those of agent/proofs.cc and agent/snapshot_job.cc, in every release.
+bool IsDisputed(const Object& snapshot) {
+  const std::string& why = snapshot.suspect;
+  return why.starts_with("HashKV at revision ") ||
+         (why.starts_with("revision ") && why.find(" is not what ") != std::string::npos);
+}
+
+std::vector<Acceptance> Accept(const Inventory& inventory, const Alarm& alarm) {
+  std::vector<Acceptance> accepted;
+  if (alarm.suspects.empty()) return accepted;
+  for (const Object* snapshot : SnapshotsOf(inventory, alarm.suspects.front()->timeline)) {
+    if (IsDistrusted(*snapshot)) continue;
+    const auto involves = [snapshot](const Object* disputed) {
+      if (!IsDisputed(*disputed)) return false;
+      const auto names = [&](const std::string& name) {
+        return disputed->suspect.find(name) != std::string::npos;
+      };
+      return names(snapshot->name) || std::ranges::any_of(snapshot->former_names, names) ||
+             (TakenBefore(disputed, snapshot) && !snapshot->Proven());
+    };
+    const auto dispute = IsDisputed(*snapshot) ? std::ranges::find(alarm.suspects, snapshot)
+                                               : std::ranges::find_if(alarm.suspects, involves);
+    if (dispute != alarm.suspects.end()) {
+      accepted.push_back({snapshot, std::string(kDistrusted) + (*dispute)->suspect});
+    } else if (!snapshot->suspect.empty()) {
+      accepted.push_back({snapshot, ""});
+    }
+  }
+  return accepted;
+}
 
 std::optional<Alarm> FindAlarm(const Inventory& inventory) {
   const std::vector<Timeline> timelines = TimelinesOf(inventory);
   if (timelines.empty()) return std::nullopt;
   Alarm alarm{.suspects = SnapshotsOf(inventory, timelines.back())};
   const bool has_snapshot = !alarm.suspects.empty();
-  std::erase_if(alarm.suspects, [](const Object* snapshot) { return snapshot->suspect.empty(); });
+  std::erase_if(alarm.suspects, [](const Object* snapshot) {
+    return snapshot->suspect.empty() || IsDistrusted(*snapshot);
+  });
   if (has_snapshot && alarm.suspects.empty()) return std::nullopt;
 
   for (size_t i = timelines.size(); i-- > 0 && !alarm.last_good.has_value();) {
@@ -98,8 +142,10 @@ std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object) 
 
 std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision) {
   const Turn turn = TurnOf(inventory, timeline);
-  if (turn.first_suspect == nullptr) return "";
-  if (turn.last_good != nullptr && revision <= turn.last_good->last_revision) return "";
+  if (turn.first_suspect == nullptr ||
+      (turn.last_good != nullptr && revision <= turn.last_good->last_revision)) {
+    return WhyBaseIsDistrusted(inventory, timeline, revision);
+  }
   return SuspectSnapshotText(*turn.first_suspect);
 }
 

@@ -34,8 +34,28 @@ std::optional<Alarm> FindAlarm(const Inventory& inventory);
 // not.
 std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object);
 // Why a restore point of any timeline is suspect: it lies after the last good snapshot before a
-// suspect one. Empty: it is not.
+// suspect one, or only a distrusted snapshot leads to it. Empty: it is not.
 std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision);
+
+// Whether a snapshot is suspect because it differs from another member's data: from the archive, an
+// earlier snapshot or a member's HashKV. Which side is wrong is not known.
+bool IsDisputed(const Object& snapshot);
+
+// After a dispute was accepted, the `suspect` of each side begins with this text. Such a snapshot
+// raises no alarm, but proves nothing, and is restored only where no other one serves.
+inline constexpr std::string_view kDistrusted = "not trusted, because members disagreed: ";
+inline bool IsDistrusted(const Object& snapshot) {
+  return snapshot.suspect.starts_with(kDistrusted);
+}
+
+// What accepting an alarm makes of a snapshot.
+struct Acceptance {
+  const Object* snapshot = nullptr;
+  std::string suspect;  // from now on; empty: it is trusted
+};
+// A break or a loss of keys can be intended, a wrong value cannot. So both sides of each dispute
+// become distrusted, and so do later snapshots that nothing proves.
+std::vector<Acceptance> Accept(const Inventory& inventory, const Alarm& alarm);
 
 // A new timeline whose first snapshot is still to be judged.
 struct Break {

@@ -18,6 +18,35 @@ Object OnTimeline(const Timeline& timeline, Object object) {
   return object;
 }
 
+Inventory AfterAccepting(Inventory inventory) {
+  for (const Acceptance& one : Accept(inventory, FindAlarm(inventory).value())) {
+    for (Object& object : inventory.objects) {
+      if (&object == one.snapshot) object.suspect = one.suspect;
+    }
+  }
+  return inventory;
+}
+
+TEST(Accept, TrustsASnapshotThatLostKeys) {
+  const Inventory inventory = AfterAccepting(Of({Full(1, 10, 100), Doubted(Full(1, 20, 200))}));
+  EXPECT_EQ(inventory.objects[1].suspect, "");
+}
+
+TEST(Accept, EndsTheAlarmOfADisputeButTrustsNeitherSide) {
+  Inventory inventory = Of({Full(1, 5, 50), Full(6, 10, 100), Full(6, 20, 200), Full(6, 30, 300)});
+  for (Object& object : inventory.objects) object.proofs.clear();
+  inventory.objects[2].suspect = "revision 8 is not what " + inventory.objects[1].name + " has";
+  inventory = AfterAccepting(inventory);
+
+  EXPECT_FALSE(FindAlarm(inventory).has_value());
+  EXPECT_EQ(inventory.objects[0].suspect, "");
+  for (const size_t i : {1U, 2U, 3U}) EXPECT_TRUE(IsDistrusted(inventory.objects[i])) << i;
+  EXPECT_EQ(WhySuspect(inventory, kFirst, 5), "");
+  EXPECT_THAT(WhySuspect(inventory, kFirst, 30), HasSubstr("members disagreed"));
+  inventory.objects.push_back(Full(6, 40, 400));
+  EXPECT_EQ(WhySuspect(inventory, kFirst, 30), "");
+}
+
 TEST(FindAlarm, IsSilentWithoutBackupsAndWithGoodOnes) {
   EXPECT_FALSE(FindAlarm({}).has_value());
   EXPECT_FALSE(FindAlarm(Of({})).has_value());

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <chrono>
 #include <nlohmann/json.hpp>
 #include <optional>
@@ -13,14 +14,17 @@
 namespace ops {
 namespace {
 
-absl::StatusOr<DecisionResult> RecordDecision(const Backups& backups, const catalog::Object& object,
-                                              const std::vector<ledger::Fact>& facts) {
-  // It overrules every decision that this host has seen, also one of a host whose clock was ahead.
+// A decision overrules every one that this host has seen, also that of a host whose clock was
+// ahead.
+catalog::Time AfterLastDecision(const Backups& backups, const catalog::Object& object) {
   const auto& decided = backups.inventory().decided;
   const auto last = decided.find(object.FirstName());
-  const catalog::Time not_before =
-      last == decided.end() ? catalog::Time(0) : last->second + std::chrono::milliseconds(1);
-  RETURN_IF_ERROR(backups.Note(object.timeline, facts, not_before));
+  return last == decided.end() ? catalog::Time(0) : last->second + std::chrono::milliseconds(1);
+}
+
+absl::StatusOr<DecisionResult> RecordDecision(const Backups& backups, const catalog::Object& object,
+                                              const std::vector<ledger::Fact>& facts) {
+  RETURN_IF_ERROR(backups.Note(object.timeline, facts, AfterLastDecision(backups, object)));
   return DecisionResult{.name = object.name};
 }
 
@@ -54,23 +58,28 @@ absl::StatusOr<AcceptResult> Accept(const Context& context) {
   }
 
   std::vector<ledger::Fact> facts;
-  for (const catalog::Object* snapshot : alarm->suspects) {
-    facts.emplace_back(ledger::Suspected{.name = snapshot->name, .why = ""});
-    if (snapshot->note.empty()) {
+  catalog::Time not_before{0};
+  for (const auto& [snapshot, suspect] : catalog::Accept(backups.inventory(), *alarm)) {
+    const bool trusted = suspect.empty();
+    facts.emplace_back(ledger::Suspected{.name = snapshot->name, .why = suspect});
+    if (trusted && snapshot->note.empty()) {
       facts.emplace_back(
           ledger::Annotated{.name = snapshot->name, .note = "accepted: " + snapshot->suspect});
     }
-    result.accepted.push_back(
-        {.name = snapshot->name, .revision = snapshot->last_revision, .why = snapshot->suspect});
+    not_before = std::max(not_before, AfterLastDecision(backups, *snapshot));
+    result.accepted.push_back({.name = snapshot->name,
+                               .revision = snapshot->last_revision,
+                               .why = trusted ? snapshot->suspect : suspect,
+                               .trusted = trusted});
   }
-  RETURN_IF_ERROR(backups.Note(alarm->suspects.front()->timeline, facts));
+  RETURN_IF_ERROR(backups.Note(alarm->suspects.front()->timeline, facts, not_before));
   return result;
 }
 
 nlohmann::json ToJson(const AcceptResult& result) {
   nlohmann::json out = nlohmann::json::array();
   for (const AcceptResult::Snapshot& one : result.accepted)
-    out.push_back({{"name", one.name}, {"why", one.why}});
+    out.push_back({{"name", one.name}, {"why", one.why}, {"trusted", one.trusted}});
   return out;
 }
 

@@ -31,7 +31,8 @@ struct AcceptResult {
   struct Snapshot {
     std::string name;
     int64_t revision = 0;
-    std::string why;  // it was suspect
+    std::string why;      // it was suspect
+    bool trusted = true;  // false: it was a side of a disagreement between members
   };
   std::vector<Snapshot> accepted;  // empty: there was no alarm
 };

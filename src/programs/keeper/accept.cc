@@ -11,9 +11,16 @@ namespace {
 std::string AcceptText(const ops::AcceptResult& result) {
   if (result.accepted.empty()) return "no snapshot is suspect: nothing to accept\n";
   std::string out;
+  bool all_trusted = true;
   for (const ops::AcceptResult::Snapshot& snapshot : result.accepted) {
-    out +=
-        fmt::format("accepted   revision {}: {}\n", snapshot.revision, text::Escape(snapshot.why));
+    out += fmt::format("{:10} revision {}: {}\n", snapshot.trusted ? "accepted" : "set aside",
+                       snapshot.revision, text::Escape(snapshot.why));
+    all_trusted = all_trusted && snapshot.trusted;
+  }
+  if (!all_trusted) {
+    return out +
+           "The alarm has ended, and retention resumes. Snapshots that were set aside may hold a "
+           "wrong value: replace the member that is wrong, then run `engram-keeper backup`.\n";
   }
   return out +
          "`latest` now means the cluster as it is, and retention resumes. Earlier backups will "
