@@ -57,7 +57,7 @@ void ActiveTimeline::Report(AgentState* out) {
   out->last_full_name = snapshot.name;
   out->last_full_at = snapshot.last_seen.to;
   out->last_full_revision = snapshot.last_revision;
-  out->suspect = snapshot.suspect;
+  if (!catalog::IsDistrusted(snapshot)) out->suspect = snapshot.suspect;
   if (snapshot.Proven()) {
     out->newest_proven_revision = snapshot.last_revision;
     out->newest_proven_at = snapshot.last_seen.to;
@@ -74,6 +74,13 @@ void ActiveTimeline::OnMark(const capture::HistoryMark& now) {
 void ActiveTimeline::OnStoredSnapshot(const catalog::Object& snapshot) {
   const std::lock_guard lock(mutex_);
   newest_stored_ = snapshot;
+}
+
+void ActiveTimeline::OnDistrusted(const catalog::Object& snapshot) {
+  const std::lock_guard lock(mutex_);
+  if (state_.last_full.has_value() && state_.last_full->name == snapshot.FirstName()) {
+    state_.last_full->suspect = snapshot.suspect;
+  }
 }
 
 capture::ArchivePosition ActiveTimeline::ResumeArchive() {
@@ -165,6 +172,7 @@ bool ActiveTimeline::SnapshotIsDue() const {
   const std::lock_guard lock(mutex_);
   if (!triggers_.why().empty() || !state_.last_full.has_value()) return true;
   const catalog::Object& last = *state_.last_full;
+  if (catalog::IsDistrusted(last)) return true;
   if (catalog::NextDue(now, last.first_seen.from, policy_.full_every) <= now) return true;
   // What only a survivor has is saved at once, and its snapshot replaced when the quorum is back.
   if (state_.mark.quorum) return catalog::TakenWithoutQuorum(last);

@@ -39,6 +39,8 @@ class ActiveTimeline {
   void OnMark(const capture::HistoryMark& now);
   // The newest snapshot of it in the stores, by any keeper.
   void OnStoredSnapshot(const catalog::Object& snapshot);
+  // A person has accepted a dispute that this snapshot was part of.
+  void OnDistrusted(const catalog::Object& snapshot);
 
   // --- the archive ---
 

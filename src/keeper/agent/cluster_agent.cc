@@ -38,9 +38,11 @@ class ClusterAgent::Impl {
         roll_ups_(context, tracker, writers),
         attach_error_(context) {
     scheduler.Add({.step = [this] { return AttachStep(); }});
-    scheduler.Add({.step = [this] { return monitor.Step(); },
-                   .first_after = Monitor::kStepEvery,
-                   .on_stop = [this] { monitor.Finish(); }});
+    if (options.monitors) {
+      scheduler.Add({.step = [this] { return monitor.Step(); },
+                     .first_after = Monitor::kStepEvery,
+                     .on_stop = [this] { monitor.Finish(); }});
+    }
     if (options.run_drill && cluster.drill.every > base::Duration(0)) {
       DrillJob* const job = &drills_.emplace(context, monitor, std::move(options.run_drill));
       scheduler.Add({.step = [job] { return job->Step(); }});
@@ -66,6 +68,8 @@ class ClusterAgent::Impl {
       return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                               "another engram-keeper is using {}", context.Dir());
     }
+    RETURN_IF_ERROR(
+        capture::RemoveLeftSnapshot(context.env.files, context.PathOf(repository::kScratchName)));
     // Before the cluster is called: a dead one's last segments must reach the stores.
     RETURN_IF_ERROR(writers.Open());
     return tracker.Attach();

@@ -20,6 +20,7 @@ namespace agent {
 struct AgentOptions {
   RevisionObserver on_revision = {};
   DrillRunner run_drill = {};  // empty: no scheduled drills
+  bool monitors = true;  // false: the stores are not read for the verdict, which stays "unknown"
 };
 
 class ClusterAgent {

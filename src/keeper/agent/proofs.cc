@@ -19,7 +19,7 @@ std::string MembersDisagree(uint64_t own, uint64_t other) {
 // without a state directory meets.
 void CompareEarlierHash(const capture::Full& full, const catalog::Object& previous,
                         catalog::Object* object) {
-  if (!full.earlier_hash.has_value()) return;
+  if (!full.earlier_hash.has_value() || catalog::IsDistrusted(previous)) return;
   for (const catalog::Proof& proof : previous.proofs) {
     if (proof.method != catalog::Proof::Method::kHashOfFile || proof.hash == *full.earlier_hash) {
       continue;

@@ -92,6 +92,10 @@ absl::StatusOr<BackupResult> SnapshotJob::TakeUrgently() {
 
 absl::StatusOr<BackupResult> SnapshotJob::TakeLocked(const SnapshotProgress& progress) {
   RETURN_IF_ERROR(tracker_.Check());
+  if (const auto last = tracker_.current()->state().last_full; last && catalog::IsDisputed(*last)) {
+    // The dispute may just have been accepted. If the stores cannot say, it is raised once more.
+    tracker_.ObserveStores().IgnoreError();
+  }
   // A new timeline is compared with no snapshot of the old one, so there is a second round at most.
   for (int round = 0; round < 2; ++round) {
     const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
@@ -227,7 +231,8 @@ bool SnapshotJob::Prove(const ActiveTimeline& timeline, const capture::Full& ful
                               .history_break = state.history_break,
                               .suspect_share = context_.cluster.suspect_share,
                               .now = context_.env.clock.Wall()};
-    if (rows.ok() && place.has_value() && place->timeline == timeline.id()) {
+    const bool distrusted = state.last_full.has_value() && catalog::IsDistrusted(*state.last_full);
+    if (rows.ok() && !distrusted && place.has_value() && place->timeline == timeline.id()) {
       const bool known = state.last_full.has_value() && state.last_full->name == source;
       evidence.witnesses.push_back({source, known ? state.last_full->member_id : 0, &*rows});
     }

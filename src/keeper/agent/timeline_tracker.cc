@@ -142,9 +142,18 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
   if (const catalog::Object* newest = catalog::NewestSnapshot(stored, timeline->id())) {
     timeline->OnStoredSnapshot(*newest);
   }
+  for (const catalog::Object& object : stored.objects) {
+    if (catalog::IsDistrusted(object)) timeline->OnDistrusted(object);
+  }
   const std::vector<catalog::Timeline> all = catalog::TimelinesOf(stored);
   superseded_ = std::find(all.begin(), all.end(), timeline->id()) != all.end() &&
                 all.back() != timeline->id();
+}
+
+absl::Status TimelineTracker::ObserveStores() {
+  ASSIGN_OR_RETURN(const catalog::Inventory stored, LoadStored(kStoresPatience));
+  Observe(stored);
+  return absl::OkStatus();
 }
 
 RetentionRun TimelineTracker::retention() const {

@@ -29,11 +29,18 @@ void KeepLaterDrill(const std::optional<DrillResult>& drill, std::optional<Drill
   if (drill.has_value() && (!last->has_value() || (*last)->began <= drill->began)) *last = drill;
 }
 
-void SummarizeObjects(const config::Cluster& cluster, const catalog::Inventory& inventory,
+// By the text under which `verify --acknowledge` records it.
+bool LossIsAcknowledged(const ledger::Catalog& known, const catalog::Object& object) {
+  return std::any_of(object.damaged.begin(), object.damaged.end(), [&](const std::string& store) {
+    return ledger::IsAcknowledged(known, fmt::format("store {}: {} is lost", store, object.name));
+  });
+}
+
+void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& known,
                       const std::optional<catalog::Alarm>& alarm, catalog::Time now,
                       StoreSummary* summary) {
   const catalog::Object* proven = nullptr;
-  for (const catalog::Object& o : inventory.objects) {
+  for (const catalog::Object& o : known.inventory.objects) {
     // Of a roll-up it matters where its parts are.
     if (o.pruned || o.kind == catalog::Kind::kRollUp) continue;
     if (o.kind == catalog::Kind::kFull && o.Proven() && catalog::Usable(o) &&
@@ -52,11 +59,34 @@ void SummarizeObjects(const config::Cluster& cluster, const catalog::Inventory& 
         std::chrono::abs(now - o.last_seen.to) < kSegmentUnderWay) {
       continue;
     }
+    if (o.stores.empty() && !o.damaged.empty()) {
+      summary->objects_lost += !LossIsAcknowledged(known, o);
+      continue;
+    }
     for (const std::string& store : cluster.stores) {
       if (!o.stores.contains(store)) ++summary->copies_missing;
     }
   }
   if (proven != nullptr) summary->newest_proven = *proven;
+}
+
+std::optional<catalog::Time> CompleteUntil(const catalog::Inventory& inventory,
+                                           const catalog::Timeline& timeline,
+                                           const catalog::Window& newest) {
+  catalog::Time until{0};
+  if (const auto watched = inventory.watched.find(timeline);
+      watched != inventory.watched.end() && watched->second.first <= newest.last_revision) {
+    until = watched->second.second;
+  }
+  for (const catalog::Object& o : inventory.objects) {
+    const bool tells = o.kind == catalog::Kind::kSegment ||
+                       (o.kind == catalog::Kind::kFull && !catalog::TakenWithoutQuorum(o));
+    if (tells && o.timeline == timeline && o.last_revision <= newest.last_revision) {
+      until = std::max(until, o.last_seen.from);
+    }
+  }
+  if (until == catalog::Time(0)) return std::nullopt;
+  return std::min(until, newest.to);
 }
 
 void JudgeHistory(const config::Cluster& cluster, const StoreSummary& stores,
@@ -76,12 +106,16 @@ void JudgeHistory(const config::Cluster& cluster, const StoreSummary& stores,
                            why);
 }
 
-// The stores hear of an idle cluster only by heartbeats. While the quorum confirms that they have
-// its newest revision, nothing is at stake, and only a daemon that misses heartbeats is a risk.
+// Whether the quorum confirms that the stores have its newest revision.
+bool NothingIsUnsaved(const Evidence& evidence) {
+  return evidence.stores.ok() && evidence.cluster.ok() && evidence.cluster->quorum &&
+         evidence.cluster->revision == evidence.stores->restorable_revision;
+}
+
+// The stores hear of an idle cluster only by heartbeats. While nothing is unsaved, only a daemon
+// that misses those is a risk.
 base::Duration RpoLimitFor(const config::Policy& policy, const Evidence& evidence) {
-  const bool idle = !evidence.daemon_rpo.has_value() && evidence.stores.ok() &&
-                    evidence.cluster.ok() && evidence.cluster->quorum &&
-                    evidence.cluster->revision == evidence.stores->restorable_revision;
+  const bool idle = !evidence.daemon_rpo.has_value() && NothingIsUnsaved(evidence);
   return idle && policy.archive() ? std::max(RpoLimit(policy), 3 * kHeartbeatEvery)
                                   : RpoLimit(policy);
 }
@@ -90,9 +124,16 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
               Verdict* verdict) {
   verdict->rpo = evidence.daemon_rpo;
   if (evidence.stores.ok()) {
-    const std::optional<catalog::Time>& until = evidence.stores->restorable_until;
-    if (!until.has_value()) {
+    const StoreSummary& stores = *evidence.stores;
+    const std::optional<catalog::Time>& until =
+        NothingIsUnsaved(evidence) ? stores.restorable_until : stores.complete_until;
+    if (!stores.restorable_until.has_value()) {
       verdict->risks.emplace_back("nothing can be restored yet: run `engram-keeper backup`");
+    } else if (!until.has_value()) {
+      if (!verdict->rpo.has_value()) {
+        verdict->risks.emplace_back(
+            "the age of the newest restore point is unknown: run `engram-keeper backup`");
+      }
     } else if (*until <= now + kClockSkewMax) {
       verdict->rpo = evidence.daemon_rpo.value_or(std::max(base::Duration(0), now - *until));
     } else if (!verdict->rpo.has_value()) {
@@ -103,7 +144,7 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
     }
   }
   const base::Duration limit = RpoLimitFor(cluster.policy, evidence);
-  if (verdict->rpo.has_value() && *verdict->rpo > limit) {
+  if (verdict->rpo.has_value() && *verdict->rpo > limit + evidence.stores_read_in) {
     verdict->risks.push_back(fmt::format(
         "the newest restore point is {} old, and the policy allows {}: is the daemon running?",
         WholeSeconds(*verdict->rpo), WholeSeconds(limit)));
@@ -113,7 +154,15 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
 void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
   if (const std::optional<catalog::Object>& newest = stores.newest_snapshot; newest.has_value()) {
     if (!catalog::Usable(*newest) || !newest->damaged.empty()) {
-      risks->push_back(fmt::format("the newest snapshot is damaged or missing: {}", newest->name));
+      risks->push_back(
+          fmt::format("the newest snapshot is damaged or missing: {}; run `engram-keeper copy` or "
+                      "`engram-keeper backup`",
+                      newest->name));
+    }
+    if (catalog::IsDistrusted(*newest)) {
+      risks->emplace_back(
+          "the newest snapshot may hold a wrong value: replace the member that disagreed, and run "
+          "`engram-keeper backup`");
     }
     if (catalog::TakenWithoutQuorum(*newest)) {
       risks->emplace_back("the newest snapshot was taken without a quorum and may lack writes");
@@ -123,10 +172,19 @@ void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
     risks->push_back(fmt::format("store {} cannot be read", store));
   }
   if (stores.copies_missing > 0) {
-    risks->push_back(fmt::format("{} copies missing in a store", stores.copies_missing));
+    risks->push_back(fmt::format("{} copies missing in a store: run `engram-keeper copy`",
+                                 stores.copies_missing));
   }
-  if (stores.findings > 0)
-    risks->push_back(fmt::format("{} findings in the logs", stores.findings));
+  if (stores.objects_lost > 0) {
+    risks->push_back(
+        fmt::format("{} objects have no intact copy: put them back, or accept the loss with "
+                    "`engram-keeper verify --acknowledge`",
+                    stores.objects_lost));
+  }
+  if (stores.findings > 0) {
+    risks->push_back(
+        fmt::format("{} findings in the logs: run `engram-keeper verify`", stores.findings));
+  }
 }
 
 }  // namespace
@@ -151,6 +209,7 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     }
     if (timeline.windows.empty()) continue;
     summary.restorable_until = timeline.windows.back().to;
+    summary.complete_until = CompleteUntil(inventory, timeline.timeline, timeline.windows.back());
     summary.restorable_revision = timeline.windows.back().last_revision;
     summary.window = timeline.windows.back().to - timeline.windows.back().from;
   }
@@ -160,7 +219,7 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.alarm = alarm->why;
     summary.last_good = alarm->last_good;
   }
-  SummarizeObjects(cluster, inventory, alarm, now, &summary);
+  SummarizeObjects(cluster, known, alarm, now, &summary);
   return summary;
 }
 

@@ -38,7 +38,10 @@ struct StoreSummary {
   capture::HistoryMark mark;
   std::optional<catalog::Time> restorable_until;  // none: nothing can be restored
   int64_t restorable_revision = 0;                // the newest one
-  base::Duration window{0};                       // the newest one
+  // The last time at which the cluster is known to have had no later revision. A revision may reach
+  // the archive long after the next one was written, so this may be before `restorable_until`.
+  std::optional<catalog::Time> complete_until;
+  base::Duration window{0};  // the newest one
   std::optional<catalog::Object> newest_snapshot;
 
   std::optional<catalog::Object> newest_proven;
@@ -46,7 +49,8 @@ struct StoreSummary {
   std::optional<catalog::GoodPoint> last_good;
   std::optional<DrillResult> drill;
   size_t holes = 0;
-  size_t copies_missing = 0;
+  size_t copies_missing = 0;  // of objects that another store has
+  size_t objects_lost = 0;    // without any intact copy, and not acknowledged
   size_t findings = 0;
   std::vector<std::string> unreadable;  // stores, by name
 };
@@ -56,6 +60,8 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
 
 struct Evidence {
   absl::StatusOr<StoreSummary> stores = absl::UnavailableError("not read yet");
+  // How long reading them took. What was written meanwhile could not be seen, and is not late.
+  base::Duration stores_read_in{0};
   // Asked after the stores were read.
   absl::StatusOr<capture::HistoryMark> cluster = absl::UnavailableError("not asked yet");
   // What the daemon on this state directory adds, if there is one. It knows what has reached a

@@ -59,7 +59,7 @@ TEST_F(VerdictTest, AnOldRestorePointIsARiskUnlessTheDaemonKnowsANewerOne) {
 }
 
 TEST_F(VerdictTest, WritesThatNoStoreHasMustBeYoungerThanThePolicyAllows) {
-  now_ = At(1013);
+  now_ = At(1012);
   EXPECT_THAT(Judged().risks, IsEmpty());
   evidence_.cluster->revision = 201;
   EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("13s old, and the policy allows 12s")));
@@ -67,6 +67,16 @@ TEST_F(VerdictTest, WritesThatNoStoreHasMustBeYoungerThanThePolicyAllows) {
   EXPECT_THAT(Judged().risks, IsEmpty());
   evidence_.daemon_rpo = At(31);
   EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the policy allows 30s")));
+}
+
+TEST_F(VerdictTest, ASegmentThatCaughtUpOnlyPartlyIsAsOldAsItsRevisions) {
+  catalog::Object& segment =
+      known_.inventory.objects.emplace_back(catalog::Segment(201, 300, 4999, 5000));
+  segment.first_seen.from = segment.last_seen.from = At(1000);
+  now_ = At(5001);
+  evidence_.cluster->revision = 900;
+  EXPECT_EQ(Judged().rpo, At(4001));
+  EXPECT_FALSE(Judged().Protected());
 }
 
 TEST_F(VerdictTest, WithoutAnArchiveTheLimitFollowsTheSnapshotInterval) {

@@ -237,11 +237,12 @@ class Archiver::Session {
     if (response.events().empty()) return std::nullopt;
     stream_heard_ = now.steady;
     // A clock that is steered back by little makes no time run backwards here.
-    const base::Duration seen = std::max(now.wall, not_yet_seen_);
+    const base::Duration seen = last_seen_ = std::max({now.wall, not_yet_seen_, last_seen_});
     const absl::Status taken = assembler_.Take(
         response, not_yet_seen_, seen, [&](int64_t id) { MeetLease(id); },
         [&](const WholeRevision& revision) { return TakeRevision(revision); });
-    not_yet_seen_ = seen;
+    // While the watch catches up, what comes next was there long before.
+    if (assembler_.next_revision() > source_.revision) not_yet_seen_ = seen;
     if (absl::IsAborted(taken)) {
       // A compaction may have come since the watch was opened.
       if (PositionIsCompacted()) return Failed(std::string(base::Message(taken)));
@@ -258,6 +259,7 @@ class Archiver::Session {
     const base::Duration step = StepBetween(before, now);
     if (std::chrono::abs(step) < kStepMin) return;
     if (not_yet_seen_ > base::Duration(0)) not_yet_seen_ += step;
+    last_seen_ = base::Duration(0);
     CloseSegment();
   }
 
@@ -341,9 +343,11 @@ class Archiver::Session {
     object.name = fmt::format("{}/{}/{}/archive/live/{:016x}-{:016x}-{}.seg", options_.cluster,
                               options_.timeline.Name(), options_.writer, object.first_revision,
                               object.last_revision, base::CompactUtc(object.last_seen.to));
+    const base::Duration complete_at = std::min(object.last_seen.to, not_yet_seen_);
     closed_.push_back({.object = std::move(object),
                        .plain = writer_->Finish(LookUpLeases()),
-                       .last_digest = last_digest_});
+                       .last_digest = last_digest_,
+                       .complete_at = complete_at});
     writer_.reset();
     if (stalled_.ok()) StoreClosed();
   }
@@ -352,14 +356,15 @@ class Archiver::Session {
   void StoreClosed() {
     for (; !closed_.empty(); closed_.pop_front()) {
       catalog::Object& object = closed_.front().object;
+      const base::Duration complete_at = closed_.front().complete_at;
       stalled_ = Store(&object, closed_.front().plain);
       if (!stalled_.ok()) return;
       options_.position = {.revision = object.last_revision,
                            .digest = closed_.front().last_digest,
-                           .at = object.last_seen.to,
+                           .at = complete_at,
                            .previous_sha256 = object.plain_sha256};
-      s_.sink.Watched(options_.position, object.last_seen.to);
-      ReportCovered(object.last_seen.to);
+      s_.sink.Watched(options_.position, complete_at);
+      ReportCovered(complete_at);
     }
   }
 
@@ -384,6 +389,7 @@ class Archiver::Session {
     catalog::Object object;
     std::string plain;
     RowDigest last_digest{};
+    base::Duration complete_at{0};  // no later revision was there then; 0: unknown
   };
   std::deque<Closed> closed_;  // not stored yet: one segment, and what one response added to it
   absl::Status stalled_;       // OK exactly while closed_ is empty between calls
@@ -392,6 +398,7 @@ class Archiver::Session {
   RowDigest last_digest_{};
   std::vector<int64_t> met_leases_;
   base::Duration not_yet_seen_{0};  // wall clock: what comes next was not there then
+  base::Duration last_seen_{0};     // wall clock: when the last events came
   base::Instant heard_;             // when the clocks were last compared
   base::Duration stream_heard_{0};  // when the stream last sent events, or owed none
   base::Duration progress_asked_{0};

@@ -27,7 +27,7 @@ namespace capture {
 struct ArchivePosition {
   int64_t revision = 0;             // the newest one that is archived; 0: it has not begun
   std::optional<RowDigest> digest;  // of that one's rows, when it is known
-  base::Duration at{0};             // when it was seen
+  base::Duration at{0};             // no later one was there then
   std::string previous_sha256;      // hex, of the segment that ends with it; empty: a new chain
 };
 

@@ -170,6 +170,14 @@ absl::Status ReadOriginAndEarlierHash(base::Files& files, base::Clock& clock,
 
 }  // namespace
 
+absl::Status RemoveLeftSnapshot(base::Files& files, const std::string& scratch_dir) {
+  const std::string whole = base::JoinPath(scratch_dir, kScratchName);
+  for (const std::string& path : {whole, whole + ".part"}) {
+    if (base::Exists(files, path)) RETURN_IF_ERROR(files.Remove(path));
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock& clock,
                               base::Random& random, const FullOptions& options) {
   RETURN_IF_ERROR(base::MakeDirectories(files, options.scratch_dir, 0700));

@@ -26,7 +26,7 @@ inline constexpr base::Duration kOpenMax = std::chrono::minutes(5);
 
 struct FullOptions {
   // Where the snapshot lies while it is examined: a folder of the keeper's own (0700). It is
-  // removed in every case, and by the next full after a crash.
+  // removed in every case, and after a crash by RemoveLeftSnapshot.
   std::string scratch_dir;
   std::string sealed_path;  // where the sealed file is made; durable on return
   vault::SealOptions seal;
@@ -64,6 +64,9 @@ struct Full {
   base::Duration received_in{0};
   bool yielded = false;  // it was read slowly for those who wrote meanwhile
 };
+
+// Removes the unencrypted snapshot that a killed process left in FullOptions::scratch_dir.
+absl::Status RemoveLeftSnapshot(base::Files& files, const std::string& scratch_dir);
 
 // Where `member.quorum` is OK, it holds every write acknowledged before the call.
 // Errors: ChooseSnapshotSource's; the member's; DataLoss when what came is damaged;

@@ -33,11 +33,12 @@ agent::StateFile SavedState(repository::Environment env, const config::Config& c
 }
 
 absl::StatusOr<StatusResult> Status(const Context& context) {
+  const base::Duration began = context.env.clock.Monotonic();
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kInspect));
-  return Status(context, backups);
+  return Status(context, backups, context.env.clock.Monotonic() - began);
 }
 
-StatusResult Status(const Context& context, const Backups& backups) {
+StatusResult Status(const Context& context, const Backups& backups, base::Duration read_in) {
   const config::Cluster& cluster = context.cluster;
   const std::string& state_dir = context.config.state_dir;
   const agent::StateFile saved = SavedState(context.env, context.config, cluster);
@@ -46,6 +47,7 @@ StatusResult Status(const Context& context, const Backups& backups) {
   const agent::Evidence evidence{
       .stores = agent::Summarize(cluster, backups.catalog(),
                                  agent::NamesOfUnopened(backups.stores()), now),
+      .stores_read_in = read_in,
       .cluster = agent::AskCluster(context.env, cluster, &opened),
       .daemon_problems = agent::LoadProblems(context.env, state_dir, cluster.name),
       .scheduled_drill = agent::LoadDrillRecord(context.env, state_dir, cluster.name).last,

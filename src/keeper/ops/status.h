@@ -28,8 +28,9 @@ struct StatusResult {
 
 // Fails as OpenBackups does. An unreachable cluster is a risk, not an error.
 absl::StatusOr<StatusResult> Status(const Context& context);
-// Of backups that were opened with Purpose::kInspect.
-StatusResult Status(const Context& context, const Backups& backups);
+// Of backups that were opened with Purpose::kInspect, which began `read_in` ago.
+StatusResult Status(const Context& context, const Backups& backups,
+                    base::Duration read_in = base::Duration(0));
 
 nlohmann::json ToJson(const StatusResult& result);
 // The entry of a cluster whose Status failed.
