@@ -1,3 +1,3 @@
-foreach(part support fuzz sim integration interop/stores)
+foreach(part support fuzz sim sim/keeper integration interop/stores)
   add_subdirectory(${part})
 endforeach()

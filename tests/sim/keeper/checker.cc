@@ -1,0 +1,444 @@
+#include "checker.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <iterator>
+#include <variant>
+
+#include "base/log.h"
+#include "base/status.h"
+#include "bolt/db.h"
+#include "catalog/breaks.h"
+#include "catalog/windows.h"
+#include "mvcc/key_value.h"
+#include "ops/point.h"
+#include "ops/restore.h"
+#include "ops/status.h"
+#include "restore/build.h"
+#include "snapshot/records.h"
+
+namespace keeper_sim {
+namespace {
+
+constexpr char kRestoredDb[] = "/simulated-machine/restored.db";
+constexpr size_t kPointsAroundDamage = 5;
+
+std::string Text(const Point& point) {
+  return fmt::format("revision {} of era {}", point.revision, point.era);
+}
+
+absl::StatusOr<Keys> KeysIn(repository::Environment env, const std::string& path) {
+  ASSIGN_OR_RETURN(const snapshot::OpenedDb opened,
+                   snapshot::OpenChecked(env.files, env.clock, path, {}));
+  Keys keys;
+  RETURN_IF_ERROR(
+      snapshot::ForEachRecord(*opened.tx, [&](const snapshot::KeyRecord& row) -> absl::Status {
+        keys.erase(std::string(row.user_key));
+        if (row.revision.tombstone || row.value.empty()) return absl::OkStatus();
+        ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(row.value));
+        keys[std::string(kv.key)] = {std::string(kv.value), kv.create_revision, kv.mod_revision,
+                                     kv.version};
+        return absl::OkStatus();
+      }));
+  return keys;
+}
+
+void AddStoredNames(const catalog::Object& object, std::set<std::string>* names) {
+  names->insert(object.name);
+  names->insert(object.container);
+  for (const auto& [store, extent] : object.held) names->insert(extent.name);
+}
+
+// The newest revision of an era that is among the points; 0: none.
+int64_t NewestOf(const std::map<Point, catalog::Timeline>& points, size_t era) {
+  const auto after = points.lower_bound({era + 1, 0});
+  if (after == points.begin() || std::prev(after)->first.era != era) return 0;
+  return std::prev(after)->first.revision;
+}
+
+}  // namespace
+
+class Checker::Frozen {
+ public:
+  explicit Frozen(Site& site) : site_(site), was_(std::exchange(site.checking, true)) {}
+  ~Frozen() { site_.checking = was_; }
+
+ private:
+  Site& site_;
+  const bool was_;
+};
+
+bool Checker::AnyFlipped() const {
+  return std::ranges::any_of(world_.site.buckets, [](const auto& b) { return b->has_flipped(); });
+}
+
+bool Checker::AnyDamage() const {
+  return std::ranges::any_of(world_.site.buckets, [](const auto& b) { return b->was_damaged(); });
+}
+
+std::optional<Point> Checker::PointOf(const catalog::Object& snapshot) const {
+  const ServedSnapshot* served = world_.site.cluster.Served(snapshot.plain_sha256);
+  if (snapshot.kind != catalog::Kind::kFull || served == nullptr) return std::nullopt;
+  return Point{served->era, served->revision};
+}
+
+// A timeline belongs to the era that served its snapshots.
+void Checker::Load() {
+  points_.clear();
+  backups_.reset();
+  had_flipped_ = AnyFlipped();
+  auto opened = ops::OpenBackups(world_.recovery.context(), ops::Purpose::kInspect);
+  if (!opened.ok()) {
+    LOG_DEBUG("the recovery machine finds no backups", {"error", opened.status()});
+    return;
+  }
+  const catalog::Inventory& inventory = backups_.emplace(*std::move(opened)).inventory();
+
+  std::map<catalog::Timeline, size_t> eras;
+  for (const catalog::Object& object : inventory.objects) {
+    const std::optional<Point> point = PointOf(object);
+    if (point.has_value() &&
+        eras.emplace(object.timeline, point->era).first->second != point->era) {
+      return Fail(7, fmt::format("timeline {} has snapshots of eras {} and {}",
+                                 object.timeline.Name(), eras[object.timeline], point->era));
+    }
+  }
+  for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
+    for (const catalog::Window& window : timeline.windows) {
+      const size_t era = eras.at(timeline.timeline);
+      for (int64_t revision = window.first_revision; revision <= window.last_revision; ++revision) {
+        if (!world_.site.cluster.eras()[era].revisions.contains(revision)) {
+          return Fail(8, Text({era, revision}) + " is called restorable, and never existed");
+        }
+        points_[{era, revision}] = timeline.timeline;
+      }
+    }
+  }
+}
+
+absl::StatusOr<std::set<std::string>> Checker::Restore(const ops::Backups& backups,
+                                                       const catalog::Timeline& timeline,
+                                                       int64_t revision) {
+  ++probes_["restores"];
+  const ops::Context context = world_.recovery.context();
+  ASSIGN_OR_RETURN(const catalog::RestorePoint point,
+                   ops::FindPoint(context, backups, revision, timeline));
+  const restore::Plan plan = ops::PlanFor(context, backups, point);
+  repository::Fetcher fetcher = backups.NewFetcher();
+  ASSIGN_OR_RETURN(const restore::BuiltDb built,
+                   restore::BuildDb(context.env.files, context.env.clock, fetcher, plan.materials,
+                                    kRestoredDb, {}));
+  ASSIGN_OR_RETURN(Keys got, KeysIn(context.env, kRestoredDb));
+
+  ASSIGN_OR_RETURN(const catalog::Object* base, ops::FindObject(backups.inventory(), built.base));
+  const ServedSnapshot& served = *world_.site.cluster.Served(base->plain_sha256);
+  Keys expected = world_.site.cluster.eras()[served.era].revisions.at(revision).keys;
+  // A snapshot holds what its member sent. CheckSnapshots sees to what is claimed of it.
+  for (Keys* keys : {&got, &expected}) {
+    for (auto& [key, value] : *keys) {
+      if (value.mod_revision == served.wrong_revision) value.bytes.clear();
+    }
+  }
+  if (got != expected) Fail(1, Text({served.era, revision}) + " is restored with wrong data");
+
+  std::set<std::string> names;
+  AddStoredNames(plan.materials.base, &names);
+  for (const catalog::Object& segment : plan.materials.segments) AddStoredNames(segment, &names);
+  // It worked around damage, with objects that are not known here.
+  if (built.base != plan.materials.base.name || !built.notes.empty()) names.clear();
+  return names;
+}
+
+// Only `verify` reads the data, so a flipped bit may make a restore fail, though never lie.
+void Checker::ExpectRestores(const Point& point) {
+  const auto timeline = points_.find(point);
+  if (!backups_.has_value() || timeline == points_.end()) return;
+  const absl::Status status = Restore(*backups_, timeline->second, point.revision).status();
+  if (status.ok()) {
+    restored_.insert(point);
+  } else if (restored_.contains(point) && PolicyKeeps(point)) {
+    Fail(4, fmt::format("{} no longer restores: {}", Text(point), base::Message(status)));
+  } else if (!AnyFlipped()) {
+    Fail(3, fmt::format("{} is called restorable, but: {}", Text(point), base::Message(status)));
+  }
+}
+
+std::vector<Point> Checker::SomePoints(size_t count) {
+  if (points_.empty()) return {};
+  std::set<Point> chosen = {points_.rbegin()->first};
+  for (size_t i = 1; i < count; ++i) {
+    const auto index = static_cast<std::ptrdiff_t>(random_.Below(points_.size()));
+    chosen.insert(std::next(points_.begin(), index)->first);
+  }
+  return {chosen.begin(), chosen.end()};
+}
+
+void Checker::RestoreEveryPoint() {
+  const Frozen frozen(world_.site);
+  for (const auto& [point, timeline] : points_) ExpectRestores(point);
+}
+
+void Checker::CheckSomePoints() {
+  uint64_t deletions = 0;
+  for (const auto& bucket : world_.site.buckets) deletions += bucket->deletions();
+  const bool deleted = std::exchange(deletions_, deletions) != deletions;
+  if (thorough_) return RestoreEveryPoint();
+  for (const Point& point : SomePoints(2)) ExpectRestores(point);
+  if (!deleted || !had_flipped_) return;
+  // The catalog cannot show that the only intact copy was deleted.
+  for (const Point& point : std::set(restored_)) {
+    if (PolicyKeeps(point)) ExpectRestores(point);
+  }
+}
+
+// A revision is kept that was the newest at some time in the window.
+bool Checker::PolicyKeeps(const Point& point) const {
+  if (std::ranges::any_of(pins_, [&](const auto& pin) { return pin.second == point; })) return true;
+  const ModelCluster& cluster = world_.site.cluster;
+  const std::map<int64_t, Era::Revision>& revisions = cluster.eras()[point.era].revisions;
+  auto until = revisions.find(point.revision);
+  // Of an era that has ended, the keeper may never have seen what followed.
+  if (point.era == cluster.era() && ++until == revisions.end()) return true;
+  return until->second.at > world_.site.time.Monotonic() - kWindow + window_error_;
+}
+
+void Checker::CheckNothingKeptIsLost(const std::map<Point, catalog::Timeline>& before,
+                                     bool had_flipped) {
+  const size_t era = world_.site.cluster.era();
+  for (const auto& [point, timeline] : before) {
+    if (points_.contains(point)) continue;
+    ++probes_["points that expired"];
+    const bool was_true = !had_flipped || restored_.contains(point);
+    const bool newest = point.era == era && point.revision > NewestOf(points_, era);
+    if (was_true && (newest || PolicyKeeps(point))) {
+      return Fail(4, Text(point) + " is no longer restorable, though the policy keeps it");
+    }
+    restored_.erase(point);
+  }
+}
+
+void Checker::CheckSnapshots() {
+  if (!backups_.has_value()) return;
+  const catalog::Inventory& inventory = backups_->inventory();
+  for (const catalog::Object& snapshot : inventory.objects) {
+    if (snapshot.kind != catalog::Kind::kFull || snapshot.pruned) continue;
+    const ServedSnapshot& served = *world_.site.cluster.Served(snapshot.plain_sha256);
+    if (served.revision < served.acknowledged && !catalog::TakenWithoutQuorum(snapshot)) {
+      Fail(5, fmt::format("{} lacks writes up to {} and is not marked", snapshot.name,
+                          served.acknowledged));
+    }
+    if (served.wrong_revision == 0) continue;
+
+    for (const catalog::Proof& proof : snapshot.proofs) {
+      const bool covers = proof.method == catalog::Proof::Method::kRows &&
+                          proof.from < served.wrong_revision && served.wrong_revision <= proof.to;
+      if (covers && snapshot.Proven()) Fail(5, snapshot.name + " has a wrong value, and is proven");
+    }
+    const bool differs = std::ranges::any_of(inventory.objects, [&](const catalog::Object& other) {
+      return other.suspect.find("disagree") != std::string::npos &&
+             (&other == &snapshot || other.suspect.find(snapshot.FirstName()) != std::string::npos);
+    });
+    if (differs && exposed_.insert(snapshot.FirstName()).second) ++probes_["wrong values exposed"];
+    if (exposed_.contains(snapshot.FirstName()) && !differs && snapshot.suspect.empty()) {
+      Fail(5, snapshot.name + " has a wrong value that was exposed, and is trusted again");
+    }
+  }
+}
+
+bool Checker::AlarmIsDue() const {
+  const size_t era = world_.site.cluster.era();
+  return world_.site.cluster.eras()[era].is_break && !accepted_eras_.contains(era) &&
+         !points_.empty() && points_.begin()->first.era < era;
+}
+
+void Checker::CheckLatest() {
+  if (!backups_.has_value()) return;
+  const ops::Context context = world_.recovery.context();
+  const auto latest = ops::FindPoint(context, *backups_, catalog::Latest{}, std::nullopt);
+  if (AlarmIsDue()) ++probes_["alarms due"];
+  if (!latest.ok()) return;
+  const ModelCluster& cluster = world_.site.cluster;
+  const size_t era = cluster.Served(latest->base->plain_sha256)->era;
+  if (era == cluster.era() && AlarmIsDue()) {
+    Fail(7, "`latest` restores the cluster as it is after a break that nobody accepted");
+  }
+
+  int64_t lost = 0;
+  for (size_t i = era; i <= cluster.era(); ++i) {
+    const std::map<int64_t, Era::Revision>& revisions = cluster.eras()[i].revisions;
+    lost += revisions.rbegin()->first - (i == era ? latest->revision : revisions.begin()->first);
+  }
+  const restore::Loss loss = ops::LossOf(context, *backups_, *latest);
+  if (loss.exact) ++probes_["exact losses"];
+  if (loss.exact && loss.revisions < lost) {
+    Fail(6, fmt::format("restoring {} loses {} revisions, and is said to lose exactly {}",
+                        Text({era, latest->revision}), lost, loss.revisions));
+  }
+}
+
+// A daemon's verdict may follow the stores and the cluster late (docs/keeper/README.md), so only
+// its RPO is held to the truth at once, and that only while no store has lost anything.
+void Checker::CheckVerdict(const std::string& who, const agent::Verdict& verdict,
+                           bool reads_stores_now) {
+  const ModelCluster& cluster = world_.site.cluster;
+  const std::map<int64_t, Era::Revision>& revisions = cluster.eras().back().revisions;
+  const int64_t newest = NewestOf(points_, cluster.era());
+  const auto unsaved = revisions.upper_bound(newest);
+  const base::Duration true_rpo = unsaved == revisions.end()
+                                      ? base::Duration(0)
+                                      : world_.site.time.Monotonic() - unsaved->second.at;
+  const bool of_this_era = cluster.era() == 0 || (reads_stores_now && verdict.Protected());
+  if (verdict.rpo.has_value() && of_this_era && (reads_stores_now || !AnyDamage()) &&
+      *verdict.rpo + clock_error_ < true_rpo) {
+    Fail(8, fmt::format("{} reports an RPO of {}, and a write of {} ago is in no store", who,
+                        base::DurationText(*verdict.rpo), base::DurationText(true_rpo)));
+  }
+  if (!reads_stores_now || !verdict.Protected()) return;
+
+  ++probes_["verdicts of protected"];
+  const base::Duration allowed =
+      2 * (world_.shape().archive ? kSegmentEvery : kSnapshotEvery) + std::chrono::seconds(10);
+  const auto refute = [&](int guarantee, bool condition, std::string_view why) {
+    if (condition) Fail(guarantee, fmt::format("{} says protected, but {}", who, why));
+  };
+  refute(7, AlarmIsDue(), "the history broke and nobody accepted that");
+  refute(8, newest == 0, "nothing of this cluster can be restored");
+  refute(8, true_rpo > allowed + clock_error_, "the RPO is beyond the policy");
+  refute(8, !cluster.HasQuorum(), "the cluster has no quorum");
+  refute(8, std::ranges::any_of(world_.site.buckets, [](const auto& b) { return b->faults.down; }),
+         "a store is down");
+}
+
+void Checker::CheckNoPlaintext() {
+  for (const auto& keeper : world_.keepers) {
+    // After SIGKILL nothing can be removed before the next daemon has the state directory.
+    if (keeper->daemon() == nullptr || keeper->daemon()->report().state.stores.empty()) continue;
+    for (const auto& [path, contents] : keeper->CopyState()) {
+      if (contents.find(kValueMark) != std::string::npos) Fail(12, path + " holds decrypted data");
+    }
+  }
+}
+
+void Checker::AfterStep() {
+  const Frozen frozen(world_.site);
+  const std::map<Point, catalog::Timeline> before = std::move(points_);
+  const bool had_flipped = had_flipped_;
+  Load();
+  CheckNothingKeptIsLost(before, had_flipped);
+  CheckSnapshots();
+  CheckSomePoints();
+  CheckLatest();
+  CheckNoPlaintext();
+
+  Machine& asked = *world_.keepers[random_.Below(world_.keepers.size())];
+  const base::Duration late =
+      world_.site.plant == Plant::kLateStatusClock ? std::chrono::seconds(45) : base::Duration(0);
+  asked.clock.shift -= late;
+  if (const auto status = ops::Status(asked.context()); status.ok()) {
+    LOG_DEBUG("status", {"risks", status->verdict.risks});
+    CheckVerdict("`status`", status->verdict, /*reads_stores_now=*/true);
+  }
+  asked.clock.shift += late;
+  for (const auto& keeper : world_.keepers) {
+    if (keeper->daemon() == nullptr) continue;
+    const agent::Verdict verdict = keeper->daemon()->report().verdict;
+    CheckVerdict("a daemon", verdict, /*reads_stores_now=*/false);
+    if (keeper->drill_passed() == false && verdict.Protected()) {
+      Fail(8, "a daemon says protected, but its last drill failed");
+    }
+  }
+}
+
+void Checker::OnBackupSucceeded(const catalog::Object& snapshot) {
+  const Frozen frozen(world_.site);
+  ++probes_["successful backups"];
+  for (size_t store = 0; store < world_.shape().stores; ++store) {
+    const config::Config alone = world_.RecoveryConfigOf(store);
+    const auto backups = ops::Backups::Open(world_.recovery.env(), alone, alone.clusters.front(),
+                                            {.trust_any_signer = true});
+    const absl::Status status =
+        backups.ok() ? Restore(*backups, snapshot.timeline, snapshot.last_revision).status()
+                     : backups.status();
+    if (status.ok()) continue;
+    Fail(1, fmt::format("`backup` succeeded, but store {} alone cannot restore {}: {}", store,
+                        snapshot.name, base::Message(status)));
+  }
+}
+
+void Checker::ExpectStoreHas(size_t store, int64_t revision) {
+  const Frozen frozen(world_.site);
+  const config::Config alone = world_.RecoveryConfigOf(store);
+  const auto backups = ops::Backups::Open(world_.recovery.env(), alone, alone.clusters.front(),
+                                          {.trust_any_signer = true, .mark_missing = true});
+  if (backups.ok()) {
+    for (const catalog::Object& object : backups->inventory().objects) {
+      const std::optional<Point> point = PointOf(object);
+      if (object.Available() && point >= Point{world_.site.cluster.era(), revision}) return;
+    }
+  }
+  Fail(9, fmt::format("store {} works, but gets no snapshot of revision {}", store, revision));
+}
+
+void Checker::AroundDamage(size_t store, const std::string& name,
+                           absl::FunctionRef<void()> damage) {
+  const Frozen frozen(world_.site);
+  const auto has_spare = [&](const std::unique_ptr<Bucket>& other) {
+    return other != world_.site.buckets[store] && !other->was_damaged() && other->Has(name);
+  };
+  const bool spare = std::ranges::any_of(world_.site.buckets, has_spare);
+  // Several records about one object may be all that there are.
+  const bool others_stay = HoldsData(name) || !AnyDamage();
+
+  std::map<Point, catalog::Timeline> must_stay;
+  for (const Point& point : SomePoints(kPointsAroundDamage)) {
+    if (!backups_.has_value()) break;
+    const auto needs = Restore(*backups_, points_.at(point), point.revision);
+    if (needs.ok() && (spare || (others_stay && !needs->empty() && !needs->contains(name)))) {
+      must_stay[point] = points_.at(point);
+    }
+  }
+
+  damage();
+  OnLoss();
+  for (const auto& [point, timeline] : must_stay) {
+    ++probes_["points that outlive damage"];
+    const absl::Status status = backups_.has_value()
+                                    ? Restore(*backups_, timeline, point.revision).status()
+                                    : absl::NotFoundError("there are no backups");
+    if (status.ok()) {
+      restored_.insert(point);
+    } else {
+      Fail(2, fmt::format("damage to {} in store {} loses {}: {}", name, store, Text(point),
+                          base::Message(status)));
+    }
+  }
+}
+
+// Decisions are records in the log, and may have gone with it.
+void Checker::OnLoss() {
+  const Frozen frozen(world_.site);
+  restored_.clear();
+  pins_.clear();
+  exposed_.clear();
+  Load();
+}
+
+void Checker::OnAccept() {
+  if (!backups_.has_value()) return;
+  for (const catalog::Object& object : backups_->inventory().objects) {
+    const std::optional<Point> point = PointOf(object);
+    if (point.has_value() && !object.suspect.empty()) accepted_eras_.insert(point->era);
+  }
+}
+
+void Checker::OnClockStep(base::Duration step) {
+  clock_error_ += std::chrono::abs(step);
+  // A store's clock stops retention by a clock that is ahead; nothing corrects what was dated
+  // early.
+  if (step < base::Duration(0) || !world_.shape().stores_have_clocks) {
+    window_error_ += std::chrono::abs(step);
+  }
+}
+
+}  // namespace keeper_sim

@@ -1,0 +1,118 @@
+// Compares what the keeper claims, and what the recovery machine can restore, with the model. The
+// numbers are those of the guarantees in docs/keeper/README.md. One thread.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "agent/verdict.h"
+#include "base/random.h"
+#include "ops/backups.h"
+#include "world.h"
+
+namespace keeper_sim {
+
+struct Violation {
+  int guarantee = 0;
+  std::string text;
+};
+
+// A restore point in the model's terms.
+struct Point {
+  size_t era = 0;
+  int64_t revision = 0;
+  friend auto operator<=>(const Point&, const Point&) = default;
+};
+
+class Checker {
+ public:
+  // `thorough`: every point is restored after every step, not only some.
+  Checker(World& world, uint64_t seed, bool thorough)
+      : world_(world), random_(seed), thorough_(thorough) {}
+
+  const std::vector<Violation>& violations() const { return violations_; }
+  void Fail(int guarantee, std::string text) {
+    violations_.push_back({guarantee, std::move(text)});
+  }
+  // How often a claim was put to the test, by its kind.
+  const std::map<std::string, uint64_t>& probes() const { return probes_; }
+
+  void AfterStep();
+  void RestoreEveryPoint();
+  // `backup` has exited 0.
+  void OnBackupSucceeded(const catalog::Object& snapshot);
+  // Calls `damage`, which flips or removes that object, between two checks.
+  void AroundDamage(size_t store, const std::string& name, absl::FunctionRef<void()> damage);
+  // A store was emptied.
+  void OnLoss();
+  // One store alone has everything that the cluster has acknowledged up to `revision`.
+  void ExpectStoreHas(size_t store, int64_t revision);
+
+  // What the operator and the world did, as far as it changes what is promised.
+  void OnPin(const Point& point, const std::string& name) { pins_[name] = point; }
+  void OnRelease(const std::string& name) { pins_.erase(name); }
+  void OnAccept();
+  void OnClockStep(base::Duration step);
+
+  // As of the last AfterStep.
+  const std::map<Point, catalog::Timeline>& points() const { return points_; }
+  const catalog::Inventory* inventory() const {
+    return backups_.has_value() ? &backups_->inventory() : nullptr;
+  }
+  // The point of a snapshot's own revision.
+  std::optional<Point> PointOf(const catalog::Object& snapshot) const;
+
+ private:
+  // Holds Site::checking.
+  class Frozen;
+
+  void Load();
+  void CheckSnapshots();
+  void CheckNothingKeptIsLost(const std::map<Point, catalog::Timeline>& before, bool had_flipped);
+  void CheckSomePoints();
+  void CheckLatest();
+  void CheckVerdict(const std::string& who, const agent::Verdict& verdict, bool reads_stores_now);
+  void CheckNoPlaintext();
+
+  // Restores a point from the recovery machine and compares it with the model, which is a violation
+  // of `guarantee` if they differ. Returns the stored names that it was made of, or why it failed.
+  absl::StatusOr<std::set<std::string>> Restore(const ops::Backups& backups,
+                                                const catalog::Timeline& timeline,
+                                                int64_t revision);
+  void ExpectRestores(const Point& point);
+  std::vector<Point> SomePoints(size_t count);
+
+  bool PolicyKeeps(const Point& point) const;
+  bool AnyFlipped() const;
+  bool AnyDamage() const;
+  // A break that nobody accepted, with backups from before it.
+  bool AlarmIsDue() const;
+
+  World& world_;
+  base::SeededRandom random_;
+  const bool thorough_;
+  std::vector<Violation> violations_;
+  std::map<std::string, uint64_t> probes_;
+
+  std::optional<ops::Backups> backups_;        // as the recovery machine sees them
+  std::map<Point, catalog::Timeline> points_;  // that it calls restorable
+  bool had_flipped_ = false;                   // when they were loaded
+  std::set<Point> restored_;                   // since the last damage
+  uint64_t deletions_ = 0;
+
+  std::map<std::string, Point> pins_;  // by the snapshot's first name
+  std::set<size_t> accepted_eras_;
+  std::set<std::string> exposed_;  // snapshots with a wrong value that a comparison has shown
+  // By so much, times in the stores may be wrong; and of that, so much can shorten the window.
+  base::Duration clock_error_{0};
+  base::Duration window_error_{0};
+};
+
+}  // namespace keeper_sim

@@ -1,0 +1,350 @@
+#include "faults.h"
+
+#include <array>
+#include <iterator>
+#include <limits>
+#include <string>
+#include <vector>
+
+#include "base/log.h"
+#include "catalog/breaks.h"
+#include "ops/backup.h"
+#include "ops/copy.h"
+#include "ops/decide.h"
+#include "ops/keys.h"
+#include "ops/point.h"
+#include "ops/prune.h"
+#include "ops/verify.h"
+
+namespace keeper_sim {
+namespace {
+
+using std::chrono::hours;
+using std::chrono::minutes;
+using std::chrono::seconds;
+
+constexpr uint64_t kUnlimitedDisk = std::numeric_limits<uint64_t>::max();
+
+size_t AnyStore(Scene& s) { return s.random.Below(s.world.site.buckets.size()); }
+size_t AnyKeeperIndex(Scene& s) { return s.random.Below(s.world.keepers.size()); }
+Machine& AnyKeeper(Scene& s) { return *s.world.keepers[AnyKeeperIndex(s)]; }
+size_t AnyMember(Scene& s) { return s.random.Below(ModelCluster::kMembers); }
+
+template <typename Map>
+const typename Map::value_type& AnyOf(Scene& s, const Map& map) {
+  return *std::next(map.begin(), static_cast<std::ptrdiff_t>(s.random.Below(map.size())));
+}
+
+// --- stores ---
+
+template <bool StoreFaults::*fault>
+bool FailStore(Scene& s) {
+  s.world.site.buckets[AnyStore(s)]->faults.*fault = true;
+  return true;
+}
+
+bool EmptyStore(Scene& s) {
+  s.world.site.buckets[AnyStore(s)]->Empty();
+  s.checker.OnLoss();
+  return true;
+}
+
+bool SwapStores(Scene& s) {
+  auto& buckets = s.world.site.buckets;
+  if (buckets.size() < 2) return false;
+  buckets[0]->SwapWith(*buckets[1]);
+  return true;
+}
+
+template <bool kFlip>
+bool DamageObject(Scene& s) {
+  const size_t store = AnyStore(s);
+  Bucket& bucket = *s.world.site.buckets[store];
+  const std::vector<stores::ObjectInfo> objects = bucket.List();
+  if (objects.empty()) return false;
+  const std::string& name = AnyOf(s, objects).name;
+  const uint64_t bit = s.random.Next();
+  LOG_DEBUG("damaging", {"store", store}, {"object", name});
+  s.checker.AroundDamage(store, name,
+                         [&] { kFlip ? bucket.Flip(name, bit) : bucket.Remove(name); });
+  return true;
+}
+
+// --- keepers ---
+
+bool KillKeeper(Scene& s) {
+  // From a few operations to a few ticks' worth, each order of magnitude alike.
+  const uint64_t bound = uint64_t{4} << s.random.Below(8);
+  const uint64_t operations = 1 + s.random.Below(bound);
+  const bool power_cut = s.random.OneIn(2);
+  AnyKeeper(s).DieAfter(operations, power_cut);
+  return true;
+}
+
+bool StopKeeper(Scene& s) {
+  Machine& keeper = AnyKeeper(s);
+  if (keeper.daemon() == nullptr) return false;
+  keeper.StopDaemon();
+  return true;
+}
+
+bool LoseState(Scene& s) {
+  AnyKeeper(s).ReplaceState({});
+  return true;
+}
+
+bool FillState(Scene& s) {
+  AnyKeeper(s).disk().SetCapacity(0);
+  return true;
+}
+
+bool RollBackState(Scene& s) {
+  if (s.old_states.empty()) return false;
+  const auto& [keeper, state] = AnyOf(s, s.old_states);
+  s.world.keepers[keeper]->disk().SetCapacity(kUnlimitedDisk);
+  s.world.keepers[keeper]->ReplaceState(state);
+  return true;
+}
+
+bool RotateKeys(Scene& s) {
+  s.world.RotateKeys(AnyKeeperIndex(s));
+  return true;
+}
+
+bool StepClock(Scene& s) {
+  constexpr std::array<base::Duration, 4> kSteps = {seconds(20), minutes(2), minutes(40),
+                                                    hours(48)};
+  Machine& keeper = AnyKeeper(s);
+  if (keeper.clock.shift != base::Duration(0)) return false;
+  const base::Duration step = AnyOf(s, kSteps);
+  keeper.clock.shift = s.random.OneIn(2) ? step : -step;
+  LOG_DEBUG("clock stepped", {"by", base::DurationText(keeper.clock.shift)});
+  s.checker.OnClockStep(keeper.clock.shift);
+  return true;
+}
+
+bool FailDrills(Scene& s) {
+  s.world.site.drills_pass = false;
+  return true;
+}
+
+// --- the cluster ---
+
+template <Condition kCondition>
+bool AfflictMember(Scene& s) {
+  s.world.site.cluster.SetCondition(AnyMember(s), kCondition);
+  return true;
+}
+
+bool CorruptMember(Scene& s) { return s.world.site.cluster.Corrupt(AnyMember(s)); }
+
+bool OvertakeArchive(Scene& s) {
+  ModelCluster& cluster = s.world.site.cluster;
+  if (!cluster.HasQuorum() || !s.world.shape().archive) return false;
+  for (int i = 0; i < 4; ++i) cluster.Write();
+  cluster.Compact(cluster.committed().revision - static_cast<int64_t>(s.random.Below(2)));
+  return true;
+}
+
+bool LoseQuorum(Scene& s) {
+  ModelCluster& cluster = s.world.site.cluster;
+  const size_t survivor = AnyMember(s);
+  for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
+    if (i == survivor) continue;
+    cluster.Write();  // which only the survivor may have
+    cluster.SetCondition(i, Condition::kDown);
+  }
+  return !cluster.HasQuorum();
+}
+
+bool WipeCluster(Scene& s) {
+  s.world.site.cluster.Wipe(/*same_id=*/s.random.OneIn(2));
+  return true;
+}
+
+bool RestoreByOtherMeans(Scene& s) {
+  ModelCluster& cluster = s.world.site.cluster;
+  const int64_t revision = AnyOf(s, cluster.eras().back().revisions).first;
+  cluster.RestoreByOtherMeans(cluster.era(), revision, /*same_id=*/s.random.OneIn(2));
+  return true;
+}
+
+bool IdleForDays(Scene& s) {
+  for (int i = 0; i < 3; ++i) s.world.Tick(hours(17));
+  return true;
+}
+
+// --- the operator ---
+
+// Runs an operation on any keeper's machine, which may die in it.
+template <typename Operation>
+bool OnKeeper(Machine& keeper, Operation operation) {
+  const auto result = operation(keeper.context());
+  absl::Status status = result.status();
+  if constexpr (requires { result->outcome; }) {
+    if (result.ok()) status = result->outcome;
+  }
+  LOG_DEBUG("operation ended", {"status", status});
+  return !keeper.Recover() && result.ok();
+}
+
+bool Backup(Scene& s) {
+  // With a daemon the command only sends it a request, over a real socket.
+  Machine& keeper = AnyKeeper(s);
+  const bool had_daemon = keeper.daemon() != nullptr;
+  keeper.StopDaemon();
+  const auto result = ops::Backup(keeper.context(), {});
+  LOG_DEBUG("backup ended", {"status", result.ok() ? result->outcome : result.status()});
+  if (!keeper.Recover() && result.ok() && result->outcome.ok()) {
+    s.checker.OnBackupSucceeded(result->taken.object);
+  }
+  if (had_daemon) keeper.StartDaemon();
+  return true;
+}
+
+bool Prune(Scene& s) {
+  OnKeeper(AnyKeeper(s),
+           [](const auto& context) { return ops::Prune(context, {.execute = true}); });
+  return true;
+}
+
+bool Copy(Scene& s) {
+  const ops::CopyRequest request{.check = s.random.OneIn(2)};
+  OnKeeper(AnyKeeper(s), [&](const auto& context) { return ops::Copy(context, request); });
+  return true;
+}
+
+bool Verify(Scene& s) {
+  const ops::VerifyRequest request{.percent = 100, .acknowledge = s.random.OneIn(2)};
+  OnKeeper(AnyKeeper(s), [&](const auto& context) { return ops::Verify(context, request); });
+  return true;
+}
+
+bool Rewrap(Scene& s) {
+  OnKeeper(AnyKeeper(s),
+           [](const auto& context) { return ops::Rewrap(context, {.execute = true}); });
+  return true;
+}
+
+bool PinOrRelease(Scene& s) {
+  const catalog::Inventory* inventory = s.checker.inventory();
+  if (inventory == nullptr) return false;
+  std::vector<const catalog::Object*> snapshots;
+  for (const catalog::Object& object : inventory->objects) {
+    if (object.kind == catalog::Kind::kFull && object.Available()) snapshots.push_back(&object);
+  }
+  if (snapshots.empty()) return false;
+
+  const catalog::Object& snapshot = *AnyOf(s, snapshots);
+  const ops::KeepRequest request{.object = snapshot.name,
+                                 .release = snapshot.pinned && s.random.OneIn(2)};
+  if (request.release) s.checker.OnRelease(snapshot.FirstName());
+  const bool done =
+      OnKeeper(AnyKeeper(s), [&](const auto& context) { return ops::Keep(context, request); });
+  if (const auto point = s.checker.PointOf(snapshot); done && !request.release && point) {
+    s.checker.OnPin(*point, snapshot.FirstName());
+  }
+  return true;
+}
+
+bool Accept(Scene& s) {
+  const catalog::Inventory* inventory = s.checker.inventory();
+  if (inventory == nullptr || !catalog::FindAlarm(*inventory).has_value()) return false;
+  s.world.site.cluster.ReplaceCorruptMembers();
+  s.checker.OnAccept();
+  OnKeeper(AnyKeeper(s), [](const auto& context) { return ops::Accept(context); });
+  return true;
+}
+
+// The checker has compared restores with the model, so the new cluster gets the model's keys.
+bool RestoreByKeeper(Scene& s) {
+  if (s.checker.points().empty()) return false;
+  const auto& [point, timeline] = AnyOf(s, s.checker.points());
+  const ops::Context context = s.world.recovery.context();
+  const auto backups = ops::OpenBackups(context);
+  if (!backups.ok()) return false;
+  const auto found = ops::FindPoint(context, *backups, point.revision, timeline);
+  if (!found.ok()) return false;
+
+  const restore::Plan plan = ops::PlanFor(context, *backups, *found);
+  const uint64_t cluster_id = s.random.Next();
+  s.world.site.cluster.RestoreByKeeper(point.era, point.revision, cluster_id, plan.safe_revision,
+                                       catalog::RestoreMark(cluster_id, plan.replaces));
+  return true;
+}
+
+constexpr Fault kFaults[] = {
+    {"store: down", 3, FailStore<&StoreFaults::down>},
+    {"store: slow", 1, FailStore<&StoreFaults::slow>},
+    {"store: full", 2, FailStore<&StoreFaults::full>},
+    {"store: listing late", 2, FailStore<&StoreFaults::late>},
+    {"store: acknowledging without storing", 2, FailStore<&StoreFaults::lying>},
+    {"store: emptied", 1, EmptyStore},
+    {"store: swapped", 1, SwapStores},
+    {"store: object flipped", 3, DamageObject<true>},
+    {"store: object removed", 3, DamageObject<false>},
+    {"keeper: killed at any step", 6, KillKeeper},
+    {"keeper: stopped", 2, StopKeeper},
+    {"keeper: state directory lost", 1, LoseState},
+    {"keeper: state directory full", 2, FillState},
+    {"keeper: state directory rolled back", 2, RollBackState},
+    {"keeper: keys rotated", 1, RotateKeys},
+    {"keeper: clock stepped", 1, StepClock},
+    {"keeper: drills failing", 1, FailDrills},
+    {"cluster: member down", 1, AfflictMember<Condition::kDown>},
+    {"cluster: member partitioned", 2, AfflictMember<Condition::kPartitioned>},
+    {"cluster: member lagging", 2, AfflictMember<Condition::kLagging>},
+    {"cluster: member a learner", 1, AfflictMember<Condition::kLearner>},
+    {"cluster: member diverged", 2, CorruptMember},
+    {"cluster: compaction overtaking the archive", 2, OvertakeArchive},
+    {"cluster: quorum lost", 2, LoseQuorum},
+    {"cluster: wiped", 1, WipeCluster},
+    {"cluster: restored by other means", 1, RestoreByOtherMeans},
+    {"cluster: idle for days", 1, IdleForDays},
+    {"operator: backup", 3, Backup},
+    {"operator: prune", 3, Prune},
+    {"operator: copy", 2, Copy},
+    {"operator: verify", 2, Verify},
+    {"operator: pin or release", 3, PinOrRelease},
+    {"operator: rewrap", 2, Rewrap},
+    {"operator: accept", 4, Accept},
+    {"operator: restore", 1, RestoreByKeeper},
+};
+
+}  // namespace
+
+std::span<const Fault> AllFaults() { return kFaults; }
+
+void EndFaults(Scene& s, uint64_t one_in) {
+  Site& site = s.world.site;
+  const auto ends = [&] { return s.random.OneIn(one_in); };
+  for (const auto& bucket : site.buckets) {
+    if (ends()) bucket->faults = {};
+  }
+  for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
+    if (site.cluster.member(i).condition != Condition::kUp && ends()) {
+      site.cluster.SetCondition(i, Condition::kUp);
+    }
+  }
+  if (ends()) site.drills_pass = true;
+  for (const auto& keeper : s.world.keepers) {
+    if (ends()) keeper->clock.shift = {};
+    if (ends()) keeper->disk().SetCapacity(kUnlimitedDisk);
+    if (ends()) keeper->Disarm();
+    if (ends() || ends()) keeper->StartDaemon();
+  }
+}
+
+void RepairByHand(Scene& s) {
+  Machine& keeper = *s.world.keepers.front();
+  s.world.site.cluster.ReplaceCorruptMembers();
+  s.checker.OnAccept();
+  OnKeeper(keeper, [](const auto& context) { return ops::Accept(context); });
+  OnKeeper(keeper, [](const auto& context) { return ops::Copy(context, {.check = true}); });
+  OnKeeper(keeper, [](const auto& context) {
+    return ops::Verify(context, {.percent = 100, .acknowledge = true});
+  });
+  if (keeper.daemon() != nullptr) keeper.daemon()->RequestSnapshot("the operator ran `backup`");
+}
+
+}  // namespace keeper_sim

@@ -1,0 +1,243 @@
+#include "model_cluster.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/sha256.h"
+#include "base/status.h"
+#include "bolt/db.h"
+#include "cluster/membership.h"
+#include "mvcc/key_value.h"
+#include "mvcc/revision.h"
+#include "support/memory_files.h"
+
+namespace keeper_sim {
+namespace {
+
+// Too few for a deletion to look like a loss of most keys.
+constexpr uint64_t kKeyCount = 8;
+// A new cluster whose raft index has outgrown the old one's can pass for it (a documented limit).
+// The model leaves that case out: each era's indexes lie below those of the one before.
+constexpr uint64_t kFirstRaftIndex = 1'000'000'000'000;
+constexpr uint64_t kRaftIndexesOfEra = 1'000'000'000;
+
+std::string StoredRow(const Row& row, bool wrong) {
+  std::string stored;
+  if (!row.value.has_value()) {
+    mvcc::AppendKeyValue({.key = row.key}, &stored);
+    return stored;
+  }
+  const std::string bytes = row.value->bytes + (wrong ? " (wrong)" : "");
+  mvcc::AppendKeyValue({.key = row.key,
+                        .create_revision = row.value->create_revision,
+                        .mod_revision = row.value->mod_revision,
+                        .version = row.value->version,
+                        .value = bytes},
+                       &stored);
+  return stored;
+}
+
+bool IsWrongRow(const Row& row, const Member& member) {
+  return row.revision == member.wrong_revision && row.sub == 0;
+}
+
+using Buckets = std::map<std::string, std::map<std::string, std::string>>;
+
+absl::StatusOr<std::string> DbFile(const Buckets& buckets) {
+  test_support::MemoryFiles files;
+  ASSIGN_OR_RETURN(
+      const auto db,
+      bolt::DB::Open(files, "/db", {.map_reserve_bytes = 0, .no_sync = true}, base::SystemClock()));
+  ASSIGN_OR_RETURN(const auto tx, db->BeginWrite());
+  for (const auto& [name, contents] : buckets) {
+    ASSIGN_OR_RETURN(bolt::WriteBucket * bucket, tx->CreateBucketIfMissing(name));
+    for (const auto& [key, value] : contents) RETURN_IF_ERROR(bucket->Put(key, value));
+  }
+  RETURN_IF_ERROR(tx->Commit().status());
+  ASSIGN_OR_RETURN(std::string bytes, files.Contents("/db"));
+  bytes.resize(db->size_bytes());
+  return bytes;
+}
+
+std::string BigEndian(uint64_t number) {
+  std::string bytes(8, '\0');
+  base::StoreBe64(bytes.data(), number);
+  return bytes;
+}
+
+}  // namespace
+
+ModelCluster::ModelCluster(const base::Clock& clock, uint64_t seed, bool remembers)
+    : clock_(clock), random_(seed), remembers_(remembers) {
+  BeginEra({.cluster_id = random_.Next()}, {}, 1);
+}
+
+void ModelCluster::BeginEra(Era era, const Keys& keys, int64_t revision) {
+  committed_ = {.revision = revision,
+                .compacted = revision > 1 ? revision : 0,
+                .raft_index = kFirstRaftIndex - eras_.size() * kRaftIndexesOfEra};
+  std::map<int64_t, int64_t> subs;
+  for (const auto& [key, value] : keys) {
+    committed_.rows.push_back({value.mod_revision, subs[value.mod_revision]++, key, value});
+  }
+  std::ranges::stable_sort(committed_.rows, {}, &Row::revision);
+  era.revisions[revision] = {.keys = keys, .at = clock_.Monotonic()};
+  for (size_t i = 0; i < kMembers; ++i) members_.at(i) = {.id = (era.cluster_id >> 8) * 16 + i + 1};
+  eras_.push_back(std::move(era));
+}
+
+void ModelCluster::Wipe(bool same_id) {
+  BeginEra({.cluster_id = same_id ? eras_.back().cluster_id : random_.Next(), .is_break = true}, {},
+           1);
+}
+
+void ModelCluster::RestoreByOtherMeans(size_t era, int64_t revision, bool same_id) {
+  const Era& source = eras_.at(era);
+  BeginEra({.cluster_id = same_id ? eras_.back().cluster_id : random_.Next(),
+            .is_break = true,
+            .restore_mark = source.restore_mark},
+           source.revisions.at(revision).keys, revision);
+}
+
+void ModelCluster::RestoreByKeeper(size_t era, int64_t revision, uint64_t cluster_id,
+                                   int64_t bump_to, const std::string& mark) {
+  BeginEra({.cluster_id = cluster_id, .restore_mark = mark},
+           eras_.at(era).revisions.at(revision).keys, bump_to);
+}
+
+void ModelCluster::Write() {
+  if (!HasQuorum()) return;
+  const int64_t revision = ++committed_.revision;
+  ++committed_.raft_index;
+  Keys keys = NewestKeys();
+  const uint64_t first_key = random_.Below(kKeyCount);
+  const int64_t changes = random_.OneIn(4) ? 2 : 1;
+  for (int64_t sub = 0; sub < changes; ++sub) {
+    Row row{revision, sub,
+            fmt::format("/app/{}", (first_key + static_cast<uint64_t>(sub)) % kKeyCount)};
+    if (keys.contains(row.key) && random_.OneIn(5)) {
+      keys.erase(row.key);
+    } else {
+      Value& value = keys.try_emplace(row.key, Value{.create_revision = revision}).first->second;
+      value.bytes = fmt::format("{} {:x}", kValueMark, random_.Next());
+      value.mod_revision = revision;
+      ++value.version;
+      row.value = value;
+    }
+    committed_.rows.push_back(std::move(row));
+  }
+  if (!remembers_) eras_.back().revisions.clear();
+  eras_.back().revisions[revision] = {.keys = std::move(keys), .at = clock_.Monotonic()};
+}
+
+void ModelCluster::Compact(int64_t revision) {
+  if (!HasQuorum() || revision <= std::max(int64_t{1}, committed_.compacted)) return;
+  committed_.compacted = revision;
+  ++committed_.raft_index;
+  std::map<std::string, int64_t> newest;
+  for (const Row& row : committed_.rows) {
+    if (row.revision <= revision) newest[row.key] = row.revision;
+  }
+  std::erase_if(committed_.rows, [&](const Row& row) {
+    return row.revision < revision && (row.revision < newest[row.key] || !row.value.has_value());
+  });
+}
+
+void ModelCluster::SetCondition(size_t member, Condition condition) {
+  Member& changed = members_.at(member);
+  changed.condition = condition;
+  const bool follows = condition == Condition::kUp || condition == Condition::kLearner;
+  if (!follows && !changed.behind.has_value()) changed.behind = committed_;
+  first_candidate_ = random_.Below(kMembers);
+  // A member catches up only from a leader, and only one that has everything can become that.
+  if (!HasQuorum()) return;
+  for (Member& one : members_) {
+    if (one.condition == Condition::kUp || one.condition == Condition::kLearner) one.behind.reset();
+  }
+}
+
+std::optional<size_t> ModelCluster::Leader() const {
+  const auto count = [this](Condition condition) {
+    return static_cast<size_t>(std::ranges::count(members_, condition, &Member::condition));
+  };
+  const size_t voters = kMembers - count(Condition::kLearner);
+  if (2 * (count(Condition::kUp) + count(Condition::kLagging)) <= voters) return std::nullopt;
+  for (size_t i = 0; i < kMembers; ++i) {
+    const size_t candidate = (first_candidate_ + i) % kMembers;
+    if (members_.at(candidate).condition == Condition::kUp) return candidate;
+  }
+  return std::nullopt;
+}
+
+const Replica& ModelCluster::ReplicaOf(size_t member) const {
+  const std::optional<Replica>& behind = members_.at(member).behind;
+  return behind.has_value() ? *behind : committed_;
+}
+
+bool ModelCluster::Corrupt(size_t member) {
+  // Two members with the same wrong value would prove each other.
+  if (std::ranges::any_of(members_, [](const Member& m) { return m.wrong_revision != 0; })) {
+    return false;
+  }
+  for (auto row = committed_.rows.rbegin(); row != committed_.rows.rend(); ++row) {
+    if (row->sub != 0 || !row->value.has_value()) continue;
+    members_.at(member).wrong_revision = row->revision;
+    return true;
+  }
+  return false;
+}
+
+void ModelCluster::ReplaceCorruptMembers() {
+  for (Member& member : members_) member.wrong_revision = 0;
+}
+
+std::string ModelCluster::ServeSnapshot(size_t member) {
+  ServedSnapshot served{.era = era(), .acknowledged = committed_.revision};
+  if (remembers_ && random_.OneIn(4)) Write();  // clients do not wait for a backup
+  const Replica& replica = ReplicaOf(member);
+  served.revision = replica.revision;
+
+  Buckets buckets = {
+      {"alarm", {}}, {"cluster", {}}, {"key", {}}, {"lease", {}}, {"members_removed", {}}};
+  for (const Row& row : replica.rows) {
+    const bool wrong = IsWrongRow(row, members_.at(member));
+    if (wrong) served.wrong_revision = row.revision;
+    buckets["key"][mvcc::EncodeRevisionKey({row.revision, row.sub}, !row.value.has_value())] =
+        StoredRow(row, wrong);
+  }
+  for (size_t i = 0; i < kMembers; ++i) {
+    const Member& one = members_.at(i);
+    buckets["members"][fmt::format("{:x}", one.id)] =
+        cluster::EncodeMember({.id = one.id,
+                               .peer_urls = {fmt::format("http://m{}.invalid:2380", i)},
+                               .is_learner = one.condition == Condition::kLearner,
+                               .name = fmt::format("m{}", i)});
+  }
+  std::map<std::string, std::string>& meta = buckets["meta"];
+  meta["consistent_index"] = BigEndian(replica.raft_index);
+  meta["modelSnapshotNumber"] = BigEndian(++snapshots_);
+  if (replica.compacted > 0) {
+    meta["scheduledCompactRev"] = mvcc::EncodeRevisionKey({replica.compacted, 0});
+    meta["finishedCompactRev"] = mvcc::EncodeRevisionKey({replica.compacted, 0});
+  }
+  if (!eras_.back().restore_mark.empty()) meta["engramRestoreMark"] = eras_.back().restore_mark;
+
+  absl::StatusOr<std::string> bytes = DbFile(buckets);
+  CHECK(bytes.ok());
+  const base::Digest trailer = base::Sha256(*bytes);
+  bytes->append(base::DigestBytes(trailer));
+  if (remembers_) served_[base::DigestToHex(base::Sha256(*bytes))] = served;
+  return *std::move(bytes);
+}
+
+const ServedSnapshot* ModelCluster::Served(const std::string& sha256) const {
+  const auto found = served_.find(sha256);
+  return found == served_.end() ? nullptr : &found->second;
+}
+
+}  // namespace keeper_sim

@@ -1,0 +1,219 @@
+#include "model_network.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+
+#include "base/check.h"
+#include "base/status.h"
+#include "client/methods.h"
+#include "proto/rpc.pb.h"
+
+namespace keeper_sim {
+namespace {
+
+namespace pb = etcdserverpb;
+using google::protobuf::MessageLite;
+
+absl::Status NoLeader() { return absl::UnavailableError("etcdserver: no leader"); }
+absl::Status NotForLearner() {
+  return absl::FailedPreconditionError("etcdserver: rpc not supported for learner");
+}
+
+// One process's connection to one member.
+struct Link {
+  ModelCluster& cluster;
+  const Gate& gate;
+  size_t member = 0;
+
+  Condition condition() const { return cluster.member(member).condition; }
+  const Replica& replica() const { return cluster.ReplicaOf(member); }
+  bool KnowsLeader() const { return cluster.HasQuorum() && condition() != Condition::kPartitioned; }
+  absl::Status Reach() const {
+    RETURN_IF_ERROR(gate());
+    return condition() == Condition::kDown ? absl::UnavailableError("Connection refused")
+                                           : absl::OkStatus();
+  }
+  // Whether it serves a call that goes through raft.
+  absl::Status ReachQuorum() const {
+    if (condition() == Condition::kLearner) return NotForLearner();
+    if (!KnowsLeader()) return NoLeader();
+    return condition() == Condition::kLagging
+               ? absl::DeadlineExceededError("context deadline exceeded")
+               : absl::OkStatus();
+  }
+  void Fill(pb::ResponseHeader* header) const {
+    header->set_cluster_id(cluster.eras().back().cluster_id);
+    header->set_member_id(cluster.member(member).id);
+    header->set_revision(replica().revision);
+  }
+};
+
+// A stream whose Read never waits.
+class ModelStream : public client::Stream {
+ public:
+  explicit ModelStream(const Link& link) : link_(link), era_(link.cluster.era()) {}
+
+  void WritesDone() override {}
+  ReadResult Read(MessageLite* message, base::Duration) override {
+    if (!end_.has_value()) {
+      absl::Status reached = link_.Reach();
+      if (link_.cluster.era() != era_) reached = absl::UnavailableError("Connection reset by peer");
+      if (!reached.ok()) end_ = reached;
+    }
+    return end_.has_value() ? ReadResult::kEnd : Next(message);
+  }
+  absl::Status Finish() override { return end_.value_or(absl::OkStatus()); }
+  void Cancel() override { End(absl::CancelledError("context canceled")); }
+
+ protected:
+  virtual ReadResult Next(MessageLite* message) = 0;
+  ReadResult End(const absl::Status& status) {
+    if (!end_.has_value()) end_ = status;
+    return ReadResult::kEnd;
+  }
+  const Link& link() const { return link_; }
+
+ private:
+  const Link link_;
+  const size_t era_;
+  std::optional<absl::Status> end_;
+};
+
+class WatchStream final : public ModelStream {
+ public:
+  using ModelStream::ModelStream;
+
+  absl::Status Write(const MessageLite& message) override {
+    next_ = static_cast<const pb::WatchRequest&>(message).create_request().start_revision();
+    return absl::OkStatus();
+  }
+
+ private:
+  ReadResult Next(MessageLite* message) override {
+    if (!link().KnowsLeader()) return End(NoLeader());
+    const Replica& replica = link().replica();
+    if (next_ > replica.revision) return ReadResult::kTimeout;
+    auto& response = static_cast<pb::WatchResponse&>(*message);
+    response.Clear();
+    link().Fill(response.mutable_header());
+    if (next_ < replica.compacted) {
+      response.set_canceled(true);
+      response.set_compact_revision(replica.compacted);
+      return ReadResult::kMessage;
+    }
+
+    for (auto row = std::ranges::lower_bound(replica.rows, next_, {}, &Row::revision);
+         row != replica.rows.end(); ++row) {
+      mvccpb::Event& event = *response.add_events();
+      mvccpb::KeyValue& kv = *event.mutable_kv();
+      kv.set_key(row->key);
+      kv.set_mod_revision(row->revision);
+      const std::optional<Value>& value = row->value;
+      if (!value.has_value()) {
+        event.set_type(mvccpb::Event::DELETE);
+        continue;
+      }
+      kv.set_value(value->bytes);
+      kv.set_create_revision(value->create_revision);
+      kv.set_version(value->version);
+    }
+    next_ = replica.revision + 1;
+    return ReadResult::kMessage;
+  }
+
+  int64_t next_ = 0;
+};
+
+class SnapshotStream final : public ModelStream {
+ public:
+  using ModelStream::ModelStream;
+
+  absl::Status Write(const MessageLite&) override {
+    if (link().condition() == Condition::kLearner) return NotForLearner();
+    bytes_ = link().cluster.ServeSnapshot(link().member);
+    return absl::OkStatus();
+  }
+
+ private:
+  ReadResult Next(MessageLite* message) override {
+    constexpr size_t kPieceBytes = 16 << 10;
+    if (bytes_.empty()) return End(absl::OkStatus());
+    auto& response = static_cast<pb::SnapshotResponse&>(*message);
+    response.set_blob(bytes_.substr(0, kPieceBytes));
+    bytes_.erase(0, kPieceBytes);
+    response.set_remaining_bytes(bytes_.size());
+    return ReadResult::kMessage;
+  }
+
+  std::string bytes_;  // not sent yet
+};
+
+class ModelClient final : public client::Client {
+ public:
+  ModelClient(const Link& link, std::vector<std::string> endpoints, bool stale_reads)
+      : link_(link), endpoints_(std::move(endpoints)), stale_reads_(stale_reads) {}
+
+  absl::Status CallRaw(std::string_view method, const MessageLite& request, MessageLite* response,
+                       const client::CallOptions&) override {
+    RETURN_IF_ERROR(link_.Reach());
+    if (method == client::kStatus.name) return Status(static_cast<pb::StatusResponse*>(response));
+    if (method == client::kAuthStatus.name) return link_.ReachQuorum();
+    CHECK(method == client::kRange.name);
+    if (!stale_reads_) RETURN_IF_ERROR(link_.ReachQuorum());
+    const int64_t revision = static_cast<const pb::RangeRequest&>(request).revision();
+    if (revision > 0 && revision < link_.replica().compacted) {
+      return absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
+    }
+    link_.Fill(static_cast<pb::RangeResponse*>(response)->mutable_header());
+    return absl::OkStatus();
+  }
+
+  absl::StatusOr<std::unique_ptr<client::Stream>> OpenStream(std::string_view method,
+                                                             const client::CallOptions&) override {
+    RETURN_IF_ERROR(link_.Reach());
+    if (method == client::kWatchMethod) return std::make_unique<WatchStream>(link_);
+    CHECK(method == client::kSnapshotMethod);
+    return std::make_unique<SnapshotStream>(link_);
+  }
+
+  const std::vector<std::string>& endpoints() const override { return endpoints_; }
+
+ private:
+  absl::Status Status(pb::StatusResponse* response) const {
+    link_.Fill(response->mutable_header());
+    if (const auto leader = link_.cluster.Leader(); leader.has_value() && link_.KnowsLeader()) {
+      response->set_leader(link_.cluster.member(*leader).id);
+    }
+    response->set_raftindex(link_.replica().raft_index);
+    response->set_version("3.7.3");
+    response->set_islearner(link_.condition() == Condition::kLearner);
+    return absl::OkStatus();
+  }
+
+  const Link link_;
+  const std::vector<std::string> endpoints_;
+  const bool stale_reads_;
+};
+
+}  // namespace
+
+std::vector<std::string> ModelEndpoints() {
+  std::vector<std::string> endpoints;
+  endpoints.reserve(ModelCluster::kMembers);
+  for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
+    endpoints.push_back(fmt::format("unix://model-member-{}:0", i));
+  }
+  return endpoints;
+}
+
+absl::StatusOr<std::unique_ptr<client::Client>> ModelNetwork::Connect(client::Options options) {
+  const std::vector<std::string> all = ModelEndpoints();
+  const auto member =
+      static_cast<size_t>(std::ranges::find(all, options.endpoints.at(0)) - all.begin());
+  return std::make_unique<ModelClient>(Link{cluster_, gate_, member}, std::move(options.endpoints),
+                                       stale_reads_);
+}
+
+}  // namespace keeper_sim

@@ -1,0 +1,77 @@
+#include "planted.h"
+
+#include <utility>
+#include <vector>
+
+#include "base/status.h"
+#include "stores/decorators.h"
+#include "stores/testing/memory_store.h"
+
+namespace keeper_sim {
+namespace {
+
+using stores::Deadline;
+
+// Writes go to the store and to a cache; reads see the cache alone.
+class WriteCache final : public stores::Decorator {
+ public:
+  WriteCache(std::unique_ptr<Store> store, const base::Clock& clock)
+      : Decorator(std::make_unique<stores::MemoryStore>(clock)), store_(std::move(store)) {}
+
+  absl::Status Put(std::string_view name, const stores::Content& content,
+                   const Deadline& deadline) override {
+    RETURN_IF_ERROR(store_->Put(name, content, deadline));
+    return Decorator::Put(name, content, deadline);
+  }
+  absl::Status Replace(std::string_view name, std::string_view bytes,
+                       const Deadline& deadline) override {
+    RETURN_IF_ERROR(store_->Replace(name, bytes, deadline));
+    return Decorator::Replace(name, bytes, deadline);
+  }
+
+ private:
+  const std::unique_ptr<Store> store_;
+};
+
+class NoData final : public stores::Decorator {
+ public:
+  using Decorator::Decorator;
+  absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
+                   const Deadline& deadline) override {
+    if (HoldsData(name)) return absl::UnavailableError("planted: only the first store is read");
+    return Decorator::Get(name, offset, length, sink, deadline);
+  }
+};
+
+class GiveUp final : public stores::Decorator {
+ public:
+  using Decorator::Decorator;
+  absl::Status Put(std::string_view name, const stores::Content& content,
+                   const Deadline& deadline) override {
+    if (failure_.ok()) failure_ = Decorator::Put(name, content, deadline);
+    return failure_;
+  }
+
+ private:
+  absl::Status failure_;
+};
+
+}  // namespace
+
+std::unique_ptr<stores::Store> WithWriteCache(std::unique_ptr<stores::Store> store,
+                                              const base::Clock& clock) {
+  return std::make_unique<WriteCache>(std::move(store), clock);
+}
+std::unique_ptr<stores::Store> WithoutData(std::unique_ptr<stores::Store> store) {
+  return std::make_unique<NoData>(std::move(store));
+}
+std::unique_ptr<stores::Store> GivingUp(std::unique_ptr<stores::Store> store) {
+  return std::make_unique<GiveUp>(std::move(store));
+}
+
+bool HoldsData(std::string_view name) {
+  return !name.ends_with(".json") && !name.ends_with(".jsonl") && !name.ends_with(".manifest") &&
+         name.find("/log/") == std::string_view::npos;
+}
+
+}  // namespace keeper_sim

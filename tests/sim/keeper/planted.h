@@ -1,0 +1,53 @@
+// Bugs that are planted on purpose, each of which a checker must catch. They are decorators around
+// the product, or lies in its configuration: the product has no switch for them.
+#pragma once
+
+#include <array>
+#include <memory>
+#include <string_view>
+
+#include "stores/store.h"
+
+namespace keeper_sim {
+
+enum class Plant {
+  kNone,
+  kTrustAcknowledgement,  // a write that a store acknowledged is "confirmed" from a local cache
+  kNoFailover,            // a restore reads data from the first store only
+  kNoRecoveryKey,         // backups are encrypted for the host's identity alone
+  kIgnoreWindow,          // retention keeps no recovery window
+  kStaleSource,           // the daemon reads from members without a quorum
+  kStaleLoss,             // so does the count of lost revisions
+  kSelfAccept,            // an alarm is accepted without a person
+  kLateStatusClock,       // `status` measures the RPO by a clock that is behind
+  kGiveUpOnStore,         // a store that failed once is never tried again
+  kKeepScratch,           // the downloaded snapshot is not removed
+};
+
+struct PlantInfo {
+  Plant plant;
+  std::string_view name;
+  int guarantee;  // that it breaks
+};
+inline constexpr std::array<PlantInfo, 10> kPlants = {{
+    {Plant::kTrustAcknowledgement, "trust-acknowledgement", 1},
+    {Plant::kNoFailover, "no-failover", 2},
+    {Plant::kNoRecoveryKey, "no-recovery-key", 3},
+    {Plant::kIgnoreWindow, "ignore-window", 4},
+    {Plant::kStaleSource, "stale-source", 5},
+    {Plant::kStaleLoss, "stale-loss", 6},
+    {Plant::kSelfAccept, "self-accept", 7},
+    {Plant::kLateStatusClock, "late-status-clock", 8},
+    {Plant::kGiveUpOnStore, "give-up-on-store", 9},
+    {Plant::kKeepScratch, "keep-scratch", 12},
+}};
+
+std::unique_ptr<stores::Store> WithWriteCache(std::unique_ptr<stores::Store> store,
+                                              const base::Clock& clock);
+std::unique_ptr<stores::Store> WithoutData(std::unique_ptr<stores::Store> store);
+std::unique_ptr<stores::Store> GivingUp(std::unique_ptr<stores::Store> store);
+
+// Whether an object of this name holds backed-up data, as opposed to records about it.
+bool HoldsData(std::string_view name);
+
+}  // namespace keeper_sim

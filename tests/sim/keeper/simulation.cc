@@ -1,0 +1,218 @@
+#include "simulation.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <set>
+
+#include "base/log.h"
+#include "base/sha256.h"
+#include "base/status.h"
+#include "faults.h"
+#include "ops/decide.h"
+#include "ops/status.h"
+
+namespace keeper_sim {
+namespace {
+
+using std::chrono::seconds;
+
+constexpr char kSeveralKeepers[] = "keeper: two or three at once";
+constexpr char kSmallSpool[] = "keeper: a small spool";
+// An accepted alarm may be followed by one more, of the snapshot that was under way.
+constexpr int kRepairRounds = 3;
+
+Shape DrawShape(base::Random& random) {
+  Shape shape;
+  shape.keepers = random.OneIn(3) ? 2 + random.Below(2) : 1;
+  shape.stores = random.OneIn(3) ? 1 : 2;
+  shape.archive = !random.OneIn(6);
+  shape.stores_have_clocks = random.OneIn(2);
+  if (random.OneIn(5)) shape.spool_bytes = 8 << 10;
+  return shape;
+}
+
+// A risk that passes by itself at a stated time, or when a person sets the clock.
+bool IsOfClock(const std::string& risk) { return risk.find("clock") != std::string::npos; }
+bool NamesAnAction(const std::string& risk) {
+  return IsOfClock(risk) || risk.find("`engram-keeper ") != std::string::npos;
+}
+
+class Simulation {
+ public:
+  Simulation(uint64_t seed, const RunOptions& options)
+      : options_(options),
+        random_(seed),
+        world_(seed, DrawShape(random_), options.plant),
+        checker_(world_, seed + 1, options.thorough),
+        scene_{world_, checker_, random_} {
+    // Each seed has only some kinds of faults, so that none is always masked by another.
+    const uint64_t share = 1 + random_.Below(3);
+    for (const Fault& fault : AllFaults()) {
+      const bool always = fault.name.starts_with("operator");
+      if (random_.Below(4) >= share && !always) continue;
+      enabled_.insert(enabled_.end(), static_cast<size_t>(fault.weight), &fault);
+    }
+  }
+
+  Outcome Run() {
+    const Shape& shape = world_.shape();
+    Trace(fmt::format("{} keepers, {} stores, archive {}, store clocks {}, spool {}", shape.keepers,
+                      shape.stores, shape.archive, shape.stores_have_clocks, shape.spool_bytes));
+    if (shape.keepers > 1) ++outcome_.drawn[kSeveralKeepers];
+    if (shape.spool_bytes < Shape().spool_bytes) ++outcome_.drawn[kSmallSpool];
+    WriteSome(8);
+    for (const auto& keeper : world_.keepers) keeper->StartDaemon();
+
+    for (int step = 0; step < options_.steps && !Failed(); ++step) Step();
+    if (!Failed()) ExpectRecovery();
+    if (!Failed()) checker_.RestoreEveryPoint();
+    Failed();
+    outcome_.probes = checker_.probes();
+    outcome_.digest = Digest();
+    return outcome_;
+  }
+
+ private:
+  void Trace(const std::string& text) const {
+    if (!options_.verbose) return;
+    const ModelCluster& cluster = world_.site.cluster;
+    fmt::print(stderr, "== {:.1f} s, era {}, revision {}: {}\n",
+               std::chrono::duration<double>(world_.site.time.Monotonic()).count(), cluster.era(),
+               cluster.committed().revision, text);
+  }
+
+  bool Failed() {
+    for (const Violation& violation : checker_.violations()) {
+      if (options_.only_guarantee != 0 && violation.guarantee != options_.only_guarantee) continue;
+      outcome_.violation = violation;
+      return true;
+    }
+    return false;
+  }
+
+  void WriteSome(uint64_t bound) {
+    for (uint64_t left = random_.Below(bound); left > 0; --left) world_.site.cluster.Write();
+  }
+
+  void Step() {
+    if (!random_.OneIn(5)) {
+      const Fault& fault = *enabled_[random_.Below(enabled_.size())];
+      Trace(std::string(fault.name));
+      if (fault.apply(scene_)) ++outcome_.drawn[std::string(fault.name)];
+      // Before the daemons can make up for it.
+      if (random_.OneIn(3)) checker_.AfterStep();
+    }
+
+    WriteSome(3);
+    world_.Tick(seconds(1 + random_.Below(40)));
+    if (random_.OneIn(2)) world_.Tick(kSegmentEvery);
+    ModelCluster& cluster = world_.site.cluster;
+    if (random_.OneIn(8)) cluster.Compact(cluster.committed().revision - 3);
+    if (options_.plant == Plant::kSelfAccept) {
+      ops::Accept(world_.keepers.front()->context()).IgnoreError();  // as that bug would
+      world_.keepers.front()->Recover();
+    }
+    checker_.AfterStep();
+
+    if (random_.OneIn(6)) {
+      const size_t keeper = random_.Below(world_.keepers.size());
+      scene_.old_states[keeper] = world_.keepers[keeper]->CopyState();
+    }
+    EndFaults(scene_, 4);
+  }
+
+  void PassTwoSnapshotIntervals() {
+    for (int i = 0; i < 4; ++i) {
+      WriteSome(2);
+      world_.Tick(kSnapshotEvery / 2 - kSegmentEvery - seconds(1));
+      world_.Tick(kSegmentEvery);
+    }
+    checker_.AfterStep();
+  }
+
+  std::vector<std::string> Risks() {
+    const auto status = ops::Status(world_.keepers.front()->context());
+    return status.ok() ? status->verdict.risks
+                       : std::vector{std::string(base::Message(status.status()))};
+  }
+
+  void ExpectRecovery() {
+    EndFaults(scene_, 1);
+    if (world_.shape().stores > 1 && random_.OneIn(3)) {
+      Trace("all faults end, but store 0 is down");
+      world_.site.buckets[0]->faults.down = true;
+      world_.site.cluster.Write();
+      const int64_t revision = world_.site.cluster.committed().revision;
+      PassTwoSnapshotIntervals();
+      checker_.ExpectStoreHas(1, revision);
+      EndFaults(scene_, 1);
+    }
+
+    Trace("all faults end");
+    PassTwoSnapshotIntervals();
+    std::vector<std::string> risks = Risks();
+    if (!std::ranges::all_of(risks, NamesAnAction)) {
+      return checker_.Fail(9,
+                           fmt::format("the faults have ended, and `status` does not say what to "
+                                       "do: {}",
+                                       fmt::join(risks, "; ")));
+    }
+
+    for (int round = 0; round < kRepairRounds && !std::ranges::all_of(risks, IsOfClock); ++round) {
+      Trace(fmt::format("the operator repairs: {}", fmt::join(risks, "; ")));
+      RepairByHand(scene_);
+      world_.Tick(kSegmentEvery);
+      world_.Tick(kSegmentEvery);
+      checker_.AfterStep();
+      risks = Risks();
+    }
+    if (!std::ranges::all_of(risks, IsOfClock)) {
+      return checker_.Fail(
+          9, fmt::format("the advice of `status` does not help: {}", fmt::join(risks, "; ")));
+    }
+
+    std::set<catalog::Timeline> timelines;
+    for (const auto& keeper : world_.keepers) {
+      if (keeper->daemon() == nullptr) return checker_.Fail(9, "a daemon does not start");
+      timelines.insert(keeper->daemon()->report().state.timeline);
+    }
+    if (timelines.size() > 1) checker_.Fail(7, "the keepers do not agree on the timeline");
+  }
+
+  std::string Digest() const {
+    std::string all = base::DurationText(world_.site.time.Monotonic());
+    for (const auto& bucket : world_.site.buckets) {
+      for (const stores::ObjectInfo& object : bucket->List()) {
+        all += fmt::format("\n{} {}", object.name, object.bytes);
+      }
+    }
+    if (options_.verbose) fmt::print(stderr, "== the stores at {}\n", all);
+    return base::DigestToHex(base::Sha256(all));
+  }
+
+  const RunOptions options_;
+  base::SeededRandom random_;
+  World world_;
+  Checker checker_;
+  Scene scene_;
+  std::vector<const Fault*> enabled_;  // each as often as its weight
+  Outcome outcome_;
+};
+
+}  // namespace
+
+Outcome RunSeed(uint64_t seed, const RunOptions& options) {
+  return Simulation(seed, options).Run();
+}
+
+std::vector<std::string> FaultNames() {
+  std::vector<std::string> names = {kSeveralKeepers, kSmallSpool};
+  for (const Fault& fault : AllFaults()) names.emplace_back(fault.name);
+  std::ranges::sort(names);
+  return names;
+}
+
+}  // namespace keeper_sim

@@ -1,0 +1,57 @@
+// One seed's world: the site, one to three keeper machines with their keys and configuration, and a
+// recovery machine that has nothing but the stores and the recovery identity. One thread.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/random.h"
+#include "machine.h"
+#include "vault/age_keys.h"
+#include "vault/signing.h"
+
+namespace keeper_sim {
+
+// The policy, in minutes instead of days, so that a short run meets all of it.
+inline constexpr base::Duration kSegmentEvery = std::chrono::seconds(10);
+inline constexpr base::Duration kSnapshotEvery = std::chrono::minutes(2);
+inline constexpr base::Duration kWindow = std::chrono::minutes(5);
+
+struct Shape {
+  size_t keepers = 1;
+  size_t stores = 2;
+  bool archive = true;
+  bool stores_have_clocks = false;
+  uint64_t spool_bytes = uint64_t{1} << 30;
+};
+
+class World {
+ public:
+  World(uint64_t seed, const Shape& shape, Plant plant);
+
+  Site site;
+  std::vector<std::unique_ptr<Machine>> keepers;
+  Machine recovery;
+
+  const Shape& shape() const { return shape_; }
+  // Lets `time` pass, and then runs the daemons until they have done what that made due.
+  void Tick(base::Duration time);
+  // Gives all keepers a new identity, and `signer` a new signing key. Restarts the daemons.
+  void RotateKeys(size_t signer);
+  // The recovery machine's configuration with one store only.
+  config::Config RecoveryConfigOf(size_t store) const;
+
+ private:
+  void Configure(Machine& keeper);
+  void NewSigningKey(Machine& keeper);
+
+  const Shape shape_;
+  base::SeededRandom random_;
+  const vault::Identity recovery_identity_;
+  std::vector<vault::Identity> identities_;  // of the keepers; the last is the recipient
+  std::vector<std::string> signers_;
+};
+
+}  // namespace keeper_sim
