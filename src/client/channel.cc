@@ -10,6 +10,7 @@
 #include <grpcpp/security/tls_credentials_options.h>
 #include <grpcpp/support/channel_arguments.h>
 #include <openssl/bio.h>
+#include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/x509.h>
 
@@ -100,6 +101,26 @@ absl::StatusOr<TlsMaterial> ReadTls(const TlsOptions& tls) {
   return material;
 }
 
+// A root that has signed nothing, for connections that verify nothing. gRPC would parse all of the
+// system's roots for each endpoint, which takes longer than a whole command otherwise does.
+// Empty if OpenSSL fails.
+std::string PlaceholderRoot() {
+  const Key key(EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"));
+  const Certificate root(X509_new());
+  const Bio pem(BIO_new(BIO_s_mem()));
+  if (key == nullptr || root == nullptr || pem == nullptr ||
+      X509_gmtime_adj(X509_getm_notBefore(root.get()), 0) == nullptr ||
+      X509_gmtime_adj(X509_getm_notAfter(root.get()), 0) == nullptr ||
+      X509_set_pubkey(root.get(), key.get()) != 1 ||
+      X509_sign(root.get(), key.get(), nullptr) <= 0 ||
+      PEM_write_bio_X509(pem.get(), root.get()) != 1) {
+    return "";
+  }
+  char* text = nullptr;
+  const long length = BIO_get_mem_data(pem.get(), &text);
+  return {text, static_cast<size_t>(length)};
+}
+
 std::shared_ptr<grpc::ChannelCredentials> TlsCredentials(const TlsMaterial& material,
                                                          bool skip_verify) {
   if (!skip_verify) {
@@ -113,10 +134,11 @@ std::shared_ptr<grpc::ChannelCredentials> TlsCredentials(const TlsMaterial& mate
   options.set_verify_server_certs(false);
   options.set_check_call_host(false);
   options.set_certificate_verifier(std::make_shared<tls::NoOpCertificateVerifier>());
-  if (!material.roots.empty() || !pairs.empty()) {
+  const std::string roots = PlaceholderRoot();
+  if (!roots.empty() || !pairs.empty()) {
     options.set_certificate_provider(
-        std::make_shared<tls::StaticDataCertificateProvider>(material.roots, pairs));
-    if (!material.roots.empty()) options.watch_root_certs();
+        std::make_shared<tls::StaticDataCertificateProvider>(roots, pairs));
+    if (!roots.empty()) options.watch_root_certs();
     if (!pairs.empty()) options.watch_identity_key_cert_pairs();
   }
   return tls::TlsCredentials(options);
