@@ -21,6 +21,9 @@ absl::StatusOr<nlohmann::json> DecodeDocument(std::string_view bytes, int depth)
 // Kubernetes writes strings and map keys as CBOR byte strings, which nlohmann-json refuses.
 absl::StatusOr<nlohmann::json> DecodeCbor(std::string_view bytes, int depth);
 
+// Rewrites a CustomResourceDefinition of v1beta1 as v1. Other objects stay as they are.
+void UpgradeCrd(nlohmann::json& object);
+
 absl::Status TooDeep();
 // Bytes that are not UTF-8 become U+FFFD, as in Go's JSON.
 std::string ValidUtf8(std::string_view bytes);

@@ -93,6 +93,7 @@ absl::StatusOr<Object> Decode(std::string_view plain, const DecodeOptions& optio
       !(metadata.is_object() || metadata.is_null())) {
     return NoObject();
   }
+  UpgradeCrd(object.json);
   return object;
 }
 

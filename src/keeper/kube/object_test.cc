@@ -89,6 +89,21 @@ TEST(Decode, ReadsCborWithByteStrings) {
             json::parse(R"({"apiVersion":"a/v1","kind":"A","x":[-1,1000,1.5,true,null,"aGk="]})"));
 }
 
+TEST(Decode, ShowsAStoredCrdInTheVersionThatIsServed) {
+  ASSERT_OK_AND_ASSIGN(const Object crd, Decode(R"({"apiVersion":"apiextensions.k8s.io/v1beta1",
+      "kind":"CustomResourceDefinition","spec":{"version":"a","preserveUnknownFields":false,
+      "versions":[{"name":"a","subresources":{}},{"name":"b"}],"validation":{"openAPIV3Schema":{}},
+      "additionalPrinterColumns":[{"JSONPath":".x"}],"conversion":{"strategy":"Webhook",
+      "webhookClientConfig":{"url":"u"},"conversionReviewVersions":["v1"]}}})"));
+  EXPECT_EQ(crd.json, json::parse(R"({"apiVersion":"apiextensions.k8s.io/v1",
+      "kind":"CustomResourceDefinition","spec":{"versions":[
+      {"name":"a","subresources":{},"schema":{"openAPIV3Schema":{}},
+       "additionalPrinterColumns":[{"jsonPath":".x"}]},
+      {"name":"b","schema":{"openAPIV3Schema":{}},"additionalPrinterColumns":[{"jsonPath":".x"}]}],
+      "conversion":{"strategy":"Webhook",
+      "webhook":{"clientConfig":{"url":"u"},"conversionReviewVersions":["v1"]}}}})"));
+}
+
 TEST(EncodeProtobuf, KeepsTheUnionsOfACrdSchema) {
   const json schema = json::parse(R"({"additionalProperties":false,"additionalItems":{"type":"a"},
       "items":[{"maximum":1.5}],"dependencies":{"a":["b"],"c":{"minimum":2}},"enum":[1,null,"x"]})");

@@ -329,7 +329,11 @@ class DeletionFinder {
                                        range.last, text::TimeText(windows.back().to)));
     }
 
-    if (request_.until.empty()) return range;
+    if (request_.until.empty()) {
+      context_.messages.Note(fmt::format("the backups end at {}; later deletions are not known",
+                                         text::TimeText(windows.back().to)));
+      return range;
+    }
     ASSIGN_OR_RETURN(const catalog::Target to,
                      ParseTarget(context_, {.at = request_.until, .flag = "--until"}));
     if (const auto* revision = std::get_if<int64_t>(&to))

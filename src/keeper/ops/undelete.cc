@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <memory>
 #include <nlohmann/json.hpp>
+#include <thread>
 #include <utility>
 
 #include "base/status.h"
@@ -15,6 +16,8 @@
 
 namespace ops {
 namespace {
+
+constexpr base::Duration kArchiveWaitMax = std::chrono::seconds(10);
 
 absl::Status CheckUndeleteRequest(const UndeleteRequest& request) {
   const ObjectQuery& query = request.query;
@@ -104,16 +107,9 @@ absl::Status OutcomeOf(const undelete::Report& report, bool applied) {
                                       : "were not"));
 }
 
-}  // namespace
-
-absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& backups,
-                                        const UndeleteRequest& request) {
-  RETURN_IF_ERROR(CheckUndeleteRequest(request));
-  std::optional<undelete::Kubeconfig> kubeconfig;
-  if (!request.kubeconfig.empty()) {
-    ASSIGN_OR_RETURN(kubeconfig, LoadKubeconfig(request));
-  }
-
+absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, const Backups& backups,
+                                            const UndeleteRequest& request,
+                                            std::optional<undelete::Kubeconfig> kubeconfig) {
   UndeleteResult result;
   ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
   ASSIGN_OR_RETURN(const Deletions deletions,
@@ -140,6 +136,26 @@ absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& b
       plan, *api, {.dry_run = !request.apply, .wait = request.wait, .on_note = note});
   result.outcome = OutcomeOf(result.report, result.applied);
   return result;
+}
+
+}  // namespace
+
+absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& backups,
+                                        const UndeleteRequest& request) {
+  RETURN_IF_ERROR(CheckUndeleteRequest(request));
+  if (request.kubeconfig.empty()) return UndeleteFrom(context, backups, request, std::nullopt);
+  ASSIGN_OR_RETURN(const undelete::Kubeconfig kubeconfig, LoadKubeconfig(request));
+  absl::StatusOr<UndeleteResult> result = UndeleteFrom(context, backups, request, kubeconfig);
+
+  // A deletion of a moment ago reaches the stores with the next segment.
+  const base::Duration lag = context.cluster.policy.segment_every;
+  if (result.ok() || ExitOf(result.status()) != kGap || !request.at.empty() || lag.count() == 0)
+    return result;
+  std::this_thread::sleep_for(std::min<base::Duration>(lag, kArchiveWaitMax) +
+                              std::chrono::seconds(1));
+  Backups later = backups;
+  RETURN_IF_ERROR(later.Reload());
+  return UndeleteFrom(context, later, request, kubeconfig);
 }
 
 nlohmann::json ToJson(const UndeleteResult& result) {

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <thread>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
@@ -28,12 +29,14 @@ std::string PathSegment(std::string_view text) {
   return segment;
 }
 
-std::string CollectionPath(const Target& target) {
-  const std::string& version = target.api_version;
+std::string VersionPath(const std::string& version) {
   const size_t slash = version.find('/');
-  std::string path = slash == std::string::npos ? "/api" + PathSegment(version)
-                                                : "/apis" + PathSegment(version.substr(0, slash)) +
-                                                      PathSegment(version.substr(slash + 1));
+  if (slash == std::string::npos) return "/api" + PathSegment(version);
+  return "/apis" + PathSegment(version.substr(0, slash)) + PathSegment(version.substr(slash + 1));
+}
+
+std::string CollectionPath(const Target& target) {
+  std::string path = VersionPath(target.api_version);
   if (!target.key.ns.empty()) path += "/namespaces" + PathSegment(target.key.ns);
   return path + PathSegment(target.key.resource);
 }
@@ -63,8 +66,39 @@ absl::Status Refusal(const Response& response, const Json& sent) {
                           response.status, reason);
 }
 
+absl::StatusOr<bool> Cluster::Serves(const Target& target) {
+  ASSIGN_OR_RETURN(const Response response, api_.Call({.path = VersionPath(target.api_version)}));
+  const Json& resources = kube::ListAt(response.body, "resources");
+  return std::any_of(resources.begin(), resources.end(), [&](const Json& resource) {
+    return kube::At(resource, "name") == target.key.resource;
+  });
+}
+
+absl::StatusOr<Target> Cluster::Served(const Target& target) {
+  const std::string& stored = target.api_version;
+  const bool stable =
+      stored.find("alpha") == std::string::npos && stored.find("beta") == std::string::npos;
+  if (stable || target.key.group.empty() || CrdOf(target.key).has_value()) return target;
+
+  const std::lock_guard lock(mutex_);
+  std::string& served = served_[stored + " " + target.key.resource];
+  if (!served.empty()) return Target{target.key, served};
+  ASSIGN_OR_RETURN(const Response group,
+                   api_.Call({.path = "/apis" + PathSegment(target.key.group)}));
+  std::vector<std::string> candidates = {stored};
+  for (const Json& version : kube::ListAt(group.body, "versions")) {
+    candidates.push_back(kube::TextAt(version, "groupVersion"));
+  }
+  for (const std::string& candidate : candidates) {
+    ASSIGN_OR_RETURN(const bool found, Serves({target.key, candidate}));
+    if (found) return Target{target.key, served = candidate};
+  }
+  return Target{target.key, served = stored};
+}
+
 absl::StatusOr<Json> Cluster::Get(const Target& target) {
-  ASSIGN_OR_RETURN(Response response, api_.Call({.path = ObjectPath(target)}));
+  ASSIGN_OR_RETURN(const Target served, Served(target));
+  ASSIGN_OR_RETURN(Response response, api_.Call({.path = ObjectPath(served)}));
   if (response.status == 404) return Json();
   if (!response.ok()) return Refusal(response);
   if (kube::TextAt(response.body, "metadata.uid").empty()) {
@@ -119,7 +153,23 @@ absl::Status Cluster::AwaitEstablished(const Target& crd) {
   return absl::DeadlineExceededError("not established within a minute");
 }
 
-absl::StatusOr<Response> Cluster::Write(Request request, const Json& object, bool protobuf) {
+absl::StatusOr<Response> Cluster::Write(const char* method, const Target& target, Json object,
+                                        bool protobuf) {
+  ASSIGN_OR_RETURN(const Target served, Served(target));
+  const bool creates = std::string_view(method) == "POST";
+  Request request{.method = method,
+                  .path = creates ? CollectionPath(served) + "?fieldManager=" + kCreatingManager
+                                  : ObjectPath(served)};
+  if (served.api_version != target.api_version) {
+    // Field numbers mean nothing in another version. Names mostly do, and the server is told to
+    // refuse those that it does not know rather than drop them.
+    if (protobuf) {
+      return absl::FailedPreconditionError(
+          fmt::format("the API server does not serve {}", target.api_version));
+    }
+    object["apiVersion"] = served.api_version;
+    request.path += creates ? "&fieldValidation=Strict" : "?fieldValidation=Strict";
+  }
   if (protobuf) {
     request.content_type = "application/vnd.kubernetes.protobuf";
     ASSIGN_OR_RETURN(request.body, kube::EncodeProtobuf(object));
@@ -131,20 +181,19 @@ absl::StatusOr<Response> Cluster::Write(Request request, const Json& object, boo
 }
 
 absl::StatusOr<Response> Cluster::Create(const Target& target, const Json& object, bool protobuf) {
-  return Write(
-      {.method = "POST", .path = CollectionPath(target) + "?fieldManager=" + kCreatingManager},
-      object, protobuf);
+  return Write("POST", target, object, protobuf);
 }
 
 absl::StatusOr<Response> Cluster::Replace(const Target& target, const Json& object, bool protobuf) {
-  return Write({.method = "PUT", .path = ObjectPath(target)}, object, protobuf);
+  return Write("PUT", target, object, protobuf);
 }
 
 absl::StatusOr<Response> Cluster::Patch(const Target& target, const Json& live, Json patch,
                                         const char* subresource) {
+  ASSIGN_OR_RETURN(const Target served, Served(target));
   patch["metadata"]["resourceVersion"] = kube::TextAt(live, "metadata.resourceVersion");
   return api_.Call({.method = "PATCH",
-                    .path = ObjectPath(target) + subresource,
+                    .path = ObjectPath(served) + subresource,
                     .content_type = "application/merge-patch+json",
                     .body = patch.dump()});
 }

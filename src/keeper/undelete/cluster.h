@@ -3,6 +3,7 @@
 
 #include <chrono>
 #include <functional>
+#include <map>
 #include <mutex>
 #include <optional>
 #include <set>
@@ -50,7 +51,12 @@ class Cluster {
                                  const char* subresource = "");
 
  private:
-  absl::StatusOr<Response> Write(Request request, const Json& object, bool protobuf);
+  // `target` in a version that the server has. A built-in kind may be stored in a beta version that
+  // is not served, or no longer.
+  absl::StatusOr<Target> Served(const Target& target);
+  absl::StatusOr<bool> Serves(const Target& target);
+  absl::StatusOr<Response> Write(const char* method, const Target& target, Json object,
+                                 bool protobuf);
   // When waiting for deletions ends. It begins with the first call.
   std::chrono::steady_clock::time_point BeginWaiting(const Target& target, const Json& live);
 
@@ -59,6 +65,7 @@ class Cluster {
   std::mutex mutex_;  // guards what follows
   std::optional<std::chrono::steady_clock::time_point> wait_until_;
   std::set<kube::ObjectKey> awaited_;
+  std::map<std::string, std::string> served_;  // API versions, by stored version and resource
 };
 
 }  // namespace undelete

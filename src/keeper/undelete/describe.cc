@@ -14,6 +14,7 @@ namespace {
 
 // More objects than this with the same action and reason are counted instead of named.
 constexpr size_t kNamedObjectsMax = 3;
+constexpr size_t kNamedFailuresMax = 20;
 
 struct Verb {
   Action action;
@@ -59,8 +60,8 @@ std::string Describe(const Report& report, const DescribeOptions& options) {
                               : detail.empty()                 ? ""
                               : verb.action == Action::kRebind ? " " + detail
                                                                : ": " + detail;
-      if (items.size() > kNamedObjectsMax && !options.each_object &&
-          verb.action != Action::kRevert) {
+      const size_t named_max = verb.action == Action::kFail ? kNamedFailuresMax : kNamedObjectsMax;
+      if (items.size() > named_max && !options.each_object && verb.action != Action::kRevert) {
         out += ReportLine(word, CountsOf(items) + why);
         continue;
       }

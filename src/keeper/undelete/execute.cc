@@ -296,6 +296,7 @@ class Execution {
       ASSIGN_OR_RETURN(kube::Object shown, kube::Decode(encoded));
       after = std::move(shown.json);
     }
+    after["apiVersion"] = kube::At(live, "apiVersion");
     kube::HideSecrets(before, after);
     std::vector<kube::FieldChange> changes = kube::Compare(before, after);
     std::erase_if(changes, [](const kube::FieldChange& change) {

@@ -98,6 +98,7 @@ std::string FirstDifference(const Step& step, const Json& live) {
     const std::string ours = change.before.value_or("null");
     const bool unset = ours == "null" || ours == "{}" || ours == "[]";
     if (!unset && !change.InStatus() && !change.path.starts_with("metadata.") &&
+        change.path != "apiVersion" &&
         change.path.find(kube::kUnknownMember) == std::string::npos) {
       return change.path;
     }

@@ -149,6 +149,10 @@ void PrepareForCreation(const kube::ObjectKey& key, Json& object) {
   DropServerFields(key, object);
   if (key.Is("batch", "jobs") && kube::At(object, "spec.manualSelector") != true) {
     kube::EraseAt(object, "spec.selector");
+    // A Job without labels gets those of its template, the new UID among them.
+    if (kube::At(object, "metadata.labels") == kube::At(object, "spec.template.metadata.labels")) {
+      kube::EraseAt(object, "metadata.labels");
+    }
     const auto labels = {"controller-uid", "batch.kubernetes.io/controller-uid"};
     EraseNames(object, {"metadata", "labels"}, labels);
     EraseNames(object, {"spec", "template", "metadata", "labels"}, labels);

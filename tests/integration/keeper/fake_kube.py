@@ -157,6 +157,10 @@ class FakeKube:
             return refusal(401, "Unauthorized")
         parts = [urllib.parse.unquote(part) for part in request.path.split("?")[0].split("/")]
         parts = parts[3 if parts[1] == "api" else 4:]
+        if not parts:  # discovery: every group has v1 only
+            group = request.path.split("/")[2]
+            known = {f"/apis/{group}": {"versions": [{"groupVersion": f"{group}/v1"}]}, f"/apis/{group}/v1": {"resources": [{"name": "cronjobs"}]}}
+            return (200, known[request.path]) if request.path in known else refusal(404, "not found")
         namespace, parts = (parts[1], parts[2:]) if parts[0] == "namespaces" and len(parts) > 2 else ("", parts)
         if request.command == "POST":
             return self.create((parts[0], namespace, request.body["metadata"]["name"]), request.body)

@@ -198,6 +198,15 @@ def test_an_object_without_its_key_does_not_stop_the_others():
         assert 'secret/db -n shop: encrypted with aesgcm key "lost"' in run.out and kube.get("ConfigMap", "a"), run
 
 
+def test_a_stored_version_that_is_no_longer_served():
+    with fake_kube() as kube:
+        kube.add("CronJob", "old", apiVersion="batch/v1beta1")
+        kube.remove(key_of("CronJob", "old"))
+        kube.archive()
+        kube.keeper.ok(*undelete(kube, "cronjob/old", "-n", "shop", "--yes"))
+        assert kube.get("CronJob", "old")["apiVersion"] == "batch/v1"
+
+
 def test_kubeconfigs():
     with fake_kube(Tls) as kube:
         kube.delete_namespace("shop")

@@ -25,7 +25,8 @@ def find(part, name):
 def manifest(api_version, kind, name, owner=None, **fields):
     metadata = {"name": name}
     if owner:
-        metadata["ownerReferences"] = [{"apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["metadata"]["name"], "uid": owner["metadata"]["uid"]}]
+        metadata["ownerReferences"] = [{"apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["metadata"]["name"],
+                                        "uid": owner["metadata"]["uid"]}]
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}
 
 
@@ -57,7 +58,8 @@ class ControlPlane:
             f"--service-account-signing-key-file={folder}/sa.key", "--service-cluster-ip-range=10.96.0.0/24",
             f"--encryption-provider-config={folder}/encryption.yaml"])
         self.await_("the API server", lambda: self.run("get", "--raw", "/readyz").returncode == 0)
-        self.start("controllers", [find("kube-control-plane", "kube-controller-manager"), f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0",
+        self.start("controllers", [find("kube-control-plane", "kube-controller-manager"), f"--kubeconfig={self.kubeconfig}", "--leader-elect=false",
+                                   "--secure-port=0",
                                    f"--service-account-private-key-file={folder}/sa.key", f"--root-ca-file={folder}/certs/apiserver.crt", "--kube-api-qps=500",
                                    "--kube-api-burst=1000", f"--flex-volume-plugin-dir={folder}/flex"])
         self.keeper.configure(cluster_more=f"bundle: {{paths: [{folder}/encryption.yaml]}}")
@@ -117,11 +119,14 @@ class ControlPlane:
 def fill_shop(plane):
     plane.kubectl("create", "namespace", "shop")
     version = {"name": "v1", "served": True, "storage": True, "subresources": {"status": {}},
+               "additionalPrinterColumns": [{"name": "Size", "type": "number", "jsonPath": ".size"}],
                "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True,
                                               "properties": {"size": {"type": "number", "maximum": 1000, "default": 1}}}}}
     plane.create(manifest("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.com",
                           spec={"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"}, "versions": [version]}))
-    plane.await_("the CRD and the default account", lambda: plane.run("get", "widgets").returncode == plane.run("get", "-n", "shop", "sa/default").returncode == 0)
+    plane.await_("the CRD and the default account",
+                 lambda: plane.run("get", "widgets").returncode == plane.run("get", "-n", "shop", "sa/default").returncode == 0)
+    plane.kubectl("patch", "-n", "shop", "sa/default", "-p", '{"imagePullSecrets":[{"name":"s0"}]}')
     plane.create(*(manifest("example.com/v1", "Widget", f"w{i}", size=i) for i in range(40)))
     plane.kubectl("patch", "-n", "shop", "widget/w0", "--subresource=status", "--type=merge", "-p", '{"status":{"id":7}}')
     widget = plane.get("-n", "shop", "widget/w0")
@@ -142,7 +147,6 @@ def fill_shop(plane):
         manifest("rbac.authorization.k8s.io/v1", "Role", "reader", rules=[{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]),
         manifest("networking.k8s.io/v1", "NetworkPolicy", "closed", spec={"podSelector": {}}),
         manifest("v1", "ResourceQuota", "limit", spec={"hard": {"services": "5"}}))
-    plane.kubectl("patch", "-n", "shop", "sa/default", "-p", '{"imagePullSecrets":[{"name":"s0"}]}')
     apply_deployment(plane, replicas=1)
     plane.await_("the controllers", lambda: (plane.get("-n", "shop", "pvc/data-db-0")["metadata"].get("ownerReferences") and is_bound(plane)
                                              and "annotations" in plane.get("-n", "shop", "deploy/web")["metadata"]))
@@ -166,7 +170,9 @@ def check_objects_equal_kubectl(plane):
     compared = 0
     for item in served:
         ours = stored.get((item["metadata"]["uid"], item["metadata"]["resourceVersion"]))
-        if ours and ours["apiVersion"] == item["apiVersion"]:  # else it has changed since, or is served in another version
+        if ours:  # else it has changed since
+            if ours["apiVersion"] != item["apiVersion"] and item["kind"] != "CustomResourceDefinition":
+                continue
             if item["kind"] == "StatefulSet":  # the server adds their type when it serves them
                 for claim in ours["spec"]["volumeClaimTemplates"]:
                     claim.update(apiVersion="v1", kind="PersistentVolumeClaim")
@@ -198,7 +204,10 @@ def test_a_namespace_and_a_crd_come_back():
 
         def check_settled():
             plane.await_("the claim and the rollout", lambda: is_bound(plane) and plane.get("-n", "shop", "rs")["items"])
-            assert plane.shop() == wanted and plane.elsewhere() == untouched
+            now = plane.shop()
+            for name in wanted.keys() | now.keys():
+                assert now.get(name) == wanted.get(name), f"{name}\nwas {wanted.get(name)}\nis  {now.get(name)}"
+            assert plane.elsewhere() == untouched
 
         plane.kubectl("delete", "namespace", "shop")
         run = keeper.ok(*plane.undelete("namespace/shop"))
@@ -222,7 +231,7 @@ def test_a_namespace_and_a_crd_come_back():
         check_settled()
 
         plane.kubectl("delete", "crd", "widgets.example.com")
-        run = keeper.ok(*plane.undelete("crd/widgets.example.com"))
+        run = keeper.ok("undelete", "crd/widgets.example.com", "--kubeconfig", plane.kubeconfig, "--yes")  # without waiting for the archive
         print(f"{run.out}in {run.seconds:.1f} s")
         time.sleep(30)
         check_settled()
