@@ -37,6 +37,23 @@ absl::Status PutReport(const Backups& backups, const drill::Report& report,
   return backups.Put(std::move(object), stores::BytesContent(bytes));
 }
 
+// Reports are stored as they are, so a Fetcher, which decompresses, cannot read them.
+absl::StatusOr<std::string> ReadReport(const Context& context, const Backups& backups,
+                                       const catalog::Object& report) {
+  absl::Status failure = Failure(kDamaged, report.name + ": no store has it");
+  for (const ledger::ReadableStore& from : backups.readable()) {
+    if (!report.stores.contains(from.name)) continue;
+    absl::StatusOr<std::string> bytes =
+        stores::GetBytes(*from.store, report.name, report.stored_bytes,
+                         stores::Deadline::ForBytes(context.env.clock, report.stored_bytes));
+    if (bytes.ok() && base::DigestToHex(base::Sha256(*bytes)) == report.stored_sha256) return bytes;
+    failure =
+        base::Annotate(bytes.ok() ? absl::DataLossError("its digest differs") : bytes.status(),
+                       fmt::format("{} in store {}", report.name, from.name));
+  }
+  return failure;
+}
+
 // Stores the report beside the backups and records it in the log. Returns its name.
 absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& backups,
                                         const drill::Report& report,
@@ -205,8 +222,7 @@ absl::StatusOr<nlohmann::json> DrillReport(const Context& context, const Backups
   if (found == objects.end()) {
     return Failure(kGap, fmt::format("{}: no such report; `drill history` lists them", name));
   }
-  repository::Fetcher fetcher = FetcherOf(context, backups);
-  ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(*found));
+  ASSIGN_OR_RETURN(const std::string bytes, ReadReport(context, backups, *found));
   nlohmann::json report = nlohmann::json::parse(bytes, nullptr, /*allow_exceptions=*/false);
   if (!report.is_object()) return Failure(kDamaged, name + " is not a drill report");
   return absl::StatusOr<nlohmann::json>(absl::in_place, std::move(report));
