@@ -15,6 +15,7 @@
 #include "bundle/descriptor.h"
 #include "catalog/windows.h"
 #include "kube/secrets.h"
+#include "ops/activity.h"
 #include "ops/point.h"
 #include "repository/audit.h"
 #include "text/escape.h"
@@ -124,6 +125,7 @@ absl::StatusOr<catalog::Timeline> FindTimeline(const Backups& backups, const std
 
 absl::StatusOr<restore::Histories> LoadHistories(const Context& context, const Backups& backups,
                                                  restore::HistoryQuery query) {
+  RETURN_IF_ERROR(NarrowByIndex(context, backups, &query));
   ASSIGN_OR_RETURN(const auto folder,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
   repository::Fetcher fetcher = FetcherOf(context, backups);

@@ -24,6 +24,43 @@ nlohmann::json RetentionJson(base::Duration every, const agent::RetentionRun& la
   return out;
 }
 
+std::vector<StatusResult::MassDeletion> RecentMassDeletions(const Context& context,
+                                                            const StatusResult& status) {
+  auto alarms = changes::LoadAlarms(
+      context.env.files, changes::AlarmsPath(context.config.state_dir, context.cluster.name),
+      status.now, changes::kAlarmShownFor);
+  if (!alarms.ok()) {
+    context.messages.Warn("mass deletions are unknown: " +
+                          std::string(base::Message(alarms.status())));
+    return {};
+  }
+  std::vector<StatusResult::MassDeletion> out;
+  for (changes::MassDeletion& alarm : *alarms) {
+    changes::CommandTarget target{context.cluster.name, context.source_flags};
+    if (status.stores.timeline.has_value() && status.stores.timeline->Name() != alarm.timeline) {
+      target.flags.insert(target.flags.end(), {"--timeline", alarm.timeline});
+    }
+    std::vector<std::string> undo = changes::UndoCommands(target, alarm);
+    out.push_back({std::move(alarm), std::move(undo)});
+  }
+  return out;
+}
+
+nlohmann::json MassDeletionsJson(const std::vector<StatusResult::MassDeletion>& deletions) {
+  nlohmann::json out = nlohmann::json::array();
+  for (const auto& [alarm, undo] : deletions) {
+    out.push_back({{"text", changes::AlarmText(alarm)},
+                   {"objects", alarm.objects},
+                   {"began", base::Rfc3339(alarm.began)},
+                   {"ended", base::Rfc3339(alarm.ended)},
+                   {"timeline", alarm.timeline},
+                   {"first_revision", alarm.revisions.first},
+                   {"last_revision", alarm.revisions.last},
+                   {"undo", undo}});
+  }
+  return out;
+}
+
 }  // namespace
 
 agent::StateFile SavedState(repository::Environment env, const config::Config& config,
@@ -63,6 +100,7 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
   if (result.stores.last_good.has_value()) {
     result.restore_last_good = RestoreCommandFor(context, *result.stores.last_good);
   }
+  result.mass_deletions = RecentMassDeletions(context, result);
   return result;
 }
 
@@ -76,6 +114,7 @@ nlohmann::json ToJson(const StatusResult& result) {
                         {"protected", verdict.Protected()},
                         {"suspect", verdict.suspect},
                         {"quorum", verdict.quorum},
+                        {"mass_deletions", MassDeletionsJson(result.mass_deletions)},
                         {"retention", RetentionJson(result.retention_every, result.retention)}};
   if (verdict.rpo.has_value()) {
     out["rpo_seconds"] = std::chrono::duration<double>(*verdict.rpo).count();

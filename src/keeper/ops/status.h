@@ -9,6 +9,7 @@
 #include "absl/status/statusor.h"
 #include "agent/state_file.h"
 #include "agent/verdict.h"
+#include "changes/alarm.h"
 #include "config/config.h"
 #include "ops/backups.h"
 #include "ops/context.h"
@@ -24,6 +25,13 @@ struct StatusResult {
   agent::RetentionRun retention;
   catalog::Time now{0};
   std::string restore_last_good;  // the shell command, if `stores.last_good` is set
+
+  struct MassDeletion {
+    changes::MassDeletion alarm;
+    std::vector<std::string> undo;  // shell commands
+  };
+  // Of the last day, oldest first. They are no risks: the backups have what was deleted.
+  std::vector<MassDeletion> mass_deletions;
 };
 
 // Fails as OpenBackups does. An unreachable cluster is a risk, not an error.

@@ -1,0 +1,371 @@
+#include "ops/changes.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <limits>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <unordered_set>
+#include <utility>
+#include <variant>
+
+#include "base/status.h"
+#include "base/time_text.h"
+#include "config/units.h"
+#include "ops/objects.h"
+#include "ops/point.h"
+#include "ops/records.h"
+#include "restore/past.h"
+#include "text/escape.h"
+#include "text/format.h"
+
+namespace ops {
+namespace {
+
+// A range of changes; each end is either a time or a revision.
+struct ChangeRange {
+  catalog::Time since = catalog::Time::min();
+  catalog::Time until = catalog::Time::max();
+  int64_t first = 0;
+  int64_t last = std::numeric_limits<int64_t>::max();
+
+  bool Overlaps(const catalog::Range& revisions, catalog::Time from, catalog::Time to) const {
+    // If the clock was set back, `to` is the earlier one.
+    return revisions.last >= first && revisions.first <= last && std::max(from, to) >= since &&
+           std::min(from, to) <= until;
+  }
+  bool Overlaps(const catalog::Piece& piece) const {
+    return Overlaps({piece.first, piece.last}, piece.segment->first_seen.to,
+                    piece.segment->last_seen.to);
+  }
+  bool Holds(const changes::Event& event) const {
+    return Overlaps({event.revision, event.revision}, event.time, event.time);
+  }
+};
+
+absl::Status ParseRangeEnd(const Context& context, const std::string& typed, const char* flag,
+                           catalog::Time* time, int64_t* revision) {
+  if (typed.empty() || typed == "latest") return absl::OkStatus();
+  const bool number = typed.find_first_not_of("0123456789") == std::string::npos;
+  if (const auto ago = config::ParseDuration(typed); ago.has_value() && !number) {
+    *time = context.env.clock.Wall() - *ago;
+    return absl::OkStatus();
+  }
+  ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context, {.at = typed, .flag = flag}));
+  if (const auto* given = std::get_if<int64_t>(&target)) *revision = *given;
+  if (const auto* given = std::get_if<catalog::Time>(&target)) *time = *given;
+  return absl::OkStatus();
+}
+
+absl::StatusOr<ChangeRange> ParseChangeRange(const Context& context,
+                                             const ChangesRequest& request) {
+  ChangeRange range;
+  RETURN_IF_ERROR(ParseRangeEnd(context, request.since, "--since", &range.since, &range.first));
+  RETURN_IF_ERROR(ParseRangeEnd(context, request.until, "--until", &range.until, &range.last));
+  if (range.since > range.until || range.first > range.last) {
+    return Failure(kUsage, fmt::format("--since {} is after --until {}",
+                                       text::Escape(request.since), text::Escape(request.until)));
+  }
+  // Times are shown to the second, so a whole second includes what is shown with it.
+  constexpr base::Duration kSecond = std::chrono::seconds(1);
+  if (range.until < catalog::Time::max() - kSecond && range.until % kSecond == base::Duration(0)) {
+    range.until += kSecond - base::Duration(1);
+  }
+  return range;
+}
+
+std::function<bool(const kube::ObjectKey&)> ChangeFilter(const Context& context,
+                                                         const ChangesRequest& request) {
+  if (request.ns.empty() && request.kind.empty()) return nullptr;
+  std::optional<kube::Resource> builtin;
+  if (auto found = kube::FindResource(request.kind, {}); found.ok()) builtin = *std::move(found);
+  if (!request.kind.empty() && !builtin.has_value()) {
+    context.messages.Note(fmt::format(
+        "\"{}\" is not a built-in kind; it is taken for the plural name of a custom resource",
+        text::Escape(request.kind)));
+  }
+  return [builtin, kind = config::LowerCase(request.kind),
+          ns = request.ns](const kube::ObjectKey& object) {
+    if (!ns.empty() && (object.IsNamespace() ? object.name : object.ns) != ns) return false;
+    if (builtin.has_value()) return object.Is(builtin->group, builtin->plural);
+    return kind.empty() || kind == object.resource || kind + "s" == object.resource ||
+           kind == object.resource + "." + object.group;
+  };
+}
+
+absl::StatusOr<catalog::Timeline> TimelineOfChanges(const Context& context,
+                                                    const catalog::Inventory& inventory,
+                                                    const ChangesRequest& request,
+                                                    const ChangeRange& range) {
+  ASSIGN_OR_RETURN(const std::optional<catalog::Timeline> named, ParseTimeline(request.timeline));
+  const std::vector<catalog::Timeline> timelines = catalog::TimelinesOf(inventory);
+  if (named.has_value()) {
+    if (std::ranges::count(timelines, *named) > 0) return *named;
+    return Failure(kGap, fmt::format("no timeline {}; `windows` shows them", named->Name()));
+  }
+  if (timelines.empty()) return Failure(kGap, "there are no backups yet");
+
+  std::optional<catalog::Timeline> chosen;
+  for (auto timeline = timelines.rbegin(); timeline != timelines.rend(); ++timeline) {
+    if (std::ranges::none_of(changes::ArchivedPieces(inventory, *timeline),
+                             [&](const catalog::Piece& piece) { return range.Overlaps(piece); })) {
+      continue;
+    }
+    if (!chosen.has_value()) {
+      chosen = *timeline;
+      continue;
+    }
+    context.messages.Warn(fmt::format(
+        "an earlier timeline also has changes in this range: add --timeline {}", timeline->Name()));
+  }
+  return chosen.value_or(timelines.back());
+}
+
+// Fills in what of the range the archive does not cover.
+void FindArchiveGaps(const catalog::Inventory& inventory, const catalog::Parts& parts,
+                     const std::vector<catalog::Piece>& pieces, const ChangeRange& range,
+                     ChangesResult* result) {
+  int64_t revision = pieces.empty() ? parts.fulls.front()->last_revision : pieces[0].first - 1;
+  catalog::Time time =
+      pieces.empty() ? parts.fulls.front()->last_seen.to : pieces[0].segment->first_seen.from;
+  result->archived_from = time;
+  const auto reach = [&](int64_t last_missing, catalog::Time to) {
+    if (last_missing <= revision || !range.Overlaps({revision + 1, last_missing}, time, to)) return;
+    result->gaps.push_back({.first_revision = revision + 1,
+                            .last_revision = last_missing,
+                            .from = time,
+                            .to = to,
+                            .why = "not in the archive"});
+  };
+  for (const catalog::Piece& piece : pieces) {
+    reach(piece.first - 1, piece.segment->first_seen.to);
+    revision = piece.last;
+    time = piece.segment->last_seen.to;
+  }
+
+  // The newest segments may be damaged or missing. A snapshot that is merely ahead of the open
+  // segment is no gap, and neither is a time in which the cluster was idle.
+  result->archived_until = time;
+  const auto watched = inventory.watched.find(result->timeline);
+  if (watched == inventory.watched.end()) return;
+  reach(watched->second.first, watched->second.second);
+  if (watched->second.first <= revision)
+    result->archived_until = std::max(time, watched->second.second);
+}
+
+// Reads the events of a range twice: to learn whose previous versions are needed, and to fold them.
+class ChangeReader {
+ public:
+  ChangeReader(const Context& context, repository::Fetcher& fetcher,
+               const std::vector<catalog::Piece>& pieces, changes::Folder& folder)
+      : context_(context), fetcher_(fetcher), pieces_(pieces), folder_(folder) {}
+
+  absl::Status Read(const catalog::Parts& parts, const ChangeRange& range, ChangesResult* result) {
+    RETURN_IF_ERROR(Scan(range, nullptr, [&](const changes::Event& event) { Survey(event); }));
+    if (!needed_.empty()) RETURN_IF_ERROR(PrimeFolder(parts));
+    needed_.clear();
+    return Scan(range, result, [&](const changes::Event& event) { folder_.Add(event); });
+  }
+
+ private:
+  // Damaged segments are skipped, and become gaps of `result` if there is one.
+  absl::Status Scan(const ChangeRange& range, ChangesResult* result, changes::OnEvent each) {
+    const changes::FetchSegment fetch = SegmentFetcher(context_, fetcher_);
+    for (const catalog::Piece& piece : pieces_) {
+      if (!range.Overlaps(piece)) continue;
+      const absl::Status read =
+          changes::ForEachEvent(fetch, piece, [&](const changes::Event& event) {
+            if (range.Holds(event)) each(event);
+          });
+      if (!absl::IsDataLoss(read)) {
+        RETURN_IF_ERROR(read);
+      } else if (result != nullptr) {
+        result->outcome.Update(read);
+        result->gaps.push_back({.first_revision = piece.first,
+                                .last_revision = piece.last,
+                                .from = piece.segment->first_seen.to,
+                                .to = piece.segment->last_seen.to,
+                                .why = "the segment is damaged"});
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  void Survey(const changes::Event& event) {
+    if (first_revision_ == 0) first_revision_ = event.revision;
+    if (needed_.size() + created_.size() >= changes::FoldOptions().keys_max) return;
+    const size_t hash = std::hash<std::string_view>()(event.kv.key);
+    if (needed_.contains(hash) || created_.contains(hash)) return;
+    if (folder_.NeedsPrevious(event)) {
+      needed_.insert(hash);
+    } else if (changes::SubjectOf(event.kv.key).object.has_value()) {
+      created_.insert(hash);
+    }
+  }
+
+  // From the last snapshot before the range, or else the first one, and the segments after it.
+  absl::Status PrimeFolder(const catalog::Parts& parts) {
+    const auto prime = [&](const changes::Event& event) {
+      if (event.deleted || event.revision >= first_revision_) return;
+      if (needed_.contains(std::hash<std::string_view>()(event.kv.key))) folder_.Prime(event.kv);
+    };
+    const catalog::Object* base = parts.fulls.empty() ? nullptr : parts.fulls.front();
+    for (const catalog::Object* snapshot : parts.fulls) {
+      if (snapshot->last_revision < first_revision_) base = snapshot;
+    }
+
+    ChangeRange before{.last = first_revision_ - 1};
+    if (base != nullptr) {
+      const absl::Status read = ForEachSnapshotRecord(context_, fetcher_, *base, prime);
+      if (!read.ok()) {
+        context_.messages.Warn(
+            fmt::format("status updates may be listed as changes: {}", base::Message(read)));
+      }
+      if (base->last_revision < first_revision_) before.first = base->last_revision + 1;
+    }
+    return Scan(before, nullptr, prime);
+  }
+
+  const Context& context_;
+  repository::Fetcher& fetcher_;
+  const std::vector<catalog::Piece>& pieces_;
+  changes::Folder& folder_;
+  int64_t first_revision_ = 0;
+  // Hashes of keys: those that existed before the range, and those that need no previous version.
+  std::unordered_set<size_t> needed_, created_;
+};
+
+void WarnOfUnknownChanges(const Context& context, const ChangeRange& range,
+                          const ChangesResult& result) {
+  for (const catalog::Gap& gap : result.gaps) {
+    context.messages.Warn(fmt::format("the changes of revisions {}–{} ({} to {}) are unknown: {}",
+                                      gap.first_revision, gap.last_revision,
+                                      text::TimeText(gap.from), text::TimeText(gap.to), gap.why));
+  }
+  if (range.first == 0 && range.since < result.archived_from) {
+    context.messages.Note("the archive begins at " + text::TimeText(result.archived_from));
+  }
+  // The stores learn of an idle cluster once a minute.
+  const base::Duration slack = std::chrono::minutes(2) + context.cluster.policy.segment_every;
+  if (range.last == std::numeric_limits<int64_t>::max() &&
+      std::min(range.until, context.env.clock.Wall()) > result.archived_until + slack) {
+    context.messages.Warn(fmt::format("the archive ends at {}: later changes are unknown",
+                                      text::TimeText(result.archived_until)));
+  }
+}
+
+nlohmann::json ChangedKeyJson(const std::string& key) {
+  nlohmann::json out = {{"name", changes::NameOf(key)}};
+  restore::PutBytes(out, "key", key);
+  return out;
+}
+
+nlohmann::json ChangeEntryJson(const changes::CommandTarget& target, const changes::Entry& entry) {
+  nlohmann::json out = {{"change", changes::ActionName(entry.action)},
+                        {"what", changes::WhatOf(entry)},
+                        {"time", base::Rfc3339(entry.first_time)},
+                        {"last_time", base::Rfc3339(entry.last_time)},
+                        {"revision", entry.first_revision},
+                        {"last_revision", entry.last_revision}};
+  if (!entry.key.empty()) restore::PutBytes(out, "key", entry.key);
+  const std::string& some_key = entry.key.empty() ? entry.members.front().key : entry.key;
+  if (const std::optional<kube::ObjectKey> object = kube::ParseKey(some_key)) {
+    out["namespace"] = object->ns;
+    if (!entry.key.empty()) out["object"] = kube::TypeAndName(*object);
+  }
+  if (entry.action == changes::Action::kChanged) out["updates"] = entry.updates;
+  if (entry.began_earlier) out["began_earlier"] = true;
+  if (!entry.detail.empty()) out["detail"] = entry.detail;
+  if (std::string undo = changes::UndoCommand(target, entry); !undo.empty()) {
+    out["undo"] = std::move(undo);
+  }
+  if (entry.member_count == 0) return out;
+
+  out["count"] = entry.member_count;
+  for (const changes::Member& member : entry.members) {
+    out["members"].push_back(ChangedKeyJson(member.key));
+  }
+  for (const auto& [type, count] : entry.types) {
+    out["resources"][type.second + (type.first.empty() ? "" : "." + type.first)] = count;
+  }
+  return out;
+}
+
+}  // namespace
+
+absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& backups,
+                                      const ChangesRequest& request) {
+  if (request.limit == 0 || request.limit > kChangesLimitMax) {
+    return Failure(kUsage, fmt::format("--limit: use a number from 1 to {}", kChangesLimitMax));
+  }
+  const catalog::Inventory& inventory = backups.inventory();
+  ASSIGN_OR_RETURN(const ChangeRange range, ParseChangeRange(context, request));
+  ChangesResult result{.target = {context.cluster.name, context.source_flags}};
+  ASSIGN_OR_RETURN(result.timeline, TimelineOfChanges(context, inventory, request, range));
+  if (result.timeline != catalog::TimelinesOf(inventory).back()) {
+    result.target.flags.insert(result.target.flags.end(), {"--timeline", result.timeline.Name()});
+  }
+
+  const catalog::Parts parts = catalog::PartsOf(inventory, result.timeline);
+  const std::vector<catalog::Piece> pieces = changes::ArchivedPieces(inventory, result.timeline);
+  if (pieces.empty() && (parts.fulls.empty() || !inventory.watched.contains(result.timeline))) {
+    return Failure(kGap,
+                   "no changes are archived: the daemon does that under a policy with "
+                   "segment_every; `diff` compares two snapshots");
+  }
+  FindArchiveGaps(inventory, parts, pieces, range, &result);
+
+  repository::Fetcher fetcher = FetcherOf(context, backups);
+  ASSIGN_OR_RETURN(const kube::Decrypter decrypter,
+                   LoadDecrypter(context, backups, request.encryption_config_file));
+  changes::Folder folder({.filter = ChangeFilter(context, request),
+                          .deletions_only = request.deletions_only,
+                          .all = request.all,
+                          .entries_max = request.limit},
+                         decrypter);
+  RETURN_IF_ERROR(ChangeReader(context, fetcher, pieces, folder).Read(parts, range, &result));
+  result.folded = folder.Finish();
+  WarnOfUnknownChanges(context, range, result);
+  return result;
+}
+
+nlohmann::json ToJson(const ChangesResult& result) {
+  nlohmann::json entries = nlohmann::json::array(), gaps = nlohmann::json::array();
+  for (const changes::Entry& entry : result.folded.entries) {
+    entries.push_back(ChangeEntryJson(result.target, entry));
+  }
+  for (const catalog::Gap& gap : result.gaps) {
+    gaps.push_back({{"first_revision", gap.first_revision},
+                    {"last_revision", gap.last_revision},
+                    {"from", base::Rfc3339(gap.from)},
+                    {"to", base::Rfc3339(gap.to)},
+                    {"why", gap.why}});
+  }
+  const changes::Hidden& hidden = result.folded.hidden;
+  return {{"cluster", result.target.cluster},
+          {"timeline", result.timeline.Name()},
+          {"changes", std::move(entries)},
+          {"omitted", result.folded.omitted},
+          {"events", result.folded.events},
+          {"hidden",
+           {{"leases_and_events", hidden.heartbeats},
+            {"status", hidden.status},
+            {"controlled", hidden.controlled}}},
+          {"gaps", std::move(gaps)},
+          {"archived_from", base::Rfc3339(result.archived_from)},
+          {"archived_until", base::Rfc3339(result.archived_until)}};
+}
+
+std::string HiddenText(const changes::Hidden& hidden) {
+  std::vector<std::string> kinds;
+  if (hidden.heartbeats > 0) kinds.emplace_back("leases and events");
+  if (hidden.status > 0) kinds.emplace_back("status");
+  if (hidden.controlled > 0) kinds.emplace_back("objects that controllers manage");
+  if (kinds.empty()) return "";
+  return fmt::format("{} update{} of {} not shown", text::CountText(hidden.total()),
+                     hidden.total() == 1 ? "" : "s", fmt::join(kinds, ", "));
+}
+
+}  // namespace ops

@@ -1,0 +1,53 @@
+// `changes`: what happened in a range of times or revisions, with routine activity folded away.
+#pragma once
+
+#include <cstddef>
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "catalog/windows.h"
+#include "changes/describe.h"
+#include "changes/fold.h"
+#include "ops/backups.h"
+#include "ops/context.h"
+
+namespace ops {
+
+inline constexpr size_t kChangesLimitMax = 10'000;
+
+struct ChangesRequest {
+  // Both inclusive: a revision, a time as text::ParseTime reads it, or a duration, which means so
+  // long ago.
+  std::string since = "1h";
+  std::string until;     // empty: no bound
+  std::string timeline;  // empty: the newest one that has changes in the range
+  std::string ns;
+  std::string kind;  // as kubectl names it
+  bool deletions_only = false;
+  bool all = false;  // nothing is hidden or folded
+  size_t limit = 200;
+  std::string encryption_config_file;  // in addition to the bundle's; may be empty
+};
+
+struct ChangesResult {
+  catalog::Timeline timeline;
+  changes::Folded folded;
+  // Revisions in the range whose changes are unknown. Each is also a warning.
+  std::vector<catalog::Gap> gaps;
+  catalog::Time archived_from{0};
+  catalog::Time archived_until{0};
+  changes::CommandTarget target;
+  absl::Status outcome;  // kDamaged if a damaged segment is among the gaps
+};
+
+// Fails with kGap if the timeline has no archive, and with kKey without an identity.
+absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& backups,
+                                      const ChangesRequest& request);
+nlohmann::json ToJson(const ChangesResult& result);
+
+// "9,120 routine updates not shown (...)"; empty if there are none.
+std::string HiddenText(const changes::Hidden& hidden);
+
+}  // namespace ops
