@@ -1,0 +1,376 @@
+#include "dashboard/json_api.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+#include <chrono>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "base/status.h"
+#include "base/time_text.h"
+#include "changes/describe.h"
+#include "config/units.h"
+#include "dashboard/overview.h"
+#include "net/http.h"
+#include "ops/activity.h"
+#include "ops/changes.h"
+#include "ops/drill.h"
+#include "ops/list.h"
+#include "ops/objects.h"
+#include "ops/past.h"
+#include "ops/point.h"
+#include "ops/status.h"
+#include "ops/undelete.h"
+#include "restore/loss.h"
+#include "text/escape.h"
+#include "text/times.h"
+#include "undelete/describe.h"
+
+namespace dashboard {
+namespace {
+
+using Json = nlohmann::json;
+
+constexpr base::Duration kCatalogFreshFor = std::chrono::seconds(2);
+// How long one request may spend on filling the cache.
+constexpr base::Duration kIndexBudget = std::chrono::milliseconds(400);
+constexpr size_t kVersionsByDefault = 50;
+constexpr size_t kVersionsMax = 800;
+
+struct Call {
+  const ops::Context& context;
+  const ops::Backups& backups;
+  const std::map<std::string, std::string>& parameters;
+  base::Duration catalog_age{0};
+
+  std::string Text(const std::string& name, const std::string& otherwise = "") const {
+    const auto found = parameters.find(name);
+    return found == parameters.end() || found->second.empty() ? otherwise : found->second;
+  }
+  // The pages show UTC, so a time without a zone is read as UTC, not in the keeper's zone.
+  std::string Point(const std::string& name, const std::string& otherwise = "") const {
+    std::string typed = Text(name, otherwise);
+    if (typed.find_first_not_of("0123456789") == std::string::npos) return typed;
+    const auto time = text::ParseTime(typed, context.env.clock.Wall(),
+                                      [](std::chrono::seconds) { return std::chrono::seconds(0); });
+    return time.ok() ? base::Rfc3339(*time) : typed;
+  }
+  absl::StatusOr<bool> Flag(const std::string& name) const {
+    if (const std::optional<bool> value = config::ParseBool(Text(name, "false"))) return *value;
+    return ops::Failure(ops::kUsage, name + ": use true or false");
+  }
+  absl::StatusOr<size_t> Number(const std::string& name, size_t otherwise) const {
+    const std::string typed = Text(name, std::to_string(otherwise));
+    size_t number = 0;
+    const auto [end, error] = std::from_chars(typed.data(), typed.data() + typed.size(), number);
+    if (error == std::errc() && end == typed.data() + typed.size()) return number;
+    return ops::Failure(ops::kUsage, name + ": use a whole number");
+  }
+  changes::CommandTarget Target() const { return {context.cluster.name, context.source_flags}; }
+};
+
+absl::StatusOr<Json> GetStatus(const Call& call) {
+  return ops::ToJson(ops::Status(call.context, call.backups, call.catalog_age));
+}
+
+absl::StatusOr<Json> GetOverview(const Call& call) {
+  return OverviewJson(call.Target(), call.context.cluster, call.backups.inventory(),
+                      ops::Status(call.context, call.backups, call.catalog_age));
+}
+
+absl::StatusOr<Json> GetBackups(const Call& call) {
+  return ops::ToJson(ops::List(call.backups, {}));
+}
+
+absl::StatusOr<Json> GetWindows(const Call& call) {
+  return ops::ToJson(ops::Windows(call.backups));
+}
+
+absl::StatusOr<Json> GetDrills(const Call& call) {
+  return ops::ToJson(ops::DrillHistory(call.backups));
+}
+
+absl::StatusOr<Json> GetDrill(const Call& call) {
+  return ops::DrillReport(call.context, call.backups, call.Text("report"));
+}
+
+absl::StatusOr<Json> GetTimeline(const Call& call) {
+  return Json{{"now", base::Rfc3339(call.context.env.clock.Wall())},
+              {"timelines", ops::ToJson(ops::Windows(call.backups))},
+              {"snapshots", SnapshotsJson(call.backups.inventory())},
+              {"drills", ops::ToJson(ops::DrillHistory(call.backups))},
+              {"commands", {{"drill", changes::CommandLine(call.Target(), "drill run", "")}}}};
+}
+
+absl::StatusOr<Json> GetPoint(const Call& call) {
+  ASSIGN_OR_RETURN(const catalog::RestorePoint point,
+                   ops::FindPoint(call.context, call.backups,
+                                  ops::PointRequest{.at = call.Point("at", "latest"),
+                                                    .timeline = call.Text("timeline")}));
+  const catalog::GoodPoint good{
+      .timeline = point.timeline, .revision = point.revision, .time = point.seen.to};
+  const std::string flags =
+      fmt::format("--timeline {} --to {}", point.timeline.Name(), point.revision);
+  return Json{
+      {"timeline", point.timeline.Name()},
+      {"revision", point.revision},
+      {"time", base::Rfc3339(point.seen.to)},
+      {"snapshot_revision", point.base->last_revision},
+      {"replayed_revisions", std::max<int64_t>(0, point.revision - point.base->last_revision)},
+      {"bytes_to_fetch", point.bytes_to_fetch},
+      {"revisions_after", restore::CountLoss(call.backups.inventory(), point, {}).revisions},
+      {"commands",
+       {{"plan", changes::CommandLine(call.Target(), "plan", flags)},
+        {"restore", ops::RestoreCommandFor(call.context, good)}}}};
+}
+
+absl::StatusOr<Json> GetActivity(const Call& call) {
+  return ops::ActivityJson(call.context, call.backups, kIndexBudget);
+}
+
+absl::StatusOr<Json> GetSizes(const Call& call) {
+  return ops::SizesJson(call.context, call.backups, kIndexBudget);
+}
+
+absl::StatusOr<Json> GetChanges(const Call& call) {
+  ops::ChangesRequest request{.since = call.Point("since", "1h"),
+                              .until = call.Point("until"),
+                              .timeline = call.Text("timeline"),
+                              .ns = call.Text("namespace"),
+                              .kind = call.Text("kind")};
+  ASSIGN_OR_RETURN(request.deletions_only, call.Flag("deleted"));
+  ASSIGN_OR_RETURN(request.all, call.Flag("all"));
+  ASSIGN_OR_RETURN(request.limit, call.Number("limit", request.limit));
+  ASSIGN_OR_RETURN(const ops::ChangesResult result,
+                   ops::Changes(call.context, call.backups, request));
+  return ops::ToJson(result);
+}
+
+// The command that brings back the version before `entry`.
+std::string UndoOfVersion(const changes::CommandTarget& target, const ops::HistoryResult& history,
+                          const restore::Change& change) {
+  if (!change.deleted && change.version == 1) return "";
+  // At its own revision the object is gone, so undelete looks for where its deletion began.
+  if (change.deleted && history.object.has_value()) {
+    return changes::UndeleteCommand(target, history.key, change.revision);
+  }
+  return changes::UndoCommand(target, {.first_revision = change.revision, .key = history.key});
+}
+
+absl::StatusOr<Json> GetHistory(const Call& call) {
+  ops::HistoryRequest request{
+      .name = call.Text("key"), .timeline = call.Text("timeline"), .with_diffs = true};
+  if (request.name.empty()) return ops::Failure(ops::kUsage, "key is missing: give an etcd key");
+  request.object = kube::ParseKey(request.name);
+  ASSIGN_OR_RETURN(const size_t limit, call.Number("limit", kVersionsByDefault));
+  request.limit = std::min(limit, kVersionsMax);
+  ASSIGN_OR_RETURN(ops::HistoryResult history, ops::History(call.context, call.backups, request));
+  const bool more = history.entries.size() >= request.limit && request.limit < kVersionsMax;
+  if (history.entries.size() > request.limit) {
+    history.entries.erase(history.entries.begin(),
+                          history.entries.end() - static_cast<std::ptrdiff_t>(request.limit));
+  }
+
+  changes::CommandTarget target = call.Target();
+  const std::vector<catalog::Timeline>& timelines = call.backups.inventory().timelines;
+  if (!request.timeline.empty() && !timelines.empty() &&
+      request.timeline != timelines.back().Name()) {
+    target.flags.insert(target.flags.end(), {"--timeline", request.timeline});
+  }
+  Json out = {
+      {"name", changes::NameOf(history.key)}, {"versions", ops::ToJson(history)}, {"more", more}};
+  for (size_t i = 0; i < history.entries.size(); ++i) {
+    std::string undo = UndoOfVersion(target, history, history.entries[i].change);
+    if (!undo.empty()) out["versions"][i]["undo"] = std::move(undo);
+  }
+  if (history.object.has_value()) {
+    out["object"] = kube::TypeAndName(*history.object);
+    out["namespace"] = history.object->ns;
+  }
+  return out;
+}
+
+// Without a kubeconfig it only plans.
+absl::StatusOr<Json> GetUndelete(const Call& call) {
+  ASSIGN_OR_RETURN(
+      const ops::UndeleteResult plan,
+      ops::Undelete(call.context, call.backups,
+                    {.query = {.name = call.Text("object"), .ns = call.Text("namespace")},
+                     .at = call.Point("at"),
+                     .since = call.Point("since"),
+                     .until = call.Point("until"),
+                     .timeline = call.Text("timeline")}));
+  Json out = ops::ToJson(plan);
+  out["text"] = undelete::Describe(plan.report, {});
+  return out;
+}
+
+struct Route {
+  std::string_view name;
+  absl::StatusOr<Json> (*get)(const Call&);
+  std::string_view parameters = "";  // separated by blanks
+  bool reads_content = false;
+};
+constexpr Route kRoutes[] = {
+    {"status", GetStatus},
+    {"overview", GetOverview},
+    {"backups", GetBackups},
+    {"windows", GetWindows},
+    {"drills", GetDrills},
+    {"drill", GetDrill, "report"},
+    {"timeline", GetTimeline},
+    {"point", GetPoint, "at timeline"},
+    {"activity", GetActivity, "", true},
+    {"sizes", GetSizes, "", true},
+    {"changes", GetChanges, "since until timeline namespace kind deleted all limit", true},
+    {"history", GetHistory, "key timeline limit", true},
+    {"undelete", GetUndelete, "object namespace at since until timeline", true},
+};
+
+// "clusters/NAME/RESOURCE"; no route if `path` is anything else.
+std::pair<std::string, const Route*> ParsePath(std::string_view path) {
+  constexpr std::string_view kPrefix = "clusters/";
+  if (!path.starts_with(kPrefix)) return {"", nullptr};
+  path.remove_prefix(kPrefix.size());
+  const size_t slash = path.find('/');
+  for (const Route& route : kRoutes) {
+    if (slash != std::string_view::npos && path.substr(slash + 1) == route.name) {
+      return {std::string(path.substr(0, slash)), &route};
+    }
+  }
+  return {"", nullptr};
+}
+
+// A mistyped filter must not pass for "no filter".
+absl::StatusOr<std::map<std::string, std::string>> ParseParameters(const Route& route,
+                                                                   std::string_view query) {
+  if (!net::PercentDecode(query, /*plus_is_blank=*/true).has_value()) {
+    return ops::Failure(ops::kUsage, "the query has a broken percent escape");
+  }
+  std::map<std::string, std::string> parameters;
+  for (const auto& [name, value] : net::ParseQuery(query)) {
+    if (name.find(' ') != std::string::npos ||
+        fmt::format(" {} ", route.parameters).find(" " + name + " ") == std::string::npos) {
+      return ops::Failure(
+          ops::kUsage,
+          fmt::format("unknown parameter \"{}\"; {} takes: {}", text::Escape(name), route.name,
+                      route.parameters.empty() ? "none" : route.parameters));
+    }
+    if (!parameters.emplace(name, value).second) {
+      return ops::Failure(ops::kUsage, fmt::format("the parameter {} is given twice", name));
+    }
+  }
+  return parameters;
+}
+
+std::string Serialize(const Json& json) {
+  return text::EscapeJson(json.dump(-1, ' ', false, Json::error_handler_t::replace)) + "\n";
+}
+
+Response ResponseOf(absl::StatusOr<Json> result, const std::vector<ops::Message>& messages) {
+  if (!result.ok()) {
+    const ops::Exit exit = ops::ExitOf(result.status());
+    const int status = exit == ops::kUsage         ? 400
+                       : exit == ops::kGap         ? 404
+                       : exit == ops::kUnreachable ? 503
+                                                   : 409;
+    return ErrorResponse(status, base::Message(result.status()));
+  }
+  Json body = {{"warnings", Json::array()}, {"notes", Json::array()}};
+  body["result"] = *std::move(result);
+  for (const ops::Message& message : messages) {
+    body[message.level == ops::Message::Level::kWarning ? "warnings" : "notes"].push_back(
+        message.text);
+  }
+  return {.body = Serialize(body)};
+}
+
+}  // namespace
+
+Response ErrorResponse(int status, std::string_view message) {
+  return {status, Serialize({{"error", message}})};
+}
+
+JsonApi::JsonApi(Source source) : source_(std::move(source)) {
+  for (const config::Cluster& cluster : source_.config.clusters) slots_.try_emplace(cluster.name);
+}
+
+bool JsonApi::ReadsContent(std::string_view path) {
+  const Route* route = ParsePath(path).second;
+  return route != nullptr && route->reads_content;
+}
+
+Response JsonApi::Get(std::string_view path, std::string_view query,
+                      const std::atomic<bool>& cancelled) {
+  if (path == "clusters") {
+    Json clusters = Json::array();
+    for (const config::Cluster& cluster : source_.config.clusters) {
+      clusters.push_back({{"name", cluster.name}, {"policy", cluster.policy.like}});
+    }
+    return ResponseOf(std::move(clusters), {});
+  }
+  const auto [name, route] = ParsePath(path);
+  if (route == nullptr) return ErrorResponse(404, "no such resource");
+  const config::Cluster* cluster = source_.config.FindCluster(name);
+  if (cluster == nullptr) return ErrorResponse(404, "no such cluster; /api/v1/clusters lists them");
+  const auto parameters = ParseParameters(*route, query);
+  if (!parameters.ok()) return ResponseOf(parameters.status(), {});
+
+  const std::shared_ptr<const Loaded> loaded = Load(*cluster);
+  if (!loaded->backups.ok()) {
+    if (route->get != GetOverview) return ResponseOf(loaded->backups.status(), {});
+    return ResponseOf(UnknownOverviewJson({name, source_.flags}, *cluster, loaded->backups.status(),
+                                          source_.env.clock.Wall()),
+                      {});
+  }
+  ops::Messages messages;
+  ops::Context context = ContextOf(*cluster, messages);
+  context.cancelled = &cancelled;
+  absl::StatusOr<Json> result = route->get(
+      {context, *loaded->backups, *parameters, source_.env.clock.Monotonic() - loaded->began});
+  std::vector<ops::Message> all = messages.all();
+  // Problems of the stores belong to the verdict; with every resource they would only repeat.
+  if (route->get == GetStatus || route->get == GetOverview) {
+    all.insert(all.begin(), loaded->messages.begin(), loaded->messages.end());
+  }
+  return ResponseOf(std::move(result), all);
+}
+
+ops::Context JsonApi::ContextOf(const config::Cluster& cluster, ops::Messages& messages) const {
+  return {.env = source_.env,
+          .config = source_.config,
+          .cluster = cluster,
+          .messages = messages,
+          .trust_any_signer = source_.trust_any_signer,
+          .source_flags = source_.flags,
+          .cancelled = &stopping_};
+}
+
+bool JsonApi::IsFresh(const std::shared_ptr<const Loaded>& loaded) const {
+  return loaded != nullptr && source_.env.clock.Monotonic() - loaded->ended < kCatalogFreshFor;
+}
+
+std::shared_ptr<const JsonApi::Loaded> JsonApi::Load(const config::Cluster& cluster) {
+  Slot& slot = slots_.at(cluster.name);
+  const std::lock_guard lock(slot.mutex);
+  if (IsFresh(slot.loaded)) return slot.loaded;
+  slot.loaded.reset();
+  const base::Duration began = source_.env.clock.Monotonic();
+  ops::Messages messages;
+  absl::StatusOr<ops::Backups> backups =
+      ops::OpenBackups(ContextOf(cluster, messages), ops::Purpose::kInspect);
+  slot.loaded = std::make_shared<const Loaded>(
+      Loaded{std::move(backups), messages.all(), began, source_.env.clock.Monotonic()});
+  return slot.loaded;
+}
+
+void JsonApi::DropStaleCatalogs() {
+  for (auto& [name, slot] : slots_) {
+    const std::unique_lock lock(slot.mutex, std::try_to_lock);
+    if (lock.owns_lock() && !IsFresh(slot.loaded)) slot.loaded.reset();
+  }
+}
+
+}  // namespace dashboard

@@ -1,0 +1,181 @@
+#include "dashboard/overview.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <nlohmann/json.hpp>
+#include <set>
+
+#include "base/status.h"
+#include "base/time_text.h"
+#include "catalog/breaks.h"
+#include "catalog/coverage.h"
+#include "catalog/windows.h"
+
+namespace dashboard {
+namespace {
+
+constexpr int kDaysShown = 30;
+constexpr base::Duration kDay = std::chrono::hours(24);
+
+// Risks are sentences. The first of these parts that one contains decides.
+struct Remedy {
+  std::string_view part;
+  std::string_view verb;
+};
+constexpr Remedy kRemedies[] = {
+    {"engram-keeper accept", "status"},  // which prints the last good point; never accept blindly
+    {"is suspect", "plan"},
+    {"drill", "drill run"},
+    {"engram-keeper backup", "backup"},
+    {"newest snapshot", "backup"},
+    {"newest restore point", "backup"},
+    {"engram-keeper repair", "repair"},
+    {"copies", "verify"},
+    {"finding", "verify"},
+    {"no quorum", "plan"},
+};
+
+nlohmann::json StoresJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
+                          const ops::StatusResult& status) {
+  std::set<std::string> damaged, behind;
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.pruned) continue;
+    damaged.insert(object.damaged.begin(), object.damaged.end());
+    // What is newer may be on its way.
+    if (object.kind == catalog::Kind::kRollUp ||
+        status.now - object.last_seen.to < std::chrono::minutes(1)) {
+      continue;
+    }
+    for (const std::string& store : cluster.stores) {
+      if (!object.stores.contains(store)) behind.insert(store);
+    }
+  }
+
+  nlohmann::json out = nlohmann::json::array();
+  for (const std::string& store : cluster.stores) {
+    const char* state = std::ranges::count(status.stores.unreadable, store) > 0 ? "down"
+                        : damaged.contains(store)                               ? "damaged"
+                        : behind.contains(store)                                ? "behind"
+                                                                                : "ok";
+    out.push_back({{"name", store}, {"state", state}});
+  }
+  return out;
+}
+
+nlohmann::json RiskJson(const changes::CommandTarget& target, const std::string& risk) {
+  return {{"text", risk}, {"command", RemedyFor(target, risk)}};
+}
+
+}  // namespace
+
+std::string RemedyFor(const changes::CommandTarget& target, std::string_view risk) {
+  // Without a configuration file, only the commands that read can run.
+  const bool configured = std::ranges::count(target.flags, "--store") == 0;
+  if (!configured) return changes::CommandLine(target, "status", "");
+  // The flags of reading commands are unknown to the others.
+  changes::CommandTarget with_config{.cluster = target.cluster};
+  if (target.flags.size() >= 2 && target.flags[0] == "--config") {
+    with_config.flags.assign(target.flags.begin(), target.flags.begin() + 2);
+  }
+  for (const Remedy& remedy : kRemedies) {
+    if (risk.find(remedy.part) == std::string_view::npos) continue;
+    return changes::CommandLine(with_config, remedy.verb, "");
+  }
+  return changes::CommandLine(with_config, "check", "");
+}
+
+std::vector<Day> RecentDays(const catalog::Inventory& inventory, catalog::Time now) {
+  const catalog::Time first = (now / kDay - (kDaysShown - 1)) * kDay;
+  std::vector<Day> days(kDaysShown);
+  for (size_t i = 0; i < days.size(); ++i) days[i].start = first + static_cast<int>(i) * kDay;
+  // Later calls override earlier ones.
+  const auto mark = [&](catalog::Time from, catalog::Time to, std::string_view state) {
+    for (Day& day : days) {
+      if (to >= day.start && from < day.start + kDay) day.state = state;
+    }
+  };
+
+  const std::vector<catalog::TimelineWindows> timelines = catalog::FindWindows(inventory);
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.kind != catalog::Kind::kFull || !catalog::Usable(object)) continue;
+    mark(object.last_seen.to, object.last_seen.to, "snapshots");
+  }
+  for (const catalog::TimelineWindows& timeline : timelines) {
+    for (const catalog::Window& window : timeline.windows) {
+      if (window.events > 0) mark(window.from, window.to, "continuous");
+    }
+  }
+  // What lies between the snapshots that retention keeps of old days is no gap.
+  for (const catalog::TimelineWindows& timeline : timelines) {
+    const auto archived = std::ranges::find_if(
+        timeline.windows, [](const catalog::Window& window) { return window.events > 0; });
+    for (const catalog::Gap& gap : timeline.holes) {
+      if (archived == timeline.windows.end() || gap.first_revision < archived->first_revision)
+        continue;
+      mark(gap.from == catalog::Time(0) ? gap.to : gap.from, gap.to, "gap");
+    }
+  }
+  return days;
+}
+
+nlohmann::json OverviewJson(const changes::CommandTarget& target, const config::Cluster& cluster,
+                            const catalog::Inventory& inventory, const ops::StatusResult& status) {
+  nlohmann::json out = {{"now", base::Rfc3339(status.now)},
+                        {"status", ops::ToJson(status)},
+                        {"risks", nlohmann::json::array()},
+                        {"stores", StoresJson(cluster, inventory, status)},
+                        {"days", nlohmann::json::array()}};
+  for (const std::string& risk : status.verdict.risks)
+    out["risks"].push_back(RiskJson(target, risk));
+  // The verdict puts a break in history first.
+  if (!status.restore_last_good.empty() && !out["risks"].empty()) {
+    out["risks"][0]["command"] = status.restore_last_good;
+  }
+  for (const Day& day : RecentDays(inventory, status.now)) {
+    out["days"].push_back({{"date", base::Rfc3339(day.start).substr(0, 10)}, {"state", day.state}});
+  }
+  if (const auto& newest = status.stores.newest_snapshot; newest.has_value()) {
+    out["last_snapshot"] = base::Rfc3339(newest->last_seen.to);
+    out["next_snapshot"] = base::Rfc3339(newest->last_seen.from + cluster.policy.full_every);
+  }
+  if (const auto& drill = status.verdict.drill; drill.has_value()) {
+    out["last_drill"] = {{"began", base::Rfc3339(drill->began)},
+                         {"rto_seconds", std::chrono::duration<double>(drill->took).count()},
+                         {"passed", drill->passed}};
+  }
+  return out;
+}
+
+nlohmann::json UnknownOverviewJson(const changes::CommandTarget& target,
+                                   const config::Cluster& cluster, const absl::Status& why,
+                                   catalog::Time now) {
+  nlohmann::json stores = nlohmann::json::array();
+  for (const std::string& store : cluster.stores) {
+    stores.push_back({{"name", store}, {"state", "unknown"}});
+  }
+  const nlohmann::json risk = {
+      {"text", fmt::format("the backups are unknown: {}", base::Message(why))},
+      {"command", RemedyFor(target, "")}};
+  return {{"now", base::Rfc3339(now)},
+          {"status", ops::UnknownStatusJson(cluster.name)},
+          {"risks", nlohmann::json::array({risk})},
+          {"stores", std::move(stores)},
+          {"days", nlohmann::json::array()}};
+}
+
+nlohmann::json SnapshotsJson(const catalog::Inventory& inventory) {
+  const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
+  nlohmann::json out = nlohmann::json::array();
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.kind != catalog::Kind::kFull || !catalog::Usable(object)) continue;
+    out.push_back({{"time", base::Rfc3339(object.last_seen.to)},
+                   {"revision", object.last_revision},
+                   {"timeline", object.timeline.Name()},
+                   {"suspect", !catalog::WhySuspect(alarm, object).empty()}});
+  }
+  return out;
+}
+
+}  // namespace dashboard

@@ -1,0 +1,38 @@
+// What the fleet and cluster pages show beyond the JSON of `status` and `windows`. The forms are
+// described in docs/keeper/api.md. Pure functions, thread-safe.
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "catalog/inventory.h"
+#include "changes/describe.h"
+#include "config/config.h"
+#include "ops/status.h"
+
+namespace dashboard {
+
+// The command that fixes a risk of the verdict, or else the one that says more about it.
+std::string RemedyFor(const changes::CommandTarget& target, std::string_view risk);
+
+struct Day {
+  catalog::Time start{0};  // midnight, UTC
+  // "gap": some of its revisions cannot be restored. "continuous": the archive covers it.
+  // "snapshots": only snapshots do. "none": nothing does.
+  std::string_view state = "none";
+};
+// The last 30 days, oldest first.
+std::vector<Day> RecentDays(const catalog::Inventory& inventory, catalog::Time now);
+
+nlohmann::json OverviewJson(const changes::CommandTarget& target, const config::Cluster& cluster,
+                            const catalog::Inventory& inventory, const ops::StatusResult& status);
+// Of a cluster whose backups cannot be opened.
+nlohmann::json UnknownOverviewJson(const changes::CommandTarget& target,
+                                   const config::Cluster& cluster, const absl::Status& why,
+                                   catalog::Time now);
+
+nlohmann::json SnapshotsJson(const catalog::Inventory& inventory);
+
+}  // namespace dashboard

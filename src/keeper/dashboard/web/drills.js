@@ -1,0 +1,47 @@
+// Drills: the RTO over time, and each report.
+import {chart, colour} from './charts.js';
+import {badge, command, facts, fill, h, headline, link, notice, show, table} from './dom.js';
+import {parseTime, spanText, timeText} from './format.js';
+
+const outcome = (passed) => (passed ? badge('good', '✓ Passed') : badge('bad', '! Failed'));
+
+function reportContent({result: report}) {
+  return [
+    h('.row', h('h2', `Report of ${timeText(parseTime(report.began))}`), outcome(report.passed)),
+    report.findings.length > 0 && notice('bad', h('p', `Findings: ${report.findings.join(', ')}`)),
+    facts(['RTO', spanText(report.rto_seconds)], ['RPO', spanText(report.rpo_seconds)], ['Revision', report.revision]),
+    table('Phases', ['Phase', 'Result', 'Time.number', 'Details.wide'],
+      report.phases.map((phase) => [phase.name, outcome(phase.passed), spanText(phase.seconds), phase.text])),
+  ];
+}
+
+export async function drillsPage({root, signal, cluster, api, parameters}) {
+  const [{result: drills}, {result: overview}] = await Promise.all([api('drills'), api('timeline')]);
+  const run = command(overview.commands.drill);
+  if (drills.length === 0) {
+    fill(root, headline('warn', `${cluster} has had no drill`, 'A drill restores the newest backup in isolation, starts a server on it and measures the time.'),
+      h('section.card.stack.tight', h('h3', 'Run one now'), run));
+    return;
+  }
+
+  drills.sort((a, b) => parseTime(a.began) - parseTime(b.began));
+  const last = drills.at(-1);
+  const passed = drills.filter((drill) => drill.result === 'passed');
+  const element = passed.length > 1 && h('.chart', {role: 'img', 'aria-label': 'RTO of the drills that passed; the table below has the figures'});
+  const report = h('section.card.stack');
+  fill(root,
+    last.result === 'passed' ? headline('good', `The last drill restored ${cluster} in ${spanText(last.rto_seconds)}`, `${timeText(parseTime(last.began))} UTC.`)
+      : headline('bad', `The last drill of ${cluster} failed`, `${timeText(parseTime(last.began))} UTC. A real restore may fail too.`),
+    element && !parameters.report && h('section.card.stack', h('h2', 'RTO over time'), element),
+    report,
+    h('section.card.stack', h('h2', 'All drills'),
+      table('Drills', ['Report', 'Result', 'RTO.number', 'Revision.number'], [...drills].reverse().map((drill) => [
+        h('a', {href: link(cluster, 'drills', {report: drill.report})}, timeText(parseTime(drill.began))),
+        outcome(drill.result === 'passed'), spanText(drill.rto_seconds), drill.revision])),
+      h('.stack.tight', h('h3', 'Run one now'), run)));
+  if (element?.isConnected) {
+    chart(element, passed.map((drill) => [new Date(drill.began), drill.rto_seconds]), signal, {
+      yLabel: (seconds) => `${+seconds.toPrecision(3)} s`, colors: [colour('accent')], strokeWidth: 2, drawPoints: true, pointSize: 3.5, xRangePad: 16});
+  }
+  await show(report, async () => reportContent(await api('drill', {report: parameters.report ?? last.report})));
+}

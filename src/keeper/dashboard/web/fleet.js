@@ -1,0 +1,95 @@
+// The first page: whether all is well, and a card for each cluster.
+import {get, pause} from './api.js';
+import {badge, command, facts, fill, h, headline, link, loading, notice, sentence, swatch} from './dom.js';
+import {MINUTE, agoText, isoTime, parseTime, plural, spanText, timeText} from './format.js';
+
+const REFRESH_EVERY = 10e3;
+const DAY_STATES = {continuous: 'Every change', gap: 'Has a gap', snapshots: 'Snapshots only', none: 'No backups'};
+
+export function overviewFacts(overview) {
+  const now = parseTime(overview.now);
+  const {status, last_drill: drill, last_snapshot: last, next_snapshot: next, stores} = overview;
+  const untilNext = next && parseTime(next) - now;
+  const faulty = stores.filter((store) => store.state !== 'ok');
+  return facts(
+    ['RPO now', status.rpo_seconds === undefined ? 'Unknown' : spanText(status.rpo_seconds), 'of changes would be lost'],
+    ['RTO at last drill', !drill ? 'No drill yet' : drill.passed ? spanText(drill.rto_seconds) : 'Failed', drill && agoText(parseTime(drill.began), now)],
+    ['Next snapshot', !next ? 'Unknown' : untilNext > 0 ? `in ${spanText(untilNext / 1000)}` : untilNext > -5 * MINUTE ? 'Due now' : 'Overdue',
+      last && `last one ${agoText(parseTime(last), now)}`],
+    ['Stores', `${stores.length - faulty.length} of ${stores.length} ok`, stores.map((store) => `${store.name} ${store.state}`).join(' · ')]);
+}
+
+export function alarmsAndRisks(cluster, overview) {
+  const alarms = (overview.status.mass_deletions ?? []).map((alarm) => notice('warn',
+    h('p', h('strong', 'Mass deletion: '), alarm.text, '. ', h('a', {href: link(cluster, 'changes', {
+      since: isoTime(parseTime(alarm.began) - 10 * MINUTE), until: isoTime(parseTime(alarm.ended) + 5 * MINUTE)})}, 'See what happened')),
+    alarm.undo.map(command)));
+  // Risks with the same remedy share its command.
+  const byCommand = new Map();
+  for (const risk of overview.risks) byCommand.set(risk.command, [...(byCommand.get(risk.command) ?? []), risk.text]);
+  const risks = [...byCommand].map(([remedy, texts]) => [texts.map((text) => h('p', sentence(text))), command(remedy)]);
+  return [alarms.reverse(), risks.length > 0 && notice('bad', risks)];
+}
+
+function dayStrip(days) {
+  const describe = (day) => `${day.date}: ${DAY_STATES[day.state].toLowerCase()}`;
+  const present = Object.entries(DAY_STATES).filter(([state]) => days.some((day) => day.state === state));
+  return h('.stack.tight',
+    h('ol.days', {'aria-label': 'What can be restored of the last 30 days'},
+      days.map((day) => h(`li.${day.state}`, {title: describe(day)}, h('span.hidden-text', describe(day))))),
+    h('.row.spread.small.muted', 'Last 30 days', h('.legend', present.map(([state, text]) => swatch(state, text)))));
+}
+
+function cardContent(cluster, {overview, error}) {
+  const state = error ? badge('bad', 'Unknown') : overview.status.protected ? badge('good', '✓ Protected') : badge('bad', '! At risk');
+  return [
+    h('.row.spread', h('.row', h('h2', h('a', {href: link(cluster)}, cluster)), state),
+      h('.row.small', h('a', {href: link(cluster)}, 'Timeline'), h('a', {href: link(cluster, 'changes')}, 'Changes'))),
+    error ? notice('bad', h('p', sentence(error.message))) : [alarmsAndRisks(cluster, overview), overviewFacts(overview), dayStrip(overview.days)],
+  ];
+}
+
+// What is not known yet, or no longer, is never called protected.
+function verdict(clusters, reports) {
+  const named = (test) => clusters.filter((name) => reports.has(name) && test(reports.get(name)));
+  const atRisk = named((report) => report.error || !report.overview.status.protected);
+  const deleted = named((report) => report.overview?.status.mass_deletions?.length);
+  const checked = `Checked ${timeText(Date.now())} UTC.`;
+  const deletions = deleted.length > 0 ? `Mass deletion in ${deleted.join(', ')}. ` : '';
+  if (atRisk.length > 0) {
+    const who = atRisk.length === 1 ? `${atRisk[0]} is` : `${atRisk.length} of ${plural(clusters.length, 'cluster')} are`;
+    return headline('bad', `${who} at risk`, deletions + checked);
+  }
+  if (reports.size < clusters.length) return headline('plain', 'Checking…', `${reports.size} of ${plural(clusters.length, 'cluster')} checked.`);
+  const all = clusters.length === 1 ? `${clusters[0]} is protected` : `All ${clusters.length} clusters are protected`;
+  return deletions ? headline('warn', deletions.slice(0, -2), `${all}. ${checked}`) : headline('good', all, checked);
+}
+
+const urgency = ({overview}) => (overview?.status.protected ? Math.min(1, overview.status.mass_deletions.length) : 2);
+
+export function fleetPage({root, signal, clusters}) {
+  const reports = new Map();
+  const top = h('div', verdict(clusters, reports));
+  const cards = clusters.map((name) => h('section.card.stack', {'aria-label': name}, h('h2', name), loading()));
+  fill(root, top, cards);
+  let ordered = false;
+
+  clusters.forEach(async (name, i) => {
+    while (!signal.aborted) {
+      const report = await get(`clusters/${name}/overview`, {}, signal).then(({result}) => ({overview: result}), (error) => ({error}));
+      reports.set(name, report);
+      fill(top, verdict(clusters, reports));
+      // Keyboard focus survives the refresh.
+      const focusable = () => [...cards[i].querySelectorAll('a, button')];
+      const focused = focusable().indexOf(document.activeElement);
+      fill(cards[i], cardContent(name, report));
+      focusable()[focused]?.focus({preventScroll: true});
+      if (reports.size === clusters.length && !ordered) {
+        // What needs attention comes first. Only once: cards must not move under the pointer.
+        ordered = true;
+        root.append(...clusters.map((_, at) => at).sort((a, b) => urgency(reports.get(clusters[b])) - urgency(reports.get(clusters[a]))).map((at) => cards[at]));
+      }
+      await pause(REFRESH_EVERY, signal);
+    }
+  });
+}
