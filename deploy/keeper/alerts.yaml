@@ -65,6 +65,12 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the cluster came back empty or older, lost many keys, or its members disagree; retention is stopped"
           action: "`engram-keeper status {{ $labels.cluster }}` says what happened and prints the command that restores the last good point. If the change was intended, run `engram-keeper accept {{ $labels.cluster }}`."
+      - alert: KeeperMassDeletion
+        expr: engram_keeper_mass_deletion_objects > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $value }} objects were deleted at once within the last hour"
+          action: "`engram-keeper status {{ $labels.cluster }}` prints the `undelete` command that brings them back, and `engram-keeper changes {{ $labels.cluster }} --deleted` lists them. If such deletions are routine, raise `mass_deletion_objects`."
       - alert: KeeperSourceSuffers
         expr: increase(engram_keeper_source_paused_seconds_total[6h]) > 600
         labels: {severity: warning}

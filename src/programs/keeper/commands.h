@@ -148,6 +148,8 @@ Command KeysCommand();
 Command KeepCommand();
 Command AnnotateCommand();
 Command PruneCommand();
+Command ChangesCommand();
+Command UiCommand();
 Command HistoryCommand();
 Command GetCommand();
 Command DiffCommand();

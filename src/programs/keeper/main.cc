@@ -63,6 +63,8 @@ Command RootCommand() {
               CopyCommand(),
               ImportCommand(),
               AuditCommand(),
+              UiCommand(),
+              ChangesCommand(),
               HistoryCommand(),
               GetCommand(),
               DiffCommand(),

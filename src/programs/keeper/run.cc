@@ -12,13 +12,17 @@
 #include "base/metrics.h"
 #include "base/status.h"
 #include "commands.h"
+#include "dashboard/access.h"
+#include "dashboard/server.h"
 #include "drill_process.h"
+#include "http_api/deletion_alarm.h"
 #include "http_api/metrics.h"
 #include "http_api/socket_server.h"
 #include "maintenance/scratch.h"
 #include "net/http.h"
 #include "net/loop.h"
 #include "net/server.h"
+#include "source.h"
 
 namespace keeper {
 namespace {
@@ -67,6 +71,22 @@ absl::Status AwaitEnd(const sigset_t& signals,
   }
 }
 
+// Null if none is configured or it cannot start, which is no reason to stop taking backups.
+std::unique_ptr<dashboard::Server> StartDashboard(const Session& session) {
+  if (!session.config.dashboard.has_value()) return nullptr;
+  const config::Dashboard& settings = *session.config.dashboard;
+  const auto token = dashboard::ReadToken(session.env.files, settings.token_file);
+  const dashboard::Source source{
+      .env = session.env, .config = session.config, .flags = SourceFlags(*session.invocation)};
+  auto server = token.ok() ? dashboard::Server::Start(source, settings, *token) : token.status();
+  if (!server.ok()) {
+    LOG_ERROR("cannot serve the dashboard", {"error", server.status()});
+    return nullptr;
+  }
+  LOG_INFO("serving the dashboard", {"url", (*server)->url()});
+  return *std::move(server);
+}
+
 int RunDaemon(const Invocation& invocation) {
   Session session;
   const int opened = Open(invocation, &session);
@@ -98,18 +118,21 @@ int RunDaemon(const Invocation& invocation) {
 
   maintenance::ScratchFolder::Sweep(session.env, session.config.state_dir);
 
-  const agent::AgentOptions options{
-      .run_drill = DrillInProcess(session, invocation.flags->String("config"))};
+  base::Metrics metrics;
+  agent::AgentOptions options{.run_drill =
+                                  DrillInProcess(session, invocation.flags->String("config"))};
   std::vector<std::unique_ptr<agent::ClusterAgent>> agents;
   for (const config::Cluster& cluster : session.config.clusters) {
+    const http_api::DeletionAlarm alarm(session.env, session.config, cluster, metrics);
+    options.on_revision = alarm.Observer();
     auto created = agent::ClusterAgent::Create(session.env, session.config, cluster, options);
     if (!created.ok()) {
       return Fail(kKey, fmt::format("{}: {}", cluster.name, base::Message(created.status())));
     }
+    (*created)->AddJob(alarm.SaveJob());
     agents.push_back(*std::move(created));
   }
 
-  base::Metrics metrics;
   http_api::ExportMetrics(agents, metrics);
   const auto address = ParseListen(session.config.listen);
   if (!address.ok()) return Fail(kUsage, base::Message(address.status()));
@@ -127,6 +150,7 @@ int RunDaemon(const Invocation& invocation) {
   LOG_INFO("started", {"clusters", static_cast<uint64_t>(agents.size())},
            {"metrics", (*listener)->address()});
 
+  const std::unique_ptr<dashboard::Server> pages = StartDashboard(session);
   std::vector<std::thread> threads;
   threads.reserve(agents.size());
   for (const auto& one : agents) threads.emplace_back([&one] { one->Run(); });

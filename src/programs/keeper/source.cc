@@ -37,10 +37,10 @@ constexpr FlagSpec kAccessFlags[] = {
 };
 
 constexpr std::string_view kReadingCommands[] = {
-    "list",   "describe", "windows",   "verify",        "history",        "get",     "diff",
-    "export", "sandbox",  "drill run", "drill history", "bundle extract", "undelete"};
+    "list",   "describe", "windows",   "verify",        "history",        "get",      "diff",
+    "export", "sandbox",  "drill run", "drill history", "bundle extract", "undelete", "changes"};
 // These read backups, too, and look at the live cluster.
-constexpr std::string_view kComparingCommands[] = {"status", "restore", "plan", "apply"};
+constexpr std::string_view kComparingCommands[] = {"status", "restore", "plan", "apply", "ui"};
 
 void AddFlagsBelow(Command* command, const std::string& path) {
   for (Command& below : command->commands) {

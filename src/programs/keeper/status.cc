@@ -8,6 +8,7 @@
 
 #include "catalog/schedule.h"
 #include "commands.h"
+#include "text/escape.h"
 
 namespace keeper {
 namespace {
@@ -77,6 +78,10 @@ int RunStatus(const Invocation& invocation) {
     rows.push_back(StatusRow(*status));
     json.push_back(ops::ToJson(*status));
     if (!status->verdict.Protected()) at_risk.push_back(cluster->name);
+    for (const auto& [alarm, undo] : status->mass_deletions) {
+      advice += fmt::format("\nMASS DELETION in {}: {}. To get them back:\n  {}\n", cluster->name,
+                            text::Escape(changes::AlarmText(alarm)), fmt::join(undo, "\n  "));
+    }
     if (const auto& good = status->stores.last_good; good.has_value()) {
       advice +=
           fmt::format("\nThe last good point of {} is revision {} ({}):\n  {}\n", cluster->name,

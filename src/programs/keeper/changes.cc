@@ -1,0 +1,90 @@
+// changes: what happened in a range of times.
+#include "ops/changes.h"
+
+#include <fmt/format.h>
+
+#include "commands.h"
+#include "text/escape.h"
+
+namespace keeper {
+namespace {
+
+constexpr FlagSpec kChangesFlags[] = {
+    {.name = "since",
+     .type = FlagType::kString,
+     .default_value = "1h",
+     .help = "from so long ago, or from this time or revision"},
+    {.name = "until", .help = "up to so long ago, or up to this time or revision (default: now)"},
+    {.name = "namespace", .help = "only this namespace and what is in it", .shorthand = 'n'},
+    {.name = "kind", .help = "only objects of this kind, as kubectl names it"},
+    {.name = "deleted", .type = FlagType::kBool, .help = "only deletions"},
+    {.name = "all", .type = FlagType::kBool, .help = "list every update, without folding"},
+    {.name = "limit",
+     .type = FlagType::kUint,
+     .default_value = "200",
+     .help = "list at most so many changes, the newest"},
+    {.name = "encryption-config",
+     .help = "kube-apiserver's EncryptionConfiguration (default: the one in the bundle)"},
+    kTimelineFlag,
+};
+
+std::string ChangesText(const ops::ChangesResult& result) {
+  const auto line = [](std::string_view time, std::string_view change, const std::string& what) {
+    return fmt::format("{:<20}  {:<7}  {}\n", time, change, text::Escape(what));
+  };
+  const changes::Folded& folded = result.folded;
+  std::string out = folded.entries.empty() ? "No changes.\n" : line("TIME", "CHANGE", "WHAT");
+  for (const changes::Entry& entry : folded.entries) {
+    out += line(TimeText(entry.first_time), changes::ActionName(entry.action),
+                changes::WhatOf(entry) + (entry.detail.empty() ? "" : ": " + entry.detail));
+    if (entry.action != changes::Action::kDeleted) continue;
+    const std::string command = changes::UndoCommand(result.target, entry);
+    out +=
+        line("", "", (command.starts_with("engram-keeper export") ? "show: " : "undo: ") + command);
+  }
+
+  if (folded.omitted > 0) {
+    out +=
+        fmt::format("({} earlier changes not shown; raise --limit, or try --deleted or --until)\n",
+                    CountText(folded.omitted));
+  }
+  if (const std::string hidden = ops::HiddenText(folded.hidden); !hidden.empty()) {
+    out += fmt::format("({}; --all shows them)\n", hidden);
+  }
+  return out;
+}
+
+int RunChanges(const Invocation& invocation) {
+  Session session;
+  if (const int opened = OpenForCluster(invocation, &session); opened != kOk) return opened;
+  const ops::Context context = session.context();
+  const auto backups = ops::OpenBackups(context);
+  if (!backups.ok()) return Fail(backups.status());
+
+  const engramctl::FlagSet& flags = session.flags();
+  const auto result = ops::Changes(context, *backups,
+                                   {.since = flags.String("since"),
+                                    .until = flags.String("until"),
+                                    .timeline = flags.String(kTimelineFlag.name),
+                                    .ns = flags.String("namespace"),
+                                    .kind = flags.String("kind"),
+                                    .deletions_only = flags.Bool("deleted"),
+                                    .all = flags.Bool("all"),
+                                    .limit = flags.Uint("limit"),
+                                    .encryption_config_file = flags.String("encryption-config")});
+  if (!result.ok()) return Fail(result.status());
+  Print(session, ops::ToJson(*result), [&] { return ChangesText(*result); });
+  return Fail(result->outcome);
+}
+
+}  // namespace
+
+Command ChangesCommand() {
+  return {.name = "changes",
+          .usage = "[cluster] [--since T] [--until T] [-n NAMESPACE]",
+          .summary = "Show what happened in a time range, and how to undo deletions",
+          .flags = kChangesFlags,
+          .run = RunChanges};
+}
+
+}  // namespace keeper

@@ -1,0 +1,113 @@
+"""`changes` and the mass-deletion alarm, on a real server and daemon."""
+import shlex
+import signal
+
+import pytest
+from generated_history import Workload, deployment, kube_object, secret
+from rig import DAMAGED, HOLE, OK, SEED, USAGE, rig, wait_for
+
+
+@pytest.fixture(autouse=True)
+def print_seed():
+    print("seed", SEED)
+
+
+def started(r):
+    """A workload whose objects exist before the keeper does: their first versions are in the snapshot only."""
+    workload = Workload(r.client, SEED)
+    workload.create_namespace("shop", ["web", "cart", "mail"])
+    workload.create_namespace("pay", ["api"])
+    r.keeper.start()
+    return workload
+
+
+def test_an_accident_is_one_line_among_the_noise_and_raises_the_alarm():
+    with rig("engram") as r:
+        keeper, workload = r.keeper, started(r)
+        first = workload.churn(300)
+        workload.write([deployment("shop", "web", 40, ready=1), secret("pay", "api-credentials", "hunter2")])
+        workload.release(("pay", "api"))
+        workload.write([kube_object("ConfigMap", "pay", "<b>\x1b[2J")])
+        keeper.archived(workload.write([(f"/registry/pods/shop/{app}-{i}", None) for app in ("web", "cart") for i in range(3)]))
+        assert keeper.metric("mass_deletion_objects") == 0 and keeper.json("status")[0]["mass_deletions"] == []
+        workload.create_namespace("shop", ["web", "cart", "mail"])  # the pods return, and nothing else differs
+        began, ended = workload.delete_namespace("shop")
+        keeper.archived(ended)
+
+        result = keeper.json("changes")
+        assert [(change["change"], change["what"].split(" (")[0]) for change in result["changes"]] == [
+            ("deleted", "namespace/shop and 21 objects in it"), ("created", "configmap/<b>\x1b[2J -n pay"),
+            ("changed", "deployment/api -n pay"), ("changed", "secret/api-credentials -n pay")]
+        deletion = result["changes"][0]
+        assert (deletion["revision"], deletion["last_revision"], deletion["resources"]["pods"]) == (began, ended, 9)
+        assert result["changes"][2]["detail"] == "image api:1.40 -> api:1.41"
+        assert result["hidden"]["leases_and_events"] >= 150 and result["gaps"] == []
+        table = keeper.ok("changes", "--since", "30m").out
+        assert f"undo: engram-keeper undelete prod namespace/shop --at {began - 1}" in table
+        assert "\x1b" not in table and "hunter2" not in table and "aHVudGVyMg" not in table
+
+        assert len(keeper.json("changes", "-n", "pay", "--kind", "deploy")["changes"]) == 1
+        assert len(keeper.json("changes", "--deleted")["changes"]) == 1
+        assert keeper.json("changes", "--until", str(first))["changes"] == []
+        everything = keeper.json("changes", "--all", "--limit", "5")
+        assert len(everything["changes"]) == 5 and everything["omitted"] == everything["events"] - 5
+        assert len(keeper.plain("changes", "--store", str(keeper.store()), "--identity", str(keeper.identity), "--trusted-signer", keeper.signer,
+                                "-o", "json").json["changes"]) == 4
+        assert "invalid time" in keeper.fails(USAGE, "changes", "--since", "yesterday-ish").err
+        assert "after" in keeper.fails(USAGE, "changes", "--since", "1m", "--until", "2m").err
+
+        # The six pods were deleted before the namespace, so they do not count.
+        wait_for("the whole deletion in status", lambda: [one["objects"] for one in keeper.json("status")[0]["mass_deletions"]] == [22])
+        keeper.kill(signal.SIGKILL)
+        keeper.start()
+        assert keeper.metric("mass_deletion_objects") == 22
+        assert "MASS DELETION in prod: 22 objects" in keeper.ok("status").out
+        (command,) = keeper.json("status")[0]["mass_deletions"][0]["undo"]
+        for printed in (command, deletion["undo"]):
+            plan = keeper.plain(*shlex.split(printed)[1:])
+            assert plan.code == OK and "3 Secrets" in plan.out, plan
+        keeper.stop()
+        keeper.leaves_nothing_readable()
+
+
+def test_what_the_archive_lacks_is_said():
+    with rig("engram", policy_more=", roll_ups: none") as r:
+        keeper, workload = r.keeper, started(r)
+        keeper.archived(workload.release())
+        damaged = max(keeper.store().rglob("*.seg"))
+        keeper.stop()
+        lost = workload.release()
+        r.client.compact(workload.churn(300))
+        keeper.start()
+        keeper.archived(workload.write([kube_object("ConfigMap", "pay", "later")]))
+        keeper.stop()
+
+        run = keeper.ok("changes", "-o", "json")
+        assert [gap["first_revision"] for gap in run.json["gaps"]] == [lost] and "are unknown" in run.err
+        content = bytearray(damaged.read_bytes())
+        content[-20] ^= 1
+        damaged.write_bytes(content)
+        run = keeper.fails(DAMAGED, "changes", "-o", "json")
+        assert len(run.json["gaps"]) == 2 and [change["what"] for change in run.json["changes"]] == ["configmap/later -n pay"]
+
+
+def test_history_reads_only_the_segments_that_the_index_names():
+    with rig("engram", policy_more=", roll_ups: none") as r:
+        keeper, workload = r.keeper, started(r)
+        revisions = []
+        for _ in range(2):
+            keeper.archived(workload.write([(f"/other/{i}", b"x") for i in range(5100)]))
+            unrelated = max(keeper.store().rglob("*.seg"))
+            revisions.append(workload.release(("pay", "api")))
+            keeper.archived(revisions[-1])
+            assert [one["revision"] for one in keeper.json("history", "deploy/api", "-n", "pay")][1:] == revisions
+        keeper.stop()
+        unrelated.write_bytes(bytes(unrelated.stat().st_size))
+        assert len(keeper.json("history", "deploy/api", "-n", "pay")) == 3
+        keeper.fails(DAMAGED, "history", "/other/5099")
+
+
+def test_without_an_archive_it_does_not_claim_that_nothing_changed():
+    with rig("engram", segment=0) as r:
+        r.keeper.ok("backup")
+        assert "no changes are archived" in r.keeper.fails(HOLE, "changes").err

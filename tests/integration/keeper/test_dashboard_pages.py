@@ -1,0 +1,156 @@
+"""Chromium walks every page of the dashboard for three clusters: one healthy, one with a gap, one at risk.
+
+With ENGRAM_SCREENSHOTS=FOLDER it also saves each page in light, dark and phone width."""
+import contextlib
+import os
+import re
+import shutil
+
+import pytest
+from engram_testing import scratch
+from generated_history import Fleet, kube_object
+from rig import UNPROVEN, wait_for
+
+pytestmark = [pytest.mark.slow, pytest.mark.browser]
+
+HOSTILE = "<img src=x onerror=alert(1)>\x1b\u202e'\"&"
+LOOKS = {"light": {"viewport": {"width": 1200, "height": 900}}, "dark": {"viewport": {"width": 1200, "height": 900}, "color_scheme": "dark"},
+         "phone": {"viewport": {"width": 375, "height": 740}, "has_touch": True}}
+
+
+def make_fleet(fleet):
+    fleet.generate(days=2, steps=240, changes_per_step=40, snapshots=6, drills=3, gap_in="with-gap")
+    workload = fleet.workloads["healthy"]
+    workload.write([kube_object("ConfigMap", "pay", HOSTILE, data={HOSTILE: "</pre><script>alert(1)</script>"})])
+    workload.release(("pay", "api"))
+    workload.delete_namespace("shop")
+    fleet.settle()
+    fleet.fails(UNPROVEN, "drill", "run", "at-risk", "--server", "/bin/false")
+    wait_for("the alarm", lambda: [one["objects"] for one in fleet.json("status", "healthy")[0]["mass_deletions"]] == [43])
+    # The RPO that counts as protected follows the interval, and a busy machine needs some slack.
+    fleet.stop()
+    fleet.configure(segment=30)
+    fleet.start()
+    wait_for("protection", lambda: [one["protected"] for one in fleet.json("status")] == [True, True, False], seconds=120)
+
+
+@contextlib.contextmanager
+def watched_page(browser, url, look):
+    """A page in a new profile. Any console message, error, dialog or request to another host fails the test."""
+    problems = []
+    with browser.new_context(**LOOKS[look]) as context:
+        context.set_default_timeout(60_000)
+        page = context.new_page()
+
+        def refuse(route):
+            problems.append(f"request to {route.request.url}")
+            route.abort()
+
+        context.route(lambda requested: not requested.startswith(url), refuse)
+        page.on("console", lambda message: problems.append(f"{message.type}: {message.text}"))
+        page.on("pageerror", lambda error: problems.append(f"uncaught: {error}"))
+        page.on("dialog", lambda dialog: (problems.append("a dialog opened"), dialog.dismiss()))
+        try:
+            yield page, problems
+        finally:
+            print(*problems, sep="\n")
+    assert problems == []
+
+
+def settled(page, name):
+    """The text of the page once it has loaded."""
+    page.locator("main h1").wait_for()
+    wait_for("the page to load", lambda: page.locator("[aria-busy]").count() == 0, seconds=120)
+    if folder := os.environ.get("ENGRAM_SCREENSHOTS"):
+        page.screenshot(path=f"{folder}/{name}.png", full_page=True)
+    assert page.locator("[role=alert]").all_inner_texts() == []
+    assert page.evaluate("() => document.documentElement.scrollWidth <= innerWidth"), f"{name} is wider than the window"
+    return page.locator("main").inner_text()
+
+
+def follow(page, link, name):
+    shown = page.locator("main > div").element_handle()
+    link.click()
+    shown.wait_for_element_state("hidden")
+    return settled(page, name)
+
+
+def tab(page, title):
+    return page.locator("nav").get_by_role("link", name=title)
+
+
+def walk(page, fleet, look, clusters):
+    page.goto(f"{fleet.url}?token={fleet.token}")
+    text = settled(page, f"{look}-fleet")
+    assert fleet.token not in page.url
+    assert page.locator("h1").inner_text() == "at-risk is at risk"
+    assert "engram-keeper undelete healthy namespace/shop" in text and "engram-keeper drill run at-risk" in text
+    assert [page.get_by_role("region", name=name).locator(".days .gap").count() > 0 for name in ("healthy", "with-gap")] == [False, True]
+
+    for cluster in clusters:
+        text = follow(page, page.locator("h2").get_by_role("link", name=cluster), f"{look}-{cluster}-timeline")
+        assert f"{cluster} is {'at risk' if cluster == 'at-risk' else 'protected'}" in text and "deployments" in text
+        assert page.locator(".lane .gap").count() == (cluster == "with-gap")
+        page.locator(".chart.short").first.click(position={"x": 120, "y": 50})
+        page.get_by_text(f"engram-keeper restore {cluster}").wait_for()
+        settled(page, f"{look}-{cluster}-plan")
+
+        text = follow(page, tab(page, "Changes"), f"{look}-{cluster}-changes")
+        assert ("namespace/shop and 42 objects" in text) == (cluster == "healthy")
+        if cluster == "healthy":
+            look_into_changes(page, look)
+        text = follow(page, tab(page, "Drills"), f"{look}-{cluster}-drills")
+        assert ("failed" in page.locator("h1").inner_text()) == (cluster == "at-risk") and "Report of" in text
+        follow(page, tab(page, "Fleet"), f"{look}-fleet")
+
+
+def look_into_changes(page, look):
+    page.get_by_text("Undelete plan").first.click()
+    page.locator("details").get_by_text("6 Secrets").wait_for()
+    settled(page, f"{look}-undelete")
+    text = follow(page, page.get_by_role("link", name="deployment/api -n pay").first, f"{look}-history")
+    assert re.search(r"^\+ .*image: api:1\.\d+", text, re.M)
+    page.go_back()
+    text = follow(page, page.get_by_role("link", name="<img src=x"), f"{look}-hostile")
+    assert "<script>alert(1)</script>" in text and "\u202e" not in text and "\x1b" not in text
+    assert page.locator("main img, main script").count() == 0
+
+
+def use_the_keyboard(page, fleet, problems):
+    page.goto(f"{fleet.url}#/healthy/")
+    page.get_by_label("Token").wait_for()
+    page.wait_for_load_state()
+    assert ["401" in problem for problem in problems] == [True]
+    problems.clear()
+    page.get_by_label("Token").press_sequentially(fleet.token)
+    page.keyboard.press("Enter")
+    page.locator("nav a").first.wait_for()
+    page.goto(f"{fleet.url}#/healthy/")
+    page.locator(".readout").wait_for()
+    settled(page, "keyboard")
+
+    before = page.locator(".readout").inner_text()
+    for wanted, keys in (("[aria-label='Zoom in']", ""), ("input[name=at]", "1h ago")):
+        for _ in range(40):
+            if page.evaluate("(selector) => document.activeElement.matches(selector)", wanted):
+                break
+            page.keyboard.press("Tab")
+        page.keyboard.type(keys)
+        page.keyboard.press("Enter")
+    assert page.locator(".readout").inner_text() != before
+    page.get_by_text("engram-keeper plan healthy").wait_for()
+
+
+def test_every_page_of_three_clusters():
+    playwright = pytest.importorskip("playwright.sync_api")
+    if not (chromium := shutil.which("chromium")):
+        pytest.skip("no chromium")
+    flags = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run", "--disable-gpu"]
+    with scratch() as folder, Fleet(folder, ["healthy", "with-gap", "at-risk"]) as fleet, playwright.sync_playwright() as driver:
+        make_fleet(fleet)
+        with driver.chromium.launch(executable_path=chromium, args=flags) as browser:
+            for look in LOOKS:
+                with watched_page(browser, fleet.url, look) as (page, _):
+                    walk(page, fleet, look, fleet.members if look == "light" else ["healthy"])
+            with watched_page(browser, fleet.url, "light") as (page, problems):
+                use_the_keyboard(page, fleet, problems)
