@@ -34,9 +34,10 @@ View Look(const Inventory& inventory, const Timeline& timeline, bool living) {
 }
 
 absl::Status NothingToRestore(const Inventory& inventory) {
-  return base::MakeStatus(StatusCode::kNotFound,
-                          "nothing of cluster `{}` can be restored: no full is whole in a store",
-                          inventory.cluster);
+  return base::MakeStatus(
+      StatusCode::kNotFound,
+      "nothing of cluster `{}` can be restored: no store has an intact snapshot",
+      inventory.cluster);
 }
 
 const Window* WindowWith(const View& view, int64_t revision) {
@@ -158,7 +159,7 @@ absl::StatusOr<Found> FindTime(const View& view, Time time) {
   }
   if (time > *end) {
     return base::MakeStatus(
-        StatusCode::kOutOfRange, "{} is after {}, the last moment covered{}", TimeText(time),
+        StatusCode::kOutOfRange, "{} is after {}, the last time covered{}", TimeText(time),
         TimeText(*end), view.living ? "" : fmt::format(" of timeline {}", view.timeline.Name()));
   }
   const int64_t revision = view.times.SurelyAt(time);
@@ -244,6 +245,7 @@ absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
 int64_t NewestRevision(const Inventory& inventory) {
   int64_t newest = 0;
   for (const Object& object : inventory.objects) newest = std::max(newest, object.last_revision);
+  for (const auto& [timeline, last] : inventory.pruned_up_to) newest = std::max(newest, last);
   for (const auto& [timeline, seen] : inventory.watched) newest = std::max(newest, seen.first);
   return newest;
 }

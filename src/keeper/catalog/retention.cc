@@ -211,8 +211,8 @@ void Retainer::KeepProven() {
   });
   const size_t count = std::max<size_t>(1, policy_.keep_proven);
   for (size_t i = 0; i < std::min(count, proven.size()); ++i) {
-    Keep(proven[i], i == 0 ? std::string("the newest proven full")
-                           : fmt::format("one of the newest {} proven fulls", count));
+    Keep(proven[i], i == 0 ? std::string("the newest proven snapshot")
+                           : fmt::format("one of the newest {} proven snapshots", count));
   }
 }
 
@@ -243,7 +243,7 @@ void Retainer::KeepUnstoredAndDamaged() {
     if (object.stores.empty() && object.damaged.empty()) {
       Keep(&object, "not in a store yet");
     } else if (TimeOf(object) >= oldest_) {
-      Keep(&object, "damaged everywhere, and may still be healed");
+      Keep(&object, "damaged everywhere, and may still be repaired");
     }
   }
 }
@@ -368,8 +368,9 @@ std::string Retainer::ReasonToGo(const Object& object) const {
   if (!Usable(object)) return "damaged everywhere, and older than the recovery window";
   switch (object.kind) {
     case Kind::kFull:
-      return thinned_.contains(&object) ? "thinned: verified segments or other fulls hold the same"
-                                        : "older than the recovery window, and no rung needs it";
+      return thinned_.contains(&object)
+                 ? "thinned: verified segments or other snapshots hold the same"
+                 : "older than the recovery window, and no retention tier keeps it";
     case Kind::kSegment:
       return "older than the recovery window";
     case Kind::kRollUp:
@@ -388,7 +389,7 @@ void Retainer::TakeInto(const Object& object, Deletion* deletion) const {
   const bool held_everywhere =
       std::all_of(object.stores.begin(), object.stores.end(),
                   [&](const std::string& store) { return object.held.contains(store); });
-  if (!outermost && !held_everywhere) deletion->names.push_back(object.name);
+  if (!outermost && !held_everywhere && !object.IsBlock()) deletion->names.push_back(object.name);
   if (object.kind != Kind::kRollUp) deletion->stored_bytes += object.stored_bytes;
   deletion->objects.insert(outermost ? deletion->objects.begin() : deletion->objects.end(),
                            &object);

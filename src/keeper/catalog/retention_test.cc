@@ -55,7 +55,8 @@ TEST(Retention, KeepsTheNewestOfEachBucketInUtc) {
   EXPECT_EQ(WhyKept(plan, "142"), "newest of the hour 2026-08-12T22Z");
   EXPECT_EQ(WhyKept(plan, "96"), "newest of the day 2026-08-11");
   EXPECT_EQ(plan.deletions.size(), 140u);
-  EXPECT_EQ(plan.deletions[0].why, "older than the recovery window, and no rung needs it");
+  EXPECT_EQ(plan.deletions[0].why,
+            "older than the recovery window, and no retention tier keeps it");
   EXPECT_EQ(plan.deletions[0].stored_bytes, 1000u);
 }
 
@@ -256,7 +257,7 @@ TEST(Retention, WhatIsInNoStoreYetStays) {
   EXPECT_EQ(WhyKept(plan, inventory.objects[0].name), "not in a store yet");
   EXPECT_THAT(Deleted(plan), ElementsAre(inventory.objects[1].name));
   plan = Retain(At(2 * kDay), inventory, {.window = hours(72), .hourly = 1});
-  EXPECT_THAT(WhyKept(plan, inventory.objects[1].name), HasSubstr("may still be healed"));
+  EXPECT_THAT(WhyKept(plan, inventory.objects[1].name), HasSubstr("may still be repaired"));
 }
 
 TEST(Retention, BundlesStayWithTheirPoints) {

@@ -32,6 +32,10 @@ Timetable::Timetable(const Inventory& inventory, const Timeline& timeline) {
     const Seen seen{.from = time, .to = time};
     if (revision > 0) looks_.push_back({revision, revision + 1, seen, revision, seen});
   }
+  if (const auto up_to = inventory.pruned_up_to.find(timeline);
+      up_to != inventory.pruned_up_to.end()) {
+    newest_revision_ = std::max(newest_revision_, up_to->second);
+  }
   for (const Hole& hole : inventory.holes) {
     // A hole says that its revisions existed, whatever became of them.
     if (hole.timeline == timeline)

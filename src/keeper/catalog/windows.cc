@@ -108,11 +108,11 @@ class ByRevision {
 };
 
 // Why revisions that nobody recorded as lost cannot be restored.
-std::string ReasonOf(const Range& range, const ByRevision& objects) {
+std::string ReasonOf(const Range& range, const ByRevision& objects, int64_t pruned_up_to) {
   std::string damaged;
   size_t damaged_count = 0;
   bool unconnected = false;
-  bool pruned = false;
+  bool pruned = range.first <= pruned_up_to;
   objects.ForEachIn(range, [&](const Object& object) {
     if (object.pruned) {
       pruned = true;
@@ -122,13 +122,13 @@ std::string ReasonOf(const Range& range, const ByRevision& objects) {
       damaged = object.name;
     }
   });
-  if (damaged_count == 1) return fmt::format("`{}` is whole in no store", damaged);
+  if (damaged_count == 1) return fmt::format("`{}` has no intact copy", damaged);
   if (damaged_count > 1) {
-    return fmt::format("`{}` and {} more are whole in no store", damaged, damaged_count - 1);
+    return fmt::format("`{}` and {} more have no intact copy", damaged, damaged_count - 1);
   }
-  if (unconnected) return "its segments do not connect to a full below them";
+  if (unconnected) return "its segments do not connect to an earlier snapshot";
   if (pruned) return "pruned";
-  return "no full or segment covers it";
+  return "no snapshot or segment covers it";
 }
 
 Gap MakeGap(const Range& range, const Inventory& inventory, const Timeline& timeline) {
@@ -218,7 +218,9 @@ TimelineWindows FindWindows(const Inventory& inventory, const Timeline& timeline
     Gap& gap = found.holes.emplace_back(MakeGap(range, inventory, timeline));
     if (gap.why.empty()) {
       if (!objects.has_value()) objects.emplace(inventory, timeline);
-      gap.why = ReasonOf(range, *objects);
+      const auto up_to = inventory.pruned_up_to.find(timeline);
+      gap.why =
+          ReasonOf(range, *objects, up_to == inventory.pruned_up_to.end() ? 0 : up_to->second);
     }
     FillTimes(found.windows, &gap);
   }

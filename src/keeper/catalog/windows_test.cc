@@ -83,7 +83,7 @@ TEST(Windows, NamesHolesTheirTimesAndReasons) {
   inventory.holes.clear();
   found = Only(inventory);
   EXPECT_FALSE(found.holes[0].recorded);
-  EXPECT_EQ(found.holes[0].why, "no full or segment covers it");
+  EXPECT_EQ(found.holes[0].why, "no snapshot or segment covers it");
   // The snapshot at 300 was asked for at 299: until then revision 10 may have been the newest.
   EXPECT_EQ(found.holes[0].from, At(100));
   EXPECT_EQ(found.holes[0].to, At(300));
@@ -91,7 +91,7 @@ TEST(Windows, NamesHolesTheirTimesAndReasons) {
   inventory.objects.push_back(Segment(12, 15, 120, 150));
   EXPECT_THAT(Only(inventory).holes[0].why, HasSubstr("do not connect"));
   inventory.objects.back().damaged = {"disk"};
-  EXPECT_EQ(Only(inventory).holes[0].why, "`segment-12-15` is whole in no store");
+  EXPECT_EQ(Only(inventory).holes[0].why, "`segment-12-15` has no intact copy");
   inventory.objects.back().pruned = true;
   EXPECT_EQ(Only(inventory).holes[0].why, "pruned");
 }

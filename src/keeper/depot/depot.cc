@@ -18,6 +18,7 @@
 #include "base/log.h"
 #include "base/sha256.h"
 #include "base/status.h"
+#include "ledger/sidecars.h"
 
 namespace depot {
 namespace {
@@ -27,6 +28,8 @@ constexpr std::string_view kFactsEnding = ".facts";
 constexpr size_t kFactsBytesMax = size_t{1} << 20;
 // Snapshots and bundles are waited for right after they were submitted.
 constexpr size_t kDroppedMax = 64;
+// A reader fetches the manifests of the segments whose records are not shipped yet.
+constexpr base::Duration kShipSegmentsEvery = std::chrono::seconds(10);
 constexpr base::Duration kRoomTimeout = std::chrono::seconds(20);
 
 // Makes facts that an earlier writer of this state directory spooled those of `place`.
@@ -244,6 +247,7 @@ class Depot::Impl {
     std::deque<std::shared_ptr<Item>> queue;  // guarded by mutex_, as is error
     std::string error;                        // of the last attempt
     bool head_signed = false;                 // by the worker's own thread, which alone uses this
+    base::Duration log_shipped{0};            // and this
     // Guarded by mutex_:
     uint64_t newest_confirmed = 0;       // an item's number
     uint64_t log_losses = 0;             // that were noticed
@@ -450,9 +454,16 @@ class Depot::Impl {
         store.Put(item.object.name, content,
                   stores::Deadline::ForBytes(clock_, item.object.stored_bytes, &cancelled_)));
     RETURN_IF_ERROR(ConfirmSize(store, item.object, Soon()));
+    RETURN_IF_ERROR(PutManifest(worker, item.object));
     RETURN_IF_ERROR(NoteStored(worker.store.name, item));
+
     const bool had_head = worker.head_signed;
-    if (had_head) RETURN_IF_ERROR(log_.Ship(worker.store.name, store, Soon()));
+    const base::Duration now = clock_.Monotonic();
+    if (item.object.kind != catalog::Kind::kSegment ||
+        now - worker.log_shipped >= kShipSegmentsEvery) {
+      if (had_head) RETURN_IF_ERROR(log_.Ship(worker.store.name, store, Soon()));
+      worker.log_shipped = now;
+    }
     const bool lost = NoticeLoss(worker);
     if (had_head && !lost) return absl::OkStatus();
 
@@ -461,6 +472,17 @@ class Depot::Impl {
     RETURN_IF_ERROR(log_.SignHead(worker.store.name, store, watched(), Soon()));
     worker.head_signed = true;
     return lost ? ConfirmSize(store, item.object, Soon()) : absl::OkStatus();
+  }
+
+  absl::Status PutManifest(const Worker& worker, const catalog::Object& object) {
+    stores::Store& store = *worker.store.store;
+    ASSIGN_OR_RETURN(const uint64_t shipped, log_.Shipped(worker.store.name, store, Soon()));
+    // Manifests without a log look like a log that was removed.
+    if (shipped == 0) RETURN_IF_ERROR(log_.SignHead(worker.store.name, store, watched(), Soon()));
+    ASSIGN_OR_RETURN(const ledger::Beginning beginning, log_.beginning());
+    const std::string manifest = ledger::EncodeManifest(
+        {.object = object, .timeline = beginning, .at = object.last_seen.to}, log_.key());
+    return ledger::PutSidecars(store, object.name, {.manifest = manifest}, Soon());
   }
 
   // The object's own record comes before that of any copy.
@@ -475,6 +497,7 @@ class Depot::Impl {
     if (first) {
       catalog::Object object = item.object;
       object.stores = {store};
+      object.has_manifest = true;
       RETURN_IF_ERROR(log_.Append({ledger::Stored{std::move(object)}}));
     } else {
       RETURN_IF_ERROR(log_.Append({ledger::Copied{.name = item.object.name, .store = store}}));

@@ -4,7 +4,8 @@
 //
 // An object in the spool is two files: the sealed bytes, and its facts as a line of JSON, which is
 // written last and makes it count. Both go once every store has it. Killed anywhere, the next start
-// goes on with what is there. A store has an object once it confirmed its size and has its record.
+// goes on with what is there. A store has an object once it confirmed its size and has its
+// manifest. The log follows at once, but for the records of segments, which go in batches.
 //
 // Thread-safe. One thread for each store moves the objects.
 #pragma once

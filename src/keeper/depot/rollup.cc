@@ -14,6 +14,8 @@
 #include "base/log.h"
 #include "base/sha256.h"
 #include "base/status.h"
+#include "ledger/names.h"
+#include "ledger/sidecars.h"
 #include "stores/object_source.h"
 #include "vault/stream.h"
 
@@ -36,46 +38,46 @@ struct Assembled {
 };
 
 constexpr int kNamesMax = 100;  // that are tried for one container
-// So many records are read before what is done is forgotten.
-constexpr uint64_t kForgetEvery = 20'000;
 
-uint64_t ShortDigest(std::string_view name) {
-  const base::Digest digest = base::Sha256(name);
-  uint64_t number = 0;
-  for (size_t i = 0; i < sizeof number; ++i) number = number << 8 | digest[i];
-  return number;
+std::vector<ledger::ReadableStore> ReadableOf(const std::vector<RollUpStore>& stores) {
+  std::vector<ledger::ReadableStore> readable;
+  readable.reserve(stores.size());
+  for (const RollUpStore& store : stores) readable.push_back({store.name, store.store});
+  return readable;
 }
 
 class Worker {
  public:
   // The objects of `of` into containers of the writer `by`.
-  Worker(base::Files& files, base::Clock& clock, const catalog::Inventory& inventory,
-         const std::unordered_map<uint64_t, uint64_t>& done, const std::vector<RollUpStore>& stores,
-         const ledger::Place& of, const std::string& by, const Noting& note,
-         const RollUpOptions& options)
+  Worker(base::Files& files, base::Clock& clock, const ledger::Catalog& known,
+         const std::vector<RollUpStore>& stores, const ledger::Place& of, const std::string& by,
+         const vault::SigningKey& key, const Noting& note, const RollUpOptions& options)
       : files_(files),
         clock_(clock),
-        inventory_(inventory),
-        done_(done),
+        known_(known),
+        inventory_(known.inventory),
         stores_(stores),
+        readable_(ReadableOf(stores)),
         of_(of),
         by_(by),
+        key_(key),
         note_(note),
         options_(options),
-        folder_(of.Folder() + "/archive/") {
-    for (const catalog::Object& object : inventory.objects) {
+        folder_(of.Folder() + "/archive/"),
+        sidecars_(known, readable_, key, [this] { return Soon(ledger::kBlockPlainBytesMax); }) {
+    for (const catalog::Object& object : inventory_.objects) {
       if (object.kind == catalog::Kind::kRollUp || IsOf(object)) by_name_[object.name] = &object;
-      if (object.kind == catalog::Kind::kRollUp) containers_[ShortDigest(object.name)] = &object;
     }
   }
 
-  // `behind` are logs by store, as of ledger::Catalog.
-  absl::Status Run(const std::map<std::string, std::set<std::string>>& behind) {
+  absl::Status Run() {
+    const std::map<std::string, std::set<std::string>>& behind = known_.behind;
     for (const RollUpStore& store : stores_) {
       RETURN_IF_ERROR(In(store, stores::ProbeDelete(*store.pruning, folder_, Soon())));
     }
     RETURN_IF_ERROR(LoadPending());
     RETURN_IF_ERROR(RemovePending());
+    RETURN_IF_ERROR(NoteUnlogged());
     bool whole_everywhere = true;
     for (const RollUpStore& store : stores_) {
       const auto at = behind.find(store.name);
@@ -150,6 +152,8 @@ class Worker {
       if (!name.starts_with(folder_)) continue;
       if (!by_name_.contains(name) && !options_.policy.taken.contains(name)) {
         for (const RollUpStore& store : stores_) {
+          const catalog::Object container{.kind = catalog::Kind::kRollUp, .name = name};
+          RETURN_IF_ERROR(In(store, ledger::DeleteSidecars(*store.pruning, container, Soon())));
           RETURN_IF_ERROR(In(store, store.pruning->Delete(name, Soon())));
         }
       }
@@ -158,58 +162,84 @@ class Worker {
     return pending_.size() == before ? absl::OkStatus() : SavePending();
   }
 
+  // Records the own containers that a killed pass left with only their manifests.
+  absl::Status NoteUnlogged() {
+    std::vector<ledger::Fact> facts;
+    for (const std::string& name : known_.unlogged) {
+      const auto found = by_name_.find(name);
+      if (found == by_name_.end()) continue;
+      catalog::Object container = *found->second;
+      if (container.writer != by_ || container.timeline != of_.timeline || container.pruned)
+        continue;
+      uint64_t end = 0;
+      for (const catalog::Object* part : catalog::PartsOf(inventory_, container)) {
+        if (part->IsBlock() || part->container_offset != end) break;
+        container.parts.push_back({part->name, end, part->stored_bytes});
+        end += part->stored_bytes;
+      }
+      if (end != container.stored_bytes || !container.held.empty()) continue;
+      facts.emplace_back(ledger::Stored{container});
+      for (const std::string& store : container.rolls)
+        facts.emplace_back(ledger::Reread{name, store});
+    }
+    return facts.empty() ? absl::OkStatus() : note_(facts);
+  }
+
   // Removes what a store has beside the container that holds it, once that was read back there.
   absl::Status CleanUp(const RollUpStore& store) {
     std::map<std::string, std::vector<std::string>> held_by;
-    RETURN_IF_ERROR(
-        stores::ForEachObject(*store.store, folder_, Soon(), [&](const stores::ObjectInfo& info) {
-          const catalog::Object* const container = Replacing(info.name, store.name);
-          if (container != nullptr) held_by[container->name].push_back(info.name);
-          return absl::OkStatus();
-        }));
-    for (const auto& [container, names] : held_by) {
-      const absl::Status read = ReadBack(store, *by_name_.at(container));
+    const auto add = [&](const stores::ObjectInfo& info) {
+      const std::string object = ledger::ObjectOfSidecar(info.name).value_or(info.name);
+      const catalog::Object* const container = Replacing(object, store.name);
+      if (container != nullptr) held_by[container->name].push_back(info.name);
+    };
+    // Manifests go first. Those of roll-ups stay as long as their bytes do, in whichever container.
+    std::string manifests = ledger::ManifestName(folder_ + "live/");
+    manifests.resize(manifests.rfind('.'));
+    for (const std::string& prefix : {manifests, folder_}) {
+      RETURN_IF_ERROR(ledger::ListAll(
+          *store.store, prefix, [this] { return Soon(); }, add));
+    }
+
+    for (const auto& [name, names] : held_by) {
+      const catalog::Object& container = *by_name_.at(name);
+      absl::Status read = ReadBack(store, container);
+      if (read.ok()) read = sidecars_.EnsureNested(container, {store.name, store.store});
       if (OfTheObject(read)) {
         failure_ = base::MakeStatus(absl::StatusCode::kDataLoss,
                                     "store {}: roll-up {} is damaged, so its parts stay ({}); "
-                                    "`copy --check` repairs it",
-                                    store.name, container, base::Message(read));
+                                    "run `repair`",
+                                    store.name, name, base::Message(read));
         continue;
       }
       RETURN_IF_ERROR(read);
-      for (const std::string& name : names) RETURN_IF_ERROR(store.pruning->Delete(name, Soon()));
+      for (const std::string& part : names) RETURN_IF_ERROR(store.pruning->Delete(part, Soon()));
     }
     return absl::OkStatus();
   }
   // The container for which an object may go from a store now; null: it stays.
   const catalog::Object* Replacing(const std::string& name, const std::string& store) const {
-    const catalog::Object* container = nullptr;
-    if (const auto at = by_name_.find(name); at != by_name_.end()) {
-      const catalog::Object& object = *at->second;
-      if (!object.held.contains(store) || !object.reread.has_value() ||
-          clock_.Wall() - *object.reread < options_.parts_stay) {
-        return nullptr;
-      }
-      container = Container(ShortDigest(object.In(store).name));
-    } else {
-      auto held = done_.find(ShortDigest(name));
-      for (int level = 0; held != done_.end() && level < ledger::kLevelMax; ++level) {
-        container = Container(held->second);
-        held = done_.find(held->second);
-      }
-      if (container != nullptr) container = Container(ShortDigest(container->In(store).name));
+    const auto at = by_name_.find(name);
+    if (at == by_name_.end()) return nullptr;
+    const catalog::Object& object = *at->second;
+    if (!object.held.contains(store) || !object.reread.has_value() ||
+        clock_.Wall() - *object.reread < options_.parts_stay) {
+      return nullptr;
     }
-    if (container == nullptr || !container->stores.contains(store)) return nullptr;
+    const auto holder = by_name_.find(object.In(store).name);
+    if (holder == by_name_.end()) return nullptr;
+    const catalog::Object& container = *holder->second;
+    if (container.pruned || !container.stores.contains(store)) return nullptr;
     // The store must know of it by its own logs: that of a third keeper may not be whole there.
-    return container->writer == by_ || container->writer == of_.writer ? container : nullptr;
-  }
-  const catalog::Object* Container(uint64_t short_digest) const {
-    const auto at = containers_.find(short_digest);
-    return at == containers_.end() || at->second->pruned ? nullptr : at->second;
+    return container.writer == by_ || container.writer == of_.writer ? &container : nullptr;
   }
 
   // Brings a container that a log states to the stores that have its parts, and reads it back.
   absl::StatusOr<bool> GoOn(const catalog::Object& container) {
+    const auto done = [&](const RollUpStore& store) {
+      return container.stores.contains(store.name) && container.rolls.contains(store.name);
+    };
+    if (std::all_of(stores_.begin(), stores_.end(), done)) return false;
     const std::vector<const catalog::Object*> parts = catalog::PartsOf(inventory_, container);
     uint64_t bytes = 0;
     for (const catalog::Object* part : parts) bytes += part->stored_bytes;
@@ -220,7 +250,7 @@ class Worker {
     bool did = false;
     for (const RollUpStore& store : stores_) {
       const bool there = container.stores.contains(store.name);
-      if (there && container.rolls.contains(store.name)) continue;
+      if (done(store)) continue;
       const bool wanted = std::any_of(parts.begin(), parts.end(), [&](const catalog::Object* part) {
         return part->stores.contains(store.name) || part->damaged.contains(store.name);
       });
@@ -230,6 +260,7 @@ class Worker {
           there ? ReadBack(store, container) : absl::NotFoundError("not there yet");
       if (!read.ok() && !OfTheObject(read)) return In(store, read);
       if (read.ok()) {
+        RETURN_IF_ERROR(In(store, sidecars_.EnsureNested(container, {store.name, store.store})));
         facts.emplace_back(ledger::Reread{.name = container.name, .store = store.name});
       } else if (whole) {
         lacking.push_back(&store);
@@ -239,15 +270,16 @@ class Worker {
       ASSIGN_OR_RETURN(const Assembled made, Assemble(parts));
       if (base::DigestToHex(made.sha256) != container.stored_sha256) {
         // `copy` may have it from another store; the others need not wait for that.
-        failure_ = base::MakeStatus(absl::StatusCode::kDataLoss,
-                                    "{} cannot be made again: not all parts are whole in a store",
-                                    container.name);
+        failure_ = base::MakeStatus(
+            absl::StatusCode::kDataLoss,
+            "{} cannot be rebuilt: some of its parts are intact in no store", container.name);
         return false;
       }
       for (const RollUpStore* store : lacking) {
         RETURN_IF_ERROR(In(*store, store->pruning->Delete(container.name, Soon())));
         RETURN_IF_ERROR(In(*store, Put(*store, container.name, made)));
         RETURN_IF_ERROR(In(*store, ReadBack(*store, container)));
+        RETURN_IF_ERROR(In(*store, sidecars_.EnsureNested(container, {store->name, store->store})));
         if (container.damaged.contains(store->name)) {
           facts.emplace_back(
               ledger::Healed{.name = container.name, .store = store->name, .from = "its parts"});
@@ -280,10 +312,13 @@ class Worker {
       }
     }
     if (container.stores.empty()) return failure;
+    container.has_manifest = true;
+    ASSIGN_OR_RETURN(const ledger::Sidecars sidecars, Describe(container, made));
     std::vector<ledger::Fact> facts = {ledger::Stored{container}};
     for (const RollUpStore& store : stores_) {
       if (!container.stores.contains(store.name)) continue;
-      const absl::Status read = ReadBack(store, container);
+      absl::Status read = ReadBack(store, container);
+      if (read.ok()) read = ledger::PutSidecars(*store.store, container.name, sidecars, Soon());
       if (read.ok()) facts.emplace_back(ledger::Reread{container.name, store.name});
       if (!read.ok() && failure.ok()) failure = In(store, read);
     }
@@ -295,6 +330,21 @@ class Worker {
              {"parts", static_cast<uint64_t>(whole.parts.size())},
              {"bytes", container.stored_bytes});
     return true;
+  }
+
+  absl::StatusOr<ledger::Sidecars> Describe(const catalog::Object& container,
+                                            const Assembled& made) const {
+    std::vector<catalog::Object> parts;
+    for (size_t i = 0; i < made.parts.size(); ++i) {
+      parts.emplace_back(*made.parts[i]).container_offset = container.parts[i].offset;
+    }
+    return ledger::DescribeRollUp(
+        {.object = container, .timeline = known_.BeginningOf(of_.timeline), .at = clock_.Wall()},
+        std::move(parts),
+        [&](uint64_t offset, uint64_t bytes) {
+          return ledger::ReadFileRange(*made.file, offset, bytes);
+        },
+        key_);
   }
 
   // Raises the roll-up's number until no store has an object of its name. What lies there and no
@@ -315,7 +365,7 @@ class Worker {
       if (!taken) return container;
     }
     return base::MakeStatus(absl::StatusCode::kAlreadyExists,
-                            "{} and {} names before it are taken by objects that no log states",
+                            "{} and {} names before it are taken by unknown objects",
                             catalog::ContainerOf(*roll_up, by_).name, kNamesMax);
   }
 
@@ -326,7 +376,7 @@ class Worker {
   absl::Status ReadBack(const RollUpStore& store, const catalog::Object& container) {
     base::Digest digest;
     if (!base::ParseDigest(container.stored_sha256, &digest)) {
-      return absl::DataLossError("the log states no digest of it");
+      return absl::DataLossError("it has no recorded checksum");
     }
     return stores::VerifyObject(*store.store, container.name, container.stored_bytes, digest,
                                 Soon(container.stored_bytes));
@@ -361,8 +411,8 @@ class Worker {
 
   // The stored bytes of an object into the file, from the first store that has them right.
   absl::Status Fetch(const catalog::Object& object, base::File& file, uint64_t at) {
-    absl::Status failure =
-        base::MakeStatus(absl::StatusCode::kNotFound, "{}: it is whole in no store", object.name);
+    absl::Status failure = base::MakeStatus(absl::StatusCode::kNotFound,
+                                            "{}: no store has an intact copy", object.name);
     for (const std::string& name : object.stores) {
       const RollUpStore* store = Find(name);
       if (store == nullptr) continue;
@@ -383,24 +433,26 @@ class Worker {
     RETURN_IF_ERROR(vault::Copy(source, hashing).status());
     RETURN_IF_ERROR(hashing.Finish());
     if (base::DigestToHex(hashing.digest()) == object.stored_sha256) return absl::OkStatus();
-    return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "{}: its bytes are not those that the log states", object.name);
+    return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: its checksum does not match",
+                            object.name);
   }
 
   base::Files& files_;
   base::Clock& clock_;
+  const ledger::Catalog& known_;
   const catalog::Inventory& inventory_;
-  const std::unordered_map<uint64_t, uint64_t>& done_;
   const std::vector<RollUpStore>& stores_;
+  const std::vector<ledger::ReadableStore> readable_;
   const ledger::Place& of_;
   const std::string& by_;
+  const vault::SigningKey& key_;
   const Noting& note_;
   const RollUpOptions& options_;
   absl::Status failure_;      // of a container that stopped nothing else
   const std::string folder_;  // what a store has of this writer's archive lies below it
   // Its objects, and the containers of all.
   std::unordered_map<std::string_view, const catalog::Object*> by_name_;
-  std::unordered_map<uint64_t, const catalog::Object*> containers_;  // by ShortDigest
+  ledger::SidecarWriter sidecars_;
   std::set<std::string> pending_;
 };
 
@@ -415,139 +467,10 @@ absl::Status RemoveScratch(base::Files& files, const std::string& path, absl::St
 
 absl::Status RollUpFor(base::Files& files, base::Clock& clock,
                        const std::vector<RollUpStore>& stores, const ledger::Catalog& known,
-                       const ledger::Place& of, const std::string& by, const Noting& note,
-                       const RollUpOptions& options) {
-  const std::unordered_map<uint64_t, uint64_t> none;
-  return RemoveScratch(
-      files, options.scratch_path,
-      Worker(files, clock, known.inventory, none, stores, of, by, note, options).Run(known.behind));
-}
-
-RollUps::RollUps(base::Files& files, base::Clock& clock, const std::vector<RollUpStore>& stores,
-                 ledger::LogWriter& log, RollUpOptions options)
-    : files_(files),
-      clock_(clock),
-      stores_(stores),
-      log_(log),
-      options_(std::move(options)),
-      builder_(log.place().cluster) {}
-
-absl::Status RollUps::Pass() {
-  RETURN_IF_ERROR(ReadLog());
-  ForgetWhatIsDone();
-  // Each store must know by its own log what became of its objects before any of them goes.
-  const Noting note = [&](const std::vector<ledger::Fact>& facts) -> absl::Status {
-    RETURN_IF_ERROR(log_.Append(facts));
-    for (const RollUpStore& store : stores_) {
-      RETURN_IF_ERROR(log_.Ship(store.name, *store.store,
-                                stores::Deadline::ForBytes(clock_, 0, options_.cancelled)));
-    }
-    return absl::OkStatus();
-  };
-  return RemoveScratch(files_, options_.scratch_path,
-                       Worker(files_, clock_, builder_.inventory(), done_, stores_, log_.place(),
-                              log_.place().writer, note, options_)
-                           .Run({}));
-}
-
-void RollUps::Settle(const catalog::Inventory& known) {
-  std::unordered_map<std::string, const catalog::Object*> by_name;
-  for (const catalog::Object& object : builder_.inventory().objects) by_name[object.name] = nullptr;
-  for (const catalog::Object& object : known.objects) {
-    const auto at = by_name.find(object.name);
-    if (at != by_name.end()) at->second = &object;
-    for (const std::string& name : object.former_names) {
-      if (const auto former = by_name.find(name); former != by_name.end()) former->second = &object;
-    }
-  }
-  const std::string own = log_.place().Folder() + "/";
-  // Whoever did it also clears away what lies there for itself.
-  Forget(
-      [&](const catalog::Object& object) {
-        const catalog::Object* now = by_name[object.name];
-        if (now == nullptr) return false;  // stated since
-        const bool elsewhere = !now->container.empty() && !now->container->starts_with(own) &&
-                               IsDone(*now, clock_.Wall());
-        return now->pruned || now->name != object.name || elsewhere;
-      },
-      false);
-}
-
-absl::Status RollUps::ReadLog() {
-  RETURN_IF_ERROR(broken_);
-  return log_.ForEachRecord(read_ + 1, [&](const ledger::Record& record) {
-    read_ = record.seq;
-    const absl::Status applied = builder_.Apply(record, log_.place().timeline);
-    // Facts of other writers' objects, and of what was forgotten, are not for here. What is stated
-    // must fit, or containers would be taken for leftovers.
-    if (!applied.ok() && std::holds_alternative<ledger::Stored>(record.fact)) {
-      broken_ = base::Annotate(applied, fmt::format("record {}", record.seq));
-    }
-    if (record.seq % kForgetEvery == 0) ForgetWhatIsDone();
-    return broken_;
-  });
-}
-
-// Whether nothing is left to do with an object.
-bool RollUps::IsDone(const catalog::Object& object, catalog::Time now) const {
-  const bool rolls =
-      object.kind == catalog::Kind::kSegment || object.kind == catalog::Kind::kRollUp;
-  if (!rolls || object.pruned) return true;
-  return object.reread.has_value() && now - *object.reread >= options_.parts_stay &&
-         std::all_of(stores_.begin(), stores_.end(),
-                     [&](const RollUpStore& store) { return object.held.contains(store.name); });
-}
-
-void RollUps::ForgetWhatIsDone() {
-  const catalog::Time now = clock_.Wall();
-  // What stores hold in different containers is remembered in full.
-  const auto held_alike = [](const catalog::Object& object) {
-    return std::all_of(object.held.begin(), object.held.end(), [&](const auto& held) {
-      return held.second.name == object.held.begin()->second.name;
-    });
-  };
-  Forget(
-      [&](const catalog::Object& object) {
-        return IsDone(object, now) && (object.pruned || held_alike(object));
-      },
-      true);
-}
-
-template <typename F>
-void RollUps::Forget(F done, bool clear_away) {
-  catalog::Inventory before = builder_.Take();
-  std::map<std::string, std::vector<catalog::Part>> parts;  // of the containers that stay
-  std::vector<catalog::Object> stay;
-  for (catalog::Object& object : before.objects) {
-    if (done(object)) {
-      if (clear_away && !object.held.empty() && !object.pruned) {
-        const uint64_t container = ShortDigest(object.held.begin()->second.name);
-        done_[ShortDigest(object.name)] = container;
-        for (const std::string& name : object.former_names) done_[ShortDigest(name)] = container;
-      }
-      if (object.kind == catalog::Kind::kRollUp) options_.policy.taken.insert(object.name);
-      continue;
-    }
-    if (object.kind == catalog::Kind::kRollUp) parts[object.name];
-    stay.push_back(std::move(object));
-  }
-  std::stable_sort(
-      stay.begin(), stay.end(),
-      [](const catalog::Object& a, const catalog::Object& b) { return a.level < b.level; });
-  builder_ = ledger::InventoryBuilder(log_.place().cluster);
-  for (catalog::Object& object : stay) {
-    // Put into its container again when that is stated again.
-    const auto container = parts.find(object.container);
-    if (container != parts.end()) {
-      container->second.push_back(
-          {.name = object.name, .offset = object.container_offset, .bytes = object.stored_bytes});
-      object.container.clear();
-    }
-    if (object.kind == catalog::Kind::kRollUp) object.parts = std::move(parts[object.name]);
-    const absl::Status stated =
-        builder_.Apply({.fact = ledger::Stored{std::move(object)}}, log_.place().timeline);
-    if (!stated.ok() && broken_.ok()) broken_ = stated;
-  }
+                       const ledger::Place& of, const std::string& by, const vault::SigningKey& key,
+                       const Noting& note, const RollUpOptions& options) {
+  return RemoveScratch(files, options.scratch_path,
+                       Worker(files, clock, known, stores, of, by, key, note, options).Run());
 }
 
 }  // namespace depot

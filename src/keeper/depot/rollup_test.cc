@@ -116,11 +116,21 @@ class RollUpTest : public testing::Test {
       RETURN_IF_ERROR(log->Ship(store.name, *store.store, Soon()));
       RETURN_IF_ERROR(log->MergeChunks(*store.store, *store.pruning, Soon()));
     }
-    if (living_ == nullptr) return NewRollUps(*log)->Pass();
-    return living_->Pass();
-  }
-  std::unique_ptr<RollUps> NewRollUps(ledger::LogWriter& log) {
-    return std::make_unique<RollUps>(*files_, *clock_, stores_, log, Options());
+    std::vector<ledger::ReadableStore> readable;
+    for (const RollUpStore& store : stores_) readable.push_back({store.name, store.store});
+    ASSIGN_OR_RETURN(
+        const ledger::Catalog known,
+        ledger::LoadCatalog(*clock_, readable, "prod", {.trusted = {key_.verifying_key()}}));
+    if (!known.unreadable.empty()) return known.unreadable.front().second;
+    const Noting note = [&](const std::vector<ledger::Fact>& facts) -> absl::Status {
+      RETURN_IF_ERROR(log->Append(facts));
+      for (const RollUpStore& store : stores_) {
+        RETURN_IF_ERROR(log->Ship(store.name, *store.store, Soon()));
+      }
+      return absl::OkStatus();
+    };
+    return RollUpFor(*files_, *clock_, stores_, known, kRollUpPlace, kRollUpPlace.writer, key_,
+                     note, Options());
   }
   static RollUpOptions Options() {
     return {
@@ -177,7 +187,6 @@ class RollUpTest : public testing::Test {
   std::map<std::string, stores::FaultyStore*> faulty_;
   std::vector<RollUpStore> stores_;
   std::map<std::string, std::string> bytes_;  // of the segments
-  std::unique_ptr<RollUps> living_;           // null: each pass is one of a keeper that starts
 };
 
 TEST_F(RollUpTest, ContainersReplaceTheirParts) {
@@ -195,19 +204,15 @@ TEST_F(RollUpTest, ContainersReplaceTheirParts) {
   EXPECT_EQ(OpenLog()->last_seq(), before);
 }
 
-TEST_F(RollUpTest, AKeeperThatLivesOnRemembersLittle) {
-  const auto log = OpenLog();
-  living_ = NewRollUps(*log);
+TEST_F(RollUpTest, APartThatComesBackGoesAgain) {
   ASSERT_OK(Passes(6));
   CheckEachStore();
   EXPECT_EQ(Listed("a").size(), 2u);
-  EXPECT_EQ(living_->remembered(), 2u) << "the outermost containers alone";
   // What comes back under its own name is taken away again: it is held.
   const std::string one = fmt::format("{}/archive/live/05.seg", kRollUpPlace.Folder());
   ASSERT_OK(stores_[0].store->Put(one, stores::BytesContent(bytes_[one]), Soon()));
   ASSERT_OK(Pass());
   EXPECT_FALSE(Listed("a").contains(one));
-  living_.reset();
 }
 
 TEST_F(RollUpTest, KilledAtAnyCallToAStoreItGoesOn) {
@@ -357,7 +362,8 @@ class OthersTest : public RollUpTest {
       for (const RollUpStore& store : stores_) readable.push_back({store.name, store.store});
       ASSIGN_OR_RETURN(known_, LoadAll(readable));
     }
-    return RollUpFor(*files_, *clock_, stores_, *known_, kRollUpPlace, own.writer, note, Options());
+    return RollUpFor(*files_, *clock_, stores_, *known_, kRollUpPlace, own.writer, key_, note,
+                     Options());
   }
   absl::Status PassesOf(const ledger::Place& own, int n) {
     for (int i = 0; i < n; ++i) {
@@ -468,22 +474,11 @@ TEST_F(OthersTest, TwoAtOnceOrOneThatComesBackLoseNothing) {
 }
 
 TEST_F(OthersTest, WhoComesBackLetsGoOfWhatAnotherRolledUp) {
-  const auto log = OpenLog();
-  living_ = NewRollUps(*log);
-  for (const char* name : {"a", "b"}) mortal_[name]->SetKeeps(true);
-  EXPECT_THAT(Pass(), StatusIs(absl::StatusCode::kPermissionDenied, testing::_));
-  EXPECT_GT(living_->remembered(), 0u);
-  for (const char* name : {"a", "b"}) mortal_[name]->SetKeeps(false);
-  ASSERT_OK(PassesOf(kHeir, 2));
-  ASSERT_OK_AND_ASSIGN(const catalog::Inventory known,
-                       Load({{"a", stores_[0].store}, {"b", stores_[1].store}}));
-  living_->Settle(known);
-  EXPECT_EQ(living_->remembered(), 0u);
+  ASSERT_OK(PassesOf(kHeir, 3));
   const uint64_t before = OpenLog()->last_seq();
   ASSERT_OK(Passes(3));
   EXPECT_EQ(OpenLog()->last_seq(), before);
   CheckEachStore();
-  living_.reset();
 }
 
 }  // namespace

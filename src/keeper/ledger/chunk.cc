@@ -9,7 +9,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "ledger/log.h"
-#include "vault/crypto.h"
+#include "ledger/signed.h"
 
 namespace ledger {
 namespace {
@@ -26,50 +26,6 @@ std::string ChunkStatement(const Place& place, uint64_t first_seq, uint64_t last
 
 std::string HeadStatement(const Place& place, std::string_view line) {
   return fmt::format("engram-keeper log head 1\n{}\n{}\n", place.Folder(), line);
-}
-
-std::string SignatureLine(const vault::SigningKey& key, std::string_view statement) {
-  const vault::Signature signature = key.Sign(statement);
-  const json line = {{"signed_by", key.verifying_key().Id()},
-                     {"signature", vault::ToBase64(signature)}};
-  return line.dump() + "\n";
-}
-
-absl::Status CheckSignature(std::string_view line, std::string_view statement,
-                            const std::vector<vault::VerifyingKey>& trusted) {
-  const json parsed = json::parse(line, nullptr, /*allow_exceptions=*/false);
-  const auto text = [&](const char* name) -> std::string {
-    if (!parsed.is_object() || !parsed.contains(name) || !parsed[name].is_string()) return {};
-    return parsed[name].get<std::string>();
-  };
-  const std::string by = text("signed_by");
-  const auto bytes = vault::FromBase64(text("signature"));
-  vault::Signature signature;
-  if (by.empty() || !bytes.has_value() || bytes->size() != signature.size()) {
-    return absl::DataLossError("the signature is missing or malformed");
-  }
-  std::copy(bytes->begin(), bytes->end(), signature.begin());
-  bool known = false;
-  for (const vault::VerifyingKey& key : trusted) {
-    if (key.Id() != by) continue;
-    known = true;
-    if (key.Verify(statement, signature).ok()) return absl::OkStatus();
-  }
-  if (!known) {
-    return base::MakeStatus(absl::StatusCode::kPermissionDenied,
-                            "signed by key {}, which is not among the trusted ones",
-                            json(by).dump(-1, ' ', true, json::error_handler_t::replace));
-  }
-  return base::MakeStatus(absl::StatusCode::kDataLoss, "the signature of key {} does not fit", by);
-}
-
-// Takes the next line off `bytes`, without its newline; nothing when there is no whole one.
-std::optional<std::string_view> TakeLine(std::string_view* bytes) {
-  const size_t end = bytes->find('\n');
-  if (end == std::string_view::npos) return std::nullopt;
-  const std::string_view line = bytes->substr(0, end);
-  bytes->remove_prefix(end + 1);
-  return line;
 }
 
 }  // namespace
@@ -254,7 +210,7 @@ absl::StatusOr<Head> DecodeHead(const Place& place, std::string_view bytes,
   if (!signature.has_value() || !bytes.empty()) {
     return absl::DataLossError("the head is malformed or cut off");
   }
-  // What is signed is what is parsed: nothing is believed before.
+  // What is signed is what is parsed: nothing is trusted before.
   RETURN_IF_ERROR(CheckSignature(*signature, HeadStatement(place, *line), trusted));
   const json parsed = json::parse(*line, nullptr, /*allow_exceptions=*/false);
   Head head;

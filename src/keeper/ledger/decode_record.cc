@@ -10,6 +10,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "ledger/json.h"
 #include "ledger/record.h"
 
 namespace ledger {
@@ -17,128 +18,6 @@ namespace {
 
 namespace dom = simdjson::dom;
 using nlohmann::json;
-
-// Reads members of an object that comes from a store: each has its type or the line is refused. The
-// first fault is kept, so that a whole fact is read without a check for each field.
-class Fields {
- public:
-  explicit Fields(dom::element object) {
-    object_ = As<dom::object>(object);
-    if (!object_.has_value()) Fault("it is no object");
-  }
-
-  std::string Text(const char* name, bool required = true) {
-    return std::string(View(name, required));
-  }
-  uint64_t Count(const char* name, bool required = true) {
-    return Get<uint64_t>(name, required, "no count").value_or(0);
-  }
-  int64_t Revision(const char* name, bool required = true) {
-    const uint64_t value = Count(name, required);
-    if (value > uint64_t{INT64_MAX}) return Fault(fmt::format("`{}` is no revision", name)), 0;
-    return static_cast<int64_t>(value);
-  }
-  uint64_t Id(const char* name, bool required = true) {
-    const std::string_view text = View(name, required);
-    if (text.empty() && !required) return 0;
-    uint64_t id = 0;
-    if (!base::ParseHex16(text, &id)) Fault(fmt::format("`{}` is no id", name));
-    return id;
-  }
-  bool Flag(const char* name) {
-    return Get<bool>(name, true, "neither true nor false").value_or(false);
-  }
-  Time Moment(const char* name) {
-    const auto moment = base::ParseRfc3339(View(name));
-    if (!moment.has_value()) Fault(fmt::format("`{}` is no time", name));
-    return moment.value_or(Time(0));
-  }
-  // 64 hex digits.
-  std::string Sha256(const char* name, bool required = true) {
-    const std::string_view text = View(name, required);
-    if (text.empty() && !required) return {};
-    base::Digest digest;
-    if (!base::ParseDigest(text, &digest)) Fault(fmt::format("`{}` is no SHA-256", name));
-    return std::string(text);
-  }
-  std::vector<std::string> Texts(const char* name, bool required = true) {
-    std::vector<std::string> out;
-    const auto list = Get<dom::array>(name, required, "no list");
-    if (!list.has_value()) return out;
-    for (const dom::element one : *list) {
-      const auto text = As<std::string_view>(one);
-      if (!text.has_value()) return Fault(fmt::format("`{}` holds what is no text", name)), out;
-      out.emplace_back(*text);
-    }
-    return out;
-  }
-  std::set<std::string> SetOfTexts(const char* name, bool required = true) {
-    const std::vector<std::string> texts = Texts(name, required);
-    return {texts.begin(), texts.end()};
-  }
-  std::map<std::string, uint64_t> Counts(const char* name) {
-    std::map<std::string, uint64_t> out;
-    const auto object = Get<dom::object>(name, false, "no object");
-    if (!object.has_value()) return out;
-    for (const dom::key_value_pair one : *object) {
-      const auto count = As<uint64_t>(one.value);
-      if (!count.has_value()) return Fault(fmt::format("`{}` holds no count", name)), out;
-      out[std::string(one.key)] = *count;
-    }
-    return out;
-  }
-  // Reads a nested object by `read(Fields&)`.
-  template <typename F>
-  void Object(const char* name, F read) {
-    const auto value = Find(name, true);
-    if (value.has_value()) Nested(name, *value, read);
-  }
-  template <typename F>
-  void Objects(const char* name, F read) {
-    const auto list = Get<dom::array>(name, false, "no list");
-    if (!list.has_value()) return;
-    for (const dom::element one : *list) Nested(name, one, read);
-  }
-  std::string_view View(const char* name, bool required = true) {
-    return Get<std::string_view>(name, required, "no text").value_or(std::string_view());
-  }
-
-  void Fault(std::string what) {
-    if (fault_.empty()) fault_ = std::move(what);
-  }
-  const std::string& fault() const { return fault_; }
-
- private:
-  template <typename T>
-  static std::optional<T> As(dom::element value) {
-    T out;
-    return value.get(out) == simdjson::SUCCESS ? std::optional(out) : std::nullopt;
-  }
-  std::optional<dom::element> Find(const char* name, bool required) {
-    if (!object_.has_value()) return std::nullopt;
-    dom::element value;
-    if (object_->at_key(name).get(value) == simdjson::SUCCESS) return value;
-    if (required) Fault(fmt::format("`{}` is missing", name));
-    return std::nullopt;
-  }
-  template <typename T>
-  std::optional<T> Get(const char* name, bool required, std::string_view fault) {
-    const auto value = Find(name, required);
-    if (!value.has_value()) return std::nullopt;
-    const std::optional<T> out = As<T>(*value);
-    if (!out.has_value()) Fault(fmt::format("`{}` is {}", name, fault));
-    return out;
-  }
-  template <typename F>
-  void Nested(const char* name, dom::element value, F read) {
-    Fields fields(value);
-    read(fields);
-    if (!fields.fault().empty()) Fault(fmt::format("in `{}`: {}", name, fields.fault()));
-  }
-
-  std::optional<dom::object> object_;
-  std::string fault_;
-};
 
 catalog::Seen ReadSeen(Fields& in) { return {.from = in.Moment("from"), .to = in.Moment("to")}; }
 
@@ -167,7 +46,7 @@ catalog::Proof ReadProof(Fields& in) {
 }
 
 // What a container holds, each part behind the one before.
-void ReadParts(Fields& in, catalog::Object* o) {
+void ReadParts(Fields& in, bool with_parts, catalog::Object* o) {
   uint64_t end = 0;
   in.Objects("parts", [&](Fields& f) {
     catalog::Part part{
@@ -184,12 +63,22 @@ void ReadParts(Fields& in, catalog::Object* o) {
   o->level = static_cast<uint32_t>(std::min(level, highest));
   const bool rolls = o->kind == catalog::Kind::kRollUp;
   if (rolls ? level < 1 || level > highest : level != 0) in.Fault("`level` does not fit its kind");
-  if (rolls ? end != o->stored_bytes || end == 0 : !o->parts.empty()) {
+  if (rolls && with_parts ? end != o->stored_bytes || end == 0 : !o->parts.empty()) {
     in.Fault("`parts` do not fit what it is");
   }
 }
 
-catalog::Object ReadObject(Fields& in) {
+catalog::Member ReadMember(Fields& in) {
+  return {.id = in.Id("id"),
+          .name = in.Text("name"),
+          .peer_urls = in.Texts("peer_urls"),
+          .client_urls = in.Texts("client_urls"),
+          .learner = in.Flag("learner", false)};
+}
+
+}  // namespace
+
+catalog::Object ReadObject(Fields& in, bool with_parts) {
   using catalog::Kind;
   catalog::Object o;
   const std::string_view kind = in.View("kind");
@@ -203,7 +92,12 @@ catalog::Object ReadObject(Fields& in) {
   o.name = in.Text("name");
   o.plain_bytes = in.Count("plain_bytes");
   o.stored_bytes = in.Count("stored_bytes");
-  o.plain_sha256 = in.Sha256("plain_sha256");
+  const uint64_t segments = with_parts ? 0 : in.Count("segments", false);
+  if (segments > UINT32_MAX || (segments > 0 && o.kind != Kind::kSegment)) {
+    in.Fault("`segments` does not fit its kind");
+  }
+  o.segments = static_cast<uint32_t>(segments);
+  o.plain_sha256 = in.Sha256("plain_sha256", !o.IsBlock());
   o.stored_sha256 = in.Sha256("stored_sha256");
   o.recipients = in.Texts("recipients");
   o.stores = in.SetOfTexts("stores");
@@ -234,15 +128,28 @@ catalog::Object ReadObject(Fields& in) {
   o.suspect = in.Text("suspect", false);
   o.note = in.Text("note", false);
   in.Objects("proofs", [&](Fields& f) { o.proofs.push_back(ReadProof(f)); });
-  ReadParts(in, &o);
+  in.Objects("members", [&](Fields& f) { o.members.push_back(ReadMember(f)); });
+  o.has_manifest = in.Flag("manifest", false);
+  ReadParts(in, with_parts, &o);
   if (o.kind == Kind::kSegment && (o.first_revision < 1 || o.last_revision < o.first_revision)) {
     in.Fault("the revisions of a segment are in no order");
   }
   if (o.kind == Kind::kFull && o.last_revision < std::max(int64_t{1}, o.compact_revision)) {
-    in.Fault("the revisions of a full are in no order");
+    in.Fault("the revisions of a snapshot are in no order");
   }
   return o;
 }
+
+catalog::Hole ReadHole(Fields& in) {
+  return {.timeline = {},
+          .first_revision = in.Revision("first_revision"),
+          .last_revision = in.Revision("last_revision"),
+          .from = in.Moment("from"),
+          .to = in.Moment("to"),
+          .why = in.Text("why")};
+}
+
+namespace {
 
 // What was re-wrapped stands where the old one stood.
 void CheckBeside(Fields& in, std::string_view name, std::string_view as) {
@@ -306,14 +213,7 @@ absl::StatusOr<Fact> ReadFact(std::string_view kind, Fields& in) {
   if (kind == "pinned") return Pinned{.name = in.Text("name"), .pinned = in.Flag("pinned")};
   if (kind == "annotated") return Annotated{.name = in.Text("name"), .note = in.Text("note")};
   if (kind == "pruned") return Pruned{.name = in.Text("name"), .why = in.Text("why")};
-  if (kind == "hole") {
-    return HoleFound{{.timeline = {},
-                      .first_revision = in.Revision("first_revision"),
-                      .last_revision = in.Revision("last_revision"),
-                      .from = in.Moment("from"),
-                      .to = in.Moment("to"),
-                      .why = in.Text("why")}};
-  }
+  if (kind == "hole") return HoleFound{ReadHole(in)};
   return base::MakeStatus(absl::StatusCode::kUnimplemented,
                           "a record of kind {}, which this program does not know: use a newer one",
                           json(kind).dump(-1, ' ', true, json::error_handler_t::replace));
@@ -353,6 +253,8 @@ absl::StatusOr<Record> LineDecoder::Decode(std::string_view line) {
   Fields in(parsed);
   Record record{
       .seq = in.Count("seq"), .previous = in.Sha256("previous"), .at = in.Moment("at"), .fact = {}};
+  record.format = std::max(uint64_t{1}, in.Count("format", false));
+  record.store_ids = in.TextsByName("ids");
   const std::string_view kind = in.View("kind");
   absl::Status unknown;
   in.Object("fact", [&](Fields& fields) {

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/time_text.h"
+#include "ledger/json.h"
 #include "ledger/record.h"
 
 namespace ledger {
@@ -36,6 +37,8 @@ template <typename T>
 void Put(json& out, const char* name, const T& value) {
   if (value != T()) out[name] = value;
 }
+
+}  // namespace
 
 json ObjectJson(const catalog::Object& o) {
   json out = {{"kind", catalog::KindName(o.kind)},    {"name", o.name},
@@ -76,8 +79,29 @@ json ObjectJson(const catalog::Object& o) {
     for (const catalog::Proof& proof : o.proofs) proofs.push_back(ProofJson(proof));
     out["proofs"] = std::move(proofs);
   }
+  for (const catalog::Member& member : o.members) {
+    json entry = {{"id", fmt::format("{:016x}", member.id)},
+                  {"name", member.name},
+                  {"peer_urls", member.peer_urls},
+                  {"client_urls", member.client_urls}};
+    Put(entry, "learner", member.learner);
+    out["members"].push_back(std::move(entry));
+  }
+  Put(out, "manifest", o.has_manifest);
+  Put(out, "segments", o.segments);
+  if (o.IsBlock()) out.erase("plain_sha256");
   return out;
 }
+
+json HoleJson(const catalog::Hole& hole) {
+  return {{"first_revision", hole.first_revision},
+          {"last_revision", hole.last_revision},
+          {"from", base::Rfc3339(hole.from)},
+          {"to", base::Rfc3339(hole.to)},
+          {"why", hole.why}};
+}
+
+namespace {
 
 struct FactWriter {
   std::pair<const char*, json> operator()(const Opened& f) const {
@@ -139,12 +163,7 @@ struct FactWriter {
     return {"pruned", {{"name", f.name}, {"why", f.why}}};
   }
   std::pair<const char*, json> operator()(const HoleFound& f) const {
-    return {"hole",
-            {{"first_revision", f.hole.first_revision},
-             {"last_revision", f.hole.last_revision},
-             {"from", base::Rfc3339(f.hole.from)},
-             {"to", base::Rfc3339(f.hole.to)},
-             {"why", f.hole.why}}};
+    return {"hole", HoleJson(f.hole)};
   }
 };
 
@@ -152,14 +171,14 @@ struct FactWriter {
 
 std::string EncodeLine(const Record& record) {
   auto [kind, fact] = std::visit(FactWriter(), record.fact);
-  const json line = {{"seq", record.seq},
-                     {"previous", record.previous},
-                     {"at", base::Rfc3339(record.at)},
-                     {"kind", kind},
-                     {"fact", std::move(fact)}};
-  // Texts come from users and servers: what is not UTF-8 is replaced, and everything else than
-  // ASCII escaped, so that a line is a line.
-  return line.dump(-1, ' ', true, json::error_handler_t::replace) + "\n";
+  json line = {{"seq", record.seq},
+               {"previous", record.previous},
+               {"at", base::Rfc3339(record.at)},
+               {"kind", kind},
+               {"fact", std::move(fact)}};
+  if (record.format > 1) line["format"] = record.format;
+  if (!record.store_ids.empty()) line["ids"] = record.store_ids;
+  return JsonLine(line) + "\n";
 }
 
 std::string EncodeObject(const catalog::Object& object) {

@@ -9,6 +9,7 @@
 
 #include "absl/container/inlined_vector.h"
 #include "base/status.h"
+#include "ledger/names.h"
 
 namespace ledger {
 namespace {
@@ -54,7 +55,14 @@ int RankOf(const Fact& fact) {
 }  // namespace
 
 void Gatherer::Take(const Place& place, Record record) {
-  if (!Waits(record.fact)) return Apply(place, std::move(record));
+  if (const auto* pruned = std::get_if<Pruned>(&record.fact)) {
+    if (!IsSegmentName(pruned->name)) pruned_.insert(pruned->name);
+  }
+  if (!Waits(record.fact)) {
+    // It fails only for an unknown object, and then the fact waits.
+    return builder_.Apply(std::move(record), place.timeline, place.writer).IgnoreError();
+  }
+  Announce(record.fact);
   const auto await = [&](std::string_view name) {
     For& what = awaited_.try_emplace(name, For::kFacts).first->second;
     if (Shapes(record.fact)) what = For::kShape;
@@ -68,13 +76,79 @@ void Gatherer::Saw(const Place& place, const Watched& watched) {
   if (watched.revision > 0) builder_.Watched(place.timeline, watched.revision, watched.at);
 }
 
-catalog::Inventory Gatherer::Finish(std::vector<std::string>* findings) {
-  std::stable_sort(waiting_.begin(), waiting_.end(), [](const Waiting& a, const Waiting& b) {
+void Gatherer::Announce(const Fact& fact) {
+  if (const catalog::Object* const container = ContainerIn(fact))
+    announced_.insert(container->name);
+  if (const auto* one = std::get_if<Rewrapped>(&fact); one != nullptr && States(one->name)) {
+    announced_.insert(one->as);
+  }
+  if (const auto* many = std::get_if<RewrappedRollUp>(&fact)) {
+    for (size_t i = 0; i < many->parts.size(); ++i) {
+      if (States(many->parts[i].name)) announced_.insert(many->container.parts[i].name);
+    }
+  }
+}
+
+void Gatherer::Recover(const Place& place, Time at, Fact fact) {
+  Record record{.at = at, .fact = std::move(fact)};
+  if (std::holds_alternative<Stored>(record.fact) && !Shapes(record.fact)) {
+    return builder_.Apply(std::move(record), place.timeline, place.writer).IgnoreError();
+  }
+  Announce(record.fact);
+  recovered_.push_back({&recovered_places_.emplace_back(place), std::move(record)});
+}
+
+bool Gatherer::States(std::string_view name) const {
+  return builder_.Find(name) != nullptr || announced_.contains(name);
+}
+
+std::vector<std::string> Gatherer::Unknown() const {
+  std::vector<std::string> names;
+  for (const auto& [name, what] : awaited_) {
+    if (!States(name)) names.push_back(name);
+  }
+  std::sort(names.begin(), names.end());
+  return names;
+}
+
+std::vector<catalog::Object*> Gatherer::Incomplete() {
+  std::vector<catalog::Object*> containers;
+  for (Waiting& waiting : waiting_) {
+    // What was unknown when the fact came may have been stated since.
+    Announce(waiting.record.fact);
+  }
+  for (Waiting& waiting : waiting_) {
+    auto* const container = const_cast<catalog::Object*>(ContainerIn(waiting.record.fact));
+    if (container == nullptr) continue;
+    const auto stated = [&](const catalog::Part& part) { return States(part.name); };
+    if (!std::all_of(container->parts.begin(), container->parts.end(), stated)) {
+      containers.push_back(container);
+    }
+  }
+  return containers;
+}
+
+void Gatherer::Finish(bool after_checkpoint, std::vector<std::string>* findings) {
+  std::vector<Waiting> all = std::move(recovered_);
+  std::move(waiting_.begin(), waiting_.end(), std::back_inserter(all));
+  std::stable_sort(all.begin(), all.end(), [](const Waiting& a, const Waiting& b) {
     return RankOf(a.record.fact) < RankOf(b.record.fact);
   });
-  for (Waiting& waiting : waiting_) Apply(*waiting.place, std::move(waiting.record));
-  std::move(findings_.begin(), findings_.end(), std::back_inserter(*findings));
-  return builder_.Take();
+
+  for (auto& [place, record] : all) {
+    // An object that only its manifest stated is known to nobody once it is deleted.
+    const auto names = NamesIn(record.fact);
+    const bool excused =
+        after_checkpoint || (record.format >= kFormat &&
+                             std::all_of(names.begin(), names.end(), [&](std::string_view name) {
+                               return IsSegmentName(name) || WasPruned(name);
+                             }));
+    const uint64_t seq = record.seq;
+    const absl::Status applied = builder_.Apply(std::move(record), place->timeline, place->writer);
+    if (applied.ok() || excused || seq == 0) continue;
+    findings->push_back(
+        fmt::format("{}: record {}: {}", place->Folder(), seq, base::Message(applied)));
+  }
 }
 
 bool Gatherer::Waits(const Fact& fact) const {
@@ -96,14 +170,6 @@ bool Gatherer::Awaited(const catalog::Object& object, For what) const {
   };
   return awaited(object.name) ||
          std::any_of(object.former_names.begin(), object.former_names.end(), awaited);
-}
-
-void Gatherer::Apply(const Place& place, Record record) {
-  const uint64_t seq = record.seq;
-  const absl::Status applied = builder_.Apply(std::move(record), place.timeline, place.writer);
-  if (applied.ok()) return;
-  findings_.push_back(
-      fmt::format("{}: record {}: {}", place.Folder(), seq, base::Message(applied)));
 }
 
 }  // namespace ledger

@@ -12,12 +12,14 @@
 //     may hold the same object, and the one that was read back first is where it is read.
 #pragma once
 
+#include <deque>
 #include <functional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/container/flat_hash_set.h"
 #include "base/bytes.h"
 #include "ledger/inventory_builder.h"
 #include "ledger/log.h"
@@ -31,8 +33,23 @@ class Gatherer {
   // `place` is that of the log with the record, and stays until Finish.
   void Take(const Place& place, Record record);
   void Saw(const Place& place, const Watched& watched);
-  // Takes what waited. What could not be applied is said in `findings`. The last call.
-  catalog::Inventory Finish(std::vector<std::string>* findings);
+  // Takes a fact that no log has, from a manifest or an index. It comes before those that wait.
+  void Recover(const Place& place, Time at, Fact fact);
+
+  // Whether an object of this name is known, or stated by a fact that waits.
+  bool States(std::string_view name) const;
+  // The names that waiting facts speak of and nothing states, sorted.
+  std::vector<std::string> Unknown() const;
+  // The waiting containers with parts that nothing states. Parts may be added to them.
+  std::vector<catalog::Object*> Incomplete();
+  // Whether a record says so of it, also one that waits. Not for segments.
+  bool WasPruned(std::string_view name) const { return pruned_.contains(name); }
+
+  // Takes what waited. What could not be applied is said in `findings`, unless the object may be
+  // gone by right: `after_checkpoint`, any may be.
+  void Finish(bool after_checkpoint, std::vector<std::string>* findings);
+
+  InventoryBuilder& builder() { return builder_; }
 
  private:
   struct Waiting {
@@ -43,13 +60,17 @@ class Gatherer {
 
   bool Waits(const Fact& fact) const;
   bool Awaited(const catalog::Object& object, For what) const;
-  void Apply(const Place& place, Record record);
+  void Announce(const Fact& fact);
 
   InventoryBuilder builder_;
   std::vector<Waiting> waiting_;  // in the order of their logs
+  std::vector<Waiting> recovered_;
+  std::deque<Place> recovered_places_;
+  using Names = absl::flat_hash_set<std::string, base::StringHash, std::equal_to<>>;
+  Names announced_;  // stated by facts that wait
+  Names pruned_;
   // By any name of an object of which something waits.
   absl::flat_hash_map<std::string, For, base::StringHash, std::equal_to<>> awaited_;
-  std::vector<std::string> findings_;
 };
 
 }  // namespace ledger

@@ -1,6 +1,7 @@
 #include "ledger/inventory_builder.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "base/status.h"
@@ -35,7 +36,7 @@ struct FactApplier {
   absl::Status Decide(const std::string& name, Matter matter, bool cautious, F change) const {
     ASSIGN_OR_RETURN(catalog::Object * object, Find(name));
     const auto [entry, first] = builder.decisions_.try_emplace({object, matter});
-    InventoryBuilder::Decision& last = entry->second;
+    InventoryBuilder::Decided& last = entry->second;
     const bool later = last.writer == writer || at > last.at || (at == last.at && cautious);
     if (!first && !later) return absl::OkStatus();
     last = {.at = std::max(last.at, at), .writer = std::string(writer)};
@@ -95,9 +96,7 @@ struct FactApplier {
     }
     if (f.object.kind == catalog::Kind::kRollUp) PutInto(f.object);
     f.object.parts = {};  // the parts themselves say it from here on
-    JoinAll(&f.object);
-    catalog::Object& object = inventory.objects.emplace_back(std::move(f.object));
-    builder.by_name_[object.name] = &object;
+    builder.Index(&inventory.objects.emplace_back(std::move(f.object)));
     return absl::OkStatus();
   }
 
@@ -277,6 +276,12 @@ struct FactApplier {
     });
   }
   absl::Status operator()(const HoleFound& f) const {
+    const bool known =
+        std::any_of(inventory.holes.begin(), inventory.holes.end(), [&](const catalog::Hole& hole) {
+          return hole.timeline == timeline && hole.first_revision == f.hole.first_revision &&
+                 hole.last_revision == f.hole.last_revision && hole.to == f.hole.to;
+        });
+    if (known) return absl::OkStatus();
     inventory.holes.push_back(f.hole);
     inventory.holes.back().timeline = timeline;
     return absl::OkStatus();
@@ -293,8 +298,81 @@ absl::Status InventoryBuilder::Apply(Record record, const catalog::Timeline& tim
   return std::visit(FactApplier{record.at, timeline, writer, *this, inventory_}, record.fact);
 }
 
+void InventoryBuilder::Index(catalog::Object* object) {
+  FactApplier{Time(0), object->timeline, "", *this, inventory_}.JoinAll(object);
+  for (auto& [store, extent] : object->held) texts_.Join(&extent.name);
+  by_name_[object->name] = object;
+  for (const std::string& name : object->former_names) by_name_.try_emplace(name, object);
+}
+
+void InventoryBuilder::ListInContainers(catalog::Object* object) {
+  if (!object->container.empty()) {
+    parts_[object->container].push_back({object, object->container_offset, object->rewrapped});
+  }
+  // A store may hold it in the container of a second keeper that rolled it up at the same time.
+  for (const auto& [store, extent] : object->held) {
+    const catalog::Object* outer = Find(object->container);
+    for (int level = 0; outer != nullptr && outer->name != *extent.name; ++level) {
+      outer = level < kLevelMax ? Find(outer->container) : nullptr;
+    }
+    if (outer == nullptr) parts_[extent.name].push_back({object, extent.offset, object->rewrapped});
+  }
+}
+
+void InventoryBuilder::Restore(catalog::Inventory inventory,
+                               const std::vector<Decision>& decisions) {
+  inventory_ = std::move(inventory);
+  for (catalog::Object& object : inventory_.objects) Index(&object);
+  for (catalog::Object& object : inventory_.objects) ListInContainers(&object);
+  for (const Decision& decision : decisions) {
+    const catalog::Object* const object = Find(decision.name);
+    if (object == nullptr) continue;
+    decisions_[{object, decision.matter}] = {.at = decision.at, .writer = decision.writer};
+    Time& decided = inventory_.decided[decision.name];
+    decided = std::max(decided, decision.at);
+  }
+}
+
+void InventoryBuilder::OpenBlock(const std::string& name, std::vector<catalog::Object> segments) {
+  catalog::Object* const block = by_name_.extract(name).mapped();
+  for (auto& [container, parts] : parts_) {
+    std::erase_if(parts, [&](const Listed& listed) { return listed.object == block; });
+  }
+  *block = catalog::Object{.kind = catalog::Kind::kSegment, .pruned = true};  // Take removes it
+
+  for (catalog::Object& segment : segments) {
+    if (Find(segment.name) == nullptr) {
+      Index(&inventory_.objects.emplace_back(std::move(segment)));
+      ListInContainers(&inventory_.objects.back());
+      continue;
+    }
+    // A spool that was put back stored it once more.
+    catalog::Object* const again = by_name_[segment.name];
+    if (again->name != segment.name || !again->container.empty()) continue;
+    again->container = segment.container;
+    again->container_offset = segment.container_offset;
+    again->held = segment.held;
+    again->reread = segment.reread;
+    again->stores.insert(segment.stores.begin(), segment.stores.end());
+    ListInContainers(again);
+  }
+}
+
+std::vector<Decision> InventoryBuilder::Decisions() const {
+  std::vector<Decision> all;
+  for (const auto& [about, decided] : decisions_) {
+    if (about.first->name.empty()) continue;
+    all.push_back({about.first->FirstName(), about.second, decided.at, decided.writer});
+  }
+  std::sort(all.begin(), all.end(), [](const Decision& a, const Decision& b) {
+    return std::tie(a.name, a.matter) < std::tie(b.name, b.matter);
+  });
+  return all;
+}
+
 catalog::Inventory InventoryBuilder::Take() {
   for (const catalog::Timeline& timeline : blind_starts_) JudgeBlindStart(timeline);
+  std::erase_if(inventory_.objects, [](const catalog::Object& o) { return o.name.empty(); });
   return std::move(inventory_);
 }
 

@@ -35,12 +35,26 @@ class InventoryBuilder {
   // The object that has, or had, this name; null when there is none.
   const catalog::Object* Find(std::string_view name) const;
 
+  // Begins with what a checkpoint has. The first call.
+  void Restore(catalog::Inventory inventory, const std::vector<Decision>& decisions);
+  // Puts the segments that a block stands for, as Unfold gives them, in its place.
+  void OpenBlock(const std::string& name, std::vector<catalog::Object> segments);
+  // The timeline was begun by a keeper that knew of no other.
+  void BeganBlind(const catalog::Timeline& timeline) { blind_starts_.insert(timeline); }
+
+  std::vector<Decision> Decisions() const;
   catalog::Inventory Take();
   const catalog::Inventory& inventory() const { return inventory_; }
+  // For corrections of where objects are. Names and containers must stay as they are.
+  catalog::Inventory& mutable_inventory() { return inventory_; }
 
  private:
   friend struct FactApplier;
   void JudgeBlindStart(const catalog::Timeline& timeline);
+  // Makes an object of the inventory known by its names, and shares what it has in common.
+  void Index(catalog::Object* object);
+  // Lists it in the containers that it says it is in.
+  void ListInContainers(catalog::Object* object);
 
   catalog::Inventory inventory_;
   std::set<catalog::Timeline> blind_starts_;  // begun by a keeper that knew of no other timeline
@@ -54,12 +68,12 @@ class InventoryBuilder {
   // By all names that an object has had. It holds them itself, and stays where it is.
   absl::flat_hash_map<std::string_view, catalog::Object*> by_name_;
   std::unordered_map<std::string, std::vector<Listed>> parts_;  // of containers, by their names
-  enum class Matter { kPin, kNote, kSuspicion };
-  struct Decision {
+  using Matter = Decision::Matter;
+  struct Decided {
     Time at{0};
     std::string writer;
   };
-  std::map<std::pair<const catalog::Object*, Matter>, Decision> decisions_;  // that count
+  std::map<std::pair<const catalog::Object*, Matter>, Decided> decisions_;  // that count
   catalog::SharedPool<std::string> texts_;
   catalog::SharedPool<std::vector<std::string>> lists_;
   catalog::SharedPool<std::set<std::string>> sets_;

@@ -3,15 +3,20 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <deque>
 #include <map>
 #include <optional>
 #include <utility>
 
 #include "base/sha256.h"
 #include "base/status.h"
+#include "ledger/checkpoint.h"
+#include "ledger/compact.h"
 #include "ledger/gatherer.h"
 #include "ledger/locate.h"
 #include "ledger/names.h"
+#include "ledger/recover.h"
+#include "ledger/signed.h"
 
 namespace ledger {
 namespace {
@@ -28,6 +33,7 @@ struct FoundLog {
 
 // So many chunks are tried to learn when a log began.
 constexpr int kBeginningChunksMax = 8;
+constexpr int kLoadAttemptsMax = 3;
 
 // An acknowledgement is a note on a name that no object has, which older programs can read.
 std::string FindingsFolder(const std::string& cluster) { return cluster + "/findings/"; }
@@ -44,21 +50,13 @@ std::optional<vault::VerifyingKey> KeyNamedByOpening(const Place& place, std::st
   return key.ok() ? std::optional(*key) : std::nullopt;
 }
 
-// What a log's first record says; the end of time where it cannot be read.
-struct Beginning {
-  Time at = Time::max();
-  std::optional<catalog::Timeline> follows;
-};
-
 // When each timeline began: by the clocks of those who said so first, and after the one it follows,
 // whatever they said.
-std::map<catalog::Timeline, Time> Order(
-    const std::vector<std::pair<catalog::Timeline, Beginning>>& logs) {
+std::map<catalog::Timeline, Time> Order(const std::map<catalog::Timeline, Beginning>& beginnings) {
   std::map<catalog::Timeline, Time> began;
   std::map<catalog::Timeline, catalog::Timeline> follows;
-  for (const auto& [timeline, beginning] : logs) {
-    const auto known = began.emplace(timeline, beginning.at).first;
-    known->second = std::min(known->second, beginning.at);
+  for (const auto& [timeline, beginning] : beginnings) {
+    began[timeline] = beginning.at;
     if (beginning.follows.has_value()) follows.emplace(timeline, *beginning.follows);
   }
   // Each round sets one more of a chain right; logs that contradict each other end it too.
@@ -73,46 +71,59 @@ std::map<catalog::Timeline, Time> Order(
   return began;
 }
 
+void SortByTimeline(Catalog* known) {
+  std::map<catalog::Timeline, Time> began = Order(known->beginnings);
+  std::vector<catalog::Timeline>& timelines = known->inventory.timelines;
+  for (const catalog::Timeline& timeline : timelines) began.emplace(timeline, Time::max());
+  std::stable_sort(timelines.begin(), timelines.end(),
+                   [&](const auto& a, const auto& b) { return began.at(a) < began.at(b); });
+
+  std::map<catalog::Timeline, size_t> rank;
+  for (const catalog::Timeline& timeline : timelines) rank.emplace(timeline, rank.size());
+  const auto before = [&](const catalog::Object& a, const catalog::Object& b) {
+    return a.timeline != b.timeline && rank[a.timeline] < rank[b.timeline];
+  };
+  std::deque<catalog::Object>& objects = known->inventory.objects;
+  if (!std::is_sorted(objects.begin(), objects.end(), before)) {
+    std::stable_sort(objects.begin(), objects.end(), before);
+  }
+}
+
 class Loader {
  public:
   Loader(base::Clock& clock, const std::vector<ReadableStore>& stores, const std::string& cluster,
-         const LoadOptions& options)
-      : clock_(clock),
-        stores_(stores),
-        cluster_(cluster),
-        options_(options),
-        trusted_(options.trusted),
-        failures_(stores.size()),
-        listings_(stores.size()),
-        gatherer_(cluster) {}
+         const LoadOptions& options, Trust& trust)
+      : clock_(clock), cluster_(cluster), options_(options), trust_(trust), gatherer_(cluster) {
+    for (const ReadableStore& store : stores) stores_.push_back({store.name, store.store.get()});
+    catalog_.inventory.cluster = cluster;
+  }
 
   absl::StatusOr<Catalog> Run() {
-    for (size_t store = 0; store < stores_.size(); ++store) failures_[store] = FindLogs(store);
-    if (options_.trust_any_signer) {
-      for (const auto& [folder, log] : logs_) TrustKeysOf(log);
-    }
-    for (FoundLog* log : InOrder()) Read(*log);
-    catalog_.inventory = gatherer_.Finish(&catalog_.findings);
-    Locate();
+    for (size_t store = 0; store < stores_.size(); ++store) stores_[store].failure = List(store);
+    for (const auto& [folder, log] : logs_) TrustKeysOf(log);
+    const std::vector<std::string> unusable = RestoreCheckpoint();
+    ExpectLogs();
 
-    std::string reasons;
-    for (size_t store = 0; store < stores_.size(); ++store) {
-      if (failures_[store].ok()) continue;
-      reasons += fmt::format("{}{}: {}", reasons.empty() ? "" : "; ", stores_[store].name,
-                             base::Message(failures_[store]));
-      catalog_.unreadable.emplace_back(stores_[store].name, failures_[store]);
-    }
-    if (catalog_.unreadable.size() == stores_.size()) {
-      return base::MakeStatus(absl::StatusCode::kUnavailable, "no store can be read: {}", reasons);
-    }
-    catalog_.logs = logs_.size();
-    for (const StoredLog& log : catalog_.stored_logs) SayWhoIsBehind(log);
-    std::erase_if(catalog_.findings, [&](const std::string& finding) {
-      if (!IsAcknowledged(catalog_, finding)) return false;
-      catalog_.acknowledged.push_back(finding);
-      return true;
+    keys_of_logs_ = trust_.keys().size();
+    for (FoundLog* log : InOrder()) Read(*log);
+    RecoverObjects(stores_, Deadlines(), trust_, gatherer_, &catalog_);
+    CheckCheckpoints(unusable);
+    if (options_.thorough) CheckStoreIds();
+    Locate();
+    return Conclude();
+  }
+
+  // Whether findings may be the result of something that changed during the load.
+  bool ShouldRepeat() const {
+    if (trust_.keys().size() > keys_of_logs_) return true;
+    return std::any_of(stores_.begin(), stores_.end(), [&](const ListedStore& store) {
+      bool fresh = false;
+      const auto compare = [&](const stores::ObjectInfo& object) {
+        fresh = fresh || (GenerationOf(object.name) && !store.listing.Has(object.name));
+      };
+      return store.failure.ok() &&
+             ListAll(*store.store, CheckpointsFolder(cluster_), Deadlines(), compare).ok() && fresh;
     });
-    return std::move(catalog_);
   }
 
  private:
@@ -124,31 +135,146 @@ class Loader {
     return [this] { return Soon(); };
   }
 
-  absl::Status FindLogs(size_t store) {
-    return ListAll(*stores_[store].store, cluster_ + "/", Deadlines(),
-                   [&](const stores::ObjectInfo& object) {
-                     const auto place = Place::OfName(object.name);
-                     if (!place.has_value()) return;
-                     if (!object.name.starts_with(LogFolder(*place))) {
-                       return listings_[store].Add(object);
-                     }
-                     FoundLog& log = logs_[place->Folder()];
-                     log.place = *place;
-                     if (log.copies.empty() || log.copies.back().store != store) {
-                       log.copies.push_back({.store = store});
-                     }
-                     log.copies.back().objects.push_back(object.name);
-                   });
+  FoundCopy& CopyOf(const Place& place, size_t store) {
+    FoundLog& log = logs_[place.Folder()];
+    log.place = place;
+    if (log.copies.empty() || log.copies.back().store != store) log.copies.push_back({store});
+    return log.copies.back();
+  }
+
+  absl::Status List(size_t number) {
+    ListedStore& store = stores_[number];
+    RETURN_IF_ERROR(ListAll(*store.store, cluster_ + "/", Deadlines(), [&](const auto& object) {
+      const auto place = Place::OfName(object.name);
+      if (place.has_value() && object.name.starts_with(LogFolder(*place))) {
+        return CopyOf(*place, number).objects.push_back(object.name);
+      }
+      store.listing.Add(object);
+      if (GenerationOf(object.name).has_value()) checkpoints_.insert(object.name);
+      if (!place.has_value()) return;
+      if (object.name.starts_with(DecisionsFolder(*place))) {
+        decisions_[{place->Folder(), number}].push_back(object.name);
+      }
+      std::optional<std::string> described = ObjectOfSidecar(object.name);
+      if (described.has_value() && ManifestName(*described) == object.name) {
+        store.described.push_back(*std::move(described));
+        with_manifests_.emplace(place->Folder(), number);
+      }
+    }));
+    if (!store.listing.Has(StoreIdName(cluster_))) return absl::OkStatus();
+    const absl::StatusOr<std::string> id = ReadStoreId(*store.store, cluster_, Soon());
+    if (id.ok()) catalog_.store_ids[store.name] = *id;
+    const bool of_the_store = StoreFailed(id.status()) && !absl::IsPermissionDenied(id.status());
+    return of_the_store ? id.status() : absl::OkStatus();
+  }
+
+  // A checkpoint's bytes, if they are signed. Failures of the store are noted in it.
+  absl::StatusOr<std::string> GetCheckpoint(ListedStore& store, const std::string& name) {
+    RETURN_IF_ERROR(store.failure);
+    auto bytes = stores::GetBytes(*store.store, name, kPackedBytesMax, Soon());
+    if (StoreFailed(bytes.status()) && !absl::IsPermissionDenied(bytes.status())) {
+      store.failure = bytes.status();
+    }
+    if (absl::IsNotFound(bytes.status())) return absl::NotFoundError("the checkpoint is missing");
+    RETURN_IF_ERROR(bytes.status());
+    trust_.Consider(KeyNamedBy(*bytes), store.name, name);
+    RETURN_IF_ERROR(CheckCheckpoint(name, *bytes, trust_.keys()));
+    return bytes;
+  }
+
+  // Begins with the newest checkpoint that is intact in some store. Returns the newer ones.
+  std::vector<std::string> RestoreCheckpoint() {
+    std::vector<std::string> unusable;
+    for (auto name = checkpoints_.rbegin(); name != checkpoints_.rend(); ++name) {
+      for (ListedStore& store : stores_) {
+        if (!store.listing.Has(*name)) continue;
+        const absl::StatusOr<std::string> bytes = GetCheckpoint(store, *name);
+        absl::StatusOr<Catalog> state =
+            bytes.ok() ? DecodeCheckpoint(*name, *bytes, trust_.keys()) : bytes.status();
+        if (state.ok()) {
+          Restore(*std::move(state));
+          fell_back_ = !unusable.empty();
+          return unusable;
+        }
+        if (store.failure.ok()) Finding(store, *name, state.status());
+      }
+      unusable.push_back(*name);
+    }
+    return unusable;
+  }
+
+  void Restore(Catalog state) {
+    const Renaming renaming = MatchStores(state.store_ids, catalog_.store_ids);
+    for (catalog::Object& object : state.inventory.objects) RenameStores(renaming, &object);
+    gatherer_.builder().Restore(std::move(state.inventory), state.decisions);
+    catalog_.checkpoint = std::move(state.checkpoint);
+    catalog_.acknowledgements = std::move(state.acknowledgements);
+    catalog_.beginnings = state.beginnings;
+    checkpointed_ = std::move(state.beginnings);
+  }
+
+  // The log says which checkpoints were written, so the removal of the newest one shows.
+  void CheckCheckpoints(const std::vector<std::string>& unusable) {
+    const Checkpoint& used = catalog_.checkpoint;
+    std::set<std::string> expected;
+    for (const std::string& name : announced_checkpoints_) {
+      const bool newer = GenerationOf(name) > GenerationOf(used.name);
+      if (newer && std::count(unusable.begin(), unusable.end(), name) == 0) expected.insert(name);
+      if (options_.thorough && name == used.name) expected.insert(name);
+    }
+    const bool is_newest = !fell_back_ && expected.size() == expected.count(used.name);
+    if (options_.thorough && is_newest && !used.parent.empty()) expected.insert(used.parent);
+    for (ListedStore& store : stores_) {
+      std::set<std::string> names = expected;
+      if (options_.thorough && store.listing.Has(used.name)) names.insert(used.name);
+      for (const std::string& name : names) {
+        const absl::Status read = GetCheckpoint(store, name).status();
+        if (!read.ok() && store.failure.ok()) Finding(store, name, read);
+      }
+    }
+  }
+
+  void CheckStoreIds() {
+    for (const ListedStore& store : stores_) {
+      if (!store.failure.ok() || catalog_.store_ids.contains(store.name)) continue;
+      if (!store.listing.Has(StoreIdName(cluster_)) && store.described.empty()) continue;
+      const absl::Status read = ReadStoreId(*store.store, cluster_, Soon()).status();
+      if (read.ok()) continue;  // it was not listed yet
+      Finding(store, StoreIdName(cluster_),
+              absl::IsNotFound(read) ? absl::NotFoundError("the store's id is missing") : read);
+    }
+  }
+
+  // A log that no store lists is asked for by name where manifests or the checkpoint speak of it.
+  void ExpectLogs() {
+    for (const auto& [folder, covered] : catalog_.checkpoint.logs) {
+      for (size_t store = 0; store < stores_.size(); ++store) {
+        if (stores_[store].listing.Has(catalog_.checkpoint.name))
+          with_manifests_.emplace(folder, store);
+      }
+    }
+    std::set<std::string> unlisted;
+    for (const auto& [folder, store] : with_manifests_) {
+      const auto log = logs_.find(folder);
+      const auto answers = [&](const FoundCopy& copy) { return stores_[copy.store].failure.ok(); };
+      if (log == logs_.end() || std::ranges::none_of(log->second.copies, answers))
+        unlisted.insert(folder);
+    }
+    for (const auto& [folder, store] : with_manifests_) {
+      const std::optional<Place> place = Place::OfName(folder + "/");
+      if (place.has_value() && unlisted.contains(folder)) CopyOf(*place, store);
+    }
   }
 
   // What cannot be read here is said when the whole log is.
   absl::StatusOr<std::string> Peek(const FoundCopy& copy, const std::string& name) const {
-    RETURN_IF_ERROR(failures_[copy.store]);
+    RETURN_IF_ERROR(stores_[copy.store].failure);
     return stores::GetBytes(*stores_[copy.store].store, name,
                             ChunkRange(name).has_value() ? kChunkBytesMax : kHeadBytesMax, Soon());
   }
 
   void TrustKeysOf(const FoundLog& log) {
+    if (!options_.trust_any_signer) return;
     for (const FoundCopy& copy : log.copies) {
       for (const std::string& name : copy.objects) {
         const auto range = ChunkRange(name);
@@ -157,12 +283,7 @@ class Loader {
         if (!bytes.ok()) continue;
         const auto key =
             range.has_value() ? KeyNamedByOpening(log.place, *bytes) : KeyNamedByHead(*bytes);
-        if (!key.has_value() || std::count(trusted_.begin(), trusted_.end(), *key) > 0) continue;
-        if (std::count(options_.revoked.begin(), options_.revoked.end(), *key) > 0) continue;
-        trusted_.push_back(*key);
-        catalog_.warnings.push_back(
-            fmt::format("store {}: {}: signed by key {}, believed unseen: {}",
-                        stores_[copy.store].name, log.place.Folder(), key->Id(), key->ToString()));
+        trust_.Consider(key, stores_[copy.store].name, log.place.Folder());
       }
     }
   }
@@ -173,9 +294,11 @@ class Loader {
     std::vector<FoundLog*> logs;
     for (auto& [folder, log] : logs_) logs.push_back(&log);
     if (logs.size() < 2) return logs;
-    std::vector<std::pair<catalog::Timeline, Beginning>> beginnings;
-    for (const FoundLog* log : logs)
-      beginnings.emplace_back(log->place.timeline, BeginningOf(*log));
+    std::map<catalog::Timeline, Beginning> beginnings = checkpointed_;
+    for (const FoundLog* log : logs) {
+      const catalog::Timeline& timeline = log->place.timeline;
+      if (!checkpointed_.contains(timeline)) beginnings[timeline].Merge(PeekBeginning(*log));
+    }
     const std::map<catalog::Timeline, Time> began = Order(beginnings);
     std::stable_sort(logs.begin(), logs.end(), [&](const FoundLog* a, const FoundLog* b) {
       return began.at(a->place.timeline) < began.at(b->place.timeline);
@@ -184,7 +307,7 @@ class Loader {
   }
 
   // By the first intact chunk; where none is, by the head.
-  Beginning BeginningOf(const FoundLog& log) const {
+  Beginning PeekBeginning(const FoundLog& log) const {
     Beginning beginning;
     for (const FoundCopy& copy : log.copies) {
       int tries = 0;
@@ -194,16 +317,14 @@ class Loader {
         const auto bytes = Peek(copy, name);
         if (!bytes.ok()) continue;
         if (!range.has_value()) {
-          const auto head = DecodeHead(log.place, *bytes, trusted_);
+          const auto head = DecodeHead(log.place, *bytes, trust_.keys());
           if (head.ok()) beginning.at = std::min(beginning.at, head->at);
           continue;
         }
-        const auto chunk = DecodeChunk(log.place, *bytes, *range, {}, trusted_);
+        const auto chunk = DecodeChunk(log.place, *bytes, *range, {}, trust_.keys());
         if (!chunk.ok()) continue;
         const Record& first = chunk->records.front();
-        if (const auto* opened = std::get_if<Opened>(&first.fact)) {
-          return {.at = first.at, .follows = catalog::Timeline::Parse(opened->follows)};
-        }
+        if (std::holds_alternative<Opened>(first.fact)) return BeginningOf(first);
         beginning.at = std::min(beginning.at, first.at);
         break;
       }
@@ -217,56 +338,118 @@ class Loader {
     return file.ok() ? *std::move(file) : nullptr;  // most logs are other hosts'
   }
 
+  void Take(StoredLog& log, bool first, Record record) {
+    const catalog::Timeline& timeline = log.place.timeline;
+    if (first && (record.seq == 1 || !checkpointed_.contains(timeline))) {
+      catalog_.beginnings[timeline].Merge(BeginningOf(record));
+    }
+    ++catalog_.since_checkpoint;
+    if (IsDecision(record)) AddToRuns(record.seq, &log.decisions);
+    RenameStores(MatchStores(record.store_ids, catalog_.store_ids), &record.fact);
+
+    const auto* note = std::get_if<Annotated>(&record.fact);
+    if (note != nullptr && note->name.starts_with(FindingsFolder(cluster_))) {
+      catalog_.acknowledgements.insert(note->name);
+    } else if (note != nullptr && GenerationOf(note->name).has_value()) {
+      announced_checkpoints_.insert(note->name);
+    } else {
+      gatherer_.Take(logs_.at(log.place.Folder()).place, std::move(record));
+    }
+  }
+
   void Read(FoundLog& log) {
-    std::erase_if(log.copies, [&](const FoundCopy& copy) { return !failures_[copy.store].ok(); });
+    const std::string folder = log.place.Folder();
+    std::erase_if(log.copies, [&](const auto& copy) { return !stores_[copy.store].failure.ok(); });
     std::vector<LogSource> sources;
     for (FoundCopy& copy : log.copies) {
-      sources.push_back({stores_[copy.store].store.get(), std::move(copy.objects)});
+      std::ranges::move(decisions_[{folder, copy.store}], std::back_inserter(copy.objects));
+      sources.push_back({stores_[copy.store].store, std::move(copy.objects)});
     }
+
+    const auto found = catalog_.checkpoint.logs.find(folder);
+    const Checkpoint::Covered covered =
+        found == catalog_.checkpoint.logs.end() ? Checkpoint::Covered() : found->second;
+    StoredLog stored{.place = log.place,
+                     .floor = options_.thorough && !fell_back_ ? CollectableSeq(catalog_, log.place)
+                                                               : covered.end.seq};
     std::optional<Time> last_record;
-    const std::string findings_folder = FindingsFolder(cluster_);
-    std::vector<LogCopy> copies =
-        ReadLog(log.place, sources,
-                {.trusted = trusted_, .deadline = Deadlines(), .local = LocalCopyOf(log.place)},
-                [&](Record record) {
-                  last_record = record.at;
-                  const auto* note = std::get_if<Annotated>(&record.fact);
-                  if (note != nullptr && note->name.starts_with(findings_folder)) {
-                    catalog_.acknowledgements.insert(note->name);
-                  } else {
-                    gatherer_.Take(log.place, std::move(record));
-                  }
-                });
+    std::vector<LogCopy> copies = ReadLog(log.place, sources,
+                                          {.trusted = trust_.keys(),
+                                           .deadline = Deadlines(),
+                                           .local = LocalCopyOf(log.place),
+                                           .after = covered.end,
+                                           .floor = stored.floor,
+                                           .thorough = options_.thorough,
+                                           .end = &stored.end},
+                                          [&](Record record) {
+                                            const bool first =
+                                                !std::exchange(last_record, record.at).has_value();
+                                            Take(stored, first, std::move(record));
+                                          });
     if (last_record.has_value()) Signed(log.place, *last_record);
 
-    catalog_.stored_logs.push_back({.place = log.place});
     for (size_t i = 0; i < copies.size(); ++i) {
-      const size_t store = log.copies[i].store;
+      ListedStore& store = stores_[log.copies[i].store];
       LogCopy& copy = copies[i];
-      failures_[store] = copy.failure;
+      store.failure = copy.failure;
       if (!copy.failure.ok()) continue;
-      for (const std::string& finding : copy.findings) Finding(stores_[store], finding);
+      for (const std::string& finding : copy.findings) Finding(store, finding);
       if (copy.head.has_value()) {
         gatherer_.Saw(log.place, copy.head->watched);
         Signed(log.place, copy.head->at);
       }
-      catalog_.stored_logs.back().copies[stores_[store].name] = std::move(copy);
+      stored.copies[store.name] = std::move(copy);
     }
+    catalog_.stored_logs.push_back(std::move(stored));
   }
 
   void Locate() {
+    InventoryBuilder& builder = gatherer_.builder();
     std::set<std::string> names;
-    for (const ReadableStore& store : stores_) names.insert(store.name);
     std::map<std::string, const Listing*> listings;
-    for (size_t store = 0; store < stores_.size(); ++store) {
-      if (failures_[store].ok()) listings[stores_[store].name] = &listings_[store];
+    for (const ListedStore& store : stores_) {
+      names.insert(store.name);
+      if (store.failure.ok()) listings[store.name] = &store.listing;
     }
-    AdoptRenamedCopies(names, listings, &catalog_.inventory);
-    for (size_t store = 0; options_.mark_missing && store < stores_.size(); ++store) {
-      if (!failures_[store].ok()) continue;
-      failures_[store] = MarkMissingCopies(stores_[store].name, *stores_[store].store,
-                                           listings_[store], Deadlines(), &catalog_.inventory);
+    AdoptRenamedCopies(names, listings, &builder.mutable_inventory());
+    for (const ListedStore& store : stores_) AdoptDescribedCopies(store, builder);
+
+    for (const auto& [timeline, beginning] : catalog_.beginnings) {
+      if (beginning.blind) builder.BeganBlind(timeline);
     }
+    catalog_.decisions = builder.Decisions();
+    catalog_.inventory = builder.Take();
+    SortByTimeline(&catalog_);
+    for (ListedStore& store : stores_) {
+      if (!options_.mark_missing || !store.failure.ok()) continue;
+      store.failure = MarkMissingCopies(store.name, *store.store, store.listing, Deadlines(),
+                                        &catalog_.inventory);
+    }
+  }
+
+  absl::StatusOr<Catalog> Conclude() {
+    std::string reasons;
+    for (const ListedStore& store : stores_) {
+      if (store.failure.ok()) continue;
+      reasons += fmt::format("{}{}: {}", reasons.empty() ? "" : "; ", store.name,
+                             base::Message(store.failure));
+      catalog_.unreadable.emplace_back(store.name, store.failure);
+    }
+    if (catalog_.unreadable.size() == stores_.size()) {
+      return base::MakeStatus(absl::StatusCode::kUnavailable, "no store can be read: {}", reasons);
+    }
+
+    catalog_.logs = logs_.size();
+    catalog_.trusted = trust_.keys();
+    catalog_.warnings.insert(catalog_.warnings.begin(), trust_.warnings().begin(),
+                             trust_.warnings().end());
+    for (const StoredLog& log : catalog_.stored_logs) SayWhoIsBehind(log);
+    std::erase_if(catalog_.findings, [&](const std::string& finding) {
+      if (!IsAcknowledged(catalog_, finding)) return false;
+      catalog_.acknowledged.push_back(finding);
+      return true;
+    });
+    return std::move(catalog_);
   }
 
   void Signed(const Place& place, Time at) {
@@ -277,26 +460,37 @@ class Loader {
   void SayWhoIsBehind(const StoredLog& log) {
     uint64_t most = 0;
     for (const auto& [store, copy] : log.copies) most = std::max(most, copy.records);
-    for (size_t store = 0; store < stores_.size(); ++store) {
-      const auto copy = log.copies.find(stores_[store].name);
-      if (failures_[store].ok() && (copy == log.copies.end() ? 0 : copy->second.records) < most) {
-        catalog_.behind[stores_[store].name].insert(log.place.Folder());
+    for (const ListedStore& store : stores_) {
+      const auto copy = log.copies.find(store.name);
+      if (store.failure.ok() && (copy == log.copies.end() ? 0 : copy->second.records) < most) {
+        catalog_.behind[store.name].insert(log.place.Folder());
       }
     }
   }
 
-  void Finding(const ReadableStore& from, const std::string& text) {
+  void Finding(const ListedStore& from, const std::string& text) {
     catalog_.findings.push_back(fmt::format("store {}: {}", from.name, text));
+  }
+  void Finding(const ListedStore& from, const std::string& name, const absl::Status& why) {
+    std::string text = fmt::format("store {}: {}: {}", from.name, name, base::Message(why));
+    if (std::ranges::count(catalog_.findings, text) == 0)
+      catalog_.findings.push_back(std::move(text));
   }
 
   base::Clock& clock_;
-  const std::vector<ReadableStore>& stores_;
   const std::string& cluster_;
   const LoadOptions& options_;
-  std::vector<vault::VerifyingKey> trusted_;
+  Trust& trust_;
+  size_t keys_of_logs_ = 0;  // that were trusted when the logs were read
+  std::vector<ListedStore> stores_;
   std::map<std::string, FoundLog> logs_;  // by folder
-  std::vector<absl::Status> failures_;    // of each store
-  std::vector<Listing> listings_;         // of each store
+  std::map<std::pair<std::string, size_t>, std::vector<std::string>>
+      decisions_;                                            // by folder and store
+  std::set<std::pair<std::string, size_t>> with_manifests_;  // folder and store
+  std::set<std::string> checkpoints_;                        // that are listed
+  std::set<std::string> announced_checkpoints_;
+  bool fell_back_ = false;  // to an older checkpoint, whose parent may be gone by right
+  std::map<catalog::Timeline, Beginning> checkpointed_;
   Gatherer gatherer_;
   Catalog catalog_;
 };
@@ -313,7 +507,13 @@ bool IsAcknowledged(const Catalog& catalog, const std::string& finding) {
 
 absl::StatusOr<Catalog> LoadCatalog(base::Clock& clock, const std::vector<ReadableStore>& stores,
                                     const std::string& cluster, const LoadOptions& options) {
-  return Loader(clock, stores, cluster, options).Run();
+  Trust trust(options);
+  for (int attempt = 1;; ++attempt) {
+    Loader loader(clock, stores, cluster, options, trust);
+    absl::StatusOr<Catalog> loaded = loader.Run();
+    if (!loaded.ok() || loaded->findings.empty()) return loaded;
+    if (attempt == kLoadAttemptsMax || !loader.ShouldRepeat()) return loaded;
+  }
 }
 
 }  // namespace ledger

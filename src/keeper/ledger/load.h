@@ -1,4 +1,6 @@
-// The catalog of a cluster, rebuilt from the logs alone. Blocking; any thread.
+// The catalog of a cluster. It is a cache, built anew from the stores by each load: from the newest
+// checkpoint and the log records after it, and for every object that these do not state, from its
+// manifest. Blocking; any thread.
 #pragma once
 
 #include <atomic>
@@ -14,6 +16,7 @@
 #include "catalog/inventory.h"
 #include "ledger/log.h"
 #include "ledger/log_reader.h"
+#include "ledger/store_id.h"
 #include "stores/store.h"
 
 namespace ledger {
@@ -45,6 +48,22 @@ struct LoadOptions {
 struct StoredLog {
   Place place;
   std::map<std::string, LogCopy> copies;  // by store
+  uint64_t floor = 0;                     // see ReadOptions
+  Position end;
+  std::vector<SeqRange> decisions;  // among the records after the checkpoint
+};
+
+// What a checkpoint covers. Chunks go only once its parent covers them too, so that the loss of one
+// checkpoint loses nothing.
+struct Checkpoint {
+  std::string name;    // empty: there is none
+  std::string parent;  // the one that it was made from; empty for the first
+  struct Covered {
+    Position end;
+    uint64_t parent_seq = 0;
+  };
+  std::map<std::string, Covered> logs;  // by folder
+  size_t objects = 0;
 };
 
 struct Catalog {
@@ -63,6 +82,19 @@ struct Catalog {
   std::vector<std::string> warnings;      // a line each; no damage
   std::vector<StoredLog> stored_logs;
   std::set<std::string> acknowledgements;  // for IsAcknowledged
+
+  std::vector<vault::VerifyingKey> trusted;  // with those that trust_any_signer added
+  StoreIds store_ids;                        // of the stores that were read
+  std::map<catalog::Timeline, Beginning> beginnings;
+  std::vector<Decision> decisions;
+  Checkpoint checkpoint;           // that the load began with
+  uint64_t since_checkpoint = 0;   // records and manifests that were read after it
+  std::set<std::string> unlogged;  // roll-ups that only their manifests state
+
+  Beginning BeginningOf(const catalog::Timeline& timeline) const {
+    const auto found = beginnings.find(timeline);
+    return found == beginnings.end() ? Beginning() : found->second;
+  }
 };
 
 // The fact by which a person accepts a finding, so that deletion resumes.
@@ -71,7 +103,7 @@ bool IsAcknowledged(const Catalog& catalog, const std::string& finding);
 
 // Facts are gathered as they are read, each log once however many stores have it: a record is kept
 // only while it speaks of an object that a log states which is read later. Unavailable when no
-// store can be read. A cluster without any log is an empty inventory.
+// store can be read. A cluster without any object is an empty inventory.
 absl::StatusOr<Catalog> LoadCatalog(base::Clock& clock, const std::vector<ReadableStore>& stores,
                                     const std::string& cluster, const LoadOptions& options);
 

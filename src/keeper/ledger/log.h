@@ -1,5 +1,6 @@
-// The signed log of one writer: append-only, hash-chained, Ed25519. It lies whole in the keeper's
-// state directory, and in stores in write-once chunks. Any thread. To read it: log_reader.h.
+// The signed log of one writer: append-only, hash-chained, Ed25519. What no checkpoint covers yet
+// lies in the keeper's state directory, and in stores in write-once chunks. Any thread. To read it:
+// log_reader.h.
 //
 //   <cluster>/<timeline>/<writer>/log/<first seq>-<last seq>.jsonl   16 hex digits each
 //       the records' lines, then one line that signs them
@@ -142,6 +143,14 @@ class LogWriter {
   // Appends one record for each fact, dated `not_before` at the earliest; durable on return.
   // InvalidArgument for a fact that no reader could read: it is not written.
   absl::Status Append(const std::vector<Fact>& facts, Time not_before = Time(0));
+  // Learns the id of a store, which gets one if it has none. Records that name the store carry it
+  // from then on. Ship does this too.
+  absl::Status Identify(const std::string& name, stores::Store& store,
+                        const stores::Deadline& deadline);
+  // Sends nothing. The newest record that `store` has; it notices a loss or divergence as Ship
+  // does.
+  absl::StatusOr<uint64_t> Shipped(const std::string& name, stores::Store& store,
+                                   const stores::Deadline& deadline);
   // Sends the records that `store` does not have yet, and confirms that it has the newest one.
   // `name` is that of the configuration. Sends nothing to a store that has diverged (IsDiverged).
   absl::Status Ship(const std::string& name, stores::Store& store,
@@ -168,8 +177,15 @@ class LogWriter {
   // until it returns an error. Some are in memory at a time.
   absl::Status ForEachRecord(uint64_t first, absl::FunctionRef<absl::Status(const Record&)> visit);
 
+  // Removes the records up to `seq` from the state directory, once every store has a checkpoint
+  // that covers them. The last record always stays.
+  absl::Status Trim(uint64_t seq);
+
   // Of this log; 0 when it is new.
   uint64_t last_seq();
+  uint64_t trimmed_seq();  // the last one that Trim removed
+  absl::StatusOr<Beginning> beginning();
+  const vault::SigningKey& key() const;
   const Place& place() const;
 
  private:

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <limits>
+#include <map>
 #include <set>
 #include <tuple>
 #include <utility>
@@ -18,12 +19,6 @@ namespace {
 
 // How often a store is listed again because a chunk is gone.
 constexpr int kListAgainMax = 8;
-
-// Whether an error of Get is of the store rather than of the object.
-bool StoreFailed(const absl::Status& status) {
-  return !status.ok() && !absl::IsNotFound(status) && !absl::IsDataLoss(status) &&
-         !absl::IsResourceExhausted(status) && !absl::IsOutOfRange(status);
-}
 
 struct Candidate {
   SeqRange range;
@@ -49,46 +44,70 @@ class LogMerger {
         progress_(sources.size()) {}
 
   std::vector<LogCopy> Run() {
+    end_ = options_.after;
+    if (base::Digest digest{}; base::ParseDigest(end_.sha256, &digest))
+      known_.Add(end_.seq, digest);
     for (size_t source = 0; source < sources_.size(); ++source) Begin(source);
     while (!queue_.empty()) {
       const Candidate next = queue_.extract(queue_.begin()).value();
       if (copies_[next.source].failure.ok()) Take(next);
     }
-    Accept(salvage_.Recover({known_.last() + 1, std::numeric_limits<uint64_t>::max()}));
-    for (size_t source = 0; source < sources_.size(); ++source) Judge(source);
+    FillGap({known_.last() + 1, std::numeric_limits<uint64_t>::max()});
+    for (size_t source = 0; source < sources_.size(); ++source) {
+      Judge(source);
+      if (options_.thorough && copies_[source].failure.ok()) CheckDecisions(source);
+    }
+    if (options_.end != nullptr) *options_.end = end_;
     return std::move(copies_);
   }
 
  private:
   struct Progress {
     std::set<std::pair<uint64_t, uint64_t>> queued;
-    std::vector<SeqRange> absent;  // chunks that were asked for in vain
+    std::vector<SeqRange> absent;     // chunks that were asked for in vain
+    std::vector<SeqRange> decisions;  // copies that are listed
     int listings_left = kListAgainMax;
     absl::Status head;
   };
 
   bool Queue(size_t source, const SeqRange& range) {
     if (!progress_[source].queued.emplace(range.first, range.last).second) return false;
+    if (range.last <= options_.floor) {
+      copies_[source].skipped.push_back(range);
+      return false;
+    }
     queue_.insert({range, source});
     return true;
   }
 
+  // The expected records up to `last` that the chunks lack. No gap spans the checkpoint's position,
+  // so that a thorough reading has the findings of any other, word for word.
+  std::vector<SeqRange> Gaps(uint64_t last, const std::vector<SeqRange>& chunks) const {
+    const uint64_t covered = options_.after.seq;
+    std::vector<SeqRange> gaps = Uncovered({options_.floor + 1, std::min(covered, last)}, chunks);
+    for (const SeqRange& gap : Uncovered({covered + 1, last}, chunks)) gaps.push_back(gap);
+    return gaps;
+  }
+
   void Begin(size_t source) {
     std::vector<SeqRange> chunks;
+    const std::string decisions = DecisionsFolder(place_);
     for (const std::string& name : sources_[source].listed) {
-      if (const auto range = ChunkRange(name)) chunks.push_back(*range);
+      const std::optional<SeqRange> range = ChunkRange(name);
+      if (!range.has_value()) continue;
+      (name.starts_with(decisions) ? progress_[source].decisions : chunks).push_back(*range);
     }
     ReadHead(source);
     if (const std::optional<Head>& head = copies_[source].head) {
       // Listings may lag: what the head speaks of is asked for by its name.
-      const std::vector<SeqRange> unlisted = Uncovered({1, head->seq}, chunks);
+      const std::vector<SeqRange> unlisted = Gaps(head->seq, chunks);
       for (const SeqRange& named : head->chunks) {
         const auto overlaps = [&](const SeqRange& gap) {
           return named.first <= gap.last && gap.first <= named.last;
         };
         if (std::any_of(unlisted.begin(), unlisted.end(), overlaps)) chunks.push_back(named);
       }
-      for (const SeqRange& guess : Uncovered({1, head->seq}, chunks)) chunks.push_back(guess);
+      for (const SeqRange& guess : Gaps(head->seq, chunks)) chunks.push_back(guess);
     }
     for (const SeqRange& range : chunks) Queue(source, range);
   }
@@ -148,6 +167,16 @@ class LogMerger {
     }
 
     copy.intact.push_back(range);
+    if (range.last > end_.seq && !chunk->records.empty() &&
+        chunk->records.back().seq == range.last) {
+      end_.seq = range.last;
+      end_.sha256 = base::DigestToHex(chunk->digests.back());
+    }
+    for (const Record& record : chunk->records) {
+      if (record.seq != options_.after.seq) continue;
+      chunk->conflict =
+          fmt::format("record {} is not the one that the checkpoint covers", record.seq);
+    }
     if (!chunk->conflict.empty()) {
       copy.findings.push_back(fmt::format("{}: {}", name, chunk->conflict));
     }
@@ -156,14 +185,84 @@ class LogMerger {
       if (base::ParseDigest(chunk->records.front().previous, &previous)) {
         salvage_.Expect(range.first - 1, previous);
       }
-      Accept(salvage_.Recover({known_.last() + 1, range.first - 1}));
+      FillGap({known_.last() + 1, range.first - 1});
     }
     Accept(*std::move(chunk));
+  }
+
+  absl::StatusOr<Chunk> ReadDecisions(size_t source, const SeqRange& range) {
+    const auto bytes = stores::GetBytes(*sources_[source].store, DecisionsName(place_, range),
+                                        kChunkBytesMax, options_.deadline());
+    if (StoreFailed(bytes.status()) && !absl::IsPermissionDenied(bytes.status())) {
+      copies_[source].failure = bytes.status();
+    }
+    RETURN_IF_ERROR(bytes.status());
+    return DecodeChunk(place_, *bytes, range, {}, options_.trusted);
+  }
+
+  // Takes what can be had of records that no intact chunk has.
+  void FillGap(const SeqRange& gap) {
+    std::map<uint64_t, std::pair<Record, base::Digest>> found;
+    const auto add = [&](Chunk chunk, uint64_t first) {
+      for (size_t i = 0; i < chunk.records.size(); ++i) {
+        const uint64_t seq = chunk.records[i].seq;
+        if (seq < first || seq > gap.last) continue;
+        found.try_emplace(seq, std::move(chunk.records[i]), chunk.digests[i]);
+      }
+    };
+    add(salvage_.Recover(gap), gap.first);
+
+    const uint64_t first = std::max(gap.first, options_.after.decided_seq + 1);
+    for (size_t source = 0; source < sources_.size(); ++source) {
+      for (const SeqRange& range : progress_[source].decisions) {
+        if (range.last < first || range.first > gap.last || !copies_[source].failure.ok()) continue;
+        absl::StatusOr<Chunk> chunk = ReadDecisions(source, range);
+        if (!chunk.ok()) continue;  // the gap is a finding in any case
+        add(*std::move(chunk), first);
+        end_.decided_seq = std::max(end_.decided_seq, std::min(range.last, gap.last));
+      }
+    }
+
+    Chunk recovered;
+    for (auto& [seq, line] : found) {
+      recovered.records.push_back(std::move(line.first));
+      recovered.digests.push_back(line.second);
+    }
+    Accept(std::move(recovered));
+  }
+
+  void CheckDecisions(size_t source) {
+    LogCopy& copy = copies_[source];
+    // Listed anew: records may have come since the first listing.
+    std::vector<SeqRange> listed;
+    copy.failure = ListAll(*sources_[source].store, DecisionsFolder(place_), options_.deadline,
+                           [&](const stores::ObjectInfo& object) {
+                             if (const auto range = ChunkRange(object.name))
+                               listed.push_back(*range);
+                           });
+    for (const SeqRange& run : decision_runs_) {
+      for (const SeqRange& range : Uncovered(run, listed)) {
+        if (Uncovered(range, copy.intact).empty()) listed.push_back(range);
+      }
+    }
+    for (const SeqRange& range : listed) {
+      if (!copy.failure.ok()) return;
+      const absl::Status read = ReadDecisions(source, range).status();
+      if (read.ok()) {
+        copy.decisions.push_back(range);
+        continue;
+      }
+      copy.findings.push_back(fmt::format(
+          "{}: {}", DecisionsName(place_, range),
+          absl::IsNotFound(read) ? "the copy of a decision is missing" : base::Message(read)));
+    }
   }
 
   void Accept(Chunk chunk) {
     for (size_t i = 0; i < chunk.records.size(); ++i) {
       Record& record = chunk.records[i];
+      if (record.seq <= options_.after.seq) continue;
+      if (options_.thorough && IsDecision(record)) AddToRuns(record.seq, &decision_runs_);
       if (record.seq == 1 && !std::holds_alternative<Opened>(record.fact)) opens_ = false;
       known_.Add(record.seq, chunk.digests[i]);
       visit_(std::move(record));
@@ -175,15 +274,16 @@ class LogMerger {
     LogCopy& copy = copies_[source];
     const std::string folder = place_.Folder();
     const auto finding = [&](std::string text) { copy.findings.push_back(std::move(text)); };
-    uint64_t last = 0;
-    for (const SeqRange& range : copy.intact) last = std::max(last, range.last);
+    uint64_t last_intact = 0;
+    for (const SeqRange& range : copy.intact) last_intact = std::max(last_intact, range.last);
+    const uint64_t last = std::max(last_intact, options_.after.seq);
     copy.records = last;
 
     for (const SeqRange& range : progress_[source].absent) {
       if (Uncovered(range, copy.intact).empty()) continue;
       finding(fmt::format("{}: the chunk is missing", ChunkName(place_, range)));
     }
-    for (const SeqRange& gap : Uncovered({1, last}, copy.intact)) {
+    for (const SeqRange& gap : Gaps(last_intact, copy.intact)) {
       copy.records -= gap.last - gap.first + 1;
       finding(fmt::format("{}: record {} is missing, and the log goes on with record {}", folder,
                           gap.first, gap.last + 1));
@@ -215,13 +315,20 @@ class LogMerger {
   const absl::FunctionRef<void(Record)> visit_;
   Salvage salvage_;
   KnownLines known_;
-  bool opens_ = true;  // unless record 1 was read and is no opening
+  Position end_;
+  std::vector<SeqRange> decision_runs_;  // among the records that were visited
+  bool opens_ = true;                    // unless record 1 was read and is no opening
   std::set<Candidate> queue_;
   std::vector<LogCopy> copies_;     // of each source
   std::vector<Progress> progress_;  // of each source
 };
 
 }  // namespace
+
+bool StoreFailed(const absl::Status& status) {
+  return !status.ok() && !absl::IsNotFound(status) && !absl::IsDataLoss(status) &&
+         !absl::IsResourceExhausted(status) && !absl::IsOutOfRange(status);
+}
 
 absl::Status ListAll(stores::Store& store, const std::string& prefix, const NextDeadline& deadline,
                      absl::FunctionRef<void(const stores::ObjectInfo&)> visit) {

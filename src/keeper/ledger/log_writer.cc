@@ -15,6 +15,9 @@
 #include "ledger/log.h"
 #include "ledger/merge.h"
 #include "ledger/names.h"
+#include "ledger/sidecars.h"
+#include "ledger/signed.h"
+#include "ledger/store_id.h"
 
 namespace ledger {
 namespace {
@@ -89,15 +92,67 @@ struct LogWriter::State {
   std::mutex mutex;  // of what follows
   std::unique_ptr<base::File> file;
   absl::Status failure;        // the first one of the disk; final
-  std::vector<uint64_t> ends;  // where each record's line ends in the file: ends[seq - 1]
+  TrimMark trimmed;            // seq 0: the file begins with record 1
+  std::vector<uint64_t> ends;  // where the line of each record after those ends in the file
+  std::optional<Beginning> beginning;
+  StoreIds store_ids;
   std::string last_sha256 = std::string(kNoPrevious);
   std::map<std::string, std::unique_ptr<Shipping>> shipping;
 
-  uint64_t size() const { return ends.empty() ? 0 : ends.back(); }
+  uint64_t size() const { return EndOf(count()); }
+  uint64_t count() const { return trimmed.seq + ends.size(); }
+  // Requires trimmed.seq <= seq <= count().
+  uint64_t EndOf(uint64_t seq) const {
+    return seq == trimmed.seq ? trimmed.bytes : ends[seq - trimmed.seq - 1];
+  }
+
+  // Goes over to the file that Trim left, in this process or another.
+  absl::Status FollowTrim() {
+    const auto named = files.Open(path, {});
+    if (absl::IsNotFound(named.status())) return absl::OkStatus();
+    RETURN_IF_ERROR(named.status());
+    ASSIGN_OR_RETURN(const std::string head, ReadFileRange(**named, 0, kTrimMarkBytesMax));
+    std::optional<TrimMark> mark = ParseTrimMark(head);
+    if (!mark.has_value() || mark->seq <= trimmed.seq) return absl::OkStatus();
+
+    // Whoever renamed it may have been killed before that was durable.
+    RETURN_IF_ERROR(files.SyncDirectory(base::DirName(path)));
+    ASSIGN_OR_RETURN(file, files.Open(path, {.write = true}));
+    trimmed = *std::move(mark);
+    beginning = trimmed.beginning;
+    last_sha256 = trimmed.sha256;
+    ends = std::vector<uint64_t>();
+    return absl::OkStatus();
+  }
+
+  // With mutex held.
+  absl::StatusOr<Beginning> ReadBeginning() {
+    if (beginning.has_value() || count() == 0) return beginning.value_or(Beginning());
+    ASSIGN_OR_RETURN(Lines first, ReadLines(1, 1));
+    first.bytes.pop_back();
+    ASSIGN_OR_RETURN(const Record record, DecodeLine(first.bytes, place.Folder()));
+    return beginning.emplace(BeginningOf(record));
+  }
+
+  absl::Status Trim(uint64_t seq) {
+    const std::lock_guard lock(mutex);
+    ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, path + ".lock"));
+    RETURN_IF_ERROR(Refresh());
+    if (seq <= trimmed.seq || seq >= count()) return absl::OkStatus();
+
+    ASSIGN_OR_RETURN(const Beginning began, ReadBeginning());
+    ASSIGN_OR_RETURN(const Lines last, ReadLines(seq, seq));
+    ASSIGN_OR_RETURN(const Lines rest, ReadLines(seq + 1, count()));
+    const std::string mark =
+        EncodeTrimMark({.seq = seq, .sha256 = last.last_sha256, .beginning = began});
+    RETURN_IF_ERROR(base::WriteFileAtomically(files, path, mark + rest.bytes, 0600));
+    return Refresh();
+  }
 
   // Reads what other processes appended, or everything at the start.
   absl::Status Refresh() {
     RETURN_IF_ERROR(failure);
+    RETURN_IF_ERROR(FollowTrim());
     ASSIGN_OR_RETURN(const uint64_t file_size, file->Size());
     if (file_size == size()) return absl::OkStatus();
     if (file_size < size()) {
@@ -140,12 +195,12 @@ struct LogWriter::State {
   // follows the one before.
   absl::StatusOr<bool> Check(std::string_view line, bool is_last, LineDecoder& decoder) const {
     line.remove_suffix(1);
-    if (!is_last && PlainlyFollows(line, ends.size() + 1, last_sha256)) return true;
+    if (!is_last && PlainlyFollows(line, count() + 1, last_sha256)) return true;
     const auto record = decoder.Decode(line);
     // Each record is synced before the next is written, so a power cut tears the last one only.
     if (!record.ok() && is_last) return false;
     if (!record.ok()) return base::Annotate(record.status(), path);
-    if (record->seq == ends.size() + 1 && record->previous == last_sha256) return true;
+    if (record->seq == count() + 1 && record->previous == last_sha256) return true;
     return base::MakeStatus(absl::StatusCode::kDataLoss,
                             "{}: record {} does not follow the one before it", path, record->seq);
   }
@@ -171,10 +226,16 @@ struct LogWriter::State {
   }
 
   absl::Status AppendOne(const Fact& fact, Time not_before, LineDecoder& decoder) {
-    const std::string line = EncodeLine({.seq = ends.size() + 1,
-                                         .previous = last_sha256,
-                                         .at = std::max(clock.Wall(), not_before),
-                                         .fact = fact});
+    Record record{.seq = count() + 1,
+                  .previous = last_sha256,
+                  .at = std::max(clock.Wall(), not_before),
+                  .fact = fact,
+                  .format = kFormat};
+    for (const std::string& store : StoresIn(fact)) {
+      if (const auto id = store_ids.find(store); id != store_ids.end())
+        record.store_ids.insert(*id);
+    }
+    const std::string line = EncodeLine(record);
     const absl::Status readable =
         line.size() > kRecordBytesMax
             ? base::MakeStatus(absl::StatusCode::kOutOfRange, "it has {} bytes, the limit is {}",
@@ -199,23 +260,22 @@ struct LogWriter::State {
     uint64_t last_seq = 0;
     std::string last_sha256;
   };
-  absl::StatusOr<Lines> LinesFrom(uint64_t first) {
-    const uint64_t last = EndOfChunk(first);
-    const std::lock_guard lock(mutex);
-    return ReadLines(first, last);
-  }
   uint64_t EndOfChunk(uint64_t first) {
     const std::lock_guard lock(mutex);
-    const uint64_t begin = first == 1 ? 0 : ends[first - 2];
+    if (first <= trimmed.seq) return first;  // for ReadLines to refuse
     uint64_t last = first;
-    while (last < ends.size() && ends[last] - begin <= kChunkBytes) ++last;
+    while (last < count() && EndOf(last + 1) - EndOf(first - 1) <= kChunkBytes) ++last;
     return last;
   }
-  // The lines of these records, which are there; with mutex held.
+  // Requires last <= count(); with mutex held.
   absl::StatusOr<Lines> ReadLines(uint64_t first, uint64_t last) {
+    if (first <= trimmed.seq) {
+      return base::MakeStatus(absl::StatusCode::kAborted, "{} no longer has record {}", path,
+                              first);
+    }
     Lines lines;
-    const uint64_t begin = first == 1 ? 0 : ends[first - 2];
-    lines.bytes.resize(ends[last - 1] - begin);
+    const uint64_t begin = EndOf(first - 1);
+    lines.bytes.resize(EndOf(last) - begin);
     ASSIGN_OR_RETURN(const size_t n, file->ReadAt(begin, lines.bytes.data(), lines.bytes.size()));
     if (n < lines.bytes.size()) {
       return base::MakeStatus(absl::StatusCode::kDataLoss, "{} is shorter than it was", path);
@@ -254,9 +314,13 @@ struct LogWriter::State {
 
     RETURN_IF_ERROR(CatchUp());
     const std::lock_guard lock(mutex);
-    if (range.last > ends.size()) return Diverged(range.last);
-    ASSIGN_OR_RETURN(const Lines lines, ReadLines(range.first, range.last));
-    if (bytes->starts_with(lines.bytes)) return true;
+    if (range.last > count()) return Diverged(range.last);
+    if (range.last <= trimmed.seq) return true;  // a checkpoint has taken its place
+    const uint64_t first = std::max(range.first, trimmed.seq + 1);
+    ASSIGN_OR_RETURN(const Lines lines, ReadLines(first, range.last));
+    std::string_view theirs = *bytes;
+    for (uint64_t seq = range.first; seq < first; ++seq) TakeLine(&theirs);
+    if (theirs.starts_with(lines.bytes)) return true;
     if (absl::IsUnimplemented(decoded)) return false;  // a kind that was garbled
     return Diverged(range.last);
   }
@@ -272,7 +336,8 @@ struct LogWriter::State {
 
     RETURN_IF_ERROR(CatchUp());
     const std::lock_guard lock(mutex);
-    if (head->seq > ends.size()) return Diverged(head->seq);
+    if (head->seq > count()) return Diverged(head->seq);
+    if (head->seq <= trimmed.seq) return absl::OkStatus();
     ASSIGN_OR_RETURN(const Lines lines, ReadLines(head->seq, head->seq));
     return lines.last_sha256 == head->sha256 ? absl::OkStatus() : Diverged(head->seq);
   }
@@ -298,12 +363,25 @@ struct LogWriter::State {
     return std::optional<SeqRange>();
   }
 
+  absl::Status Identify(const std::string& name, stores::Store& store,
+                        const stores::Deadline& deadline) {
+    const std::string seed = fmt::format("{} {} {}", place.Folder(), name, clock.Wall().count());
+    ASSIGN_OR_RETURN(std::string id, EnsureStoreId(store, place.cluster, seed, deadline));
+    const std::lock_guard lock(mutex);
+    store_ids[name] = std::move(id);
+    return absl::OkStatus();
+  }
+
   // Finds out how far the store has the log: it may have been emptied or swapped at any time.
-  absl::Status Survey(Shipping& to, stores::Store& store, const stores::Deadline& deadline) {
+  absl::Status Survey(const std::string& name, Shipping& to, stores::Store& store,
+                      const stores::Deadline& deadline) {
     if (to.top.has_value()) {
       absl::Status there = store.Stat(ChunkName(place, *to.top), deadline).status();
       if (!absl::IsNotFound(there)) return there;
     }
+    // Where the id may not be read, the store is known by its name alone.
+    absl::Status identified = Identify(name, store, deadline);
+    if (!identified.ok() && !absl::IsPermissionDenied(identified)) return identified;
     ASSIGN_OR_RETURN(to.top, FindTop(store, deadline));
     const uint64_t seq = to.top.has_value() ? to.top->last : 0;
     if (seq < to.seq.value_or(0)) {
@@ -343,12 +421,30 @@ struct LogWriter::State {
     return range;
   }
 
-  absl::Status ShipLocked(Shipping& to, stores::Store& store, const stores::Deadline& deadline) {
+  // Stores a second copy of each run of decisions among these records.
+  absl::Status PutDecisions(stores::Store& store, const SeqRange& range,
+                            const stores::Deadline& deadline) {
+    std::vector<SeqRange> runs;
+    RETURN_IF_ERROR(VisitRecords(range, [&](const Record& record) {
+      if (IsDecision(record)) AddToRuns(record.seq, &runs);
+      return absl::OkStatus();
+    }));
+    for (const SeqRange& run : runs) {
+      ASSIGN_OR_RETURN(const std::string bytes, ChunkBytes(run));
+      RETURN_IF_ERROR(PutOver(store, DecisionsName(place, run), bytes, deadline));
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status ShipLocked(const std::string& name, Shipping& to, stores::Store& store,
+                          const stores::Deadline& deadline) {
     RETURN_IF_ERROR(CatchUp());
-    RETURN_IF_ERROR(Survey(to, store, deadline));
-    while (*to.seq < last_seq()) {
-      const uint64_t first = *to.seq + 1;
-      ASSIGN_OR_RETURN(to.top, PutRecords(store, {first, EndOfChunk(first)}, deadline));
+    RETURN_IF_ERROR(Survey(name, to, store, deadline));
+    while (std::max(*to.seq, trimmed_seq()) < last_seq()) {
+      const uint64_t first = std::max(*to.seq, trimmed_seq()) + 1;
+      const SeqRange range{first, EndOfChunk(first)};
+      RETURN_IF_ERROR(PutDecisions(store, range, deadline));
+      ASSIGN_OR_RETURN(to.top, PutRecords(store, range, deadline));
       to.seq = to.top->last;
       to.newest.push_back(*to.top);
       if (to.newest.size() > kHeadChunksMax) to.newest.pop_front();
@@ -358,22 +454,33 @@ struct LogWriter::State {
 
   uint64_t last_seq() {
     const std::lock_guard lock(mutex);
-    return ends.size();
+    return count();
+  }
+  uint64_t trimmed_seq() {
+    const std::lock_guard lock(mutex);
+    return trimmed.seq;
+  }
+
+  absl::Status VisitRecords(const SeqRange& range,
+                            absl::FunctionRef<absl::Status(const Record&)> visit) {
+    std::unique_lock lock(mutex);
+    ASSIGN_OR_RETURN(const Lines lines, ReadLines(range.first, range.last));
+    lock.unlock();
+    LineDecoder decoder(place.Folder());
+    std::string_view left = lines.bytes;
+    while (const std::optional<std::string_view> line = TakeLine(&left)) {
+      ASSIGN_OR_RETURN(const Record record, decoder.Decode(*line));
+      RETURN_IF_ERROR(visit(record));
+    }
+    return absl::OkStatus();
   }
 
   absl::Status ForEachRecord(uint64_t first, absl::FunctionRef<absl::Status(const Record&)> visit) {
     RETURN_IF_ERROR(CatchUp());
-    LineDecoder decoder(place.Folder());
     while (first <= last_seq()) {
-      ASSIGN_OR_RETURN(const Lines lines, LinesFrom(first));
-      std::string_view left = lines.bytes;
-      while (!left.empty()) {
-        const size_t end = left.find('\n');
-        ASSIGN_OR_RETURN(const Record record, decoder.Decode(left.substr(0, end)));
-        RETURN_IF_ERROR(visit(record));
-        left.remove_prefix(end + 1);
-      }
-      first = lines.last_seq + 1;
+      const SeqRange range{first, EndOfChunk(first)};
+      RETURN_IF_ERROR(VisitRecords(range, visit));
+      first = range.last + 1;
     }
     return absl::OkStatus();
   }
@@ -381,9 +488,9 @@ struct LogWriter::State {
   // A chunk as this log would ship it.
   absl::StatusOr<std::string> ChunkBytes(const SeqRange& range) {
     const std::lock_guard lock(mutex);
-    if (range.last > ends.size()) {
-      return base::MakeStatus(absl::StatusCode::kDataLoss, "{} speaks of records beyond {}",
-                              ChunkName(place, range), ends.size());
+    if (range.last > count()) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss, "{} has records beyond {}",
+                              ChunkName(place, range), count());
     }
     ASSIGN_OR_RETURN(const Lines lines, ReadLines(range.first, range.last));
     return EncodeChunk(place, range.first, range.last, lines.bytes, lines.last_sha256, key);
@@ -410,14 +517,14 @@ struct LogWriter::State {
     return absl::OkStatus();
   }
 
-  // The first record that no chunk which a store lists holds, though one holds a later record.
-  static std::optional<uint64_t> FirstMissing(const std::vector<StoredChunk>& chunks) {
+  // The first record after `have` that no listed chunk holds, though one holds a later record.
+  static std::optional<uint64_t> FirstMissing(const std::vector<StoredChunk>& chunks,
+                                              uint64_t have) {
     std::map<uint64_t, uint64_t> last_of;  // by the first record
     for (const StoredChunk& chunk : chunks) {
       uint64_t& last = last_of[chunk.range.first];
       last = std::max(last, chunk.range.last);
     }
-    uint64_t have = 0;
     for (const auto& [first, last] : last_of) {
       if (first > have + 1) return have + 1;
       have = std::max(have, last);
@@ -456,9 +563,12 @@ struct LogWriter::State {
                                             }
                                             return absl::OkStatus();
                                           }));
+    RETURN_IF_ERROR(CatchUp());
+    const uint64_t gone = trimmed_seq();
     // What is planned without a chunk that shows later would cut the log otherwise than with it.
-    const std::optional<uint64_t> missing = FirstMissing(chunks);
+    const std::optional<uint64_t> missing = FirstMissing(chunks, gone);
     if (missing.has_value()) return CheckUnlisted(*missing, store, deadline);
+    std::erase_if(chunks, [&](const StoredChunk& chunk) { return chunk.range.first <= gone; });
     RETURN_IF_ERROR(DeleteCovered(chunks, store, pruning, deadline));
     // What is planned next takes what was made for what it holds.
     for (int made = 0; made < kMergesAtOnce; ++made) {
@@ -526,19 +636,33 @@ absl::Status LogWriter::CheckContinues(stores::Store& store, const stores::Deadl
 uint64_t LogWriter::Losses(const std::string& name) { return state_->ShippingTo(name).losses; }
 
 absl::StatusOr<std::string> LogWriter::ChunkFrom(SeqRange* range) {
-  if (range->last > last_seq()) {
-    return base::MakeStatus(absl::StatusCode::kOutOfRange, "{} has no record {}", state_->path,
-                            range->last);
+  if (range->last > last_seq() || range->first <= trimmed_seq()) {
+    return base::MakeStatus(absl::StatusCode::kOutOfRange, "{} lacks some of the records {} to {}",
+                            state_->path, range->first, range->last);
   }
   range->last = std::min(range->last, state_->EndOfChunk(range->first));
   return state_->ChunkBytes(*range);
+}
+
+absl::Status LogWriter::Identify(const std::string& name, stores::Store& store,
+                                 const stores::Deadline& deadline) {
+  return state_->Identify(name, store, deadline);
+}
+
+absl::StatusOr<uint64_t> LogWriter::Shipped(const std::string& name, stores::Store& store,
+                                            const stores::Deadline& deadline) {
+  State::Shipping& to = state_->ShippingTo(name);
+  const std::lock_guard lock(to.mutex);
+  RETURN_IF_ERROR(base::Annotate(state_->Survey(name, to, store, deadline),
+                                 fmt::format("log to store {}", name)));
+  return *to.seq;
 }
 
 absl::Status LogWriter::Ship(const std::string& name, stores::Store& store,
                              const stores::Deadline& deadline) {
   State::Shipping& to = state_->ShippingTo(name);
   const std::lock_guard lock(to.mutex);
-  return base::Annotate(state_->ShipLocked(to, store, deadline),
+  return base::Annotate(state_->ShipLocked(name, to, store, deadline),
                         fmt::format("log to store {}", name));
 }
 
@@ -551,7 +675,7 @@ absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
                                  const Watched& watched, const stores::Deadline& deadline) {
   State::Shipping& to = state_->ShippingTo(name);
   const std::lock_guard lock(to.mutex);
-  RETURN_IF_ERROR(base::Annotate(state_->ShipLocked(to, store, deadline),
+  RETURN_IF_ERROR(base::Annotate(state_->ShipLocked(name, to, store, deadline),
                                  fmt::format("log to store {}", name)));
   Head head{.at = state_->clock.Wall(), .watched = watched};
   if (watched.revision == 0 || !to.head_read) {
@@ -565,11 +689,11 @@ absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
   }
   {
     const std::lock_guard state_lock(state_->mutex);
-    head.seq = state_->ends.size();
+    head.seq = state_->count();
     head.sha256 = state_->last_sha256;
   }
   // Records that came in between are shipped before a head speaks of them.
-  if (head.seq > *to.seq) RETURN_IF_ERROR(state_->ShipLocked(to, store, deadline));
+  if (head.seq > *to.seq) RETURN_IF_ERROR(state_->ShipLocked(name, to, store, deadline));
   while (to.newest.size() > kHeadChunksMax) to.newest.pop_front();
   head.chunks.assign(to.newest.begin(), to.newest.end());
   return base::Annotate(store.Replace(HeadName(state_->place),
@@ -582,6 +706,15 @@ absl::Status LogWriter::ForEachRecord(uint64_t first,
   return state_->ForEachRecord(first, visit);
 }
 
+absl::Status LogWriter::Trim(uint64_t seq) { return state_->Trim(seq); }
+
+absl::StatusOr<Beginning> LogWriter::beginning() {
+  const std::lock_guard lock(state_->mutex);
+  return state_->ReadBeginning();
+}
+
+const vault::SigningKey& LogWriter::key() const { return state_->key; }
+uint64_t LogWriter::trimmed_seq() { return state_->trimmed_seq(); }
 uint64_t LogWriter::last_seq() { return state_->last_seq(); }
 const Place& LogWriter::place() const { return state_->place; }
 

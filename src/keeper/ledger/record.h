@@ -3,7 +3,9 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
@@ -96,6 +98,40 @@ struct Record {
   std::string previous;  // SHA-256 of the line before, hex; of the first: 64 zeros
   Time at{0};
   Fact fact;
+  uint64_t format = 1;                           // of the keeper that wrote it
+  std::map<std::string, std::string> store_ids;  // of the stores that the fact names, where known
+};
+
+inline constexpr uint64_t kFormat = 2;
+
+// Whether a record has a second copy outside the log, because no manifest can restate it.
+bool IsDecision(const Record& record);
+
+std::set<std::string> StoresIn(const Fact& fact);
+// Replaces the names of stores, all at once.
+using Renaming = std::map<std::string, std::string>;
+void RenameStores(const Renaming& renaming, Fact* fact);
+void RenameStores(const Renaming& renaming, catalog::Object* object);
+
+// How a timeline began, as the first records of its logs say.
+struct Beginning {
+  Time at = Time::max();  // unknown
+  std::optional<catalog::Timeline> follows;
+  bool blind = false;  // its keeper knew of no other timeline
+
+  // Takes in what another log or manifest says.
+  void Merge(const Beginning& other);
+};
+// Any other record than an opening gives only its time.
+Beginning BeginningOf(const Record& first);
+
+// The pin, note or suspicion that counts for an object.
+struct Decision {
+  enum class Matter { kPin, kNote, kSuspicion };
+  std::string name;  // the object's first one
+  Matter matter = Matter::kPin;
+  Time at{0};
+  std::string writer;
 };
 
 // Keeps a chain of containers that hold containers short.

@@ -5,6 +5,8 @@
 #include <optional>
 #include <utility>
 
+#include "ledger/names.h"
+
 namespace ledger {
 namespace {
 
@@ -58,6 +60,14 @@ void Salvage::Offer(const SeqRange& range, std::string_view bytes) {
 // A file that cannot be read is one source less: the gap is reported in any case.
 void Salvage::OfferLocal(uint64_t first, uint64_t last) {
   if (local_ == nullptr) return;
+  if (local_offset_ == 0) {
+    std::string head(kTrimMarkBytesMax, '\0');
+    if (!local_->ReadAt(0, head.data(), head.size()).ok()) return;
+    if (const std::optional<TrimMark> mark = ParseTrimMark(head)) {
+      local_seq_ = mark->seq + 1;
+      local_offset_ = mark->bytes;
+    }
+  }
   std::string bytes;  // from local_offset_ on
   while (local_seq_ <= last) {
     const size_t had = bytes.size();

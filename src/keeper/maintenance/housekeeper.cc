@@ -5,6 +5,8 @@
 #include <utility>
 
 #include "base/status.h"
+#include "ledger/sidecars.h"
+#include "maintenance/collect.h"
 #include "repository/notes.h"
 
 namespace maintenance {
@@ -13,11 +15,14 @@ namespace {
 constexpr base::Duration kPassEvery = std::chrono::minutes(10);
 constexpr base::Duration kSettle = std::chrono::minutes(1);
 constexpr base::Duration kStoreTimeout = std::chrono::minutes(1);
+// For a request that may carry a checkpoint.
+constexpr base::Duration kCompactionTimeout = std::chrono::minutes(10);
 // Each container is followed by a rest of so many times what it took: the disk and the stores
-// belong to the archive and the fulls.
+// belong to the archive and the snapshots.
 constexpr int kRestFactor = 3;
 constexpr base::Duration kRestMax = std::chrono::seconds(30);
-// All logs are read so many times while a writer counts as living that signs nothing.
+// The objects of other logs are looked at so many times while a writer counts as living that signs
+// nothing.
 constexpr int kLooksAtOthers = 4;
 
 }  // namespace
@@ -50,6 +55,10 @@ absl::Status Housekeeper::OpenStores() {
     stores.push_back({opened.name, std::move(opened.store), *std::move(pruning)});
   }
   stores_ = std::move(stores);
+  for (const depot::RollUpStore& store : stores_) {
+    readable_.push_back({store.name, store.store});
+    pruning_.push_back({store.name, store.pruning});
+  }
   return absl::OkStatus();
 }
 
@@ -68,27 +77,74 @@ depot::RollUpOptions Housekeeper::Options() {
           }};
 }
 
+ledger::Compaction Housekeeper::Compaction() const {
+  return {env_.clock, readable_, pruning_,
+          [this] { return stores::Deadline::In(env_.clock, kCompactionTimeout, &cancelled_); }};
+}
+
 absl::Status Housekeeper::Pass() {
   RETURN_IF_ERROR(OpenStores());
   const std::shared_ptr<ledger::LogWriter> log = log_of_();
-  // Each store has then by its own log what is about to be taken away from it.
+  const ledger::Place& own = log->place();
+  // Each store has then by its own log what is about to be taken away from it. The head names the
+  // chunks that it does not list yet.
   for (const depot::RollUpStore& store : stores_) {
-    RETURN_IF_ERROR(log->Ship(store.name, *store.store, Soon()));
-    RETURN_IF_ERROR(base::Annotate(log->MergeChunks(*store.store, *store.pruning, Soon()),
+    RETURN_IF_ERROR(log->SignHead(store.name, *store.store, {}, Soon()));
+  }
+  RETURN_IF_ERROR(SignOldHeads(own));
+  ASSIGN_OR_RETURN(ledger::Catalog known, LoadAll());
+
+  // One step that fails does not hold up the others.
+  absl::Status status =
+      CollectLogs(env_, config_, cluster_, Compaction(), known, own.writer, log->key()).status();
+  status.Update(RollUp(*log, &known));
+  if (cancelled_) return status;
+  status.Update(WriteMissingManifests(*log, known));
+  if (!ledger::CheckpointIsDue(known)) return status;
+  const absl::StatusOr<std::string> checkpoint =
+      ledger::WriteCheckpoint(Compaction(), std::move(known), own.writer, log->key());
+  status.Update(checkpoint.ok() ? NoteIn(own.timeline, {ledger::Announcement(*checkpoint)})
+                                : checkpoint.status());
+  return status;
+}
+
+absl::Status Housekeeper::RollUp(ledger::LogWriter& log, ledger::Catalog* known) {
+  for (const depot::RollUpStore& store : stores_) {
+    RETURN_IF_ERROR(base::Annotate(log.MergeChunks(*store.store, *store.pruning, Soon()),
                                    "store " + store.name));
   }
   if (cluster_.policy.roll_ups.empty()) return absl::OkStatus();
-  if (log != log_) {
-    roll_ups_ = std::make_unique<depot::RollUps>(env_.files, env_.clock, stores_, *log, Options());
-    log_ = log;
-    others_at_.reset();
-  }
-  RETURN_IF_ERROR(roll_ups_->Pass());
+
+  const ledger::Place& own = log.place();
+  bool noted = false;
+  const depot::Noting note = [&](const std::vector<ledger::Fact>& facts) -> absl::Status {
+    noted = true;
+    RETURN_IF_ERROR(log.Append(facts));
+    for (const depot::RollUpStore& store : stores_) {
+      RETURN_IF_ERROR(log.Ship(store.name, *store.store, Soon()));
+    }
+    return absl::OkStatus();
+  };
+  RETURN_IF_ERROR(depot::RollUpFor(env_.files, env_.clock, stores_, *known, own, own.writer,
+                                   log.key(), note, Options()));
+
+  if (std::exchange(timeline_, own.timeline) != own.timeline) others_at_.reset();
   const base::Duration now = env_.clock.Monotonic();
   const base::Duration every = cluster_.policy.adopt_after / kLooksAtOthers;
   if (others_at_.has_value() && now - *others_at_ < every) return absl::OkStatus();
   others_at_ = now;
-  return RollUpOthers(log->place());
+  if (noted) {
+    ASSIGN_OR_RETURN(*known, LoadAll());
+  }
+  return RollUpOthers(log, known);
+}
+
+absl::Status Housekeeper::WriteMissingManifests(const ledger::LogWriter& log,
+                                                const ledger::Catalog& known) {
+  ledger::SidecarWriter writer(known, readable_, log.key(), Compaction().deadline);
+  const std::vector<ledger::SidecarWriter::Failure> failed = writer.EnsureAll(/*check=*/false);
+  if (failed.empty()) return absl::OkStatus();
+  return base::Annotate(failed[0].why, failed[0].name + " in store " + failed[0].store);
 }
 
 // A keeper that was killed when it began a log of a history that ended left that without a head,
@@ -105,57 +161,54 @@ absl::Status Housekeeper::SignOldHeads(const ledger::Place& own) {
   return absl::OkStatus();
 }
 
-// Who does not see everything moves nothing.
+// Who does not see every store moves nothing.
 absl::StatusOr<ledger::Catalog> Housekeeper::LoadAll() {
-  std::vector<ledger::ReadableStore> readable;
-  for (const depot::RollUpStore& store : stores_) readable.push_back({store.name, store.store});
   ASSIGN_OR_RETURN(const repository::ReaderKeys keys, repository::LoadReaderKeys(env_, config_));
   ASSIGN_OR_RETURN(ledger::Catalog known,
-                   ledger::LoadCatalog(env_.clock, readable, cluster_.name,
+                   ledger::LoadCatalog(env_.clock, readable_, cluster_.name,
                                        {.trusted = keys.trusted,
                                         .cancelled = &cancelled_,
                                         .files = &env_.files,
                                         .logs_dir = repository::LogsDir(config_)}));
   if (!known.unreadable.empty()) return known.unreadable.front().second;
-  if (!known.findings.empty()) {
-    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                            "a log is not as it should be: {}", known.findings.front());
-  }
   return known;
 }
 
-absl::Status Housekeeper::RollUpOthers(const ledger::Place& own) {
-  RETURN_IF_ERROR(SignOldHeads(own));
-  ASSIGN_OR_RETURN(ledger::Catalog known, LoadAll());
-  roll_ups_->Settle(known.inventory);
+absl::Status Housekeeper::RollUpOthers(const ledger::LogWriter& log, ledger::Catalog* known) {
+  const ledger::Place& own = log.place();
   std::set<std::string> writers = catalog::WritersToRollUpFor(
-      env_.clock.Wall(), known.last_signed, own.writer, cluster_.policy.adopt_after);
+      env_.clock.Wall(), known->last_signed, own.writer, cluster_.policy.adopt_after);
   writers.insert(own.writer);
-  // The own living one too: another host may have re-wrapped objects of it.
   std::set<std::pair<catalog::Timeline, std::string>> places;
-  for (const catalog::Object& object : known.inventory.objects) {
+  for (const catalog::Object& object : known->inventory.objects) {
     const bool rolls =
         object.kind == catalog::Kind::kSegment || object.kind == catalog::Kind::kRollUp;
     if (rolls && !object.pruned && writers.contains(object.writer)) {
       places.emplace(object.timeline, object.writer);
     }
   }
+  places.erase({own.timeline, own.writer});
+
   bool noted = false;
   for (const auto& [timeline, writer] : places) {
     if (cancelled_) return absl::OkStatus();
     // What was made for another writer lies beside own objects: it must be known before the own
     // ones are cleared up.
     if (std::exchange(noted, false)) {
-      ASSIGN_OR_RETURN(known, LoadAll());
+      ASSIGN_OR_RETURN(*known, LoadAll());
+    }
+    if (!known->findings.empty()) {
+      return base::MakeStatus(absl::StatusCode::kFailedPrecondition, "a log is damaged: {}",
+                              known->findings.front());
     }
     const depot::Noting note = [&, of = timeline](const std::vector<ledger::Fact>& facts) {
       noted = true;
       return NoteIn(of, facts);
     };
     RETURN_IF_ERROR(
-        depot::RollUpFor(env_.files, env_.clock, stores_, known,
+        depot::RollUpFor(env_.files, env_.clock, stores_, *known,
                          {.cluster = own.cluster, .timeline = timeline, .writer = writer},
-                         own.writer, note, Options()));
+                         own.writer, log.key(), note, Options()));
   }
   return absl::OkStatus();
 }

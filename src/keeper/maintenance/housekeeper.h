@@ -1,6 +1,7 @@
 // What the daemon does with the objects of one cluster that are stored already: merges chunks of
 // its log and rolls up segments, so that a store holds few objects: its own in the history that
 // lives at every pass, and more seldom those of histories that ended and of keepers that are gone.
+// It also writes the manifests that are missing, and checkpoints.
 // Works beside everything else and waits for nothing but the stores. One thread.
 #pragma once
 
@@ -15,6 +16,7 @@
 #include "absl/status/statusor.h"
 #include "config/config.h"
 #include "depot/rollup.h"
+#include "ledger/compact.h"
 #include "ledger/load.h"
 #include "ledger/log.h"
 #include "repository/setup.h"
@@ -41,7 +43,10 @@ class Housekeeper {
 
  private:
   absl::Status OpenStores();
-  absl::Status RollUpOthers(const ledger::Place& own);
+  absl::Status RollUp(ledger::LogWriter& log, ledger::Catalog* known);
+  absl::Status RollUpOthers(const ledger::LogWriter& log, ledger::Catalog* known);
+  absl::Status WriteMissingManifests(const ledger::LogWriter& log, const ledger::Catalog& known);
+  ledger::Compaction Compaction() const;
   absl::StatusOr<ledger::Catalog> LoadAll();
   absl::Status SignOldHeads(const ledger::Place& own);
   absl::Status NoteIn(const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts);
@@ -57,10 +62,11 @@ class Housekeeper {
   const std::atomic<bool>& cancelled_;
   const std::function<bool(base::Duration)> pause_;
   bool old_heads_signed_ = false;
-  std::optional<base::Duration> others_at_;   // when others' segments were last looked at
-  std::vector<depot::RollUpStore> stores_;    // once all of them were opened
-  std::shared_ptr<ledger::LogWriter> log_;    // of the timeline that lived at the last pass
-  std::unique_ptr<depot::RollUps> roll_ups_;  // of that log; none where nothing is rolled up
+  std::optional<base::Duration> others_at_;      // when others' segments were last looked at
+  std::vector<depot::RollUpStore> stores_;       // once all of them were opened
+  std::vector<ledger::ReadableStore> readable_;  // the same
+  std::vector<ledger::ReadableStore> pruning_;   // the same, with the right to delete
+  std::optional<catalog::Timeline> timeline_;    // that lived at the last pass
 };
 
 }  // namespace maintenance

@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "catalog/replacements.h"
 #include "catalog/rollup.h"
+#include "ledger/names.h"
 #include "repository/heal.h"
 
 namespace maintenance {
@@ -24,6 +25,10 @@ struct Emptied {
   std::shared_ptr<stores::Store> store;
 };
 
+std::string ObjectOf(const std::string& name) {
+  return ledger::ObjectOfSidecar(name).value_or(name);
+}
+
 // Names below which nothing may lie any more, and whose they were.
 std::map<std::string, const catalog::Object*> Gone(const catalog::Inventory& inventory) {
   std::map<std::string, const catalog::Object*> gone;
@@ -35,6 +40,19 @@ std::map<std::string, const catalog::Object*> Gone(const catalog::Inventory& inv
     if (!object.pruned) gone.erase(object.name);
   }
   return gone;
+}
+
+// Manifests go first, so that a deleted object is not taken for a missing one.
+std::vector<std::string> NamesOf(const catalog::Deletion& deletion) {
+  std::set<std::string> sidecars;
+  for (const std::string& name : deletion.names) sidecars.insert(ledger::ManifestName(name));
+  for (const catalog::Object* object : deletion.objects) {
+    if (object->kind != catalog::Kind::kRollUp) continue;
+    sidecars.insert({ledger::ManifestName(object->name), ledger::IndexName(object->name)});
+  }
+  std::vector<std::string> names(sidecars.rbegin(), sidecars.rend());
+  names.insert(names.end(), deletion.names.begin(), deletion.names.end());
+  return names;
 }
 
 // Reads back what replaces objects, each copy once.
@@ -194,7 +212,7 @@ class Pruner {
       }
       RETURN_IF_ERROR(note_(timeline, facts));
       for (; at < end; ++at) {
-        for (const std::string& name : plan.deletions[at].names) DeleteEverywhere(name);
+        for (const std::string& name : NamesOf(plan.deletions[at])) DeleteEverywhere(name);
         ++result_.objects;
         result_.bytes += plan.deletions[at].stored_bytes;
       }
@@ -262,13 +280,15 @@ class Pruner {
       absl::Status status = ledger::ListAll(
           *store.store, inventory_.cluster + "/", [this] { return Soon(); },
           [&](const stores::ObjectInfo& object) {
-            if (gone.contains(object.name)) left.push_back(object.name);
+            if (gone.contains(ObjectOf(object.name))) left.push_back(object.name);
           });
+      std::stable_partition(left.begin(), left.end(),
+                            [](const std::string& name) { return ObjectOf(name) != name; });
       for (size_t i = 0; i < left.size() && status.ok(); ++i) {
-        const catalog::Object& object = *gone.at(left[i]);
+        const catalog::Object& object = *gone.at(ObjectOf(left[i]));
         if (!Allowed(object, object.pruned, store.name)) continue;
         status = store.store->Delete(left[i], Soon());
-        result_.leftovers += status.ok();
+        result_.leftovers += status.ok() && ObjectOf(left[i]) == left[i];
       }
       if (!status.ok()) Refused(store.name, status);
     }
@@ -290,14 +310,14 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
                                    const ledger::Catalog& known) {
   for (const repository::OpenedStore& store : stores) {
     if (store.store != nullptr) continue;
-    return {.stopped =
-                "store " + store.name + " is away: " + std::string(base::Message(store.status))};
+    return {.stopped = "store " + store.name +
+                       " is unreachable: " + std::string(base::Message(store.status))};
   }
   for (const auto& [store, why] : known.unreadable) {
     return {.stopped = "store " + store + " cannot be read: " + std::string(base::Message(why))};
   }
   if (!known.findings.empty())
-    return {.stopped = "a log is not as it should be: " + known.findings[0] + "; see `verify`"};
+    return {.stopped = "a log is damaged: " + known.findings[0] + "; see `verify`"};
   if (std::string objection = ClockObjection(clocks); !objection.empty()) {
     return {.stopped = std::move(objection)};
   }

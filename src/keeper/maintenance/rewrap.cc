@@ -15,6 +15,7 @@
 #include "base/status.h"
 #include "catalog/rollup.h"
 #include "ledger/log.h"
+#include "ledger/sidecars.h"
 #include "repository/heal.h"
 #include "stores/object_source.h"
 #include "vault/age.h"
@@ -175,7 +176,7 @@ class Rewrapper {
         add(many->parts[i].name, container.parts[i].name);
       }
     } else {
-      return Unreadable(path, "it speaks of something else");
+      return Unreadable(path, "it describes something else");
     }
     return waits ? std::optional(std::move(made)) : std::nullopt;
   }
@@ -266,6 +267,7 @@ class Rewrapper {
     Made made;
     made.objects = std::move(objects);
     Describe(container.name, container.stored_bytes, container.stored_sha256, &made);
+    container.has_manifest = world_.key != nullptr;
     fact.container = std::move(container);
     made.fact = std::move(fact);
     RETURN_IF_ERROR(Keep(file, old.timeline, &made));
@@ -290,6 +292,8 @@ class Rewrapper {
   // Writes an object for the recipients into the file, from `at` on; the file may be longer then.
   absl::StatusOr<ledger::Rewrapped> Wrap(const catalog::Object& object, base::File& file,
                                          uint64_t at) {
+    if (object.IsBlock())
+      return absl::DataLossError("the index of its roll-up is lost: run `repair`");
     absl::Status worst = base::MakeStatus(absl::StatusCode::kNotFound, "no store has it");
     for (const ledger::ReadableStore& store : world_.stores) {
       if (!object.stores.contains(store.name)) continue;
@@ -305,7 +309,7 @@ class Rewrapper {
                                              uint64_t at) {
     base::Digest digest;
     if (!base::ParseDigest(object.stored_sha256, &digest)) {
-      return absl::DataLossError("the log states no digest of it");
+      return absl::DataLossError("it has no recorded checksum");
     }
     const stores::Deadline deadline = In(object.stored_bytes);
     const catalog::Extent extent = object.In(from.name);
@@ -330,7 +334,7 @@ class Rewrapper {
     }
     RETURN_IF_ERROR(copied);
     if (in.digest() != digest) {
-      return absl::DataLossError("its bytes are not those that the log states");
+      return absl::DataLossError("its checksum does not match");
     }
     RETURN_IF_ERROR(out.Finish());
     ledger::Rewrapped fact{.name = object.FirstName(),
@@ -426,6 +430,7 @@ class Rewrapper {
     for (const auto& [timeline, of_timeline] : facts) {
       RETURN_IF_ERROR(world_.note(timeline, of_timeline));
     }
+    for (const Made& made : batch_) RETURN_IF_ERROR(PutManifests(made));
     for (const Made& made : batch_) {
       result_.rewrapped += made.objects.size();
       result_.bytes += made.bytes;
@@ -438,15 +443,68 @@ class Rewrapper {
     return absl::OkStatus();
   }
 
+  // An object as it is once the log has the fact.
+  static catalog::Object Renamed(catalog::Object object, const ledger::Rewrapped& fact) {
+    object.former_names.push_back(std::exchange(object.name, fact.as));
+    object.recipients = fact.recipients;
+    object.stored_bytes = fact.stored_bytes;
+    object.stored_sha256 = fact.stored_sha256;
+    return object;
+  }
+
+  absl::StatusOr<ledger::Sidecars> SidecarsOf(const Made& made) const {
+    ledger::Manifest manifest{.timeline = world_.known->BeginningOf(made.objects.front()->timeline),
+                              .at = world_.clock.Wall()};
+    if (const auto* one = std::get_if<ledger::Rewrapped>(&made.fact)) {
+      manifest.object = Renamed(*made.objects.front(), *one);
+      return ledger::Sidecars{.manifest = ledger::EncodeManifest(manifest, *world_.key)};
+    }
+
+    const auto& many = std::get<ledger::RewrappedRollUp>(made.fact);
+    manifest.object = many.container;
+    std::vector<catalog::Object> parts;
+    for (size_t i = 0; i < many.parts.size(); ++i) {
+      const auto old = by_first_name_.find(many.parts[i].name);
+      if (old == by_first_name_.end()) continue;  // pruned since an earlier run made this
+      const catalog::Part& part = many.container.parts[i];
+      parts.push_back(Renamed(*old->second, {.as = part.name,
+                                             .recipients = many.recipients,
+                                             .stored_bytes = part.bytes,
+                                             .stored_sha256 = many.parts[i].stored_sha256}));
+      parts.back().container_offset = part.offset;
+    }
+    ASSIGN_OR_RETURN(const auto file, world_.files.Open(made.path, {}));
+    const auto read = [&](uint64_t offset, uint64_t bytes) {
+      return ledger::ReadFileRange(*file, offset, bytes);
+    };
+    return ledger::DescribeRollUp(std::move(manifest), std::move(parts), read, *world_.key);
+  }
+
+  // After the log has spoken, and before the old copies go.
+  absl::Status PutManifests(const Made& made) const {
+    if (world_.key == nullptr) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const ledger::Sidecars sidecars, SidecarsOf(made));
+    for (const ledger::ReadableStore& store : world_.stores) {
+      if (!made.stores.contains(store.name)) continue;
+      RETURN_IF_ERROR(base::Annotate(
+          ledger::PutSidecars(*store.store, made.name, sidecars, In(sidecars.index.size())),
+          "store " + store.name));
+    }
+    return absl::OkStatus();
+  }
+
   // But for what a store has in a roll-up alone.
   void DeleteOld(const catalog::Object& object) {
     for (const std::string& store : object.stores) {
-      if (object.held.contains(store)) continue;
+      const bool held = object.held.contains(store);
+      if (held && object.kind != catalog::Kind::kRollUp) continue;
       const auto at = std::find_if(world_.emptied.begin(), world_.emptied.end(),
                                    [&](const auto& s) { return s.name == store; });
-      const absl::Status deleted = at != world_.emptied.end()
-                                       ? at->store->Delete(object.name, In(0))
-                                       : absl::PermissionDeniedError("it may not be deleted from");
+      absl::Status deleted = at != world_.emptied.end()
+                                 ? ledger::DeleteSidecars(*at->store, object, In(0))
+                                 : absl::PermissionDeniedError("it may not be deleted from");
+      if (held) continue;  // `prune` sweeps sidecars that are left
+      if (deleted.ok()) deleted = at->store->Delete(object.name, In(0));
       if (!deleted.ok()) result_.left.push_back({object.name, store, deleted});
     }
   }

@@ -43,6 +43,7 @@ struct RewrapPlan {
   std::vector<RollUp> roll_ups;
   uint64_t bytes = 0;  // of both
 };
+// Blocks cannot be re-wrapped: open them first.
 RewrapPlan PlanRewrap(const catalog::Inventory& inventory,
                       const std::vector<vault::Recipient>& recipients);
 
@@ -61,6 +62,9 @@ struct RewrapWorld {
   // Writes facts into this keeper's log of a timeline.
   std::function<absl::Status(const catalog::Timeline&, const std::vector<ledger::Fact>&)> note;
   std::function<void(uint64_t done, uint64_t total)> progress;  // may be empty
+  // Both or neither: the new objects get manifests, signed with `key`.
+  const ledger::Catalog* known = nullptr;
+  const vault::SigningKey* key = nullptr;
 };
 
 struct RewrapResult {

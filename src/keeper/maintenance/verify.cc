@@ -10,6 +10,8 @@
 
 #include "base/status.h"
 #include "events/segment.h"
+#include "ledger/names.h"
+#include "ledger/sidecars.h"
 #include "repository/heal.h"
 #include "vault/stream.h"
 
@@ -41,7 +43,7 @@ absl::Status OpenDeep(base::Clock& clock, const ledger::ReadableStore& store,
 // What was missing, or spoken of by no log, may have been moved, re-wrapped, pruned or stored
 // meanwhile.
 void LookAgain(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
-               const VerifyOptions& options, VerifyResult* result) {
+               const std::string& checkpoint, const VerifyOptions& options, VerifyResult* result) {
   const bool missing =
       std::any_of(result->bad.begin(), result->bad.end(),
                   [](const repository::BadCopy& bad) { return absl::IsNotFound(bad.why); });
@@ -54,9 +56,16 @@ void LookAgain(base::Clock& clock, const std::vector<ledger::ReadableStore>& sto
     for (const std::string& former : object.former_names) by_name[former] = &object;
   }
   std::erase_if(result->bad, [&](const repository::BadCopy& bad) {
-    const auto object = by_name.find(bad.name);
-    if (!absl::IsNotFound(bad.why) || object == by_name.end()) return false;
+    if (!absl::IsNotFound(bad.why)) return false;
+    const std::optional<std::string> described = ledger::ObjectOfSidecar(bad.name);
+    const auto object = by_name.find(described.value_or(bad.name));
+    // A checkpoint forgets what was pruned, and has blocks for segments.
+    if (object == by_name.end()) return now->checkpoint.name != checkpoint;
     if (object->second->pruned) return true;
+    if (described.has_value()) {
+      return object->second->name != *described ||
+             !ledger::NeedsManifest(*object->second, bad.store);
+    }
     const auto store = std::find_if(
         stores.begin(), stores.end(),
         [&](const ledger::ReadableStore& candidate) { return candidate.name == bad.store; });
@@ -65,29 +74,34 @@ void LookAgain(base::Clock& clock, const std::vector<ledger::ReadableStore>& sto
            repository::CheckCopy(clock, *store, *object->second, true).ok();
   });
   std::erase_if(result->strangers, [&](const std::string& stranger) {
-    return by_name.contains(stranger.substr(0, stranger.find(" in store ")));
+    const std::string name = stranger.substr(0, stranger.find(" in store "));
+    return by_name.contains(ledger::ObjectOfSidecar(name).value_or(name));
   });
 }
 
 // Of a container only the segments are damaged that do not read back: the others still restore.
-void StateDamage(base::Clock& clock, const catalog::Inventory& inventory,
+void StateDamage(base::Clock& clock, const ledger::Catalog& known,
+                 const std::vector<ledger::ReadableStore>& stores,
                  const ledger::ReadableStore& store, const catalog::Object& object,
                  const absl::Status& why, std::vector<ledger::Fact>* facts) {
   const auto state = [&](const catalog::Object& damaged) {
-    facts->emplace_back(ledger::Damaged{damaged.name, store.name, std::string(base::Message(why))});
+    for (std::string& name : repository::DamagedNames(clock, known, stores, store, damaged)) {
+      facts->emplace_back(
+          ledger::Damaged{std::move(name), store.name, std::string(base::Message(why))});
+    }
   };
   if (!object.stores.contains(store.name)) return;  // it is stated already
   if (object.kind != catalog::Kind::kRollUp) return state(object);
   if (object.held.contains(store.name)) return;
   if (absl::IsNotFound(why) || !object.rolls.contains(store.name)) return state(object);
-  for (const catalog::Object& part : inventory.objects) {
+  for (const catalog::Object& part : known.inventory.objects) {
     const bool held = part.kind == catalog::Kind::kSegment && part.stores.contains(store.name) &&
                       part.In(store.name).name == object.name;
     if (held && repository::IsDamage(repository::CheckCopy(clock, store, part, true))) state(part);
   }
 }
 
-void StateAllDamage(base::Clock& clock, const catalog::Inventory& inventory,
+void StateAllDamage(base::Clock& clock, const ledger::Catalog& known,
                     const std::vector<ledger::ReadableStore>& stores, VerifyResult* result) {
   std::map<std::pair<std::string, std::string>, const absl::Status*> bad;
   for (const repository::BadCopy& copy : result->bad) {
@@ -95,16 +109,52 @@ void StateAllDamage(base::Clock& clock, const catalog::Inventory& inventory,
   }
   if (bad.empty()) return;
   for (const ledger::ReadableStore& store : stores) {
-    for (const catalog::Object& object : inventory.objects) {
+    for (const catalog::Object& object : known.inventory.objects) {
       const auto why = bad.find({object.name, store.name});
       if (why == bad.end()) continue;
       // What a damaged container holds is stated with it.
       const std::string holder = object.In(store.name).name;
       if (holder != object.name && bad.contains({holder, store.name})) continue;
-      StateDamage(clock, inventory, store, object, *why->second, &result->facts[object.timeline]);
+      StateDamage(clock, known, stores, store, object, *why->second,
+                  &result->facts[object.timeline]);
     }
   }
   std::erase_if(result->facts, [](const auto& entry) { return entry.second.empty(); });
+}
+
+// Every manifest and index that a store should have is looked for, and `percent` of them are read.
+// Objects whose copy is missing itself are passed over.
+void CheckSidecars(base::Clock& clock, base::Random& random, const ledger::Catalog& known,
+                   const ledger::ReadableStore& store, const std::set<std::string>& listed,
+                   int percent, VerifyResult* result) {
+  std::set<std::string> missing;
+  for (const repository::BadCopy& bad : result->bad) {
+    if (bad.store == store.name && absl::IsNotFound(bad.why)) missing.insert(bad.name);
+  }
+  std::set<std::string_view> indexed;
+  for (const catalog::Object& object : known.inventory.objects) {
+    if (object.kind == catalog::Kind::kSegment) indexed.insert(*object.container);
+  }
+
+  const auto soon = [&] { return stores::Deadline::ForBytes(clock, ledger::kBlockPlainBytesMax); };
+  for (const catalog::Object& object : known.inventory.objects) {
+    const std::string manifest = ledger::ManifestName(object.name);
+    if (!ledger::NeedsManifest(object, store.name) || missing.contains(object.In(store.name).name))
+      continue;
+    if (!object.has_manifest && !listed.contains(manifest)) continue;  // of format 1
+    const bool chosen = static_cast<int>(random.Below(100)) < percent;
+    if (chosen || !listed.contains(manifest)) {
+      absl::Status read =
+          ledger::ReadManifest(*store.store, object, known.trusted, soon()).status();
+      if (!read.ok()) result->bad.push_back({manifest, store.name, std::move(read)});
+    }
+    const std::string index = ledger::IndexName(object.name);
+    if (indexed.contains(object.name) && (chosen || !listed.contains(index))) {
+      absl::Status read =
+          ledger::ReadIndex(*store.store, object.name, known.trusted, soon()).status();
+      if (!read.ok()) result->bad.push_back({index, store.name, std::move(read)});
+    }
+  }
 }
 
 // Why nothing can be restored from a store alone, damage aside; empty: something can.
@@ -190,19 +240,24 @@ VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Cata
     std::string empty = WhyEmpty(catalog, store.name, result.objects - before);
     if (!empty.empty()) result.empty.push_back(std::move(empty));
 
+    std::set<std::string> sidecars;
     const absl::Status listed = ledger::ListAll(
         *store.store, catalog.inventory.cluster + "/",
         [&] { return stores::Deadline::ForBytes(clock, 0); },
         [&](const stores::ObjectInfo& object) {
-          const bool is_log = object.name.find("/log/") != std::string::npos;
-          if (!is_log && !stated.contains(object.name)) {
+          const std::optional<std::string> described = ledger::ObjectOfSidecar(object.name);
+          if (described.has_value()) sidecars.insert(object.name);
+          if (!ledger::IsLedgerName(catalog.inventory.cluster, object.name) &&
+              !stated.contains(described.value_or(object.name))) {
             result.strangers.push_back(fmt::format("{} in store {}", object.name, store.name));
           }
         });
     if (!listed.ok()) result.bad.push_back({catalog.inventory.cluster + "/", store.name, listed});
+    if (listed.ok())
+      CheckSidecars(clock, random, catalog, store, sidecars, options.percent, &result);
   }
-  if (options.reload) LookAgain(clock, stores, options, &result);
-  StateAllDamage(clock, catalog.inventory, stores, &result);
+  if (options.reload) LookAgain(clock, stores, catalog.checkpoint.name, options, &result);
+  StateAllDamage(clock, catalog, stores, &result);
   return result;
 }
 

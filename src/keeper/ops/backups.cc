@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/bytes.h"
 #include "base/status.h"
 #include "maintenance/import.h"
 #include "repository/store_contents.h"
@@ -77,6 +78,20 @@ void RecordDamage(const Context& context, const Backups& backups,
   if (recorded.ok()) return;
   context.messages.Warn(fmt::format("the damage was not recorded ({}): run `engram-keeper verify`",
                                     base::Message(recorded)));
+}
+
+void OpenSegments(const Context& context, Backups* backups, const std::string& name) {
+  if (!name.empty() && !name.ends_with(".seg")) return;
+  // A whole file name begins with the first revision.
+  const std::string file = name.substr(name.rfind('/') + 1);
+  uint64_t first = 0;
+  const bool known =
+      file.size() > 33 && file[33] == '-' && base::ParseHex16(file.substr(0, 16), &first);
+  const auto revision = static_cast<int64_t>(first);
+  const absl::Status opened = backups->OpenBlocks([&](const catalog::Object& block) {
+    return !known || (block.first_revision <= revision && revision <= block.last_revision);
+  });
+  if (!opened.ok()) context.messages.Warn(std::string(base::Message(opened)));
 }
 
 absl::StatusOr<const catalog::Object*> FindObject(const catalog::Inventory& inventory,

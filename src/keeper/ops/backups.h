@@ -34,6 +34,10 @@ repository::Fetcher FetcherOf(const Context& context, const Backups& backups);
 void RecordDamage(const Context& context, const Backups& backups,
                   const repository::Fetcher& fetcher);
 
+// Lists the segments of roll-ups one by one: those that `name` may mean for FindObject, or all if
+// it is empty. Where that fails there is a warning, and their blocks stay.
+void OpenSegments(const Context& context, Backups* backups, const std::string& name = "");
+
 // An object by its name (or its name before a rewrap), by the last 8 or more characters of its
 // name, or a snapshot by its revision. Of several, the newest that was not pruned. Fails with
 // kUsage.

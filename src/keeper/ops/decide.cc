@@ -31,14 +31,16 @@ absl::StatusOr<DecisionResult> RecordDecision(const Backups& backups, const cata
 }  // namespace
 
 absl::StatusOr<DecisionResult> Keep(const Context& context, const KeepRequest& request) {
-  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
+  ASSIGN_OR_RETURN(Backups backups, OpenBackups(context));
+  OpenSegments(context, &backups, request.object);
   ASSIGN_OR_RETURN(const catalog::Object* object, FindObject(backups.inventory(), request.object));
   return RecordDecision(backups, *object,
                         {ledger::Pinned{.name = object->name, .pinned = !request.release}});
 }
 
 absl::StatusOr<DecisionResult> Annotate(const Context& context, const AnnotateRequest& request) {
-  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
+  ASSIGN_OR_RETURN(Backups backups, OpenBackups(context));
+  OpenSegments(context, &backups, request.object);
   ASSIGN_OR_RETURN(const catalog::Object* object, FindObject(backups.inventory(), request.object));
   std::vector<ledger::Fact> facts = {ledger::Annotated{.name = object->name, .note = request.note}};
   if (request.trust) facts.emplace_back(ledger::Suspected{.name = object->name, .why = ""});

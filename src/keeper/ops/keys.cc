@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "maintenance/import.h"
 #include "maintenance/prune.h"
+#include "maintenance/repair.h"
 #include "ops/backups.h"
 #include "ops/copy.h"
 #include "repository/writer.h"
@@ -135,7 +136,8 @@ nlohmann::json ToJson(const KeysResult& result) {
 
 absl::StatusOr<RewrapResult> Rewrap(const Context& context, const RewrapRequest& request) {
   const repository::Environment& env = context.env;
-  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
+  ASSIGN_OR_RETURN(Backups backups, OpenBackups(context));
+  OpenSegments(context, &backups);
   WarnOfImports(context, backups);
   RETURN_IF_ERROR(CheckRewrappable(context, backups));
   const auto keys = repository::LoadWriterKeys(env, context.config);
@@ -172,9 +174,14 @@ absl::StatusOr<RewrapResult> Rewrap(const Context& context, const RewrapRequest&
           base::JoinPath(base::JoinPath(context.config.state_dir, "rewrap"), context.cluster.name),
       .writer = writer,
       .note = note,
-      .progress = request.on_progress};
+      .progress = request.on_progress,
+      .known = &backups.catalog(),
+      .key = &keys->signing};
   ASSIGN_OR_RETURN(maintenance::RewrapResult done,
                    maintenance::Rewrap(world, backups.inventory(), plan));
+  // Those of an earlier run that was interrupted.
+  RETURN_IF_ERROR(backups.Reload());
+  RETURN_IF_ERROR(maintenance::RestoreSidecars(backups, /*check=*/false, &done.failed).status());
   result.outcome = OutcomeOfRewrap(done.failed);
   result.done = std::move(done);
   return result;

@@ -52,7 +52,8 @@ nlohmann::json TimelineWindowsJson(const catalog::TimelineWindows& timeline) {
 }  // namespace
 
 absl::StatusOr<ListResult> List(const Context& context, const ListRequest& request) {
-  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kInspect));
+  ASSIGN_OR_RETURN(Backups backups, OpenBackups(context, Purpose::kInspect));
+  if (request.all) OpenSegments(context, &backups);
   return List(backups, request);
 }
 
@@ -75,7 +76,8 @@ nlohmann::json ToJson(const ListResult& result) {
 }
 
 absl::StatusOr<catalog::Object> Describe(const Context& context, const std::string& name) {
-  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kInspect));
+  ASSIGN_OR_RETURN(Backups backups, OpenBackups(context, Purpose::kInspect));
+  OpenSegments(context, &backups, name);
   ASSIGN_OR_RETURN(const catalog::Object* object, FindObject(backups.inventory(), name));
   return WithSuspicion(catalog::FindAlarm(backups.inventory()), *object);
 }

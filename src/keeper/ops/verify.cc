@@ -118,9 +118,10 @@ absl::Status OutcomeOfVerify(const VerifyResult& result) {
                    "verification failed: a key or permission to read some objects is missing");
   }
   if (!result.log_findings.empty() || !std::ranges::all_of(result.bad, WasNotRead)) {
-    return Failure(kDamaged,
-                   "verification found damage: `copy` repairs from intact copies, and `verify "
-                   "--acknowledge` accepts the rest");
+    return Failure(
+        kDamaged,
+        "verification found damage: `repair` restores it from intact copies, and `verify "
+        "--acknowledge` accepts the rest");
   }
   if (!result.empty.empty()) {
     return Failure(kDamaged,

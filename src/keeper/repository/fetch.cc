@@ -7,6 +7,8 @@
 
 #include "base/sha256.h"
 #include "base/status.h"
+#include "ledger/sidecars.h"
+#include "repository/blocks.h"
 #include "repository/heal.h"
 #include "stores/object_source.h"
 #include "vault/seal.h"
@@ -22,13 +24,22 @@ absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog
                                 const catalog::Extent& extent, vault::Sink& to, bool* wrong_key) {
   const stores::Deadline deadline = stores::Deadline::ForBytes(clock_, object.stored_bytes);
   RETURN_IF_ERROR(CheckExtent(clock_, from, object, extent, false));
+  if (object.IsBlock()) {
+    ASSIGN_OR_RETURN(const std::string bytes, ReadBlock(*from.store, object, extent, deadline));
+    const absl::StatusOr<std::string> joined = JoinBlock(object, bytes, identities_);
+    *wrong_key = absl::IsPermissionDenied(joined.status());
+    RETURN_IF_ERROR(joined.status());
+    RETURN_IF_ERROR(to.Write(*joined));
+    return to.Finish();
+  }
+
   vault::OpeningOptions options{.encrypted = !object.recipients.empty(),
                                 .plain_bytes_max = object.plain_bytes};
   options.plain_sha256.emplace();
   options.stored_sha256.emplace();
   if (!base::ParseDigest(object.plain_sha256, &*options.plain_sha256) ||
       !base::ParseDigest(object.stored_sha256, &*options.stored_sha256)) {
-    return absl::DataLossError("the log states no digests of it");
+    return absl::DataLossError("it has no recorded checksums");
   }
   stores::ObjectSource source(*from.store, extent.name, object.stored_bytes, deadline, kPieceBytes,
                               extent.offset);
@@ -143,6 +154,12 @@ absl::StatusOr<ledger::Catalog> Fetcher::LoadCatalog() {
   if (!reload_) return absl::FailedPreconditionError("the catalog cannot be loaded again");
   const std::lock_guard lock(reload_mutex_);
   return reload_();
+}
+
+absl::Status Fetcher::OpenBlock(const std::string& name, ledger::Catalog* known) const {
+  return ledger::OpenBlocks(
+      stores_, [this] { return stores::Deadline::ForBytes(clock_, kPieceBytes); },
+      [&](const catalog::Object& block) { return block.name == name; }, known);
 }
 
 std::vector<BadCopy> Fetcher::bad_copies() const {

@@ -71,11 +71,14 @@ class Fetcher {
   // Aborted when retention deleted it meanwhile, and there is another way to the same point.
   absl::Status Fetch(const catalog::Object& object,
                      absl::FunctionRef<absl::StatusOr<std::unique_ptr<vault::Sink>>()> make);
-  // The same of a small object, as a string.
+  // The same of a small object, as a string. Either way a block comes as one segment.
   absl::StatusOr<std::string> FetchBytes(const catalog::Object& object);
 
   // The catalog as it is now; FailedPrecondition without `reload`.
   absl::StatusOr<ledger::Catalog> LoadCatalog();
+
+  // Replaces a block of that catalog by its segments; see ledger::OpenBlocks.
+  absl::Status OpenBlock(const std::string& name, ledger::Catalog* known) const;
 
   // Passes on to `warn`, if there is one, what a reader had to work around.
   void Warn(const std::string& line) const {

@@ -10,6 +10,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "catalog/rollup.h"
+#include "ledger/sidecars.h"
 #include "vault/stream.h"
 
 namespace repository {
@@ -22,13 +23,16 @@ stores::Deadline DeadlineFor(base::Clock& clock, const catalog::Object& object) 
 absl::Status DownloadExtent(base::Clock& clock, const ledger::ReadableStore& from,
                             const catalog::Object& object, const catalog::Extent& extent,
                             base::File& file, uint64_t at) {
+  if (object.IsBlock() && extent.name == object.name) {
+    return absl::NotFoundError("the store does not have its roll-up");
+  }
   vault::FileSink to_file(file, at);
   vault::HashingSink hashing(to_file);
   RETURN_IF_ERROR(from.store->Get(extent.name, extent.offset, object.stored_bytes, hashing,
                                   DeadlineFor(clock, object)));
   RETURN_IF_ERROR(hashing.Finish());
   if (base::DigestToHex(hashing.digest()) == object.stored_sha256) return absl::OkStatus();
-  return absl::DataLossError("its bytes are not those that the log states");
+  return absl::DataLossError("its checksum does not match");
 }
 
 // The stored bytes of an object into an open file, checked.
@@ -48,7 +52,7 @@ absl::Status Upload(base::Files& files, base::Clock& clock, const ledger::Readab
   ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
   base::Digest digest;
   if (!base::ParseDigest(object.stored_sha256, &digest)) {
-    return absl::DataLossError("the log states no digest of it");
+    return absl::DataLossError("it has no recorded checksum");
   }
   if (replaces) {
     RETURN_IF_ERROR(to.store->Delete(object.name, DeadlineFor(clock, object)));
@@ -70,8 +74,24 @@ std::vector<catalog::Extent> ExtentsOf(const catalog::Object& object, const std:
   if (!object.container.empty() && object.container != extents[0].name) {
     extents.push_back({.name = object.container, .offset = object.container_offset});
   }
-  extents.push_back({.name = object.name, .offset = 0});
+  if (!object.IsBlock()) extents.push_back({.name = object.name, .offset = 0});
   return extents;
+}
+
+std::vector<std::string> DamagedNames(base::Clock& clock, const ledger::Catalog& known,
+                                      const std::vector<ledger::ReadableStore>& stores,
+                                      const ledger::ReadableStore& store,
+                                      const catalog::Object& object) {
+  ledger::Catalog opened{.inventory = {.objects = {object}}, .trusted = known.trusted};
+  const absl::Status status = ledger::OpenBlocks(
+      stores, [&] { return DeadlineFor(clock, object); }, [](const auto&) { return true; },
+      &opened);
+  if (!status.ok() || !object.IsBlock()) return {object.name};
+  std::vector<std::string> names;
+  for (const catalog::Object& segment : opened.inventory.objects) {
+    if (IsDamage(CheckCopy(clock, store, segment, true))) names.push_back(segment.name);
+  }
+  return names;
 }
 
 bool IsDamage(const absl::Status& status) {
@@ -109,6 +129,7 @@ absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
                          const catalog::Object& object, const catalog::Extent& extent,
                          bool read_back) {
   const bool held = extent.name != object.name;  // in a container
+  if (object.IsBlock() && !held) return absl::NotFoundError("the store does not have its roll-up");
   ASSIGN_OR_RETURN(const uint64_t bytes,
                    store.store->Stat(extent.name, DeadlineFor(clock, object)));
   if (held && bytes < extent.offset + object.stored_bytes) {
@@ -122,7 +143,7 @@ absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
   if (!read_back) return absl::OkStatus();
   base::Digest digest;
   if (!base::ParseDigest(object.stored_sha256, &digest)) {
-    return absl::DataLossError("the log states no digest of it");
+    return absl::DataLossError("it has no recorded checksum");
   }
   const stores::Deadline deadline = DeadlineFor(clock, object);
   return held ? stores::VerifyRange(*store.store, extent.name, extent.offset, object.stored_bytes,
@@ -155,7 +176,7 @@ class Healer {
     // A container that is whole stands for all that it holds, so the outermost come first.
     std::vector<const catalog::Object*> objects;
     for (const catalog::Object& object : inventory_.objects) {
-      if (!object.pruned) objects.push_back(&object);
+      if (!object.pruned && !object.IsBlock()) objects.push_back(&object);
     }
     std::stable_sort(
         objects.begin(), objects.end(),
@@ -212,7 +233,7 @@ class Healer {
   absl::Status Get(const catalog::Object& object,
                    const std::vector<const ledger::ReadableStore*>& whole, base::File& file,
                    std::string* from) {
-    absl::Status got = absl::DataLossError("no store has it whole");
+    absl::Status got = absl::DataLossError("no store has an intact copy");
     for (const ledger::ReadableStore* source : whole) {
       got = Download(clock_, *source, object, file, 0);
       *from = source->name;
@@ -225,7 +246,7 @@ class Healer {
     for (const catalog::Object* part : catalog::PartsOf(inventory_, object)) {
       if (part->container_offset != end) break;
       end += part->stored_bytes;
-      got = absl::DataLossError("no store has it whole");
+      got = absl::DataLossError("no store has an intact copy");
       for (const ledger::ReadableStore& store : stores_) {
         if (!got.ok()) got = Download(clock_, store, *part, file, part->container_offset);
       }
@@ -233,7 +254,7 @@ class Healer {
     }
     return end == object.stored_bytes
                ? absl::OkStatus()
-               : absl::DataLossError("no store has it, or all its parts, whole");
+               : absl::DataLossError("no store has an intact copy of it, or of all its parts");
   }
 
   void Bring(const catalog::Object& object, const ledger::ReadableStore& store,

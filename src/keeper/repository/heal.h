@@ -44,6 +44,13 @@ absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
                          const catalog::Object& object, const catalog::Extent& extent,
                          bool read_back);
 
+// What to record of an object whose copy in `store` is damaged: itself, or of a block only the
+// segments that do not read back.
+std::vector<std::string> DamagedNames(base::Clock& clock, const ledger::Catalog& known,
+                                      const std::vector<ledger::ReadableStore>& stores,
+                                      const ledger::ReadableStore& store,
+                                      const catalog::Object& object);
+
 // Whether an error of these is about the copy, not about reaching its store.
 bool IsDamage(const absl::Status& status);
 

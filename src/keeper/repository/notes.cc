@@ -12,6 +12,7 @@ namespace repository {
 namespace {
 
 constexpr base::Duration kTimeout = std::chrono::minutes(1);
+constexpr base::Duration kIdentifyTimeout = std::chrono::seconds(5);
 
 }  // namespace
 
@@ -45,6 +46,15 @@ absl::Status NoteFacts(Environment env, const config::Config& config,
   if (log->last_seq() == 0) {
     RETURN_IF_ERROR(
         log->Append({OpeningOf(cluster, timeline, keys.signing, "facts were stated by hand")}));
+  }
+  for (const ledger::ReadableStore& store : stores) {
+    const auto names = [&](const auto& fact) {
+      return ledger::StoresIn(fact).contains(store.name);
+    };
+    if (std::none_of(facts.begin(), facts.end(), names)) continue;
+    // A store that fails is known by its name alone, and fails again below.
+    log->Identify(store.name, *store.store, stores::Deadline::In(env.clock, kIdentifyTimeout))
+        .IgnoreError();
   }
   RETURN_IF_ERROR(log->Append(facts, not_before));
   absl::Status failure;

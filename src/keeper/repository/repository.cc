@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/status.h"
+#include "ledger/sidecars.h"
 #include "repository/heal.h"
 #include "repository/notes.h"
 
@@ -41,11 +42,8 @@ absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
                            .mark_missing = options.mark_missing,
                            .files = &env.files,
                            .logs_dir = LogsDir(config),
+                           .revoked = keys.revoked,
                            .thorough = options.thorough};
-  for (const std::string& text : config.revoked_signers) {
-    ASSIGN_OR_RETURN(const vault::VerifyingKey key, vault::VerifyingKey::Parse(text));
-    load.revoked.push_back(key);
-  }
   ASSIGN_OR_RETURN(ledger::Catalog loaded,
                    ledger::LoadCatalog(env.clock, readable, cluster.name, load));
   if (options.recheck_damage) RecheckDamage(env.clock, readable, &loaded.inventory);
@@ -55,6 +53,17 @@ absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
 absl::Status Repository::Reload() {
   ASSIGN_OR_RETURN(catalog_, Load());
   return absl::OkStatus();
+}
+
+absl::Status Repository::OpenBlocks(absl::FunctionRef<bool(const catalog::Object&)> wanted) {
+  return ledger::OpenBlocks(readable(), Deadlines(), wanted, &catalog_);
+}
+
+ledger::NextDeadline Repository::Deadlines() const {
+  return [source = source_] {
+    return stores::Deadline::In(source->env.clock, source->options.timeout,
+                                source->options.cancelled);
+  };
 }
 
 absl::StatusOr<catalog::Found> Repository::FindPoint(
@@ -75,13 +84,23 @@ absl::Status Repository::Note(const catalog::Timeline& timeline,
 }
 
 absl::Status Repository::Put(catalog::Object object, const stores::Content& content) const {
-  RETURN_IF_ERROR(LoadWriterKeys(env(), config()).status());
+  ASSIGN_OR_RETURN(const WriterKeys writer, LoadWriterKeys(env(), config()));
+  // Manifests without a log look like a log that was removed.
+  RETURN_IF_ERROR(Note(object.timeline, {}));
   object.stores.clear();
+  object.has_manifest = true;
+  const ledger::Sidecars sidecars{
+      .manifest = ledger::EncodeManifest({.object = object,
+                                          .timeline = catalog_.BeginningOf(object.timeline),
+                                          .at = object.last_seen.to},
+                                         writer.signing)};
+
   absl::Status failure;
   for (const ledger::ReadableStore& store : readable()) {
     absl::Status put = store.store->Put(object.name, content,
                                         stores::Deadline::ForBytes(env().clock, content.bytes()));
     if (put.ok()) put = CheckCopy(env().clock, store, object, /*read_back=*/false);
+    if (put.ok()) put = ledger::PutSidecars(*store.store, object.name, sidecars, Deadlines()());
     if (put.ok()) object.stores.insert(store.name);
     failure.Update(base::Annotate(put, "store " + store.name));
   }
@@ -99,13 +118,20 @@ absl::Status Repository::RecordDamage(const std::vector<BadCopy>& copies) const 
   }
   if (damage.empty()) return absl::OkStatus();
 
+  // Each copy is read once more where it is now: it may have been rolled up or pruned meanwhile.
+  ASSIGN_OR_RETURN(const ledger::Catalog now, Load());
   std::map<catalog::Timeline, std::vector<ledger::Fact>> facts;
-  for (const catalog::Object& object : inventory().objects) {
+  for (const catalog::Object& object : now.inventory.objects) {
     const auto found = damage.find(object.name);
     if (found == damage.end() || object.pruned) continue;
-    for (const auto& [store, what] : found->second) {
-      if (object.damaged.contains(store)) continue;
-      facts[object.timeline].emplace_back(ledger::Damaged{object.name, store, what});
+    for (const ledger::ReadableStore& store : readable()) {
+      const auto what = found->second.find(store.name);
+      if (what == found->second.end() || !object.stores.contains(store.name)) continue;
+      if (!IsDamage(CheckCopy(env().clock, store, object, /*read_back=*/true))) continue;
+      for (std::string& name : DamagedNames(env().clock, now, readable(), store, object)) {
+        facts[object.timeline].emplace_back(
+            ledger::Damaged{std::move(name), store.name, what->second});
+      }
     }
   }
   return NoteAllFacts(env(), config(), cluster(), readable(), facts);

@@ -61,6 +61,11 @@ class Repository {
   // Replaces the catalog by Load(). Invalidates pointers into the inventory.
   absl::Status Reload();
 
+  // Replaces the blocks that are `wanted` by their segments; see ledger::OpenBlocks.
+  absl::Status OpenBlocks(absl::FunctionRef<bool(const catalog::Object&)> wanted);
+  // For one request to a store at a time.
+  ledger::NextDeadline Deadlines() const;
+
   // catalog::Find over the inventory.
   absl::StatusOr<catalog::Found> FindPoint(const catalog::Target& target,
                                            std::optional<catalog::Timeline> timeline = {}) const;

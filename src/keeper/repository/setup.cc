@@ -80,6 +80,14 @@ class LateStore final : public stores::Store {
 
 constexpr int kSteppedBack = 10;  // nice
 
+absl::StatusOr<vault::SigningKey> LoadSigningKey(Environment env, const config::Config& config) {
+  ASSIGN_OR_RETURN(const vault::Secret text,
+                   vault::ReadSecret(env.files, {.file = config.signing_key_file}));
+  absl::StatusOr<vault::SigningKey> signing = vault::SigningKey::Parse(text.view());
+  if (!signing.ok()) return base::Annotate(signing.status(), config.signing_key_file);
+  return signing;
+}
+
 }  // namespace
 
 absl::StatusOr<WriterKeys> LoadWriterKeys(Environment env, const config::Config& config) {
@@ -88,10 +96,15 @@ absl::StatusOr<WriterKeys> LoadWriterKeys(Environment env, const config::Config&
         "this host only reads: what it would state about backups is signed with signing_key_file, "
         "which its configuration does not give");
   }
-  ASSIGN_OR_RETURN(const vault::Secret text,
-                   vault::ReadSecret(env.files, {.file = config.signing_key_file}));
-  absl::StatusOr<vault::SigningKey> signing = vault::SigningKey::Parse(text.view());
-  if (!signing.ok()) return base::Annotate(signing.status(), config.signing_key_file);
+  absl::StatusOr<vault::SigningKey> signing = LoadSigningKey(env, config);
+  RETURN_IF_ERROR(signing.status());
+  for (const std::string& revoked : config.revoked_signers) {
+    if (revoked != signing->verifying_key().ToString()) continue;
+    return base::MakeStatus(
+        absl::StatusCode::kPermissionDenied,
+        "the key in {} is revoked: make a new one with `keys generate --signing`",
+        config.signing_key_file);
+  }
   WriterKeys keys{.signing = *std::move(signing), .seal = {}};
   for (const std::string& recipient : config.encryption.recipients) {
     ASSIGN_OR_RETURN(const vault::Recipient parsed, vault::Recipient::Parse(recipient));
@@ -107,8 +120,13 @@ absl::StatusOr<ReaderKeys> LoadReaderKeys(Environment env, const config::Config&
     keys.trusted.push_back(key);
   }
   if (base::Exists(env.files, config.signing_key_file)) {
-    ASSIGN_OR_RETURN(const WriterKeys own, LoadWriterKeys(env, config));
-    keys.trusted.push_back(own.signing.verifying_key());
+    ASSIGN_OR_RETURN(const vault::SigningKey own, LoadSigningKey(env, config));
+    keys.trusted.push_back(own.verifying_key());
+  }
+  for (const std::string& text : config.revoked_signers) {
+    ASSIGN_OR_RETURN(const vault::VerifyingKey key, vault::VerifyingKey::Parse(text));
+    keys.revoked.push_back(key);
+    std::erase(keys.trusted, key);
   }
   if (!config.encryption.identity_file.empty()) {
     ASSIGN_OR_RETURN(const vault::Secret text,

@@ -51,6 +51,7 @@ absl::StatusOr<WriterKeys> LoadWriterKeys(Environment env, const config::Config&
 struct ReaderKeys {
   std::vector<vault::VerifyingKey> trusted;
   std::vector<vault::Identity> identities;
+  std::vector<vault::VerifyingKey> revoked;  // none of them is among `trusted`
 };
 absl::StatusOr<ReaderKeys> LoadReaderKeys(Environment env, const config::Config& config);
 

@@ -35,9 +35,11 @@ class Builder {
         observer_(observer) {
     built_.path = std::move(path);
     built_.base = materials.base.name;
-    built_.segments = materials.segments.size();
     total_bytes_ = materials.base.plain_bytes;
-    for (const catalog::Object& segment : materials.segments) total_bytes_ += segment.plain_bytes;
+    for (const catalog::Object& segment : materials.segments) {
+      total_bytes_ += segment.plain_bytes;
+      built_.segments += std::max(1U, segment.segments);
+    }
   }
 
   absl::StatusOr<BuiltDb> Run() {
@@ -283,7 +285,13 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
       if (!loaded.ok()) return first_failure;  // which is what the user has to know
       known = *std::move(loaded);
     }
-    LeaveOut(*builder.unreadable(), &known->inventory);
+    // Of a block only some segments may be damaged, and only some needed.
+    const catalog::Object& unreadable = *builder.unreadable();
+    if (unreadable.IsBlock()) {
+      const absl::Status opened = fetcher.OpenBlock(unreadable.name, &*known);
+      if (!opened.ok()) fetcher.Warn(std::string(base::Message(opened)));
+    }
+    LeaveOut(unreadable, &known->inventory);
     other = OtherMaterials(known->inventory, materials);
     if (!other.has_value() || attempt == kAttemptsMax) {
       return WithNearestPoint(first_failure, known->inventory, materials);

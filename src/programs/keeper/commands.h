@@ -142,6 +142,7 @@ Command PlanCommand();
 Command ApplyCommand();
 Command SandboxCommand();
 Command CopyCommand();
+Command RepairCommand();
 Command ImportCommand();
 Command AuditCommand();
 Command KeysCommand();

@@ -61,6 +61,7 @@ Command RootCommand() {
               ApplyCommand(),
               SandboxCommand(),
               CopyCommand(),
+              RepairCommand(),
               ImportCommand(),
               AuditCommand(),
               UiCommand(),

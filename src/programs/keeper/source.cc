@@ -108,7 +108,8 @@ absl::Status LoadSource(const Invocation& invocation, Session* session) {
                                               : LoadFromFile(flags, session));
   config::Config& config = session->config;
   const std::string_view verb = invocation.command->name;
-  if (!session->words.empty() && (HasSourceFlags(flags) || verb == "copy" || verb == "rewrap")) {
+  if (!session->words.empty() &&
+      (HasSourceFlags(flags) || verb == "copy" || verb == "repair" || verb == "rewrap")) {
     ops::AddImportsNamed(session->words.front(), &config);
   }
   if (!HasSourceFlags(flags)) return absl::OkStatus();

@@ -71,6 +71,10 @@ class Maker:
         self.a.ok("keys", "rewrap", "--yes")
         self.a.configure(identity=fresh)
 
+    def checkpoint(self) -> None:
+        if "repair" in self.a.plain("--help").out.split():  # programs of format 1 have none
+            self.a.ok("repair")
+
     def second_timeline(self) -> None:
         folder, _ = self.a.restore("latest", "cluster")
         self.r.replace(folder)
@@ -106,7 +110,9 @@ def main(archive: str, clock_library: str) -> None:
         maker = Maker(r, clock_library)
         pinned = maker.first_timeline()
         maker.rewrap()
+        maker.checkpoint()
         maker.second_timeline()
+        maker.checkpoint()
         maker.spool()
         r.member.kill(15)
         a, b = maker.a, maker.b

@@ -51,7 +51,7 @@ def wrong_and_missing_keys_are_told(kind):
         r.keeper.ok("verify")
         r.keeper.configure(sign=other, more="")
         told = r.keeper.run("restore", "--data-dir", str(r.folder / "believed"), "--trust-any-signer")
-        assert told.code == OK and "believed unseen" in told.err, told
+        assert told.code == OK and "trusted without verification" in told.err, told
         r.keeper.configure(sign=sign)
         # Keys are never written over.
         again = r.keeper.plain("keys", "generate", "--identity", str(good))
@@ -221,7 +221,8 @@ def a_rewrap_that_was_killed_goes_on(kind):
         assert verified["ok"] and not verified["strangers"], verified
         stated = {o["name"] for o in r.keeper.json("list", "--all")}
         for number in range(2):
-            there = {str(p.relative_to(r.keeper.store(number))) for p in r.keeper.objects(number) if "log" not in p.parts}
+            there = {str(p.relative_to(r.keeper.store(number))) for p in r.keeper.objects(number) if {"fulls", "archive"} & set(p.parts)}
+            assert len(r.keeper.objects(number, "manifests")) == len(stated)
             assert there == stated, (there - stated, stated - there)
         folder, _ = r.keeper.restore("latest", "after", "--no-bump")
         compare(state, r.on(folder).client().state()[1], "after the kills")

@@ -163,7 +163,8 @@ def an_object_of_another_cluster_is_no_backup_of_this_one(kind):
         assert r.keeper.run("verify").code == DAMAGED
         mine.write_bytes(data)
         # Its whole folder, log and all, laid beside ours: signed by a stranger.
-        shutil.copytree(next((other / "prod").iterdir()), r.keeper.store(0) / "prod" / next((other / "prod").iterdir()).name)
+        timeline = next(p for p in (other / "prod").iterdir() if p.is_dir())
+        shutil.copytree(timeline, r.keeper.store(0) / "prod" / timeline.name)
         found = r.keeper.run("verify")
         assert found.code == DAMAGED and "trusted" in found.out, found
         folder, _ = r.keeper.restore("latest", "mine")

@@ -122,15 +122,17 @@ def test_deletion_resumes_once_a_lost_chunk_is_acknowledged():
     with rig("engram", segment=0, cluster_more=KEEP_ONE) as r:
         backups(r, 4)
         lose_state(r.keeper)
-        first, _, third = chunks(r.keeper)[:3]
+        second, third = chunks(r.keeper)[1:3]
         unrecorded = r.keeper.objects(kind="fulls")[0]
-        first.unlink()
+        assert unrecorded.name in second.read_text()
+        second.unlink()
+        r.keeper.objects(kind="manifests")[0].unlink()
         newest = backups(r, 1)[0]
         r.keeper.fails(UNSAFE, "prune", "--yes")
         assert r.keeper.json("verify", "--acknowledge")["acknowledged"]
         r.keeper.ok("verify")
         assert r.keeper.json("prune", "--yes")
-        assert unrecorded.exists(), "what no record accounts for is left alone"
+        assert unrecorded.exists(), "what neither a record nor a manifest accounts for is left alone"
         restores(r, newest, to="latest")
         # It covers what was found then, and nothing else.
         flip(third)

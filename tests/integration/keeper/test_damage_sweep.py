@@ -7,7 +7,7 @@ from rig import DAMAGED, HOLE, OK, SEED, b64, rig, rng, wait_for
 
 
 def fill(r):
-    """Snapshots, segments and a roll-up, with the history compacted before each snapshot. Returns {revision: keys} as the cluster had them."""
+    """Snapshots, segments, a roll-up, checkpoints and a pin, with the history compacted before each snapshot. Returns {revision: keys} as the cluster had them."""
     states = {}
 
     def change():
@@ -22,6 +22,8 @@ def fill(r):
     r.keeper.start()
     wait_for("a roll-up", lambda: change() or any(path.parent.name == "1" for path in r.keeper.objects(kind="archive")))
     r.keeper.stop()
+    r.keeper.ok("repair")
+    r.keeper.ok("repair")
     r.keeper.configure(policy_more=", roll_ups: none")
     r.keeper.start()
     snapshot()
@@ -30,6 +32,7 @@ def fill(r):
     snapshot()
     change()
     r.keeper.stop()
+    r.keeper.ok("keep", r.keeper.objects(kind="fulls")[-1].name)
     return states
 
 
@@ -46,13 +49,9 @@ def restorable(objects, lost):
     return revisions
 
 
-def lost_with(name, path, objects, flipped_at):
-    """What is gone with an object: itself, what it holds, or for a chunk of the log that is removed, what it states."""
-    if path.suffix == ".jsonl" and flipped_at is None:
-        records = [json.loads(line) for line in path.read_text().splitlines()[:-1]]
-        names = {record["fact"]["name"] for record in records if record["kind"] in ("stored", "reread")}
-    else:
-        names = {name}
+def lost_with(name, objects, flipped_at):
+    """What is gone with an object: itself and what it holds."""
+    names = {name}
     for o in objects:
         held = o["held_in"].get("store0")
         if held and held["container"] in names and (flipped_at is None or 0 <= flipped_at - held["offset"] < o["stored_bytes"]):
@@ -68,7 +67,7 @@ def records_of(chunk):
 def is_redundant(path):
     """Whether it is a chunk whose records other chunks hold too, as they do for a while after a merge: it may go unnoticed."""
     others = [records_of(other) for other in path.parent.glob("*.jsonl") if other != path]
-    return path.suffix == ".jsonl" and records_of(path) <= set().union(*others)
+    return path.parent.name == "log" and path.suffix == ".jsonl" and records_of(path) <= set().union(*others)
 
 
 def exported(keeper, revision):
@@ -88,8 +87,8 @@ def sweep(how, choose):
         keeper, store = r.keeper, r.keeper.store()
         states = fill(r)
         objects = keeper.json("list", "--all")
-        stated = {o["name"] for o in objects if not o["held_in"]}
-        paths = [path for path in keeper.objects() if "log" in path.parts or str(path.relative_to(store)) in stated]
+        held = [o["name"].split("/", 3)[3] for o in objects if o["held_in"]]  # what is left of these waits to be deleted
+        paths = [path for path in keeper.objects() if not any(name in str(path) or name.replace("/", "_") in path.name for name in held)]
         paths = [path for path in paths if how == "flipped" or not is_redundant(path)]
         shutil.copytree(store, r.folder / "store")
         shutil.move(keeper.state_dir, r.folder / "state")
@@ -99,7 +98,7 @@ def sweep(how, choose):
             shutil.copytree(r.folder / "store", store)
             name, data = str(path.relative_to(store)), bytearray(path.read_bytes())
             at = random.choice([i for i, byte in enumerate(data) if byte | 1 != 0x0B]) if how == "flipped" else None  # no newline comes or goes
-            wanted = restorable(objects, lost_with(name, path, objects, at))
+            wanted = restorable(objects, lost_with(name, objects, at))
             if at is None:
                 path.unlink()
             else:
@@ -114,6 +113,8 @@ def sweep(how, choose):
             # A merged chunk that is gone is named by its records: nothing remembers what it was called.
             merged = how == "removed" and path.suffix == ".jsonl" and len(records_of(path)) >= 32
             assert verified.code == DAMAGED and ("is missing" if merged else path.name) in verified.out, f"{what}: {verified}"
+            if wanted != restorable(objects, set()):
+                assert not keeper.json("status")[0]["protected"], what
 
             # The next backup is the old writer's, and is read without its state directory.
             shutil.rmtree(keeper.state_dir)

@@ -1,4 +1,4 @@
-"""Stores and state directories of the first release open whole, and backups into them go on. See tests/data/keeper/README.md."""
+"""Stores and state directories of earlier releases open whole, and backups into them go on. See tests/data/keeper/README.md."""
 import json
 import shutil
 import tarfile
@@ -8,9 +8,9 @@ from rig import ROOT, Keeper, Member, compare, scratch
 
 
 class Golden:
-    def __init__(self, folder):
+    def __init__(self, folder, archive):
         self.folder = folder
-        with tarfile.open(ROOT / "tests/data/keeper/format1.tar.xz") as tar:
+        with tarfile.open(ROOT / f"tests/data/keeper/{archive}.tar.xz") as tar:
             tar.extractall(folder, numeric_owner=True, members=[self.owned(member) for member in tar])
         self.expected = json.loads((folder / "expected.json").read_text())
         self.points = {point["what"]: point for point in self.expected["points"]}
@@ -45,10 +45,10 @@ class Golden:
         compare({key: tuple(value) for key, value in point["keys"].items()}, keys, point["what"])
 
 
-@pytest.fixture
-def golden():
+@pytest.fixture(params=["format1", pytest.param("format1-beb01ac", marks=pytest.mark.slow), "format2"])
+def golden(request):
     with scratch() as folder:
-        made = Golden(folder)
+        made = Golden(folder, request.param)
         try:
             yield made
         finally:
@@ -69,6 +69,22 @@ def test_it_verifies_and_restores_without_its_state_directory(golden):
         golden.restores(point, "--from", f"store{number % 2}")
     golden.keeper.ok("bundle", "extract", "--into", str(golden.folder / "files"))
     assert [path.read_text() for path in (golden.folder / "files").rglob("admin.txt")] == ["a file of the control plane\n"]
+
+
+def test_after_a_repair_it_restores_without_any_log(golden):
+    keeper = golden.keeper
+    listed = keeper.json("list", "--all")
+    for _ in range(3):
+        assert keeper.json("repair")["checkpoint"]
+    golden.verifies()
+    assert [o for o in keeper.json("list", "--all") if not o["pruned"]] == [o for o in listed if not o["pruned"]]
+
+    keeper.configure(state_dir=golden.folder / "new-state")
+    for folder in [*golden.folder.glob("store?/prod/*/*/log"), *golden.folder.glob("store?/prod/checkpoints")]:
+        shutil.rmtree(folder)
+    for number, point in enumerate(golden.stored_points()):
+        golden.restores(point, "--from", f"store{number % 2}")
+    assert keeper.living()["timeline"] == golden.points["newest stored"]["timeline"]
 
 
 def test_backups_go_on_and_a_prune_keeps_what_it_should(golden):

@@ -1,0 +1,278 @@
+// Checkpoints make the catalog and the logs follow what is kept, and change nothing else.
+#include <algorithm>
+#include <functional>
+
+#include "ledger/names.h"
+#include "maintenance/rewrap.h"
+#include "maintenance/test_world.h"
+
+namespace maintenance {
+namespace {
+
+class CheckpointTest : public World {
+ protected:
+  // All that is known of each segment and snapshot.
+  std::set<std::string> Listed() {
+    std::set<std::string> lines;
+    auto repository = Open();
+    EXPECT_OK(repository->OpenBlocks([](const catalog::Object&) { return true; }));
+    for (const catalog::Object& o : repository->inventory().objects) {
+      lines.insert(fmt::format("{} {} {} {}+{} {}+{} {} {} {}", ledger::EncodeObject(o), o.pinned,
+                               o.pruned, *o.container, o.container_offset, *o.In("a").name,
+                               o.In("a").offset, o.damaged.size(), o.rolls.size(), *o.writer));
+    }
+    return lines;
+  }
+  size_t Blocks() {
+    const auto repository = Open();
+    return static_cast<size_t>(std::ranges::count_if(repository->inventory().objects,
+                                                     [](const auto& o) { return o.IsBlock(); }));
+  }
+  std::string SegmentName(int64_t revision) {
+    auto repository = Open();
+    EXPECT_OK(repository->OpenBlocks([](const catalog::Object&) { return true; }));
+    for (const catalog::Object& o : repository->inventory().objects) {
+      if (o.kind == catalog::Kind::kSegment && o.first_revision == revision) return o.name;
+    }
+    return "";
+  }
+  void FillAndFold(int changes = 12) {
+    ASSERT_OK(Snapshot());
+    ASSERT_OK(Change(changes));
+    ASSERT_OK(Settle());
+    ASSERT_OK(Checkpoint());
+    ASSERT_GT(Blocks(), 0u);
+  }
+
+  // `work` is killed at each change of a store, and then at each change of the disk. Every store
+  // alone still restores `revisions`, and the work can be finished.
+  void KillAnywhere(const std::function<absl::Status()>& work, const std::set<int64_t>& revisions) {
+    const Saved saved = Save();
+    const std::vector<std::string> all = cluster().stores;
+    for (const bool disk : {false, true}) {
+      uint64_t at = 0;
+      for (;; ++at) {
+        SCOPED_TRACE(fmt::format("killed at change {} of {}", at, disk ? "the disk" : "a store"));
+        Load(saved);
+        if (disk) files_->FailAt(at + 1, absl::InternalError("killed"));
+        if (!disk) changes_left_ = static_cast<int64_t>(at);
+        const absl::Status status = work();
+        if (!files_->failure_reached() && changes_left_ >= 0) {
+          ASSERT_OK(status);
+          break;
+        }
+        Kill();
+        files_->FailAt(0, absl::OkStatus());
+        files_->Crash(random_);
+        changes_left_ = INT64_MAX;
+
+        for (const std::string& store : all) {
+          cluster().stores = {store};
+          EXPECT_THAT(Restorable(), testing::IsSupersetOf(revisions)) << store;
+        }
+        cluster().stores = all;
+        EXPECT_THAT(Open()->catalog().findings, testing::IsEmpty());
+        ASSERT_OK(work());
+        ASSERT_OK(Housekeep());
+        EXPECT_THAT(Complaints(), testing::IsEmpty());
+        if (HasFailure()) return;
+      }
+      EXPECT_GT(at, 3u);
+    }
+  }
+};
+
+TEST_F(CheckpointTest, ChangesNothingThatIsKnown) {
+  AddStore("b");
+  ASSERT_OK(Snapshot());
+  ASSERT_OK(Change(12));
+  ASSERT_OK(Settle());
+  ASSERT_OK(Change(2));
+  ASSERT_OK(Note(ledger::Pinned{SegmentName(3)}));
+  ASSERT_OK(Note(ledger::Damaged{SegmentName(7), "b", "seen"}));
+  const std::set<std::string> before = Listed();
+  for (int i = 0; i < 3; ++i) {
+    ASSERT_OK(Checkpoint());
+    EXPECT_GT(Blocks(), 0u);
+    EXPECT_EQ(Listed(), before);
+    EXPECT_EQ(Restorable(), Revisions(1, 15));
+  }
+  EXPECT_EQ(Objects("a", "/checkpoints/").size(), 2u);
+}
+
+TEST_F(CheckpointTest, BlocksOpenWithoutEncryptionToo) {
+  config_.encryption.recipients.clear();
+  ASSERT_NO_FATAL_FAILURE(FillAndFold());
+  EXPECT_EQ(Restorable(), Revisions(1, 13));
+}
+
+TEST_F(CheckpointTest, ASegmentInABlockCanBePinned) {
+  ASSERT_NO_FATAL_FAILURE(FillAndFold());
+  ASSERT_OK(Note(ledger::Pinned{SegmentName(3)}));
+  ASSERT_OK(Change(1));
+  ASSERT_OK(Snapshot());
+
+  // Without the index the pin cannot be placed, so nothing may go.
+  const Saved saved = Save();
+  for (const auto& [name, bytes] : Objects("a", ".index")) Remove(name);
+  EXPECT_THAT(PruneTo({}),
+              base::StatusIs(absl::StatusCode::kFailedPrecondition, testing::HasSubstr("repair")));
+  Load(saved);
+
+  ASSERT_OK(Checkpoint());
+  ASSERT_OK(PruneTo({}));
+  EXPECT_THAT(Restorable(), testing::IsSupersetOf({1, 2, 3, 14}));
+  EXPECT_THAT(Restorable(), testing::Not(testing::Contains(13)));
+}
+
+TEST_F(CheckpointTest, CostFollowsWhatIsKeptNotTheAge) {
+  const auto bytes_of = [](const Bytes& objects) {
+    size_t sum = 0;
+    for (const auto& [name, bytes] : objects) sum += bytes.size();
+    return sum;
+  };
+  std::vector<std::vector<size_t>> costs;
+  for (int round = 0; round < 10; ++round) {
+    clock_.Advance(4 * kSpan - clock_.Wall() % (4 * kSpan));
+    ASSERT_OK(Change(18, std::chrono::seconds(1)));
+    ASSERT_OK(Snapshot());
+    ASSERT_OK(Settle());
+    ASSERT_OK(PruneTo(std::chrono::minutes(2)));
+    ASSERT_OK(Checkpoint());
+    costs.push_back({Open()->inventory().objects.size(), Objects().size(), bytes_of(Objects()),
+                     bytes_of(Save().state)});
+  }
+  for (size_t i = 0; i < costs[0].size(); ++i) EXPECT_LE(costs[9][i], costs[4][i] * 11 / 10) << i;
+  EXPECT_LT(costs[9][0], 18u) << "fewer entries than one round has segments";
+  EXPECT_THAT(Restorable(), testing::IsSupersetOf(Revisions(revision_ - 18, revision_)));
+  EXPECT_THAT(Complaints(), testing::IsEmpty());
+}
+
+TEST_F(CheckpointTest, TheHousekeeperWritesOneWhenTheLogHasGrown) {
+  ASSERT_OK(Snapshot());
+  ASSERT_OK(Housekeep());
+  EXPECT_THAT(Objects("a", "/checkpoints/"), testing::IsEmpty());
+  ASSERT_OK_AND_ASSIGN(const repository::Repository repository, Open());
+  const ledger::Fact reread = ledger::Reread{repository.inventory().objects[0].name, "a"};
+  ASSERT_OK(repository.Note(place_.timeline, std::vector(1024, reread)));
+  ASSERT_OK(Housekeep(2));
+  EXPECT_EQ(Objects("a", "/checkpoints/").size(), 1u);
+}
+
+TEST_F(CheckpointTest, ALogGoesOnAfterItWasShortened) {
+  ASSERT_NO_FATAL_FAILURE(FillAndFold());
+  const Saved old = Save();
+  ASSERT_OK(Change(40, std::chrono::milliseconds(10)));
+  ASSERT_OK(Checkpoint());
+  ASSERT_OK(Checkpoint());
+  EXPECT_FALSE(Objects().contains(ledger::ChunkName(place_, {1, 1})));
+  for (const bool restart : {false, true}) {
+    if (restart) Kill();
+    ASSERT_OK(Change(2));
+    ASSERT_OK(Housekeep());
+    EXPECT_THAT(Complaints(), testing::IsEmpty());
+  }
+
+  // A store that is new gets a checkpoint in the place of the old records.
+  Kill();
+  AddStore("b");
+  ASSERT_OK(Snapshot());
+  ASSERT_OK(Housekeep());
+  cluster().stores = {"b"};
+  EXPECT_THAT(Open()->catalog().findings, testing::IsEmpty());
+  cluster().stores = {"a"};
+
+  NewDisk(old.state);
+  EXPECT_TRUE(ledger::IsDiverged(Housekeep())) << "an old copy of the state directory is noticed";
+}
+
+TEST_F(CheckpointTest, TheLogOfAWriterThatIsGoneIsShortenedToo) {
+  ASSERT_NO_FATAL_FAILURE(FillAndFold());
+  const std::string folder = ledger::LogFolder(place_);
+  NewDisk({});
+  place_.writer = "00000000000000bb";
+  ASSERT_OK(Change(1));
+  ASSERT_OK(Checkpoint());
+  ASSERT_OK(Checkpoint());
+  EXPECT_GT(Objects("a", folder).size(), 2u) << "it may still be running";
+  clock_.Advance(std::chrono::hours(25));
+  ASSERT_OK(Housekeep());
+  EXPECT_EQ(Objects("a", folder).size(), 2u) << "its head and its last chunk";
+  EXPECT_EQ(Restorable(), Revisions(1, 14));
+  EXPECT_THAT(Complaints(), testing::IsEmpty());
+}
+
+TEST_F(CheckpointTest, BlocksAreRewrappedAndFoldedAgain) {
+  ASSERT_NO_FATAL_FAILURE(FillAndFold());
+  const vault::Identity fresh = vault::Identity::Generate(random_);
+  {
+    ASSERT_OK_AND_ASSIGN(repository::Repository repository, Open());
+    ASSERT_OK(repository.OpenBlocks([](const catalog::Object&) { return true; }));
+    const std::vector<vault::Recipient> recipients = {fresh.recipient()};
+    const RewrapWorld world{
+        .files = *files_,
+        .clock = clock_,
+        .random = random_,
+        .identities = repository.keys().identities,
+        .recipients = recipients,
+        .stores = repository.readable(),
+        .emptied = repository.readable(),
+        .scratch_dir = "/state/rewrap",
+        .writer = place_.writer,
+        .note = [&](const auto& timeline,
+                    const auto& facts) { return repository.Note(timeline, facts); },
+        .known = &repository.catalog(),
+        .key = &key_};
+    ASSERT_OK_AND_ASSIGN(
+        const RewrapResult result,
+        Rewrap(world, repository.inventory(), PlanRewrap(repository.inventory(), recipients)));
+    ASSERT_EQ(result.rewrapped, 13u);
+  }
+  identity_ = fresh;
+  const Saved rewrapped = Save();
+  for (const std::string_view lost : {"nothing", ".index", "/log/"}) {
+    SCOPED_TRACE(lost);
+    Load(rewrapped);
+    NewDisk({});
+    for (const auto& [name, bytes] : Objects("a", lost)) Remove(name);
+    EXPECT_EQ(Restorable({.mark_missing = true}), Revisions(1, 13));
+  }
+  Load(rewrapped);
+  ASSERT_OK(Checkpoint());
+  EXPECT_GT(Blocks(), 0u);
+  EXPECT_EQ(Restorable(), Revisions(1, 13));
+  EXPECT_THAT(Complaints(), testing::IsEmpty());
+}
+
+TEST_F(CheckpointTest, KilledWhileItStoresASnapshot) {
+  ASSERT_OK(Snapshot());
+  const auto work = [&] {
+    ++revision_;
+    return Snapshot();
+  };
+  KillAnywhere(work, {1});
+}
+
+TEST_F(CheckpointTest, KilledWhileItRollsUp) {
+  ASSERT_OK(Snapshot());
+  clock_.Advance(kSpan - clock_.Wall() % kSpan);
+  ASSERT_OK(Change(2));
+  clock_.Advance(3 * kSpan);
+  KillAnywhere([&] { return Housekeep(2); }, Revisions(1, 3));
+}
+
+TEST_F(CheckpointTest, KilledWhileItWritesACheckpointAndShortensTheLog) {
+  AddStore("b");
+  ASSERT_NO_FATAL_FAILURE(FillAndFold(4));
+  KillAnywhere([&] { return Checkpoint(); }, Revisions(1, 5));
+}
+
+TEST_F(CheckpointTest, KilledWhileItPrunes) {
+  ASSERT_NO_FATAL_FAILURE(FillAndFold(4));
+  ASSERT_OK(Change(1));
+  ASSERT_OK(Snapshot());
+  KillAnywhere([&] { return PruneTo({}); }, {6});
+}
+
+}  // namespace
+}  // namespace maintenance
