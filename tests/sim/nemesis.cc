@@ -156,16 +156,11 @@ void Nemesis::DegradeNetwork(Machine&) {
   });
 }
 
-// Again and again for a moment, so that some break meets a message on its way.
-void Nemesis::BreakConnections(Machine& victim) {
-  world_.Note(Count::kBrokenConnections);
-  for (int i = 0; i < 50; ++i) {
-    world_.After(milliseconds(4 * i), [this, &victim] {
-      for (const auto& other : cluster_.machines()) {
-        if (other.get() != &victim) cluster_.network().Break(*other, victim);
-      }
-    });
-  }
+void Nemesis::BreakConnections(Machine&) {
+  Network& network = cluster_.network();
+  network.break_percent = 1 + world_.Below(15);
+  world_.Trace("connections break");
+  world_.After(DrawDuration(), [&network] { network.break_percent = 0; });
 }
 
 void Nemesis::SuspectWrongly(Machine& victim) { cluster_.network().ReportDown(victim); }

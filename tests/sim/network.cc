@@ -64,6 +64,12 @@ void Network::Send(Machine& from, raft::Message message) {
         if (cluster_.breakage() == Breakage::kResend && sent.type == raft::MessageType::kProp)
           Deliver(from, *to, sent);
       });
+
+  if (break_percent > 0 && world_.Below(100) < break_percent) {
+    world_.Note(Count::kBrokenConnections);
+    ++way.connection;
+    from.process()->host().OnUnreachable(to->id());
+  }
 }
 
 void Network::Deliver(Machine& from, Machine& to, raft::Message message) {
@@ -195,14 +201,9 @@ void Network::Cut(const Machine& from, const Machine& to, Duration duration) {
   link(from, to).cut_until = world_.now() + duration;
 }
 
-void Network::Break(Machine& from, const Machine& to) {
-  ++link(from, to).connection;
-  if (Process* sender = from.process()) sender->host().OnUnreachable(to.id());
-}
-
 void Network::Heal() {
   for (auto& [ends, way] : links_) way.cut_until = {};
-  loss_percent = reorder_percent = 0;
+  loss_percent = reorder_percent = break_percent = 0;
   delay_max = {};
 }
 

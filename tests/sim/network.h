@@ -38,11 +38,10 @@ class Network {
   // --- faults ---
   // Nothing gets through in this direction for a while.
   void Cut(const Machine& from, const Machine& to, Duration duration);
-  // What is on its way is lost.
-  void Break(Machine& from, const Machine& to);
   void Heal();
   uint64_t loss_percent = 0;
   uint64_t reorder_percent = 0;
+  uint64_t break_percent = 0;  // of the messages, after which their connection breaks
   Duration delay_max{};
 
  private:

@@ -176,7 +176,7 @@ void Process::OnDefragment(Duration, const absl::Status& status) {
 // --- transport ---
 
 void Process::Send(std::vector<raft::Message> messages) {
-  if (killed_) return;
+  if (!alive()) return;
   for (raft::Message& message : messages) {
     if (peers_.contains(message.to)) {
       cluster_.network().Send(machine_, std::move(message));
