@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <set>
 #include <string>
@@ -25,6 +26,8 @@ class Cluster {
 
   // A machine for a member that is about to be added.
   Machine& AddMachine();
+  // What all members are started with.
+  member::MemberOptions& options() { return options_; }
   member::MemberOptions OptionsFor(const Machine& machine) const;
 
   // Null if there is none.
@@ -39,6 +42,9 @@ class Cluster {
   bool IsMember(const Machine& machine) const;
   void OnRemovalRequested(raft::NodeId id) { removals_.insert(id); }
   bool MayBeRemoved(raft::NodeId id) const { return removals_.contains(id); }
+
+  // A received db is durable, and its message is on its way to the raft loop. May be empty.
+  std::function<void(Machine& receiver)> on_snapshot_received;
 
   World& world() { return world_; }
   Oracle& oracle() { return oracle_; }

@@ -130,6 +130,7 @@ absl::Status Network::DeliverSnapshot(Machine& from, raft::Message message) {
   RETURN_IF_ERROR(sink->Write(bytes));
   RETURN_IF_ERROR(sink->Commit());
   Deliver(from, *to, std::move(message));
+  if (cluster_.on_snapshot_received) cluster_.on_snapshot_received(*to);
   return Passes(*to, from) ? absl::OkStatus() : Unreachable();
 }
 

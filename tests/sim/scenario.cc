@@ -56,6 +56,12 @@ void Scenario::RunFaults() {
   if (world_.OneIn(6)) cluster_.machines().front()->FailDiskAt(1 + world_.Below(60), false, true);
 
   nemesis_ = std::make_unique<Nemesis>(cluster_, *clients_);
+  cluster_.on_snapshot_received = [this](Machine& receiver) {
+    if (!world_.OneIn(3)) return;
+    world_.After(world_.Between({}, milliseconds(100)), [this, &receiver] {
+      if (faulty_ && receiver.process() != nullptr) receiver.Crash(/*power_cut=*/world_.OneIn(2));
+    });
+  };
   const Duration pause_max = world_.Between(milliseconds(400), milliseconds(2000));
   Repeat(&faulty_, pause_max, [this] { nemesis_->Strike(); });
   world_.RunFor(kFaultyTime);
@@ -65,6 +71,12 @@ void Scenario::RunFaults() {
 
 // The only fault is a slow disk: on a follower, which changes nothing, and then on the leader.
 void Scenario::RunSlowLeader() {
+  // With a log of a few entries a slow member would be sent snapshots, which hide the results of
+  // its own proposals from it.
+  const member::MemberOptions defaults;
+  cluster_.options().snapshot_count = defaults.snapshot_count;
+  cluster_.options().log_bytes_max = defaults.log_bytes_max;
+
   if (!world_.RunUntil([this] { return cluster_.Leader() != nullptr; }, seconds(20)))
     return world_.Fail("no leader is elected");
   world_.RunFor(seconds(1));
