@@ -125,12 +125,16 @@ void LeaseService::TimeToLiveHere(int64_t id, bool keys, bool confirmed,
 
   LeaseTtl ttl{.remaining_seconds = info->remaining_seconds,
                .granted_seconds = info->granted_ttl_seconds};
-  if (keys) {
+  if (!keys) return done(std::optional(std::move(ttl)));
+
+  // A lease may have very many keys, and this may be the raft loop.
+  using Reply = PendingReply<ResultCallback<std::optional<LeaseTtl>>>;
+  parts_.retries.Post([this, id, found = std::move(ttl), reply = Reply(std::move(done))]() mutable {
     auto attached = parts_.lessor.Keys(id);
-    if (!attached.ok()) return done(std::optional<LeaseTtl>());  // revoked this instant
-    ttl.keys = *std::move(attached);
-  }
-  done(std::optional(std::move(ttl)));
+    if (!attached.ok()) return reply.Take()(std::optional<LeaseTtl>());  // revoked meanwhile
+    found.keys = *std::move(attached);
+    reply.Take()(std::optional(std::move(found)));
+  });
 }
 
 bool LeaseService::stalled() const {

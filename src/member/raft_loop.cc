@@ -120,9 +120,9 @@ void RaftLoop::Tick() {
     reads_.Tick(now);
     parts_.snapshotter.Tick();
     listener_->OnTick(now);
-    // After a long stall (a suspended process) missed ticks are not made up for, or every peer
-    // would be given up at once.
-    next_tick_ = std::max(next_tick_ + options.tick, now - options.election_timeout());
+    // After a stall one missed tick is made up for. More would count the stall against peers whose
+    // messages have only just been read: a follower would campaign, a leader step down.
+    next_tick_ = std::max(next_tick_ + options.tick, now);
   }
   if (failed()) return;
   parts_.executor.PostAt(next_tick_, [this] { Tick(); });

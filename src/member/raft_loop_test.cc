@@ -128,6 +128,23 @@ TEST_F(RaftLoopTest, OnlyShortEntriesAreAppliedOnTheRaftLoop) {
   EXPECT_TRUE(result->has_value());
 }
 
+TEST_F(RaftLoopTest, AFollowerDoesNotHoldItsOwnStallAgainstTheLeader) {
+  Start();
+  Node& follower = Follower();
+  const uint64_t leader = follower.member->leader();
+  for (int i = 0; i < 20; ++i) {
+    follower.stopped = true;
+    RunFor(2);
+    follower.stopped = false;
+    Step();
+    ASSERT_EQ(follower.member->leader(), leader);
+    // So that it draws a new election timeout.
+    MakeLeader(follower);
+    MakeLeader(**std::find_if(nodes_.begin(), nodes_.end(),
+                              [leader](const auto& node) { return node->member->id() == leader; }));
+  }
+}
+
 TEST_F(RaftLoopTest, ASnapshotThatDoesNotFitIsNotSentAgainAtOnce) {
   Start();
   Node& leader = Leader();
