@@ -120,13 +120,16 @@ void Nemesis::CutPowerInCompaction(Machine& victim) {
 // --- the network ---
 
 void Nemesis::Partition(Machine& victim) {
+  const Machine& companion = cluster_.machines().size() > 3 ? cluster_.Any() : victim;
+  CutOff(victim, companion, DrawDuration());
+}
+
+void Nemesis::CutOff(const Machine& victim, const Machine& companion, Duration duration) {
   world_.Note(Count::kPartitions);
-  const Duration duration = DrawDuration();
-  const Machine* const companion = cluster_.machines().size() > 3 ? &cluster_.Any() : &victim;
-  world_.Trace("{} and {} are cut off", victim.name(), companion->name());
+  world_.Trace("{} and {} are cut off", victim.name(), companion.name());
   for (const auto& other : cluster_.machines()) {
-    if (other.get() == &victim || other.get() == companion) continue;
-    for (const Machine* inside : {static_cast<const Machine*>(&victim), companion}) {
+    if (other.get() == &victim || other.get() == &companion) continue;
+    for (const Machine* inside : {&victim, &companion}) {
       cluster_.network().Cut(*inside, *other, duration);
       cluster_.network().Cut(*other, *inside, duration);
     }
@@ -167,8 +170,11 @@ void Nemesis::SuspectWrongly(Machine& victim) { cluster_.network().ReportDown(vi
 
 // Its own snapshot waits for the db while it misses so much that it is sent the leader's.
 void Nemesis::FallBehind(Machine& victim) {
-  StallDb(victim);
-  world_.After(world_.Between({}, seconds(1)), [this, &victim] { Partition(victim); });
+  const Duration in_touch = world_.Between(seconds(1), seconds(2));
+  const Duration cut_off = world_.Between(seconds(1), seconds(3));
+  world_.Note(Count::kDbStalls);
+  victim.process()->Stall(Lane::kBackend, in_touch + cut_off + seconds(3));
+  world_.After(in_touch, [this, &victim, cut_off] { CutOff(victim, victim, cut_off); });
 }
 
 // --- the operator ---

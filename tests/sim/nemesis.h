@@ -34,6 +34,7 @@ class Nemesis {
   void CutPowerInCompaction(Machine& victim);
   // The network.
   void Partition(Machine& victim);
+  void CutOff(const Machine& victim, const Machine& companion, Duration duration);
   void PartitionOneWay(Machine& victim);
   void DegradeNetwork(Machine& victim);
   void BreakConnections(Machine& victim);

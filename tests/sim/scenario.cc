@@ -66,7 +66,7 @@ void Scenario::RunFaults() {
   Repeat(&faulty_, pause_max, [this] { nemesis_->Strike(); });
   world_.RunFor(kFaultyTime);
   faulty_ = false;
-  world_.RunFor(seconds(1));  // for faults that come in two steps
+  world_.RunFor(seconds(2));  // for faults that come in two steps
 }
 
 // The only fault is a slow disk: on a follower, which changes nothing, and then on the leader.
