@@ -92,6 +92,17 @@ bool LooksLikeObject(std::string_view plain) {
          plain.starts_with(kCborMagic);
 }
 
+// The API server names the type of a StatefulSet's claim templates, which protobuf does not store.
+void NameClaimTemplates(nlohmann::json& object) {
+  if (At(object, "kind") != "StatefulSet" || At(object, "apiVersion") != "apps/v1" ||
+      ListAt(object, "spec.volumeClaimTemplates").empty()) {
+    return;
+  }
+  for (nlohmann::json& claim : object["spec"]["volumeClaimTemplates"]) {
+    if (claim.is_object()) claim.update({{"apiVersion", "v1"}, {"kind", "PersistentVolumeClaim"}});
+  }
+}
+
 absl::Status ConfigFault(int line, std::string_view what) {
   return base::MakeStatus(absl::StatusCode::kInvalidArgument, "line {}: {}", line, what);
 }
@@ -270,6 +281,7 @@ absl::StatusOr<Object> Decrypter::Read(std::string_view etcd_key, std::string_vi
   }
   ASSIGN_OR_RETURN(Object object, Decode(value, options));
   object.json["metadata"]["resourceVersion"] = std::to_string(mod_revision);
+  NameClaimTemplates(object.json);
   return object;
 }
 

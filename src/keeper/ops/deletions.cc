@@ -261,8 +261,10 @@ class DeletionFinder {
                                 const std::vector<restore::Change>& changes) {
     const std::string name = text::Escape(kube::DisplayName(key));
     const restore::Change& newest = changes.back();
-    RETURN_IF_ERROR(base::Annotate(
-        read_(key, {newest.value.value_or(""), newest.revision}, {}).status(), name));
+    const auto current = read_(key, {newest.value.value_or(""), newest.revision}, {});
+    RETURN_IF_ERROR(base::Annotate(current.status(), name));
+    found_.newest_metadata = kube::At(current->json, "metadata");
+
     // The newest states, and the revisions with which they began.
     std::vector<std::pair<nlohmann::json, int64_t>> states;
     for (size_t i = changes.size(); i-- > 0 && states.size() < 3;) {
@@ -271,6 +273,12 @@ class DeletionFinder {
       if (states.empty() || states.back().first != settings)
         states.emplace_back(std::move(settings), 0);
       states.back().second = changes[i].revision;
+    }
+    if (const restore::Change* deletion = NewestDeletion(key, changes);
+        states.size() < 2 && deletion != nullptr) {
+      return Failure(kUsage, fmt::format("{} has not changed since it was created again; --at {} "
+                                         "reverts it to the one that was deleted",
+                                         name, deletion->revision - 1));
     }
     if (states.size() < 2) {
       return Failure(kGap,

@@ -17,6 +17,8 @@ struct Deletions {
   // The named object was created again after the deletion that was found, and the backups end with
   // it alive.
   bool alive_again = false;
+  // For a revert of the last change: the metadata of the newest version in the backups. Else null.
+  nlohmann::json newest_metadata;
 };
 
 // Also sets the revisions of `result`.

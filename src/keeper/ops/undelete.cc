@@ -76,18 +76,32 @@ absl::Status CheckSameCluster(const Context& context, const UndeleteRequest& req
   return absl::OkStatus();
 }
 
-// If the backups end with the object alive and it is gone, the deletion in them is an older one.
-absl::Status CheckDeletionIsNewest(const undelete::Plan& plan, undelete::Api& api,
-                                   int64_t revision) {
+// Whether no more than the status has changed between the two.
+bool SameSettings(const nlohmann::json& metadata, const nlohmann::json& other) {
+  const auto same = [&](const char* field) {
+    return kube::At(metadata, field) == kube::At(other, field);
+  };
+  return same("resourceVersion") || (metadata.contains("generation") && same("uid") &&
+                                     same("generation") && same("labels") && same("annotations"));
+}
+
+// If the mistake is newer than the backups, the deletion or change that they hold is another one.
+absl::Status CheckBackupsHaveMistake(const Deletions& deletions, const undelete::Plan& plan,
+                                     undelete::Api& api, int64_t revision) {
+  const bool last_change = !deletions.newest_metadata.is_null();
   const auto named = std::ranges::find(plan.steps, true, &undelete::Step::named);
-  if (named == plan.steps.end()) return absl::OkStatus();
+  if (named == plan.steps.end() || !(last_change || deletions.alive_again)) return absl::OkStatus();
   ASSIGN_OR_RETURN(const nlohmann::json live, undelete::LiveObject(api, *named));
-  if (!live.is_null() && !undelete::IsTerminating(live)) return absl::OkStatus();
-  return Failure(
-      kGap, fmt::format("the backups do not have the newest deletion of {} yet: run again in a "
-                        "moment, or use --at latest; --at {} restores the state before an "
-                        "earlier deletion",
-                        text::Escape(kube::DisplayName(named->key)), revision));
+  const bool alive = !live.is_null() && !undelete::IsTerminating(live);
+  if (alive &&
+      (!last_change || SameSettings(deletions.newest_metadata, kube::At(live, "metadata")))) {
+    return absl::OkStatus();
+  }
+  return Failure(kGap, fmt::format("the backups do not have the newest {} of {} yet: run again in "
+                                   "a moment, or use --at latest; "
+                                   "--at {} undoes the newest one that they have",
+                                   alive ? "change" : "deletion",
+                                   text::Escape(kube::DisplayName(named->key)), revision));
 }
 
 absl::Status OutcomeOf(const undelete::Report& report, bool applied) {
@@ -128,8 +142,7 @@ absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, const Backup
                    undelete::ConnectApi(*std::move(kubeconfig),
                                         {.retry_for = request.retry_for, .on_retry = note}));
   RETURN_IF_ERROR(CheckSameCluster(context, request, plan, *api, result.server));
-  if (deletions.alive_again)
-    RETURN_IF_ERROR(CheckDeletionIsNewest(plan, *api, result.first_revision));
+  RETURN_IF_ERROR(CheckBackupsHaveMistake(deletions, plan, *api, result.first_revision));
 
   result.applied = request.apply;
   result.report = undelete::Execute(

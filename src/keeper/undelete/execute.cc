@@ -183,10 +183,10 @@ class Execution {
       return;
     const std::string path = FirstDifference(step, live);
     if (path.empty()) return;
-    state.warnings.insert(fmt::format(
-        "{} was created again and differs from the backup (in {}); --revert with its name "
-        "overwrites it",
-        kube::DisplayName(step.key), path));
+    state.warnings.insert(
+        fmt::format("{} was created again and differs from the backup (in {}); undelete with its "
+                    "name, --revert and --at overwrites it",
+                    kube::DisplayName(step.key), path));
   }
 
   absl::StatusOr<bool> Create(const Step& step, Json& object, StepState& state) {

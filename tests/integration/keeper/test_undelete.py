@@ -179,9 +179,15 @@ def test_selector_range_and_revert():
         keeper.ok(*undelete(kube, "--since", str(kube.archive()), "--yes"))
         assert kube.content() == wanted
 
-        # The newest deletion is not in the backups.
+        # The newest change and the newest deletion are not in the backups.
+        kube.archive()
+        assert "created again; --at" in keeper.fails(USAGE, *undelete(kube, "cm/db", "-n", "shop", "--revert", "--yes")).err
+        kube.edit("ConfigMap", "db", {"data": {"v": "intended"}})
+        wanted = kube.content()
         kube.archive()
         keeper.stop()
+        kube.edit("ConfigMap", "db", {"data": {"v": "mistake"}})
+        assert "newest change" in keeper.fails(HOLE, *undelete(kube, "cm/db", "-n", "shop", "--revert", "--yes")).err
         kube.delete_namespace("shop")
         assert "--at latest" in keeper.fails(HOLE, *undelete(kube, "namespace/shop", "--yes")).err
         keeper.ok(*undelete(kube, "namespace/shop", "--at", "latest", "--yes"))

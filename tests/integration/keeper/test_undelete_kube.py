@@ -173,9 +173,6 @@ def check_objects_equal_kubectl(plane):
         if ours:  # else it has changed since
             if ours["apiVersion"] != item["apiVersion"] and item["kind"] != "CustomResourceDefinition":
                 continue
-            if item["kind"] == "StatefulSet":  # the server adds their type when it serves them
-                for claim in ours["spec"]["volumeClaimTemplates"]:
-                    claim.update(apiVersion="v1", kind="PersistentVolumeClaim")
             assert ours == item
             compared += 1
     print(f"{compared} of {len(served)} objects compared")
