@@ -60,7 +60,10 @@ std::string Describe(const Report& report, const DescribeOptions& options) {
                               : detail.empty()                 ? ""
                               : verb.action == Action::kRebind ? " " + detail
                                                                : ": " + detail;
-      const size_t named_max = verb.action == Action::kFail ? kNamedFailuresMax : kNamedObjectsMax;
+      // An outage is one fault, however many objects it stops.
+      const bool refused =
+          verb.action == Action::kFail && items[0]->error != absl::StatusCode::kUnavailable;
+      const size_t named_max = refused ? kNamedFailuresMax : kNamedObjectsMax;
       if (items.size() > named_max && !options.each_object && verb.action != Action::kRevert) {
         out += ReportLine(word, CountsOf(items) + why);
         continue;
