@@ -20,7 +20,7 @@ namespace {
 constexpr uint64_t kAllSeeds = 5000;
 // Fewer may leave a fault undrawn by chance.
 constexpr uint64_t kSeedsForEveryFault = 100;
-constexpr uint64_t kSeedsForPlant = 300;
+constexpr uint64_t kSeedsForPlant = 50;
 
 struct Flags {
   uint64_t first = 1;
@@ -123,7 +123,7 @@ bool RunSeeds(const Flags& flags) {
 // A seed counts only if it passes without the bug.
 bool Catch(const PlantInfo& plant, const Flags& flags) {
   RunOptions clean = flags.run;
-  clean.only_guarantee = plant.guarantee;
+  clean.looking_for = &plant;
   RunOptions planted = clean;
   planted.plant = plant.plant;
   for (uint64_t seed = flags.first; seed < flags.first + kSeedsForPlant; ++seed) {
@@ -156,6 +156,7 @@ int Main(const std::vector<std::string_view>& words) {
   bool caught = true;
   for (const PlantInfo& plant : kPlants) {
     if (is_meant(plant)) caught = Catch(plant, flags) && caught;
+    std::fflush(stdout);
   }
   return caught ? 0 : 1;
 }

@@ -17,7 +17,7 @@ enum class Plant {
   kNoRecoveryKey,         // backups are encrypted for the host's identity alone
   kIgnoreWindow,          // retention keeps no recovery window
   kStaleSource,           // the daemon reads from members without a quorum
-  kStaleLoss,             // so does the count of lost revisions
+  kStaleLoss,             // lost revisions are counted by one member, with or without a quorum
   kSelfAccept,            // an alarm is accepted without a person
   kLateStatusClock,       // `status` measures the RPO by a clock that is behind
   kGiveUpOnStore,         // a store that failed once is never tried again
@@ -28,17 +28,22 @@ struct PlantInfo {
   Plant plant;
   std::string_view name;
   int guarantee;  // that it breaks
+  // Faults that are drawn more often in the search for it, to keep that short.
+  std::array<std::string_view, 2> favoured = {};
 };
 inline constexpr std::array<PlantInfo, 10> kPlants = {{
-    {Plant::kTrustAcknowledgement, "trust-acknowledgement", 1},
-    {Plant::kNoFailover, "no-failover", 2},
+    {Plant::kTrustAcknowledgement,
+     "trust-acknowledgement",
+     1,
+     {"store: acknowledging without storing", "operator: backup"}},
+    {Plant::kNoFailover, "no-failover", 2, {"store: object removed"}},
     {Plant::kNoRecoveryKey, "no-recovery-key", 3},
-    {Plant::kIgnoreWindow, "ignore-window", 4},
-    {Plant::kStaleSource, "stale-source", 5},
-    {Plant::kStaleLoss, "stale-loss", 6},
-    {Plant::kSelfAccept, "self-accept", 7},
+    {Plant::kIgnoreWindow, "ignore-window", 4, {"operator: prune"}},
+    {Plant::kStaleSource, "stale-source", 5, {"cluster: member lagging"}},
+    {Plant::kStaleLoss, "stale-loss", 6, {"cluster: member lagging"}},
+    {Plant::kSelfAccept, "self-accept", 7, {"cluster: wiped"}},
     {Plant::kLateStatusClock, "late-status-clock", 8},
-    {Plant::kGiveUpOnStore, "give-up-on-store", 9},
+    {Plant::kGiveUpOnStore, "give-up-on-store", 9, {"store: full"}},
     {Plant::kKeepScratch, "keep-scratch", 12},
 }};
 

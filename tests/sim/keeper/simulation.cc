@@ -23,6 +23,7 @@ constexpr char kSeveralKeepers[] = "keeper: two or three at once";
 constexpr char kSmallSpool[] = "keeper: a small spool";
 // An accepted alarm may be followed by one more, of the snapshot that was under way.
 constexpr int kRepairRounds = 3;
+constexpr size_t kFavouredWeight = 40;
 
 Shape DrawShape(base::Random& random) {
   Shape shape;
@@ -52,6 +53,10 @@ class Simulation {
     const uint64_t share = 1 + random_.Below(3);
     for (const Fault& fault : AllFaults()) {
       const bool always = fault.name.starts_with("operator");
+      if (options.looking_for != nullptr &&
+          std::ranges::count(options.looking_for->favoured, fault.name) > 0) {
+        enabled_.insert(enabled_.end(), kFavouredWeight, &fault);
+      }
       if (random_.Below(4) >= share && !always) continue;
       enabled_.insert(enabled_.end(), static_cast<size_t>(fault.weight), &fault);
     }
@@ -86,7 +91,8 @@ class Simulation {
 
   bool Failed() {
     for (const Violation& violation : checker_.violations()) {
-      if (options_.only_guarantee != 0 && violation.guarantee != options_.only_guarantee) continue;
+      if (options_.looking_for != nullptr && violation.guarantee != options_.looking_for->guarantee)
+        continue;
       outcome_.violation = violation;
       return true;
     }

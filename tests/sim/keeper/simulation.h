@@ -18,7 +18,8 @@ struct RunOptions {
   bool thorough = false;  // see Checker
   bool verbose = false;   // prints each step
   Plant plant = Plant::kNone;
-  int only_guarantee = 0;  // above 0: violations of others are passed over
+  // Its guarantee alone is checked, and its faults are favoured. Null: all alike.
+  const PlantInfo* looking_for = nullptr;
 };
 
 struct Outcome {

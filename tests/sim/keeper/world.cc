@@ -57,6 +57,7 @@ World::World(uint64_t seed, const Shape& shape, Plant plant)
   }
   // It does not even know what the keepers call the stores.
   recovery.config = BaseConfig(shape, "found");
+  if (plant == Plant::kStaleLoss) recovery.config.clusters.front().endpoints.resize(1);
   recovery.WriteSecret(kIdentityFile, recovery_identity_.ToSecret().view());
 
   for (size_t i = 0; i < shape.keepers; ++i) {
