@@ -14,6 +14,7 @@
 #include "ops/keys.h"
 #include "ops/point.h"
 #include "ops/prune.h"
+#include "ops/repair.h"
 #include "ops/verify.h"
 
 namespace keeper_sim {
@@ -214,6 +215,11 @@ bool Copy(Scene& s) {
   return true;
 }
 
+bool Repair(Scene& s) {
+  OnKeeper(AnyKeeper(s), [](const auto& context) { return ops::Repair(context); });
+  return true;
+}
+
 bool Verify(Scene& s) {
   const ops::VerifyRequest request{.percent = 100, .acknowledge = s.random.OneIn(2)};
   OnKeeper(AnyKeeper(s), [&](const auto& context) { return ops::Verify(context, request); });
@@ -304,6 +310,7 @@ constexpr Fault kFaults[] = {
     {"operator: backup", 3, Backup},
     {"operator: prune", 3, Prune},
     {"operator: copy", 2, Copy},
+    {"operator: repair", 2, Repair},
     {"operator: verify", 2, Verify},
     {"operator: pin or release", 3, PinOrRelease},
     {"operator: rewrap", 2, Rewrap},
@@ -341,6 +348,7 @@ void RepairByHand(Scene& s) {
   s.checker.OnAccept();
   OnKeeper(keeper, [](const auto& context) { return ops::Accept(context); });
   OnKeeper(keeper, [](const auto& context) { return ops::Copy(context, {.check = true}); });
+  OnKeeper(keeper, [](const auto& context) { return ops::Repair(context); });
   OnKeeper(keeper, [](const auto& context) {
     return ops::Verify(context, {.percent = 100, .acknowledge = true});
   });

@@ -69,9 +69,6 @@ std::unique_ptr<stores::Store> GivingUp(std::unique_ptr<stores::Store> store) {
   return std::make_unique<GiveUp>(std::move(store));
 }
 
-bool HoldsData(std::string_view name) {
-  return !name.ends_with(".json") && !name.ends_with(".jsonl") && !name.ends_with(".manifest") &&
-         name.find("/log/") == std::string_view::npos;
-}
+bool HoldsData(std::string_view name) { return name.ends_with(".age") || name.ends_with(".seg"); }
 
 }  // namespace keeper_sim
