@@ -3,6 +3,7 @@ import contextlib
 import http.client
 import json
 import os
+import signal
 import subprocess
 
 import pytest
@@ -22,9 +23,9 @@ def start(kind, tmp_path):
 class Pending:
     """A call whose response is read later."""
 
-    def __init__(self, server, path, request):
+    def __init__(self, server, path, request, headers=None):
         self.connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=90)
-        self.connection.request("POST", path, json.dumps(request))
+        self.connection.request("POST", path, json.dumps(request), headers or {})
 
     def result(self):
         with contextlib.closing(self.connection):
@@ -149,3 +150,30 @@ def test_a_lock_is_shared_between_members_and_with_client_side_locks():
             key = waiter.result()["key"]
             assert one.ok("/v3/election/leader", {"name": b64("l")})["kv"]["key"] == key
             one.ok("/v3/lock/unlock", {"key": key})
+
+
+def test_a_member_stops_cleanly_under_waiters_and_observers(tmp_path):
+    with start("engram", tmp_path) as server:
+        waiters = [enqueue(server, "/v3/lock/lock", "l", lease) for lease in range(1, 11)]
+        with Stream(server, "/v3/election/observe", {"name": b64("l")}, half_close=True) as observer:
+            observer.next()
+            assert server.stop() == -signal.SIGTERM
+        assert waiters[0].result()["key"] == server.start().get("l/1")["kvs"][0]["key"]
+
+
+def test_with_auth_a_waiter_that_leaves_is_removed_too(tmp_path):
+    with start("engram", tmp_path) as server:
+        enqueue(server, "/v3/lock/lock", "l", 1).result()
+        server.ok("/v3/auth/user/add", {"name": "root", "password": "p"})
+        server.ok("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        server.ok("/v3/auth/enable")
+        assert error_of(server, "/v3/lock/lock", {"name": b64("l"), "lease": 1}) == "etcdserver: user name is empty"
+        headers = {"Authorization": server.ok("/v3/auth/authenticate", {"name": "root", "password": "p"})["token"]}
+
+        def count():
+            return json.loads(server.http("POST", "/v3/kv/range", json.dumps({"key": b64("l/"), "range_end": b64("l0")}), headers)[2])["count"]
+
+        waiter = Pending(server, "/v3/lock/lock", {"name": b64("l")}, headers)
+        wait_for("the waiter's key", lambda: count() == "2")
+        waiter.connection.close()
+        wait_for("its removal", lambda: count() == "1", seconds=50)  # before its lease ends
