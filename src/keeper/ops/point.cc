@@ -202,9 +202,11 @@ void WarnOfDoubts(Messages& messages, const catalog::Inventory& inventory,
            !o.damaged.empty() && !catalog::Usable(o) && o.last_revision <= point.revision &&
            o.last_seen.to > point.base->last_seen.to;
   };
-  if (std::any_of(inventory.objects.begin(), inventory.objects.end(), passed_over)) {
-    messages.Warn(fmt::format("a later snapshot is damaged: users and roles are as of {}",
-                              text::TimeText(point.base->last_seen.to)));
+  const auto damaged =
+      std::find_if(inventory.objects.rbegin(), inventory.objects.rend(), passed_over);
+  if (damaged != inventory.objects.rend()) {
+    messages.Warn(fmt::format("the later snapshot {} is damaged: users and roles are as of {}",
+                              damaged->name, text::TimeText(point.base->last_seen.to)));
   }
   if (catalog::TakenWithoutQuorum(*point.base) && point.revision == point.base->last_revision) {
     messages.Warn(
