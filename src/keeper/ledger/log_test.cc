@@ -300,6 +300,16 @@ TEST_F(LogTest, ATornLastLineIsCut) {
   EXPECT_EQ(Bytes(path), whole);
 }
 
+TEST_F(LogTest, GoesOnOnceAFullDiskHasRoomAgain) {
+  WriteLog(1);
+  const auto log = Open();
+  files_.SetCapacity(files_.used_bytes() + 10);
+  EXPECT_FALSE(log->Append({Annotated{Segment(18, 18).name, std::string(100'000, 'n')}}).ok());
+  files_.SetCapacity(uint64_t{1} << 30);
+  ASSERT_OK(log->Append({Stored{Segment(19, 19)}}));
+  EXPECT_EQ(Open()->last_seq(), 3u);
+}
+
 TEST_F(LogTest, AnEditedStateFileIsRefused) {
   WriteLog(2);
   const std::string path = "/state/prod." + kPlace.timeline.Name() + "." + kPlace.writer + ".jsonl";

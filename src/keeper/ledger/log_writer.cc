@@ -91,7 +91,7 @@ struct LogWriter::State {
 
   std::mutex mutex;  // of what follows
   std::unique_ptr<base::File> file;
-  absl::Status failure;        // the first one of the disk; final
+  absl::Status failure;        // of a sync; final
   TrimMark trimmed;            // seq 0: the file begins with record 1
   std::vector<uint64_t> ends;  // where the line of each record after those ends in the file
   std::optional<Beginning> beginning;
@@ -246,10 +246,11 @@ struct LogWriter::State {
                               "{}: refusing to write an unreadable record: {}", path,
                               base::Message(readable));
     }
-    // Nobody knows what of it is on the disk after a failure: then this log takes nothing more
-    // until it is opened anew.
-    failure = file->WriteAt(size(), line);
-    if (failure.ok()) failure = file->Sync();
+    // What a failed write leaves, as on a full disk, is cut off by the next Refresh.
+    RETURN_IF_ERROR(file->WriteAt(size(), line));
+    // Nobody knows what is on the disk after a failed sync: then this log takes nothing more until
+    // it is opened anew.
+    failure = file->Sync();
     if (failure.ok()) Take(line);
     return failure;
   }

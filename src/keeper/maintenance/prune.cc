@@ -204,8 +204,11 @@ class Pruner {
       while (end < plan.deletions.size() && end - at < kBatch &&
              plan.deletions[end].objects.front()->timeline == timeline) {
         for (const catalog::Object* object : plan.deletions[end].objects) {
-          // What a roll-up holds goes with it, and needs no record of its own.
-          if (object->kind != catalog::Kind::kRollUp && !object->container.empty()) continue;
+          // What a roll-up holds goes with it. But the manifest that is deleted may be all that
+          // says what it holds, so segments that are listed one by one get records of their own.
+          const bool held = object->kind != catalog::Kind::kRollUp && !object->container.empty();
+          const bool described = plan.deletions[end].objects.front()->has_manifest;
+          if (held && (object->IsBlock() || !described)) continue;
           facts.push_back(ledger::Pruned{.name = object->name, .why = plan.deletions[end].why});
         }
         ++end;
