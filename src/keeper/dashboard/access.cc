@@ -57,7 +57,10 @@ std::string HostOf(std::string_view authority) {
 
 absl::StatusOr<std::string> ReadToken(base::Files& files, const std::string& path) {
   ASSIGN_OR_RETURN(const vault::Secret secret, vault::ReadSecret(files, {.file = path}));
-  std::string token(Trimmed(vault::AsUtf8(secret.view()).view()));
+  constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
+  const vault::Secret utf8 = vault::AsUtf8(secret.view());
+  const size_t skipped = utf8.view().starts_with(kByteOrderMark) ? kByteOrderMark.size() : 0;
+  std::string token(Trimmed(utf8.view().substr(skipped)));
   if (token.size() < kTokenBytesMin || token.size() > kTokenBytesMax ||
       token.find_first_not_of(kTokenAlphabet) != std::string::npos) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,

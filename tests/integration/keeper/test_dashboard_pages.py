@@ -29,7 +29,7 @@ def make_fleet(fleet):
     wait_for("the alarm", lambda: [one["objects"] for one in fleet.json("status", "healthy")[0]["mass_deletions"]] == [43])
     # The RPO that counts as protected follows the interval, and a busy machine needs some slack.
     fleet.stop()
-    fleet.configure(segment=30)
+    fleet.configure(segment=120)
     fleet.start()
     wait_for("protection", lambda: [one["protected"] for one in fleet.json("status")] == [True, True, False], seconds=120)
 

@@ -30,7 +30,7 @@ function planContent(cluster, {result: point, warnings: texts}) {
   return [
     warnings(texts),
     facts(['Revision', point.revision, timeText(time)],
-      ['To fetch', sizeText(point.bytes_to_fetch), `snapshot ${point.snapshot_revision} and ${plural(point.replayed_revisions, 'revision')}`],
+      ['To fetch', sizeText(point.bytes_to_fetch), `a snapshot and ${plural(point.replayed_revisions, 'revision')}`],
       ['Would be lost', plural(point.revisions_after, 'revision'), 'and any that are not backed up']),
     step('Roll the cluster back: prints the runbook', point.commands.plan),
     step('Or restore into a directory', point.commands.restore),

@@ -9,7 +9,7 @@ function reportContent({result: report}) {
   return [
     h('.row', h('h2', `Report of ${timeText(parseTime(report.began))}`), outcome(report.passed)),
     report.findings.length > 0 && notice('bad', h('p', `Findings: ${report.findings.join(', ')}`)),
-    facts(['RTO', spanText(report.rto_seconds)], ['RPO', spanText(report.rpo_seconds)], ['Revision', report.revision]),
+    facts(['RTO', report.passed ? spanText(report.rto_seconds) : 'Unknown'], ['RPO', spanText(report.rpo_seconds)], ['Revision', report.revision]),
     table('Phases', ['Phase', 'Result', 'Time.number', 'Details.wide'],
       report.phases.map((phase) => [phase.name, outcome(phase.passed), spanText(phase.seconds), phase.text])),
   ];
@@ -37,7 +37,7 @@ export async function drillsPage({root, signal, cluster, api, parameters}) {
     h('section.card.stack', h('h2', 'All drills'),
       table('Drills', ['Report', 'Result', 'RTO.number', 'Revision.number'], [...drills].reverse().map((drill) => [
         h('a', {href: link(cluster, 'drills', {report: drill.report})}, timeText(parseTime(drill.began))),
-        outcome(drill.result === 'passed'), spanText(drill.rto_seconds), drill.revision])),
+        outcome(drill.result === 'passed'), drill.result === 'passed' ? spanText(drill.rto_seconds) : '–', drill.revision])),
       h('.stack.tight', h('h3', 'Run one now'), run)));
   if (element?.isConnected) {
     chart(element, passed.map((drill) => [new Date(drill.began), drill.rto_seconds]), signal, {

@@ -1,7 +1,7 @@
 // The first page: whether all is well, and a card for each cluster.
 import {get, pause} from './api.js';
 import {badge, command, facts, fill, h, headline, link, loading, notice, sentence, swatch} from './dom.js';
-import {MINUTE, agoText, isoTime, parseTime, plural, spanText, timeText} from './format.js';
+import {MINUTE, agoText, isoTime, parseTime, plural, roughText, spanText, timeText} from './format.js';
 
 const REFRESH_EVERY = 10e3;
 const DAY_STATES = {continuous: 'Every change', gap: 'Has a gap', snapshots: 'Snapshots only', none: 'No backups'};
@@ -12,9 +12,9 @@ export function overviewFacts(overview) {
   const untilNext = next && parseTime(next) - now;
   const faulty = stores.filter((store) => store.state !== 'ok');
   return facts(
-    ['RPO now', status.rpo_seconds === undefined ? 'Unknown' : spanText(status.rpo_seconds), 'of changes would be lost'],
+    ['RPO now', status.rpo_seconds === undefined ? 'Unknown' : spanText(status.rpo_seconds), 'would be lost'],
     ['RTO at last drill', !drill ? 'No drill yet' : drill.passed ? spanText(drill.rto_seconds) : 'Failed', drill && agoText(parseTime(drill.began), now)],
-    ['Next snapshot', !next ? 'Unknown' : untilNext > 0 ? `in ${spanText(untilNext / 1000)}` : untilNext > -5 * MINUTE ? 'Due now' : 'Overdue',
+    ['Next snapshot', !next ? 'Unknown' : untilNext > 0 ? `in ${roughText(untilNext)}` : untilNext > -5 * MINUTE ? 'Due now' : 'Overdue',
       last && `last one ${agoText(parseTime(last), now)}`],
     ['Stores', `${stores.length - faulty.length} of ${stores.length} ok`, stores.map((store) => `${store.name} ${store.state}`).join(' · ')]);
 }

@@ -19,7 +19,9 @@ export function spanText(seconds) {
   return `${whole} s`;
 }
 
-export const agoText = (time, now) => (now - time < 10e3 ? 'just now' : `${spanText((now - time) / 1000)} ago`);
+// The largest unit only: "12 min".
+export const roughText = (milliseconds) => spanText(milliseconds / 1000).split(' ', 2).join(' ');
+export const agoText = (time, now) => (now - time < 10e3 ? 'just now' : `${roughText(now - time)} ago`);
 
 export function sizeText(bytes) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
