@@ -18,16 +18,12 @@
 namespace dashboard {
 namespace {
 
+using vault::Trimmed;
+
 constexpr size_t kTokenBytesMin = 16;
 constexpr size_t kTokenBytesMax = 256;
 constexpr std::string_view kTokenAlphabet =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~+/=";
-
-std::string_view Trimmed(std::string_view value) {
-  const size_t begin = value.find_first_not_of(" \t\r\n");
-  if (begin == std::string_view::npos) return {};
-  return value.substr(begin, value.find_last_not_of(" \t\r\n") + 1 - begin);
-}
 
 // In a time that tells neither where they differ nor how long the secret is.
 bool SameSecret(std::string_view a, std::string_view b) {
@@ -57,10 +53,7 @@ std::string HostOf(std::string_view authority) {
 
 absl::StatusOr<std::string> ReadToken(base::Files& files, const std::string& path) {
   ASSIGN_OR_RETURN(const vault::Secret secret, vault::ReadSecret(files, {.file = path}));
-  constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
-  const vault::Secret utf8 = vault::AsUtf8(secret.view());
-  const size_t skipped = utf8.view().starts_with(kByteOrderMark) ? kByteOrderMark.size() : 0;
-  std::string token(Trimmed(utf8.view().substr(skipped)));
+  std::string token(Trimmed(vault::AsUtf8(secret.view()).view()));
   if (token.size() < kTokenBytesMin || token.size() > kTokenBytesMax ||
       token.find_first_not_of(kTokenAlphabet) != std::string::npos) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,

@@ -5,6 +5,7 @@ Used by the dashboard's tests, bench/keeper/history and scripts/demo. As a progr
     python3 tests/integration/keeper/generated_history.py FOLDER
 """
 import base64
+import contextlib
 import json
 import os
 import random
@@ -88,7 +89,8 @@ class Workload:
             self.releases[namespace, app] = 40
             pairs += [deployment(namespace, app, 40), secret(namespace, f"{app}-credentials", f"password-of-{app}"),
                       kube_object("ConfigMap", namespace, f"{app}-settings", data={"level": "info"}),
-                      kube_object("Service", namespace, app, spec={"selector": {"app": app}, "ports": [{"port": 80}], "clusterIP": self.address(namespace, app)})]
+                      kube_object("Service", namespace, app,
+                                  spec={"selector": {"app": app}, "ports": [{"port": 80}], "clusterIP": self.address(namespace, app)})]
             names = [f"{app}-{i}" for i in range(self.pods_per_app)]
             self.pods += [(namespace, name) for name in names]
             pairs += [(f"/registry/pods/{namespace}/{name}", pod(namespace, name, "started")) for name in names]
@@ -255,7 +257,5 @@ def main():
 
 
 if __name__ == "__main__":
-    try:
+    with contextlib.suppress(KeyboardInterrupt):
         main()
-    except KeyboardInterrupt:
-        pass
