@@ -8,6 +8,7 @@ namespace {
 namespace pb = etcdserverpb;
 
 constexpr int64_t kSessionLeaseSeconds = 60;
+constexpr std::string_view kInnerWatchPath = "/etcdserverpb.Watch/Watch";
 
 template <typename Response>
 absl::StatusOr<Response> ParseInnerResponse(std::string_view payload) {
@@ -77,6 +78,10 @@ std::shared_ptr<rpc::LocalCall> InnerCalls::Start(std::string_view path,
                                                   std::unique_ptr<rpc::LocalClient> client) const {
   rpc::LocalCallOptions options = options_;
   options.path = path;
+  // Only a watch must end without a leader. A waiter that fails for that reason still has its key
+  // to delete, and that call waits for the next leader.
+  if (path != kInnerWatchPath)
+    std::erase_if(options.metadata, [](const auto& entry) { return entry.first == "hasleader"; });
   return server_.StartLocal(loop_, std::move(options), std::move(client));
 }
 
@@ -120,8 +125,7 @@ void InnerCalls::LeaseOrDefault(int64_t lease, Done<int64_t> done) const {
 std::shared_ptr<rpc::LocalCall> InnerCalls::Watch(
     const std::vector<pb::WatchCreateRequest>& watchers,
     Done<pb::WatchResponse> on_response) const {
-  auto call = Start("/etcdserverpb.Watch/Watch",
-                    std::make_unique<InnerWatchClient>(std::move(on_response)));
+  auto call = Start(kInnerWatchPath, std::make_unique<InnerWatchClient>(std::move(on_response)));
   for (const pb::WatchCreateRequest& watcher : watchers) {
     pb::WatchRequest request;
     *request.mutable_create_request() = watcher;
