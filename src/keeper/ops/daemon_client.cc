@@ -19,6 +19,7 @@ namespace ops {
 namespace {
 
 constexpr base::Duration kOwnerPollEvery = std::chrono::milliseconds(50);
+constexpr base::Duration kExplainWaitAfter = std::chrono::seconds(30);
 
 struct RequestKind {
   std::string_view route;
@@ -90,6 +91,8 @@ absl::StatusOr<std::optional<std::string>> OwnOrRequest(const Context& context, 
   const std::string target =
       fmt::format("{}{}/{}", kClustersRoute, context.cluster.name, kind.route);
   const net::Interrupt never;
+  const base::Duration explain_at = clock.Monotonic() + kExplainWaitAfter;
+  bool explained = false;
   RequestFile file(context);
   while (true) {
     if (file.IsAnswered()) {
@@ -111,6 +114,11 @@ absl::StatusOr<std::optional<std::string>> OwnOrRequest(const Context& context, 
           fmt::format(
               "another process is using {} and did not respond in time ({}): see the daemon's log",
               context.config.state_dir, base::Message(body.status())));
+    }
+    if (!explained && clock.Monotonic() >= explain_at) {
+      context.messages.Note(fmt::format("waiting for another process that is using {} ({})",
+                                        context.config.state_dir, base::Message(body.status())));
+      explained = true;
     }
     std::this_thread::sleep_for(kOwnerPollEvery);
   }

@@ -101,7 +101,8 @@ absl::StatusOr<int64_t> SafeRevisionAboveOwnBackups(const Context& context,
   ASSIGN_OR_RETURN(const ledger::Catalog own,
                    ledger::LoadCatalog(context.env.clock, backups.readable(), owner,
                                        {.trusted = backups.keys().trusted,
-                                        .trust_any_signer = context.trust_any_signer}));
+                                        .trust_any_signer = context.trust_any_signer,
+                                        .revoked = backups.keys().revoked}));
   if (own.inventory.objects.empty()) return 0;
   context.messages.Warn(fmt::format(
       "cluster {} has backups of its own, which the count of lost revisions omits", owner));

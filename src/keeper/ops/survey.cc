@@ -26,7 +26,11 @@ Presence PresenceAt(const std::string& endpoint) {
   const net::Interrupt never;
   const auto connection =
       net::HttpClient::Connect(*url, {.connect_timeout = kSurveyTimeout}, never);
-  if (!connection.ok()) return Presence::kNone;
+  if (!connection.ok()) {
+    // Only a refusal shows that nothing runs there; a timeout may be a partition or a firewall.
+    const bool refused = base::Message(connection.status()).ends_with("connection refused");
+    return refused || url->is_unix() ? Presence::kNone : Presence::kSilent;
+  }
   (*connection)->set_timeout(kSurveyTimeout);
   if (!(*connection)->SendRequest({.target = "/version"}).ok()) return Presence::kAlive;
   return absl::IsDeadlineExceeded((*connection)->ReadHead().status()) ? Presence::kSilent
@@ -97,8 +101,8 @@ std::vector<restore::LiveMember> LiveMembers(const Context& context) {
 void WarnOfSilent(const Context& context, const Survey& survey) {
   for (const std::string& endpoint : survey.silent) {
     context.messages.Warn(
-        fmt::format("{} accepts connections and does not respond, like a new member that waits for "
-                    "the others: make sure that it is not an old one",
+        fmt::format("{} does not respond: it may be a new member that waits for the others, or "
+                    "unreachable from here; make sure that no old member runs there",
                     endpoint));
   }
 }

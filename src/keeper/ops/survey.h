@@ -16,7 +16,7 @@ struct Survey {
   bool has_quorum = false;                       // a member knows a leader
   std::optional<restore::LiveMember> confirmed;  // by a linearizable read
   std::string refusing;             // an endpoint that is alive, but rejects this keeper
-  std::vector<std::string> silent;  // endpoints that accept connections and do not respond
+  std::vector<std::string> silent;  // endpoints that neither respond nor refuse connections
 
   std::vector<restore::LiveMember> Live() const;
 };
