@@ -163,21 +163,42 @@ absl::StatusOr<catalog::RestorePoint> PointOrFailure(
                                                     : std::string(base::Message(found.status())));
 }
 
+// Of a damaged block, only the segment in which `time` lies is needed: the index dates the others.
+absl::StatusOr<std::string> FetchSegmentAt(repository::Fetcher& fetcher, const Backups& backups,
+                                           const catalog::Object& segment, catalog::Time time) {
+  absl::StatusOr<std::string> bytes = fetcher.FetchBytes(segment);
+  if (!absl::IsDataLoss(bytes.status()) || !segment.IsBlock()) return bytes;
+  ledger::Catalog opened{.inventory = {.objects = {segment}}, .trusted = backups.catalog().trusted};
+  if (!fetcher.OpenBlock(segment.name, &opened).ok()) return bytes;
+  const catalog::Object* needed = &opened.inventory.objects.front();
+  for (const catalog::Object& part : opened.inventory.objects) {
+    if (part.first_seen.to <= time) needed = &part;
+  }
+  return fetcher.FetchBytes(*needed);
+}
+
 // The catalog dates whole segments; the times of single revisions are inside `coarse.refine`.
 absl::StatusOr<catalog::Found> RefineByTime(const Context& context, const Backups& backups,
                                             const catalog::RestorePoint& coarse,
                                             const catalog::Piece& piece, catalog::Time time) {
   repository::Fetcher fetcher = FetcherOf(context, backups);
-  ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(*piece.segment));
+  const absl::StatusOr<std::string> bytes = FetchSegmentAt(fetcher, backups, *piece.segment, time);
+  if (!bytes.ok()) RecordDamage(context, backups, fetcher);
+  RETURN_IF_ERROR(bytes.status());
   int64_t certainly = 0;
   int64_t possibly = 0;
-  RETURN_IF_ERROR(events::ReadSegment(bytes, [&](const events::RevisionView& revision) {
+  int64_t last_read = 0;
+  RETURN_IF_ERROR(events::ReadSegment(*bytes, [&](const events::RevisionView& revision) {
+                    last_read = revision.revision;
                     if (revision.revision > piece.last) return absl::OkStatus();
                     if (revision.seen_to <= time) certainly = revision.revision;
                     if (revision.seen_from <= time) possibly = revision.revision;
                     return absl::OkStatus();
                   }).status());
-  if (coarse.possibly > piece.last) possibly = coarse.possibly;  // the segment cannot tell
+  // The segment cannot tell of the revisions after it.
+  if (coarse.possibly > piece.last || (last_read < piece.last && possibly == last_read)) {
+    possibly = coarse.possibly;
+  }
 
   absl::StatusOr<catalog::Found> found = catalog::Found(coarse);
   if (certainly > coarse.revision)

@@ -7,7 +7,7 @@ from rig import DAMAGED, HOLE, OK, SEED, b64, rig, rng, wait_for
 
 
 def fill(r):
-    """Snapshots, segments, a roll-up, checkpoints and a pin, with the history compacted before each snapshot. Returns {revision: keys} as the cluster had them."""
+    """Snapshots (each after a compaction), segments, a roll-up, checkpoints and a pin. Returns {revision: keys} as the cluster had them."""
     states = {}
 
     def change():

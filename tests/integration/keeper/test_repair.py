@@ -4,7 +4,7 @@ import shutil
 import subprocess
 
 import pytest
-from rig import DAMAGED, HOLE, OK, UNSAFE, b64, rig, tool, wait_for
+from rig import DAMAGED, OK, UNSAFE, b64, rig, tool, wait_for
 
 KEEP_ONE = "retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}"
 
@@ -67,7 +67,8 @@ def test_backups_outlive_the_whole_log(rolled_up):
     assert keys_of(keeper.run("export", "--at", str(middle))) == states[middle]
 
 
-def test_segments_in_blocks_are_read_and_damaged_one_by_one(rolled_up):
+@pytest.mark.parametrize("by_time", [pytest.param(False, marks=pytest.mark.slow), True])
+def test_segments_in_blocks_are_read_and_damaged_one_by_one(rolled_up, by_time):
     r, states = rolled_up
     keeper = r.keeper
     before, hit, after = held_runs(keeper)[0][:3]
@@ -95,6 +96,6 @@ def test_segments_in_blocks_are_read_and_damaged_one_by_one(rolled_up):
     data = bytearray(roll_up.read_bytes())
     data[where["offset"] + hit["stored_bytes"] - 1] ^= 1
     roll_up.write_bytes(data)
-    assert keys_of(keeper.run("export", "--at", str(before["last_revision"]))) == states[before["last_revision"]]
+    assert keys_of(keeper.run("export", "--at", before["last_seen"] if by_time else str(before["last_revision"]))) == states[before["last_revision"]]
     assert [o["name"] for o in keeper.json("list", "--all") if o["damaged"]] == [hit["name"]], "the reader recorded it"
-    assert keeper.run("export", "--at", str(after["last_revision"])).code == HOLE
+    assert keeper.run("export", "--at", str(after["last_revision"])).code == DAMAGED
