@@ -72,7 +72,9 @@ class Simulation {
     for (const auto& keeper : world_.keepers) keeper->StartDaemon();
 
     for (int step = 0; step < options_.steps && !Failed(); ++step) Step();
-    if (!Failed()) ExpectRecovery();
+    const bool needs_ending =
+        options_.looking_for == nullptr || options_.looking_for->guarantee == 9;
+    if (!Failed() && needs_ending) ExpectRecovery();
     if (!Failed()) checker_.RestoreEveryPoint();
     Failed();
     outcome_.probes = checker_.probes();
