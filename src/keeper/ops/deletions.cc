@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <limits>
+#include <map>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -17,6 +17,7 @@
 #include "ops/point.h"
 #include "text/escape.h"
 #include "text/format.h"
+#include "undelete/rules.h"
 
 namespace ops {
 namespace {
@@ -115,8 +116,37 @@ class DeletionFinder {
     restore::HistoryQuery query{
         .timeline = timeline_, .keys = {reader_.EtcdKey(key)}, .values_max = kVersionsReadMax};
     if (last_revision != 0) query.last_revision = last_revision;
+    const std::string etcd_key = reader_.EtcdKey(key);
+
+    // Retention keeps dozens of snapshots from before the archive. A recent deletion needs none.
+    query.snapshots_from = StartOfNewestArchive();
     ASSIGN_OR_RETURN(restore::Histories histories, LoadHistories(context_, backups_, query));
-    return std::move(histories[reader_.EtcdKey(key)]);
+    const restore::Change* deletion = NewestDeletion(key, histories[etcd_key]);
+    if (query.snapshots_from != 0 &&
+        (deletion == nullptr || deletion->revision < query.snapshots_from)) {
+      query.snapshots_from = 0;
+      ASSIGN_OR_RETURN(histories, LoadHistories(context_, backups_, query));
+    }
+    return std::move(histories[etcd_key]);
+  }
+
+  // The first revision after the archive's last gap; 0 if there is no archive.
+  int64_t StartOfNewestArchive() const {
+    const std::vector<catalog::Range> archived =
+        catalog::Archived(catalog::PartsOf(backups_.inventory(), timeline_).segments);
+    return archived.empty() ? 0 : archived.back().first;
+  }
+
+  // A namesake may have been created and deleted after the deletion that the user means.
+  void WarnOfEarlierDeletion(const kube::ObjectKey& key, std::vector<restore::Change> changes,
+                             int64_t began) const {
+    std::erase_if(changes, [&](const restore::Change& change) { return change.revision >= began; });
+    const restore::Change* earlier = NewestDeletion(key, changes);
+    if (earlier == nullptr) return;
+    context_.messages.Warn(fmt::format(
+        "{} was also deleted at {}, and created again; --at {} restores the earlier one",
+        text::Escape(kube::DisplayName(key)), text::TimeText(earlier->seen.to),
+        earlier->revision - 1));
   }
 
   bool IsDeleting(const kube::ObjectKey& key, const restore::Change& change) const {
@@ -222,6 +252,7 @@ class DeletionFinder {
                     NewestPointWith(changes.back().revision)));
     }
     found_.alive_again = alive;
+    WarnOfEarlierDeletion(key, changes, began->revision);
     int64_t created = 0;
     for (const restore::Change& change : changes) {
       if (change.version == 1 && change.revision < began->revision) created = change.revision;
@@ -367,6 +398,7 @@ class DeletionFinder {
                             gaps.back().first, gaps.back().last, gaps.back().last + 1));
     }
     RETURN_IF_ERROR(LoadState(base_revision));
+    removals_.clear();
     undelete::DeletionTracker tracker(std::move(found_.versions), read_);
     repository::Fetcher fetcher = FetcherOf(context_, backups_);
     for (const catalog::Piece& piece : catalog::Cover(parts.segments, needed)) {
@@ -377,7 +409,11 @@ class DeletionFinder {
             for (const events::EventView& event : view.events) {
               ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(event.key_value));
               const std::optional<kube::ObjectKey> key = RelevantObject(kv.key);
-              if (key.has_value() && event.tombstone) tracker.Remove(*key, view.revision);
+              if (key.has_value() && event.tombstone) {
+                tracker.Remove(*key, view.revision);
+                if (undelete::HoldsData(*key) && filter_.Matches(*key))
+                  removals_[*key].push_back(view.revision);
+              }
               if (key.has_value() && !event.tombstone) tracker.Put(*key, kv.value, view.revision);
             }
             return absl::OkStatus();
@@ -390,14 +426,26 @@ class DeletionFinder {
     return absl::OkStatus();
   }
 
+  void WarnOfRepeatedDeletions() {
+    std::erase_if(removals_, [](const auto& removal) { return removal.second.size() < 2; });
+    if (removals_.empty()) return;
+    const auto& [key, revisions] = *removals_.begin();
+    context_.messages.Warn(
+        fmt::format("{} object(s) were deleted more than once, such as {}; the last of each is "
+                    "restored, and --until {} selects the first of this one",
+                    removals_.size(), text::Escape(kube::DisplayName(key)), revisions.front()));
+  }
+
   absl::Status FindInRange() {
     ASSIGN_OR_RETURN(const catalog::Range range, TypedRange());
     int64_t base_revision = range.first - 1;
     RETURN_IF_ERROR(TrackDeletions(base_revision, range));
 
     // A deletion that ended in the range may have begun before it.
-    restore::HistoryQuery query{
-        .timeline = timeline_, .last_revision = base_revision, .values_max = kVersionsReadMax};
+    restore::HistoryQuery query{.timeline = timeline_,
+                                .last_revision = base_revision,
+                                .values_max = kVersionsReadMax,
+                                .snapshots_from = StartOfNewestArchive()};
     for (const kube::ObjectKey& key : found_.selection.roots) {
       if (!key.Is("", "pods") && undelete::IsTerminating(read_, key, found_.versions.at(key))) {
         query.keys.insert(reader_.EtcdKey(key));
@@ -415,6 +463,7 @@ class DeletionFinder {
       }
     }
     if (base_revision < range.first - 1) RETURN_IF_ERROR(TrackDeletions(base_revision, range));
+    WarnOfRepeatedDeletions();
     result_->range = true;
     result_->first_revision = range.first;
     result_->last_revision = range.last;
@@ -429,6 +478,7 @@ class DeletionFinder {
   UndeleteResult* const result_;
   catalog::Timeline timeline_;
   ObjectFilter filter_;
+  std::map<kube::ObjectKey, std::vector<int64_t>> removals_;  // of objects with data, in a range
   Deletions found_;
 };
 

@@ -248,7 +248,7 @@ absl::StatusOr<Histories> HistoriesOf(base::Files& files, base::Clock& clock, ba
                                                      full.last_revision)});
     const bool in_next =
         !last && i > 0 && parts.fulls[i + 1]->compact_revision <= parts.fulls[i - 1]->last_revision;
-    if (in_archive || in_next) continue;
+    if (in_archive || in_next || full.last_revision < query.snapshots_from) continue;
     RETURN_IF_ERROR(base::Annotate(gatherer.TakeFull(full, times), full.name));
   }
   for (const catalog::Object* segment : parts.segments) {

@@ -78,7 +78,8 @@ struct HistoryQuery {
   // Merged ranges outside of which the archive is known to have no change of these keys.
   std::optional<std::vector<catalog::Range>> only;
   int64_t last_revision = std::numeric_limits<int64_t>::max();
-  size_t values_max = 0;  // so many of each key's newest changes come with their value
+  size_t values_max = 0;       // so many of each key's newest changes come with their value
+  int64_t snapshots_from = 0;  // snapshots of earlier revisions are not read
 };
 using Histories = std::map<std::string, std::vector<Change>>;
 

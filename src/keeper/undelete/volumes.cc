@@ -23,8 +23,11 @@ VolumeDecision DecideMissingVolume(const VolumeFacts& facts) {
   const Json& volume = facts.step.object;
   const std::string name = kube::DisplayName(facts.step.key);
   const std::string policy = kube::TextAt(volume, "spec.persistentVolumeReclaimPolicy");
-  const bool safe = IsRetained(volume) || ClaimOfVolume(volume).name.empty() ||
-                    ClaimUses(facts.live_claim, facts.step);
+  // Storage is reclaimed only after its claim is deleted, and a restored claim has another UID.
+  const bool used = ClaimUses(facts.live_claim, facts.step);
+  const bool never_released =
+      used && kube::At(facts.live_claim, "metadata.uid") == kube::At(volume, "spec.claimRef.uid");
+  const bool safe = IsRetained(volume) || ClaimOfVolume(volume).name.empty() || never_released;
   if (safe || facts.step.named) {
     return {.action = Action::kCreate,
             .warning = safe ? ""
@@ -32,6 +35,12 @@ VolumeDecision DecideMissingVolume(const VolumeFacts& facts) {
                                           "still exists",
                                           name, policy),
             .claim_ref = ClaimRefFor(facts)};
+  }
+  if (used) {
+    return {.action = Action::kFail,
+            .detail = fmt::format("it was deleted with its data (policy {}): delete {}, which "
+                                  "waits for it, and run again for a new, empty volume",
+                                  policy, kube::DisplayName(ClaimOfVolume(volume)))};
   }
   return {.action = Action::kSkip,
           .detail = "deleted with its data",

@@ -30,6 +30,13 @@ TEST(DecideVolume, CreatesAMissingVolumeOnlyIfItsStorageWasRetained) {
   EXPECT_TRUE(DecisionFor("Delete", nullptr, nullptr).data_lost);
 }
 
+TEST(DecideVolume, DoesNotCreateAReclaimedVolumeForARestoredClaim) {
+  Json claim = ClaimUsing("v");
+  EXPECT_EQ(DecisionFor("Delete", nullptr, claim).action, Action::kFail);
+  claim["metadata"]["uid"] = "old";
+  EXPECT_EQ(DecisionFor("Delete", nullptr, claim).action, Action::kCreate);
+}
+
 TEST(DecideVolume, NeverGivesAUidToAVolumeThatWouldBeReclaimed) {
   EXPECT_EQ(
       DecisionFor("Retain", VolumeWith("Retain", "Released"), ClaimUsing("v")).claim_ref["uid"],

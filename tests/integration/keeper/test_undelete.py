@@ -204,6 +204,22 @@ def test_an_object_without_its_key_does_not_stop_the_others():
         assert 'secret/db -n shop: encrypted with aesgcm key "lost"' in run.out and kube.get("ConfigMap", "a"), run
 
 
+def test_an_earlier_deletion_is_named_and_old_snapshots_are_not_needed():
+    with fake_kube() as kube:
+        kube.add("Secret", "db", data={"a": b64("original")})
+        first = kube.remove(key_of("Secret", "db"))
+        kube.add("Secret", "db")
+        kube.archive()
+        kube.keeper.ok("backup")
+        kube.remove(key_of("Secret", "db"))
+        kube.archive()
+        assert f"--until {first} " in kube.keeper.ok("undelete", "--since", str(first)).err
+
+        kube.keeper.stop()
+        kube.keeper.objects(kind="fulls")[0].write_bytes(b"damaged")
+        assert f"--at {first - 1} restores the earlier one" in kube.keeper.ok("undelete", "secret/db", "-n", "shop").err
+
+
 def test_a_stored_version_that_is_no_longer_served():
     with fake_kube() as kube:
         kube.add("CronJob", "old", apiVersion="batch/v1beta1")
