@@ -42,6 +42,25 @@ bool HasSeenLastSnapshot(const absl::StatusOr<StoreSummary>& stores, const Agent
          stores->newest_snapshot->last_revision >= state.last_full_revision;
 }
 
+// Whether the stores cannot restore the newest revision that they were given.
+bool LacksNewestData(const StoreSummary& stores) {
+  return !stores.newest_snapshot.has_value() || !catalog::Usable(*stores.newest_snapshot) ||
+         stores.mark.revision > stores.restorable_revision;
+}
+
+// Nothing after a lost segment can be restored until there is a snapshot past it.
+void RequestSnapshotPastLoss(const catalog::Inventory& stored, const StoreSummary& summary,
+                             ActiveTimeline& timeline) {
+  const std::optional<catalog::Object> last = timeline.state().last_full;
+  if (summary.timeline != timeline.id() || !last.has_value()) return;
+  const int64_t covered = std::max(last->last_revision, summary.restorable_revision);
+  const auto is_lost = [&](const catalog::Object& o) {
+    return o.kind == catalog::Kind::kSegment && o.timeline == timeline.id() && !o.pruned &&
+           o.stores.empty() && !o.damaged.empty() && o.last_revision > covered;
+  };
+  if (std::ranges::any_of(stored.objects, is_lost)) timeline.RequestSnapshot("a segment is lost");
+}
+
 }  // namespace
 
 absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
@@ -93,9 +112,7 @@ base::Duration Monitor::Step() {
   evidence_.cluster = std::move(cluster);
   if (!read) return kStepEvery;
   if (stores.ok()) {
-    stores_lost_data_ =
-        before.state.uncovered_for.has_value() &&
-        (!stores->newest_snapshot.has_value() || !catalog::Usable(*stores->newest_snapshot));
+    stores_lost_data_ = before.state.uncovered_for.has_value() && LacksNewestData(*stores);
   }
   evidence_.stores = std::move(stores);
   return kStepEvery;
@@ -114,7 +131,12 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
                                         .cancelled = &context_.scheduler.stopping(),
                                         .mark_missing = true}));
   tracker_.Observe(known.inventory);
-  return Summarize(context_.cluster, known, NamesOfUnopened(stores), env.clock.Wall());
+  StoreSummary summary =
+      Summarize(context_.cluster, known, NamesOfUnopened(stores), env.clock.Wall());
+  if (const auto timeline = tracker_.current(); timeline != nullptr) {
+    RequestSnapshotPastLoss(known.inventory, summary, *timeline);
+  }
+  return summary;
 }
 
 void Monitor::PublishProblems(const std::vector<std::string>& problems) {

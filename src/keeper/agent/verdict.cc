@@ -8,6 +8,7 @@
 #include "agent/history.h"
 #include "base/status.h"
 #include "catalog/coverage.h"
+#include "catalog/rollup.h"
 #include "catalog/windows.h"
 #include "config/units.h"
 
@@ -29,16 +30,24 @@ void KeepLaterDrill(const std::optional<DrillResult>& drill, std::optional<Drill
   if (drill.has_value() && (!last->has_value() || (*last)->began <= drill->began)) *last = drill;
 }
 
-// By the text under which `verify --acknowledge` records it.
-bool LossIsAcknowledged(const ledger::Catalog& known, const catalog::Object& object) {
-  return std::any_of(object.damaged.begin(), object.damaged.end(), [&](const std::string& store) {
-    return ledger::IsAcknowledged(known, fmt::format("store {}: {} is lost", store, object.name));
-  });
+// By the text under which `verify --acknowledge` records it: of a segment in a roll-up, that names
+// the roll-up.
+bool LossIsAcknowledged(const ledger::Catalog& known, const catalog::Containers& containers,
+                        const catalog::Object& object) {
+  for (const std::string& store : object.damaged) {
+    for (const std::string& name :
+         {object.name, *object.In(store).name, containers.OutermostOf(object)}) {
+      if (ledger::IsAcknowledged(known, fmt::format("store {}: {} is lost", store, name)))
+        return true;
+    }
+  }
+  return false;
 }
 
 void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& known,
                       const std::optional<catalog::Alarm>& alarm, catalog::Time now,
                       StoreSummary* summary) {
+  const catalog::Containers containers(known.inventory);
   const catalog::Object* proven = nullptr;
   for (const catalog::Object& o : known.inventory.objects) {
     // Of a roll-up it matters where its parts are.
@@ -60,7 +69,7 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
       continue;
     }
     if (o.stores.empty() && !o.damaged.empty()) {
-      summary->objects_lost += !LossIsAcknowledged(known, o);
+      summary->objects_lost += !LossIsAcknowledged(known, containers, o);
       continue;
     }
     for (const std::string& store : cluster.stores) {

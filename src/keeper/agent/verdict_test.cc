@@ -116,6 +116,18 @@ TEST_F(VerdictTest, ADamagedNewestSnapshotOrASilentStoreIsARisk) {
   EXPECT_THAT(Judged().risks, Contains("store offsite cannot be read"));
 }
 
+TEST_F(VerdictTest, ALostSegmentIsARiskUntilItOrItsRollUpIsAcknowledged) {
+  catalog::Object& lost = known_.inventory.objects.emplace_back(catalog::Segment(5, 9, 100, 110));
+  lost.stores.clear();
+  lost.damaged = {"disk"};
+  lost.held["disk"] = {.name = std::string("roll-up")};
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no intact copy")));
+  const ledger::Fact fact =
+      ledger::Acknowledgement(known_.inventory.cluster, "store disk: roll-up is lost");
+  known_.acknowledgements.insert(std::get<ledger::Annotated>(fact).name);
+  EXPECT_THAT(Judged().risks, IsEmpty());
+}
+
 TEST_F(VerdictTest, ASurvivorsSnapshotIsARisk) {
   known_.inventory.objects[0].strain = catalog::kNoQuorum;
   EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("without a quorum")));
