@@ -16,6 +16,7 @@ namespace changes {
 namespace {
 
 constexpr base::Duration kAlarmWindow = std::chrono::minutes(1);
+constexpr base::Duration kRestartTimeMax = std::chrono::minutes(5);
 constexpr size_t kAlarmsMax = 5;
 constexpr size_t kScopesMax = 100;
 constexpr size_t kHeadsNamed = 3;
@@ -244,7 +245,10 @@ void DeletionWatch::Count(Deletion deletion) {
     }
   }
   // After a restart the window is empty, but the burst that it interrupted goes on.
-  if (!deletion.in_alarm && deletion.revision <= resumed_until_) AddToAlarm(&deletion);
+  if (!deletion.in_alarm && deletion.revision <= resumed_until_ &&
+      std::chrono::abs(deletion.time - alarms_.back().ended) <= kRestartTimeMax) {
+    AddToAlarm(&deletion);
+  }
   recent_.push_back(std::move(deletion));
   if (recent_.size() > threshold_) recent_.pop_front();
   unexamined_ = std::min(unexamined_ + 1, recent_.size());

@@ -104,6 +104,15 @@ TEST_F(AlarmTest, AReplayOfTheLastFewDeletionsCompletesIt) {
   EXPECT_EQ(Alarms().at(0).revisions.last, 26);
 }
 
+TEST_F(AlarmTest, ADeletionLongAfterARestartDoesNotReviveIt) {
+  DeleteMany("/registry/secrets/a/s", 20);
+  ASSERT_THAT(Alarms(), SizeIs(1));
+  history_.Wait(2 * kAlarmShownFor);
+  Restart();
+  history_.Delete("/registry/secrets/a/meant");
+  EXPECT_THAT(Alarms(), IsEmpty());
+}
+
 TEST_F(AlarmTest, ADamagedFileIsAnErrorUntilTheWatchReplacesIt) {
   ASSERT_OK(base::MakeDirectories(files_, base::DirName(path_), 0700));
   for (const char* text : {"", "[1]", R"([{"timeline": "t"}])"}) {

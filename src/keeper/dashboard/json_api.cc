@@ -6,6 +6,7 @@
 #include <charconv>
 #include <chrono>
 #include <nlohmann/json.hpp>
+#include <thread>
 #include <utility>
 
 #include "base/status.h"
@@ -34,6 +35,8 @@ namespace {
 using Json = nlohmann::json;
 
 constexpr base::Duration kCatalogFreshFor = std::chrono::seconds(2);
+// How long a request waits for the catalog that another one is loading.
+constexpr base::Duration kCatalogWaitMax = std::chrono::seconds(15);
 // How long one request may spend on filling the cache.
 constexpr base::Duration kIndexBudget = std::chrono::milliseconds(400);
 constexpr size_t kVersionsByDefault = 50;
@@ -354,7 +357,16 @@ bool JsonApi::IsFresh(const std::shared_ptr<const Loaded>& loaded) const {
 
 std::shared_ptr<const JsonApi::Loaded> JsonApi::Load(const config::Cluster& cluster) {
   Slot& slot = slots_.at(cluster.name);
-  const std::lock_guard lock(slot.mutex);
+  // A store that hangs must not take every worker from the other clusters.
+  std::unique_lock lock(slot.mutex, std::defer_lock);
+  const base::Duration give_up = source_.env.clock.Monotonic() + kCatalogWaitMax;
+  while (!lock.try_lock()) {
+    if (source_.env.clock.Monotonic() > give_up) {
+      return std::make_shared<const Loaded>(
+          Loaded{absl::UnavailableError("the stores are slow to respond; try again")});
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  }
   if (IsFresh(slot.loaded)) return slot.loaded;
   slot.loaded.reset();
   const base::Duration began = source_.env.clock.Monotonic();

@@ -12,6 +12,8 @@ DeletionAlarm::DeletionAlarm(repository::Environment env, const config::Config& 
       watch_(std::make_shared<changes::DeletionWatch>(
           env.files, changes::AlarmsPath(config.state_dir, cluster.name),
           cluster.mass_deletion_objects)) {
+  // A 0 would claim that nothing was deleted.
+  if (!cluster.policy.archive() || cluster.mass_deletion_objects == 0) return;
   const base::MetricLabels labels = {{"cluster", cluster.name}};
   auto& objects = metrics.Gauge("engram_keeper_mass_deletion_objects",
                                 "Objects lost in mass deletions of the last hour.", labels);

@@ -5,6 +5,7 @@ import contextlib
 import os
 import re
 import shutil
+import signal
 
 import pytest
 from engram_testing import scratch
@@ -141,6 +142,17 @@ def use_the_keyboard(page, fleet, problems):
     page.get_by_text("engram-keeper plan healthy").wait_for()
 
 
+def freeze_the_keeper(page, fleet):
+    page.clock.install()
+    page.goto(f"{fleet.url}?token={fleet.token}")
+    assert "✓ Protected" in settled(page, "before-the-freeze")
+    fleet.daemon.send_signal(signal.SIGSTOP)
+    try:
+        wait_for("the verdict to be withdrawn", lambda: page.clock.run_for(10_000) or "Protected" not in page.locator("main").inner_text())
+    finally:
+        fleet.daemon.send_signal(signal.SIGCONT)
+
+
 def test_every_page_of_three_clusters():
     playwright = pytest.importorskip("playwright.sync_api")
     if not (chromium := shutil.which("chromium")):
@@ -154,3 +166,5 @@ def test_every_page_of_three_clusters():
                     walk(page, fleet, look, fleet.members if look == "light" else ["healthy"])
             with watched_page(browser, fleet.url, "light") as (page, problems):
                 use_the_keyboard(page, fleet, problems)
+            with watched_page(browser, fleet.url, "light") as (page, _):
+                freeze_the_keeper(page, fleet)

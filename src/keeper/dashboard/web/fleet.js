@@ -4,6 +4,7 @@ import {badge, command, facts, fill, h, headline, link, loading, notice, sentenc
 import {MINUTE, agoText, isoTime, parseTime, plural, roughText, spanText, timeText} from './format.js';
 
 const REFRESH_EVERY = 10e3;
+const RESPONSE_WITHIN = 30e3;
 const DAY_STATES = {continuous: 'Every change', gap: 'Has a gap', snapshots: 'Snapshots only', none: 'No backups'};
 
 export function overviewFacts(overview) {
@@ -74,21 +75,27 @@ export function fleetPage({root, signal, clusters}) {
   fill(root, top, cards);
   let ordered = false;
 
+  const update = (i, report) => {
+    reports.set(clusters[i], report);
+    fill(top, verdict(clusters, reports));
+    // Keyboard focus survives the refresh.
+    const focusable = () => [...cards[i].querySelectorAll('a, button')];
+    const focused = focusable().indexOf(document.activeElement);
+    fill(cards[i], cardContent(clusters[i], report));
+    focusable()[focused]?.focus({preventScroll: true});
+    if (ordered || reports.size < clusters.length) return;
+    // What needs attention comes first. Only once: cards must not move under the pointer.
+    ordered = true;
+    root.append(...[...clusters.keys()].sort((a, b) => urgency(reports.get(clusters[b])) - urgency(reports.get(clusters[a]))).map((at) => cards[at]));
+  };
+
   clusters.forEach(async (name, i) => {
     while (!signal.aborted) {
+      // An old verdict must not stay up while the keeper or a store hangs.
+      const overdue = setTimeout(() => update(i, {error: new Error(`the keeper has not responded for ${RESPONSE_WITHIN / 1000} s`)}), RESPONSE_WITHIN);
       const report = await get(`clusters/${name}/overview`, {}, signal).then(({result}) => ({overview: result}), (error) => ({error}));
-      reports.set(name, report);
-      fill(top, verdict(clusters, reports));
-      // Keyboard focus survives the refresh.
-      const focusable = () => [...cards[i].querySelectorAll('a, button')];
-      const focused = focusable().indexOf(document.activeElement);
-      fill(cards[i], cardContent(name, report));
-      focusable()[focused]?.focus({preventScroll: true});
-      if (reports.size === clusters.length && !ordered) {
-        // What needs attention comes first. Only once: cards must not move under the pointer.
-        ordered = true;
-        root.append(...clusters.map((_, at) => at).sort((a, b) => urgency(reports.get(clusters[b])) - urgency(reports.get(clusters[a]))).map((at) => cards[at]));
-      }
+      clearTimeout(overdue);
+      update(i, report);
       await pause(REFRESH_EVERY, signal);
     }
   });
