@@ -74,7 +74,7 @@ def test_segments_in_blocks_are_read_and_damaged_one_by_one(rolled_up, by_time):
     before, hit, after = held_runs(keeper)[0][:3]
 
     def seen():
-        return (keeper.json("list", "--all"), keeper.windows(), keeper.json("history", "/key/1"),
+        return ({o["name"]: o for o in keeper.json("list", "--all")}, keeper.windows(), keeper.json("history", "/key/1"),
                 keys_of(keeper.run("export", "--at", hit["last_seen"])))
 
     unfolded = seen()
