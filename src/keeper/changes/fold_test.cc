@@ -10,7 +10,6 @@ namespace {
 using samples::kOwned;
 using samples::kTerminating;
 using samples::Stored;
-using std::chrono::minutes;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
@@ -72,12 +71,12 @@ TEST_F(FoldTest, ANamespaceDeletionIsOneEntryThatUndoesFromBeforeItBegan) {
   FillShop();
   BeginRange();
   const int64_t began = history_.Put(kShop, Stored("v1", "Namespace", kTerminating));
-  history_.Wait(minutes(5));
+  history_.Wait(std::chrono::minutes(5));
   history_.Put("/registry/configmaps/pay/c", Stored("v1", "ConfigMap"));
   EmptyShop();
   history_.Put("/registry/pods/shop/p", Stored("v1", "Pod", kTerminating));
   history_.Put(kShop, Stored("v1", "Namespace", kTerminating));
-  history_.Wait(minutes(5));
+  history_.Wait(std::chrono::minutes(5));
   history_.Delete("/registry/pods/shop/p");
   history_.Delete(kShop);
   EXPECT_THAT(
@@ -120,7 +119,7 @@ TEST_F(FoldTest, ACrdTakesItsResourcesFromAllNamespaces) {
 
 TEST_F(FoldTest, ABurstIsOneEntryAndAFewDeletionsAreEachOne) {
   for (int i = 0; i < 5; ++i) history_.Delete(fmt::format("/registry/secrets/a/s{}", i));
-  history_.Wait(minutes(1));
+  history_.Wait(std::chrono::minutes(1));
   history_.Delete("/registry/secrets/a/it's");
   EXPECT_THAT(Lines(), ElementsAre(HasSubstr(R"(undelete prod 'secret/it'\''s' -n a --at 6)"),
                                    "deleted 5 objects in namespace a (5 Secrets) |  | "
@@ -190,7 +189,7 @@ TEST_F(FoldTest, SecretDataIsNotInTheDetail) {
 TEST_F(FoldTest, ValuesThatCannotBeReadAreListedWithoutDetail) {
   for (const char* value : {"k8s:enc:aescbc:v1:k:0123", "k8s:enc:aescbc:v1:k:4567", "{\"cut"}) {
     history_.Put("/registry/secrets/a/s", value);
-    history_.Wait(minutes(2));
+    history_.Wait(std::chrono::minutes(2));
   }
   EXPECT_THAT(Lines(), ElementsAre(HasSubstr("changed secret/s -n a |  |"),
                                    HasSubstr("changed secret/s -n a |  |"), HasSubstr("created")));
