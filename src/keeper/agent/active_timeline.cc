@@ -217,7 +217,8 @@ void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::stri
 }
 
 void ActiveTimeline::CoverLocked(catalog::Time at) {
-  if (at == catalog::Time(0)) return;
+  // The archive restores nothing before there is a snapshot below it.
+  if (at == catalog::Time(0) || !state_.last_full.has_value()) return;
   // What is ahead of a clock that was set back was just now, as far as anybody can tell.
   const base::Instant now = base::Now(clock_);
   coverage_.Captured(now.steady - std::max(base::Duration(0), now.wall - at));

@@ -104,11 +104,9 @@ absl::StatusOr<std::shared_ptr<stores::Store>> Machine::OpenStore(const config::
           .sees_faults = role_ == Role::kKeeper,
           .own_clock = site_.stores_have_clocks ? &clock : nullptr});
 
-  if (role_ == Role::kRecovery) {
-    if (site_.plant == Plant::kNoFailover && index > 0) view = WithoutData(std::move(view));
-  } else if (site_.plant == Plant::kTrustAcknowledgement) {
+  if (role_ == Role::kKeeper && site_.plant == Plant::kTrustAcknowledgement) {
     view = WithWriteCache(std::move(view), clock);
-  } else if (site_.plant == Plant::kGiveUpOnStore) {
+  } else if (role_ == Role::kKeeper && site_.plant == Plant::kGiveUpOnStore) {
     view = GivingUp(std::move(view));
   }
   opened = std::move(view);
@@ -152,6 +150,11 @@ void Machine::DieAfter(uint64_t operations, bool power_cut) {
 
 // Only the machine's own thread counts, so that a seed dies at the same operation each time.
 absl::Status Machine::Operate() {
+  if (site_.plant == Plant::kDamageSpreads && role_ == Role::kRecovery) {
+    for (const auto& bucket : site_.buckets) {
+      if (bucket->was_damaged()) return absl::DataLossError("planted: an object is damaged");
+    }
+  }
   const bool counts = std::this_thread::get_id() == thread_ && !site_.checking;
   if (counts && operations_left_ > 0 && --operations_left_ == 0) Die();
   return dead_ ? absl::UnavailableError("the machine is dead") : absl::OkStatus();

@@ -33,16 +33,6 @@ class WriteCache final : public stores::Decorator {
   const std::unique_ptr<Store> store_;
 };
 
-class NoData final : public stores::Decorator {
- public:
-  using Decorator::Decorator;
-  absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
-                   const Deadline& deadline) override {
-    if (HoldsData(name)) return absl::UnavailableError("planted: only the first store is read");
-    return Decorator::Get(name, offset, length, sink, deadline);
-  }
-};
-
 class GiveUp final : public stores::Decorator {
  public:
   using Decorator::Decorator;
@@ -61,9 +51,6 @@ class GiveUp final : public stores::Decorator {
 std::unique_ptr<stores::Store> WithWriteCache(std::unique_ptr<stores::Store> store,
                                               const base::Clock& clock) {
   return std::make_unique<WriteCache>(std::move(store), clock);
-}
-std::unique_ptr<stores::Store> WithoutData(std::unique_ptr<stores::Store> store) {
-  return std::make_unique<NoData>(std::move(store));
 }
 std::unique_ptr<stores::Store> GivingUp(std::unique_ptr<stores::Store> store) {
   return std::make_unique<GiveUp>(std::move(store));

@@ -13,7 +13,7 @@ namespace keeper_sim {
 enum class Plant {
   kNone,
   kTrustAcknowledgement,  // a write that a store acknowledged is "confirmed" from a local cache
-  kNoFailover,            // a restore reads data from the first store only
+  kDamageSpreads,         // one damaged object makes every store unreadable
   kNoRecoveryKey,         // backups are encrypted for the host's identity alone
   kIgnoreWindow,          // retention keeps no recovery window
   kStaleSource,           // the daemon reads from members without a quorum
@@ -36,7 +36,7 @@ inline constexpr std::array<PlantInfo, 10> kPlants = {{
      "trust-acknowledgement",
      1,
      {"store: acknowledging without storing", "operator: backup"}},
-    {Plant::kNoFailover, "no-failover", 2, {"store: object removed"}},
+    {Plant::kDamageSpreads, "damage-spreads", 2, {"store: object removed"}},
     {Plant::kNoRecoveryKey, "no-recovery-key", 3},
     {Plant::kIgnoreWindow, "ignore-window", 4, {"operator: prune"}},
     {Plant::kStaleSource, "stale-source", 5, {"cluster: member lagging"}},
@@ -49,7 +49,6 @@ inline constexpr std::array<PlantInfo, 10> kPlants = {{
 
 std::unique_ptr<stores::Store> WithWriteCache(std::unique_ptr<stores::Store> store,
                                               const base::Clock& clock);
-std::unique_ptr<stores::Store> WithoutData(std::unique_ptr<stores::Store> store);
 std::unique_ptr<stores::Store> GivingUp(std::unique_ptr<stores::Store> store);
 
 // Whether an object of this name holds backed-up data, as opposed to records about it.
