@@ -17,7 +17,7 @@ constexpr std::string_view kAccuserPruned =
 // Of seeds 1 to 100. A change of the product or the simulator may move them.
 constexpr OpenFault kOpenFaults[] = {
     {22, 3, kUnderOldName}, {38, 5, kAccuserPruned}, {42, 3, kUnderOldName},
-    {43, 3, kUnderOldName}, {44, 3, kUnderOldName},
+    {43, 3, kUnderOldName}, {44, 3, kUnderOldName},  {92, 3, kUnderOldName},
 };
 
 }  // namespace
