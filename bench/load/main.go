@@ -18,11 +18,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/credentials/insecure"
 )
 
 var (
-	endpoint   = flag.String("endpoint", "", "HOST:PORT of the server")
+	endpoint   = flag.String("endpoint", "", "HOST:PORT of the server; kube and failover take several, separated by commas")
 	conns      = flag.Int("conns", 8, "connections")
 	inFlight   = flag.Int("in-flight", 256, "puts in flight")
 	keys       = flag.Int("keys", 10000, "different keys")
@@ -36,12 +35,13 @@ var (
 
 func main() {
 	if len(os.Args) < 2 {
-		fail(fmt.Errorf("usage: load fill|paced|watch|range -endpoint HOST:PORT [flags]"))
+		fail(fmt.Errorf("usage: load fill|paced|watch|range|kube|failover -endpoint HOST:PORT [flags]"))
 	}
-	commands := map[string]func([]*grpc.ClientConn) (any, error){"fill": fill, "paced": paced, "watch": watch, "range": ranges}
+	commands := map[string]func([]*grpc.ClientConn) (any, error){"fill": fill, "paced": paced, "watch": watch, "range": ranges,
+		"kube": kube, "failover": failover}
 	command := commands[os.Args[1]]
 	if err := flag.CommandLine.Parse(os.Args[2:]); err != nil || command == nil || *endpoint == "" {
-		fail(fmt.Errorf("usage: load fill|paced|watch|range -endpoint HOST:PORT [flags]"))
+		fail(fmt.Errorf("usage: load fill|paced|watch|range|kube|failover -endpoint HOST:PORT [flags]"))
 	}
 	connections, err := dial(*conns)
 	if err != nil {
@@ -62,9 +62,13 @@ func fail(err error) {
 }
 
 func dial(n int) ([]*grpc.ClientConn, error) {
+	security, err := transportCredentials()
+	if err != nil {
+		return nil, err
+	}
 	var all []*grpc.ClientConn
 	for i := 0; i < n; i++ {
-		c, err := grpc.NewClient("passthrough:///"+*endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		c, err := grpc.NewClient("passthrough:///"+endpoints()[i%len(endpoints())], grpc.WithTransportCredentials(security),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 		if err != nil {
 			return nil, err
