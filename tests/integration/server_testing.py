@@ -12,7 +12,7 @@ from engram_testing import ENGRAM, ROOT
 _loader = importlib.machinery.SourceFileLoader("cluster_suite", str(ROOT / "tests/integration/cluster"))
 _suite = importlib.util.module_from_spec(importlib.util.spec_from_loader(_loader.name, _loader))
 _loader.exec_module(_suite)
-cluster = _suite.cluster
+Cluster, Node, cluster = _suite.Cluster, _suite.Node, _suite.cluster
 
 
 def server_program(kind):

@@ -1,0 +1,71 @@
+"""Under a real kube-apiserver with constant writes and a watch, three members change from etcd to Engram and back, one at a time."""
+import concurrent.futures
+import os
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+import rig
+from engram_testing import ROOT, wait_for
+from server_testing import cluster, server_program
+
+sys.path.append(str(ROOT / "tests/interop/kube"))
+import cluster as kube  # noqa: E402
+
+pytestmark = pytest.mark.slow
+MAPS = "/api/v1/namespaces/default/configmaps"
+
+
+def write(port, done, written):
+    api = kube.Api(port)
+    while not done.wait(0.01):
+        name = f"map-{len(written)}"
+        status, body = api.request("POST", MAPS, {"metadata": {"name": name}})
+        assert status == 201, body
+        written.append(name)
+
+
+def watch(port, version, seen):
+    for event in kube.Api(port).stream(f"{MAPS}?watch=true&resourceVersion={version}"):
+        assert event["type"] == "ADDED", event
+        name = event["object"]["metadata"]["name"]
+        if name == "last":
+            return
+        seen.append(name)
+
+
+def hashes_are_equal(nodes):
+    revision = min(int(node.status()["header"]["revision"]) for node in nodes)
+    return len({node.ok("/v3/maintenance/hashkv", {"revision": revision})["hash"] for node in nodes}) == 1
+
+
+def test_members_change_from_etcd_to_engram_and_back(monkeypatch):
+    monkeypatch.setenv("KUBE_WATCHCACHE_CONSISTENCY_CHECKER", "true")
+    programs = Path(os.environ.get("ENGRAM_KUBE_APISERVER") or rig.program("kube", "kube-apiserver")).parent
+    etcd, engram = server_program("etcd"), server_program("engram")
+    done, written, seen = threading.Event(), [], []
+    with concurrent.futures.ThreadPoolExecutor(2) as pool, cluster() as c, kube.Cluster(etcd, [], keep=False) as plane:
+        c.start_new(3, programs=[etcd] * 3)
+        plane.server.url = ",".join(f"http://{node.endpoint}" for node in c.nodes)
+        plane.start_api_server(programs, [])
+        api = kube.Api(plane.api_port)
+        wait_for("the default namespace", lambda: api.request("GET", "/api/v1/namespaces/default")[0] == 200)
+        watcher = pool.submit(watch, plane.api_port, api.get(MAPS)["metadata"]["resourceVersion"], seen)
+        writer = pool.submit(write, plane.api_port, done, written)
+
+        try:
+            for program in (engram, etcd):
+                for node in c.nodes:
+                    node.program = program
+                    node.restart()
+                    count = len(written)
+                    wait_for("more writes", lambda count=count: len(written) > count + 50 or writer.done())
+                    assert hashes_are_equal(c.nodes)
+        finally:
+            done.set()
+        writer.result()
+        assert api.request("POST", MAPS, {"metadata": {"name": "last"}})[0] == 201
+        watcher.result(timeout=60)
+        assert seen == written
+        print(f"{len(written)} writes")

@@ -1,0 +1,64 @@
+"""etcd's robustness checker judges histories of pure and mixed clusters under faults. Each test runs for ENGRAM_ROBUSTNESS_MINUTES, at least one round."""
+import collections
+import json
+import os
+import shutil
+import subprocess
+import time
+
+import pytest
+import rig
+from faults import faulty_cluster, minutes, seeded_random
+
+pytestmark = pytest.mark.slow
+FAULTS = ["kill", "pause", "partition", "move_leader", "replace"]
+VALIDATIONS = {"Linearization validation passes", "Watch validation passes", "Serializable validation passes"}
+# The checker reads every WAL from its first entry.
+WHOLE_LOG = ["--max-wals=0", "--snapshot-count=1000000"]
+
+
+def check_history(environment, folder):
+    """The checker exits with 0 on a violation too; its assertions are in a file."""
+    output = folder / "assertions.jsonl"
+    run = subprocess.run([rig.program("etcd-robustness", "finally")], env={**environment, "ANTITHESIS_SDK_LOCAL_OUTPUT": str(output)},
+                         capture_output=True, text=True)
+    assert run.returncode == 0, run.stderr[-3000:]
+    records = [json.loads(line).get("antithesis_assert") for line in output.read_text().splitlines()]
+    reached = [record for record in records if record and record["hit"]]
+    assert not [(record["message"], record["details"]) for record in reached if not record["condition"]], f"the report is in {folder}"
+    assert {record["message"] for record in reached} >= VALIDATIONS
+
+
+def run_round(kinds, rng, counts, folder):
+    with faulty_cluster(kinds, rng, WHOLE_LOG) as c, (folder / "traffic.log").open("w") as log:
+        environment = {**os.environ, "ETCD_ROBUSTNESS_ENDPOINTS": ",".join(node.endpoint for node in c.nodes),
+                       "ETCD_ROBUSTNESS_DATA_PATHS": ",".join(node.data_dir for node in c.nodes), "ETCD_ROBUSTNESS_REPORT_PATH": str(folder / "report")}
+        traffic = subprocess.Popen([rig.program("etcd-robustness", "traffic")], env=environment, stdout=log, stderr=log)
+        try:
+            # It begins by checking that the cluster is empty.
+            rig.wait_for("the first write", lambda: c.nodes[0].status()["header"]["revision"] != "1")
+            while traffic.poll() is None:
+                fault = min(rng.sample(FAULTS, len(FAULTS)), key=counts.__getitem__)
+                getattr(c, fault)(c.any_member())
+                counts[fault] += 1
+                time.sleep(rng.uniform(0.3, 1.5))
+        finally:
+            traffic.kill()
+            traffic.wait()
+        assert traffic.returncode == 0, (folder / "traffic.log").read_text()[-3000:]
+        for node in c.nodes:
+            assert not node.died(), f"{node.name} ended by itself"
+            node.stop()
+        check_history(environment, folder)
+
+
+@pytest.mark.parametrize("mixed", [False, True], ids=["pure", "mixed"])
+def test_histories_are_valid_under_faults(mixed, tmp_path):
+    rng, counts, end = seeded_random(), collections.Counter(), minutes("ENGRAM_ROBUSTNESS_MINUTES")
+    while len(counts) <= len(FAULTS) or time.monotonic() < end:
+        folder = tmp_path / f"round-{counts['rounds']}"
+        folder.mkdir()
+        run_round(["engram", rng.choice(["engram", "etcd"]), "etcd"] if mixed else ["engram"] * 3, rng, counts, folder)
+        shutil.rmtree(folder)
+        counts["rounds"] += 1
+    print(dict(counts))
