@@ -12,6 +12,9 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # GCC 12 reports false positives of these in inlined standard library code.
   list(APPEND ENGRAM_WARNINGS -Wno-restrict -Wno-maybe-uninitialized -Wno-stringop-overflow -Wno-array-bounds
        -Wno-stringop-overread -Wno-dangling-pointer)
+else()
+  # As in GCC, where it is not part of -Wconversion.
+  list(APPEND ENGRAM_WARNINGS -Wno-sign-conversion)
 endif()
 
 # Clang accepts a precompiled header only with the same threading flag, and ccache can keep one only without a timestamp.
@@ -33,13 +36,10 @@ set(ENGRAM_COMMON_HEADERS <algorithm> <array> <atomic> <chrono> <condition_varia
     <google/protobuf/repeated_field.h> <google/protobuf/unknown_field_set.h> <nlohmann/json.hpp>)
 # Tests spend their time in the libraries: optimising their own code costs more time than it saves.
 set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release,Sanitize>:-O0>)
-if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  # Clang's -Wconversion objects to a loop over a list of int literals.
-  list(APPEND ENGRAM_TEST_OPTIONS -Wno-sign-conversion)
-endif()
 if(ENGRAM_UNITY)
   set(common_libraries absl::any_invocable absl::function_ref absl::status absl::statusor fmt::fmt protobuf::libprotobuf nlohmann_json::nlohmann_json)
   engram_precompiled(engram_common_headers LINK ${common_libraries} HEADERS ${ENGRAM_COMMON_HEADERS})
+  engram_precompiled(engram_unoptimized_headers LINK ${common_libraries} OPTIONS -O0 HEADERS ${ENGRAM_COMMON_HEADERS})
   engram_precompiled(engram_test_headers LINK ${common_libraries} GTest::gmock OPTIONS ${ENGRAM_TEST_OPTIONS}
                      HEADERS ${ENGRAM_COMMON_HEADERS} <gmock/gmock.h> <gtest/gtest.h>)
 endif()
@@ -82,12 +82,20 @@ function(engram_unite target)
   endif()
 endfunction()
 
+# With a sanitizer, optimising takes three times as long as compiling without. It pays only for what the tests run in long loops or deep recursion.
+set(ENGRAM_OPTIMIZED_UNDER_SANITIZERS base wal raft bolt mvcc member vault catalog ledger depot test_support)
+
 # How our own code is compiled: warnings, and the headers above. For tests engram_compile_test.
 function(engram_compile target)
   engram_unite(${target})
   target_compile_options(${target} PRIVATE ${ENGRAM_WARNINGS})
-  if(TARGET engram_common_headers)
-    target_precompile_headers(${target} REUSE_FROM engram_common_headers)
+  set(headers engram_common_headers)
+  if(ENGRAM_SANITIZE AND NOT target IN_LIST ENGRAM_OPTIMIZED_UNDER_SANITIZERS)
+    target_compile_options(${target} PRIVATE -O0)
+    set(headers engram_unoptimized_headers)
+  endif()
+  if(TARGET ${headers})
+    target_precompile_headers(${target} REUSE_FROM ${headers})
   endif()
 endfunction()
 function(engram_compile_test target)
@@ -131,10 +139,11 @@ function(engram_library name)
     target_include_directories(${name} INTERFACE ${root})
     target_link_libraries(${name} INTERFACE ${arg_DEPS} ${arg_EXTERNAL})
   endif()
-  if(tests AND BUILD_TESTING AND NOT ENGRAM_FUZZ)
+  if(tests AND BUILD_TESTING)
     add_executable(${name}_test ${tests})
     target_link_libraries(${name}_test PRIVATE ${name} ${arg_TEST_DEPS} GTest::gmock GTest::gtest_main)
     if(arg_DEEP_TESTS AND ENGRAM_SANITIZE)
+      list(APPEND ENGRAM_OPTIMIZED_UNDER_SANITIZERS ${name}_test)
       engram_compile(${name}_test)
     else()
       engram_compile_test(${name}_test)

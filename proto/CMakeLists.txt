@@ -7,6 +7,10 @@ set(gen ${CMAKE_CURRENT_BINARY_DIR}/gen)
 file(MAKE_DIRECTORY ${gen}/proto)
 find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin REQUIRED)
 
+if(ENGRAM_SANITIZE)
+  add_compile_options(-O0)
+endif()
+
 set(sources)
 foreach(p ${PROTOS})
   add_custom_command(

@@ -14,7 +14,7 @@ target_compile_definitions(engram_program PUBLIC ENGRAM_VERSION="${PROJECT_VERSI
 add_executable(engram main.cc)
 target_link_libraries(engram PRIVATE engram_program engram_gateway)
 engram_compile(engram)
-if(BUILD_TESTING AND NOT ENGRAM_FUZZ)
+if(BUILD_TESTING)
   add_executable(engram_test config_file_test.cc flags_test.cc)
   target_link_libraries(engram_test PRIVATE engram_program GTest::gmock GTest::gtest_main)
   engram_compile_test(engram_test)
