@@ -22,7 +22,7 @@ def write(port, done, written):
     while not done.wait(0.01):
         name = f"map-{len(written)}"
         status, body = api.request("POST", MAPS, {"metadata": {"name": name}})
-        assert status == 201, body
+        assert status == 201, f"{name}: {body['message']}"
         written.append(name)
 
 
@@ -57,6 +57,7 @@ def test_members_change_from_etcd_to_engram_and_back(monkeypatch):
         try:
             for program in (engram, etcd):
                 for node in c.nodes:
+                    print(f"at map-{len(written)}: stopping {node.name} ({Path(node.program).name}); the leader is {c.leader().name}")
                     node.program = program
                     node.restart()
                     count = len(written)
