@@ -95,6 +95,9 @@ void Service::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
       member_.membership()->Find(from) == nullptr) {
     return RespondWithError(*exchange, 403, "the sender is not a member of this cluster");
   }
+  // Both ids are public, and the db has everything that auth protects.
+  if (member_.auth().enabled() && !exchange->connection().verified_client_certificate)
+    return RespondWithError(*exchange, 403, "with auth enabled, repair needs peer certificates");
 
   if (path == kStatePath) return SendState(exchange);
   LOG_INFO("sending the db to a member that is repairing itself",

@@ -1,13 +1,16 @@
 """--engram-auto-repair: one member's db file is swapped or damaged by hand."""
 import concurrent.futures
 import contextlib
+import http.client
 import shutil
 import threading
 from pathlib import Path
 
 import pytest
+import rig
+from auth_testing import FAST, enable_auth, log_in
 from engram_testing import b64, running, wait_for
-from server_testing import cluster, http_get, server_program
+from server_testing import cluster, server_program
 from test_cluster_faults import restore, save_snapshot
 from test_corruption import alarms, assert_does_not_serve, change_a_value, db_of, member_id, wait_as_leader
 
@@ -180,7 +183,32 @@ def test_no_db_is_installed_without_a_majority(third_is, objection):
         assert db_of(victim).read_bytes() == b"garbage" * 4096
 
 
-def test_the_db_is_not_sent_to_a_stranger():
+def test_the_db_is_sent_only_to_members_and_under_auth_only_with_a_certificate():
     with cluster() as c:
-        c.start_new(1)
-        assert http_get(c.nodes[0].peer_port, "/engram/repair/db")[0] == 412
+        node = c.start_new(1, args=FAST).nodes[0]
+        header = node.status()["header"]
+
+        def status_for(cluster_id, sender):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.peer_port, timeout=60)) as connection:
+                connection.request("GET", "/engram/repair/db", headers={"X-Etcd-Cluster-ID": f"{int(cluster_id):x}", "X-Server-From": f"{int(sender):x}"})
+                return connection.getresponse().status
+
+        assert status_for(1, header["member_id"]) == 412
+        assert status_for(header["cluster_id"], 1) == 403
+        assert status_for(header["cluster_id"], header["member_id"]) == 200
+        enable_auth(node)
+        assert status_for(header["cluster_id"], header["member_id"]) == 403
+
+
+def test_users_and_roles_are_repaired_over_mutual_tls(tmp_path):
+    tls = rig.Tls(tmp_path / "tls")
+    peer_tls = [f"--peer-cert-file={tls.file('server.pem')}", f"--peer-key-file={tls.file('server.key')}", f"--peer-trusted-ca-file={tls.ca}"]
+    with cluster() as c:
+        victim = c.start_new(3, scheme="https", args=[*FAST, *REPAIR, *peer_tls, "--peer-client-cert-auth"]).nodes[0]
+        enable_auth(victim)
+        victim.stop()
+        db_of(victim).write_bytes(b"garbage" * 4096)
+        assert victim.start().says(REPLACED)
+        alice = log_in(victim, "alice")
+        assert alice.error("kv/put", {"key": b64("a/1")}) == ""
+        assert alice.error("kv/put", {"key": b64("b/1")}) == "permission denied"
