@@ -115,6 +115,8 @@ function(engram_include_root name out)
   set(${out} ${root} PARENT_SCOPE)
 endfunction()
 
+add_custom_target(library_tests)
+
 # TEST_DEPS: what only the tests may use. LABELS: ctest labels of the unit test.
 # DEEP_TESTS: the tests recurse too deeply for a sanitizer unless they are optimised like the library.
 # SUBFOLDERS: the sources in subfolders belong to the layer too.
@@ -149,8 +151,9 @@ function(engram_library name)
       engram_compile_test(${name}_test)
     endif()
     target_compile_definitions(${name}_test PRIVATE ENGRAM_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
+    add_dependencies(library_tests ${name}_test)
     add_test(NAME ${name}_test COMMAND ${name}_test)
-    set_tests_properties(${name}_test PROPERTIES LABELS "unit;${arg_LABELS}" TIMEOUT 600)
+    set_tests_properties(${name}_test PROPERTIES LABELS "unit;library;${arg_LABELS}" TIMEOUT 600)
     if(ENGRAM_SANITIZE)
       set_tests_properties(${name}_test PROPERTIES TIMEOUT 1200)
     endif()
