@@ -91,7 +91,7 @@ void Service::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
   if (exchange->header("X-Etcd-Cluster-ID") != base::IdToHex(member_.cluster_id()))
     return RespondWithError(*exchange, 412, "cluster ID mismatch");
   uint64_t from = 0;
-  if (!base::ParseHexId(exchange->header("X-Server-From"), &from) ||
+  if (!base::ParseHexId(exchange->header("X-Server-From"), &from) || from == member_.id() ||
       member_.membership()->Find(from) == nullptr) {
     return RespondWithError(*exchange, 403, "the sender is not a member of this cluster");
   }

@@ -185,8 +185,8 @@ def test_no_db_is_installed_without_a_majority(third_is, objection):
 
 def test_the_db_is_sent_only_to_members_and_under_auth_only_with_a_certificate():
     with cluster() as c:
-        node = c.start_new(1, args=FAST).nodes[0]
-        header = node.status()["header"]
+        node, peer = c.start_new(2, args=FAST).nodes
+        header = peer.status()["header"]
 
         def status_for(cluster_id, sender):
             with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.peer_port, timeout=60)) as connection:
@@ -195,6 +195,7 @@ def test_the_db_is_sent_only_to_members_and_under_auth_only_with_a_certificate()
 
         assert status_for(1, header["member_id"]) == 412
         assert status_for(header["cluster_id"], 1) == 403
+        assert status_for(header["cluster_id"], member_id(node)) == 403
         assert status_for(header["cluster_id"], header["member_id"]) == 200
         enable_auth(node)
         assert status_for(header["cluster_id"], header["member_id"]) == 403
