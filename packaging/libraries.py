@@ -8,7 +8,7 @@ from pathlib import Path
 from staging import run, write
 
 # Compiled into the programs, so ldd cannot see them. Boost is too, but its licence asks for no notice in binaries.
-HEADER_ONLY_PACKAGES = ["nlohmann-json3-dev"]
+HEADER_ONLY_PACKAGES = ["libjs-dygraphs", "nlohmann-json3-dev"]
 
 
 @dataclass
