@@ -34,7 +34,7 @@ struct OnceStream {
                         nghttp2_data_source*, void* user_data) {
     std::string& rest = Of(user_data).unsent;
     const size_t n = std::min(room, rest.size());
-    std::memcpy(out, rest.data(), n);
+    std::copy_n(rest.begin(), n, out);
     rest.erase(0, n);
     if (rest.empty()) *flags |= NGHTTP2_DATA_FLAG_EOF;
     return static_cast<ssize_t>(n);
