@@ -181,6 +181,7 @@ bool IdleForDays(Scene& s) {
 template <typename Operation>
 bool OnKeeper(Machine& keeper, Operation operation) {
   const auto result = operation(keeper.context());
+  // NOLINTNEXTLINE(performance-unnecessary-copy-initialization): changed for some results
   absl::Status status = result.status();
   if constexpr (requires { result->outcome; }) {
     if (result.ok()) status = result->outcome;
@@ -338,7 +339,7 @@ void EndFaults(Scene& s, uint64_t one_in) {
     if (ends()) keeper->clock.shift = {};
     if (ends()) keeper->disk().SetCapacity(kUnlimitedDisk);
     if (ends()) keeper->Disarm();
-    if (ends() || ends()) keeper->StartDaemon();
+    if (ends() || ends()) keeper->StartDaemon();  // NOLINT(misc-redundant-expression): two draws
   }
 }
 
