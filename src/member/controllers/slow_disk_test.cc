@@ -12,9 +12,9 @@ class SlowDiskTest : public testing::Test {
  protected:
   SlowDiskTest() { detector_.OnRole(/*leads=*/true, now_); }
 
-  // Member 1 leads and syncs back to back, for `seconds` or until it hands over.
-  std::optional<raft::NodeId> Run(int seconds, int own_ms, const std::map<int, int>& others_ms) {
-    for (const base::Duration end = now_ + std::chrono::seconds(seconds); now_ < end;) {
+  // Member 1 leads and syncs back to back, for `duration_s` or until it hands over.
+  std::optional<raft::NodeId> Run(int duration_s, int own_ms, const std::map<int, int>& others_ms) {
+    for (const base::Duration end = now_ + std::chrono::seconds(duration_s); now_ < end;) {
       detector_.OnLeaderSync(++index_, now_, std::chrono::milliseconds(own_ms));
       for (const auto& [id, ms] : others_ms) {
         detector_.OnFollowerSync(static_cast<raft::NodeId>(id), index_,
