@@ -181,7 +181,8 @@ func (r *run) someRange(current int64) *pb.RangeRequest {
 		q.Limit = int64(r.random.Intn(5))
 	}
 	if r.chance(30) {
-		q.Revision = current - int64(r.random.Intn(12)) + 2
+		// Negative revisions differ on purpose in read-only transactions, and have cases of their own.
+		q.Revision = max(0, current-int64(r.random.Intn(12))+2)
 	}
 	switch r.random.Intn(8) {
 	case 0:
