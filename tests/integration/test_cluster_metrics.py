@@ -1,10 +1,11 @@
 """The metrics of etcd's alerts and dashboard (its "mixin") move when what they measure happens; timeouts of peer connections."""
+import re
 import signal
 import threading
 import time
 
 import pytest
-from engram_testing import wait_for
+from engram_testing import ROOT, wait_for
 from server_testing import cluster
 
 HEALTHY = [
@@ -42,6 +43,9 @@ def test_no_metric_of_the_mixin_is_missing_or_stuck():
         await_above_zero(leader, *HEALTHY)
         await_above_zero(behind, "etcd_network_peer_round_trip_time_seconds_count", label=f'To="{hex_id(leader)}"')
         assert len(series(leader, "etcd_network_peer_sent_failures_total")) == 2
+        for page in ["deploy/alerts/engram.rules.yaml", "docs/operations.md"]:
+            for name in re.findall(r"\betcd_network_peer_[a-z_]+", (ROOT / page).read_text()):
+                assert series(leader, name) or series(leader, name + "_bucket"), f"{page}: the server has no metric {name}"
 
         behind.kill()
         await_above_zero(leader, "etcd_network_peer_sent_failures_total", label=to)
