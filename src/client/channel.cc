@@ -183,7 +183,9 @@ grpc::ChannelArguments Arguments(const Options& options, const Endpoint& endpoin
   if (secure && !options.tls.server_name.empty()) {
     arguments.SetSslTargetNameOverride(options.tls.server_name);
   } else if (secure && endpoint.target.substr(0, 5) == "unix:") {
-    arguments.SetSslTargetNameOverride(endpoint.host.empty() ? "localhost" : endpoint.host);
+    // This name is also the authority of each call. The certificate is checked without the port.
+    const std::string& name = endpoint.authority.empty() ? endpoint.host : endpoint.authority;
+    arguments.SetSslTargetNameOverride(name.empty() ? "localhost" : name);
   }
   return arguments;
 }

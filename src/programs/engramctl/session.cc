@@ -12,6 +12,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <ctime>
+#include <random>
 
 #include "base/status.h"
 #include "discovery.h"
@@ -304,7 +305,10 @@ int RequireFormat(const Session& session, unsigned formats) {
 }
 
 int Connect(Session* session) {
-  absl::StatusOr<std::unique_ptr<client::Client>> opened = client::Client::Open(session->options);
+  // The client prefers its first endpoint. Shuffled, runs spread over the members, as etcdctl's do.
+  client::Options options = session->options;
+  std::shuffle(options.endpoints.begin(), options.endpoints.end(), std::random_device());
+  absl::StatusOr<std::unique_ptr<client::Client>> opened = client::Client::Open(std::move(options));
   if (opened.ok()) {
     session->client = *std::move(opened);
     return 0;
