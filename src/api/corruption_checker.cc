@@ -64,6 +64,30 @@ base::Duration NextCheckAt(base::Duration now, base::Duration period) {
 
 }  // namespace
 
+int64_t RevisionToAsk(int64_t hash_revision, int64_t compact_revision) {
+  // Asked for the compact revision by number, a peer returns its hash from before the compaction.
+  return hash_revision == compact_revision ? 0 : hash_revision;
+}
+
+absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, uint64_t cluster_id,
+                                         int64_t revision, const net::HttpClientOptions& client,
+                                         base::Duration timeout, const net::Interrupt& interrupt) {
+  const net::HttpRequest request{.method = "GET",
+                                 .target = "/members/hashkv",
+                                 .headers = {{"Content-Type", "application/json"},
+                                             {"X-Etcd-Cluster-ID", base::IdToHex(cluster_id)}},
+                                 .body = fmt::format(R"({{"revision":{}}})", revision)};
+  absl::Status failure = absl::UnavailableError("the member has no peer URL");
+  for (const std::string& text : urls) {
+    ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
+    const auto response =
+        net::FetchOnce(url, request, client, timeout, kHashResponseBytesMax, interrupt);
+    if (response.ok()) return ParsePeerHash(response->head.status, response->body, revision);
+    failure = response.status();
+  }
+  return failure;
+}
+
 CorruptionChecker::CorruptionChecker(member::Member& member, CorruptionCheckOptions options)
     : member_(member),
       clock_(base::SystemClock()),
@@ -220,8 +244,7 @@ absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
 }
 
 HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read) {
-  // Asked for the compact revision by number, a peer returns its hash from before the compaction.
-  const int64_t revision = local.hash_revision == local.compact_revision ? 0 : local.hash_revision;
+  const int64_t revision = RevisionToAsk(local.hash_revision, local.compact_revision);
   const auto view = member_.membership();
   std::vector<std::future<PeerHash>> calls;
   for (const auto& entry : view->members) {
@@ -244,21 +267,8 @@ HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read)
 
 absl::StatusOr<mvcc::HashKv> CorruptionChecker::AskPeer(const std::vector<std::string>& urls,
                                                         int64_t revision) {
-  const net::HttpRequest request{
-      .method = "GET",
-      .target = "/members/hashkv",
-      .headers = {{"Content-Type", "application/json"},
-                  {"X-Etcd-Cluster-ID", base::IdToHex(member_.cluster_id())}},
-      .body = fmt::format(R"({{"revision":{}}})", revision)};
-  absl::Status failure = absl::UnavailableError("the member has no peer URL");
-  for (const std::string& text : urls) {
-    ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
-    const auto response = net::FetchOnce(url, request, options_.peer_client,
-                                         member_.request_timeout(), kHashResponseBytesMax, stop_);
-    if (response.ok()) return ParsePeerHash(response->head.status, response->body, revision);
-    failure = response.status();
-  }
-  return failure;
+  return AskPeerHash(urls, member_.cluster_id(), revision, options_.peer_client,
+                     member_.request_timeout(), stop_);
 }
 
 void CorruptionChecker::FindStalledPeers(HashRound* round, std::map<uint64_t, int64_t>* revisions) {

@@ -21,6 +21,14 @@
 
 namespace api {
 
+// The revision at which a peer's hash is comparable with one that has these revisions.
+int64_t RevisionToAsk(int64_t hash_revision, int64_t compact_revision);
+
+// The hash of the peer at the first of `urls` that responds; see ParsePeerHash. Blocks.
+absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, uint64_t cluster_id,
+                                         int64_t revision, const net::HttpClientOptions& client,
+                                         base::Duration timeout, const net::Interrupt& interrupt);
+
 struct CorruptionCheckOptions {
   bool at_start = false;
   base::Duration period{};             // of the whole store; 0: never

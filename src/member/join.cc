@@ -4,13 +4,13 @@
 
 #include <algorithm>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <utility>
 
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "member/peer_responses.h"
 
 namespace member {
 namespace {
@@ -21,25 +21,22 @@ constexpr int kOk = 200;
 
 absl::Status CannotJoin(const std::string& text) { return absl::FailedPreconditionError(text); }
 
-struct RemoteView {
-  uint64_t cluster_id = 0;
-  std::vector<cluster::Member> members;
-};
-
-absl::StatusOr<RemoteView> AskMembers(peer::Transport& transport, const std::string& url,
-                                      base::Duration timeout) {
+absl::StatusOr<RemoteCluster> AskMembers(peer::Transport& transport, const std::string& url,
+                                         base::Duration timeout) {
   ASSIGN_OR_RETURN(const peer::Answer answer, transport.Ask(url, {.path = "/members"}, timeout));
-  if (answer.status != kOk)
-    return base::MakeStatus(absl::StatusCode::kUnavailable, "status {}", answer.status);
-  RemoteView view;
-  const auto list = nlohmann::json::parse(answer.body, nullptr, /*allow_exceptions=*/false);
-  if (!list.is_array() || !base::ParseHexId(answer.cluster_id, &view.cluster_id))
-    return absl::UnavailableError("the response is not a list of members");
-  for (const auto& item : list) {
-    ASSIGN_OR_RETURN(cluster::Member member, cluster::DecodeMember(item.dump()));
-    view.members.push_back(std::move(member));
+  return DecodeRemoteCluster(answer);
+}
+
+absl::StatusOr<MemberVersions> AskVersions(peer::Transport& transport,
+                                           const std::vector<std::string>& urls,
+                                           base::Duration timeout) {
+  absl::StatusOr<MemberVersions> versions = absl::UnavailableError("no URL");
+  for (const std::string& url : urls) {
+    const auto answer = transport.Ask(url, {.path = "/version"}, timeout);
+    versions = answer.ok() ? DecodeVersions(*answer) : answer.status();
+    if (versions.ok()) break;
   }
-  return view;
+  return versions;
 }
 
 // All peer URLs of the others, sorted.
@@ -107,9 +104,9 @@ absl::Status CheckVersions(const MemberOptions& options, const std::vector<clust
                {"error", versions.status()});
       continue;
     }
-    const auto cluster = cluster::ParseVersion(versions->cluster);
-    if (!cluster.ok()) continue;  // not decided yet
-    const std::pair minor(cluster->major, cluster->minor);
+    const std::optional<cluster::Version>& decided = versions->cluster;
+    if (!decided.has_value()) continue;
+    const std::pair minor(decided->major, decided->minor);
     if (minor < oldest || minor > newest) {
       compatible = false;
       break;
@@ -130,7 +127,7 @@ absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options,
     return CannotJoin(fmt::format(
         "couldn't find local name \"{}\" in the initial cluster configuration", options.name));
   }
-  std::optional<RemoteView> remote;
+  std::optional<RemoteCluster> remote;
   for (const std::string& url : OtherUrls(options)) {
     auto asked = AskMembers(transport, url, kJoinTimeout);
     if (asked.ok()) {
@@ -192,32 +189,6 @@ absl::Status CheckNotBootstrapped(const MemberOptions& options, uint64_t member_
     return absl::OkStatus();
   }
   return absl::OkStatus();
-}
-
-absl::StatusOr<MemberVersions> AskVersions(peer::Transport& transport,
-                                           const std::vector<std::string>& urls,
-                                           base::Duration timeout) {
-  absl::Status failure = absl::UnavailableError("no URL");
-  for (const std::string& url : urls) {
-    const auto answer = transport.Ask(url, {.path = "/version"}, timeout);
-    if (!answer.ok()) {
-      failure = answer.status();
-      continue;
-    }
-    const auto json = nlohmann::json::parse(answer->body, nullptr, /*allow_exceptions=*/false);
-    if (answer->status != kOk || !json.is_object()) {
-      failure = base::MakeStatus(absl::StatusCode::kUnavailable, "status {}", answer->status);
-      continue;
-    }
-    MemberVersions versions;
-    for (const auto& [key, to] :
-         {std::pair("etcdserver", &versions.server), std::pair("etcdcluster", &versions.cluster)}) {
-      const auto it = json.find(key);
-      if (it != json.end() && it->is_string()) *to = it->get<std::string>();
-    }
-    return versions;
-  }
-  return failure;
 }
 
 }  // namespace member

@@ -30,13 +30,4 @@ absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options, peer::Tr
 absl::Status CheckNotBootstrapped(const MemberOptions& options, uint64_t member_id,
                                   peer::Transport& transport);
 
-// The three versions a member says it has; fields that it leaves out are empty.
-struct MemberVersions {
-  std::string server;
-  std::string cluster;
-};
-absl::StatusOr<MemberVersions> AskVersions(peer::Transport& transport,
-                                           const std::vector<std::string>& urls,
-                                           base::Duration timeout);
-
 }  // namespace member

@@ -1,23 +1,16 @@
 #include "member/peer_client.h"
 
-#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "base/status.h"
 #include "base/wire.h"
-#include "member/errors.h"
-#include "member/views.h"
+#include "member/peer_responses.h"
 #include "proto/rpc.pb.h"
 
 namespace member {
 namespace {
 
 namespace pb = etcdserverpb;
-
-absl::Status UnexpectedResponse(const peer::Answer& response) {
-  return base::MakeStatus(absl::StatusCode::kUnavailable, "unexpected response with status {}",
-                          response.status);
-}
 
 peer::Question ProtobufPost(std::string path, std::string body) {
   return {.method = "POST",
@@ -27,56 +20,12 @@ peer::Question ProtobufPost(std::string path, std::string body) {
 }
 
 absl::StatusOr<cluster::Version> DecodeServerVersion(const peer::Answer& response) {
-  const auto json = nlohmann::json::parse(response.body, nullptr, /*allow_exceptions=*/false);
-  const auto server = json.find("etcdserver");
-  if (response.status != 200 || server == json.end() || !server->is_string())
-    return UnexpectedResponse(response);
-  return cluster::ParseVersion(server->get<std::string>());
+  ASSIGN_OR_RETURN(const MemberVersions versions, DecodeVersions(response));
+  return versions.server;
 }
 
-absl::StatusOr<int64_t> DecodeRenewal(const peer::Answer& response) {
-  if (response.status == 404) return 0;
-  pb::LeaseKeepAliveResponse renewal;
-  if (response.status != 200 || !renewal.ParseFromString(response.body))
-    return UnexpectedResponse(response);
-  return renewal.ttl();
-}
-
-absl::StatusOr<std::optional<LeaseTtl>> DecodeTimeToLive(const peer::Answer& response) {
-  if (response.status == 404) return std::optional<LeaseTtl>();
-  const std::optional<std::string_view> inner = BytesField(response.body, 1);
-  pb::LeaseTimeToLiveResponse ttl;
-  if (response.status != 200 || !inner.has_value() ||
-      !ttl.ParseFromArray(inner->data(), static_cast<int>(inner->size()))) {
-    return UnexpectedResponse(response);
-  }
-  return std::optional(LeaseTtl{.remaining_seconds = ttl.ttl(),
-                                .granted_seconds = ttl.grantedttl(),
-                                .keys = {ttl.keys().begin(), ttl.keys().end()}});
-}
-
-absl::StatusOr<std::vector<cluster::Member>> DecodePromotion(const peer::Answer& response) {
-  if (response.status == 404) return MemberNotFoundError();
-  if (response.status == 412) {
-    return response.body.starts_with("membership:") ? MemberNotLearnerError()
-                                                    : LearnerNotReadyError();
-  }
-  const auto json = nlohmann::json::parse(response.body, nullptr, /*allow_exceptions=*/false);
-  if (response.status != 200 || !json.is_array()) {
-    return base::MakeStatus(absl::StatusCode::kUnknown, "member promote: unknown error({})",
-                            response.body);
-  }
-  std::vector<cluster::Member> members;
-  for (const nlohmann::json& item : json) {
-    ASSIGN_OR_RETURN(cluster::Member decoded, cluster::DecodeMember(item.dump()));
-    members.push_back(std::move(decoded));
-  }
-  return members;
-}
-
-template <typename T>
-ResultCallback<peer::Answer> Decoded(absl::StatusOr<T> (*decode)(const peer::Answer&),
-                                     ResultCallback<T> done) {
+template <typename T, typename Decode>
+ResultCallback<peer::Answer> Decoded(Decode decode, ResultCallback<T> done) {
   return [decode, reply = std::move(done)](const absl::StatusOr<peer::Answer>& response) mutable {
     if (!response.ok()) return reply(response.status());
     reply(decode(*response));
@@ -95,7 +44,8 @@ void PeerClient::RenewLease(const cluster::Member& to, int64_t id, base::Duratio
   pb::LeaseKeepAliveRequest request;
   request.set_id(id);
   Call(to, ProtobufPost("/leases", request.SerializeAsString()), timeout,
-       Decoded(DecodeRenewal, std::move(done)));
+       Decoded([id](const peer::Answer& response) { return DecodeRenewal(response, id); },
+               std::move(done)));
 }
 
 void PeerClient::LeaseTimeToLive(const cluster::Member& to, int64_t id, bool keys,
@@ -107,7 +57,8 @@ void PeerClient::LeaseTimeToLive(const cluster::Member& to, int64_t id, bool key
   std::string body;
   base::wire::AppendBytes(&body, 1, request.SerializeAsString());
   Call(to, ProtobufPost("/leases/internal", std::move(body)), timeout,
-       Decoded(DecodeTimeToLive, std::move(done)));
+       Decoded([id](const peer::Answer& response) { return DecodeTimeToLive(response, id); },
+               std::move(done)));
 }
 
 void PeerClient::Promote(const cluster::Member& to, uint64_t id, const std::string& token,

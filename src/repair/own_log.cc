@@ -30,8 +30,14 @@ void AddUrlsOfSnapshot(const wal::SnapFile& snap, std::set<std::string>* urls) {
 
 }  // namespace
 
-std::string ReplacedDbPath(const member::DataPaths& paths) {
-  return base::JoinPath(paths.member_dir, "replaced.db");
+std::string ReplacedDbPath(base::Files& files, const member::DataPaths& paths) {
+  // A member that is repaired again and again must not fill its disk.
+  std::string path;
+  for (const char* name : {"replaced.db", "replaced-2.db", "replaced-3.db"}) {
+    path = base::JoinPath(paths.member_dir, name);
+    if (!base::Exists(files, path)) break;
+  }
+  return path;
 }
 
 absl::StatusOr<OwnLog> OwnLog::Open(base::Files& files, const member::DataPaths& paths) {
@@ -61,7 +67,7 @@ absl::Status OwnLog::Install(const Replacement& db) {
     return absl::FailedPreconditionError("the WAL has another history than the cluster");
 
   if (base::Exists(*files_, paths_.db)) {
-    RETURN_IF_ERROR(files_->Rename(paths_.db, ReplacedDbPath(paths_)));
+    RETURN_IF_ERROR(files_->Rename(paths_.db, ReplacedDbPath(*files_, paths_)));
     RETURN_IF_ERROR(files_->SyncDirectory(paths_.member_dir));
     RETURN_IF_ERROR(files_->SyncDirectory(paths_.snap_dir));
   }

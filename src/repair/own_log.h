@@ -24,8 +24,9 @@ struct Replacement {
   cluster::Membership::View membership;
 };
 
-// Where the db that was replaced last is kept.
-std::string ReplacedDbPath(const member::DataPaths& paths);
+// Where the next db that is replaced will be kept: the first free one of three names, else the
+// last.
+std::string ReplacedDbPath(base::Files& files, const member::DataPaths& paths);
 
 class OwnLog {
  public:

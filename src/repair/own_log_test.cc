@@ -49,9 +49,21 @@ TEST(OwnLogTest, ALogThatHasTheDbsEntryIsUnchanged) {
   StoppedMember m;
   ASSERT_OK(m.Install(5, 3));
   EXPECT_EQ(m.Contents(m.paths.db), "right");
-  EXPECT_EQ(m.Contents(ReplacedDbPath(m.paths)), "wrong");
+  EXPECT_EQ(m.Contents("/data/member/replaced.db"), "wrong");
   EXPECT_EQ(m.Scan().state, kOldState);
   EXPECT_EQ(OwnLog::Open(m.files, m.paths)->last_index(), kLastIndex);
+}
+
+TEST(OwnLogTest, LaterRepairsKeepTheFirstTwoOldFilesAndTheLatest) {
+  StoppedMember m;
+  for (const char* old_db : {"first", "second", "third", "fourth"}) {
+    m.files.Put(m.paths.db, old_db);
+    m.files.Put(kDownload, "right");
+    ASSERT_OK(m.Install(5, 3));
+  }
+  EXPECT_EQ(m.Contents("/data/member/replaced.db"), "first");
+  EXPECT_EQ(m.Contents("/data/member/replaced-2.db"), "second");
+  EXPECT_EQ(m.Contents("/data/member/replaced-3.db"), "fourth");
 }
 
 TEST(OwnLogTest, ADbPastTheLogBecomesASnapshotAndTheVoteStays) {
@@ -86,6 +98,7 @@ TEST(OwnLogTest, APowerCutAtAnyStepLosesNoEntryAndPairsNoSnapshotWithTheWrongDb)
       const std::string db = m.Contents(m.paths.db);
       const std::string received =
           m.Contents(base::JoinPath(m.paths.snap_dir, wal::SnapDbFileName(10)));
+      EXPECT_TRUE(db == "wrong" || m.Contents("/data/member/replaced.db") == "wrong");
       if (m.Scan().snapshots.back().index == 10) {
         EXPECT_TRUE(db == "right" || (db.empty() && received == "right"));
       } else {

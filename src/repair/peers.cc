@@ -1,13 +1,13 @@
 #include "repair/peers.h"
 
-#include <nlohmann/json.hpp>
 #include <utility>
 
-#include "api/hash_comparison.h"
+#include "api/corruption_checker.h"
 #include "base/bytes.h"
 #include "base/go_text.h"
 #include "base/status.h"
 #include "base/urls.h"
+#include "member/peer_responses.h"
 #include "repair/service.h"
 
 namespace repair {
@@ -38,7 +38,7 @@ absl::Status DbDownload::SaveTo(base::File& file) {
 }
 
 absl::StatusOr<Peers::Response> Peers::Get(const std::vector<std::string>& urls,
-                                           std::string_view path, const std::string& body) const {
+                                           std::string_view path) const {
   absl::Status failure = absl::UnavailableError("it has no peer URL");
   for (const std::string& text : urls) {
     ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
@@ -48,12 +48,11 @@ absl::StatusOr<Peers::Response> Peers::Get(const std::vector<std::string>& urls,
       continue;
     }
     Response response{.connection = *std::move(connected)};
-    response.connection->set_timeout(body.empty() ? kSilenceMax : kHashTimeMax);
+    response.connection->set_timeout(kSilenceMax);
     RETURN_IF_ERROR(response.connection->SendRequest(
         {.target = std::string(path),
          .headers = {{"X-Etcd-Cluster-ID", base::IdToHex(own_.cluster_id)},
-                     {"X-Server-From", base::IdToHex(own_.node_id)}},
-         .body = body}));
+                     {"X-Server-From", base::IdToHex(own_.node_id)}}}));
     ASSIGN_OR_RETURN(response.head, response.connection->ReadHead());
     return response;
   }
@@ -63,22 +62,17 @@ absl::StatusOr<Peers::Response> Peers::Get(const std::vector<std::string>& urls,
 absl::StatusOr<std::vector<cluster::Member>> Peers::MembersAt(const std::string& url) const {
   ASSIGN_OR_RETURN(const Response response, Get({url}, "/members"));
   if (response.head.status != 200) return Refusal(response.head.status, *response.connection);
-  if (response.head.header("X-Etcd-Cluster-ID") != base::IdToHex(own_.cluster_id))
-    return absl::UnavailableError("it belongs to another cluster");
-  ASSIGN_OR_RETURN(const std::string body, response.connection->ReadBody(kSmallBodyBytesMax));
+  peer::Answer answer{.status = response.head.status,
+                      .cluster_id = std::string(response.head.header("X-Etcd-Cluster-ID"))};
+  ASSIGN_OR_RETURN(answer.body, response.connection->ReadBody(kSmallBodyBytesMax));
+  ASSIGN_OR_RETURN(member::RemoteCluster remote, member::DecodeRemoteCluster(answer));
 
-  const auto not_too_deep = [](int depth, nlohmann::json::parse_event_t, const nlohmann::json&) {
-    return depth <= 4;
-  };
-  const auto list = nlohmann::json::parse(body, not_too_deep, /*allow_exceptions=*/false);
-  if (!list.is_array()) return absl::UnavailableError("the response is not a list of members");
-  std::vector<cluster::Member> others;
-  for (const nlohmann::json& item : list) {
-    ASSIGN_OR_RETURN(cluster::Member member, cluster::DecodeMember(item.dump()));
-    if (member.id != own_.node_id) others.push_back(std::move(member));
-  }
-  if (others.size() == list.size()) return absl::UnavailableError("it does not list this member");
-  return others;
+  if (remote.cluster_id != own_.cluster_id)
+    return absl::UnavailableError("it belongs to another cluster");
+  const auto is_self = [this](const cluster::Member& listed) { return listed.id == own_.node_id; };
+  if (std::erase_if(remote.members, is_self) == 0)
+    return absl::UnavailableError("it does not list this member");
+  return std::move(remote.members);
 }
 
 absl::StatusOr<std::vector<cluster::Member>> Peers::Find(const std::set<std::string>& urls) const {
@@ -117,11 +111,11 @@ absl::StatusOr<DbDownload> Peers::OpenDb(const cluster::Member& peer, uint64_t i
   return OpenAtIndex(peer, kDbPath, index_min);
 }
 
-absl::StatusOr<mvcc::HashKv> Peers::Hash(const cluster::Member& peer, int64_t revision) const {
-  ASSIGN_OR_RETURN(const Response response, Get(peer.peer_urls, "/members/hashkv",
-                                                fmt::format(R"({{"revision":{}}})", revision)));
-  ASSIGN_OR_RETURN(const std::string body, response.connection->ReadBody(kSmallBodyBytesMax));
-  return api::ParsePeerHash(response.head.status, body, revision);
+absl::StatusOr<mvcc::HashKv> Peers::Hash(const cluster::Member& peer,
+                                         const snapshot::HashKv& own) const {
+  return api::AskPeerHash(peer.peer_urls, own_.cluster_id,
+                          api::RevisionToAsk(own.hash_revision, own.compact_revision), client_,
+                          kHashTimeMax, interrupt_);
 }
 
 }  // namespace repair

@@ -13,6 +13,7 @@
 #include "mvcc/store.h"
 #include "net/http_client.h"
 #include "repair/fingerprints.h"
+#include "snapshot/inspect.h"
 #include "wal/records.h"
 
 namespace repair {
@@ -41,15 +42,15 @@ class Peers {
   // These two wait a few seconds for the peer to reach `index_min`.
   absl::StatusOr<PeerState> State(const cluster::Member& peer, uint64_t index_min) const;
   absl::StatusOr<DbDownload> OpenDb(const cluster::Member& peer, uint64_t index_min) const;
-  absl::StatusOr<mvcc::HashKv> Hash(const cluster::Member& peer, int64_t revision) const;
+  // The peer's hash at the revision of `own`.
+  absl::StatusOr<mvcc::HashKv> Hash(const cluster::Member& peer, const snapshot::HashKv& own) const;
 
  private:
   struct Response {
     net::HttpResponseHead head;
     std::unique_ptr<net::HttpClient> connection;
   };
-  absl::StatusOr<Response> Get(const std::vector<std::string>& urls, std::string_view path,
-                               const std::string& body = {}) const;
+  absl::StatusOr<Response> Get(const std::vector<std::string>& urls, std::string_view path) const;
   absl::StatusOr<std::vector<cluster::Member>> MembersAt(const std::string& url) const;
   absl::StatusOr<DbDownload> OpenAtIndex(const cluster::Member& peer, std::string_view path,
                                          uint64_t index_min) const;

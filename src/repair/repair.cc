@@ -126,16 +126,28 @@ class Repair {
   }
 
   absl::Status Install(const Candidate& good) {
+    if (OwnDbIsBlank()) RETURN_IF_ERROR(member_.files->Remove(paths_.db));
+    const std::string old_db =
+        base::Exists(*member_.files, paths_.db) ? ReplacedDbPath(*member_.files, paths_) : "none";
     RETURN_IF_ERROR(log_.Install(good.db));
     LOG_WARN("replaced the db with one that a majority of the voters confirmed",
-             {"index", good.db.index}, {"revision", good.hash.hash_revision},
-             {"old-db", ReplacedDbPath(paths_)});
+             {"index", good.db.index}, {"revision", good.hash.hash_revision}, {"old-db", old_db});
     return absl::OkStatus();
   }
 
   absl::Status RemoveDownload() const { return base::RemoveTree(*member_.files, download_path_); }
 
  private:
+  // A start creates such a file where there is none, as after a crash in the middle of a repair.
+  bool OwnDbIsBlank() const {
+    const auto opened =
+        snapshot::OpenChecked(*member_.files, *member_.clock, paths_.db, kReadOptions);
+    if (!opened.ok()) return false;
+    const auto index = snapshot::MetaNumber(*opened->tx, snapshot::kConsistentIndexKey);
+    const auto revision = snapshot::LatestRevision(*opened->tx);
+    return index.ok() && index->value_or(0) == 0 && revision.ok() && *revision == 0;
+  }
+
   static std::string Objection(const Witness& witness, const absl::Status& why) {
     return fmt::format("; member {}: {}", base::IdToHex(witness.member.id), base::Message(why));
   }
@@ -188,9 +200,7 @@ class Repair {
       return absl::DataLossError("its users, roles, leases, alarms or members differ");
     }
     const snapshot::HashKv& own = candidate.hash;
-    // Asked for the compact revision by number, a peer returns its hash from before the compaction.
-    const int64_t revision = own.hash_revision == own.compact_revision ? 0 : own.hash_revision;
-    ASSIGN_OR_RETURN(const mvcc::HashKv theirs, peers_.Hash(witness.member, revision));
+    ASSIGN_OR_RETURN(const mvcc::HashKv theirs, peers_.Hash(witness.member, own));
     if (theirs.hash_revision != own.hash_revision ||
         theirs.compact_revision != own.compact_revision) {
       return absl::UnavailableError("it is at another revision or compact revision");

@@ -22,6 +22,7 @@ engram_fuzz(manifest manifest_fuzz.cc ledger)
 engram_fuzz(metrics_page metrics_page_fuzz.cc capture)
 engram_fuzz(server_config server_config_fuzz.cc engram_program)
 engram_fuzz(peer_hash peer_hash_fuzz.cc api)
+engram_fuzz(peer_response peer_response_fuzz.cc member)
 engram_fuzz(recovery_plan recovery_plan_fuzz.cc restore)
 engram_fuzz(repair_state repair_state_fuzz.cc repair)
 # Not built until its finding in docs/status.md is fixed.

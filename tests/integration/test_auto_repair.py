@@ -111,6 +111,19 @@ def test_an_idle_member_keeps_the_old_file_and_etcd_opens_the_result():
         c.check_equal()
 
 
+def test_a_repair_that_was_cut_short_does_not_cost_the_old_file():
+    with cluster() as c:
+        victim, _, _ = start_three(c, args=["--snapshot-count=5"])
+        wait_for("a raft snapshot", lambda: victim.says("saved snapshot to disk"))
+        victim.stop()
+        # What a crash leaves after the old file was moved aside.
+        kept = db_of(victim).rename(Path(victim.data_dir, "member/replaced.db"))
+        old = kept.read_bytes()
+        assert_repairs_itself(victim)
+        assert kept.read_bytes() == old
+        assert list(kept.parent.glob("replaced*")) == [kept]
+
+
 def test_a_member_that_an_alarm_names_exits_and_clears_it_after_the_repair():
     with cluster() as c:
         victim, other, third = start_three(c, args=["--corrupt-check-time=200ms", *REPAIR])
