@@ -279,6 +279,31 @@ TEST_F(HttpTransportTest, AProposalIsNotPostedAgainWhenItsResponseIsLost) {
   loops.Stop();
 }
 
+TEST_F(HttpTransportTest, MessagesForAPeerThatDoesNotRespondAreLimitedInBytes) {
+  std::vector<std::shared_ptr<net::HttpExchange>> unanswered;  // the loop's
+  net::FunctionHandler handler([&](std::shared_ptr<net::HttpExchange> exchange) {
+    unanswered.push_back(std::move(exchange));
+  });
+  net::LoopPool loops(1);
+  net::Server server(loops);
+  net::ListenerOptions options;
+  options.address = net::ListenAddress::Tcp("127.0.0.1", 0);
+  options.http = &handler;
+  options.http2 = false;
+  ASSERT_OK_AND_ASSIGN(const net::Listener* listener, server.Listen(std::move(options)));
+  {
+    Endpoint one(1);
+    one.transport().AddPeer(2, {fmt::format("http://127.0.0.1:{}", listener->port())});
+    one.Send(2, raft::MessageType::kHeartbeatResp, 1);  // the others wait behind it
+    const raft::Entry large{.data = raft::Buffer::Own(std::string(8 << 20, 'x'))};
+    for (int i = 0; i < 10; ++i) one.Send(2, raft::MessageType::kProp, 0, {large});
+    one.host.Note([&] { EXPECT_EQ(one.host.unreachable.size(), 2u); });
+  }
+  server.Shutdown({});
+  loops.Stop();
+  unanswered.clear();
+}
+
 TEST_F(HttpTransportTest, AProposalThatIsPassedOnKeepsItsSender) {
   Endpoint one(1);
   Endpoint two(2);

@@ -10,6 +10,7 @@ namespace peer {
 namespace {
 
 constexpr size_t kPipelineMessagesMax = 64;
+constexpr uint64_t kPipelineBytesMax = 64 << 20;
 // After that its client may have given up and written something newer.
 constexpr base::Duration kProposalAgeMax = std::chrono::seconds(2);
 constexpr size_t kPipelineAnswerBytesMax = 4 << 10;
@@ -26,10 +27,14 @@ Pipeline::~Pipeline() {
 }
 
 bool Pipeline::Push(raft::Message message) {
+  const uint64_t bytes = raft::EncodedBytes(message);
   {
     const std::lock_guard lock(mutex_);
-    if (stopping_ || queue_.size() >= kPipelineMessagesMax) return false;
-    queue_.push_back({.message = std::move(message), .since = base::SystemClock().Monotonic()});
+    if (stopping_ || queue_.size() >= kPipelineMessagesMax || queue_bytes_ >= kPipelineBytesMax)
+      return false;
+    queue_bytes_ += bytes;
+    queue_.push_back(
+        {.message = std::move(message), .bytes = bytes, .since = base::SystemClock().Monotonic()});
     if (!thread_.joinable()) thread_ = std::thread([this] { ThreadMain(); });
   }
   wake_.notify_one();
@@ -54,6 +59,7 @@ void Pipeline::ThreadMain() {
       if (stopping_) return;
       queued = std::move(queue_.front());
       queue_.pop_front();
+      queue_bytes_ -= queued.bytes;
     }
     const absl::Status posted = Post(queued);
     if (absl::IsCancelled(posted)) return;

@@ -27,6 +27,7 @@ class Pipeline {
  private:
   struct Queued {
     raft::Message message;
+    uint64_t bytes = 0;
     base::Duration since{};
   };
 
@@ -44,6 +45,7 @@ class Pipeline {
   std::mutex mutex_;
   std::condition_variable wake_;
   std::deque<Queued> queue_;  // guarded by mutex_
+  uint64_t queue_bytes_ = 0;  // guarded by mutex_
   bool stopping_ = false;     // guarded by mutex_
   std::thread thread_;        // guarded by mutex_ until it runs
 };
