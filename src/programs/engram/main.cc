@@ -188,7 +188,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
       if (signal < 0) GiveBackFreeMemory();
     }
     if (taken.exchange(signal) != 0) return;
-    server.Interrupt();
+    if (!server.Interrupt() && !removed.load()) ::_exit(end_by(signal));
   });
   const absl::Status start = server.Start();
   if (!start.ok() && taken.load() == 0) {

@@ -2,6 +2,7 @@
 // the main thread.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
@@ -26,20 +27,21 @@ class Server {
   absl::Status Start();
   // Ends listeners, lets calls finish, commits everything. Idempotent.
   void Stop();
-  // Whether Stop was asked for from outside while starting.
-  void Interrupt() { interrupted_.Set(); }
+  // Makes Start return soon; any thread. False while the member is being opened, which may wait
+  // without end for the lock of the db file. Nothing is served yet, so the process may simply end.
+  [[nodiscard]] bool Interrupt();
 
  private:
   struct Parts;
   absl::Status StartOnce();
-  absl::Status StartPeerListeners();
-  absl::Status StartClientListeners();
-  absl::Status StartMetricsListeners();
+  absl::Status OpenMember();
+
   Config config_;
   const std::vector<std::string> command_line_;
   const std::function<void(const absl::Status&)> fatal_;
   const std::function<void()> removed_;
   net::Interrupt interrupted_;
+  std::atomic<bool> opening_member_{false};
   std::unique_ptr<Parts> parts_;
 };
 
