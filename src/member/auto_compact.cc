@@ -27,9 +27,10 @@ std::optional<int64_t> AutoCompactor::DuePeriodic(base::Duration now, int64_t cu
                                                   bool is_leader) {
   if (period_ <= base::Duration{} || now < next_sample_) return std::nullopt;
   const base::Duration interval = std::min(period_, kHour);
-  next_sample_ = now + interval / kSamplesPerInterval;
+  const base::Duration spacing = std::max(interval / kSamplesPerInterval, base::Duration{1});
+  next_sample_ = now + spacing;
   samples_.push_back(current_revision);
-  const auto kept = static_cast<size_t>(period_ / (interval / kSamplesPerInterval));
+  const auto kept = static_cast<size_t>(period_ / spacing);
   while (samples_.size() > kept + 1) samples_.pop_front();
   // The first compaction waits for a whole period, later ones for an interval.
   if (samples_.size() <= kept || now - last_compaction_ < interval || !is_leader)

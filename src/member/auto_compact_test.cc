@@ -23,6 +23,11 @@ std::vector<std::pair<int64_t, int64_t>> Ask(AutoCompactor& compactor, base::Dur
   return found;
 }
 
+TEST(AutoCompactTest, APeriodOfAFewNanosecondsWorks) {
+  AutoCompactor compactor(AutoCompactionMode::kPeriodic, base::Duration{5}, 0, kBegin);
+  EXPECT_FALSE(Ask(compactor, minutes(10)).empty());
+}
+
 TEST(AutoCompact, OffDoesNothing) {
   AutoCompactor periodic(AutoCompactionMode::kPeriodic, {}, 0, kBegin);
   EXPECT_TRUE(Ask(periodic, hours(10)).empty());

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <string>
+#include <vector>
 
 #include "base/log.h"
 #include "member/bootstrap.h"
@@ -21,16 +22,16 @@ Housekeeper::Housekeeper(const MemberOptions& options, wal::Log& log, const Memb
 }
 
 void Housekeeper::Wake() {
-  executor_.Post([this] { Run(); });
+  executor_.Post([this] { Run(/*periodic=*/false); });
 }
 
 void Housekeeper::RunPeriodically() {
-  Run();
+  Run(/*periodic=*/true);
   executor_.PostAt(options_.clock->Monotonic() + kHousekeepingInterval,
                    [this] { RunPeriodically(); });
 }
 
-void Housekeeper::Run() {
+void Housekeeper::Run(bool periodic) {
   if (status_.failed) return;
   if (const absl::Status status = log_.PreallocateNext(); !status.ok())
     LOG_WARN("failed to preallocate the next log segment", {"error", status});
@@ -38,7 +39,10 @@ void Housekeeper::Run() {
   const std::string snap_dir = PathsOf(options_).snap_dir;
   const auto segments = log_.Purge(options_.max_wals);
   if (!segments.ok()) LOG_WARN("failed to purge log segments", {"error", segments.status()});
-  const auto snaps = wal::PurgeSnapFiles(*options_.files, snap_dir, options_.max_snapshots);
+  // These files are small, so they can stay as long as etcd's do.
+  const auto snaps = periodic
+                         ? wal::PurgeSnapFiles(*options_.files, snap_dir, options_.max_snapshots)
+                         : std::vector<std::string>();
   if (!snaps.ok()) LOG_WARN("failed to purge snapshot files", {"error", snaps.status()});
   // Received, but overtaken by the log. One above the applied index may wait to be installed.
   const uint64_t overtaken = std::min(status_.snapshot_index.load(), status_.applied_index.load());

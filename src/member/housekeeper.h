@@ -15,12 +15,12 @@ class Housekeeper {
   Housekeeper(const MemberOptions& options, wal::Log& log, const MemberStatus& status,
               base::Executor& executor);
 
-  // Runs once more, soon. Any thread.
+  // Runs once more, soon, but leaves the .snap files. Any thread.
   void Wake();
 
  private:
   void RunPeriodically();
-  void Run();
+  void Run(bool periodic);
 
   const MemberOptions& options_;
   wal::Log& log_;

@@ -150,7 +150,12 @@ void Member::ConnectLoops(std::unique_ptr<raft::RawNode> node) {
   const auto on_conf_change = [this](AppliedConfChange applied) {
     inbox_->Post([this, change = std::move(applied)] { raft_->OnConfChangeApplied(change); });
   };
-  const auto on_installed = [this] { inbox_->Post([this] { OnMembershipChange(); }); };
+  const auto on_installed = [this] {
+    inbox_->Post([this] {
+      OnMembershipChange();
+      controllers_->publisher.RetrySoon();  // an entry inside a snapshot completes no proposal
+    });
+  };
   const auto on_applied = [this](raft::Index index) {
     hub_->WakeGroups();
     snapshotter_->OnApplied(index);
@@ -238,16 +243,18 @@ void Member::HandOverLeadership() {
     return;
   }
 
-  absl::Status moved = absl::UnavailableError("no other voter is reachable");
-  if (const uint64_t to = controllers_->leader_transfer.LongestConnectedVoter();
-      to != raft::kNoNode) {
-    std::promise<absl::Status> promise;
-    std::future<absl::Status> outcome = promise.get_future();
-    MoveLeader(to, [set = std::move(promise)](const absl::Status& s) mutable { set.set_value(s); });
-    // The transfer ends by its own timeout, unless the raft loop hangs.
-    const auto waited = outcome.wait_for(request_timeout() + std::chrono::seconds(1));
-    moved = waited == std::future_status::ready ? outcome.get() : TimeoutLeaderTransferError();
-  }
+  std::promise<absl::Status> promise;
+  std::future<absl::Status> outcome = promise.get_future();
+  StatusCallback done = [set = std::move(promise)](const absl::Status& s) mutable {
+    set.set_value(s);
+  };
+  inbox_->Post([this, reply = PendingReply<StatusCallback>(std::move(done))]() mutable {
+    controllers_->leader_transfer.MoveToBestVoter(reply.Take());
+  });
+  // The transfer ends by its own timeout, unless the raft loop hangs.
+  const auto waited = outcome.wait_for(request_timeout() + std::chrono::seconds(1));
+  const absl::Status moved =
+      waited == std::future_status::ready ? outcome.get() : TimeoutLeaderTransferError();
   if (!moved.ok()) {
     LOG_WARN("leadership transfer failed", {"local-member-id", base::IdToHex(id_)},
              {"error", moved});

@@ -95,8 +95,8 @@ class Member final : private peer::Host {
   // Hands the leadership to `id`, a voter; NotLeader unless this member leads. `done` is called
   // once that has happened, or has not within an election timeout.
   void MoveLeader(uint64_t id, StatusCallback done);
-  // Before an orderly end: hands leadership, if this member has it, to the voter that has been
-  // reachable longest. Blocks, at most for the request timeout.
+  // Before an orderly end: hands leadership, if this member has it, to the reachable voter with
+  // the longest log. Blocks, at most for the request timeout.
   void HandOverLeadership();
 
   // --- parts ---

@@ -258,7 +258,7 @@ TEST_F(MemberTest, ALearnerIsAddedUpdatedAndRemoved) {
   EXPECT_OK(result->status);
   EXPECT_EQ(t.member->membership()->Find(id), nullptr);
   t.member->RemoveMember(id, done());
-  ASSERT_TRUE(result.has_value());
+  ASSERT_OK(t.Until([&] { return result.has_value(); }));
   EXPECT_FALSE(result->status.ok());
 }
 

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "member/cluster_for_test.h"
+#include "member/errors.h"
 
 namespace member {
 namespace {
@@ -48,6 +49,59 @@ TEST_F(RaftLoopTest, AMembershipChangeBehindSlowEntriesDelaysNoHeartbeat) {
   StallApply(leader, false);
   EXPECT_OK(Await(added).status);
   EXPECT_OK(Await(updated).status);
+}
+
+TEST_F(RaftLoopTest, AChangeIsNotRefusedFromAnOutdatedListOfMembers) {
+  Start();
+  Node& follower = Follower();
+  StallApply(follower, true);
+  Result added;
+  const uint64_t id = Leader().member->AddMember({Node::Url(9)}, /*learner=*/true, Into(&added));
+  ASSERT_OK(Await(added).status);
+
+  Result removed;
+  follower.member->RemoveMember(id, Into(&removed));
+  RunFor(1);
+  StallApply(follower, false);
+  EXPECT_OK(Await(removed).status);
+  follower.member->RemoveMember(id, Into(&removed));
+  EXPECT_EQ(Await(removed).status, MemberNotFoundError());
+}
+
+TEST_F(RaftLoopTest, AMemberIsReadyAsSoonAsItHasAppliedItsBacklog) {
+  for (auto& node : nodes_) node->options.snapshot_count = 100'000;
+  Start();
+  Node& follower = Follower();
+  Node& leader = Leader();
+  follower.Kill(nullptr);
+  for (int batch = 0; batch < 6; ++batch) {
+    for (int i = 0; i < 850; ++i) BeginPut(leader, "k");
+    Put(leader, "k");
+  }
+  ASSERT_OK(follower.Start());
+  StallApply(follower, true);
+  ASSERT_TRUE(Until([&] { return follower.member->committed_index() > 5100; }));
+  // With more than 5,000 entries to apply, it takes no proposal, not even its own.
+  RunFor(8);
+  StallApply(follower, false);
+  RunFor(1);
+  EXPECT_TRUE(follower.member->ready());
+}
+
+TEST_F(RaftLoopTest, AMemberIsReadySoonAfterASnapshotThatContainsItsOwnEntry) {
+  Start();
+  Node& follower = Follower();
+  Node& leader = Leader();
+  follower.Kill(nullptr);
+  PutMany(leader, 100);
+  ASSERT_OK(follower.Start());
+  // The first snapshot fails, and the member publishes itself before the second.
+  follower.disk.SetCapacity(follower.disk.used_bytes() + 8192);
+  ASSERT_TRUE(Until([this] { return network_.snapshots_begun == 1; }));
+  follower.disk.SetCapacity(UINT64_MAX);
+  ASSERT_TRUE(Until([this] { return network_.snapshots_sent == 1; }));
+  RunFor(1);
+  EXPECT_TRUE(follower.member->ready());
 }
 
 TEST_F(RaftLoopTest, NobodyCampaignsWithAnOutdatedConfiguration) {

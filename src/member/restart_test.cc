@@ -115,9 +115,14 @@ TEST_F(RestartTest, SnapshotsReleaseTheLog) {
   ASSERT_OK_AND_ASSIGN(const auto segments, wal::ListSegments(t.disk, kWal));
   EXPECT_LE(segments.size(), 3u);
   EXPECT_GT(segments.front().sequence, 5u);
-  size_t markers = 0;
-  for (const std::string& path : t.disk.AllPaths()) markers += path.ends_with(".snap") ? 1 : 0;
-  EXPECT_EQ(markers, 2u);
+  const auto markers = [this] {
+    size_t count = 0;
+    for (const std::string& path : t.disk.AllPaths()) count += path.ends_with(".snap") ? 1 : 0;
+    return count;
+  };
+  EXPECT_GT(markers(), 2u);  // as in etcd, until the next periodic purge
+  t.clock.now += std::chrono::seconds(30);
+  ASSERT_OK(t.Until([&] { return markers() == 2; }));
   const auto keys = t.Keys();
   t.Kill(/*power=*/true);
   ASSERT_OK(t.StartReady());

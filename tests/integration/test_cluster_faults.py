@@ -5,12 +5,13 @@ import http.client
 import json
 import re
 import shutil
+import signal
 import subprocess
 import threading
 from pathlib import Path
 
 import pytest
-from engram_testing import BIN, b64, free_port, running, wait_for
+from engram_testing import BIN, Server, b64, free_port, running, wait_for
 from server_testing import cluster, http_get
 
 # Long enough that an overloaded machine causes no election of its own.
@@ -177,6 +178,34 @@ def test_a_planned_change_of_the_leader_fails_no_call(change):
         finally:
             done.set()
         assert sum(writer.result() for writer in writers) + 1 == int(followers[0].get("k")["header"]["revision"])
+
+
+def test_a_leader_that_stops_passes_over_a_follower_that_stands_still():
+    with cluster() as c:
+        c.start_new(3, args=STEADY)
+        leader, followers = c.leader(), c.followers()
+        # The one that has been connected longest.
+        followers[1].restart()
+        followers[0].process.send_signal(signal.SIGSTOP)
+        try:
+            leader.put("k", "v")
+            leader.stop()
+        finally:
+            followers[0].process.send_signal(signal.SIGCONT)
+        successor = f'{int(followers[1].status()["header"]["member_id"]):x}'
+        assert leader.says(f'"transferee-member-id":"{successor}"') and leader.says("leadership transfer finished")
+
+
+def test_sigterm_ends_a_member_that_waits_for_its_data_directory(tmp_path):
+    with running(tmp_path / "d") as first:
+        second = Server(tmp_path / "d").start(wait=False)
+        try:
+            wait_for("the second server to wait", lambda: second.says("flocked by another process"))
+            second.process.terminate()
+            assert second.process.wait(timeout=30) == -signal.SIGTERM
+        finally:
+            second.kill()
+        first.put("k", "v")
 
 
 def test_followers_notice_a_crashed_leader_by_its_closed_port():

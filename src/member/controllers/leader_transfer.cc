@@ -1,5 +1,6 @@
 #include "member/controllers/leader_transfer.h"
 
+#include <optional>
 #include <utility>
 
 #include "base/bytes.h"
@@ -40,17 +41,23 @@ void LeaderTransfer::Tick(base::Duration now) {
   }
 }
 
-raft::NodeId LeaderTransfer::LongestConnectedVoter() const {
+// A voter whose disk or process stands still stays connected, but would never take over.
+void LeaderTransfer::MoveToBestVoter(StatusCallback done) {
+  if (context_.node.role() != raft::Role::kLeader) return done(NotLeaderError());
   raft::NodeId best = raft::kNoNode;
-  base::Duration earliest = base::Duration::max();
-  for (const uint64_t id : context_.state.membership().view()->Voters()) {
-    const auto since = id == context_.id ? std::nullopt : context_.transport.ActiveSince(id);
-    if (since && *since < earliest) {
-      best = id;
-      earliest = *since;
+  std::pair<raft::Index, base::Duration> best_rank;
+  for (const raft::MemberProgress& other : context_.node.GetStatus().progress) {
+    if (other.id == context_.id || other.learner) continue;
+    const std::optional<base::Duration> since = context_.transport.ActiveSince(other.id);
+    if (!since.has_value()) continue;
+    const std::pair rank(other.match, -*since);
+    if (best == raft::kNoNode || rank > best_rank) {
+      best = other.id;
+      best_rank = rank;
     }
   }
-  return best;
+  if (best == raft::kNoNode) return done(absl::UnavailableError("no other voter is reachable"));
+  Move(best, std::move(done));
 }
 
 }  // namespace member

@@ -16,10 +16,10 @@ class LeaderTransfer final : public Controller {
   void Tick(base::Duration now) override;
   // `done` is called once `to` leads, or has not done so within an election timeout.
   void Move(uint64_t to, StatusCallback done);
+  // The same, to the reachable voter with the longest log; of equals, the one connected longest.
+  void MoveToBestVoter(StatusCallback done);
   // After the raft loop has stopped: ends the transfers with "server stopped".
   void FailAll() { transfers_.clear(); }
-  // The other voter that has been reachable longest; kNoNode if there is none. Any thread.
-  raft::NodeId LongestConnectedVoter() const;
 
  private:
   struct Transfer {

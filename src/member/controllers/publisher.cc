@@ -35,8 +35,16 @@ void Publisher::Publish(base::Duration now) {
 }
 
 void Publisher::OnOutcome(const absl::Status& outcome) {
-  if (outcome == TimeoutLeaderFailError()) next_attempt_ = base::Duration::min();
-  if (!outcome.ok() || std::exchange(published_, true)) return;
+  if (published_) return;
+  // The latter lasts only while this member applies a backlog.
+  if (outcome == TimeoutLeaderFailError() || outcome == TooManyRequestsError()) return RetrySoon();
+  if (!outcome.ok()) {
+    LOG_WARN("failed to publish local member to cluster through raft",
+             {"local-member-id", base::IdToHex(context_.id)}, {"error", outcome});
+    return;
+  }
+
+  published_ = true;
   const MemberOptions& options = context_.options;
   LOG_INFO("published local member to cluster through raft",
            {"local-member-id", base::IdToHex(context_.id)},

@@ -15,6 +15,8 @@ class Publisher final : public Controller {
   explicit Publisher(const ControllerContext& context) : context_(context) {}
 
   void Tick(base::Duration now) override;
+  // Does not wait for the outcome of the last attempt. Publishing twice does no harm.
+  void RetrySoon() { next_attempt_ = base::Duration::min(); }
   // Calls `done` once the member is ready.
   void WhenReady(absl::AnyInvocable<void()> done);
   // Any thread.

@@ -19,12 +19,20 @@ constexpr base::Duration kSteady = std::chrono::seconds(5);
 }  // namespace
 
 void Reconfig::ProposeChange(raft::ConfChangeType type, const cluster::ChangeContext& change,
-                             ProposalPtr proposal) {
+                             ProposalPtr proposal, bool view_is_current) {
   // Refused here what every member would refuse anyway, so that nothing useless enters the log.
   const uint64_t id = change.member.id;
   const absl::Status valid =
       context_.state.membership().Validate(static_cast<int>(type), change, id);
-  if (!valid.ok()) return proposal->Done({.status = valid});
+  if (!valid.ok()) {
+    if (view_is_current) return proposal->Done({.status = valid});
+    // This member may not have applied a change that another one has acknowledged.
+    return context_.raft.Read(
+        [this, type, change, waiting = std::move(proposal)](const absl::Status& read) mutable {
+          if (!read.ok()) return waiting->Done({.status = read});
+          ProposeChange(type, change, std::move(waiting), /*view_is_current=*/true);
+        });
+  }
 
   raft::ConfChange entry{.type = type, .node_id = id};
   if (type != raft::ConfChangeType::kRemoveNode)

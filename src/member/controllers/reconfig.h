@@ -25,7 +25,7 @@ class Reconfig final : public Controller {
 
  private:
   void ProposeChange(raft::ConfChangeType type, const cluster::ChangeContext& change,
-                     ProposalPtr proposal);
+                     ProposalPtr proposal, bool view_is_current = false);
   void ProposePromotion(uint64_t id, ProposalPtr proposal);
   bool IsConnected(uint64_t id, base::Duration at_least) const;
   size_t SteadyVoters() const;
