@@ -8,12 +8,14 @@
 #include "changes/describe.h"
 #include "changes/fold.h"
 #include "changes/index.h"
+#include "kube/decrypter.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
 
   const kube::Decrypter decrypter;
-  changes::Folder folder({}, decrypter);
+  changes::Folder folder(
+      {}, [&](const mvcc::KeyValue& kv) { return decrypter.Decrypt(kv.key, kv.value); });
   int64_t revision = 1;
   for (const std::string_view key : {std::string_view("/registry/deployments/a/b"), bytes}) {
     folder.Prime({.key = key, .version = 1, .value = bytes.substr(0, size / 2)});

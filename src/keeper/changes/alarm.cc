@@ -99,9 +99,16 @@ std::string AlarmText(const MassDeletion& alarm) {
 std::vector<std::string> UndoCommands(const CommandTarget& target, const MassDeletion& alarm) {
   const bool by_head = alarm.heads.size() <= kHeadsNamed;
   std::vector<std::string> commands;
-  // Without --at: after a restart, the watch may have missed the beginning of the deletion.
   for (const auto& [key, revision] : alarm.heads) {
-    if (by_head) commands.push_back(UndeleteCommand(target, key, 0));
+    if (!by_head) break;
+    const std::optional<kube::ObjectKey> head = kube::ParseKey(key);
+    if (head.has_value() && revision > alarm.revisions.first) {
+      // The state before its own deletion lacks what went first, as with `kubectl delete -f`.
+      commands.push_back(UndeleteHeadRangeCommand(target, alarm.revisions, *head));
+    } else {
+      // Without --at: after a restart, the watch may have missed the beginning of the deletion.
+      commands.push_back(UndeleteCommand(target, key, 0));
+    }
   }
 
   uint64_t objects = 0, keys = 0;

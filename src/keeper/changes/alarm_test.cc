@@ -70,6 +70,24 @@ TEST_F(AlarmTest, ANamespaceCountsWithItsPodsAndStragglers) {
               ElementsAre("engram-keeper undelete prod namespace/shop --config '/a b'"));
 }
 
+TEST_F(AlarmTest, WhatWasDeletedBeforeItsNamespaceOrCrdIsUndoneToo) {
+  for (const auto& [contents, head] :
+       {std::pair("/registry/secrets/shop/s", "/registry/namespaces/shop"),
+        std::pair("/registry/a.io/widgets/shop/w",
+                  "/registry/apiextensions.k8s.io/customresourcedefinitions/widgets.a.io")}) {
+    DeleteMany(contents, 30);
+    history_.Put(head, samples::Stored("v1", "Namespace", samples::kTerminating));
+    history_.Delete(head);
+    history_.Wait(std::chrono::minutes(5));
+  }
+  const std::vector<MassDeletion> alarms = Alarms();
+  ASSERT_THAT(alarms, SizeIs(2));
+  EXPECT_THAT(UndoCommands({"prod"}, alarms[0]),
+              ElementsAre("engram-keeper undelete prod --since 2 --until 33 -n shop"));
+  EXPECT_EQ(UndoCommands({"prod"}, alarms[1]).front(),
+            "engram-keeper undelete prod widgets.a.io --since 34 --until 65");
+}
+
 TEST_F(AlarmTest, ABurstIsUndoneByItsRevisions) {
   DeleteMany("/registry/secrets/a/s", 30);
   history_.Wait(std::chrono::minutes(5));

@@ -50,7 +50,7 @@ std::string NameOf(std::string_view key) {
 
 std::string WhatOf(const Entry& entry) {
   const std::string count = text::CountText(entry.member_count);
-  if (entry.key.empty()) {
+  if (entry.IsBurst()) {
     const std::optional<kube::ObjectKey> first = kube::ParseKey(entry.members.front().key);
     if (!first.has_value()) return fmt::format("{} keys under {}", count, PrefixOf(entry));
     if (first->ns.empty()) return fmt::format("{} cluster-wide objects{}", count, TypesText(entry));
@@ -83,6 +83,14 @@ std::string UndeleteRangeCommand(const CommandTarget& target, const catalog::Ran
                                  ns.empty() ? "" : " -n " + text::ShellQuote(ns)));
 }
 
+std::string UndeleteHeadRangeCommand(const CommandTarget& target, const catalog::Range& revisions,
+                                     const kube::ObjectKey& head) {
+  if (head.IsNamespace()) return UndeleteRangeCommand(target, revisions, head.name);
+  return CommandLine(target, "undelete",
+                     fmt::format("{} --since {} --until {}", text::ShellQuote(head.name),
+                                 revisions.first, revisions.last));
+}
+
 std::string ExportCommand(const CommandTarget& target, int64_t revision, std::string_view prefix) {
   return CommandLine(target, "export",
                      fmt::format("--at {}{}", revision,
@@ -92,7 +100,7 @@ std::string ExportCommand(const CommandTarget& target, int64_t revision, std::st
 std::string UndoCommand(const CommandTarget& target, const Entry& entry) {
   if (entry.action == Action::kCreated) return "";
   const int64_t before = entry.first_revision - 1;
-  if (entry.key.empty()) {
+  if (entry.IsBurst()) {
     const std::optional<kube::ObjectKey> first = kube::ParseKey(entry.members.front().key);
     if (!first.has_value()) return ExportCommand(target, before, PrefixOf(entry));
     return UndeleteRangeCommand(target, {entry.first_revision, entry.last_revision}, first->ns);

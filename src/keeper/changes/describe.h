@@ -31,6 +31,9 @@ std::string UndeleteCommand(const CommandTarget& target, std::string_view key, i
 // Brings back what was deleted in a range of revisions; `ns` may be empty.
 std::string UndeleteRangeCommand(const CommandTarget& target, const catalog::Range& revisions,
                                  const std::string& ns);
+// The same for the contents of a namespace or the resources of a CRD, and for that itself.
+std::string UndeleteHeadRangeCommand(const CommandTarget& target, const catalog::Range& revisions,
+                                     const kube::ObjectKey& head);
 // Prints keys that are no Kubernetes objects as they were at `revision`; `prefix` may be empty.
 std::string ExportCommand(const CommandTarget& target, int64_t revision, std::string_view prefix);
 // The one of these that fits. Empty for a creation.

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <chrono>
 
+#include "base/status.h"
+#include "kube/decrypter.h"
 #include "kube/diff.h"
 #include "kube/object.h"
 #include "kube/secrets.h"
@@ -53,7 +55,10 @@ Entry EntryOf(Action action, const Member& member) {
 
 std::string DetailOf(const std::string& before, const std::string& after) {
   absl::StatusOr<kube::Object> from = kube::Decode(before), to = kube::Decode(after);
-  if (!from.ok() || !to.ok()) return "";
+  if (!to.ok()) return "cannot be read: " + std::string(base::Message(to.status()));
+  if (!from.ok()) {
+    return "the version before cannot be read: " + std::string(base::Message(from.status()));
+  }
   kube::HideSecrets(from->json, to->json);
   return kube::Summary(kube::Compare(from->json, to->json));
 }
@@ -66,8 +71,8 @@ const char* ActionName(Action action) {
                                       : "deleted";
 }
 
-Folder::Folder(FoldOptions options, const kube::Decrypter& decrypter)
-    : options_(std::move(options)), decrypter_(decrypter) {}
+Folder::Folder(FoldOptions options, Decrypt decrypt)
+    : options_(std::move(options)), decrypt_(std::move(decrypt)) {}
 
 std::optional<Subject> Folder::Select(std::string_view key) const {
   Subject subject = SubjectOf(key);
@@ -90,7 +95,8 @@ Folder::Version Folder::VersionOf(const Subject& subject, const mvcc::KeyValue& 
   absl::StatusOr<std::string> decrypted;
   if (kube::IsEncrypted(plain)) {
     // Without the key every update differs, so it is listed.
-    decrypted = decrypter_.Decrypt(kv.key, kv.value);
+    decrypted = decrypt_(kv);
+    version.decrypted = decrypted.status();
     if (decrypted.ok()) plain = *decrypted;
   }
   version.traits = TraitsOf(*subject.object, plain);
@@ -149,6 +155,10 @@ void Folder::AddPut(const Event& event, const Subject& subject,
   Version version = subject.object.has_value() ? VersionOf(subject, event.kv) : Version();
   const Value before = previous.has_value() ? previous->value : nullptr;
   const bool routine = subject.churn == Churn::kControlled && !version.traits.standalone;
+  if (!version.decrypted.ok() && result_.undecrypted++ == 0) {
+    result_.why_undecrypted = base::Annotate(
+        version.decrypted, kube::DisplayName(subject.object.value_or(kube::ObjectKey())));
+  }
 
   if (options_.all) {
     const Member member{std::string(event.kv.key), event.revision, event.time};
@@ -282,7 +292,7 @@ void Folder::CloseIdle(catalog::Time now, bool all) {
 }
 
 void Folder::Emit(Group group) {
-  if (!group.entry.key.empty() || group.entry.member_count >= kBurstMin) {
+  if (!group.entry.IsBurst() || group.entry.member_count >= kBurstMin) {
     return Keep(std::move(group));
   }
   for (const Member& member : group.entry.members) Keep({EntryOf(group.entry.action, member)});

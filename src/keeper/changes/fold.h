@@ -1,5 +1,5 @@
 // Folds a stream of events into a short list of what happened. Memory is bounded, whatever the
-// length of the stream. No I/O but the decrypter's; one thread.
+// length of the stream. No I/O but that of decrypting; one thread.
 //
 // Routine activity is counted, not listed. A namespace or CRD that is deleted takes its contents
 // into one entry. So does a burst of creations or deletions in one namespace, and a series of
@@ -12,13 +12,14 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <unordered_map>
 #include <utility>
 #include <vector>
 
+#include "absl/status/statusor.h"
 #include "changes/archive.h"
 #include "changes/noise.h"
-#include "kube/decrypter.h"
 
 namespace changes {
 
@@ -43,7 +44,7 @@ struct Entry {
   catalog::Time first_time{0};
   catalog::Time last_time{0};
 
-  // The object, or the namespace or CRD that heads a group. Empty: a burst without a head.
+  // The object, or the namespace or CRD that heads a group. Empty in a burst.
   std::string key;
   uint64_t updates = 1;        // kChanged: how many were folded
   std::string detail;          // kChanged: "image api:1.41 -> api:1.42"; may be empty
@@ -53,6 +54,9 @@ struct Entry {
   uint64_t member_count = 0;  // without the head
   std::vector<Member> members;
   std::map<std::pair<std::string, std::string>, uint64_t> types;  // by group and resource
+
+  // A group without a head. An empty key alone does not tell: an event may have one.
+  bool IsBurst() const { return key.empty() && !members.empty(); }
 };
 
 struct Hidden {
@@ -67,6 +71,9 @@ struct Folded {
   uint64_t omitted = 0;        // older entries beyond the limit
   Hidden hidden;
   uint64_t events = 0;  // that passed the filter
+  // Of these, the values that could not be decrypted, and the reason for the first.
+  uint64_t undecrypted = 0;
+  absl::Status why_undecrypted;
 };
 
 struct FoldOptions {
@@ -78,10 +85,12 @@ struct FoldOptions {
   size_t value_bytes_max = 64 << 20;  // beyond them, entries have no detail
 };
 
+// The plain bytes of a value that is encrypted at rest.
+using Decrypt = std::function<absl::StatusOr<std::string>(const mvcc::KeyValue&)>;
+
 class Folder {
  public:
-  // `decrypter` outlives it.
-  Folder(FoldOptions options, const kube::Decrypter& decrypter);
+  Folder(FoldOptions options, Decrypt decrypt);
   Folder(const Folder&) = delete;
   Folder& operator=(const Folder&) = delete;
 
@@ -102,6 +111,7 @@ class Folder {
     Traits traits;
     Value value;
     bool deletion_listed = false;
+    absl::Status decrypted;
   };
   struct Group {
     Entry entry;
@@ -129,7 +139,7 @@ class Folder {
   void Keep(Group group);
 
   const FoldOptions options_;
-  const kube::Decrypter& decrypter_;
+  const Decrypt decrypt_;
   size_t value_bytes_ = 0;  // of all Values, which subtract themselves: declared before them
   std::unordered_map<std::string, Version> versions_;
   Groups open_;                           // by scope

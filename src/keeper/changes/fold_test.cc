@@ -3,6 +3,7 @@
 #include "base/testing.h"
 #include "changes/describe.h"
 #include "changes/test_objects.h"
+#include "kube/decrypter.h"
 
 namespace changes {
 namespace {
@@ -34,7 +35,8 @@ class FoldTest : public ::testing::Test {
   // "deleted WHAT | DETAIL | UNDO", newest first.
   std::vector<std::string> Lines(const FoldOptions& options = {}) {
     const kube::Decrypter decrypter;
-    Folder folder(options, decrypter);
+    Folder folder(options,
+                  [&](const mvcc::KeyValue& kv) { return decrypter.Decrypt(kv.key, kv.value); });
     for (const auto& step : earlier_) {
       EXPECT_OK(ForEachEvent(step.View(), [&](const Event& event) { folder.Prime(event.kv); }));
     }
@@ -186,13 +188,20 @@ TEST_F(FoldTest, SecretDataIsNotInTheDetail) {
                                                     Not(HasSubstr("bmV3")))));
 }
 
-TEST_F(FoldTest, ValuesThatCannotBeReadAreListedWithoutDetail) {
+TEST_F(FoldTest, ValuesThatCannotBeReadAreListedWithTheReason) {
   for (const char* value : {"k8s:enc:aescbc:v1:k:0123", "k8s:enc:aescbc:v1:k:4567", "{\"cut"}) {
     history_.Put("/registry/secrets/a/s", value);
     history_.Wait(std::chrono::minutes(2));
   }
-  EXPECT_THAT(Lines(), ElementsAre(HasSubstr("changed secret/s -n a |  |"),
-                                   HasSubstr("changed secret/s -n a |  |"), HasSubstr("created")));
+  EXPECT_THAT(
+      Lines(),
+      ElementsAre(
+          HasSubstr("changed secret/s -n a | cannot be read: the object's JSON is truncated"),
+          HasSubstr("changed secret/s -n a | cannot be read: the value is encrypted"),
+          HasSubstr("created")));
+  EXPECT_EQ(folded_.undecrypted, 2);
+  EXPECT_THAT(std::string(folded_.why_undecrypted.message()),
+              HasSubstr("secret/s -n a: encrypted with aescbc key \"k\""));
 }
 
 TEST_F(FoldTest, PlainKeysAreListedAsTheyAre) {
@@ -200,6 +209,21 @@ TEST_F(FoldTest, PlainKeysAreListedAsTheyAre) {
   EXPECT_THAT(Lines(),
               ElementsAre("deleted 4 keys under /app |  | engram-keeper export prod --at 1 "
                           "--prefix /app"));
+}
+
+TEST_F(FoldTest, AnEmptyKeyIsAKeyLikeAnyOther) {
+  history_.Put("", "a");
+  history_.Put("", "b");
+  history_.Delete("");
+  EXPECT_THAT(Lines(),
+              ElementsAre("deleted  |  | engram-keeper export prod --at 3",
+                          "changed  |  | engram-keeper export prod --at 2", "created  |  | "));
+}
+
+TEST_F(FoldTest, ACommandIsOneLineWhateverTheKey) {
+  history_.Delete("/registry/secrets/a\n/b'\x1b");
+  EXPECT_THAT(Lines(),
+              ElementsAre(HasSubstr(R"(undelete prod $'secret/b\'\x1b' -n $'a\n' --at 1)")));
 }
 
 TEST_F(FoldTest, LimitsKeepTheNewestAndCostOnlyDetail) {

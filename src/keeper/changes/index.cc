@@ -215,22 +215,22 @@ absl::StatusOr<Activity> Index::CountPerMinute(absl::FunctionRef<bool()> may_go_
   return activity;
 }
 
-absl::StatusOr<std::vector<catalog::Range>> Index::RangesWith(
-    const std::vector<std::string>& keys) {
+absl::Status Index::ForEachRangeWith(const std::vector<std::string>& keys, OnRange each) {
   std::vector<uint32_t> hashes;
   hashes.reserve(keys.size());
   for (const std::string& key : keys) hashes.push_back(base::Crc32c(0, key));
 
-  std::vector<catalog::Range> ranges;
-  for (const Hour& hour : hours_) {
-    ASSIGN_OR_RETURN(const auto summaries, Summarize(hour, /*store_counts=*/false));
-    for (size_t i = 0; i < hour.size(); ++i) {
+  RemoveUnusedFiles();
+  for (auto hour = hours_.rbegin(); hour != hours_.rend(); ++hour) {
+    ASSIGN_OR_RETURN(const auto summaries, Summarize(*hour, /*store_counts=*/false));
+    for (size_t i = hour->size(); i-- > 0;) {
       const auto held = [&](uint32_t hash) { return MayHold(summaries[i], hash); };
-      if (std::ranges::any_of(hashes, held)) ranges.push_back({hour[i].first, hour[i].last});
+      if (std::ranges::none_of(hashes, held)) continue;
+      ASSIGN_OR_RETURN(const bool go_on, each({(*hour)[i].first, (*hour)[i].last}));
+      if (!go_on) return absl::OkStatus();
     }
   }
-  RemoveUnusedFiles();
-  return catalog::Merge(std::move(ranges));
+  return absl::OkStatus();
 }
 
 void Index::RemoveUnusedFiles() {

@@ -42,6 +42,9 @@ struct Activity {
   size_t hours_pending = 0;  // not indexed yet, and missing from `minutes`
 };
 
+// Returns whether to go on.
+using OnRange = absl::FunctionRef<absl::StatusOr<bool>(const catalog::Range&)>;
+
 class Index {
  public:
   // `pieces` are ArchivedPieces; what they point to and `cache` outlive the index.
@@ -49,8 +52,9 @@ class Index {
 
   // Indexes what is missing, the newest hours first, for as long as `may_go_on` says so.
   absl::StatusOr<Activity> CountPerMinute(absl::FunctionRef<bool()> may_go_on);
-  // Merged ranges of revisions outside of which the archive has no event of `keys`.
-  absl::StatusOr<std::vector<catalog::Range>> RangesWith(const std::vector<std::string>& keys);
+  // Calls `each` with the revisions of every piece that may have an event of `keys`, the newest
+  // first. Indexes what is missing, as far back as it goes.
+  absl::Status ForEachRangeWith(const std::vector<std::string>& keys, OnRange each);
 
   // The first error that was worked around: a damaged segment, which is not counted and may hold
   // any key, or a cache that cannot be written.

@@ -48,6 +48,20 @@ class IndexTest : public ::testing::Test {
         },
         cache);
   }
+  static std::vector<catalog::Range> RangesIn(Index& index, const std::string& key,
+                                              size_t count_max = 100) {
+    std::vector<catalog::Range> ranges;
+    EXPECT_OK(
+        index.ForEachRangeWith({key}, [&](const catalog::Range& range) -> absl::StatusOr<bool> {
+          ranges.push_back(range);
+          return ranges.size() < count_max;
+        }));
+    return ranges;
+  }
+  std::vector<catalog::Range> RangesWith(const std::string& key) {
+    Index index = Open(cache_);
+    return RangesIn(index, key);
+  }
   Minutes Count(const Cache& cache) {
     return Open(cache).CountPerMinute([] { return true; }).value().minutes;
   }
@@ -71,10 +85,16 @@ TEST_F(IndexTest, CountsAndFindsAndReadsEachSegmentOnce) {
 
   EXPECT_EQ(Count(cache_), minutes);
   EXPECT_EQ(fetched_, 0);
-  EXPECT_THAT(Open(cache_).RangesWith({"/registry/secrets/a/s1"}).value(),
-              ElementsAre(catalog::Range{7, 7}));
-  EXPECT_THAT(Open(cache_).RangesWith({"/never"}).value(), IsEmpty());
+  EXPECT_THAT(RangesWith("/registry/secrets/a/s1"), ElementsAre(catalog::Range{7, 7}));
+  EXPECT_THAT(RangesWith("/never"), IsEmpty());
   EXPECT_EQ(fetched_, 0);
+}
+
+TEST_F(IndexTest, ASearchIndexesOnlyAsFarBackAsItGoes) {
+  Index index = Open(cache_);
+  EXPECT_THAT(RangesIn(index, "/registry/leases/a/l", 2),
+              ElementsAre(catalog::Range{8, 9}, catalog::Range{5, 6}));
+  EXPECT_EQ(fetched_, 4);
 }
 
 TEST_F(IndexTest, FollowsTheArchive) {
@@ -85,7 +105,7 @@ TEST_F(IndexTest, FollowsTheArchive) {
   segments_[2].stored_sha256 = "rewrapped";
   pieces_.erase(pieces_.begin(), pieces_.begin() + 2);
 
-  EXPECT_THAT(Open(cache_).RangesWith({"/new"}).value(), ElementsAre(catalog::Range{11, 11}));
+  EXPECT_THAT(RangesWith("/new"), ElementsAre(catalog::Range{11, 11}));
   EXPECT_EQ(fetched_, 2);
   EXPECT_EQ(Count(cache_).rbegin()->second.changes, 4);
   EXPECT_EQ(files_.List("/cache")->size(), 4);
@@ -117,7 +137,7 @@ TEST_F(IndexTest, FilesAreEncryptedAndRebuiltIfCutShortOrForeign) {
 TEST_F(IndexTest, ADamagedSegmentMayHoldAnyKeyUntilItIsRepaired) {
   auto taken = stored_.extract("1");
   Index index = Open(cache_);
-  EXPECT_THAT(index.RangesWith({"/never"}).value(), ElementsAre(catalog::Range{2, 3}));
+  EXPECT_THAT(RangesIn(index, "/never"), ElementsAre(catalog::Range{2, 3}));
   EXPECT_TRUE(absl::IsDataLoss(index.warning()));
   stored_.insert(std::move(taken));
   EXPECT_EQ(Count(cache_).begin()->second.changes, 3);

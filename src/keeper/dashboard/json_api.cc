@@ -163,8 +163,10 @@ std::string UndoOfVersion(const changes::CommandTarget& target, const ops::Histo
 }
 
 absl::StatusOr<Json> GetHistory(const Call& call) {
-  ops::HistoryRequest request{
-      .name = call.Text("key"), .timeline = call.Text("timeline"), .with_diffs = true};
+  ops::HistoryRequest request{.name = call.Text("key"),
+                              .timeline = call.Text("timeline"),
+                              .limit_keys = true,
+                              .with_diffs = true};
   if (request.name.empty()) return ops::Failure(ops::kUsage, "key is missing: give an etcd key");
   request.object = kube::ParseKey(request.name);
   ASSIGN_OR_RETURN(const size_t limit, call.Number("limit", kVersionsByDefault));

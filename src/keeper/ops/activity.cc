@@ -19,7 +19,6 @@ namespace ops {
 namespace {
 
 constexpr const char* kSizesFolder = "sizes";
-// A smaller archive is read faster than it is indexed.
 constexpr uint64_t kIndexedEventsMin = 10'000;
 
 std::string CacheFolder(const Context& context) {
@@ -88,20 +87,46 @@ absl::StatusOr<nlohmann::json> MeasureSnapshot(const Context& context, const Bac
 
 }  // namespace
 
-absl::Status NarrowByIndex(const Context& context, const Backups& backups,
-                           restore::HistoryQuery* query) {
+bool IsWorthIndexing(const Backups& backups, const catalog::Timeline& timeline) {
   uint64_t event_count = 0;
-  for (const catalog::Piece& piece :
-       changes::ArchivedPieces(backups.inventory(), query->timeline)) {
+  for (const catalog::Piece& piece : changes::ArchivedPieces(backups.inventory(), timeline)) {
     event_count += piece.segment->events;
   }
-  if (!query->prefix.empty() || query->only.has_value() || event_count < kIndexedEventsMin) {
+  return event_count >= kIndexedEventsMin;
+}
+
+absl::Status ForEachRangeWith(const Context& context, const Backups& backups,
+                              const catalog::Timeline& timeline,
+                              const std::vector<std::string>& keys, changes::OnRange each) {
+  RemoveCachesOfLostTimelines(context, backups.inventory());
+  return WithIndex(context, backups, timeline,
+                   [&](changes::Index& index) { return index.ForEachRangeWith(keys, each); });
+}
+
+absl::Status UpdateIndex(const Context& context, const Backups& backups) {
+  const std::vector<catalog::Timeline>& timelines = backups.inventory().timelines;
+  if (timelines.empty() || !IsWorthIndexing(backups, timelines.back())) return absl::OkStatus();
+  RemoveCachesOfLostTimelines(context, backups.inventory());
+  return WithIndex(context, backups, timelines.back(), [](changes::Index& index) -> absl::Status {
+    RETURN_IF_ERROR(index.CountPerMinute([] { return true; }).status());
+    return index.warning();
+  });
+}
+
+absl::Status NarrowByIndex(const Context& context, const Backups& backups,
+                           restore::HistoryQuery* query) {
+  if (!query->prefix.empty() || query->only.has_value() ||
+      !IsWorthIndexing(backups, query->timeline)) {
     return absl::OkStatus();
   }
-  RemoveCachesOfLostTimelines(context, backups.inventory());
-  const std::vector<std::string> keys(query->keys.begin(), query->keys.end());
-  const auto ranges_of = [&](changes::Index& index) { return index.RangesWith(keys); };
-  ASSIGN_OR_RETURN(query->only, WithIndex(context, backups, query->timeline, ranges_of));
+  std::vector<catalog::Range> ranges;
+  RETURN_IF_ERROR(ForEachRangeWith(context, backups, query->timeline,
+                                   {query->keys.begin(), query->keys.end()},
+                                   [&](const catalog::Range& range) -> absl::StatusOr<bool> {
+                                     ranges.push_back(range);
+                                     return true;
+                                   }));
+  query->only = catalog::Merge(std::move(ranges));
   return absl::OkStatus();
 }
 

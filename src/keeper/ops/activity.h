@@ -3,13 +3,27 @@
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
+#include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
+#include "changes/index.h"
 #include "ops/backups.h"
 #include "ops/context.h"
 #include "restore/past.h"
 
 namespace ops {
+
+// False if the archive is so small that it is read faster than it is indexed.
+bool IsWorthIndexing(const Backups& backups, const catalog::Timeline& timeline);
+
+// See changes::Index::ForEachRangeWith.
+absl::Status ForEachRangeWith(const Context& context, const Backups& backups,
+                              const catalog::Timeline& timeline,
+                              const std::vector<std::string>& keys, changes::OnRange each);
+
+// Indexes what is new in the current timeline, so that no command has to. Needs an identity.
+absl::Status UpdateIndex(const Context& context, const Backups& backups);
 
 // Sets `only` of a query for whole keys, unless the archive is small. The first call reads the
 // whole archive.

@@ -45,15 +45,10 @@ struct ChangeRange {
   }
 };
 
-absl::Status ParseRangeEnd(const Context& context, const std::string& typed, const char* flag,
-                           catalog::Time* time, int64_t* revision) {
+absl::Status SetRangeEnd(const Context& context, const std::string& typed, const char* flag,
+                         catalog::Time* time, int64_t* revision) {
   if (typed.empty() || typed == "latest") return absl::OkStatus();
-  const bool number = typed.find_first_not_of("0123456789") == std::string::npos;
-  if (const auto ago = config::ParseDuration(typed); ago.has_value() && !number) {
-    *time = context.env.clock.Wall() - *ago;
-    return absl::OkStatus();
-  }
-  ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context, {.at = typed, .flag = flag}));
+  ASSIGN_OR_RETURN(const catalog::Target target, ParseRangeEnd(context, typed, flag));
   if (const auto* given = std::get_if<int64_t>(&target)) *revision = *given;
   if (const auto* given = std::get_if<catalog::Time>(&target)) *time = *given;
   return absl::OkStatus();
@@ -62,17 +57,13 @@ absl::Status ParseRangeEnd(const Context& context, const std::string& typed, con
 absl::StatusOr<ChangeRange> ParseChangeRange(const Context& context,
                                              const ChangesRequest& request) {
   ChangeRange range;
-  RETURN_IF_ERROR(ParseRangeEnd(context, request.since, "--since", &range.since, &range.first));
-  RETURN_IF_ERROR(ParseRangeEnd(context, request.until, "--until", &range.until, &range.last));
+  RETURN_IF_ERROR(SetRangeEnd(context, request.since, "--since", &range.since, &range.first));
+  RETURN_IF_ERROR(SetRangeEnd(context, request.until, "--until", &range.until, &range.last));
   if (range.since > range.until || range.first > range.last) {
     return Failure(kUsage, fmt::format("--since {} is after --until {}",
                                        text::Escape(request.since), text::Escape(request.until)));
   }
-  // Times are shown to the second, so a whole second includes what is shown with it.
-  constexpr base::Duration kSecond = std::chrono::seconds(1);
-  if (range.until < catalog::Time::max() - kSecond && range.until % kSecond == base::Duration(0)) {
-    range.until += kSecond - base::Duration(1);
-  }
+  range.until = EndOfShownSecond(range.until);
   return range;
 }
 
@@ -244,6 +235,11 @@ void WarnOfUnknownChanges(const Context& context, const ChangeRange& range,
                                       gap.first_revision, gap.last_revision,
                                       text::TimeText(gap.from), text::TimeText(gap.to), gap.why));
   }
+  if (const changes::Folded& folded = result.folded; folded.undecrypted > 0) {
+    context.messages.Warn(fmt::format(
+        "{} value{} could not be decrypted, such as {}", text::CountText(folded.undecrypted),
+        folded.undecrypted == 1 ? "" : "s", text::Escape(base::Message(folded.why_undecrypted))));
+  }
   if (range.first == 0 && range.since < result.archived_from) {
     context.messages.Note("the archive begins at " + text::TimeText(result.archived_from));
   }
@@ -269,11 +265,11 @@ nlohmann::json ChangeEntryJson(const changes::CommandTarget& target, const chang
                         {"last_time", base::Rfc3339(entry.last_time)},
                         {"revision", entry.first_revision},
                         {"last_revision", entry.last_revision}};
-  if (!entry.key.empty()) restore::PutBytes(out, "key", entry.key);
-  const std::string& some_key = entry.key.empty() ? entry.members.front().key : entry.key;
+  if (!entry.IsBurst()) restore::PutBytes(out, "key", entry.key);
+  const std::string& some_key = entry.IsBurst() ? entry.members.front().key : entry.key;
   if (const std::optional<kube::ObjectKey> object = kube::ParseKey(some_key)) {
     out["namespace"] = object->ns;
-    if (!entry.key.empty()) out["object"] = kube::TypeAndName(*object);
+    if (!entry.IsBurst()) out["object"] = kube::TypeAndName(*object);
   }
   if (entry.action == changes::Action::kChanged) out["updates"] = entry.updates;
   if (entry.began_earlier) out["began_earlier"] = true;
@@ -318,13 +314,15 @@ absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& bac
   FindArchiveGaps(inventory, parts, pieces, range, &result);
 
   repository::Fetcher fetcher = FetcherOf(context, backups);
-  ASSIGN_OR_RETURN(const kube::Decrypter decrypter,
-                   LoadDecrypter(context, backups, request.encryption_config_file));
-  changes::Folder folder({.filter = ChangeFilter(context, request),
-                          .deletions_only = request.deletions_only,
-                          .all = request.all,
-                          .entries_max = request.limit},
-                         decrypter);
+  ASSIGN_OR_RETURN(ObjectReader reader,
+                   ObjectReader::Open(context, backups,
+                                      {.encryption_config_file = request.encryption_config_file}));
+  changes::Folder folder(
+      {.filter = ChangeFilter(context, request),
+       .deletions_only = request.deletions_only,
+       .all = request.all,
+       .entries_max = request.limit},
+      [&](const mvcc::KeyValue& kv) { return reader.Decrypt(kv.key, kv.value); });
   RETURN_IF_ERROR(ChangeReader(context, fetcher, pieces, folder).Read(parts, range, &result));
   result.folded = folder.Finish();
   WarnOfUnknownChanges(context, range, result);

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -11,10 +12,14 @@
 #include "base/status.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
+#include "changes/archive.h"
+#include "changes/noise.h"
 #include "events/segment.h"
 #include "kube/diff.h"
 #include "mvcc/key_value.h"
+#include "ops/histories.h"
 #include "ops/point.h"
+#include "ops/records.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "undelete/rules.h"
@@ -26,6 +31,8 @@ namespace {
 constexpr size_t kVersionsReadMax = 500;
 // How often the search steps back from an object to a deletion that began earlier.
 constexpr int kStepsBackMax = 20;
+// How long before a namespace or CRD the deletion of its contents may be the same mistake.
+constexpr auto kLeadTime = std::chrono::minutes(5);
 constexpr const char* kDefaultSince = "1h ago";
 
 class DeletionFinder {
@@ -258,9 +265,51 @@ class DeletionFinder {
       if (change.version == 1 && change.revision < began->revision) created = change.revision;
     }
     RETURN_IF_ERROR(LoadStateBefore(key, *began, created));
+    if (key.IsNamespace() || key.IsCrd()) WarnOfContentsDeletedFirst(key, began->seen.to);
     if (found_.versions.contains(key)) return absl::OkStatus();
     return Failure(kGap,
                    fmt::format("the backups do not hold {} as it was before its deletion", name));
+  }
+
+  // `kubectl delete -f` and `helm uninstall` delete objects before their namespace or CRD. The
+  // state that is loaded lacks those.
+  void WarnOfContentsDeletedFirst(const kube::ObjectKey& head, catalog::Time began) const {
+    const std::string name = text::Escape(kube::DisplayName(head));
+    std::set<kube::ObjectKey> missing;
+    int64_t since = 0;
+    const auto examine = [&](const changes::Event& event) {
+      if (!event.deleted || event.revision > result_->first_revision ||
+          event.time < began - kLeadTime)
+        return;
+      const std::optional<kube::ObjectKey> key = reader_.ParseKey(event.kv.key);
+      // What went with an earlier namesake is another matter.
+      if (key == head) missing.clear();
+      if (!key.has_value() || found_.versions.contains(*key) ||
+          (undelete::NamespaceOf(*key) != head && undelete::CrdOf(*key) != head) ||
+          changes::SubjectOf(kube::EtcdKey(*key)).churn != changes::Churn::kNone) {
+        return;
+      }
+      if (missing.empty()) since = event.revision;
+      missing.insert(*key);
+    };
+
+    repository::Fetcher fetcher = FetcherOf(context_, backups_);
+    for (const catalog::Piece& piece : changes::ArchivedPieces(backups_.inventory(), timeline_)) {
+      if (piece.first > result_->first_revision || piece.segment->last_seen.to < began - kLeadTime)
+        continue;
+      const absl::Status read =
+          changes::ForEachEvent(SegmentFetcher(context_, fetcher), piece, examine);
+      if (read.ok()) continue;
+      return context_.messages.Warn(
+          fmt::format("objects that were deleted just before {} may be missing from the plan: {}",
+                      name, base::Message(read)));
+    }
+    if (missing.empty()) return;
+    context_.messages.Warn(
+        fmt::format("{} object(s), such as {}, were deleted just before {} and are not in this "
+                    "plan; `undelete {}{} --since {}` restores them too",
+                    missing.size(), text::Escape(kube::DisplayName(*missing.begin())), name,
+                    head.IsNamespace() ? "-n " : "", text::ShellQuote(head.name), since));
   }
 
   // The end of the first window of restore points that reaches `revision`.
@@ -331,8 +380,7 @@ class DeletionFinder {
   // The first and the last revision of --since and --until.
   absl::StatusOr<catalog::Range> TypedRange() {
     const std::string since = request_.since.empty() ? kDefaultSince : request_.since;
-    ASSIGN_OR_RETURN(const catalog::Target from,
-                     ParseTarget(context_, {.at = since, .flag = "--since"}));
+    ASSIGN_OR_RETURN(const catalog::Target from, ParseRangeEnd(context_, since, "--since"));
     const std::vector<catalog::Window> windows =
         catalog::FindWindows(backups_.inventory(), timeline_).windows;
     if (windows.empty()) return Failure(kGap, "there are no backups that can be restored");
@@ -368,18 +416,28 @@ class DeletionFinder {
                                        range.last, text::TimeText(windows.back().to)));
     }
 
-    if (request_.until.empty()) {
+    const auto note_end = [&] {
       context_.messages.Note(fmt::format("the backups end at {}; later deletions are not known",
                                          text::TimeText(windows.back().to)));
+    };
+    if (request_.until.empty()) {
+      note_end();
       return range;
     }
-    ASSIGN_OR_RETURN(const catalog::Target to,
-                     ParseTarget(context_, {.at = request_.until, .flag = "--until"}));
-    if (const auto* revision = std::get_if<int64_t>(&to))
+    ASSIGN_OR_RETURN(const catalog::Target to, ParseRangeEnd(context_, request_.until, "--until"));
+    if (const auto* revision = std::get_if<int64_t>(&to)) {
+      if (*revision > range.last) {
+        context_.messages.Warn(
+            fmt::format("the backups end at revision {}, before --until: run again in a moment for "
+                        "the later deletions",
+                        range.last));
+      }
       range.last = std::min(range.last, *revision);
+    }
     if (const auto* time = std::get_if<catalog::Time>(&to)) {
-      ASSIGN_OR_RETURN(const catalog::RestorePoint point, revision_at(*time));
+      ASSIGN_OR_RETURN(const catalog::RestorePoint point, revision_at(EndOfShownSecond(*time)));
       range.last = std::max(point.revision, point.possibly);
+      if (*time > windows.back().to) note_end();
     }
     if (range.last < range.first)
       return Failure(kUsage, "no revision lies between --since and --until");

@@ -15,7 +15,7 @@
 #include "bundle/descriptor.h"
 #include "catalog/windows.h"
 #include "kube/secrets.h"
-#include "ops/activity.h"
+#include "ops/histories.h"
 #include "ops/point.h"
 #include "repository/audit.h"
 #include "text/escape.h"
@@ -89,16 +89,6 @@ absl::StatusOr<std::string> ReadNamedFile(const std::string& path, size_t bytes_
       kUsage, fmt::format("{} is larger than {}", text::Escape(path), text::SizeText(bytes_max)));
 }
 
-absl::StatusOr<kube::Decrypter> LoadDecrypter(const Context& context, const Backups& backups,
-                                              const std::string& file) {
-  kube::Decrypter decrypter;
-  RETURN_IF_ERROR(AddKeysOfFile(file, decrypter));
-  if (const catalog::Object* newest = FindBundle(backups.inventory(), "")) {
-    AddKeysOfBundle(context, backups, *newest, decrypter);
-  }
-  return decrypter;
-}
-
 absl::StatusOr<OpenedPoint> OpenPoint(const Context& context, const Backups& backups,
                                       const catalog::RestorePoint& point) {
   OpenedPoint opened;
@@ -121,18 +111,6 @@ absl::StatusOr<catalog::Timeline> FindTimeline(const Backups& backups, const std
     return absl::NotFoundError("there is no timeline " + timeline.Name());
   }
   return timeline;
-}
-
-absl::StatusOr<restore::Histories> LoadHistories(const Context& context, const Backups& backups,
-                                                 restore::HistoryQuery query) {
-  RETURN_IF_ERROR(NarrowByIndex(context, backups, &query));
-  ASSIGN_OR_RETURN(const auto folder,
-                   maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
-  repository::Fetcher fetcher = FetcherOf(context, backups);
-  auto histories = restore::HistoriesOf(context.env.files, context.env.clock, context.env.random,
-                                        fetcher, backups.inventory(), query, folder->path());
-  RecordDamage(context, backups, fetcher);
-  return histories;
 }
 
 ObjectReader::ObjectReader(const Context& context, const Backups& backups, ObjectOptions options)
@@ -172,10 +150,23 @@ absl::StatusOr<kube::Object> ObjectReader::Read(const kube::ObjectKey& key, std:
                                                 const kube::DecodeOptions& decode) {
   while (true) {
     auto object = decrypter_.Read(EtcdKey(key), value, revision, decode);
-    if (!absl::IsPermissionDenied(object.status()) || untried_bundles_.empty()) return object;
-    AddKeysOfBundle(context_, backups_, *untried_bundles_.back(), decrypter_);
-    untried_bundles_.pop_back();
+    if (!LoadMoreKeys(object.status())) return object;
   }
+}
+
+absl::StatusOr<std::string> ObjectReader::Decrypt(std::string_view etcd_key,
+                                                  std::string_view value) {
+  while (true) {
+    auto plain = decrypter_.Decrypt(etcd_key, value);
+    if (!LoadMoreKeys(plain.status())) return plain;
+  }
+}
+
+bool ObjectReader::LoadMoreKeys(const absl::Status& failure) {
+  if (!absl::IsPermissionDenied(failure) || untried_bundles_.empty()) return false;
+  AddKeysOfBundle(context_, backups_, *untried_bundles_.back(), decrypter_);
+  untried_bundles_.pop_back();
+  return true;
 }
 
 absl::StatusOr<nlohmann::json> ObjectReader::Show(const kube::ObjectKey& key,

@@ -47,11 +47,6 @@ struct ObjectFilter {
   kube::ObjectKey Key() const;
 };
 
-// The keys in `file`, unless that is empty, and in the newest bundle. A bundle that cannot be read
-// is a warning.
-absl::StatusOr<kube::Decrypter> LoadDecrypter(const Context& context, const Backups& backups,
-                                              const std::string& file);
-
 // The db of one restore point, in a scratch folder that goes with it.
 struct OpenedPoint {
   std::unique_ptr<maintenance::ScratchFolder> folder;
@@ -62,9 +57,6 @@ absl::StatusOr<OpenedPoint> OpenPoint(const Context& context, const Backups& bac
 
 // The timeline of this name, or the current one if `name` is empty.
 absl::StatusOr<catalog::Timeline> FindTimeline(const Backups& backups, const std::string& name);
-// restore::HistoriesOf, which skips the segments that the index rules out.
-absl::StatusOr<restore::Histories> LoadHistories(const Context& context, const Backups& backups,
-                                                 restore::HistoryQuery query);
 
 // Reads the objects of one operation. One thread; the context and the backups outlive it.
 class ObjectReader {
@@ -80,7 +72,9 @@ class ObjectReader {
   // holds the data of a Secret.
   absl::StatusOr<kube::Object> Read(const kube::ObjectKey& key, std::string_view value,
                                     int64_t revision, const kube::DecodeOptions& decode = {});
-  // The same for display: warns of what it cannot show, and drops managedFields unless they were
+  // The same without decoding.
+  absl::StatusOr<std::string> Decrypt(std::string_view etcd_key, std::string_view value);
+  // Read for display: warns of what it cannot show, and drops managedFields unless they were
   // asked for. Pass the result through Conceal.
   absl::StatusOr<nlohmann::json> Show(const kube::ObjectKey& key, std::string_view value,
                                       int64_t revision);
@@ -97,6 +91,8 @@ class ObjectReader {
   absl::StatusOr<kube::Resource> FindResource(const std::string& type,
                                               const catalog::Timeline& timeline,
                                               const std::vector<const OpenedPoint*>& points);
+  // False if another attempt after `failure` is useless.
+  bool LoadMoreKeys(const absl::Status& failure);
   void AddCrd(const std::string& etcd_key, std::string_view value,
               std::vector<kube::Resource>* resources);
 

@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "kube/diff.h"
+#include "ops/histories.h"
 #include "text/escape.h"
 
 namespace ops {
@@ -175,9 +176,7 @@ void DescribeVersions(const Context& context, ObjectReader& reader, const Histor
                       const kube::ObjectKey& key, std::vector<restore::Change> changes,
                       HistoryResult* result) {
   const size_t first = changes.size() - std::min(changes.size(), request.limit);
-  if (first > 0) {
-    context.messages.Note(fmt::format("{} older changes are not shown; --limit shows more", first));
-  }
+  if (first > 0) context.messages.Note("older changes are not shown; --limit shows more");
   ReadFailures failures(context);
   nlohmann::json previous;  // null: absent or unreadable
   for (size_t i = first - std::min<size_t>(first, 1); i < changes.size(); ++i) {
@@ -348,7 +347,10 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
       MayNameObject(request.name) &&
       kube::FindResource(request.name.substr(0, request.name.find('/')), {}).ok() &&
       !request.name.ends_with('/');
-  if (may_be_key && !builtin) {
+  if (may_be_key && !builtin && request.limit_keys) {
+    query.values_max = request.limit + 1;
+    ASSIGN_OR_RETURN(histories, LoadNewestHistories(context, backups, query, request.name));
+  } else if (may_be_key && !builtin) {
     ASSIGN_OR_RETURN(histories, LoadHistories(context, backups, query));
   }
   std::optional<kube::ObjectKey> object = request.object;
@@ -356,9 +358,17 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
     ASSIGN_OR_RETURN(object, ObjectNamed(reader, {request.name, request.ns}, timeline, {}));
   }
   if (object.has_value()) {
-    query.keys.insert(reader.EtcdKey(*object));
+    const std::string key = reader.EtcdKey(*object);
+    query.keys.insert(key);
     query.values_max = request.limit + 1;
-    ASSIGN_OR_RETURN(histories, LoadHistories(context, backups, query));
+    ASSIGN_OR_RETURN(histories, LoadNewestHistories(context, backups, query, key));
+    // The pass may have ended early, and an etcd key is shown whole.
+    if (may_be_key && builtin && histories[key].size() >= query.values_max) {
+      ASSIGN_OR_RETURN(
+          restore::Histories literal,
+          LoadHistories(context, backups, {.timeline = timeline, .keys = {request.name}}));
+      if (!literal.empty()) histories = std::move(literal);
+    }
   }
 
   HistoryResult result{.key = request.name};

@@ -84,7 +84,8 @@ struct HistoryRequest {
   std::string ns;
   std::optional<kube::ObjectKey> object;  // instead of the two above
   std::string timeline;
-  size_t limit = 200;  // of an object's changes, the newest
+  size_t limit = 100;       // of an object's changes, the newest
+  bool limit_keys = false;  // of an etcd key too, older changes may be left out
   bool with_diffs = false;
   ObjectOptions options;
 };

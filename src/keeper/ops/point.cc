@@ -15,6 +15,7 @@
 #include "catalog/coverage.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
+#include "config/units.h"
 #include "events/segment.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -242,6 +243,21 @@ absl::StatusOr<catalog::Target> ParseTarget(const Context& context, const PointR
   if (target.ok()) return target;
   return Failure(kUsage, fmt::format("{}{}{}", request.flag, request.flag.empty() ? "" : " ",
                                      base::Message(target.status())));
+}
+
+absl::StatusOr<catalog::Target> ParseRangeEnd(const Context& context, const std::string& typed,
+                                              const char* flag) {
+  const bool number = typed.find_first_not_of("0123456789") == std::string::npos;
+  if (const auto ago = config::ParseDuration(typed); ago.has_value() && !number) {
+    return catalog::Target(context.env.clock.Wall() - *ago);
+  }
+  return ParseTarget(context, {.at = typed, .flag = flag});
+}
+
+catalog::Time EndOfShownSecond(catalog::Time until) {
+  constexpr base::Duration kSecond = std::chrono::seconds(1);
+  const bool whole = until < catalog::Time::max() - kSecond && until % kSecond == base::Duration(0);
+  return whole ? until + kSecond - base::Duration(1) : until;
 }
 
 absl::StatusOr<std::optional<catalog::Timeline>> ParseTimeline(const std::string& name) {

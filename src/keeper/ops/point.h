@@ -25,6 +25,12 @@ struct PointRequest {
 absl::StatusOr<catalog::Target> ParseTarget(const Context& context, const PointRequest& request);
 absl::StatusOr<std::optional<catalog::Timeline>> ParseTimeline(const std::string& name);
 
+// As ParseTarget, for --since and --until: a duration means so long ago.
+absl::StatusOr<catalog::Target> ParseRangeEnd(const Context& context, const std::string& typed,
+                                              const char* flag);
+// Times are shown to the second, so a range that ends at a whole second includes all of it.
+catalog::Time EndOfShownSecond(catalog::Time until);
+
 // How the target is restored; the point refers to the inventory of `backups`. For a time, the
 // segment that spans it is read if an identity is there. Warns if the point is suspect. Fails with
 // kGap, with kDamaged if only damage is in the way, and with kUnproven for `latest` during an

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include "commands.h"
+#include "large_buffers.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -55,6 +56,7 @@ std::string ChangesText(const ops::ChangesResult& result) {
 }
 
 int RunChanges(const Invocation& invocation) {
+  ReuseLargeBuffers();
   Session session;
   if (const int opened = OpenForCluster(invocation, &session); opened != kOk) return opened;
   const ops::Context context = session.context();

@@ -9,6 +9,7 @@
 
 #include "commands.h"
 #include "kube/yaml_text.h"
+#include "large_buffers.h"
 #include "object_flags.h"
 #include "text/escape.h"
 #include "text/times.h"
@@ -42,7 +43,7 @@ constexpr FlagSpec kHistoryFlags[] = {
     {.name = "diff", .type = FlagType::kBool, .help = "show each change of an object as a diff"},
     {.name = "limit",
      .type = FlagType::kUint,
-     .default_value = "200",
+     .default_value = "100",
      .help = "of an object, show so many of the newest changes"}};
 
 // Nothing if the command is about etcd keys. Only flags on the command line turn it to objects: a
@@ -221,6 +222,7 @@ std::string ObjectHistoryText(const Session& session, const ops::HistoryResult& 
 }
 
 int RunHistory(const Invocation& invocation) {
+  ReuseLargeBuffers();
   Session session;
   if (const int opened = OpenForCluster(invocation, &session, /*words=*/1); opened != kOk)
     return opened;

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 #include <signal.h>
 
+#include <atomic>
 #include <memory>
 #include <string>
 #include <thread>
@@ -16,6 +17,7 @@
 #include "dashboard/server.h"
 #include "drill_process.h"
 #include "http_api/deletion_alarm.h"
+#include "http_api/index_job.h"
 #include "http_api/metrics.h"
 #include "http_api/socket_server.h"
 #include "maintenance/scratch.h"
@@ -119,6 +121,7 @@ int RunDaemon(const Invocation& invocation) {
   maintenance::ScratchFolder::Sweep(session.env, session.config.state_dir);
 
   base::Metrics metrics;
+  std::atomic<bool> stopping = false;
   agent::AgentOptions options{.run_drill =
                                   DrillInProcess(session, invocation.flags->String("config"))};
   std::vector<std::unique_ptr<agent::ClusterAgent>> agents;
@@ -130,6 +133,9 @@ int RunDaemon(const Invocation& invocation) {
       return Fail(kKey, fmt::format("{}: {}", cluster.name, base::Message(created.status())));
     }
     (*created)->AddJob(alarm.SaveJob());
+    if (auto job = http_api::IndexJob(session.env, session.config, cluster, stopping)) {
+      (*created)->AddJob(*std::move(job));
+    }
     agents.push_back(*std::move(created));
   }
 
@@ -155,6 +161,7 @@ int RunDaemon(const Invocation& invocation) {
   threads.reserve(agents.size());
   for (const auto& one : agents) threads.emplace_back([&one] { one->Run(); });
   const absl::Status ended = AwaitEnd(signals, agents);
+  stopping = true;
   for (const auto& one : agents) one->Stop();
   if (api.ok()) api->reset();
   for (std::thread& thread : threads) thread.join();

@@ -8,6 +8,7 @@
 #include "config/units.h"
 #include "dashboard/access.h"
 #include "dashboard/server.h"
+#include "large_buffers.h"
 #include "source.h"
 
 namespace keeper {
@@ -27,6 +28,7 @@ constexpr FlagSpec kUiFlags[] = {
 };
 
 int RunUi(const Invocation& invocation) {
+  ReuseLargeBuffers();
   // Blocked before any thread is made, so that only sigwait gets them.
   sigset_t signals;
   sigemptyset(&signals);

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "commands.h"
+#include "large_buffers.h"
 #include "object_flags.h"
 #include "text/escape.h"
 #include "undelete/describe.h"
@@ -68,6 +69,7 @@ std::string UndeleteText(const ops::UndeleteResult& result, bool each_object) {
 }
 
 int RunUndelete(const Invocation& invocation) {
+  ReuseLargeBuffers();
   Session session;
   if (const int opened = OpenForCluster(invocation, &session, 0, /*optional_words=*/1);
       opened != kOk)

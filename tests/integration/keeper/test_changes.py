@@ -4,7 +4,7 @@ import signal
 
 import pytest
 from generated_history import Workload, deployment, kube_object, secret
-from rig import DAMAGED, HOLE, OK, SEED, USAGE, rig, wait_for
+from rig import DAMAGED, HOLE, OK, SEED, USAGE, rig, rng, wait_for
 
 
 @pytest.fixture(autouse=True)
@@ -105,6 +105,52 @@ def test_history_reads_only_the_segments_that_the_index_names():
         unrelated.write_bytes(bytes(unrelated.stat().st_size))
         assert len(keeper.json("history", "deploy/api", "-n", "pay")) == 3
         keeper.fails(DAMAGED, "history", "/other/5099")
+
+
+def test_history_of_a_busy_object_reads_only_its_newest_changes():
+    with rig("engram", policy_more=", roll_ups: none") as r:
+        keeper, workload = r.keeper, started(r)
+        keeper.archived(workload.write([(f"/other/{i}", b"x") for i in range(10100)]))
+        revisions, draw = [], rng("releases")
+        for batch in range(24):
+            if batch == 20:  # this version is in a snapshot only
+                keeper.stop()
+                revisions.append(workload.release(("pay", "api")))
+                r.client.compact(workload.churn(300))
+                keeper.start()
+                wait_for("a snapshot after the gap", lambda lost=revisions[-1]: (keeper.metric("last_full_revision") or 0) > lost)
+            revisions += [workload.release(("pay", "api")) for _ in range(draw.randint(1, 3))]
+            keeper.archived(revisions[-1])
+            if batch == 0:
+                oldest = max(keeper.store().rglob("*.seg"))
+        keeper.stop()
+
+        def history(limit):
+            run = keeper.ok("history", "deploy/api", "-n", "pay", "--limit", str(limit), "-o", "json")
+            assert ("older changes are not shown" in run.err) == (limit <= len(revisions)), run
+            return [(one["revision"], one["summary"]) for one in run.json]
+
+        wanted = [(revision, f"image api:1.{40 + i} -> api:1.{41 + i}") for i, revision in enumerate(revisions)]
+        assert history(1000)[1:] == wanted
+        for limit in (1, 7, 20, len(revisions) - 1, len(revisions)):
+            assert history(limit) == wanted[-limit:]
+        oldest.write_bytes(bytes(oldest.stat().st_size))
+        assert history(7) == wanted[-7:]
+
+
+@pytest.mark.slow
+def test_the_daemon_keeps_the_index_current():
+    with rig("engram", full="10s", policy_more=", roll_ups: none") as r:
+        keeper, workload = r.keeper, started(r)
+        keeper.archived(workload.write([(f"/other/{i}", b"x") for i in range(10100)]))
+        unrelated = max(keeper.store().rglob("*.seg"))
+        wait_for("the index", lambda: list(keeper.state_dir.rglob("*.counts")), seconds=120)
+        indexed = {path: path.stat().st_ino for path in keeper.state_dir.rglob("*.counts")}
+        keeper.archived(revision := workload.release(("pay", "api")))
+        wait_for("its update", lambda: {path: path.stat().st_ino for path in keeper.state_dir.rglob("*.counts")} != indexed, seconds=120)
+        keeper.stop()
+        unrelated.write_bytes(bytes(unrelated.stat().st_size))
+        assert keeper.json("history", "deploy/api", "-n", "pay")[-1]["revision"] == revision
 
 
 def test_without_an_archive_it_does_not_claim_that_nothing_changed():

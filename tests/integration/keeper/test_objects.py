@@ -72,6 +72,7 @@ def test_a_value_that_cannot_be_read_gets_one_message_and_the_others_go_on():
         assert [one["metadata"]["name"] for one in run.json["items"]] == ["whole", "new", "shop"]
         assert [run.err.count(words) for words in ("truncated", "does not know the kind Gadget", 'aescbc key "old"', "\x1b")] == [1, 1, 1, 0], run
         keeper.fails(KEY, "get", "secret/db", "-n", "shop")
+        assert 'could not be decrypted, such as secret/db -n shop: encrypted with aescbc key "old"' in keeper.ok("changes").err
 
         # The key is in an older bundle only.
         config = kube.rig.folder / "encryption.yaml"
@@ -85,3 +86,4 @@ def test_a_value_that_cannot_be_read_gets_one_message_and_the_others_go_on():
                 assert keeper.json("get", "secret/db", "-n", "shop", "--encryption-config", str(config))["kind"] == "Secret"
             keeper.run("bundle", "take")  # its check fails once the key is gone
         assert keeper.json("get", "secret/db", "-n", "shop")["kind"] == "Secret"
+        assert "decrypted" not in keeper.ok("changes").err
