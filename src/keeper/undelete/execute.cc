@@ -59,6 +59,11 @@ class Execution {
   }
 
   Report Run() && {
+    // First, because waiting for a terminating namespace or claim lets the data go.
+    ForEachStep([&](const Step& step, StepState& state) {
+      WarnOfImminentReclaim(step, state);
+      return absl::OkStatus();
+    });
     ForEachStep([&](const Step& step, StepState& state) { return Restore(step, state); });
     if (!options_.dry_run) {
       // Now that all owners and claims exist.
@@ -108,6 +113,33 @@ class Execution {
     const auto found = key.has_value() ? index_.find(*key) : index_.end();
     const bool earlier = found != index_.end() && plan_.steps[found->second].wave < step.wave;
     return earlier ? &states_[found->second] : nullptr;
+  }
+
+  // A read that fails here is repeated, and reported, when its object is restored.
+  void WarnOfImminentReclaim(const Step& step, StepState& state) {
+    const kube::ObjectKey claim = ClaimOfVolume(step.object);
+    if (!IsVolume(step.key) || IsRetained(step.object) || !index_.contains(claim)) return;
+    const auto live_object = [&](const kube::ObjectKey& key) {
+      return cluster_.Get({key, "v1"}).value_or(Json());
+    };
+    const Json volume = live_object(step.key);
+    if (IsRetained(volume) || ClaimOfVolume(volume) != claim ||
+        !(IsTerminating(live_object(claim)) ||
+          IsTerminating(live_object({.resource = "namespaces", .name = claim.ns})))) {
+      return;
+    }
+    const std::string warning = fmt::format(
+        "{} has the reclaim policy {}, so its data is deleted once {} is gone; "
+        "to keep it, run now: "
+        R"(kubectl patch {} -p '{{"spec":{{"persistentVolumeReclaimPolicy":"Retain"}}}}')",
+        kube::DisplayName(step.key), kube::TextAt(volume, "spec.persistentVolumeReclaimPolicy"),
+        kube::DisplayName(claim), kube::ShellName(step.key));
+    if (options_.dry_run) {
+      state.warnings.insert(warning);
+    } else if (options_.on_note) {
+      const std::lock_guard lock(mutex_);
+      options_.on_note(warning);
+    }
   }
 
   absl::Status Restore(const Step& step, StepState& state) {

@@ -58,6 +58,48 @@ def test_a_namespace_comes_back_as_it_was_before_its_deletion_began():
         assert "nothing to restore" in kube.keeper.ok(*undelete(kube, "namespace/shop", "--yes")).out and not kube.writes
 
 
+def test_what_was_deleted_just_before_its_namespace_is_not_silently_left_out():
+    with fake_kube() as kube:
+        add_shop(kube)
+        wanted = kube.content()
+        for name in (("Widget", "w"), ("Secret", "password")):
+            kube.remove(key_of(*name))
+        kube.remove(key_of("CustomResourceDefinition", "widgets.example.com"))
+        kube.archive()
+        assert "`undelete widgets.example.com --since" in kube.keeper.ok("undelete", "crd/widgets.example.com").err
+        kube.delete_namespace("shop")
+        kube.archive()
+
+        warning = kube.keeper.ok(*undelete(kube, "namespace/shop")).err
+        assert "2 object(s), such as secret/password -n shop, were deleted just before namespace/shop" in warning
+        kube.keeper.ok(*undelete(kube, *warning.split("`")[1].split()[1:], "--yes"))
+        assert kube.content() == wanted
+
+
+def test_a_volume_that_is_about_to_be_reclaimed_is_named_before_any_waiting():
+    with fake_kube() as kube:
+        add_volume(kube, "data", "Delete")
+        add_volume(kube, "kept", "Retain")
+        kube.edit("Namespace", "shop", {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}})
+        kube.archive()
+
+        plan = kube.keeper.ok(*undelete(kube, "namespace/shop")).out
+        assert plan.count("kubectl patch") == 1 and """persistentvolume/data -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'""" in plan
+        notes = kube.keeper.fails(UNREACHABLE, *undelete(kube, "namespace/shop", "--yes", "--wait", "0s")).err
+        assert notes.index("kubectl patch persistentvolume/data") < notes.index("still terminating") and not kube.writes
+
+
+def test_a_range_is_typed_as_for_changes():
+    with fake_kube() as kube:
+        kube.add("ConfigMap", "a")
+        kube.remove(key_of("ConfigMap", "a"))
+        last = kube.archive()
+        shown = kube.keeper.json("changes", "--deleted")["changes"][0]["time"][:19] + "Z"
+        for words in (["--since", "30m"], ["--since", shown, "--until", shown]):
+            assert actions(kube.keeper.ok("undelete", *words, "-o", "json")) == {"configmap/a": "create"}
+        assert "before --until" in kube.keeper.ok("undelete", "--since", str(last), "--until", str(last + 1)).err
+
+
 def test_killed_after_any_write_a_later_run_ends_the_same():
     with fake_kube() as kube:
         add_shop(kube)

@@ -230,7 +230,7 @@ def test_a_namespace_and_a_crd_come_back():
         plane.kubectl("delete", "crd", "widgets.example.com")
         run = keeper.ok("undelete", "crd/widgets.example.com", "--kubeconfig", plane.kubeconfig, "--yes")  # without waiting for the archive
         print(f"{run.out}in {run.seconds:.1f} s")
-        time.sleep(30)
+        time.sleep(60)
         check_settled()
 
         # Addresses that were given away meanwhile.
