@@ -6,6 +6,7 @@ Used by the dashboard's tests, bench/keeper/history and scripts/demo. As a progr
 """
 import base64
 import contextlib
+import functools
 import json
 import os
 import random
@@ -36,11 +37,19 @@ def field(number, data):
     return bytes([number << 3 | 2]) + length + bytes([size]) + data
 
 
-def pod(namespace, name, status):
-    """A pod of a ReplicaSet, in protobuf as kube-apiserver stores it."""
+POD_TYPE = b"k8s\0" + field(1, field(1, "v1") + field(2, "Pod"))
+
+
+@functools.cache
+def pod_without_status(namespace, name):
     metadata = field(1, name) + field(3, namespace) + field(13, field(1, "ReplicaSet") + field(3, name.rsplit("-", 1)[0]) + b"\x30\x01")
     spec = field(2, field(1, "app") + field(2, "app:1") + field(4, "--flag " * 200))
-    return b"k8s\0" + field(1, field(1, "v1") + field(2, "Pod")) + field(2, field(1, metadata) + field(2, spec) + field(3, field(3, status)))
+    return field(1, metadata) + field(2, spec)
+
+
+def pod(namespace, name, status):
+    """A pod of a ReplicaSet, in protobuf as kube-apiserver stores it."""
+    return POD_TYPE + field(2, pod_without_status(namespace, name) + field(3, field(3, status)))
 
 
 def kube_object(kind, namespace, name, api_version="v1", metadata=None, **members):
