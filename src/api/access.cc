@@ -1,9 +1,11 @@
 #include "api/access.h"
 
 #include <array>
+#include <memory>
 #include <string>
 #include <utility>
 
+#include "api/crypto_work.h"
 #include "api/write.h"
 #include "auth/errors.h"
 #include "auth/jwt.h"
@@ -59,9 +61,19 @@ Rule RuleOf(std::string_view path) {
   return Rule::kAdmin;
 }
 
-absl::StatusOr<auth::Identity> IdentifyToken(const Context& context, std::string_view token) {
+// Of requests, with their tokens, that wait for a signature to be verified.
+constexpr size_t kSignatureQueueBytesMax = 128 << 20;
+
+// What the gate found out about the JWT of a call's latest message; kept in its user_data.
+using JwtVerdict = std::optional<auth::Identity>;
+
+std::string_view WithoutBearer(std::string_view token) {
   constexpr std::string_view kBearer = "Bearer ";
-  if (token.starts_with(kBearer)) token.remove_prefix(kBearer.size());
+  return token.substr(token.starts_with(kBearer) ? kBearer.size() : 0);
+}
+
+absl::StatusOr<auth::Identity> IdentifyToken(const Context& context, std::string_view token) {
+  token = WithoutBearer(token);
   const auth::Options& options = context.options.auth;
   std::optional<auth::Identity> who;
   if (options.token_type == auth::TokenType::kSimple) {
@@ -164,6 +176,10 @@ std::optional<std::string_view> TokenOf(const rpc::Call& call) {
 absl::StatusOr<auth::Identity> Identify(const Context& context, const rpc::Call& call) {
   const auth::Store& store = context.member.auth();
   if (store.enabled()) {
+    if (const auto* verdict = static_cast<const JwtVerdict*>(call.user_data.get())) {
+      if (!verdict->has_value()) return auth::InvalidTokenError();
+      return **verdict;
+    }
     if (const auto token = TokenOf(call)) return IdentifyToken(context, *token);
   }
   // Also while auth is off: it may be on by the time that a write is applied. The gateway marks its
@@ -221,12 +237,16 @@ absl::Status CheckLeaseKeys(const Context& context, const rpc::Call& call,
   });
 }
 
-Gate::Gate(const Context& context, const rpc::Server& server) : context_(context) {
+Gate::Gate(const Context& context, const rpc::Server& server)
+    : context_(context), signatures_(CryptoThreads(), kSignatureQueueBytesMax) {
   for (const rpc::MethodInfo* method : server.methods()) rules_.push_back(RuleOf(method->path));
 }
 
-bool Gate::AdmitWithAuth(rpc::Call& call, std::string_view request) const {
+bool Gate::AdmitWithAuth(rpc::Call& call, std::string_view request) {
   if (rules_[call.method().index] == Rule::kOpen) return true;
+  if (context_.options.auth.token_type == auth::TokenType::kJwt) {
+    if (const auto token = TokenOf(call)) return AdmitJwt(call, WithoutBearer(*token), request);
+  }
   if (!TokenIsAhead(context_, call)) return Enforce(call, request);
 
   // After a linearizable wait this member knows every token that was issued. etcd waits for the
@@ -235,6 +255,24 @@ bool Gate::AdmitWithAuth(rpc::Call& call, std::string_view request) const {
   WhenLinearizable(context_, held, [this, held, bytes = std::string(request)] {
     if (Enforce(*held, bytes)) held->DeliverAdmitted(bytes);
   });
+  return false;
+}
+
+// A signature takes up to a millisecond, and the loops carry other clients and raft's heartbeats.
+bool Gate::AdmitJwt(rpc::Call& call, std::string_view token, std::string_view request) {
+  const auth::Jwt& jwt = *context_.options.auth.jwt;
+  if (JwtVerdict known = jwt.FindVerified(token, context_.clock.Wall())) {
+    call.user_data = std::make_shared<JwtVerdict>(std::move(known));
+    return Enforce(call, request);
+  }
+  const rpc::CallPtr held = call.shared_from_this();
+  OnCryptoPool(
+      signatures_, held, token.size() + request.size(),
+      [this, &jwt, token] { return jwt.Verify(token, context_.clock.Wall()); },
+      [this, held, bytes = std::string(request)](const JwtVerdict& verdict) {
+        held->user_data = std::make_shared<JwtVerdict>(verdict);
+        if (Enforce(*held, bytes)) held->DeliverAdmitted(bytes);
+      });
   return false;
 }
 

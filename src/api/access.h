@@ -9,6 +9,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "api/context.h"
+#include "auth/crypto_pool.h"
 #include "auth/identity.h"
 #include "member/views.h"
 #include "rpc/call.h"
@@ -46,18 +47,22 @@ class Gate {
   Gate(const Context& context, const rpc::Server& server);
 
   // As rpc::ServerOptions::admit. Loop thread.
-  bool Admit(rpc::Call& call, std::string_view request) const {
+  bool Admit(rpc::Call& call, std::string_view request) {
     return !context_.member.auth().enabled() || AdmitWithAuth(call, request);
   }
+  // Calls that wait for their token to be verified get no response any more.
+  void Stop() { signatures_.Stop(); }
 
   enum class Rule : uint8_t;  // internal
 
  private:
-  bool AdmitWithAuth(rpc::Call& call, std::string_view request) const;
+  bool AdmitWithAuth(rpc::Call& call, std::string_view request);
+  bool AdmitJwt(rpc::Call& call, std::string_view token, std::string_view request);
   bool Enforce(rpc::Call& call, std::string_view request) const;
 
   const Context& context_;
-  std::vector<Rule> rules_;  // by method index
+  std::vector<Rule> rules_;      // by method index
+  auth::CryptoPool signatures_;  // not the passwords' pool: a first request waits for no login
 };
 
 }  // namespace api

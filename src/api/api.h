@@ -33,6 +33,7 @@ class Api {
   void MarkStarted() { client_http_->MarkStarted(); }
   // Ends the helpers; calls that wait for them get no answer any more.
   void StopHelpers() {
+    gate_->Stop();
     auth_->Stop();
     helpers_->Stop();
   }

@@ -1,18 +1,17 @@
 #include "api/auth_service.h"
 
-#include <algorithm>
-#include <atomic>
 #include <memory>
 #include <optional>
 #include <string>
-#include <thread>
 #include <utility>
 
 #include "api/access.h"
+#include "api/crypto_work.h"
 #include "api/write.h"
 #include "auth/base64.h"
 #include "auth/errors.h"
 #include "auth/jwt.h"
+#include "auth/password.h"
 #include "auth/policy.h"
 #include "auth/simple_token.h"
 #include "base/log.h"
@@ -26,34 +25,13 @@ namespace {
 namespace pb = etcdserverpb;
 using member::RequestKind;
 
-// About 16,000 logins may wait.
-constexpr size_t kPasswordQueueBytesMax = 16 << 20;
-constexpr size_t kPasswordTaskBytes = 1 << 10;
-
-// Like OnHelper. Work whose client has given up is skipped, so that a backlog drains.
-template <typename Work, typename Then>
-void OnPasswordPool(auth::PasswordPool& pool, const rpc::CallPtr& call, size_t held_bytes,
-                    Work work, Then then) {
-  auto abandoned = std::make_shared<std::atomic<bool>>(false);
-  call->SetCancelCallback([abandoned](const absl::Status&) { abandoned->store(true); });
-  auto task = [waiting = call, abandoned, work = std::move(work),
-               then = std::move(then)]() mutable {
-    std::optional<decltype(work())> result;
-    if (!abandoned->load()) result = work();
-    net::Loop& loop = waiting->loop();
-    loop.Post(
-        [call = std::move(waiting), result = std::move(result), then = std::move(then)]() mutable {
-          if (result && !call->done()) then(*result);
-        });
-  };
-  if (!pool.Post(kPasswordTaskBytes + held_bytes, std::move(task)))
-    call->Finish(member::TooManyRequestsError());
-}
+// About 16,000 logins of one connection may wait, and as many again of others.
+constexpr size_t kPasswordQueueBytesMax = 32 << 20;
 
 // One Authenticate call; kept alive by whatever it waits for. Loop thread.
 class Login : public std::enable_shared_from_this<Login> {
  public:
-  Login(const Context& context, auth::PasswordPool& pool, rpc::CallPtr call,
+  Login(const Context& context, auth::CryptoPool& pool, rpc::CallPtr call,
         const pb::AuthenticateRequest& request)
       : context_(context),
         pool_(pool),
@@ -71,7 +49,7 @@ class Login : public std::enable_shared_from_this<Login> {
     const bool matched = hash_ == user->password_hash;
     hash_ = user->password_hash;
     revision_ = policy->revision;
-    OnPasswordPool(
+    OnCryptoPool(
         pool_, call_, name_.size() + hash_->size(), [this, matched] { return Verify(matched); },
         [self = shared_from_this()](const absl::StatusOr<std::string>& jwt) {
           if (!jwt.ok()) return self->Refuse(jwt.status(), self->name_);
@@ -130,7 +108,7 @@ class Login : public std::enable_shared_from_this<Login> {
   }
 
   const Context& context_;
-  auth::PasswordPool& pool_;
+  auth::CryptoPool& pool_;
   const rpc::CallPtr call_;
   const std::string name_;
   const std::string password_;
@@ -139,7 +117,7 @@ class Login : public std::enable_shared_from_this<Login> {
   std::string jwt_;
 };
 
-void Authenticate(const Context& context, auth::PasswordPool& pool, const rpc::CallPtr& call,
+void Authenticate(const Context& context, auth::CryptoPool& pool, const rpc::CallPtr& call,
                   std::string_view bytes) {
   pb::AuthenticateRequest request;
   if (!Parse(bytes, &request)) return call->Finish(UnmarshalError());
@@ -156,7 +134,7 @@ void ProposeAuthRequest(const Context& context, const rpc::CallPtr& call, Reques
 
 // Replaces the request's password by its hash, and proposes it.
 template <typename Request>
-void HashAndPropose(const Context& context, auth::PasswordPool& pool, const rpc::CallPtr& call,
+void HashAndPropose(const Context& context, auth::CryptoPool& pool, const rpc::CallPtr& call,
                     RequestKind kind, Request request) {
   if (const absl::Status status = auth::ValidatePassword(request.password()); !status.ok())
     return call->Finish(status);
@@ -168,7 +146,7 @@ void HashAndPropose(const Context& context, auth::PasswordPool& pool, const rpc:
   WhenLinearizable(context, call, [&context, &pool, call, kind, held] {
     if (const absl::Status status = CheckAdmin(context, *call); !status.ok())
       return call->Finish(status);
-    OnPasswordPool(
+    OnCryptoPool(
         pool, call, held->name().size(),
         [&context, held] {
           return auth::HashPassword(held->password(), context.options.auth.bcrypt_cost);
@@ -182,7 +160,7 @@ void HashAndPropose(const Context& context, auth::PasswordPool& pool, const rpc:
   });
 }
 
-void UserAdd(const Context& context, auth::PasswordPool& pool, const rpc::CallPtr& call,
+void UserAdd(const Context& context, auth::CryptoPool& pool, const rpc::CallPtr& call,
              std::string_view bytes) {
   pb::AuthUserAddRequest request;
   if (!Parse(bytes, &request)) return call->Finish(UnmarshalError());
@@ -194,7 +172,7 @@ void UserAdd(const Context& context, auth::PasswordPool& pool, const rpc::CallPt
   ProposeAuthRequest(context, call, RequestKind::kAuthUserAdd, &request);
 }
 
-void UserChangePassword(const Context& context, auth::PasswordPool& pool, const rpc::CallPtr& call,
+void UserChangePassword(const Context& context, auth::CryptoPool& pool, const rpc::CallPtr& call,
                         std::string_view bytes) {
   constexpr RequestKind kKind = RequestKind::kAuthUserChangePassword;
   pb::AuthUserChangePasswordRequest request;
@@ -204,7 +182,7 @@ void UserChangePassword(const Context& context, auth::PasswordPool& pool, const 
   HashAndPropose(context, pool, call, kKind, std::move(request));
 }
 
-void RoleAdd(const Context& context, auth::PasswordPool&, const rpc::CallPtr& call,
+void RoleAdd(const Context& context, auth::CryptoPool&, const rpc::CallPtr& call,
              std::string_view bytes) {
   pb::AuthRoleAddRequest request;
   if (!Parse(bytes, &request)) return call->Finish(UnmarshalError());
@@ -213,14 +191,14 @@ void RoleAdd(const Context& context, auth::PasswordPool&, const rpc::CallPtr& ca
 }
 
 template <typename Request, RequestKind kKind>
-void AsSent(const Context& context, auth::PasswordPool&, const rpc::CallPtr& call,
+void AsSent(const Context& context, auth::CryptoPool&, const rpc::CallPtr& call,
             std::string_view bytes) {
   Request request;
   if (!Parse(bytes, &request)) return call->Finish(UnmarshalError());
   ProposeAuthRequest(context, call, kKind, &request);
 }
 
-using AuthHandler = void (*)(const Context&, auth::PasswordPool&, const rpc::CallPtr&,
+using AuthHandler = void (*)(const Context&, auth::CryptoPool&, const rpc::CallPtr&,
                              std::string_view);
 constexpr std::pair<std::string_view, AuthHandler> kAuthMethods[] = {
     {"AuthEnable", AsSent<pb::AuthEnableRequest, RequestKind::kAuthEnable>},
@@ -247,8 +225,7 @@ constexpr std::pair<std::string_view, AuthHandler> kAuthMethods[] = {
 }  // namespace
 
 AuthService::AuthService(rpc::Server& server, const Context& context)
-    : passwords_(std::clamp(std::thread::hardware_concurrency() / 2, 1U, 8U),
-                 kPasswordQueueBytesMax) {
+    : passwords_(CryptoThreads(), kPasswordQueueBytesMax) {
   for (const auto& method : kAuthMethods) {
     server.RegisterUnary("/etcdserverpb.Auth/" + std::string(method.first),
                          [this, &context, handler = method.second](const rpc::CallPtr& call,

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "api/context.h"
-#include "auth/password.h"
+#include "auth/crypto_pool.h"
 #include "rpc/server.h"
 
 namespace api {
@@ -16,7 +16,7 @@ class AuthService {
   void Stop() { passwords_.Stop(); }
 
  private:
-  auth::PasswordPool passwords_;
+  auth::CryptoPool passwords_;
 };
 
 }  // namespace api

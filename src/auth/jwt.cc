@@ -83,7 +83,7 @@ absl::StatusOr<std::string> Jwt::Issue(const Identity& who, base::Duration now) 
 }
 
 std::optional<Identity> Jwt::Verify(std::string_view token, base::Duration now) const {
-  if (auto known = verified_.Find(token, now)) return known;
+  if (auto known = FindVerified(token, now)) return known;
   if (token.size() > kJwtBytesMax || std::count(token.begin(), token.end(), '.') != 2)
     return std::nullopt;
 

@@ -25,6 +25,10 @@ class Jwt {
   // Nullopt unless the token is signed with this key and algorithm, has a username and a revision,
   // and is valid now. Valid tokens are cached: a signature costs far more than a request.
   std::optional<Identity> Verify(std::string_view token, base::Duration now) const;
+  // From the cache alone. Nullopt says nothing about the token.
+  std::optional<Identity> FindVerified(std::string_view token, base::Duration now) const {
+    return verified_.Find(token, now);
+  }
 
  private:
   const Signer signer_;

@@ -60,44 +60,4 @@ bool PasswordMatches(std::string_view password, std::string_view hash) {
                        kDigestChars) == 0;
 }
 
-bool PasswordPool::Post(size_t bytes, absl::AnyInvocable<void()> task) {
-  {
-    const std::lock_guard lock(mutex_);
-    if (stopping_ || queue_bytes_ + bytes > queue_bytes_max_) return false;
-    queue_bytes_ += bytes;
-    queue_.emplace_back(bytes, std::move(task));
-    while (threads_.size() < thread_count_) threads_.emplace_back([this] { Main(); });
-  }
-  wake_.notify_one();
-  return true;
-}
-
-void PasswordPool::Stop() {
-  std::vector<std::thread> threads;
-  decltype(queue_) dropped;
-  {
-    const std::lock_guard lock(mutex_);
-    stopping_ = true;
-    threads.swap(threads_);
-    dropped.swap(queue_);
-  }
-  wake_.notify_all();
-  for (std::thread& thread : threads) thread.join();
-}
-
-void PasswordPool::Main() {
-  while (true) {
-    absl::AnyInvocable<void()> task;
-    {
-      std::unique_lock lock(mutex_);
-      wake_.wait(lock, [this] { return stopping_ || !queue_.empty(); });
-      if (stopping_) return;
-      queue_bytes_ -= queue_.front().first;
-      task = std::move(queue_.front().second);
-      queue_.pop_front();
-    }
-    task();
-  }
-}
-
 }  // namespace auth

@@ -1,7 +1,5 @@
 #include "auth/password.h"
 
-#include <future>
-
 #include "auth/errors.h"
 #include "base/testing.h"
 
@@ -38,25 +36,6 @@ TEST(Password, NothingMatchesWhatIsNoBcryptHash) {
                                   "$2a$99$" + std::string(53, 'a'), "$1$" + std::string(57, 'a')}) {
     EXPECT_FALSE(PasswordMatches("", hash)) << hash;
   }
-}
-
-TEST(PasswordPool, RefusesWhatExceedsItsQueue) {
-  std::promise<void> started;
-  std::promise<void> release;
-  std::promise<void> drained;
-  PasswordPool pool(1, 10);
-  ASSERT_TRUE(pool.Post(10, [&] {
-    started.set_value();
-    release.get_future().wait();
-  }));
-  started.get_future().wait();
-  EXPECT_TRUE(pool.Post(6, [&] { drained.set_value(); }));
-  EXPECT_FALSE(pool.Post(6, [] {}));
-  release.set_value();
-  drained.get_future().wait();
-  EXPECT_TRUE(pool.Post(6, [] {}));
-  pool.Stop();
-  EXPECT_FALSE(pool.Post(1, [] {}));
 }
 
 }  // namespace

@@ -286,6 +286,16 @@ def test_no_password_or_token_is_logged_and_no_password_stored(tmp_path):
         assert not [path for path in Path(server.data_dir).rglob("*") if path.is_file() and b"-password" in path.read_bytes()]
 
 
+@pytest.mark.parametrize(("args", "environment"), [
+    (["--discovery-user=u:s3cret", "--discovery-password", "-s3cret"], {"ETCD_ROOT_PASSWORD": "s3cret"}),
+    (["--discovery-user", "u:s3cret", "-discovery-password=s3cret"], {"ETCD_JWT_SECRET": "s3cret"}),
+    ([], {"ETCD_DISCOVERY_USER": "u:s3cret", "ETCD_DISCOVERY_PASSWORD": "s3cret"})])
+def test_passwords_in_flags_and_variables_are_not_shown(args, environment, tmp_path):
+    with running(tmp_path / "data", args=args, env={**os.environ, **environment, "ETCD_TYPO": "shown"}) as server:
+        assert not server.says("s3cret") and b"s3cret" not in server.http("GET", "/debug/vars")[2]
+        assert all(server.says(text) for text in ("u:<hidden>", "ETCD_TYPO=shown", *environment))
+
+
 def test_input_that_etcd_does_not_survive_or_answer_is_refused(tmp_path):
     with running(tmp_path / "data", args=FAST) as server:
         enable_auth(server)
@@ -318,6 +328,40 @@ def test_other_clients_are_served_while_logins_wait(tmp_path):
             root.ok(route, request)
         for connection in waiting:
             connection.close()
+
+
+def cpu_by_thread(server):
+    return {task.name: int((task / "schedstat").read_text().split()[0]) for task in Path(f"/proc/{server.process.pid}/task").iterdir()}
+
+
+def test_forged_jwts_are_not_verified_on_the_threads_that_serve_clients(tmp_path):
+    openssl(tmp_path, "genpkey", *KEYS["ES384"], "-out", "key")
+    with running(tmp_path / "data", args=[*FAST, f"--auth-token=jwt,sign-method=ES384,priv-key={tmp_path}/key"]) as server:
+        enable_auth(server)
+        alice = log_in(server, "alice")
+        header, claims, signature = alice.token.split(".")
+        before = cpu_by_thread(server)
+        for number in range(50):
+            assert Caller(server, f"{header}.{claims}{number}.{signature}").error("kv/range", span("a/1")) == INVALID
+        # The pool's threads start with its first task.
+        assert sum(used for thread, used in cpu_by_thread(server).items() if thread not in before) > 50 * 50_000, "no thread did the work"
+        assert alice.error("kv/range", span("a/1")) == ""
+
+
+@BOTH
+def test_each_message_of_a_stream_is_checked_against_its_jwt(kind, tmp_path):
+    with running(tmp_path / "data", program=server_program(kind), args=[*FAST, hs256_flag(tmp_path)]) as server:
+        enable_auth(server)
+        claims = {"username": "alice", "revision": int(Caller(server).ok("auth/status")["authRevision"])}
+        watches = "".join(json.dumps({"create_request": {**span(key), "watch_id": id}}) for id, key in enumerate(["a/1", "b", "a/2"], 1))
+        for token, reasons in ((hs256(claims), ["", DENIED, ""]), (hs256({**claims, "too long to cache": "x" * 3000}), ["", DENIED, ""]),
+                               (hs256({**claims, "exp": 1}), [INVALID] * 3)):
+            connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=120)
+            connection.request("POST", "/v3/watch", watches, {"Authorization": token})
+            response = connection.getresponse()
+            assert [json.loads(response.readline())["result"].get("cancel_reason", "").split("etcdserver: ")[-1] for _ in reasons] == reasons
+            connection.close()
+            assert Caller(server, token).error("lock/lock", {"name": b64(f"a/{len(token)}")}) == reasons[0]
 
 
 def test_random_permissions_and_ranges_are_judged_as_etcd_judges_them(tmp_path):
