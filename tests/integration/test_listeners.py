@@ -150,3 +150,8 @@ def test_each_flag_without_effect_is_logged_once(tmp_path):
     args = ["--enable-pprof", "--enable-pprof", "--feature-gates=PriorityRequest=true", "--compact-hash-check-time=1m", "--peer-cert-allowed-cn=a"]
     assert warned("some", args, {"ETCD_MEMORY_MLOCK": "true", "ETCD_BCRYPT_COST": "12"}) == [
         "--compact-hash-check-time", "--enable-pprof", "--feature-gates=PriorityRequest", "--memory-mlock", "--peer-cert-allowed-cn"]
+
+    rotation = '--log-rotation-config-json={"maxsize": 1, "compress": true, "localtime": false}'
+    args = ["--config=etcd.yml", "-vv", "--discovery-fallback=proxy", "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=false", rotation]
+    assert warned("old", args) == ["--config", "--discovery-fallback", "--feature-gates=LeaseCheckpointPersist", "--log-rotation-config-json", "--vv"]
+    assert warned("rotated", [rotation, "--enable-log-rotation", f"--log-outputs=stderr,{tmp_path}/log"]) == ["--log-rotation-config-json=compress"]

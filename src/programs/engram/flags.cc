@@ -450,8 +450,23 @@ std::string EnvironmentName(std::string_view flag) {
   return name;
 }
 
-constexpr std::string_view kSecretFlag = "discovery-password";
-constexpr const char* kHiddenValue = "<hidden>";
+constexpr std::string_view kHiddenValue = "<hidden>";
+
+// A flag's value as it may be logged. etcd's help offers USER:PASSWORD for --discovery-user.
+std::string ShownValue(std::string_view flag, std::string_view value) {
+  if (flag == "discovery-password") return std::string(kHiddenValue);
+  const size_t colon = flag == "discovery-user" ? value.find(':') : std::string_view::npos;
+  if (colon == std::string_view::npos) return std::string(value);
+  return fmt::format("{}:{}", value.substr(0, colon), kHiddenValue);
+}
+
+// Images and charts set variables of their own, such as ETCD_ROOT_PASSWORD.
+std::string ShownVariable(const std::string& name, const std::string& entry) {
+  for (const std::string_view word : {"PASS", "PWD", "SECRET", "TOKEN", "KEY", "CRED", "USER"}) {
+    if (name.find(word) != std::string::npos) return fmt::format("{}={}", name, kHiddenValue);
+  }
+  return entry;
+}
 
 ParseOutcome Refuse(std::string message, std::string_view program) {
   return {.exit_code = 2, .err = std::move(message) + "\n" + SynopsisText(program)};
@@ -533,7 +548,8 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
     const auto flag = std::find_if(flags.begin(), flags.end(),
                                    [&](const Flag& f) { return EnvironmentName(f.name) == name; });
     if (flag == flags.end()) {
-      LOG_WARN("unrecognized environment variable", {"environment-variable", entry});
+      LOG_WARN("unrecognized environment variable",
+               {"environment-variable", ShownVariable(name, entry)});
       continue;
     }
     if (value.empty()) continue;
@@ -551,21 +567,23 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
     }
     config->given[std::string(flag->name)] = true;
     LOG_INFO("recognized and used environment variable", {"variable-name", name},
-             {"variable-value", flag->name == kSecretFlag ? kHiddenValue : value});
+             {"variable-value", ShownValue(flag->name, value)});
   }
   return absl::OkStatus();
 }
 
 std::vector<std::string> WithoutSecrets(std::vector<std::string> args) {
-  bool is_value = false;
+  std::string previous;  // the flag whose value may come next
   for (std::string& arg : args) {
-    const size_t name = std::min(arg.find_first_not_of('-'), arg.size());
+    arg = ShownValue(std::exchange(previous, {}), arg);
+    const size_t begin = std::min(arg.find_first_not_of('-'), arg.size());
+    if (begin == 0) continue;
     const size_t equals = arg.find('=');
-    if (std::exchange(is_value, false)) {
-      arg = kHiddenValue;
-    } else if (name > 0 && arg.substr(name, equals - name) == kSecretFlag) {
-      is_value = equals == std::string::npos;
-      if (!is_value) arg.replace(equals + 1, std::string::npos, kHiddenValue);
+    std::string name = arg.substr(begin, equals - begin);
+    if (equals == std::string::npos) {
+      previous = std::move(name);
+    } else {
+      arg.replace(equals + 1, std::string::npos, ShownValue(name, arg.substr(equals + 1)));
     }
   }
   return args;

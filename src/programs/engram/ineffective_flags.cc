@@ -1,6 +1,9 @@
 #include "ineffective_flags.h"
 
+#include <nlohmann/json.hpp>
 #include <utility>
+
+#include "flags.h"
 
 namespace engram {
 namespace {
@@ -15,6 +18,7 @@ constexpr NameAndReason kIneffectiveFlags[] = {
     {"backend-bbolt-freelist-type", "there is one kind of free list"},
     {"client-cert-file", kNoGatewayConnection},
     {"client-key-file", kNoGatewayConnection},
+    {"discovery-fallback", "a member whose discovery fails always exits"},
     {"discovery-keepalive-", "each discovery request has a connection of its own"},
     {"distributed-tracing-", kNoTracing},
     {"enable-distributed-tracing", kNoTracing},
@@ -25,6 +29,7 @@ constexpr NameAndReason kIneffectiveFlags[] = {
 
 constexpr NameAndReason kIneffectiveGates[] = {
     {"FastLeaseKeepAlive", "there is one way to renew leases"},
+    {"LeaseCheckpointPersist", "lease checkpoints are always persisted"},
     {"PriorityRequest", "requests have no priorities"},
     {"StopGRPCServiceOnDefrag", "defragmentation does not block requests"},
     {"TxnModeWriteWithSharedBuffer", "transactions copy no read buffer"},
@@ -44,9 +49,25 @@ void AddUncheckedCertificates(const TransportSecurity& tls, bool peer,
   if (!tls.crl_file.empty()) settings->push_back({prefix + "crl-file", reason});
 }
 
+void AddLogRotation(const Config& config, std::vector<IneffectiveSetting>* settings) {
+  if (!config.IsGiven("log-rotation-config-json")) return;
+  const std::string flag = "--log-rotation-config-json";
+  if (!config.enable_log_rotation)
+    return settings->push_back({flag, "it needs --enable-log-rotation"});
+  const auto json = nlohmann::json::parse(config.log_rotation_json, nullptr, false);
+  for (const auto& [key, reason] : {NameAndReason{"compress", "rotated logs are not compressed"},
+                                    NameAndReason{"localtime", "rotated logs are named by UTC"}}) {
+    const auto found = json.find(std::string(key));
+    if (found != json.end() && *found == true)
+      settings->push_back({flag + "=" + std::string(key), reason});
+  }
+}
+
 }  // namespace
 
 std::string_view WhyIneffective(std::string_view flag) {
+  if (const Flag* known = FindFlag(flag); known != nullptr && known->type == FlagType::kIgnored)
+    return flag == "config" ? "use --config-file" : "etcd ignores it too";
   for (const auto& [name, reason] : kIneffectiveFlags) {
     if (name.ends_with('-') ? flag.starts_with(name) : flag == name) return reason;
   }
@@ -69,6 +90,7 @@ std::vector<IneffectiveSetting> IneffectiveSettings(const Config& config,
     settings.push_back(
         {"--compact-hash-check-time", "it needs --feature-gates=CompactHashCheck=true"});
   }
+  AddLogRotation(config, &settings);
   AddUncheckedCertificates(config.client_tls, /*peer=*/false, &settings);
   AddUncheckedCertificates(config.peer_tls, /*peer=*/true, &settings);
   return settings;
