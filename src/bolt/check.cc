@@ -5,7 +5,7 @@
 
 namespace bolt {
 
-CheckReport Check(const ReadTx& tx, uint64_t findings_max) {
+CheckReport Check(const ReadTx& tx, uint64_t findings_max, absl::FunctionRef<void()> on_page) {
   CheckReport report;
   const auto add = [&report, findings_max](std::string_view finding) {
     if (report.findings_count++ < findings_max) report.findings.emplace_back(finding);
@@ -13,7 +13,7 @@ CheckReport Check(const ReadTx& tx, uint64_t findings_max) {
   };
   const Meta& meta = tx.meta();
   internal::PageSet reachable(meta.page_count);
-  internal::WalkReachable(tx.source(), meta, &reachable, add);
+  internal::WalkReachable(tx.source(), meta, &reachable, add, on_page);
   const auto mark = [&](PageId id) {
     if (!reachable.Insert(id)) add(fmt::format("page {}: multiple references", id));
   };

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "bolt/tx.h"
 
@@ -19,11 +20,15 @@ struct CheckReport {
   bool ok() const { return findings_count == 0; }
 };
 
+inline constexpr uint64_t kFindingsMax = 100;
+
 // Walks every page that `tx` can reach and reports: pages referenced twice, beyond the high water
 // mark, or of a wrong kind; elements that leave their page; keys out of order within a page or
 // outside the bounds set by the pages above; with a stored freelist also pages free twice, free and
 // reachable, or neither. (Without a stored one, what cannot be reached is free.) Inline buckets are
-// checked like other pages. Never fails: damage is a finding.
-CheckReport Check(const ReadTx& tx, uint64_t findings_max = 100);
+// checked like other pages. Never fails: damage is a finding. `on_page` is called before each page.
+CheckReport Check(
+    const ReadTx& tx, uint64_t findings_max = kFindingsMax,
+    absl::FunctionRef<void()> on_page = [] {});
 
 }  // namespace bolt

@@ -12,11 +12,12 @@ namespace {
 class Walker {
  public:
   Walker(const PageSource& source, PageSet* reachable,
-         absl::FunctionRef<bool(std::string_view)> report)
-      : source_(source), reachable_(*reachable), report_(report) {}
+         absl::FunctionRef<bool(std::string_view)> report, absl::FunctionRef<void()> on_page)
+      : source_(source), reachable_(*reachable), report_(report), on_page_(on_page) {}
 
   // Walks the tree at `id`, whose keys must lie in [low, high). False when the walk has been ended.
   bool Page(PageId id, std::string_view low, std::optional<std::string_view> high, int depth) {
+    on_page_();
     PageView page;
     if (!source_.Load(id, &page)) {
       // Still reachable, so that it is not called unreachable besides.
@@ -88,6 +89,7 @@ class Walker {
   const PageSource& source_;
   PageSet& reachable_;
   absl::FunctionRef<bool(std::string_view)> report_;
+  absl::FunctionRef<void()> on_page_;
   const size_t prefix_ =
       fmt::format("db file {}: ", *source_.path).size();  // of PageSource's messages
   bool whole_ = true;
@@ -96,8 +98,9 @@ class Walker {
 }  // namespace
 
 bool WalkReachable(const PageSource& source, const Meta& meta, PageSet* reachable,
-                   absl::FunctionRef<bool(std::string_view finding)> report) {
-  Walker walker(source, reachable, report);
+                   absl::FunctionRef<bool(std::string_view finding)> report,
+                   absl::FunctionRef<void()> on_page) {
+  Walker walker(source, reachable, report, on_page);
   walker.Page(meta.root, {}, std::nullopt, 0);
   return walker.whole();
 }

@@ -34,9 +34,11 @@ class PageSet {
 
 // Marks every page of every bucket in `reachable`. Whatever breaks a rule goes to `report`, e.g.
 // "page 7: expected keys in ascending order"; the walk ends early when that returns false. Visits
-// each page once, so it always ends. True if all rules are kept.
-bool WalkReachable(const PageSource& source, const Meta& meta, PageSet* reachable,
-                   absl::FunctionRef<bool(std::string_view finding)> report);
+// each page once, so it always ends, and calls `on_page` before each. True if all rules are kept.
+bool WalkReachable(
+    const PageSource& source, const Meta& meta, PageSet* reachable,
+    absl::FunctionRef<bool(std::string_view finding)> report,
+    absl::FunctionRef<void()> on_page = [] {});
 
 // The ids in the stored freelist at page `id`, ascending, and its overflow. DataLoss when it is not
 // a freelist page, or an id is out of range or listed twice.

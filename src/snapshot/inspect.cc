@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "bolt/check.h"
 #include "bolt/db.h"
+#include "snapshot/page_releaser.h"
 #include "snapshot/records.h"
 #include "snapshot/trailer.h"
 
@@ -37,15 +38,9 @@ absl::StatusOr<uint32_t> HashAll(const bolt::ReadTx& tx) {
   return hash;
 }
 
-}  // namespace
-
-OpenedDb::OpenedDb() = default;
-OpenedDb::OpenedDb(OpenedDb&&) noexcept = default;
-OpenedDb& OpenedDb::operator=(OpenedDb&&) noexcept = default;
-OpenedDb::~OpenedDb() { tx.reset(); }
-
-absl::StatusOr<OpenedDb> OpenChecked(base::Files& files, base::Clock& clock,
-                                     const std::string& path, const ReadOptions& options) {
+absl::StatusOr<OpenedDb> OpenAndCheck(base::Files& files, base::Clock& clock,
+                                      const std::string& path, const ReadOptions& options,
+                                      PageReleaser* releaser) {
   ASSIGN_OR_RETURN(const base::FileInfo info, files.Stat(path));
   if (info.is_directory || info.size_bytes < kFileBytesMin)
     return absl::DataLossError("invalid database");
@@ -59,7 +54,9 @@ absl::StatusOr<OpenedDb> OpenChecked(base::Files& files, base::Clock& clock,
                                              clock));
   if (options.verify_trailer) RETURN_IF_ERROR(VerifyTrailer(files, path).status());
   opened.tx = opened.db->BeginRead();
-  const bolt::CheckReport report = bolt::Check(*opened.tx);
+  const bolt::CheckReport report = bolt::Check(*opened.tx, bolt::kFindingsMax, [&] {
+    if (releaser != nullptr) releaser->OnRead(*opened.tx);
+  });
   if (!report.ok()) {
     std::string text = fmt::format("snapshot file integrity check failed. {} errors found.",
                                    report.findings_count);
@@ -67,6 +64,23 @@ absl::StatusOr<OpenedDb> OpenChecked(base::Files& files, base::Clock& clock,
     return absl::DataLossError(text);
   }
   return opened;
+}
+
+}  // namespace
+
+OpenedDb::OpenedDb() = default;
+OpenedDb::OpenedDb(OpenedDb&&) noexcept = default;
+OpenedDb& OpenedDb::operator=(OpenedDb&&) noexcept = default;
+OpenedDb::~OpenedDb() { tx.reset(); }
+
+absl::StatusOr<OpenedDb> OpenChecked(base::Files& files, base::Clock& clock,
+                                     const std::string& path, const ReadOptions& options) {
+  return OpenAndCheck(files, clock, path, options, nullptr);
+}
+
+absl::StatusOr<OpenedDb> OpenChecked(const std::string& path, const ReadOptions& options,
+                                     PageReleaser& releaser) {
+  return OpenAndCheck(base::PosixFiles(), base::SystemClock(), path, options, &releaser);
 }
 
 absl::StatusOr<Summary> Summarize(const bolt::ReadTx& tx) {

@@ -5,6 +5,7 @@
 
 #include "base/status.h"
 #include "mvcc/key_value.h"
+#include "snapshot/page_releaser.h"
 #include "snapshot/records.h"
 
 namespace snapshot {
@@ -29,7 +30,8 @@ Usage& Usage::operator+=(const Usage& other) {
   return *this;
 }
 
-absl::StatusOr<UsageReport> MeasureUsage(const bolt::ReadTx& tx, const Grouping& grouping) {
+absl::StatusOr<UsageReport> MeasureUsage(const bolt::ReadTx& tx, const Grouping& grouping,
+                                         PageReleaser& releaser) {
   ASSIGN_OR_RETURN(const auto finished, MetaRevision(tx, kFinishedCompactKey));
   ASSIGN_OR_RETURN(const auto scheduled, MetaRevision(tx, kScheduledCompactKey));
   ASSIGN_OR_RETURN(const int64_t latest, LatestRevision(tx));
@@ -40,6 +42,7 @@ absl::StatusOr<UsageReport> MeasureUsage(const bolt::ReadTx& tx, const Grouping&
 
   std::unordered_map<std::string_view, uint64_t> live_bytes;  // by key
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) -> absl::Status {
+    releaser.OnRead(tx);
     // The record that a revision bump leaves has no key.
     if (record.user_key.empty() || !grouping.Covers(record.user_key)) return absl::OkStatus();
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(record.value));

@@ -1,4 +1,4 @@
-// What fills a db file, by key prefix. Pure functions of a read transaction; any thread. Values are
+// What fills a db file, by key prefix. Functions of a read transaction; any thread. Values are
 // measured where they lie in the mapping and never copied: memory grows with the number of keys.
 #pragma once
 
@@ -16,6 +16,8 @@ class ReadTx;
 }
 
 namespace snapshot {
+
+class PageReleaser;
 
 // Which keys are counted, and under which name.
 struct Grouping {
@@ -50,6 +52,7 @@ struct UsageReport {
 };
 
 // DataLoss for a malformed record.
-absl::StatusOr<UsageReport> MeasureUsage(const bolt::ReadTx& tx, const Grouping& grouping);
+absl::StatusOr<UsageReport> MeasureUsage(const bolt::ReadTx& tx, const Grouping& grouping,
+                                         PageReleaser& releaser);
 
 }  // namespace snapshot

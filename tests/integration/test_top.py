@@ -5,6 +5,7 @@ import json
 import os
 import random
 import subprocess
+import sys
 import threading
 
 import pytest
@@ -116,6 +117,22 @@ def test_the_write_rate_names_the_writer_and_keys_are_escaped(tmp_path):
         assert b"set TMPDIR" in ctl("top", f"--endpoints={server.endpoint}", TMPDIR=tmp_path / "missing").stderr
         # `t` meant `txn` before there was `top`.
         assert b"transaction" in ctl("t", "--help").stdout
+
+
+@pytest.mark.slow
+def test_values_do_not_become_resident(tmp_path):
+    def peak_mib(server, name):
+        assert ctl(f"--endpoints={server.endpoint}", "snapshot", "save", tmp_path / name).returncode == 0
+        # A small parent, since a child's peak starts at the size of its parent.
+        peak = "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True); print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"
+        done = subprocess.run([sys.executable, "-c", peak, f"{BIN}/engramctl", "top", "--file", tmp_path / name], capture_output=True, check=True, timeout=200)
+        return int(done.stdout.split()[-1]) / 1024
+
+    with running(tmp_path / "data", args=["--unsafe-no-fsync"]) as server:
+        empty = peak_mib(server, "empty.db")
+        for number in range(100):  # 100 MB
+            server.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/{number}/{i}"), "value": b64("x" * 50_000)}} for i in range(20)]})
+        assert peak_mib(server, "full.db") - empty < 50
 
 
 @pytest.mark.parametrize("args", [["a", "b"], ["--depth=0"], ["--separator="], ["--sort-by=x"], ["--sample=-1s"], ["--file=x", "--sort-by=rate"]])

@@ -17,7 +17,7 @@
 #include "kv_requests.h"
 #include "proto/kv.pb.h"
 #include "proto/rpc.pb.h"
-#include "snapshot/inspect.h"
+#include "snapshot/page_releaser.h"
 #include "text.h"
 
 namespace engramctl {
@@ -90,11 +90,6 @@ absl::Status DownloadSnapshot(client::Client& client, base::Duration timeout, st
   return std::fflush(file) == 0 ? absl::OkStatus() : ScratchError(directory);
 }
 
-absl::StatusOr<snapshot::OpenedDb> OpenForTop(const std::string& path) {
-  return snapshot::OpenChecked(base::PosixFiles(), base::SystemClock(), path,
-                               {.lock_timeout = kTopLockTimeout});
-}
-
 // The next response of a watch; false when none came within `timeout`.
 absl::StatusOr<bool> ReadWatch(client::Stream& stream, base::Duration timeout,
                                etcdserverpb::WatchResponse* response) {
@@ -113,14 +108,15 @@ absl::StatusOr<bool> ReadWatch(client::Stream& stream, base::Duration timeout,
 
 absl::StatusOr<snapshot::UsageReport> UsageOfFile(const std::string& path,
                                                   const snapshot::Grouping& grouping) {
-  const auto opened = OpenForTop(path);
+  snapshot::PageReleaser releaser;
+  const auto opened = snapshot::OpenChecked(path, {.lock_timeout = kTopLockTimeout}, releaser);
   if (absl::IsDeadlineExceeded(opened.status())) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                             "{} is locked; for a running member use --endpoints instead of --file",
                             Quote(path));
   }
   RETURN_IF_ERROR(opened.status());
-  return snapshot::MeasureUsage(*opened->tx, grouping);
+  return snapshot::MeasureUsage(*opened->tx, grouping, releaser);
 }
 
 absl::StatusOr<snapshot::UsageReport> UsageOfMember(client::Client& client,
@@ -129,10 +125,12 @@ absl::StatusOr<snapshot::UsageReport> UsageOfMember(client::Client& client,
                                                     base::Duration timeout) {
   ASSIGN_OR_RETURN(const ScratchFile file, OpenScratchFile(temp_dir));
   RETURN_IF_ERROR(DownloadSnapshot(client, timeout, file.get(), temp_dir));
+  const std::string path = fmt::format("/proc/self/fd/{}", ::fileno(file.get()));
+  snapshot::PageReleaser releaser;
   ASSIGN_OR_RETURN(const snapshot::OpenedDb opened,
-                   OpenForTop(fmt::format("/proc/self/fd/{}", ::fileno(file.get()))));
+                   snapshot::OpenChecked(path, {.lock_timeout = kTopLockTimeout}, releaser));
   if (!opened.has_trailer) return absl::DataLossError("the snapshot ended before its checksum");
-  return snapshot::MeasureUsage(*opened.tx, grouping);
+  return snapshot::MeasureUsage(*opened.tx, grouping, releaser);
 }
 
 absl::StatusOr<WriteRates> SampleWrites(client::Client& client, const snapshot::Grouping& grouping,
