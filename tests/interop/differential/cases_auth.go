@@ -6,11 +6,17 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
 )
 
-const rpcAuth = "etcdserverpb.Auth/"
+const (
+	rpcAuth     = "etcdserverpb.Auth/"
+	rpcLock     = "v3lockpb.Lock/"
+	rpcElection = "v3electionpb.Election/"
+)
 
 // actAs makes all further calls with the token of a user. "" is anonymous, and "forger" has a token that nobody issued.
 func (r *run) actAs(user string) {
@@ -84,6 +90,7 @@ func (r *run) auth() {
 
 // everyRPC calls each RPC of the schema, with requests that alice may make where anybody but root may.
 func (r *run) everyRPC(group string) {
+	leader := &v3electionpb.LeaderKey{Name: []byte("b/vote"), Key: []byte("b/vote/384"), Lease: 900} // Rev is set by the campaign
 	steps := []step{
 		{"range", rpcRange, rangeOf("b", "\x00")},
 		{"range stream", rpcRangeStream, rangeOf("b", "\x00")},
@@ -99,6 +106,16 @@ func (r *run) everyRPC(group string) {
 		{"leases", rpcLeases, &pb.LeaseLeasesRequest{}},
 		{"grant", rpcGrant, &pb.LeaseGrantRequest{ID: 901, TTL: 10000}},
 		{"revoke", rpcRevoke, &pb.LeaseRevokeRequest{ID: 901}},
+		{"lock", rpcLock + "Lock", &v3lockpb.LockRequest{Name: []byte("b/lock"), Lease: 900}},
+		{"lock where alice may only read", rpcLock + "Lock", &v3lockpb.LockRequest{Name: []byte("e"), Lease: 900}},
+		{"unlock", rpcLock + "Unlock", &v3lockpb.UnlockRequest{Key: []byte("b/lock/384")}},
+		{"unlock where alice may only read", rpcLock + "Unlock", &v3lockpb.UnlockRequest{Key: []byte("e/384")}},
+		{"campaign", rpcElection + "Campaign", &v3electionpb.CampaignRequest{Name: leader.Name, Lease: 900, Value: []byte("first")}},
+		{"proclaim", rpcElection + "Proclaim", &v3electionpb.ProclaimRequest{Leader: leader, Value: []byte("second")}},
+		{"leader", rpcElection + "Leader", &v3electionpb.LeaderRequest{Name: leader.Name}},
+		{"observe", rpcElection + "Observe", &v3electionpb.LeaderRequest{Name: leader.Name}},
+		{"resign", rpcElection + "Resign", &v3electionpb.ResignRequest{Leader: leader}},
+		{"leader after that", rpcElection + "Leader", &v3electionpb.LeaderRequest{Name: leader.Name}},
 		{"members", rpcMemberList, &pb.MemberListRequest{}},
 		{"add a member", rpcMemberAdd, nil},
 		{"remove a member", rpcMemberRemove, &pb.MemberRemoveRequest{ID: 404}},
@@ -147,6 +164,10 @@ func (r *run) everyRPC(group string) {
 			r.settle(name, s.rpc, []proto.Message{s.request}, r.etcd.firstOfWatch(s.request), r.engram.firstOfWatch(s.request))
 		case s.rpc == rpcKeepAlive:
 			r.bothExchange(name, s.rpc, s.request)
+		case s.rpc == rpcElection+"Campaign":
+			if won, _ := r.both(name, s.rpc, s.request); won.code == "OK" {
+				leader.Rev = won.responses[0].(*v3electionpb.CampaignResponse).Leader.Rev
+			}
 		case s.rpc == rpcMemberAdd:
 			r.bothOf(name, s.rpc, func(at *side) proto.Message {
 				return &pb.MemberAddRequest{PeerURLs: []string{at.peerURL}, IsLearner: true}

@@ -143,7 +143,7 @@ func (s *side) call(rpc string, request proto.Message) (outcome, error) {
 			return gather(rpc, s.outcomeOf(err, responses...)), nil
 		}
 		responses = append(responses, response)
-		if rpc == "grpc.health.v1.Health/Watch" { // endless; the first answer is what can be compared
+		if rpc == rpcHealthWatch || rpc == rpcElection+"Observe" { // endless; the first answer is what can be compared
 			return s.outcomeOf(nil, responses...), nil
 		}
 	}

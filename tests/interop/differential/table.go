@@ -16,7 +16,7 @@ type table struct {
 }
 
 var services = []string{"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "etcdserverpb.Cluster",
-	"etcdserverpb.Maintenance", "etcdserverpb.Auth", "grpc.health.v1.Health"}
+	"etcdserverpb.Maintenance", "etcdserverpb.Auth", "v3lockpb.Lock", "v3electionpb.Election", "grpc.health.v1.Health"}
 
 // Nested transactions repeat the same messages without end.
 const depthMax = 6
