@@ -137,7 +137,8 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
     const std::optional<catalog::Time>& until =
         NothingIsUnsaved(evidence) ? stores.restorable_until : stores.complete_until;
     if (!stores.restorable_until.has_value()) {
-      verdict->risks.emplace_back("nothing can be restored yet: run `engram-keeper backup`");
+      verdict->risks.emplace_back(
+          "nothing can be restored of the current timeline: run `engram-keeper backup`");
     } else if (!until.has_value()) {
       if (!verdict->rpo.has_value()) {
         verdict->risks.emplace_back(

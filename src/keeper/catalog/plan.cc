@@ -34,6 +34,12 @@ View Look(const Inventory& inventory, const Timeline& timeline, bool living) {
 }
 
 absl::Status NothingToRestore(const Inventory& inventory) {
+  if (const std::string flags = NewestPointFlags(inventory); !flags.empty()) {
+    return base::MakeStatus(
+        StatusCode::kNotFound,
+        "this timeline of cluster `{}` has no intact snapshot; the newest restore point is {}",
+        inventory.cluster, flags);
+  }
   return base::MakeStatus(
       StatusCode::kNotFound,
       "nothing of cluster `{}` can be restored: no store has an intact snapshot",
@@ -240,6 +246,16 @@ absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
   if (const int64_t* revision = std::get_if<int64_t>(&target)) return FindRevision(view, *revision);
   if (view.windows.windows.empty()) return NothingToRestore(inventory);
   return MakePoint(view, view.windows.windows.back().last_revision);
+}
+
+std::string NewestPointFlags(const Inventory& inventory) {
+  std::string flags;
+  for (const TimelineWindows& one : FindWindows(inventory)) {
+    if (one.windows.empty()) continue;
+    flags =
+        fmt::format("--timeline {} --to {}", one.timeline.Name(), one.windows.back().last_revision);
+  }
+  return flags;
 }
 
 int64_t NewestRevision(const Inventory& inventory) {

@@ -76,6 +76,9 @@ absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
 // does; of fulls at the same revision the later one is taken. nullptr: it cannot be restored.
 const Object* ChooseBase(const Parts& parts, const std::vector<Range>& archived, int64_t target);
 
+// "--timeline T --to N" for the newest point of the last timeline that has one; empty: none has.
+std::string NewestPointFlags(const Inventory& inventory);
+
 // The newest revision that the cluster is known to have had, on whichever timeline: a client may
 // still hold it. 0: nothing is known.
 int64_t NewestRevision(const Inventory& inventory);

@@ -92,7 +92,9 @@ absl::StatusOr<restore::Options> OptionsOfMember(const Context& context,
   options.move_old_to = restore::OldDataName(agreed);
   if (base::Exists(context.env.files,
                    restore::RestoredMarker(options.data_dir, options.move_old_to))) {
-    return Failure(kUnsafe, fmt::format("{} is restored already by this plan", options.data_dir));
+    return Failure(kUnsafe, fmt::format("{} holds a member that is restored already by this plan; "
+                                        "another member needs a --data-dir of its own",
+                                        options.data_dir));
   }
   return options;
 }

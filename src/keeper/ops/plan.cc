@@ -14,6 +14,7 @@
 #include "ops/backups.h"
 #include "ops/host.h"
 #include "ops/import.h"
+#include "ops/remains.h"
 #include "ops/survey.h"
 #include "restore/database.h"
 #include "restore/members.h"
@@ -24,6 +25,7 @@ namespace {
 restore::Access RunbookAccess(const Context& context) {
   const config::Cluster& cluster = context.cluster;
   restore::Access access{.keeper_flags = context.source_flags,
+                         .has_endpoints = !cluster.endpoints.empty(),
                          .ca_file = cluster.tls.ca_file,
                          .cert_file = cluster.tls.cert_file,
                          .key_file = cluster.tls.key_file};
@@ -146,7 +148,9 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(const Context& context,
   const restore::Plan materials = PlanFor(context, backups, point);
   repository::Fetcher fetcher = FetcherOf(context, backups);
   if (members.empty()) {
-    ASSIGN_OR_RETURN(members, RecordedMembers(context, fetcher, materials));
+    auto recorded = RecordedMembers(context, fetcher, materials);
+    if (!recorded.ok()) return WithWhatRemains(recorded.status(), inventory, fetcher.bad_copies());
+    members = *std::move(recorded);
   }
   ASSIGN_OR_RETURN(const int64_t above_own, SafeRevisionAboveOwnBackups(context, backups));
   const int64_t safe = restore::SafeRevision(inventory, context.env.clock.Wall(), survey.Live());

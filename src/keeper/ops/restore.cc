@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "ops/host.h"
 #include "ops/import.h"
+#include "ops/remains.h"
 #include "ops/survey.h"
 
 namespace ops {
@@ -59,7 +60,12 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
   auto report = restore::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                              result.plan, options, {.fetched = request.on_progress});
   RecordDamage(context, backups, fetcher);
-  if (!report.ok()) return RestoreFailure(report.status());
+  if (!report.ok()) {
+    // With --from, another store may well have what this one lacks.
+    if (!request.from_store.empty()) return RestoreFailure(report.status());
+    return RestoreFailure(
+        WithWhatRemains(report.status(), backups.inventory(), fetcher.bad_copies()));
+  }
   RestrictDirectories(context, options);
   result.report = *std::move(report);
   return result;

@@ -45,8 +45,11 @@ class RunbookWriter {
     std::vector<RunbookStep> steps = {
         OnEachHost("Stop the API servers and the old members.", &RunbookWriter::Stop),
         PutBackFiles(),
-        OnEachHost("Restore the members. Each waits until the old ones have stopped, and keeps "
-                   "the old data.",
+        OnEachHost(access_.has_endpoints
+                       ? "Restore the members. Each waits until the old ones have stopped, and "
+                         "keeps the old data."
+                       : "Make sure that the old members have stopped: without --endpoints nothing "
+                         "checks it. Then restore the members. Each keeps the old data.",
                    &RunbookWriter::Apply),
         OnEachHost("Start the members, once every one of them is restored.",
                    &RunbookWriter::StartMember),
@@ -231,7 +234,8 @@ HostCommands StartOf(const MemberPlan& member) {
   }
   AddFlag(&flags, "--listen-client-urls", ListenUrls(member.client_urls));
   AddFlag(&flags, "--advertise-client-urls", CommaList(member.client_urls));
-  return {.notes = {"Start etcd's service with these flags, or run this in a terminal of its own:"},
+  return {.notes = {"Start the server's service with these flags, or run this in a terminal of its "
+                    "own (for Engram, with `engram` in place of `etcd`):"},
           .commands = {"etcd " + ShellCommand(flags)}};
 }
 

@@ -13,6 +13,7 @@ namespace restore {
 struct Access {
   std::vector<std::string> keeper_flags;  // the words that named the configuration or the store
   std::string ctl = "etcdctl";            // or engramctl
+  bool has_endpoints = true;              // by which `apply` sees whether old members still run
   std::string ca_file, cert_file, key_file;
   std::string user;           // empty: none
   std::string password_file;  // empty: etcdctl asks for the password

@@ -94,18 +94,21 @@ std::string NextStepsText(const Invocation& invocation, const Session& session,
         "             {}\n",
         restore::ShellCommand(same));
   } else if (report.recorded.size() > 1) {
+    std::vector<std::string> command = session.context().source_flags;
+    command.insert(command.begin(), {"engram-keeper", "plan", session.cluster->name});
     out += fmt::format(
-        "           This is a cluster of one; the old one had {} members. `engram-keeper plan {}` "
-        "restores all of them.\n",
-        report.recorded.size(), session.cluster->name);
+        "           This is a cluster of one; the old one had {} members. To restore all of them:\n"
+        "             {}\n",
+        report.recorded.size(), restore::ShellCommand(command));
   }
   return out;
 }
 
 std::string ReportText(const Session& session, const restore::Plan& plan,
                        const restore::Report& report) {
-  std::string out = fmt::format("fetch      {} objects, {}, all checksums match\n",
-                                1 + report.built.segments, SizeText(plan.bytes_to_fetch));
+  std::string out =
+      fmt::format("fetch      {} object{}, {}, all checksums match\n", 1 + report.built.segments,
+                  report.built.segments == 0 ? "" : "s", SizeText(plan.bytes_to_fetch));
   out +=
       fmt::format("write      {} changes replayed in {} · {} dropped · {} leases added\n",
                   CountText(report.built.replay.rows_added), SpanText(report.built.replay_time),

@@ -3,7 +3,7 @@ import shlex
 import shutil
 
 import pytest
-from rig import OK, SEED, UNPROVEN, UNSAFE, compare, rig, wait_for
+from rig import DAMAGED, OK, SEED, UNPROVEN, UNSAFE, compare, rig, wait_for
 
 
 @pytest.fixture(autouse=True)
@@ -164,3 +164,24 @@ def test_two_keepers_agree_on_the_timeline_of_a_recovered_cluster():
             keeper.ok("backup")
         assert len(second.windows()) == 2
         assert second.json("get", "/after")["revision"] == revision
+
+
+def test_a_timeline_without_an_intact_snapshot_names_the_newest_point_of_an_earlier_one():
+    with rig("etcd", segment=0) as r:
+        good = fill(r.client, 20)
+        r.keeper.ok("backup")
+        earlier = set(r.keeper.objects(kind="fulls"))
+        wipe(r)
+        r.client.put("/one", "1")
+        r.keeper.run("backup")
+        r.keeper.ok("accept")
+        (snapshot,) = set(r.keeper.objects(kind="fulls")) - earlier
+        snapshot.chmod(0o600)
+        data = snapshot.read_bytes()
+        snapshot.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
+
+        # The first attempt finds the damage and records it; the second knows of it.
+        for attempt in ("finds", "knows"):
+            failed = r.keeper.fails(DAMAGED, "restore", "--to", "latest", "--data-dir", str(r.folder / attempt))
+            flags = failed.err.rsplit("the newest restore point is ", 1)[1].split()
+            assert r.keeper.json("restore", *flags, "--data-dir", str(r.folder / attempt))["revision"] == good
