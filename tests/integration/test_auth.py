@@ -296,6 +296,13 @@ def test_passwords_in_flags_and_variables_are_not_shown(args, environment, tmp_p
         assert all(server.says(text) for text in ("u:<hidden>", "ETCD_TYPO=shown", *environment))
 
 
+def test_engramctl_does_not_show_a_password_in_a_mistyped_variable(tmp_path):
+    with running(tmp_path / "data") as server:
+        run = subprocess.run([f"{BIN}/engramctl", f"--endpoints={server.endpoint}", "get", "k"], capture_output=True, text=True, check=True,
+                             env={**os.environ, "ETCDCTL_PASSWD": "s3cret"})
+        assert json.loads(run.stderr)["environment-variable"] == "ETCDCTL_PASSWD=<hidden>"
+
+
 def test_input_that_etcd_does_not_survive_or_answer_is_refused(tmp_path):
     with running(tmp_path / "data", args=FAST) as server:
         enable_auth(server)

@@ -7,6 +7,7 @@
 #include <limits>
 #include <utility>
 
+#include "base/environment_text.h"
 #include "base/go_text.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -460,14 +461,6 @@ std::string ShownValue(std::string_view flag, std::string_view value) {
   return fmt::format("{}:{}", value.substr(0, colon), kHiddenValue);
 }
 
-// Images and charts set variables of their own, such as ETCD_ROOT_PASSWORD.
-std::string ShownVariable(const std::string& name, const std::string& entry) {
-  for (const std::string_view word : {"PASS", "PWD", "SECRET", "TOKEN", "KEY", "CRED", "USER"}) {
-    if (name.find(word) != std::string::npos) return fmt::format("{}={}", name, kHiddenValue);
-  }
-  return entry;
-}
-
 ParseOutcome Refuse(std::string message, std::string_view program) {
   return {.exit_code = 2, .err = std::move(message) + "\n" + SynopsisText(program)};
 }
@@ -549,7 +542,7 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
                                    [&](const Flag& f) { return EnvironmentName(f.name) == name; });
     if (flag == flags.end()) {
       LOG_WARN("unrecognized environment variable",
-               {"environment-variable", ShownVariable(name, entry)});
+               {"environment-variable", base::ShownVariable(entry)});
       continue;
     }
     if (value.empty()) continue;

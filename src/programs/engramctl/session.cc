@@ -14,6 +14,7 @@
 #include <ctime>
 #include <random>
 
+#include "base/environment_text.h"
 #include "base/status.h"
 #include "discovery.h"
 #include "print.h"
@@ -262,7 +263,7 @@ int ApplyEnvironment(const Invocation& invocation) {
     LogLine("warn",
             fmt::format("\"caller\":\"flags/flag.go:94\",\"msg\":\"unrecognized environment "
                         "variable\",\"environment-variable\":{}",
-                        JsonString(text)));
+                        JsonString(base::ShownVariable(text))));
   }
   return 0;
 }
