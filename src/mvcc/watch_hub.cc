@@ -137,9 +137,10 @@ void WatchHub::TakeLive(WatcherGroup& group, size_t max, Taken* taken) {
   if (std::exchange(group.epoch_, epoch_) == epoch_) {
     TakeLocked(group.position_ + 1, max, taken);
   } else {
-    *taken = {.last = last_, .gap = true};
+    // Not last_: it stands still while nobody watches, and the group may have joined since.
+    *taken = {.last = store_.current_revision(), .gap = true};
   }
-  group.settled_ = taken->gap ? last_ : group.position_ + std::ssize(taken->batches);
+  group.settled_ = taken->gap ? taken->last : group.position_ + std::ssize(taken->batches);
 }
 
 void WatchHub::TakeLocked(int64_t from, size_t max, Taken* taken) const {

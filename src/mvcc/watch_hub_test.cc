@@ -66,6 +66,28 @@ class WatchHubTest : public testing::Test {
   std::vector<Watcher*> watchers_;
 };
 
+// As when a client reconnects to a member that has just caught up from a snapshot and the log.
+TEST_F(WatchHubTest, AFirstWatcherAfterASnapshotGetsWhatWasWrittenUnwatched) {
+  Open({});
+  store_->Put("k", "in the snapshot");
+  store_->hub->Reset(2);
+  for (int i = 0; i < 3; ++i) store_->Put("k", "after it");
+
+  Stream stream{.limit = SIZE_MAX};
+  SharedSink sink(stream);
+  sink.last = 1;
+  Watch(&sink, "k", 2);
+  while (group_->Drain()) {
+  }
+  EXPECT_EQ(sink.last, 5);
+  EXPECT_EQ(group_->revision(), 5);
+
+  store_->Put("k", "live");
+  while (group_->Drain()) {
+  }
+  EXPECT_EQ(sink.last, 6);
+}
+
 // A hundred watchers of one stream that begin in the past: the stream holds one delivery more than
 // its bound, not one for each watcher. All get everything in the end.
 TEST_F(WatchHubTest, WatchersOfOneStreamShareItsRoom) {
