@@ -259,11 +259,12 @@ int ApplyEnvironment(const Invocation& invocation) {
     const std::string_view name = text.substr(0, text.find('='));
     if (std::find(known.begin(), known.end(), name) != known.end()) continue;
     // Watch reads these itself.
-    if (name.substr(0, 14) == "ETCDCTL_WATCH_" && invocation.command->name == "watch") continue;
+    const bool of_watch = name.starts_with("ETCDCTL_WATCH_");
+    if (of_watch && invocation.command->name == "watch") continue;
     LogLine("warn",
             fmt::format("\"caller\":\"flags/flag.go:94\",\"msg\":\"unrecognized environment "
                         "variable\",\"environment-variable\":{}",
-                        JsonString(base::ShownVariable(text))));
+                        JsonString(of_watch ? std::string(text) : base::ShownVariable(text))));
   }
   return 0;
 }
