@@ -25,5 +25,4 @@ engram_fuzz(peer_hash peer_hash_fuzz.cc api)
 engram_fuzz(peer_response peer_response_fuzz.cc member)
 engram_fuzz(recovery_plan recovery_plan_fuzz.cc restore)
 engram_fuzz(repair_state repair_state_fuzz.cc repair)
-# Not built until its finding in docs/status.md is fixed.
-# engram_fuzz(changes changes_fuzz.cc changes)
+engram_fuzz(changes changes_fuzz.cc changes)
