@@ -18,6 +18,7 @@ std::optional<agent::Job> IndexJob(repository::Environment env, const config::Co
   const base::Duration every =
       std::min<base::Duration>(cluster.policy.full_every, std::chrono::minutes(15));
   const auto update = [env, every, &config, &cluster, &stopping]() -> base::Duration {
+    const base::Duration began = env.clock.Monotonic();
     // Other jobs report what is wrong with the stores.
     ops::Messages messages;
     const ops::Context context{.env = env,
@@ -32,7 +33,8 @@ std::optional<agent::Job> IndexJob(repository::Environment env, const config::Co
       LOG_WARN("cannot update the index, so the next `history` or `undelete` may be slow",
                {"cluster", cluster.name}, {"error", updated});
     }
-    return every;
+    // At most 5 % of the time, however large the catalog or slow the store.
+    return std::max(every, 20 * (env.clock.Monotonic() - began));
   };
   return agent::Job{.step = update, .first_after = every, .low_priority = true};
 }

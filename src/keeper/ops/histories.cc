@@ -115,18 +115,17 @@ absl::StatusOr<restore::Histories> LoadNewestHistories(const Context& context,
 
   size_t hit_count = 0, batch = std::min(query.values_max, kFirstBatchHits);
   const std::vector<std::string> keys(query.keys.begin(), query.keys.end());
-  RETURN_IF_ERROR(ForEachRangeWith(
-      context, backups, query.timeline, keys,
-      [&](const catalog::Range& hit) -> absl::StatusOr<bool> {
-        ++hit_count;
-        hits.push_back(hit);
-        if (hits.size() < batch) return true;
-        RETURN_IF_ERROR(read_back_to(hit.first));
-        if (found() >= query.values_max) return false;
-        // As many as the rest needs, at the rate so far.
-        batch = (query.values_max - found()) * hit_count / std::max(found(), hit_count) + 1;
-        return true;
-      }));
+  const auto on_hit = [&](const catalog::Range& hit) -> absl::StatusOr<bool> {
+    ++hit_count;
+    hits.push_back(hit);
+    if (hits.size() < batch) return true;
+    RETURN_IF_ERROR(read_back_to(hit.first));
+    if (found() >= query.values_max) return false;
+    // As many as the rest needs, at the rate so far.
+    batch = (query.values_max - found()) * hit_count / std::max(found(), hit_count) + 1;
+    return true;
+  };
+  RETURN_IF_ERROR(ForEachRangeWith(context, backups, query.timeline, keys, on_hit));
   if (found() < query.values_max) RETURN_IF_ERROR(read_back_to(0));
   return histories;
 }
