@@ -188,6 +188,7 @@ absl::StatusOr<Json> GetHistory(const Call& call) {
       {"name", changes::NameOf(history.key)}, {"versions", ops::ToJson(history)}, {"more", more}};
   for (size_t i = 0; i < history.entries.size(); ++i) {
     std::string undo = UndoOfVersion(target, history, history.entries[i].change);
+    if (history.entries[i].in_snapshot_only) out["versions"][i]["in_snapshot_only"] = true;
     if (!undo.empty()) out["versions"][i]["undo"] = std::move(undo);
   }
   if (history.object.has_value()) {

@@ -139,6 +139,7 @@ void FindArchiveGaps(const catalog::Inventory& inventory, const catalog::Parts& 
   // The newest segments may be damaged or missing. A snapshot that is merely ahead of the open
   // segment is no gap, and neither is a time in which the cluster was idle.
   result->archived_until = time;
+  result->archived_revision = revision;
   const auto watched = inventory.watched.find(result->timeline);
   if (watched == inventory.watched.end()) return;
   reach(watched->second.first, watched->second.second);
@@ -245,10 +246,14 @@ void WarnOfUnknownChanges(const Context& context, const ChangeRange& range,
   }
   // The stores learn of an idle cluster once a minute.
   const base::Duration slack = std::chrono::minutes(2) + context.cluster.policy.segment_every;
-  if (range.last == std::numeric_limits<int64_t>::max() &&
-      std::min(range.until, context.env.clock.Wall()) > result.archived_until + slack) {
-    context.messages.Warn(fmt::format("the archive ends at {}: later changes are unknown",
-                                      text::TimeText(result.archived_until)));
+  if (range.last <= result.archived_revision || range.until <= result.archived_until) return;
+  const std::string end =
+      fmt::format("the archive ends at revision {} ({}): later changes are unknown",
+                  result.archived_revision, text::TimeText(result.archived_until));
+  if (std::min(range.until, context.env.clock.Wall()) > result.archived_until + slack) {
+    context.messages.Warn(end);
+  } else {
+    context.messages.Note(end);
   }
 }
 

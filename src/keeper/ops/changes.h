@@ -38,6 +38,7 @@ struct ChangesResult {
   std::vector<catalog::Gap> gaps;
   catalog::Time archived_from{0};
   catalog::Time archived_until{0};
+  int64_t archived_revision = 0;  // the last one
   changes::CommandTarget target;
   absl::Status outcome;  // kDamaged if a damaged segment is among the gaps
 };

@@ -9,9 +9,12 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
+#include "catalog/coverage.h"
+#include "catalog/windows.h"
 #include "kube/diff.h"
 #include "ops/histories.h"
 #include "text/escape.h"
+#include "text/format.h"
 
 namespace ops {
 namespace {
@@ -208,6 +211,30 @@ void DescribeVersions(const Context& context, ObjectReader& reader, const Histor
   result->outcome = failures.Outcome();
 }
 
+// Returns how many there are.
+size_t MarkSnapshotVersions(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
+                            std::vector<HistoryEntry>* entries) {
+  const std::vector<catalog::Range> archived =
+      catalog::Archived(catalog::PartsOf(inventory, timeline).segments);
+  size_t count = 0;
+  for (HistoryEntry& entry : *entries) {
+    entry.in_snapshot_only = !catalog::Contains(archived, entry.change.revision);
+    if (entry.in_snapshot_only) ++count;
+  }
+  return count;
+}
+
+// A change of a moment ago is not in the stores yet.
+void NoteEndOfBackups(const Context& context, const catalog::Inventory& inventory,
+                      const catalog::Timeline& timeline) {
+  if (timeline != inventory.timelines.back()) return;
+  const std::vector<catalog::Window> windows = catalog::FindWindows(inventory, timeline).windows;
+  if (windows.empty()) return;
+  context.messages.Note(
+      fmt::format("the backups end at revision {} ({}); later changes are not known",
+                  windows.back().last_revision, text::TimeText(windows.back().to)));
+}
+
 void AddObjectName(const kube::ObjectKey& key, nlohmann::json& json) {
   json["object"] = kube::TypeAndName(key);
   json["namespace"] = key.ns;
@@ -371,10 +398,12 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
     }
   }
 
+  NoteEndOfBackups(context, backups.inventory(), timeline);
   HistoryResult result{.key = request.name};
   if (object.has_value() && !(may_be_key && histories.contains(request.name))) {
     result = {.key = reader.EtcdKey(*object), .object = object};
     DescribeVersions(context, reader, request, *object, std::move(histories[result.key]), &result);
+    MarkSnapshotVersions(backups.inventory(), timeline, &result.entries);
     if (result.entries.empty()) {
       context.messages.Note(fmt::format("the backups hold no version of {}",
                                         text::Escape(kube::DisplayName(*object))));
@@ -384,6 +413,12 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
   for (restore::Change& change : histories[request.name]) {
     change.value.reset();
     result.entries.push_back({.change = std::move(change)});
+  }
+  if (const size_t count = MarkSnapshotVersions(backups.inventory(), timeline, &result.entries)) {
+    context.messages.Note(
+        fmt::format("{} of these versions {} known only from snapshots, and may be much older than "
+                    "the time shown",
+                    count, count == 1 ? "is" : "are"));
   }
   if (!result.entries.empty()) return result;
   context.messages.Note(fmt::format(
@@ -399,7 +434,7 @@ const char* ChangeName(const restore::Change& change) {
 
 nlohmann::json ToJson(const HistoryResult& result) {
   nlohmann::json json = nlohmann::json::array();
-  for (const auto& [change, summary, diff] : result.entries) {
+  for (const auto& [change, summary, diff, in_snapshot_only] : result.entries) {
     json.push_back({{"revision", change.revision},
                     {"not_before", base::Rfc3339(change.seen.from)},
                     {"not_after", base::Rfc3339(change.seen.to)},

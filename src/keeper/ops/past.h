@@ -94,6 +94,7 @@ struct HistoryEntry {
   // For objects. Both are empty where the version before is not in the backups.
   std::string summary;
   std::string diff;
+  bool in_snapshot_only = false;  // so it may be much older than `change.seen.to`
 };
 struct HistoryResult {
   std::string key;

@@ -201,11 +201,11 @@ std::string ObjectHistoryText(const Session& session, const ops::HistoryResult& 
                               const kube::ObjectKey& key) {
   std::string out;
   std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "WHAT"}};
-  for (const auto& [change, summary, diff] : result.entries) {
-    rows.push_back({std::to_string(change.revision), TimeText(change.seen.to),
-                    ops::ChangeName(change), summary});
-    out += fmt::format("revision {}, {}: {}\n{}\n", change.revision, TimeText(change.seen.to),
-                       ops::ChangeName(change), diff);
+  for (const auto& [change, summary, diff, in_snapshot_only] : result.entries) {
+    const std::string time = (in_snapshot_only ? "before " : "") + TimeText(change.seen.to);
+    rows.push_back({std::to_string(change.revision), time, ops::ChangeName(change), summary});
+    out += fmt::format("revision {}, {}: {}\n{}\n", change.revision, time, ops::ChangeName(change),
+                       diff);
   }
   if (!session.flags().Bool("diff")) out = Table(rows);
   if (!result.entries.back().change.deleted) return out;

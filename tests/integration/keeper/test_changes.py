@@ -153,6 +153,19 @@ def test_the_daemon_keeps_the_index_current():
         assert keeper.json("history", "deploy/api", "-n", "pay")[-1]["revision"] == revision
 
 
+def test_where_the_backups_end_and_what_only_a_snapshot_dates_is_said():
+    with rig("engram") as r:
+        keeper, workload = r.keeper, started(r)
+        keeper.archived(last := workload.release(("pay", "api")))
+        keeper.stop()
+        workload.delete_namespace("pay")
+
+        assert f"ends at revision {last} " in keeper.ok("changes").err and "ends at" not in keeper.ok("changes", "--until", str(last)).err
+        run = keeper.ok("history", "deploy/api", "-n", "pay")
+        assert [" before 20" in line for line in run.out.splitlines()[1:]] == [True, False] and f"end at revision {last} " in run.err, run
+        assert "1 of these versions is known only from snapshots" in keeper.ok("history", "/registry/deployments/pay/api").err
+
+
 def test_without_an_archive_it_does_not_claim_that_nothing_changed():
     with rig("engram", segment=0) as r:
         r.keeper.ok("backup")

@@ -21,7 +21,7 @@ export async function objectPage({root, cluster, api, parameters: {key, timeline
     const {result: history, warnings: texts} = await api('history', {key, timeline, limit});
     fill(title, headline(null, history.name, history.object ? 'History, newest first. The data of Secrets is hidden.' : 'History, newest first. Values of plain keys are not shown.'));
     const item = (version, i) => h('li',
-      h('time', {datetime: version.not_after}, timeText(parseTime(version.not_after))),
+      h('time', {datetime: version.not_after}, version.in_snapshot_only && 'before ', timeText(parseTime(version.not_after))),
       badge(TONES[version.change], version.change),
       h('.stack',
         h('p', version.summary && [h('span.what', version.summary), ' '],
