@@ -425,6 +425,22 @@ class Loader {
       store.failure = MarkMissingCopies(store.name, *store.store, store.listing, Deadlines(),
                                         &catalog_.inventory);
     }
+    const auto answers = [](const ListedStore& store) { return store.failure.ok(); };
+    if (options_.mark_missing && std::ranges::all_of(stores_, answers)) MarkOutOfReach(names);
+  }
+
+  // A copy in a store that this reader does not have restores nothing here. That may well be one of
+  // its own stores under another name, which has lost the object.
+  void MarkOutOfReach(const std::set<std::string>& names) {
+    const catalog::Shared<std::set<std::string>> all = names;
+    const auto own = [&](const std::string& store) { return names.contains(store); };
+    for (catalog::Object& object : catalog_.inventory.objects) {
+      if (!object.Available() || std::any_of(object.stores.begin(), object.stores.end(), own)) {
+        continue;
+      }
+      object.stores.clear();
+      object.damaged = all;
+    }
   }
 
   absl::StatusOr<Catalog> Conclude() {

@@ -53,7 +53,11 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
       for (const auto& [name, listing] : listings) {
         // What was rolled up since the store got its new name is stated under that name.
         const bool restated = object.held.contains(name) && !object.held.contains(old);
-        if (stated.contains(name) && !restated) continue;
+        // A record without store ids may have put it into a roll-up under the old name alone.
+        const bool moved = object.held.contains(old) && object.stores.contains(name) &&
+                           !listing->Has(object.In(name).name) && listing->Has(object.In(old).name);
+        if (moved) AddCopyAs(old, name, &object);
+        if (stated.contains(name) && !restated && !moved) continue;
         if (object.stores.contains(name)) {
           adopted = true;
         } else if (!object.damaged.contains(name) && listing->Has(object.In(old).name)) {

@@ -262,6 +262,18 @@ TEST_F(DamageTest, AStoreIsKnownByItsIdWhenNamesAreExchanged) {
   }
 }
 
+TEST_F(DamageTest, WhatAnEmptiedStoreLostIsNotOfferedUnderAnotherName) {
+  ASSERT_OK(Snapshot());
+  ASSERT_OK(Change(2));
+  RemoveAll("prod/");
+  Kill();
+  ASSERT_OK(Housekeep());  // ships the log again
+  NewDisk({});
+  config_.stores[0].name = "found";
+  cluster().stores = {"found"};
+  EXPECT_THAT(Restorable({.mark_missing = true}), IsEmpty());
+}
+
 TEST_F(DamageTest, AManifestIsBoundedWhateverClientsWrite) {
   ASSERT_OK(Snapshot());
   catalog::Object object = Described(SnapshotAt(1));
