@@ -1,17 +1,17 @@
+// LogWriter of log.h: ships the log of the state directory to stores, and keeps it in order there.
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <atomic>
-#include <chrono>
 #include <deque>
 #include <map>
 #include <mutex>
 #include <optional>
-#include <thread>
+#include <tuple>
 #include <utility>
 
-#include "base/sha256.h"
 #include "base/status.h"
+#include "ledger/local_log.h"
 #include "ledger/log.h"
 #include "ledger/merge.h"
 #include "ledger/names.h"
@@ -22,57 +22,20 @@
 namespace ledger {
 namespace {
 
-// A chunk is read whole; one of this size takes a moment.
-constexpr uint64_t kChunkBytes = uint64_t{4} << 20;
-constexpr MergeRules kMergeRules{.bytes_max = kChunkBytes};
+constexpr MergeRules kMergeRules{.bytes_max = kShippedChunkBytes};
 constexpr int kMergesAtOnce = 256;
-constexpr base::Duration kLockTimeout = std::chrono::seconds(30);
-constexpr base::Duration kLockRetry = std::chrono::milliseconds(2);
-// So much of a log is read at a time when it is opened.
-constexpr uint64_t kPieceBytes = uint64_t{1} << 20;
 constexpr std::string_view kDiverged = "the state directory is behind the store";
-
-// Whether a line says, as this program writes it, that it is record `seq` and follows the line with
-// this digest. Lines that others wrote may say so in other ways.
-bool PlainlyFollows(std::string_view line, uint64_t seq, std::string_view previous_sha256) {
-  return line.ends_with(fmt::format(R"("previous":"{}","seq":{}}})", previous_sha256, seq));
-}
 
 // A log's file is called after its timeline, between these two.
 std::string FileBegin(const std::string& cluster) { return cluster + "."; }
 std::string FileEnd(const std::string& writer) { return "." + writer + ".jsonl"; }
-
-// Holds the log against other processes.
-class FileLock {
- public:
-  static absl::StatusOr<FileLock> Take(base::Files& files, base::Clock& clock,
-                                       const std::string& path) {
-    const base::Duration began = clock.Monotonic();
-    while (true) {
-      // Opened anew each time: the lock goes with the file.
-      ASSIGN_OR_RETURN(auto file, files.Open(path, {.write = true, .create = true}));
-      ASSIGN_OR_RETURN(const bool taken, file->TryLock(base::LockKind::kFlockExclusive));
-      if (taken) return FileLock(std::move(file));
-      if (clock.Monotonic() - began > kLockTimeout) {
-        return base::MakeStatus(absl::StatusCode::kDeadlineExceeded,
-                                "{} is held by another process for {} s", path,
-                                kLockTimeout / std::chrono::seconds(1));
-      }
-      std::this_thread::sleep_for(kLockRetry);
-    }
-  }
-
- private:
-  explicit FileLock(std::unique_ptr<base::File> file) : file_(std::move(file)) {}
-  std::unique_ptr<base::File> file_;
-};
 
 }  // namespace
 
 struct LogWriter::State {
   // How far one store has the log.
   struct Shipping {
-    std::mutex mutex;  // one shipment to a store at a time; taken before State::mutex
+    std::mutex mutex;  // one shipment to a store at a time
     std::optional<uint64_t> seq;
     std::optional<SeqRange> top;  // the chunk that ends with it
     std::atomic<uint64_t> losses = 0;
@@ -80,213 +43,17 @@ struct LogWriter::State {
     bool head_read = false;       // and what the one in the store named is among them
   };
 
-  State(base::Files& f, base::Clock& c, const Place& p, const vault::SigningKey& k)
-      : files(f), clock(c), place(p), key(k) {}
+  State(base::Files& f, base::Clock& c, const std::string& dir, const Place& p,
+        const vault::SigningKey& k)
+      : clock(c), place(p), key(k), local(f, c, dir, p) {}
 
-  base::Files& files;
   base::Clock& clock;
   const Place place;
   const vault::SigningKey key;
-  std::string path;
+  LocalLog local;
 
-  std::mutex mutex;  // of what follows
-  std::unique_ptr<base::File> file;
-  absl::Status failure;        // of a sync; final
-  TrimMark trimmed;            // seq 0: the file begins with record 1
-  std::vector<uint64_t> ends;  // where the line of each record after those ends in the file
-  std::optional<Beginning> beginning;
-  StoreIds store_ids;
-  std::string last_sha256 = std::string(kNoPrevious);
+  std::mutex mutex;  // of the map
   std::map<std::string, std::unique_ptr<Shipping>> shipping;
-
-  uint64_t size() const { return EndOf(count()); }
-  uint64_t count() const { return trimmed.seq + ends.size(); }
-  // Requires trimmed.seq <= seq <= count().
-  uint64_t EndOf(uint64_t seq) const {
-    return seq == trimmed.seq ? trimmed.bytes : ends[seq - trimmed.seq - 1];
-  }
-
-  // Goes over to the file that Trim left, in this process or another.
-  absl::Status FollowTrim() {
-    const auto named = files.Open(path, {});
-    if (absl::IsNotFound(named.status())) return absl::OkStatus();
-    RETURN_IF_ERROR(named.status());
-    ASSIGN_OR_RETURN(const std::string head, ReadFileRange(**named, 0, kTrimMarkBytesMax));
-    std::optional<TrimMark> mark = ParseTrimMark(head);
-    if (!mark.has_value() || mark->seq <= trimmed.seq) return absl::OkStatus();
-
-    // Whoever renamed it may have been killed before that was durable.
-    RETURN_IF_ERROR(files.SyncDirectory(base::DirName(path)));
-    ASSIGN_OR_RETURN(file, files.Open(path, {.write = true}));
-    trimmed = *std::move(mark);
-    beginning = trimmed.beginning;
-    last_sha256 = trimmed.sha256;
-    ends = std::vector<uint64_t>();
-    return absl::OkStatus();
-  }
-
-  // With mutex held.
-  absl::StatusOr<Beginning> ReadBeginning() {
-    if (beginning.has_value() || count() == 0) return beginning.value_or(Beginning());
-    ASSIGN_OR_RETURN(Lines first, ReadLines(1, 1));
-    first.bytes.pop_back();
-    ASSIGN_OR_RETURN(const Record record, DecodeLine(first.bytes, place.Folder()));
-    return beginning.emplace(BeginningOf(record));
-  }
-
-  absl::Status Trim(uint64_t seq) {
-    const std::lock_guard lock(mutex);
-    ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, path + ".lock"));
-    RETURN_IF_ERROR(Refresh());
-    if (seq <= trimmed.seq || seq >= count()) return absl::OkStatus();
-
-    ASSIGN_OR_RETURN(const Beginning began, ReadBeginning());
-    ASSIGN_OR_RETURN(const Lines last, ReadLines(seq, seq));
-    ASSIGN_OR_RETURN(const Lines rest, ReadLines(seq + 1, count()));
-    const std::string mark =
-        EncodeTrimMark({.seq = seq, .sha256 = last.last_sha256, .beginning = began});
-    RETURN_IF_ERROR(base::WriteFileAtomically(files, path, mark + rest.bytes, 0600));
-    return Refresh();
-  }
-
-  // Reads what other processes appended, or everything at the start.
-  absl::Status Refresh() {
-    RETURN_IF_ERROR(failure);
-    RETURN_IF_ERROR(FollowTrim());
-    ASSIGN_OR_RETURN(const uint64_t file_size, file->Size());
-    if (file_size == size()) return absl::OkStatus();
-    if (file_size < size()) {
-      return base::MakeStatus(absl::StatusCode::kDataLoss, "{} became shorter while it was in use",
-                              path);
-    }
-    LineDecoder decoder(place.Folder());
-    std::string bytes;  // from size() on
-    for (uint64_t read = size(); read < file_size;) {
-      const size_t had = bytes.size();
-      bytes.resize(had + std::min(kPieceBytes, file_size - read));
-      ASSIGN_OR_RETURN(const size_t n, file->ReadAt(read, bytes.data() + had, bytes.size() - had));
-      if (n < bytes.size() - had) {
-        return base::MakeStatus(absl::StatusCode::kDataLoss, "{} became shorter while it was read",
-                                path);
-      }
-      read += n;
-      size_t at = 0;
-      for (size_t end = bytes.find('\n', had); end != std::string::npos;
-           end = bytes.find('\n', at)) {
-        const std::string_view line(bytes.data() + at, end + 1 - at);
-        const bool is_last = size() + line.size() == file_size;
-        ASSIGN_OR_RETURN(const bool whole, Check(line, is_last, decoder));
-        if (!whole) break;
-        Take(line);
-        at = end + 1;
-      }
-      bytes.erase(0, at);
-    }
-    // Of what is left, the process that wrote it was killed before the sync that would have made it
-    // a record.
-    if (!bytes.empty()) RETURN_IF_ERROR(file->Truncate(size()));
-    // Whoever wrote these lines may have been killed before its own sync: what is shipped must not
-    // be lost here, or another record would take its number.
-    failure = file->Sync();
-    return failure;
-  }
-
-  // Whether a line with its newline is a record: the last one may be torn. DataLoss unless it
-  // follows the one before.
-  absl::StatusOr<bool> Check(std::string_view line, bool is_last, LineDecoder& decoder) const {
-    line.remove_suffix(1);
-    if (!is_last && PlainlyFollows(line, count() + 1, last_sha256)) return true;
-    const auto record = decoder.Decode(line);
-    // Each record is synced before the next is written, so a power cut tears the last one only.
-    if (!record.ok() && is_last) return false;
-    if (!record.ok()) return base::Annotate(record.status(), path);
-    if (record->seq == count() + 1 && record->previous == last_sha256) return true;
-    return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "{}: record {} does not follow the one before it", path, record->seq);
-  }
-
-  void Take(std::string_view line) {
-    last_sha256 = base::DigestToHex(base::Sha256(line));
-    ends.push_back(size() + line.size());
-  }
-
-  absl::Status CatchUp() {
-    const std::lock_guard lock(mutex);
-    ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, path + ".lock"));
-    return Refresh();
-  }
-
-  absl::Status Append(const std::vector<Fact>& facts, Time not_before) {
-    const std::lock_guard lock(mutex);
-    ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, path + ".lock"));
-    RETURN_IF_ERROR(Refresh());
-    LineDecoder decoder(place.Folder());
-    for (const Fact& fact : facts) RETURN_IF_ERROR(AppendOne(fact, not_before, decoder));
-    return absl::OkStatus();
-  }
-
-  absl::Status AppendOne(const Fact& fact, Time not_before, LineDecoder& decoder) {
-    Record record{.seq = count() + 1,
-                  .previous = last_sha256,
-                  .at = std::max(clock.Wall(), not_before),
-                  .fact = fact,
-                  .format = kFormat};
-    for (const std::string& store : StoresIn(fact)) {
-      if (const auto id = store_ids.find(store); id != store_ids.end())
-        record.store_ids.insert(*id);
-    }
-    const std::string line = EncodeLine(record);
-    const absl::Status readable =
-        line.size() > kRecordBytesMax
-            ? base::MakeStatus(absl::StatusCode::kOutOfRange, "it has {} bytes, the limit is {}",
-                               line.size(), kRecordBytesMax)
-            : decoder.Decode(std::string_view(line).substr(0, line.size() - 1)).status();
-    if (!readable.ok()) {
-      return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                              "{}: refusing to write an unreadable record: {}", path,
-                              base::Message(readable));
-    }
-    // What a failed write leaves, as on a full disk, is cut off by the next Refresh.
-    RETURN_IF_ERROR(file->WriteAt(size(), line));
-    // Nobody knows what is on the disk after a failed sync: then this log takes nothing more until
-    // it is opened anew.
-    failure = file->Sync();
-    if (failure.ok()) Take(line);
-    return failure;
-  }
-
-  // The lines from record `first` on, at most a chunk, and the number and digest of the last one.
-  struct Lines {
-    std::string bytes;
-    uint64_t last_seq = 0;
-    std::string last_sha256;
-  };
-  uint64_t EndOfChunk(uint64_t first) {
-    const std::lock_guard lock(mutex);
-    if (first <= trimmed.seq) return first;  // for ReadLines to refuse
-    uint64_t last = first;
-    while (last < count() && EndOf(last + 1) - EndOf(first - 1) <= kChunkBytes) ++last;
-    return last;
-  }
-  // Requires last <= count(); with mutex held.
-  absl::StatusOr<Lines> ReadLines(uint64_t first, uint64_t last) {
-    if (first <= trimmed.seq) {
-      return base::MakeStatus(absl::StatusCode::kAborted, "{} no longer has record {}", path,
-                              first);
-    }
-    Lines lines;
-    const uint64_t begin = EndOf(first - 1);
-    lines.bytes.resize(EndOf(last) - begin);
-    ASSIGN_OR_RETURN(const size_t n, file->ReadAt(begin, lines.bytes.data(), lines.bytes.size()));
-    if (n < lines.bytes.size()) {
-      return base::MakeStatus(absl::StatusCode::kDataLoss, "{} is shorter than it was", path);
-    }
-    lines.last_seq = last;
-    const size_t last_line = lines.bytes.rfind('\n', lines.bytes.size() - 2);
-    lines.last_sha256 = base::DigestToHex(base::Sha256(
-        std::string_view(lines.bytes).substr(last_line == std::string::npos ? 0 : last_line + 1)));
-    return lines;
-  }
 
   Shipping& ShippingTo(const std::string& name) {
     const std::lock_guard lock(mutex);
@@ -313,14 +80,12 @@ struct LogWriter::State {
         DecodeChunk(place, *bytes, range, {}, {key.verifying_key()}).status();
     if (absl::IsDataLoss(decoded)) return false;  // else intact, perhaps under an earlier key
 
-    RETURN_IF_ERROR(CatchUp());
-    const std::lock_guard lock(mutex);
-    if (range.last > count()) return Diverged(range.last);
-    if (range.last <= trimmed.seq) return true;  // a checkpoint has taken its place
-    const uint64_t first = std::max(range.first, trimmed.seq + 1);
-    ASSIGN_OR_RETURN(const Lines lines, ReadLines(first, range.last));
+    RETURN_IF_ERROR(local.CatchUp());
+    if (range.last > local.last_seq()) return Diverged(range.last);
+    ASSIGN_OR_RETURN(const LocalLog::Lines lines, local.ReadUntrimmed(range));
+    if (lines.bytes.empty()) return true;  // a checkpoint has taken its place
     std::string_view theirs = *bytes;
-    for (uint64_t seq = range.first; seq < first; ++seq) TakeLine(&theirs);
+    for (uint64_t seq = range.first; seq < lines.first_seq; ++seq) TakeLine(&theirs);
     if (theirs.starts_with(lines.bytes)) return true;
     if (absl::IsUnimplemented(decoded)) return false;  // a kind that was garbled
     return Diverged(range.last);
@@ -335,12 +100,11 @@ struct LogWriter::State {
     const absl::StatusOr<Head> head = DecodeHead(place, *bytes, {key.verifying_key()});
     if (!head.ok() || head->seq == 0) return absl::OkStatus();  // the chunks decide
 
-    RETURN_IF_ERROR(CatchUp());
-    const std::lock_guard lock(mutex);
-    if (head->seq > count()) return Diverged(head->seq);
-    if (head->seq <= trimmed.seq) return absl::OkStatus();
-    ASSIGN_OR_RETURN(const Lines lines, ReadLines(head->seq, head->seq));
-    return lines.last_sha256 == head->sha256 ? absl::OkStatus() : Diverged(head->seq);
+    RETURN_IF_ERROR(local.CatchUp());
+    if (head->seq > local.last_seq()) return Diverged(head->seq);
+    ASSIGN_OR_RETURN(const LocalLog::Lines lines, local.ReadUntrimmed({head->seq, head->seq}));
+    const bool continues = lines.bytes.empty() || lines.last_sha256 == head->sha256;
+    return continues ? absl::OkStatus() : Diverged(head->seq);
   }
 
   // The store's newest intact chunk. By the chain it proves that all records before it are those
@@ -368,8 +132,7 @@ struct LogWriter::State {
                         const stores::Deadline& deadline) {
     const std::string seed = fmt::format("{} {} {}", place.Folder(), name, clock.Wall().count());
     ASSIGN_OR_RETURN(std::string id, EnsureStoreId(store, place.cluster, seed, deadline));
-    const std::lock_guard lock(mutex);
-    store_ids[name] = std::move(id);
+    local.SetStoreId(name, std::move(id));
     return absl::OkStatus();
   }
 
@@ -426,7 +189,7 @@ struct LogWriter::State {
   absl::Status PutDecisions(stores::Store& store, const SeqRange& range,
                             const stores::Deadline& deadline) {
     std::vector<SeqRange> runs;
-    RETURN_IF_ERROR(VisitRecords(range, [&](const Record& record) {
+    RETURN_IF_ERROR(local.VisitRecords(range, [&](const Record& record) {
       if (IsDecision(record)) AddToRuns(record.seq, &runs);
       return absl::OkStatus();
     }));
@@ -439,11 +202,11 @@ struct LogWriter::State {
 
   absl::Status ShipLocked(const std::string& name, Shipping& to, stores::Store& store,
                           const stores::Deadline& deadline) {
-    RETURN_IF_ERROR(CatchUp());
+    RETURN_IF_ERROR(local.CatchUp());
     RETURN_IF_ERROR(Survey(name, to, store, deadline));
-    while (std::max(*to.seq, trimmed_seq()) < last_seq()) {
-      const uint64_t first = std::max(*to.seq, trimmed_seq()) + 1;
-      const SeqRange range{first, EndOfChunk(first)};
+    while (std::max(*to.seq, local.trimmed_seq()) < local.last_seq()) {
+      const uint64_t first = std::max(*to.seq, local.trimmed_seq()) + 1;
+      const SeqRange range{first, local.EndOfChunk(first)};
       RETURN_IF_ERROR(PutDecisions(store, range, deadline));
       ASSIGN_OR_RETURN(to.top, PutRecords(store, range, deadline));
       to.seq = to.top->last;
@@ -453,47 +216,13 @@ struct LogWriter::State {
     return absl::OkStatus();
   }
 
-  uint64_t last_seq() {
-    const std::lock_guard lock(mutex);
-    return count();
-  }
-  uint64_t trimmed_seq() {
-    const std::lock_guard lock(mutex);
-    return trimmed.seq;
-  }
-
-  absl::Status VisitRecords(const SeqRange& range,
-                            absl::FunctionRef<absl::Status(const Record&)> visit) {
-    std::unique_lock lock(mutex);
-    ASSIGN_OR_RETURN(const Lines lines, ReadLines(range.first, range.last));
-    lock.unlock();
-    LineDecoder decoder(place.Folder());
-    std::string_view left = lines.bytes;
-    while (const std::optional<std::string_view> line = TakeLine(&left)) {
-      ASSIGN_OR_RETURN(const Record record, decoder.Decode(*line));
-      RETURN_IF_ERROR(visit(record));
-    }
-    return absl::OkStatus();
-  }
-
-  absl::Status ForEachRecord(uint64_t first, absl::FunctionRef<absl::Status(const Record&)> visit) {
-    RETURN_IF_ERROR(CatchUp());
-    while (first <= last_seq()) {
-      const SeqRange range{first, EndOfChunk(first)};
-      RETURN_IF_ERROR(VisitRecords(range, visit));
-      first = range.last + 1;
-    }
-    return absl::OkStatus();
-  }
-
   // A chunk as this log would ship it.
   absl::StatusOr<std::string> ChunkBytes(const SeqRange& range) {
-    const std::lock_guard lock(mutex);
-    if (range.last > count()) {
+    if (range.last > local.last_seq()) {
       return base::MakeStatus(absl::StatusCode::kDataLoss, "{} has records beyond {}",
-                              ChunkName(place, range), count());
+                              ChunkName(place, range), local.last_seq());
     }
-    ASSIGN_OR_RETURN(const Lines lines, ReadLines(range.first, range.last));
+    ASSIGN_OR_RETURN(const LocalLog::Lines lines, local.Read(range));
     return EncodeChunk(place, range.first, range.last, lines.bytes, lines.last_sha256, key);
   }
 
@@ -564,8 +293,8 @@ struct LogWriter::State {
                                             }
                                             return absl::OkStatus();
                                           }));
-    RETURN_IF_ERROR(CatchUp());
-    const uint64_t gone = trimmed_seq();
+    RETURN_IF_ERROR(local.CatchUp());
+    const uint64_t gone = local.trimmed_seq();
     // What is planned without a chunk that shows later would cut the log otherwise than with it.
     const std::optional<uint64_t> missing = FirstMissing(chunks, gone);
     if (missing.has_value()) return CheckUnlisted(*missing, store, deadline);
@@ -593,14 +322,8 @@ absl::StatusOr<std::unique_ptr<LogWriter>> LogWriter::Open(base::Files& files, b
                                                            const std::string& dir,
                                                            const Place& place,
                                                            const vault::SigningKey& key) {
-  auto state = std::make_unique<State>(files, clock, place, key);
-  RETURN_IF_ERROR(base::MakeDirectoriesDurably(files, dir, 0700));
-  state->path = LocalLogPath(dir, place);
-  ASSIGN_OR_RETURN(const FileLock held, FileLock::Take(files, clock, state->path + ".lock"));
-  const bool is_new = !base::Exists(files, state->path);
-  ASSIGN_OR_RETURN(state->file, files.Open(state->path, {.write = true, .create = true}));
-  if (is_new) RETURN_IF_ERROR(files.SyncDirectory(dir));
-  RETURN_IF_ERROR(state->Refresh());
+  auto state = std::make_unique<State>(files, clock, dir, place, key);
+  RETURN_IF_ERROR(state->local.Open());
   return std::unique_ptr<LogWriter>(new LogWriter(std::move(state)));
 }
 
@@ -627,7 +350,7 @@ bool IsDiverged(const absl::Status& status) {
 }
 
 absl::Status LogWriter::Append(const std::vector<Fact>& facts, Time not_before) {
-  return state_->Append(facts, not_before);
+  return state_->local.Append(facts, not_before);
 }
 
 absl::Status LogWriter::CheckContinues(stores::Store& store, const stores::Deadline& deadline) {
@@ -639,9 +362,9 @@ uint64_t LogWriter::Losses(const std::string& name) { return state_->ShippingTo(
 absl::StatusOr<std::string> LogWriter::ChunkFrom(SeqRange* range) {
   if (range->last > last_seq() || range->first <= trimmed_seq()) {
     return base::MakeStatus(absl::StatusCode::kOutOfRange, "{} lacks some of the records {} to {}",
-                            state_->path, range->first, range->last);
+                            state_->local.path(), range->first, range->last);
   }
-  range->last = std::min(range->last, state_->EndOfChunk(range->first));
+  range->last = std::min(range->last, state_->local.EndOfChunk(range->first));
   return state_->ChunkBytes(*range);
 }
 
@@ -688,11 +411,7 @@ absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
     }
     to.head_read = to.head_read || before.ok() || absl::IsNotFound(before.status());
   }
-  {
-    const std::lock_guard state_lock(state_->mutex);
-    head.seq = state_->count();
-    head.sha256 = state_->last_sha256;
-  }
+  std::tie(head.seq, head.sha256) = state_->local.Newest();
   // Records that came in between are shipped before a head speaks of them.
   if (head.seq > *to.seq) RETURN_IF_ERROR(state_->ShipLocked(name, to, store, deadline));
   while (to.newest.size() > kHeadChunksMax) to.newest.pop_front();
@@ -704,19 +423,16 @@ absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
 
 absl::Status LogWriter::ForEachRecord(uint64_t first,
                                       absl::FunctionRef<absl::Status(const Record&)> visit) {
-  return state_->ForEachRecord(first, visit);
+  return state_->local.ForEachRecord(first, visit);
 }
 
-absl::Status LogWriter::Trim(uint64_t seq) { return state_->Trim(seq); }
+absl::Status LogWriter::Trim(uint64_t seq) { return state_->local.Trim(seq); }
 
-absl::StatusOr<Beginning> LogWriter::beginning() {
-  const std::lock_guard lock(state_->mutex);
-  return state_->ReadBeginning();
-}
+absl::StatusOr<Beginning> LogWriter::beginning() { return state_->local.beginning(); }
 
 const vault::SigningKey& LogWriter::key() const { return state_->key; }
-uint64_t LogWriter::trimmed_seq() { return state_->trimmed_seq(); }
-uint64_t LogWriter::last_seq() { return state_->last_seq(); }
+uint64_t LogWriter::trimmed_seq() { return state_->local.trimmed_seq(); }
+uint64_t LogWriter::last_seq() { return state_->local.last_seq(); }
 const Place& LogWriter::place() const { return state_->place; }
 
 }  // namespace ledger
