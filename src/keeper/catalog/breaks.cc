@@ -65,13 +65,27 @@ std::string SuspectSnapshotText(const Object& snapshot) {
                      snapshot.suspect);
 }
 
-// Empty: a restore of the revision begins with a snapshot that is not distrusted, or with none.
+bool Disputes(const Object& disputed, const Object& other) {
+  const auto names = [&](const std::string& name) {
+    return disputed.suspect.find(name) != std::string::npos;
+  };
+  return IsDisputed(disputed) &&
+         (names(other.name) || std::ranges::any_of(other.former_names, names));
+}
+
+// Empty: a restore of the revision begins with a snapshot that no member contradicts, or with none.
 std::string WhyBaseIsDistrusted(const Inventory& inventory, const Timeline& timeline,
                                 int64_t revision) {
-  if (std::ranges::none_of(inventory.objects, IsDistrusted)) return "";
+  const auto disagrees = [](const Object& o) { return IsDistrusted(o) || IsDisputed(o); };
+  if (std::ranges::none_of(inventory.objects, disagrees)) return "";
   const Parts parts = PartsOf(inventory, timeline);
   const Object* base = ChooseBase(parts, Archived(parts.segments), revision);
-  return base != nullptr && IsDistrusted(*base) ? SuspectSnapshotText(*base) : "";
+  if (base == nullptr) return "";
+  if (IsDistrusted(*base)) return SuspectSnapshotText(*base);
+  for (const Object* other : SnapshotsOf(inventory, timeline)) {
+    if (Disputes(*other, *base)) return SuspectSnapshotText(*other);
+  }
+  return "";
 }
 
 }  // namespace
@@ -83,18 +97,37 @@ bool IsDisputed(const Object& snapshot) {
          (why.starts_with("revision ") && why.find(" is not what ") != std::string::npos);
 }
 
+std::vector<const Object*> EvidenceAgainst(const Inventory& inventory, const Timeline& timeline,
+                                           const std::function<bool(const Object&)>& stays) {
+  const Turn turn = TurnOf(inventory, timeline);
+  if (turn.first_suspect == nullptr) return {};
+  std::vector<const Object*> evidence;
+  const auto follows = [&](const Object& o) {
+    if (o.timeline != timeline || o.pruned || !stays(o)) return false;
+    if (o.kind == Kind::kFull) return !TakenBefore(&o, turn.first_suspect);
+    return o.kind == Kind::kSegment &&
+           (turn.last_good == nullptr || o.last_revision > turn.last_good->last_revision);
+  };
+  if (std::ranges::any_of(inventory.objects, follows)) evidence.push_back(turn.first_suspect);
+
+  const std::vector<const Object*> snapshots = SnapshotsOf(inventory, timeline);
+  for (const Object* accused : snapshots) {
+    if (!accused->suspect.empty() || !stays(*accused)) continue;
+    const auto accuser = std::ranges::find_if(
+        snapshots, [&](const Object* other) { return Disputes(*other, *accused); });
+    if (accuser != snapshots.end()) evidence.push_back(*accuser);
+  }
+  return evidence;
+}
+
 std::vector<Acceptance> Accept(const Inventory& inventory, const Alarm& alarm) {
   std::vector<Acceptance> accepted;
   if (alarm.suspects.empty()) return accepted;
   for (const Object* snapshot : SnapshotsOf(inventory, alarm.suspects.front()->timeline)) {
     if (IsDistrusted(*snapshot)) continue;
     const auto involves = [snapshot](const Object* disputed) {
-      if (!IsDisputed(*disputed)) return false;
-      const auto names = [&](const std::string& name) {
-        return disputed->suspect.find(name) != std::string::npos;
-      };
-      return names(snapshot->name) || std::ranges::any_of(snapshot->former_names, names) ||
-             (TakenBefore(disputed, snapshot) && !snapshot->Proven());
+      return Disputes(*disputed, *snapshot) ||
+             (IsDisputed(*disputed) && TakenBefore(disputed, snapshot) && !snapshot->Proven());
     };
     const auto dispute = IsDisputed(*snapshot) ? std::ranges::find(alarm.suspects, snapshot)
                                                : std::ranges::find_if(alarm.suspects, involves);

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -40,6 +41,12 @@ std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int
 // Whether a snapshot is suspect because it differs from another member's data: from the archive, an
 // earlier snapshot or a member's HashKV. Which side is wrong is not known.
 bool IsDisputed(const Object& snapshot);
+
+// The suspect snapshots of a timeline that are all the evidence against others: the first one, for
+// what follows it, and each that disputes a snapshot which is not suspect itself. Nobody accepts
+// them once the timeline has ended, so they must last as long as what they speak against.
+std::vector<const Object*> EvidenceAgainst(const Inventory& inventory, const Timeline& timeline,
+                                           const std::function<bool(const Object&)>& stays);
 
 // After a dispute was accepted, the `suspect` of each side begins with this text. Such a snapshot
 // raises no alarm, but proves nothing, and is restored only where no other one serves.

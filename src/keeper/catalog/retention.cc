@@ -51,6 +51,7 @@ class Retainer {
   void KeepPinned();
   void KeepChain(const Branch& branch, int64_t target, const std::string& why);
   void KeepUnstoredAndDamaged();
+  void KeepEvidence(const Branch& branch);
   void KeepBundlesAndDrills();
   void KeepBundles(std::vector<const Object*> bundles, const std::set<Time>& points);
   void Thin(const Branch& branch);
@@ -248,6 +249,13 @@ void Retainer::KeepUnstoredAndDamaged() {
   }
 }
 
+void Retainer::KeepEvidence(const Branch& branch) {
+  const auto stays = [this](const Object& object) { return IsKept(&object); };
+  for (const Object* suspect : EvidenceAgainst(inventory_, branch.timeline, stays)) {
+    Keep(suspect, "shows that other backups of its timeline are suspect");
+  }
+}
+
 // A bundle goes with the points that it belongs to: the newest one taken before each kept full.
 void Retainer::KeepBundlesAndDrills() {
   std::map<std::string, std::vector<const Object*>> bundles;  // by writer: each host has its own
@@ -430,6 +438,7 @@ RetentionPlan Retainer::Run() {
   KeepPinned();
   for (const Branch& branch : branches_) Thin(branch);
   KeepUnstoredAndDamaged();
+  for (const Branch& branch : branches_) KeepEvidence(branch);
   KeepBundlesAndDrills();
   KeepSharedRollUps();
   for (const Branch& branch : branches_) CheckPromise(branch);

@@ -3,6 +3,7 @@
 #include <map>
 
 #include "base/testing.h"
+#include "catalog/breaks.h"
 #include "catalog/calendar.h"
 #include "catalog/plan.h"
 #include "catalog/replacements.h"
@@ -39,6 +40,36 @@ std::string WhyKept(const RetentionPlan& plan, const std::string& name) {
 Object Named(Object object, const std::string& name) {
   object.name = name;
   return object;
+}
+
+// The first timeline has these snapshots, a minute apart, and a second one has replaced it.
+Inventory EndedWith(const std::vector<std::string>& suspicions) {
+  Inventory inventory = Of({});
+  int64_t i = 0;
+  for (const std::string& why : suspicions) {
+    ++i;
+    inventory.objects.push_back(Named(Full(i, i, kMonday + 60 * i), "old-" + std::to_string(i)));
+    inventory.objects.back().suspect = why;
+  }
+  inventory.objects.push_back(Named(Full(1, 1, kMonday + kHour), "new"));
+  inventory.objects.back().timeline = kSecond;
+  inventory.timelines.push_back(kSecond);
+  return inventory;
+}
+
+TEST(Retention, KeepsADisputeOfAnEndedTimelineAsLongAsItsOtherSide) {
+  const Inventory inventory = EndedWith({"", "", "revision 2 is not what old-2 has"});
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 2})), ElementsAre("old-1"));
+  EXPECT_THAT(WhySuspect(inventory, kFirst, 2), HasSubstr("is not what old-2 has"));
+  EXPECT_EQ(WhySuspect(inventory, kFirst, 1), "");
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 1})),
+              ElementsAre("old-1", "old-2", "old-3"));
+}
+
+TEST(Retention, KeepsTheSuspectSnapshotOfAnEndedTimelineAsLongAsWhatFollowsIt) {
+  const Inventory inventory = EndedWith({"", "keys are gone", "", ""});
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 2})),
+              ElementsAre("old-1", "old-3"));
 }
 
 TEST(Retention, KeepsTheNewestOfEachBucketInUtc) {
