@@ -23,6 +23,8 @@ namespace {
 
 constexpr base::Duration kCallTimeout = std::chrono::seconds(5);
 constexpr base::Duration kProgressEvery = std::chrono::seconds(1);
+// After a longer pause, such as that of a full spool, the watch may have fallen behind unseen.
+constexpr base::Duration kMeasurementLasts = 2 * kProgressEvery;
 // How long a member may take for a linearizable read before it is left: for another one, or, where
 // there is none, for a new connection.
 constexpr base::Duration kLagMax = std::chrono::seconds(3);
@@ -241,8 +243,7 @@ class Archiver::Session {
     const absl::Status taken = assembler_.Take(
         response, not_yet_seen_, seen, [&](int64_t id) { MeetLease(id); },
         [&](const WholeRevision& revision) { return TakeRevision(revision); });
-    // While the watch catches up, what comes next was there long before.
-    if (assembler_.next_revision() > source_.revision) not_yet_seen_ = seen;
+    DateNextRevision(now, seen);
     if (absl::IsAborted(taken)) {
       // A compaction may have come since the watch was opened.
       if (PositionIsCompacted()) return Failed(std::string(base::Message(taken)));
@@ -250,6 +251,21 @@ class Archiver::Session {
     }
     if (!taken.ok()) return Gap(std::string(base::Message(taken)));
     return std::nullopt;
+  }
+
+  // Finds the latest time at which the next revision was not there yet. That is `seen` only if the
+  // watch is known to keep up: else what comes next may have been there long before.
+  void DateNextRevision(const base::Instant& now, base::Duration seen) {
+    const int64_t next = assembler_.next_revision();
+    const bool lags = !owed_.empty() && owed_.back().revision >= next;
+    if (!lags && now.steady - progress_asked_ <= kMeasurementLasts) {
+      not_yet_seen_ = seen;
+      return;
+    }
+    for (const Owed& owed : owed_) {
+      if (owed.revision >= next) break;
+      not_yet_seen_ = std::max(not_yet_seen_, now.wall - (now.steady - owed.asked));
+    }
   }
 
   // Where the wall clock was set since the last answer, what comes is told by the clock as it is
