@@ -64,8 +64,10 @@ Survey AskMembers(const Context& context, base::Duration connect_timeout) {
   }
   if (!survey.has_quorum) return survey;
   if (const auto now = (*cluster)->Now(kSurveyTimeout); now.ok() && now->quorum) {
-    survey.confirmed = {
-        .cluster_id = now->cluster_id, .revision = now->revision, .has_quorum = true};
+    survey.confirmed = {.cluster_id = now->cluster_id,
+                        .revision = now->revision,
+                        .has_quorum = true,
+                        .raft_index = now->raft_index};
   }
   return survey;
 }

@@ -79,6 +79,16 @@ Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint&
     loss.known_until = times.end();
   }
 
+  // A cluster that was wiped may have its old id and revision again, but began a new raft log.
+  uint64_t raft_index = 0;
+  for (const catalog::Object& o : inventory.objects) {
+    if (o.timeline == last) raft_index = std::max(raft_index, o.raft_index);
+  }
+  const auto began_anew = [&](const LiveMember& member) {
+    return member.raft_index != 0 && member.raft_index < raft_index;
+  };
+  if (std::ranges::any_of(live, began_anew)) return loss;
+
   // A member that is behind the backups, or of another cluster, says nothing of this history.
   int64_t ahead = 0;
   for (const LiveMember& member : live) {

@@ -16,6 +16,7 @@ struct LiveMember {
   uint64_t cluster_id = 0;
   int64_t revision = 0;
   bool has_quorum = false;
+  uint64_t raft_index = 0;  // the quorum's; 0: unknown
 };
 
 struct Loss {

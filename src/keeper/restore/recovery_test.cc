@@ -51,6 +51,10 @@ TEST(CountLoss, CountsSurvivorsAndLaterTimelinesAndOnlyAQuorumIsExact) {
   EXPECT_EQ(lost({{1, 3, true}}), "0 revisions");
   EXPECT_THAT(lost({{1, 2, true}}), testing::StartsWith("unknown")) << "wiped";
   EXPECT_THAT(lost({{9, 3, true}}), testing::StartsWith("unknown")) << "another cluster";
+  inventory.objects.back().raft_index = 50;
+  EXPECT_EQ(lost({{1, 3, true, 50}}), "0 revisions");
+  EXPECT_THAT(lost({{1, 5, false}, {1, 5, true, 9}}), testing::StartsWith("unknown"))
+      << "wiped, and written to";
   AddSnapshot(inventory, kNewTimeline, 2'000'040, 20);
   EXPECT_THAT(lost({{2, 2'000'042, true}}), testing::StartsWith("at least 42 revisions"));
 }
