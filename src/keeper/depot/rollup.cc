@@ -400,7 +400,7 @@ class Worker {
 
   static absl::StatusOr<base::Digest> DigestOf(const base::File& file, uint64_t bytes) {
     base::Sha256Stream hash;
-    std::string piece(kPieceBytes, '\0');
+    std::string piece(std::min<uint64_t>(kPieceBytes, bytes), '\0');
     vault::FileSource source(file, 0, bytes);
     while (true) {
       ASSIGN_OR_RETURN(const size_t n, source.Read(piece.data(), piece.size()));
