@@ -28,6 +28,16 @@ std::string WhyEnded(const catalog::Inventory& stored, const HistoryEvidence& ev
   return capture::WhyAnotherHistory(mark, evidence.now);
 }
 
+// Why a snapshot of the timeline is suspect, if nobody has accepted that.
+std::string OpenSuspicion(const catalog::Inventory& stored, const catalog::Timeline& timeline) {
+  for (const catalog::Object& o : stored.objects) {
+    if (o.timeline != timeline || o.pruned || o.suspect.empty() || catalog::IsDistrusted(o))
+      continue;
+    return "it continues the suspect timeline " + timeline.Name();
+  }
+  return "";
+}
+
 // The break between the newest of `earlier` that has a snapshot and the cluster as it is. None
 // where there is nothing to lose, or the two are one history under two names.
 std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
@@ -45,6 +55,8 @@ std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
     std::string why = WhyEnded(stored, evidence, earlier[i]);
     // A cluster may outgrow an older timeline, but not once a later one was seen to end.
     if (why.empty()) why = WhyEnded(stored, evidence, earlier.back());
+    // Another name for the same history does not end its alarm.
+    if (why.empty()) why = OpenSuspicion(stored, earlier[i]);
     if (why.empty()) return std::nullopt;
     return catalog::Break{.why = std::move(why), .earlier = earlier};
   }

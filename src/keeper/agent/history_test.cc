@@ -71,6 +71,16 @@ TEST(ChooseTimeline, SettlesOnOneOfTwoNamesForOneHistory) {
   EXPECT_FALSE(choice->state.history_break.has_value());
 }
 
+TEST(ChooseTimeline, AnotherNameForASuspectHistoryIsSuspectToo) {
+  catalog::Inventory stored = BackedUpTo200();
+  stored.objects.back().suspect = "it was wiped";
+  stored.timelines.push_back({.cluster_id = kFirst.cluster_id, .first_revision = 3});
+  const auto choice = Chosen(stored, {.remembered = StateAt(kFirst, 200),
+                                      .now = {.cluster_id = kFirst.cluster_id, .revision = 210}});
+  ASSERT_TRUE(choice->state.history_break.has_value());
+  EXPECT_THAT(choice->state.history_break->why, HasSubstr("continues the suspect timeline"));
+}
+
 TEST(ChooseTimeline, CarriesABreakThatNoSnapshotHasRecordedYet) {
   StateFile remembered = StateAt(kSecond, 5);
   remembered.history_break = {.why = "wiped", .earlier = {kFirst}};

@@ -154,8 +154,15 @@ absl::Status Housekeeper::SignOldHeads(const ledger::Place& own) {
   ASSIGN_OR_RETURN(const std::vector<catalog::Timeline> timelines,
                    ledger::LogWriter::TimelinesIn(env_.files, repository::LogsDir(config_),
                                                   own.cluster, own.writer));
+  const std::shared_ptr<ledger::LogWriter> current = log_of_();
   for (const catalog::Timeline& timeline : timelines) {
-    if (timeline != own.timeline) RETURN_IF_ERROR(NoteIn(timeline, {}));
+    if (timeline == own.timeline) continue;
+    // A full disk leaves empty logs of timelines that never began. Begun now, one of them would
+    // pass for the current timeline.
+    ASSIGN_OR_RETURN(const auto log,
+                     ledger::LogWriter::Open(env_.files, env_.clock, repository::LogsDir(config_),
+                                             {own.cluster, timeline, own.writer}, current->key()));
+    if (log->last_seq() > 0) RETURN_IF_ERROR(NoteIn(timeline, {}));
   }
   old_heads_signed_ = true;
   return absl::OkStatus();
