@@ -12,6 +12,7 @@
 #include "base/status.h"
 #include "ledger/checkpoint.h"
 #include "ledger/compact.h"
+#include "ledger/findings.h"
 #include "ledger/gatherer.h"
 #include "ledger/locate.h"
 #include "ledger/names.h"
@@ -35,8 +36,6 @@ struct FoundLog {
 constexpr int kBeginningChunksMax = 8;
 constexpr int kLoadAttemptsMax = 3;
 
-// An acknowledgement is a note on a name that no object has, which older programs can read.
-std::string FindingsFolder(const std::string& cluster) { return cluster + "/findings/"; }
 std::string NameOfFinding(const std::string& cluster, const std::string& finding) {
   return FindingsFolder(cluster) + base::DigestToHex(base::Sha256(finding));
 }
@@ -348,7 +347,9 @@ class Loader {
     RenameStores(MatchStores(record.store_ids, catalog_.store_ids), &record.fact);
 
     const auto* note = std::get_if<Annotated>(&record.fact);
-    if (note != nullptr && note->name.starts_with(FindingsFolder(cluster_))) {
+    if (note != nullptr && note->name == ReportedFindingName(cluster_)) {
+      catalog_.findings.push_back(note->note);
+    } else if (note != nullptr && note->name.starts_with(FindingsFolder(cluster_))) {
       catalog_.acknowledgements.insert(note->name);
     } else if (note != nullptr && GenerationOf(note->name).has_value()) {
       announced_checkpoints_.insert(note->name);
@@ -420,26 +421,11 @@ class Loader {
     catalog_.decisions = builder.Decisions();
     catalog_.inventory = builder.Take();
     SortByTimeline(&catalog_);
+    if (options_.mark_missing) ExpectInOwnStores(names, &catalog_.inventory);
     for (ListedStore& store : stores_) {
       if (!options_.mark_missing || !store.failure.ok()) continue;
       store.failure = MarkMissingCopies(store.name, *store.store, store.listing, Deadlines(),
                                         &catalog_.inventory);
-    }
-    const auto answers = [](const ListedStore& store) { return store.failure.ok(); };
-    if (options_.mark_missing && std::ranges::all_of(stores_, answers)) MarkOutOfReach(names);
-  }
-
-  // A copy in a store that this reader does not have restores nothing here. That may well be one of
-  // its own stores under another name, which has lost the object.
-  void MarkOutOfReach(const std::set<std::string>& names) {
-    const catalog::Shared<std::set<std::string>> all = names;
-    const auto own = [&](const std::string& store) { return names.contains(store); };
-    for (catalog::Object& object : catalog_.inventory.objects) {
-      if (!object.Available() || std::any_of(object.stores.begin(), object.stores.end(), own)) {
-        continue;
-      }
-      object.stores.clear();
-      object.damaged = all;
     }
   }
 

@@ -34,7 +34,8 @@ struct LoadOptions {
   // For each request to a store.
   base::Duration timeout = std::chrono::minutes(2);
   const std::atomic<bool>* cancelled = nullptr;  // ends the load early; outlives it
-  // Whether a copy that the logs state, and that its store no longer has, counts as damaged.
+  // Whether a copy that the logs state, and that its store no longer has, counts as damaged. So
+  // does an object that none of the given stores has. Such a catalog is not for a checkpoint.
   bool mark_missing = false;
   // The logs of a state directory. They fill in records that no store has intact.
   base::Files* files = nullptr;

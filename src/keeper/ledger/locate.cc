@@ -75,6 +75,18 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
   if (!successors.empty()) ExpectInSuccessors(names, successors, inventory);
 }
 
+void ExpectInOwnStores(const std::set<std::string>& names, catalog::Inventory* inventory) {
+  const auto own = [&](const std::string& store) { return names.contains(store); };
+  for (catalog::Object& object : inventory->objects) {
+    const catalog::Shared<std::set<std::string>> stated = object.stores;
+    if (!object.Available() || std::any_of(stated.begin(), stated.end(), own)) continue;
+    object.stores.clear();
+    for (const std::string& name : names) {
+      if (!object.damaged.contains(name)) AddCopyAs(*stated.begin(), name, &object);
+    }
+  }
+}
+
 absl::Status MarkMissingCopies(const std::string& name, stores::Store& store,
                                const Listing& listing, const NextDeadline& deadline,
                                catalog::Inventory* inventory) {

@@ -35,6 +35,11 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
                         const std::map<std::string, const Listing*>& listings,
                         catalog::Inventory* inventory);
 
+// A copy in a store that is not among `names` restores nothing for this reader, and that may well
+// be one of its own stores under another name, which has lost the object. So an object without any
+// other copy is expected in each of `names`, for MarkMissingCopies to look for it.
+void ExpectInOwnStores(const std::set<std::string>& names, catalog::Inventory* inventory);
+
 // Marks the copies as damaged that store `name` should have and has not. An error is of the store.
 absl::Status MarkMissingCopies(const std::string& name, stores::Store& store,
                                const Listing& listing, const NextDeadline& deadline,

@@ -274,6 +274,63 @@ TEST_F(DamageTest, WhatAnEmptiedStoreLostIsNotOfferedUnderAnotherName) {
   EXPECT_THAT(Restorable({.mark_missing = true}), IsEmpty());
 }
 
+// The window begins with a snapshot that only store "a" has.
+TEST_F(DamageTest, AKeeperWithoutAStoreForgetsAndDeletesNothingThatItsObjectsNeed) {
+  ASSERT_OK(Snapshot());
+  Kill();
+  AddStore("b");
+  ASSERT_OK(Change(6));
+  ASSERT_OK(Snapshot());
+  const std::set<int64_t> all = Restorable();
+  ASSERT_EQ(all, Revisions(1, 7));
+
+  Kill();
+  cluster().stores = {"b"};
+  EXPECT_EQ(Restorable({.mark_missing = true}), std::set<int64_t>{7});
+  ASSERT_OK(PruneTo(std::chrono::seconds(7)));
+  Complaints();
+  Repair().IgnoreError();  // it cannot copy that snapshot
+  ASSERT_OK(Checkpoint());
+
+  cluster().stores = {"a", "b"};
+  EXPECT_EQ(Restorable({.mark_missing = true}), all);
+  EXPECT_EQ(Described(SnapshotAt(1)).stores, std::set<std::string>{"a"});
+  EXPECT_THAT(*Described(SnapshotAt(1)).damaged, IsEmpty());
+}
+
+TEST_F(DamageTest, AnOldStateDirectoryIsAFindingUntilItIsAcknowledged) {
+  ASSERT_OK(Snapshot());
+  const Saved old = Save();
+  ASSERT_OK(Change(2));
+  ASSERT_OK(Snapshot());
+  NewDisk(old.state);
+  ASSERT_OK(Note(ledger::Pinned{SnapshotAt(1)}));
+
+  NewDisk({});
+  const auto finding = testing::ElementsAre(
+      testing::AllOf(HasSubstr("took over from " + place_.writer), HasSubstr("head was record")));
+  EXPECT_THAT(Complaints(), finding);
+  EXPECT_THAT(PruneTo({}), StatusIs(absl::StatusCode::kFailedPrecondition, HasSubstr("old copy")));
+  EXPECT_EQ(Restorable(), Revisions(1, 3));
+  ASSERT_OK(Repair());
+  EXPECT_THAT(Complaints(), finding);
+
+  ASSERT_OK(Acknowledge());
+  ASSERT_OK(PruneTo({}));
+  for (int checkpoints = 0; checkpoints < 2; ++checkpoints) {
+    EXPECT_THAT(Complaints(), IsEmpty());
+    ASSERT_OK(Checkpoint());
+  }
+}
+
+TEST_F(DamageTest, AnEmptyLogThatAFullDiskLeftBeginsNoTimeline) {
+  ASSERT_OK(Snapshot());
+  const ledger::Place never{"prod", {.cluster_id = 1, .first_revision = 2}, place_.writer};
+  ASSERT_OK(ledger::LogWriter::Open(*files_, clock_, "/state/logs", never, key_).status());
+  ASSERT_OK(Housekeep());
+  EXPECT_THAT(Objects("a", never.timeline.Name()), IsEmpty());
+}
+
 TEST_F(DamageTest, AManifestIsBoundedWhateverClientsWrite) {
   ASSERT_OK(Snapshot());
   catalog::Object object = Described(SnapshotAt(1));

@@ -142,14 +142,12 @@ std::string NewestSnapshotIsLost(const catalog::Inventory& inventory) {
                      newest->name);
 }
 
-// Takes damaged objects out of the plan that the policy would keep if they were intact.
+// Takes out of the plan what the policy would keep if all were intact: a damaged object may be
+// repaired, or lie in a store that this keeper does not have, and then needs its segments too.
 void KeepWhatMayComeBack(catalog::Time now, const catalog::Inventory& inventory,
                          const catalog::RetentionPolicy& policy, catalog::RetentionPlan* plan) {
-  const auto lost = [](const catalog::Object* object) { return !catalog::Usable(*object); };
-  const auto has_lost = [&](const catalog::Deletion& deletion) {
-    return std::any_of(deletion.objects.begin(), deletion.objects.end(), lost);
-  };
-  if (std::none_of(plan->deletions.begin(), plan->deletions.end(), has_lost)) return;
+  const auto lost = [](const catalog::Object& o) { return !o.pruned && !catalog::Usable(o); };
+  if (plan->deletions.empty() || std::ranges::none_of(inventory.objects, lost)) return;
 
   catalog::Inventory intact = inventory;
   for (catalog::Object& object : intact.objects) {
@@ -161,9 +159,11 @@ void KeepWhatMayComeBack(catalog::Time now, const catalog::Inventory& inventory,
     would_go.insert(deletion.name);
   }
   std::erase_if(plan->deletions, [&](const catalog::Deletion& deletion) {
-    if (!has_lost(deletion) || would_go.contains(deletion.name)) return false;
+    if (would_go.contains(deletion.name)) return false;
     for (const catalog::Object* object : deletion.objects) {
-      plan->keeps.push_back({.object = object, .why = "damaged, and needed if it is repaired"});
+      plan->keeps.push_back({.object = object,
+                             .why = lost(*object) ? "damaged, and needed if it is repaired"
+                                                  : "needed if a damaged object is repaired"});
     }
     return true;
   });

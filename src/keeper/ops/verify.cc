@@ -42,7 +42,15 @@ std::vector<std::string> Irreparable(const Backups& backups,
     if (repository::IsDamage(copy.why)) bad_in[copy.name].insert(copy.store);
   }
   std::vector<std::string> lost = backups.catalog().findings;
+  const std::vector<std::string>& own = backups.cluster().stores;
+  const auto is_own = [&](const std::string& store) { return std::ranges::count(own, store) > 0; };
   for (const catalog::Object& object : backups.inventory().objects) {
+    // `status` counts an object as lost that only stores outside the configuration have.
+    if (object.Available() && std::none_of(object.stores.begin(), object.stores.end(), is_own)) {
+      std::string line = LostCopyText({.name = object.name, .store = own.front()});
+      if (!ledger::IsAcknowledged(backups.catalog(), line)) lost.push_back(std::move(line));
+      continue;
+    }
     const auto bad = bad_in.find(object.name);
     if (bad == bad_in.end() || !std::includes(bad->second.begin(), bad->second.end(),
                                               object.stores.begin(), object.stores.end())) {

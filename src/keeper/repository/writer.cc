@@ -8,7 +8,9 @@
 
 #include "base/log.h"
 #include "base/status.h"
+#include "ledger/findings.h"
 #include "ledger/log_reader.h"
+#include "ledger/names.h"
 #include "repository/guard_names.h"
 #include "repository/notes.h"
 
@@ -35,10 +37,16 @@ absl::StatusOr<std::string> BreakInLog(Environment env, const config::Config& co
   return std::string();
 }
 
-absl::StatusOr<std::string> BreakInLogs(Environment env, const config::Config& config,
-                                        const config::Cluster& cluster,
-                                        const vault::SigningKey& key, const std::string& writer,
-                                        const std::vector<ledger::ReadableStore>& stores) {
+struct LogBreak {
+  std::string why;  // empty: there is none
+  ledger::Place place;
+  std::vector<const ledger::ReadableStore*> stores;  // that answer; none unless one has that log
+};
+
+absl::StatusOr<LogBreak> BreakInLogs(Environment env, const config::Config& config,
+                                     const config::Cluster& cluster, const vault::SigningKey& key,
+                                     const std::string& writer,
+                                     const std::vector<ledger::ReadableStore>& stores) {
   std::set<catalog::Timeline> timelines;
   if (base::Exists(env.files, LogsDir(config))) {
     ASSIGN_OR_RETURN(const auto own, ledger::LogWriter::TimelinesIn(env.files, LogsDir(config),
@@ -47,23 +55,66 @@ absl::StatusOr<std::string> BreakInLogs(Environment env, const config::Config& c
   }
   // A copy of the state directory may be older than a whole timeline.
   std::vector<const ledger::ReadableStore*> answering;
+  std::set<catalog::Timeline> stored;
   for (const ledger::ReadableStore& store : stores) {
     const absl::Status listed = ledger::ListAll(
         *store.store, cluster.name + "/",
         [&] { return stores::Deadline::In(env.clock, kWriterCheckTimeout); },
         [&](const stores::ObjectInfo& object) {
           const std::optional<ledger::Place> place = ledger::Place::OfName(object.name);
-          if (place.has_value() && place->writer == writer) timelines.insert(place->timeline);
+          if (place.has_value() && place->writer == writer) stored.insert(place->timeline);
         });
     if (listed.ok()) answering.push_back(&store);
   }
 
+  timelines.insert(stored.begin(), stored.end());
   for (const catalog::Timeline& timeline : timelines) {
-    ASSIGN_OR_RETURN(std::string why,
-                     BreakInLog(env, config, key, {cluster.name, timeline, writer}, answering));
-    if (!why.empty()) return why;
+    LogBreak found{.place = {cluster.name, timeline, writer}};
+    ASSIGN_OR_RETURN(found.why, BreakInLog(env, config, key, found.place, answering));
+    if (found.why.empty()) continue;
+    if (stored.contains(timeline)) found.stores = answering;
+    return found;
   }
-  return std::string();
+  return LogBreak();
+}
+
+// The newest head of the broken log that a store shows.
+std::string LastHeadText(Environment env, const vault::SigningKey& key, const LogBreak& broken) {
+  ledger::Head newest;
+  for (const ledger::ReadableStore* store : broken.stores) {
+    const auto bytes =
+        stores::GetBytes(*store->store, ledger::HeadName(broken.place), ledger::kHeadBytesMax,
+                         stores::Deadline::In(env.clock, kWriterCheckTimeout));
+    if (!bytes.ok()) continue;
+    const auto head = ledger::DecodeHead(broken.place, *bytes, {key.verifying_key()});
+    if (head.ok() && head->seq > newest.seq) newest = *head;
+  }
+  return newest.seq == 0
+             ? "no head of that log could be read"
+             : fmt::format("that log's head was record {}, {}", newest.seq, newest.sha256);
+}
+
+// Begins the log of the new writer with a finding: whoever put the old copy back may have taken
+// more back than that, so nothing is deleted until a person has looked.
+absl::Status ReportBreak(Environment env, const config::Config& config,
+                         const config::Cluster& cluster, const vault::SigningKey& key,
+                         const LogBreak& broken, const std::string& writer) {
+  if (broken.stores.empty()) return absl::OkStatus();
+  const catalog::Timeline& timeline = broken.place.timeline;
+  ASSIGN_OR_RETURN(const auto log, ledger::LogWriter::Open(env.files, env.clock, LogsDir(config),
+                                                           {cluster.name, timeline, writer}, key));
+  const std::string text = fmt::format(
+      "a state directory was an old copy or damaged, so writer {} took over from {}: {}; {}",
+      writer, broken.place.writer, broken.why, LastHeadText(env, key, broken));
+  RETURN_IF_ERROR(log->Append({OpeningOf(cluster, timeline, key, "it could not continue a log"),
+                               ledger::ReportedFinding(cluster.name, text)}));
+  for (const ledger::ReadableStore* store : broken.stores) {
+    const absl::Status shipped = log->SignHead(
+        store->name, *store->store, {}, stores::Deadline::In(env.clock, kWriterCheckTimeout));
+    if (shipped.ok()) continue;
+    LOG_WARN("a store learns of the new writer later", {"store", store->name}, {"error", shipped});
+  }
+  return absl::OkStatus();
 }
 
 // Objects in the spool are stated as soon as a store takes them, so their logs must have begun.
@@ -96,19 +147,21 @@ absl::StatusOr<std::string> ProvenWriterId(Environment env, const config::Config
                                            const std::vector<ledger::ReadableStore>& stores) {
   ASSIGN_OR_RETURN(const WriterKeys keys, LoadWriterKeys(env, config));
   ASSIGN_OR_RETURN(std::string writer, WriterId(env, config.state_dir));
-  ASSIGN_OR_RETURN(const std::string why,
+  ASSIGN_OR_RETURN(const LogBreak broken,
                    BreakInLogs(env, config, cluster, keys.signing, writer, stores));
-  if (!why.empty()) {
+  if (!broken.why.empty()) {
     // Another cluster's check may have replaced it meanwhile. Should two replace it at once, each
     // goes on under an id of its own, which is safe.
     ASSIGN_OR_RETURN(std::string next, WriterId(env, config.state_dir));
     if (next == writer) {
       next = fmt::format("{:016x}", env.random.Next());
+      // First, so that no crash leaves a new writer without it.
+      RETURN_IF_ERROR(ReportBreak(env, config, cluster, keys.signing, broken, next));
       RETURN_IF_ERROR(base::WriteFileAtomically(
           env.files, base::JoinPath(config.state_dir, "writer"), next + "\n", 0600));
     }
     LOG_ERROR("the state directory is an old copy or damaged: continuing as a new writer",
-              {"why", why}, {"old", writer}, {"new", next});
+              {"why", broken.why}, {"old", writer}, {"new", next});
     writer = next;
   }
   RETURN_IF_ERROR(BeginLogsOfSpool(env, config, cluster, keys.signing, writer));

@@ -44,6 +44,14 @@ def lose_state(keeper):
     shutil.rmtree(keeper.state_dir)
 
 
+def acknowledge_old_state_directory(keeper):
+    """That is a finding, and nothing else is wrong."""
+    report = keeper.fails(DAMAGED, "verify", "--all", "-o", "json").json
+    assert not report["bad"] and ["old copy" in finding for finding in report["log_findings"]] == [True], report
+    keeper.ok("verify", "--acknowledge")
+    keeper.ok("verify", "--all")
+
+
 def add_store(keeper, name):
     (keeper.folder / name).mkdir()
     keeper.configure(stores=[*keeper.stores, {"name": name, "type": "file", "path": str(keeper.folder / name)}])
@@ -73,7 +81,7 @@ def test_an_old_state_directory_deletes_no_roll_up():
         keeper.start()
         after = write_until_rolled_up()
         assert made <= roll_ups()
-        keeper.ok("verify", "--all")
+        acknowledge_old_state_directory(keeper)
         restores(r, before)
         restores(r, after, to="latest")
 
@@ -97,7 +105,7 @@ def test_the_spool_of_an_old_state_directory_reaches_the_store():
         r.keeper.start()
         r.keeper.archived(0)
         r.keeper.stop()
-        r.keeper.ok("verify", "--all")
+        acknowledge_old_state_directory(r.keeper)
         assert {spooled, later[0][0], later[1][0]} <= {o["last_revision"] for o in r.keeper.json("list")}
 
 
