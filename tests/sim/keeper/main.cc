@@ -12,7 +12,6 @@
 #include <thread>
 
 #include "base/log.h"
-#include "known_failures.h"
 #include "simulation.h"
 
 namespace keeper_sim {
@@ -86,7 +85,6 @@ bool RunSeeds(const Flags& flags) {
   std::mutex mutex;
   Outcome total;
   uint64_t failed = 0;
-  uint64_t known = 0;
   std::atomic<uint64_t> next = flags.first;
   const auto work = [&] {
     for (uint64_t seed = next++; seed < flags.first + flags.seeds; seed = next++) {
@@ -97,9 +95,7 @@ bool RunSeeds(const Flags& flags) {
       for (const auto& [name, count] : outcome.probes) total.probes[name] += count;
       if (const auto& violation = outcome.violation; violation.has_value()) {
         fmt::print("--seed {}: G{}: {}\n", seed, violation->guarantee, violation->text);
-        const std::string_view limit = KnownFailure(seed, violation->guarantee);
-        if (!limit.empty()) fmt::print("  known: {}\n", limit);
-        ++(limit.empty() ? failed : known);
+        ++failed;
       }
       if (!replays) fmt::print("--seed {}: a second run ends otherwise\n", seed);
       failed += !replays;
@@ -119,8 +115,7 @@ bool RunSeeds(const Flags& flags) {
   }
   fmt::print("checked:\n");
   for (const auto& [name, count] : total.probes) fmt::print("{:9} {}\n", count, name);
-  fmt::print("{} seeds from {}, {} failed, {} known failures\n", flags.seeds, flags.first, failed,
-             known);
+  fmt::print("{} seeds from {}, {} failed\n", flags.seeds, flags.first, failed);
   if (all_drawn || flags.seeds < kSeedsForEveryFault) return failed == 0;
   fmt::print("a fault was never drawn\n");
   return false;
