@@ -108,7 +108,8 @@ def test_store_format_examples_open_the_golden_store(tmp_path):
     chunk = max(store.glob("*/*/*/log/*.jsonl"), key=lambda path: path.stat().st_size)
     records = [json.loads(line) for path in store.glob("*/*/*/log/*.jsonl") for line in path.read_text().splitlines()[:-1]]
     roll_ups = [record["fact"].get("roll_up", record["fact"]) for record in records if record["kind"] in ("stored", "rewrapped_roll_up")]
-    roll_up = next(one for one in roll_ups if one.get("level") == 1 and len(one["parts"]) > 1 and (store / one["name"]).exists())
+    # The older ones were made for another identity.
+    roll_up = max((one for one in roll_ups if one.get("level") == 1 and len(one["parts"]) > 1 and (store / one["name"]).exists()), key=lambda one: one["name"])
     part = roll_up["parts"][1]
 
     def newest(pattern):
