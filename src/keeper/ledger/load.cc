@@ -421,9 +421,16 @@ class Loader {
     catalog_.decisions = builder.Decisions();
     catalog_.inventory = builder.Take();
     SortByTimeline(&catalog_);
-    if (options_.mark_missing) ExpectInOwnStores(names, &catalog_.inventory);
+    if (!options_.mark_missing) return;
+    // Only then does it show which objects are left in no store of this reader.
+    MarkMissing();
+    ExpectInOwnStores(names, &catalog_.inventory);
+    MarkMissing();
+  }
+
+  void MarkMissing() {
     for (ListedStore& store : stores_) {
-      if (!options_.mark_missing || !store.failure.ok()) continue;
+      if (!store.failure.ok()) continue;
       store.failure = MarkMissingCopies(store.name, *store.store, store.listing, Deadlines(),
                                         &catalog_.inventory);
     }

@@ -274,6 +274,14 @@ TEST_F(DamageTest, WhatAnEmptiedStoreLostIsNotOfferedUnderAnotherName) {
   EXPECT_THAT(Restorable({.mark_missing = true}), IsEmpty());
 }
 
+TEST_F(DamageTest, ACopyInAnotherStoreDoesNotHideTheLossOfTheOwnOne) {
+  AddStore("b");
+  ASSERT_OK(Snapshot());
+  Remove(SnapshotAt(1), "b");
+  cluster().stores = {"b"};
+  EXPECT_THAT(Restorable({.mark_missing = true}), IsEmpty());
+}
+
 // The window begins with a snapshot that only store "a" has.
 TEST_F(DamageTest, AKeeperWithoutAStoreForgetsAndDeletesNothingThatItsObjectsNeed) {
   ASSERT_OK(Snapshot());
