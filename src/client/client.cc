@@ -40,6 +40,8 @@ bool MayRepeat(std::string_view method) {
 
 constexpr std::string_view kOldAuthRevision = "etcdserver: revision of auth store is old";
 
+constexpr std::string_view kRefusedByLearner = "etcdserver: rpc not supported for learner";
+
 bool AsksForNewToken(const absl::Status& status) {
   const std::string_view text = base::Message(status);
   return text == "etcdserver: invalid auth token" || text == kOldAuthRevision ||
@@ -59,7 +61,7 @@ class GrpcClient final : public Client {
     request.set_password(options_.password);
     pb::AuthenticateResponse response;
     RETURN_IF_ERROR(
-        CallOnce(kAuthenticate.name, request, &response, DeadlineAfter(timeout), {}, 0).status);
+        CallVoter(kAuthenticate.name, request, &response, DeadlineAfter(timeout), {}, 0).status);
     const std::lock_guard lock(token_mutex_);
     token_ = response.token();
     return absl::OkStatus();
@@ -78,7 +80,7 @@ class GrpcClient final : public Client {
     const Deadline deadline = DeadlineAfter(options.timeout);
     absl::Status last;
     for (int attempt = 0; attempt < kAttemptsMax; ++attempt) {
-      const Attempt outcome = CallOnce(method, request, response, deadline, options, attempt);
+      const Attempt outcome = CallVoter(method, request, response, deadline, options, attempt);
       last = outcome.status;
       if (last.ok() || last.code() == absl::StatusCode::kDeadlineExceeded) return last;
       if (AsksForNewToken(last) && !options_.user.empty() && attempt + 1 < kAttemptsMax) {
@@ -132,6 +134,23 @@ class GrpcClient final : public Client {
     const std::lock_guard lock(token_mutex_);
     if (!token_.empty()) context->AddMetadata("token", token_);
     return context;
+  }
+
+  // A learner refuses a call before it does anything, so the next endpoint may be asked. That one
+  // may still be connecting, in which case the learner is picked again.
+  Attempt CallVoter(std::string_view method, const google::protobuf::MessageLite& request,
+                    google::protobuf::MessageLite* response, Deadline deadline,
+                    const CallOptions& options, int attempt) {
+    const bool has_others = connections_->size() > 1 && !options.fail_fast;
+    for (int refusals = 1;; ++refusals) {
+      Attempt outcome = CallOnce(method, request, response, deadline, options, attempt);
+      if (!has_others || base::Message(outcome.status) != kRefusedByLearner ||
+          refusals == kAttemptsMax || deadline - std::chrono::system_clock::now() < kRetryPause) {
+        return outcome;
+      }
+      connections_->MoveOn(outcome.connection);
+      if (refusals > 1) std::this_thread::sleep_for(kRetryPause);
+    }
   }
 
   Attempt CallOnce(std::string_view method, const google::protobuf::MessageLite& request,

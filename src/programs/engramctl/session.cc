@@ -276,6 +276,12 @@ int LoadSession(const Invocation& invocation, unsigned formats, Session* session
   if (session->debug) PrintSettings(flags);
   client::Options& options = session->options;
   if (const int code = LoadEndpoints(flags, &options); code != 0) return code;
+  // The client prefers its first endpoint. Shuffled, runs spread over the members, as etcdctl's do.
+  // Other commands print in the given order, or open streams, which a learner would refuse.
+  const std::string_view name = invocation.command->name;
+  if (name == "put" || name == "get" || name == "del" || name == "txn") {
+    std::shuffle(options.endpoints.begin(), options.endpoints.end(), std::random_device());
+  }
   options.dial_timeout = flags.Duration("dial-timeout");
   options.keepalive_time = flags.Duration("keepalive-time");
   options.keepalive_timeout = flags.Duration("keepalive-timeout");
@@ -307,10 +313,7 @@ int RequireFormat(const Session& session, unsigned formats) {
 }
 
 int Connect(Session* session) {
-  // The client prefers its first endpoint. Shuffled, runs spread over the members, as etcdctl's do.
-  client::Options options = session->options;
-  std::shuffle(options.endpoints.begin(), options.endpoints.end(), std::random_device());
-  absl::StatusOr<std::unique_ptr<client::Client>> opened = client::Client::Open(std::move(options));
+  absl::StatusOr<std::unique_ptr<client::Client>> opened = client::Client::Open(session->options);
   if (opened.ok()) {
     session->client = *std::move(opened);
     return 0;
