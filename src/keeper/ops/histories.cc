@@ -48,7 +48,7 @@ std::vector<restore::HistoryQuery> SplitHistoryQuery(const catalog::Inventory& i
 }
 
 // Of two changes at one revision, that of `all` stays.
-void MergeHistories(restore::Histories more, restore::Histories* all) {
+void MergeHistories(restore::Histories&& more, restore::Histories* all) {
   for (auto& [key, changes] : more) {
     std::vector<restore::Change>& merged = (*all)[key];
     merged.insert(merged.end(), std::make_move_iterator(changes.begin()),
