@@ -409,11 +409,11 @@ int RunRevokePermission(const Invocation& invocation) {
   request.set_role(words[0]);
   request.set_key(range.key);
   request.set_range_end(range.end);
-  std::string what = fmt::format("key {}", range.key);
+  std::string what = fmt::format("key {}", words[1]);
   if (range.end == std::string_view("\0", 1)) {
-    what = fmt::format("range [{}, <open ended>", range.key);
+    what = fmt::format("range [{}, <open ended>", words[1]);
   } else if (!range.end.empty()) {
-    what = fmt::format("range [{}, {})", range.key, range.end);
+    what = fmt::format("range [{}, {})", words[1], range.end);
   }
   return CallAndPrint(invocation, client::kRoleRevokePermission, request,
                       fmt::format("Permission of {} is revoked from role {}\n", what, words[0]));
