@@ -6,9 +6,9 @@
 // of each of the newest `hourly` hours, `daily` days, `weekly` ISO weeks and `monthly` months (UTC)
 // that have any; (3) the newest `keep_proven` proven fulls, and always the newest one of all and of
 // the living timeline; (4) what is pinned, with what it needs; (5) the newest restorable point; (6)
-// what is not in a store yet; (7) a suspect full that alone casts doubt on what is kept. Within the
-// window fulls are thinned to one every `thin_every` where segments that were read back, or other
-// fulls, hold the same revisions.
+// what is not in a store yet; (7) a suspect snapshot that alone casts doubt on what is kept. Within
+// the window snapshots are thinned to one every `thin_every` where segments that were read back, or
+// other snapshots, hold the same revisions.
 //
 // The window is counted back from the newest moment the logs know, not from `now`, if that is
 // later, and a silence in the logs counts for a day at most, however long it lasted: neither a
