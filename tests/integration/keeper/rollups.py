@@ -432,7 +432,8 @@ def what_a_lost_keeper_left_is_rolled_up_by_one_that_lives(kind):
         wait_for("the lost keeper's segments to be rolled up", done, seconds=90)
         r.keeper.stop()
         told = r.keeper.json("verify", "--all", "--deep")
-        assert told["ok"] and not told["strangers"], told
+        # The kill may fall between an upload and its record, and the state directory that knew of that upload is lost.
+        assert told["ok"] and len(told["strangers"]) <= 1 and all(f"/{lost}/" in name for name in told["strangers"]), told
         living = r.keeper.living()
         assert len(living["windows"]) == 1 and not living["holes"], living
         restore_some(r, load, "at", 3)
