@@ -71,8 +71,13 @@ void Machine::HandleAppend(Message message) {
     return;
   }
   const Index last_new = message.index + message.entries.size();
+  const Index committed = log_.committed();
   if (log_.AppendAfter({.term = message.log_term, .index = message.index},
                        std::move(message.entries), message.commit)) {
+    const EntryId before = std::exchange(acknowledged_, {.term = term_, .index = last_new});
+    // A leader that missed the earlier response sends an append without a new commit index next.
+    const bool only_commits = last_new == message.index && log_.committed() > committed;
+    if (config_.skip_commit_responses && only_commits && before == acknowledged_) return;
     Send({.type = MessageType::kAppResp, .to = message.from, .index = last_new});
     return;
   }

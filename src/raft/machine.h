@@ -163,6 +163,7 @@ class Machine {
   NodeId vote_ = kNoNode;  // in term_
   NodeId lead_ = kNoNode;  // of term_, as far as known
   std::variant<Follower, Candidate, Leader> role_;
+  EntryId acknowledged_;      // the term and index of the last append that a follower accepted
   int election_elapsed_ = 0;  // ticks; for a leader since its last quorum check
   int randomized_election_timeout_ = 0;
 };

@@ -78,6 +78,9 @@ struct Config {
       0;                      // their payload bytes; 0: no limit; otherwise >= max_size_per_msg
   bool check_quorum = false;  // the leader steps down when a quorum is silent
   bool pre_vote = false;      // ask before disturbing a cluster with a new term
+  // A follower does not respond to an append that only raises its commit index, if it has
+  // acknowledged that append's position before: the leader would learn nothing.
+  bool skip_commit_responses = false;
   ReadOnlyOption read_only_option = ReadOnlyOption::kSafe;
   bool disable_proposal_forwarding = false;  // followers drop proposals instead of forwarding them
   bool disable_conf_change_validation =

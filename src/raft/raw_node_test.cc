@@ -16,6 +16,7 @@
 #include "base/testing.h"
 #include "raft/codec.h"
 #include "raft/describe.h"
+#include "raft/unstable.h"
 
 namespace raft {
 namespace {
@@ -297,6 +298,29 @@ TEST(RawNode, SaysSoWhenItsLogHasLostEntries) {
 
 // The context of a heartbeat belongs to whoever leads: 3.6 and 3.7 use it differently, and a peer
 // may send anything.
+TEST(RawNode, SkipsOnlyTheResponsesThatRepeatAnAcknowledgement) {
+  Solo solo({1, 2, 3}, {.skip_commit_responses = true});
+  const auto responses = [&](Term term, EntryId after, Index commit, std::vector<Entry> entries) {
+    EXPECT_OK(solo.node->Step({.type = MessageType::kApp,
+                               .to = 1,
+                               .from = 2,
+                               .term = term,
+                               .log_term = after.term,
+                               .index = after.index,
+                               .commit = commit,
+                               .entries = std::move(entries)}));
+    return OfType(solo.Drain(), MessageType::kAppResp).size();
+  };
+  const EntryId last{.term = 2, .index = 4};
+  EXPECT_EQ(responses(2, {.term = 1, .index = 1}, 1,
+                      {{.term = 2, .index = 2}, {.term = 2, .index = 3}, {.term = 2, .index = 4}}),
+            1U);
+  EXPECT_EQ(responses(2, last, 2, {}), 0U);
+  EXPECT_EQ(solo.node->commit_index(), 2U);
+  EXPECT_EQ(responses(2, last, 2, {}), 1U) << "the leader probes";
+  EXPECT_EQ(responses(3, last, 3, {}), 1U) << "a new term";
+}
+
 TEST(RawNode, EchoesHeartbeatContextsVerbatim) {
   Solo solo({1, 2, 3});
   for (const std::string& context :
