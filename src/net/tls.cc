@@ -120,6 +120,9 @@ absl::StatusOr<std::shared_ptr<SSL_CTX>> MakeContext(const TlsOptions& options) 
     SSL_CTX_set_min_proto_version(context.get(), TLS1_3_VERSION);
     ERR_clear_error();
   }
+  // Go's order. AES-128 takes less time than OpenSSL's first choice, AES-256.
+  SSL_CTX_set_ciphersuites(
+      context.get(), "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256");
   // A resumed session would not show its certificate again, so a certificate revoked or an
   // authority dropped since would still pass: every connection makes a full handshake.
   SSL_CTX_set_session_cache_mode(context.get(), SSL_SESS_CACHE_OFF);

@@ -5,7 +5,9 @@
 #include <openssl/err.h>
 
 #include <algorithm>
+#include <array>
 #include <cstring>
+#include <span>
 #include <utility>
 
 #include "base/check.h"
@@ -178,6 +180,23 @@ bool NameMatches(std::string_view pattern, std::string_view name) {
   if (pattern == name) return true;
   // As in etcd, the wildcard stands for any number of labels here.
   return pattern.starts_with("*.") && name.ends_with(pattern.substr(1));
+}
+
+// The next bytes to encrypt. Small pieces are joined: a record costs more than copying them.
+std::string_view NextRecord(const OutputQueue& plain) {
+  constexpr size_t kRecordBytes = 16 << 10;
+  const std::string_view front = plain.Front();
+  if (front.size() >= kRecordBytes || front.size() == plain.size()) return front;
+
+  thread_local std::string joined;
+  joined.clear();
+  std::array<iovec, 16> pieces;
+  const int count = plain.Fill(pieces.data(), pieces.size());
+  for (const iovec& piece : std::span(pieces.data(), static_cast<size_t>(count))) {
+    joined.append(static_cast<const char*>(piece.iov_base),
+                  std::min(piece.iov_len, kRecordBytes - joined.size()));
+  }
+  return joined;
 }
 
 int BioRead(BIO* bio, char* out, int n);
@@ -414,7 +433,7 @@ absl::Status TlsStream::OnInput(std::string_view raw, OutputQueue* raw_out,
   }
   // A record holds 16 KiB at most, so one call never returns more.
   thread_local const std::unique_ptr<char[]> buffer(new char[16 << 10]);
-  for (;;) {
+  while (!raw_in_.empty() || SSL_pending(ssl_) > 0) {
     ERR_clear_error();
     size_t n = 0;
     const int result = SSL_read_ex(ssl_, buffer.get(), 16 << 10, &n);
@@ -433,13 +452,14 @@ absl::Status TlsStream::OnInput(std::string_view raw, OutputQueue* raw_out,
         return Failure(result);
     }
   }
+  return absl::OkStatus();
 }
 
 absl::Status TlsStream::Encrypt(OutputQueue* plain, OutputQueue* raw_out, size_t raw_bytes_max) {
   if (!handshake_done_ || failed_) return absl::OkStatus();
   raw_out_ = raw_out;
   while (!plain->empty() && raw_out->size() < raw_bytes_max) {
-    const std::string_view front = plain->Front();
+    const std::string_view front = NextRecord(*plain);
     ERR_clear_error();
     size_t n = 0;
     const int result = SSL_write_ex(ssl_, front.data(), front.size(), &n);
