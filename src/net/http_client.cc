@@ -226,6 +226,7 @@ absl::Status HttpClient::StartTls(const TlsClientOptions& options, const std::st
     return failed(TakeOpenSslError());
   SSL_CTX_set_mode(context.get(),
                    SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+  SSL_CTX_set_read_ahead(context.get(), 1);  // else a record takes two reads
   if (!options.cert_file.empty()) {
     if (SSL_CTX_use_certificate_chain_file(context.get(), options.cert_file.c_str()) != 1)
       return failed(options.cert_file + ": " + TakeOpenSslError());
@@ -290,25 +291,42 @@ absl::Status HttpClient::Wait(bool write) {
 }
 
 absl::StatusOr<size_t> HttpClient::ReadSocket(char* out, size_t n) {
+  if (ssl_ != nullptr) return ReadTls(out, n);
   while (true) {
-    bool wait_for_write = false;
-    if (ssl_ != nullptr) {
-      const int got = SSL_read(ssl_, out, static_cast<int>(n));
-      if (got > 0) return static_cast<size_t>(got);
-      const int error = SSL_get_error(ssl_, got);
-      if (error == SSL_ERROR_ZERO_RETURN) return 0;
-      if (error != SSL_ERROR_WANT_READ && error != SSL_ERROR_WANT_WRITE)
-        return Fail(Unavailable("read: " + TakeOpenSslError()));
-      wait_for_write = error == SSL_ERROR_WANT_WRITE;
-    } else {
-      const ssize_t got = ::recv(fd_.get(), out, n, 0);
-      if (got >= 0) return static_cast<size_t>(got);
-      if (errno == EINTR) continue;
-      if (errno != EAGAIN && errno != EWOULDBLOCK)
-        return Fail(Unavailable("read: " + ErrnoText(errno)));
-    }
-    RETURN_IF_ERROR(Wait(wait_for_write));
+    RETURN_IF_ERROR(Wait(/*write=*/false));
+    const ssize_t got = ::recv(fd_.get(), out, n, 0);
+    if (got >= 0) return static_cast<size_t>(got);
+    if (errno != EINTR && errno != EAGAIN && errno != EWOULDBLOCK)
+      return Fail(Unavailable("read: " + ErrnoText(errno)));
   }
+}
+
+// Like recv, takes all that has arrived, not just one record.
+absl::StatusOr<size_t> HttpClient::ReadTls(char* out, size_t n) {
+  if (tls_end_.has_value()) {
+    RETURN_IF_ERROR(*tls_end_);
+    return 0;
+  }
+  if (SSL_has_pending(ssl_) == 0) RETURN_IF_ERROR(Wait(/*write=*/false));
+  size_t total = 0;
+  while (total < n) {
+    ERR_clear_error();
+    size_t got = 0;
+    if (SSL_read_ex(ssl_, out + total, n - total, &got) == 1) {
+      total += got;
+      continue;
+    }
+    const int error = SSL_get_error(ssl_, 0);
+    if (error != SSL_ERROR_WANT_READ && error != SSL_ERROR_WANT_WRITE) {
+      tls_end_ = error == SSL_ERROR_ZERO_RETURN ? absl::OkStatus()
+                                                : Fail(Unavailable("read: " + TakeOpenSslError()));
+      if (total == 0 && !tls_end_->ok()) return *tls_end_;
+      break;
+    }
+    if (total > 0) break;
+    RETURN_IF_ERROR(Wait(error == SSL_ERROR_WANT_WRITE));
+  }
+  return total;
 }
 
 absl::Status HttpClient::WriteAll(std::string_view bytes) {
@@ -362,7 +380,7 @@ absl::Status HttpClient::SendRequest(const HttpRequest& request) {
 absl::Status HttpClient::SendBody(std::string_view bytes) { return WriteAll(bytes); }
 
 absl::Status HttpClient::Receive() {
-  if (failed_) return Unavailable("use of closed network connection");
+  if (failed_ && !tls_end_.has_value()) return Unavailable("use of closed network connection");
   std::string_view bytes;
   std::string left;
   if (!input_.empty()) {
@@ -412,11 +430,16 @@ absl::StatusOr<HttpAnswer> FetchOnce(const base::Url& url, const HttpRequest& re
   HttpClientOptions bounded = options;
   bounded.connect_timeout = std::min(options.connect_timeout, timeout);
   ASSIGN_OR_RETURN(const auto client, HttpClient::Connect(url, bounded, interrupt));
-  client->set_timeout(timeout);
-  RETURN_IF_ERROR(client->SendRequest(request));
+  return Fetch(*client, request, timeout, body_bytes_max);
+}
+
+absl::StatusOr<HttpAnswer> Fetch(HttpClient& client, const HttpRequest& request,
+                                 base::Duration timeout, size_t body_bytes_max) {
+  client.set_timeout(timeout);
+  RETURN_IF_ERROR(client.SendRequest(request));
   HttpAnswer answer;
-  ASSIGN_OR_RETURN(answer.head, client->ReadHead());
-  ASSIGN_OR_RETURN(answer.body, client->ReadBody(body_bytes_max));
+  ASSIGN_OR_RETURN(answer.head, client.ReadHead());
+  ASSIGN_OR_RETURN(answer.body, client.ReadBody(body_bytes_max));
   return answer;
 }
 

@@ -112,6 +112,7 @@ class HttpClient {
   HttpClient(const Interrupt& interrupt, std::string host);
   absl::Status StartTls(const TlsClientOptions& options, const std::string& host);
   absl::Status Wait(bool write);
+  absl::StatusOr<size_t> ReadTls(char* out, size_t n);
   absl::Status Receive();
   absl::Status Fail(absl::Status status);
 
@@ -119,6 +120,7 @@ class HttpClient {
   const std::string host_;  // the Host header
   Fd fd_;
   ssl_st* ssl_ = nullptr;
+  std::optional<absl::Status> tls_end_;  // how the input ended, perhaps after the bytes last read
   base::Duration timeout_ = std::chrono::seconds(5);
   std::vector<char> buffer_;
   std::string input_;  // received beyond the present response
@@ -137,5 +139,8 @@ struct HttpAnswer {
 absl::StatusOr<HttpAnswer> FetchOnce(const base::Url& url, const HttpRequest& request,
                                      const HttpClientOptions& options, base::Duration timeout,
                                      size_t body_bytes_max, const Interrupt& interrupt);
+// The same on a connection that exists.
+absl::StatusOr<HttpAnswer> Fetch(HttpClient& client, const HttpRequest& request,
+                                 base::Duration timeout, size_t body_bytes_max);
 
 }  // namespace net
