@@ -23,6 +23,7 @@ constexpr int kEventsPerTurn = 256;
 
 // The loop that this thread has stepped aside from.
 thread_local const Loop* t_aside_from = nullptr;
+thread_local InlinePosts* t_inline_posts = nullptr;
 
 // For the loop's own descriptors, whose events are those without a watcher.
 void Control(int epoll_fd, int operation, int fd, uint32_t events) {
@@ -80,11 +81,48 @@ bool Loop::TryPost(Task task, size_t posted_max) {
     if (posted_.size() >= posted_max) return false;
     posted_.push_back(std::move(task));
     if (t_aside_from == this) return true;  // it looks when it is back
+    if (!wake_pending_ && t_inline_posts != nullptr && t_inline_posts->Adopt(*this)) return true;
     wake = !wake_pending_;
     wake_pending_ = true;
   }
   if (wake) Wake();
   return true;
+}
+
+bool Loop::TryRun(absl::FunctionRef<void()> work) {
+  const std::unique_lock turn(turn_mutex_, std::try_to_lock);
+  if (!turn.owns_lock() || !in_run_) return false;
+  now_ = base::SystemClock().Monotonic();
+  work();
+  RunTurnEnd();
+  if (!PrepareToSleep() || (!aside_tasks_.empty() && !aside_.load())) Wake();
+  return true;
+}
+
+void Loop::RunPostedOrWake() {
+  if (TryRun([this] { RunPosted(); })) return;
+  {
+    const std::lock_guard lock(posted_mutex_);
+    if (posted_.empty() || std::exchange(wake_pending_, true)) return;
+  }
+  Wake();
+}
+
+InlinePosts::InlinePosts() { CHECK(std::exchange(t_inline_posts, this) == nullptr); }
+
+InlinePosts::~InlinePosts() {
+  t_inline_posts = nullptr;
+  for (Loop* loop : loops_) {
+    if (loop != nullptr) loop->RunPostedOrWake();
+  }
+}
+
+bool InlinePosts::Adopt(Loop& loop) {
+  for (Loop*& place : loops_) {
+    if (place == nullptr) place = &loop;
+    if (place == &loop) return true;
+  }
+  return false;
 }
 
 void Loop::Stop() {
@@ -94,10 +132,12 @@ void Loop::Stop() {
 
 void Loop::Run() {
   std::unique_lock turn(turn_mutex_);
+  in_run_ = true;
   while (!stop_.load(std::memory_order_acquire)) {
-    Turn(aside_tasks_.empty() ? base::Duration::max() : base::Duration::zero());
+    Turn(aside_tasks_.empty() ? base::Duration::max() : base::Duration::zero(), &turn);
     if (!aside_tasks_.empty()) RunAside(turn);
   }
+  in_run_ = false;
   if (!stand_in_.joinable()) return;
   Wake();
   AlertStandIn(true);
@@ -115,6 +155,7 @@ void Loop::RunAside(std::unique_lock<std::mutex>& turn) {
   turn.unlock();
   AlertStandIn(true);
 
+  InlinePosts to_other_loops;
   t_aside_from = this;
   for (Task& task : tasks) task();
   t_aside_from = nullptr;
@@ -131,7 +172,7 @@ void Loop::StandInMain() {
   while (!stop_.load(std::memory_order_acquire)) {
     epoll_event event;
     CHECK(::epoll_wait(stand_in_fd_, &event, 1, -1) >= 0 || errno == EINTR);
-    // A thread that is back sees for itself what is ready, and sleeps with the lock.
+    // A thread that is back sees for itself what is ready.
     if (!aside_.load()) continue;
     const std::lock_guard turn(turn_mutex_);
     if (!aside_.load()) continue;
@@ -165,7 +206,7 @@ bool Loop::PrepareToSleep() {
   return !wake_pending_;
 }
 
-void Loop::Turn(base::Duration wait) {
+void Loop::Turn(base::Duration wait, std::unique_lock<std::mutex>* turn) {
   if (!PrepareToSleep()) wait = base::Duration::zero();
   int timeout_ms = -1;
   if (wait != base::Duration::max()) {
@@ -173,8 +214,18 @@ void Loop::Turn(base::Duration wait) {
     timeout_ms = static_cast<int>(std::min<int64_t>(ms, 3600 * 1000));
   }
   epoll_event ready[kEventsPerTurn];
-  const int count = ::epoll_wait(epoll_fd_, ready, kEventsPerTurn, timeout_ms);
-  CHECK(count >= 0 || errno == EINTR);
+  const auto fetch = [&](int ms) {
+    const int fetched = ::epoll_wait(epoll_fd_, ready, kEventsPerTurn, ms);
+    CHECK(fetched >= 0 || errno == EINTR);
+    return fetched;
+  };
+  const bool release = turn != nullptr && timeout_ms != 0;
+  fd_removed_ = false;
+  if (release) turn->unlock();
+  int count = fetch(timeout_ms);
+  if (release) turn->lock();
+  // The events may name a watcher that a caller of TryRun has destroyed.
+  if (fd_removed_) count = fetch(0);
   now_ = base::SystemClock().Monotonic();
   if (alarm_at_ <= now_) alarm_at_ = base::Duration::max();
 
@@ -261,6 +312,7 @@ void Loop::UpdateFd(int fd, FdWatcher* watcher, bool read, bool write) {
 
 void Loop::RemoveFd(int fd, FdWatcher* watcher) {
   ::epoll_ctl(epoll_fd_, EPOLL_CTL_DEL, fd, nullptr);
+  fd_removed_ = true;
   for (Event& event : events_) {
     if (event.watcher == watcher) event.watcher = nullptr;
   }

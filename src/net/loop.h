@@ -1,13 +1,14 @@
 // Event loops. A Loop is one queue of events (sockets, timers, tasks) that one thread at a time
-// runs, "the loop thread": its own or, during StepAside, a stand-in. Everything that lives on it
-// (connections, streams, calls, watchers) is touched by that thread alone. Other threads only
-// Post().
+// runs, "the loop thread": its own, a stand-in during StepAside, or a caller of TryRun. Everything
+// that lives on it (connections, streams, calls, watchers) is touched by that thread alone. Other
+// threads only Post().
 //
 // One turn of a loop: wait for events, run the ready sockets, the due timers and the posted tasks,
 // then run the end-of-turn hooks once. Connections flush their output in such a hook, so all
 // answers of one turn leave in one write per connection.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
@@ -19,6 +20,7 @@
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "base/clock.h"
 
@@ -72,6 +74,10 @@ class Loop {
   // Like Post, but false (and the task dropped) when `posted_max` tasks already wait. For producers
   // that outside events drive without a bound of their own.
   bool TryPost(Task task, size_t posted_max = 65536);
+  // If the loop sleeps, the caller becomes its thread for `work` and the end-of-turn hooks, which
+  // saves a wake-up. False, with nothing run, if it is busy. Not from this loop's thread, nor under
+  // a lock that code on the loop may take.
+  [[nodiscard]] bool TryRun(absl::FunctionRef<void()> work);
   size_t index() const { return index_; }
   // Ends Run() after the current turn.
   void Stop();
@@ -112,6 +118,7 @@ class Loop {
   void RemoveFd(int fd, FdWatcher* watcher);
 
  private:
+  friend class InlinePosts;
   struct Timer {
     base::Duration due{};
     Task task;
@@ -123,7 +130,9 @@ class Loop {
     uint32_t bits;
   };
 
-  void Turn(base::Duration wait);
+  // `turn`, if given, is released while the loop sleeps.
+  void Turn(base::Duration wait, std::unique_lock<std::mutex>* turn = nullptr);
+  void RunPostedOrWake();
   bool PrepareToSleep();
   void RunAside(std::unique_lock<std::mutex>& turn);
   void StandInMain();
@@ -147,6 +156,8 @@ class Loop {
   std::atomic<bool> stop_{false};
 
   std::mutex turn_mutex_;  // its holder is the loop thread
+  bool in_run_ = false;
+  bool fd_removed_ = false;  // since the loop went to sleep
   std::vector<Task> aside_tasks_;
   std::atomic<bool> aside_{false};  // the thread in Run() has stepped aside
   int stand_in_fd_ = -1;            // an epoll that watches epoll_fd_ while it has
@@ -166,6 +177,24 @@ class Loop {
   std::vector<TurnEndHook*> running_hooks_;
   std::vector<Task> deferred_;
   std::vector<Event> events_;  // fetched in this turn, those of removed watchers nulled
+};
+
+// While one exists, what its thread posts to a sleeping loop does not wake that loop: the
+// destructor runs it, as with TryRun and under the same conditions. For short work, since the tasks
+// wait until then. At most one per thread.
+class InlinePosts {
+ public:
+  InlinePosts();
+  ~InlinePosts();
+  InlinePosts(const InlinePosts&) = delete;
+  InlinePosts& operator=(const InlinePosts&) = delete;
+
+ private:
+  friend class Loop;
+  // False if `loop` has to be woken.
+  bool Adopt(Loop& loop);
+
+  std::array<Loop*, 2> loops_{};  // more are served sooner by their own threads
 };
 
 // N loops with a thread each. Thread-safe, except Stop and the destructor, which the owner calls

@@ -125,6 +125,87 @@ TEST(Loop, ChangesHandsWithoutLosingAnything) {
   EXPECT_EQ(on_loop, 2 * kClients * kRounds);
 }
 
+TEST(Loop, TryRunLeavesTimersPostsAndAsideWorkToTheSleepingThread) {
+  LoopPool pool(1);
+  Loop& loop = pool.at(0);
+  const std::vector<std::function<void(Task)>> ways = {
+      [&](Task task) { loop.RunAfter(milliseconds(1), std::move(task)); },
+      [&](Task task) { loop.Post(std::move(task)); },
+      [&](Task task) { loop.StepAside(std::move(task)); }};
+  for (const auto& way : ways) {
+    std::promise<void> done;
+    while (!loop.TryRun([&] { way([&] { done.set_value(); }); })) std::this_thread::yield();
+    done.get_future().wait();
+  }
+
+  std::promise<void> entered;
+  std::promise<void> leave;
+  loop.Post([&] {
+    entered.set_value();
+    leave.get_future().wait();
+  });
+  entered.get_future().wait();
+  EXPECT_FALSE(loop.TryRun([] { ADD_FAILURE() << "two threads in one loop"; }));
+  leave.set_value();
+  pool.Stop();
+  EXPECT_FALSE(loop.TryRun([] { ADD_FAILURE() << "ran on a stopped loop"; }));
+}
+
+TEST(Loop, DropsTheEventsOfAWatcherThatTryRunRemoved) {
+  struct Removed final : FdWatcher {
+    void OnFdReady(bool /*readable*/, bool /*writable*/, bool /*hung_up*/) override {
+      ADD_FAILURE() << "an event after RemoveFd";
+    }
+  } watcher;
+  int ends[2];
+  ASSERT_EQ(::pipe(ends), 0);
+  LoopPool pool(1);
+  Loop& loop = pool.at(0);
+  const auto add_and_remove = [&] {
+    EXPECT_TRUE(loop.AddFd(ends[1], &watcher, /*read=*/false, /*write=*/true).ok());
+    std::this_thread::sleep_for(milliseconds(2));  // the loop's thread fetches the event
+    loop.RemoveFd(ends[1], &watcher);
+  };
+  for (int i = 0; i < 10; ++i) {
+    while (!loop.TryRun(add_and_remove)) std::this_thread::yield();
+    std::this_thread::sleep_for(milliseconds(1));
+  }
+  pool.Stop();
+  for (const int end : ends) ::close(end);
+}
+
+// As above: a lost wake-up hangs, and two threads in one loop spoil its count.
+TEST(Loop, InlinePostsRunOnThePosterOrWakeTheLoop) {
+  constexpr int kClients = 3;
+  constexpr int kRounds = 1000;
+  std::array<int, 3> on_loop{};
+  std::atomic<int> on_poster{0};
+  LoopPool pool(on_loop.size());
+  const auto client = [&] {
+    for (int round = 0; round < kRounds; ++round) {
+      std::vector<std::future<void>> results;
+      {
+        InlinePosts posts;
+        for (size_t i = 0; i < on_loop.size(); ++i) {
+          std::packaged_task<void()> task([&, i, poster = std::this_thread::get_id()] {
+            ++on_loop[i];
+            if (std::this_thread::get_id() == poster) ++on_poster;
+          });
+          results.push_back(task.get_future());
+          pool.at(i).Post(std::move(task));
+        }
+      }
+      for (const std::future<void>& result : results) result.wait();
+    }
+  };
+  std::vector<std::jthread> clients;
+  for (int i = 0; i < kClients; ++i) clients.emplace_back(client);
+  clients.clear();
+  pool.Stop();
+  for (const int count : on_loop) EXPECT_EQ(count, kClients * kRounds);
+  EXPECT_GT(on_poster, 0);
+}
+
 TEST(Loop, FiresTimersInOrderOfTheirTimes) {
   Loop loop;
   std::vector<int> fired;
