@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -163,6 +164,8 @@ func (l *kubeLoad) client(ctx context.Context, c *grpc.ClientConn, number int, p
 
 // kube makes the calls of API servers, at -rate updates a second, or at full load if that is 0.
 func kube(connections []*grpc.ClientConn) (any, error) {
+	// With its tiny heap this client would collect all the time, on the CPUs of the servers that it measures.
+	debug.SetGCPercent(1000)
 	var load kubeLoad
 	for _, c := range connections[:len(endpoints())] {
 		for _, prefix := range prefixes {
