@@ -93,6 +93,12 @@ struct ServerMetrics::Impl {
                                     "ReadIndex requests that failed for lack of a leader.");
   Gauge& installing = m.Gauge("etcd_server_snapshot_apply_in_progress_total",
                               "1 while a received snapshot is being installed.");
+  Histogram& snap_encode = m.Histogram("etcd_debugging_snap_save_marshalling_duration_seconds",
+                                       "Time to encode a .snap file.", short_buckets);
+  Histogram& snap_write = m.Histogram("etcd_snap_fsync_duration_seconds",
+                                      "Time to write and sync a .snap file.", short_buckets);
+  Histogram& snap_save = m.Histogram("etcd_debugging_snap_save_total_duration_seconds",
+                                     "Time to save a .snap file.", short_buckets);
   Counter& slow_apply;
   Histogram& wal_fsync;
   Histogram& backend_commit;
@@ -187,10 +193,7 @@ struct ServerMetrics::Impl {
       m.Gauge(name, "Always 0 where there is no such thing.");
     }
     for (const char* name :
-         {"etcd_disk_wal_write_duration_seconds", "etcd_snap_fsync_duration_seconds",
-          "etcd_snap_db_fsync_duration_seconds",
-          "etcd_debugging_snap_save_marshalling_duration_seconds",
-          "etcd_debugging_snap_save_total_duration_seconds",
+         {"etcd_disk_wal_write_duration_seconds", "etcd_snap_db_fsync_duration_seconds",
           "etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds",
           "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
           "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
@@ -642,6 +645,12 @@ void ServerMetrics::OnFsync(base::Duration took) {
 }
 
 void ServerMetrics::OnSnapshotSaved(uint64_t) {}
+
+void ServerMetrics::OnSnapFileWritten(base::Duration encode, base::Duration write) {
+  impl_->snap_encode.Observe(Seconds(encode));
+  impl_->snap_write.Observe(Seconds(write));
+  impl_->snap_save.Observe(Seconds(encode + write));
+}
 
 void ServerMetrics::OnSnapshotInstall(bool running) { impl_->installing.Set(running ? 1 : 0); }
 

@@ -73,19 +73,15 @@ void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind k
 }
 
 void WhenLinearizable(const Context& context, rpc::CallPtr call, absl::AnyInvocable<void()> then) {
-  context.member.Read([&context, call = std::move(call),
-                       then = std::move(then)](const absl::Status& status) mutable {
-    net::Loop& loop = call->loop();
-    context.answers.Deliver(loop,
-                            [call = std::move(call), then = std::move(then), status]() mutable {
-                              if (call->done()) return;
-                              if (!status.ok()) {
-                                call->Finish(status);
-                                return;
-                              }
-                              then();
-                            });
-  });
+  net::Loop& loop = call->loop();
+  auto respond = [waiting = std::move(call),
+                  read = std::move(then)](const absl::Status& status) mutable {
+    if (waiting->done()) return;
+    if (!status.ok()) return waiting->Finish(status);
+    read();
+  };
+  if (context.member.ReadQuietly(context.answers.On<absl::Status>(loop, std::move(respond))))
+    RunConsensus(context.member, loop);
 }
 
 }  // namespace api

@@ -110,7 +110,8 @@ absl::StatusOr<std::unique_ptr<raft::RawNode>> Member::OpenRaft(Bootstrapped& fo
                                                      .applied = status_.applied_index,
                                                      .max_inflight_bytes = kInflightBytesMax,
                                                      .check_quorum = true,
-                                                     .pre_vote = options_.pre_vote},
+                                                     .pre_vote = options_.pre_vote,
+                                                     .skip_commit_responses = true},
                                                     storage_.get(), options_.random));
   if (found.is_new) {
     std::vector<raft::BootstrapPeer> founders;
@@ -144,6 +145,7 @@ void Member::ConnectLoops(std::unique_ptr<raft::RawNode> node) {
                                                        .apply = runtime_.apply(),
                                                        .raft = *inbox_,
                                                        .status = status_,
+                                                       .observer = observer_,
                                                        .on_saved = on_saved,
                                                        .on_fatal = fatal});
 
@@ -297,10 +299,18 @@ uint64_t Member::NextRequestId() { return inbox_->NextRequestId(); }
 
 void Member::RaiseNoSpace(StatusCallback done) { controllers_->no_space.Raise(std::move(done)); }
 
+// ReadNow() alone is enough for clients, but a learner may apply faster than the only voter.
+bool Member::NeedsReadIndex() const { return !ReadNow() || membership()->members.size() != 1; }
+
 void Member::Read(StatusCallback done) {
-  // ReadNow() alone is enough for clients, but a learner may apply faster than the only voter.
-  if (ReadNow() && membership()->members.size() == 1) return done(absl::OkStatus());
+  if (!NeedsReadIndex()) return done(absl::OkStatus());
   inbox_->Read(std::move(done));
+}
+
+bool Member::ReadQuietly(StatusCallback done) {
+  if (NeedsReadIndex()) return inbox_->ReadQuietly(std::move(done));
+  done(absl::OkStatus());
+  return false;
 }
 
 uint64_t Member::AddMember(std::vector<std::string> peer_urls, bool learner, ProposalPtr proposal) {
@@ -333,6 +343,14 @@ void Member::OnMembershipChange() {
 }
 
 void Member::OnMessage(raft::Message message) { inbox_->Step(std::move(message)); }
+
+bool Member::OnMessageQuietly(raft::Message message) {
+  return inbox_->StepQuietly(std::move(message));
+}
+
+void Member::WakeRaft() {
+  runtime_.raft().Post([] {});
+}
 
 bool Member::IsRemoved(raft::NodeId id) const { return membership()->removed.contains(id); }
 

@@ -71,7 +71,7 @@ class Member final : private peer::Host {
   // wake-ups. See base::Executor::PostQuietly and RunIfIdle.
   [[nodiscard]] bool ProposeQuietly(RequestKind kind, std::string_view message,
                                     ProposalPtr proposal);
-  [[nodiscard]] bool RunIfIdle();
+  [[nodiscard]] bool RunIfIdle() override;
   uint64_t NextRequestId();
   // Whether a request of this cost has room under the quota. One without cost always has.
   bool HasRoom(uint64_t cost) const { return state_->quota().HasRoom(cost); }
@@ -83,6 +83,8 @@ class Member final : private peer::Host {
   bool ReadNow() const { return status_.read_now.load(std::memory_order_acquire); }
   // Calls `done` once this member has applied all that any member had applied before the call.
   void Read(StatusCallback done);
+  // As ProposeQuietly.
+  [[nodiscard]] bool ReadQuietly(StatusCallback done);
 
   // --- membership and leadership ---
   // Changes are checked as etcd checks them; `proposal` gets the outcome once it is applied.
@@ -139,11 +141,14 @@ class Member final : private peer::Host {
   absl::StatusOr<std::unique_ptr<raft::RawNode>> OpenRaft(Bootstrapped& found);
   void ConnectLoops(std::unique_ptr<raft::RawNode> node);
   void ConnectServices();
+  bool NeedsReadIndex() const;
   void OnMembershipChange();
   void Fatal(const absl::Status& error);
 
   // peer::Host
   void OnMessage(raft::Message message) override;
+  bool OnMessageQuietly(raft::Message message) override;
+  void WakeRaft() override;
   bool IsRemoved(raft::NodeId id) const override;
   void OnUnreachable(raft::NodeId id) override;
   void OnPeerDown(raft::NodeId id) override;

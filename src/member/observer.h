@@ -28,6 +28,8 @@ class MemberObserver : public ApplyObserver, public mvcc::BackendObserver {
   // These entries are committed, and go to the apply loop. After a restart some come again.
   virtual void OnCommitted(std::span<const raft::Entry>) {}
   virtual void OnSnapshotSaved(uint64_t /*index*/) {}
+  // The .snap file of an own or a received snapshot is durable.
+  virtual void OnSnapFileWritten(base::Duration /*encode*/, base::Duration /*write*/) {}
   // A received snapshot begins or ceases to be installed.
   virtual void OnSnapshotInstall(bool /*running*/) {}
   // A proposal timed out or was dropped. Errors of its application do not count.

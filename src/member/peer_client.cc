@@ -12,11 +12,12 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-peer::Question ProtobufPost(std::string path, std::string body) {
+peer::Question LeaseRequest(std::string path, std::string body) {
   return {.method = "POST",
           .path = std::move(path),
           .headers = {{"Content-Type", "application/protobuf"}},
-          .body = std::move(body)};
+          .body = std::move(body),
+          .idempotent = true};
 }
 
 absl::StatusOr<cluster::Version> DecodeServerVersion(const peer::Answer& response) {
@@ -43,7 +44,7 @@ void PeerClient::RenewLease(const cluster::Member& to, int64_t id, base::Duratio
                             ResultCallback<int64_t> done) {
   pb::LeaseKeepAliveRequest request;
   request.set_id(id);
-  Call(to, ProtobufPost("/leases", request.SerializeAsString()), timeout,
+  Call(to, LeaseRequest("/leases", request.SerializeAsString()), timeout,
        Decoded([id](const peer::Answer& response) { return DecodeRenewal(response, id); },
                std::move(done)));
 }
@@ -56,7 +57,7 @@ void PeerClient::LeaseTimeToLive(const cluster::Member& to, int64_t id, bool key
   request.set_keys(keys);
   std::string body;
   base::wire::AppendBytes(&body, 1, request.SerializeAsString());
-  Call(to, ProtobufPost("/leases/internal", std::move(body)), timeout,
+  Call(to, LeaseRequest("/leases/internal", std::move(body)), timeout,
        Decoded([id](const peer::Answer& response) { return DecodeTimeToLive(response, id); },
                std::move(done)));
 }

@@ -75,29 +75,50 @@ bool RaftInbox::Enqueue(ProposalPtr proposal, bool quietly) {
     proposal_bytes_ -= taken->data.size();
     loop_->Propose(std::move(taken));
   };
-  if (quietly) return executor_.PostQuietly(std::move(task));
-  executor_.Post(std::move(task));
-  return false;
+  return Submit(std::move(task), quietly);
 }
 
-void RaftInbox::Read(StatusCallback done) {
-  executor_.Post([this, reply = PendingReply<StatusCallback>(std::move(done))]() mutable {
+void RaftInbox::Read(StatusCallback done) { Enqueue(std::move(done), /*quietly=*/false); }
+
+bool RaftInbox::ReadQuietly(StatusCallback done) {
+  return Enqueue(std::move(done), /*quietly=*/true);
+}
+
+bool RaftInbox::Enqueue(StatusCallback read, bool quietly) {
+  auto task = [this, reply = PendingReply<StatusCallback>(std::move(read))]() mutable {
     loop_->Read(reply.Take());
-  });
+  };
+  return Submit(std::move(task), quietly);
 }
 
-void RaftInbox::Step(raft::Message message) {
-  if (messages_ >= kQueuedMessagesMax || message_bytes_ > kQueuedMessageBytesMax) return;
+void RaftInbox::Step(raft::Message message) { Enqueue(std::move(message), /*quietly=*/false); }
+
+bool RaftInbox::StepQuietly(raft::Message message) {
+  // A reader that waits for a slow disk would see its peer's responses late, and SlowDiskDetector
+  // would take that peer for slow as well.
+  const bool slow_disk = options_.clock->Monotonic() < status_.slow_disk_until.load();
+  return Enqueue(std::move(message), /*quietly=*/!slow_disk);
+}
+
+bool RaftInbox::Enqueue(raft::Message message, bool quietly) {
+  if (messages_ >= kQueuedMessagesMax || message_bytes_ > kQueuedMessageBytesMax) return false;
   uint64_t bytes = sizeof message;
   for (const raft::Entry& entry : message.entries) bytes += sizeof entry + entry.data.size();
   ++messages_;
   message_bytes_ += bytes;
-  executor_.Post([this, bytes, arrived = options_.clock->Monotonic(),
-                  received = std::move(message)]() mutable {
+  auto task = [this, bytes, arrived = options_.clock->Monotonic(),
+               received = std::move(message)]() mutable {
     --messages_;
     message_bytes_ -= bytes;
     loop_->Step(std::move(received), arrived);
-  });
+  };
+  return Submit(std::move(task), quietly);
+}
+
+bool RaftInbox::Submit(base::Executor::Task task, bool quietly) {
+  if (quietly) return executor_.PostQuietly(std::move(task));
+  executor_.Post(std::move(task));
+  return false;
 }
 
 void RaftInbox::Post(base::Executor::Task task) { executor_.Post(WithRound(std::move(task))); }

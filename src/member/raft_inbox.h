@@ -39,8 +39,10 @@ class RaftInbox {
 
   // See RaftLoop::Read.
   void Read(StatusCallback done);
+  [[nodiscard]] bool ReadQuietly(StatusCallback done);
   // Drops `message` when too many wait; raft sends again.
   void Step(raft::Message message);
+  [[nodiscard]] bool StepQuietly(raft::Message message);
 
   // Runs `task` on the raft loop, followed by a round. Dropped once the member has failed.
   void Post(base::Executor::Task task);
@@ -50,6 +52,9 @@ class RaftInbox {
   // False when `proposal` was completed with an error instead.
   bool Wrap(RequestKind kind, std::string_view message, Proposal& proposal);
   bool Enqueue(ProposalPtr proposal, bool quietly);
+  bool Enqueue(StatusCallback read, bool quietly);
+  bool Enqueue(raft::Message message, bool quietly);
+  bool Submit(base::Executor::Task task, bool quietly);
   base::Executor::Task WithRound(base::Executor::Task task);
 
   const MemberOptions& options_;

@@ -8,6 +8,9 @@
 #include "member/errors.h"
 
 namespace member {
+namespace {
+constexpr base::Duration kSlowDiskMemory = std::chrono::seconds(10);
+}  // namespace
 
 RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
     : node_(std::move(node)),
@@ -243,6 +246,7 @@ absl::Status RaftLoop::PersistEntries(const raft::Ready& ready) {
 
   const base::Duration took = Now() - begun;
   parts_.observer.OnFsync(took);
+  if (took >= kSlowSync) parts_.status.slow_disk_until = begun + took + kSlowDiskMemory;
   if (node_->role() == raft::Role::kLeader && !ready.entries.empty())
     listener_->OnLeaderSync(ready.entries.back().index, begun, took);
   return absl::OkStatus();

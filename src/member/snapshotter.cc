@@ -7,7 +7,6 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/status.h"
-#include "wal/snap_file.h"
 
 namespace member {
 namespace {
@@ -126,9 +125,7 @@ absl::Status Snapshotter::Save(uint64_t index, const cluster::Membership::View& 
       .index = index,
       .term = snapshot->metadata.term,
       .conf_state = {.voters = view.Voters(), .learners = view.Learners(), .auto_leave = false}};
-  RETURN_IF_ERROR(wal::WriteSnapFile(*parts_.options.files, parts_.paths.snap_dir,
-                                     {.record = record, .data = data}));
-  RETURN_IF_ERROR(parts_.log.SaveSnapshotRecord(record));
+  RETURN_IF_ERROR(Record({.record = record, .data = data}));
 
   TruncateLog(index);
   parts_.status.snapshot_index = index;
@@ -208,9 +205,14 @@ absl::Status Snapshotter::SaveReceived(const raft::Snapshot& snapshot) {
                                                   .auto_leave = false}};
   std::string data(snapshot.data.view());
   if (data.empty()) data = V2StoreOf(*parts_.membership.view());
-  RETURN_IF_ERROR(wal::WriteSnapFile(*parts_.options.files, parts_.paths.snap_dir,
-                                     {.record = record, .data = data}));
-  return parts_.log.SaveSnapshotRecord(record);
+  return Record({.record = record, .data = data});
+}
+
+absl::Status Snapshotter::Record(const wal::SnapFile& snap) {
+  wal::SnapFileTimes took;
+  RETURN_IF_ERROR(wal::WriteSnapFile(*parts_.options.files, parts_.paths.snap_dir, snap, &took));
+  parts_.observer.OnSnapFileWritten(took.encode, took.write);
+  return parts_.log.SaveSnapshotRecord(snap.record);
 }
 
 }  // namespace member

@@ -18,12 +18,14 @@
 #include "cluster/membership.h"
 #include "member/bootstrap.h"
 #include "member/log_storage.h"
+#include "member/observer.h"
 #include "member/options.h"
 #include "member/raft_inbox.h"
 #include "member/status.h"
 #include "mvcc/backend.h"
 #include "peer/transport.h"
 #include "wal/log.h"
+#include "wal/snap_file.h"
 
 namespace member {
 
@@ -40,6 +42,7 @@ class Snapshotter {
     base::Executor& apply;
     RaftInbox& raft;
     MemberStatus& status;
+    MemberObserver& observer;
     // Both are called on the raft loop.
     std::function<void(raft::Index)> on_saved;
     std::function<void(const absl::Status&)> on_fatal;
@@ -65,6 +68,7 @@ class Snapshotter {
 
   void CommitThenSave(uint64_t index);
   absl::Status Save(uint64_t index, const cluster::Membership::View& view);
+  absl::Status Record(const wal::SnapFile& snap);
   void TruncateLog(uint64_t index);
   bool FollowerIsCatchingUp() const;
   void ExtendCatchUp();

@@ -8,6 +8,8 @@
 
 namespace member {
 
+inline constexpr base::Duration kSlowSync = std::chrono::milliseconds(100);
+
 struct MemberStatus {
   // Written by the raft loop.
   std::atomic<uint64_t> leader{0};
@@ -17,6 +19,7 @@ struct MemberStatus {
   std::atomic<uint64_t> snapshot_index{0};  // of the newest snapshot in the WAL, own or received
   std::atomic<uint64_t> wal_bytes{0};       // written since the start
   std::atomic<base::Duration> last_tick{};
+  std::atomic<base::Duration> slow_disk_until{};  // a WAL sync was slow shortly before this time
   // A read of applied state is linearizable without a ReadIndex request: the only voter leads and
   // has applied an entry of its term.
   std::atomic<bool> read_now{false};

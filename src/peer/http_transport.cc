@@ -63,6 +63,9 @@ void HttpTransport::Close() {
   for (const auto& [id, peer] : peers) peer->Interrupt();
   for (const auto& receiver : receivers) receiver->Interrupt();
   for (const auto& receiver : receivers) receiver->Wait();
+  // A reader that runs a raft round may hold a peer, and must not be left as its last owner.
+  for (const auto& [id, peer] : peers) peer->WaitForReaders();
+  for (const auto& peer : removed) peer->WaitForReaders();
 }
 
 bool HttpTransport::running() const {
@@ -77,6 +80,7 @@ std::shared_ptr<RemoteMember> HttpTransport::Find(raft::NodeId id) const {
 }
 
 void HttpTransport::Send(std::vector<raft::Message> messages) {
+  std::vector<std::shared_ptr<OutgoingStream>> streams;
   std::shared_ptr<RemoteMember> peer;
   raft::NodeId last = raft::kNoNode;
   for (raft::Message& message : messages) {
@@ -85,11 +89,12 @@ void HttpTransport::Send(std::vector<raft::Message> messages) {
       peer = Find(last);
     }
     if (peer != nullptr) {
-      peer->Send(std::move(message));
+      peer->Send(std::move(message), &streams);
     } else if (message.type == raft::MessageType::kSnap && running()) {
       link_.host->OnSnapshotSent(last, /*ok=*/false);
     }
   }
+  for (const auto& stream : streams) stream->Flush();
 }
 
 void HttpTransport::AddLocked(raft::NodeId id, const std::vector<std::string>& urls,
@@ -147,13 +152,14 @@ std::vector<PeerFacts> HttpTransport::Peers() const {
 absl::StatusOr<Answer> HttpTransport::Ask(const std::string& url, const Question& question,
                                           base::Duration timeout) {
   ASSIGN_OR_RETURN(const base::Url parsed, base::ParseUrl(url));
+  const net::HttpRequest request{.method = question.method,
+                                 .target = question.path,
+                                 .headers = question.headers,
+                                 .body = question.body};
   ASSIGN_OR_RETURN(net::HttpAnswer answer,
-                   net::FetchOnce(parsed,
-                                  {.method = question.method,
-                                   .target = question.path,
-                                   .headers = question.headers,
-                                   .body = question.body},
-                                  link_.options.client, timeout, kAnswerBytesMax, interrupt_));
+                   question.idempotent ? pool_.Fetch(parsed, request, timeout, kAnswerBytesMax)
+                                       : net::FetchOnce(parsed, request, link_.options.client,
+                                                        timeout, kAnswerBytesMax, interrupt_));
   return Answer{.status = answer.head.status,
                 .cluster_id = std::string(answer.head.header("X-Etcd-Cluster-Id")),
                 .body = std::move(answer.body)};

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "net/http.h"
+#include "net/http_pool.h"
 #include "peer/link.h"
 #include "peer/remote_member.h"
 #include "peer/transport.h"
@@ -57,6 +58,7 @@ class HttpTransport final : public Transport, public net::HttpHandler {
 
   Link link_;  // identity and host are set by Open()
   net::Interrupt interrupt_;
+  net::HttpPool pool_{link_.options.client, interrupt_};
   mutable std::mutex mutex_;
   Phase phase_ = Phase::kNew;                                    // guarded by mutex_
   std::map<raft::NodeId, std::shared_ptr<RemoteMember>> peers_;  // guarded by mutex_

@@ -28,6 +28,14 @@ class RecordingHost final : public Host {
   void OnMessage(raft::Message message) override {
     Note([&] { messages.push_back(std::move(message)); });
   }
+  bool OnMessageQuietly(raft::Message message) override {
+    OnMessage(std::move(message));
+    return always_more_work;
+  }
+  bool RunIfIdle() override { return always_more_work; }
+  void WakeRaft() override {
+    Note([&] { woken = true; });
+  }
   bool IsRemoved(raft::NodeId id) const override {
     const std::lock_guard lock(mutex_);
     return removed.contains(id);
@@ -91,7 +99,9 @@ class RecordingHost final : public Host {
     changed_.notify_all();
   }
 
+  std::atomic<bool> always_more_work{false};
   // Guarded by the lock of Note and WaitFor.
+  bool woken = false;
   std::vector<raft::Message> messages;
   std::set<raft::NodeId> removed;
   std::vector<raft::NodeId> unreachable;
@@ -321,6 +331,18 @@ TEST_F(HttpTransportTest, AProposalThatIsPassedOnKeepsItsSender) {
     }
     EXPECT_TRUE(there) << "from " << origin;
   }
+}
+
+TEST_F(HttpTransportTest, AReaderThatRunsRaftRoundsReturnsToItsStream) {
+  Endpoint one(1);
+  Endpoint two(2);
+  two.host.always_more_work = true;
+  Connect(one, two);
+  // The first messages may go by the pipeline.
+  raft::Index index = 0;
+  while (!two.host.WaitFor([&] { return two.host.woken; }, std::chrono::milliseconds(10)))
+    ASSERT_TRUE(SendUntilThere(one, two, raft::MessageType::kAppResp, ++index));
+  EXPECT_TRUE(SendUntilThere(one, two, raft::MessageType::kAppResp, ++index));
 }
 
 TEST_F(HttpTransportTest, LargeEntriesPassWhole) {

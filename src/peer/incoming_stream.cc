@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "net/loop.h"
 
 namespace peer {
 namespace {
@@ -18,6 +19,10 @@ constexpr base::Duration kRetry = std::chrono::milliseconds(100);
 constexpr base::Duration kQuickRetry = std::chrono::milliseconds(5);
 constexpr int kQuickRetries = 5;
 constexpr size_t kErrorBytesMax = 4 << 10;
+// After a larger read more is likely to follow, so the reader leaves the round to the raft thread.
+constexpr size_t kQuietBytesMax = 32 << 10;
+// Other threads may keep adding work, and meanwhile nobody reads this stream.
+constexpr int kInlineRoundsMax = 3;
 
 }  // namespace
 
@@ -29,7 +34,11 @@ IncomingStream::IncomingStream(const Link& link, raft::NodeId remote, StreamKind
 
 IncomingStream::~IncomingStream() {
   interrupt_.Set();
-  thread_.join();
+  Wait();
+}
+
+void IncomingStream::Wait() {
+  if (thread_.joinable()) thread_.join();
 }
 
 void IncomingStream::ThreadMain() {
@@ -93,8 +102,7 @@ absl::Status IncomingStream::Run(const base::Url& url) {
     ASSIGN_OR_RETURN(const std::string_view bytes, client->ReadSome());
     if (bytes.empty()) return absl::UnavailableError("EOF");
     activity_.CountReceived(bytes.size());
-    RETURN_IF_ERROR(
-        decoder.Feed(bytes, [this](raft::Message message) { Deliver(std::move(message)); }));
+    RETURN_IF_ERROR(Deliver(decoder, bytes));
   }
 }
 
@@ -107,16 +115,29 @@ absl::Status IncomingStream::CheckAnswer(const net::HttpResponseHead& head) {
                           base::IdToHex(remote_), version, base::Message(status));
 }
 
-void IncomingStream::Deliver(raft::Message message) {
+absl::Status IncomingStream::Deliver(StreamDecoder& decoder, std::string_view bytes) {
+  Host& host = *link_.host;
+  bool owed = false;
+  absl::Status decoded = decoder.Feed(bytes, [&](raft::Message message) {
+    if (!IsPlausible(message)) return;
+    if (bytes.size() > kQuietBytesMax) return host.OnMessage(std::move(message));
+    owed |= host.OnMessageQuietly(std::move(message));
+  });
+  for (int round = 0; owed && round < kInlineRoundsMax; ++round) {
+    net::InlinePosts responses;
+    owed = host.RunIfIdle();
+  }
+  if (owed) host.WakeRaft();
+  return decoded;
+}
+
+bool IncomingStream::IsPlausible(const raft::Message& message) const {
   // The request named both ends; what claims to be between others is not believed. A snapshot
   // without its database is worth nothing.
   const bool from_fits = message.from == remote_ ||
                          (MayBeRelayed(message.type) && !link_.host->IsRemoved(message.from));
-  if (message.to != link_.identity.member_id || !from_fits || raft::IsLocalMessage(message.type) ||
-      message.type == raft::MessageType::kSnap) {
-    return;
-  }
-  link_.host->OnMessage(std::move(message));
+  return message.to == link_.identity.member_id && from_fits &&
+         !raft::IsLocalMessage(message.type) && message.type != raft::MessageType::kSnap;
 }
 
 }  // namespace peer

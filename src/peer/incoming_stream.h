@@ -20,13 +20,16 @@ class IncomingStream {
   ~IncomingStream();
   // Lets the thread end, soon.
   void Interrupt() { interrupt_.Set(); }
+  // Until the thread has ended. From one thread only.
+  void Wait();
 
  private:
   void ThreadMain();
   // One stream from its request to its end. Never OK.
   absl::Status Run(const base::Url& url);
   absl::Status CheckAnswer(const net::HttpResponseHead& head);
-  void Deliver(raft::Message message);
+  absl::Status Deliver(StreamDecoder& decoder, std::string_view bytes);
+  bool IsPlausible(const raft::Message& message) const;
 
   const Link& link_;
   const raft::NodeId remote_;

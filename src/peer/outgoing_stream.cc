@@ -11,6 +11,8 @@ constexpr size_t kQueueMessagesMax = 4096;
 constexpr uint64_t kQueueBytesMax = 128 << 20;
 // Bytes handed to the connection and not sent; beyond, messages wait in the queue.
 constexpr size_t kUnsentBytesMax = 4 << 20;
+// Encrypting and writing more would hold up the raft loop for longer than a wake-up takes.
+constexpr uint64_t kInlineSendBytesMax = 64 << 10;
 // The other side gives a stream up that is silent for 5 s.
 constexpr base::Duration kLinkHeartbeat = std::chrono::milliseconds(5000 / 3);
 
@@ -41,16 +43,23 @@ void OutgoingStream::Start(absl::AnyInvocable<void(bool)> on_end) {
 
 bool OutgoingStream::Push(raft::Message message) {
   const uint64_t bytes = BytesOf(message);
+  const std::lock_guard lock(mutex_);
+  if (closed_ || queue_.size() >= kQueueMessagesMax || queue_bytes_ + bytes > kQueueBytesMax)
+    return false;
+  queue_.push_back(std::move(message));
+  queue_bytes_ += bytes;
+  return true;
+}
+
+void OutgoingStream::Flush() {
+  bool little = false;
   {
     const std::lock_guard lock(mutex_);
-    if (closed_ || queue_.size() >= kQueueMessagesMax || queue_bytes_ + bytes > kQueueBytesMax)
-      return false;
-    queue_.push_back(std::move(message));
-    queue_bytes_ += bytes;
-    if (std::exchange(posted_, true)) return true;
+    if (queue_.empty() || std::exchange(posted_, true)) return;
+    little = queue_bytes_ <= kInlineSendBytesMax;
   }
+  if (little && loop_.TryRun([this] { Drain(); })) return;
   loop_.Post([self = shared_from_this()] { self->Drain(); });
-  return true;
 }
 
 bool OutgoingStream::closed() const {
@@ -69,21 +78,23 @@ void OutgoingStream::Drain() {
   if (exchange_ == nullptr || waiting_for_room_) return;
   while (exchange_->queued_bytes() <= kUnsentBytesMax) {
     std::vector<raft::Message> batch;
+    uint64_t batch_bytes = 0;
     {
       const std::lock_guard lock(mutex_);
       if (queue_.empty()) {
         posted_ = false;
         return;
       }
-      for (uint64_t bytes = 0; !queue_.empty() && bytes < kUnsentBytesMax;) {
+      while (!queue_.empty() && batch_bytes < kUnsentBytesMax) {
         const uint64_t n = BytesOf(queue_.front());
-        bytes += n;
+        batch_bytes += n;
         queue_bytes_ -= n;
         batch.push_back(std::move(queue_.front()));
         queue_.pop_front();
       }
     }
     std::string bytes;
+    bytes.reserve(batch_bytes);
     for (const raft::Message& message : batch) encoder_.Encode(message, &bytes);
     activity_->CountSent(bytes.size());
     exchange_->Write(std::move(bytes));

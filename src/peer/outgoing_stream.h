@@ -1,6 +1,6 @@
 // One stream on which this member writes messages to another, which asked for it by GET: the body
-// of a response that never ends. Push and Close: any thread; the rest happens on the loop of the
-// exchange.
+// of a response that never ends. Push and Close: any thread; Flush: any but a loop's; the rest
+// happens on the loop of the exchange.
 #pragma once
 
 #include <deque>
@@ -27,6 +27,8 @@ class OutgoingStream : public std::enable_shared_from_this<OutgoingStream> {
 
   // False, with the message dropped, when too much is waiting or the stream is over.
   bool Push(raft::Message message);
+  // Sends what was pushed: on this thread if that is little and the loop sleeps.
+  void Flush();
   bool closed() const;
   // Ends the stream; on_end is called.
   void Close();

@@ -1,5 +1,6 @@
 #include "peer/remote_member.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/bytes.h"
@@ -44,6 +45,12 @@ void RemoteMember::Interrupt() {
   }
 }
 
+void RemoteMember::WaitForReaders() {
+  for (const auto& stream : incoming_) {
+    if (stream != nullptr) stream->Wait();
+  }
+}
+
 std::shared_ptr<OutgoingStream> RemoteMember::StreamFor(raft::MessageType type) const {
   const std::lock_guard lock(mutex_);
   const auto& appends = outgoing_[SlotOf(StreamKind::kMsgApp)];
@@ -52,7 +59,8 @@ std::shared_ptr<OutgoingStream> RemoteMember::StreamFor(raft::MessageType type) 
   return others != nullptr && !others->closed() ? others : nullptr;
 }
 
-void RemoteMember::Send(raft::Message message) {
+void RemoteMember::Send(raft::Message message,
+                        std::vector<std::shared_ptr<OutgoingStream>>* to_flush) {
   if (message.type == raft::MessageType::kSnap) {
     if (!snapshots_.Send(std::move(message))) link_.host->OnSnapshotSent(id_, /*ok=*/false);
     return;
@@ -60,6 +68,8 @@ void RemoteMember::Send(raft::Message message) {
   const auto stream = StreamFor(message.type);
   const bool taken =
       stream != nullptr ? stream->Push(std::move(message)) : pipeline_.Push(std::move(message));
+  if (stream != nullptr && std::find(to_flush->begin(), to_flush->end(), stream) == to_flush->end())
+    to_flush->push_back(stream);
   if (taken) return;
   activity_->CountFailure(PeerMetrics::Direction::kSend);
   link_.host->OnUnreachable(id_);

@@ -25,11 +25,14 @@ class RemoteMember {
                bool pipeline_only);
   ~RemoteMember();
 
-  void Send(raft::Message message);
+  // Adds the stream that took `message`, if any, to those that the caller has to flush.
+  void Send(raft::Message message, std::vector<std::shared_ptr<OutgoingStream>>* to_flush);
   void Update(const std::vector<std::string>& urls) { urls_.Update(urls); }
   // A stream it asked for takes the place of an earlier one. Loop thread of the exchange.
   void Attach(std::shared_ptr<net::HttpExchange> exchange, StreamKind kind);
   void Interrupt();
+  // After Interrupt(), until the incoming streams have ended.
+  void WaitForReaders();
   std::optional<base::Duration> active_since() const { return activity_->since(); }
   PeerFacts facts() const {
     return {.id = id_,

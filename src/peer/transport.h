@@ -48,6 +48,15 @@ class Host {
  public:
   // A message of another member for this one. What does not fit into the queue is dropped.
   virtual void OnMessage(raft::Message message) = 0;
+  // The same for a thread that can wait for the disk, and so may run the raft round itself. See
+  // base::Executor::PostQuietly and RunIfIdle.
+  [[nodiscard]] virtual bool OnMessageQuietly(raft::Message message) {
+    OnMessage(std::move(message));
+    return false;
+  }
+  [[nodiscard]] virtual bool RunIfIdle() { return false; }
+  // In place of a call of RunIfIdle that is owed.
+  virtual void WakeRaft() {}
   virtual bool IsRemoved(raft::NodeId id) const = 0;
   // Messages to `id` were or may be lost.
   virtual void OnUnreachable(raft::NodeId id) = 0;
@@ -77,6 +86,8 @@ struct Question {
   std::string path;
   std::vector<std::pair<std::string, std::string>> headers = {};
   std::string body = {};
+  // It may arrive twice, so it can use a kept connection, which the other side may have closed.
+  bool idempotent = false;
 };
 
 struct Answer {

@@ -155,22 +155,29 @@ absl::StatusOr<SnapFile> DecodeSnapFile(std::string_view bytes, const std::strin
   return snap;
 }
 
-absl::Status WriteSnapFile(base::Files& files, const std::string& dir, const SnapFile& snap) {
+absl::Status WriteSnapFile(base::Files& files, const std::string& dir, const SnapFile& snap,
+                           SnapFileTimes* times) {
   const std::string name = SnapFileName(snap.record.term, snap.record.index);
   if (snap.data.empty()) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument, "snap: {} has no data", name);
   }
+  const base::Duration begun = base::SystemClock().Monotonic();
+  const std::string bytes = EncodeSnapFile(snap);
+  const base::Duration encoded = base::SystemClock().Monotonic();
   const std::string scratch = base::JoinPath(dir, fmt::format("{}-{}", kScratchPrefix, name));
   {
     ASSIGN_OR_RETURN(
         const auto file,
         files.Open(scratch,
                    {.write = true, .create = true, .truncate = true, .mode = kSnapFileMode}));
-    RETURN_IF_ERROR(file->WriteAt(0, EncodeSnapFile(snap)));
+    RETURN_IF_ERROR(file->WriteAt(0, bytes));
     RETURN_IF_ERROR(file->Sync());
   }
   RETURN_IF_ERROR(files.Rename(scratch, base::JoinPath(dir, name)));
-  return files.SyncDirectory(dir);
+  RETURN_IF_ERROR(files.SyncDirectory(dir));
+  if (times != nullptr)
+    *times = {.encode = encoded - begun, .write = base::SystemClock().Monotonic() - encoded};
+  return absl::OkStatus();
 }
 
 absl::StatusOr<SnapFile> ReadSnapFile(base::Files& files, const std::string& path) {

@@ -13,6 +13,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/clock.h"
 #include "base/files.h"
 #include "wal/records.h"
 
@@ -45,7 +46,12 @@ absl::StatusOr<SnapFile> DecodeSnapFile(std::string_view bytes, const std::strin
 
 // Writes a marker durably: beside, synced, renamed, directory synced. snap.data must not be empty
 // (3.6 refuses such a file).
-absl::Status WriteSnapFile(base::Files& files, const std::string& dir, const SnapFile& snap);
+struct SnapFileTimes {
+  base::Duration encode{};
+  base::Duration write{};  // with the syncs
+};
+absl::Status WriteSnapFile(base::Files& files, const std::string& dir, const SnapFile& snap,
+                           SnapFileTimes* times = nullptr);
 absl::StatusOr<SnapFile> ReadSnapFile(base::Files& files, const std::string& path);
 
 // The names of the markers, newest (greatest term, then index) first.

@@ -57,6 +57,9 @@ def test_no_metric_of_the_mixin_is_missing_or_stuck():
         behind.start()
         await_above_zero(behind, "etcd_network_snapshot_receive_success", "etcd_network_snapshot_receive_total_duration_seconds_count",
                          "etcd_snap_db_save_total_duration_seconds_count", "etcd_snap_db_fsync_duration_seconds_count")
+        for node in (leader, behind):
+            await_above_zero(node, "etcd_snap_fsync_duration_seconds_sum", "etcd_debugging_snap_save_total_duration_seconds_sum",
+                             "etcd_debugging_snap_save_marshalling_duration_seconds_count")
         wait_for("a snapshot to count as sent", lambda: any(sum(series(node, "etcd_network_snapshot_send_success", to)) for node in made.nodes))
         assert series(behind, "etcd_network_snapshot_receive_inflights_total") == [0]
 

@@ -191,7 +191,8 @@ void Clients::Read(Machine& via) {
   };
   member::Member& member = via.process()->member();
   if (member.ReadNow()) return done(absl::OkStatus());
-  member.Read(done);
+  if (world_.OneIn(2)) return member.Read(done);
+  if (member.ReadQuietly(done)) via.process()->RunInline();
 }
 
 void Clients::Renew(Machine& via, int64_t lease) {

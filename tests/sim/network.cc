@@ -79,7 +79,8 @@ void Network::Deliver(Machine& from, Machine& to, raft::Message message) {
     return;
   }
   receiver.OnHeardFrom(from.id());
-  receiver.host().OnMessage(std::move(message));
+  if (world_.OneIn(2)) return receiver.host().OnMessage(std::move(message));
+  if (receiver.host().OnMessageQuietly(std::move(message))) receiver.RunInline();
 }
 
 void Network::ReportDown(const Machine& down) {

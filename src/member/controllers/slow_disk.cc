@@ -3,10 +3,11 @@
 #include <algorithm>
 #include <utility>
 
+#include "member/status.h"
+
 namespace member {
 namespace {
 
-constexpr base::Duration kSlowSync = std::chrono::milliseconds(100);
 constexpr size_t kRacesLostMin = 5;
 constexpr base::Duration kLosingTimeMin = std::chrono::seconds(3);
 constexpr base::Duration kTenureMin = std::chrono::seconds(10);
