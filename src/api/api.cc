@@ -1,6 +1,7 @@
 #include "api/api.h"
 
 #include <algorithm>
+#include <thread>
 #include <utility>
 
 #include "api/cluster.h"
@@ -24,6 +25,10 @@ constexpr uint64_t kGrpcOverheadBytes = 512 * 1024;
 bool ServedByLearners(std::string_view path) {
   return path == "/etcdserverpb.KV/Range" || path == "/etcdserverpb.Maintenance/Status" ||
          path == "/etcdserverpb.Maintenance/Snapshot" || path.starts_with("/grpc.health.v1.");
+}
+
+bool IsShortCall(const rpc::MethodInfo& method) {
+  return method.kind == rpc::MethodKind::kUnary && method.path.starts_with("/etcdserverpb.");
 }
 
 }  // namespace
@@ -65,6 +70,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   };
   grpc_options.on_end = [this](const rpc::CallSummary& summary) {
     server_metrics_.OnCallEnd(summary);
+    if (IsShortCall(summary.method)) --short_calls_;
     if (summary.method.kind != rpc::MethodKind::kUnary) return;
     const bool slow = summary.took > options_.warning_unary_duration;
     if (slow || base::LogEnabled(base::LogLevel::kDebug)) {
@@ -103,8 +109,16 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
 
 Api::~Api() { StopHelpers(); }
 
+void Api::WaitForShortCalls() const {
+  const base::Clock& clock = context_->clock;
+  const base::Duration deadline = clock.Monotonic() + member_.request_timeout();
+  while (short_calls_ > 0 && clock.Monotonic() < deadline)
+    std::this_thread::sleep_for(std::chrono::milliseconds(5));
+}
+
 absl::Status Api::OnStart(rpc::Call& call) {
   server_metrics_.OnCallStart(call);
+  if (IsShortCall(call.method())) ++short_calls_;
   if (!base::IsUtf8(call.Metadata("client-api-version")))
     return member::InvalidClientApiVersionError();
   const bool requires_leader = call.Metadata("hasleader") == "true";

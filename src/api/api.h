@@ -3,6 +3,8 @@
 // loops.
 #pragma once
 
+#include <atomic>
+#include <cstdint>
 #include <memory>
 #include <vector>
 
@@ -31,6 +33,9 @@ class Api {
   net::HttpHandler& peer_http() { return *peer_http_; }
   // Clients are served from now on; until then the member is reported as not ready.
   void MarkStarted() { client_http_->MarkStarted(); }
+  // Blocks until no unary call runs, for at most the request timeout. Lock and election calls do
+  // not count: they may wait for ever.
+  void WaitForShortCalls() const;
   // Ends the helpers; calls that wait for them get no answer any more.
   void StopHelpers() {
     gate_->Stop();
@@ -44,6 +49,7 @@ class Api {
   const ApiOptions options_;
   ServerMetrics& server_metrics_;
   member::Member& member_;
+  std::atomic<int64_t> short_calls_{0};
   std::unique_ptr<HelperPool> helpers_;
   std::unique_ptr<Answers> answers_;
   std::unique_ptr<Context> context_;

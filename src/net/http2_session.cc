@@ -414,6 +414,8 @@ void Http2Session::OnRequest(Http2StreamImpl* stream, bool end) {
   if (head.method().empty() || head.path().empty() || head.scheme().empty()) {
     return RefuseHead(stream, kHttp2ProtocolError);
   }
+  // GOAWAY, which may still wait behind other output, lets the client send this request elsewhere.
+  if (draining_) return RefuseHead(stream, kHttp2RefusedStream);
   // A client that heeds the limit waits with its next stream, and is never refused.
   if (streams_.size() >= options_.concurrent_streams_max) base::LimitReached(base::Limit::kStreams);
   if (streams_.size() > options_.open_streams_max ||

@@ -357,6 +357,17 @@ TEST_F(Http2, DrainsInOrder) {
   EXPECT_TRUE(host_->closing);
 }
 
+TEST_F(Http2, RunsNoRequestThatItsUnsentGoawayDisowns) {
+  client_->Open(GrpcHead(), "", true);
+  Exchange();
+  session_->Drain();
+  client_->Open(GrpcHead(), "", true);
+  Exchange();
+  EXPECT_TRUE(client_->goaway);
+  EXPECT_EQ(grpc_.streams, 1);
+  EXPECT_EQ(session_->open_streams(), 1U);
+}
+
 // --- keep-alive ---
 
 TEST_F(Http2, EndsAClientThatPingsTooOften) {

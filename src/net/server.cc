@@ -112,6 +112,9 @@ struct Server::Impl {
   class ListenerImpl;
   struct PerLoop;
 
+  // False if that was done before.
+  bool StopAccepting();
+
   void ConnectionGone() {
     std::lock_guard lock(mutex);
     --open;
@@ -122,6 +125,7 @@ struct Server::Impl {
   std::function<void(const RejectedConnection&)> on_rejected;
   std::vector<std::unique_ptr<ListenerImpl>> listeners;
   BlockingRunner blocking;
+  bool accepting = true;
   bool shut_down = false;
   mutable std::mutex mutex;
   std::condition_variable none_left;
@@ -321,6 +325,12 @@ class Server::Impl::ListenerImpl final : public Listener {
   std::vector<std::unique_ptr<Acceptor>> acceptors_;
 };
 
+bool Server::Impl::StopAccepting() {
+  if (!std::exchange(accepting, false)) return false;
+  for (auto& listener : listeners) listener->StopAccepting();
+  return true;
+}
+
 const ListenerOptions& Server::Impl::PerLoop::options() const { return listener.options(); }
 
 void Server::Impl::PerLoop::Adopt(Fd fd, std::string remote_address, std::string remote_ip,
@@ -380,7 +390,7 @@ void Server::set_on_rejected(std::function<void(const RejectedConnection&)> fn) 
 absl::StatusOr<Listener*> Server::Listen(ListenerOptions options) {
   CHECK(options.grpc != nullptr || options.http != nullptr);
   CHECK(options.plain || options.tls != nullptr);
-  if (impl_->shut_down) return absl::FailedPreconditionError("the server is shut down");
+  if (!impl_->accepting) return absl::FailedPreconditionError("the server is shut down");
   ASSIGN_OR_RETURN(std::vector<ListeningSocket> sockets,
                    ListenOn(options.address, options.reuse_port));
   auto listener = std::make_unique<Impl::ListenerImpl>(*impl_, std::move(options));
@@ -389,13 +399,18 @@ absl::StatusOr<Listener*> Server::Listen(ListenerOptions options) {
   return impl_->listeners.back().get();
 }
 
+void Server::Drain() {
+  if (!impl_->StopAccepting()) return;
+  for (auto& listener : impl_->listeners) listener->DrainAll();
+}
+
 void Server::Shutdown(base::Duration grace) {
   Impl& impl = *impl_;
-  if (impl.shut_down) return;
-  impl.shut_down = true;
-  for (auto& listener : impl.listeners) listener->StopAccepting();
-  if (grace > base::Duration::zero()) {
-    for (auto& listener : impl.listeners) listener->DrainAll();
+  if (std::exchange(impl.shut_down, true)) return;
+  if (grace <= base::Duration::zero()) {
+    impl.StopAccepting();
+  } else {
+    Drain();
     std::unique_lock lock(impl.mutex);
     impl.none_left.wait_for(lock, grace, [&] { return impl.open == 0; });
   }

@@ -105,9 +105,11 @@ class Server {
   // Opens the sockets and begins to accept. Errors in Go's words: "listen tcp 127.0.0.1:2379: bind:
   // address already in use".
   absl::StatusOr<Listener*> Listen(ListenerOptions options);
-  // Closes the listening sockets (removes unix socket files), tells HTTP/2 clients to go away, lets
-  // running requests finish for up to `grace`, then closes all connections. Returns when none is
-  // left. Idempotent.
+  // Closes the listening sockets (removes unix socket files) and tells HTTP/2 clients to go away.
+  // Running requests go on. Idempotent.
+  void Drain();
+  // Drains, lets running requests finish for up to `grace`, then closes all connections. Returns
+  // when none is left. Idempotent.
   void Shutdown(base::Duration grace);
   uint32_t connections() const;  // thread-safe
 

@@ -3,15 +3,17 @@ import concurrent.futures
 import contextlib
 import http.client
 import json
+import os
 import re
 import shutil
 import signal
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 import pytest
-from engram_testing import BIN, Server, b64, free_port, running, wait_for
+from engram_testing import BIN, ROOT, Server, b64, free_port, running, wait_for
 from server_testing import cluster, http_get
 
 # Long enough that an overloaded machine causes no election of its own.
@@ -194,6 +196,21 @@ def test_a_leader_that_stops_passes_over_a_follower_that_stands_still():
             followers[0].process.send_signal(signal.SIGCONT)
         successor = f'{int(followers[1].status()["header"]["member_id"]):x}'
         assert leader.says(f'"transferee-member-id":"{successor}"') and leader.says("leadership transfer finished")
+
+
+def test_sigterm_lets_a_slow_put_finish(tmp_path):
+    stall = tmp_path / "stall"
+    preload = {"LD_PRELOAD": str(ROOT / "build/release/bin/libengram_stalled_disk.so"), "ENGRAM_STALL_FILE": str(stall)}
+    with running(tmp_path / "d", args=STEADY, env={**os.environ, **preload}) as server:
+        stall.touch()
+        with contextlib.closing(begin_call(server, "/v3/kv/put", {"key": b64("k")})) as put:
+            wait_for("the sync to stall", stall.read_text)
+            server.process.terminate()
+            wait_for("the stop", lambda: server.says("closing etcd server"))
+            time.sleep(1)  # longer than streams get
+            stall.unlink()
+            assert put.getresponse().status == 200
+        assert server.process.wait(timeout=30) == -signal.SIGTERM
 
 
 def test_sigterm_ends_a_member_that_waits_for_its_data_directory(tmp_path):

@@ -79,6 +79,7 @@ struct Server::Parts {
   std::unique_ptr<net::Server> peer_server;
   std::unique_ptr<net::Server> metrics_server;
   TlsServers tls;
+  std::atomic<bool> removed{false};
   bool stopped = false;
 };
 
@@ -145,7 +146,10 @@ absl::Status Server::StartOnce() {
   p.server_metrics =
       std::make_unique<api::ServerMetrics>(p.metrics, MetricsOptionsOf(config_, gates));
   p.server_metrics->on_fatal = fatal_;
-  p.server_metrics->on_removed = removed_;
+  p.server_metrics->on_removed = [this, &p] {
+    p.removed = true;
+    removed_();
+  };
 
   net::held_bytes_max = config_.max_buffered_bytes;
   p.transport = std::make_unique<peer::HttpTransport>(TransportOptionsOf(config_, p.metrics));
@@ -218,6 +222,10 @@ void Server::Stop() {
   constexpr base::Duration kGrace = std::chrono::milliseconds(500);
   p.corruption_checker.reset();
   if (p.member != nullptr) p.member->HandOverLeadership();
+  if (p.client_server != nullptr) {
+    p.client_server->Drain();
+    if (!p.removed) p.api->WaitForShortCalls();  // a removed member completes none
+  }
   for (auto* server : {&p.client_server, &p.metrics_server}) {
     if (*server != nullptr) (*server)->Shutdown(kGrace);
   }
