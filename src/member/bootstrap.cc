@@ -397,8 +397,14 @@ absl::StatusOr<Bootstrapped> Bootstrap(const MemberOptions& options,
   ASSIGN_OR_RETURN(b.membership, LoadMembership(*b.backend->View(), b.paths.db));
   RETURN_IF_ERROR(CheckSchema(*b.backend, b.membership, options.version));
   b.conf_state = {.voters = b.membership.Voters(), .learners = b.membership.Learners()};
-  if (has_log && !b.is_new && options.force_new_cluster)
+  if (!has_log || b.is_new) return b;
+
+  const cluster::Member* self = b.membership.Find(b.member_id);
+  if (options.force_new_cluster) {
     RETURN_IF_ERROR(ForceNewCluster(options, &b));
+  } else if (self != nullptr && b.membership.members.size() > 1) {
+    RETURN_IF_ERROR(CheckNotRunningElsewhere(options, *self, b.cluster_id, transport));
+  }
   return b;
 }
 

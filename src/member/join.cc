@@ -191,4 +191,26 @@ absl::Status CheckNotBootstrapped(const MemberOptions& options, uint64_t member_
   return absl::OkStatus();
 }
 
+absl::Status CheckNotRunningElsewhere(const MemberOptions& options, const cluster::Member& self,
+                                      uint64_t cluster_id, peer::Transport& transport) {
+  const auto has = [](const std::vector<std::string>& urls, const std::string& url) {
+    return std::find(urls.begin(), urls.end(), url) != urls.end();
+  };
+  for (const std::string& url : self.peer_urls) {
+    if (has(options.peer_urls, url)) continue;
+    // If the URL leads to this process, that refuses requests until it has started.
+    const auto remote = AskMembers(transport, url, kBootstrapCheckTimeout);
+    if (!remote.ok() || remote->cluster_id != cluster_id) continue;
+    for (const cluster::Member& member : remote->members) {
+      // The db may be older than a change that gave the URL to another member.
+      if (member.id != self.id || !has(member.peer_urls, url)) continue;
+      return CannotJoin(fmt::format(
+          "member {} is already running at {}, so {} is a copy of its data directory: to move "
+          "the member, stop it and copy again; to add one, use `member add` and an empty directory",
+          base::IdToHex(self.id), url, options.data_dir));
+    }
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace member

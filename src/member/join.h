@@ -1,4 +1,4 @@
-// What a member asks of the others before its first start in a cluster of several. Blocks for
+// What a member asks of the others before it starts in a cluster of several. Blocks for
 // seconds; the starting thread. Source: reference raft-and-peers.md 4.6.
 #pragma once
 
@@ -29,5 +29,11 @@ absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options, peer::Tr
 // were lost, and a start from nothing would break promises that it made.
 absl::Status CheckNotBootstrapped(const MemberOptions& options, uint64_t member_id,
                                   peer::Transport& transport);
+
+// FailedPrecondition when `self`, as the db records it, has other peer URLs than this process and
+// is running there. Two processes with one id acknowledge each other's entries, and one of them
+// ends.
+absl::Status CheckNotRunningElsewhere(const MemberOptions& options, const cluster::Member& self,
+                                      uint64_t cluster_id, peer::Transport& transport);
 
 }  // namespace member

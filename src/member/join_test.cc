@@ -119,5 +119,16 @@ TEST_F(JoinTest, AMemberThatServedOnceDoesNotStartFromNothing) {
   EXPECT_OK(CheckNotBootstrapped(options, 5, transport));
 }
 
+TEST_F(JoinTest, OnlyTheSameMemberAtItsRecordedUrlStopsARestart) {
+  const cluster::Member a{.id = 906894248056116548U, .peer_urls = {"http://a:1"}};
+  options.peer_urls = {"http://elsewhere:1"};
+  EXPECT_FALSE(CheckNotRunningElsewhere(options, a, 0xc1, transport).ok());
+  EXPECT_OK(CheckNotRunningElsewhere(options, a, 0xc2, transport));
+  EXPECT_OK(
+      CheckNotRunningElsewhere(options, {.id = 5, .peer_urls = a.peer_urls}, 0xc1, transport));
+  options.peer_urls = a.peer_urls;
+  EXPECT_OK(CheckNotRunningElsewhere(options, a, 0xc1, transport));
+}
+
 }  // namespace
 }  // namespace member

@@ -137,6 +137,23 @@ def test_a_swapped_db_file_is_completed_from_the_log_or_refused(origin, tmp_path
         c.check_equal(c.nodes)
 
 
+def test_a_copy_of_a_data_directory_starts_only_once_the_original_has_stopped():
+    with cluster() as c:
+        original = c.start_new(3).followers()[0]
+        original.stop()
+        copy = c.add_node("copy")
+        copy.cluster = original.cluster
+        shutil.copytree(original.data_dir, copy.data_dir)
+        original.start()
+
+        assert copy.start(wait=False).process.wait(timeout=30) == 1
+        assert copy.says(f"is already running at {original.peer_url}")
+        original.stop()
+        shutil.rmtree(copy.data_dir)
+        shutil.copytree(original.data_dir, copy.data_dir)
+        copy.start().put("k", "v")
+
+
 @pytest.mark.parametrize("change", ["transfer", "stop", "remove", "remove itself"])
 def test_a_planned_change_of_the_leader_fails_no_call(change):
     with cluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:

@@ -17,11 +17,12 @@ pytestmark = pytest.mark.slow
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 
-def write(port, done, written):
+def write(port, done, written, between_writes):
     api = kube.Api(port)
     while not done.wait(0.01):
         name = f"map-{len(written)}"
-        status, body = api.request("POST", MAPS, {"metadata": {"name": name}})
+        with between_writes:
+            status, body = api.request("POST", MAPS, {"metadata": {"name": name}})
         assert status == 201, f"{name}: {body['message']}"
         written.append(name)
 
@@ -45,6 +46,7 @@ def test_members_change_from_etcd_to_engram_and_back(monkeypatch):
     programs = Path(os.environ.get("ENGRAM_KUBE_APISERVER") or rig.program("kube", "kube-apiserver")).parent
     etcd, engram = server_program("etcd"), server_program("engram")
     done, written, seen = threading.Event(), [], []
+    between_writes = threading.Lock()
     with concurrent.futures.ThreadPoolExecutor(2) as pool, cluster() as c, kube.Cluster(etcd, [], keep=False) as plane:
         c.start_new(3, programs=[etcd] * 3)
         plane.server.url = ",".join(f"http://{node.endpoint}" for node in c.nodes)
@@ -52,12 +54,17 @@ def test_members_change_from_etcd_to_engram_and_back(monkeypatch):
         api = kube.Api(plane.api_port)
         wait_for("the default namespace", lambda: api.request("GET", "/api/v1/namespaces/default")[0] == 200)
         watcher = pool.submit(watch, plane.api_port, api.get(MAPS)["metadata"]["resourceVersion"], seen)
-        writer = pool.submit(write, plane.api_port, done, written)
+        writer = pool.submit(write, plane.api_port, done, written, between_writes)
 
         try:
             for program in (engram, etcd):
                 for node in c.nodes:
                     print(f"at map-{len(written)}: stopping {node.name} ({Path(node.program).name}); the leader is {c.leader().name}")
+                    if node.program == etcd and node is c.leader():
+                        # An etcd leader drops the proposals that reach it while it hands over, whoever sends them.
+                        successor = next(other for other in c.nodes if other is not node)
+                        with between_writes:
+                            node.ok("/v3/maintenance/transfer-leadership", {"targetID": successor.status()["header"]["member_id"]})
                     node.program = program
                     node.restart()
                     count = len(written)
