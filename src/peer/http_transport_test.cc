@@ -345,6 +345,27 @@ TEST_F(HttpTransportTest, AReaderThatRunsRaftRoundsReturnsToItsStream) {
   EXPECT_TRUE(SendUntilThere(one, two, raft::MessageType::kAppResp, ++index));
 }
 
+TEST_F(HttpTransportTest, ALargeMessageDoesNotWaitForTheEndOfItsRound) {
+  Endpoint one(1);
+  Endpoint two(2);
+  two.host.always_more_work = true;
+  Connect(one, two);
+  while (!two.host.WaitFor([&] { return two.host.woken; }, std::chrono::milliseconds(10)))
+    one.Send(2, raft::MessageType::kAppResp, 0);  // until the stream is there
+
+  // Each link heartbeat would take one message along: too few to pass.
+  const base::Duration deadline = base::SystemClock().Monotonic() + kPatience;
+  const raft::Entry entry{.data = raft::Buffer::Copy(std::string(100 << 10, 'x'))};
+  for (raft::Index index = 1; index <= 100; ++index) {
+    const net::InlinePosts round;
+    one.Send(2, raft::MessageType::kProp, index, {entry});
+    const auto arrived = [&] {
+      return std::ranges::count(two.host.messages, index, &raft::Message::index) > 0;
+    };
+    ASSERT_TRUE(two.host.WaitFor(arrived, deadline - base::SystemClock().Monotonic()));
+  }
+}
+
 TEST_F(HttpTransportTest, LargeEntriesPassWhole) {
   Endpoint one(1);
   Endpoint two(2);
