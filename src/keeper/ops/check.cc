@@ -90,7 +90,8 @@ void CheckMembers(repository::Environment env, const config::Cluster& cluster,
 
   const auto chosen = capture::ChooseMember(members);
   if (!chosen.ok()) return checks.Failed(what, base::Message(chosen.status()));
-  checks.Ok(what, fmt::format("{} of {} members, etcd {}", responding, members.size(), version));
+  checks.Ok(what, fmt::format("{} of {} endpoints respond, etcd {}", responding, members.size(),
+                              version));
   // With auth enabled, Snapshot needs the root role; its first chunk shows whether we have it.
   const auto source = (*opened)->Only(chosen->endpoint);
   if (!source.ok()) return checks.Failed(what, base::Message(source.status()));

@@ -90,7 +90,7 @@ class RunbookWriter {
   HostCommands Stop(const MemberPlan& member) const {
     if (member.etcd_manifest.empty()) {
       return {.notes = {"Stop the API server and etcd in the way that this host runs them, such "
-                        "as: systemctl stop etcd"}};
+                        "as: systemctl stop engram (or etcd)"}};
     }
     HostCommands host{.commands = {ShellCommand({"mkdir", "-p", HoldDir(member)})}};
     Words manifests = member.other_manifests;
@@ -152,8 +152,14 @@ class RunbookWriter {
     const std::string agreement =
         AgreementJson(plan_.agreement)
             .dump(-1, ' ', true, nlohmann::json::error_handler_t::replace);
-    return {.commands = {fmt::format("printf %s {} | {}", text::ShellQuote(agreement),
-                                     Keeper({"apply"}, flags))}};
+    HostCommands host{.commands = {fmt::format("printf %s {} | {}", text::ShellQuote(agreement),
+                                               Keeper({"apply"}, flags))}};
+    if (member.etcd_manifest.empty()) {
+      host.notes = {
+          "Check that --data-dir is where this host's server keeps its data. Engram's systemd unit "
+          "uses /var/lib/engram."};
+    }
+    return host;
   }
 
   HostCommands StartMember(const MemberPlan& member) const {
@@ -271,7 +277,8 @@ std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>
   }
 
   out += "\n";
-  comment("The keeper begins a new timeline by itself. New addresses go into its `endpoints`.");
+  comment("New addresses go into the keeper's `endpoints`. Its next snapshot begins a timeline.");
+  comment("Until then `status` reports a diverged history: `engram-keeper backup` takes it now.");
   comment(
       fmt::format("To go back: stop the members, and swap each one's data with what is in {} "
                   "inside its data and WAL directories.",

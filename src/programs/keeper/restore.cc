@@ -96,6 +96,10 @@ std::string NextStepsText(const Invocation& invocation, const Session& session,
   } else if (report.recorded.size() > 1) {
     std::vector<std::string> command = session.context().source_flags;
     command.insert(command.begin(), {"engram-keeper", "plan", session.cluster->name});
+    if (invocation.flags->String("to") != "latest" || invocation.flags->Changed("timeline")) {
+      command.insert(command.end(), {"--to", std::to_string(plan.materials.revision), "--timeline",
+                                     plan.materials.base.timeline.Name()});
+    }
     out += fmt::format(
         "           This is a cluster of one; the old one had {} members. To restore all of them:\n"
         "             {}\n",
