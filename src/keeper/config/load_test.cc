@@ -404,8 +404,13 @@ TEST(Config, GivesOneLineForBrokenInput) {
 TEST(Config, NamesWhatAnEditorOrAPasteDid) {
   EXPECT_THAT(FaultOf("a:\n\tb: 1\n"), HasSubstr("tabs"));
   EXPECT_THAT(FaultOf("a: 1\nb:\xc2\xa0x\nc: 2\n"), HasSubstr("no-break spaces"));
-  EXPECT_THAT(FaultOf("a: 1\rb: 2\r"), HasSubstr("CR alone"));
   EXPECT_THAT(FaultOf("```yaml\na: 1\n```\n"), HasSubstr("pasted"));
+}
+
+TEST(Config, LinesMayEndInCr) {
+  std::string text = "# a comment\n" + Whole();
+  std::replace(text.begin(), text.end(), '\n', '\r');
+  EXPECT_EQ(Parse(text, "k.yaml").status(), absl::OkStatus());
 }
 
 TEST(Config, ATruncatedFileIsNeverTaken) {

@@ -44,7 +44,6 @@ std::string_view LikelyCause(std::string_view text) {
   const auto has = [&](std::string_view part) { return text.find(part) != std::string_view::npos; };
   if (has("\n\t") || has(" \t")) return "; the file has tabs, and YAML is indented with spaces";
   if (has("\xc2\xa0")) return "; the file has no-break spaces: replace them with spaces";
-  if (has("\r") && !has("\n")) return "; its lines end in CR alone: save it with LF or CRLF";
   if (has("```")) return "; remove the ``` lines that were pasted with it";
   return "";
 }
@@ -219,9 +218,12 @@ absl::StatusOr<std::vector<Value>> Parse(std::string_view text, const Limits& li
                              limits.bytes_max));
   }
   RETURN_IF_ERROR(CheckText(text));
+  std::string lines(text);
+  // yaml-cpp does not take a lone CR for a line end.
+  if (lines.find('\n') == std::string::npos) std::replace(lines.begin(), lines.end(), '\r', '\n');
   Builder builder(limits);
   try {
-    std::istringstream stream{std::string(text)};
+    std::istringstream stream{lines};
     YAML::Parser parser(stream);
     while (builder.fault().ok() && parser.HandleNextDocument(builder)) {
     }
