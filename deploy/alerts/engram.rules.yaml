@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. They expect scrapes of the client or metrics port under job="engram" and use etcd's metric names, so they fit etcd as well,
-# but for the group "engram". tests/integration/docs checks that a server has every metric that is named here.
+# except for the group "engram".
 groups:
   - name: etcd
     rules:
@@ -66,8 +66,8 @@ groups:
         expr: etcd_debugging_server_alarms{job="engram"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: the alarm {{ $labels.alarm_type }} is up: writes are refused"
-      # The series exists once somebody has asked for /readyz.
+          summary: "{{ $labels.instance }}: the alarm {{ $labels.alarm_type }} is active: writes are refused"
+      # The series exists after the first request for /readyz.
       - alert: EngramNotReady
         expr: etcd_server_healthcheck{job="engram", type="readyz"} == 0
         for: 1m
@@ -81,7 +81,7 @@ groups:
         for: 30m
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }}: over half of the db file is free; a defragmentation gives it back"
+          summary: "{{ $labels.instance }}: over half of the db file is free; defragment to reclaim it"
   - name: engram
     rules:
       - alert: EngramWatchersLag

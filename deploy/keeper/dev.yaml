@@ -1,5 +1,5 @@
-# One small cluster, backups in a folder, a full every hour, no archive: for a laptop or a test lab. `engram-keeper --config dev.yaml check` says what is
-# still missing. Backups are readable for whoever has the folder; the line `encryption` of fleet.yaml is how it is done where that matters.
+# One small cluster, backups in a folder, a snapshot every hour, no archive: for a laptop or a test lab. `engram-keeper --config dev.yaml check` says what
+# is still missing. The backups are not encrypted; fleet.yaml shows how to encrypt them.
 state_dir: /var/lib/engram-keeper
 stores:
   - {name: disk, type: file, path: /var/backups/etcd}

@@ -1,6 +1,6 @@
-# Three clusters guarded by one daemon, two stores, one of them elsewhere. Replace names, addresses and the two recipients: `engram-keeper keys generate
-# --identity FILE` makes a pair and prints its public half. The daily key's identity lies on this host, since drills read backups; the recovery key's lies
-# in a safe and on no computer.
+# One daemon backs up three clusters to two stores, one of them off-site. Replace the names, the addresses and the two recipients:
+# `engram-keeper keys generate --identity FILE` creates an identity and prints its recipient. Keep the daily identity on this host, because drills
+# read backups, and the recovery identity offline.
 state_dir: /var/lib/engram-keeper # the writer's id, the spool, the audit log; safe to lose once the spool is empty
 listen: 127.0.0.1:9380 # /metrics and /healthz
 log_level: info
@@ -27,7 +27,7 @@ encryption:
 signing_key_file: /etc/engram-keeper/sign
 
 clusters:
-  # Loses half a second at most.
+  # Changes reach the stores within about a second.
   - name: prod-trade
     endpoints: ["https://10.0.0.1:2379", "https://10.0.0.2:2379", "https://10.0.0.3:2379"]
     tls: &etcd-client
@@ -52,7 +52,7 @@ clusters:
     policy: production
     drill: {every: 7d}
 
-  # Its numbers set alone: fulls as for staging, with an archive, kept for two days.
+  # A custom policy: snapshots as for staging, with an archive, kept for two days.
   - name: prod-ops
     endpoints: ["https://10.0.2.1:2379"]
     tls: *etcd-client

@@ -208,7 +208,7 @@ class UnaryClient final : public rpc::LocalClient {
  private:
   const std::shared_ptr<net::HttpExchange> exchange_;
   const MethodTypes& types_;
-  absl::StatusOr<std::string> json_ = absl::InternalError("no answer");
+  absl::StatusOr<std::string> json_ = absl::InternalError("no response");
 };
 
 // What a stream sends for a message.

@@ -396,7 +396,7 @@ absl::StatusOr<std::string> JsonToWire(std::string_view body, const protobuf::Me
 absl::StatusOr<std::string> WireToJson(std::string_view bytes, const protobuf::Message& response) {
   const std::unique_ptr<protobuf::Message> message(response.New());
   if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    return absl::InternalError("grpc: the answer cannot be read");
+    return absl::InternalError("grpc: the response cannot be read");
   }
   protobuf::util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;

@@ -90,7 +90,7 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
       if (self == nullptr) return;
       self->stalled_ = {};
       self->call_->Finish(absl::StatusCode::kResourceExhausted,
-                          "etcdserver: the client does not take the answer of its range");
+                          "etcdserver: the client does not read the range response");
     });
     call_->NotifyWhenWritable(kQueuedBytes, [self = shared_from_this()] {
       self->call_->loop().Cancel(&self->stalled_);
@@ -154,7 +154,7 @@ class InOneMessage final : public LongRange {
     if (call_->local()) {
       if (!net::WaitingOutput::Within(net::held_bytes_max / 2)) {
         return call_->Finish(absl::StatusCode::kResourceExhausted,
-                             "etcdserver: too many large answers wait for their clients; try "
+                             "etcdserver: too many large responses wait for their clients; try "
                              "again, or read in pages");
       }
       in_gateway_.Set(planned.kvs_bytes);

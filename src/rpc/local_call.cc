@@ -115,7 +115,7 @@ void LocalCallImpl::Deliver(std::string payload) {
 }
 
 void LocalCallImpl::TransportBreak(absl::StatusCode code) {
-  TransportFinish(code, "the answer broke off");
+  TransportFinish(code, "the response broke off");
 }
 
 void LocalCallImpl::TransportFinish(absl::StatusCode code, std::string_view text) {

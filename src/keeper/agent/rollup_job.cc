@@ -34,8 +34,8 @@ base::Duration RollUpJob::Step() {
   const absl::Status status = housekeeper_.Pass();
   // Logged once: a store without the right to delete stays so.
   if (news_.Is(base::Message(status)) && !status.ok() && !absl::IsCancelled(status)) {
-    LOG_WARN("objects of the archive and the log are left as they are",
-             {"cluster", context_.cluster.name}, {"why", base::Message(status)});
+    LOG_WARN("cannot roll up segments or shorten the log", {"cluster", context_.cluster.name},
+             {"why", base::Message(status)});
   }
   return every();
 }

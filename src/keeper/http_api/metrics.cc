@@ -30,33 +30,33 @@ void ExportCluster(const agent::AgentState& state, const agent::Verdict& verdict
       InSeconds(state.clock.ahead));
   set("engram_keeper_clock_steps_total", "How often the clock was set, as this process saw it.",
       static_cast<double>(state.clock_steps));
-  set("engram_keeper_guarded", "1 while the cluster is guarded without an error.",
+  set("engram_keeper_guarded", "1 while the cluster is being backed up without an error.",
       state.error.empty() ? 1 : 0);
-  set("engram_keeper_last_full_timestamp_seconds", "When the last full was taken.",
+  set("engram_keeper_last_full_timestamp_seconds", "When the last snapshot was taken.",
       InSeconds(state.last_full_at));
-  set("engram_keeper_last_full_revision", "Revision of the last full.",
+  set("engram_keeper_last_full_revision", "Revision of the last snapshot.",
       static_cast<double>(state.last_full_revision));
-  set("engram_keeper_newest_proven_timestamp_seconds", "Time of the newest proven full.",
+  set("engram_keeper_newest_proven_timestamp_seconds", "Time of the newest proven snapshot.",
       InSeconds(state.newest_proven_at));
   set("engram_keeper_archived_revision", "The newest revision in a closed segment.",
       static_cast<double>(state.archived_revision));
   set("engram_keeper_archived_events_total", "Events archived by this process.",
       static_cast<double>(state.events));
-  set("engram_keeper_holes_total", "Holes found by this process.",
+  set("engram_keeper_holes_total", "Gaps in the archive found by this process.",
       static_cast<double>(state.holes));
   set("engram_keeper_suspect",
       "1 from a break in history or a suspect snapshot until it is accepted.",
       verdict.suspect ? 1 : 0);
   set("engram_keeper_spool_bytes", "Bytes that wait for a store.",
       static_cast<double>(state.spool_bytes));
-  set("engram_keeper_source_paused", "1 while a full waits for its member, which suffers.",
+  set("engram_keeper_source_paused", "1 while a snapshot is paused for an overloaded member.",
       state.paused ? 1 : 0);
-  set("engram_keeper_source_pauses_total", "How often fulls paused, by this process.",
+  set("engram_keeper_source_pauses_total", "Snapshot pauses in this process.",
       static_cast<double>(state.pauses));
-  set("engram_keeper_source_paused_seconds_total", "How long they did, all together.",
+  set("engram_keeper_source_paused_seconds_total", "Total time of snapshot pauses.",
       InSeconds(state.paused_for));
   set("engram_keeper_retention_ok",
-      "0 when the last run of retention could not delete all that may go.",
+      "0 when the last run of retention could not delete all expired objects.",
       state.retention.stopped.empty() ? 1 : 0);
   set("engram_keeper_retention_last_timestamp_seconds", "When retention last ran; 0: never.",
       InSeconds(state.retention.at));

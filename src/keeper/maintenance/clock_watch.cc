@@ -66,7 +66,7 @@ void ClockWatch::SetByLocked(base::Duration step, catalog::Time wall) {
 }
 
 void ClockWatch::ConfirmLocked(const std::string& why) {
-  LOG_INFO("this machine's clock is believed", {"cluster", cluster_}, {"why", why});
+  LOG_INFO("this machine's clock is trusted again", {"cluster", cluster_}, {"why", why});
   state_.ahead = base::Duration(0);
 }
 

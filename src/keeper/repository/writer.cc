@@ -112,7 +112,8 @@ absl::Status ReportBreak(Environment env, const config::Config& config,
     const absl::Status shipped = log->SignHead(
         store->name, *store->store, {}, stores::Deadline::In(env.clock, kWriterCheckTimeout));
     if (shipped.ok()) continue;
-    LOG_WARN("a store learns of the new writer later", {"store", store->name}, {"error", shipped});
+    LOG_WARN("cannot record the new writer in a store yet", {"store", store->name},
+             {"error", shipped});
   }
   return absl::OkStatus();
 }
