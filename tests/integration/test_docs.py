@@ -1,6 +1,7 @@
 """The documentation matches the product: examples run, and the links, paths, flags and messages that it names exist.
 
 tests/integration/docs runs the examples of README.md, operations.md and the keeper's guide, and checks metrics and configuration keys.
+test_doc_commands.py runs the commands outside `sh` and `bash` blocks.
 """
 import contextlib
 import functools
@@ -143,6 +144,13 @@ def test_every_page_with_examples_is_named_by_a_test():
     assert [page for page in PAGES if blocks(page, "sh") and Path(page).name not in tests] == []
 
 
+def test_every_section_with_bash_blocks_is_named_by_a_packaging_test():
+    tests = "".join(path.read_text() for path in (ROOT / "tests/packaging").glob("*.py"))
+    sections = [(page, section.lstrip("# ").split("\n")[0]) for page in PAGES for section in read(page).split("\n## ") if "```bash\n" in section]
+    assert sections
+    assert [(page, heading) for page, heading in sections if f'blocks_of("{page}", "{heading}")' not in tests] == []
+
+
 def test_links_lead_to_files_and_headings():
     broken = []
     for page in PAGES:
@@ -207,10 +215,10 @@ def unknown_words(program, words):
 
 
 def test_command_lines_use_existing_commands_and_flags():
-    """Also covers the commands that no test can run, such as those within a sentence."""
+    """Also covers the advice in alerts and in the comments of deployment files."""
     wrong, count = [], 0
-    for page in PAGES:
-        for text in code_spans(prose(page)) + [body.replace("\\\n", " ") for info, body in FENCE.findall(read(page)) if info in ("sh", "sh etcd", "text")]:
+    for page in [*PAGES, *(path for path in (ROOT / "deploy").rglob("*") if path.is_file())]:
+        for text in code_spans(prose(page)) + [body.replace("\\\n", " ") for info, body in FENCE.findall(read(page)) if info.endswith(("sh", "etcd", "text"))]:
             for program, rest in re.findall(r"(?:^|\$ |\$\(|until |&& |exec )(engram(?:ctl|utl|-keeper)?) ([^\n|;#&>)]*)", text, re.M):
                 words = shlex.split(re.sub(r"[\"'\\]", "", rest))
                 count += 1

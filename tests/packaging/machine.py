@@ -64,6 +64,7 @@ class Machine:
         self.root = root
         self.root.mkdir(mode=0o755)
         self.processes = []
+        self.units = {}  # the newest process of each
         self.ports = {}
         self.env = {"PATH": PATH, "DEBIAN_FRONTEND": "noninteractive"}
 
@@ -154,6 +155,7 @@ class Machine:
                     return b"READY=1" in notify.recv(1024)
             if unit["Type"] == "notify":
                 process.wait_until(f"{name} notified systemd", notified)
+        self.units[name] = process
         return process
 
 

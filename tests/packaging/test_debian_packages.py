@@ -27,8 +27,10 @@ def traces(machine):
 def follow(machine, block):
     """Runs a block of the manual, with start_unit in place of systemctl."""
     for line in block.splitlines():
-        if unit := re.fullmatch(r"systemctl enable --now (\S+)", line):
+        if unit := re.fullmatch(r"systemctl (?:enable --now|start) (\S+)", line):
             machine.start_unit(unit[1])
+        elif unit := re.fullmatch(r"systemctl stop (\S+)", line):
+            machine.units[unit[1]].stop()
         else:
             machine.shell(line)
         config = machine.path("/etc/engram-keeper/keeper.yaml")
@@ -52,6 +54,23 @@ def test_they_serve_back_up_restore_and_drill(installed):
         for file in (f"man/man1/{program}.1.gz", f"bash-completion/completions/{program}", f"zsh/vendor-completions/_{program}"):
             assert installed.path(f"/usr/share/{file}").is_file()
     back_up_restore_and_drill(installed)
+
+
+def test_the_readme_leads_to_a_protected_member_and_the_recovery_page_restores_it(debian, dist):
+    shutil.copytree(dist("deb"), debian.path("/build/dist"))
+    debian.shell("apt-get update")  # as scripts/package has done on the reader's machine
+    (install,) = blocks_of("README.md", "Engram")
+    follow(debian, install)
+    debian.units["engram-keeper"].wait_until("the cluster is protected", debian.is_protected)
+
+    endpoint = debian.localise("127.0.0.1:2379")
+    engramctl(debian, endpoint, "put", "key", "backed up")
+    debian.run("engram-keeper", "backup")
+    debian.path("/var/lib/engram/member/snap/db").unlink()
+    (restore,) = blocks_of("docs/keeper/recovery.md", "A cluster of one member")
+    follow(debian, restore)
+    assert engramctl(debian, endpoint, "get", "key") == "key\nbacked up\n"
+    debian.run("engram-keeper", "status", "--check")
 
 
 def test_purging_unused_packages_leaves_nothing(installed):

@@ -1,0 +1,90 @@
+"""Every command in the manual's sentences, tables and `text` blocks is run as written, or is listed in commands_not_run.txt."""
+import os
+import re
+import signal
+import subprocess
+
+import private_dns
+import pytest
+from engram_testing import ROOT, scratch, wait_for
+from manual_host import manual_host
+from rig import spawn
+from test_docs import FENCE, PAGES, REFERENCE_PAGES, code_spans, read
+
+# The reference pages describe etcd's own programs.
+MANUAL = [page for page in PAGES if (page.startswith("docs/") or "/" not in page) and os.path.basename(page) not in REFERENCE_PAGES]
+ON_A_HOST = r"(engram|engramctl|engramutl|engram-keeper|curl|openssl) "
+IN_THE_CHECKOUT = r"scripts/[\w-]+( |$)|cmake "
+OTHERS = (r"bench/[\w/]+( |$)|(tests|build)/\S+ |(etcd|etcdctl|etcdutl|kubectl|kubeadm|helm|crictl|ctr|docker|podman|skopeo|systemctl|journalctl|apt-get|dpkg|"
+          r"aws|rclone|age|zstd|tar|perf|git|go|ctest|pytest|python3|sudo|mkdir|cp|mv|rm|chown|chmod) ")
+NOT_RUN = [line for line in read("tests/integration/commands_not_run.txt").splitlines() if line and not line.startswith("#")]
+
+# Commands that run until they are stopped, and what they print once they work.
+SERVERS = {r"engram-keeper ui|scripts/demo --dashboard": "The dashboard is at", r"engram-keeper sandbox": "127.0.0.1:", r"engram gateway": "ready to proxy",
+           r"engram .*--discovery-srv": "ready to serve client requests", r"engram .*--discovery-token": "waiting for peers from discovery service"}
+
+
+def commands_in(text):
+    """In order, without repeats. In a block with prompts, the other lines are output."""
+    found = []
+    for before, info, body in zip(*[iter([*FENCE.split(text), "", ""])] * 3, strict=True):
+        found += code_spans(before)
+        if info in ("text", ""):
+            lines = re.sub(r" \\\n +", " ", body).splitlines()
+            found += [re.sub(r" +# .*", "", line) for line in [line[2:] for line in lines if line.startswith("$ ")] or lines]
+    return list(dict.fromkeys(line for line in found if re.match(f"{ON_A_HOST}|{IN_THE_CHECKOUT}|{OTHERS}", line)))
+
+
+def matches(pattern, command):
+    return re.fullmatch(".*".join(map(re.escape, pattern.split("*"))), command)
+
+
+def to_run(page, kind=""):
+    return [command for command in commands_in(read(page)) if re.match(kind, command) and not any(matches(pattern, command) for pattern in NOT_RUN)]
+
+
+def run(command, cwd, env, seconds):
+    ready = next((text for pattern, text in SERVERS.items() if re.match(pattern, command)), None)
+    with scratch() as folder, open(folder / "output", "w") as output:
+        process = spawn(["bash", "-c", f"exec {command}"], cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        try:
+            wait_for(command, lambda: process.poll() is not None or (ready and ready in (folder / "output").read_text()), seconds)
+            assert process.poll() == (None if ready else 0), f"{command}: exit status {process.poll()}\n{(folder / 'output').read_text()[-2000:]}"
+        finally:
+            process.send_signal(signal.SIGTERM)
+            process.wait(60)
+
+
+def test_commands_are_found_in_prose_tables_and_blocks():
+    text = ("Run `engramctl alarm list`, not `engramctl` or `--flag`.\n| `kubectl get pods` |\n```sh\nengram --help\n```\n"
+            "```text\n$ engram-keeper status\nengram-keeper undelete is output\n```\n```text\nscripts/build a \\\n  b  # why\n```\n")
+    assert commands_in(text) == ["engramctl alarm list", "kubectl get pods", "engram-keeper status", "scripts/build a b"]
+
+
+def test_every_command_is_run_or_listed_with_a_reason():
+    assert [f"{page}: {command}" for page in MANUAL for command in to_run(page, OTHERS)] == []
+    assert {info for page in MANUAL for info, _ in FENCE.findall(read(page))} <= {"sh", "sh etcd", "bash", "text", "", "yaml", "json", "cpp"}
+
+
+def test_every_listed_command_is_in_the_manual():
+    commands = [command for page in MANUAL for command in commands_in(read(page))]
+    assert [pattern for pattern in NOT_RUN if not any(matches(pattern, command) for command in commands)] == []
+
+
+def page_scenario(resolver, page):
+    with manual_host(resolver) as host:
+        for command in to_run(page, ON_A_HOST):
+            with host.ready_for(command) as (filled_in, cwd):
+                run(filled_in, cwd, host.env, 120)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("page", [page for page in MANUAL if to_run(page, ON_A_HOST)])
+def test_a_pages_commands_succeed_on_a_host(page):
+    private_dns.run(page_scenario, page)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", sorted({command for page in MANUAL for command in to_run(page, IN_THE_CHECKOUT)}))
+def test_checkout_command(command, tmp_path):
+    run(command.replace("[FILE...]", "scripts/build"), ROOT, {**os.environ, "DESTDIR": str(tmp_path)}, 3600)
