@@ -99,8 +99,7 @@ bool Loop::TryRun(absl::FunctionRef<void()> work) {
   return true;
 }
 
-void Loop::RunPostedOrWake() {
-  if (TryRun([this] { RunPosted(); })) return;
+void Loop::WakeIfPosted() {
   {
     const std::lock_guard lock(posted_mutex_);
     if (posted_.empty() || std::exchange(wake_pending_, true)) return;
@@ -113,7 +112,7 @@ InlinePosts::InlinePosts() { CHECK(std::exchange(t_inline_posts, this) == nullpt
 InlinePosts::~InlinePosts() {
   t_inline_posts = nullptr;
   for (Loop* loop : loops_) {
-    if (loop != nullptr) loop->RunPostedOrWake();
+    if (loop != nullptr && !loop->TryRun([loop] { loop->RunPosted(); })) loop->WakeIfPosted();
   }
 }
 

@@ -74,6 +74,8 @@ class Loop {
   // Like Post, but false (and the task dropped) when `posted_max` tasks already wait. For producers
   // that outside events drive without a bound of their own.
   bool TryPost(Task task, size_t posted_max = 65536);
+  // Has posted tasks run now, even those that StepAside or InlinePosts would hold back.
+  void WakeIfPosted();
   // If the loop sleeps, the caller becomes its thread for `work` and the end-of-turn hooks, which
   // saves a wake-up. False, with nothing run, if it is busy. Not from this loop's thread, nor under
   // a lock that code on the loop may take.
@@ -132,7 +134,6 @@ class Loop {
 
   // `turn`, if given, is released while the loop sleeps.
   void Turn(base::Duration wait, std::unique_lock<std::mutex>* turn = nullptr);
-  void RunPostedOrWake();
   bool PrepareToSleep();
   void RunAside(std::unique_lock<std::mutex>& turn);
   void StandInMain();

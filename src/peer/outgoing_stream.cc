@@ -58,10 +58,9 @@ void OutgoingStream::Flush() {
     if (queue_.empty() || std::exchange(posted_, true)) return;
     little = queue_bytes_ <= kInlineSendBytesMax;
   }
-  const auto post = [this] { loop_.Post([self = shared_from_this()] { self->Drain(); }); };
-  // TryRun wakes the loop for what is posted inside it. A plain post to a sleeping loop may be held
-  // until the caller's round ends (net::InlinePosts), and so wait for the round's sync.
-  if (!loop_.TryRun([&] { little ? Drain() : post(); })) post();
+  if (little && loop_.TryRun([this] { Drain(); })) return;
+  loop_.Post([self = shared_from_this()] { self->Drain(); });
+  loop_.WakeIfPosted();  // or the messages might wait for the sync of the caller's round
 }
 
 bool OutgoingStream::closed() const {
