@@ -7,6 +7,7 @@
 #include <set>
 
 #include "base/status.h"
+#include "catalog/damage.h"
 #include "catalog/replacements.h"
 #include "catalog/rollup.h"
 #include "ledger/names.h"
@@ -149,11 +150,7 @@ void KeepWhatMayComeBack(catalog::Time now, const catalog::Inventory& inventory,
   const auto lost = [](const catalog::Object& o) { return !o.pruned && !catalog::Usable(o); };
   if (plan->deletions.empty() || std::ranges::none_of(inventory.objects, lost)) return;
 
-  catalog::Inventory intact = inventory;
-  for (catalog::Object& object : intact.objects) {
-    if (object.stores.empty()) object.stores = object.damaged;
-    object.damaged.clear();
-  }
+  const catalog::Inventory intact = catalog::WithoutDamage(inventory);
   std::set<std::string> would_go;
   for (const catalog::Deletion& deletion : catalog::Retain(now, intact, policy).deletions) {
     would_go.insert(deletion.name);

@@ -1,8 +1,11 @@
 #include "ops/remains.h"
 
+#include <set>
 #include <string>
+#include <utility>
 
 #include "base/status.h"
+#include "catalog/damage.h"
 #include "catalog/plan.h"
 
 namespace ops {
@@ -10,15 +13,11 @@ namespace ops {
 absl::Status WithWhatRemains(const absl::Status& failure, const catalog::Inventory& inventory,
                              const std::vector<repository::BadCopy>& bad_copies) {
   if (!absl::IsDataLoss(failure) || bad_copies.empty()) return failure;
-  catalog::Inventory remaining = inventory;
-  for (catalog::Object& object : remaining.objects) {
-    for (const repository::BadCopy& bad : bad_copies) {
-      if (bad.name != object.name || !absl::IsDataLoss(bad.why)) continue;
-      object.stores.erase(bad.store);
-      object.damaged.insert(bad.store);
-    }
+  std::set<std::pair<std::string, std::string>> damaged;
+  for (const repository::BadCopy& bad : bad_copies) {
+    if (absl::IsDataLoss(bad.why)) damaged.emplace(bad.name, bad.store);
   }
-  const std::string flags = catalog::NewestPointFlags(remaining);
+  const std::string flags = catalog::NewestPointFlags(catalog::WithDamage(inventory, damaged));
   if (flags.empty()) {
     return base::MakeStatus(failure.code(), "{}; without it nothing can be restored",
                             base::Message(failure));
