@@ -32,7 +32,7 @@ std::string SnapshotText(const agent::BackupResult& result) {
                   o.last_revision, seconds,
                   SizeText(static_cast<uint64_t>(static_cast<double>(o.plain_bytes) / seconds)),
                   result.yielded ? ", yielding to writers (`snapshot_bandwidth`)" : "");
-  out += fmt::format("check      tree ok · {} keys · {} prefixes\n", CountText(o.key_count),
+  out += fmt::format("check      db file intact · {} keys · {} prefixes\n", CountText(o.key_count),
                      o.prefix_counts.size());
   std::string proofs;
   for (const catalog::Proof& proof : o.proofs) {

@@ -129,7 +129,7 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
   } else {
     out += "proof      NONE: restored because of --unproven\n";
   }
-  out += fmt::format("identity   token {} · member {} · ", report.token, report.name);
+  out += fmt::format("cluster    token {} · member {} · ", report.token, report.name);
   out += report.bumped_to > 0
              ? fmt::format("revision bumped to {} and marked compacted\n", report.bumped_to)
              : std::string("revision kept\n");
