@@ -80,7 +80,7 @@ def exported(keeper, revision):
     return {row["key"]: (b64(row["value"]), row["create_revision"], row["mod_revision"], row["version"], int(row.get("lease", 0))) for row in rows}
 
 
-def sweep(how, choose):
+def sweep(how, choose, every_revision=False):
     print("seed", SEED)
     random = rng("sweep")
     with rig("engram", segment=0.1, policy_more=", roll_ups: [1s], parts_stay: 0s") as r:
@@ -106,7 +106,7 @@ def sweep(how, choose):
                 path.write_bytes(data)
             what = f"{name} {how} at {at}"
 
-            for revision in {max(states), *random.sample(sorted(states), 2)}:
+            for revision in states if every_revision else {max(states), *random.sample(sorted(states), 2)}:
                 got = exported(keeper, revision)
                 assert got == states[revision] or (got is None and revision not in wanted), f"{what}: revision {revision}"
             verified = keeper.run("verify", "--all")
@@ -114,7 +114,9 @@ def sweep(how, choose):
             merged = how == "removed" and path.suffix == ".jsonl" and len(records_of(path)) >= 32
             assert verified.code == DAMAGED and ("is missing" if merged else path.name) in verified.out, f"{what}: {verified}"
             if wanted != restorable(objects, set()):
-                assert not keeper.json("status")[0]["protected"], what
+                # The stopped daemon is a risk too, so the reason counts.
+                status, = keeper.json("status")
+                assert not status["protected"] and any("no intact copy" in risk for risk in status["risks"]), f"{what}: {status}"
 
             # The next backup is the old writer's, and is read without its state directory.
             shutil.rmtree(keeper.state_dir)
@@ -140,4 +142,4 @@ def test_one_object_of_each_kind(how):
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["flipped", "removed"])
 def test_every_object(how):
-    sweep(how, lambda paths, _: paths)
+    sweep(how, lambda paths, _: paths, every_revision=True)

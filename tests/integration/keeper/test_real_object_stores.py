@@ -1,4 +1,4 @@
-"""Backup, verify, prune and restore of a snapshot over 16 MiB on real S3 servers. Each is skipped unless its program is on PATH."""
+"""Backup, verify, prune and restore of a snapshot over 16 MiB on real S3 servers. All but versitygw, which is built, are skipped unless they are on PATH."""
 import contextlib
 import hashlib
 import json
@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 from bucket_rig import back_up_verify_prune_restore, isolated_environment, use_bucket
-from rig import free_port, rig, spawn, tool, wait_for
+from rig import free_port, program, rig, spawn, tool, wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -40,6 +40,15 @@ def r():
     with rig("engram", segment=0) as made:
         (made.folder / "data").mkdir()
         yield made
+
+
+def test_versitygw(r):
+    port = free_port()
+    (r.folder / "data/backups").mkdir()
+    with serving(r.folder, port, [program("versitygw", "versitygw"), f"--port=127.0.0.1:{port}", "--access=tester", "--secret=not-a-secret", "posix",
+                                  r.folder / "data"]) as url:
+        use_bucket(r, url)
+        back_up_verify_prune_restore(r)
 
 
 def test_rclone(r):
