@@ -11,6 +11,7 @@
 #include "catalog/rollup.h"
 #include "catalog/windows.h"
 #include "config/units.h"
+#include "ledger/findings.h"
 
 namespace agent {
 namespace {
@@ -37,8 +38,7 @@ bool LossIsAcknowledged(const ledger::Catalog& known, const catalog::Containers&
   for (const std::string& store : object.damaged) {
     for (const std::string& name :
          {object.name, *object.In(store).name, containers.OutermostOf(object)}) {
-      if (ledger::IsAcknowledged(known, fmt::format("store {}: {} is lost", store, name)))
-        return true;
+      if (ledger::IsAcknowledged(known, ledger::LostCopyFinding(store, name))) return true;
     }
   }
   return false;

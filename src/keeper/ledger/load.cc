@@ -511,7 +511,11 @@ Fact Acknowledgement(const std::string& cluster, const std::string& finding) {
 }
 
 bool IsAcknowledged(const Catalog& catalog, const std::string& finding) {
-  return catalog.acknowledgements.contains(NameOfFinding(catalog.inventory.cluster, finding));
+  const auto has = [&](const std::string& text) {
+    return catalog.acknowledgements.contains(NameOfFinding(catalog.inventory.cluster, text));
+  };
+  const std::optional<std::string> by_id = WithStoreId(catalog.store_ids, finding);
+  return has(finding) || (by_id.has_value() && has(*by_id));
 }
 
 absl::StatusOr<Catalog> LoadCatalog(base::Clock& clock, const std::vector<ReadableStore>& stores,

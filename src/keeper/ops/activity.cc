@@ -51,7 +51,7 @@ void RemoveCachesOfLostTimelines(const Context& context, const catalog::Inventor
 template <typename Use>
 auto WithIndex(const Context& context, const Backups& backups, const catalog::Timeline& timeline,
                const Use& use) {
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   const changes::Cache cache = CacheOf(context, backups, timeline.Name());
   changes::Index index(changes::ArchivedPieces(backups.inventory(), timeline),
                        SegmentFetcher(context, fetcher), cache);
@@ -78,7 +78,7 @@ changes::Minutes EstimateMinutes(const std::vector<catalog::Piece>& pieces) {
 
 absl::StatusOr<nlohmann::json> MeasureSnapshot(const Context& context, const Backups& backups,
                                                const catalog::Object& snapshot) {
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   changes::SizeCounter counter;
   RETURN_IF_ERROR(ForEachSnapshotRecord(context, fetcher, snapshot,
                                         [&](const changes::Event& event) { counter.Add(event); }));

@@ -137,10 +137,9 @@ absl::StatusOr<ApplyResult> Apply(const Context& context, const ApplyRequest& re
     WarnOfSilent(context, survey);
     return CheckBump(backups.inventory(), agreed, new_id);
   };
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   auto report = restore::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                              PlanFor(context, backups, point), options, {});
-  RecordDamage(context, backups, fetcher);
   if (!report.ok()) return RestoreFailure(report.status());
   RestrictDirectories(context, options);
   for (const std::string& note : report->built.notes) context.messages.Note(note);

@@ -3,14 +3,21 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <chrono>
+#include <optional>
+#include <utility>
 
 #include "base/bytes.h"
 #include "base/status.h"
 #include "maintenance/import.h"
+#include "ops/put_back.h"
 #include "repository/store_contents.h"
+#include "text/format.h"
 
 namespace ops {
 namespace {
+
+constexpr size_t kFindingsShownMax = 3;
 
 void WarnOfStoreProblems(const Context& context, const Backups& backups) {
   Messages& messages = context.messages;
@@ -22,7 +29,21 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
   for (const auto& [store, why] : backups.catalog().unreadable) {
     messages.Warn(fmt::format("store {}: {}", store, base::Message(why)));
   }
-  for (const std::string& finding : backups.catalog().findings) messages.Warn(finding);
+  // One unknown signing key makes a finding of every chunk of a log.
+  const std::vector<std::string>& findings = backups.catalog().findings;
+  const size_t shown = std::min(findings.size(), kFindingsShownMax);
+  for (size_t i = 0; i < shown; ++i) messages.Warn(findings[i]);
+  if (shown < findings.size()) {
+    messages.Warn(fmt::format("`engram-keeper verify` lists all {} findings", findings.size()));
+  }
+  const auto untrusted = [](const std::string& finding) {
+    return finding.find("not among the trusted") != std::string::npos;
+  };
+  if (std::ranges::any_of(findings, untrusted)) {
+    messages.Note(
+        "if that key is yours, add it to trusted_signers (--trusted-signer); `list "
+        "--trust-any-signer` prints it");
+  }
 }
 
 }  // namespace
@@ -41,6 +62,14 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
   }
   // This costs requests, so it is done only for `verify` or to explain an empty store.
   if (backups.catalog().logs == 0 || purpose == Purpose::kVerify) FindHiddenLogs(context, &backups);
+  if (purpose == Purpose::kInspect || purpose == Purpose::kVerify) {
+    for (const auto& [timeline, name] : ForgottenObjects(context, backups)) {
+      backups.catalog().findings.push_back(
+          fmt::format("this host stored {}, which is gone with the end of its log: the store was "
+                      "put back from a copy; run `engram-keeper backup`",
+                      name));
+    }
+  }
   WarnOfStoreProblems(context, backups);
   return backups;
 }
@@ -67,17 +96,37 @@ void FindHiddenLogs(const Context& context, Backups* backups) {
   }
 }
 
-repository::Fetcher FetcherOf(const Context& context, const Backups& backups) {
-  return backups.NewFetcher(
-      [&messages = context.messages](const std::string& line) { messages.Warn(line); });
+RecordingFetcher::RecordingFetcher(const Context& context, const Backups& backups,
+                                   std::vector<ledger::ReadableStore> stores)
+    : Fetcher(
+          context.env.clock, std::move(stores), backups.keys().identities,
+          [&backups] { return backups.Load(); },
+          [&messages = context.messages](const std::string& line) { messages.Warn(line); }),
+      messages_(context.messages),
+      backups_(backups) {}
+
+RecordingFetcher::~RecordingFetcher() {
+  const absl::Status recorded = backups_.RecordDamage(bad_copies());
+  if (recorded.ok()) return;
+  messages_.Warn(fmt::format("the damage was not recorded ({}): run `engram-keeper verify`",
+                             base::Message(recorded)));
 }
 
-void RecordDamage(const Context& context, const Backups& backups,
-                  const repository::Fetcher& fetcher) {
-  const absl::Status recorded = backups.RecordDamage(fetcher.bad_copies());
-  if (recorded.ok()) return;
-  context.messages.Warn(fmt::format("the damage was not recorded ({}): run `engram-keeper verify`",
-                                    base::Message(recorded)));
+void TellAgeOfNewestHead(const Context& context, const Backups& backups) {
+  std::optional<catalog::Time> newest;
+  for (const ledger::StoredLog& log : backups.catalog().stored_logs) {
+    for (const auto& [store, copy] : log.copies) {
+      if (copy.head.has_value()) newest = std::max(newest, std::optional(copy.head->at));
+    }
+  }
+  if (!newest.has_value()) {
+    return context.messages.Warn("no log head can be read, so newer backups may be missing");
+  }
+  const base::Duration age = context.env.clock.Wall() - *newest;
+  context.messages.Note(
+      fmt::format("the newest log head was signed at {}, {} {}", text::TimeText(*newest),
+                  text::SpanText(std::chrono::abs(age)),
+                  age >= base::Duration(0) ? "ago" : "ahead of this machine's clock"));
 }
 
 void OpenSegments(const Context& context, Backups* backups, const std::string& name) {

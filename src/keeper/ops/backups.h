@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "catalog/inventory.h"
@@ -28,11 +29,24 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose = Pu
 // Adds a finding for each bucket in which delete markers hide logs of the cluster.
 void FindHiddenLogs(const Context& context, Backups* backups);
 
-// What it has to work around becomes warnings.
-repository::Fetcher FetcherOf(const Context& context, const Backups& backups);
-// Records the damage that the fetcher came across, if this host may. Call it also after a failure.
-void RecordDamage(const Context& context, const Backups& backups,
-                  const repository::Fetcher& fetcher);
+// The fetcher of every operation. What it has to work around becomes warnings. When it is destroyed
+// it records the damage that it came across, if this host may. The arguments outlive it.
+class RecordingFetcher final : public repository::Fetcher {
+ public:
+  RecordingFetcher(const Context& context, const Backups& backups)
+      : RecordingFetcher(context, backups, backups.readable()) {}
+  // Reads only from `stores`.
+  RecordingFetcher(const Context& context, const Backups& backups,
+                   std::vector<ledger::ReadableStore> stores);
+  ~RecordingFetcher();
+
+ private:
+  Messages& messages_;
+  const Backups& backups_;
+};
+
+// Adds a note. A store that was put back as a whole is consistent: only this age shows that.
+void TellAgeOfNewestHead(const Context& context, const Backups& backups);
 
 // Lists the segments of roll-ups one by one: those that `name` may mean for FindObject, or all if
 // it is empty. Where that fails there is a warning, and their blocks stay.

@@ -103,11 +103,9 @@ absl::StatusOr<ExtractBundleResult> ExtractBundle(const Context& context,
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
   ASSIGN_OR_RETURN(const catalog::Object* chosen,
                    ChooseBundle(context, backups.inventory(), request.name));
-  repository::Fetcher fetcher = FetcherOf(context, backups);
-  const absl::StatusOr<std::string> tar = fetcher.FetchBytes(*chosen);
-  RecordDamage(context, backups, fetcher);
-  RETURN_IF_ERROR(tar.status());
-  auto files = bundle::Extract(*tar, request.options);
+  RecordingFetcher fetcher(context, backups);
+  ASSIGN_OR_RETURN(const std::string tar, fetcher.FetchBytes(*chosen));
+  auto files = bundle::Extract(tar, request.options);
   if (absl::IsAlreadyExists(files.status())) return WithExit(kUnsafe, files.status());
   RETURN_IF_ERROR(files.status());
   if (!files->owners_kept)

@@ -247,9 +247,7 @@ void WarnOfUnknownChanges(const Context& context, const ChangeRange& range,
   // The stores learn of an idle cluster once a minute.
   const base::Duration slack = std::chrono::minutes(2) + context.cluster.policy.segment_every;
   if (range.last <= result.archived_revision || range.until <= result.archived_until) return;
-  const std::string end =
-      fmt::format("the archive ends at revision {} ({}): later changes are unknown",
-                  result.archived_revision, text::TimeText(result.archived_until));
+  const std::string end = EndOfChangesText(result.archived_revision, result.archived_until);
   if (std::min(range.until, context.env.clock.Wall()) > result.archived_until + slack) {
     context.messages.Warn(end);
   } else {
@@ -318,7 +316,7 @@ absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& bac
   }
   FindArchiveGaps(inventory, parts, pieces, range, &result);
 
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   ASSIGN_OR_RETURN(ObjectReader reader,
                    ObjectReader::Open(context, backups,
                                       {.encryption_config_file = request.encryption_config_file}));

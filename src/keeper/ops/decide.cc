@@ -34,6 +34,15 @@ absl::StatusOr<DecisionResult> Keep(const Context& context, const KeepRequest& r
   ASSIGN_OR_RETURN(Backups backups, OpenBackups(context));
   OpenSegments(context, &backups, request.object);
   ASSIGN_OR_RETURN(const catalog::Object* object, FindObject(backups.inventory(), request.object));
+  if (!request.release && object->pruned) {
+    return Failure(kGap,
+                   fmt::format("{} was pruned, so it cannot be kept; `list` shows what is left",
+                               object->name));
+  }
+  if (!request.release && !object->Available()) {
+    context.messages.Warn(
+        fmt::format("{} has no intact copy: the pin counts once it is put back", object->name));
+  }
   return RecordDecision(backups, *object,
                         {ledger::Pinned{.name = object->name, .pinned = !request.release}});
 }

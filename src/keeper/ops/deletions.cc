@@ -293,7 +293,7 @@ class DeletionFinder {
       missing.insert(*key);
     };
 
-    repository::Fetcher fetcher = FetcherOf(context_, backups_);
+    RecordingFetcher fetcher(context_, backups_);
     for (const catalog::Piece& piece : changes::ArchivedPieces(backups_.inventory(), timeline_)) {
       if (piece.first > result_->first_revision || piece.segment->last_seen.to < began - kLeadTime)
         continue;
@@ -411,33 +411,22 @@ class DeletionFinder {
           "the archive begins at revision {}; earlier deletions are not known", range.first));
     }
     range.first = std::max(range.first, first);
-    if (range.first > range.last) {
-      return Failure(kGap, fmt::format("the backups end at revision {} ({}), before --since",
-                                       range.last, text::TimeText(windows.back().to)));
-    }
+    const std::string end = EndOfChangesText(range.last, windows.back().to);
+    if (range.first > range.last) return Failure(kGap, "--since is too late: " + end);
 
-    const auto note_end = [&] {
-      context_.messages.Note(fmt::format("the backups end at {}; later deletions are not known",
-                                         text::TimeText(windows.back().to)));
-    };
     if (request_.until.empty()) {
-      note_end();
+      context_.messages.Note(end);
       return range;
     }
     ASSIGN_OR_RETURN(const catalog::Target to, ParseRangeEnd(context_, request_.until, "--until"));
     if (const auto* revision = std::get_if<int64_t>(&to)) {
-      if (*revision > range.last) {
-        context_.messages.Warn(
-            fmt::format("the backups end at revision {}, before --until: run again in a moment for "
-                        "the later deletions",
-                        range.last));
-      }
+      if (*revision > range.last) context_.messages.Warn(end + ": run again in a moment");
       range.last = std::min(range.last, *revision);
     }
     if (const auto* time = std::get_if<catalog::Time>(&to)) {
       ASSIGN_OR_RETURN(const catalog::RestorePoint point, revision_at(EndOfShownSecond(*time)));
       range.last = std::max(point.revision, point.possibly);
-      if (*time > windows.back().to) note_end();
+      if (*time > windows.back().to) context_.messages.Note(end);
     }
     if (range.last < range.first)
       return Failure(kUsage, "no revision lies between --since and --until");
@@ -458,7 +447,7 @@ class DeletionFinder {
     RETURN_IF_ERROR(LoadState(base_revision));
     removals_.clear();
     undelete::DeletionTracker tracker(std::move(found_.versions), read_);
-    repository::Fetcher fetcher = FetcherOf(context_, backups_);
+    RecordingFetcher fetcher(context_, backups_);
     for (const catalog::Piece& piece : catalog::Cover(parts.segments, needed)) {
       ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(*piece.segment));
       RETURN_IF_ERROR(

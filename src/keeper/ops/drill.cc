@@ -151,7 +151,7 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   options.scratch_dir = base::JoinPath(folder->path(), "drill");
 
   // Any host's bundle serves a drill; this host's names the KMS sockets that are here.
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   const auto picked = restore::PickBundle(inventory, ThisHostOf(context));
   if (const catalog::Object* files = picked.ok() ? picked->object : FindBundle(inventory, "")) {
     ASSIGN_OR_RETURN(options.bundle_tar, fetcher.FetchBytes(*files));
@@ -164,7 +164,6 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   ASSIGN_OR_RETURN(result.report,
                    drill::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                               inventory, point, options, on_phase));
-  RecordDamage(context, backups, fetcher);
   const auto stored = StoreReport(context, backups, result.report, *point.base);
   if (stored.ok()) {
     result.stored_as = *stored;

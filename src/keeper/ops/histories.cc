@@ -66,7 +66,7 @@ absl::StatusOr<restore::Histories> LoadHistories(const Context& context, const B
   RETURN_IF_ERROR(NarrowByIndex(context, backups, &query));
   ASSIGN_OR_RETURN(const auto folder,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   const std::vector<restore::HistoryQuery> parts = SplitHistoryQuery(backups.inventory(), query);
   std::vector<absl::StatusOr<restore::Histories>> results(parts.size());
   const std::string dir = folder->path();
@@ -79,7 +79,6 @@ absl::StatusOr<restore::Histories> LoadHistories(const Context& context, const B
     for (size_t i = 0; i < readers.size(); ++i) readers[i] = std::jthread(read, i);
     read(parts.size() - 1);
   }
-  RecordDamage(context, backups, fetcher);
 
   // A segment knows the time of a change better than a snapshot.
   restore::Histories histories;

@@ -57,6 +57,14 @@ absl::Status PrepareDirectories(const Context& context, const std::string& owner
     }
     options->owner = *parsed;
   }
+  for (const config::Store& store : context.config.stores) {
+    if (store.path.empty() ||
+        !AbsolutePath(options->data_dir).starts_with(AbsolutePath(store.path) + "/"))
+      continue;
+    context.messages.Warn(fmt::format(
+        "{} is inside store {}, which then holds the cluster's data unencrypted: move it out",
+        options->data_dir, store.name));
+  }
   return restore::CheckDirectories(context.env.files, {.data_dir = options->data_dir,
                                                        .wal_dir = options->wal_dir,
                                                        .move_old_to = options->move_old_to});

@@ -35,9 +35,8 @@ absl::Status AddKeysOfFile(const std::string& file, kube::Decrypter& decrypter) 
 
 void AddKeysOfBundle(const Context& context, const Backups& backups, const catalog::Object& bundle,
                      kube::Decrypter& decrypter) {
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   const absl::StatusOr<std::string> tar = fetcher.FetchBytes(bundle);
-  RecordDamage(context, backups, fetcher);
   const absl::Status added = tar.ok() ? decrypter.AddBundle(*tar) : tar.status();
   if (added.ok()) return;
   context.messages.Warn(fmt::format("cannot read the encryption configuration of {}: {}",
@@ -94,11 +93,10 @@ absl::StatusOr<OpenedPoint> OpenPoint(const Context& context, const Backups& bac
   OpenedPoint opened;
   ASSIGN_OR_RETURN(opened.folder,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
-  repository::Fetcher fetcher = FetcherOf(context, backups);
-  auto db = restore::Moment::Open(context.env.files, context.env.clock, context.env.random, fetcher,
-                                  backups.inventory(), point, opened.folder->path());
-  RecordDamage(context, backups, fetcher);
-  ASSIGN_OR_RETURN(opened.db, std::move(db));
+  RecordingFetcher fetcher(context, backups);
+  ASSIGN_OR_RETURN(
+      opened.db, restore::Moment::Open(context.env.files, context.env.clock, context.env.random,
+                                       fetcher, backups.inventory(), point, opened.folder->path()));
   return opened;
 }
 

@@ -230,9 +230,7 @@ void NoteEndOfBackups(const Context& context, const catalog::Inventory& inventor
   if (timeline != inventory.timelines.back()) return;
   const std::vector<catalog::Window> windows = catalog::FindWindows(inventory, timeline).windows;
   if (windows.empty()) return;
-  context.messages.Note(
-      fmt::format("the backups end at revision {} ({}); later changes are not known",
-                  windows.back().last_revision, text::TimeText(windows.back().to)));
+  context.messages.Note(EndOfChangesText(windows.back().last_revision, windows.back().to));
 }
 
 void AddObjectName(const kube::ObjectKey& key, nlohmann::json& json) {

@@ -146,7 +146,7 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(const Context& context,
                                                        const restore::HostFlags& host_flags) {
   const catalog::Inventory& inventory = backups.inventory();
   const restore::Plan materials = PlanFor(context, backups, point);
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   if (members.empty()) {
     auto recorded = RecordedMembers(context, fetcher, materials);
     if (!recorded.ok()) return WithWhatRemains(recorded.status(), inventory, fetcher.bad_copies());
@@ -208,6 +208,7 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   const auto plan =
       MakeRecoveryPlan(context, *backups, point, survey, std::move(members), request.host);
   if (!plan.ok()) return RestoreFailure(plan.status());
+  TellAgeOfNewestHead(context, *backups);
   PlanResult result = Recovery{.plan = *plan,
                                .steps = restore::MakeRunbook(*plan, RunbookAccess(context)),
                                .file = request.out_file};

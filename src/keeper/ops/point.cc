@@ -13,6 +13,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/coverage.h"
+#include "catalog/damage.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "config/units.h"
@@ -151,12 +152,7 @@ absl::StatusOr<catalog::RestorePoint> PointOrFailure(
   if (found.ok() && std::holds_alternative<catalog::RestorePoint>(*found)) {
     return std::get<catalog::RestorePoint>(*found);
   }
-  catalog::Inventory repaired = inventory;
-  for (catalog::Object& object : repaired.objects) {
-    if (object.damaged.empty()) continue;
-    object.stores = object.damaged;
-    object.damaged.clear();
-  }
+  const catalog::Inventory repaired = catalog::WithoutDamage(inventory);
   const auto intact = catalog::Find(repaired, target, timeline);
   const bool only_damage = intact.ok() && std::holds_alternative<catalog::RestorePoint>(*intact);
   return Failure(only_damage ? kDamaged : kGap, found.ok()
@@ -182,14 +178,12 @@ absl::StatusOr<std::string> FetchSegmentAt(repository::Fetcher& fetcher, const B
 absl::StatusOr<catalog::Found> RefineByTime(const Context& context, const Backups& backups,
                                             const catalog::RestorePoint& coarse,
                                             const catalog::Piece& piece, catalog::Time time) {
-  repository::Fetcher fetcher = FetcherOf(context, backups);
-  const absl::StatusOr<std::string> bytes = FetchSegmentAt(fetcher, backups, *piece.segment, time);
-  if (!bytes.ok()) RecordDamage(context, backups, fetcher);
-  RETURN_IF_ERROR(bytes.status());
+  RecordingFetcher fetcher(context, backups);
+  ASSIGN_OR_RETURN(const std::string bytes, FetchSegmentAt(fetcher, backups, *piece.segment, time));
   int64_t certainly = 0;
   int64_t possibly = 0;
   int64_t last_read = 0;
-  RETURN_IF_ERROR(events::ReadSegment(*bytes, [&](const events::RevisionView& revision) {
+  RETURN_IF_ERROR(events::ReadSegment(bytes, [&](const events::RevisionView& revision) {
                     last_read = revision.revision;
                     if (revision.revision > piece.last) return absl::OkStatus();
                     if (revision.seen_to <= time) certainly = revision.revision;
@@ -258,6 +252,11 @@ catalog::Time EndOfShownSecond(catalog::Time until) {
   constexpr base::Duration kSecond = std::chrono::seconds(1);
   const bool whole = until < catalog::Time::max() - kSecond && until % kSecond == base::Duration(0);
   return whole ? until + kSecond - base::Duration(1) : until;
+}
+
+std::string EndOfChangesText(int64_t revision, catalog::Time time) {
+  return fmt::format("the recorded changes end at revision {} ({}); later ones are not known",
+                     revision, text::TimeText(time));
 }
 
 absl::StatusOr<std::optional<catalog::Timeline>> ParseTimeline(const std::string& name) {

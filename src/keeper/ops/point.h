@@ -31,6 +31,9 @@ absl::StatusOr<catalog::Target> ParseRangeEnd(const Context& context, const std:
 // Times are shown to the second, so a range that ends at a whole second includes all of it.
 catalog::Time EndOfShownSecond(catalog::Time until);
 
+// What a command that shows changes says of those after the last one that it can know.
+std::string EndOfChangesText(int64_t revision, catalog::Time time);
+
 // How the target is restored; the point refers to the inventory of `backups`. For a time, the
 // segment that spans it is read if an identity is there. Warns if the point is suspect. Fails with
 // kGap, with kDamaged if only damage is in the way, and with kUnproven for `latest` during an

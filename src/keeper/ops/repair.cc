@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "base/status.h"
+#include "ledger/findings.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
 #include "ops/copy.h"
@@ -44,7 +45,7 @@ absl::StatusOr<RepairResult> Repair(const Context& context) {
   ASSIGN_OR_RETURN(result.restored,
                    maintenance::RestoreCopies(backups, /*check=*/true, folder->path()));
   std::erase_if(result.restored.failed, [&](const repository::BadCopy& copy) {
-    const std::string loss = fmt::format("store {}: {} is lost", copy.store, copy.name);
+    const std::string loss = ledger::LostCopyFinding(copy.store, copy.name);
     return repository::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss);
   });
   result.log_findings = backups.catalog().findings;

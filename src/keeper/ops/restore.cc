@@ -13,7 +13,6 @@
 #include "ops/import.h"
 #include "ops/remains.h"
 #include "ops/survey.h"
-#include "text/format.h"
 
 namespace ops {
 namespace {
@@ -25,24 +24,6 @@ absl::StatusOr<std::vector<ledger::ReadableStore>> StoresToRead(const Backups& b
   std::erase_if(chosen, [&](const ledger::ReadableStore& store) { return store.name != only; });
   if (!chosen.empty()) return chosen;
   return Failure(kUsage, fmt::format("--from {}: no such store, or it cannot be opened", only));
-}
-
-// A store that was put back as a whole is consistent. Only its age shows that.
-void TellAgeOfNewestHead(const Context& context, const ledger::Catalog& known) {
-  std::optional<catalog::Time> newest;
-  for (const ledger::StoredLog& log : known.stored_logs) {
-    for (const auto& [store, copy] : log.copies) {
-      if (copy.head.has_value()) newest = std::max(newest, std::optional(copy.head->at));
-    }
-  }
-  if (!newest.has_value()) {
-    return context.messages.Warn("no log head can be read, so newer backups may be missing");
-  }
-  const base::Duration age = context.env.clock.Wall() - *newest;
-  context.messages.Note(
-      fmt::format("the newest log head was signed at {}, {} {}", text::TimeText(*newest),
-                  text::SpanText(std::chrono::abs(age)),
-                  age >= base::Duration(0) ? "ago" : "ahead of this machine's clock"));
 }
 
 }  // namespace
@@ -72,13 +53,9 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
       above_own, restore::SafeRevision(backups.inventory(), context.env.clock.Wall(), live));
   if (request.on_plan) request.on_plan(result.plan, result.loss);
 
-  repository::Fetcher fetcher(
-      context.env.clock, std::move(sources), backups.keys().identities,
-      [&] { return backups.Load(); },
-      [&](const std::string& line) { context.messages.Warn(line); });
+  RecordingFetcher fetcher(context, backups, std::move(sources));
   auto report = restore::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                              result.plan, options, {.fetched = request.on_progress});
-  RecordDamage(context, backups, fetcher);
   if (!report.ok()) {
     // With --from, another store may well have what this one lacks.
     if (!request.from_store.empty()) return RestoreFailure(report.status());
@@ -86,7 +63,7 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
         WithWhatRemains(report.status(), backups.inventory(), fetcher.bad_copies()));
   }
   RestrictDirectories(context, options);
-  TellAgeOfNewestHead(context, backups.catalog());
+  TellAgeOfNewestHead(context, backups);
   result.report = *std::move(report);
   return result;
 }

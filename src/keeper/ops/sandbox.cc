@@ -63,7 +63,7 @@ absl::StatusOr<std::unique_ptr<Sandbox>> Sandbox::Restore(const Context& context
   ASSIGN_OR_RETURN(const int peer_port, FreeSandboxPort());
 
   // No bump: the revisions are part of what is inspected.
-  repository::Fetcher fetcher = FetcherOf(context, backups);
+  RecordingFetcher fetcher(context, backups);
   auto report = restore::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                              PlanFor(context, backups, point),
                              {.data_dir = base::JoinPath(state->folder->path(), "data"),
@@ -72,7 +72,6 @@ absl::StatusOr<std::unique_ptr<Sandbox>> Sandbox::Restore(const Context& context
                               .bump = false,
                               .for_inspection = true},
                              {});
-  RecordDamage(context, backups, fetcher);
   if (!report.ok()) return RestoreFailure(report.status());
   if (report->auth_enabled) {
     context.messages.Warn(

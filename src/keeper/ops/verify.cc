@@ -8,9 +8,11 @@
 #include <utility>
 
 #include "base/status.h"
+#include "ledger/findings.h"
 #include "maintenance/verify.h"
 #include "ops/backups.h"
 #include "ops/copy.h"
+#include "ops/put_back.h"
 #include "repository/heal.h"
 #include "repository/notes.h"
 
@@ -29,11 +31,6 @@ void RecordVerified(const Context& context, const std::vector<ledger::ReadableSt
     context.messages.Warn(fmt::format("the result is not recorded: {}", base::Message(noted)));
 }
 
-// Acknowledgements refer to this text, so it must not change.
-std::string LostCopyText(const repository::BadCopy& copy) {
-  return fmt::format("store {}: {} is lost", copy.store, copy.name);
-}
-
 // The findings, and the bad copies that `copy` cannot repair.
 std::vector<std::string> Irreparable(const Backups& backups,
                                      const maintenance::VerifyResult& found) {
@@ -47,7 +44,7 @@ std::vector<std::string> Irreparable(const Backups& backups,
   for (const catalog::Object& object : backups.inventory().objects) {
     // `status` counts an object as lost that only stores outside the configuration have.
     if (object.Available() && std::none_of(object.stores.begin(), object.stores.end(), is_own)) {
-      std::string line = LostCopyText({.name = object.name, .store = own.front()});
+      std::string line = ledger::LostCopyFinding(own.front(), object.name);
       if (!ledger::IsAcknowledged(backups.catalog(), line)) lost.push_back(std::move(line));
       continue;
     }
@@ -57,7 +54,7 @@ std::vector<std::string> Irreparable(const Backups& backups,
       continue;
     }
     for (const std::string& store : bad->second) {
-      std::string line = LostCopyText({.name = object.name, .store = store});
+      std::string line = ledger::LostCopyFinding(store, object.name);
       if (!ledger::IsAcknowledged(backups.catalog(), line)) lost.push_back(std::move(line));
     }
   }
@@ -82,6 +79,10 @@ absl::Status ReloadFindings(const Context& context, Backups* backups) {
 
 absl::Status RepairDamagedLogs(const Context& context, Backups* backups) {
   if (backups->catalog().findings.empty()) return absl::OkStatus();
+  // That brings this host's log into the stores again.
+  for (const auto& [timeline, name] : ForgottenObjects(context, *backups)) {
+    RETURN_IF_ERROR(backups->Note(timeline, {}));
+  }
   ASSIGN_OR_RETURN(
       const ledger::LogRepair repair,
       repository::RepairLogs(context.env, context.config, backups->readable(), backups->catalog()));
@@ -98,6 +99,9 @@ absl::Status AcknowledgeLosses(const Context& context, const maintenance::Verify
   std::vector<ledger::Fact> facts;
   for (const std::string& line : Irreparable(*backups, found)) {
     facts.push_back(ledger::Acknowledgement(context.cluster.name, line));
+    if (const auto by_id = ledger::WithStoreId(backups->catalog().store_ids, line)) {
+      facts.push_back(ledger::Acknowledgement(context.cluster.name, *by_id));
+    }
   }
   if (facts.empty()) return absl::OkStatus();
   if (timelines.empty())
@@ -180,9 +184,9 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
   result.empty = found.empty;
   result.acknowledged = backups.catalog().acknowledged;
   for (const repository::BadCopy& copy : found.bad) {
-    if (repository::IsDamage(copy.why) &&
-        ledger::IsAcknowledged(backups.catalog(), LostCopyText(copy))) {
-      result.acknowledged.push_back(LostCopyText(copy));
+    const std::string loss = ledger::LostCopyFinding(copy.store, copy.name);
+    if (repository::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss)) {
+      result.acknowledged.push_back(loss);
     } else {
       result.bad.push_back(copy);
     }

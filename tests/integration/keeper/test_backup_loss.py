@@ -1,11 +1,12 @@
 """Ways in which backups were lost, or reported without being there. What is restored is compared with what the cluster itself returned."""
 import json
 import os
+import re
 import shutil
 import struct
 
 import pytest
-from rig import DAMAGED, OK, SHIFTED_CLOCK, UNREACHABLE, UNSAFE, compare, rig, wait_for
+from rig import DAMAGED, HOLE, OK, SHIFTED_CLOCK, UNPROVEN, UNREACHABLE, UNSAFE, compare, rig, wait_for
 
 KEEP_ONE = "retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}"
 
@@ -50,6 +51,11 @@ def acknowledge_old_state_directory(keeper):
     assert not report["bad"] and ["old copy" in finding for finding in report["log_findings"]] == [True], report
     keeper.ok("verify", "--acknowledge")
     keeper.ok("verify", "--all")
+
+
+def shift_clock(keeper, seconds):
+    (keeper.folder / "clock").write_bytes(struct.pack("q", seconds * 10**9))
+    keeper.env = {**os.environ, "LD_PRELOAD": SHIFTED_CLOCK, "ENGRAM_CLOCK_FILE": str(keeper.folder / "clock")}
 
 
 def add_store(keeper, name):
@@ -271,8 +277,7 @@ def test_the_last_pin_counts_whatever_the_ids_and_clocks_of_the_hosts(ids):
         for keeper, digit in zip((a, b), ids, strict=True):
             keeper.state_dir.mkdir(0o700, exist_ok=True)
             (keeper.state_dir / "writer").write_text(digit * 16 + "\n")
-        (r.folder / "clock").write_bytes(struct.pack("q", 3600 * 10**9))
-        b.env = {**os.environ, "LD_PRELOAD": SHIFTED_CLOCK, "ENGRAM_CLOCK_FILE": str(r.folder / "clock")}
+        shift_clock(b, 3600)
         point = str(backups(r, 3)[0][0])
         for keeper, flags in ((a, []), (b, ["--release"]), (a, [])):
             keeper.ok("keep", point, *flags)
@@ -316,3 +321,91 @@ def test_a_store_under_another_name_is_the_same_store():
         restores(r, newest, to="latest")
         r.keeper.objects(kind="fulls")[-1].unlink()
         assert r.keeper.run("verify").code != OK
+
+
+def test_an_acknowledged_loss_stays_so_under_any_name_of_the_store():
+    with rig("engram", segment=0) as r:
+        backups(r, 2)
+        r.keeper.objects(kind="fulls")[0].unlink()
+        bare = ["verify", "--store", str(r.keeper.store()), "--trusted-signer", r.keeper.signer]
+        assert r.keeper.plain(*bare).code == DAMAGED
+        r.keeper.ok("verify", "--acknowledge")
+        assert r.keeper.plain(*bare).code == OK
+        r.keeper.configure(stores=[{**r.keeper.stores[0], "name": "renamed"}])
+        r.keeper.ok("verify")
+        r.keeper.ok("status", "--check")
+
+
+def test_an_object_that_only_a_store_outside_the_configuration_has_can_be_acknowledged():
+    with rig("engram", segment=0) as r:
+        old = backups(r, 1)[0]
+        add_store(r.keeper, "new")
+        both = r.keeper.stores
+        newest = backups(r, 1)[0]
+        r.keeper.configure(stores=both[1:])
+        assert "no intact copy" in r.keeper.fails(UNPROVEN, "status", "--check").out
+        r.keeper.ok("verify", "--acknowledge")
+        r.keeper.ok("status", "--check")
+        restores(r, newest, to="latest")
+        r.keeper.configure(stores=both)
+        restores(r, old)
+
+
+@pytest.mark.parametrize("command", ["restore", "plan"])
+def test_a_store_that_was_put_back_shows_by_the_age_of_its_head(command):
+    with rig("engram", segment=0) as r:
+        revision = backups(r, 1)[0][0]
+        signed = json.loads(next(r.keeper.store().rglob("head.json")).read_text().splitlines()[0])["at"]
+        shift_clock(r.keeper, 3 * 3600)
+        flags = ["--data-dir", str(r.folder / "restored")] if command == "restore" else []
+        said = r.keeper.ok(command, "--to", str(revision), *flags).err
+        assert re.search(rf"newest log head was signed at {signed[:10]} {signed[11:19]}Z, 3 ?h.* ago", said), said
+
+
+def test_damage_that_plan_meets_is_recorded():
+    with rig("engram", segment=0) as r:
+        revision = backups(r, 1)[0][0]
+        flip(r.keeper.objects(kind="fulls")[0])
+        r.keeper.fails(DAMAGED, "plan", "--to", str(revision))
+        assert "newest snapshot is damaged" in r.keeper.fails(UNPROVEN, "status", "--check").out
+
+
+def test_the_state_directory_shows_that_a_store_was_put_back():
+    with rig("engram", segment=0) as r:
+        old = backups(r, 1)[0]
+        shutil.copytree(r.keeper.store(), r.folder / "copy")
+        backups(r, 1)
+        newest = r.keeper.objects(kind="fulls")[-1].name
+        shutil.rmtree(r.keeper.store())
+        shutil.move(r.folder / "copy", r.keeper.store())
+        assert "put back" in r.keeper.fails(UNPROVEN, "status", "--check").err
+        restores(r, old, to="latest")
+        assert newest in r.keeper.fails(DAMAGED, "verify").out
+        assert newest in r.keeper.ok("verify", "--acknowledge").out
+        backups(r, 1)
+        r.keeper.ok("verify")
+        r.keeper.ok("status", "--check")
+
+
+def test_a_pruned_snapshot_cannot_be_pinned():
+    with rig("engram", segment=0, cluster_more=KEEP_ONE) as r:
+        revision = str(backups(r, 3)[0][0])
+        r.keeper.ok("prune", "--yes")
+        assert "was pruned" in r.keeper.fails(HOLE, "keep", revision).err
+        assert not r.keeper.json("describe", revision)["pinned"]
+
+
+def test_an_unknown_signer_takes_few_lines_and_they_say_what_to_do():
+    with rig("engram", segment=0) as r:
+        backups(r, 8)
+        stranger = r.another_keeper("stranger", segment=0)
+        stranger.configure(stores=r.keeper.stores)
+        said = stranger.run("list").err
+        assert len(said.splitlines()) <= 7 and "trusted_signers" in said, said
+
+
+def test_a_restore_into_a_store_warns_of_the_plaintext():
+    with rig("engram", segment=0) as r:
+        backups(r, 1)
+        assert "unencrypted" in r.keeper.ok("restore", "--data-dir", str(r.keeper.store() / "restored")).err
+        assert "unencrypted" not in r.keeper.ok("restore", "--data-dir", f"{r.keeper.store()}-restored").err

@@ -89,6 +89,7 @@ def test_what_the_archive_lacks_is_said():
         damaged.write_bytes(content)
         run = keeper.fails(DAMAGED, "changes", "-o", "json")
         assert len(run.json["gaps"]) == 2 and [change["what"] for change in run.json["changes"]] == ["configmap/later -n pay"]
+        assert [o["name"] for o in keeper.json("list", "--all") if o["damaged"]] == [str(damaged.relative_to(keeper.store()))], "it is recorded"
 
 
 def test_history_reads_only_the_segments_that_the_index_names():
@@ -160,7 +161,7 @@ def test_where_the_backups_end_and_what_only_a_snapshot_dates_is_said():
         keeper.stop()
         workload.delete_namespace("pay")
 
-        assert f"ends at revision {last} " in keeper.ok("changes").err and "ends at" not in keeper.ok("changes", "--until", str(last)).err
+        assert f"end at revision {last} " in keeper.ok("changes").err and "end at" not in keeper.ok("changes", "--until", str(last)).err
         run = keeper.ok("history", "deploy/api", "-n", "pay")
         assert [" before 20" in line for line in run.out.splitlines()[1:]] == [True, False] and f"end at revision {last} " in run.err, run
         assert "1 of these versions is known only from snapshots" in keeper.ok("history", "/registry/deployments/pay/api").err

@@ -97,7 +97,7 @@ def test_a_range_is_typed_as_for_changes():
         shown = kube.keeper.json("changes", "--deleted")["changes"][0]["time"][:19] + "Z"
         for words in (["--since", "30m"], ["--since", shown, "--until", shown]):
             assert actions(kube.keeper.ok("undelete", *words, "-o", "json")) == {"configmap/a": "create"}
-        assert "before --until" in kube.keeper.ok("undelete", "--since", str(last), "--until", str(last + 1)).err
+        assert "run again in a moment" in kube.keeper.ok("undelete", "--since", str(last), "--until", str(last + 1)).err
 
 
 def test_killed_after_any_write_a_later_run_ends_the_same():
