@@ -49,7 +49,7 @@ member::CancelFlag CancelFlagOf(rpc::Call& call) {
 
 void DropIfAbandoned(rpc::Call& call, member::Proposal* proposal) {
   proposal->deadline = call.deadline();
-  proposal->cancelled = CancelFlagOf(call);
+  proposal->cancelled = member::CancelFlag(member::CancelFlag(), &call.abandoned());  // not owned
 }
 
 bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost) {

@@ -21,6 +21,7 @@ void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind k
 member::CancelFlag CancelFlagOf(rpc::Call& call);
 
 // Has `proposal` dropped if the client of `call` cancels or times out before it is proposed.
+// `proposal` must hold `call` until it is done.
 void DropIfAbandoned(rpc::Call& call, member::Proposal* proposal);
 
 // Whether there is room; if not, the call is answered with NoSpace once the alarm is up.

@@ -5,6 +5,7 @@
 // call was cancelled (then they are ignored).
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -62,6 +63,8 @@ class Call : public std::enable_shared_from_this<Call> {
   base::Duration started_at() const { return started_at_; }  // monotonic
   // Whether this call came from inside the process (the JSON gateway).
   bool local() const { return local_; }
+  // Set when the call ends other than by Finish or Respond.
+  const std::atomic<bool>& abandoned() const { return abandoned_; }
 
   // --- the response, loop thread ---
   // Sends one message. Ignored once the call is over.
@@ -118,6 +121,7 @@ class Call : public std::enable_shared_from_this<Call> {
   base::Duration started_at_{};
   bool local_ = false;
   bool done_ = false;
+  std::atomic<bool> abandoned_{false};
 };
 
 // What a streaming handler makes for each call: it gets the client's messages. Loop thread. Owned

@@ -104,6 +104,7 @@ void CallBase::Cancel(const absl::Status& why) {
   auto on_cancel = std::move(on_cancel_);
   on_cancel_ = nullptr;
   cancelled_ = std::make_unique<absl::Status>(why);
+  abandoned_ = true;
   End(why.code());  // keeps the receiver until the end of the turn
   if (receiver != nullptr) receiver->OnCancel(why);
   if (on_cancel) on_cancel(why);
