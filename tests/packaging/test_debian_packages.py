@@ -2,6 +2,7 @@
 import hashlib
 import re
 import shutil
+import subprocess
 
 import pytest
 from journey import back_up_restore_and_drill, engramctl
@@ -70,7 +71,9 @@ def test_the_readme_leads_to_a_protected_member_and_the_recovery_page_restores_i
     (restore,) = blocks_of("docs/keeper/recovery.md", "A cluster of one member")
     follow(debian, restore)
     assert engramctl(debian, endpoint, "get", "key") == "key\nbacked up\n"
-    debian.run("engram-keeper", "status", "--check")
+    # The daemon reports the outage until its watch is back.
+    status = debian.command(["engram-keeper", "status", "--check"])
+    debian.units["engram-keeper"].wait_until("the cluster is protected again", lambda: subprocess.run(status, capture_output=True).returncode == 0, 60)
 
 
 def test_purging_unused_packages_leaves_nothing(installed):
