@@ -1,5 +1,6 @@
 #include "agent/cluster_agent.h"
 
+#include <algorithm>
 #include <mutex>
 #include <optional>
 #include <utility>
@@ -36,6 +37,7 @@ class ClusterAgent::Impl {
         heartbeat_(context, tracker, clock_watch_),
         retention_(context, tracker, writers, clock_watch_),
         roll_ups_(context, tracker, writers),
+        housekeeping_pause_min_(options.housekeeping_pause_min),
         attach_error_(context) {
     scheduler.Add({.step = [this] { return AttachStep(); }});
     if (options.monitors) {
@@ -127,7 +129,8 @@ class ClusterAgent::Impl {
     };
     scheduler.Add({.step = capture_step, .first_after = kPollEvery, .low_priority = true});
     scheduler.Add({.step = [this] { return heartbeat_.Step(); }, .first_after = kPollEvery});
-    scheduler.Add({.step = [this] { return roll_ups_.Step(); }, .first_after = roll_ups_.every()});
+    scheduler.Add({.step = [this] { return std::max(roll_ups_.Step(), housekeeping_pause_min_); },
+                   .first_after = roll_ups_.every()});
     if (context.cluster.retention.every > base::Duration(0)) {
       scheduler.Add(
           {.step = [this] { return retention_.Step(); }, .first_after = std::chrono::seconds(1)});
@@ -151,6 +154,7 @@ class ClusterAgent::Impl {
   HeartbeatJob heartbeat_;
   RetentionJob retention_;
   RollUpJob roll_ups_;
+  const base::Duration housekeeping_pause_min_;
   std::optional<DrillJob> drills_;
   JobError attach_error_;
 };

@@ -21,6 +21,7 @@ struct AgentOptions {
   RevisionObserver on_revision = {};
   DrillRunner run_drill = {};  // empty: no scheduled drills
   bool monitors = true;  // false: the stores are not read for the verdict, which stays "unknown"
+  base::Duration housekeeping_pause_min{0};  // for a benchmark that fills a store
 };
 
 class ClusterAgent {

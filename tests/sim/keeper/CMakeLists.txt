@@ -11,7 +11,7 @@ if(NOT ENGRAM_FUZZ)
   engram_compile(keeper_sim)
 
   add_executable(keeper_year_store ${PROJECT_SOURCE_DIR}/bench/keeper/year_store.cc)
-  target_link_libraries(keeper_year_store PRIVATE keeper_model agent)
+  target_link_libraries(keeper_year_store PRIVATE keeper_model agent stores_testing)
   engram_compile(keeper_year_store)
 
   function(keeper_sim_test name)
