@@ -32,7 +32,8 @@ absl::Status ForEachIn(
 
 absl::StatusOr<DbFacts> ReadDbFacts(base::Files& files, base::Clock& clock,
                                     const std::string& path) {
-  ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(files, path, {.existing_only = true}, clock));
+  // Opening it for writing would walk every page to find the free ones.
+  ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(files, path, {.read_only = true}, clock));
   const auto tx = db->BeginRead();
   DbFacts facts;
   ASSIGN_OR_RETURN(facts.last_row_revision, snapshot::LatestRevision(*tx));
