@@ -1,5 +1,6 @@
 // run: the daemon. Backs up every cluster of the configuration until SIGTERM or SIGINT.
 #include <fmt/format.h>
+#include <malloc.h>
 #include <signal.h>
 
 #include <atomic>
@@ -90,6 +91,8 @@ std::unique_ptr<dashboard::Server> StartDashboard(const Session& session) {
 }
 
 int RunDaemon(const Invocation& invocation) {
+  // Several jobs load the catalog in turn. With an arena for each thread, each would keep its peak.
+  mallopt(M_ARENA_MAX, 2);
   Session session;
   const int opened = Open(invocation, &session);
   if (opened != kOk) return opened;
