@@ -1,5 +1,6 @@
 """A cluster of real processes whose peer connections can be cut, and the faults to run on it."""
 import contextlib
+import json
 import os
 import random
 import re
@@ -8,6 +9,7 @@ import signal
 import socket
 import threading
 import time
+from pathlib import Path
 
 from engram_testing import free_port, scratch, wait_for
 from server_testing import Cluster, Node, server_program
@@ -128,8 +130,8 @@ class FaultyCluster(Cluster):
             return listed and {member["ID"] for member in listed["members"]}
 
         def change(path, request, count):
-            # A call that times out may have taken effect.
-            via.call(path, request)
+            # A call that times out may have taken effect. etcd has no timeout of its own for a change whose proposal is lost.
+            via.http("POST", path, json.dumps(request), {"Grpc-Timeout": "10S"} if Path(via.program).name == "etcd" else {})
             return len(ids() or ()) == count
 
         wait_for("the removal", lambda: change("/v3/cluster/member/remove", {"ID": node.id}, len(self.nodes) - 1))

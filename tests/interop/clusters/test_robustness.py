@@ -33,7 +33,10 @@ def run_round(kinds, rng, counts, folder):
     with faulty_cluster(kinds, rng, WHOLE_LOG) as c, (folder / "traffic.log").open("w") as log:
         environment = {**os.environ, "ETCD_ROBUSTNESS_ENDPOINTS": ",".join(node.endpoint for node in c.nodes),
                        "ETCD_ROBUSTNESS_DATA_PATHS": ",".join(node.data_dir for node in c.nodes), "ETCD_ROBUSTNESS_REPORT_PATH": str(folder / "report")}
-        traffic = subprocess.Popen([rig.program("etcd-robustness", "traffic")], env=environment, stdout=log, stderr=log)
+        # It ends by copying the data directories, and writes no report if a fault changes one meanwhile. The checker reads the real ones.
+        (folder / "empty").mkdir()
+        no_data = {"ETCD_ROBUSTNESS_DATA_PATHS": ",".join(str(folder / "empty") for _ in c.nodes)}
+        traffic = subprocess.Popen([rig.program("etcd-robustness", "traffic")], env={**environment, **no_data}, stdout=log, stderr=log)
         try:
             # It begins by checking that the cluster is empty.
             rig.wait_for("the first write", lambda: c.nodes[0].status()["header"]["revision"] != "1")
