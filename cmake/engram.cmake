@@ -35,7 +35,7 @@ set(ENGRAM_COMMON_HEADERS <algorithm> <array> <atomic> <chrono> <condition_varia
     <absl/status/status.h> <absl/status/statusor.h> <fmt/format.h> <google/protobuf/message.h> <google/protobuf/generated_message_util.h>
     <google/protobuf/repeated_field.h> <google/protobuf/unknown_field_set.h> <nlohmann/json.hpp>)
 # Tests spend their time in the libraries: optimising their own code costs more time than it saves.
-set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release,Sanitize>:-O0>)
+set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release,Sanitize>:-O0> $<$<CONFIG:Release>:-g0>)
 if(ENGRAM_UNITY)
   set(common_libraries absl::any_invocable absl::function_ref absl::status absl::statusor fmt::fmt protobuf::libprotobuf nlohmann_json::nlohmann_json)
   engram_precompiled(engram_common_headers LINK ${common_libraries} HEADERS ${ENGRAM_COMMON_HEADERS})

@@ -154,7 +154,7 @@ def with_s3(kind, **options):
             s3.stop()
 
 
-@scenario(kinds=("engram",))
+@scenario(kinds=("engram",), s3=True)
 def a_wrong_clock_is_named_where_s3_refuses_it(kind):
     with with_s3(kind, segment=0) as r:
         r.client.put("/a", "1")
@@ -171,7 +171,7 @@ def a_wrong_clock_is_named_where_s3_refuses_it(kind):
         assert all(c["result"] == "ok" for c in checks(r.keeper))
 
 
-@scenario(kinds=("engram",))
+@scenario(kinds=("engram",), s3=True)
 def a_keeper_that_stood_still_for_a_month_asks_a_store_for_the_time(kind):
     with with_s3(kind, cluster_more=RETENTION) as r:
         r.client.put("/a", "1")
@@ -190,7 +190,7 @@ def a_keeper_that_stood_still_for_a_month_asks_a_store_for_the_time(kind):
         assert r.keeper.metric("clock_steps_total") == 1
 
 
-@scenario(kinds=("engram",))
+@scenario(kinds=("engram",), s3=True)
 def a_clock_that_is_off_is_told_once(kind):
     """Ahead of a store's by what S3 lets pass: each run of retention is stopped with another figure."""
     with with_s3(kind, cluster_more=RETENTION) as r:

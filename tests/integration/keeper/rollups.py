@@ -225,7 +225,7 @@ def two_keepers_on_one_store_roll_up_each_its_own(kind):
         restore_some(r, load, "two", 4)
 
 
-@scenario(long=True)
+@scenario(long=True, s3=True)
 def segments_in_s3_are_rolled_up(kind):
     from storage import Versitygw
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
@@ -316,7 +316,7 @@ def rewrapped_roll_ups_open_with_the_new_key_alone(kind):
         return rewrap_all(r, [r.keeper.store(0), r.keeper.store(1)], load)
 
 
-@scenario(long=True)
+@scenario(long=True, s3=True)
 def roll_ups_in_s3_are_rewrapped(kind):
     from storage import Versitygw
     with rig(kind, segment=0.1, policy_more=SHORT) as r:

@@ -138,7 +138,7 @@ def r66_a_store_that_misses_a_point_is_told(kind):
         compare(newest[1], r.on(folder).client().state()[1], "from the store that was down")
 
 
-@scenario()
+@scenario(s3=True)
 def a_store_that_is_down_gets_its_copies_later(kind):
     """A folder and a real S3 server; the server stops, the archive goes on; the server comes back."""
     s3 = None
@@ -169,7 +169,7 @@ def a_store_that_is_down_gets_its_copies_later(kind):
             s3.stop()
 
 
-@scenario(kinds=("engram",))
+@scenario(kinds=("engram",), s3=True)
 def a_slow_store_does_not_hold_the_others_up(kind):
     s3 = proxy = None
     try:
@@ -255,7 +255,7 @@ def r67_damaged_objects_are_named_and_the_other_copy_serves(kind):
         return f"{tried} damages found and named"
 
 
-@scenario(kinds=("engram",))
+@scenario(kinds=("engram",), s3=True)
 def r66_a_wrong_bucket_is_told(kind):
     """Also one that becomes wrong: what the other store has stays a backup, and the exit status says that one point is missing."""
     s3 = None
@@ -284,7 +284,7 @@ def r66_a_wrong_bucket_is_told(kind):
             s3.stop()
 
 
-@scenario(kinds=("engram",))
+@scenario(kinds=("engram",), s3=True)
 def prune_deletes_with_its_own_credentials(kind):
     s3 = None
     try:
@@ -367,7 +367,7 @@ def retention_runs_by_the_daemons_own_schedule(kind):
         return f"{len(would)} of {len(would) + len(r.keeper.objects(kind='fulls'))} fulls went"
 
 
-@scenario(kinds=("engram",), long=True)
+@scenario(kinds=("engram",), long=True, s3=True)
 def retention_of_a_store_without_the_right_to_delete_is_told_once(kind):
     """The other store is pruned, fulls go on, and the copies go once there is a right."""
     s3 = None
@@ -563,7 +563,7 @@ class LateListings:
         self.server.server_close()
 
 
-@scenario(kinds=("engram",))
+@scenario(kinds=("engram",), s3=True)
 def a_store_that_lists_late_loses_nothing(kind):
     """Nothing that was put shows in a listing: what is known from the other store is restored, also out of this one, and nothing is stored twice."""
     s3 = late = None
