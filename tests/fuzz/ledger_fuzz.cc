@@ -14,7 +14,7 @@
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   static const ledger::Place place{.cluster = "prod",
-                                   .timeline = {.cluster_id = 0xabc, .first_revision = 1},
+                                   .timeline = {.cluster_id = 0xabc, .number = 1},
                                    .writer = "0123456789abcdef"};
   static const std::vector<vault::VerifyingKey> trusted = [] {
     base::SeededRandom random(1);

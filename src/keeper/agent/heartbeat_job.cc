@@ -18,12 +18,14 @@ base::Duration HeartbeatJob::Step() {
   clock_watch_.Look();
   tracker_.SetClock(clock_watch_.state());
   const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
-  const bool first = !due_.has_value() || clock_watch_.steps() != clock_steps_;
+  // Other keepers join a new timeline once a store shows it.
+  const bool first = timeline_ != timeline->id() || clock_watch_.steps() != clock_steps_;
   // The stores last heard of an idle cluster up to a minute ago. Until the next segment, that would
   // look like a minute of writes that are not backed up.
   const bool writes_resumed = timeline->TakeWritesResumed();
   if (!first && !writes_resumed && clock.Monotonic() < due_) return kPollEvery;
 
+  timeline_ = timeline->id();
   clock_steps_ = clock_watch_.steps();
   timeline->writer()->depot->SignHeads();
   due_ = clock.Monotonic() + (first ? kSecondHeartbeatAfter : kHeartbeatEvery);

@@ -24,8 +24,9 @@ class HeartbeatJob {
   const Context& context_;
   TimelineTracker& tracker_;
   maintenance::ClockWatch& clock_watch_;
-  std::optional<base::Duration> due_;  // by the steady clock
-  uint64_t clock_steps_ = 0;           // at the last signing: another job may notice the next
+  std::optional<catalog::Timeline> timeline_;  // of the last signing
+  base::Duration due_{0};                      // by the steady clock
+  uint64_t clock_steps_ = 0;  // at the last signing: another job may notice the next
 };
 
 }  // namespace agent

@@ -1,9 +1,14 @@
 #include "agent/history.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
+#include <chrono>
 #include <utility>
 #include <vector>
 
+#include "base/bytes.h"
+#include "base/sha256.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
 #include "catalog/windows.h"
@@ -20,6 +25,7 @@ bool Remembers(const HistoryEvidence& evidence, const catalog::Timeline& timelin
 std::string WhyEnded(const catalog::Inventory& stored, const HistoryEvidence& evidence,
                      const catalog::Timeline& timeline) {
   capture::HistoryMark mark = MarkOf(stored, timeline);
+  mark.revision = std::max(mark.revision, stored.StartOf(timeline).revision);
   if (Remembers(evidence, timeline)) {
     if (!evidence.diverged.empty()) return evidence.diverged;
     mark.revision = std::max(mark.revision, evidence.remembered->mark.revision);
@@ -43,11 +49,15 @@ std::string OpenSuspicion(const catalog::Inventory& stored, const catalog::Timel
 std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
                                          const HistoryEvidence& evidence,
                                          const std::vector<catalog::Timeline>& earlier) {
+  // Other names of this history are no earlier runs of the cluster, which use up a restore's mark.
+  std::vector<catalog::Timeline> ended = earlier;
+  while (!ended.empty() && WhyEnded(stored, evidence, ended.back()).empty()) ended.pop_back();
+
   for (size_t i = earlier.size(); i-- > 0;) {
     const bool own = Remembers(evidence, earlier[i]);
     // The first snapshot after an earlier break was never taken.
     if (own && evidence.remembered->history_break.has_value()) {
-      return catalog::Break{.why = evidence.remembered->history_break->why, .earlier = earlier};
+      return catalog::Break{.why = evidence.remembered->history_break->why, .earlier = ended};
     }
     const bool has_snapshot = catalog::NewestSnapshot(stored, earlier[i]) != nullptr ||
                               (own && evidence.remembered->last_full.has_value());
@@ -55,19 +65,33 @@ std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
     std::string why = WhyEnded(stored, evidence, earlier[i]);
     // A cluster may outgrow an older timeline, but not once a later one was seen to end.
     if (why.empty()) why = WhyEnded(stored, evidence, earlier.back());
+    if (!why.empty()) return catalog::Break{.why = std::move(why), .earlier = ended};
     // Another name for the same history does not end its alarm.
-    if (why.empty()) why = OpenSuspicion(stored, earlier[i]);
+    why = OpenSuspicion(stored, earlier[i]);
     if (why.empty()) return std::nullopt;
     return catalog::Break{.why = std::move(why), .earlier = earlier};
   }
   return std::nullopt;
 }
 
+// Another keeper may have begun a timeline that no store shows yet, and a cluster may come back
+// with the same id and revision. So the number is made of all that tells two histories apart. It is
+// not random, so that keepers which see a new history at the same time agree at once.
+int64_t NumberOfNewTimeline(const HistoryEvidence& evidence) {
+  constexpr uint64_t kAboveRevisions = uint64_t{1} << 62;
+  const base::Digest digest =
+      base::Sha256(fmt::format("{} {} {}", evidence.now.revision, evidence.now.raft_index,
+                               std::chrono::floor<std::chrono::minutes>(evidence.at).count()));
+  const uint64_t bits = base::LoadBe64(base::DigestBytes(digest).data());
+  return static_cast<int64_t>(kAboveRevisions + bits % (kAboveRevisions / 2));
+}
+
 }  // namespace
 
 capture::HistoryMark MarkOf(const catalog::Inventory& inventory,
                             const catalog::Timeline& timeline) {
-  capture::HistoryMark mark{.cluster_id = timeline.cluster_id};
+  capture::HistoryMark mark{.cluster_id = timeline.cluster_id,
+                            .raft_index = inventory.StartOf(timeline).raft_index};
   for (const catalog::Object& object : inventory.objects) {
     if (object.timeline != timeline) continue;
     mark.revision = std::max(mark.revision, object.last_revision);
@@ -125,10 +149,9 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
     choice.follows = known.back();
     choice.state.history_break = BreakAfter(stored, evidence, known);
   }
-  // A cluster may come back to the very revision at which another timeline began.
-  choice.state.timeline = {.cluster_id = now.cluster_id, .first_revision = now.revision};
+  choice.state.timeline = {.cluster_id = now.cluster_id, .number = NumberOfNewTimeline(evidence)};
   while (is_known(choice.state.timeline) || (!known.empty() && taken(choice.state.timeline))) {
-    ++choice.state.timeline.first_revision;
+    ++choice.state.timeline.number;
   }
   return choice;
 }

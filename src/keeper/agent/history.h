@@ -2,7 +2,9 @@
 // the cluster says. Pure functions; any thread.
 //
 // The stores come first, so keepers that see one history agree on its timeline, whichever of them
-// saw it first, and an old copy of a state directory hides nothing.
+// saw it first, and an old copy of a state directory hides nothing. Keepers that cannot see each
+// other may give one history two names, and settle on the later one; but not two histories one
+// name.
 #pragma once
 
 #include <optional>
@@ -25,6 +27,7 @@ struct HistoryEvidence {
   capture::HistoryMark now;
   // Why the remembered timeline is known to have ended; empty: it is not.
   std::string diverged;
+  catalog::Time at{0};  // when `now` was read
 };
 
 struct TimelineChoice {

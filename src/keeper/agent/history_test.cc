@@ -24,7 +24,7 @@ catalog::Inventory BackedUpTo200() { return catalog::Of({catalog::Full(1, 200, 1
 
 TEST(ChooseTimeline, SeesNoBreakInAFirstOrAGrowingCluster) {
   const auto first = Chosen({}, {.now = {.cluster_id = 7, .revision = 5}});
-  EXPECT_EQ(first->state.timeline, (catalog::Timeline{7, 5}));
+  EXPECT_EQ(first->state.timeline.cluster_id, 7u);
   EXPECT_FALSE(first->state.history_break.has_value());
 
   const capture::HistoryMark grown{.cluster_id = kFirst.cluster_id, .revision = 300};
@@ -39,11 +39,49 @@ TEST(ChooseTimeline, SeesAWipeWhateverTheStateDirectoryRemembers) {
   for (const auto& remembered : std::vector<std::optional<StateFile>>{
            std::nullopt, StateAt(kFirst, 1), StateAt(kFirst, 200)}) {
     const auto choice = Chosen(BackedUpTo200(), {.remembered = remembered, .now = wiped});
-    EXPECT_EQ(choice->state.timeline, (catalog::Timeline{kFirst.cluster_id, 2}));
+    EXPECT_NE(choice->state.timeline, kFirst);
     EXPECT_EQ(choice->follows, kFirst);
     ASSERT_TRUE(choice->state.history_break.has_value());
     EXPECT_THAT(choice->state.history_break->why, HasSubstr("from 200 to 1"));
   }
+}
+
+TEST(ChooseTimeline, KeepersThatCannotSeeEachOtherGiveTwoHistoriesTwoNames) {
+  const auto name = [](uint64_t raft_index, int64_t second) {
+    const HistoryEvidence evidence{
+        .now = {.cluster_id = kFirst.cluster_id, .revision = 1, .raft_index = raft_index},
+        .at = std::chrono::seconds(second)};
+    return Chosen(BackedUpTo200(), evidence)->state.timeline.Name();
+  };
+  EXPECT_EQ(name(8, 600), name(8, 601)) << "one history, seen together";
+  EXPECT_NE(name(8, 600), name(7, 600));
+  EXPECT_NE(name(8, 600), name(8, 660));
+  EXPECT_TRUE(catalog::Timeline::Parse(name(8, 600)).has_value());
+}
+
+TEST(ChooseTimeline, JoinsNoTimelineThatBeganAheadOfTheCluster) {
+  catalog::Inventory stored;
+  stored.timelines.push_back(kSecond);
+  stored.starts[kSecond] = {.revision = 5, .raft_index = 20};
+  const auto joins = [&](int64_t revision, uint64_t raft_index) {
+    return Chosen(stored, {.now = {kSecond.cluster_id, revision, raft_index}})->state.timeline ==
+           kSecond;
+  };
+  EXPECT_TRUE(joins(5, 20));
+  EXPECT_FALSE(joins(4, 20));
+  EXPECT_FALSE(joins(5, 19));
+}
+
+TEST(ChooseTimeline, AnotherNameForARestoredClusterDoesNotUseUpItsMark) {
+  const catalog::Timeline twin{.cluster_id = kSecond.cluster_id, .number = 3};
+  catalog::Inventory stored = BackedUpTo200();
+  stored.timelines.insert(stored.timelines.end(), {kSecond, twin});
+  const auto choice = Chosen(stored, {.now = {.cluster_id = kSecond.cluster_id, .revision = 50}});
+  EXPECT_EQ(choice->state.timeline, twin);
+  ASSERT_TRUE(choice->state.history_break.has_value());
+  EXPECT_EQ(catalog::JudgeBreak(*choice->state.history_break, kSecond.cluster_id,
+                                catalog::RestoreMark(kSecond.cluster_id, kFirst)),
+            "");
 }
 
 TEST(ChooseTimeline, JoinsTheTimelineThatAnotherKeeperBegan) {
@@ -62,7 +100,7 @@ TEST(ChooseTimeline, JoinsTheTimelineThatAnotherKeeperBegan) {
 }
 
 TEST(ChooseTimeline, SettlesOnOneOfTwoNamesForOneHistory) {
-  const catalog::Timeline twin{.cluster_id = kFirst.cluster_id, .first_revision = 3};
+  const catalog::Timeline twin{.cluster_id = kFirst.cluster_id, .number = 3};
   catalog::Inventory stored = BackedUpTo200();
   stored.timelines.push_back(twin);
   const auto choice = Chosen(stored, {.remembered = StateAt(kFirst, 200),
@@ -74,7 +112,7 @@ TEST(ChooseTimeline, SettlesOnOneOfTwoNamesForOneHistory) {
 TEST(ChooseTimeline, AnotherNameForASuspectHistoryIsSuspectToo) {
   catalog::Inventory stored = BackedUpTo200();
   stored.objects.back().suspect = "it was wiped";
-  stored.timelines.push_back({.cluster_id = kFirst.cluster_id, .first_revision = 3});
+  stored.timelines.push_back({.cluster_id = kFirst.cluster_id, .number = 3});
   const auto choice = Chosen(stored, {.remembered = StateAt(kFirst, 200),
                                       .now = {.cluster_id = kFirst.cluster_id, .revision = 210}});
   ASSERT_TRUE(choice->state.history_break.has_value());

@@ -77,8 +77,7 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
     if (!has(name, &json::is_string)) return damaged();
   }
   StateFile state;
-  state.timeline = {.cluster_id = parsed["cluster_id"],
-                    .first_revision = parsed["timeline_revision"]};
+  state.timeline = {.cluster_id = parsed["cluster_id"], .number = parsed["timeline_revision"]};
   state.mark = {.cluster_id = parsed["cluster_id"],
                 .revision = parsed["revision"],
                 .raft_index = parsed["raft_index"]};
@@ -130,7 +129,7 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
   }
   const json out = {
       {"cluster_id", state.timeline.cluster_id},
-      {"timeline_revision", state.timeline.first_revision},
+      {"timeline_revision", state.timeline.number},
       {"revision", state.mark.revision},
       {"raft_index", state.mark.raft_index},
       {"archived_revision", state.archive.revision},

@@ -91,7 +91,11 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
   ASSIGN_OR_RETURN(const capture::HistoryMark now, cluster_->Now(kMemberTimeout));
   ASSIGN_OR_RETURN(
       const TimelineChoice choice,
-      ChooseTimeline(*stored, {.remembered = remembered, .now = now, .diverged = diverged},
+      ChooseTimeline(*stored,
+                     {.remembered = remembered,
+                      .now = now,
+                      .diverged = diverged,
+                      .at = context_.env.clock.Wall()},
                      [this](const catalog::Timeline& one) { return writers_.HasSpool(one); }));
 
   // A running keeper whose own history continues may join a timeline, but starts none: two keepers
@@ -121,8 +125,8 @@ absl::Status TimelineTracker::Enter(const TimelineChoice& choice) {
   if (writer->log->last_seq() == 0) {
     RETURN_IF_ERROR(writer->log->Append({repository::OpeningOf(
         context_.cluster, state.timeline, context_.keys.signing,
-        choice.why.empty() ? "the state file's timeline had no log" : choice.why,
-        choice.follows)}));
+        choice.why.empty() ? "the state file's timeline had no log" : choice.why, choice.follows,
+        {.revision = state.mark.revision, .raft_index = state.mark.raft_index})}));
   }
 
   auto entered = std::make_shared<ActiveTimeline>(context_.env.clock, context_.cluster,

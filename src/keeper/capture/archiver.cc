@@ -316,7 +316,7 @@ class Archiver::Session {
     }
     writer_.emplace(events::SegmentHeader{.cluster = options_.cluster,
                                           .cluster_id = options_.timeline.cluster_id,
-                                          .timeline_revision = options_.timeline.first_revision,
+                                          .timeline_revision = options_.timeline.number,
                                           .writer = writer_id,
                                           .first_revision = first_revision,
                                           .previous_sha256 = previous});

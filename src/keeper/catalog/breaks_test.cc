@@ -73,7 +73,7 @@ TEST(FindAlarm, PassesOverADamagedSnapshotForTheLastGoodPoint) {
 }
 
 TEST(FindAlarm, GoesBackOverSeveralWipesToTheEndOfTheGoodTimeline) {
-  const Timeline third{.cluster_id = 7, .first_revision = 1};
+  const Timeline third{.cluster_id = 7, .number = 1};
   Inventory inventory = Of(
       {Full(1, 10, 100), Segment(11, 15, 101, 150), OnTimeline(kSecond, Doubted(Full(1, 2, 200))),
        OnTimeline(kSecond, Full(1, 3, 250)), OnTimeline(third, Doubted(Full(1, 1, 300)))});

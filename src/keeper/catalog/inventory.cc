@@ -42,18 +42,18 @@ const char* ProofMethodName(Proof::Method method) {
 }
 
 std::string Timeline::Name() const {
-  return fmt::format("{:016x}-{:016x}", cluster_id, static_cast<uint64_t>(first_revision));
+  return fmt::format("{:016x}-{:016x}", cluster_id, static_cast<uint64_t>(number));
 }
 
 std::optional<Timeline> Timeline::Parse(const std::string& name) {
   if (name.size() != 2 * kDigits + 1 || name[kDigits] != '-') return std::nullopt;
   const std::string_view text(name);
-  uint64_t id = 0, revision = 0;
+  uint64_t id = 0, number = 0;
   if (!base::ParseHex16(text.substr(0, kDigits), &id) ||
-      !base::ParseHex16(text.substr(kDigits + 1), &revision) || revision > uint64_t{INT64_MAX}) {
+      !base::ParseHex16(text.substr(kDigits + 1), &number) || number > uint64_t{INT64_MAX}) {
     return std::nullopt;
   }
-  return Timeline{.cluster_id = id, .first_revision = static_cast<int64_t>(revision)};
+  return Timeline{.cluster_id = id, .number = static_cast<int64_t>(number)};
 }
 
 }  // namespace catalog

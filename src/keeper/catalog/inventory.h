@@ -38,11 +38,19 @@ const char* KindName(Kind kind);
 // One branch of a cluster's history. Revisions of different timelines are never compared.
 struct Timeline {
   uint64_t cluster_id = 0;
-  int64_t first_revision = 0;  // the newest one when the timeline was first seen
+  // Tells it from the others of that cluster id. In imports and in timelines that earlier releases
+  // began, it is the first revision; in all others it is above any revision.
+  int64_t number = 0;
   friend auto operator<=>(const Timeline&, const Timeline&) = default;
-  // "<cluster id>-<first revision>", 16 hex digits each: the name of its folder.
+  // "<cluster id>-<number>", 16 hex digits each: the name of its folder.
   std::string Name() const;
   static std::optional<Timeline> Parse(const std::string& name);
+};
+
+// Where a cluster stood when keepers entered its timeline. 0: unknown.
+struct Start {
+  int64_t revision = 0;     // the lowest that any of them saw
+  uint64_t raft_index = 0;  // the highest
 };
 
 // Evidence that a full equals what the cluster held at its revision.
@@ -217,6 +225,12 @@ struct Inventory {
   std::map<std::string, Time> decided;
   // The newest revision of the pruned objects that are no longer listed.
   std::map<Timeline, int64_t> pruned_up_to;
+  std::map<Timeline, Start> starts;
+
+  Start StartOf(const Timeline& timeline) const {
+    const auto found = starts.find(timeline);
+    return found == starts.end() ? Start() : found->second;
+  }
 };
 
 }  // namespace catalog

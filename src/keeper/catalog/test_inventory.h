@@ -18,8 +18,8 @@ namespace catalog {
 inline Time At(int64_t seconds) { return std::chrono::seconds(seconds); }
 inline Seen SeenAt(int64_t seconds) { return {.from = At(seconds) - At(1), .to = At(seconds)}; }
 
-inline constexpr Timeline kFirst{.cluster_id = 0xabc, .first_revision = 1};
-inline constexpr Timeline kSecond{.cluster_id = 0xdef, .first_revision = 1};
+inline constexpr Timeline kFirst{.cluster_id = 0xabc, .number = 1};
+inline constexpr Timeline kSecond{.cluster_id = 0xdef, .number = 1};
 
 inline Object Full(int64_t compact, int64_t revision, int64_t seconds) {
   Object full{.kind = Kind::kFull, .timeline = kFirst, .writer = "w1"};

@@ -16,7 +16,7 @@ TimelineWindows Only(const Inventory& inventory) {
 }
 
 TEST(InventoryNames, TimelinesAreReadBack) {
-  const Timeline timeline{.cluster_id = 0xcdf818194e3a8c32, .first_revision = 1140871};
+  const Timeline timeline{.cluster_id = 0xcdf818194e3a8c32, .number = 1140871};
   EXPECT_EQ(timeline.Name(), "cdf818194e3a8c32-0000000000116887");
   EXPECT_EQ(Timeline::Parse(timeline.Name()), timeline);
   for (const char* wrong :

@@ -24,7 +24,7 @@ using testing::HasSubstr;
 using testing::IsEmpty;
 
 const ledger::Place kPlace{.cluster = "prod",
-                           .timeline = {.cluster_id = 0xabc, .first_revision = 1},
+                           .timeline = {.cluster_id = 0xabc, .number = 1},
                            .writer = "0123456789abcdef"};
 constexpr base::Duration kLong = std::chrono::seconds(60);
 

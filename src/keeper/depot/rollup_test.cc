@@ -30,7 +30,7 @@ using testing::HasSubstr;
 using testing::IsEmpty;
 
 const ledger::Place kRollUpPlace{.cluster = "prod",
-                                 .timeline = {.cluster_id = 0xabc, .first_revision = 1},
+                                 .timeline = {.cluster_id = 0xabc, .number = 1},
                                  .writer = "0123456789abcdef"};
 constexpr int kSegments = 12;  // of a second each
 constexpr std::chrono::seconds kShort(5), kRollUpLong(15), kPartsStay(5);

@@ -182,7 +182,8 @@ absl::StatusOr<Fact> ReadFact(std::string_view kind, Fields& in) {
                   .keeper_version = in.Text("keeper_version"),
                   .public_key = in.Text("public_key"),
                   .why = in.Text("why"),
-                  .follows = in.Text("follows", false)};
+                  .follows = in.Text("follows", false),
+                  .start = ReadStart(in)};
   }
   if (kind == "stored") return Stored{ReadObject(in)};
   if (kind == "copied") return Copied{.name = in.Text("name"), .store = in.Text("store")};

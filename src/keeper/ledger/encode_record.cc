@@ -111,6 +111,7 @@ struct FactWriter {
                 {"public_key", f.public_key},
                 {"why", f.why}};
     Put(out, "follows", f.follows);
+    PutStart(f.start, &out);
     return {"opened", std::move(out)};
   }
   std::pair<const char*, json> operator()(const Stored& f) const {

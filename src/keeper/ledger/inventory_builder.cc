@@ -393,7 +393,8 @@ void InventoryBuilder::JudgeBlindStart(const catalog::Timeline& timeline) {
     if (!has_data || earlier.pruned || earlier.timeline == timeline) continue;
     if (earlier.last_seen.to >= first->last_seen.from) continue;
     if (earlier.timeline.cluster_id != timeline.cluster_id ||
-        earlier.last_revision > first->last_revision) {
+        earlier.last_revision > first->last_revision ||
+        (first->raft_index != 0 && earlier.raft_index > first->raft_index)) {
       first->suspect = "it does not continue timeline " + earlier.timeline.Name() +
                        ", which its keeper could not read";
       return;

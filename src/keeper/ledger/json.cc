@@ -62,18 +62,29 @@ catalog::Object ReadObjectState(Fields& in) {
   return o;
 }
 
+void PutStart(const catalog::Start& start, nlohmann::json* out) {
+  if (start.revision > 0) (*out)["revision"] = start.revision;
+  if (start.raft_index > 0) (*out)["raft_index"] = start.raft_index;
+}
+
+catalog::Start ReadStart(Fields& in) {
+  return {.revision = in.Revision("revision", false), .raft_index = in.Count("raft_index", false)};
+}
+
 nlohmann::json BeginningJson(const Beginning& beginning) {
   nlohmann::json out = nlohmann::json::object();
   if (beginning.at != Time::max()) out["began"] = base::Rfc3339(beginning.at);
   if (beginning.follows.has_value()) out["follows"] = beginning.follows->Name();
   if (beginning.blind) out["blind"] = true;
+  PutStart(beginning.start, &out);
   return out;
 }
 
 Beginning ReadBeginning(Fields& in) {
   return {.at = in.Has("began") ? in.Moment("began") : Time::max(),
           .follows = catalog::Timeline::Parse(in.Text("follows", false)),
-          .blind = in.Flag("blind", false)};
+          .blind = in.Flag("blind", false),
+          .start = ReadStart(in)};
 }
 
 }  // namespace ledger

@@ -172,6 +172,10 @@ catalog::Object ReadObject(Fields& in, bool with_parts = true);
 nlohmann::json ObjectStateJson(const catalog::Object& object);
 catalog::Object ReadObjectState(Fields& in);
 
+// As members of the object that has it.
+void PutStart(const catalog::Start& start, nlohmann::json* out);
+catalog::Start ReadStart(Fields& in);
+
 nlohmann::json BeginningJson(const Beginning& beginning);
 Beginning ReadBeginning(Fields& in);
 

@@ -40,7 +40,7 @@ constexpr std::string_view kFirstRecipient =
 constexpr std::string_view kSecondRecipient =
     "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa";
 const Place kPlace{.cluster = "bench",
-                   .timeline = {.cluster_id = 0x14f2a7c3d9e0b586, .first_revision = 17},
+                   .timeline = {.cluster_id = 0x14f2a7c3d9e0b586, .number = 17},
                    .writer = "0123456789abcdef"};
 
 double Now() { return std::chrono::duration<double>(base::SystemClock().Monotonic()).count(); }

@@ -417,6 +417,7 @@ class Loader {
 
     for (const auto& [timeline, beginning] : catalog_.beginnings) {
       if (beginning.blind) builder.BeganBlind(timeline);
+      builder.mutable_inventory().starts[timeline] = beginning.start;
     }
     catalog_.decisions = builder.Decisions();
     catalog_.inventory = builder.Take();

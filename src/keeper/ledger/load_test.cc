@@ -25,7 +25,7 @@ using testing::HasSubstr;
 using testing::IsEmpty;
 using testing::Pair;
 
-constexpr catalog::Timeline kTimeline{.cluster_id = 0xabcdef, .first_revision = 17};
+constexpr catalog::Timeline kTimeline{.cluster_id = 0xabcdef, .number = 17};
 
 Place PlaceOf(char writer) {
   return {.cluster = "prod", .timeline = kTimeline, .writer = std::string(16, writer)};
@@ -128,7 +128,7 @@ TEST_F(LoadTest, ALogMaySpeakOfObjectsOfOneThatIsReadLater) {
 
 TEST_F(LoadTest, TimelinesAreInTheOrderOfTheirBeginningsWhateverStoreTellsOfThem) {
   Place old = PlaceOf('z'), young = PlaceOf('a');
-  old.timeline.first_revision = 99;
+  old.timeline.number = 99;
   Write(old, {Of(1, 1, OpeningOf()), Of(2, 2, Stored{Segment(old, 100)})}, {1});
   Write(young, {Of(1, 5, OpeningOf()), Of(2, 6, Stored{Segment(young, 20)})}, {0, 1});
   ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
@@ -210,10 +210,39 @@ TEST_F(LoadTest, SaysWhichStoresLackRecordsOfWhichLogs) {
   EXPECT_THAT(known.behind, ElementsAre(Pair("offsite", ElementsAre(a.Folder(), b.Folder()))));
 }
 
+TEST_F(LoadTest, KnowsWhereTheClusterStoodWhenKeepersEnteredATimeline) {
+  const std::map<char, catalog::Start> starts = {{'a', {9, 30}}, {'b', {5, 20}}, {'c', {}}};
+  for (const auto& [writer, start] : starts) {
+    Fact opening = OpeningOf();
+    std::get<Opened>(opening).start = start;
+    Write(PlaceOf(writer), {Of(1, 10, opening)});
+  }
+  ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
+  EXPECT_EQ(known.inventory.StartOf(kTimeline).revision, 5);
+  EXPECT_EQ(known.inventory.StartOf(kTimeline).raft_index, 30u);
+}
+
+TEST_F(LoadTest, ABlindStartIsSuspectWhereOnlyTheRaftIndexFell) {
+  for (const char writer : {'a', 'b'}) {
+    Place place = PlaceOf(writer);
+    place.timeline.number = writer;
+    Fact opening = OpeningOf();
+    std::get<Opened>(opening).why = kFirstSeen;
+    catalog::Object snapshot = Segment(place, 20);
+    snapshot.kind = catalog::Kind::kFull;
+    snapshot.raft_index = writer == 'a' ? 50 : 30;
+    snapshot.last_seen = {catalog::Time(writer), catalog::Time(writer)};
+    Write(place, {Of(1, writer, opening), Of(2, writer, Stored{snapshot})});
+  }
+  ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
+  EXPECT_EQ(known.inventory.objects.front().suspect, "");
+  EXPECT_THAT(known.inventory.objects.back().suspect, HasSubstr("does not continue timeline"));
+}
+
 TEST_F(LoadTest, SaysWhenEachWriterLastSignedAnything) {
   const Place a = PlaceOf('a');
   Place older = a;
-  older.timeline.first_revision = 3;
+  older.timeline.number = 3;
   Write(a, {Of(1, 10, OpeningOf()), Of(2, 20, Stored{Segment(a, 20)})});
   Write(older, {Of(1, 5, OpeningOf())});
   // It lives, and had nothing to say.

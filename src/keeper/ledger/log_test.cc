@@ -28,7 +28,7 @@ using testing::IsEmpty;
 using testing::Not;
 
 const Place kPlace{.cluster = "prod",
-                   .timeline = {.cluster_id = 0xabcdef, .first_revision = 17},
+                   .timeline = {.cluster_id = 0xabcdef, .number = 17},
                    .writer = "0123456789abcdef"};
 
 catalog::Object Segment(int64_t first, int64_t last) {
@@ -672,7 +672,7 @@ TEST_F(LogTest, TimelinesFollowEachOtherWhateverTheClockSaid) {
   ahead.Advance(std::chrono::hours(24 * 365));
   const auto write = [&](base::Clock& clock, int64_t first_revision, const std::string& follows) {
     Place place = kPlace;
-    place.timeline.first_revision = first_revision;
+    place.timeline.number = first_revision;
     ASSERT_OK_AND_ASSIGN(const auto log, LogWriter::Open(files_, clock, "/state", place, key_));
     ASSERT_OK(log->Append({Opened{.cluster = "prod", .follows = follows}}));
     ASSERT_OK(log->Ship("disk", *store_, deadline()));
@@ -688,7 +688,7 @@ TEST_F(LogTest, TimelinesFollowEachOtherWhateverTheClockSaid) {
                                                         "prod", {.trusted = trusted_}));
   std::vector<int64_t> order;
   for (const catalog::Timeline& timeline : known.inventory.timelines) {
-    order.push_back(timeline.first_revision);
+    order.push_back(timeline.number);
   }
   EXPECT_EQ(order, (std::vector<int64_t>{900, 5, 3}));
 }

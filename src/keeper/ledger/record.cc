@@ -68,6 +68,10 @@ void Beginning::Merge(const Beginning& other) {
   at = std::min(at, other.at);
   if (!follows.has_value()) follows = other.follows;
   blind = blind || other.blind;
+  if (start.revision == 0 || (other.start.revision != 0 && other.start.revision < start.revision)) {
+    start.revision = other.start.revision;
+  }
+  start.raft_index = std::max(start.raft_index, other.start.raft_index);
 }
 
 Beginning BeginningOf(const Record& first) {
@@ -75,7 +79,8 @@ Beginning BeginningOf(const Record& first) {
   if (opened == nullptr) return {.at = first.at};
   return {.at = first.at,
           .follows = catalog::Timeline::Parse(opened->follows),
-          .blind = opened->why == kFirstSeen && opened->follows.empty()};
+          .blind = opened->why == kFirstSeen && opened->follows.empty(),
+          .start = opened->start};
 }
 
 }  // namespace ledger

@@ -32,6 +32,7 @@ struct Opened {  // always the first one of a log, and only there
   // The timeline that lived before, by name, where the writer knew one: clocks may be set, so times
   // alone do not tell which came later.
   std::string follows;
+  catalog::Start start;
 };
 struct Stored {
   catalog::Object object;  // with the stores that have it
@@ -118,6 +119,7 @@ struct Beginning {
   Time at = Time::max();  // unknown
   std::optional<catalog::Timeline> follows;
   bool blind = false;  // its keeper knew of no other timeline
+  catalog::Start start;
 
   // Takes in what another log or manifest says.
   void Merge(const Beginning& other);

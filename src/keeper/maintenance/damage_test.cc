@@ -186,7 +186,7 @@ TEST_F(DamageTest, TimelinesKeepTheirOrderWithoutTheirLogs) {
   place_.timeline.cluster_id = 9;
   ASSERT_OK(Snapshot());
   Kill();
-  follows_ = std::exchange(place_.timeline, {.cluster_id = 2, .first_revision = 1});
+  follows_ = std::exchange(place_.timeline, {.cluster_id = 2, .number = 1});
   ASSERT_OK(Snapshot());
   RemoveAll("/log/");
   NewDisk({});
@@ -333,7 +333,7 @@ TEST_F(DamageTest, AnOldStateDirectoryIsAFindingUntilItIsAcknowledged) {
 
 TEST_F(DamageTest, AnEmptyLogThatAFullDiskLeftBeginsNoTimeline) {
   ASSERT_OK(Snapshot());
-  const ledger::Place never{"prod", {.cluster_id = 1, .first_revision = 2}, place_.writer};
+  const ledger::Place never{"prod", {.cluster_id = 1, .number = 2}, place_.writer};
   ASSERT_OK(ledger::LogWriter::Open(*files_, clock_, "/state/logs", never, key_).status());
   ASSERT_OK(Housekeep());
   EXPECT_THAT(Objects("a", never.timeline.Name()), IsEmpty());

@@ -124,7 +124,7 @@ void OrderImportsByTime(catalog::Inventory* inventory) {
   }
   // Files that were copied together have the same time.
   std::ranges::stable_sort(inventory->timelines, {}, [&](const catalog::Timeline& timeline) {
-    return std::pair(taken_at[timeline], timeline.first_revision);
+    return std::pair(taken_at[timeline], timeline.number);
   });
 }
 
@@ -148,7 +148,7 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
   const ledger::Place place{.cluster = ImportedName(cluster.name),
                             .timeline = {.cluster_id = base::LoadBe64(
                                              reinterpret_cast<const char*>(hash.digest().data())),
-                                         .first_revision = examined->bounds.revision},
+                                         .number = examined->bounds.revision},
                             .writer = fmt::format("{:016x}", env.random.Next())};
   if (const catalog::Object* earlier = FindImported(known, place.timeline, cluster)) {
     return ImportResult{.object = *earlier, .is_new = false};

@@ -28,7 +28,7 @@ using testing::IsEmpty;
 using testing::Not;
 using testing::SizeIs;
 
-const catalog::Timeline kRewrapTimeline{.cluster_id = 0xabc, .first_revision = 1};
+const catalog::Timeline kRewrapTimeline{.cluster_id = 0xabc, .number = 1};
 constexpr char kWriter[] = "0123456789abcdef";
 
 class RewrapTest : public testing::Test {

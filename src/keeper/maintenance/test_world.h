@@ -311,7 +311,7 @@ class World : public testing::Test, public repository::Backends {
   vault::SigningKey key_;
   vault::Identity identity_;
   config::Config config_;
-  ledger::Place place_{"prod", {.cluster_id = 1, .first_revision = 1}, "00000000000000aa"};
+  ledger::Place place_{"prod", {.cluster_id = 1, .number = 1}, "00000000000000aa"};
   std::optional<catalog::Timeline> follows_;
   int64_t revision_ = 1;
   int64_t changes_left_ = INT64_MAX;

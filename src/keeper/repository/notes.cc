@@ -22,13 +22,15 @@ std::string LogsDir(const config::Config& config) {
 
 ledger::Fact OpeningOf(const config::Cluster& cluster, const catalog::Timeline& timeline,
                        const vault::SigningKey& key, const std::string& why,
-                       const std::optional<catalog::Timeline>& follows) {
+                       const std::optional<catalog::Timeline>& follows,
+                       const catalog::Start& start) {
   return ledger::Opened{.cluster = cluster.name,
                         .cluster_id = timeline.cluster_id,
                         .keeper_version = ENGRAM_VERSION,
                         .public_key = key.verifying_key().ToString(),
                         .why = why,
-                        .follows = follows.has_value() ? follows->Name() : ""};
+                        .follows = follows.has_value() ? follows->Name() : "",
+                        .start = start};
 }
 
 absl::Status NoteFacts(Environment env, const config::Config& config,

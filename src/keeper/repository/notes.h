@@ -37,7 +37,8 @@ absl::StatusOr<ledger::LogRepair> RepairLogs(Environment env, const config::Conf
 // The first record of a log. `follows`: the timeline that lived before, where one is known.
 ledger::Fact OpeningOf(const config::Cluster& cluster, const catalog::Timeline& timeline,
                        const vault::SigningKey& key, const std::string& why,
-                       const std::optional<catalog::Timeline>& follows = std::nullopt);
+                       const std::optional<catalog::Timeline>& follows = std::nullopt,
+                       const catalog::Start& start = {});
 // Where the logs of a state directory lie.
 std::string LogsDir(const config::Config& config);
 

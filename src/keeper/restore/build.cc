@@ -199,7 +199,7 @@ class Builder {
           return absl::OkStatus();
         }));
     if (facts.header.cluster_id != segment.timeline.cluster_id ||
-        facts.header.timeline_revision != segment.timeline.first_revision ||
+        facts.header.timeline_revision != segment.timeline.number ||
         facts.header.first_revision != segment.first_revision) {
       return absl::DataLossError("it is not the segment that the log speaks of");
     }

@@ -48,6 +48,21 @@ double PeakRate(const catalog::Inventory& inventory) {
   return peak;
 }
 
+// The revision at which a timeline was first seen or, where that is not recorded, the first one
+// that a backup tells of.
+int64_t FirstRevision(const catalog::Inventory& inventory, const catalog::Timeline& timeline) {
+  int64_t first = timeline.number;
+  if (const int64_t start = inventory.StartOf(timeline).revision; start > 0) {
+    first = std::min(first, start);
+  }
+  for (const catalog::Object& o : inventory.objects) {
+    if (o.timeline != timeline) continue;
+    if (o.kind == catalog::Kind::kFull) first = std::min(first, o.last_revision);
+    if (o.kind == catalog::Kind::kSegment) first = std::min(first, o.first_revision - 1);
+  }
+  return first;
+}
+
 }  // namespace
 
 std::string Loss::Text() const {
@@ -72,7 +87,8 @@ Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint&
     reached = reached || timeline == point.timeline;
     if (!reached) continue;
     const catalog::Timetable times(inventory, timeline);
-    const int64_t from = timeline == point.timeline ? point.revision : timeline.first_revision;
+    const int64_t from =
+        timeline == point.timeline ? point.revision : FirstRevision(inventory, timeline);
     last = timeline;
     newest = std::max(from, times.newest_revision());
     loss.revisions += newest - from;

@@ -20,8 +20,8 @@
 namespace restore {
 namespace {
 
-constexpr catalog::Timeline kOldTimeline{.cluster_id = 1, .first_revision = 1};
-constexpr catalog::Timeline kNewTimeline{.cluster_id = 2, .first_revision = 2'000'000};
+constexpr catalog::Timeline kOldTimeline{.cluster_id = 1, .number = 1};
+constexpr catalog::Timeline kNewTimeline{.cluster_id = 2, .number = 2'000'000};
 
 catalog::Object& AddSnapshot(catalog::Inventory& inventory, catalog::Timeline timeline,
                              int64_t revision, int64_t second) {
@@ -57,6 +57,12 @@ TEST(CountLoss, CountsSurvivorsAndLaterTimelinesAndOnlyAQuorumIsExact) {
       << "wiped, and written to";
   AddSnapshot(inventory, kNewTimeline, 2'000'040, 20);
   EXPECT_THAT(lost({{2, 2'000'042, true}}), testing::StartsWith("at least 42 revisions"));
+
+  const catalog::Timeline hashed{.cluster_id = 3, .number = int64_t{1} << 62};
+  AddSnapshot(inventory, hashed, 30, 30);
+  EXPECT_THAT(lost({{3, 32, true}}), testing::StartsWith("at least 42 revisions"));
+  inventory.starts[hashed].revision = 25;
+  EXPECT_THAT(lost({{3, 32, true}}), testing::StartsWith("at least 47 revisions"));
 }
 
 TEST(SafeRevision, StaysAheadOfAClusterThatHasOnlySnapshots) {

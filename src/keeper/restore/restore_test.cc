@@ -25,7 +25,7 @@ using test_support::MemoryFiles;
 using testing::HasSubstr;
 using testing::IsEmpty;
 
-const catalog::Timeline kTimeline{.cluster_id = 0xabc, .first_revision = 1};
+const catalog::Timeline kTimeline{.cluster_id = 0xabc, .number = 1};
 constexpr base::Duration kLong = std::chrono::seconds(60);
 
 class RestoreTest : public testing::Test {
@@ -96,7 +96,7 @@ class RestoreTest : public testing::Test {
     const int64_t first = bounds_.revision + 1 + 10 * number;
     events::SegmentWriter writer({.cluster = "prod",
                                   .cluster_id = kTimeline.cluster_id,
-                                  .timeline_revision = kTimeline.first_revision,
+                                  .timeline_revision = kTimeline.number,
                                   .writer = 1,
                                   .first_revision = first});
     for (int64_t r = first; r < first + 10; ++r) {
@@ -223,7 +223,7 @@ TEST_F(RestoreTest, IsBumpedAboveEverythingThatWasSeen) {
   // its clients those revisions again.
   catalog::Object earlier;
   earlier.kind = catalog::Kind::kSegment;
-  earlier.timeline = {.cluster_id = 7, .first_revision = 1};
+  earlier.timeline = {.cluster_id = 7, .number = 1};
   earlier.last_revision = 5'000'000;
   inventory_.objects.push_back(earlier);
   ASSERT_OK(base::RemoveTree(files_, "/out/m"));
