@@ -6,6 +6,24 @@
 #include "base/check.h"
 
 namespace base {
+namespace {
+
+// With EVP_sha256(), OpenSSL looks the algorithm up for each digest, under a lock.
+const EVP_MD* Sha256Algorithm() {
+  static const EVP_MD* const algorithm = EVP_MD_fetch(nullptr, "SHA2-256", nullptr);
+  CHECK(algorithm != nullptr);
+  return algorithm;
+}
+
+// The value of each lower-case hex digit; 16 for any other byte.
+constexpr std::array<uint8_t, 256> kHexDigitValues = [] {
+  std::array<uint8_t, 256> values{};
+  values.fill(16);
+  for (uint8_t i = 0; i < 16; ++i) values[static_cast<uint8_t>("0123456789abcdef"[i])] = i;
+  return values;
+}();
+
+}  // namespace
 
 struct Sha256Stream::Context {
   EVP_MD_CTX* evp = EVP_MD_CTX_new();
@@ -17,7 +35,7 @@ struct Sha256Stream::Context {
 
 Sha256Stream::Sha256Stream() : context_(std::make_unique<Context>()) {
   CHECK(context_->evp != nullptr);
-  CHECK(EVP_DigestInit_ex2(context_->evp, EVP_sha256(), nullptr) == 1);
+  CHECK(EVP_DigestInit_ex2(context_->evp, Sha256Algorithm(), nullptr) == 1);
 }
 
 Sha256Stream::~Sha256Stream() = default;
@@ -68,9 +86,10 @@ TrailingDigest::Result TrailingDigest::Finish() {
 }
 
 Digest Sha256(std::string_view data) {
-  Sha256Stream stream;
-  stream.Update(data);
-  return stream.Finish();
+  Digest digest{};
+  CHECK(EVP_Digest(data.data(), data.size(), digest.data(), nullptr, Sha256Algorithm(), nullptr) ==
+        1);
+  return digest;
 }
 
 std::string DigestToHex(const Digest& digest) { return ToHex(DigestBytes(digest)); }
@@ -78,12 +97,11 @@ std::string DigestToHex(const Digest& digest) { return ToHex(DigestBytes(digest)
 bool ParseDigest(std::string_view hex, Digest* digest) {
   if (hex.size() != 2 * kDigestBytes) return false;
   Digest parsed{};
-  for (size_t i = 0; i < hex.size(); ++i) {
-    const char c = hex[i];
-    const bool decimal = c >= '0' && c <= '9';
-    if (!decimal && !(c >= 'a' && c <= 'f')) return false;
-    const int value = decimal ? c - '0' : c - 'a' + 10;
-    parsed[i / 2] = static_cast<uint8_t>(parsed[i / 2] << 4 | value);
+  for (size_t i = 0; i < parsed.size(); ++i) {
+    const uint8_t high = kHexDigitValues[static_cast<uint8_t>(hex[2 * i])];
+    const uint8_t low = kHexDigitValues[static_cast<uint8_t>(hex[2 * i + 1])];
+    if ((high | low) > 15) return false;
+    parsed[i] = static_cast<uint8_t>(high << 4 | low);
   }
   *digest = parsed;
   return true;

@@ -1,6 +1,6 @@
 #include "catalog/inventory.h"
 
-#include <fmt/format.h>
+#include <array>
 
 #include "base/bytes.h"
 
@@ -42,7 +42,10 @@ const char* ProofMethodName(Proof::Method method) {
 }
 
 std::string Timeline::Name() const {
-  return fmt::format("{:016x}-{:016x}", cluster_id, static_cast<uint64_t>(number));
+  std::array<char, kDigits> bytes{};
+  base::StoreBe64(bytes.data(), cluster_id);
+  base::StoreBe64(bytes.data() + sizeof(cluster_id), static_cast<uint64_t>(number));
+  return base::ToHex({bytes.data(), bytes.size()}).insert(kDigits, 1, '-');
 }
 
 std::optional<Timeline> Timeline::Parse(const std::string& name) {

@@ -1,6 +1,7 @@
 // Chunks and heads of a log as bytes.
 #include <fmt/format.h>
 
+#include <array>
 #include <iterator>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -8,6 +9,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "ledger/json.h"
 #include "ledger/log.h"
 #include "ledger/signed.h"
 
@@ -30,16 +32,14 @@ std::string HeadStatement(const Place& place, std::string_view line) {
 
 }  // namespace
 
-std::string Place::Folder() const {
-  return fmt::format("{}/{}/{}", cluster, timeline.Name(), writer);
-}
+std::string Place::Folder() const { return cluster + '/' + timeline.Name() + '/' + writer; }
 
 std::optional<Place> Place::OfName(std::string_view name) {
-  std::vector<std::string_view> parts;
-  while (parts.size() < 3) {
+  std::array<std::string_view, 3> parts;
+  for (std::string_view& part : parts) {
     const size_t slash = name.find('/');
     if (slash == std::string_view::npos) return std::nullopt;
-    parts.push_back(name.substr(0, slash));
+    part = name.substr(0, slash);
     name.remove_prefix(slash + 1);
   }
   const auto timeline = catalog::Timeline::Parse(std::string(parts[1]));
@@ -157,12 +157,11 @@ std::optional<base::Digest> SignedLastLine(const Place& place, std::string_view 
 }
 
 std::optional<vault::VerifyingKey> KeyNamedByHead(std::string_view bytes) {
-  const json head = json::parse(bytes.substr(0, bytes.find('\n')), nullptr,
-                                /*allow_exceptions=*/false);
-  if (!head.is_object() || !head.contains("public_key") || !head["public_key"].is_string()) {
-    return std::nullopt;
-  }
-  const auto key = vault::VerifyingKey::Parse(head["public_key"].get<std::string>());
+  std::string text;
+  const absl::Status read = ReadJsonLine(bytes.substr(0, bytes.find('\n')),
+                                         [&](Fields& in) { text = in.Text("public_key"); });
+  if (!read.ok()) return std::nullopt;
+  const auto key = vault::VerifyingKey::Parse(text);
   return key.ok() ? std::optional(*key) : std::nullopt;
 }
 
@@ -181,27 +180,6 @@ std::string EncodeHead(const Place& place, const Head& head, const vault::Signin
   return text + "\n" + SignatureLine(key, HeadStatement(place, text));
 }
 
-namespace {
-
-// Nothing when it is malformed.
-std::optional<std::vector<SeqRange>> ChunksOf(const json& head) {
-  std::vector<SeqRange> chunks;
-  const auto list = head.find("chunks");
-  if (list == head.end()) return chunks;
-  if (!list->is_array() || list->size() > kHeadChunksMax) return std::nullopt;
-  for (const json& pair : *list) {
-    const bool is_pair = pair.is_array() && pair.size() == 2 && pair[0].is_number_unsigned() &&
-                         pair[1].is_number_unsigned();
-    if (!is_pair) return std::nullopt;
-    const SeqRange chunk{.first = pair[0].get<uint64_t>(), .last = pair[1].get<uint64_t>()};
-    if (chunk.first < 1 || chunk.last < chunk.first) return std::nullopt;
-    chunks.push_back(chunk);
-  }
-  return chunks;
-}
-
-}  // namespace
-
 absl::StatusOr<Head> DecodeHead(const Place& place, std::string_view bytes,
                                 const std::vector<vault::VerifyingKey>& trusted) {
   const std::optional<std::string_view> line = TakeLine(&bytes);
@@ -212,33 +190,20 @@ absl::StatusOr<Head> DecodeHead(const Place& place, std::string_view bytes,
   }
   // What is signed is what is parsed: nothing is trusted before.
   RETURN_IF_ERROR(CheckSignature(*signature, HeadStatement(place, *line), trusted));
-  const json parsed = json::parse(*line, nullptr, /*allow_exceptions=*/false);
   Head head;
-  const auto text = [&](const char* name) -> std::string {
-    return parsed.is_object() && parsed.contains(name) && parsed[name].is_string()
-               ? parsed[name].get<std::string>()
-               : std::string();
-  };
-  const auto count = [&](const char* name) -> std::optional<uint64_t> {
-    if (!parsed.is_object() || !parsed.contains(name) || !parsed[name].is_number_unsigned()) {
-      return std::nullopt;
+  const absl::Status read = ReadJsonLine(*line, [&](Fields& in) {
+    head.seq = in.Count("seq");
+    head.sha256 = in.Text("sha256");
+    head.at = in.Moment("at");
+    head.watched = {.revision = in.Revision("watched_revision"), .at = in.Moment("watched_at")};
+    for (const auto& [first, last] : in.PairsOfCounts("chunks")) {
+      if (first < 1 || last < first) in.Fault("a chunk's records are in no order");
+      head.chunks.push_back({.first = first, .last = last});
     }
-    return parsed[name].get<uint64_t>();
-  };
-  const auto at = base::ParseRfc3339(text("at"));
-  const auto watched_at = base::ParseRfc3339(text("watched_at"));
-  const auto seq = count("seq");
-  const auto revision = count("watched_revision");
-  auto chunks = parsed.is_object() ? ChunksOf(parsed) : std::nullopt;
-  head.sha256 = text("sha256");
-  if (!chunks.has_value() || !at.has_value() || !watched_at.has_value() || !seq.has_value() ||
-      !revision.has_value() || *revision > uint64_t{INT64_MAX} || head.sha256.size() != 64) {
+  });
+  if (!read.ok() || head.sha256.size() != 64 || head.chunks.size() > kHeadChunksMax) {
     return absl::DataLossError("the head is malformed");
   }
-  head.seq = *seq;
-  head.at = *at;
-  head.watched = {.revision = static_cast<int64_t>(*revision), .at = *watched_at};
-  head.chunks = *std::move(chunks);
   return head;
 }
 

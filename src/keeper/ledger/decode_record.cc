@@ -248,7 +248,8 @@ LineDecoder::LineDecoder(LineDecoder&&) noexcept = default;
 
 absl::StatusOr<Record> LineDecoder::Decode(std::string_view line) {
   dom::element parsed;
-  if (state_->parser.parse(line.data(), line.size()).get(parsed) != simdjson::SUCCESS) {
+  if (ParserFor(line, state_->parser).parse(line.data(), line.size()).get(parsed) !=
+      simdjson::SUCCESS) {
     return absl::DataLossError("a record is no JSON");
   }
   Fields in(parsed);

@@ -15,6 +15,18 @@ absl::Status ReadJsonLine(simdjson::dom::parser& parser, std::string_view line,
   return in.fault().empty() ? absl::OkStatus() : absl::DataLossError(in.fault());
 }
 
+// A new parser costs more than a short line does, and one that has read a long line stays large.
+simdjson::dom::parser& ParserFor(std::string_view line, simdjson::dom::parser& own) {
+  constexpr size_t kShortLineBytes = size_t{16} << 10;
+  thread_local simdjson::dom::parser kept;
+  return line.size() <= kShortLineBytes ? kept : own;
+}
+
+absl::Status ReadJsonLine(std::string_view line, absl::FunctionRef<void(Fields&)> read) {
+  simdjson::dom::parser own;
+  return ReadJsonLine(ParserFor(line, own), line, read);
+}
+
 // Texts come from users and servers: what is not UTF-8 is replaced, and the rest is escaped.
 std::string JsonLine(const nlohmann::json& value) {
   return value.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace);

@@ -32,42 +32,42 @@ class Fields {
     if (!object_.has_value()) Fault("it is no object");
   }
 
-  std::string Text(const char* name, bool required = true) {
+  std::string Text(std::string_view name, bool required = true) {
     return std::string(View(name, required));
   }
-  uint64_t Count(const char* name, bool required = true) {
+  uint64_t Count(std::string_view name, bool required = true) {
     return Get<uint64_t>(name, required, "no count").value_or(0);
   }
-  int64_t Revision(const char* name, bool required = true) {
+  int64_t Revision(std::string_view name, bool required = true) {
     const uint64_t value = Count(name, required);
     if (value > uint64_t{INT64_MAX}) return Fault(fmt::format("`{}` is no revision", name)), 0;
     return static_cast<int64_t>(value);
   }
-  uint64_t Id(const char* name, bool required = true) {
+  uint64_t Id(std::string_view name, bool required = true) {
     const std::string_view text = View(name, required);
     if (text.empty() && !required) return 0;
     uint64_t id = 0;
     if (!base::ParseHex16(text, &id)) Fault(fmt::format("`{}` is no id", name));
     return id;
   }
-  bool Has(const char* name) { return Find(name, false).has_value(); }
-  bool Flag(const char* name, bool required = true) {
+  bool Has(std::string_view name) { return Find(name, false).has_value(); }
+  bool Flag(std::string_view name, bool required = true) {
     return Get<bool>(name, required, "neither true nor false").value_or(false);
   }
-  Time Moment(const char* name) {
+  Time Moment(std::string_view name) {
     const auto moment = base::ParseRfc3339(View(name));
     if (!moment.has_value()) Fault(fmt::format("`{}` is no time", name));
     return moment.value_or(Time(0));
   }
   // 64 hex digits.
-  std::string Sha256(const char* name, bool required = true) {
+  std::string Sha256(std::string_view name, bool required = true) {
     const std::string_view text = View(name, required);
     if (text.empty() && !required) return {};
     base::Digest digest;
     if (!base::ParseDigest(text, &digest)) Fault(fmt::format("`{}` is no SHA-256", name));
     return std::string(text);
   }
-  std::vector<std::string> Texts(const char* name, bool required = true) {
+  std::vector<std::string> Texts(std::string_view name, bool required = true) {
     std::vector<std::string> out;
     const auto list = Get<simdjson::dom::array>(name, required, "no list");
     if (!list.has_value()) return out;
@@ -78,11 +78,11 @@ class Fields {
     }
     return out;
   }
-  std::set<std::string> SetOfTexts(const char* name, bool required = true) {
+  std::set<std::string> SetOfTexts(std::string_view name, bool required = true) {
     const std::vector<std::string> texts = Texts(name, required);
     return {texts.begin(), texts.end()};
   }
-  std::map<std::string, uint64_t> Counts(const char* name) {
+  std::map<std::string, uint64_t> Counts(std::string_view name) {
     std::map<std::string, uint64_t> out;
     const auto object = Get<simdjson::dom::object>(name, false, "no object");
     if (!object.has_value()) return out;
@@ -93,7 +93,21 @@ class Fields {
     }
     return out;
   }
-  std::map<std::string, std::string> TextsByName(const char* name) {
+  std::vector<std::pair<uint64_t, uint64_t>> PairsOfCounts(std::string_view name) {
+    std::vector<std::pair<uint64_t, uint64_t>> out;
+    const auto list = Get<simdjson::dom::array>(name, false, "no list");
+    if (!list.has_value()) return out;
+    for (const simdjson::dom::element one : *list) {
+      const auto pair = As<simdjson::dom::array>(one);
+      auto& [first, second] = out.emplace_back();
+      if (!pair.has_value() || pair->size() != 2 || pair->at(0).get(first) != simdjson::SUCCESS ||
+          pair->at(1).get(second) != simdjson::SUCCESS) {
+        return Fault(fmt::format("`{}` holds what is no pair of counts", name)), out;
+      }
+    }
+    return out;
+  }
+  std::map<std::string, std::string> TextsByName(std::string_view name) {
     std::map<std::string, std::string> out;
     const auto object = Get<simdjson::dom::object>(name, false, "no object");
     if (!object.has_value()) return out;
@@ -106,17 +120,17 @@ class Fields {
   }
   // Reads a nested object by `read(Fields&)`.
   template <typename F>
-  void Object(const char* name, F read) {
+  void Object(std::string_view name, F read) {
     const auto value = Find(name, true);
     if (value.has_value()) Nested(name, *value, read);
   }
   template <typename F>
-  void Objects(const char* name, F read) {
+  void Objects(std::string_view name, F read) {
     const auto list = Get<simdjson::dom::array>(name, false, "no list");
     if (!list.has_value()) return;
     for (const simdjson::dom::element one : *list) Nested(name, one, read);
   }
-  std::string_view View(const char* name, bool required = true) {
+  std::string_view View(std::string_view name, bool required = true) {
     return Get<std::string_view>(name, required, "no text").value_or(std::string_view());
   }
 
@@ -131,7 +145,7 @@ class Fields {
     T out;
     return value.get(out) == simdjson::SUCCESS ? std::optional(out) : std::nullopt;
   }
-  std::optional<simdjson::dom::element> Find(const char* name, bool required) {
+  std::optional<simdjson::dom::element> Find(std::string_view name, bool required) {
     if (!object_.has_value()) return std::nullopt;
     simdjson::dom::element value;
     if (object_->at_key(name).get(value) == simdjson::SUCCESS) return value;
@@ -139,7 +153,7 @@ class Fields {
     return std::nullopt;
   }
   template <typename T>
-  std::optional<T> Get(const char* name, bool required, std::string_view fault) {
+  std::optional<T> Get(std::string_view name, bool required, std::string_view fault) {
     const auto value = Find(name, required);
     if (!value.has_value()) return std::nullopt;
     const std::optional<T> out = As<T>(*value);
@@ -147,7 +161,7 @@ class Fields {
     return out;
   }
   template <typename F>
-  void Nested(const char* name, simdjson::dom::element value, F read) {
+  void Nested(std::string_view name, simdjson::dom::element value, F read) {
     Fields fields(value);
     read(fields);
     if (!fields.fault().empty()) Fault(fmt::format("in `{}`: {}", name, fields.fault()));
@@ -160,6 +174,10 @@ class Fields {
 // Parses one line and hands it to `read`. DataLoss with the first fault.
 absl::Status ReadJsonLine(simdjson::dom::parser& parser, std::string_view line,
                           absl::FunctionRef<void(Fields&)> read);
+// The same with a parser that the thread keeps, so `read` must not call it in turn.
+absl::Status ReadJsonLine(std::string_view line, absl::FunctionRef<void(Fields&)> read);
+// That parser if the line is short, else `own`. What it has parsed lasts until its next use.
+simdjson::dom::parser& ParserFor(std::string_view line, simdjson::dom::parser& own);
 // One line of ASCII, without a newline.
 std::string JsonLine(const nlohmann::json& value);
 

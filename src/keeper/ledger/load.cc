@@ -143,21 +143,32 @@ class Loader {
 
   absl::Status List(size_t number) {
     ListedStore& store = stores_[number];
+    std::optional<Place> place;
+    std::string folder, inside, log, decisions;  // of `place`
     RETURN_IF_ERROR(ListAll(*store.store, cluster_ + "/", Deadlines(), [&](const auto& object) {
-      const auto place = Place::OfName(object.name);
-      if (place.has_value() && object.name.starts_with(LogFolder(*place))) {
+      // Names come in order, so most are in the folder of the one before.
+      if (!place.has_value() || !object.name.starts_with(inside)) {
+        place = Place::OfName(object.name);
+        if (place.has_value()) {
+          folder = place->Folder();
+          inside = folder + "/";
+          log = LogFolder(*place);
+          decisions = DecisionsFolder(*place);
+        }
+      }
+      if (place.has_value() && object.name.starts_with(log)) {
         return CopyOf(*place, number).objects.push_back(object.name);
       }
       store.listing.Add(object);
       if (GenerationOf(object.name).has_value()) checkpoints_.insert(object.name);
       if (!place.has_value()) return;
-      if (object.name.starts_with(DecisionsFolder(*place))) {
-        decisions_[{place->Folder(), number}].push_back(object.name);
+      if (object.name.starts_with(decisions)) {
+        decisions_[{folder, number}].push_back(object.name);
       }
       std::optional<std::string> described = ObjectOfSidecar(object.name);
       if (described.has_value() && ManifestName(*described) == object.name) {
         store.described.push_back(*std::move(described));
-        with_manifests_.emplace(place->Folder(), number);
+        with_manifests_.emplace(folder, number);
       }
     }));
     if (!store.listing.Has(StoreIdName(cluster_))) return absl::OkStatus();
@@ -337,7 +348,8 @@ class Loader {
     return file.ok() ? *std::move(file) : nullptr;  // most logs are other hosts'
   }
 
-  void Take(StoredLog& log, bool first, Record record) {
+  // `place` outlives the gatherer.
+  void Take(const Place& place, StoredLog& log, bool first, Record record) {
     const catalog::Timeline& timeline = log.place.timeline;
     if (first && (record.seq == 1 || !checkpointed_.contains(timeline))) {
       catalog_.beginnings[timeline].Merge(BeginningOf(record));
@@ -354,7 +366,7 @@ class Loader {
     } else if (note != nullptr && GenerationOf(note->name).has_value()) {
       announced_checkpoints_.insert(note->name);
     } else {
-      gatherer_.Take(logs_.at(log.place.Folder()).place, std::move(record));
+      gatherer_.Take(place, std::move(record));
     }
   }
 
@@ -385,7 +397,7 @@ class Loader {
                                           [&](Record record) {
                                             const bool first =
                                                 !std::exchange(last_record, record.at).has_value();
-                                            Take(stored, first, std::move(record));
+                                            Take(log.place, stored, first, std::move(record));
                                           });
     if (last_record.has_value()) Signed(log.place, *last_record);
 

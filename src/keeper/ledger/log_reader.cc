@@ -142,8 +142,8 @@ class LogMerger {
     const SeqRange& range = candidate.range;
     LogCopy& copy = copies_[candidate.source];
     const std::string name = ChunkName(place_, range);
-    const auto bytes = stores::GetBytes(*sources_[candidate.source].store, name, kChunkBytesMax,
-                                        options_.deadline());
+    auto bytes = stores::GetBytes(*sources_[candidate.source].store, name, kChunkBytesMax,
+                                  options_.deadline());
     if (absl::IsNotFound(bytes.status())) {
       if (Uncovered(range, copy.intact).empty()) return;  // merged into one that was read
       progress_[candidate.source].absent.push_back(range);
@@ -154,6 +154,10 @@ class LogMerger {
       return;
     }
 
+    // The copies of a chunk are taken one after another, and one check serves all that are equal.
+    if (bytes.ok() && name == sound_chunk_.name && *bytes == sound_chunk_.bytes) {
+      return copy.intact.push_back(range);
+    }
     absl::StatusOr<Chunk> chunk =
         bytes.ok() ? DecodeChunk(place_, *bytes, range, known_, options_.trusted) : bytes.status();
     if (!chunk.ok()) {
@@ -177,7 +181,9 @@ class LogMerger {
       chunk->conflict =
           fmt::format("record {} is not the one that the checkpoint covers", record.seq);
     }
-    if (!chunk->conflict.empty()) {
+    if (chunk->conflict.empty()) {
+      sound_chunk_ = {name, *std::move(bytes)};
+    } else {
       copy.findings.push_back(fmt::format("{}: {}", name, chunk->conflict));
     }
     if (range.first - 1 > known_.last()) {
@@ -318,6 +324,9 @@ class LogMerger {
   Position end_;
   std::vector<SeqRange> decision_runs_;  // among the records that were visited
   bool opens_ = true;                    // unless record 1 was read and is no opening
+  struct {
+    std::string name, bytes;
+  } sound_chunk_;  // the last one that was read without a finding
   std::set<Candidate> queue_;
   std::vector<LogCopy> copies_;     // of each source
   std::vector<Progress> progress_;  // of each source

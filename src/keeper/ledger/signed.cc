@@ -21,7 +21,7 @@ using nlohmann::json;
 constexpr std::string_view kSkippableMagic = "\x50\x2a\x4d\x18";
 constexpr size_t kSkippableHeaderBytes = 8;
 constexpr int kPackedLevel = 3;
-constexpr size_t kUnpackPieceBytes = size_t{256} << 10;
+constexpr size_t kUnpackPieceBytes = size_t{64} << 10;
 constexpr uint64_t kUnpackedBytesMax = uint64_t{16} << 30;
 
 std::string StatementOf(std::string_view kind, std::string_view name, std::string_view line) {
@@ -39,15 +39,14 @@ std::string SignatureLine(const vault::SigningKey& key, std::string_view stateme
 
 absl::Status CheckSignature(std::string_view line, std::string_view statement,
                             const std::vector<vault::VerifyingKey>& trusted) {
-  const json parsed = json::parse(line, nullptr, /*allow_exceptions=*/false);
-  const auto text = [&](const char* name) -> std::string {
-    if (!parsed.is_object() || !parsed.contains(name) || !parsed[name].is_string()) return {};
-    return parsed[name].get<std::string>();
-  };
-  const std::string by = text("signed_by");
-  const auto bytes = vault::FromBase64(text("signature"));
+  std::string by;
+  std::optional<std::string> bytes;
+  const absl::Status read = ReadJsonLine(line, [&](Fields& in) {
+    by = in.Text("signed_by");
+    bytes = vault::FromBase64(in.View("signature"));
+  });
   vault::Signature signature;
-  if (by.empty() || !bytes.has_value() || bytes->size() != signature.size()) {
+  if (!read.ok() || by.empty() || !bytes.has_value() || bytes->size() != signature.size()) {
     return absl::DataLossError("the signature is missing or malformed");
   }
   std::copy(bytes->begin(), bytes->end(), signature.begin());
@@ -137,8 +136,7 @@ absl::StatusOr<std::string_view> CheckPacked(std::string_view kind, std::string_
                    SignedLine(kind, name, bytes.substr(0, length), trusted));
 
   std::string stated;
-  simdjson::dom::parser parser;
-  RETURN_IF_ERROR(ReadJsonLine(parser, line, [&](Fields& in) { stated = in.Sha256("sha256"); }));
+  RETURN_IF_ERROR(ReadJsonLine(line, [&](Fields& in) { stated = in.Sha256("sha256"); }));
   const std::string_view frame = bytes.substr(length);
   if (base::DigestToHex(base::Sha256(frame)) == stated) return frame;
   return absl::DataLossError("its content is not what was signed");
