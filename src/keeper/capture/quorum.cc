@@ -66,6 +66,8 @@ absl::StatusOr<HistoryMark> HistoryOf(const std::vector<MemberState>& members) {
   const MemberState& best = MostAdvanced(usable);
   HistoryMark now{
       .cluster_id = best.cluster_id, .revision = best.revision, .quorum = best.quorum.ok()};
+  // A survivor of another history may have reached the old revision, and then only this shows it.
+  if (!now.quorum) now.raft_index = best.raft_index;
   for (const MemberState& member : usable) {
     if (now.quorum && member.Leads()) now.raft_index = std::max(now.raft_index, member.raft_index);
   }

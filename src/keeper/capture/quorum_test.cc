@@ -45,7 +45,8 @@ TEST(HistoryOf, NamesTheBestSurvivorWithoutAQuorum) {
   ASSERT_OK(now);
   EXPECT_FALSE(now->quorum);
   EXPECT_EQ(now->revision, 60);
-  EXPECT_EQ(now->raft_index, 0);
+  EXPECT_THAT(WhyAnotherHistory({.cluster_id = 7, .revision = 60, .raft_index = 900}, *now),
+              HasSubstr("fell from 900 to 203"));
 }
 
 TEST(HistoryOf, DoesNotTakeARefusalForALostQuorum) {
