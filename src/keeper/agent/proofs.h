@@ -31,7 +31,7 @@ struct SnapshotEvidence {
 
 // Sets `proofs` and `suspect` of the object that describes `full`. In a cluster of several voters,
 // a member's agreement with itself is no proof. Returns whether it differs from another delivery of
-// the same revisions.
+// the same revisions, and none that differs is known to be another member's.
 bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
                    catalog::Object* object);
 

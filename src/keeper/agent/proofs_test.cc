@@ -35,6 +35,17 @@ TEST(JudgeSnapshot, NamesTheMembersThatDisagree) {
               testing::HasSubstr("revision 3 is not what the archive has (members 1 and 2"));
 }
 
+TEST(JudgeSnapshot, TheLastVoterThatDiffersFromAnotherMemberIsNoNewHistory) {
+  capture::RowDigests rows;
+  rows.Append(3, {4});
+  for (const uint64_t sender : {1u, 2u}) {
+    catalog::Object object = catalog::Full(0, 3, 100);
+    EXPECT_EQ(JudgeSnapshot(FromMemberOne(1), {.witnesses = {{"f", sender, &rows}}}, &object),
+              sender == 1);
+    EXPECT_TRUE(catalog::IsDisputed(object));
+  }
+}
+
 TEST(JudgeSnapshot, ComparesTheHashOfThePreviousSnapshot) {
   catalog::Object previous = catalog::Full(0, 2, 50);
   previous.proofs = {{.method = catalog::Proof::Method::kHashOfFile, .to = 2, .hash = 5}};
