@@ -182,6 +182,14 @@ TEST_F(DamageTest, DecisionsOutliveTheLogAndWhatWasPrunedStaysAway) {
   EXPECT_EQ(Described(SnapshotAt(8)).damaged, std::set<std::string>{"a"});
 }
 
+TEST_F(DamageTest, WhatOnlyTheStateDirectoryVouchesForIsNotShownAsRestorable) {
+  ASSERT_OK(Snapshot());
+  RemoveAll("/manifests/");
+  RemoveAll(".jsonl");
+  EXPECT_THAT(Restorable(), testing::Not(IsEmpty()));
+  EXPECT_THAT(Restorable({.mark_missing = true}), IsEmpty());
+}
+
 TEST_F(DamageTest, TimelinesKeepTheirOrderWithoutTheirLogs) {
   place_.timeline.cluster_id = 9;
   ASSERT_OK(Snapshot());

@@ -35,12 +35,15 @@ absl::StatusOr<Repository> Repository::Open(Environment env, const config::Confi
 }
 
 absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
+  // A catalog that is only shown tells what another machine could restore, so this machine's logs
+  // add nothing to it.
+  const bool only_shown = options.mark_missing && !options.recheck_damage;
   ledger::LoadOptions load{.trusted = keys.trusted,
                            .trust_any_signer = options.trust_any_signer,
                            .timeout = options.timeout,
                            .cancelled = options.cancelled,
                            .mark_missing = options.mark_missing,
-                           .files = &env.files,
+                           .files = only_shown ? nullptr : &env.files,
                            .logs_dir = LogsDir(config),
                            .revoked = keys.revoked,
                            .thorough = options.thorough};
