@@ -78,7 +78,7 @@ std::string FirstClusterText(const Cluster& cluster) {
 absl::StatusOr<Store> StoreAt(std::string_view location, const std::vector<std::string>& options,
                               const BucketDefaults& defaults) {
   yaml::Value map;
-  AddText(&map, "name", "main");
+  AddText(&map, "name", "store");
   const bool is_bucket = LowerCase(location).starts_with("s3://");
   if (is_bucket) {
     location.remove_prefix(5);

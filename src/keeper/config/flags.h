@@ -17,7 +17,7 @@ struct BucketDefaults {
   std::string region;    // empty: us-east-1
 };
 
-// The store named "main" at an absolute path or at s3://BUCKET[/PREFIX]. `options` are KEY=VALUE,
+// The store named "store" at an absolute path or at s3://BUCKET[/PREFIX]. `options` are KEY=VALUE,
 // with the keys of a store in the file. InvalidArgument says what is wrong.
 absl::StatusOr<Store> StoreAt(std::string_view location, const std::vector<std::string>& options,
                               const BucketDefaults& defaults);
