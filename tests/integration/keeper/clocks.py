@@ -86,7 +86,7 @@ def a_clock_that_is_set_while_it_works_costs_nothing(kind):
         goes_on(r, load, 0)
         wait_for("retention to go on", lambda: not r.keeper.json("status")[0]["retention"]["stopped"], seconds=90)
         assert kept <= {o["name"] for o in r.keeper.json("list")}, "retention deleted what was young"
-        for line in ("was set back", "is ahead of what it was", "is believed"):
+        for line in ("was set back", "is ahead of what it was", "is trusted again"):
             assert line in r.keeper.log_path.read_text(), line
         load.finish()
         last = last_change(r, load)
