@@ -73,13 +73,16 @@ void Network::Send(Machine& from, raft::Message message) {
 }
 
 void Network::Deliver(Machine& from, Machine& to, raft::Message message) {
+  if (to.process() == nullptr) return;  // time passes in a round that runs inline
   Process& receiver = *to.process();
   if (receiver.host().IsRemoved(from.id())) {
     if (Process* sender = from.process()) sender->host().OnSelfRemoved();
     return;
   }
   receiver.OnHeardFrom(from.id());
-  if (world_.OneIn(2)) return receiver.host().OnMessage(std::move(message));
+  // Only the reader of a stream runs rounds, and a snapshot comes on none.
+  if (world_.OneIn(2) || message.type == raft::MessageType::kSnap)
+    return receiver.host().OnMessage(std::move(message));
   if (receiver.host().OnMessageQuietly(std::move(message))) receiver.RunInline();
 }
 
