@@ -168,7 +168,7 @@ absl::Status Server::StartOnce() {
     RETURN_IF_ERROR(ListenForMetrics(*p.metrics_server, config_, p.tls, *p.api));
   }
 
-  if (config_.bootstrap_defrag_threshold_mb > 0 && initialized)
+  if (config_.bootstrap_defrag_threshold_mb > 0)
     RETURN_IF_ERROR(
         DefragmentAtStart(p.member->backend(), config_.bootstrap_defrag_threshold_mb << 20));
 
