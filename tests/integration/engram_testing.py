@@ -67,6 +67,12 @@ def wait_for(what, condition, seconds=60):
     raise AssertionError(f"waited {seconds} s for: {what}")
 
 
+def pause(process):
+    """SIGSTOP. Returns once every thread has stopped: until then the process may still respond."""
+    process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+
 def b64(data):
     return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
 

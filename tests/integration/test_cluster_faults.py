@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 import pytest
-from engram_testing import BIN, ROOT, Server, b64, free_port, running, wait_for
+from engram_testing import pause, BIN, ROOT, Server, b64, free_port, running, wait_for
 from server_testing import cluster, http_get
 
 # Long enough that an overloaded machine causes no election of its own.
@@ -205,7 +205,7 @@ def test_a_leader_that_stops_passes_over_a_follower_that_stands_still():
         leader, followers = c.leader(), c.followers()
         # The one that has been connected longest.
         followers[1].restart()
-        followers[0].process.send_signal(signal.SIGSTOP)
+        pause(followers[0].process)
         try:
             leader.put("k", "v")
             leader.stop()
@@ -213,6 +213,21 @@ def test_a_leader_that_stops_passes_over_a_follower_that_stands_still():
             followers[0].process.send_signal(signal.SIGCONT)
         successor = f'{int(followers[1].status()["header"]["member_id"]):x}'
         assert leader.says(f'"transferee-member-id":"{successor}"') and leader.says("leadership transfer finished")
+        assert leader.output().count("leadership transfer starting") == 1
+
+
+def test_a_leader_that_stops_tries_the_next_follower_if_the_first_does_not_take_over():
+    with cluster() as c:
+        c.start_new(3, args=STEADY)
+        leader, followers = c.leader(), c.followers()
+        followers[1].restart()
+        c.check_equal()
+        # Nothing is written, so its log stays as long as any.
+        pause(followers[0].process)
+        leader.stop()
+        assert leader.says("leadership transfer finished")
+        status = followers[1].status()
+        assert status["leader"] == status["header"]["member_id"]
 
 
 def test_sigterm_lets_a_slow_put_finish(tmp_path):

@@ -1,11 +1,10 @@
 """The metrics of etcd's alerts and dashboard (its "mixin") move when what they measure happens; timeouts of peer connections."""
 import re
-import signal
 import threading
 import time
 
 import pytest
-from engram_testing import ROOT, wait_for
+from engram_testing import pause, ROOT, wait_for
 from server_testing import cluster
 
 HEALTHY = [
@@ -65,7 +64,7 @@ def test_no_metric_of_the_mixin_is_missing_or_stuck():
 
         leader = made.leader()
         for follower in made.followers():
-            follower.process.send_signal(signal.SIGSTOP)
+            pause(follower.process)
         threading.Thread(target=leader.try_put, args=("k", "lost"), daemon=True).start()
         await_above_zero(leader, "etcd_server_proposals_pending", "etcd_server_proposals_failed_total")
         wait_for("the leader to step down", lambda: series(leader, "etcd_server_has_leader") == [0])
@@ -78,7 +77,7 @@ def test_a_silent_peer_is_kept_for_the_read_timeout():
         made.start_new(0)
         sender = f'From="{hex_id(silent)}"'
         wait_for("all streams", lambda: all(node.output().count("stream-reader-type") >= 4 for node in (patient, usual)))
-        silent.process.send_signal(signal.SIGSTOP)
+        pause(silent.process)
         await_above_zero(usual, "etcd_network_peer_received_failures_total", label=sender)
         time.sleep(2)
         assert series(patient, "etcd_network_peer_received_failures_total", sender) == [0]

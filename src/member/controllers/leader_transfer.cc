@@ -42,12 +42,12 @@ void LeaderTransfer::Tick(base::Duration now) {
 }
 
 // A voter whose disk or process stands still stays connected, but would never take over.
-void LeaderTransfer::MoveToBestVoter(StatusCallback done) {
+void LeaderTransfer::MoveToBestVoter(StatusCallback done, std::set<uint64_t> tried) {
   if (context_.node.role() != raft::Role::kLeader) return done(NotLeaderError());
   raft::NodeId best = raft::kNoNode;
   std::pair<raft::Index, base::Duration> best_rank;
   for (const raft::MemberProgress& other : context_.node.GetStatus().progress) {
-    if (other.id == context_.id || other.learner) continue;
+    if (other.id == context_.id || other.learner || tried.contains(other.id)) continue;
     const std::optional<base::Duration> since = context_.transport.ActiveSince(other.id);
     if (!since.has_value()) continue;
     const std::pair rank(other.match, -*since);
@@ -56,8 +56,14 @@ void LeaderTransfer::MoveToBestVoter(StatusCallback done) {
       best_rank = rank;
     }
   }
-  if (best == raft::kNoNode) return done(absl::UnavailableError("no other voter is reachable"));
-  Move(best, std::move(done));
+  if (best == raft::kNoNode) return done(absl::UnavailableError("no reachable voter took over"));
+
+  tried.insert(best);
+  Move(best,
+       [this, done = std::move(done), tried = std::move(tried)](const absl::Status& moved) mutable {
+         if (moved != TimeoutLeaderTransferError()) return done(moved);
+         MoveToBestVoter(std::move(done), std::move(tried));
+       });
 }
 
 }  // namespace member

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <set>
 #include <vector>
 
 #include "member/controllers/controller.h"
@@ -17,7 +18,8 @@ class LeaderTransfer final : public Controller {
   // `done` is called once `to` leads, or has not done so within an election timeout.
   void Move(uint64_t to, StatusCallback done);
   // The same, to the reachable voter with the longest log; of equals, the one connected longest.
-  void MoveToBestVoter(StatusCallback done);
+  // If that one does not take over, the next best is tried.
+  void MoveToBestVoter(StatusCallback done, std::set<uint64_t> tried = {});
   // After the raft loop has stopped: ends the transfers with "server stopped".
   void FailAll() { transfers_.clear(); }
 

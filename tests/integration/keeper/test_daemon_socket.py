@@ -4,11 +4,11 @@ import fcntl
 import http.client
 import json
 import os
-import signal
 import socket
 import stat
 
 import pytest
+from engram_testing import pause
 from rig import OK, UNREACHABLE, rig, wait_for
 
 
@@ -75,7 +75,7 @@ def test_it_serves_the_results_of_the_commands_and_refuses_everything_else(r):
 
 def test_backup_times_out_on_a_frozen_daemon_and_takes_over_from_a_dead_one(r):
     keeper = r.keeper.start()
-    keeper.daemon.send_signal(signal.SIGSTOP)
+    pause(keeper.daemon)
     assert "did not respond" in keeper.fails(UNREACHABLE, "backup", "--timeout", "300ms").err
 
     revision = r.client.put("/a", "2")

@@ -4,6 +4,7 @@ import signal
 from pathlib import Path
 
 import pytest
+from engram_testing import pause
 from members import cluster
 from rig import UNPROVEN, CallFailed, wait_for
 
@@ -23,7 +24,7 @@ def test_a_faulty_first_endpoint_is_passed_over(fault):
         if fault == "partitioned":
             c.network.isolate(first)
         else:
-            first.process.send_signal(signal.SIGSTOP)
+            pause(first.process)
         revision = wait_for("a write", lambda: attempt(lambda: second.client().put("/after", "2")))
         c.keeper.archived(revision)
         c.keeper.stop()
