@@ -228,9 +228,12 @@ void ActiveTimeline::SettleCoverageLocked() {
   depot::Depot& spool = *writer_->depot;
   const base::Duration since_entered = clock_.Monotonic() - entered_at_;
   const std::vector<depot::StoreState> stores = spool.states();
-  if (std::none_of(stores.begin(), stores.end(), [](const auto& s) { return s.up; })) return;
+  const auto any_is_up = [&] {
+    return std::ranges::any_of(spool.states(), &depot::StoreState::up);
+  };
+  if (!any_is_up()) return;
   coverage_.Settle([&](const std::string& name) {
-    if (name != kBacklog) return spool.WaitStored(name, 1, base::Duration(0)).ok();
+    if (name != kBacklog) return !spool.AwaitsFirstCopy(name) && any_is_up();
     return std::any_of(stores.begin(), stores.end(), [&](const depot::StoreState& store) {
       return store.objects_waiting == 0 || store.behind < since_entered;
     });

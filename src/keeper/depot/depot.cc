@@ -16,8 +16,8 @@
 #include "absl/functional/function_ref.h"
 #include "base/check.h"
 #include "base/log.h"
-#include "base/sha256.h"
 #include "base/status.h"
+#include "depot/upload.h"
 #include "ledger/sidecars.h"
 
 namespace depot {
@@ -37,18 +37,6 @@ void AdoptFacts(const ledger::Place& place, std::string* line) {
   const std::string begin = fmt::format(R"("name":"{}/{}/)", place.cluster, place.timeline.Name());
   const size_t at = line->find(begin);
   if (at != std::string::npos) line->replace(at + begin.size(), place.writer.size(), place.writer);
-}
-
-absl::Status ConfirmSize(stores::Store& store, const catalog::Object& object,
-                         const stores::Deadline& deadline) {
-  const absl::StatusOr<uint64_t> size = store.Stat(object.name, deadline);
-  if (size.ok() ? *size == object.stored_bytes : !absl::IsNotFound(size.status())) {
-    return size.status();
-  }
-  return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: the store accepted it but has {}",
-                          object.name,
-                          size.ok() ? fmt::format("{} of {} bytes", *size, object.stored_bytes)
-                                    : std::string("no such object"));
 }
 
 // Under this name, or re-wrapped under one that begins alike.
@@ -158,12 +146,19 @@ class Depot::Impl {
     std::string missing;
     for (const auto& worker : workers_) {
       if (item->confirmed.contains(worker->store.name)) continue;
-      const char* const otherwise = item->leaving ? "the spool was full" : "not done yet";
-      missing += fmt::format("{}{}: {}", missing.empty() ? "" : "; ", worker->store.name,
-                             worker->error.empty() ? otherwise : worker->error.c_str());
+      const std::string& store = worker->store.name;
+      std::string why = item->refused.contains(store) ? item->refused.at(store) : worker->error;
+      if (why.empty()) why = item->leaving ? "the spool was full" : "not done yet";
+      missing += fmt::format("{}{}: {}", missing.empty() ? "" : "; ", store, why);
     }
     return base::MakeStatus(absl::StatusCode::kDeadlineExceeded, "stored in {} of {}: {}",
                             item->confirmed.size(), workers_.size(), missing);
+  }
+
+  bool AwaitsFirstCopy(const std::string& name) const {
+    const std::lock_guard lock(mutex_);
+    const auto found = items_.find(name);
+    return found != items_.end() && found->second->confirmed.empty();
   }
 
   void WaitIdle(base::Duration timeout) {
@@ -239,7 +234,8 @@ class Depot::Impl {
     uint64_t number = 0;              // from 1, in the order of submission
     std::set<std::string> stores;     // that the log states; guarded by mutex_, as is what follows
     std::set<std::string> confirmed;  // of them: that have its record too
-    bool leaving = false;             // it is in no queue any more
+    std::map<std::string, std::string> refused;  // stores that will never get it, and why
+    bool leaving = false;                        // it is in no queue any more
   };
   struct Worker {
     explicit Worker(NamedStore s) : store(std::move(s)) {}
@@ -335,9 +331,14 @@ class Depot::Impl {
       if (std::erase(worker->queue, oldest) == 0) continue;
       MarkLost(*worker, oldest->number, "it was down or slow until the spool was full");
     }
-    if (oldest->object.kind != catalog::Kind::kSegment) dropped_.push_back(oldest);
-    if (dropped_.size() > kDroppedMax) dropped_.pop_front();
+    RememberDropped(oldest);
     return oldest;
+  }
+
+  // With mutex_ held.
+  void RememberDropped(const std::shared_ptr<Item>& item) {
+    if (item->object.kind != catalog::Kind::kSegment) dropped_.push_back(item);
+    if (dropped_.size() > kDroppedMax) dropped_.pop_front();
   }
 
   ledger::Watched watched() const {
@@ -424,9 +425,14 @@ class Depot::Impl {
 
   // False when the store failed.
   bool Attempt(Worker& worker, const std::shared_ptr<Item>& item) {
-    const absl::Status status = Bring(worker, *item);
-    if (absl::IsNotFound(status) && IsLeaving(*item)) return true;  // dropped before it was opened
-    if (Report(worker, status)) {
+    const UploadResult uploaded = Upload(
+        files_, item->path, item->object, *worker.store.store, log_.key().verifying_key(),
+        [this](uint64_t bytes) { return stores::Deadline::ForBytes(clock_, bytes, &cancelled_); });
+    if (uploaded.permanent) {
+      GiveUp(worker, item, uploaded.status);
+      return true;
+    }
+    if (Report(worker, uploaded.status.ok() ? Record(worker, *item) : uploaded.status)) {
       Done(worker, item);
       return true;
     }
@@ -436,24 +442,24 @@ class Depot::Impl {
     return false;
   }
 
-  bool IsLeaving(const Item& item) const {
-    const std::lock_guard lock(mutex_);
-    return item.leaving;
+  // The store gets a new snapshot in the place of an item that can never reach it.
+  void GiveUp(Worker& worker, const std::shared_ptr<Item>& item, const absl::Status& why) {
+    {
+      const std::lock_guard lock(mutex_);
+      if (std::erase(worker.queue, item) == 0) return;  // dropped before it was opened
+      LOG_ERROR("a spooled object cannot be uploaded", {"store", worker.store.name},
+                {"error", why});
+      MarkLost(worker, item->number, "an object could not be uploaded");
+      worker.error.clear();
+      if (item->refused.empty()) RememberDropped(item);
+      item->refused[worker.store.name] = base::Message(why);
+    }
+    ReleaseIfSettled(item);
   }
 
-  absl::Status Bring(Worker& worker, Item& item) {
-    base::Digest digest;
-    if (!base::ParseDigest(item.object.stored_sha256, &digest)) {
-      return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: its facts state no digest",
-                              item.path);
-    }
-    ASSIGN_OR_RETURN(const auto file, files_.Open(item.path, {}));
-    const stores::FileContent content(*file, item.object.stored_bytes, digest);
+  // Of an item that the store has.
+  absl::Status Record(Worker& worker, Item& item) {
     stores::Store& store = *worker.store.store;
-    RETURN_IF_ERROR(
-        store.Put(item.object.name, content,
-                  stores::Deadline::ForBytes(clock_, item.object.stored_bytes, &cancelled_)));
-    RETURN_IF_ERROR(ConfirmSize(store, item.object, Soon()));
     RETURN_IF_ERROR(PutManifest(worker, item.object));
     RETURN_IF_ERROR(NoteStored(worker.store.name, item));
 
@@ -514,8 +520,15 @@ class Depot::Impl {
       item->confirmed.insert(worker.store.name);
       worker.newest_confirmed = std::max(worker.newest_confirmed, item->number);
       if (Restarts(*item, worker)) worker.lost_up_to.reset();
+    }
+    ReleaseIfSettled(item);
+  }
+
+  void ReleaseIfSettled(const std::shared_ptr<Item>& item) {
+    {
+      const std::lock_guard lock(mutex_);
       changed_.notify_all();
-      if (item->leaving || item->confirmed.size() < workers_.size()) return;
+      if (item->leaving || item->confirmed.size() + item->refused.size() < workers_.size()) return;
       item->leaving = true;
     }
     Release(*item);
@@ -595,6 +608,7 @@ absl::Status Depot::Note(const std::vector<ledger::Fact>& facts) { return impl_-
 absl::Status Depot::WaitStored(const std::string& name, size_t copies, base::Duration timeout) {
   return impl_->WaitStored(name, copies, timeout);
 }
+bool Depot::AwaitsFirstCopy(const std::string& name) const { return impl_->AwaitsFirstCopy(name); }
 void Depot::WaitIdle(base::Duration timeout) { impl_->WaitIdle(timeout); }
 void Depot::SetWatched(const ledger::Watched& watched) { impl_->SetWatched(watched); }
 void Depot::SignHeads() { impl_->SignHeads(); }

@@ -46,7 +46,7 @@ struct StoreState {
   std::string error;  // of the last attempt, when it failed
   uint64_t objects_waiting = 0;
   base::Duration behind{0};  // how long the oldest of them waits
-  // It was emptied or swapped, or missed objects while the spool was full, and has got no snapshot
+  // It was emptied or swapped, or missed objects for good, and has got no snapshot
   // since: the newest state cannot be restored from it. It is not `up` then.
   bool lacks_snapshot = false;
 };
@@ -79,6 +79,10 @@ class Depot {
   // Waits until object `name` is in at least `copies` stores (0: in all). DeadlineExceeded with
   // what each missing store says.
   absl::Status WaitStored(const std::string& name, size_t copies, base::Duration timeout);
+
+  // Whether object `name` is in the spool and in no store. An object leaves the spool without a
+  // copy only if it cannot be uploaded, and then no store is `up` until it has a later snapshot.
+  bool AwaitsFirstCopy(const std::string& name) const;
 
   // Waits until every store that does not fail has all objects, for no longer than `timeout`.
   void WaitIdle(base::Duration timeout);

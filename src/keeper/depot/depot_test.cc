@@ -11,6 +11,7 @@
 #include "base/sha256.h"
 #include "base/testing.h"
 #include "ledger/load.h"
+#include "ledger/names.h"
 #include "stores/testing/faulty_store.h"
 #include "stores/testing/memory_store.h"
 #include "support/memory_files.h"
@@ -77,6 +78,8 @@ class DepotTest : public testing::Test {
     return fmt::format("{}/archive/live/{}.seg", kPlace.Folder(), n);
   }
 
+  static stores::Deadline Later() { return stores::Deadline::In(base::SystemClock(), kLong); }
+
   static void WaitUntil(const std::function<bool()>& holds) {
     const base::Duration until = base::SystemClock().Monotonic() + kLong;
     while (!holds() && base::SystemClock().Monotonic() < until) {
@@ -120,6 +123,63 @@ TEST_F(DepotTest, BringsEveryObjectToEveryStore) {
   }
   WaitEmpty();
   EXPECT_THAT(*files_.List("/state/spool"), IsEmpty());
+}
+
+TEST_F(DepotTest, ReplacesACopyThatWasDamagedWhileTheObjectWasSpooled) {
+  b_->SetDown(true);
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(1, catalog::Kind::kFull));
+  ASSERT_OK(depot_->WaitStored(Name(1), 1, kLong));
+  depot_.reset();
+  ASSERT_OK(a_->Replace(Name(1), "the bytes of object X", Later()));
+
+  b_->SetDown(false);
+  ASSERT_OK(Open());
+  ASSERT_OK(depot_->WaitStored(Name(1), 0, kLong));
+  EXPECT_EQ(*stores::GetBytes(*a_, Name(1), 100, Later()), "the bytes of object 1");
+  EXPECT_FALSE(depot_->SnapshotWanted());
+}
+
+TEST_F(DepotTest, LeavesOtherBytesOfTheSameNameAndWantsASnapshot) {
+  ASSERT_OK(a_->Replace(Name(1), "another backup", Later()));
+  ASSERT_OK(a_->Replace(ledger::ManifestName(Name(1)), "its manifest", Later()));
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(1, catalog::Kind::kFull));
+  EXPECT_THAT(depot_->WaitStored(Name(1), 0, kLong),
+              StatusIs(absl::StatusCode::kDeadlineExceeded, HasSubstr("cannot be replaced")));
+  WaitEmpty();
+  EXPECT_EQ(*stores::GetBytes(*a_, Name(1), 100, Later()), "another backup");
+  EXPECT_FALSE(depot_->states()[0].up);
+  EXPECT_TRUE(depot_->states()[1].up);
+  EXPECT_TRUE(depot_->SnapshotWanted());
+}
+
+TEST_F(DepotTest, GivesUpAnObjectThatIsDamagedInTheSpoolAndWantsASnapshot) {
+  int n = 0;
+  for (const char* damaged : {"the bytes of object X", "cut"}) {
+    a_->SetDown(true);
+    b_->SetDown(true);
+    ASSERT_OK(Open());
+    ASSERT_OK(Submit(++n, catalog::Kind::kFull));
+    EXPECT_TRUE(depot_->AwaitsFirstCopy(Name(n)));
+    const std::string path = depot_->NewPath(Name(n));
+    depot_.reset();
+    files_.Put(path, damaged);
+
+    a_->SetDown(false);
+    b_->SetDown(false);
+    ASSERT_OK(Open());
+    WaitEmpty();
+    EXPECT_THAT(depot_->WaitStored(Name(n), 1, kLong),
+                StatusIs(absl::StatusCode::kDeadlineExceeded, HasSubstr(path)));
+    EXPECT_FALSE(depot_->states()[0].up || depot_->states()[1].up);
+    EXPECT_TRUE(depot_->SnapshotWanted());
+
+    ASSERT_OK(Submit(++n, catalog::Kind::kFull));
+    ASSERT_OK(depot_->WaitStored(Name(n), 0, kLong));
+    EXPECT_TRUE(depot_->states()[0].up && depot_->states()[1].up);
+    WaitEmpty();
+  }
 }
 
 TEST_F(DepotTest, IsIdleWhenTheStoresThatAnswerHaveAll) {
