@@ -180,7 +180,7 @@ class GrpcClient final : public Client {
     absl::Status status = FromGrpc(grpc_status);
     if (status.ok() && !Parse(response_bytes, response)) {
       status = base::MakeStatus(absl::StatusCode::kDataLoss,
-                                "the answer to {} from {} could not be parsed", method,
+                                "the response to {} from {} could not be parsed", method,
                                 (*picked)->endpoint.typed);
     }
     if (!status.ok()) {

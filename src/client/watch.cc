@@ -49,12 +49,12 @@ class StreamWatcher final : public Watcher {
       base::Duration remaining{};
       if (timeout.count() > 0) {
         remaining = deadline - std::chrono::steady_clock::now();
-        if (remaining.count() <= 0) return absl::DeadlineExceededError("no answer in time");
+        if (remaining.count() <= 0) return absl::DeadlineExceededError("no response in time");
       }
       // Only this thread replaces stream_, so it may be read without the lock.
       switch (stream_->Read(response, remaining)) {
         case Stream::ReadResult::kTimeout:
-          return absl::DeadlineExceededError("no answer in time");
+          return absl::DeadlineExceededError("no response in time");
         case Stream::ReadResult::kEnd:
           RETURN_IF_ERROR(AfterEnd());
           break;

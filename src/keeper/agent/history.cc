@@ -103,7 +103,7 @@ capture::HistoryMark MarkOf(const catalog::Inventory& inventory,
 absl::Status SurvivorIsBehind(const std::string& why) {
   return base::MakeStatus(
       absl::StatusCode::kUnavailable,
-      "the cluster has no quorum, and no member that answers has all that was seen before: {}",
+      "the cluster has no quorum, and no member that responds has all that was seen before: {}",
       why);
 }
 

@@ -16,6 +16,7 @@
 #include "repository/audit.h"
 #include "repository/heal.h"
 #include "repository/notes.h"
+#include "text/format.h"
 
 namespace agent {
 namespace {
@@ -101,7 +102,8 @@ absl::StatusOr<RetentionRun> RetentionJob::Prune() {
       });
   if (!plan.deletions.empty()) {
     const std::string outcome =
-        pruned.ok() ? fmt::format("deleted {} objects, {} bytes", pruned->objects, pruned->bytes)
+        pruned.ok() ? fmt::format("deleted {}, {} bytes", text::Counted(pruned->objects, "object"),
+                                  pruned->bytes)
                     : std::string(base::Message(pruned.status()));
     RETURN_IF_ERROR(repository::Audit(env, config, action, outcome));
   }

@@ -263,7 +263,7 @@ absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object*
   if (compact != object->compact_revision) return absl::OkStatus();
   if (response->hash() != full.examination.hash.hash) {
     object->suspect = fmt::format(
-        "HashKV at revision {} is {:08x} in the snapshot, and member {:x} answers {:08x}",
+        "HashKV at revision {} is {:08x} in the snapshot, and member {:x} reports {:08x}",
         object->last_revision, full.examination.hash.hash, other.member_id, response->hash());
     return absl::OkStatus();
   }

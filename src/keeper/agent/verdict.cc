@@ -12,6 +12,7 @@
 #include "catalog/windows.h"
 #include "config/units.h"
 #include "ledger/findings.h"
+#include "text/format.h"
 
 namespace agent {
 namespace {
@@ -182,18 +183,18 @@ void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
     risks->push_back(fmt::format("store {} cannot be read", store));
   }
   if (stores.copies_missing > 0) {
-    risks->push_back(fmt::format("{} copies missing in a store: run `engram-keeper copy`",
-                                 stores.copies_missing));
+    risks->push_back(fmt::format("{} missing in a store: run `engram-keeper copy`",
+                                 text::Counted(stores.copies_missing, "copy", "copies")));
   }
   if (stores.objects_lost > 0) {
     risks->push_back(
-        fmt::format("{} objects have no intact copy: put them back, or accept the loss with "
+        fmt::format("{} no intact copy: put the files back, or accept the loss with "
                     "`engram-keeper verify --acknowledge`",
-                    stores.objects_lost));
+                    text::Counted(stores.objects_lost, "object has", "objects have")));
   }
   if (stores.findings > 0) {
-    risks->push_back(
-        fmt::format("{} findings in the logs: run `engram-keeper verify`", stores.findings));
+    risks->push_back(fmt::format("{} in the logs: run `engram-keeper verify`",
+                                 text::Counted(stores.findings, "finding")));
   }
 }
 
@@ -246,7 +247,7 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
     risks.emplace_back("the state of the cluster is unknown: give --endpoints");
   } else if (!evidence.cluster.ok()) {
     risks.push_back(
-        fmt::format("the cluster does not answer: {}", base::Message(evidence.cluster.status())));
+        fmt::format("the cluster does not respond: {}", base::Message(evidence.cluster.status())));
   } else if (!evidence.cluster->quorum) {
     risks.emplace_back("the cluster has no quorum");
   }

@@ -174,7 +174,7 @@ class Reader {
       return;
     }
     Add(report_, Level::kOk, document_.path,
-        fmt::format("KMS provider `{}` answers at {} and encrypts with key {}; {}", plugin->name,
+        fmt::format("KMS provider `{}` responds at {} and encrypts with key {}; {}", plugin->name,
                     plugin->endpoint, plugin->key_id, note));
   }
 

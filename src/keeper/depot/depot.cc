@@ -331,13 +331,13 @@ class Depot::Impl {
       if (std::erase(worker->queue, oldest) == 0) continue;
       MarkLost(*worker, oldest->number, "it was down or slow until the spool was full");
     }
-    RememberDropped(oldest);
+    if (oldest->object.kind != catalog::Kind::kSegment) RememberDropped(oldest);
     return oldest;
   }
 
   // With mutex_ held.
   void RememberDropped(const std::shared_ptr<Item>& item) {
-    if (item->object.kind != catalog::Kind::kSegment) dropped_.push_back(item);
+    dropped_.push_back(item);
     if (dropped_.size() > kDroppedMax) dropped_.pop_front();
   }
 

@@ -22,6 +22,7 @@
 #include "drill/server.h"
 #include "proto/rpc.pb.h"
 #include "restore/restore.h"
+#include "text/format.h"
 
 namespace drill {
 namespace {
@@ -101,8 +102,9 @@ class Drill {
                                    .bump_to = options_.bump_to,
                                    .for_inspection = true},
                                   {}));
-    std::string text = fmt::format("{} objects, all checksums match; rev {}",
-                                   1 + restored_.built.segments, point_.revision);
+    std::string text =
+        fmt::format("{}, all checksums match; rev {}",
+                    text::Counted(1 + restored_.built.segments, "object"), point_.revision);
     if (restored_.built.proof.has_value()) {
       text += fmt::format("; records and HashKV match at ({}, {})", restored_.built.proof->revision,
                           restored_.built.proof->compact_revision);
@@ -166,16 +168,18 @@ class Drill {
     // The manifest states the counts of the full; with changes on top only their order can be told.
     const catalog::Object& base = plan_.materials.base;
     if (base.last_revision != point_.revision) {
-      return fmt::format("{} keys under {} prefixes ({} and {} in the preceding snapshot)", keys,
-                         counts.size(), base.key_count, base.prefix_counts.size());
+      return fmt::format("{} under {} ({} and {} in the preceding snapshot)",
+                         text::Counted(keys, "key"),
+                         text::Counted(counts.size(), "prefix", "prefixes"), base.key_count,
+                         base.prefix_counts.size());
     }
     if (counts != base.prefix_counts) {
       return base::MakeStatus(absl::StatusCode::kDataLoss,
                               "{} keys under {} prefixes, and the snapshot has {} under {}", keys,
                               counts.size(), base.key_count, base.prefix_counts.size());
     }
-    return fmt::format("{} keys, {} of {} prefixes as in the snapshot", keys, counts.size(),
-                       base.prefix_counts.size());
+    return fmt::format("{}, {} of {} as in the snapshot", text::Counted(keys, "key"), counts.size(),
+                       text::Counted(base.prefix_counts.size(), "prefix", "prefixes"));
   }
 
   absl::StatusOr<std::string> CheckKnownKeys() {
@@ -270,7 +274,7 @@ class Drill {
     std::string text = fmt::format("{}: present", names);
     for (const bundle::KmsPlugin& plugin : report.kms) {
       if (plugin.key_id.empty()) continue;
-      text += fmt::format("; KMS provider `{}` answers, with key {}", plugin.name, plugin.key_id);
+      text += fmt::format("; KMS provider `{}` responds, with key {}", plugin.name, plugin.key_id);
     }
     return text;
   }

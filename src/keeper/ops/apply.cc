@@ -38,7 +38,7 @@ absl::Status CheckStopped(const Survey& survey, absl::FunctionRef<bool(uint64_t)
     if (!is_old(member.cluster_id)) continue;
     return base::MakeStatus(
         absl::StatusCode::kAlreadyExists,
-        "refusing to restore: {} still answers and is not a member of this plan "
+        "refusing to restore: {} still responds and is not a member of this plan "
         "with the same data (split-brain risk); stop it first",
         member.endpoint);
   }

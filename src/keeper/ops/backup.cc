@@ -189,7 +189,7 @@ std::string ProofText(const catalog::Proof& proof) {
   switch (proof.method) {
     case catalog::Proof::Method::kRows:
       return fmt::format(
-          "{} revisions match {}", text::CountText(proof.rows),
+          "{} {}", text::Counted(proof.rows, "revision matches", "revisions match"),
           proof.against == "archive" ? "the archive" : base::BaseName(proof.against));
     case catalog::Proof::Method::kHashOfFile:
       return fmt::format("HashKV {:08x} at ({}, compact {})", proof.hash, proof.to,

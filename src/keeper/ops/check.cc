@@ -169,8 +169,8 @@ absl::Status CheckResult::outcome() const {
 CheckResult Check(repository::Environment env, const config::Config& config,
                   const CheckRequest& request) {
   CheckResult checks;
-  checks.Ok("configuration",
-            fmt::format("{} clusters, {} stores", config.clusters.size(), config.stores.size()));
+  checks.Ok("configuration", fmt::format("{}, {}", text::Counted(config.clusters.size(), "cluster"),
+                                         text::Counted(config.stores.size(), "store")));
   for (const std::string& warning : request.config_warnings)
     checks.Warning("configuration", warning);
   CheckKeys(env, config, checks);

@@ -15,6 +15,7 @@
 #include "events/segment.h"
 #include "mvcc/key_value.h"
 #include "repository/heal.h"
+#include "text/format.h"
 
 namespace restore {
 namespace {
@@ -297,10 +298,10 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
       return WithNearestPoint(first_failure, known->inventory, materials);
     }
     notes.push_back(fmt::format(
-        "{}; revision {} is built from {} and {} segments instead, with that snapshot's users and "
+        "{}; revision {} is built from {} and {} instead, with that snapshot's users and "
         "roles",
         base::Message(built.status()), materials.revision, other->base.name,
-        other->segments.size()));
+        text::Counted(other->segments.size(), "segment")));
     fetcher.Warn(notes.back());
   }
 }

@@ -24,7 +24,8 @@ std::string Shown(std::string_view text) {
 }
 
 absl::Status Unexpected(std::string_view what) {
-  return base::MakeStatus(absl::StatusCode::kInternal, "the server's answer: {}", what);
+  return base::MakeStatus(absl::StatusCode::kInternal, "invalid response from the server: {}",
+                          what);
 }
 
 // The root element, which lives as long as `document`. pugixml expands no entities of a document

@@ -201,7 +201,7 @@ size_t OnBody(char* data, size_t size, size_t count, void* user) {
   }
   if (piece.size() > kBodyBytesMax - transfer.answer.body.size()) {
     transfer.failure = base::MakeStatus(
-        absl::StatusCode::kInternal, "the server's answer has more than {} bytes", kBodyBytesMax);
+        absl::StatusCode::kInternal, "the server's response has more than {} bytes", kBodyBytesMax);
     return 0;
   }
   transfer.answer.body.append(piece);

@@ -42,7 +42,7 @@ absl::Status CheckRange(const S3Answer& answer, uint64_t offset, uint64_t length
                       (answer.status == 206 || ParseS3Number(answer.Header("content-length")) ==
                                                    range->last - range->first + 1);
   if (!ranged || range->first != offset) {
-    return absl::InternalError("the server did not answer with the range that was asked for");
+    return absl::InternalError("the server did not return the requested range");
   }
   const uint64_t end = length == kToTheEnd ? range->total : offset + length;
   if (end > range->total) {
@@ -50,7 +50,7 @@ absl::Status CheckRange(const S3Answer& answer, uint64_t offset, uint64_t length
                             "the object has {} bytes, fewer than asked for", range->total);
   }
   if (range->last + 1 != end) {
-    return absl::UnavailableError("the server answered with a part of the range");
+    return absl::UnavailableError("the server returned only part of the requested range");
   }
   return absl::OkStatus();
 }
@@ -108,7 +108,7 @@ absl::StatusOr<uint64_t> S3Store::SizeOf(std::string_view name, const Deadline& 
   const auto bytes = ParseS3Number(answer->Header("content-length"));
   if (!bytes.has_value()) {
     return base::MakeStatus(absl::StatusCode::kInternal,
-                            "the server's answer: no length of object {}", name);
+                            "invalid response from the server: no length of object {}", name);
   }
   return *bytes;
 }

@@ -78,7 +78,7 @@ class PartSender {
     etags_[i] = answer.Header("etag");
     if (etags_[i].empty() || etags_[i].size() > kEtagBytesMax) {
       return base::MakeStatus(absl::StatusCode::kInternal,
-                              "the server's answer: part {} has no ETag", i + 1);
+                              "invalid response from the server: part {} has no ETag", i + 1);
     }
     return absl::OkStatus();
   }

@@ -52,4 +52,10 @@ std::string CountText(uint64_t count) {
   return digits;
 }
 
+std::string Counted(uint64_t count, std::string_view singular, std::string_view plural) {
+  if (count == 1) return fmt::format("1 {}", singular);
+  if (plural.empty()) return fmt::format("{} {}s", CountText(count), singular);
+  return fmt::format("{} {}", CountText(count), plural);
+}
+
 }  // namespace text

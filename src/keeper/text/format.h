@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 #include "base/clock.h"
 
@@ -16,5 +17,7 @@ std::string SpanText(base::Duration span);
 std::string TimeText(base::Duration wall);
 // "214,882".
 std::string CountText(uint64_t count);
+// "1 key", "1,200 keys". Give `plural` where it is not `singular` with an s.
+std::string Counted(uint64_t count, std::string_view singular, std::string_view plural = {});
 
 }  // namespace text

@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "text/escape.h"
+#include "text/format.h"
 #include "text/times.h"
 
 namespace text {
@@ -28,6 +29,12 @@ seconds Berlin(seconds time) {
 std::string Read(const std::string& typed) {
   const auto time = ParseTime(typed, Utc("2026-12-25T20:00:00Z"), Berlin);
   return time.ok() ? base::Rfc3339(*time, 1) : std::string(base::Message(time.status()));
+}
+
+TEST(Counted, AgreesWithItsNumber) {
+  EXPECT_EQ(Counted(0, "key"), "0 keys");
+  EXPECT_EQ(Counted(1, "copy", "copies"), "1 copy");
+  EXPECT_EQ(Counted(1200, "copy", "copies"), "1,200 copies");
 }
 
 TEST(Escape, LeavesNothingThatATerminalObeys) {

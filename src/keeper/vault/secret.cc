@@ -93,7 +93,7 @@ class ShellCommand {
       if (count < 0) return Failed("poll", errno);
       if (count == 0) {
         return base::MakeStatus(
-            absl::StatusCode::kDeadlineExceeded, "the command gave no answer in {} ms",
+            absl::StatusCode::kDeadlineExceeded, "the command did not finish within {} ms",
             std::chrono::duration_cast<std::chrono::milliseconds>(timeout).count());
       }
       const ssize_t got = ::read(output_, out->data() + size, out->size() - size);

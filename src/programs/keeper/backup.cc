@@ -32,8 +32,8 @@ std::string SnapshotText(const agent::BackupResult& result) {
                   o.last_revision, seconds,
                   SizeText(static_cast<uint64_t>(static_cast<double>(o.plain_bytes) / seconds)),
                   result.yielded ? ", yielding to writers (`snapshot_bandwidth`)" : "");
-  out += fmt::format("check      db file intact · {} keys · {} prefixes\n", CountText(o.key_count),
-                     o.prefix_counts.size());
+  out += fmt::format("check      db file intact · {} · {}\n", Counted(o.key_count, "key"),
+                     Counted(o.prefix_counts.size(), "prefix", "prefixes"));
   std::string proofs;
   for (const catalog::Proof& proof : o.proofs) {
     proofs += (proofs.empty() ? "" : "; ") + ops::ProofText(proof);

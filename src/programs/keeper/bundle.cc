@@ -30,10 +30,10 @@ std::string FindingsTable(const bundle::Report& report) {
 }
 
 std::string ExtractedText(const ops::ExtractBundleResult& result) {
-  std::string out = fmt::format("bundle     {} ({}, taken {})\nwritten    {} files, {} unchanged\n",
-                                result.object.name, restore::OriginOf(result.object),
-                                TimeText(result.object.last_seen.to), result.files.written.size(),
-                                result.files.unchanged.size());
+  std::string out =
+      fmt::format("bundle     {} ({}, taken {})\nwritten    {}, {} unchanged\n", result.object.name,
+                  restore::OriginOf(result.object), TimeText(result.object.last_seen.to),
+                  Counted(result.files.written.size(), "file"), result.files.unchanged.size());
   for (const std::string& path : result.files.kept) {
     out += fmt::format("kept       {} differs from the bundle's\n", text::Escape(path));
   }

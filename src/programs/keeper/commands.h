@@ -28,6 +28,7 @@ using engramctl::FlagSpec;
 using engramctl::FlagType;
 using engramctl::Invocation;
 using enum ops::Exit;
+using text::Counted;
 using text::CountText;
 using text::SizeText;
 using text::SpanText;

@@ -21,10 +21,10 @@ std::string CopyText(const ops::CopyResult& result) {
     out +=
         fmt::format("FAILED     {} to store {}: {}\n", bad.name, bad.store, base::Message(bad.why));
   }
-  return out +
-         fmt::format("copied     {} objects, {}; {} damaged copies replaced; {} log objects\n",
-                     CountText(result.copied), SizeText(result.bytes), result.repaired,
-                     CountText(result.log_objects));
+  return out + fmt::format("copied     {}, {}; {} replaced; {}\n", Counted(result.copied, "object"),
+                           SizeText(result.bytes),
+                           Counted(result.repaired, "damaged copy", "damaged copies"),
+                           Counted(result.log_objects, "log object"));
 }
 
 int RunCopy(const Invocation& invocation) {

@@ -74,9 +74,9 @@ std::string RewrapPlanText(const ops::RewrapResult& plan,
     rows.push_back(
         {item.name, SizeText(item.stored_bytes), CountText(item.segments) + " segments"});
   }
-  return Table(rows) +
-         fmt::format("{} objects, {}, would be rewrapped for {}; add --yes to do it\n",
-                     CountText(count), SizeText(plan.bytes), fmt::join(recipients, ", "));
+  return Table(rows) + fmt::format("{}, {}, would be rewrapped for {}; add --yes to do it\n",
+                                   Counted(count, "object"), SizeText(plan.bytes),
+                                   fmt::join(recipients, ", "));
 }
 
 std::string RewrappedText(const maintenance::RewrapResult& done) {
@@ -89,7 +89,7 @@ std::string RewrappedText(const maintenance::RewrapResult& done) {
     out +=
         fmt::format("left       {} in store {}: {}\n", old.name, old.store, base::Message(old.why));
   }
-  return out + fmt::format("rewrapped  {} objects, {}\n", CountText(done.rewrapped),
+  return out + fmt::format("rewrapped  {}, {}\n", Counted(done.rewrapped, "object"),
                            SizeText(done.bytes));
 }
 

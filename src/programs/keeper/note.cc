@@ -54,9 +54,10 @@ std::string PruneText(const ops::PruneResult& result) {
     bytes += deletion.stored_bytes;
   }
   const bool deleted = result.executed && result.outcome.ok();
-  return Table(rows) + fmt::format("{} objects, {}, {}; {} kept{}\n", result.deletions.size(),
-                                   SizeText(bytes), deleted ? "deleted" : "to be deleted",
-                                   result.kept, result.executed ? "" : "; add --yes to delete");
+  return Table(rows) + fmt::format("{}, {}, {}; {} kept{}\n",
+                                   Counted(result.deletions.size(), "object"), SizeText(bytes),
+                                   deleted ? "deleted" : "to be deleted", result.kept,
+                                   result.executed ? "" : "; add --yes to delete");
 }
 
 int RunPrune(const Invocation& invocation) {

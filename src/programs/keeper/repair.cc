@@ -18,9 +18,10 @@ std::string RepairText(const ops::RepairResult& result) {
   }
   for (const std::string& finding : result.log_findings)
     out += fmt::format("LOG        {}\n", finding);
-  out += fmt::format("restored   {} objects, {}; {} manifests and indexes; {} log objects\n",
-                     CountText(restored.copied), SizeText(restored.bytes),
-                     CountText(restored.sidecars), CountText(restored.log_objects));
+  out += fmt::format("restored   {}, {}; {}; {}\n", Counted(restored.copied, "object"),
+                     SizeText(restored.bytes),
+                     Counted(restored.sidecars, "manifest or index", "manifests and indexes"),
+                     Counted(restored.log_objects, "log object"));
   if (!result.checkpoint.empty()) out += fmt::format("checkpoint {}\n", result.checkpoint);
   return out;
 }

@@ -45,11 +45,12 @@ std::string PlanText(const restore::Plan& plan, const restore::Loss& loss) {
   if (plan.materials.base.last_revision > plan.materials.revision) {
     out += fmt::format(", later revisions dropped → rev {}", plan.materials.revision);
   } else if (!plan.materials.segments.empty()) {
-    out += fmt::format(" + {} revisions from {} segments → rev {}, seen {}–{}",
-                       plan.materials.revision - plan.materials.base.last_revision,
-                       plan.materials.segments.size(), plan.materials.revision,
-                       base::Rfc3339(plan.seen.from, 1).substr(11),
-                       base::Rfc3339(plan.seen.to, 1).substr(11));
+    out += fmt::format(
+        " + {} from {} → rev {}, seen {}–{}",
+        Counted(static_cast<uint64_t>(plan.materials.revision - plan.materials.base.last_revision),
+                "revision"),
+        Counted(plan.materials.segments.size(), "segment"), plan.materials.revision,
+        base::Rfc3339(plan.seen.from, 1).substr(11), base::Rfc3339(plan.seen.to, 1).substr(11));
   }
   if (plan.possibly > plan.materials.revision) {
     out += fmt::format(
@@ -114,9 +115,10 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
       fmt::format("fetch      {} object{}, {}, all checksums match\n", 1 + report.built.segments,
                   report.built.segments == 0 ? "" : "s", SizeText(plan.bytes_to_fetch));
   out +=
-      fmt::format("write      {} changes replayed in {} · {} dropped · {} leases added\n",
-                  CountText(report.built.replay.rows_added), SpanText(report.built.replay_time),
-                  CountText(report.built.replay.rows_left_out), report.built.replay.leases_added);
+      fmt::format("write      {} replayed in {} · {} dropped · {} added\n",
+                  Counted(report.built.replay.rows_added, "change"),
+                  SpanText(report.built.replay_time), CountText(report.built.replay.rows_left_out),
+                  Counted(report.built.replay.leases_added, "lease"));
   if (report.built.proof.has_value()) {
     out += fmt::format("proof      matches at rev {} (HashKV {:08x} of the snapshot, compact {})",
                        report.built.proof->revision, report.built.proof->hash,

@@ -40,9 +40,9 @@ std::string VerifyText(const ops::VerifyResult& result, bool deep) {
   lines("unknown", result.unrecorded, ": no log records it");
 
   const char* const failed = ops::ExitOf(result.outcome) == kUnreachable ? "INCOMPLETE" : "DAMAGED";
-  return out + fmt::format("{:<10}  {} logs, {} copies, {} read back ({}{})\n",
-                           result.outcome.ok() ? "ok" : failed, result.logs,
-                           CountText(result.copies), CountText(result.read_back),
+  return out + fmt::format("{:<10}  {}, {}, {} read back ({}{})\n",
+                           result.outcome.ok() ? "ok" : failed, Counted(result.logs, "log"),
+                           Counted(result.copies, "copy", "copies"), CountText(result.read_back),
                            SizeText(result.bytes_read), deep ? ", decrypted" : "");
 }
 

@@ -69,7 +69,7 @@ def apply_tells_new_members_from_old_ones(kind):
         r.member.start()
         assert "is alive" in r.keeper.fails(UNSAFE, *apply(0)).err
         r.keeper.configure(tls=r.tls)
-        assert "still answers" in r.keeper.fails(UNSAFE, *apply(0)).err
+        assert "still responds" in r.keeper.fails(UNSAFE, *apply(0)).err
         r.member.wipe()
         for i, member in enumerate(members):
             r.keeper.ok(*apply(i))
@@ -99,7 +99,7 @@ def plan_and_apply_bring_a_lost_cluster_back(kind):
         r.member.start()
         apply = ["apply", "--plan", str(r.folder / "plan.json"), "--name"]
         refused = r.keeper.fails(UNSAFE, *apply, "m1", "--data-dir", members[0].data_dir)
-        assert "still answers" in refused.err and not os.path.exists(members[0].data_dir), refused
+        assert "still responds" in refused.err and not os.path.exists(members[0].data_dir), refused
         r.member.wipe()
         for name, member in zip(names, members):
             r.keeper.ok(*apply, name, "--data-dir", member.data_dir)
@@ -289,7 +289,7 @@ def a_kms_plugin_is_tried_and_its_key_recorded(kind):
             assert {objects[kind]["kubernetes_version"] for kind in ("bundle", "full")} == {"v1.37.2"}, objects
             drilled = r.keeper.json("drill", "run", "--server", ENGRAM)
             phase = next(p for p in drilled["phases"] if p["name"] == "decryption configuration")
-            assert phase["passed"] and "`vault` answers, with key key-7" in phase["text"], drilled
+            assert phase["passed"] and "`vault` responds, with key key-7" in phase["text"], drilled
             process.kill()
         faulty("does not respond")
         socket.unlink()

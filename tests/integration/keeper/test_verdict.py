@@ -26,7 +26,7 @@ def test_status_check_fails_for_each_kind_of_risk():
         r.keeper.ok("status", "--check")
 
         r.member.kill()
-        assert "does not answer" in risks(r.keeper)
+        assert "does not respond" in risks(r.keeper)
         r.member.start()
 
         block(r.keeper.store())
