@@ -139,7 +139,7 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
         NothingIsUnsaved(evidence) ? stores.restorable_until : stores.complete_until;
     if (!stores.restorable_until.has_value()) {
       verdict->risks.emplace_back(
-          "nothing can be restored of the current timeline: run `engram-keeper backup`");
+          "the current timeline has no backup that can be restored: run `engram-keeper backup`");
     } else if (!until.has_value()) {
       if (!verdict->rpo.has_value()) {
         verdict->risks.emplace_back(

@@ -19,6 +19,7 @@ constexpr base::Duration kSeriesPause = std::chrono::minutes(1);
 constexpr uint64_t kBurstMin = 4;
 constexpr size_t kOpenGroupsMax = 10'000;
 constexpr size_t kTypesMax = 200;
+constexpr size_t kKeysPutMax = 100;
 
 bool IsHead(const Subject& subject) {
   return subject.object.has_value() && (subject.object->IsNamespace() || subject.object->IsCrd());
@@ -183,7 +184,18 @@ void Folder::AddPut(const Event& event, const Subject& subject,
   } else {
     AddChange(event, before, version.value);
   }
-  if (subject.object.has_value()) Remember(event.kv.key, std::move(version));
+  if (!subject.object.has_value()) return NotePlainPut(event, subject);
+  Remember(event.kv.key, std::move(version));
+}
+
+// A burst of deletions of plain keys is undone from the revision before its first one, so it cannot
+// take in a key that was written after that.
+void Folder::NotePlainPut(const Event& event, const Subject& subject) {
+  const std::string scope = DeletionScope(event, subject);
+  const auto burst = open_.find(scope);
+  if (burst == open_.end()) return;
+  burst->second.keys_put.emplace(event.kv.key);
+  if (burst->second.keys_put.size() > kKeysPutMax) Close(scope);
 }
 
 void Folder::AddTombstone(const Event& event, const Subject& subject,
@@ -239,6 +251,9 @@ void Folder::AddDeletion(const Event& event, const Subject& subject, bool began_
   Close("changed " + std::string(event.kv.key));
   const std::string scope = DeletionScope(event, subject);
   if (!IsHead(subject)) {
+    const auto burst = open_.find(scope);
+    if (burst != open_.end() && burst->second.keys_put.contains(std::string(event.kv.key)))
+      Close(scope);
     return AddMember(event, subject, began_earlier, &Touch(scope, Action::kDeleted, event));
   }
 

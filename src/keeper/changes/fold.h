@@ -11,6 +11,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -116,6 +117,7 @@ class Folder {
   struct Group {
     Entry entry;
     Value before, after;
+    std::set<std::string> keys_put;  // of a deletion of plain keys: since it began
   };
   using Groups = std::map<std::string, Group>;
 
@@ -126,6 +128,7 @@ class Folder {
   void AddPut(const Event& event, const Subject& subject, const std::optional<Version>& previous);
   void AddTombstone(const Event& event, const Subject& subject,
                     const std::optional<Version>& previous);
+  void NotePlainPut(const Event& event, const Subject& subject);
   void AddChange(const Event& event, const Value& before, const Value& after);
   void AddCreation(const Event& event, const Subject& subject);
   void AddDeletion(const Event& event, const Subject& subject, bool began_earlier);

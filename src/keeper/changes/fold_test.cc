@@ -128,6 +128,20 @@ TEST_F(FoldTest, ABurstIsOneEntryAndAFewDeletionsAreEachOne) {
                                    "engram-keeper undelete prod --since 2 --until 6 -n a"));
 }
 
+TEST_F(FoldTest, PlainKeysAreUndoneFromARevisionThatHasThemAll) {
+  const int64_t first = history_.Delete("/shop/price");
+  for (int i = 0; i < 5; ++i) history_.Put(fmt::format("/shop/{}", i), "v");
+  const int64_t second = history_.Delete("/shop/0");
+  history_.Put("/shop/other", "v");
+  for (int i = 1; i < 5; ++i) history_.Delete(fmt::format("/shop/{}", i));
+  const auto undone_at = [](int64_t revision) {
+    return HasSubstr(fmt::format("--at {}", revision));
+  };
+  EXPECT_THAT(Lines({.deletions_only = true}),
+              ElementsAre(::testing::AllOf(HasSubstr("5 keys"), undone_at(second - 1)),
+                          ::testing::AllOf(HasSubstr("/shop/price"), undone_at(first - 1))));
+}
+
 TEST_F(FoldTest, RoutineActivityIsCountedNotListed) {
   history_.Put(kApi, Deployment("api:1", 1));
   history_.Put("/registry/pets.io/cats/a/tom", Stored("pets.io/v1", "Cat"));

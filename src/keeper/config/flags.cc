@@ -66,7 +66,7 @@ std::string FirstClusterText(const Cluster& cluster) {
   const Retention& keep = cluster.retention;
   return text +
          fmt::format(
-             "    # Every revision of the window is kept, then one snapshot for so many "
+             "    # Every revision of the window is kept, then one snapshot for this many "
              "hours, days, weeks and months.\n"
              "    retention: {{window: {}, hourly: {}, daily: {}, weekly: {}, monthly: {}}}\n",
              keep.window == Duration(0) ? "none" : DurationText(keep.window), keep.hourly,

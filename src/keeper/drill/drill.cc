@@ -106,8 +106,8 @@ class Drill {
         fmt::format("{}, all checksums match; rev {}",
                     text::Counted(1 + restored_.built.segments, "object"), point_.revision);
     if (restored_.built.proof.has_value()) {
-      text += fmt::format("; records and HashKV match at ({}, {})", restored_.built.proof->revision,
-                          restored_.built.proof->compact_revision);
+      text += fmt::format("; records and HashKV match at revision {}, compacted at {}",
+                          restored_.built.proof->revision, restored_.built.proof->compact_revision);
       if (point_.revision > restored_.built.proof->revision) {
         text += fmt::format(", chain to {}", point_.revision);
       }

@@ -192,7 +192,7 @@ std::string ProofText(const catalog::Proof& proof) {
           "{} {}", text::Counted(proof.rows, "revision matches", "revisions match"),
           proof.against == "archive" ? "the archive" : base::BaseName(proof.against));
     case catalog::Proof::Method::kHashOfFile:
-      return fmt::format("HashKV {:08x} at ({}, compact {})", proof.hash, proof.to,
+      return fmt::format("HashKV {:08x} at revision {}, compacted at {}", proof.hash, proof.to,
                          proof.compact_revision);
     case catalog::Proof::Method::kHashByRpc:
       return fmt::format("HashKV {:08x} matches member {}", proof.hash, proof.against);

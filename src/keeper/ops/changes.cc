@@ -311,8 +311,8 @@ absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& bac
   const std::vector<catalog::Piece> pieces = changes::ArchivedPieces(inventory, result.timeline);
   if (pieces.empty() && (parts.fulls.empty() || !inventory.watched.contains(result.timeline))) {
     return Failure(kGap,
-                   "no changes are archived: the daemon does that under a policy with "
-                   "segment_every; `diff` compares two snapshots");
+                   "no changes are archived yet: the daemon stores them every segment_every, if it "
+                   "runs and the policy sets that; `diff` compares two snapshots");
   }
   FindArchiveGaps(inventory, parts, pieces, range, &result);
 

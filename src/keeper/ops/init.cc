@@ -82,11 +82,13 @@ void CheckStoreIsUnused(repository::Environment env, const config::Store& store,
   const auto clusters = repository::ClustersIn(env, store);
   if (!clusters.ok()) return checks.Failed("store " + store.name, base::Message(clusters.status()));
   if (std::ranges::count(*clusters, name) == 0) return;
-  checks.Warning("store " + store.name,
-                 fmt::format("it holds backups of `{}` already. If they are this cluster's, add "
-                             "their signing key to trusted_signers; if not, change the cluster's "
-                             "name before the first backup",
-                             name));
+  checks.Warning(
+      "store " + store.name,
+      fmt::format(
+          "it holds backups of `{}` already. If they are this cluster's, "
+          "trusted_signers must have their public signing key; if not, change the cluster's "
+          "name before the first backup",
+          name));
 }
 
 }  // namespace

@@ -135,7 +135,7 @@ class RunbookWriter {
             bundle.origin, ExtractAside(bundle.name)));
       }
     }
-    if (plan_.bundles.empty()) here.notes.push_back("There is no bundle of them.");
+    if (plan_.bundles.empty()) here.notes.push_back("These files were not backed up.");
     for (const std::string& what : plan_.undecryptable) {
       here.notes.push_back("NOBODY CAN READ THE ENCRYPTED VALUES without their key: " + what);
     }
@@ -278,11 +278,13 @@ std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>
 
   out += "\n";
   comment("New addresses go into the keeper's `endpoints`. Its next snapshot begins a timeline.");
-  comment("Until then `status` reports a diverged history: `engram-keeper backup` takes it now.");
   comment(
-      fmt::format("To go back: stop the members, and swap each one's data with what is in {} "
-                  "inside its data and WAL directories.",
-                  OldDataName(agreed)));
+      "Until that snapshot `status` reports a diverged history. To take it now, run `engram-keeper "
+      "backup`; if the keeper was lost too, run `engram-keeper init` first.");
+  comment(fmt::format(
+      "To go back, if the members had data: stop them, and swap each one's data with what is in {} "
+      "inside its data and WAL directories.",
+      OldDataName(agreed)));
   return out;
 }
 

@@ -174,7 +174,7 @@ absl::StatusOr<FileKey> FindFileKey(const Header& header, std::span<const Identi
                             header.stanzas.size());
   }
   return base::MakeStatus(absl::StatusCode::kPermissionDenied,
-                          "none of the {} identities opens this object (it has {} recipients)",
+                          "no identity opens this object (identities: {}, its recipients: {})",
                           identities.size(), header.stanzas.size());
 }
 

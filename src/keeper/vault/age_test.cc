@@ -64,7 +64,7 @@ TEST_F(AgeTest, AWrongKeyIsNamedAsSuch) {
   const std::vector<Identity> ring = {other_, TestIdentity(3)};
   EXPECT_THAT(AgeDecrypt(ring, Encrypt("x")),
               StatusIs(absl::StatusCode::kPermissionDenied,
-                       HasSubstr("none of the 2 identities opens this object")));
+                       HasSubstr("no identity opens this object (identities: 2")));
   EXPECT_THAT(AgeDecrypt({}, Encrypt("x")), StatusIs(absl::StatusCode::kPermissionDenied));
 }
 

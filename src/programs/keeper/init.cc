@@ -51,8 +51,8 @@ std::string NextStepsText(const std::string& path, const ops::FirstKeys& keys,
       "Put these in the safe, away from this host. Without an identity no backup can be "
       "decrypted.\n"
       "  1. the file {}; then delete it here\n"
-      "  2. the signer: {}\n"
-      "  3. the store, {}, and its credentials\n\n"
+      "  2. the signer (public signing key): {}\n"
+      "  3. the store's location, {}, and its credentials\n\n"
       "Take the first backup, then keep the daemon running:\n  {} backup\n  {} run\n",
       text::Escape(path), key(keys.identity), key(keys.signing), key(keys.recovery),
       keys.signing.public_key, text::Escape(store), command, command);

@@ -44,7 +44,7 @@ constexpr FlagSpec kHistoryFlags[] = {
     {.name = "limit",
      .type = FlagType::kUint,
      .default_value = "100",
-     .help = "of an object, show so many of the newest changes"}};
+     .help = "of an object, show this many of the newest changes"}};
 
 // Nothing if the command is about etcd keys. Only flags on the command line turn it to objects: a
 // variable that is set for another command must not change the output of an old script.

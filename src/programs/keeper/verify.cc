@@ -24,9 +24,12 @@ constexpr FlagSpec kVerifyFlags[] = {
 
 std::string VerifyText(const ops::VerifyResult& result, bool deep) {
   std::string out;
+  bool damaged = !result.log_findings.empty() || !result.empty.empty();
   for (const repository::BadCopy& copy : result.bad) {
-    out += fmt::format("{:<10} {} in store {}: {}\n", ops::WasNotRead(copy) ? "UNREAD" : "DAMAGED",
-                       copy.name, copy.store, base::Message(copy.why));
+    const bool unread = ops::WasNotRead(copy) || absl::IsPermissionDenied(copy.why);
+    damaged = damaged || !unread;
+    out += fmt::format("{:<10} {} in store {}: {}\n", unread ? "UNREAD" : "DAMAGED", copy.name,
+                       copy.store, base::Message(copy.why));
   }
   const auto lines = [&](std::string_view label, const std::vector<std::string>& what,
                          std::string_view end = "") {
@@ -39,7 +42,7 @@ std::string VerifyText(const ops::VerifyResult& result, bool deep) {
   lines("accepted", result.acknowledged);
   lines("unknown", result.unrecorded, ": no log records it");
 
-  const char* const failed = ops::ExitOf(result.outcome) == kUnreachable ? "INCOMPLETE" : "DAMAGED";
+  const char* const failed = damaged ? "DAMAGED" : "INCOMPLETE";
   return out + fmt::format("{:<10}  {}, {}, {} read back ({}{})\n",
                            result.outcome.ok() ? "ok" : failed, Counted(result.logs, "log"),
                            Counted(result.copies, "copy", "copies"), CountText(result.read_back),

@@ -58,6 +58,32 @@ def test_two_commands_lead_to_a_protected_cluster(host):
     assert status["protected"] and status["retention"]["every_seconds"] == 3600, status
 
 
+def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
+    """The steps of "Resume backups" in docs/keeper/recovery.md."""
+    old = host.init_and_back_up("store")
+    old_revision = host.r.client.revision()
+    (host.folder / "new").mkdir()
+    shutil.copy(host.folder / "etc/recovery-identity", host.folder / "new")
+    shutil.rmtree(host.folder / "etc")
+    host.r.client.put("/a", "2")
+
+    host.run("init", "--endpoints", host.r.member.url, "--store", "store", "--dir", "new", "--trusted-signer", old["signer"])
+    configured = ["--config", "new/keeper.yaml"]
+    host.run(*configured, "backup")
+    host.run(*configured, "status", "--check")
+    unread = host.run(*configured, "verify", "--all", "--deep", code=KEY).out
+    assert "UNREAD" in unread and "DAMAGED" not in unread, unread
+
+    config = host.folder / "new/keeper.yaml"
+    usual = config.read_text()
+    config.write_text(usual.replace("new/identity", "new/recovery-identity"))
+    host.run(*configured, "keys", "rewrap", "--yes")
+    config.write_text(usual)
+    (host.folder / "new/recovery-identity").unlink()
+    host.run(*configured, "verify", "--all", "--deep")
+    assert host.run(*configured, "get", "/a", "--at", old_revision).out.split()[-1] == "1"
+
+
 def test_init_overwrites_nothing_and_can_be_repeated_after_a_failure(host):
     def files():
         return {p.name: p.read_bytes() for p in (host.folder / "etc").iterdir() if p.is_file()}
