@@ -16,6 +16,8 @@ namespace {
 
 constexpr base::Duration kAskClusterEvery = std::chrono::seconds(5);
 constexpr base::Duration kAskClusterTimeout = std::chrono::seconds(3);
+// A store's listing may lag behind its uploads.
+constexpr base::Duration kListedWithin = std::chrono::seconds(15);
 
 // Reading every log is dear in a large or remote store, so the pause follows what it took: half a
 // percent of the time while all is well, five while a change is awaited.
@@ -48,9 +50,10 @@ bool LacksNewestData(const StoreSummary& stores) {
          stores.mark.revision > stores.restorable_revision;
 }
 
-// Nothing after a lost segment can be restored until there is a snapshot past it.
+// Nothing after a lost segment can be restored until there is a snapshot past it. One that was lost
+// in the spool has no record: the stores merely end before `due_revision`.
 void RequestSnapshotPastLoss(const catalog::Inventory& stored, const StoreSummary& summary,
-                             ActiveTimeline& timeline) {
+                             int64_t due_revision, ActiveTimeline& timeline) {
   const std::optional<catalog::Object> last = timeline.state().last_full;
   if (summary.timeline != timeline.id() || !last.has_value()) return;
   const int64_t covered = std::max(last->last_revision, summary.restorable_revision);
@@ -58,7 +61,9 @@ void RequestSnapshotPastLoss(const catalog::Inventory& stored, const StoreSummar
     return o.kind == catalog::Kind::kSegment && o.timeline == timeline.id() && !o.pruned &&
            o.stores.empty() && !o.damaged.empty() && o.last_revision > covered;
   };
-  if (std::ranges::any_of(stored.objects, is_lost)) timeline.RequestSnapshot("a segment is lost");
+  if (covered < due_revision || std::ranges::any_of(stored.objects, is_lost)) {
+    timeline.RequestSnapshot("a segment is lost");
+  }
 }
 
 }  // namespace
@@ -91,6 +96,7 @@ base::Duration Monitor::Step() {
   const base::Clock& clock = context_.env.clock;
   const AgentReport before = report();
   PublishProblems(ProblemsOf(before.state));
+  NoteDelivered(before.state);
 
   // A snapshot that is not suspect changes no verdict that says protected.
   const base::Duration now = clock.Monotonic();
@@ -123,6 +129,8 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
   const std::vector<repository::OpenedStore> stores =
       repository::OpenStores(env, context_.config, context_.cluster);
   ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
+  const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
+  const int64_t due_revision = timeline != nullptr ? TakeDueRevision(timeline->id()) : 0;
   ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
                    repository::LoadReaderKeys(env, context_.config));
   ASSIGN_OR_RETURN(const ledger::Catalog known,
@@ -133,10 +141,24 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
   tracker_.Observe(known.inventory);
   StoreSummary summary =
       Summarize(context_.cluster, known, NamesOfUnopened(stores), env.clock.Wall());
-  if (const auto timeline = tracker_.current(); timeline != nullptr) {
-    RequestSnapshotPastLoss(known.inventory, summary, *timeline);
+  if (timeline != nullptr) {
+    RequestSnapshotPastLoss(known.inventory, summary, due_revision, *timeline);
   }
   return summary;
+}
+
+void Monitor::NoteDelivered(const AgentState& state) {
+  const auto has_all = [](const depot::StoreState& s) { return s.up && s.objects_waiting == 0; };
+  if (delivered_.has_value() || std::ranges::none_of(state.stores, has_all)) return;
+  delivered_ = {state.timeline, state.archived_revision, context_.env.clock.Monotonic()};
+}
+
+// A revision that the stores must show by now, or 0.
+int64_t Monitor::TakeDueRevision(const catalog::Timeline& timeline) {
+  if (!delivered_.has_value() || context_.env.clock.Monotonic() - delivered_->at < kListedWithin)
+    return 0;
+  const Delivered due = *std::exchange(delivered_, std::nullopt);
+  return due.timeline == timeline ? due.revision : 0;
 }
 
 void Monitor::PublishProblems(const std::vector<std::string>& problems) {

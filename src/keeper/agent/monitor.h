@@ -48,6 +48,8 @@ class Monitor {
 
  private:
   absl::StatusOr<StoreSummary> ReadStores();
+  void NoteDelivered(const AgentState& state);
+  int64_t TakeDueRevision(const catalog::Timeline& timeline);
   void PublishProblems(const std::vector<std::string>& problems);
 
   const Context& context_;
@@ -61,6 +63,13 @@ class Monitor {
   std::unique_ptr<capture::Cluster> opened_;
   std::optional<std::vector<std::string>> published_;  // none: the file is an earlier process's
   base::Duration published_at_{0};
+  // How far the archive had got at a time when a store had all that was spooled.
+  struct Delivered {
+    catalog::Timeline timeline;
+    int64_t revision = 0;
+    base::Duration at{0};
+  };
+  std::optional<Delivered> delivered_;
 
   std::mutex mutex_;
   Evidence evidence_ ABSL_GUARDED_BY(mutex_);

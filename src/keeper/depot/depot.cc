@@ -140,7 +140,8 @@ class Depot::Impl {
                                       [&](const auto& one) { return one->object.name == name; });
     if (found == items_.end() && dropped == dropped_.end()) return absl::OkStatus();
     const std::shared_ptr<Item> item = found != items_.end() ? found->second : *dropped;
-    Await(lock, timeout, [&] { return item->leaving || item->confirmed.size() >= wanted; });
+    Await(lock, timeout,
+          [&] { return item->leaving || IsSettled(*item) || item->confirmed.size() >= wanted; });
     if (item->confirmed.size() >= wanted) return absl::OkStatus();
 
     std::string missing;
@@ -158,7 +159,7 @@ class Depot::Impl {
   bool AwaitsFirstCopy(const std::string& name) const {
     const std::lock_guard lock(mutex_);
     const auto found = items_.find(name);
-    return found != items_.end() && found->second->confirmed.empty();
+    return found != items_.end() && found->second->confirmed.empty() && !IsSettled(*found->second);
   }
 
   void WaitIdle(base::Duration timeout) {
@@ -235,6 +236,7 @@ class Depot::Impl {
     std::set<std::string> stores;     // that the log states; guarded by mutex_, as is what follows
     std::set<std::string> confirmed;  // of them: that have its record too
     std::map<std::string, std::string> refused;  // stores that will never get it, and why
+    bool damaged = false;                        // in the spool
     bool leaving = false;                        // it is in no queue any more
   };
   struct Worker {
@@ -248,12 +250,15 @@ class Depot::Impl {
     uint64_t newest_confirmed = 0;       // an item's number
     uint64_t log_losses = 0;             // that were noticed
     std::optional<uint64_t> lost_up_to;  // it may lack any item up to this number
+    int64_t lost_revision = 0;  // a snapshot that was under way may be older than a lost segment
     std::thread thread;
   };
 
   // Whether an item is a snapshot from which the store can restore what follows.
   static bool Restarts(const Item& item, const Worker& worker) {
-    return item.object.kind == catalog::Kind::kFull && item.number > worker.lost_up_to.value_or(0);
+    return item.object.kind == catalog::Kind::kFull &&
+           item.number > worker.lost_up_to.value_or(0) &&
+           item.object.last_revision >= worker.lost_revision;
   }
 
   // With mutex_ held.
@@ -263,6 +268,11 @@ class Depot::Impl {
                 {"store", worker.store.name}, {"why", why});
     }
     worker.lost_up_to = std::max(worker.lost_up_to.value_or(0), up_to);
+  }
+
+  static void MarkLost(Worker& worker, const Item& item, const char* why) {
+    MarkLost(worker, item.number, why);
+    worker.lost_revision = std::max(worker.lost_revision, item.object.last_revision);
   }
 
   // Whether the store lost part of the log since the last call.
@@ -329,7 +339,7 @@ class Depot::Impl {
     oldest->leaving = true;
     for (const auto& worker : workers_) {
       if (std::erase(worker->queue, oldest) == 0) continue;
-      MarkLost(*worker, oldest->number, "it was down or slow until the spool was full");
+      MarkLost(*worker, *oldest, "it was down or slow until the spool was full");
     }
     if (oldest->object.kind != catalog::Kind::kSegment) RememberDropped(oldest);
     return oldest;
@@ -428,8 +438,8 @@ class Depot::Impl {
     const UploadResult uploaded = Upload(
         files_, item->path, item->object, *worker.store.store, log_.key().verifying_key(),
         [this](uint64_t bytes) { return stores::Deadline::ForBytes(clock_, bytes, &cancelled_); });
-    if (uploaded.permanent) {
-      GiveUp(worker, item, uploaded.status);
+    if (uploaded.obstacle != UploadResult::Obstacle::kNone) {
+      GiveUp(worker, item, uploaded);
       return true;
     }
     if (Report(worker, uploaded.status.ok() ? Record(worker, *item) : uploaded.status)) {
@@ -443,16 +453,17 @@ class Depot::Impl {
   }
 
   // The store gets a new snapshot in the place of an item that can never reach it.
-  void GiveUp(Worker& worker, const std::shared_ptr<Item>& item, const absl::Status& why) {
+  void GiveUp(Worker& worker, const std::shared_ptr<Item>& item, const UploadResult& why) {
     {
       const std::lock_guard lock(mutex_);
       if (std::erase(worker.queue, item) == 0) return;  // dropped before it was opened
       LOG_ERROR("a spooled object cannot be uploaded", {"store", worker.store.name},
-                {"error", why});
-      MarkLost(worker, item->number, "an object could not be uploaded");
+                {"error", why.status});
+      MarkLost(worker, *item, "an object could not be uploaded");
       worker.error.clear();
       if (item->refused.empty()) RememberDropped(item);
-      item->refused[worker.store.name] = base::Message(why);
+      item->refused[worker.store.name] = base::Message(why.status);
+      item->damaged = item->damaged || why.obstacle == UploadResult::Obstacle::kDamagedInSpool;
     }
     ReleaseIfSettled(item);
   }
@@ -524,11 +535,18 @@ class Depot::Impl {
     ReleaseIfSettled(item);
   }
 
+  // With mutex_ held.
+  bool IsSettled(const Item& item) const {
+    return item.confirmed.size() + item.refused.size() == workers_.size();
+  }
+
   void ReleaseIfSettled(const std::shared_ptr<Item>& item) {
     {
       const std::lock_guard lock(mutex_);
       changed_.notify_all();
-      if (item->leaving || item->confirmed.size() + item->refused.size() < workers_.size()) return;
+      if (item->leaving || !IsSettled(*item)) return;
+      if (item->confirmed.empty() && !item->damaged)
+        return;  // the only copy; the next start retries
       item->leaving = true;
     }
     Release(*item);

@@ -80,8 +80,8 @@ class Depot {
   // what each missing store says.
   absl::Status WaitStored(const std::string& name, size_t copies, base::Duration timeout);
 
-  // Whether object `name` is in the spool and in no store. An object leaves the spool without a
-  // copy only if it cannot be uploaded, and then no store is `up` until it has a later snapshot.
+  // Whether object `name` is still on its way to its first store. After one that cannot be
+  // uploaded, no store is `up` until it has a later snapshot.
   bool AwaitsFirstCopy(const std::string& name) const;
 
   // Waits until every store that does not fail has all objects, for no longer than `timeout`.

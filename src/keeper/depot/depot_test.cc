@@ -154,6 +154,35 @@ TEST_F(DepotTest, LeavesOtherBytesOfTheSameNameAndWantsASnapshot) {
   EXPECT_TRUE(depot_->SnapshotWanted());
 }
 
+TEST_F(DepotTest, ReplacesACutCopyThatHasNoManifest) {
+  ASSERT_OK(a_->Replace(Name(1), "the by", Later()));
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(1));
+  ASSERT_OK(depot_->WaitStored(Name(1), 0, kLong));
+  EXPECT_EQ(*stores::GetBytes(*a_, Name(1), 100, Later()), "the bytes of object 1");
+}
+
+TEST_F(DepotTest, KeepsTheOnlyCopyOfAnObjectThatNoStoreTakes) {
+  for (const auto& store : {a_, b_}) {
+    ASSERT_OK(store->Replace(Name(5), "another backup", Later()));
+    ASSERT_OK(store->Replace(ledger::ManifestName(Name(5)), "its manifest", Later()));
+  }
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(5));
+  EXPECT_FALSE(depot_->WaitStored(Name(5), 1, kLong).ok());
+
+  // A snapshot that was under way does not make up for it.
+  ASSERT_OK(Submit(4, catalog::Kind::kFull));
+  ASSERT_OK(depot_->WaitStored(Name(4), 0, kLong));
+  EXPECT_TRUE(depot_->SnapshotWanted());
+  EXPECT_FALSE(depot_->states()[0].up || depot_->states()[1].up);
+
+  for (const auto& store : {a_, b_}) ASSERT_OK(store->Delete(Name(5), Later()));
+  ASSERT_OK(Open());
+  ASSERT_OK(depot_->WaitStored(Name(5), 0, kLong));
+  EXPECT_EQ(*stores::GetBytes(*a_, Name(5), 100, Later()), "the bytes of object 5");
+}
+
 TEST_F(DepotTest, GivesUpAnObjectThatIsDamagedInTheSpoolAndWantsASnapshot) {
   int n = 0;
   for (const char* damaged : {"the bytes of object X", "cut"}) {
@@ -299,6 +328,7 @@ TEST_F(DepotTest, WhatOneStoreRefusesForGoodDoesNotHoldUpTheRest) {
   // Somebody else's bytes under the name that object 1 will have.
   const stores::Deadline deadline = stores::Deadline::In(base::SystemClock(), kLong);
   ASSERT_OK(a_->Put(Name(1), stores::BytesContent("forged"), deadline));
+  ASSERT_OK(a_->Put(ledger::ManifestName(Name(1)), stores::BytesContent("forged"), deadline));
   ASSERT_OK(Submit(1));
   ASSERT_OK(Submit(2));
   ASSERT_OK(depot_->WaitStored(Name(2), 0, kLong));

@@ -27,10 +27,8 @@ absl::Status DeleteDamagedCopy(stores::Store& store, const catalog::Object& obje
                                const vault::VerifyingKey& signer,
                                const stores::Deadline& deadline) {
   absl::Status status = ledger::ReadManifest(store, object, {signer}, deadline).status();
-  if (status.ok()) status = store.Delete(object.name, deadline);
-  if (!absl::IsNotFound(status) && !absl::IsDataLoss(status) && !absl::IsPermissionDenied(status)) {
-    return status;
-  }
+  if (status.ok() || absl::IsNotFound(status)) status = store.Delete(object.name, deadline);
+  if (!absl::IsDataLoss(status) && !absl::IsPermissionDenied(status)) return status;
   return base::MakeStatus(absl::StatusCode::kAlreadyExists,
                           "{} exists with other content and cannot be replaced: {}", object.name,
                           base::Message(status));
@@ -41,22 +39,26 @@ absl::Status DeleteDamagedCopy(stores::Store& store, const catalog::Object& obje
 UploadResult Upload(base::Files& files, const std::string& path, const catalog::Object& object,
                     stores::Store& store, const vault::VerifyingKey& signer,
                     absl::FunctionRef<stores::Deadline(uint64_t bytes)> deadline) {
+  using Obstacle = UploadResult::Obstacle;
   base::Digest digest;
   if (!base::ParseDigest(object.stored_sha256, &digest)) {
-    return {absl::DataLossError(path + ": it has no recorded checksum"), /*permanent=*/true};
+    return {absl::DataLossError(path + ": it has no recorded checksum"), Obstacle::kDamagedInSpool};
   }
   const auto file = files.Open(path, {});
-  if (!file.ok()) return {file.status(), /*permanent=*/absl::IsNotFound(file.status())};
+  if (absl::IsNotFound(file.status())) return {file.status(), Obstacle::kDamagedInSpool};
+  if (!file.ok()) return {file.status()};
   const stores::FileContent content(**file, object.stored_bytes, digest);
 
   absl::Status put = store.Put(object.name, content, deadline(object.stored_bytes));
   if (absl::IsDataLoss(put) || absl::IsAlreadyExists(put)) {
     const absl::Status spooled = CheckSpooled(content, path);
-    if (!spooled.ok()) return {spooled, /*permanent=*/absl::IsDataLoss(spooled)};
+    if (absl::IsDataLoss(spooled)) return {spooled, Obstacle::kDamagedInSpool};
+    if (!spooled.ok()) return {spooled};
   }
   if (absl::IsAlreadyExists(put)) {
     const absl::Status deleted = DeleteDamagedCopy(store, object, signer, deadline(0));
-    if (!deleted.ok()) return {deleted, /*permanent=*/absl::IsAlreadyExists(deleted)};
+    if (absl::IsAlreadyExists(deleted)) return {deleted, Obstacle::kNameTaken};
+    if (!deleted.ok()) return {deleted};
     put = store.Put(object.name, content, deadline(object.stored_bytes));
   }
   return {put.ok() ? ConfirmSize(store, object, deadline(0)) : put};

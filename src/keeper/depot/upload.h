@@ -13,13 +13,16 @@
 namespace depot {
 
 struct UploadResult {
+  // Why no retry can succeed.
+  enum class Obstacle { kNone, kDamagedInSpool, kNameTaken };
+
   absl::Status status;
-  // No retry can succeed: the spooled file is damaged, or the store keeps other bytes of that name.
-  bool permanent = false;
+  Obstacle obstacle = Obstacle::kNone;
 };
 
-// Uploads the file at `path` and confirms its size. Other bytes of that name are replaced only if a
-// manifest in the store, signed by `signer`, shows that they are a damaged copy of this object.
+// Uploads the file at `path` and confirms its size. Only this writer uses the object's name, so
+// other bytes under it are a damaged copy and are replaced, unless they have a manifest that is not
+// this object's as signed by `signer`.
 UploadResult Upload(base::Files& files, const std::string& path, const catalog::Object& object,
                     stores::Store& store, const vault::VerifyingKey& signer,
                     absl::FunctionRef<stores::Deadline(uint64_t bytes)> deadline);

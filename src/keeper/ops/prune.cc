@@ -8,6 +8,7 @@
 #include "maintenance/prune.h"
 #include "ops/backups.h"
 #include "ops/status.h"
+#include "text/escape.h"
 
 namespace ops {
 namespace {
@@ -38,7 +39,8 @@ absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& re
   const catalog::RetentionPlan plan = maintenance::PlanPruning(
       context.env.clock.Wall(), maintenance::AskClocks(context.env, backups.stores()), clock,
       context.cluster.retention, backups.stores(), backups.catalog());
-  if (!plan.stopped.empty()) return Failure(kUnsafe, "nothing is pruned: " + plan.stopped);
+  if (!plan.stopped.empty())
+    return Failure(kUnsafe, "nothing is pruned: " + text::Escape(plan.stopped));
 
   PruneResult result{.kept = plan.keeps.size(), .executed = request.execute};
   for (const catalog::Deletion& deletion : plan.deletions) {

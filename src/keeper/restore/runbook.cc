@@ -278,9 +278,8 @@ std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>
 
   out += "\n";
   comment("New addresses go into the keeper's `endpoints`. Its next snapshot begins a timeline.");
-  comment(
-      "Until that snapshot `status` reports a diverged history. To take it now, run `engram-keeper "
-      "backup`; if the keeper was lost too, run `engram-keeper init` first.");
+  comment("Until then `status` reports a diverged history; `engram-keeper backup` ends that.");
+  comment("If the keeper's host was lost too, run `engram-keeper init --trusted-signer` first.");
   comment(fmt::format(
       "To go back, if the members had data: stop them, and swap each one's data with what is in {} "
       "inside its data and WAL directories.",

@@ -59,7 +59,11 @@ std::string PlanText(const restore::Plan& plan, const restore::Loss& loss) {
                            "first occurrence is used: give a revision to be exact"
                          : "");
   }
-  return out + fmt::format("\n           lost by this restore: {}\n", loss.Text());
+  return out + fmt::format(
+                   "\n           lost by this restore: {}\n"
+                   "           users and roles are those of the snapshot; later changes to them "
+                   "are not counted\n",
+                   loss.Text());
 }
 
 // How the member is started, and how the other members get the same data.

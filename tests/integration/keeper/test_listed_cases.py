@@ -12,7 +12,7 @@ import pytest
 from bucket_rig import fill_past_one_part, use_bucket
 from fake_s3 import FakeS3, error
 from rig import ENGRAM, KEEPER, UNPROVEN, UNREACHABLE, UNSAFE, compare, program, rig, spawn, wait_for
-from storage import block
+from storage import block, unblock
 from test_backup_loss import KEEP_ONE, shift_clock
 
 
@@ -23,7 +23,7 @@ def test_a_daemon_whose_cluster_is_down_does_not_say_protected():
         wait_for("protection", lambda: r.keeper.metric("protected") == 1)
         r.member.kill()
         [status] = r.keeper.fails(UNPROVEN, "status", "--check", "-o", "json").json
-        assert not status["protected"] and "does not answer" in " ".join(status["risks"]), status
+        assert not status["protected"] and "does not respond" in " ".join(status["risks"]), status
         wait_for("the metric to follow", lambda: r.keeper.metric("protected") == 0)
 
 
@@ -56,6 +56,36 @@ def test_a_new_keeper_guards_an_idle_cluster_without_a_pause():
 
         wait_for("25 idle seconds", guarded_for_long)
         r.keeper.ok("status", "--check")
+
+
+def test_a_restore_says_that_changes_to_users_are_not_counted():
+    with rig("engram", segment=0) as r:
+        r.client.call("/v3/auth/user/add", {"name": "leaver", "options": {"no_password": True}})
+        r.keeper.ok("backup")
+        r.client.call("/v3/auth/user/delete", {"name": "leaver"})
+        assert "users and roles are those of the snapshot" in r.keeper.ok("restore", "--data-dir", str(r.folder / "restored")).out
+
+
+@pytest.mark.parametrize("how", ["flipped", "removed"])
+def test_a_segment_that_is_lost_in_the_spool_is_followed_by_a_snapshot(how):
+    with rig("engram") as r:
+        r.keeper.start()
+        r.keeper.archived(r.client.put("/a", "1"))
+        block(r.keeper.store())
+        lost = r.client.put("/b", "1")
+        wait_for("the segment", lambda: r.keeper.metric("archived_revision") >= lost)
+        r.keeper.stop()
+        [spooled] = r.keeper.state_dir.rglob("*.seg")
+        if how == "removed":
+            spooled.unlink()
+        else:
+            spooled.write_bytes(spooled.read_bytes()[::-1])
+        unblock(r.keeper.store())
+
+        r.keeper.start()
+        later = r.client.put("/c", "1")
+        wait_for("a later restore point", lambda: r.keeper.living()["windows"][-1].get("last_revision", 0) >= later)
+        compare(r.client.state()[1], r.on(r.keeper.restore("latest", "restored")[0]).client().state()[1], "restored")
 
 
 def test_an_empty_directory_is_a_target():
@@ -103,7 +133,7 @@ def test_prune_keeps_the_only_bundle_of_another_host():
 
 def test_an_escape_in_a_suspect_prefix_is_printed_as_text():
     with rig("engram", segment=0, cluster_more=KEEP_ONE) as r:
-        prefix = "/x\x1b[2J/y/"
+        prefix = "/x\x1b[2J\nforged/y/"
         for i in range(30):
             r.client.put(f"{prefix}{i}", "v")
         name = r.keeper.json("backup")["name"]
@@ -114,7 +144,7 @@ def test_an_escape_in_a_suspect_prefix_is_printed_as_text():
         runs += [r.keeper.run(*words) for words in (["prune"], ["list"], ["windows"], ["describe", name], ["get", "/a"], ["plan"], ["changes"],
                                                     ["restore", "--data-dir", str(r.folder / "restored")], ["accept"])]
         for run in runs:
-            assert "\x1b" not in run.out + run.err, run
+            assert "\x1b" not in run.out + run.err and "\nforged" not in run.out + run.err, run
 
 
 @pytest.mark.slow
