@@ -48,7 +48,7 @@ TEST_F(VerdictTest, OneFreshSnapshotProtects) {
 TEST_F(VerdictTest, KnowingNothingIsNotProtected) {
   EXPECT_FALSE(Judge(cluster_, {}, now_).Protected());
   known_.inventory = {};
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("nothing can be restored")));
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no backup that can be restored")));
 }
 
 TEST_F(VerdictTest, AnOldRestorePointIsARiskUnlessTheDaemonKnowsANewerOne) {

@@ -20,7 +20,7 @@ def risks(keeper):
 
 def test_status_check_fails_for_each_kind_of_risk():
     with rig("etcd", segment=0) as r:
-        assert "nothing can be restored" in risks(r.keeper)
+        assert "no backup that can be restored" in risks(r.keeper)
         r.client.put("/a", "1")
         r.keeper.ok("backup")
         r.keeper.ok("status", "--check")
