@@ -6,7 +6,7 @@ import time
 from rig import ALL, DAMAGED, HOLE, OK, UNPROVEN, UNREACHABLE, UNSAFE, FastLoad, Load, b64, check_restored, compare, rig, rng, scenario, wait_for
 
 
-@scenario(quick=("engram", "etcd"))
+@scenario(quick=("etcd",))
 def fulls_alone_restore_any_revision_of_their_windows(kind):
     """No archive at all: three fulls, each of which holds every revision since the compaction before it."""
     with rig(kind, segment=0) as r:

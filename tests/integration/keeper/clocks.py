@@ -58,7 +58,7 @@ def goes_on(r, load, ahead, fulls=1):
         assert ("ahead" if ahead > 0 else "set back") in told[0] and told[0] == check["text"], (told, check)
 
 
-@scenario(quick=("engram", "etcd"))
+@scenario()
 def a_clock_that_is_set_while_it_works_costs_nothing(kind):
     with rig(kind, segment=0.2, full="10s", cluster_more=RETENTION, policy_more=", roll_ups: [1s, 2s], parts_stay: 0s") as r:
         clock = Clock(r)
@@ -103,7 +103,7 @@ def a_clock_that_is_set_while_it_works_costs_nothing(kind):
         return f"{len(segments)} segments, {len(kept)} kept, {len(would)} would have gone"
 
 
-@scenario(quick=("engram", "etcd"))
+@scenario()
 def a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
     with rig(kind, segment=0.2) as r:
         clock = Clock(r)
