@@ -195,6 +195,17 @@ std::optional<catalog::Object> ActiveTimeline::BeginSnapshot() {
   return stored_is_later ? newest_stored_ : own;
 }
 
+std::string ActiveTimeline::UnstoredSuspicion() const {
+  constexpr std::string_view kFollows = "it follows a suspect snapshot: ";
+  const std::optional<catalog::Object> last = state().last_full;
+  if (!last.has_value() || last->suspect.empty() || catalog::IsDistrusted(*last) ||
+      writer_->depot->WaitStored(last->name, 1, base::Duration(0)).ok()) {
+    return "";
+  }
+  return last->suspect.starts_with(kFollows) ? last->suspect
+                                             : std::string(kFollows) + last->suspect;
+}
+
 void ActiveTimeline::EndSnapshot(bool taken) {
   const std::lock_guard lock(mutex_);
   triggers_.End(taken);

@@ -68,6 +68,9 @@ class ActiveTimeline {
   // stay open, and so do earlier ones unless it was `taken`.
   std::optional<catalog::Object> BeginSnapshot();
   void EndSnapshot(bool taken);
+  // Why the next snapshot is suspect if the last one is and no store has it: the next may get there
+  // first, or alone, and the alarm must come with it. Otherwise empty.
+  std::string UnstoredSuspicion() const;
   // Calls `use` with the archive's rows, which stay unchanged meanwhile.
   bool WithArchiveWitness(absl::FunctionRef<bool(const Witness&)> use) const;
   // The snapshot went into the spool.

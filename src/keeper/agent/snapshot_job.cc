@@ -128,6 +128,7 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
     return std::nullopt;
   }
   if (context_.cluster.hashkv_by_rpc) RETURN_IF_ERROR(ProveByRpc(full, &object));
+  if (object.suspect.empty()) object.suspect = timeline.UnstoredSuspicion();
 
   RETURN_IF_ERROR(Submit(timeline, full, object));
   timeline.OnSnapshot(object, auth_version);

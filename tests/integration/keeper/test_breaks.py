@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 from rig import DAMAGED, OK, SEED, UNPROVEN, UNSAFE, compare, rig, wait_for
+from storage import block, unblock
 
 
 @pytest.fixture(autouse=True)
@@ -50,6 +51,26 @@ def test_a_wipe_that_a_keeper_with_new_keys_cannot_see_is_found_by_a_reader():
         rebuilt.run("backup")
         refused = rebuilt.fails(UNPROVEN, "restore", "--trust-any-signer", "--data-dir", str(r.folder / "restored"))
         assert f"--to {good}" in refused.err
+
+
+def test_the_alarm_does_not_depend_on_the_first_snapshot_after_a_break():
+    with rig("etcd", segment=0) as r:
+        good = fill(r.client, 20), r.client.state()[1]
+        r.keeper.start()
+        wait_for("protection", lambda: r.keeper.metric("protected") == 1)
+        block(r.keeper.store())
+        wipe(r)
+        for value in "12":
+            r.client.put("/one", value)
+            assert r.keeper.run("backup", "--timeout", "1s").code != OK
+            wait_for("the snapshot", lambda: r.keeper.metric("last_full_revision") == r.client.revision())
+        r.keeper.stop()
+        *earlier, _ = sorted(r.keeper.state_dir.rglob("*.db.zst.age"))
+        for snapshot in earlier:
+            snapshot.unlink()
+        unblock(r.keeper.store())
+        r.keeper.run("backup")
+        assert_alarm(r, r.keeper, good)
 
 
 def test_a_wipe_during_the_outage_of_a_store_is_found_when_it_returns():

@@ -107,6 +107,7 @@ void Checker::Load() {
   for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
     for (const catalog::Window& window : timeline.windows) {
       const size_t era = eras.at(timeline.timeline);
+      stored_eras_.insert(era);
       for (int64_t revision = window.first_revision; revision <= window.last_revision; ++revision) {
         if (!world_.site.cluster.eras()[era].revisions.contains(revision)) {
           return Fail(8, Text({era, revision}) + " is called restorable, and never existed");
@@ -246,10 +247,24 @@ void Checker::CheckSnapshots() {
   }
 }
 
+// A cluster from a restore of ours that is set back before any backup of it is stored keeps its id
+// and its mark. Nothing tells it from that restore.
+bool Checker::LooksLikeOurRestore(size_t era) const {
+  const std::vector<Era>& eras = world_.site.cluster.eras();
+  for (; eras[era].is_break; --era) {
+    const Era& before = eras[era - 1];
+    if (eras[era].restore_mark.empty() || eras[era].restore_mark != before.restore_mark ||
+        eras[era].cluster_id != before.cluster_id || stored_eras_.contains(era - 1)) {
+      return false;
+    }
+  }
+  return true;
+}
+
 bool Checker::AlarmIsDue() const {
   const size_t era = world_.site.cluster.era();
-  return world_.site.cluster.eras()[era].is_break && !accepted_eras_.contains(era) &&
-         !points_.empty() && points_.begin()->first.era < era;
+  return !LooksLikeOurRestore(era) && !accepted_eras_.contains(era) && !points_.empty() &&
+         points_.begin()->first.era < era;
 }
 
 void Checker::CheckLatest() {

@@ -92,6 +92,7 @@ class Checker {
   bool PolicyKeeps(const Point& point) const;
   bool AnyFlipped() const;
   bool AnyDamage() const;
+  bool LooksLikeOurRestore(size_t era) const;
   // A break that nobody accepted, with backups from before it.
   bool AlarmIsDue() const;
 
@@ -109,6 +110,7 @@ class Checker {
 
   std::map<std::string, Point> pins_;  // by the snapshot's first name
   std::set<size_t> accepted_eras_;
+  std::set<size_t> stored_eras_;   // that ever had a restore point
   std::set<std::string> exposed_;  // snapshots with a wrong value that a comparison has shown
   // By so much, times in the stores may be wrong; and of that, so much can shorten the window.
   base::Duration clock_error_{0};
