@@ -61,7 +61,7 @@ Answers::Answers(net::LoopPool& loops) : loops_(loops) {
 }
 
 void Answers::Deliver(net::Loop& loop, net::Task task) {
-  if (in_batch_.load()) {
+  if (in_batch_.load() && &loop == &loops_.at(loop.index())) {
     Bucket& bucket = *buckets_[loop.index()];
     const std::lock_guard lock(bucket.mutex);
     // Another thread may have ended the batch, and emptied this bucket, meanwhile.
@@ -81,10 +81,7 @@ void Answers::FlushBucket(Bucket& bucket, net::Loop& loop) {
     const std::lock_guard lock(bucket.mutex);
     tasks.swap(bucket.tasks);
   }
-  if (tasks.empty()) return;
-  loop.Post([tasks = std::move(tasks)]() mutable {
-    for (net::Task& task : tasks) task();
-  });
+  if (!tasks.empty()) loop.PostAll(std::move(tasks));
 }
 
 void Context::AppendHeader(std::string* out, int64_t revision) const {

@@ -89,7 +89,8 @@ class ByteBudget : public std::enable_shared_from_this<ByteBudget> {
 class Answers final : public member::ResponseSink {
  public:
   explicit Answers(net::LoopPool& loops);
-  // `task` runs on `loop`: together with the others of a batch if one is open, else at once.
+  // `task` runs on `loop`: together with the others of a batch if one is open and `loop` is one of
+  // `loops`, else at once.
   void Deliver(net::Loop& loop, net::Task task);
   // A callback for any thread that has `respond` run, and destroyed, on `loop`.
   template <typename Result, typename Respond>

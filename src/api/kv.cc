@@ -140,7 +140,7 @@ absl::StatusOr<member::Outcome> ReadPermittedTxn(const Context& context, const r
   return outcome;
 }
 
-// `txn` is `request` decoded. A long one runs on a helper: the loops carry raft's heartbeats too.
+// `txn` is `request` decoded. A long one runs on a helper, or it would hold up other clients.
 void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const member::TxnView& txn,
                    std::string_view request) {
   if (member::IsShort(txn))

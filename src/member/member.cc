@@ -42,7 +42,7 @@ Member::Member(MemberOptions options, peer::Transport& transport, MemberObserver
       observer_(observer),
       own_runtime_(options_.runtime == nullptr ? NewThreadRuntime(*options_.clock) : nullptr),
       runtime_(options_.runtime == nullptr ? *own_runtime_ : *options_.runtime),
-      peer_client_(runtime_, transport, *options_.clock) {}
+      peer_client_(transport) {}
 
 Member::~Member() {
   const absl::Status stopped = Stop();

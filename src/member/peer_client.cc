@@ -4,6 +4,7 @@
 
 #include "base/status.h"
 #include "base/wire.h"
+#include "member/errors.h"
 #include "member/peer_responses.h"
 #include "proto/rpc.pb.h"
 
@@ -79,14 +80,15 @@ void PeerClient::Call(const cluster::Member& to, peer::Question request, base::D
 
 void PeerClient::CallNext(std::vector<std::string> urls, peer::Question request,
                           base::Duration timeout, ResultCallback<peer::Answer> done) {
-  PeerCall call{.url = urls.back(), .request = request, .deadline = clock_.Monotonic() + timeout};
+  peer::Call call{.url = urls.back(), .request = request, .timeout = timeout};
   urls.pop_back();
   call.done = [this, others = std::move(urls), again = std::move(request), timeout,
                reply = std::move(done)](absl::StatusOr<peer::Answer> response) mutable {
+    if (absl::IsCancelled(response.status())) return reply(StoppedError());
     if (response.ok() || others.empty()) return reply(std::move(response));
     CallNext(std::move(others), std::move(again), timeout, std::move(reply));
   };
-  runtime_.Call(transport_, std::move(call));
+  transport_.StartCall(std::move(call));
 }
 
 }  // namespace member

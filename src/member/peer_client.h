@@ -12,7 +12,6 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "cluster/membership.h"
-#include "member/runtime.h"
 #include "peer/transport.h"
 
 namespace member {
@@ -28,9 +27,8 @@ struct LeaseTtl {
 
 class PeerClient {
  public:
-  // The references outlive the client.
-  PeerClient(Runtime& runtime, peer::Transport& transport, const base::Clock& clock)
-      : runtime_(runtime), transport_(transport), clock_(clock) {}
+  // `transport` outlives the client.
+  explicit PeerClient(peer::Transport& transport) : transport_(transport) {}
 
   // The version of etcd that `to` is, or stands for.
   void ServerVersion(const cluster::Member& to, base::Duration timeout,
@@ -54,9 +52,7 @@ class PeerClient {
   void CallNext(std::vector<std::string> urls, peer::Question request, base::Duration timeout,
                 ResultCallback<peer::Answer> done);
 
-  Runtime& runtime_;
   peer::Transport& transport_;
-  const base::Clock& clock_;
 };
 
 }  // namespace member

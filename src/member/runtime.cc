@@ -1,13 +1,11 @@
 #include "member/runtime.h"
 
 #include <condition_variable>
-#include <deque>
 #include <mutex>
 #include <thread>
 #include <utility>
 #include <vector>
 
-#include "member/errors.h"
 #include "member/task_queue.h"
 
 namespace member {
@@ -127,84 +125,16 @@ class ThreadExecutor final : public base::Executor {
   bool drain_ = false;
 };
 
-// Transport::Ask blocks, so each running call has a thread. They are started as they are needed.
-class CallPool {
- public:
-  explicit CallPool(const base::Clock& clock) : clock_(clock) {}
-
-  void Add(peer::Transport& transport, PeerCall call) {
-    std::unique_lock lock(mutex_);
-    if (stopping_ || queue_.size() >= kQueuedCallsMax) {
-      const absl::Status refusal = stopping_ ? StoppedError() : TooManyRequestsError();
-      lock.unlock();
-      return call.done(refusal);
-    }
-    queue_.emplace_back(&transport, std::move(call));
-    if (queue_.size() > idle_threads_ && threads_.size() < kThreadsMax)
-      threads_.emplace_back([this] { Main(); });
-    wake_.notify_one();
-  }
-
-  void Stop() {
-    decltype(queue_) dropped;
-    std::vector<std::thread> threads;
-    {
-      const std::lock_guard lock(mutex_);
-      stopping_ = true;
-      dropped.swap(queue_);
-      threads.swap(threads_);
-    }
-    wake_.notify_all();
-    for (std::thread& thread : threads) thread.join();
-    for (auto& [transport, call] : dropped) call.done(StoppedError());
-  }
-
- private:
-  static constexpr size_t kThreadsMax = 16;
-  static constexpr size_t kQueuedCallsMax = 4096;  // of some 300 bytes each
-
-  void Main() {
-    while (true) {
-      std::unique_lock lock(mutex_);
-      ++idle_threads_;
-      wake_.wait(lock, [this] { return stopping_ || !queue_.empty(); });
-      --idle_threads_;
-      if (stopping_) return;
-      auto [transport, call] = std::move(queue_.front());
-      queue_.pop_front();
-      lock.unlock();
-
-      const base::Duration left = call.deadline - clock_.Monotonic();
-      if (left > base::Duration::zero()) {
-        call.done(transport->Ask(call.url, call.request, left));
-      } else {
-        call.done(TimeoutError());
-      }
-    }
-  }
-
-  const base::Clock& clock_;
-  std::mutex mutex_;  // guards all below
-  std::condition_variable wake_;
-  std::deque<std::pair<peer::Transport*, PeerCall>> queue_;
-  std::vector<std::thread> threads_;
-  size_t idle_threads_ = 0;
-  bool stopping_ = false;
-};
-
 class ThreadRuntime final : public Runtime {
  public:
   explicit ThreadRuntime(const base::Clock& clock)
-      : raft_(clock), apply_(clock), housekeeping_(clock), retries_(clock), calls_(clock) {}
+      : raft_(clock), apply_(clock), housekeeping_(clock), retries_(clock) {}
   ~ThreadRuntime() override { ThreadRuntime::Stop(); }
 
   base::Executor& raft() override { return raft_; }
   base::Executor& apply() override { return apply_; }
   base::Executor& housekeeping() override { return housekeeping_; }
   base::Executor& retries() override { return retries_; }
-  void Call(peer::Transport& transport, PeerCall call) override {
-    calls_.Add(transport, std::move(call));
-  }
   int load_threads() const override { return 0; }
 
   void Start(mvcc::Backend& backend) override {
@@ -214,7 +144,6 @@ class ThreadRuntime final : public Runtime {
   void Stop() override {
     for (ThreadExecutor* executor : {&raft_, &retries_, &housekeeping_})
       executor->Stop(/*drain=*/false);
-    calls_.Stop();
     apply_.Stop(/*drain=*/true);
   }
 
@@ -223,7 +152,6 @@ class ThreadRuntime final : public Runtime {
   ThreadExecutor apply_;
   ThreadExecutor housekeeping_;
   ThreadExecutor retries_;
-  CallPool calls_;
 };
 
 }  // namespace

@@ -3,25 +3,12 @@
 #pragma once
 
 #include <memory>
-#include <string>
 
-#include "absl/functional/any_invocable.h"
-#include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/executor.h"
 #include "mvcc/backend.h"
-#include "peer/transport.h"
 
 namespace member {
-
-// One HTTP request to a peer port.
-struct PeerCall {
-  std::string url;
-  peer::Question request;
-  base::Duration deadline{};  // monotonic
-  // Called once, on any thread; with "server stopped" if the runtime stops first.
-  absl::AnyInvocable<void(absl::StatusOr<peer::Answer>)> done;
-};
 
 // Serves one member, once. Thread-safe, except Start and Stop.
 class Runtime {
@@ -36,8 +23,6 @@ class Runtime {
   virtual base::Executor& housekeeping() = 0;
   // Retries of calls to peers. Never waits, so a slow disk does not delay a lease renewal.
   virtual base::Executor& retries() = 0;
-  // Returns at once. `transport` outlives Stop().
-  virtual void Call(peer::Transport& transport, PeerCall call) = 0;
   // For mvcc::StoreOptions.
   virtual int load_threads() const = 0;
 
@@ -48,7 +33,7 @@ class Runtime {
   virtual void Stop() = 0;
 };
 
-// The runtime of a server: a thread for each executor, and a pool for calls. `clock` outlives it.
+// The runtime of a server: a thread for each executor. `clock` outlives it.
 std::unique_ptr<Runtime> NewThreadRuntime(const base::Clock& clock);
 
 }  // namespace member

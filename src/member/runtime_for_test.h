@@ -2,7 +2,6 @@
 // Test code; one thread.
 #pragma once
 
-#include <functional>
 #include <utility>
 #include <vector>
 
@@ -74,22 +73,13 @@ class ManualExecutor final : public base::Executor {
 
 class ManualRuntime final : public Runtime {
  public:
-  // Without `network`, calls are made at once with Transport::Ask.
-  explicit ManualRuntime(const base::Clock& clock, std::function<void(PeerCall)> network = nullptr)
-      : raft_(clock),
-        apply_(clock),
-        housekeeping_(clock),
-        retries_(clock),
-        network_(std::move(network)) {}
+  explicit ManualRuntime(const base::Clock& clock)
+      : raft_(clock), apply_(clock), housekeeping_(clock), retries_(clock) {}
 
   ManualExecutor& raft() override { return raft_; }
   ManualExecutor& apply() override { return apply_; }
   ManualExecutor& housekeeping() override { return housekeeping_; }
   ManualExecutor& retries() override { return retries_; }
-  void Call(peer::Transport& transport, PeerCall call) override {
-    if (network_) return network_(std::move(call));
-    call.done(transport.Ask(call.url, call.request, {}));
-  }
   int load_threads() const override { return 1; }
 
   void Start(mvcc::Backend& backend) override { backend_ = &backend; }
@@ -114,7 +104,6 @@ class ManualRuntime final : public Runtime {
   ManualExecutor apply_;
   ManualExecutor housekeeping_;
   ManualExecutor retries_;
-  const std::function<void(PeerCall)> network_;
   mvcc::Backend* backend_ = nullptr;
 };
 

@@ -6,7 +6,6 @@
 #include <thread>
 #include <vector>
 
-#include "member/errors.h"
 #include "member/fixture_for_test.h"
 
 namespace member {
@@ -65,19 +64,12 @@ TEST_F(ThreadRuntimeTest, AQuietTaskRunsOnItsPosterAndItsTimerWakesTheThread) {
   runtime_->Stop();
 }
 
-TEST_F(ThreadRuntimeTest, StopAppliesWhatIsQueuedAndRefusesCalls) {
+TEST_F(ThreadRuntimeTest, StopAppliesWhatIsQueued) {
   runtime_->Start(*backend_);
   int applied = 0;
   for (int i = 0; i < 1000; ++i) runtime_->apply().Post([&applied] { ++applied; });
   runtime_->Stop();
   EXPECT_EQ(applied, 1000);
-
-  NoTransport transport;
-  absl::Status outcome;
-  runtime_->Call(transport, {.done = [&outcome](const absl::StatusOr<peer::Answer>& response) {
-                   outcome = response.status();
-                 }});
-  EXPECT_EQ(outcome, StoppedError());
 }
 
 }  // namespace

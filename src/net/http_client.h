@@ -23,10 +23,9 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/urls.h"
+#include "net/client_socket.h"
 #include "net/http1_response.h"
 #include "net/sockets.h"
-
-struct ssl_st;
 
 namespace net {
 
@@ -45,21 +44,6 @@ class Interrupt {
   Fd fd_;  // an eventfd, readable once set
 };
 
-struct TlsClientOptions {
-  std::string cert_file;  // shown to the server when it asks; may be empty
-  std::string key_file;
-  std::string trusted_ca_file;  // empty: the system's roots
-  std::string server_name;      // the name to check instead of the URL's host
-  bool skip_verify = false;
-  std::string min_version = "TLS1.2";
-  std::string max_version;                 // empty: the newest
-  std::vector<std::string> cipher_suites;  // IANA names; empty: a good default
-  // As in TlsOptions, for the server's certificate. Not checked with skip_verify.
-  std::vector<std::string> allowed_common_names;
-  std::vector<std::string> allowed_hostnames;
-  std::string alpn;  // the protocol to ask for; empty: none
-};
-
 struct HttpClientOptions {
   base::Duration connect_timeout = std::chrono::seconds(5);  // the handshake included
   TlsClientOptions tls;                                      // for https and unixs
@@ -75,6 +59,9 @@ struct HttpRequest {
   std::optional<uint64_t> body_bytes;
 };
 
+// The head and `body` of a request to `url`, as they are sent.
+std::string EncodeRequest(const base::Url& url, const HttpRequest& request);
+
 // A connected non-blocking socket, without TLS. Tries the addresses of the URL's host one after the
 // other.
 absl::StatusOr<Fd> DialUrl(const base::Url& url, const HttpClientOptions& options,
@@ -86,7 +73,6 @@ class HttpClient {
   static absl::StatusOr<std::unique_ptr<HttpClient>> Connect(const base::Url& url,
                                                              const HttpClientOptions& options,
                                                              const Interrupt& interrupt);
-  ~HttpClient();
   HttpClient(const HttpClient&) = delete;
   HttpClient& operator=(const HttpClient&) = delete;
 
@@ -100,7 +86,7 @@ class HttpClient {
   // What is left of the body. ResourceExhausted when it is longer than `bytes_max`.
   absl::StatusOr<std::string> ReadBody(size_t bytes_max);
   // Whether another request may be sent: the response was read to its end and the server agrees.
-  bool reusable() const { return !failed_ && response_.done() && response_.keep_alive(); }
+  bool reusable() const { return !socket_.failed() && response_.done() && response_.keep_alive(); }
   // Whether any byte of the response to the last request came.
   bool got_bytes() const { return got_bytes_; }
 
@@ -109,18 +95,15 @@ class HttpClient {
   absl::Status WriteAll(std::string_view bytes);
 
  private:
-  HttpClient(const Interrupt& interrupt, std::string host);
-  absl::Status StartTls(const TlsClientOptions& options, const std::string& host);
-  absl::Status Wait(bool write);
-  absl::StatusOr<size_t> ReadTls(char* out, size_t n);
+  HttpClient(const Interrupt& interrupt, base::Url url, Fd connected);
+  absl::Status StartTls(const TlsClientOptions& options);
+  absl::Status Wait(Await await);
   absl::Status Receive();
   absl::Status Fail(absl::Status status);
 
   const Interrupt& interrupt_;
-  const std::string host_;  // the Host header
-  Fd fd_;
-  ssl_st* ssl_ = nullptr;
-  std::optional<absl::Status> tls_end_;  // how the input ended, perhaps after the bytes last read
+  const base::Url url_;
+  ClientSocket socket_;
   base::Duration timeout_ = std::chrono::seconds(5);
   std::vector<char> buffer_;
   std::string input_;  // received beyond the present response
@@ -128,7 +111,6 @@ class HttpClient {
   std::string handed_out_;
   Http1Response response_;
   bool got_bytes_ = false;
-  bool failed_ = false;
 };
 
 // One request on a connection of its own, body and all.
@@ -139,8 +121,5 @@ struct HttpAnswer {
 absl::StatusOr<HttpAnswer> FetchOnce(const base::Url& url, const HttpRequest& request,
                                      const HttpClientOptions& options, base::Duration timeout,
                                      size_t body_bytes_max, const Interrupt& interrupt);
-// The same on a connection that exists.
-absl::StatusOr<HttpAnswer> Fetch(HttpClient& client, const HttpRequest& request,
-                                 base::Duration timeout, size_t body_bytes_max);
 
 }  // namespace net

@@ -5,7 +5,6 @@
 #include "base/log.h"
 #include "base/testing.h"
 #include "net/http.h"
-#include "net/http_pool.h"
 #include "net/loop.h"
 #include "net/server.h"
 #include "net/tls.h"
@@ -17,21 +16,15 @@ using ::testing::HasSubstr;
 
 constexpr base::Duration kPatience = std::chrono::seconds(20);
 
-// Echoes the body; never answers "/silence". "/caller" gives the client's address, and "/drop-once"
-// closes the connection the first time.
+// Echoes the body; never answers "/silence".
 class EchoHandler final : public HttpHandler {
  public:
   void OnRequest(std::shared_ptr<HttpExchange> x) override {
     if (x->path() == "/silence") return x->OnAbort([x] {});
-    if (x->path() == "/drop-once" && !std::exchange(dropped_, true)) return x->Abort();
-    if (x->path() != "/") return x->Respond(200, "text/plain", x->connection().remote_address);
     x->ReadBody(64 << 20, [x](absl::StatusOr<std::string> body) {
       x->Respond(200, "text/plain", body.ok() ? *std::move(body) : "no body");
     });
   }
-
- private:
-  bool dropped_ = false;
 };
 
 class HttpClientTest : public ::testing::Test {
@@ -110,20 +103,6 @@ TEST_F(HttpClientTest, KeepsItsConnectionForLargeBodies) {
     EXPECT_EQ(body->size(), 2 * large.size());
     EXPECT_TRUE((*client)->reusable());
   }
-}
-
-TEST_F(HttpClientTest, APoolReusesAConnectionAndReplacesAClosedOne) {
-  const HttpClientOptions options{.tls = {.skip_verify = true}};
-  HttpPool pool(options, interrupt_);
-  const auto address = [&](std::string_view scheme, std::string path) {
-    const auto response = pool.Fetch(Url(scheme), {.target = std::move(path)}, kPatience, 100);
-    EXPECT_OK(response);
-    return response.ok() ? response->body : "";
-  };
-  const std::string first = address("https", "/caller");
-  EXPECT_NE(address("http", "/caller"), first);
-  EXPECT_EQ(address("https", "/caller"), first);
-  EXPECT_NE(address("https", "/drop-once"), first);
 }
 
 TEST_F(HttpClientTest, WaitsNoLongerThanToldAndCanBeInterrupted) {

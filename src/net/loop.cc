@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <iterator>
 #include <string>
 #include <system_error>
 #include <thread>
@@ -20,6 +21,8 @@ namespace {
 
 // Events fetched by one wait. More that are ready come in the next turn, so a turn has an end.
 constexpr int kEventsPerTurn = 256;
+// The thread has duties of its own, such as reading a leader's heartbeats.
+constexpr base::Duration kInlinePostsTimeMax = std::chrono::milliseconds(1);
 
 // The loop that this thread has stepped aside from.
 thread_local const Loop* t_aside_from = nullptr;
@@ -80,13 +83,26 @@ bool Loop::TryPost(Task task, size_t posted_max) {
     std::lock_guard lock(posted_mutex_);
     if (posted_.size() >= posted_max) return false;
     posted_.push_back(std::move(task));
-    if (t_aside_from == this) return true;  // it looks when it is back
-    if (!wake_pending_ && t_inline_posts != nullptr && t_inline_posts->Adopt(*this)) return true;
-    wake = !wake_pending_;
-    wake_pending_ = true;
+    wake = ClaimWake();
   }
   if (wake) Wake();
   return true;
+}
+
+void Loop::PostAll(std::vector<Task> tasks) {
+  bool wake = false;
+  {
+    const std::lock_guard lock(posted_mutex_);
+    std::move(tasks.begin(), tasks.end(), std::back_inserter(posted_));
+    wake = ClaimWake();
+  }
+  if (wake) Wake();
+}
+
+bool Loop::ClaimWake() {
+  if (t_aside_from == this) return false;  // it looks when it is back
+  if (!wake_pending_ && t_inline_posts != nullptr && t_inline_posts->Adopt(*this)) return false;
+  return !std::exchange(wake_pending_, true);
 }
 
 bool Loop::TryRun(absl::FunctionRef<void()> work) {
@@ -112,7 +128,9 @@ InlinePosts::InlinePosts() { CHECK(std::exchange(t_inline_posts, this) == nullpt
 InlinePosts::~InlinePosts() {
   t_inline_posts = nullptr;
   for (Loop* loop : loops_) {
-    if (loop != nullptr && !loop->TryRun([loop] { loop->RunPosted(); })) loop->WakeIfPosted();
+    if (loop == nullptr) continue;
+    if (!loop->TryRun([loop] { loop->RunPosted(loop->now_ + kInlinePostsTimeMax); }))
+      loop->WakeIfPosted();
   }
 }
 
@@ -246,7 +264,7 @@ void Loop::Turn(base::Duration wait, std::unique_lock<std::mutex>* turn) {
   RunTurnEnd();
 }
 
-void Loop::RunPosted() {
+void Loop::RunPosted(base::Duration until) {
   {
     std::lock_guard lock(posted_mutex_);
     running_.swap(posted_);
@@ -254,9 +272,16 @@ void Loop::RunPosted() {
     // no wake-up.
     wake_pending_ = true;
   }
-  for (Task& task : running_) {
-    task();
-    task = nullptr;
+  auto next = running_.begin();
+  while (next != running_.end()) {
+    (*next)();
+    *next++ = nullptr;
+    if (until != base::Duration::max() && base::SystemClock().Monotonic() >= until) break;
+  }
+  if (next != running_.end()) {
+    const std::lock_guard lock(posted_mutex_);
+    posted_.insert(posted_.begin(), std::make_move_iterator(next),
+                   std::make_move_iterator(running_.end()));
   }
   running_.clear();
 }

@@ -74,6 +74,8 @@ class Loop {
   // Like Post, but false (and the task dropped) when `posted_max` tasks already wait. For producers
   // that outside events drive without a bound of their own.
   bool TryPost(Task task, size_t posted_max = 65536);
+  // Post for each, with one lock and one wake-up.
+  void PostAll(std::vector<Task> tasks);
   // Has posted tasks run now, even those that StepAside or InlinePosts would hold back.
   void WakeIfPosted();
   // If the loop sleeps, the caller becomes its thread for `work` and the end-of-turn hooks, which
@@ -139,7 +141,10 @@ class Loop {
   void StandInMain();
   void AlertStandIn(bool on);
   void Wake();
-  void RunPosted();
+  // With the lock held, after a post: whether the poster has to call Wake().
+  bool ClaimWake();
+  // Tasks that have not begun at `until` stay posted.
+  void RunPosted(base::Duration until = base::Duration::max());
   void RunDueTimers();
   void RunTurnEnd();
   bool TimerLess(uint32_t a, uint32_t b) const { return timers_[a].due < timers_[b].due; }
@@ -181,8 +186,9 @@ class Loop {
 };
 
 // While one exists, what its thread posts to a sleeping loop does not wake that loop: the
-// destructor runs it, as with TryRun and under the same conditions. For short work, since the tasks
-// wait until then. At most one per thread.
+// destructor runs it, as with TryRun and under the same conditions, and leaves to the loop's thread
+// what has not begun after a millisecond. For short work, since the tasks wait until then. At most
+// one per thread.
 class InlinePosts {
  public:
   InlinePosts();

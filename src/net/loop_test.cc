@@ -206,6 +206,33 @@ TEST(Loop, InlinePostsRunOnThePosterOrWakeTheLoop) {
   EXPECT_GT(on_poster, 0);
 }
 
+TEST(Loop, InlinePostsLeaveLongWorkToTheLoopInOrder) {
+  LoopPool pool(1);
+  // Until the loop was asleep, and so was run inline.
+  for (int on_poster = 0; on_poster == 0;) {
+    std::vector<int> order;
+    std::promise<void> finished;
+    std::vector<Task> tasks;
+    for (int i = 0; i < 5; ++i) {
+      tasks.emplace_back([&, i, poster = std::this_thread::get_id()] {
+        on_poster += std::this_thread::get_id() == poster ? 1 : 0;
+        order.push_back(i);
+        std::this_thread::sleep_for(milliseconds(2));
+      });
+    }
+    std::future<void> is_finished = finished.get_future();
+    tasks.emplace_back([done = std::move(finished)]() mutable { done.set_value(); });
+    {
+      InlinePosts posts;
+      pool.at(0).PostAll(std::move(tasks));
+    }
+    is_finished.wait();
+    ASSERT_EQ(order, (std::vector<int>{0, 1, 2, 3, 4}));
+    ASSERT_LE(on_poster, 1);
+    std::this_thread::sleep_for(milliseconds(1));
+  }
+}
+
 TEST(Loop, FiresTimersInOrderOfTheirTimes) {
   Loop loop;
   std::vector<int> fired;

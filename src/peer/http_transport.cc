@@ -33,9 +33,25 @@ bool RequireMethod(net::HttpExchange& exchange, std::string_view method) {
   return false;
 }
 
+net::HttpRequest RequestOf(const Question& question) {
+  return {.method = question.method,
+          .target = question.path,
+          .headers = question.headers,
+          .body = question.body};
+}
+
+absl::StatusOr<Answer> AnswerOf(absl::StatusOr<net::HttpAnswer> response) {
+  if (!response.ok()) return response.status();
+  return Answer{.status = response->head.status,
+                .cluster_id = std::string(response->head.header("X-Etcd-Cluster-Id")),
+                .body = std::move(response->body)};
+}
+
 }  // namespace
 
-HttpTransport::HttpTransport(HttpTransportOptions options) { link_.options = std::move(options); }
+HttpTransport::HttpTransport(HttpTransportOptions options) : calls_(options.client) {
+  link_.options = std::move(options);
+}
 
 HttpTransport::~HttpTransport() { Close(); }
 
@@ -48,6 +64,7 @@ void HttpTransport::Open(const Identity& identity, Host& host) {
 
 void HttpTransport::Close() {
   interrupt_.Set();
+  calls_.Stop();
   decltype(peers_) peers;
   decltype(removed_) removed;
   decltype(receivers_) receivers;
@@ -152,17 +169,22 @@ std::vector<PeerFacts> HttpTransport::Peers() const {
 absl::StatusOr<Answer> HttpTransport::Ask(const std::string& url, const Question& question,
                                           base::Duration timeout) {
   ASSIGN_OR_RETURN(const base::Url parsed, base::ParseUrl(url));
-  const net::HttpRequest request{.method = question.method,
-                                 .target = question.path,
-                                 .headers = question.headers,
-                                 .body = question.body};
-  ASSIGN_OR_RETURN(net::HttpAnswer answer,
-                   question.idempotent ? pool_.Fetch(parsed, request, timeout, kAnswerBytesMax)
-                                       : net::FetchOnce(parsed, request, link_.options.client,
-                                                        timeout, kAnswerBytesMax, interrupt_));
-  return Answer{.status = answer.head.status,
-                .cluster_id = std::string(answer.head.header("X-Etcd-Cluster-Id")),
-                .body = std::move(answer.body)};
+  return AnswerOf(net::FetchOnce(parsed, RequestOf(question), link_.options.client, timeout,
+                                 kAnswerBytesMax, interrupt_));
+}
+
+void HttpTransport::StartCall(Call call) {
+  absl::StatusOr<base::Url> url = base::ParseUrl(call.url);
+  if (!url.ok()) return call.done(url.status());
+  auto done = [reply = std::move(call.done)](absl::StatusOr<net::HttpAnswer> response) mutable {
+    reply(AnswerOf(std::move(response)));
+  };
+  calls_.Fetch({.url = *std::move(url),
+                .request = RequestOf(call.request),
+                .idempotent = call.request.idempotent,
+                .timeout = call.timeout,
+                .body_bytes_max = kAnswerBytesMax,
+                .done = std::move(done)});
 }
 
 void HttpTransport::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {

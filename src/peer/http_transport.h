@@ -14,8 +14,8 @@
 #include <string>
 #include <vector>
 
+#include "net/async_http_client.h"
 #include "net/http.h"
-#include "net/http_pool.h"
 #include "peer/link.h"
 #include "peer/remote_member.h"
 #include "peer/transport.h"
@@ -37,6 +37,7 @@ class HttpTransport final : public Transport, public net::HttpHandler {
   void RemovePeer(raft::NodeId id) override;
   std::optional<base::Duration> ActiveSince(raft::NodeId id) const override;
   std::vector<PeerFacts> Peers() const override;
+  void StartCall(Call call) override;
   absl::StatusOr<Answer> Ask(const std::string& url, const Question& question,
                              base::Duration timeout) override;
 
@@ -58,7 +59,7 @@ class HttpTransport final : public Transport, public net::HttpHandler {
 
   Link link_;  // identity and host are set by Open()
   net::Interrupt interrupt_;
-  net::HttpPool pool_{link_.options.client, interrupt_};
+  net::AsyncHttpClient calls_;
   mutable std::mutex mutex_;
   Phase phase_ = Phase::kNew;                                    // guarded by mutex_
   std::map<raft::NodeId, std::shared_ptr<RemoteMember>> peers_;  // guarded by mutex_

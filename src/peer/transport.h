@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
@@ -96,6 +97,14 @@ struct Answer {
   std::string body;
 };
 
+struct Call {
+  std::string url;
+  Question request;
+  base::Duration timeout{};
+  // Called once, on any thread, and must not block. Cancelled if the transport closes first.
+  absl::AnyInvocable<void(absl::StatusOr<Answer>)> done;
+};
+
 // What is known of the way to a member; for metrics.
 struct PeerFacts {
   raft::NodeId id = raft::kNoNode;
@@ -129,7 +138,9 @@ class Transport {
   // Of all peers, by id. Thread-safe.
   virtual std::vector<PeerFacts> Peers() const { return {}; }
 
-  // Blocks up to about `timeout`: for starts and helper threads. Thread-safe, also before Open().
+  // Returns at once. Thread-safe. A transport whose Ask takes no time need not override it.
+  virtual void StartCall(Call call) { call.done(Ask(call.url, call.request, call.timeout)); }
+  // Blocks up to about `timeout`: for a start. Thread-safe, also before Open().
   virtual absl::StatusOr<Answer> Ask(const std::string& /*url*/, const Question& /*question*/,
                                      base::Duration /*timeout*/) {
     return absl::UnavailableError("this transport reaches nobody");

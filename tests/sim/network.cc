@@ -156,10 +156,10 @@ absl::StatusOr<peer::Answer> Network::Ask(Machine& from, const std::string& url,
   return response;
 }
 
-void Network::Call(Machine& from, member::PeerCall call) {
+void Network::Call(Machine& from, peer::Call call) {
   const uint64_t number = ++calls_made_;
   Machine* const to = cluster_.Find(call.url);
-  world_.After(from.clock().When(call.deadline) - world_.now(),
+  world_.After(from.clock().When(from.clock().Monotonic() + call.timeout) - world_.now(),
                [this, number] { Complete(number, absl::DeadlineExceededError("i/o timeout")); });
   calls_[number] = {.from = &from, .call = std::move(call)};
 
@@ -197,7 +197,7 @@ void Network::DropCallsOf(const Machine& from) {
   for (const auto& [number, open] : calls_) {
     if (open.from == &from) numbers.push_back(number);
   }
-  for (const uint64_t number : numbers) Complete(number, member::StoppedError());
+  for (const uint64_t number : numbers) Complete(number, absl::CancelledError("interrupted"));
 }
 
 // --- faults ---

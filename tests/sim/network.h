@@ -24,7 +24,7 @@ class Network {
 
   // --- processes ---
   void Send(Machine& from, raft::Message message);
-  void Call(Machine& from, member::PeerCall call);
+  void Call(Machine& from, peer::Call call);
   // Ends them with "server stopped".
   void DropCallsOf(const Machine& from);
   // The blocking form, for a start. It takes no time.
@@ -52,7 +52,7 @@ class Network {
   };
   struct OpenCall {
     const Machine* from = nullptr;
-    member::PeerCall call;
+    peer::Call call;
   };
 
   Link& link(const Machine& from, const Machine& to);

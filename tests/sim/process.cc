@@ -19,9 +19,7 @@ Process::Process(Cluster& cluster, Machine& machine)
       world_(cluster.world()),
       machine_(machine),
       files_(machine.disk(), cluster.breakage(), [this] { WaitForWalSync(); }),
-      runtime_(machine.clock(), [this](member::PeerCall call) {
-        if (!killed_) cluster_.network().Call(machine_, std::move(call));
-      }) {}
+      runtime_(machine.clock()) {}
 
 Process::~Process() {
   Kill();
@@ -192,6 +190,10 @@ std::optional<Duration> Process::ActiveSince(raft::NodeId id) const {
     return std::nullopt;
   // Runs are too short to wait until a connection counts as steady.
   return machine_.clock().Monotonic() - seconds(5) - (world_.now() - other->started());
+}
+
+void Process::StartCall(peer::Call call) {
+  if (!killed_) cluster_.network().Call(machine_, std::move(call));
 }
 
 absl::StatusOr<peer::Answer> Process::Ask(const std::string& url, const peer::Question& question,

@@ -95,6 +95,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   void AddPeer(raft::NodeId id, const std::vector<std::string>&) override { peers_.insert(id); }
   void RemovePeer(raft::NodeId id) override { peers_.erase(id); }
   std::optional<Duration> ActiveSince(raft::NodeId id) const override;
+  void StartCall(peer::Call call) override;
   absl::StatusOr<peer::Answer> Ask(const std::string& url, const peer::Question& question,
                                    Duration timeout) override;
 

@@ -71,6 +71,7 @@ struct Server::Parts {
   std::optional<member::MemberOptions> member_options;
   std::unique_ptr<member::Member> member;
   std::unique_ptr<net::LoopPool> loops;
+  std::unique_ptr<net::LoopPool> peer_loop;  // its own, so that no client delays a heartbeat
   std::unique_ptr<api::Api> api;
   std::unique_ptr<repair::Service> repair_service;
   std::unique_ptr<api::CorruptionChecker> corruption_checker;
@@ -154,7 +155,8 @@ absl::Status Server::StartOnce() {
   net::held_bytes_max = config_.max_buffered_bytes;
   p.transport = std::make_unique<peer::HttpTransport>(TransportOptionsOf(config_, p.metrics));
   p.loops = std::make_unique<net::LoopPool>(std::max(2U, std::thread::hardware_concurrency()));
-  p.peer_server = std::make_unique<net::Server>(*p.loops);
+  p.peer_loop = std::make_unique<net::LoopPool>(1, "peer");
+  p.peer_server = std::make_unique<net::Server>(*p.peer_loop);
   RETURN_IF_ERROR(ListenForPeers(*p.peer_server, config_, p.tls, p.peer_door));
   p.member_options =
       MemberOptionsOf(config_, retention, gates, *std::move(cluster), *p.url_matcher);
@@ -239,6 +241,7 @@ void Server::Stop() {
     if (!stopped.ok()) LOG_ERROR("failed to commit the db file at shutdown", {"error", stopped});
   }
   if (p.loops != nullptr) p.loops->Stop();
+  if (p.peer_loop != nullptr) p.peer_loop->Stop();
   p.client_server.reset();
   p.metrics_server.reset();
   p.peer_server.reset();

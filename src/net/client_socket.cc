@@ -1,0 +1,285 @@
+#include "net/client_socket.h"
+
+#include <netdb.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <openssl/err.h>
+#include <sys/un.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <memory>
+
+#include "base/status.h"
+#include "net/openssl_ptr.h"
+#include "net/tls.h"
+#include "net/tls_state.h"
+
+namespace net {
+namespace {
+
+constexpr size_t kClientWriteBytesMax = 1 << 20;
+
+using ClientContext = std::unique_ptr<SSL_CTX, OpenSslDeleter<SSL_CTX_free>>;
+
+// Gives a socket that is not connected yet its source address.
+absl::Status BindSource(int fd, int family, const std::string& ip) {
+  addrinfo hints{};
+  hints.ai_family = family;
+  hints.ai_socktype = SOCK_STREAM;
+  hints.ai_flags = AI_NUMERICHOST;
+  addrinfo* found = nullptr;
+  if (::getaddrinfo(ip.c_str(), nullptr, &hints, &found) != 0)
+    return absl::UnavailableError("local address " + ip + " is of another address family");
+  // Leaves the choice of the port to connect, which may use one for several destinations.
+  const int on = 1;
+  ::setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
+  const int error = ::bind(fd, found->ai_addr, found->ai_addrlen) == 0 ? 0 : errno;
+  ::freeaddrinfo(found);
+  return error == 0 ? absl::OkStatus()
+                    : absl::UnavailableError("bind " + ip + ": " + ErrnoText(error));
+}
+
+// OpenSSL's verify callback; the connection's app data are its TlsClientOptions.
+int VerifyServerNames(int good, X509_STORE_CTX* context) {
+  if (good != 1 || X509_STORE_CTX_get_error_depth(context) != 0) return good;
+  const auto* ssl =
+      static_cast<SSL*>(X509_STORE_CTX_get_ex_data(context, SSL_get_ex_data_X509_STORE_CTX_idx()));
+  const auto* options = static_cast<const TlsClientOptions*>(SSL_get_app_data(ssl));
+  if (options != nullptr &&
+      HasAllowedName(X509_STORE_CTX_get_current_cert(context), options->allowed_common_names,
+                     options->allowed_hostnames))
+    return 1;
+  X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REJECTED);
+  return 0;
+}
+
+// The error's text is without the step's name.
+absl::StatusOr<ClientContext> NewClientContext(const TlsClientOptions& options) {
+  const auto failed = [](const std::string& file = "") {
+    return absl::UnavailableError((file.empty() ? "" : file + ": ") + TakeOpenSslError());
+  };
+  ClientContext owned(SSL_CTX_new(TLS_client_method()));
+  SSL_CTX* const context = owned.get();
+  if (context == nullptr) return failed();
+  SSL_CTX_set_min_proto_version(context,
+                                options.min_version == "TLS1.3" ? TLS1_3_VERSION : TLS1_2_VERSION);
+  if (options.max_version == "TLS1.2") SSL_CTX_set_max_proto_version(context, TLS1_2_VERSION);
+  std::string ciphers;
+  for (const std::string& name : options.cipher_suites) {
+    if (name.starts_with("TLS_AES_") || name.starts_with("TLS_CHACHA20_")) continue;
+    if (!ciphers.empty()) ciphers += ":";
+    ciphers += OpenSslCipherName(name);
+  }
+  if (!ciphers.empty() && SSL_CTX_set_cipher_list(context, ciphers.c_str()) != 1) return failed();
+  SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+  SSL_CTX_set_read_ahead(context, 1);  // else a record takes two reads
+
+  if (!options.cert_file.empty()) {
+    if (SSL_CTX_use_certificate_chain_file(context, options.cert_file.c_str()) != 1)
+      return failed(options.cert_file);
+    if (SSL_CTX_use_PrivateKey_file(context, options.key_file.c_str(), SSL_FILETYPE_PEM) != 1)
+      return failed(options.key_file);
+  }
+  if (options.skip_verify) {
+    SSL_CTX_set_verify(context, SSL_VERIFY_NONE, nullptr);
+    return owned;
+  }
+  const int loaded =
+      options.trusted_ca_file.empty()
+          ? SSL_CTX_set_default_verify_paths(context)
+          : SSL_CTX_load_verify_locations(context, options.trusted_ca_file.c_str(), nullptr);
+  if (loaded != 1) return failed(options.trusted_ca_file);
+  SSL_CTX_set_verify(context, SSL_VERIFY_PEER, VerifyServerNames);
+  return owned;
+}
+
+// kNothing if waiting does not help.
+Await AwaitOf(int ssl_error) {
+  if (ssl_error == SSL_ERROR_WANT_READ) return Await::kReadable;
+  return ssl_error == SSL_ERROR_WANT_WRITE ? Await::kWritable : Await::kNothing;
+}
+
+// SSL_get_error would take an older error of this thread for the next call's.
+void ForgetOpenSslErrors() {
+  if (ERR_peek_error() != 0) ERR_clear_error();
+}
+
+bool IsTransient(int error) { return error == EINTR || error == EAGAIN; }
+
+}  // namespace
+
+absl::StatusOr<std::vector<SocketAddress>> ResolveUrl(const base::Url& url) {
+  std::vector<SocketAddress> addresses;
+  if (url.is_unix()) {
+    SocketAddress address;
+    auto* un = reinterpret_cast<sockaddr_un*>(&address.storage);
+    if (url.host_port.size() >= sizeof un->sun_path)
+      return absl::UnavailableError("dial unix " + url.host_port + ": path too long");
+    un->sun_family = AF_UNIX;
+    std::memcpy(un->sun_path, url.host_port.data(), url.host_port.size());
+    address.length =
+        static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + url.host_port.size() + 1);
+    addresses.push_back(address);
+    return addresses;
+  }
+  addrinfo hints{};
+  hints.ai_family = AF_UNSPEC;
+  hints.ai_socktype = SOCK_STREAM;
+  hints.ai_flags = AI_NUMERICSERV;
+  addrinfo* found = nullptr;
+  const std::string port = url.port.empty() ? (url.tls() ? "443" : "80") : url.port;
+  if (const int error = ::getaddrinfo(url.host.c_str(), port.c_str(), &hints, &found); error != 0) {
+    return absl::UnavailableError(
+        error == EAI_NONAME
+            ? fmt::format("dial tcp: lookup {}: no such host", url.host)
+            : fmt::format("dial tcp: lookup {}: {}", url.host, ::gai_strerror(error)));
+  }
+  for (const addrinfo* info = found; info != nullptr; info = info->ai_next) {
+    SocketAddress address;
+    std::memcpy(&address.storage, info->ai_addr, info->ai_addrlen);
+    address.length = info->ai_addrlen;
+    addresses.push_back(address);
+  }
+  ::freeaddrinfo(found);
+  return addresses;
+}
+
+absl::Status DialError(const SocketAddress& address, std::string_view why) {
+  return absl::UnavailableError(fmt::format("dial {} {}: {}",
+                                            address.storage.ss_family == AF_UNIX ? "unix" : "tcp",
+                                            AddressText(address.storage, address.length), why));
+}
+
+absl::StatusOr<Fd> BeginDial(const SocketAddress& address, const std::string& local_ip) {
+  const int family = address.storage.ss_family;
+  Fd fd(::socket(family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  if (fd.get() < 0) return DialError(address, "socket: " + ErrnoText(errno));
+  if (family != AF_UNIX) {
+    const int on = 1;
+    ::setsockopt(fd.get(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    ::setsockopt(fd.get(), SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
+    const absl::Status bound =
+        local_ip.empty() ? absl::OkStatus() : BindSource(fd.get(), family, local_ip);
+    if (!bound.ok()) return DialError(address, base::Message(bound));
+  }
+  const auto* to = reinterpret_cast<const sockaddr*>(&address.storage);
+  if (::connect(fd.get(), to, address.length) != 0 && errno != EINPROGRESS)
+    return DialError(address, "connect: " + ErrnoText(errno));
+  return fd;
+}
+
+absl::Status FinishDial(int fd, const SocketAddress& address) {
+  int error = 0;
+  socklen_t length = sizeof error;
+  if (::getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &length) != 0) error = errno;
+  return error == 0 ? absl::OkStatus() : DialError(address, "connect: " + ErrnoText(error));
+}
+
+ClientSocket::~ClientSocket() {
+  if (ssl_ == nullptr) return;
+  if (!failed_) SSL_shutdown(ssl_);
+  SSL_free(ssl_);
+  ERR_clear_error();
+}
+
+absl::Status ClientSocket::Fail(std::string_view step, std::string_view why) {
+  failed_ = true;
+  return absl::UnavailableError(fmt::format("{}: {}", step, why));
+}
+
+absl::Status ClientSocket::BeginTls(const TlsClientOptions& options, const std::string& host) {
+  const absl::StatusOr<ClientContext> context = NewClientContext(options);
+  if (!context.ok()) return Fail("tls", base::Message(context.status()));
+  ssl_ = SSL_new(context->get());
+  if (ssl_ == nullptr || SSL_set_fd(ssl_, fd()) != 1) return Fail("tls", TakeOpenSslError());
+  if (!options.alpn.empty()) {
+    const std::string protocols = static_cast<char>(options.alpn.size()) + options.alpn;
+    if (SSL_set_alpn_protos(ssl_, reinterpret_cast<const unsigned char*>(protocols.data()),
+                            static_cast<unsigned>(protocols.size())) != 0) {
+      return Fail("tls", TakeOpenSslError());
+    }
+  }
+
+  const std::string& name = options.server_name.empty() ? host : options.server_name;
+  if (base::IsIpLiteral(name)) {
+    X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl_), name.c_str());
+  } else {
+    SSL_set_tlsext_host_name(ssl_, name.c_str());
+    SSL_set1_host(ssl_, name.c_str());
+  }
+  return absl::OkStatus();
+}
+
+absl::StatusOr<Await> ClientSocket::Handshake(const TlsClientOptions& options) {
+  ForgetOpenSslErrors();
+  SSL_set_app_data(ssl_, const_cast<TlsClientOptions*>(&options));
+  const int result = SSL_connect(ssl_);
+  SSL_set_app_data(ssl_, nullptr);  // the connection outlives `options`
+  if (result == 1) return Await::kNothing;
+  if (const Await await = AwaitOf(SSL_get_error(ssl_, result)); await != Await::kNothing)
+    return await;
+
+  const long verified = SSL_get_verify_result(ssl_);
+  const std::string why = TakeOpenSslError();
+  if (verified == X509_V_ERR_CERT_REJECTED)
+    return Fail("tls", "the server's certificate has no allowed common name or host name");
+  if (verified != X509_V_OK && !options.skip_verify)
+    return Fail("tls: failed to verify certificate", X509_verify_cert_error_string(verified));
+  return Fail("tls", why);
+}
+
+bool ClientSocket::has_buffered_input() const {
+  return ssl_ != nullptr && (tls_end_.has_value() || SSL_has_pending(ssl_) != 0);
+}
+
+absl::StatusOr<Transferred> ClientSocket::Read(char* out, size_t n) {
+  if (ssl_ != nullptr) return ReadTls(out, n);
+  const ssize_t got = ::recv(fd(), out, n, 0);
+  if (got >= 0) return Transferred{.bytes = static_cast<size_t>(got)};
+  if (IsTransient(errno)) return Transferred{.await = Await::kReadable};
+  return Fail("read", ErrnoText(errno));
+}
+
+// Like recv, takes what has arrived, not just one record.
+absl::StatusOr<Transferred> ClientSocket::ReadTls(char* out, size_t n) {
+  size_t total = 0;
+  while (total < n && !tls_end_.has_value()) {
+    ForgetOpenSslErrors();
+    size_t got = 0;
+    if (SSL_read_ex(ssl_, out + total, n - total, &got) == 1) {
+      total += got;
+      // OpenSSL's buffer was not filled, so the socket is empty.
+      if (total < SSL3_RT_MAX_PLAIN_LENGTH && SSL_has_pending(ssl_) == 0) break;
+      continue;
+    }
+    const int error = SSL_get_error(ssl_, 0);
+    if (const Await await = AwaitOf(error); await != Await::kNothing) {
+      if (total == 0) return Transferred{.await = await};
+      break;
+    }
+    tls_end_ = error == SSL_ERROR_ZERO_RETURN ? absl::OkStatus() : Fail("read", TakeOpenSslError());
+  }
+  if (total == 0 && tls_end_.has_value()) RETURN_IF_ERROR(*tls_end_);
+  return Transferred{.bytes = total};
+}
+
+absl::StatusOr<Transferred> ClientSocket::Write(std::string_view bytes) {
+  if (ssl_ == nullptr) {
+    const ssize_t put = ::send(fd(), bytes.data(), bytes.size(), MSG_NOSIGNAL);
+    if (put >= 0) return Transferred{.bytes = static_cast<size_t>(put)};
+    if (IsTransient(errno)) return Transferred{.await = Await::kWritable};
+    return Fail("write", ErrnoText(errno));
+  }
+
+  ForgetOpenSslErrors();
+  const int put =
+      SSL_write(ssl_, bytes.data(), static_cast<int>(std::min(bytes.size(), kClientWriteBytesMax)));
+  if (put > 0) return Transferred{.bytes = static_cast<size_t>(put)};
+  const Await await = AwaitOf(SSL_get_error(ssl_, put));
+  if (await == Await::kNothing) return Fail("write", TakeOpenSslError());
+  return Transferred{.await = await};
+}
+
+}  // namespace net

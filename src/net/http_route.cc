@@ -1,0 +1,135 @@
+#include "net/http_route.h"
+
+#include <utility>
+
+namespace net {
+namespace {
+
+// With the interval of sweeps, below the 5 s after which members close an idle connection.
+constexpr base::Duration kIdleTimeMax = std::chrono::seconds(3);
+constexpr base::Duration kAddressLifetime = std::chrono::seconds(1);
+constexpr size_t kRequestOverheadBytes = 512;
+
+}  // namespace
+
+HttpRoute::HttpRoute(Loop& loop, base::Url url, const HttpClientOptions& options)
+    : loop_(loop), url_(std::move(url)), options_(options) {}
+
+HttpRoute::~HttpRoute() {
+  if (resolver_.joinable()) resolver_.join();
+}
+
+void HttpRoute::Add(AsyncRequest request, base::Duration deadline) {
+  std::string encoded = EncodeRequest(url_, request.request);
+  const size_t bytes = encoded.size() + kRequestOverheadBytes;
+  if (request_bytes_ + bytes > kRequestBytesMax)
+    return request.done(absl::ResourceExhaustedError("too many requests wait for " + url_.Text()));
+
+  request_bytes_ += bytes;
+  const auto added = waiting_.insert(waiting_.end(), {.encoded = std::move(encoded),
+                                                      .may_use_kept = request.idempotent,
+                                                      .body_bytes_max = request.body_bytes_max,
+                                                      .deadline = deadline,
+                                                      .done = std::move(request.done)});
+  added->timer = loop_.RunAfter(deadline - base::SystemClock().Monotonic(), [this, added] {
+    Complete(added, absl::DeadlineExceededError("i/o timeout"));
+    Dispatch();
+  });
+  Dispatch();
+}
+
+void HttpRoute::FailAll(const absl::Status& status) {
+  for (Requests* requests : {&running_, &waiting_}) {
+    while (!requests->empty()) Complete(requests->begin(), status);
+  }
+}
+
+void HttpRoute::CloseIdleConnections() {
+  while (!idle_.empty() && loop_.Now() - idle_.front().since > kIdleTimeMax) idle_.pop_front();
+}
+
+void HttpRoute::Dispatch() {
+  while (!waiting_.empty()) {
+    const auto next = waiting_.begin();
+    if (next->deadline <= loop_.Now()) {
+      Complete(next, absl::DeadlineExceededError("i/o timeout"));
+      continue;
+    }
+    const bool use_kept = next->may_use_kept && !idle_.empty();
+    if (!use_kept) {
+      if (running_.size() >= kConnectionsMax || connecting_ >= kConnectingMax) return;
+      if (addresses_valid_until_ < loop_.Now()) return Resolve();
+      if (running_.size() + idle_.size() >= kConnectionsMax) idle_.pop_front();
+    }
+
+    running_.splice(running_.end(), waiting_, next);
+    HttpAttempt::Parts parts{.loop = loop_,
+                             .url = url_,
+                             .options = options_,
+                             .request = next->encoded,
+                             .body_bytes_max = next->body_bytes_max,
+                             .on_change = [this, next] {
+                               Review(next);
+                               Dispatch();
+                             }};
+    if (use_kept) {
+      next->attempt =
+          std::make_unique<HttpAttempt>(std::move(parts), std::move(idle_.back().socket));
+      idle_.pop_back();
+    } else {
+      next->attempt = std::make_unique<HttpAttempt>(std::move(parts), addresses_, next->deadline);
+      next->connecting = true;
+      ++connecting_;
+    }
+    Review(next);
+  }
+}
+
+void HttpRoute::Review(Requests::iterator request) {
+  HttpAttempt& attempt = *request->attempt;
+  if (!attempt.connecting() && std::exchange(request->connecting, false)) --connecting_;
+  if (attempt.found_closed()) {
+    request->may_use_kept = false;
+    return EndAttempt(request);
+  }
+
+  std::optional<absl::StatusOr<HttpAnswer>>& result = attempt.result();
+  if (!result.has_value()) return;
+  if (std::unique_ptr<ClientSocket> socket = attempt.TakeConnection())
+    idle_.push_back({.since = loop_.Now(), .socket = std::move(socket)});
+  Complete(request, *std::move(result));
+}
+
+// The request is then the first that waits.
+void HttpRoute::EndAttempt(Requests::iterator request) {
+  if (std::exchange(request->connecting, false)) --connecting_;
+  request->attempt.reset();
+  waiting_.splice(waiting_.begin(), running_, request);
+}
+
+void HttpRoute::Complete(Requests::iterator request, absl::StatusOr<HttpAnswer> result) {
+  if (request->attempt != nullptr) EndAttempt(request);
+  loop_.Cancel(&request->timer);
+  request_bytes_ -= request->encoded.size() + kRequestOverheadBytes;
+  auto done = std::move(request->done);
+  waiting_.erase(request);
+  done(std::move(result));
+}
+
+void HttpRoute::Resolve() {
+  if (resolver_.joinable()) return;
+  resolver_ = std::thread([this] {
+    loop_.Post([this, found = ResolveUrl(url_)]() mutable {
+      resolver_.join();
+      if (found.ok()) {
+        addresses_ = *std::move(found);
+        addresses_valid_until_ = loop_.Now() + kAddressLifetime;
+      } else {
+        while (!waiting_.empty()) Complete(waiting_.begin(), found.status());
+      }
+      Dispatch();
+    });
+  });
+}
+
+}  // namespace net

@@ -1,0 +1,75 @@
+// The requests of an AsyncHttpClient to one URL, and its connections there. Loop thread.
+#pragma once
+
+#include <deque>
+#include <list>
+#include <memory>
+#include <optional>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "net/async_http_client.h"
+#include "net/http_attempt.h"
+
+namespace net {
+
+class HttpRoute {
+ public:
+  static constexpr size_t kConnectionsMax = 128;
+  // A handshake costs the other side's loop a millisecond or more.
+  static constexpr size_t kConnectingMax = 4;
+  static constexpr size_t kRequestBytesMax = 4 << 20;  // with what each request costs here
+
+  // The references outlive the route.
+  HttpRoute(Loop& loop, base::Url url, const HttpClientOptions& options);
+  // When it is unused(), or after FailAll and the end of the loop.
+  ~HttpRoute();
+
+  void Add(AsyncRequest request, base::Duration deadline);
+  void FailAll(const absl::Status& status);
+  // Those that the other side will soon close.
+  void CloseIdleConnections();
+  bool unused() const {
+    return waiting_.empty() && running_.empty() && idle_.empty() && !resolver_.joinable();
+  }
+
+ private:
+  struct Request {
+    std::string encoded;
+    bool may_use_kept = false;
+    size_t body_bytes_max = 0;
+    base::Duration deadline{};
+    decltype(AsyncRequest::done) done;
+    TimerId timer;
+    std::unique_ptr<HttpAttempt> attempt;  // exactly while it is in running_
+    bool connecting = false;               // counted in connecting_
+  };
+  using Requests = std::list<Request>;
+  struct Idle {
+    base::Duration since{};
+    std::unique_ptr<ClientSocket> socket;
+  };
+
+  // Starts waiting requests, in order, as far as the limits allow.
+  void Dispatch();
+  // Takes note of what has changed in the attempt of a running request.
+  void Review(Requests::iterator request);
+  void EndAttempt(Requests::iterator request);
+  void Complete(Requests::iterator request, absl::StatusOr<HttpAnswer> result);
+  void Resolve();
+
+  Loop& loop_;
+  const base::Url url_;
+  const HttpClientOptions& options_;
+  Requests waiting_;
+  Requests running_;
+  size_t connecting_ = 0;
+  size_t request_bytes_ = 0;
+  std::deque<Idle> idle_;  // the oldest first
+  std::vector<SocketAddress> addresses_;
+  base::Duration addresses_valid_until_ = base::Duration::min();
+  std::thread resolver_;  // getaddrinfo has no other form
+};
+
+}  // namespace net
