@@ -5,6 +5,7 @@ import time
 
 import pytest
 from engram_testing import ROOT, b64, wait_for
+from raw_grpc import field, successes
 from server_testing import cluster
 
 # Long enough that an overloaded machine causes no election of its own.
@@ -12,12 +13,16 @@ ELECTION_SECONDS = 3
 STEADY = [f"--election-timeout={ELECTION_SECONDS * 1000}"]
 
 
+def fill(node, keys):
+    for first in range(0, keys, 125):
+        node.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"k{i:05}"), "value": b64(str(-i))}} for i in range(first, first + 125)]})
+
+
 @pytest.mark.slow
 def test_the_term_stays_under_long_transactions():
     with cluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
         leader = c.start_new(3, args=STEADY).leader()
-        for first in range(0, 20000, 125):
-            leader.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"k{i:05}"), "value": b64(str(-i))}} for i in range(first, first + 125)]})
+        fill(leader, 20000)
         term = leader.status()["raftTerm"]
         ranges = [{"request_range": {"key": b64("k"), "range_end": b64("l"), "sort_target": "VALUE", "sort_order": "DESCEND", "limit": 1}}] * 127
         end = time.monotonic() + 3 * ELECTION_SECONDS
@@ -29,6 +34,19 @@ def test_the_term_stays_under_long_transactions():
 
         # With a put, the ranges go through the log.
         list(pool.map(repeat, [ranges, [*ranges, {"request_put": {"key": b64("written")}}]] * 2))
+        assert [node.status()["raftTerm"] for node in c.nodes] == [term] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("serializable", [0, 1])
+def test_the_term_stays_while_requests_fill_every_event_loop(serializable):
+    connections, calls = 8, 1500
+    with cluster() as c, concurrent.futures.ThreadPoolExecutor(connections) as pool:
+        leader = c.start_new(3).leader()
+        fill(leader, 100000)
+        term = leader.status()["raftTerm"]
+        count_old_keys = field(1, b"k") + field(2, b"l") + field(4, 400) + field(7, serializable) + field(9, 1)
+        assert sum(pool.map(lambda _: successes(leader, "KV/Range", count_old_keys, calls), range(connections))) > 0
         assert [node.status()["raftTerm"] for node in c.nodes] == [term] * 3
 
 

@@ -4,10 +4,9 @@ ENGRAM_SEED repeats a run; ENGRAM_REQUESTS makes it longer.
 """
 import os
 import random
-import socket
-import struct
 
 from engram_testing import ENGRAM, b64, wait_for
+from raw_grpc import field, successes
 from server_testing import cluster, server_program
 
 KEYS = [b"a", b"b", b"c", b"d", b"\xff"]
@@ -19,40 +18,6 @@ ODD_FIELDS = [b"\x78\x81\x80\x00", b"\x7d1234", b"\x7b\x08\x01\x7c", b"\x7b" * 1
 # And these it does not.
 BAD_FIELDS = [b"\x20" + NINE + b"\x02", b"\x78" + NINE + b"\x7f", b"\x7a" + b"\x80" * 9 + b"\x02", b"\xf8" + b"\x80" * 8 + b"\x02\x01", b"\x00\x01",
               b"\x7b\x00\x01\x7c", b"\x7b\x80\x80\x80\x80\x40\x01\x7c", b"\x7b\x78" + NINE + b"\x02\x7c", b"\x7b\x74", b"\x7b", b"\x7c", b"\x7e", b"\x7a\x05x"]
-
-
-def varint(number):
-    number &= 2**64 - 1
-    out = b""
-    while number >= 0x80:
-        out += bytes([number & 0x7F | 0x80])
-        number >>= 7
-    return out + bytes([number])
-
-
-def field(number, value):
-    if isinstance(value, bytes):
-        return varint(number << 3 | 2) + varint(len(value)) + value
-    return varint(number << 3) + varint(value)
-
-
-def succeeds(server, method, message):
-    """Makes a unary gRPC call with `message` as it is. Whether a response message came."""
-    def frame(kind, flags, stream, payload=b""):
-        return struct.pack(">I", len(payload))[1:] + struct.pack(">BBI", kind, flags, stream) + payload
-
-    headers = {":method": "POST", ":scheme": "http", ":path": f"/etcdserverpb.{method}", ":authority": "test", "content-type": "application/grpc"}
-    block = b"".join(b"\0" + bytes([len(name)]) + name.encode() + bytes([len(value)]) + value.encode() for name, value in headers.items())
-    with socket.create_connection(("127.0.0.1", server.client_port), timeout=60) as connection, connection.makefile("rb") as incoming:
-        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(1, 4, 1, block)
-                           + frame(0, 1, 1, struct.pack(">BI", 0, len(message)) + message))
-        while True:
-            head = incoming.read(9)
-            assert len(head) == 9, f"{server.name} closed the connection on {method} {message.hex()}"
-            incoming.read(int.from_bytes(head[:3], "big"))
-            kind, ends_stream = head[3], head[4] & 1
-            if kind in (0, 3) or (kind == 1 and ends_stream):  # DATA, RST_STREAM, or trailers alone
-                return kind == 0
 
 
 class Requests:
@@ -143,7 +108,7 @@ def test_random_and_malformed_requests_have_one_effect_on_all_members():
             requests.for_etcd = node is c.nodes[2]
             method, message = requests.next()
             print(number, node.name, method, message.hex())
-            accepted += succeeds(node, method, message)
+            accepted += successes(node, method, message)
             assert not any(member.died() for member in c.nodes), f"a member ended by request {number}"
             requests.revision = int(node.get("barrier", serializable=True)["header"]["revision"])
             if number % 50 == 0:
