@@ -23,6 +23,9 @@ namespace {
 
 constexpr base::Duration kCallTimeout = std::chrono::seconds(5);
 constexpr base::Duration kProgressEvery = std::chrono::seconds(1);
+// A segment that closed just after a measurement would lack the revisions still on their way, and
+// so could not be counted as covering anything. One that is this close to its end closes first.
+constexpr base::Duration kCloseBeforeMeasuring = std::chrono::milliseconds(100);
 // After a longer pause, such as that of a full spool, the watch may have fallen behind unseen.
 constexpr base::Duration kMeasurementLasts = 2 * kProgressEvery;
 // How long a member may take for a linearizable read before it is left: for another one, or, where
@@ -169,8 +172,10 @@ class Archiver::Session {
 
   std::optional<ArchiveEnd> OnTimers() {
     const base::Duration now = s_.clock.Monotonic();
-    if (now - segment_opened_ >= options_.segment_every) CloseSegment();
-    if (now - progress_asked_ < kProgressEvery) return std::nullopt;
+    const bool measure = now - progress_asked_ >= kProgressEvery;
+    const base::Duration early = measure ? kCloseBeforeMeasuring : base::Duration(0);
+    if (now - segment_opened_ >= options_.segment_every - early) CloseSegment();
+    if (!measure) return std::nullopt;
     std::optional<ArchiveEnd> end = MeasureLag();
     progress_asked_ = s_.clock.Monotonic();
     return end;

@@ -80,7 +80,7 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
     Claim(position.revision, at);
     complete_at_ = at;
   }
-  void Covered(base::Duration) override {}
+  void Covered(base::Duration at) override { covered_at_ = at; }
 
   // That no revision after this one was there at that time. The archiver measures once a second.
   void Claim(int64_t revision, base::Duration at) {
@@ -117,6 +117,7 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
   int64_t sent_ = 1;
   std::map<int64_t, base::Duration> written_;
   base::Duration complete_at_{0};
+  base::Duration covered_at_ = now_;
   test_support::MemoryFiles files_;
   base::SeededRandom random_{1};
   std::unique_ptr<Cluster> cluster_;
@@ -137,6 +138,16 @@ TEST_F(SlowWatchTest, AnArchiveThatFallsBehindIsCompleteOnlyUpToWhatItHas) {
     Archive();
   }
   EXPECT_EQ(complete_at_.count(), now_.count());
+}
+
+TEST_F(SlowWatchTest, AWatchThatKeepsUpIsCoveredWithEverySegment) {
+  // Segments drift against the measurements, so in this time they meet at every distance.
+  for (int i = 0; i < 30000; ++i) {
+    released_ = std::max<int64_t>(1, ++revision_ - 3);
+    now_ += std::chrono::milliseconds(10);
+    Archive();
+    ASSERT_LE(now_ - covered_at_, std::chrono::milliseconds(2200)) << "step " << i;
+  }
 }
 
 TEST_F(SlowWatchTest, WhatQueuedUpDuringAPauseIsNotTakenForNew) {
