@@ -13,11 +13,9 @@ namespace {
 absl::Status CheckSpooled(const stores::Content& content, const std::string& path) {
   stores::ContentSource source(content);
   vault::HashingSource hashing(source);
-  std::string buffer(size_t{64} << 10, '\0');
-  while (!hashing.digest().has_value()) {
-    const absl::Status read = hashing.Read(buffer.data(), buffer.size()).status();
-    if (!read.ok()) return base::Annotate(read, path);
-  }
+  vault::NullSink nowhere;
+  if (const absl::Status read = vault::Copy(hashing, nowhere).status(); !read.ok())
+    return base::Annotate(read, path);
   if (hashing.digest() == content.sha256()) return absl::OkStatus();
   return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: its checksum does not match", path);
 }

@@ -19,12 +19,6 @@ namespace maintenance {
 namespace {
 
 // Takes everything and keeps nothing.
-class NullSink final : public vault::Sink {
- public:
-  absl::Status Write(std::string_view) override { return absl::OkStatus(); }
-  absl::Status Finish() override { return absl::OkStatus(); }
-};
-
 absl::Status OpenDeep(base::Clock& clock, const ledger::ReadableStore& store,
                       const catalog::Object& object,
                       const std::vector<vault::Identity>& identities) {
@@ -36,7 +30,7 @@ absl::Status OpenDeep(base::Clock& clock, const ledger::ReadableStore& store,
         .status();
   }
   return fetcher.Fetch(object, []() -> absl::StatusOr<std::unique_ptr<vault::Sink>> {
-    return std::make_unique<NullSink>();
+    return std::make_unique<vault::NullSink>();
   });
 }
 

@@ -237,9 +237,9 @@ void WarnOfUnknownChanges(const Context& context, const ChangeRange& range,
                                       text::TimeText(gap.from), text::TimeText(gap.to), gap.why));
   }
   if (const changes::Folded& folded = result.folded; folded.undecrypted > 0) {
-    context.messages.Warn(fmt::format(
-        "{} value{} could not be decrypted, such as {}", text::CountText(folded.undecrypted),
-        folded.undecrypted == 1 ? "" : "s", text::Escape(base::Message(folded.why_undecrypted))));
+    context.messages.Warn(fmt::format("{} could not be decrypted, such as {}",
+                                      text::Counted(folded.undecrypted, "value"),
+                                      text::Escape(base::Message(folded.why_undecrypted))));
   }
   if (range.first == 0 && range.since < result.archived_from) {
     context.messages.Note("the archive begins at " + text::TimeText(result.archived_from));
@@ -365,8 +365,8 @@ std::string HiddenText(const changes::Hidden& hidden) {
   if (hidden.status > 0) kinds.emplace_back("status");
   if (hidden.controlled > 0) kinds.emplace_back("objects that controllers manage");
   if (kinds.empty()) return "";
-  return fmt::format("{} update{} of {} not shown", text::CountText(hidden.total()),
-                     hidden.total() == 1 ? "" : "s", fmt::join(kinds, ", "));
+  return fmt::format("{} of {} not shown", text::Counted(hidden.total(), "update"),
+                     fmt::join(kinds, ", "));
 }
 
 }  // namespace ops

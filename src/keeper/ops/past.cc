@@ -80,8 +80,7 @@ class ReadFailures {
   }
   absl::Status Outcome() const {
     if (first_.ok()) return first_;
-    return Failure(ExitOf(first_), fmt::format("{} stored value{} could not be read", count_,
-                                               count_ == 1 ? "" : "s"));
+    return Failure(ExitOf(first_), text::Counted(count_, "stored value") + " could not be read");
   }
 
  private:

@@ -12,6 +12,7 @@
 #include "base/time_text.h"
 #include "ops/deletions.h"
 #include "text/escape.h"
+#include "text/format.h"
 #include "undelete/execute.h"
 
 namespace ops {
@@ -113,12 +114,11 @@ absl::Status OutcomeOf(const undelete::Report& report, bool applied) {
     if (exit == kUsage) exit = ExitOf(absl::Status(item.error, ""));
   }
   if (failed == 0) return absl::OkStatus();
-  return Failure(
-      exit, fmt::format("{} object{} {} restored; the command can be repeated once that is fixed",
-                        failed, failed == 1 ? "" : "s",
-                        !applied      ? "cannot be"
-                        : failed == 1 ? "was not"
-                                      : "were not"));
+  return Failure(exit, fmt::format("{} {} restored; the command can be repeated once that is fixed",
+                                   text::Counted(failed, "object"),
+                                   !applied      ? "cannot be"
+                                   : failed == 1 ? "was not"
+                                                 : "were not"));
 }
 
 absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, const Backups& backups,

@@ -19,15 +19,9 @@ constexpr std::string_view kSha256Header = "x-amz-meta-sha256";
 constexpr int kLooks = 7;
 constexpr base::Duration kLookDelay = std::chrono::milliseconds(20);
 
-class NullSink final : public vault::Sink {
- public:
-  absl::Status Write(std::string_view) override { return absl::OkStatus(); }
-  absl::Status Finish() override { return absl::OkStatus(); }
-};
-
 absl::StatusOr<base::Digest> ReadBack(S3Client& client, const std::string& key,
                                       const Deadline& deadline) {
-  NullSink null;
+  vault::NullSink null;
   vault::HashingSink hash(null);
   RETURN_IF_ERROR(client.SendOk({.method = "GET", .key = key, .sink = &hash}, deadline).status());
   RETURN_IF_ERROR(hash.Finish());

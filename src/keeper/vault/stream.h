@@ -39,6 +39,12 @@ absl::StatusOr<size_t> ReadFully(Source& from, char* out, size_t n);
 // Moves everything, without finishing `to`; returns the number of bytes.
 absl::StatusOr<uint64_t> Copy(Source& from, Sink& to);
 
+class NullSink final : public Sink {
+ public:
+  absl::Status Write(std::string_view) override { return absl::OkStatus(); }
+  absl::Status Finish() override { return absl::OkStatus(); }
+};
+
 // Writes into an open file, from `offset` on. Finish does not sync: the owner of the file knows
 // when.
 class FileSink final : public Sink {
