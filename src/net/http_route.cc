@@ -58,7 +58,9 @@ void HttpRoute::Dispatch() {
     const bool use_kept = next->may_use_kept && !idle_.empty();
     if (!use_kept) {
       if (running_.size() >= kConnectionsMax || connecting_ >= kConnectingMax) return;
-      if (addresses_valid_until_ < loop_.Now()) return Resolve();
+      // The old addresses serve until there are new ones.
+      if (addresses_fresh_until_ < loop_.Now()) Resolve();
+      if (addresses_.empty()) return;
       if (running_.size() + idle_.size() >= kConnectionsMax) idle_.pop_front();
     }
 
@@ -121,9 +123,9 @@ void HttpRoute::Resolve() {
   resolver_ = std::thread([this] {
     loop_.Post([this, found = ResolveUrl(url_)]() mutable {
       resolver_.join();
-      if (found.ok()) {
-        addresses_ = *std::move(found);
-        addresses_valid_until_ = loop_.Now() + kAddressLifetime;
+      if (found.ok()) addresses_ = *std::move(found);
+      if (!addresses_.empty()) {
+        addresses_fresh_until_ = loop_.Now() + kAddressLifetime;
       } else {
         while (!waiting_.empty()) Complete(waiting_.begin(), found.status());
       }

@@ -68,7 +68,7 @@ class HttpRoute {
   size_t request_bytes_ = 0;
   std::deque<Idle> idle_;  // the oldest first
   std::vector<SocketAddress> addresses_;
-  base::Duration addresses_valid_until_ = base::Duration::min();
+  base::Duration addresses_fresh_until_ = base::Duration::min();
   std::thread resolver_;  // getaddrinfo has no other form
 };
 

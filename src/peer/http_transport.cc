@@ -82,7 +82,7 @@ void HttpTransport::Close() {
   for (const auto& receiver : receivers) receiver->Wait();
   // A reader that runs a raft round may hold a peer, and must not be left as its last owner.
   for (const auto& [id, peer] : peers) peer->WaitForReaders();
-  for (const auto& peer : removed) peer->WaitForReaders();
+  for (const std::future<void>& retired : removed) retired.wait();
 }
 
 bool HttpTransport::running() const {
@@ -128,14 +128,22 @@ void HttpTransport::AddLocked(raft::NodeId id, const std::vector<std::string>& u
     if (!pipeline_only) peer->Update(urls);
     return;
   }
-  if (peer != nullptr) {  // known so far by its own word alone
-    peer->Interrupt();
-    removed_.push_back(std::move(peer));
-  }
+  if (peer != nullptr) RetireLocked(std::move(peer));  // known so far by its own word alone
   peer = std::make_shared<RemoteMember>(link_, id, urls, pipeline_only);
   LOG_INFO(pipeline_only ? "added new remote peer" : "added remote peer",
            {"local-member-id", base::IdToHex(link_.identity.member_id)},
            {"remote-peer-id", base::IdToHex(id)}, {"remote-peer-urls", urls});
+}
+
+void HttpTransport::RetireLocked(std::shared_ptr<RemoteMember> peer) {
+  std::erase_if(removed_, [](const std::future<void>& retired) {
+    return retired.wait_for(base::Duration::zero()) == std::future_status::ready;
+  });
+  peer->Interrupt();
+  removed_.push_back(std::async(std::launch::async, [ending = std::move(peer)]() mutable {
+    ending->WaitForReaders();
+    ending.reset();
+  }));
 }
 
 void HttpTransport::AddPeer(raft::NodeId id, const std::vector<std::string>& urls) {
@@ -147,8 +155,7 @@ void HttpTransport::RemovePeer(raft::NodeId id) {
   const std::lock_guard lock(mutex_);
   const auto it = peers_.find(id);
   if (it == peers_.end()) return;
-  it->second->Interrupt();
-  removed_.push_back(std::move(it->second));
+  RetireLocked(std::move(it->second));
   peers_.erase(it);
   LOG_INFO("removed remote peer", {"local-member-id", base::IdToHex(link_.identity.member_id)},
            {"removed-remote-peer-id", base::IdToHex(id)});

@@ -6,6 +6,7 @@
 // paths under /raft on the peer port.
 #pragma once
 
+#include <future>
 #include <list>
 #include <map>
 #include <memory>
@@ -55,6 +56,8 @@ class HttpTransport final : public Transport, public net::HttpHandler {
   bool Admit(net::HttpExchange& exchange);
   std::shared_ptr<RemoteMember> Find(raft::NodeId id) const;
   void AddLocked(raft::NodeId id, const std::vector<std::string>& urls, bool pipeline_only);
+  // Frees it on a thread of its own, since the caller must not wait.
+  void RetireLocked(std::shared_ptr<RemoteMember> peer);
   bool running() const;
 
   Link link_;  // identity and host are set by Open()
@@ -64,7 +67,7 @@ class HttpTransport final : public Transport, public net::HttpHandler {
   Phase phase_ = Phase::kNew;                                    // guarded by mutex_
   std::map<raft::NodeId, std::shared_ptr<RemoteMember>> peers_;  // guarded by mutex_
   // Removed ones, whose threads are ending; waited for by Close().
-  std::vector<std::shared_ptr<RemoteMember>> removed_;      // guarded by mutex_
+  std::vector<std::future<void>> removed_;                  // guarded by mutex_
   std::list<std::shared_ptr<SnapshotReceiver>> receivers_;  // guarded by mutex_
 };
 

@@ -1,6 +1,7 @@
 #include "peer/http_transport.h"
 
 #include <condition_variable>
+#include <filesystem>
 #include <functional>
 #include <set>
 #include <thread>
@@ -72,6 +73,9 @@ class RecordingHost final : public Host {
     class Sink final : public SnapshotSink {
      public:
       explicit Sink(RecordingHost& host) : host_(host) {}
+      ~Sink() override {
+        host_.Note([&] { ++host_.sinks_ended; });
+      }
       absl::Status Write(std::string_view bytes) override {
         bytes_ += bytes;
         return absl::OkStatus();
@@ -108,6 +112,7 @@ class RecordingHost final : public Host {
   std::vector<bool> snapshots_sent;
   bool self_removed = false;
   bool receiving = false;
+  int sinks_ended = 0;
   std::string received;
   std::string database = "empty";
 
@@ -413,6 +418,49 @@ TEST_F(HttpTransportTest, ClosesWhileASnapshotArrives) {
   ASSERT_OK_AND_ASSIGN(const net::HttpResponseHead answer, client->ReadHead());
   EXPECT_EQ(answer.status, 500);
   EXPECT_EQ(one.host.received, "");
+}
+
+TEST_F(HttpTransportTest, ASnapshotThatBreaksOffIsDiscarded) {
+  Endpoint one(1);
+  const auto snapshot = std::make_shared<raft::Snapshot>(
+      raft::Snapshot{.metadata = {.conf_state = {.voters = {1, 2}}, .index = 9, .term = 2}});
+  const std::string head = EncodeSnapshotHead(
+      {.type = raft::MessageType::kSnap, .to = 1, .from = 2, .term = 2, .snapshot = snapshot});
+  const net::Interrupt interrupt;
+  // More often than there is room for receivers, with a length and with chunks, as etcd sends.
+  for (int round = 1; round <= 6; ++round) {
+    ASSERT_OK_AND_ASSIGN(auto client,
+                         net::HttpClient::Connect(*base::ParseUrl(one.url()), {}, interrupt));
+    const std::string part = head + "some of it";
+    std::string request = "POST /raft/snapshot HTTP/1.1\r\nHost: one\r\n";
+    for (const auto& [name, value] : From(2)) request += fmt::format("{}: {}\r\n", name, value);
+    request += round % 2 == 0 ? fmt::format("Content-Length: {}\r\n\r\n{}", part.size() + 1, part)
+                              : fmt::format("Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{}\r\n",
+                                            part.size(), part);
+    ASSERT_OK(client->WriteAll(request));
+    ASSERT_TRUE(one.host.WaitFor([&] { return std::exchange(one.host.receiving, false); }));
+    client.reset();
+    ASSERT_TRUE(one.host.WaitFor([&] { return one.host.sinks_ended == round; }));
+  }
+  EXPECT_EQ(one.host.received, "");
+  EXPECT_TRUE(one.host.messages.empty());
+}
+
+TEST_F(HttpTransportTest, RemovedPeersAreFreed) {
+  const auto open_files = [] {
+    return std::distance(std::filesystem::directory_iterator("/proc/self/fd"), {});
+  };
+  Endpoint one(1);
+  Endpoint two(2);
+  const auto before = open_files();
+  for (raft::NodeId id = 10; id < 30; ++id) {
+    one.transport().AddPeer(id, {two.url()});
+    one.transport().RemovePeer(id);
+  }
+  const base::Duration deadline = base::SystemClock().Monotonic() + kPatience;
+  while (open_files() > before && base::SystemClock().Monotonic() < deadline)
+    std::this_thread::sleep_for(std::chrono::milliseconds(5));
+  EXPECT_LE(open_files(), before);
 }
 
 TEST_F(HttpTransportTest, WhoCannotBeReachedIsReported) {
