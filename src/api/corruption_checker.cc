@@ -56,6 +56,13 @@ void LogPeerHashes(const HashRound& round) {
   }
 }
 
+peer::Question HashRequest(uint64_t cluster_id, int64_t revision) {
+  return {.path = "/members/hashkv",
+          .headers = {{"Content-Type", "application/json"},
+                      {"X-Etcd-Cluster-ID", base::IdToHex(cluster_id)}},
+          .body = fmt::format(R"({{"revision":{}}})", revision)};
+}
+
 // When something that runs every `period` is due next; never for a period of 0.
 base::Duration NextCheckAt(base::Duration now, base::Duration period) {
   const base::Duration never = base::Duration::max();
@@ -72,11 +79,9 @@ int64_t RevisionToAsk(int64_t hash_revision, int64_t compact_revision) {
 absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, uint64_t cluster_id,
                                          int64_t revision, const net::HttpClientOptions& client,
                                          base::Duration timeout, const net::Interrupt& interrupt) {
-  const net::HttpRequest request{.method = "GET",
-                                 .target = "/members/hashkv",
-                                 .headers = {{"Content-Type", "application/json"},
-                                             {"X-Etcd-Cluster-ID", base::IdToHex(cluster_id)}},
-                                 .body = fmt::format(R"({{"revision":{}}})", revision)};
+  const peer::Question question = HashRequest(cluster_id, revision);
+  const net::HttpRequest request{
+      .target = question.path, .headers = question.headers, .body = question.body};
   absl::Status failure = absl::UnavailableError("the member has no peer URL");
   for (const std::string& text : urls) {
     ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
@@ -86,6 +91,15 @@ absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, u
     failure = response.status();
   }
   return failure;
+}
+
+// The member ends each of its calls after the request timeout.
+template <typename Result>
+Result CorruptionChecker::Await(std::future<Result> result) {
+  while (result.wait_for(kHashRetryPause) != std::future_status::ready) {
+    if (stop_.is_set()) return member::StoppedError();
+  }
+  return result.get();
 }
 
 CorruptionChecker::CorruptionChecker(member::Member& member, CorruptionCheckOptions options)
@@ -246,18 +260,16 @@ absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
 HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read) {
   const int64_t revision = RevisionToAsk(local.hash_revision, local.compact_revision);
   const auto view = member_.membership();
-  std::vector<std::future<PeerHash>> calls;
-  for (const auto& entry : view->members) {
-    if (entry.first == member_.id()) continue;
-    calls.push_back(std::async(std::launch::async, [this, &entry, revision] {
-      return PeerHash{.id = entry.first,
-                      .hash = AskPeer(entry.second.peer_urls, revision),
-                      .is_learner = entry.second.is_learner};
-    }));
+  std::vector<std::pair<const cluster::Member*, PendingHash>> calls;
+  for (const auto& [id, peer] : view->members) {
+    if (id != member_.id()) calls.emplace_back(&peer, AskPeer(peer, revision));
   }
 
-  HashRound round{.local_id = member_.id(), .local = local};
-  for (std::future<PeerHash>& call : calls) round.peers.push_back(call.get());
+  HashRound round{
+      .local_id = member_.id(), .local = local, .local_is_learner = member_.is_learner()};
+  for (auto& [peer, hash] : calls)
+    round.peers.push_back(
+        {.id = peer->id, .hash = Await(std::move(hash)), .is_learner = peer->is_learner});
   if (with_read && ReadLinearizably().ok()) {
     round.after_read = HashRound::Revisions{.current = member_.store().current_revision(),
                                             .compact = member_.store().compact_revision()};
@@ -265,10 +277,18 @@ HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read)
   return round;
 }
 
-absl::StatusOr<mvcc::HashKv> CorruptionChecker::AskPeer(const std::vector<std::string>& urls,
-                                                        int64_t revision) {
-  return AskPeerHash(urls, member_.cluster_id(), revision, options_.peer_client,
-                     member_.request_timeout(), stop_);
+CorruptionChecker::PendingHash CorruptionChecker::AskPeer(const cluster::Member& peer,
+                                                          int64_t revision) {
+  std::promise<absl::StatusOr<mvcc::HashKv>> promise;
+  PendingHash hash = promise.get_future();
+  auto done = [revision,
+               set = std::move(promise)](const absl::StatusOr<peer::Answer>& response) mutable {
+    if (!response.ok()) return set.set_value(response.status());
+    set.set_value(ParsePeerHash(response->status, response->body, revision));
+  };
+  member_.peer_client().Call(peer, HashRequest(member_.cluster_id(), revision),
+                             member_.request_timeout(), std::move(done));
+  return hash;
 }
 
 void CorruptionChecker::FindStalledPeers(HashRound* round, std::map<uint64_t, int64_t>* revisions) {
@@ -277,7 +297,7 @@ void CorruptionChecker::FindStalledPeers(HashRound* round, std::map<uint64_t, in
     const cluster::Member* const member = view->Find(peer.id);
     if (member == nullptr || Compare(*round, peer) != PeerAgreement::kBehind) continue;
     // Only a successful response has the peer's revision.
-    const absl::StatusOr<mvcc::HashKv> current = AskPeer(member->peer_urls, 0);
+    const absl::StatusOr<mvcc::HashKv> current = Await(AskPeer(*member, 0));
     if (!current.ok()) continue;
     peer.stalled = std::exchange((*revisions)[peer.id], current->current_revision) ==
                    current->current_revision;
@@ -288,11 +308,7 @@ absl::Status CorruptionChecker::ReadLinearizably() {
   const auto promise = std::make_shared<std::promise<absl::Status>>();
   std::future<absl::Status> result = promise->get_future();
   member_.Read([promise](const absl::Status& status) { promise->set_value(status); });
-  // The member fails a read after its request timeout.
-  while (result.wait_for(kHashRetryPause) != std::future_status::ready) {
-    if (stop_.is_set()) return member::StoppedError();
-  }
-  return result.get();
+  return Await(std::move(result));
 }
 
 bool CorruptionChecker::RaiseAlarms(HashRound round) {

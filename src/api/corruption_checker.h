@@ -1,6 +1,6 @@
 // Compares this member's HashKV with its peers', Engram or etcd: once before it serves clients and,
 // while it leads, periodically and after compactions, where a difference raises the CORRUPT alarm.
-// hash_comparison.h decides; this class hashes, waits for peers and logs, on threads of its own.
+// hash_comparison.h decides; this class hashes, waits for peers and logs, on a thread of its own.
 #pragma once
 
 #include <cstdint>
@@ -24,7 +24,8 @@ namespace api {
 // The revision at which a peer's hash is comparable with one that has these revisions.
 int64_t RevisionToAsk(int64_t hash_revision, int64_t compact_revision);
 
-// The hash of the peer at the first of `urls` that responds; see ParsePeerHash. Blocks.
+// The hash of the peer at the first of `urls` that responds; see ParsePeerHash. Blocks: for a
+// repair, before there is a member.
 absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, uint64_t cluster_id,
                                          int64_t revision, const net::HttpClientOptions& client,
                                          base::Duration timeout, const net::Interrupt& interrupt);
@@ -33,7 +34,6 @@ struct CorruptionCheckOptions {
   bool at_start = false;
   base::Duration period{};             // of the whole store; 0: never
   base::Duration compaction_period{};  // of the hashes that compactions leave; 0: never
-  net::HttpClientOptions peer_client;
   // Set for a member that repairs itself at start. Called when a CORRUPT alarm names it and its
   // peers confirm that. Such a member also clears its alarm once it passes the check at start.
   std::function<void(const absl::Status&)> exit_for_repair;
@@ -43,7 +43,7 @@ class CorruptionChecker {
  public:
   // Starts checking. `member` is ready, and is stopped only after the checker is destroyed.
   CorruptionChecker(member::Member& member, CorruptionCheckOptions options);
-  // Interrupts calls to peers, and waits for a local hash that is being computed.
+  // Waits for a local hash that is being computed, but not for peers.
   ~CorruptionChecker();
   CorruptionChecker(const CorruptionChecker&) = delete;
   CorruptionChecker& operator=(const CorruptionChecker&) = delete;
@@ -52,6 +52,8 @@ class CorruptionChecker {
   std::future<absl::Status> StartResult() { return start_result_.get_future(); }
 
  private:
+  using PendingHash = std::future<absl::StatusOr<mvcc::HashKv>>;
+
   void Run();
   // Whether a majority has this member's data; false if too few could be compared.
   absl::StatusOr<bool> CompareWithMajority();
@@ -63,7 +65,9 @@ class CorruptionChecker {
   absl::StatusOr<mvcc::HashKv> HashStore();
   // `with_read`: also fills HashRound::after_read, if a linearizable read succeeds.
   HashRound AskPeers(const mvcc::HashKv& local, bool with_read);
-  absl::StatusOr<mvcc::HashKv> AskPeer(const std::vector<std::string>& urls, int64_t revision);
+  PendingHash AskPeer(const cluster::Member& peer, int64_t revision);
+  template <typename Result>
+  Result Await(std::future<Result> result);
   // Sets PeerHash::stalled. `revisions` are the peers' at the last call, by id, and are updated.
   void FindStalledPeers(HashRound* round, std::map<uint64_t, int64_t>* revisions);
   absl::Status ReadLinearizably();

@@ -13,7 +13,20 @@
 namespace api {
 namespace {
 
-size_t MajorityOf(const HashRound& round) { return (round.peers.size() + 1) / 2 + 1; }
+// A learner may hold a copy of a corrupt leader's db, so it has a say only beside a lone voter.
+bool HasSay(const HashRound& round, bool is_learner) {
+  const auto voters = std::ranges::count(round.peers, false, &PeerHash::is_learner);
+  return !is_learner || voters + (round.local_is_learner ? 0 : 1) < 2;
+}
+
+// Of the members that have a say.
+size_t MembersOf(const HashRound& round) {
+  size_t members = HasSay(round, round.local_is_learner) ? 1 : 0;
+  for (const PeerHash& peer : round.peers) members += HasSay(round, peer.is_learner) ? 1 : 0;
+  return members;
+}
+
+size_t MajorityOf(const HashRound& round) { return MembersOf(round) / 2 + 1; }
 
 bool IsAhead(const HashRound& round, const mvcc::HashKv& peer) {
   return round.after_read.has_value() && (peer.current_revision > round.after_read->current ||
@@ -60,24 +73,33 @@ PeerAgreement Compare(const HashRound& round, const PeerHash& peer) {
 std::vector<uint64_t> CorruptMembers(const HashRound& round) {
   // Members by what they hold: whether they are ahead of this one, and their comparable hash.
   using Contents = std::pair<bool, std::optional<uint32_t>>;
-  std::map<Contents, std::vector<uint64_t>> groups;
-  groups[{false, round.local.hash}].push_back(round.local_id);
+  struct Group {
+    std::vector<uint64_t> ids;
+    size_t votes = 0;
+  };
+  std::map<Contents, Group> groups;
+  const auto add = [&](const Contents& contents, uint64_t id, bool is_learner) {
+    Group& group = groups[contents];
+    group.ids.push_back(id);
+    group.votes += HasSay(round, is_learner) ? 1 : 0;
+  };
+  add({false, round.local.hash}, round.local_id, round.local_is_learner);
   for (const PeerHash& peer : round.peers) {
     const PeerAgreement agreement = Compare(round, peer);
     if (agreement != PeerAgreement::kSame && agreement != PeerAgreement::kDifferent) continue;
     Contents contents{IsAhead(round, *peer.hash), std::nullopt};
     if (IsComparable(*peer.hash, round.local)) contents.second = peer.hash->hash;
-    groups[contents].push_back(peer.id);
+    add(contents, peer.id, peer.is_learner);
   }
   if (groups.size() == 1) return {};
 
   std::vector<uint64_t> minority;
   bool has_majority = false;
-  for (const auto& [contents, ids] : groups) {
-    if (ids.size() >= MajorityOf(round)) {
+  for (const auto& [contents, group] : groups) {
+    if (group.votes >= MajorityOf(round)) {
       has_majority = true;
     } else {
-      minority.insert(minority.end(), ids.begin(), ids.end());
+      minority.insert(minority.end(), group.ids.begin(), group.ids.end());
     }
   }
   std::ranges::sort(minority);
@@ -86,20 +108,23 @@ std::vector<uint64_t> CorruptMembers(const HashRound& round) {
 
 StartDecision DecideAtStart(HashRound round, bool out_of_time) {
   // A learner may take arbitrarily long to start or to catch up; nobody waits for it.
+  const bool learners_count = HasSay(round, /*is_learner=*/true);
   std::erase_if(round.peers, [&](const PeerHash& peer) {
     const PeerAgreement agreement = Compare(round, peer);
-    return peer.is_learner && agreement != PeerAgreement::kSame &&
-           agreement != PeerAgreement::kDifferent;
+    const bool compared =
+        agreement == PeerAgreement::kSame || agreement == PeerAgreement::kDifferent;
+    return peer.is_learner && !(learners_count && compared);
   });
+  const size_t own = HasSay(round, round.local_is_learner) ? 1 : 0;
   const size_t majority = MajorityOf(round);
-  const size_t same = 1 + CountPeers(round, PeerAgreement::kSame);
+  const size_t same = own + CountPeers(round, PeerAgreement::kSame);
   const size_t different = CountPeers(round, PeerAgreement::kDifferent);
   const size_t behind = CountPeers(round, PeerAgreement::kBehind);
 
   // Equal hashes alone do not show that this member lacks the newest revisions.
   if (same >= majority && (round.after_read.has_value() || out_of_time))
     return StartDecision::kServe;
-  if (round.peers.size() + 1 - different < majority) return StartDecision::kRefuse;
+  if (MembersOf(round) - different < majority) return StartDecision::kRefuse;
   if (!out_of_time) return StartDecision::kAskAgain;
 
   // A member that applied entries twice is ahead of a majority that never catches up. Other peers
@@ -107,7 +132,7 @@ StartDecision DecideAtStart(HashRound round, bool out_of_time) {
   const auto stalled = static_cast<size_t>(std::count_if(
       round.peers.begin(), round.peers.end(), [](const PeerHash& peer) { return peer.stalled; }));
   if (different > 0 || stalled >= majority) return StartDecision::kRefuse;
-  return behind > 0 && same == 1 ? StartDecision::kAskAgain : StartDecision::kServeUnverified;
+  return behind > 0 && same == own ? StartDecision::kAskAgain : StartDecision::kServeUnverified;
 }
 
 absl::StatusOr<mvcc::HashKv> ParsePeerHash(int http_status, std::string_view body,

@@ -1,7 +1,7 @@
 // What the hashes that members report say about who is corrupt. Pure functions, thread-safe.
 //
 // Two hashes are comparable when they were taken at the same revision and compact revision. Where
-// members differ, those outside of a majority of the whole cluster are corrupt.
+// members differ, those outside of a majority of all voters are corrupt.
 #pragma once
 
 #include <cstdint>
@@ -27,6 +27,7 @@ struct HashRound {
   uint64_t local_id = 0;
   mvcc::HashKv local;
   std::vector<PeerHash> peers;  // all other members
+  bool local_is_learner = false;
 
   // This member's state after a linearizable read that began after the peers had responded. No
   // healthy peer can have been ahead of it.

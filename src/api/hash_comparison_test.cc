@@ -118,6 +118,23 @@ TEST(HashComparison, AStartWaitsForNoLearnerButHeedsItsHash) {
   EXPECT_EQ(DecideAtStart(round, false), StartDecision::kRefuse);
 }
 
+TEST(HashComparison, LearnersWithACopyOfACorruptDbOutvoteNobody) {
+  HashRound healthy = RoundWith({kLocalHash, OtherHash(2), OtherHash(2), OtherHash(2)});
+  HashRound corrupt = RoundWith({OtherHash(2), OtherHash(2), kLocalHash, kLocalHash});
+  for (HashRound* round : {&healthy, &corrupt})
+    round->peers[2].is_learner = round->peers[3].is_learner = true;
+  EXPECT_EQ(DecideAtStart(healthy, false), StartDecision::kServe);
+  EXPECT_THAT(CorruptMembers(healthy), testing::ElementsAre(3, 4, 5));
+  EXPECT_EQ(DecideAtStart(corrupt, false), StartDecision::kRefuse);
+  EXPECT_THAT(CorruptMembers(corrupt), testing::ElementsAre(1, 4, 5));
+
+  HashRound learner = RoundWith({kLocalHash, OtherHash(2), OtherHash(2)});
+  learner.local_is_learner = true;
+  EXPECT_EQ(DecideAtStart(learner, false), StartDecision::kRefuse);
+  learner.peers[1].hash = kLocalHash;
+  EXPECT_EQ(DecideAtStart(learner, false), StartDecision::kServe);
+}
+
 TEST(HashComparison, ReadsTheResponsesOfPeers) {
   const auto hash =
       ParsePeerHash(200, R"({"header":{"revision":9},"hash":4294967295,"compact_revision":-1})", 7);

@@ -74,8 +74,7 @@ api::CorruptionCheckOptions CorruptionCheckOptionsOf(const Config& config,
   return {.at_start = restarted && (config.auto_repair || IsEnabled(gates, "InitialCorruptCheck")),
           .period = config.corrupt_check_time,
           .compaction_period = IsEnabled(gates, "CompactHashCheck") ? config.compact_hash_check_time
-                                                                    : base::Duration{},
-          .peer_client = PeerClientOptions(config)};
+                                                                    : base::Duration{}};
 }
 
 }  // namespace engram
