@@ -42,7 +42,8 @@ struct MemberOptions {
   uint64_t snapshot_count = 10000;
   uint64_t snapshot_catchup_entries = 5000;
   // The raft log kept in memory beyond what was snapshotted; reaching it brings the next snapshot
-  // forward. Also the limit of committed entries that wait to be applied.
+  // forward. Also the limit of entries that wait to be committed, and of those that wait to be
+  // applied.
   uint64_t log_bytes_max = 64 << 20;
   uint64_t wal_segment_bytes = 0;  // 0: 64 MB, as etcd; smaller in tests only
   uint64_t max_wals = 5;

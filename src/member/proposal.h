@@ -43,6 +43,7 @@ class Proposal {
   base::Duration started{};  // monotonic
   // Decided by the leader's own clocks: dropped, and not passed on, once this member leads no more.
   bool as_leader = false;
+  bool behind_change = false;  // a membership change that has waited for another one
 };
 using ProposalPtr = std::unique_ptr<Proposal>;
 

@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/limit.h"
 #include "base/log.h"
+#include "base/status.h"
 #include "member/errors.h"
 #include "raft/codec.h"
 
@@ -17,7 +18,7 @@ ProposalRouter::ProposalRouter(Parts parts, ProposalRouterOptions options)
       waiters_(parts.waiters),
       status_(parts.status),
       observer_(parts.observer),
-      options_(options) {}
+      options_(std::move(options)) {}
 
 void ProposalRouter::Fail(Proposal& proposal, absl::Status status) {
   observer_.OnProposalFailed();
@@ -45,11 +46,12 @@ bool ProposalRouter::InTransfer(base::Duration now) const {
 
 bool ProposalRouter::CanPropose() const {
   return node_.lead() != raft::kNoNode && node_.lead_transferee() == raft::kNoNode &&
-         !apply_.backlogged();
+         !apply_.backlogged() && log_has_room_;
 }
 
 void ProposalRouter::Flush(base::Duration now) {
   if (node_.lead_transferee() != raft::kNoNode) NoteTransfer(node_.term() + 1, now);
+  log_has_room_ = node_.uncommitted_bytes() <= options_.uncommitted_bytes_max;
   if (!forwarded_.empty()) FlushForwarded(now);
   if (!held_.empty()) FlushOwn(now);
 }
@@ -72,7 +74,17 @@ void ProposalRouter::FlushOwn(base::Duration now) {
       continue;
     }
     const bool is_change = proposal->type != raft::EntryType::kNormal;
-    if (is_change) ProposeBatch(std::exchange(batch, {}));  // HoldChange may begin a transfer
+    if (is_change) {
+      ProposeBatch(std::exchange(batch, {}));  // HoldChange may begin a transfer
+      if (node_.HasPendingConfChange()) {
+        proposal->behind_change = true;
+      } else if (std::exchange(proposal->behind_change, false)) {
+        if (absl::Status unsafe = CheckAgain(proposal->data); !unsafe.ok()) {
+          Fail(*proposal, std::move(unsafe));
+          continue;
+        }
+      }
+    }
     if (CanPropose() && !(is_change && HoldChange(proposal->data, now))) {
       if (is_change && RemovesSelf(proposal->data)) own_removal_id_ = proposal->request_id;
       batch.push_back(std::move(proposal));
@@ -115,6 +127,16 @@ void ProposalRouter::FlushForwarded(base::Duration now) {
   for (Forwarded& forwarded : std::exchange(forwarded_, {})) {
     if (now - forwarded.received > 2 * options_.election_timeout) continue;
     const std::vector<raft::Entry>& entries = forwarded.message.entries;
+    const auto is_unsafe = [&](const raft::Entry& entry) {
+      return entry.type == raft::EntryType::kConfChange && !CheckAgain(entry.data).ok();
+    };
+    if (node_.HasPendingConfChange()) {
+      forwarded.behind_change = true;
+    } else if (std::exchange(forwarded.behind_change, false) &&
+               std::any_of(entries.begin(), entries.end(), is_unsafe)) {
+      LOG_WARN("dropped a forwarded membership change that is unsafe after the one before it");
+      continue;
+    }
     const auto has_to_wait = [&](const raft::Entry& entry) {
       return entry.type == raft::EntryType::kConfChange && HoldChange(entry.data, now);
     };
@@ -132,7 +154,7 @@ void ProposalRouter::FlushForwarded(base::Duration now) {
 bool ProposalRouter::HoldChange(const raft::Buffer& data, base::Duration now) {
   // Until it has applied its first entry and the last change, a leader replaces changes by empty
   // entries.
-  if (status_.applied_term < node_.term() || node_.conf_change_queued()) return true;
+  if (status_.applied_term < node_.term() || node_.HasPendingConfChange()) return true;
   // Still the leader after a transfer: that one failed, and the removal goes on without.
   const bool tried = InTransfer(now) && node_.term() < transfer_term_;
   if (node_.role() != raft::Role::kLeader || tried || !RemovesSelf(data)) return false;
@@ -144,6 +166,11 @@ bool ProposalRouter::HoldChange(const raft::Buffer& data, base::Duration now) {
   node_.TransferLeader(successor);
   NoteTransfer(node_.term() + 1, now);
   return true;
+}
+
+absl::Status ProposalRouter::CheckAgain(const raft::Buffer& data) const {
+  ASSIGN_OR_RETURN(const raft::ConfChange change, raft::DecodeConfChange(data.view()));
+  return options_.check_change(change);
 }
 
 bool ProposalRouter::RemovesSelf(const raft::Buffer& data) const {

@@ -3,14 +3,15 @@
 // only its applied entry tells the outcome. Raft loop.
 //
 //   no leader, or the leadership is being transferred   held, up to the request timeout
-//   applying is far behind                              the same
-//   it is a membership change, and one is not applied   the same
+//   committing or applying is far behind                the same
+//   it is a membership change, and one is not applied   the same, and then checked again
 //   its client has gone while it was held               dropped
 //   it removes the leader                               the leader transfers its leadership first
 //   a later term began without a transfer               fails: it may have been lost
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <utility>
 #include <vector>
 
@@ -30,6 +31,9 @@ struct ProposalRouterOptions {
   base::Duration request_timeout{};
   base::Duration election_timeout{};
   uint64_t held_bytes_max = 0;  // of own and of forwarded proposals, each
+  uint64_t uncommitted_bytes_max = 0;
+  // Whether the quorum of the present members survives a change.
+  std::function<absl::Status(const raft::ConfChange&)> check_change;
 };
 
 class ProposalRouter {
@@ -64,11 +68,14 @@ class ProposalRouter {
   struct Forwarded {
     raft::Message message;
     base::Duration received{};
+    bool behind_change = false;  // as in Proposal
   };
 
   bool CanPropose() const;
   // Whether a membership change has to wait although other proposals can go.
   bool HoldChange(const raft::Buffer& data, base::Duration now);
+  // For a change that was held behind another one, which its first check did not know of.
+  absl::Status CheckAgain(const raft::Buffer& data) const;
   bool RemovesSelf(const raft::Buffer& data) const;
   raft::NodeId Successor() const;
   absl::Status ReasonToDrop(const Proposal& proposal, base::Duration now) const;
@@ -87,6 +94,8 @@ class ProposalRouter {
 
   std::vector<ProposalPtr> held_;
   std::vector<Forwarded> forwarded_;
+  // Decided once for a whole Flush, or forwarded proposals could always take the room.
+  bool log_has_room_ = true;
   raft::Term transfer_term_ = 0;  // in which the target of the latest transfer campaigns
   base::Duration transfer_until_{};
   uint64_t own_removal_id_ = 0;  // of the latest request to remove this member

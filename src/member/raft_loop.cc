@@ -15,15 +15,19 @@ constexpr base::Duration kSlowDiskMemory = std::chrono::seconds(10);
 RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
     : node_(std::move(node)),
       parts_(std::move(parts)),
-      router_({.node = *node_,
-               .apply = parts_.apply,
-               .waiters = parts_.waiters,
-               .status = parts_.status,
-               .observer = parts_.observer},
-              {.self = parts_.id,
-               .request_timeout = parts_.options.request_timeout(),
-               .election_timeout = parts_.options.election_timeout(),
-               .held_bytes_max = parts_.options.proposal_queue_bytes_max}),
+      router_(
+          {.node = *node_,
+           .apply = parts_.apply,
+           .waiters = parts_.waiters,
+           .status = parts_.status,
+           .observer = parts_.observer},
+          {.self = parts_.id,
+           .request_timeout = parts_.options.request_timeout(),
+           .election_timeout = parts_.options.election_timeout(),
+           .held_bytes_max = parts_.options.proposal_queue_bytes_max,
+           .uncommitted_bytes_max = parts_.options.log_bytes_max,
+           .check_change =
+               [this](const raft::ConfChange& change) { return listener_->CheckChange(change); }}),
       reads_(*node_, parts_.waiters, parts_.observer, parts_.first_read_context,
              parts_.options.request_timeout()) {
   parts_.status.last_tick = Now();

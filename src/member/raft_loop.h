@@ -35,6 +35,8 @@ class RaftListener {
   virtual void OnSoftState(const raft::SoftState& state) = 0;
   // A configuration change was applied, and raft knows it.
   virtual void OnConfChange() = 0;
+  // Whether the quorum of the present members survives `change`.
+  virtual absl::Status CheckChange(const raft::ConfChange& change) = 0;
   // This member, as the leader, has made its log durable up to `index`.
   virtual void OnLeaderSync(raft::Index index, base::Duration begun, base::Duration took) = 0;
   // A follower has done so, and its response arrived at the given time.

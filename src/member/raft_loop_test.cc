@@ -51,6 +51,52 @@ TEST_F(RaftLoopTest, AMembershipChangeBehindSlowEntriesDelaysNoHeartbeat) {
   EXPECT_OK(Await(updated).status);
 }
 
+TEST_F(RaftLoopTest, ChangesThatArriveTogetherAreAllApplied) {
+  Start();
+  std::vector<Result> updated(6);
+  for (size_t i = 0; i < updated.size(); ++i) {
+    Node& via = *nodes_[i % 3];
+    via.member->UpdateMember(via.member->id(), {Node::Url(10 + static_cast<int>(i))},
+                             Into(&updated[i]));
+  }
+  for (const Result& result : updated) EXPECT_OK(Await(result).status);
+}
+
+TEST_F(RaftLoopTest, AChangeThatHasWaitedIsCheckedAgainstTheNewMembers) {
+  Start();
+  RunFor(6);
+  // Each is safe alone. After two, a further voter that has not started would cost the quorum.
+  std::vector<Result> added(4);
+  for (int i = 0; i < 4; ++i) {
+    Node& via = i < 2 ? Leader() : Follower();
+    via.member->AddMember({Node::Url(10 + i)}, /*learner=*/false, Into(&added[i]));
+  }
+  EXPECT_OK(Await(added[0]).status);
+  EXPECT_OK(Await(added[2]).status);  // forwarded ones go first
+  EXPECT_EQ(Await(added[1]).status, NotEnoughStartedError());
+  EXPECT_EQ(Await(added[3]).status, TimeoutError());
+  EXPECT_EQ(Leader().member->membership()->Voters().size(), 5u);
+}
+
+TEST_F(RaftLoopTest, ALeaderAppendsLittleWhileItsFollowersTakeNothing) {
+  for (auto& node : nodes_) node->options.log_bytes_max = 32 << 10;
+  Start();
+  Node& leader = Leader();
+  for (auto& node : nodes_) StallApply(*node, node.get() != &leader);
+  const uint64_t used = leader.disk.used_bytes();
+  for (int i = 0; i < 500; ++i) {
+    BeginPut(leader, "k", std::string(4000, 'v'));
+    Step();
+  }
+  EXPECT_TRUE(leader.member->is_leader());
+  EXPECT_LT(leader.disk.used_bytes(), used + 1'000'000);
+
+  for (auto& node : nodes_) StallApply(*node, false);
+  RunFor(10);
+  Put(leader, "afterwards");
+  ExpectEqual();
+}
+
 TEST_F(RaftLoopTest, AChangeIsNotRefusedFromAnOutdatedListOfMembers) {
   Start();
   Node& follower = Follower();

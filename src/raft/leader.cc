@@ -124,6 +124,16 @@ absl::Status Machine::ProposeAsLeader(Message message) {
   return absl::OkStatus();
 }
 
+bool Machine::HasPendingConfChange() const {
+  const Leader* self = std::get_if<Leader>(&role_);
+  return conf_change_queued || (self != nullptr && self->pending_conf_index > log_.applied());
+}
+
+uint64_t Machine::uncommitted_bytes() const {
+  const Leader* self = std::get_if<Leader>(&role_);
+  return self == nullptr ? 0 : self->uncommitted_bytes;
+}
+
 void Machine::RefuseUnfitConfChanges(std::vector<Entry>* entries) {
   Leader& self = std::get<Leader>(role_);
   for (size_t i = 0; i < entries->size(); ++i) {
@@ -131,7 +141,7 @@ void Machine::RefuseUnfitConfChanges(std::vector<Entry>* entries) {
     if (entry.type == EntryType::kNormal) continue;
     const absl::StatusOr<ConfChangeV2> change = DecodeConfChangeEntry(entry);
     CHECK(change.ok());
-    const bool pending = conf_change_queued || self.pending_conf_index > log_.applied();
+    const bool pending = HasPendingConfChange();
     const bool joint = group_.config.joint();
     const bool leaves = change->changes.empty();
     if (!config_.disable_conf_change_validation && (pending || joint != leaves)) {
@@ -150,7 +160,7 @@ void Machine::AppendAsLeader(std::vector<Entry> entries) {
     entry.term = term_;
     entry.index = ++last;
   }
-  if (config_.max_uncommitted_entries_size != 0) self.uncommitted_bytes += PayloadBytes(entries);
+  self.uncommitted_bytes += PayloadBytes(entries);
   log_.Append(std::move(entries));
   // The leader is a follower of itself: it acknowledges when the entries are durable.
   Send({.type = MessageType::kAppResp, .to = id(), .index = last});
@@ -158,7 +168,7 @@ void Machine::AppendAsLeader(std::vector<Entry> entries) {
 
 void Machine::ReduceUncommitted(const std::vector<Entry>& applied) {
   Leader* self = leader();
-  if (self == nullptr || config_.max_uncommitted_entries_size == 0) return;
+  if (self == nullptr) return;
   self->uncommitted_bytes -= std::min(self->uncommitted_bytes, PayloadBytes(applied));
 }
 

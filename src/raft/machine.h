@@ -67,6 +67,8 @@ class Machine {
 
   // See RawNode::SetConfChangeQueued.
   bool conf_change_queued = false;
+  bool HasPendingConfChange() const;
+  uint64_t uncommitted_bytes() const;
 
  private:
   struct Follower {};

@@ -229,7 +229,8 @@ void RawNode::Advance() {
 }
 
 void RawNode::SetConfChangeQueued(bool queued) { machine_->conf_change_queued = queued; }
-bool RawNode::conf_change_queued() const { return machine_->conf_change_queued; }
+bool RawNode::HasPendingConfChange() const { return machine_->HasPendingConfChange(); }
+uint64_t RawNode::uncommitted_bytes() const { return machine_->uncommitted_bytes(); }
 
 Role RawNode::role() const { return machine_->role(); }
 NodeId RawNode::lead() const { return machine_->lead(); }

@@ -205,7 +205,10 @@ class RawNode {
   // ApplyConfChange() was called for the last such one. Meanwhile this node does not campaign and,
   // as the leader, accepts no further change.
   void SetConfChangeQueued(bool queued);
-  bool conf_change_queued() const;
+  // Whether a change is queued or, on the leader, may be in the log and is not applied yet.
+  bool HasPendingConfChange() const;
+  // On the leader, the payload of the entries that it has appended and not handed out as committed.
+  uint64_t uncommitted_bytes() const;
 
   // Takes in a message of a peer or, with async_storage_writes, a response addressed to this node.
   // The transport has verified that `from` is really the sender and is not this node.

@@ -30,6 +30,9 @@ class Controllers final : public RaftListener {
   void OnTick(base::Duration now) override;
   void OnSoftState(const raft::SoftState& state) override;
   void OnConfChange() override { on_membership_(); }
+  absl::Status CheckChange(const raft::ConfChange& change) override {
+    return reconfig.CheckChange(change);
+  }
   void OnLeaderSync(raft::Index index, base::Duration begun, base::Duration took) override {
     slow_disk_.OnLeaderSync(index, begun, took);
   }

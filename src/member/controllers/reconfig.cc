@@ -46,27 +46,20 @@ uint64_t Reconfig::AddMember(std::vector<std::string> peer_urls, bool learner,
   const auto seconds =
       std::chrono::duration_cast<std::chrono::seconds>(context_.options.clock->Wall()).count();
   const uint64_t id = base::MemberId(peer_urls, std::to_string(seconds));
+  if (absl::Status unsafe = CheckAddition(learner); !unsafe.ok()) {
+    proposal->Done({.status = std::move(unsafe)});
+    return id;
+  }
   bool promote = false;
-  if (const auto view = membership(); context_.options.strict_reconfig_check) {
-    const size_t voters = view->Voters().size();
-    const bool replaced = std::any_of(view->members.begin(), view->members.end(),
-                                      [](const auto& m) { return m.second.promote_when_ready; });
-    if (!learner && (replaced || (voters > 1 && view->StartedVoters() < (voters + 1) / 2 + 1))) {
-      proposal->Done({.status = NotEnoughStartedError()});
-      return id;
-    }
-    if (voters > 1 && SteadyVoters() < (voters + 1) / 2 + 1) {
-      proposal->Done({.status = UnhealthyError()});
-      return id;
-    }
-    if (!learner && voters == 1 && view->Learners().size() < context_.options.max_learners) {
-      // As a voter that has not started it would make a quorum of two, and stop every write.
-      LOG_WARN(
-          "the second member of a cluster of one is added as a learner, so that writes go on; it "
-          "is promoted once it has caught up",
-          {"member-id", base::IdToHex(id)}, {"peer-urls", peer_urls});
-      learner = promote = true;
-    }
+  if (const auto view = membership(); context_.options.strict_reconfig_check && !learner &&
+                                      view->Voters().size() == 1 &&
+                                      view->Learners().size() < context_.options.max_learners) {
+    // As a voter that has not started it would make a quorum of two, and stop every write.
+    LOG_WARN(
+        "the second member of a cluster of one is added as a learner, so that writes go on; it "
+        "is promoted once it has caught up",
+        {"member-id", base::IdToHex(id)}, {"peer-urls", peer_urls});
+    learner = promote = true;
   }
   ProposeChange(learner ? raft::ConfChangeType::kAddLearnerNode : raft::ConfChangeType::kAddNode,
                 {.member = {.id = id,
@@ -89,19 +82,49 @@ size_t Reconfig::SteadyVoters() const {
   return connected;
 }
 
-void Reconfig::RemoveMember(uint64_t id, ProposalPtr proposal) {
+absl::Status Reconfig::CheckAddition(bool learner) const {
+  if (!context_.options.strict_reconfig_check) return absl::OkStatus();
   const auto view = membership();
-  if (const cluster::Member* member = view->Find(id);
-      context_.options.strict_reconfig_check && member != nullptr && !member->is_learner) {
-    // What is left must be a quorum of started members.
-    const size_t voters = view->Voters().size();
-    const size_t left = voters - 1;
-    if (left == 0 || view->StartedVoters(/*except=*/id) < left / 2 + 1)
-      return proposal->Done({.status = NotEnoughStartedError()});
-    // One that cannot be reached may go; else the quorum must hold without it.
-    if (IsConnected(id, {}) && SteadyVoters() - 1 < left / 2 + 1)
-      return proposal->Done({.status = UnhealthyError()});
-  }
+  const size_t voters = view->Voters().size();
+  const bool replaced = std::any_of(view->members.begin(), view->members.end(),
+                                    [](const auto& m) { return m.second.promote_when_ready; });
+  if (!learner && (replaced || (voters > 1 && view->StartedVoters() < (voters + 1) / 2 + 1)))
+    return NotEnoughStartedError();
+  if (voters > 1 && SteadyVoters() < (voters + 1) / 2 + 1) return UnhealthyError();
+  return absl::OkStatus();
+}
+
+absl::Status Reconfig::CheckRemoval(uint64_t id) const {
+  const auto view = membership();
+  const cluster::Member* member = view->Find(id);
+  if (!context_.options.strict_reconfig_check || member == nullptr || member->is_learner)
+    return absl::OkStatus();
+  // What is left must be a quorum of started members.
+  const size_t left = view->Voters().size() - 1;
+  if (left == 0 || view->StartedVoters(/*except=*/id) < left / 2 + 1)
+    return NotEnoughStartedError();
+  // One that cannot be reached may go; else the quorum must hold without it.
+  if (IsConnected(id, {}) && SteadyVoters() - 1 < left / 2 + 1) return UnhealthyError();
+  return absl::OkStatus();
+}
+
+absl::Status Reconfig::CheckPromotion() const {
+  const auto view = membership();
+  const bool too_few = view->StartedVoters() + 1 < (view->Voters().size() + 1) / 2 + 1;
+  return context_.options.strict_reconfig_check && too_few ? NotEnoughStartedError()
+                                                           : absl::OkStatus();
+}
+
+absl::Status Reconfig::CheckChange(const raft::ConfChange& change) const {
+  if (change.type == raft::ConfChangeType::kRemoveNode) return CheckRemoval(change.node_id);
+  if (change.type == raft::ConfChangeType::kUpdateNode) return absl::OkStatus();
+  if (membership()->Find(change.node_id) != nullptr) return CheckPromotion();
+  return CheckAddition(change.type == raft::ConfChangeType::kAddLearnerNode);
+}
+
+void Reconfig::RemoveMember(uint64_t id, ProposalPtr proposal) {
+  if (absl::Status unsafe = CheckRemoval(id); !unsafe.ok())
+    return proposal->Done({.status = std::move(unsafe)});
   ProposeChange(raft::ConfChangeType::kRemoveNode, {.member = {.id = id}}, std::move(proposal));
 }
 
@@ -123,11 +146,8 @@ void Reconfig::PromoteMember(uint64_t id, ProposalPtr proposal) {
   if (!member->is_learner) return proposal->Done({.status = MemberNotLearnerError()});
   context_.raft.Post([this, id, reply = PendingReply<ProposalPtr>(std::move(proposal))]() mutable {
     if (!IsCaughtUp(id)) return reply.Take()->Done({.status = LearnerNotReadyError()});
-    const auto now = membership();
-    if (context_.options.strict_reconfig_check &&
-        now->StartedVoters() + 1 < (now->Voters().size() + 1) / 2 + 1) {
-      return reply.Take()->Done({.status = NotEnoughStartedError()});
-    }
+    if (absl::Status unsafe = CheckPromotion(); !unsafe.ok())
+      return reply.Take()->Done({.status = std::move(unsafe)});
     ProposePromotion(id, reply.Take());
   });
 }

@@ -22,8 +22,14 @@ class Reconfig final : public Controller {
   void RemoveMember(uint64_t id, ProposalPtr proposal);
   void UpdateMember(uint64_t id, std::vector<std::string> peer_urls, ProposalPtr proposal);
   void PromoteMember(uint64_t id, ProposalPtr proposal);
+  // The checks of --strict-reconfig-check once more, for a change that has had to wait.
+  absl::Status CheckChange(const raft::ConfChange& change) const;
 
  private:
+  // Those checks; OK without the flag.
+  absl::Status CheckAddition(bool learner) const;
+  absl::Status CheckRemoval(uint64_t id) const;
+  absl::Status CheckPromotion() const;
   void ProposeChange(raft::ConfChangeType type, const cluster::ChangeContext& change,
                      ProposalPtr proposal, bool view_is_current = false);
   void ProposePromotion(uint64_t id, ProposalPtr proposal);
