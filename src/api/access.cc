@@ -258,7 +258,7 @@ bool Gate::AdmitWithAuth(rpc::Call& call, std::string_view request) {
   return false;
 }
 
-// A signature takes up to a millisecond, and the loops carry other clients and raft's heartbeats.
+// A signature takes up to a millisecond, and the loops carry other clients.
 bool Gate::AdmitJwt(rpc::Call& call, std::string_view token, std::string_view request) {
   const auth::Jwt& jwt = *context_.options.auth.jwt;
   if (JwtVerdict known = jwt.FindVerified(token, context_.clock.Wall())) {

@@ -18,6 +18,7 @@ namespace api {
 namespace {
 
 constexpr size_t kHelperQueueMax = 1024;
+constexpr size_t kPeerHelperQueueMax = 32;
 // The gRPC limit lies this much above the limit of a request.
 constexpr uint64_t kGrpcOverheadBytes = 512 * 1024;
 
@@ -37,12 +38,14 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
          base::Metrics& metrics, ApiOptions options, HttpOptions http_options)
     : options_(std::move(options)), server_metrics_(server_metrics), member_(member) {
   helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
+  peer_helpers_ = std::make_unique<HelperPool>(options_.helpers, kPeerHelperQueueMax);
   answers_ = std::make_unique<Answers>(loops);
   member.set_response_sink(*answers_);
   context_ = std::make_unique<Context>(
       Context{.member = member,
               .loops = loops,
               .helpers = *helpers_,
+              .peer_helpers = *peer_helpers_,
               .answers = *answers_,
               .answer_bytes = std::make_shared<ByteBudget>(options_.answer_bytes_max),
               .options = options_,

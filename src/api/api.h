@@ -41,6 +41,7 @@ class Api {
     gate_->Stop();
     auth_->Stop();
     helpers_->Stop();
+    peer_helpers_->Stop();
   }
 
  private:
@@ -51,6 +52,7 @@ class Api {
   member::Member& member_;
   std::atomic<int64_t> short_calls_{0};
   std::unique_ptr<HelperPool> helpers_;
+  std::unique_ptr<HelperPool> peer_helpers_;
   std::unique_ptr<Answers> answers_;
   std::unique_ptr<Context> context_;
   std::vector<std::unique_ptr<LeaderMonitor>> leader_monitors_;  // by loop

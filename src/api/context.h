@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "api/waiting_call.h"
 #include "auth/options.h"
 #include "base/clock.h"
 #include "base/random.h"
@@ -118,6 +119,7 @@ struct Context {
   member::Member& member;
   net::LoopPool& loops;
   HelperPool& helpers;
+  HelperPool& peer_helpers;  // clients must not delay a corruption check
   Answers& answers;
   std::shared_ptr<ByteBudget> answer_bytes;
   const ApiOptions& options;
@@ -144,8 +146,14 @@ bool Parse(std::string_view bytes, P* message) {
 // over by then. `answer` lives until it has run, so it is what keeps alive what `work` refers to.
 template <typename Work, typename Answer>
 void OnHelper(const Context& context, rpc::CallPtr call, Work work, Answer answer) {
+  WaitingCall waiting(call->request_bytes());
+  // The queue's length limits small ones, so a snapshot goes on while other calls wait for a
+  // quorum.
+  if (!waiting.admitted() && call->request_bytes() > WaitingCall::kSmallRequestBytes)
+    return call->Finish(member::TooManyRequestsError());
   const bool posted =
-      context.helpers.Post([call, work = std::move(work), answer = std::move(answer)]() mutable {
+      context.helpers.Post([call, counted = std::move(waiting), work = std::move(work),
+                            answer = std::move(answer)]() mutable {
         auto result = work();
         net::Loop& loop = call->loop();
         loop.Post([call = std::move(call), result = std::move(result),

@@ -19,5 +19,19 @@ TEST(ByteBudgetTest, BuffersCountWhileTheyLiveAndGiveBackWhatTheyTook) {
   }
 }
 
+TEST(WaitingCallTest, LargeRequestsLeaveRoomForSmallOnesAndAllComesBack) {
+  const auto fill = [](std::vector<WaitingCall>& calls, uint64_t bytes) {
+    while (calls.emplace_back(bytes - WaitingCall::kOverheadBytes).admitted()) {
+    }
+    return calls.size() - 1;
+  };
+  for (int round = 0; round < 2; ++round) {
+    std::vector<WaitingCall> large;
+    std::vector<WaitingCall> small;
+    EXPECT_EQ(fill(large, 1 << 20), 128u);
+    EXPECT_EQ(fill(small, 4 << 10), 128u * 256);
+  }
+}
+
 }  // namespace
 }  // namespace api

@@ -300,7 +300,7 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
         it != request.end() && it->is_number_integer() ? it->get<int64_t>() : 0;
     net::Loop& loop = exchange->loop();
     const bool posted =
-        context.helpers.Post([&context, &loop, exchange = exchange, revision]() mutable {
+        context.peer_helpers.Post([&context, &loop, exchange = exchange, revision]() mutable {
           auto hash = context.member.store().HashByRevision(revision);
           loop.Post([exchange = std::move(exchange), hash = std::move(hash)] {
             if (!hash.ok()) {

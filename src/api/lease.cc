@@ -22,6 +22,11 @@ namespace {
 namespace pb = etcdserverpb;
 namespace wire = base::wire;
 
+// Of one stream. Finished renewals wait for earlier ones, such as that of an expired lease.
+constexpr size_t kOpenRenewalsMax = 256;
+constexpr size_t kQueuedRenewalsMax = 16384;
+constexpr size_t kUnsentRenewalBytesMax = 256 << 10;
+
 void Grant(const Context& context, rpc::CallPtr call, std::string_view request) {
   pb::LeaseGrantRequest grant;
   if (!Parse(request, &grant)) return call->Finish(UnmarshalError());
@@ -63,8 +68,11 @@ void TimeToLive(const Context& context, rpc::CallPtr call, std::string_view requ
   if (!Parse(request, &query)) return call->Finish(UnmarshalError());
   using Result = absl::StatusOr<std::optional<member::LeaseTtl>>;
   net::Loop& loop = call->loop();
+  WaitingCall waiting(0);
+  if (!waiting.admitted()) return call->Finish(member::TooManyRequestsError());
   member::CancelFlag cancelled = CancelFlagOf(*call);
-  auto respond = [&context, id = query.id(), caller = std::move(call)](const Result& ttl) {
+  auto respond = [&context, counted = std::move(waiting), id = query.id(),
+                  caller = std::move(call)](const Result& ttl) {
     if (caller->done()) return;
     if (!ttl.ok()) return caller->Finish(ttl.status());
     RespondTimeToLive(context, *caller, id, *ttl);
@@ -99,16 +107,22 @@ class KeepAliveStream final : public rpc::StreamReceiver {
   void OnMessage(std::string_view bytes) override {
     pb::LeaseKeepAliveRequest request;
     if (!Parse(bytes, &request)) return shared_->Finish(UnmarshalError());
+    WaitingCall waiting(0);
+    if (!waiting.admitted()) return shared_->Finish(member::TooManyRequestsError());
     // The header states the revision before the renewal.
     auto answer = std::make_shared<Answer>();
     answer->id = request.id();
     answer->revision = context_.member.store().current_revision();
     shared_->answers.push_back(answer);
+    ++shared_->open;
+    shared_->Throttle();
     using Result = absl::StatusOr<int64_t>;
-    auto respond = [&context = context_, shared = shared_, answer](const Result& ttl) {
+    auto respond = [&context = context_, shared = shared_, answer,
+                    counted = std::move(waiting)](const Result& ttl) {
       if (!ttl.ok()) return shared->Finish(ttl.status());
       answer->ttl = *ttl;
       answer->ready = true;
+      --shared->open;
       shared->SendReady(context);
     };
     context_.member.leases().Renew(request.id(), ended_,
@@ -132,10 +146,12 @@ class KeepAliveStream final : public rpc::StreamReceiver {
     bool ready = false;
   };
   // Outlives the receiver while a revocation is awaited. Loop thread.
-  struct Shared {
+  struct Shared : std::enable_shared_from_this<Shared> {
     rpc::CallPtr call;  // null once the stream is over
     std::deque<std::shared_ptr<Answer>> answers;
+    size_t open = 0;  // answers that are not ready
     bool half_closed = false;
+    bool awaits_room = false;
 
     void Finish(const absl::Status& status) {
       if (call == nullptr) return;
@@ -152,7 +168,21 @@ class KeepAliveStream final : public rpc::StreamReceiver {
         call->Send(std::move(message));
         answers.pop_front();
       }
-      if (half_closed && answers.empty()) Finish(absl::OkStatus());
+      if (half_closed && answers.empty()) return Finish(absl::OkStatus());
+      Throttle();
+    }
+    // Reads no further requests while many are open, or the client takes no responses.
+    void Throttle() {
+      if (call == nullptr) return;
+      const bool unread = call->queued_bytes() > kUnsentRenewalBytesMax;
+      if (unread && !std::exchange(awaits_room, true)) {
+        call->NotifyWhenWritable(kUnsentRenewalBytesMax / 2, [self = shared_from_this()] {
+          self->awaits_room = false;
+          self->Throttle();
+        });
+      }
+      call->PauseReading(unread || open >= kOpenRenewalsMax ||
+                         answers.size() >= kQueuedRenewalsMax);
     }
   };
 

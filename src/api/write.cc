@@ -8,8 +8,8 @@ namespace {
 
 class CallProposal final : public member::Proposal {
  public:
-  CallProposal(const Context& context, rpc::CallPtr call)
-      : context_(context), call_(std::move(call)) {
+  CallProposal(const Context& context, rpc::CallPtr call, WaitingCall counted)
+      : context_(context), call_(std::move(call)), counted_(std::move(counted)) {
     DropIfAbandoned(*call_, this);
   }
 
@@ -30,6 +30,7 @@ class CallProposal final : public member::Proposal {
  private:
   const Context& context_;
   rpc::CallPtr call_;
+  const WaitingCall counted_;
 };
 
 // Rounds of consensus between the turns of `loop`, for as long as they are owed.
@@ -65,16 +66,20 @@ void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind k
   if (cost > 0 && !CheckRoom(context, call, cost)) return;
   auto caller = Identify(context, *call);
   if (!caller.ok()) return call->Finish(caller.status());
+  WaitingCall waiting(0);  // the member counts the entry
+  if (!waiting.admitted()) return call->Finish(member::TooManyRequestsError());
   net::Loop& loop = call->loop();
-  auto proposal = std::make_unique<CallProposal>(context, std::move(call));
+  auto proposal = std::make_unique<CallProposal>(context, std::move(call), std::move(waiting));
   proposal->identity = *std::move(caller);
   if (context.member.ProposeQuietly(kind, message, std::move(proposal)))
     RunConsensus(context.member, loop);
 }
 
 void WhenLinearizable(const Context& context, rpc::CallPtr call, absl::AnyInvocable<void()> then) {
+  WaitingCall counted(call->request_bytes());
+  if (!counted.admitted()) return call->Finish(member::TooManyRequestsError());
   net::Loop& loop = call->loop();
-  auto respond = [waiting = std::move(call),
+  auto respond = [waiting = std::move(call), held = std::move(counted),
                   read = std::move(then)](const absl::Status& status) mutable {
     if (waiting->done()) return;
     if (!status.ok()) return waiting->Finish(status);

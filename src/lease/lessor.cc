@@ -87,8 +87,6 @@ struct Lessor::Lease {
 struct Lessor::Impl {
   Impl(LeaseStorage* s, const base::Clock& c, LessorOptions o) : storage(s), clock(c), options(o) {}
 
-  using Done = absl::AnyInvocable<void(bool)>;
-
   LeaseStorage* const storage;
   const base::Clock& clock;
   const LessorOptions options;
@@ -100,7 +98,6 @@ struct Lessor::Impl {
   absl::flat_hash_map<std::string, int64_t, base::StringHash, std::equal_to<>> lease_of;
   DueQueue ends;
   DueQueue checkpoints;
-  absl::flat_hash_map<int64_t, std::vector<Done>> revocation_waiters;
   LeaseStats counters;
 
   Lease* Find(int64_t id) const {
@@ -154,11 +151,7 @@ struct Lessor::Impl {
 Lessor::Lessor(LeaseStorage* storage, const base::Clock& clock, LessorOptions options)
     : impl_(std::make_unique<Impl>(storage, clock, options)) {}
 
-Lessor::~Lessor() {
-  for (auto& [id, waiters] : impl_->revocation_waiters) {
-    for (Impl::Done& done : waiters) done(false);
-  }
-}
+Lessor::~Lessor() = default;
 
 // --- start-up ---
 
@@ -189,7 +182,6 @@ absl::Status Lessor::Load(const mvcc::ReadView& view) {
   }));
   RETURN_IF_ERROR(damage);
 
-  std::vector<Impl::Done> gone;
   {
     const base::Duration now = impl_->clock.Monotonic();
     std::lock_guard lock(impl_->mutex);
@@ -203,14 +195,7 @@ absl::Status Lessor::Load(const mvcc::ReadView& view) {
       const int64_t id = lease->id;
       impl_->leases.emplace(id, std::move(lease));
     }
-    for (auto it = impl_->revocation_waiters.begin(); it != impl_->revocation_waiters.end();) {
-      const auto waiting = it++;
-      if (impl_->Find(waiting->first) != nullptr) continue;
-      for (Impl::Done& done : waiting->second) gone.push_back(std::move(done));
-      impl_->revocation_waiters.erase(waiting);
-    }
   }
-  for (Impl::Done& done : gone) done(true);
   return absl::OkStatus();
 }
 
@@ -255,7 +240,6 @@ absl::StatusOr<std::vector<std::string>> Lessor::AttachedKeys(int64_t id) const 
 }
 
 absl::Status Lessor::Revoke(int64_t id) {
-  std::vector<Impl::Done> gone;
   {
     std::lock_guard lock(impl_->mutex);
     const auto it = impl_->leases.find(id);
@@ -264,14 +248,8 @@ absl::Status Lessor::Revoke(int64_t id) {
     impl_->attachment_count.store(impl_->lease_of.size(), std::memory_order_relaxed);
     impl_->leases.erase(it);
     ++impl_->counters.revoked;
-    if (const auto waiting = impl_->revocation_waiters.find(id);
-        waiting != impl_->revocation_waiters.end()) {
-      gone = std::move(waiting->second);
-      impl_->revocation_waiters.erase(waiting);
-    }
   }
   if (impl_->storage != nullptr) impl_->storage->Delete(id);
-  for (Impl::Done& done : gone) done(true);
   return absl::OkStatus();
 }
 
@@ -368,19 +346,6 @@ Lessor::Renewal Lessor::Renew(int64_t id) {
   return renewal;
 }
 
-void Lessor::OnceRevoked(int64_t id, absl::AnyInvocable<void(bool gone)> done) {
-  bool gone = false;
-  {
-    std::lock_guard lock(impl_->mutex);
-    gone = impl_->Find(id) == nullptr;
-    if (!gone && impl_->primary) {
-      impl_->revocation_waiters[id].push_back(std::move(done));
-      return;
-    }
-  }
-  done(gone);
-}
-
 // --- primary ---
 
 void Lessor::Promote(base::Duration extend) {
@@ -414,22 +379,14 @@ void Lessor::Promote(base::Duration extend) {
 }
 
 void Lessor::Demote() {
-  std::vector<Impl::Done> waiters;
-  {
-    std::lock_guard lock(impl_->mutex);
-    impl_->primary = false;
-    impl_->ends = {};
-    impl_->checkpoints = {};
-    for (const auto& [id, lease] : impl_->leases) {
-      lease->deadline = kForever;
-      lease->retry_at = {};
-    }
-    for (auto& [id, waiting] : impl_->revocation_waiters) {
-      for (Impl::Done& done : waiting) waiters.push_back(std::move(done));
-    }
-    impl_->revocation_waiters.clear();
+  std::lock_guard lock(impl_->mutex);
+  impl_->primary = false;
+  impl_->ends = {};
+  impl_->checkpoints = {};
+  for (const auto& [id, lease] : impl_->leases) {
+    lease->deadline = kForever;
+    lease->retry_at = {};
   }
-  for (Impl::Done& done : waiters) done(false);
 }
 
 bool Lessor::is_primary() const {

@@ -19,7 +19,6 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/flat_hash_set.h"
-#include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/bytes.h"
@@ -121,12 +120,8 @@ class Lessor final : public mvcc::LeaseHooks {
     bool clear_checkpoint =
         false;  // kRenewed: a checkpointed remainder must be cleared through the log (Checkpoint 0)
   };
-  // Restarts the granted TTL. kExpired: the end is decided; wait with OnceRevoked, then answer TTL
-  // 0.
+  // Restarts the granted TTL. kExpired: the end is decided, but the lease is not revoked yet.
   Renewal Renew(int64_t id);
-  // Calls `done` when the lease is gone (at once if it is) or the lessor is demoted or destroyed:
-  // done(true) = gone. On the thread that revokes or demotes, outside the lock.
-  void OnceRevoked(int64_t id, absl::AnyInvocable<void(bool gone)> done);
 
   // --- the member's leader duties; any thread ---
   // Every lease gets its full (or checkpointed) TTL plus `extend`.

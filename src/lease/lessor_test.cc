@@ -118,20 +118,11 @@ TEST_F(LessorTest, RenewalRestartsTheTtl) {
   EXPECT_THAT(lessor.TakeExpired(500), ElementsAre(1));
 }
 
-TEST_F(LessorTest, TellsWhenAnExpiredLeaseIsGone) {
+TEST_F(LessorTest, ExpiresNothingOnceDemoted) {
   lessor.Promote({});
   ASSERT_OK(lessor.Grant(1, 10));
-  ASSERT_OK(lessor.Grant(2, 10));
   clock.now += seconds(11);
-  std::vector<std::string> calls;
-  lessor.OnceRevoked(1, [&](bool gone) { calls.push_back(gone ? "1 gone" : "1 not"); });
-  lessor.OnceRevoked(2, [&](bool gone) { calls.push_back(gone ? "2 gone" : "2 not"); });
-  lessor.OnceRevoked(3, [&](bool gone) { calls.push_back(gone ? "3 gone" : "3 not"); });
-  EXPECT_THAT(calls, ElementsAre("3 gone"));
-  ASSERT_OK(lessor.Revoke(1));
-  EXPECT_THAT(calls, ElementsAre("3 gone", "1 gone"));
   lessor.Demote();
-  EXPECT_THAT(calls, ElementsAre("3 gone", "1 gone", "2 not"));
   EXPECT_THAT(lessor.TakeExpired(500), IsEmpty());
 }
 

@@ -130,6 +130,29 @@ TEST_F(ClusterTest, AWrongSuspicionDeposesNobody) {
   Put(Follower(), "k");
 }
 
+TEST_F(ClusterTest, ARenewalOfAnExpiredLeaseWaitsForTheRevocationUnlessItIsCancelled) {
+  Start();
+  Node& leader = Leader();
+  Grant(leader, 7, 2);
+  leader.runtime->apply().set_busy(true);
+  ASSERT_TRUE(Until([&] { return leader.member->lessor().stats().expired > 0; }));
+  std::optional<absl::StatusOr<int64_t>> patient;
+  std::optional<absl::StatusOr<int64_t>> gone;
+  const auto cancelled = std::make_shared<std::atomic<bool>>(false);
+  leader.member->leases().Renew(7, nullptr,
+                                [&](const absl::StatusOr<int64_t>& ttl) { patient = ttl; });
+  leader.member->leases().Renew(7, cancelled,
+                                [&](const absl::StatusOr<int64_t>& ttl) { gone = ttl; });
+  for (int i = 0; i < 500; ++i) Step();
+  *cancelled = true;
+  EXPECT_TRUE(Until([&] { return gone.has_value(); }));
+  EXPECT_FALSE(patient.has_value());
+
+  leader.runtime->apply().set_busy(false);
+  EXPECT_TRUE(Until([&] { return patient.has_value(); }));
+  EXPECT_EQ(patient, absl::StatusOr<int64_t>(0));
+}
+
 TEST_F(ClusterTest, AFollowerGoesOnFromTheWalAfterALongSnapshot) {
   for (auto& node : nodes_) {
     node->options.log_bytes_max = 32 << 10;

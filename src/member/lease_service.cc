@@ -13,6 +13,10 @@ namespace {
 constexpr base::Duration kLeaderAttemptTimeout = std::chrono::seconds(2);
 constexpr base::Duration kLeaderRetryPause = std::chrono::milliseconds(50);
 
+absl::Status NotRevokedYetError() {
+  return absl::UnavailableError("the lease has expired and is not revoked yet");
+}
+
 }  // namespace
 
 template <typename T>
@@ -34,10 +38,13 @@ void LeaseService::Attempt(std::unique_ptr<Request<T>> request) {
   if (clock.Monotonic() >= request->deadline) return request->reply.Take()(TimeoutError());
 
   const auto send = request->send;
-  // Any failure may be due to a change of the leader.
+  // Any failure may pass: the leader changes, or an expired lease is being revoked.
   auto on_result = [this, &clock, pending = std::move(request)](absl::StatusOr<T> result) mutable {
     if (result.ok() || result.status() == StoppedError())
       return pending->reply.Take()(std::move(result));
+    // As in etcd, it waits however many expired leases are ahead of its own.
+    if (result.status() == NotRevokedYetError())
+      pending->deadline = clock.Monotonic() + parts_.options.request_timeout();
     parts_.retries.PostAt(
         clock.Monotonic() + kLeaderRetryPause,
         [this, again = std::move(pending)]() mutable { Attempt(std::move(again)); });
@@ -101,11 +108,9 @@ void LeaseService::RenewHere(int64_t id, bool confirmed, ResultCallback<int64_t>
     case lease::Lessor::RenewOutcome::kNotPrimary:
       return done(lease::NotPrimaryError());
     case lease::Lessor::RenewOutcome::kExpired:
-      // The TTL is 0 only once the lease is gone: another leader may let it live.
-      return parts_.lessor.OnceRevoked(id, [reply = std::move(done)](bool gone) mutable {
-        if (gone) return reply(0);
-        reply(lease::NotPrimaryError());
-      });
+      // The TTL is 0 only once the lease is gone: another leader may let it live. The caller
+      // asks again.
+      return done(NotRevokedYetError());
   }
 }
 

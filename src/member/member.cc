@@ -226,7 +226,7 @@ absl::Status Member::Stop() {
   if (raft_ != nullptr) {
     raft_->FailAll(StoppedError());
     controllers_->leader_transfer.FailAll();
-    lessor().Demote();  // ends the renewals that wait for a revocation
+    lessor().Demote();
   }
 
   absl::Status stopped;

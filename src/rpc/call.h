@@ -105,6 +105,8 @@ class Call : public std::enable_shared_from_this<Call> {
   virtual void DeliverAdmitted(std::string_view message) = 0;
   // Whether the call is over: finished or cancelled. Loop thread.
   bool done() const { return done_; }
+  // Of the client's latest message. Loop thread.
+  uint64_t request_bytes() const { return request_bytes_; }
 
   // A word and a pointer for the interceptors and handlers to keep with the call (say, a metric's
   // start or the auth identity).
@@ -119,6 +121,7 @@ class Call : public std::enable_shared_from_this<Call> {
   net::Loop* loop_ = nullptr;
   base::Duration deadline_ = base::Duration::max();
   base::Duration started_at_{};
+  uint64_t request_bytes_ = 0;
   bool local_ = false;
   bool done_ = false;
   std::atomic<bool> abandoned_{false};

@@ -56,6 +56,7 @@ void CallBase::DeliverMessage(std::string_view payload) {
     if (std::exchange(got_message_, true)) return;  // a second request means nothing
     if (!RunOnStart()) return;
   }
+  request_bytes_ = payload.size();
   // Set first: the message may be admitted before admit() returns.
   held_back_ = !takes_one_message();
   if (server_->options.admit && !server_->options.admit(*this, payload)) return;

@@ -1,6 +1,9 @@
-"""Unary gRPC calls with messages as they are given, over HTTP/2 without a library."""
+"""gRPC calls with messages as they are given, over HTTP/2 without a library."""
 import socket
 import struct
+
+DATA, HEADERS, RST_STREAM, SETTINGS, WINDOW_UPDATE = 0, 1, 3, 4, 8
+END_STREAM, END_HEADERS = 1, 4
 
 
 def varint(number):
@@ -22,20 +25,46 @@ def frame(kind, flags, stream, payload=b""):
     return struct.pack(">I", len(payload))[1:] + struct.pack(">BBI", kind, flags, stream) + payload
 
 
-def successes(server, method, message, count=1):
-    """Sends the call `count` times at once. How many got a response message; each must fit one frame."""
+def head_and_message(method, message):
     headers = {":method": "POST", ":scheme": "http", ":path": f"/etcdserverpb.{method}", ":authority": "test", "content-type": "application/grpc"}
     block = b"".join(b"\0" + bytes([len(name)]) + name.encode() + bytes([len(value)]) + value.encode() for name, value in headers.items())
-    unanswered, succeeded = set(range(1, 2 * count, 2)), 0
-    calls = (frame(1, 4, stream, block) + frame(0, 1, stream, struct.pack(">BI", 0, len(message)) + message) for stream in sorted(unanswered))
+    return block, struct.pack(">BI", 0, len(message)) + message
+
+
+def exchange(server, frames, streams):
+    """Sends `frames` on a new connection, and returns the data of each of `streams` once they have all ended."""
+    window = struct.pack(">I", 1 << 30)
+    received, unfinished = dict.fromkeys(streams, b""), set(streams)
     with socket.create_connection(("127.0.0.1", server.client_port), timeout=60) as connection, connection.makefile("rb") as incoming:
-        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(8, 0, 0, struct.pack(">I", 1 << 30)) + b"".join(calls))
-        while unanswered:
+        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, b"\0\4" + window) + frame(WINDOW_UPDATE, 0, 0, window) + frames)
+        while unfinished:
             head = incoming.read(9)
-            assert len(head) == 9, f"{server.name} closed the connection on {method} {message.hex()}"
-            incoming.read(int.from_bytes(head[:3], "big"))
-            kind, ends_stream, stream = head[3], head[4] & 1, int.from_bytes(head[5:], "big")
-            if stream in unanswered and (kind in (0, 3) or (kind == 1 and ends_stream)):  # DATA, RST_STREAM, or trailers alone
-                unanswered.remove(stream)
-                succeeded += kind == 0
-    return succeeded
+            assert len(head) == 9, f"{server.name} closed the connection"
+            payload = incoming.read(int.from_bytes(head[:3], "big"))
+            kind, ends_stream, stream = head[3], head[4] & END_STREAM, int.from_bytes(head[5:], "big")
+            if kind == DATA:
+                received[stream] += payload
+            if kind == RST_STREAM or (kind == HEADERS and ends_stream):
+                unfinished.discard(stream)
+    return list(received.values())
+
+
+def successes(server, method, message, count=1):
+    """Sends a unary call `count` times at once. How many got a response message."""
+    head, body = head_and_message(method, message)
+    streams = range(1, 2 * count, 2)
+    calls = (frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, END_STREAM, stream, body) for stream in streams)
+    return sum(map(bool, exchange(server, b"".join(calls), streams)))
+
+
+def stream_responses(server, method, messages):
+    """Sends `messages` on one stream at once, at most 64 KiB in all, and returns the response messages."""
+    framed = [head_and_message(method, message) for message in messages]
+    requests = b"".join(frame(DATA, 0, 1, body) for _, body in framed)
+    data, = exchange(server, frame(HEADERS, END_HEADERS, 1, framed[0][0]) + requests + frame(DATA, END_STREAM, 1), [1])
+    responses = []
+    while data:
+        end = 5 + int.from_bytes(data[1:5], "big")
+        responses.append(data[5:end])
+        data = data[end:]
+    return responses

@@ -5,7 +5,7 @@ import time
 
 import pytest
 from engram_testing import ROOT, b64, wait_for
-from raw_grpc import field, successes
+from raw_grpc import field, stream_responses, successes
 from server_testing import cluster
 
 # Long enough that an overloaded machine causes no election of its own.
@@ -48,6 +48,16 @@ def test_the_term_stays_while_requests_fill_every_event_loop(serializable):
         count_old_keys = field(1, b"k") + field(2, b"l") + field(4, 400) + field(7, serializable) + field(9, 1)
         assert sum(pool.map(lambda _: successes(leader, "KV/Range", count_old_keys, calls), range(connections))) > 0
         assert [node.status()["raftTerm"] for node in c.nodes] == [term] * 3
+
+
+def test_a_burst_of_renewals_through_a_follower_is_answered_in_order():
+    with cluster() as c:
+        leader, follower = c.start_new(3, args=STEADY).leader(), c.followers()[0]
+        for lease in range(1, 8):
+            leader.ok("/v3/lease/grant", {"ID": lease, "TTL": 600})
+        leases = [1 + i % 7 for i in range(2000)]
+        responses = stream_responses(follower, "Lease/LeaseKeepAlive", [field(1, lease) for lease in leases])
+        assert [response[-5:] for response in responses] == [field(2, lease) + field(3, 600) for lease in leases]
 
 
 def test_a_lease_survives_a_follower_that_is_busy_and_whose_disk_stands_still(tmp_path):

@@ -92,7 +92,8 @@ def state(node):
     revision = node.get("barrier")["header"]["revision"]
     hashed = node.ok("/v3/maintenance/hashkv", {"revision": revision})
     leases = sorted(lease["ID"] for lease in node.ok("/v3/lease/leases").get("leases", []))
-    return revision, hashed["hash"], hashed.get("compact_revision"), leases
+    alarms = sorted((alarm.get("memberID", ""), str(alarm.get("alarm"))) for alarm in node.ok("/v3/maintenance/alarm").get("alarms", []))
+    return revision, hashed["hash"], hashed.get("compact_revision"), leases, alarms
 
 
 def test_random_and_malformed_requests_have_one_effect_on_all_members():
