@@ -165,6 +165,13 @@ absl::Status ForceNewCluster(const MemberOptions& options, Bootstrapped* b) {
     b->entries.push_back(std::move(entry));
   };
   const auto view = membership.view();
+  if (view->removed.contains(b->member_id)) {
+    return Failed(
+        fmt::format("--force-new-cluster: member {} was removed from its cluster, and its id "
+                    "cannot return; use another member's data "
+                    "directory, or restore {} with 'engramutl snapshot restore --skip-hash-check'",
+                    base::IdToHex(b->member_id), b->paths.db));
+  }
   const cluster::Member* const own = view->Find(b->member_id);
   if (own != nullptr && own->is_learner) {
     // It could neither lead nor serve, and a later start would find a cluster without voters.

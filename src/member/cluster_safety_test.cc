@@ -175,5 +175,19 @@ TEST_F(ClusterTest, EntriesThatASnapshotReplacedDoNotComeBackAtARestart) {
   ExpectEqual();
 }
 
+TEST_F(ClusterTest, ForceNewClusterRefusesARemovedMember) {
+  Start();
+  for (int i = 0; i < 300; ++i) Step();
+  Node& removed = Follower();
+  Result removal;
+  Leader().member->RemoveMember(removed.member->id(), Into(&removal));
+  ASSERT_OK(Await(removal).status);
+  removed.Kill(nullptr);
+
+  removed.options.force_new_cluster = true;
+  EXPECT_THAT(removed.Start(), base::StatusIs(absl::StatusCode::kFailedPrecondition,
+                                              testing::HasSubstr("was removed from its cluster")));
+}
+
 }  // namespace
 }  // namespace member

@@ -58,6 +58,24 @@ def test_members_meet_through_a_discovery_service(other):
         assert members[0].restart().get("k")["kvs"]
 
 
+def test_a_first_start_that_left_an_empty_log_discovers_again():
+    with cluster() as made, running(made.folder / "service") as service:
+        service.put("/_etcd/registry/t/_config/size", "1")
+        member = Discovering(made, "a", "--discovery-token=t", f"--discovery-endpoints={service.endpoint}")
+        member.start()
+        member.kill()
+        (made.folder / "a/member/snap/db").unlink()
+        segment, = (made.folder / "a/member/wal").glob("*.wal")
+        log, end = segment.read_bytes(), 0
+        for _ in ("crc", "metadata", "snapshot"):
+            end += 8 + (int.from_bytes(log[end:end + 7], "little") + 7) // 8 * 8
+        segment.write_bytes(log[:end].ljust(len(log), b"\0"))
+
+        member.start()
+        assert member.says("the first start did not get far enough")
+        member.put("k", "v")
+
+
 def test_a_bad_registry_is_refused():
     with cluster() as made, running(made.folder / "service") as service:
         flags = ["--discovery-token=t", f"--discovery-endpoints={service.endpoint}"]

@@ -52,6 +52,14 @@ class PeerDoor final : public net::HttpHandler {
   std::atomic<net::HttpHandler*> handler_{nullptr};
 };
 
+// Whether a first start ended before the members that it had discovered were in the log. A log that
+// cannot be read is reported when the member opens it.
+bool IsUnfinishedDiscovery(const Config& config, const std::string& wal_dir) {
+  if (config.discovery_endpoints.empty() && config.discovery_srv.empty()) return false;
+  const auto scan = wal::ValidSnapshotRecords(base::PosixFiles(), wal_dir);
+  return scan.ok() && scan->state.empty();
+}
+
 absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min) {
   const mvcc::BackendSizes sizes = backend.sizes();
   if (sizes.file_bytes - sizes.in_use_bytes >= free_bytes_min) return backend.Defragment();
@@ -122,9 +130,9 @@ absl::Status Server::StartOnce() {
   ASSIGN_OR_RETURN(const auth::Options auth_options, AuthOptionsOf(config_));
   const bool initialized = base::Exists(base::PosixFiles(), config_.data_dir + "/member");
   // What says how a cluster begins counts for nothing once there is a log.
-  const auto log =
-      wal::HasLog(base::PosixFiles(),
-                  config_.wal_dir.empty() ? config_.data_dir + "/member/wal" : config_.wal_dir);
+  const std::string wal_dir =
+      config_.wal_dir.empty() ? config_.data_dir + "/member/wal" : config_.wal_dir;
+  const auto log = wal::HasLog(base::PosixFiles(), wal_dir);
   const bool has_log = log.ok() && *log;
   LOG_INFO("Initialize and start etcd server", {"data-dir", config_.data_dir},
            {"dir-type", initialized ? "member" : "empty"});
@@ -132,7 +140,8 @@ absl::Status Server::StartOnce() {
   // Before discovery, which cannot take a registration back.
   RETURN_IF_ERROR(CheckListenUrls(config_));
   RETURN_IF_ERROR(ChoosePeerLocalAddress(gates, &config_));
-  if (!has_log) RETURN_IF_ERROR(DiscoverCluster(interrupted_, &config_));
+  if (!has_log || IsUnfinishedDiscovery(config_, wal_dir))
+    RETURN_IF_ERROR(DiscoverCluster(interrupted_, &config_));
   p.url_matcher = std::make_unique<net::UrlMatcher>(has_log ? base::Duration{} : kResolvePatience,
                                                     interrupted_);
   auto cluster = InitialCluster(config_, *p.url_matcher);
