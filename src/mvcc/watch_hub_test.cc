@@ -88,6 +88,20 @@ TEST_F(WatchHubTest, AFirstWatcherAfterASnapshotGetsWhatWasWrittenUnwatched) {
   EXPECT_EQ(sink.last, 6);
 }
 
+TEST_F(WatchHubTest, ANewWatcherIsNotSyncedAtARevisionBeforeItsCreation) {
+  Open({});
+  Stream stream{.limit = SIZE_MAX};
+  SharedSink earlier(stream);
+  earlier.last = 1;
+  Watch(&earlier, "k", 0);
+  for (int i = 0; i < 600; ++i) store_->Put("k", "v");
+
+  SharedSink sink(stream);
+  const Watcher* const watcher = Watch(&sink, "k", 0);
+  while (group_->Drain()) EXPECT_EQ(group_->IsSynced(watcher), group_->revision() == 601);
+  EXPECT_TRUE(group_->IsSynced(watcher));
+}
+
 // A hundred watchers of one stream that begin in the past: the stream holds one delivery more than
 // its bound, not one for each watcher. All get everything in the end.
 TEST_F(WatchHubTest, WatchersOfOneStreamShareItsRoom) {

@@ -553,7 +553,9 @@ bool WatcherGroup::Drain(size_t history_records) {
 }
 
 bool WatcherGroup::IsSynced(const Watcher* watcher) const {
-  return watcher->state_ == Watcher::State::kCaughtUp && watcher->spec_.start_revision <= position_;
+  // One that began at the current revision may be ahead of a group that has much to drain.
+  return watcher->state_ == Watcher::State::kCaughtUp &&
+         watcher->spec_.start_revision <= position_ && watcher->next_revision_ - 1 <= position_;
 }
 
 bool WatcherGroup::IsBlocked(const Watcher* watcher) const {
