@@ -121,9 +121,9 @@ void HttpRoute::Complete(Requests::iterator request, absl::StatusOr<HttpAnswer> 
 void HttpRoute::Resolve() {
   if (resolver_.joinable()) return;
   resolver_ = std::thread([this] {
-    loop_.Post([this, found = ResolveUrl(url_)]() mutable {
+    loop_.Post([this, found = ResolveUrl(url_)] {
       resolver_.join();
-      if (found.ok()) addresses_ = *std::move(found);
+      if (found.ok()) addresses_ = *found;
       if (!addresses_.empty()) {
         addresses_fresh_until_ = loop_.Now() + kAddressLifetime;
       } else {
