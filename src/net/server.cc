@@ -86,6 +86,14 @@ class BlockingRunner {
   std::thread thread_;                            // guarded by mutex_
 };
 
+// The kernel lets such sockets be bound together as long as neither listens.
+bool Overlap(const ListeningSocket& a, const ListeningSocket& b) {
+  const auto is_wildcard = [](const ListeningSocket& socket) {
+    return socket.address.starts_with("[::]:") || socket.address.starts_with("0.0.0.0:");
+  };
+  return a.address == b.address || (a.port == b.port && (is_wildcard(a) || is_wildcard(b)));
+}
+
 // Runs `work` on the loop and waits for it. Not from a loop thread.
 void RunOn(Loop& loop, absl::AnyInvocable<void()> work) {
   struct Done {
@@ -370,9 +378,20 @@ absl::Status CheckAddresses(const std::vector<ListenAddress>& addresses, bool re
   std::vector<ListeningSocket> held;  // so that one address given twice is noticed
   std::vector<std::string> made;
   for (const ListenAddress& address : addresses) {
-    absl::StatusOr<std::vector<ListeningSocket>> sockets = ListenOn(address, reuse_port);
+    absl::StatusOr<std::vector<ListeningSocket>> sockets =
+        ListenOn(address, reuse_port, /*accept=*/false);
     if (status = sockets.status(); !status.ok()) break;
-    if (!address.path.empty()) made.push_back(address.path);
+    const bool is_unix = !address.path.empty();
+    if (is_unix) made.push_back(address.path);
+    const ListeningSocket& first = sockets->front();
+    if ((is_unix || !reuse_port) && std::any_of(held.begin(), held.end(), [&](const auto& other) {
+          return Overlap(first, other);
+        })) {
+      status = base::MakeStatus(absl::StatusCode::kAlreadyExists,
+                                "listen {} {}: bind: address already in use",
+                                is_unix ? "unix" : "tcp", first.address);
+      break;
+    }
     std::move(sockets->begin(), sockets->end(), std::back_inserter(held));
   }
   for (const std::string& path : made) ::unlink(path.c_str());

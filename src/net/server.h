@@ -90,8 +90,8 @@ class Listener {
   virtual uint32_t connections() const = 0;  // open now; thread-safe
 };
 
-// Whether one could listen on all of `addresses` now; the errors are those of Server::Listen. Opens
-// the sockets and closes them again.
+// Whether one could listen on all of `addresses` now; the errors are those of Server::Listen. No
+// connection is accepted meanwhile, which a client would take for a server that is ready.
 absl::Status CheckAddresses(const std::vector<ListenAddress>& addresses, bool reuse_port);
 
 class Server {

@@ -20,6 +20,7 @@
 #include "base/testing.h"
 #include "net/fake_host.h"
 #include "net/http.h"
+#include "net/http_client.h"
 #include "net/loop.h"
 #include "net/openssl_ptr.h"
 #include "net/tls.h"
@@ -320,6 +321,26 @@ TEST_F(ServerTest, ServesOnAPortOfTheSystemsChoice) {
   client.Send(kGet);
   EXPECT_THAT(client.Until("hello"), StartsWith("HTTP/1.1 200 OK"));
   EXPECT_EQ(listener->connections(), 1U);
+}
+
+TEST_F(ServerTest, ACheckOfAddressesFindsConflictsAndAcceptsNobody) {
+  const auto tcp = ListenAddress::Tcp;
+  const auto in_use = base::StatusIs(absl::StatusCode::kAlreadyExists);
+  const uint16_t port = Listen()->port();
+  EXPECT_THAT(CheckAddresses({tcp("127.0.0.1", port)}, false), in_use);
+  // Another loopback address, where the port is free.
+  const ListenAddress unused = tcp("127.0.0.2", port);
+  EXPECT_THAT(CheckAddresses({unused, unused}, false), in_use);
+  const ListenAddress file = ListenAddress::Unix(::testing::TempDir() + "checked.sock");
+  EXPECT_THAT(CheckAddresses({file, file}, false), in_use);
+
+  const std::jthread checker([&](const std::stop_token& stop) {
+    while (!stop.stop_requested())
+      EXPECT_OK(CheckAddresses({unused, tcp("127.0.0.3", port)}, false));
+  });
+  const Interrupt never;
+  const base::Url url = *base::ParseUrl("http://127.0.0.2:" + std::to_string(port));
+  for (int i = 0; i < 2000; ++i) ASSERT_FALSE(DialUrl(url, {}, never).ok());
 }
 
 TEST_F(ServerTest, SaysWhatIsWrongWithAnAddress) {

@@ -57,8 +57,8 @@ absl::Status ListenError(const char* network, std::string_view address, const ch
   return base::MakeStatus(code, "listen {} {}: {}: {}", network, address, call, ErrnoText(error));
 }
 
-absl::StatusOr<ListeningSocket> ListenTcp(const Bindable& bindable, bool reuse_port,
-                                          bool only_ipv6) {
+absl::StatusOr<ListeningSocket> ListenTcp(const Bindable& bindable, bool reuse_port, bool only_ipv6,
+                                          bool accept) {
   const std::string text = AddressText(bindable.storage, bindable.length);
   Fd fd(::socket(bindable.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (fd.get() < 0) return ListenError("tcp", text, "socket", errno);
@@ -82,7 +82,7 @@ absl::StatusOr<ListeningSocket> ListenTcp(const Bindable& bindable, bool reuse_p
       0) {
     return ListenError("tcp", text, "bind", errno);
   }
-  if (::listen(fd.get(), kBacklog) != 0) return ListenError("tcp", text, "listen", errno);
+  if (accept && ::listen(fd.get(), kBacklog) != 0) return ListenError("tcp", text, "listen", errno);
   sockaddr_storage bound{};
   socklen_t length = sizeof bound;
   if (::getsockname(fd.get(), reinterpret_cast<sockaddr*>(&bound), &length) != 0) {
@@ -112,7 +112,7 @@ bool IsStale(const sockaddr_un& address, socklen_t length) {
   return errno == ECONNREFUSED;
 }
 
-absl::StatusOr<ListeningSocket> ListenUnix(const std::string& path) {
+absl::StatusOr<ListeningSocket> ListenUnix(const std::string& path, bool accept) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
   if (path.size() >= sizeof address.sun_path) return ListenError("unix", path, "bind", EINVAL);
@@ -127,7 +127,7 @@ absl::StatusOr<ListeningSocket> ListenUnix(const std::string& path) {
   if (::bind(fd.get(), reinterpret_cast<const sockaddr*>(&address), length) != 0) {
     return ListenError("unix", path, "bind", errno);
   }
-  if (::listen(fd.get(), kBacklog) != 0) {
+  if (accept && ::listen(fd.get(), kBacklog) != 0) {
     const int error = errno;
     ::unlink(path.c_str());
     return ListenError("unix", path, "listen", error);
@@ -138,17 +138,18 @@ absl::StatusOr<ListeningSocket> ListenUnix(const std::string& path) {
   return socket;
 }
 
-absl::StatusOr<std::vector<ListeningSocket>> ListenLocalhost(uint16_t port, bool reuse_port) {
+absl::StatusOr<std::vector<ListeningSocket>> ListenLocalhost(uint16_t port, bool reuse_port,
+                                                             bool accept) {
   const in_addr ipv4{htonl(INADDR_LOOPBACK)};
   // With port 0 the second family may find the first one's port taken; then both start over.
   constexpr int kTries = 16;
   for (int i = 0; i < kTries; ++i) {
     std::vector<ListeningSocket> sockets;
-    auto first = ListenTcp(FromIpv4(ipv4, port), reuse_port, false);
+    auto first = ListenTcp(FromIpv4(ipv4, port), reuse_port, false, accept);
     if (!first.ok()) return first.status();
     const uint16_t chosen = first->port;
     sockets.push_back(std::move(*first));
-    auto second = ListenTcp(FromIpv6(in6addr_loopback, chosen), reuse_port, true);
+    auto second = ListenTcp(FromIpv6(in6addr_loopback, chosen), reuse_port, true, accept);
     if (second.ok()) {
       sockets.push_back(std::move(*second));
       return sockets;
@@ -174,15 +175,15 @@ std::string ErrnoText(int error) {
   return text;
 }
 
-absl::StatusOr<std::vector<ListeningSocket>> ListenOn(const ListenAddress& address,
-                                                      bool reuse_port) {
+absl::StatusOr<std::vector<ListeningSocket>> ListenOn(const ListenAddress& address, bool reuse_port,
+                                                      bool accept) {
   std::vector<ListeningSocket> sockets;
   if (!address.path.empty()) {
-    ASSIGN_OR_RETURN(ListeningSocket socket, ListenUnix(address.path));
+    ASSIGN_OR_RETURN(ListeningSocket socket, ListenUnix(address.path, accept));
     sockets.push_back(std::move(socket));
     return sockets;
   }
-  if (address.host == "localhost") return ListenLocalhost(address.port, reuse_port);
+  if (address.host == "localhost") return ListenLocalhost(address.port, reuse_port, accept);
   in_addr ipv4{};
   in6_addr ipv6{};
   std::string host = address.host;
@@ -192,18 +193,18 @@ absl::StatusOr<std::vector<ListeningSocket>> ListenOn(const ListenAddress& addre
   if (::inet_pton(AF_INET, host.c_str(), &ipv4) == 1) {
     if (ipv4.s_addr == htonl(INADDR_ANY)) {
       // As in Go, the IPv4 wildcard takes IPv6 clients too where the system can.
-      auto both = ListenTcp(FromIpv6(in6addr_any, address.port), reuse_port, false);
+      auto both = ListenTcp(FromIpv6(in6addr_any, address.port), reuse_port, false, accept);
       if (both.ok()) {
         sockets.push_back(std::move(*both));
         return sockets;
       }
     }
     ASSIGN_OR_RETURN(ListeningSocket socket,
-                     ListenTcp(FromIpv4(ipv4, address.port), reuse_port, false));
+                     ListenTcp(FromIpv4(ipv4, address.port), reuse_port, false, accept));
     sockets.push_back(std::move(socket));
   } else if (::inet_pton(AF_INET6, host.c_str(), &ipv6) == 1) {
     ASSIGN_OR_RETURN(ListeningSocket socket,
-                     ListenTcp(FromIpv6(ipv6, address.port), reuse_port, false));
+                     ListenTcp(FromIpv6(ipv6, address.port), reuse_port, false, accept));
     sockets.push_back(std::move(socket));
   } else {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,

@@ -46,8 +46,9 @@ struct ListeningSocket {
 
 // Opens the sockets for `address`: one, or two for "localhost" where both families work. With port
 // 0 both get the same port. Error texts: "listen tcp 127.0.0.1:2379: bind: address already in use".
-absl::StatusOr<std::vector<ListeningSocket>> ListenOn(const ListenAddress& address,
-                                                      bool reuse_port);
+// Without `accept` they are only bound, and refuse connections.
+absl::StatusOr<std::vector<ListeningSocket>> ListenOn(const ListenAddress& address, bool reuse_port,
+                                                      bool accept = true);
 
 // "1.2.3.4:80", "[::1]:80", the path of a unix socket or "@" for an unnamed one.
 std::string AddressText(const sockaddr_storage& address, socklen_t length);
