@@ -451,10 +451,10 @@ TEST_F(HttpTransportTest, RemovedPeersAreFreed) {
     return std::distance(std::filesystem::directory_iterator("/proc/self/fd"), {});
   };
   Endpoint one(1);
-  Endpoint two(2);
+  const std::string closed_port = Endpoint(2).url();
   const auto before = open_files();
   for (raft::NodeId id = 10; id < 30; ++id) {
-    one.transport().AddPeer(id, {two.url()});
+    one.transport().AddPeer(id, {closed_port});
     one.transport().RemovePeer(id);
   }
   const base::Duration deadline = base::SystemClock().Monotonic() + kPatience;
