@@ -153,7 +153,7 @@ def faulty_cluster(kinds, rng, args=()):
         try:
             yield made.start_new(len(kinds), programs=programs, args=["--strict-reconfig-check=false", *args])
         except AssertionError as error:
-            tails = "".join(f"\n--- {node.name}, {node.program}: {node.output()[-1500:]}" for node in made.nodes)
+            tails = "".join(f"\n--- {node.name}, {node.program}, exit status {node.process.poll()}: {node.output()[-1500:]}" for node in made.nodes)
             raise AssertionError(f"{error}{tails}") from error
         finally:
             made.isolated.clear()

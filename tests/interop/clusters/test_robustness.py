@@ -43,6 +43,7 @@ def run_round(kinds, rng, counts, folder):
             while traffic.poll() is None:
                 fault = min(rng.sample(FAULTS, len(FAULTS)), key=counts.__getitem__)
                 getattr(c, fault)(c.any_member())
+                assert not any(node.died() for node in c.nodes), f"a member ended by itself before or during a {fault}"
                 counts[fault] += 1
                 time.sleep(rng.uniform(0.3, 1.5))
         finally:
