@@ -38,9 +38,11 @@ def module(tmp_path_factory):
 
 
 @pytest.mark.parametrize("package", PACKAGES)
-def test_package_passes(module, package):
-    runs = os.environ.get("ENGRAM_KUBE_STORAGE_RUNS", "1")
-    run = subprocess.run(["go", "test", "-vet=off", "-v", f"-count={runs}", "-timeout=0", f"./{package}"], cwd=module, env=GO, capture_output=True, text=True)
-    assert run.returncode == 0, "\n".join(re.findall(r".*--- FAIL.*", run.stdout)) + (run.stdout + run.stderr)[-3000:]
-    assert "started Engram" in run.stdout
-    print(f"{package}: {run.stdout.count('--- PASS')} passed")
+def test_package_passes(module, package, tmp_path):
+    subprocess.run(["go", "test", "-vet=off", "-c", "-o", tmp_path / "tests", f"./{package}"], cwd=module, env=GO, check=True)
+    # A process for each run: some tests compare global metrics, and fail when repeated in one.
+    for number in range(1, int(os.environ.get("ENGRAM_KUBE_STORAGE_RUNS", "1")) + 1):
+        run = subprocess.run([tmp_path / "tests", "-test.v"], cwd=module / package, env=GO, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        assert run.returncode == 0, "\n".join(re.findall(r".*--- FAIL.*", run.stdout)) + run.stdout[-3000:]
+        assert "started Engram" in run.stdout
+        print(f"{package}, run {number}: {run.stdout.count('--- PASS')} passed")
