@@ -4,6 +4,7 @@ import re
 import shutil
 import struct
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -196,6 +197,7 @@ def test_a_healthy_mixed_cluster_raises_no_alarm(steps):
         assert [line for line in checker.output().splitlines() if "found different" in line] == []
 
         wait_as_leader(c, checker, "a leader")
+        time.sleep(1)  # members log a message at most 100 times a second, and the next compaction's line is needed
         checker.put("last", "1")
         # A compaction leaves a hash only on members that had finished the one before.
         revision = checker.put("last", "2")["header"]["revision"]
