@@ -18,7 +18,6 @@
 namespace maintenance {
 namespace {
 
-// Takes everything and keeps nothing.
 absl::Status OpenDeep(base::Clock& clock, const ledger::ReadableStore& store,
                       const catalog::Object& object,
                       const std::vector<vault::Identity>& identities) {
