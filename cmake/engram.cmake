@@ -15,6 +15,8 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
 else()
   # As in GCC, where it is not part of -Wconversion.
   list(APPEND ENGRAM_WARNINGS -Wno-sign-conversion)
+  # Checks ABSL_GUARDED_BY; see base/mutex.h.
+  list(APPEND ENGRAM_WARNINGS -Wthread-safety)
 endif()
 
 # Clang accepts a precompiled header only with the same threading flag, and ccache can keep one only without a timestamp.
@@ -83,14 +85,15 @@ function(engram_unite target)
 endfunction()
 
 # With a sanitizer, optimising takes three times as long as compiling without. It pays only for what the tests run in long loops or deep recursion.
-set(ENGRAM_OPTIMIZED_UNDER_SANITIZERS base wal raft bolt mvcc member vault catalog ledger depot test_support)
+set(ENGRAM_OPTIMIZED base wal raft bolt mvcc member vault catalog ledger depot test_support
+    CACHE STRING "The targets that the build type Sanitize optimises")
 
 # How our own code is compiled: warnings, and the headers above. For tests engram_compile_test.
 function(engram_compile target)
   engram_unite(${target})
   target_compile_options(${target} PRIVATE ${ENGRAM_WARNINGS})
   set(headers engram_common_headers)
-  if(ENGRAM_SANITIZE AND NOT target IN_LIST ENGRAM_OPTIMIZED_UNDER_SANITIZERS)
+  if(CMAKE_BUILD_TYPE STREQUAL "Sanitize" AND NOT target IN_LIST ENGRAM_OPTIMIZED)
     target_compile_options(${target} PRIVATE -O0)
     set(headers engram_unoptimized_headers)
   endif()
@@ -145,7 +148,7 @@ function(engram_library name)
     add_executable(${name}_test ${tests})
     target_link_libraries(${name}_test PRIVATE ${name} ${arg_TEST_DEPS} GTest::gmock GTest::gtest_main)
     if(arg_DEEP_TESTS AND ENGRAM_SANITIZE)
-      list(APPEND ENGRAM_OPTIMIZED_UNDER_SANITIZERS ${name}_test)
+      list(APPEND ENGRAM_OPTIMIZED ${name}_test)
       engram_compile(${name}_test)
     else()
       engram_compile_test(${name}_test)

@@ -29,7 +29,7 @@ ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& 
       state_(std::move(state)),
       triggers_(cluster.suspect_share),
       last_revision_at_(entered_at_) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   coverage_.Submitted(std::string(kBacklog));
   CoverLocked(state_.watched_at);
   if (state_.last_full.has_value() && !catalog::TakenWithoutQuorum(*state_.last_full)) {
@@ -38,7 +38,7 @@ ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& 
 }
 
 StateFile ActiveTimeline::state() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return state_;
 }
 
@@ -48,7 +48,7 @@ void ActiveTimeline::Report(AgentState* out) {
   out->stores = writer_->depot->states();
   out->spool_bytes = writer_->depot->spool_bytes();
 
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   out->archived_revision = state_.archive.revision;
   SettleCoverageLocked();
   if (!state_.last_full.has_value()) return;
@@ -65,26 +65,26 @@ void ActiveTimeline::Report(AgentState* out) {
 }
 
 void ActiveTimeline::OnMark(const capture::HistoryMark& now) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   state_.mark.revision = std::max(state_.mark.revision, now.revision);
   state_.mark.raft_index = std::max(state_.mark.raft_index, now.raft_index);
   state_.mark.quorum = now.quorum;
 }
 
 void ActiveTimeline::OnStoredSnapshot(const catalog::Object& snapshot) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   newest_stored_ = snapshot;
 }
 
 void ActiveTimeline::OnDistrusted(const catalog::Object& snapshot) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (state_.last_full.has_value() && state_.last_full->name == snapshot.FirstName()) {
     state_.last_full->suspect = snapshot.suspect;
   }
 }
 
 capture::ArchivePosition ActiveTimeline::ResumeArchive() {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (state_.archive.revision != 0) return state_.archive;
   // After the last snapshot, where there is one: else what came since would be in neither.
   const std::optional<catalog::Object>& last = state_.last_full;
@@ -101,7 +101,7 @@ capture::ArchivePosition ActiveTimeline::ResumeArchive() {
 void ActiveTimeline::OnRevision(const capture::WholeRevision& revision, uint64_t member_id) {
   const int64_t number = revision.view.revision;
   const base::Duration now = clock_.Monotonic();
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (std::exchange(archive_member_, member_id) != member_id) archive_rows_.Clear();
   archive_rows_.Append(number, revision.digest);
   state_.mark.revision = std::max(state_.mark.revision, number);
@@ -114,19 +114,19 @@ void ActiveTimeline::OnRevision(const capture::WholeRevision& revision, uint64_t
 }
 
 bool ActiveTimeline::TakeWritesResumed() {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return std::exchange(writes_resumed_, false);
 }
 
 void ActiveTimeline::OnSubmitted(std::string name) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   SettleCoverageLocked();
   coverage_.Submitted(std::move(name));
 }
 
 bool ActiveTimeline::OnWatched(const capture::ArchivePosition& position, catalog::Time at) {
   writer_->depot->SetWatched({.revision = position.revision, .at = at});
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   state_.watched_at = at;
   if (position.revision == state_.archive.revision) return false;
   state_.archive = position;
@@ -134,13 +134,13 @@ bool ActiveTimeline::OnWatched(const capture::ArchivePosition& position, catalog
 }
 
 void ActiveTimeline::OnCovered(catalog::Time at) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   CoverLocked(at);
 }
 
 std::optional<catalog::Hole> ActiveTimeline::SkipArchiveTo(int64_t revision,
                                                            const catalog::Object& snapshot) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   catalog::Hole gap{
       .timeline = id_,
       .first_revision = state_.archive.revision + 1,
@@ -157,19 +157,19 @@ std::optional<catalog::Hole> ActiveTimeline::SkipArchiveTo(int64_t revision,
 }
 
 void ActiveTimeline::RequestSnapshot(std::string why) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   triggers_.Want(std::move(why));
 }
 
 void ActiveTimeline::OnAuthVersion(const std::string& version) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (version != state_.auth_version) triggers_.Want("users or roles changed");
 }
 
 bool ActiveTimeline::SnapshotIsDue() const {
   if (writer_->depot->SnapshotWanted()) return true;
   const catalog::Time now = clock_.Wall();
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (!triggers_.why().empty() || !state_.last_full.has_value()) return true;
   const catalog::Object& last = *state_.last_full;
   if (catalog::IsDistrusted(last)) return true;
@@ -180,12 +180,12 @@ bool ActiveTimeline::SnapshotIsDue() const {
 }
 
 bool ActiveTimeline::has_quorum() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return state_.mark.quorum;
 }
 
 std::optional<catalog::Object> ActiveTimeline::BeginSnapshot() {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   triggers_.Begin();
   const std::optional<catalog::Object>& own = state_.last_full;
   if (!own.has_value()) return newest_stored_;
@@ -207,17 +207,17 @@ std::string ActiveTimeline::UnstoredSuspicion() const {
 }
 
 void ActiveTimeline::EndSnapshot(bool taken) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   triggers_.End(taken);
 }
 
 bool ActiveTimeline::WithArchiveWitness(absl::FunctionRef<bool(const Witness&)> use) const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return use({.name = "archive", .member_id = archive_member_, .rows = &archive_rows_});
 }
 
 void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::string& auth_version) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   state_.last_full = snapshot;
   state_.auth_version = auth_version;
   state_.history_break.reset();

@@ -6,11 +6,9 @@
 
 #include <cstdint>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/functional/function_ref.h"
 #include "agent/proofs.h"
 #include "agent/results.h"
@@ -18,6 +16,7 @@
 #include "agent/stored_coverage.h"
 #include "agent/timeline_writers.h"
 #include "agent/triggers.h"
+#include "base/mutex.h"
 #include "capture/assembler.h"
 #include "config/config.h"
 
@@ -86,7 +85,7 @@ class ActiveTimeline {
   const std::shared_ptr<TimelineWriter> writer_;
   const base::Duration entered_at_;  // by the steady clock
 
-  mutable std::mutex mutex_;
+  mutable base::Mutex mutex_;
   StateFile state_ ABSL_GUARDED_BY(mutex_);
   StoredCoverage coverage_ ABSL_GUARDED_BY(mutex_);  // by the steady clock
   SnapshotTriggers triggers_ ABSL_GUARDED_BY(mutex_);

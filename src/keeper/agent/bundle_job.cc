@@ -31,7 +31,7 @@ absl::StatusOr<BundleResult> BundleJob::Take() {
   if (context_.cluster.bundle.paths.empty()) {
     return absl::FailedPreconditionError("the configuration names no bundle paths");
   }
-  const std::lock_guard taking(taking_mutex_);
+  const base::MutexLock taking(taking_mutex_);
   const base::Duration began = context_.env.clock.Monotonic();
   absl::StatusOr<BundleResult> result = TakeLocked();
   due_ = began + (result.ok() ? context_.cluster.bundle.every : kBundleRetryAfter);
@@ -84,7 +84,7 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
     return submitted;
   }
 
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   kubernetes_version_ = result.report.kubernetes_version;
   certificate_expiry_days_ = result.report.first_expiry_days;
   return result;
@@ -108,12 +108,12 @@ void BundleJob::Log(const absl::StatusOr<BundleResult>& result) const {
 }
 
 std::string BundleJob::kubernetes_version() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return kubernetes_version_;
 }
 
 void BundleJob::Report(AgentState* out) const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   out->certificate_expiry_days = certificate_expiry_days_;
 }
 

@@ -5,16 +5,15 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
-#include <mutex>
 #include <optional>
 #include <set>
 #include <string>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
 #include "agent/context.h"
 #include "agent/results.h"
 #include "agent/timeline_tracker.h"
+#include "base/mutex.h"
 
 namespace agent {
 
@@ -44,8 +43,8 @@ class BundleJob {
   const std::function<std::set<std::string>()> encryptions_;
   std::atomic<base::Duration> due_{base::Duration(0)};  // by the steady clock
 
-  std::mutex taking_mutex_;  // held while one is taken
-  mutable std::mutex mutex_;
+  base::Mutex taking_mutex_;  // held while one is taken
+  mutable base::Mutex mutex_;
   std::string kubernetes_version_ ABSL_GUARDED_BY(mutex_);
   std::optional<int64_t> certificate_expiry_days_ ABSL_GUARDED_BY(mutex_);
 };

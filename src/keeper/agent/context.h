@@ -1,14 +1,13 @@
 // What all parts of one cluster's agent share. Constant; any thread.
 #pragma once
 
-#include <mutex>
 #include <string>
 #include <string_view>
 
-#include "absl/base/thread_annotations.h"
 #include "agent/scheduler.h"
 #include "base/files.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "config/config.h"
 #include "repository/setup.h"
 
@@ -41,7 +40,7 @@ class JobError {
 
   // Empty: there is none.
   void Set(const std::string& error) {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     if (!error.empty() && error != error_) {
       LOG_WARN("backups are interrupted", {"cluster", cluster_}, {"error", error});
     }
@@ -49,13 +48,13 @@ class JobError {
   }
   // Appends it to a list that semicolons separate.
   void AppendTo(std::string* errors) const {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     if (!error_.empty()) errors->append(errors->empty() ? "" : "; ").append(error_);
   }
 
  private:
   const std::string& cluster_;
-  mutable std::mutex mutex_;
+  mutable base::Mutex mutex_;
   std::string error_ ABSL_GUARDED_BY(mutex_);
 };
 

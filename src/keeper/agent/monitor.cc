@@ -114,7 +114,7 @@ base::Duration Monitor::Step() {
       AskCluster(context_.env, context_.cluster, &opened_);
   call_at_ = clock.Monotonic() + kAskClusterEvery;
 
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   evidence_.cluster = std::move(cluster);
   if (!read) return kStepEvery;
   if (stores.ok()) {
@@ -180,7 +180,7 @@ AgentReport Monitor::report() {
   const AgentState& state = out.state;
   Evidence evidence;
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     evidence = evidence_;
     if (!stores_lost_data_) evidence.daemon_rpo = state.uncovered_for;
   }
@@ -196,7 +196,7 @@ AgentReport Monitor::report() {
 }
 
 void Monitor::OnDrill(const DrillResult& result) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   evidence_.scheduled_drill = result;
 }
 

@@ -4,16 +4,15 @@
 
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
 #include "agent/context.h"
 #include "agent/results.h"
 #include "agent/timeline_tracker.h"
 #include "agent/verdict.h"
+#include "base/mutex.h"
 #include "capture/cluster.h"
 #include "config/config.h"
 #include "repository/setup.h"
@@ -71,7 +70,7 @@ class Monitor {
   };
   std::optional<Delivered> delivered_;
 
-  std::mutex mutex_;
+  base::Mutex mutex_;
   Evidence evidence_ ABSL_GUARDED_BY(mutex_);
   // The stores lacked what the daemon had put there, so its own measure of the RPO is void.
   bool stores_lost_data_ ABSL_GUARDED_BY(mutex_) = false;

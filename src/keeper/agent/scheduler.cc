@@ -10,7 +10,7 @@ namespace agent {
 
 void Scheduler::Add(Job job) {
   const base::Duration due = clock_.Monotonic() + job.first_after;
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   Entry& entry = entries_.emplace_back(Entry{.job = std::move(job), .due = due});
   if (running_) entry.thread = std::thread([this, &entry] { Work(entry.job); });
 }
@@ -18,10 +18,10 @@ void Scheduler::Add(Job job) {
 void Scheduler::Run() {
   CHECK(threads_);
   {
-    std::unique_lock lock(mutex_);
+    const base::MutexLock lock(mutex_);
     running_ = true;
     for (Entry& entry : entries_) entry.thread = std::thread([this, &entry] { Work(entry.job); });
-    stopped_.wait(lock, [this] { return stopping_.load(); });
+    stopped_.wait(mutex_, [this] { return stopping_.load(); });
   }
   // A step that is still under way may add jobs, which come after it.
   for (size_t i = 0; Entry* entry = EntryAt(i); ++i) entry->thread.join();
@@ -53,20 +53,20 @@ void Scheduler::RunDue() {
 }
 
 Scheduler::Entry* Scheduler::EntryAt(size_t index) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return index < entries_.size() ? &entries_[index] : nullptr;
 }
 
 void Scheduler::Stop() {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   stopping_ = true;
   stopped_.notify_all();
 }
 
 bool Scheduler::Sleep(base::Duration time) {
   if (!threads_ || time <= base::Duration(0)) return stopping_;
-  std::unique_lock lock(mutex_);
-  return stopped_.wait_for(lock, time, [this] { return stopping_.load(); });
+  const base::MutexLock lock(mutex_);
+  return stopped_.wait_for(mutex_, time, [this] { return stopping_.load(); });
 }
 
 }  // namespace agent

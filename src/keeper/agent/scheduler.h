@@ -7,11 +7,10 @@
 #include <condition_variable>
 #include <deque>
 #include <functional>
-#include <mutex>
 #include <thread>
 
-#include "absl/base/thread_annotations.h"
 #include "base/clock.h"
+#include "base/mutex.h"
 
 namespace agent {
 
@@ -59,8 +58,8 @@ class Scheduler {
   const base::Clock& clock_;
   const bool threads_;
   std::atomic<bool> stopping_ = false;  // set under mutex_
-  std::mutex mutex_;
-  std::condition_variable stopped_;
+  base::Mutex mutex_;
+  std::condition_variable_any stopped_;
   std::deque<Entry> entries_ ABSL_GUARDED_BY(mutex_);  // never removed, so addresses are stable
   bool running_ ABSL_GUARDED_BY(mutex_) = false;
 };

@@ -40,8 +40,8 @@ SnapshotJob::SnapshotJob(const Context& context, TimelineTracker& tracker, Timel
 base::Duration SnapshotJob::Step() {
   const base::Clock& clock = context_.env.clock;
   // One that is under way may be the one that is due.
-  const std::unique_lock taking(taking_mutex_, std::try_to_lock);
-  if (!taking.owns_lock()) return kPollEvery;
+  if (!taking_mutex_.try_lock()) return kPollEvery;
+  const base::MutexLock taking(taking_mutex_, std::adopt_lock);
   if (clock.Monotonic() >= poll_at_ && !tracker_.current()->SnapshotIsDue()) {
     PollCluster();
     poll_at_ = clock.Monotonic() + kPollClusterEvery;
@@ -79,7 +79,7 @@ void SnapshotJob::PollCluster() {
 }
 
 absl::StatusOr<BackupResult> SnapshotJob::Take(const SnapshotProgress& progress) {
-  const std::lock_guard taking(taking_mutex_);
+  const base::MutexLock taking(taking_mutex_);
   return TakeLocked(progress);
 }
 
@@ -301,13 +301,13 @@ absl::Status SnapshotJob::Submit(const ActiveTimeline& timeline, const capture::
     LOG_WARN("cannot save the snapshot's row digests; the next one may stay unproven",
              {"cluster", context_.cluster.name}, {"error", saved});
   }
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   encryptions_ = full.examination.encryptions;
   return absl::OkStatus();
 }
 
 std::set<std::string> SnapshotJob::encryptions() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return encryptions_;
 }
 

@@ -5,17 +5,16 @@
 
 #include <atomic>
 #include <functional>
-#include <mutex>
 #include <optional>
 #include <set>
 #include <string>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
 #include "agent/context.h"
 #include "agent/results.h"
 #include "agent/source_throttle.h"
 #include "agent/timeline_tracker.h"
+#include "base/mutex.h"
 #include "capture/full.h"
 
 namespace agent {
@@ -69,9 +68,9 @@ class SnapshotJob {
   base::Duration poll_at_{0};
   bool auth_failure_logged_ = false;
 
-  std::mutex taking_mutex_;  // held while one is taken; before the tracker's
+  base::Mutex taking_mutex_;  // held while one is taken; before the tracker's
   SourceThrottle throttle_;
-  mutable std::mutex mutex_;
+  mutable base::Mutex mutex_;
   std::set<std::string> encryptions_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -49,7 +49,7 @@ void SourceThrottle::OnPause(bool paused, const std::string& why) {
     LOG_INFO("snapshot resumed", {"cluster", context_.cluster.name}, {"member", endpoint_},
              {"why", why});
   }
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   paused_ = paused;
   pauses_ += paused;
 }
@@ -65,14 +65,14 @@ std::string SourceThrottle::End() {
              {"cluster", context_.cluster.name}, {"member", endpoint_},
              {"error", watch->unwatched()});
   }
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   paused_ = false;
   paused_for_ += watch->paused();
   return watch->Summary();
 }
 
 void SourceThrottle::Report(AgentState* out) const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   out->paused = paused_;
   out->pauses = pauses_;
   out->paused_for = paused_for_;

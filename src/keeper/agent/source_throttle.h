@@ -5,14 +5,13 @@
 #include <cstdint>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <set>
 #include <string>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "agent/context.h"
 #include "agent/results.h"
+#include "base/mutex.h"
 #include "capture/source_health.h"
 
 namespace agent {
@@ -39,7 +38,7 @@ class SourceThrottle {
   std::map<std::string, capture::Vitals> vitals_;  // by endpoint, after its last snapshot
   std::set<std::string> unwatched_;                // whose missing metrics were logged
 
-  mutable std::mutex mutex_;
+  mutable base::Mutex mutex_;
   bool paused_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t pauses_ ABSL_GUARDED_BY(mutex_) = 0;
   base::Duration paused_for_ ABSL_GUARDED_BY(mutex_){0};

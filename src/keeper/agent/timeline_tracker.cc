@@ -21,7 +21,7 @@ constexpr base::Duration kStoresPatience = std::chrono::seconds(10);
 }  // namespace
 
 absl::Status TimelineTracker::Attach() {
-  const std::lock_guard lock(history_mutex_);
+  const base::MutexLock lock(history_mutex_);
   ASSIGN_OR_RETURN(cluster_, repository::OpenCluster(context_.env, context_.cluster));
   const absl::StatusOr<StateFile> remembered =
       LoadState(context_.env.files, StatePath(context_.config.state_dir, context_.cluster.name));
@@ -38,17 +38,17 @@ absl::Status TimelineTracker::Attach() {
 }
 
 std::shared_ptr<ActiveTimeline> TimelineTracker::current() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return current_;
 }
 
 absl::Status TimelineTracker::Check() {
-  const std::lock_guard lock(history_mutex_);
+  const base::MutexLock lock(history_mutex_);
   return CheckLocked();
 }
 
 absl::Status TimelineTracker::OnDiverged(const ActiveTimeline& ended, const std::string& why) {
-  const std::lock_guard lock(history_mutex_);
+  const base::MutexLock lock(history_mutex_);
   return current().get() == &ended ? Choose(ended.state(), why) : CheckLocked();
 }
 
@@ -133,7 +133,7 @@ absl::Status TimelineTracker::Enter(const TimelineChoice& choice) {
                                                   std::move(writer), state);
   if (!choice.why.empty()) entered->RequestSnapshot(choice.why);
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     current_ = std::move(entered);
   }
   Save();
@@ -161,27 +161,27 @@ absl::Status TimelineTracker::ObserveStores() {
 }
 
 RetentionRun TimelineTracker::retention() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return retention_;
 }
 
 void TimelineTracker::SetRetention(const RetentionRun& run) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   retention_ = run;
 }
 
 maintenance::ClockState TimelineTracker::clock() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return clock_;
 }
 
 void TimelineTracker::SetClock(const maintenance::ClockState& state) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   clock_ = state;
 }
 
 void TimelineTracker::Save() {
-  const std::lock_guard lock(save_mutex_);
+  const base::MutexLock lock(save_mutex_);
   StateFile state = current()->state();
   state.retention = retention();
   state.clock = clock();

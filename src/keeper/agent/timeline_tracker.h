@@ -4,17 +4,16 @@
 
 #include <atomic>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "agent/active_timeline.h"
 #include "agent/context.h"
 #include "agent/history.h"
 #include "agent/timeline_writers.h"
+#include "base/mutex.h"
 #include "capture/cluster.h"
 
 namespace agent {
@@ -62,9 +61,9 @@ class TimelineTracker {
   std::atomic<bool> superseded_ = false;       // the stores have a later timeline
 
   // In the order in which they are taken.
-  std::mutex history_mutex_;  // held while the timeline is checked or chosen
-  std::mutex save_mutex_;     // so that no older state overwrites a newer one
-  mutable std::mutex mutex_;
+  base::Mutex history_mutex_;  // held while the timeline is checked or chosen
+  base::Mutex save_mutex_;     // so that no older state overwrites a newer one
+  mutable base::Mutex mutex_;
   std::shared_ptr<ActiveTimeline> current_ ABSL_GUARDED_BY(mutex_);
   RetentionRun retention_ ABSL_GUARDED_BY(mutex_);
   maintenance::ClockState clock_ ABSL_GUARDED_BY(mutex_);

@@ -23,7 +23,7 @@ absl::Status TimelineWriters::Open() {
         id, repository::ProvenWriterId(context_.env, context_.config, context_.cluster, readable));
   }
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     stores_ = std::move(stores);
     writer_id_ = std::move(id);
   }
@@ -45,7 +45,7 @@ absl::Status TimelineWriters::ResumeSpools() {
 }
 
 std::string TimelineWriters::writer_id() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return writer_id_;
 }
 
@@ -59,7 +59,7 @@ bool TimelineWriters::HasSpool(const catalog::Timeline& timeline) const {
 
 absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Of(
     const catalog::Timeline& timeline) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   CHECK(!writer_id_.empty());
   if (const auto open = writers_.find(timeline); open != writers_.end()) return open->second;
 
@@ -88,7 +88,7 @@ absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Of(
 
 absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Started(
     const catalog::Timeline& timeline, const std::string& why) {
-  const std::lock_guard lock(start_mutex_);
+  const base::MutexLock lock(start_mutex_);
   ASSIGN_OR_RETURN(auto writer, Of(timeline));
   if (writer->log->last_seq() > 0) return writer;
   RETURN_IF_ERROR(writer->depot->Note(
@@ -98,21 +98,21 @@ absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Started(
 }
 
 void TimelineWriters::CloseUnused() {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   std::erase_if(writers_, [](const auto& entry) {
     return entry.second.use_count() == 1 && entry.second->depot->spool_bytes() == 0;
   });
 }
 
 void TimelineWriters::StepUploads() {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   for (const auto& [timeline, writer] : writers_) writer->depot->Step();
 }
 
 std::string TimelineWriters::NewName(TimelineWriter& writer, std::string_view stem,
                                      std::string_view ending) {
   const uint64_t records = writer.log->last_seq();
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   // The log grows only once a store has the object before this one.
   uint64_t& number = last_numbers_[std::string(ending)];
   number = std::max(number + 1, records);
@@ -130,7 +130,7 @@ absl::Status TimelineWriters::WaitStored(const std::string& name, base::Duration
   size_t opened = 0;
   absl::Status unopened;
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     for (const repository::OpenedStore& store : stores_) {
       if (store.store != nullptr) {
         ++opened;

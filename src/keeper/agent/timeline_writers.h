@@ -4,16 +4,15 @@
 #include <cstdint>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "agent/context.h"
+#include "base/mutex.h"
 #include "depot/depot.h"
 #include "ledger/log.h"
 
@@ -58,12 +57,12 @@ class TimelineWriters {
   std::string SpoolOf(const catalog::Timeline& timeline) const;
 
   const Context& context_;
-  mutable std::mutex mutex_;  // held while a writer is opened, so that there is one a timeline
+  mutable base::Mutex mutex_;  // held while a writer is opened, so that there is one a timeline
   std::vector<repository::OpenedStore> stores_ ABSL_GUARDED_BY(mutex_);
   std::string writer_id_ ABSL_GUARDED_BY(mutex_);  // empty until it is settled
   std::map<catalog::Timeline, std::shared_ptr<TimelineWriter>> writers_ ABSL_GUARDED_BY(mutex_);
   std::map<std::string, uint64_t, std::less<>> last_numbers_ ABSL_GUARDED_BY(mutex_);  // by ending
-  std::mutex start_mutex_;  // held while a log is started; taken before mutex_
+  base::Mutex start_mutex_;  // held while a log is started; taken before mutex_
 };
 
 }  // namespace agent

@@ -97,7 +97,7 @@ absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Only(const std::string&
 
 absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Connect(client::Options options) {
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     options.password = password_;
   }
   auto client = network_.Connect(options);
@@ -108,7 +108,7 @@ absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Connect(client::Options
   ASSIGN_OR_RETURN(const std::string renewed, read_password_());
   if (renewed == options.password) return client;
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     options.password = password_ = renewed;
   }
   return network_.Connect(std::move(options));
@@ -117,14 +117,14 @@ absl::StatusOr<std::unique_ptr<client::Client>> Cluster::Connect(client::Options
 absl::StatusOr<std::shared_ptr<client::Client>> Cluster::ClientOf(const std::string& endpoint,
                                                                   base::Duration timeout) {
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     if (const auto known = clients_.find(endpoint); known != clients_.end()) return known->second;
   }
   client::Options options = options_;
   options.endpoints = {endpoint};
   options.dial_timeout = timeout;
   ASSIGN_OR_RETURN(std::shared_ptr<client::Client> client, Connect(std::move(options)));
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   clients_[endpoint] = client;
   return client;
 }
@@ -140,7 +140,7 @@ MemberState Cluster::Ask(const std::string& endpoint, base::Duration timeout, bo
     // Without a quorum the client is kept: its token could not be replaced.
     if (state.quorum.ok() || IsUnreachable(state.quorum)) return state;
   }
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   clients_.erase(endpoint);
   return state;
 }
@@ -160,7 +160,7 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
   const base::Duration began = network_.Monotonic();
   bool once = false;
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     once = quorum_missed_at_.has_value() && began - *quorum_missed_at_ < kQuorumMissedFor;
   }
   base::Duration round = once || endpoints().size() == 1 ? timeout : std::min(timeout, kFirstRound);
@@ -178,7 +178,7 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
     }
 
     const bool missed = found == members.end() && HistoryOf(members).ok();
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     quorum_endpoint_ = found == members.end() ? "" : found->endpoint;
     quorum_missed_at_ = missed ? std::optional(network_.Monotonic()) : std::nullopt;
     return members;
@@ -192,7 +192,7 @@ absl::StatusOr<HistoryMark> Cluster::Now(base::Duration timeout) {
 absl::StatusOr<std::string> Cluster::AuthVersion(base::Duration timeout) {
   std::string endpoint;
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     endpoint = quorum_endpoint_;
   }
   if (endpoint.empty()) return absl::UnavailableError("the cluster has no quorum");

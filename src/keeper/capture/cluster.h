@@ -7,15 +7,14 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
+#include "base/mutex.h"
 #include "capture/network.h"
 #include "capture/timeline.h"
 #include "client/client.h"
@@ -93,7 +92,7 @@ class Cluster {
   const client::Options options_;
   const PasswordSource read_password_;
   std::unique_ptr<client::Client> any_;
-  std::mutex mutex_;
+  base::Mutex mutex_;
   std::string password_ ABSL_GUARDED_BY(mutex_);
   std::map<std::string, std::shared_ptr<client::Client>> clients_ ABSL_GUARDED_BY(mutex_);
   std::string quorum_endpoint_ ABSL_GUARDED_BY(mutex_);  // empty: the last survey found no quorum

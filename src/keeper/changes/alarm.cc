@@ -179,7 +179,7 @@ DeletionWatch::DeletionWatch(base::Files& files, std::string path, uint32_t thre
 void DeletionWatch::OnRevision(const catalog::Timeline& timeline,
                                const events::RevisionView& revision) {
   if (threshold_ == 0) return;
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (std::string name = timeline.Name(); name != timeline_) {
     timeline_ = std::move(name);
     revision_ = resumed_until_ = 0;
@@ -190,8 +190,10 @@ void DeletionWatch::OnRevision(const catalog::Timeline& timeline,
   if (revision.revision <= revision_) return;
   revision_ = revision.revision;
 
-  const absl::Status read = ForEachEvent(
-      revision, [&](const Event& event) { event.deleted ? OnDelete(event) : OnPut(event); });
+  const absl::Status read =
+      ForEachEvent(revision, [&](const Event& event) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+        event.deleted ? OnDelete(event) : OnPut(event);
+      });
   if (!read.ok()) LOG_WARN("cannot count a revision's deletions", {"error", read});
   if (!std::exchange(raised_, false)) return;
   LOG_WARN("mass deletion", {"timeline", timeline_}, {"what", AlarmText(alarms_.back())});
@@ -304,12 +306,12 @@ absl::Status DeletionWatch::Save() {
 }
 
 absl::Status DeletionWatch::Flush() {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return unsaved_ ? Save() : absl::OkStatus();
 }
 
 std::vector<MassDeletion> DeletionWatch::alarms() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return alarms_;
 }
 

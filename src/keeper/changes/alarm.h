@@ -8,16 +8,15 @@
 #include <cstdint>
 #include <deque>
 #include <map>
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <unordered_set>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/files.h"
+#include "base/mutex.h"
 #include "changes/archive.h"
 #include "changes/describe.h"
 
@@ -88,7 +87,7 @@ class DeletionWatch {
   const std::string path_;
   const uint32_t threshold_;
 
-  mutable std::mutex mutex_;
+  mutable base::Mutex mutex_;
   std::vector<MassDeletion> alarms_ ABSL_GUARDED_BY(mutex_);
   bool unsaved_ ABSL_GUARDED_BY(mutex_) = false;
   bool raised_ ABSL_GUARDED_BY(mutex_) = false;  // by the current revision

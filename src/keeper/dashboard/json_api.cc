@@ -361,15 +361,15 @@ bool JsonApi::IsFresh(const std::shared_ptr<const Loaded>& loaded) const {
 std::shared_ptr<const JsonApi::Loaded> JsonApi::Load(const config::Cluster& cluster) {
   Slot& slot = slots_.at(cluster.name);
   // A store that hangs must not take every worker from the other clusters.
-  std::unique_lock lock(slot.mutex, std::defer_lock);
   const base::Duration give_up = source_.env.clock.Monotonic() + kCatalogWaitMax;
-  while (!lock.try_lock()) {
+  while (!slot.mutex.try_lock()) {
     if (source_.env.clock.Monotonic() > give_up) {
       return std::make_shared<const Loaded>(
           Loaded{absl::UnavailableError("the stores are slow to respond; try again")});
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
+  const base::MutexLock lock(slot.mutex, std::adopt_lock);
   if (IsFresh(slot.loaded)) return slot.loaded;
   slot.loaded.reset();
   const base::Duration began = source_.env.clock.Monotonic();
@@ -383,8 +383,9 @@ std::shared_ptr<const JsonApi::Loaded> JsonApi::Load(const config::Cluster& clus
 
 void JsonApi::DropStaleCatalogs() {
   for (auto& [name, slot] : slots_) {
-    const std::unique_lock lock(slot.mutex, std::try_to_lock);
-    if (lock.owns_lock() && !IsFresh(slot.loaded)) slot.loaded.reset();
+    if (!slot.mutex.try_lock()) continue;
+    const base::MutexLock lock(slot.mutex, std::adopt_lock);
+    if (!IsFresh(slot.loaded)) slot.loaded.reset();
   }
 }
 

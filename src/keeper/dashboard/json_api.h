@@ -5,13 +5,12 @@
 #include <atomic>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
+#include "base/mutex.h"
 #include "config/config.h"
 #include "ops/backups.h"
 #include "ops/context.h"
@@ -55,7 +54,7 @@ class JsonApi {
     base::Duration ended{0};
   };
   struct Slot {
-    std::mutex mutex;  // held while the catalog is loaded
+    base::Mutex mutex;  // held while the catalog is loaded
     std::shared_ptr<const Loaded> loaded ABSL_GUARDED_BY(mutex);
   };
 

@@ -17,7 +17,7 @@ Workers::Workers(size_t threads, std::function<void()> idle) : idle_(std::move(i
 }
 
 bool Workers::TryRun(std::function<void()> job) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (stopping_ || queue_.size() >= kQueueLengthMax) return false;
   queue_.push_back(std::move(job));
   wake_.notify_one();
@@ -26,7 +26,7 @@ bool Workers::TryRun(std::function<void()> job) {
 
 void Workers::Stop() {
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     stopping_ = true;
   }
   wake_.notify_all();
@@ -38,8 +38,8 @@ void Workers::Work() {
   while (true) {
     std::function<void()> job = idle_;
     {
-      std::unique_lock lock(mutex_);
-      wake_.wait_for(lock, kIdleEvery, [this] { return stopping_ || !queue_.empty(); });
+      const base::MutexLock lock(mutex_);
+      if (!stopping_ && queue_.empty()) wake_.wait_for(mutex_, kIdleEvery);
       if (!queue_.empty()) {
         job = std::move(queue_.front());
         queue_.pop_front();

@@ -5,11 +5,10 @@
 #include <cstddef>
 #include <deque>
 #include <functional>
-#include <mutex>
 #include <thread>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
+#include "base/mutex.h"
 
 namespace dashboard {
 
@@ -28,8 +27,8 @@ class Workers {
   void Work();
 
   const std::function<void()> idle_;
-  std::mutex mutex_;
-  std::condition_variable wake_;
+  base::Mutex mutex_;
+  std::condition_variable_any wake_;
   std::deque<std::function<void()>> queue_ ABSL_GUARDED_BY(mutex_);
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::vector<std::thread> threads_;

@@ -11,7 +11,7 @@ WorkQueue::WorkQueue() : thread_([this] { Run(); }) {}
 
 WorkQueue::~WorkQueue() {
   {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     stopping_ = true;
   }
   changed_.notify_all();
@@ -19,7 +19,7 @@ WorkQueue::~WorkQueue() {
 }
 
 bool WorkQueue::Add(Item item) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (waiting_.size() >= kWaitingMax) return false;
   waiting_.push_back(std::move(item));
   changed_.notify_all();
@@ -29,9 +29,9 @@ bool WorkQueue::Add(Item item) {
 void WorkQueue::Run() {
   // A member on the same machine goes first. This fails only if the priority is lower already.
   repository::StepBack();
-  std::unique_lock lock(mutex_);
+  const base::MutexLock lock(mutex_);
   while (true) {
-    changed_.wait(lock, [this] { return stopping_ || !waiting_.empty(); });
+    while (!stopping_ && waiting_.empty()) changed_.wait(mutex_);
     if (waiting_.empty()) return;
 
     std::list<Item> batch;
@@ -45,12 +45,12 @@ void WorkQueue::Run() {
     }
     const bool runs = wanted && !stopping_;
 
-    lock.unlock();
+    mutex_.unlock();
     std::optional<Response> response;
     if (runs) response = batch.front().work();
     for (const Item& item : batch) item.done(response.has_value() ? &*response : nullptr);
     batch.clear();
-    lock.lock();
+    mutex_.lock();
   }
 }
 

@@ -6,11 +6,10 @@
 #include <cstddef>
 #include <functional>
 #include <list>
-#include <mutex>
 #include <string>
 #include <thread>
 
-#include "absl/base/thread_annotations.h"
+#include "base/mutex.h"
 
 namespace http_api {
 
@@ -42,8 +41,8 @@ class WorkQueue {
  private:
   void Run();
 
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  base::Mutex mutex_;
+  std::condition_variable_any changed_;
   std::list<Item> waiting_ ABSL_GUARDED_BY(mutex_);
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread thread_;

@@ -3,12 +3,12 @@
 namespace ops {
 
 std::vector<Message> Messages::all() const {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   return messages_;
 }
 
 void Messages::Add(Message message) {
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   if (listener_) listener_(message);
   messages_.push_back(std::move(message));
 }

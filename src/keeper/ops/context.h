@@ -8,12 +8,11 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
-#include <mutex>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
+#include "base/mutex.h"
 #include "catalog/breaks.h"
 #include "config/config.h"
 #include "ops/error.h"
@@ -44,7 +43,7 @@ class Messages {
   void Add(Message message);
 
   const std::function<void(const Message&)> listener_;
-  mutable std::mutex mutex_;
+  mutable base::Mutex mutex_;
   std::vector<Message> messages_ ABSL_GUARDED_BY(mutex_);
 };
 

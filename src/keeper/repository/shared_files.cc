@@ -8,10 +8,9 @@
 #include <cerrno>
 #include <cstring>
 #include <memory>
-#include <mutex>
 #include <utility>
 
-#include "absl/base/thread_annotations.h"
+#include "base/mutex.h"
 #include "base/status.h"
 
 namespace repository {
@@ -35,7 +34,7 @@ absl::Status InheritOwner(const std::string& path) {
 class OwnerInheritingFiles final : public base::Files {
  public:
   void Share(std::vector<std::string> prefixes, std::string private_prefix) {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     prefixes_ = std::move(prefixes);
     private_prefix_ = std::move(private_prefix);
   }
@@ -71,14 +70,14 @@ class OwnerInheritingFiles final : public base::Files {
 
  private:
   bool IsNewAndShared(const std::string& path) {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     return std::any_of(prefixes_.begin(), prefixes_.end(),
                        [&](const std::string& prefix) { return path.starts_with(prefix); }) &&
            !path.starts_with(private_prefix_) && !base::Exists(real_, path);
   }
 
   base::Files& real_ = base::PosixFiles();
-  std::mutex mutex_;
+  base::Mutex mutex_;
   std::vector<std::string> prefixes_ ABSL_GUARDED_BY(mutex_);
   std::string private_prefix_ ABSL_GUARDED_BY(mutex_);
 };

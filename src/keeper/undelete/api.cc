@@ -4,13 +4,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <mutex>
 #include <set>
 #include <thread>
 #include <utility>
 #include <vector>
 
-#include "absl/base/thread_annotations.h"
+#include "base/mutex.h"
 #include "base/status.h"
 #include "text/escape.h"
 #include "undelete/exec_plugin.h"
@@ -142,7 +141,7 @@ class HttpApi final : public Api {
 
   // Runs the plugin, unless another thread has replaced `expired` already.
   absl::Status Refresh(const ExecPlugin& plugin, const Credentials* expired) {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     if (!failure_.ok() || (expired != nullptr && credentials_.get() != expired)) return failure_;
     absl::StatusOr<Credentials> fresh = RunExecPlugin(plugin, config_);
     if (!fresh.ok()) return failure_ = fresh.status();
@@ -172,26 +171,26 @@ class HttpApi final : public Api {
   }
 
   absl::StatusOr<std::shared_ptr<const Credentials>> CurrentCredentials() {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     if (!failure_.ok()) return failure_;
     return credentials_;
   }
 
   absl::Status GiveUp(const absl::Status& why) {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     failure_.Update(why);
     return failure_;
   }
 
   // When a request was last served, or else when the server first responded.
   std::optional<Steady::time_point> Record(const Attempt& attempt, bool served) {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     if (served || (attempt.response.status != 0 && !last_served_)) last_served_ = Steady::now();
     return last_served_;
   }
 
   void NoteRetry(const std::string& trouble) {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     if (options_.on_retry && noted_.insert(trouble.substr(0, trouble.find(':'))).second) {
       options_.on_retry(fmt::format("the API server {}; retrying", trouble));
     }
@@ -199,7 +198,7 @@ class HttpApi final : public Api {
 
   // A handle keeps its connection open.
   CurlHandle TakeHandle() {
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     if (idle_.empty()) return {curl_easy_init(), curl_easy_cleanup};
     CurlHandle handle = std::move(idle_.back());
     idle_.pop_back();
@@ -270,7 +269,7 @@ class HttpApi final : public Api {
       attempt.retry_after = std::chrono::seconds(std::clamp<curl_off_t>(seconds, 0, 3600));
     }
     curl_easy_reset(curl);
-    const std::lock_guard lock(mutex_);
+    const base::MutexLock lock(mutex_);
     idle_.push_back(std::move(handle));
     return attempt;
   }
@@ -279,7 +278,7 @@ class HttpApi final : public Api {
   const Address address_;
   const ApiOptions options_;
 
-  std::mutex mutex_;
+  base::Mutex mutex_;
   std::shared_ptr<const Credentials> credentials_ ABSL_GUARDED_BY(mutex_);
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);  // once set, every call fails with it
   std::optional<Steady::time_point> last_served_ ABSL_GUARDED_BY(mutex_);
