@@ -1,23 +1,13 @@
 """Helpers of the pytest tests of the server: clusters, streams, and etcd as the reference."""
 import contextlib
 import http.client
-import importlib.machinery
-import importlib.util
 import json
 
-import rig
-from engram_testing import ENGRAM, ROOT
+from harness.cluster import Cluster, Node
+from harness.cluster import temporary_cluster as cluster
+from harness.programs import server_program
 
-# The cluster suite is a program without a suffix, which `import` does not find.
-_loader = importlib.machinery.SourceFileLoader("cluster_suite", str(ROOT / "tests/integration/cluster"))
-_suite = importlib.util.module_from_spec(importlib.util.spec_from_loader(_loader.name, _loader))
-_loader.exec_module(_suite)
-Cluster, Node, cluster = _suite.Cluster, _suite.Node, _suite.cluster
-
-
-def server_program(kind):
-    """The path of `engram` or `etcd`; the test is skipped when etcd is missing."""
-    return ENGRAM if kind == "engram" else rig.program("etcd", "etcd")
+__all__ = ["Cluster", "Node", "Stream", "cluster", "http_get", "server_program"]
 
 
 def http_get(port, path):

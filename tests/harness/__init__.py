@@ -1,0 +1,1 @@
+"""The pytest fixtures and their parts; see README.md."""

@@ -1,0 +1,105 @@
+"""The fixtures. Each ends its processes when the test ends, and adds their logs to the report of a failure."""
+import contextlib
+import itertools
+import signal
+
+import pytest
+import rig
+from fake_s3 import FakeS3
+
+from harness.api_server import ApiServer
+from harness.cluster import Cluster
+
+
+@pytest.fixture
+def cleanup():
+    """An ExitStack that is closed at the end of the test."""
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def seed():
+    """The seed of this run, printed so that a failure can be repeated."""
+    print(f"ENGRAM_TEST_SEED={rig.SEED}")
+    return rig.SEED
+
+
+@pytest.fixture
+def new_cluster(tmp_path, cleanup):
+    """Makes clusters without members."""
+    numbers = itertools.count()
+
+    def make(**options):
+        folder = tmp_path / f"cluster{next(numbers)}"
+        folder.mkdir()
+        made = Cluster(folder, **options)
+        cleanup.enter_context(made)
+        cleanup.callback(lambda: print(made.log_tails(1500)))
+        return made
+    return make
+
+
+@pytest.fixture
+def cluster(new_cluster):
+    """A cluster without members: call start_new() or grow()."""
+    return new_cluster()
+
+
+@pytest.fixture
+def member(new_cluster):
+    """A running Engram cluster of one member."""
+    return new_cluster().start_new(1).nodes[0]
+
+
+@pytest.fixture
+def store(tmp_path):
+    """The configuration of an empty directory store, which several keepers can share."""
+    (tmp_path / "shared-store").mkdir()
+    return {"name": "shared", "type": "file", "path": str(tmp_path / "shared-store")}
+
+
+@pytest.fixture
+def s3():
+    """An S3 service in memory, with the bucket `backups`."""
+    with contextlib.closing(FakeS3()) as service:
+        yield service
+
+
+@pytest.fixture
+def new_keeper(tmp_path, cleanup):
+    """Makes keepers of these members, each with its own keys, state directory and store. The options are those of rig.Keeper."""
+    numbers = itertools.count()
+
+    def end(made):
+        if made.daemon is not None:
+            made.kill(signal.SIGKILL)
+            print(f"--- {made.folder.name}: {made.log()[-1500:]}")
+
+    def make(members, **options):
+        made = rig.Keeper(tmp_path / f"keeper{next(numbers)}", [member.url for member in members], **options)
+        cleanup.callback(end, made)
+        return made
+    return make
+
+
+@pytest.fixture
+def keeper(new_keeper, member):
+    """A configured keeper of `member`. start() runs its daemon."""
+    return new_keeper([member])
+
+
+@pytest.fixture
+def new_api_server(tmp_path, cleanup):
+    """Starts API servers on these members, with further flags."""
+    numbers = itertools.count()
+
+    def make(members, *flags):
+        return cleanup.enter_context(ApiServer(tmp_path / f"kube{next(numbers)}", [member.url for member in members], flags)).start()
+    return make
+
+
+@pytest.fixture
+def api_server(new_api_server, member):
+    """A running kube-apiserver on `member`."""
+    return new_api_server([member])

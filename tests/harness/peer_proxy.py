@@ -1,0 +1,58 @@
+"""Stands in front of a member's peer port, so that a test can cut the member off while its clients still reach it."""
+import contextlib
+import re
+import socket
+import threading
+import time
+
+from engram_testing import free_port
+
+
+class PeerProxy:
+    """Forwards connections to `node`, and holds back their bytes while either end is in `isolated`, a set of hex member ids."""
+
+    def __init__(self, node, isolated):
+        self.node, self.isolated = node, isolated
+        self.port = free_port()
+        self.connections = set()
+        self.listener = None
+        self.open()
+
+    def open(self):
+        self.listener = socket.create_server(("127.0.0.1", self.port))
+        threading.Thread(target=self.accept, args=(self.listener,), daemon=True).start()
+
+    def close(self):
+        """Refuses new connections and ends the open ones."""
+        for end in (self.listener, *self.connections.copy()):
+            with contextlib.suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+    def accept(self, listener):
+        with contextlib.suppress(OSError):
+            while True:
+                client = listener.accept()[0]
+                self.connections.add(client)
+                threading.Thread(target=self.forward, args=(client,), daemon=True).start()
+
+    def forward(self, client):
+        with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self.node.peer_port)) as server:
+            for end in (client, server):
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            senders = re.findall(r"(?i)x-server-from: (\w+)", client.recv(65536, socket.MSG_PEEK).decode("latin-1"))
+            back = threading.Thread(target=self.copy, args=(server, client, senders), daemon=True)
+            back.start()
+            self.copy(client, server, senders)
+            back.join()
+        self.connections.discard(client)
+
+    def copy(self, source, sink, senders):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                while self.isolated.intersection([self.node.hex_id, *senders]):
+                    time.sleep(0.02)
+                sink.sendall(data)
+        for end in (source, sink):
+            with contextlib.suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
