@@ -73,6 +73,19 @@ def pause(process):
     os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
 
+def read_each(folder, read):
+    """{name: read(path)} for a folder whose entries come and go, like those of /proc. An entry that goes meanwhile is left out."""
+    found = {}
+    for path in Path(folder).iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            found[path.name] = read(path)
+    return found
+
+
+def open_files(pid):
+    return list(read_each(f"/proc/{pid}/fd", os.readlink).values())
+
+
 def b64(data):
     return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
 

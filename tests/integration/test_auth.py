@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 import rig
 from auth_testing import FAST, Caller, enable_auth, log_in, span
-from engram_testing import BIN, ENGRAM, ROOT, Server, b64, running, unpack, wait_for
+from engram_testing import BIN, ENGRAM, ROOT, Server, b64, read_each, running, unpack, wait_for
 from server_testing import Stream, cluster, server_program
 
 KINDS = ["engram", pytest.param("etcd", marks=pytest.mark.slow)]
@@ -338,7 +338,7 @@ def test_other_clients_are_served_while_logins_wait(tmp_path):
 
 
 def cpu_by_thread(server):
-    return {task.name: int((task / "schedstat").read_text().split()[0]) for task in Path(f"/proc/{server.process.pid}/task").iterdir()}
+    return read_each(f"/proc/{server.process.pid}/task", lambda task: int((task / "schedstat").read_text().split()[0]))
 
 
 def test_forged_jwts_are_not_verified_on_the_threads_that_serve_clients(tmp_path):

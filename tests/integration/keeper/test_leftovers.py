@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from engram_testing import open_files
 from rig import ENGRAM, KEEPER, OK, CallFailed, Client, b64, program, rig, spawn, wait_for
 
 
@@ -97,10 +98,7 @@ def listening_ports(pid):
     """Of a process and its children."""
     children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
     assert children, "the sandbox has no server"
-    sockets = set()
-    for descriptor in (one for process in (pid, *children) for one in Path(f"/proc/{process}/fd").iterdir()):
-        with contextlib.suppress(FileNotFoundError):  # closed meanwhile
-            sockets.add(os.readlink(descriptor))
+    sockets = {name for process in (pid, *children) for name in open_files(process)}
     rows = [line.split() for table in Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()[1:]]
     return {int(row[1].rsplit(":", 1)[1], 16) for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in sockets}
 
