@@ -88,6 +88,9 @@ endfunction()
 set(ENGRAM_OPTIMIZED base wal raft bolt mvcc member vault catalog ledger depot test_support
     CACHE STRING "The targets that the build type Sanitize optimises")
 
+# These mostly wait for stores, servers or a person, and GCC compiles them much faster at -O1. The loops over data are in the libraries below them.
+set(ENGRAM_LIGHTLY_OPTIMIZED config bundle repository maintenance drill undelete agent ops daemon dashboard http_api engram-keeper engramctl_lib)
+
 # How our own code is compiled: warnings, and the headers above. For tests engram_compile_test.
 function(engram_compile target)
   engram_unite(${target})
@@ -96,6 +99,8 @@ function(engram_compile target)
   if(CMAKE_BUILD_TYPE STREQUAL "Sanitize" AND NOT target IN_LIST ENGRAM_OPTIMIZED)
     target_compile_options(${target} PRIVATE -O0)
     set(headers engram_unoptimized_headers)
+  elseif(target IN_LIST ENGRAM_LIGHTLY_OPTIMIZED)
+    target_compile_options(${target} PRIVATE $<$<CONFIG:Release>:-O1>)
   endif()
   if(TARGET ${headers})
     target_precompile_headers(${target} REUSE_FROM ${headers})
