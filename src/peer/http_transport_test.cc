@@ -499,6 +499,30 @@ TEST_F(HttpTransportTest, ANewStreamTakesThePlaceOfAnOlderOne) {
   EXPECT_FALSE(one.transport().ActiveSince(2).has_value());
 }
 
+TEST_F(HttpTransportTest, APeerStaysActiveWhenItReplacesAStreamThatIsStillOpen) {
+  Endpoint one(1);
+  Endpoint two(2);
+  Connect(one, two);
+  std::optional<base::Duration> since;
+  for (base::Duration waited{}; !since && waited < kPatience; waited += kResend / 100) {
+    std::this_thread::sleep_for(kResend / 100);
+    since = one.transport().ActiveSince(2);
+  }
+  ASSERT_TRUE(since.has_value());
+
+  // This stream replaces that of two, which then replaces this one.
+  const net::Interrupt interrupt;
+  ASSERT_OK_AND_ASSIGN(const auto client,
+                       net::HttpClient::Connect(*base::ParseUrl(one.url()), {}, interrupt));
+  client->set_timeout(kPatience);
+  ASSERT_OK(client->SendRequest({.target = "/raft/stream/message/2", .headers = From(2)}));
+  ASSERT_OK(client->ReadHead());
+  while (!client->ReadSome().value_or("").empty()) {
+  }
+  ASSERT_TRUE(SendUntilThere(one, two, raft::MessageType::kHeartbeat, 0));
+  EXPECT_EQ(one.transport().ActiveSince(2), since);
+}
+
 TEST_F(HttpTransportTest, StreamsAreRefusedAsByEtcd) {
   Endpoint one(1);
   one.transport().AddPeer(2, {"http://127.0.0.1:1"});

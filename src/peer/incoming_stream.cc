@@ -53,6 +53,7 @@ void IncomingStream::ThreadMain() {
                  {"local-member-id", base::IdToHex(link_.identity.member_id)},
                  {"remote-peer-id", base::IdToHex(remote_)}, {"error", ended});
         activity_.CountFailure(PeerMetrics::Direction::kReceive);
+        activity_.On(ActiveState::Event::kReaderClosed, "reading a stream", base::Message(ended));
         quick_retries = kQuickRetries;
       } else if (quick_retries > 0 && base::Message(ended).ends_with("connection refused")) {
         quick_retries = 0;
@@ -60,7 +61,6 @@ void IncomingStream::ThreadMain() {
       } else if (quick_retries > 0) {
         --quick_retries;
       }
-      activity_.OnFailure("reading a stream", base::Message(ended));
       urls_.Unreachable(*url);
       if (absl::IsPermissionDenied(ended)) {
         link_.host->OnSelfRemoved();
@@ -91,7 +91,7 @@ absl::Status IncomingStream::Run(const base::Url& url) {
                             base::IdToHex(remote_), head.status, text);
   }
   RETURN_IF_ERROR(CheckAnswer(head));
-  activity_.OnSuccess();
+  activity_.On(ActiveState::Event::kReaderOpened);
   working_ = true;
   LOG_INFO("established TCP streaming connection with remote peer",
            {"stream-reader-type", StreamName(kind_)},

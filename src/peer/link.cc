@@ -77,20 +77,16 @@ void UrlPicker::Unreachable(const base::Url& url) {
 Activity::Activity(const Link& link, raft::NodeId id)
     : metrics_(link.options.metrics), local_id_(link.identity.member_id), id_(id) {}
 
-void Activity::OnSuccess() {
+void Activity::On(ActiveState::Event event, std::string_view what, std::string_view why) {
+  bool active = false;
   {
     const std::lock_guard lock(mutex_);
-    if (since_) return;
-    since_ = base::SystemClock().Monotonic();
+    if (!state_.On(event, base::SystemClock().Monotonic())) return;
+    active = state_.since().has_value();
   }
-  LOG_INFO("peer became active", {"peer-id", base::IdToHex(id_)});
-}
-
-void Activity::OnFailure(std::string_view what, std::string_view why) {
-  {
-    const std::lock_guard lock(mutex_);
-    if (!since_) return;
-    since_.reset();
+  if (active) {
+    LOG_INFO("peer became active", {"peer-id", base::IdToHex(id_)});
+    return;
   }
   metrics_.OnDisconnected(local_id_, id_);
   LOG_WARN("peer became inactive (message send to peer failed)", {"peer-id", base::IdToHex(id_)},
@@ -99,7 +95,7 @@ void Activity::OnFailure(std::string_view what, std::string_view why) {
 
 std::optional<base::Duration> Activity::since() const {
   const std::lock_guard lock(mutex_);
-  return since_;
+  return state_.since();
 }
 
 }  // namespace peer

@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/urls.h"
 #include "net/http_client.h"
+#include "peer/active_state.h"
 #include "peer/peer_metrics.h"
 #include "peer/transport.h"
 
@@ -75,9 +76,8 @@ class UrlPicker {
 class Activity {
  public:
   Activity(const Link& link, raft::NodeId id);
-  void OnSuccess();
-  // `what` and `why` are logged when the member was active until now.
-  void OnFailure(std::string_view what, std::string_view why);
+  // `what` and `why` are logged if the event makes the member inactive.
+  void On(ActiveState::Event event, std::string_view what = {}, std::string_view why = {});
   // A message to the member failed or was dropped, or what it sent could not be read.
   void CountFailure(PeerMetrics::Direction direction) const { metrics_.OnFailure(direction, id_); }
   std::optional<base::Duration> since() const;
@@ -93,7 +93,7 @@ class Activity {
   const raft::NodeId local_id_;
   const raft::NodeId id_;
   mutable std::mutex mutex_;
-  std::optional<base::Duration> since_;  // guarded by mutex_
+  ActiveState state_;  // guarded by mutex_
   std::atomic<uint64_t> sent_bytes_{0};
   std::atomic<uint64_t> received_bytes_{0};
 };

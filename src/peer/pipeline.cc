@@ -64,10 +64,10 @@ void Pipeline::ThreadMain() {
     const absl::Status posted = Post(queued);
     if (absl::IsCancelled(posted)) return;
     if (posted.ok()) {
-      activity_.OnSuccess();
+      activity_.On(ActiveState::Event::kPostSucceeded);
     } else {
       activity_.CountFailure(PeerMetrics::Direction::kSend);
-      activity_.OnFailure("posting a message", base::Message(posted));
+      activity_.On(ActiveState::Event::kPostFailed, "posting a message", base::Message(posted));
       link_.host->OnUnreachable(remote_);
     }
   }

@@ -83,7 +83,7 @@ void RemoteMember::Attach(std::shared_ptr<net::HttpExchange> exchange, StreamKin
     if (place != nullptr) place->Close();
     place = interrupted_ ? nullptr : stream;
   }
-  activity_->OnSuccess();
+  activity_->On(ActiveState::Event::kWriterOpened);
   LOG_INFO("established TCP streaming connection with remote peer",
            {"stream-writer-type", StreamName(kind)},
            {"local-member-id", base::IdToHex(link_.identity.member_id)},
@@ -93,7 +93,7 @@ void RemoteMember::Attach(std::shared_ptr<net::HttpExchange> exchange, StreamKin
              {"stream-writer-type", StreamName(kind)},
              {"local-member-id", base::IdToHex(link.identity.member_id)},
              {"remote-peer-id", base::IdToHex(id)});
-    activity->OnFailure("writing a stream", "the stream ended");
+    activity->On(ActiveState::Event::kWriterClosed, "writing a stream", "the stream ended");
     if (!lost) return;
     activity->CountFailure(PeerMetrics::Direction::kSend);
     link.host->OnUnreachable(id);

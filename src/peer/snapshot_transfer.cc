@@ -41,11 +41,11 @@ bool SnapshotSender::Send(raft::Message message) {
     running_.store(false);
     if (absl::IsCancelled(sent)) return;
     if (sent.ok()) {
-      activity_.OnSuccess();
+      activity_.On(ActiveState::Event::kPostSucceeded);
     } else {
       LOG_WARN("failed to send database snapshot", {"to", base::IdToHex(remote_)}, {"error", sent});
       activity_.CountFailure(PeerMetrics::Direction::kSend);
-      activity_.OnFailure("sending a snapshot", base::Message(sent));
+      activity_.On(ActiveState::Event::kPostFailed, "sending a snapshot", base::Message(sent));
       link_.host->OnUnreachable(remote_);
     }
     link_.host->OnSnapshotSent(remote_, sent.ok());

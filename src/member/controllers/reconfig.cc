@@ -76,9 +76,9 @@ bool Reconfig::IsConnected(uint64_t id, base::Duration at_least) const {
   return since && context_.Now() - *since >= at_least;
 }
 
-size_t Reconfig::SteadyVoters() const {
+size_t Reconfig::ConnectedVoters(base::Duration at_least) const {
   size_t connected = 0;
-  for (const uint64_t id : membership()->Voters()) connected += IsConnected(id, kSteady) ? 1 : 0;
+  for (const uint64_t id : membership()->Voters()) connected += IsConnected(id, at_least) ? 1 : 0;
   return connected;
 }
 
@@ -90,7 +90,7 @@ absl::Status Reconfig::CheckAddition(bool learner) const {
                                     [](const auto& m) { return m.second.promote_when_ready; });
   if (!learner && (replaced || (voters > 1 && view->StartedVoters() < (voters + 1) / 2 + 1)))
     return NotEnoughStartedError();
-  if (voters > 1 && SteadyVoters() < (voters + 1) / 2 + 1) return UnhealthyError();
+  if (voters > 1 && ConnectedVoters(kSteady) < (voters + 1) / 2 + 1) return UnhealthyError();
   return absl::OkStatus();
 }
 
@@ -103,9 +103,10 @@ absl::Status Reconfig::CheckRemoval(uint64_t id) const {
   const size_t left = view->Voters().size() - 1;
   if (left == 0 || view->StartedVoters(/*except=*/id) < left / 2 + 1)
     return NotEnoughStartedError();
-  // One that cannot be reached may go; else the quorum must hold without it.
-  if (IsConnected(id, {}) && SteadyVoters() - 1 < left / 2 + 1) return UnhealthyError();
-  return absl::OkStatus();
+  // The quorum must hold without it, even if it seems to be down: it may reach the leader though
+  // this member does not reach it. Then the others need not have been connected for long.
+  const size_t others = IsConnected(id, {}) ? ConnectedVoters(kSteady) - 1 : ConnectedVoters({});
+  return others < left / 2 + 1 ? UnhealthyError() : absl::OkStatus();
 }
 
 absl::Status Reconfig::CheckPromotion() const {

@@ -34,7 +34,7 @@ class Reconfig final : public Controller {
                      ProposalPtr proposal, bool view_is_current = false);
   void ProposePromotion(uint64_t id, ProposalPtr proposal);
   bool IsConnected(uint64_t id, base::Duration at_least) const;
-  size_t SteadyVoters() const;
+  size_t ConnectedVoters(base::Duration at_least) const;
   bool IsCaughtUp(uint64_t id) const;
   cluster::Membership::ViewPtr membership() const { return context_.state.membership().view(); }
 
