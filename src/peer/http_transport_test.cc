@@ -33,7 +33,10 @@ class RecordingHost final : public Host {
     OnMessage(std::move(message));
     return always_more_work;
   }
-  bool RunIfIdle() override { return always_more_work; }
+  bool RunIfIdle() override {
+    if (on_round) on_round();
+    return always_more_work;
+  }
   void WakeRaft() override {
     Note([&] { woken = true; });
   }
@@ -104,6 +107,7 @@ class RecordingHost final : public Host {
   }
 
   std::atomic<bool> always_more_work{false};
+  std::function<void()> on_round;  // set before the first peer is added
   // Guarded by the lock of Note and WaitFor.
   bool woken = false;
   std::vector<raft::Message> messages;
@@ -348,6 +352,28 @@ TEST_F(HttpTransportTest, AReaderThatRunsRaftRoundsReturnsToItsStream) {
   while (!two.host.WaitFor([&] { return two.host.woken; }, std::chrono::milliseconds(10)))
     ASSERT_TRUE(SendUntilThere(one, two, raft::MessageType::kAppResp, ++index));
   EXPECT_TRUE(SendUntilThere(one, two, raft::MessageType::kAppResp, ++index));
+}
+
+TEST_F(HttpTransportTest, AReaderDoesNotRunWhatItsRoundsPostToAClientLoop) {
+  net::LoopPool clients(1);
+  Endpoint one(1);
+  Endpoint two(2);
+  int responses = 0;
+  int on_reader = 0;
+  two.host.always_more_work = true;
+  two.host.on_round = [&] {
+    clients.at(0).Post([&, reader = std::this_thread::get_id()] {
+      two.host.Note([&] {
+        ++responses;
+        if (std::this_thread::get_id() == reader) ++on_reader;
+      });
+    });
+  };
+  Connect(one, two);
+  while (!two.host.WaitFor([&] { return responses >= 30; }, std::chrono::milliseconds(10)))
+    one.Send(2, raft::MessageType::kHeartbeat, 0);
+  clients.Stop();
+  two.host.Note([&] { EXPECT_EQ(on_reader, 0); });
 }
 
 TEST_F(HttpTransportTest, ALargeMessageDoesNotWaitForTheEndOfItsRound) {

@@ -5,7 +5,6 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
-#include "net/loop.h"
 
 namespace peer {
 namespace {
@@ -123,10 +122,9 @@ absl::Status IncomingStream::Deliver(StreamDecoder& decoder, std::string_view by
     if (bytes.size() > kQuietBytesMax) return host.OnMessage(std::move(message));
     owed |= host.OnMessageQuietly(std::move(message));
   });
-  for (int round = 0; owed && round < kInlineRoundsMax; ++round) {
-    net::InlinePosts responses;
-    owed = host.RunIfIdle();
-  }
+  // What a round posts to the clients' loops is left to their threads. One response can take
+  // seconds to build, and the leader's heartbeats would wait in this stream.
+  for (int round = 0; owed && round < kInlineRoundsMax; ++round) owed = host.RunIfIdle();
   if (owed) host.WakeRaft();
   return decoded;
 }
