@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/status.h"
 #include "base/wire.h"
 
@@ -77,8 +78,16 @@ struct Lessor::Lease {
   base::Duration deadline = kForever;  // forever unless primary
   base::Duration retry_at{};           // handed out as expired: not again before
   base::Duration checkpoint_at{};      // other entries of this lease in the queue are void
+  bool checkpoint_taken = false;       // since it was last cleared, by this primary
+  bool postponed = false;              // since its TTL last started
   absl::flat_hash_set<std::string, base::StringHash, std::equal_to<>> keys;
 
+  bool handed_out() const { return retry_at != base::Duration{}; }
+  // Its entry in the queue stays where it is: it is put back when its time comes.
+  void RestartTtl(base::Duration now) {
+    deadline = std::max(deadline, now + std::chrono::seconds(ttl_seconds));
+    postponed = false;
+  }
   int64_t effective_ttl_seconds() const {
     return remaining_ttl_seconds > 0 ? remaining_ttl_seconds : ttl_seconds;
   }
@@ -96,6 +105,7 @@ struct Lessor::Impl {
   bool primary = false;
   absl::flat_hash_map<int64_t, std::unique_ptr<Lease>> leases;
   absl::flat_hash_map<std::string, int64_t, base::StringHash, std::equal_to<>> lease_of;
+  absl::flat_hash_map<int64_t, int> holds;  // by lease id; never 0
   DueQueue ends;
   DueQueue checkpoints;
   LeaseStats counters;
@@ -107,8 +117,12 @@ struct Lessor::Impl {
   void StartTimers(Lease* lease, base::Duration now, base::Duration extend) {
     lease->deadline = now + extend + std::chrono::seconds(lease->effective_ttl_seconds());
     lease->retry_at = {};
+    lease->checkpoint_taken = lease->postponed = false;
     ends.push({lease->deadline, lease->id});
     ScheduleCheckpoint(lease, now);
+  }
+  bool IsExpired(const Lease& lease, base::Duration now) const {
+    return lease.handed_out() || (lease.deadline <= now && !holds.contains(lease.id));
   }
   void ScheduleCheckpoint(Lease* lease, base::Duration now) {
     lease->checkpoint_at = {};
@@ -328,22 +342,40 @@ LeaseStats Lessor::stats() const {
   return stats;
 }
 
-Lessor::Renewal Lessor::Renew(int64_t id) {
+Lessor::Renewal Lessor::Renew(int64_t id, bool cleared) {
   const base::Duration now = impl_->clock.Monotonic();
   std::lock_guard lock(impl_->mutex);
   if (!impl_->primary) return {.outcome = RenewOutcome::kNotPrimary};
   Lease* const lease = impl_->Find(id);
   if (lease == nullptr) return {.outcome = RenewOutcome::kNotFound};
-  if (lease->deadline <= now) return {.outcome = RenewOutcome::kExpired};
-  Renewal renewal{.outcome = RenewOutcome::kRenewed,
-                  .ttl_seconds = lease->ttl_seconds,
-                  .clear_checkpoint = lease->remaining_ttl_seconds > 0};
-  lease->remaining_ttl_seconds = 0;
-  if (renewal.clear_checkpoint) impl_->ScheduleCheckpoint(lease, now);
-  // The entry in the queue stays where it is: it is put back when its time comes.
-  lease->deadline = now + std::chrono::seconds(lease->ttl_seconds);
-  ++impl_->counters.renewed;
-  return renewal;
+  if (impl_->IsExpired(*lease, now)) return {.outcome = RenewOutcome::kExpired};
+  lease->RestartTtl(now);
+  if (cleared) lease->checkpoint_taken = false;
+  const bool clear_checkpoint = lease->remaining_ttl_seconds > 0 || lease->checkpoint_taken;
+  if (!clear_checkpoint) ++impl_->counters.renewed;
+  return {.outcome = RenewOutcome::kRenewed,
+          .ttl_seconds = lease->ttl_seconds,
+          .clear_checkpoint = clear_checkpoint};
+}
+
+bool Lessor::Hold(int64_t id) {
+  const base::Duration now = impl_->clock.Monotonic();
+  std::lock_guard lock(impl_->mutex);
+  const Lease* const lease = impl_->Find(id);
+  if (lease != nullptr && impl_->IsExpired(*lease, now)) return false;
+  ++impl_->holds[id];
+  return true;
+}
+
+void Lessor::Release(int64_t id) {
+  const base::Duration now = impl_->clock.Monotonic();
+  std::lock_guard lock(impl_->mutex);
+  const auto hold = impl_->holds.find(id);
+  CHECK(hold != impl_->holds.end());
+  if (--hold->second == 0) impl_->holds.erase(hold);
+  // Also if the renewal has failed: that was not the client's fault, and it needs time to retry.
+  Lease* const lease = impl_->Find(id);
+  if (impl_->primary && lease != nullptr) lease->RestartTtl(now);
 }
 
 // --- primary ---
@@ -354,28 +386,7 @@ void Lessor::Promote(base::Duration extend) {
   impl_->primary = true;
   impl_->ends = {};
   impl_->checkpoints = {};
-  std::vector<Lease*> all;
-  all.reserve(impl_->leases.size());
-  for (const auto& [id, lease] : impl_->leases) {
-    lease->deadline = now + extend + std::chrono::seconds(lease->effective_ttl_seconds());
-    lease->retry_at = {};
-    all.push_back(lease.get());
-  }
-  std::sort(all.begin(), all.end(), [](const Lease* a, const Lease* b) {
-    return a->deadline != b->deadline ? a->deadline < b->deadline : a->id < b->id;
-  });
-  // A quarter of the revocations a second is left for leases that end for other reasons.
-  const auto together =
-      static_cast<size_t>(std::max<int64_t>(1, impl_->options.revokes_per_second * 3 / 4));
-  if (all.size() >= static_cast<size_t>(impl_->options.revokes_per_second)) {
-    for (size_t i = together; i < all.size(); ++i) {
-      all[i]->deadline = std::max(all[i]->deadline, all[i - together]->deadline + kSecond);
-    }
-  }
-  for (Lease* const lease : all) {
-    impl_->ends.push({lease->deadline, lease->id});
-    impl_->ScheduleCheckpoint(lease, now);
-  }
+  for (const auto& [id, lease] : impl_->leases) impl_->StartTimers(lease.get(), now, extend);
 }
 
 void Lessor::Demote() {
@@ -394,6 +405,17 @@ bool Lessor::is_primary() const {
   return impl_->primary;
 }
 
+void Lessor::Postpone(base::Duration grace) {
+  const base::Duration earliest = impl_->clock.Monotonic() + grace;
+  std::lock_guard lock(impl_->mutex);
+  if (!impl_->primary) return;
+  for (const auto& [id, lease] : impl_->leases) {
+    if (lease->deadline >= earliest || lease->handed_out() || lease->postponed) continue;
+    lease->deadline = earliest;
+    lease->postponed = true;
+  }
+}
+
 std::vector<int64_t> Lessor::TakeExpired(size_t max) {
   std::vector<int64_t> expired;
   const base::Duration now = impl_->clock.Monotonic();
@@ -404,6 +426,7 @@ std::vector<int64_t> Lessor::TakeExpired(size_t max) {
     impl_->ends.pop();
     Lease* const lease = impl_->Find(due.id);
     if (lease == nullptr) continue;
+    if (lease->deadline <= now && !impl_->IsExpired(*lease, now)) lease->RestartTtl(now);  // held
     if (lease->deadline > now) {  // renewed meanwhile
       impl_->ends.push({lease->deadline, lease->id});
       continue;
@@ -432,7 +455,9 @@ std::vector<Lessor::CheckpointItem> Lessor::TakeCheckpoints(size_t max) {
     impl_->ScheduleCheckpoint(lease, now);
     const int64_t remaining =
         std::chrono::ceil<std::chrono::seconds>(lease->deadline - now).count();
-    if (remaining < lease->ttl_seconds) items.push_back({lease->id, remaining});
+    if (remaining >= lease->ttl_seconds || impl_->holds.contains(lease->id)) continue;
+    lease->checkpoint_taken = true;
+    items.push_back({lease->id, remaining});
   }
   return items;
 }

@@ -52,9 +52,6 @@ struct LessorOptions {
   int64_t min_ttl_seconds = 2;  // ceil(1.5 x election timeout); grants below it are raised
   bool checkpoints = false;     // the LeaseCheckpoint gate
   base::Duration checkpoint_interval = std::chrono::minutes(5);
-  // When a new primary finds more than 1,000 leases, it spreads their ends to at most this many a
-  // second.
-  int64_t revokes_per_second = 1000;
   // A lease handed out by TakeExpired and still there after this time is handed out again.
   base::Duration expired_retry = std::chrono::seconds(7);
 };
@@ -117,19 +114,29 @@ class Lessor final : public mvcc::LeaseHooks {
   struct Renewal {
     RenewOutcome outcome = RenewOutcome::kNotFound;
     int64_t ttl_seconds = 0;
-    bool clear_checkpoint =
-        false;  // kRenewed: a checkpointed remainder must be cleared through the log (Checkpoint 0)
+    // The log has a checkpoint of the lease, or may get one, which the next primary would go by.
+    // The renewal must not be acknowledged before a checkpoint of 0 is applied.
+    bool clear_checkpoint = false;
   };
   // Restarts the granted TTL. kExpired: the end is decided, but the lease is not revoked yet.
-  Renewal Renew(int64_t id);
+  // `cleared`: the caller holds the lease, and has meanwhile put a checkpoint of 0 through the log.
+  Renewal Renew(int64_t id, bool cleared = false);
+  // For a renewal that has to wait for the cluster. Until Release, the lease neither expires nor
+  // gets a checkpoint; then its TTL starts again. It need not exist yet. False, with nothing to
+  // release, if it has expired already.
+  [[nodiscard]] bool Hold(int64_t id);
+  void Release(int64_t id);
 
   // --- the member's leader duties; any thread ---
   // Every lease gets its full (or checkpointed) TTL plus `extend`.
   void Promote(base::Duration extend);
   void Demote();
   bool is_primary() const;
+  // No lease ends within `grace` from now, unless it was handed out already. Each is postponed only
+  // once between two renewals, so that a member that stalls again and again still expires it.
+  void Postpone(base::Duration grace);
   // Leases past their deadline, at most `max`, those longest due first; each is handed out again
-  // only after expired_retry. Call every 500 ms with max 500. Empty if not primary.
+  // only after expired_retry. Empty if not primary.
   std::vector<int64_t> TakeExpired(size_t max);
   struct CheckpointItem {
     int64_t id = 0;

@@ -126,16 +126,62 @@ TEST_F(LessorTest, ExpiresNothingOnceDemoted) {
   EXPECT_THAT(lessor.TakeExpired(500), IsEmpty());
 }
 
-TEST_F(LessorTest, NewPrimarySpreadsManyEnds) {
+TEST_F(LessorTest, ANewPrimaryDelaysNoLeaseForBeingOneOfMany) {
   for (int64_t id = 1; id <= 3000; ++id) ASSERT_OK(lessor.Grant(id, 60));
   lessor.Promote({});
   clock.now += seconds(60);
-  EXPECT_THAT(lessor.TakeExpired(5000), SizeIs(750));
-  clock.now += seconds(1);
-  EXPECT_THAT(lessor.TakeExpired(5000), SizeIs(750));
-  clock.now += seconds(2);
   EXPECT_THAT(lessor.TakeExpired(100), SizeIs(100));
-  EXPECT_THAT(lessor.TakeExpired(5000), SizeIs(1400));
+  EXPECT_THAT(lessor.TakeExpired(5000), SizeIs(2900));
+}
+
+TEST_F(LessorTest, AHeldLeaseDoesNotExpireAndThenStartsAgain) {
+  lessor.Promote({});
+  ASSERT_TRUE(lessor.Hold(1));  // its grant is not applied yet
+  ASSERT_OK(lessor.Grant(1, 10));
+  clock.now += seconds(60);
+  EXPECT_THAT(lessor.TakeExpired(500), IsEmpty());
+  clock.now += seconds(60);
+  ASSERT_TRUE(lessor.Hold(1));
+  lessor.Release(1);
+  clock.now += seconds(60);
+  lessor.Release(1);
+  clock.now += seconds(9);
+  EXPECT_THAT(lessor.TakeExpired(500), IsEmpty());
+  clock.now += seconds(1);
+  EXPECT_FALSE(lessor.Hold(1));
+  EXPECT_THAT(lessor.TakeExpired(500), ElementsAre(1));
+}
+
+TEST_F(LessorTest, ALeaseIsPostponedOnceBetweenRenewals) {
+  lessor.Promote({});
+  ASSERT_OK(lessor.Grant(1, 10));
+  ASSERT_OK(lessor.Grant(2, 10));
+  ASSERT_OK(lessor.Grant(3, 2));
+  clock.now += seconds(2);
+  EXPECT_THAT(lessor.TakeExpired(500), ElementsAre(3));
+  clock.now += seconds(20);
+  lessor.Postpone(seconds(1));
+  EXPECT_EQ(lessor.Renew(1).outcome, Lessor::RenewOutcome::kRenewed);
+  EXPECT_EQ(lessor.Renew(3).outcome, Lessor::RenewOutcome::kExpired);
+  ASSERT_OK(lessor.Revoke(3));
+  EXPECT_THAT(lessor.TakeExpired(500), IsEmpty());
+  clock.now += seconds(20);
+  lessor.Postpone(seconds(1));
+  EXPECT_THAT(lessor.TakeExpired(500), ElementsAre(2));
+}
+
+TEST(Lessor, ACheckpointOnItsWayToTheLogHasToBeCleared) {
+  ManualClock clock;
+  Lessor lessor(nullptr, clock, {.checkpoints = true});
+  lessor.Promote({});
+  ASSERT_OK(lessor.Grant(1, 600));
+  clock.now += seconds(300);
+  ASSERT_THAT(lessor.TakeCheckpoints(1000), SizeIs(1));
+  ASSERT_TRUE(lessor.Hold(1));
+  EXPECT_TRUE(lessor.Renew(1).clear_checkpoint);
+  clock.now += seconds(300);
+  EXPECT_THAT(lessor.TakeCheckpoints(1000), IsEmpty());
+  EXPECT_FALSE(lessor.Renew(1, /*cleared=*/true).clear_checkpoint);
 }
 
 TEST(Lessor, CheckpointsAreTakenStoredAndCleared) {
@@ -156,6 +202,8 @@ TEST(Lessor, CheckpointsAreTakenStoredAndCleared) {
   lessor.Promote({});
   EXPECT_EQ(lessor.Find(1)->remaining_seconds, 3300);
   EXPECT_TRUE(lessor.Renew(1).clear_checkpoint);
+  EXPECT_TRUE(lessor.Renew(1).clear_checkpoint);  // the log still has it
+  ASSERT_OK(lessor.Checkpoint(1, 0));
   EXPECT_FALSE(lessor.Renew(1).clear_checkpoint);
   EXPECT_EQ(lessor.Find(1)->remaining_seconds, 3600);
   EXPECT_THAT(lessor.Checkpoint(5, 1), StatusIs(absl::StatusCode::kNotFound));

@@ -136,6 +136,7 @@ TEST_F(ClusterTest, R31_ALeaderThatStoodStillRevokesNothing) {
   network_.Hold(old.member->id(), true);
   Node& now = Leader();
   ASSERT_NE(&now, &old);
+  ASSERT_TRUE(Until([&] { return now.member->lessor().is_primary(); }));
   for (int i = 0; i < 100; ++i) {
     Step(milliseconds(100));
     EXPECT_EQ(now.member->lessor().Renew(7).outcome, lease::Lessor::RenewOutcome::kRenewed);
@@ -144,6 +145,9 @@ TEST_F(ClusterTest, R31_ALeaderThatStoodStillRevokesNothing) {
   // hears before it has proposed the revocation.
   EXPECT_TRUE(old.member->stalled());
   EXPECT_TRUE(old.member->is_leader());
+  old.runtime->RunOnce();
+  EXPECT_EQ(old.member->lessor().stats().expired, 0u);  // one stall is forgiven
+  clock_.now += std::chrono::milliseconds(1100);
   old.runtime->RunOnce();
   EXPECT_FALSE(old.member->stalled());
   EXPECT_GT(old.member->lessor().stats().expired, 0u);
@@ -176,6 +180,7 @@ TEST_F(ClusterTest, R33_ChangesOfTheLeaderDoNotGiveTheWholeTtlBack) {
   // Nor do restarts of all.
   for (auto& node : nodes_) node->Kill(nullptr);
   Start();
+  ASSERT_TRUE(Until([&] { return Leader().member->lessor().is_primary(); }));
   EXPECT_LE(remaining(), 301);
   // One lease that is gone does not keep the others from theirs.
   pb::LeaseCheckpointRequest request;

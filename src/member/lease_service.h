@@ -2,6 +2,9 @@
 // follower forwards them at once, however slow its own disk is, and repeats them until a leader
 // responds or the request timeout has passed. No thread waits meanwhile.
 //
+// The leader responds after a linearizable read: it has then applied all that was committed before
+// the request arrived, and no successor had been elected by that time.
+//
 // Thread-safe. `done` runs on any thread, perhaps the caller's.
 #pragma once
 
@@ -44,18 +47,20 @@ class LeaseService {
   void TimeToLive(int64_t id, bool keys, CancelFlag cancelled,
                   ResultCallback<std::optional<LeaseTtl>> done);
 
-  // The same without forwarding: an error unless this member leads. `confirmed`: a linearizable
-  // read has just succeeded.
-  void RenewHere(int64_t id, bool confirmed, ResultCallback<int64_t> done);
-  void TimeToLiveHere(int64_t id, bool keys, bool confirmed,
-                      ResultCallback<std::optional<LeaseTtl>> done);
+  // The same without forwarding: an error unless this member leads.
+  void RenewHere(int64_t id, ResultCallback<int64_t> done);
+  void TimeToLiveHere(int64_t id, bool keys, ResultCallback<std::optional<LeaseTtl>> done);
 
  private:
   template <typename T>
   struct Request;
   template <typename T>
   void Attempt(std::unique_ptr<Request<T>> request);
-  bool stalled() const;
+  void Confirm(StatusCallback done);
+  // These require a confirmed leader, and the first two a held lease.
+  void RenewHeld(int64_t id, bool cleared, ResultCallback<int64_t> done);
+  void ClearCheckpoint(int64_t id, ResultCallback<int64_t> done);
+  void ReadTimeToLive(int64_t id, bool keys, ResultCallback<std::optional<LeaseTtl>> done);
 
   const Parts parts_;
 };

@@ -212,11 +212,8 @@ void Member::ConnectServices() {
                                                                .raft = *inbox_,
                                                                .peers = peer_client_,
                                                                .retries = runtime_.retries()});
-  peer_service_ = std::make_unique<PeerService>(PeerService::Parts{.options = options_,
-                                                                   .status = status_,
-                                                                   .state = *state_,
-                                                                   .raft = *inbox_,
-                                                                   .leases = *leases_});
+  peer_service_ = std::make_unique<PeerService>(PeerService::Parts{
+      .options = options_, .status = status_, .state = *state_, .leases = *leases_});
 }
 
 absl::Status Member::Stop() {
@@ -359,7 +356,10 @@ void Member::OnUnreachable(raft::NodeId id) {
 }
 
 void Member::OnPeerDown(raft::NodeId id) {
-  inbox_->Post([this, id] { controllers_->failure_detector.OnPeerDown(id); });
+  inbox_->Post([this, id] {
+    controllers_->lease_expiry.OnPeerDown(id);
+    controllers_->failure_detector.OnPeerDown(id);
+  });
 }
 
 void Member::OnSnapshotSent(raft::NodeId id, bool ok) {

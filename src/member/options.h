@@ -72,6 +72,7 @@ struct MemberOptions {
   int64_t auto_compaction_revisions = 0;    // revision; 0: off
 
   bool lease_checkpoints = false;
+  base::Duration lease_checkpoint_interval = std::chrono::minutes(5);  // shorter in tests only
   base::Duration auth_token_ttl = std::chrono::minutes(5);  // of simple tokens, from the last use
 
   std::string version = "3.7.3";  // the etcd version this member stands for

@@ -6,6 +6,7 @@
 
 #include "base/wire.h"
 #include "member/downgrade_state.h"
+#include "member/errors.h"
 #include "proto/rpc.pb.h"
 
 namespace member {
@@ -16,9 +17,9 @@ namespace pb = etcdserverpb;
 PeerResponse MalformedResponse() {
   return {.status = 400, .body = "error unmarshalling request\n"};
 }
-PeerResponse NotPrimaryResponse() { return {.status = 400, .body = "not a primary lessor\n"}; }
 PeerResponse NoLeaseResponse() { return {.status = 404, .body = "lease not found\n"}; }
-PeerResponse NotCaughtUpResponse() {
+PeerResponse FailureResponse(const absl::Status& status) {
+  if (status != TimeoutError()) return {.status = 400, .body = "not a primary lessor\n"};
   return {.status = 408, .body = "waiting for node to catch up its applied index has timed out\n"};
 }
 PeerResponse ProtobufResponse(std::string body) {
@@ -26,7 +27,7 @@ PeerResponse ProtobufResponse(std::string body) {
 }
 
 PeerResponse RenewalResponse(int64_t id, const absl::StatusOr<int64_t>& ttl) {
-  if (!ttl.ok()) return NotPrimaryResponse();
+  if (!ttl.ok()) return FailureResponse(ttl.status());
   if (*ttl == 0) return NoLeaseResponse();
   pb::LeaseKeepAliveResponse response;
   response.set_id(id);
@@ -45,7 +46,7 @@ bool ParseWrapped(std::string_view body, pb::LeaseTimeToLiveRequest* request) {
 }
 
 PeerResponse TimeToLiveResponse(int64_t id, const absl::StatusOr<std::optional<LeaseTtl>>& found) {
-  if (!found.ok()) return NotPrimaryResponse();
+  if (!found.ok()) return FailureResponse(found.status());
   const std::optional<LeaseTtl>& ttl = *found;
   if (!ttl.has_value()) return NoLeaseResponse();
   pb::LeaseTimeToLiveResponse response;
@@ -84,34 +85,25 @@ std::string PeerService::storage_version() const {
   return ReportedStorageVersion(parts_.state, parts_.options.version, parts_.status.snapshot_index);
 }
 
-// The sender may have applied more than this member, the grant of the lease included.
 void PeerService::RenewLease(const std::string& body, Done done) {
   pb::LeaseKeepAliveRequest request;
   if (!request.ParseFromString(body)) return done(MalformedResponse());
   const int64_t id = request.id();
-  parts_.raft.Read([this, id, reply = std::move(done)](const absl::Status& read) mutable {
-    if (!read.ok()) return reply(NotCaughtUpResponse());
-    parts_.leases.RenewHere(
-        id, /*confirmed=*/true,
-        [id, respond = std::move(reply)](const absl::StatusOr<int64_t>& ttl) mutable {
-          respond(RenewalResponse(id, ttl));
-        });
-  });
+  parts_.leases.RenewHere(
+      id, [id, reply = std::move(done)](const absl::StatusOr<int64_t>& ttl) mutable {
+        reply(RenewalResponse(id, ttl));
+      });
 }
 
 void PeerService::LeaseTimeToLive(std::string_view body, Done done) {
   pb::LeaseTimeToLiveRequest request;
   if (!ParseWrapped(body, &request)) return done(MalformedResponse());
   const int64_t id = request.id();
-  const bool keys = request.keys();
-  parts_.raft.Read([this, id, keys, reply = std::move(done)](const absl::Status& read) mutable {
-    if (!read.ok()) return reply(NotCaughtUpResponse());
-    parts_.leases.TimeToLiveHere(id, keys, /*confirmed=*/true,
-                                 [id, respond = std::move(reply)](
-                                     const absl::StatusOr<std::optional<LeaseTtl>>& ttl) mutable {
-                                   respond(TimeToLiveResponse(id, ttl));
-                                 });
-  });
+  parts_.leases.TimeToLiveHere(
+      id, request.keys(),
+      [id, reply = std::move(done)](const absl::StatusOr<std::optional<LeaseTtl>>& ttl) mutable {
+        reply(TimeToLiveResponse(id, ttl));
+      });
 }
 
 }  // namespace member

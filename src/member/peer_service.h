@@ -10,7 +10,6 @@
 #include "member/apply/state_machine.h"
 #include "member/lease_service.h"
 #include "member/options.h"
-#include "member/raft_inbox.h"
 #include "member/status.h"
 
 namespace member {
@@ -30,7 +29,6 @@ class PeerService {
     const MemberOptions& options;
     const MemberStatus& status;
     StateMachine& state;
-    RaftInbox& raft;
     LeaseService& leases;
   };
   explicit PeerService(const Parts& parts) : parts_(parts) {}

@@ -153,6 +153,7 @@ lease::LessorOptions LessorOptionsOf(const MemberOptions& options) {
   const base::Duration election = options.tick * options.election_ticks;
   return {.min_ttl_seconds = std::chrono::ceil<std::chrono::seconds>(3 * election / 2).count(),
           .checkpoints = options.lease_checkpoints,
+          .checkpoint_interval = options.lease_checkpoint_interval,
           .expired_retry = std::chrono::seconds(5) + 2 * election};  // the request timeout
 }
 

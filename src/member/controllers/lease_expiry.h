@@ -1,4 +1,5 @@
-// On the leader, revokes expired leases and writes checkpoints of the remaining TTLs to the log.
+// The leader's duties for leases: it takes them over, revokes the expired ones, and writes
+// checkpoints of the remaining TTLs to the log. docs/decisions/0026 has the reasons.
 #pragma once
 
 #include "member/controllers/controller.h"
@@ -10,12 +11,23 @@ class LeaseExpiry final : public Controller {
   explicit LeaseExpiry(const ControllerContext& context) : context_(context) {}
 
   void Tick(base::Duration now) override;
+  // The role or the leader has changed.
   void OnRole(raft::Role role);
+  // Before FailureDetector::OnPeerDown, which forgets the leader.
+  void OnPeerDown(raft::NodeId id);
 
  private:
-  void ProposeAsLeader(RequestKind kind, const google::protobuf::MessageLite& request);
+  void PromoteOnceApplied();
+  void RevokeExpired();
+  void WriteCheckpoints();
+  void ProposeAsLeader(RequestKind kind, const google::protobuf::MessageLite& request,
+                       CallbackProposal::Fn done = nullptr);
 
   const ControllerContext& context_;
+  raft::Term promoted_term_ = 0;
+  bool early_election_ = false;  // the last leader was given up before the election timeout
+  bool revoking_ = false;        // a full batch is on its way, and the next one follows it
+  base::Duration last_tick_{};
   base::Duration next_round_ = base::Duration::min();
 };
 

@@ -1,0 +1,159 @@
+// An acknowledged lease operation holds across changes of the leader, and a lease does not end
+// through the cluster's fault.
+#include <optional>
+
+#include "member/cluster_for_test.h"
+
+namespace member {
+namespace {
+
+class ClusterLeaseTest : public ClusterTest {
+ protected:
+  using Ttl = std::shared_ptr<std::optional<absl::StatusOr<int64_t>>>;
+
+  static Ttl BeginRenewal(Node& via, int64_t id) {
+    Ttl ttl = std::make_shared<Ttl::element_type>();
+    via.member->leases().Renew(id, nullptr,
+                               [ttl](const absl::StatusOr<int64_t>& result) { *ttl = result; });
+    return ttl;
+  }
+  absl::StatusOr<int64_t> AwaitTtl(const Ttl& ttl) {
+    EXPECT_TRUE(Until([&] { return ttl->has_value(); }));
+    return ttl->value_or(absl::UnknownError("no result"));
+  }
+  void Revoke(Node& via, int64_t id) {
+    pb::LeaseRevokeRequest revoke;
+    revoke.set_id(id);
+    EXPECT_OK(Do(via, RequestKind::kLeaseRevoke, revoke).status);
+  }
+  void Pass(base::Duration time) {
+    for (const base::Duration end = clock_.now + time; clock_.now < end;) Step();
+  }
+  // A leader other than `old` that has taken over the leases.
+  Node& Successor(const Node& old) {
+    Node* found = nullptr;
+    EXPECT_TRUE(Until([&] {
+      for (auto& node : nodes_) {
+        if (node.get() != &old && node->member->lessor().is_primary()) found = node.get();
+      }
+      return found != nullptr;
+    }));
+    return *found;
+  }
+};
+
+TEST_F(ClusterLeaseTest, ALeaderThatIsCutOffAcknowledgesNoRenewal) {
+  Start();
+  Node& old = Leader();
+  Grant(old, 7, 60);
+  network_.Part({old.member->id()});
+  EXPECT_FALSE(AwaitTtl(BeginRenewal(old, 7)).ok());
+}
+
+TEST_F(ClusterLeaseTest, AnEarlyElectionAddsTheWaitThatItSkipped) {
+  Start();
+  Node& old = Leader();
+  Grant(old, 7, 5);
+  network_.Part({old.member->id()});
+  Step();
+  network_.ReportDown(old.member->id());
+  // An etcd in its place renews the lease until it steps down, two election timeouts from now.
+  const base::Duration promised = clock_.now + std::chrono::seconds(2 + 5);
+  Node& successor = Successor(old);
+  ASSERT_TRUE(Until([&] { return !successor.member->lessor().Exists(7); }));
+  EXPECT_GE(clock_.now, promised);
+  EXPECT_LT(clock_.now, promised + std::chrono::seconds(2));
+}
+
+TEST_F(ClusterLeaseTest, ALeaseThatWasRevokedThroughAFollowerIsNotRenewed) {
+  Start();
+  Node& leader = Leader();
+  Grant(leader, 7, 60);
+  leader.runtime->apply().set_busy(true);
+  Revoke(Follower(), 7);
+  const Ttl ttl = BeginRenewal(leader, 7);
+  Pass(std::chrono::seconds(1));
+  leader.runtime->apply().set_busy(false);
+  EXPECT_THAT(AwaitTtl(ttl), base::IsOkAndHolds(0));
+}
+
+TEST_F(ClusterLeaseTest, ANewLeaderDoesNotRenewWhatTheOldOneRevoked) {
+  Start();
+  Node& old = Leader();
+  Node& next = Follower();
+  Grant(next, 7, 60);
+  next.runtime->apply().set_busy(true);
+  Revoke(old, 7);
+  old.member->MoveLeader(next.member->id(), [](const absl::Status&) {});
+  ASSERT_TRUE(Until([&] { return next.member->is_leader(); }));
+  const Ttl ttl = BeginRenewal(next, 7);
+  Pass(std::chrono::milliseconds(200));
+  next.runtime->apply().set_busy(false);
+  EXPECT_THAT(AwaitTtl(ttl), base::IsOkAndHolds(0));
+}
+
+TEST_F(ClusterLeaseTest, ALeaseLivesWhileItsRenewalWaitsForALongEntry) {
+  Start();
+  Node& leader = Leader();
+  Grant(leader, 7, 2);
+  leader.runtime->apply().set_busy(true);
+  Put(Follower(), "long");
+  const Ttl ttl = BeginRenewal(leader, 7);
+  Pass(std::chrono::seconds(5));
+  leader.runtime->apply().set_busy(false);
+  EXPECT_THAT(AwaitTtl(ttl), base::IsOkAndHolds(2));
+  Pass(std::chrono::milliseconds(1900));
+  EXPECT_TRUE(leader.member->lessor().Exists(7));
+}
+
+TEST_F(ClusterLeaseTest, ARenewalThatWaitedInASocketDuringAStallIsInTime) {
+  Start();
+  Node& leader = Leader();
+  Grant(leader, 7, 2);
+  clock_.now += std::chrono::seconds(3);
+  EXPECT_THAT(AwaitTtl(BeginRenewal(leader, 7)), base::IsOkAndHolds(2));
+}
+
+TEST_F(ClusterLeaseTest, ARenewalOutlivesTheLeaderAlthoughTheLeaseHadACheckpoint) {
+  for (auto& node : nodes_) {
+    node->options.lease_checkpoints = true;
+    node->options.lease_checkpoint_interval = std::chrono::seconds(9);
+  }
+  Start();
+  Node& old = Leader();
+  Grant(old, 7, 12);
+  Pass(std::chrono::seconds(10));
+  EXPECT_THAT(AwaitTtl(BeginRenewal(old, 7)), base::IsOkAndHolds(12));
+  old.Kill(nullptr);
+  EXPECT_GE(Successor(old).member->lessor().Find(7)->remaining_seconds, 12);
+}
+
+TEST_F(ClusterLeaseTest, ManyLeasesEndSoonInSmallBatches) {
+  constexpr int64_t kLeases = 3000;
+  for (auto& node : nodes_) {
+    node->options.snapshot_count = 100000;
+    node->options.wal_segment_bytes = 1 << 20;
+  }
+  Start();
+  Node& leader = Leader();
+  pb::LeaseGrantRequest grant;
+  grant.set_ttl(2);
+  Result granted;
+  for (int64_t id = 1; id <= kLeases; ++id) {
+    grant.set_id(id);
+    leader.member->Propose(RequestKind::kLeaseGrant, grant.SerializeAsString(), Into(&granted));
+  }
+  ASSERT_OK(Await(granted).status);
+  const lease::Lessor& lessor = leader.member->lessor();
+  ASSERT_TRUE(Until([&] { return lessor.stats().expired > 0; }));
+
+  const base::Duration begun = clock_.now;
+  while (lessor.stats().leases > 0 && clock_.now - begun < std::chrono::seconds(1)) {
+    ASSERT_LE(lessor.stats().expired - lessor.stats().revoked, 256u);
+    Step(std::chrono::milliseconds(2));
+  }
+  EXPECT_EQ(lessor.stats().leases, 0u);
+}
+
+}  // namespace
+}  // namespace member
