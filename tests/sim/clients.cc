@@ -15,6 +15,7 @@ namespace {
 constexpr int kKeys = 8;
 constexpr int64_t kLongTtl = 10'000'000;
 constexpr int64_t kShortTtl = 2;
+constexpr int64_t kCheckpointedTtl = 5;
 constexpr int64_t kUnknownLease = 1'000'000;
 
 }  // namespace
@@ -26,7 +27,7 @@ bool Clients::Serves(const Machine& machine) {
   return !machine.joins() || process->member().ready();
 }
 
-bool Clients::IsShortLease(int64_t ttl_seconds) { return ttl_seconds == kShortTtl; }
+bool Clients::IsShortLease(int64_t ttl_seconds) { return ttl_seconds <= kCheckpointedTtl; }
 
 void Clients::MakeCalls() {
   Machine& via = cluster_.Any();
@@ -56,9 +57,11 @@ void Clients::PollWatches() {
 
 std::string Clients::DrawKey() { return fmt::format("key/{}", world_.Below(kKeys)); }
 
-// Mostly a new one, and now and then one that is not there.
+// Mostly a new one, and now and then one that is not there or has just ended.
 int64_t Clients::DrawLease() {
   const auto& leases = oracle_.model().leases();
+  if (const int64_t ended = oracle_.leases().last_ended(); ended != 0 && world_.OneIn(8))
+    return ended;
   if (leases.empty() || world_.OneIn(10)) return kUnknownLease;
   const uint64_t age = world_.Below(std::min<uint64_t>(leases.size(), 4));
   return std::next(leases.rbegin(), static_cast<ptrdiff_t>(age))->first;
@@ -87,7 +90,7 @@ Op Clients::DrawOp() {
     op = {.kind = OpKind::kGrant, .lease = next_lease_++, .ttl = kLongTtl};
     // Only long leases share an id: the expiry of an earlier one could hit a later one.
     if (short_leases && world_.OneIn(2)) {
-      op.ttl = kShortTtl;
+      op.ttl = world_.OneIn(3) ? kCheckpointedTtl : kShortTtl;
     } else if (world_.OneIn(3)) {
       op.lease = kUnknownLease + 1;
     }
@@ -197,30 +200,27 @@ void Clients::Read(Machine& via) {
 
 void Clients::Renew(Machine& via, int64_t lease) {
   member::Member& member = via.process()->member();
-  // Which leader renews is known only if no other one is about.
-  const raft::Term term = member.term() == oracle_.term() ? oracle_.term() : 0;
+  const LeaseChecker::Request request = oracle_.leases().Begin(lease, oracle_.floor());
+  if (member.lessor().is_primary()) oracle_.leases().OnRenewalArrived(lease, member.term());
   member.leases().Renew(lease, nullptr,
-                        [this, call = Begin(via), lease, term,
-                         floor = oracle_.floor()](const absl::StatusOr<int64_t>& ttl) {
+                        [this, call = Begin(via), request](const absl::StatusOr<int64_t>& ttl) {
                           if (End(call, ttl.status()) == nullptr) return;
                           if (!ttl.ok()) return CheckFailure(call, ttl.status());
-                          if (*ttl == 0) return oracle_.OnLeaseMissing(lease, floor);
+                          if (*ttl == 0) return oracle_.leases().OnMissing(request);
                           world_.Note(Count::kRenewals);
-                          if (term == oracle_.term()) oracle_.OnRenewed(lease, term, call.begun);
+                          oracle_.leases().OnRenewed(request, *ttl);
                         });
 }
 
 void Clients::TimeToLive(Machine& via, int64_t lease) {
   using Result = absl::StatusOr<std::optional<member::LeaseTtl>>;
+  const LeaseChecker::Request request = oracle_.leases().Begin(lease, oracle_.floor());
   via.process()->member().leases().TimeToLive(
-      lease, /*keys=*/true, nullptr,
-      [this, call = Begin(via), lease, floor = oracle_.floor()](const Result& result) {
+      lease, /*keys=*/true, nullptr, [this, call = Begin(via), request](const Result& result) {
         if (End(call, result.status()) == nullptr) return;
         if (!result.ok()) return CheckFailure(call, result.status());
-        const std::optional<member::LeaseTtl>& ttl = *result;
-        if (!ttl.has_value()) return oracle_.OnLeaseMissing(lease, floor);
-        if (ttl->granted_seconds != kShortTtl && ttl->granted_seconds != kLongTtl)
-          world_.Fail("lease {} is reported with a TTL of {} s", lease, ttl->granted_seconds);
+        if (!result->has_value()) return oracle_.leases().OnMissing(request);
+        oracle_.leases().OnFound(request, (*result)->granted_seconds);
       });
 }
 

@@ -24,6 +24,7 @@ member::MemberOptions DrawOptions(World& world) {
   options.compaction_batch_limit = 1 + world.Below(world.OneIn(2) ? 12 : 1000);
   if (world.OneIn(2)) options.compaction_slice = Duration{};
   options.lease_checkpoints = world.OneIn(3);
+  options.lease_checkpoint_interval = seconds(3);
   return options;
 }
 

@@ -20,6 +20,8 @@ namespace sim {
   X(kRenewals, "lease renewals") \
   X(kForwardedCalls, "lease calls forwarded to the leader") \
   X(kExpiries, "expired leases") \
+  X(kLeaseCheckpoints, "lease checkpoints") \
+  X(kRefusingPorts, "peer ports that refuse while clients connect") \
   X(kWatchEvents, "watch events") \
   X(kWatchesCompacted, "watches cancelled by a compaction") \
   X(kPowerCuts, "power cuts") \

@@ -28,7 +28,7 @@ Nemesis::Nemesis(Cluster& cluster, Clients& clients)
     possible.insert(possible.end(),
                     {&Nemesis::Partition, &Nemesis::PartitionOneWay, &Nemesis::DegradeNetwork,
                      &Nemesis::BreakConnections, &Nemesis::SuspectWrongly, &Nemesis::FallBehind,
-                     &Nemesis::MoveLeader});
+                     &Nemesis::MoveLeader, &Nemesis::RefusePeers});
   }
   faults_ = {&Nemesis::FailDisk};
   for (const Fault fault : possible) {
@@ -167,6 +167,13 @@ void Nemesis::BreakConnections(Machine&) {
 }
 
 void Nemesis::SuspectWrongly(Machine& victim) { cluster_.network().ReportDown(victim); }
+
+// The others take it for dead, while it goes on serving its clients.
+void Nemesis::RefusePeers(Machine& victim) {
+  world_.Note(Count::kRefusingPorts);
+  cluster_.network().ReportDown(victim);
+  CutOff(victim, victim, DrawDuration());
+}
 
 // Its own snapshot waits for the db while it misses so much that it is sent the leader's.
 void Nemesis::FallBehind(Machine& victim) {

@@ -39,6 +39,7 @@ class Nemesis {
   void DegradeNetwork(Machine& victim);
   void BreakConnections(Machine& victim);
   void SuspectWrongly(Machine& victim);
+  void RefusePeers(Machine& victim);
   void FallBehind(Machine& victim);
   // The operator.
   void MoveLeader(Machine& victim);

@@ -60,10 +60,11 @@ void Oracle::Append(const raft::Entry& entry) {
   if (const uint64_t number = RequestNumberOf(entry); number != 0) return AppendRequest(number);
 
   if (const std::optional<Op> expiry = ExpiryOf(entry); expiry.has_value()) {
-    CheckExpiry(expiry->lease, entry.term);
-    model_.Apply(*expiry);
+    if (model_.Apply(*expiry).code == absl::StatusCode::kOk)
+      leases_.OnExpired(expiry->lease, entry.index, entry.term);
     log_.back().op = expiry;
   }
+  if (IsLeaseCheckpoint(entry)) world_.Note(Count::kLeaseCheckpoints);
 }
 
 void Oracle::AppendRequest(uint64_t number) {
@@ -80,21 +81,10 @@ void Oracle::AppendRequest(uint64_t number) {
   request.index = last_index();
   request.expected = model_.Apply(request.op);
   log_.back().op = request.op;
-  if (request.op.kind == OpKind::kGrant && request.expected.code == absl::StatusCode::kOk)
-    leases_[request.op.lease] = {.granted_index = request.index, .granted = world_.now()};
-}
-
-// A renewal counts only within its term: the next leader may commit a revocation of the last one.
-void Oracle::CheckExpiry(int64_t id, raft::Term term) {
-  const auto ttl = model_.leases().find(id);
-  if (ttl == model_.leases().end()) return;
-  world_.Note(Count::kExpiries);
-  const Lease& lease = leases_.at(id);
-  const Duration since = lease.renewed_term == term ? lease.renewed : lease.granted;
-  if (world_.now() - since < milliseconds(ttl->second * 980)) {  // clocks run up to 1 % fast
-    world_.Fail("lease {} of {} s expires after {} ms", id, ttl->second,
-                (world_.now() - since) / milliseconds(1));
-  }
+  if (request.expected.code != absl::StatusCode::kOk) return;
+  const Op& op = request.op;
+  if (op.kind == OpKind::kGrant) leases_.OnGranted(op.lease, op.ttl, request.index);
+  if (op.kind == OpKind::kRevoke) leases_.OnRevoked(op.lease, request.index);
 }
 
 bool Oracle::Seek(Replay& replay, raft::Index index) const {
@@ -138,18 +128,6 @@ void Oracle::Forbid(uint64_t number, const char* why) {
   Request& request = requests_.at(number - 1);
   if (request.forbidden == nullptr) request.forbidden = why;
   if (request.index != 0) world_.Fail("request {} is applied although {}", number, why);
-}
-
-void Oracle::OnRenewed(int64_t lease, raft::Term term, Duration requested) {
-  const auto it = leases_.find(lease);
-  if (it == leases_.end()) return world_.Fail("lease {} is renewed and was never granted", lease);
-  it->second.renewed_term = term;
-  it->second.renewed = std::max({it->second.granted, it->second.renewed, requested});
-}
-
-void Oracle::OnLeaseMissing(int64_t lease, raft::Index floor) {
-  if (model_.leases().contains(lease) && leases_.at(lease).granted_index <= floor)
-    world_.Fail("lease {} is reported missing, and exists", lease);
 }
 
 void Oracle::CountUnknownOutcomes() {

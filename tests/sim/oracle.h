@@ -16,6 +16,7 @@
 
 #include "member/proposal.h"
 #include "raft/types.h"
+#include "sim/lease_checker.h"
 #include "sim/model.h"
 #include "sim/world.h"
 
@@ -29,7 +30,7 @@ struct Replay {
 
 class Oracle {
  public:
-  explicit Oracle(World& world) : world_(world) {}
+  explicit Oracle(World& world) : world_(world), leases_(world) {}
 
   // --- members ---
   void OnLeader(raft::Term term, raft::NodeId id);
@@ -46,10 +47,7 @@ class Oracle {
   void Forbid(uint64_t number, const char* why);
   // A client has seen the state at `index`.
   void Observe(raft::Index index) { floor_ = std::max(floor_, index); }
-  // The leader of `term` renewed the lease, on a request that was made at `requested`.
-  void OnRenewed(int64_t lease, raft::Term term, Duration requested);
-  // A request that was made at `floor` was told that the lease does not exist.
-  void OnLeaseMissing(int64_t lease, raft::Index floor);
+  LeaseChecker& leases() { return leases_; }
   void CountUnknownOutcomes();
 
   const Model& model() const { return model_; }
@@ -72,23 +70,16 @@ class Oracle {
     raft::Entry entry;
     std::optional<Op> op;
   };
-  struct Lease {
-    raft::Index granted_index = 0;
-    Duration granted{};
-    raft::Term renewed_term = 0;
-    Duration renewed{};
-  };
 
   void Append(const raft::Entry& entry);
   void AppendRequest(uint64_t number);
-  void CheckExpiry(int64_t id, raft::Term term);
 
   World& world_;
   std::map<raft::Term, raft::NodeId> leaders_;
   std::vector<Committed> log_;     // from index 1
   std::vector<Request> requests_;  // from number 1
   Model model_;
-  std::map<int64_t, Lease> leases_;
+  LeaseChecker leases_;
   raft::Index floor_ = 0;
   uint64_t last_in_order_ = 0;
 };

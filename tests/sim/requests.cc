@@ -130,6 +130,11 @@ std::optional<Op> ExpiryOf(const raft::Entry& entry) {
             .as_root = request->username == "root"};
 }
 
+bool IsLeaseCheckpoint(const raft::Entry& entry) {
+  const auto request = RequestIn(entry);
+  return request.has_value() && request->kind == RequestKind::kLeaseCheckpoint;
+}
+
 Answer DecodeAnswer(OpKind kind, const member::ApplyResult& result) {
   Answer answer{.code = result.status.code(), .revision = result.revision};
   base::wire::Reader reader(result.body);
