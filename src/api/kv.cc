@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "api/access.h"
+#include "api/beside_etcd36.h"
 #include "api/long_range.h"
 #include "api/validate.h"
 #include "api/write.h"
@@ -167,8 +168,10 @@ void Txn(const Context& context, rpc::CallPtr call, std::string_view request) {
     if (status == member::TooManyOpsError()) base::LimitReached(base::Limit::kTxnOps);
     return call->Finish(status);
   }
-  if (!member::IsReadOnly(txn))
+  if (!member::IsReadOnly(txn)) {
+    if (MayDifferOnEtcd36(context, *call, txn)) return ProposeBesideEtcd36(context, call, request);
     return ProposeFor(context, std::move(call), member::RequestKind::kTxn, request);
+  }
   if (member::IsSerializable(txn) || context.member.ReadNow())
     return AnswerReadTxn(context, call, txn, request);
   WhenLinearizable(context, call, [&context, call, bytes = std::string(request)] {

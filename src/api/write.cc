@@ -1,19 +1,23 @@
 #include "api/write.h"
 
 #include "api/access.h"
+#include "member/canonical_wire.h"
 #include "member/errors.h"
+#include "member/strict_wire.h"
+#include "proto/internal.pb.h"
 
 namespace api {
 namespace {
 
 class CallProposal final : public member::Proposal {
  public:
-  CallProposal(const Context& context, rpc::CallPtr call, WaitingCall counted)
-      : context_(context), call_(std::move(call)), counted_(std::move(counted)) {
+  CallProposal(const Context& context, rpc::CallPtr call, WaitingCall counted, BodyEdit edit)
+      : context_(context), call_(std::move(call)), counted_(std::move(counted)), edit_(edit) {
     DropIfAbandoned(*call_, this);
   }
 
   void Done(member::ApplyResult result) override {
+    if (edit_ != nullptr && result.status.ok()) edit_(&result.body);
     net::Loop& loop = call_->loop();
     context_.answers.Deliver(
         loop, [&context = context_, call = std::move(call_), result = std::move(result)] {
@@ -31,7 +35,14 @@ class CallProposal final : public member::Proposal {
   const Context& context_;
   rpc::CallPtr call_;
   const WaitingCall counted_;
+  const BodyEdit edit_;
 };
+
+const google::protobuf::Descriptor& TypeOf(member::RequestKind kind) {
+  return *etcdserverpb::InternalRaftRequest::descriptor()
+              ->FindFieldByNumber(static_cast<int>(kind))
+              ->message_type();
+}
 
 // Rounds of consensus between the turns of `loop`, for as long as they are owed.
 void RunConsensus(member::Member& member, net::Loop& loop) {
@@ -62,14 +73,23 @@ bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost) 
 }
 
 void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind kind,
-                std::string_view message, uint64_t cost) {
+                std::string_view message, uint64_t cost, BodyEdit edit) {
   if (cost > 0 && !CheckRoom(context, call, cost)) return;
+  // One that is too large stays so, and is refused by the member.
+  std::string canonical;
+  const google::protobuf::Descriptor& type = TypeOf(kind);
+  if (message.size() <= context.options.max_request_bytes && !member::IsCanonical(type, message)) {
+    if (!member::ParsesInGo(type, message)) return call->Finish(UnmarshalError());
+    canonical = member::Canonical(type, message);
+    message = canonical;
+  }
   auto caller = Identify(context, *call);
   if (!caller.ok()) return call->Finish(caller.status());
   WaitingCall waiting(0);  // the member counts the entry
   if (!waiting.admitted()) return call->Finish(member::TooManyRequestsError());
   net::Loop& loop = call->loop();
-  auto proposal = std::make_unique<CallProposal>(context, std::move(call), std::move(waiting));
+  auto proposal =
+      std::make_unique<CallProposal>(context, std::move(call), std::move(waiting), edit);
   proposal->identity = *std::move(caller);
   if (context.member.ProposeQuietly(kind, message, std::move(proposal)))
     RunConsensus(context.member, loop);

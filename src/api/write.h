@@ -2,6 +2,7 @@
 // waits. Loop thread.
 #pragma once
 
+#include <string>
 #include <string_view>
 #include <utility>
 
@@ -13,9 +14,11 @@
 namespace api {
 
 // Proposes `message` and answers the call with header + body, or the error, once it is applied. A
-// request whose cost finds no room under the quota is refused, and the alarm raised.
+// request whose cost finds no room under the quota is refused, and the alarm raised. `edit`,
+// if given, changes the body of a successful response.
+using BodyEdit = void (*)(std::string* body);
 void ProposeFor(const Context& context, rpc::CallPtr call, member::RequestKind kind,
-                std::string_view message, uint64_t cost = 0);
+                std::string_view message, uint64_t cost = 0, BodyEdit edit = nullptr);
 
 // Set once the client of `call` cancels or times out. Takes the call's cancel callback.
 member::CancelFlag CancelFlagOf(rpc::Call& call);

@@ -1,6 +1,6 @@
-// Whether etcd can parse a message. A client's bytes enter the raft log unchanged, and an etcd
-// member panics on an entry that it cannot parse, again at every restart. base::wire::Reader and
-// the C++ protobuf library both accept more than Go's does; they must, to read existing logs.
+// Whether etcd can parse a message. A client's bytes mostly enter the raft log unchanged, and an
+// etcd member panics on an entry that it cannot parse, again at every restart. base::wire::Reader
+// and the C++ protobuf library both accept more than Go's does; they must, to read existing logs.
 // Pure function, thread-safe.
 #pragma once
 

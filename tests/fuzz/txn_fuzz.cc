@@ -7,6 +7,7 @@
 
 #include "api/validate.h"
 #include "base/check.h"
+#include "member/canonical_wire.h"
 #include "member/strict_wire.h"
 #include "member/views.h"
 #include "proto/rpc.pb.h"
@@ -90,6 +91,13 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   pb::TxnRequest theirs;
   if (!theirs.ParseFromArray(data, static_cast<int>(size))) return 0;
   CHECK(!decoded || SameTxn(ours, theirs));
+  const std::string_view sent(reinterpret_cast<const char*>(data), size);
+  if (member::ParsesInGo(*pb::TxnRequest::descriptor(), sent)) {
+    const std::string canonical = member::Canonical(*pb::TxnRequest::descriptor(), sent);
+    member::TxnView logged;
+    CHECK(member::IsCanonical(*pb::TxnRequest::descriptor(), canonical));
+    CHECK(member::DecodeTxn(canonical, &logged) && SameTxn(logged, theirs));
+  }
   const std::string written = theirs.SerializeAsString();
   member::TxnView again;
   CHECK(member::DecodeTxn(written, &again) && SameTxn(again, theirs));

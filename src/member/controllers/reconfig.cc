@@ -130,8 +130,13 @@ void Reconfig::RemoveMember(uint64_t id, ProposalPtr proposal) {
 }
 
 void Reconfig::UpdateMember(uint64_t id, std::vector<std::string> peer_urls, ProposalPtr proposal) {
+  // etcd 3.6.5 stores is_learner along with the URLs; later releases ignore it.
+  const auto view = membership();
+  const cluster::Member* present = view->Find(id);
+  const bool learner = present != nullptr && present->is_learner;
   ProposeChange(raft::ConfChangeType::kUpdateNode,
-                {.member = {.id = id, .peer_urls = std::move(peer_urls)}}, std::move(proposal));
+                {.member = {.id = id, .peer_urls = std::move(peer_urls), .is_learner = learner}},
+                std::move(proposal));
 }
 
 void Reconfig::ProposePromotion(uint64_t id, ProposalPtr proposal) {
