@@ -68,6 +68,9 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   grpc_options.admit = [this](rpc::Call& call, std::string_view request) {
     return gate_->Admit(call, request);
   };
+  grpc_options.on_request = [this](rpc::Call& call, std::string_view request) {
+    auditor_->OnRequest(call, request);
+  };
   grpc_options.on_traffic = [this](const rpc::MethodInfo& method, const rpc::Traffic& traffic) {
     server_metrics_.OnTraffic(method, traffic);
   };
@@ -96,6 +99,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   RegisterLock(*grpc_);
   RegisterElection(*grpc_);
   gate_ = std::make_unique<Gate>(*context_, *grpc_);
+  auditor_ = std::make_unique<Auditor>(*context_, *grpc_);
   server_metrics_.AttachMethods(grpc_->methods());
   server_metrics_.Attach(member, *watch_);
   net::HttpHandler* const raft = http_options.raft;

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "api/access.h"
+#include "api/audit.h"
 #include "api/auth_service.h"
 #include "api/context.h"
 #include "api/http_endpoints.h"
@@ -60,6 +61,7 @@ class Api {
   std::unique_ptr<WatchService> watch_;
   std::unique_ptr<AuthService> auth_;
   std::unique_ptr<Gate> gate_;
+  std::unique_ptr<Auditor> auditor_;
   std::unique_ptr<ClientHttp> client_http_;
   std::unique_ptr<MetricsHttp> metrics_http_;
   std::unique_ptr<PeerHttp> peer_http_;

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "api/access.h"
+#include "api/audit.h"
 #include "api/beside_etcd36.h"
 #include "api/long_range.h"
 #include "api/validate.h"
@@ -169,6 +170,7 @@ void Txn(const Context& context, rpc::CallPtr call, std::string_view request) {
     return call->Finish(status);
   }
   if (!member::IsReadOnly(txn)) {
+    AuditTxn(context, *call, txn);
     if (MayDifferOnEtcd36(context, *call, txn)) return ProposeBesideEtcd36(context, call, request);
     return ProposeFor(context, std::move(call), member::RequestKind::kTxn, request);
   }

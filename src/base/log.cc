@@ -277,7 +277,8 @@ void LogTo(LogLevel level, std::string_view logger, std::string_view caller,
   if (!LogEnabled(level)) return;
   State& state = GetState();
   const std::lock_guard lock(state.mutex);
-  if (!Sampled(&state, message)) return;
+  const bool is_audit_record = logger == "audit" && level == LogLevel::kInfo;
+  if (!is_audit_record && !Sampled(&state, message)) return;
   const std::string line = Render(state, level, logger, caller, message, fields);
   for (const auto& output : state.outputs) output->Write(line, level);
 }

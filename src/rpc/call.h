@@ -10,6 +10,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
@@ -100,6 +101,8 @@ class Call : public std::enable_shared_from_this<Call> {
   // streams get OnCancel instead. Called in a later turn when that already happened. Cleared when
   // the call ends.
   virtual void SetCancelCallback(absl::AnyInvocable<void(const absl::Status&)> fn) = 0;
+  // `fn` is called once with the call's code, however it ends. Requires that it is not over.
+  void SetEndCallback(absl::AnyInvocable<void(absl::StatusCode)> fn) { on_end_ = std::move(fn); }
   // Hands a message that ServerOptions::admit has held back to the handler, and resumes the
   // delivery of later ones. Ignored once the call is over.
   virtual void DeliverAdmitted(std::string_view message) = 0;
@@ -125,6 +128,7 @@ class Call : public std::enable_shared_from_this<Call> {
   bool local_ = false;
   bool done_ = false;
   std::atomic<bool> abandoned_{false};
+  absl::AnyInvocable<void(absl::StatusCode)> on_end_;
 };
 
 // What a streaming handler makes for each call: it gets the client's messages. Loop thread. Owned

@@ -72,7 +72,10 @@ void CallBase::DeliverAdmitted(std::string_view message) {
 }
 
 void CallBase::RunHandler(std::string_view payload) {
-  if (takes_one_message()) return server_method_->unary(shared_from_this(), payload);
+  if (takes_one_message()) {
+    if (server_->options.on_request) server_->options.on_request(*this, payload);
+    return server_method_->unary(shared_from_this(), payload);
+  }
   if (receiver_ != nullptr) receiver_->OnMessage(payload);
 }
 
@@ -90,6 +93,7 @@ void CallBase::End(absl::StatusCode code) {
   loop_->Cancel(&deadline_timer_);
   loop_->Cancel(&traffic_timer_);
   on_writable_ = nullptr;
+  if (on_end_) std::exchange(on_end_, nullptr)(code);
   if (started_ && server_->options.on_end) {
     server_->options.on_end(CallSummary{*method_, code, traffic_, loop_->Now() - started_at_});
   }

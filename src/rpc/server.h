@@ -52,6 +52,8 @@ struct ServerOptions {
   // Called for each request message before the handler gets it. False holds the message back, and
   // the later ones of a stream: the callee then ends the call, or calls Call::DeliverAdmitted.
   absl::AnyInvocable<bool(Call&, std::string_view message) const> admit;
+  // Called with the admitted request of a unary or server-streaming call, just before the handler.
+  absl::AnyInvocable<void(Call&, std::string_view request) const> on_request;
   // Called once for each call for which on_start was called.
   absl::AnyInvocable<void(const CallSummary&) const> on_end;
   // Called for an open stream within a second of a message: a watch lasts for days.
