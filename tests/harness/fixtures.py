@@ -9,6 +9,8 @@ from fake_s3 import FakeS3
 
 from harness.api_server import ApiServer
 from harness.cluster import Cluster
+from harness.lab.cluster import Lab
+from harness.lab.hosts import Network
 
 
 @pytest.fixture
@@ -103,3 +105,19 @@ def new_api_server(tmp_path, cleanup):
 def api_server(new_api_server, member):
     """A running kube-apiserver on `member`."""
     return new_api_server([member])
+
+
+@pytest.fixture
+def new_lab(tmp_path, cleanup):
+    """Makes a lab without nodes, with the programs of this build or of `bin_dir`: call create()."""
+    def make(**options):
+        made = Lab(cleanup.enter_context(Network(tmp_path / "lab")), **options)
+        cleanup.callback(lambda: print(made.logs()))
+        return made
+    return make
+
+
+@pytest.fixture
+def lab(new_lab):
+    """Three kubeadm control-plane nodes on Engram."""
+    return new_lab().create()

@@ -1,0 +1,1 @@
+"""Real kubeadm nodes in namespaces of one machine; see README.md."""
