@@ -14,11 +14,14 @@
 #include <cmath>
 #include <cstring>
 #include <ctime>
+#include <map>
 #include <mutex>
+#include <optional>
 #include <unordered_map>
 
 #include "base/files.h"
 #include "base/status.h"
+#include "base/time_text.h"
 #include "base/utf8.h"
 
 namespace base {
@@ -78,6 +81,23 @@ class FdOutput final : public Output {
   const int fd_;
 };
 
+// The time in a name such as "etcd-2026-08-10T02-14-06.123.log"; nothing for any other name.
+std::optional<Duration> RotationTime(std::string_view name, std::string_view prefix,
+                                     std::string_view suffix) {
+  constexpr std::string_view kShape = "0000-00-00T00-00-00.000";
+  if (name.size() != prefix.size() + kShape.size() + suffix.size() || !name.starts_with(prefix) ||
+      !name.ends_with(suffix)) {
+    return std::nullopt;
+  }
+  std::string time(name.substr(prefix.size(), kShape.size()));
+  for (size_t i = 0; i < kShape.size(); ++i) {
+    if (kShape[i] == '0' ? time[i] < '0' || time[i] > '9' : time[i] != kShape[i])
+      return std::nullopt;
+  }
+  time[13] = time[16] = ':';
+  return ParseRfc3339(time + "Z");
+}
+
 class FileOutput final : public Output {
  public:
   FileOutput(std::string path, const LogConfig& config)
@@ -134,21 +154,26 @@ class FileOutput final : public Output {
     RemoveOld(dir, stem + "-", extension);
   }
 
+  // Touches only names that Rotate makes, or that etcd makes by compressing those.
   void RemoveOld(const std::string& dir, const std::string& prefix, const std::string& extension) {
     const auto names = PosixFiles().List(dir);
     if (!names.ok()) return;
-    std::vector<std::string> backups;  // Sorted by time, as their names are.
+    std::map<Duration, std::vector<std::string>> backups;
     for (const std::string& name : *names) {
-      if (name.starts_with(prefix) && name.ends_with(extension))
-        backups.push_back(JoinPath(dir, name));
+      std::optional<Duration> time = RotationTime(name, prefix, extension);
+      if (!time.has_value()) time = RotationTime(name, prefix, extension + ".gz");
+      if (time.has_value()) backups[*time].push_back(JoinPath(dir, name));
     }
-    const time_t oldest = std::time(nullptr) - static_cast<time_t>(age_days_max_ * 86400);
-    for (size_t i = 0; i < backups.size(); ++i) {
-      struct stat st {};
-      const bool too_many = backups_max_ > 0 && backups.size() - i > backups_max_;
+
+    size_t left = backups.size();
+    for (const auto& [time, paths] : backups) {
+      const bool too_many = backups_max_ > 0 && left > backups_max_;
       const bool too_old =
-          age_days_max_ > 0 && ::stat(backups[i].c_str(), &st) == 0 && st.st_mtime < oldest;
-      if (too_many || too_old) ::unlink(backups[i].c_str());
+          age_days_max_ > 0 && SystemClock().Wall() - time >
+                                   std::chrono::duration<double, std::ratio<86400>>(age_days_max_);
+      --left;
+      if (!too_many && !too_old) return;
+      for (const std::string& path : paths) ::unlink(path.c_str());
     }
   }
 
