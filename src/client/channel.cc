@@ -5,19 +5,11 @@
 #include <grpc/support/log.h>
 #include <grpcpp/create_channel.h>
 #include <grpcpp/security/credentials.h>
-#include <grpcpp/security/tls_certificate_provider.h>
-#include <grpcpp/security/tls_certificate_verifier.h>
-#include <grpcpp/security/tls_credentials_options.h>
 #include <grpcpp/support/channel_arguments.h>
-#include <openssl/bio.h>
-#include <openssl/evp.h>
-#include <openssl/pem.h>
-#include <openssl/x509.h>
 
 #include <algorithm>
 #include <limits>
 
-#include "base/files.h"
 #include "base/status.h"
 
 namespace client {
@@ -28,121 +20,6 @@ namespace {
 constexpr base::Duration kKeepaliveTimeMin = std::chrono::seconds(10);
 // How long Pick() sleeps on one channel's state before it looks at the others.
 constexpr std::chrono::milliseconds kPickSlice(5);
-
-struct TlsMaterial {
-  std::string certificate, key, roots;
-};
-
-template <typename T, void (*kFree)(T*)>
-struct Freer {
-  void operator()(T* object) const { kFree(object); }
-};
-struct BioFreer {
-  void operator()(BIO* bio) const { BIO_free(bio); }
-};
-using Bio = std::unique_ptr<BIO, BioFreer>;
-using Certificate = std::unique_ptr<X509, Freer<X509, X509_free>>;
-using Key = std::unique_ptr<EVP_PKEY, Freer<EVP_PKEY, EVP_PKEY_free>>;
-
-Bio BioOf(const std::string& text) {
-  return Bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
-}
-
-bool HasPem(const std::string& text, std::string_view kind) {
-  const size_t begin = text.find("-----BEGIN ");
-  return begin != std::string::npos && text.find(kind, begin) != std::string::npos;
-}
-
-absl::Status CheckKeyPair(const std::string& certificate_pem, const std::string& key_pem) {
-  const Certificate certificate(
-      PEM_read_bio_X509(BioOf(certificate_pem).get(), nullptr, nullptr, nullptr));
-  if (certificate == nullptr && HasPem(certificate_pem, "PRIVATE KEY-----")) {
-    return absl::InvalidArgumentError(
-        "tls: failed to find certificate PEM data in certificate input, but did find a private "
-        "key; PEM inputs may have been switched");
-  }
-  if (certificate == nullptr) {
-    return absl::InvalidArgumentError("tls: failed to find any PEM data in certificate input");
-  }
-  const Key key(PEM_read_bio_PrivateKey(BioOf(key_pem).get(), nullptr, nullptr, nullptr));
-  if (key == nullptr) {
-    return absl::InvalidArgumentError("tls: failed to find any PEM data in key input");
-  }
-  if (X509_check_private_key(certificate.get(), key.get()) != 1) {
-    return absl::InvalidArgumentError("tls: private key does not match public key");
-  }
-  return absl::OkStatus();
-}
-
-absl::StatusOr<TlsMaterial> ReadTls(const TlsOptions& tls) {
-  base::Files& files = base::PosixFiles();
-  TlsMaterial material;
-  if (!tls.ca_file.empty()) {
-    ASSIGN_OR_RETURN(material.roots, base::ReadFile(files, tls.ca_file));
-    const Certificate first(
-        PEM_read_bio_X509(BioOf(material.roots).get(), nullptr, nullptr, nullptr));
-    if (first == nullptr) {
-      return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                              "tls: no certificate in the CA file {}", tls.ca_file);
-    }
-  } else if (auto system = base::ReadFile(files, "/etc/ssl/certs/ca-certificates.crt");
-             system.ok()) {
-    material.roots = *std::move(system);
-  }
-  if (tls.cert_file.empty() && tls.key_file.empty()) return material;
-  if (tls.cert_file.empty() || tls.key_file.empty()) {
-    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                            "KeyFile and CertFile must both be present[key: {}, cert: {}]",
-                            tls.key_file, tls.cert_file);
-  }
-  ASSIGN_OR_RETURN(material.certificate, base::ReadFile(files, tls.cert_file));
-  ASSIGN_OR_RETURN(material.key, base::ReadFile(files, tls.key_file));
-  RETURN_IF_ERROR(CheckKeyPair(material.certificate, material.key));
-  return material;
-}
-
-// A root that has signed nothing, for connections that verify nothing. gRPC would parse all of the
-// system's roots for each endpoint, which takes longer than a whole command otherwise does.
-// Empty if OpenSSL fails.
-std::string PlaceholderRoot() {
-  const Key key(EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"));
-  const Certificate root(X509_new());
-  const Bio pem(BIO_new(BIO_s_mem()));
-  if (key == nullptr || root == nullptr || pem == nullptr ||
-      X509_gmtime_adj(X509_getm_notBefore(root.get()), 0) == nullptr ||
-      X509_gmtime_adj(X509_getm_notAfter(root.get()), 0) == nullptr ||
-      X509_set_pubkey(root.get(), key.get()) != 1 ||
-      X509_sign(root.get(), key.get(), nullptr) <= 0 ||
-      PEM_write_bio_X509(pem.get(), root.get()) != 1) {
-    return "";
-  }
-  char* text = nullptr;
-  const long length = BIO_get_mem_data(pem.get(), &text);
-  return {text, static_cast<size_t>(length)};
-}
-
-std::shared_ptr<grpc::ChannelCredentials> TlsCredentials(const TlsMaterial& material,
-                                                         bool skip_verify) {
-  if (!skip_verify) {
-    return grpc::SslCredentials({material.roots, material.key, material.certificate});
-  }
-  // Only these credentials can be told to accept any certificate.
-  namespace tls = grpc::experimental;
-  std::vector<tls::IdentityKeyCertPair> pairs;
-  if (!material.certificate.empty()) pairs.push_back({material.key, material.certificate});
-  tls::TlsChannelCredentialsOptions options;
-  options.set_verify_server_certs(false);
-  options.set_check_call_host(false);
-  options.set_certificate_verifier(std::make_shared<tls::NoOpCertificateVerifier>());
-  const std::string roots = PlaceholderRoot();
-  if (!roots.empty() || !pairs.empty()) {
-    options.set_certificate_provider(
-        std::make_shared<tls::StaticDataCertificateProvider>(roots, pairs));
-    if (!roots.empty()) options.watch_root_certs();
-    if (!pairs.empty()) options.watch_identity_key_cert_pairs();
-  }
-  return tls::TlsCredentials(options);
-}
 
 int Milliseconds(base::Duration duration) {
   const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(duration).count();
@@ -190,6 +67,12 @@ grpc::ChannelArguments Arguments(const Options& options, const Endpoint& endpoin
   return arguments;
 }
 
+// What the server's certificate must be valid for.
+std::string ServerName(const TlsOptions& tls, const Endpoint& endpoint) {
+  if (!tls.server_name.empty()) return tls.server_name;
+  return endpoint.host.empty() ? "localhost" : endpoint.host;
+}
+
 bool IsSecure(const Options& options, const Endpoint& endpoint) {
   switch (endpoint.security) {
     case EndpointSecurity::kAlways:
@@ -222,7 +105,8 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(const Options& op
   bool tls_read = false;
   auto connections = std::make_unique<Connections>();
   for (const std::string& text : options.endpoints) {
-    Connection connection{.endpoint = ParseEndpoint(text), .channel = nullptr};
+    Connection connection{
+        .endpoint = ParseEndpoint(text), .channel = nullptr, .handshakes = nullptr};
     const bool secure = IsSecure(options, connection.endpoint);
     // A certificate that is named is read even when nothing uses it, so that a wrong name is
     // noticed.
@@ -231,9 +115,12 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(const Options& op
       ASSIGN_OR_RETURN(material, ReadTls(tls));
       tls_read = true;
     }
+    if (secure) connection.handshakes = std::make_shared<Handshakes>();
     connection.channel = grpc::CreateCustomChannel(
         connection.endpoint.target,
-        secure ? TlsCredentials(material, tls.skip_verify) : grpc::InsecureChannelCredentials(),
+        secure
+            ? TlsCredentials(material, ServerName(tls, connection.endpoint), connection.handshakes)
+            : grpc::InsecureChannelCredentials(),
         Arguments(options, connection.endpoint, secure));
     connections->connections_.push_back(std::move(connection));
   }
@@ -264,6 +151,36 @@ absl::StatusOr<const Connection*> Connections::Pick(Deadline deadline) {
 void Connections::MoveOn(const Connection* failed) {
   const auto index = static_cast<size_t>(failed - connections_.data());
   preferred_.store((index + 1) % connections_.size(), std::memory_order_relaxed);
+}
+
+absl::Status Connections::Explain(const absl::Status& status) const {
+  if (!absl::IsDeadlineExceeded(status)) return status;
+  std::string cause;
+  for (const Connection& connection : connections_) {
+    if (connection.channel->GetState(false) == GRPC_CHANNEL_READY) return status;
+    if (!cause.empty() || connection.handshakes == nullptr) continue;
+    cause = connection.handshakes->Diagnosis();
+    if (!cause.empty()) cause = fmt::format("{}: {}", connection.endpoint.typed, cause);
+  }
+  if (cause.empty()) return status;
+  return base::MakeStatus(status.code(), "{}: {}", base::Message(status), cause);
+}
+
+absl::Status Connections::AwaitTlsFailure(Deadline deadline) const {
+  const absl::Status unexplained = absl::DeadlineExceededError("no connection");
+  for (;;) {
+    for (const Connection& connection : connections_) {
+      if (connection.handshakes == nullptr ||
+          connection.channel->GetState(true) == GRPC_CHANNEL_READY) {
+        return absl::OkStatus();
+      }
+    }
+    if (absl::Status explained = Explain(unexplained); explained != unexplained) return explained;
+    const Deadline now = std::chrono::system_clock::now();
+    if (now >= deadline) return absl::OkStatus();
+    grpc::Channel& waited = *connections_.front().channel;
+    waited.WaitForStateChange(waited.GetState(true), std::min(deadline, now + kPickSlice));
+  }
 }
 
 absl::Status FromGrpc(const grpc::Status& status) {

@@ -16,6 +16,7 @@
 #include "absl/status/statusor.h"
 #include "client/client.h"
 #include "client/endpoint.h"
+#include "client/tls.h"
 
 namespace client {
 
@@ -26,6 +27,7 @@ Deadline DeadlineAfter(base::Duration timeout);
 struct Connection {
   Endpoint endpoint;
   std::shared_ptr<grpc::Channel> channel;
+  std::shared_ptr<Handshakes> handshakes;  // null without TLS
 };
 
 class Connections {
@@ -37,6 +39,10 @@ class Connections {
   absl::StatusOr<const Connection*> Pick(Deadline deadline);
   // The next Pick prefers another endpoint than `failed`.
   void MoveOn(const Connection* failed);
+  // Adds to a DeadlineExceeded why the TLS handshakes fail, if no endpoint is connected.
+  absl::Status Explain(const absl::Status& status) const;
+  // Waits until an endpoint connects or a TLS handshake fails, and returns that failure.
+  absl::Status AwaitTlsFailure(Deadline deadline) const;
   size_t size() const { return connections_.size(); }
 
  private:

@@ -23,6 +23,7 @@ namespace {
 
 constexpr int kAttemptsMax = 100;
 constexpr std::chrono::milliseconds kRetryPause(25);
+constexpr std::chrono::seconds kTlsFailureWait(2);
 constexpr std::string_view kApiVersion = "3.7";
 
 // Calls that may be repeated whatever became of the first attempt, as in etcd's client: reads, and
@@ -71,11 +72,10 @@ class GrpcClient final : public Client {
                        google::protobuf::MessageLite* response,
                        const CallOptions& options) override {
     if (const size_t size = request.ByteSizeLong(); size > options_.request_bytes_max) {
-      absl::Status status = base::MakeStatus(absl::StatusCode::kResourceExhausted,
-                                             "trying to send message larger than max ({} vs. {})",
-                                             size, options_.request_bytes_max);
-      Report({.endpoint = options_.endpoints.front(), .method = method, .status = status});
-      return status;
+      const absl::Status status = base::MakeStatus(
+          absl::StatusCode::kResourceExhausted,
+          "trying to send message larger than max ({} vs. {})", size, options_.request_bytes_max);
+      return Report({.endpoint = options_.endpoints.front(), .method = method, .status = status});
     }
     const Deadline deadline = DeadlineAfter(options.timeout);
     absl::Status last;
@@ -107,6 +107,7 @@ class GrpcClient final : public Client {
   absl::StatusOr<std::unique_ptr<Stream>> OpenStream(std::string_view method,
                                                      const CallOptions& options) override {
     const Deadline deadline = DeadlineAfter(options.timeout);
+    if (options_.on_attempt_failed) ReportTlsFailure(method, deadline);
     ASSIGN_OR_RETURN(const Connection* connection, connections_->Pick(deadline));
     return StartStream(connection->channel, method, NewContext(deadline, options));
   }
@@ -158,11 +159,11 @@ class GrpcClient final : public Client {
                    const CallOptions& options, int attempt) {
     absl::StatusOr<const Connection*> picked = connections_->Pick(deadline);
     if (!picked.ok()) {
-      Report({.endpoint = options_.endpoints.front(),
-              .method = method,
-              .attempt = attempt,
-              .status = picked.status()});
-      return {picked.status(), nullptr};
+      return {Report({.endpoint = options_.endpoints.front(),
+                      .method = method,
+                      .attempt = attempt,
+                      .status = picked.status()}),
+              nullptr};
     }
     const std::unique_ptr<grpc::ClientContext> context = NewContext(deadline, options);
     grpc::CompletionQueue queue;
@@ -185,17 +186,37 @@ class GrpcClient final : public Client {
     }
     if (!status.ok()) {
       const std::string peer = context->peer();
-      Report({.endpoint = (*picked)->endpoint.typed,
-              .peer = peer,
-              .method = method,
-              .attempt = attempt,
-              .status = status});
+      status = Report({.endpoint = (*picked)->endpoint.typed,
+                       .peer = peer,
+                       .method = method,
+                       .attempt = attempt,
+                       .status = status});
     }
     return {std::move(status), *picked};
   }
 
-  void Report(const AttemptFailure& failure) const {
-    if (options_.on_attempt_failed) options_.on_attempt_failed(failure);
+  // Returns the status for the caller. Why there was no connection goes into the log, as with
+  // etcd's client, or else into that status.
+  absl::Status Report(const AttemptFailure& failure) const {
+    absl::Status explained = connections_->Explain(failure.status);
+    if (!options_.on_attempt_failed) return explained;
+    options_.on_attempt_failed({.endpoint = failure.endpoint,
+                                .peer = failure.peer,
+                                .method = failure.method,
+                                .attempt = failure.attempt,
+                                .status = explained});
+    return failure.status;
+  }
+
+  // A stream may wait for its connection without end, so the reason is logged beforehand.
+  void ReportTlsFailure(std::string_view method, Deadline deadline) const {
+    const absl::Status failure =
+        connections_->AwaitTlsFailure(std::min(deadline, DeadlineAfter(kTlsFailureWait)));
+    if (failure.ok()) return;
+    options_.on_attempt_failed(
+        {.endpoint = options_.endpoints.front(),
+         .method = method,
+         .status = absl::Status(absl::StatusCode::kUnavailable, failure.message())});
   }
 
   const Options options_;

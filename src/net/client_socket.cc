@@ -14,7 +14,9 @@
 #include "base/status.h"
 #include "net/openssl_ptr.h"
 #include "net/tls.h"
+#include "net/tls_context.h"
 #include "net/tls_state.h"
+#include "x509/verify.h"
 
 namespace net {
 namespace {
@@ -41,26 +43,39 @@ absl::Status BindSource(int fd, int family, const std::string& ip) {
                     : absl::UnavailableError("bind " + ip + ": " + ErrnoText(error));
 }
 
-// OpenSSL's verify callback; the connection's app data are its TlsClientOptions.
-int VerifyServerNames(int good, X509_STORE_CTX* context) {
-  if (good != 1 || X509_STORE_CTX_get_error_depth(context) != 0) return good;
-  const auto* ssl =
-      static_cast<SSL*>(X509_STORE_CTX_get_ex_data(context, SSL_get_ex_data_X509_STORE_CTX_idx()));
-  const auto* options = static_cast<const TlsClientOptions*>(SSL_get_app_data(ssl));
-  if (options != nullptr &&
-      HasAllowedName(X509_STORE_CTX_get_current_cert(context), options->allowed_common_names,
-                     options->allowed_hostnames))
-    return 1;
-  X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REJECTED);
-  return 0;
+// The app data of a connection during a step of its handshake.
+struct ServerCheck {
+  const TlsClientOptions& options;
+  const x509::Certificates* roots;
+  const std::string& server_name;
+  absl::Status verdict;
+};
+
+absl::Status CheckServer(const ServerCheck& check, const x509::Certificates& presented) {
+  RETURN_IF_ERROR(base::Annotate(x509::Verify(presented, *check.roots,
+                                              {.role = x509::Role::kServer,
+                                               .host = check.server_name,
+                                               .now = base::SystemClock().Wall()}),
+                                 "failed to verify certificate"));
+  if (HasAllowedName(presented.front(), check.options.allowed_common_names,
+                     check.options.allowed_hostnames))
+    return absl::OkStatus();
+  return absl::PermissionDeniedError(
+      "the server's certificate has no allowed common name or host name");
+}
+
+int VerifyServer(X509_STORE_CTX* verification, void* /*unused*/) {
+  auto* check = static_cast<ServerCheck*>(SSL_get_app_data(ConnectionOf(verification)));
+  if (check == nullptr)
+    return ConcludeVerification(verification, absl::PermissionDeniedError("renegotiation"));
+  check->verdict = CheckServer(*check, PresentedTo(verification));
+  return ConcludeVerification(verification, check->verdict);
 }
 
 // The error's text is without the step's name.
 absl::StatusOr<ClientContext> NewClientContext(const TlsClientOptions& options) {
-  const auto failed = [](const std::string& file = "") {
-    return absl::UnavailableError((file.empty() ? "" : file + ": ") + TakeOpenSslError());
-  };
-  ClientContext owned(SSL_CTX_new(TLS_client_method()));
+  const auto failed = [] { return absl::UnavailableError(TakeOpenSslError()); };
+  ClientContext owned(NewTlsContext(TLS_client_method()));
   SSL_CTX* const context = owned.get();
   if (context == nullptr) return failed();
   SSL_CTX_set_min_proto_version(context,
@@ -76,22 +91,10 @@ absl::StatusOr<ClientContext> NewClientContext(const TlsClientOptions& options) 
   SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   SSL_CTX_set_read_ahead(context, 1);  // else a record takes two reads
 
-  if (!options.cert_file.empty()) {
-    if (SSL_CTX_use_certificate_chain_file(context, options.cert_file.c_str()) != 1)
-      return failed(options.cert_file);
-    if (SSL_CTX_use_PrivateKey_file(context, options.key_file.c_str(), SSL_FILETYPE_PEM) != 1)
-      return failed(options.key_file);
-  }
-  if (options.skip_verify) {
-    SSL_CTX_set_verify(context, SSL_VERIFY_NONE, nullptr);
-    return owned;
-  }
-  const int loaded =
-      options.trusted_ca_file.empty()
-          ? SSL_CTX_set_default_verify_paths(context)
-          : SSL_CTX_load_verify_locations(context, options.trusted_ca_file.c_str(), nullptr);
-  if (loaded != 1) return failed(options.trusted_ca_file);
-  SSL_CTX_set_verify(context, SSL_VERIFY_PEER, VerifyServerNames);
+  if (!options.cert_file.empty())
+    RETURN_IF_ERROR(LoadKeyPair(context, options.cert_file, options.key_file));
+  SSL_CTX_set_verify(context, options.skip_verify ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, nullptr);
+  if (!options.skip_verify) SSL_CTX_set_cert_verify_callback(context, VerifyServer, nullptr);
   return owned;
 }
 
@@ -192,6 +195,12 @@ absl::Status ClientSocket::Fail(std::string_view step, std::string_view why) {
 absl::Status ClientSocket::BeginTls(const TlsClientOptions& options, const std::string& host) {
   const absl::StatusOr<ClientContext> context = NewClientContext(options);
   if (!context.ok()) return Fail("tls", base::Message(context.status()));
+  if (!options.skip_verify) {
+    absl::StatusOr<x509::Roots> roots = x509::ReadRoots(options.trusted_ca_file);
+    if (!roots.ok()) return Fail("tls", base::Message(roots.status()));
+    roots_ = *std::move(roots);
+    if (!options.trusted_ca_file.empty()) AddChainCandidates(context->get(), *roots_);
+  }
   ssl_ = SSL_new(context->get());
   if (ssl_ == nullptr || SSL_set_fd(ssl_, fd()) != 1) return Fail("tls", TakeOpenSslError());
   if (!options.alpn.empty()) {
@@ -202,32 +211,24 @@ absl::Status ClientSocket::BeginTls(const TlsClientOptions& options, const std::
     }
   }
 
-  const std::string& name = options.server_name.empty() ? host : options.server_name;
-  if (base::IsIpLiteral(name)) {
-    X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl_), name.c_str());
-  } else {
-    SSL_set_tlsext_host_name(ssl_, name.c_str());
-    SSL_set1_host(ssl_, name.c_str());
-  }
+  server_name_ = options.server_name.empty() ? host : options.server_name;
+  if (!base::IsIpLiteral(server_name_)) SSL_set_tlsext_host_name(ssl_, server_name_.c_str());
   return absl::OkStatus();
 }
 
 absl::StatusOr<Await> ClientSocket::Handshake(const TlsClientOptions& options) {
   ForgetOpenSslErrors();
-  SSL_set_app_data(ssl_, const_cast<TlsClientOptions*>(&options));
+  ServerCheck check{
+      .options = options, .roots = roots_.get(), .server_name = server_name_, .verdict = {}};
+  SSL_set_app_data(ssl_, &check);
   const int result = SSL_connect(ssl_);
-  SSL_set_app_data(ssl_, nullptr);  // the connection outlives `options`
+  SSL_set_app_data(ssl_, nullptr);  // the connection outlives `check`
   if (result == 1) return Await::kNothing;
   if (const Await await = AwaitOf(SSL_get_error(ssl_, result)); await != Await::kNothing)
     return await;
 
-  const long verified = SSL_get_verify_result(ssl_);
   const std::string why = TakeOpenSslError();
-  if (verified == X509_V_ERR_CERT_REJECTED)
-    return Fail("tls", "the server's certificate has no allowed common name or host name");
-  if (verified != X509_V_OK && !options.skip_verify)
-    return Fail("tls: failed to verify certificate", X509_verify_cert_error_string(verified));
-  return Fail("tls", why);
+  return Fail("tls", check.verdict.ok() ? std::string_view(why) : base::Message(check.verdict));
 }
 
 bool ClientSocket::has_buffered_input() const {

@@ -16,6 +16,7 @@
 #include "absl/status/statusor.h"
 #include "base/urls.h"
 #include "net/sockets.h"
+#include "x509/pem_files.h"
 
 struct ssl_st;
 
@@ -87,6 +88,8 @@ class ClientSocket {
 
   Fd fd_;
   ssl_st* ssl_ = nullptr;
+  x509::Roots roots_;                    // null unless the server is verified
+  std::string server_name_;              // what its certificate must be valid for
   std::optional<absl::Status> tls_end_;  // how the input ended, perhaps after the bytes last read
   bool failed_ = false;
 };

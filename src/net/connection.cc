@@ -301,8 +301,9 @@ void Connection::OnPeerChecked(bool good) {
 void Connection::FinishHandshake() {
   auto info = std::make_shared<ConnectionInfo>(*info_);
   info->tls = true;
-  info->verified_client_certificate = tls_->verified_client_certificate();
-  info->common_name = tls_->common_name();
+  info->certificate = tls_->verified_certificate();
+  info->verified_client_certificate = info->certificate != nullptr;
+  if (info->certificate != nullptr) info->common_name = x509::CommonName(info->certificate);
   info->server_name = tls_->server_name();
   info_ = std::move(info);
   const std::string_view alpn = tls_->alpn();

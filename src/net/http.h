@@ -25,6 +25,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "net/piece.h"
+#include "x509/certificate.h"
 
 namespace net {
 
@@ -44,8 +45,9 @@ struct ConnectionInfo {
   bool tls = false;
   // The client showed a certificate and it was verified against the trusted CAs.
   bool verified_client_certificate = false;
-  std::string common_name;  // subject CN of the verified leaf, possibly empty
-  std::string server_name;  // SNI the client asked for
+  std::string common_name;                  // subject CN of the verified leaf, possibly empty
+  std::string server_name;                  // SNI the client asked for
+  x509::Certificate certificate = nullptr;  // the verified leaf, if there is one
 };
 
 // ASCII-only comparison, as header names need it.

@@ -3,15 +3,20 @@
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 
+#include <array>
 #include <string>
 
 #include "base/files.h"
+#include "base/log.h"
 #include "base/status.h"
 #include "net/openssl_ptr.h"
 #include "net/tls.h"
+#include "x509/pem_files.h"
 
 namespace net {
 namespace {
+
+constexpr base::Duration kRenewalLead = std::chrono::hours(30 * 24);
 
 // The host of "host:port", "[ipv6]:port" or a bare host.
 std::string HostOf(const std::string& text) {
@@ -78,6 +83,36 @@ std::string Contents(BIO* bio) {
   return {data, static_cast<size_t>(n)};
 }
 
+absl::Status SelfSigningError() {
+  return base::MakeStatus(absl::StatusCode::kInternal, "self-signed certificate: {}",
+                          TakeOpenSslError());
+}
+
+absl::Status WriteNewKey(const std::string& path) {
+  const KeyPtr key(EVP_EC_gen("P-521"));
+  const BioPtr pem(BIO_new(BIO_s_mem()));
+  if (key == nullptr || pem == nullptr ||
+      PEM_write_bio_PrivateKey_traditional(pem.get(), key.get(), nullptr, nullptr, 0, nullptr,
+                                           nullptr) != 1) {
+    return SelfSigningError();
+  }
+  return base::WriteFileAtomically(base::PosixFiles(), path, Contents(pem.get()), 0600);
+}
+
+// A certificate that somebody else has put into the directory is never replaced.
+bool IsOursAndEnding(const std::string& cert_file, base::Duration now) {
+  const auto chain = x509::ReadCertificates(cert_file);
+  if (!chain.ok()) return false;  // the listener reports that
+  const x509::Certificate& certificate = chain->front();
+  std::array<char, 16> subject{};
+  X509_NAME_oneline(X509_get_subject_name(certificate.get()), subject.data(), subject.size());
+  return std::string_view(subject.data()) == "/O=etcd" &&
+         X509_NAME_entry_count(X509_get_subject_name(certificate.get())) == 1 &&
+         x509::NamesIssuer(certificate, certificate) &&
+         x509::ValidityOf(certificate).not_after <
+             std::chrono::duration_cast<std::chrono::seconds>(now + kRenewalLead).count();
+}
+
 }  // namespace
 
 absl::StatusOr<CertificatePair> EnsureSelfSigned(const SelfSignedOptions& options,
@@ -85,28 +120,29 @@ absl::StatusOr<CertificatePair> EnsureSelfSigned(const SelfSignedOptions& option
   base::Files& files = base::PosixFiles();
   const CertificatePair pair = {base::JoinPath(options.directory, "cert.pem"),
                                 base::JoinPath(options.directory, "key.pem")};
-  if (base::Exists(files, pair.cert_file) && base::Exists(files, pair.key_file)) return pair;
+  const bool exists = base::Exists(files, pair.cert_file) && base::Exists(files, pair.key_file);
+  if (exists && !IsOursAndEnding(pair.cert_file, now)) return pair;
   if (options.validity_years < 1) {
     return absl::InvalidArgumentError(
         "selfSignedCertValidity is invalid,it should be greater than 0");
   }
-  RETURN_IF_ERROR(base::MakeDirectories(files, options.directory, 0700));
+  // The key comes first, and a renewal keeps it, so that a crash never leaves half of a pair.
   ERR_clear_error();
-  const KeyPtr key(EVP_EC_gen("P-521"));
-  const X509Ptr certificate(X509_new());
-  const BioPtr cert_pem(BIO_new(BIO_s_mem()));
-  const BioPtr key_pem(BIO_new(BIO_s_mem()));
-  if (key == nullptr || certificate == nullptr || cert_pem == nullptr || key_pem == nullptr ||
-      !Fill(certificate.get(), key.get(), options, now) ||
-      PEM_write_bio_X509(cert_pem.get(), certificate.get()) != 1 ||
-      PEM_write_bio_PrivateKey_traditional(key_pem.get(), key.get(), nullptr, nullptr, 0, nullptr,
-                                           nullptr) != 1) {
-    return base::MakeStatus(absl::StatusCode::kInternal, "self-signed certificate: {}",
-                            TakeOpenSslError());
+  if (!exists) {
+    RETURN_IF_ERROR(base::MakeDirectories(files, options.directory, 0700));
+    RETURN_IF_ERROR(WriteNewKey(pair.key_file));
   }
-  // The key first: a certificate without its key would be taken for a pair that is whole.
-  RETURN_IF_ERROR(base::WriteFileAtomically(files, pair.key_file, Contents(key_pem.get()), 0600));
-  RETURN_IF_ERROR(base::WriteFileAtomically(files, pair.cert_file, Contents(cert_pem.get()), 0600));
+
+  ASSIGN_OR_RETURN(const auto key, x509::ReadPrivateKey(pair.key_file));
+  const X509Ptr certificate(X509_new());
+  const BioPtr pem(BIO_new(BIO_s_mem()));
+  if (certificate == nullptr || pem == nullptr ||
+      !Fill(certificate.get(), key.get(), options, now) ||
+      PEM_write_bio_X509(pem.get(), certificate.get()) != 1) {
+    return SelfSigningError();
+  }
+  RETURN_IF_ERROR(base::WriteFileAtomically(files, pair.cert_file, Contents(pem.get()), 0600));
+  if (exists) LOG_INFO("renewed the self-signed certificate", {"path", pair.cert_file});
   return pair;
 }
 

@@ -27,9 +27,10 @@ namespace {
 
 constexpr int kAcceptsPerTurn = 64;
 constexpr base::Duration kAcceptPause = std::chrono::milliseconds(100);
-constexpr uint64_t kReservedFiles = 150;
 
+// For a listener without a quota.
 uint32_t DefaultConnectionsMax() {
+  constexpr uint64_t kReservedFiles = 150;
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return 1024;
   const uint64_t files = limit.rlim_cur;
@@ -114,6 +115,13 @@ void RunOn(Loop& loop, absl::AnyInvocable<void()> work) {
 
 }  // namespace
 
+bool ConnectionQuota::TryTake() {
+  uint32_t left = free_.load(std::memory_order_relaxed);
+  while (left > 0 && !free_.compare_exchange_weak(left, left - 1, std::memory_order_relaxed)) {
+  }
+  return left > 0;
+}
+
 struct Server::Impl {
   explicit Impl(LoopPool& pool) : loops(pool) {}
 
@@ -176,8 +184,9 @@ struct Server::Impl::PerLoop final : public ConnectionOwner {
 class Server::Impl::ListenerImpl final : public Listener {
  public:
   ListenerImpl(Impl& impl, ListenerOptions options) : impl_(impl), options_(std::move(options)) {
-    connections_max_ =
-        options_.connections_max != 0 ? options_.connections_max : DefaultConnectionsMax();
+    connections_max_ = options_.connections_max;
+    if (connections_max_ == 0)
+      connections_max_ = options_.quota != nullptr ? UINT32_MAX : DefaultConnectionsMax();
     for (size_t i = 0; i < impl_.loops.size(); ++i) {
       per_loop_.push_back(std::make_unique<PerLoop>(impl_, *this, impl_.loops.at(i)));
     }
@@ -229,6 +238,7 @@ class Server::Impl::ListenerImpl final : public Listener {
   }
 
   void Gone() {
+    if (options_.quota != nullptr) options_.quota->GiveBack();
     const uint32_t before = count_.fetch_sub(1, std::memory_order_relaxed);
     if (before < connections_max_) return;
     for (auto& acceptor : acceptors_) {
@@ -268,29 +278,42 @@ class Server::Impl::ListenerImpl final : public Listener {
       loop.UpdateFd(socket.fd.get(), this, true, false);
     }
 
+    // For a shortage whose end this listener is not told of. Trying again at once would spin.
+    void PauseBriefly() {
+      Pause();
+      loop.Cancel(&timer);
+      timer = loop.RunAfter(kAcceptPause, [this] {
+        timer = TimerId{};
+        Resume();
+      });
+    }
+
     void OnFdReady(bool, bool, bool) override {
+      ConnectionQuota* const quota = listener.options_.quota.get();
       for (int i = 0; i < kAcceptsPerTurn && open && !paused; ++i) {
         if (listener.count_.load(std::memory_order_relaxed) >= listener.connections_max_) {
           base::LimitReached(base::Limit::kConnections);
           return Pause();
         }
+        if (quota != nullptr && !quota->TryTake()) {
+          if (i > 0) return;  // called again if somebody is really waiting
+          base::LimitReached(base::Limit::kConnections);
+          return PauseBriefly();
+        }
+
         sockaddr_storage remote{};
         socklen_t length = sizeof remote;
         Fd fd(::accept4(socket.fd.get(), reinterpret_cast<sockaddr*>(&remote), &length,
                         SOCK_NONBLOCK | SOCK_CLOEXEC));
         if (fd.get() >= 0) {
           listener.Accepted(std::move(fd), remote, length);
-        } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
-          return;
-        } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
-          // Out of files: trying again at once would spin.
-          Pause();
-          timer = loop.RunAfter(kAcceptPause, [this] {
-            timer = TimerId{};
-            Resume();
-          });
-          return;
+          continue;
         }
+        const int error = errno;
+        if (quota != nullptr) quota->GiveBack();
+        if (error == EAGAIN) return;
+        if (error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM)
+          return PauseBriefly();
         // Anything else concerns the one connection that was lost, not the listener.
       }
     }

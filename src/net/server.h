@@ -2,6 +2,7 @@
 // owner's thread (not a loop thread) unless said otherwise; handlers are called on loop threads.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -52,6 +53,17 @@ struct Http1Options {
   uint32_t pipelined_max = 16;  // requests read ahead while one is being answered
 };
 
+// A number of connections that several listeners share. Thread-safe.
+class ConnectionQuota {
+ public:
+  explicit ConnectionQuota(uint32_t connections_max) : free_(connections_max) {}
+  bool TryTake();
+  void GiveBack() { free_.fetch_add(1, std::memory_order_relaxed); }
+
+ private:
+  std::atomic<uint32_t> free_;
+};
+
 struct ListenerOptions {
   ListenAddress address;
   // What is served. Plain connections: HTTP/2 preface -> grpc (else 415), HTTP/1 -> http. TLS: ALPN
@@ -64,7 +76,10 @@ struct ListenerOptions {
   std::shared_ptr<TlsServer> tls;  // serve TLS; with `plain` both, the first byte decides
   bool http2 = true;               // false: HTTP/1.1 only (peer listener)
   bool reuse_port = false;         // SO_REUSEPORT; SO_REUSEADDR is always set
-  uint32_t connections_max = 0;    // 0: open-file limit less 150. Further ones wait in the backlog
+  // Connections beyond either bound wait in the backlog. Without both, the bound is the open-file
+  // limit less 150.
+  uint32_t connections_max = 0;
+  std::shared_ptr<ConnectionQuota> quota;
   // Connections that have sent nothing useful yet (no preface, no request, handshake unfinished).
   // At the bound the oldest is closed.
   uint32_t unfinished_connections_max = 4096;

@@ -7,10 +7,12 @@
 #include <array>
 #include <utility>
 
-#include "base/files.h"
+#include "base/input_file.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "net/tls_context.h"
 #include "net/tls_state.h"
+#include "x509/pem_files.h"
 
 namespace net {
 namespace {
@@ -51,6 +53,8 @@ constexpr std::array<CipherName, 26> kCiphers = {{
     {"TLS_ECDHE_RSA_WITH_RC4_128_SHA", "ECDHE-RSA-RC4-SHA"},
 }};
 
+constexpr size_t kCrlBytesMax = 64 << 20;
+
 constexpr const char* kDefaultCiphers =
     "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!aNULL:!SHA256:!SHA384";
 
@@ -61,50 +65,28 @@ int VersionNumber(std::string_view name) {
   return 0;
 }
 
-absl::Status FileError(std::string_view what, const std::string& file) {
-  return base::MakeStatus(absl::StatusCode::kInvalidArgument, "{} {}: {}", what, file,
-                          TakeOpenSslError());
-}
-
-absl::Status LoadPair(SSL_CTX* context, const TlsOptions& options) {
-  RETURN_IF_ERROR(base::ReadFile(base::PosixFiles(), options.cert_file).status());
-  RETURN_IF_ERROR(base::ReadFile(base::PosixFiles(), options.key_file).status());
-  ERR_clear_error();
-  if (SSL_CTX_use_certificate_chain_file(context, options.cert_file.c_str()) != 1) {
-    return FileError("certificate file", options.cert_file);
+// Demands a client certificate that `roots` vouch for. They must outlive `context`.
+absl::Status RequireClientCertificates(SSL_CTX* context, const TlsOptions& options,
+                                       const x509::Certificates& roots) {
+  SetUpClientVerification(context, roots);
+  if (options.trusted_ca_file.empty()) return absl::OkStatus();
+  AddChainCandidates(context, roots);
+  for (const x509::Certificate& root : roots) {
+    if (SSL_CTX_add_client_CA(context, root.get()) == 1) continue;
+    return base::MakeStatus(absl::StatusCode::kInvalidArgument, "CA file {}: {}",
+                            options.trusted_ca_file, TakeOpenSslError());
   }
-  if (SSL_CTX_use_PrivateKey_file(context, options.key_file.c_str(), SSL_FILETYPE_PEM) != 1) {
-    return FileError("key file", options.key_file);
-  }
-  if (SSL_CTX_check_private_key(context) != 1) {
-    return FileError("private key does not match the certificate", options.key_file);
-  }
-  return absl::OkStatus();
-}
-
-absl::Status LoadAuthorities(SSL_CTX* context, const TlsOptions& options) {
-  if (options.trusted_ca_file.empty()) {
-    if (!options.client_cert_auth) return absl::OkStatus();
-    if (SSL_CTX_set_default_verify_paths(context) != 1) {
-      return base::MakeStatus(absl::StatusCode::kInternal, "system certificates: {}",
-                              TakeOpenSslError());
-    }
-  } else {
-    RETURN_IF_ERROR(base::ReadFile(base::PosixFiles(), options.trusted_ca_file).status());
-    ERR_clear_error();
-    if (SSL_CTX_load_verify_locations(context, options.trusted_ca_file.c_str(), nullptr) != 1) {
-      return FileError("CA file", options.trusted_ca_file);
-    }
-    STACK_OF(X509_NAME)* names = SSL_load_client_CA_file(options.trusted_ca_file.c_str());
-    if (names == nullptr) return FileError("CA file", options.trusted_ca_file);
-    SSL_CTX_set_client_CA_list(context, names);
-  }
-  SSL_CTX_set_verify_depth(context, 16);
   return absl::OkStatus();
 }
 
 absl::StatusOr<std::shared_ptr<SSL_CTX>> MakeContext(const TlsOptions& options) {
-  std::shared_ptr<SSL_CTX> context(SSL_CTX_new(TLS_server_method()), SSL_CTX_free);
+  x509::Roots roots;
+  if (options.client_cert_auth || !options.trusted_ca_file.empty()) {
+    ASSIGN_OR_RETURN(roots, x509::ReadRoots(options.trusted_ca_file));
+  }
+  // The deleter keeps the roots for as long as the context lives.
+  std::shared_ptr<SSL_CTX> context(NewTlsContext(TLS_server_method()),
+                                   [roots](SSL_CTX* made) { SSL_CTX_free(made); });
   if (context == nullptr) return absl::InternalError(base::ToAbsl(TakeOpenSslError()));
   SSL_CTX_set_min_proto_version(context.get(), VersionNumber(options.min_version));
   SSL_CTX_set_max_proto_version(context.get(), VersionNumber(options.max_version));
@@ -132,9 +114,9 @@ absl::StatusOr<std::shared_ptr<SSL_CTX>> MakeContext(const TlsOptions& options) 
                                          SSL_OP_IGNORE_UNEXPECTED_EOF);
   SSL_CTX_set_mode(context.get(), SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
                                       SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-  RETURN_IF_ERROR(LoadPair(context.get(), options));
-  RETURN_IF_ERROR(LoadAuthorities(context.get(), options));
-  SetUpTlsCallbacks(context.get(), options);
+  RETURN_IF_ERROR(LoadKeyPair(context.get(), options.cert_file, options.key_file));
+  if (roots != nullptr) RETURN_IF_ERROR(RequireClientCertificates(context.get(), options, *roots));
+  SetUpAlpn(context.get(), options);
   return context;
 }
 
@@ -207,7 +189,7 @@ absl::StatusOr<std::shared_ptr<const SerialSet>> TlsServer::State::Revoked(
   const FileStamp stamp = StampOf(crl_file);
   if (revoked != nullptr && stamp == crl_stamp) return revoked;
   revoked = nullptr;
-  ASSIGN_OR_RETURN(const std::string bytes, base::ReadFile(base::PosixFiles(), crl_file));
+  ASSIGN_OR_RETURN(const std::string bytes, base::ReadInputFile(crl_file, kCrlBytesMax));
   auto serials = std::make_shared<SerialSet>();
   const auto add = [&](X509_CRL* list) {
     STACK_OF(X509_REVOKED)* entries = X509_CRL_get_REVOKED(list);

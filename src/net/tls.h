@@ -79,8 +79,8 @@ struct CertificatePair {
   std::string key_file;
 };
 // Makes a self-signed ECDSA P-521 certificate (O=etcd, CA, serverAuth + the hosts as SANs) unless
-// the directory already holds a pair, which is then used as it is. `now` is wall time since the
-// epoch.
+// the directory already holds a pair. If that is such a certificate and ends within 30 days, it is
+// issued again for the same key. `now` is wall time since the epoch.
 absl::StatusOr<CertificatePair> EnsureSelfSigned(const SelfSignedOptions& options,
                                                  base::Duration now);
 

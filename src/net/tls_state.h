@@ -10,6 +10,7 @@
 
 #include "net/openssl_ptr.h"
 #include "net/tls.h"
+#include "x509/certificate.h"
 
 namespace net {
 
@@ -41,11 +42,12 @@ std::string SerialHex(const ASN1_INTEGER* serial);
 
 // Whether `leaf` has one of the common names and is valid for one of the host names. An empty list
 // allows all. In tls_stream.cc.
-bool HasAllowedName(X509* leaf, const std::vector<std::string>& common_names,
+bool HasAllowedName(const x509::Certificate& leaf, const std::vector<std::string>& common_names,
                     const std::vector<std::string>& hostnames);
 
 // The callbacks a context needs for its connections; in tls_stream.cc.
-void SetUpTlsCallbacks(SSL_CTX* context, const TlsOptions& options);
+void SetUpAlpn(SSL_CTX* context, const TlsOptions& options);
+void SetUpClientVerification(SSL_CTX* context, const x509::Certificates& roots);
 // For the verify callback: the serials the server refuses.
 struct TlsServerAccess {
   static TlsServer::State& StateOf(TlsServer& server);

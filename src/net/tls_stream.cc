@@ -12,7 +12,9 @@
 
 #include "base/check.h"
 #include "base/status.h"
+#include "net/tls_context.h"
 #include "net/tls_state.h"
+#include "x509/verify.h"
 
 namespace net {
 namespace {
@@ -91,90 +93,6 @@ std::string_view AlertText(int alert) {
   }
 }
 
-std::string VerifyText(int error) {
-  std::string text = "tls: failed to verify certificate: x509: ";
-  switch (error) {
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
-    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
-    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-    case X509_V_ERR_CERT_UNTRUSTED:
-      return text + "certificate signed by unknown authority";
-    case X509_V_ERR_CERT_HAS_EXPIRED:
-    case X509_V_ERR_CERT_NOT_YET_VALID:
-      return text + "certificate has expired or is not yet valid";
-    case X509_V_ERR_INVALID_PURPOSE:
-      return text + "certificate specifies an incompatible key usage";
-    default:
-      return text + X509_verify_cert_error_string(error);
-  }
-}
-
-std::string CommonNameOf(X509* certificate) {
-  X509_NAME* subject = X509_get_subject_name(certificate);
-  int last = -1;
-  for (int i = -1; (i = X509_NAME_get_index_by_NID(subject, NID_commonName, i)) >= 0;) last = i;
-  if (last < 0) return "";
-  unsigned char* utf8 = nullptr;
-  const int n =
-      ASN1_STRING_to_UTF8(&utf8, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, last)));
-  if (n < 0) return "";
-  std::string name(reinterpret_cast<const char*>(utf8), static_cast<size_t>(n));
-  OPENSSL_free(utf8);
-  return name;
-}
-
-bool IsValidFor(X509* certificate, const std::string& host) {
-  in6_addr ignored{};
-  if (::inet_pton(AF_INET, host.c_str(), &ignored) == 1 ||
-      ::inet_pton(AF_INET6, host.c_str(), &ignored) == 1) {
-    return X509_check_ip_asc(certificate, host.c_str(), 0) == 1;
-  }
-  return X509_check_host(certificate, host.data(), host.size(), X509_CHECK_FLAG_NEVER_CHECK_SUBJECT,
-                         nullptr) == 1;
-}
-
-// How the SANs of a client certificate relate to the address it connects from.
-struct SanMatch {
-  bool good = false;
-  std::vector<std::string> names;  // to resolve when not good yet
-  std::string addresses;           // for the log
-};
-
-std::string SanAddressText(const ASN1_OCTET_STRING* address) {
-  const int length = ASN1_STRING_length(address);
-  char text[INET6_ADDRSTRLEN] = "?";
-  if (length == 4 || length == 16)
-    ::inet_ntop(length == 4 ? AF_INET : AF_INET6, ASN1_STRING_get0_data(address), text,
-                sizeof text);
-  return text;
-}
-
-SanMatch MatchSans(X509* certificate, const std::string& remote_ip) {
-  SanMatch match;
-  const NamesPtr names(static_cast<GENERAL_NAMES*>(
-      X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr)));
-  bool any_ip = false;
-  for (int i = 0; names != nullptr && i < sk_GENERAL_NAME_num(names.get()); ++i) {
-    const GENERAL_NAME* name = sk_GENERAL_NAME_value(names.get(), i);
-    if (name->type == GEN_IPADD) {
-      any_ip = true;
-      match.addresses += (match.addresses.empty() ? "" : ", ") + SanAddressText(name->d.iPAddress);
-    }
-    if (name->type != GEN_DNS) continue;
-    match.names.emplace_back(reinterpret_cast<const char*>(ASN1_STRING_get0_data(name->d.dNSName)),
-                             static_cast<size_t>(ASN1_STRING_length(name->d.dNSName)));
-  }
-  if (!any_ip && match.names.empty()) {
-    match.good = true;
-  } else if (any_ip && X509_check_ip_asc(certificate, remote_ip.c_str(), 0) == 1) {
-    match.good = true;
-    match.names.clear();
-  }
-  return match;
-}
-
 bool NameMatches(std::string_view pattern, std::string_view name) {
   while (!name.empty() && name.back() == '.') name.remove_suffix(1);
   if (pattern == name) return true;
@@ -218,14 +136,14 @@ BIO_METHOD* Method() {
 
 }  // namespace
 
-bool HasAllowedName(X509* leaf, const std::vector<std::string>& common_names,
+bool HasAllowedName(const x509::Certificate& leaf, const std::vector<std::string>& common_names,
                     const std::vector<std::string>& hostnames) {
-  if (!common_names.empty() &&
-      std::find(common_names.begin(), common_names.end(), CommonNameOf(leaf)) == common_names.end())
+  if (!common_names.empty() && std::find(common_names.begin(), common_names.end(),
+                                         x509::CommonName(leaf)) == common_names.end())
     return false;
   return hostnames.empty() ||
          std::any_of(hostnames.begin(), hostnames.end(),
-                     [leaf](const std::string& host) { return IsValidFor(leaf, host); });
+                     [&](const std::string& host) { return x509::IsValidFor(leaf, host); });
 }
 
 struct TlsCallbacks {
@@ -273,60 +191,51 @@ struct TlsCallbacks {
     return offers_http1 ? SSL_TLSEXT_ERR_NOACK : SSL_TLSEXT_ERR_ALERT_FATAL;
   }
 
-  // Called for each certificate of the chain, the leaf last.
-  static int Verify(int good, X509_STORE_CTX* context) {
-    auto* ssl = static_cast<SSL*>(
-        X509_STORE_CTX_get_ex_data(context, SSL_get_ex_data_X509_STORE_CTX_idx()));
-    TlsStream* stream = Stream(ssl);
-    if (good != 1) {
-      if (stream->verify_error_.empty()) {
-        stream->verify_error_ = VerifyText(X509_STORE_CTX_get_error(context));
-      }
-      return 0;
-    }
-    if (X509_STORE_CTX_get_error_depth(context) != 0) return 1;
-    std::string problem = CheckClient(*stream, context);
-    if (problem.empty()) return 1;
-    stream->verify_error_ = std::move(problem);
-    X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REJECTED);
-    return 0;
+  static int Verify(X509_STORE_CTX* verification, void* roots) {
+    TlsStream* stream = Stream(ConnectionOf(verification));
+    const absl::Status verdict = CheckClient(*stream, PresentedTo(verification),
+                                             *static_cast<const x509::Certificates*>(roots));
+    stream->verify_error_ = base::Message(verdict);
+    return ConcludeVerification(verification, verdict);
   }
 
-  // What we ask beyond a valid chain. Empty when all is well, else what is wrong.
-  static std::string CheckClient(TlsStream& stream, X509_STORE_CTX* context) {
+  static absl::Status CheckClient(TlsStream& stream, const x509::Certificates& presented,
+                                  const x509::Certificates& roots) {
+    RETURN_IF_ERROR(base::Annotate(
+        x509::Verify(presented, roots,
+                     {.role = x509::Role::kClient, .host = {}, .now = base::SystemClock().Wall()}),
+        "tls: failed to verify certificate"));
     const TlsOptions& options = stream.server_->options();
-    X509* leaf = X509_STORE_CTX_get_current_cert(context);
     if (!options.crl_file.empty()) {
-      const auto revoked = TlsServerAccess::StateOf(*stream.server_).Revoked(options.crl_file);
-      if (!revoked.ok()) return std::string(base::Message(revoked.status()));
-      const auto listed = [&](STACK_OF(X509) * certificates) {
-        for (int i = 0; i < sk_X509_num(certificates); ++i) {
-          const std::string serial =
-              SerialHex(X509_get0_serialNumber(sk_X509_value(certificates, i)));
-          if ((*revoked)->contains(serial)) return true;
-        }
-        return false;
-      };
-      if (listed(X509_STORE_CTX_get0_untrusted(context)) ||
-          listed(X509_STORE_CTX_get0_chain(context))) {
-        return "transport: certificate serial " + SerialHex(X509_get0_serialNumber(leaf)) +
-               " revoked";
+      ASSIGN_OR_RETURN(const auto revoked,
+                       TlsServerAccess::StateOf(*stream.server_).Revoked(options.crl_file));
+      for (const x509::Certificate& certificate : presented) {
+        const std::string serial = SerialHex(X509_get0_serialNumber(certificate.get()));
+        if (revoked->contains(serial))
+          return absl::PermissionDeniedError("transport: certificate serial " + serial +
+                                             " revoked");
       }
     }
-    if (!HasAllowedName(leaf, options.allowed_common_names, options.allowed_hostnames))
-      return "client certificate authentication failed";
-    if (options.check_client_san && !stream.remote_ip_.empty()) {
-      SanMatch match = MatchSans(leaf, stream.remote_ip_);
-      if (!match.good && match.names.empty()) {
-        return fmt::format(
-            "tls: \"{0}\" does not match any of the certificate's IP addresses (x509: certificate "
-            "is valid for {1}, not {0})",
-            stream.remote_ip_, match.addresses);
-      }
-      stream.names_to_resolve_ = std::move(match.names);
-      if (match.good) stream.names_to_resolve_.clear();
-    }
-    return "";
+    if (!HasAllowedName(presented.front(), options.allowed_common_names, options.allowed_hostnames))
+      return absl::PermissionDeniedError("client certificate authentication failed");
+    return options.check_client_san ? CheckAddress(stream, presented.front()) : absl::OkStatus();
+  }
+
+  // Leaves DNS names for the connection to resolve.
+  static absl::Status CheckAddress(TlsStream& stream, const x509::Certificate& leaf) {
+    if (stream.remote_ip_.empty() || x509::IsValidFor(leaf, stream.remote_ip_))
+      return absl::OkStatus();
+    x509::AlternativeNames names = x509::AlternativeNamesOf(leaf);
+    stream.names_to_resolve_ = std::move(names.dns);
+    if (names.ips.empty() || !stream.names_to_resolve_.empty()) return absl::OkStatus();
+
+    std::string addresses;
+    for (const std::string& ip : names.ips)
+      addresses += (addresses.empty() ? "" : ", ") + x509::IpText(ip);
+    return base::MakeStatus(absl::StatusCode::kPermissionDenied,
+                            "tls: \"{0}\" does not match any of the certificate's IP addresses "
+                            "(x509: certificate is valid for {1}, not {0})",
+                            stream.remote_ip_, addresses);
   }
 };
 
@@ -335,16 +244,17 @@ int BioRead(BIO* bio, char* out, int n) { return TlsCallbacks::Read(bio, out, n)
 int BioWrite(BIO* bio, const char* data, int n) { return TlsCallbacks::Write(bio, data, n); }
 }  // namespace
 
-void SetUpTlsCallbacks(SSL_CTX* context, const TlsOptions& options) {
-  if (!options.alpn.empty()) {
-    // The options live as long as the TlsServer, which every TlsStream holds.
-    SSL_CTX_set_alpn_select_cb(context, TlsCallbacks::SelectAlpn,
-                               const_cast<std::vector<std::string>*>(&options.alpn));
-  }
-  if (options.client_cert_auth || !options.trusted_ca_file.empty()) {
-    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
-                       TlsCallbacks::Verify);
-  }
+void SetUpAlpn(SSL_CTX* context, const TlsOptions& options) {
+  if (options.alpn.empty()) return;
+  // The options live as long as the TlsServer, which every TlsStream holds.
+  SSL_CTX_set_alpn_select_cb(context, TlsCallbacks::SelectAlpn,
+                             const_cast<std::vector<std::string>*>(&options.alpn));
+}
+
+void SetUpClientVerification(SSL_CTX* context, const x509::Certificates& roots) {
+  SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
+  SSL_CTX_set_cert_verify_callback(context, TlsCallbacks::Verify,
+                                   const_cast<x509::Certificates*>(&roots));
 }
 
 TlsStream::TlsStream(std::shared_ptr<TlsServer> server, std::shared_ptr<ssl_ctx_st> context,
@@ -395,8 +305,7 @@ absl::Status TlsStream::Failure(int result) {
         text = "tls: client didn't provide a certificate";
         break;
       case SSL_R_CERTIFICATE_VERIFY_FAILED:
-        text = verify_error_.empty() ? VerifyText(static_cast<int>(SSL_get_verify_result(ssl_)))
-                                     : verify_error_;
+        text = verify_error_;
         break;
       case SSL_R_HTTP_REQUEST:
       case SSL_R_HTTPS_PROXY_REQUEST:
@@ -489,13 +398,10 @@ std::string TlsStream::server_name() const {
   return name == nullptr ? "" : name;
 }
 
-bool TlsStream::verified_client_certificate() const {
-  return SSL_get0_peer_certificate(ssl_) != nullptr && SSL_get_verify_result(ssl_) == X509_V_OK &&
-         SSL_get_verify_mode(ssl_) != SSL_VERIFY_NONE;
-}
-
-std::string TlsStream::common_name() const {
-  return verified_client_certificate() ? CommonNameOf(SSL_get0_peer_certificate(ssl_)) : "";
+x509::Certificate TlsStream::verified_certificate() const {
+  if (SSL_get_verify_result(ssl_) != X509_V_OK || SSL_get_verify_mode(ssl_) == SSL_VERIFY_NONE)
+    return nullptr;
+  return x509::Share(SSL_get0_peer_certificate(ssl_));
 }
 
 bool ResolvesTo(const std::vector<std::string>& names, const std::string& ip) {

@@ -11,6 +11,7 @@
 #include "absl/status/status.h"
 #include "net/output_queue.h"
 #include "net/tls.h"
+#include "x509/certificate.h"
 
 struct ssl_st;
 
@@ -39,10 +40,9 @@ class TlsStream {
   bool closed_by_peer() const { return closed_by_peer_; }
 
   // --- after the handshake ---
-  std::string_view alpn() const;    // empty: none negotiated
-  std::string server_name() const;  // may be asked at any time
-  bool verified_client_certificate() const;
-  std::string common_name() const;
+  std::string_view alpn() const;                   // empty: none negotiated
+  std::string server_name() const;                 // may be asked at any time
+  x509::Certificate verified_certificate() const;  // the client's; null if none was verified
   // The client certificate has DNS SANs only that fit if one of them resolves to the remote
   // address; the caller must find out (ResolvesTo) before it serves the connection. Empty: nothing
   // to find out.

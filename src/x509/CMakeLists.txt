@@ -1,0 +1,1 @@
+engram_library(x509 DEPS base EXTERNAL OpenSSL::Crypto)

@@ -1,0 +1,109 @@
+#include "x509/pem_files.h"
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+
+#include <cstdlib>
+#include <set>
+#include <sstream>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/files.h"
+#include "base/input_file.h"
+#include "base/status.h"
+#include "x509/extensions.h"
+
+namespace x509 {
+namespace {
+
+// The paths in the variable, or `defaults` if it is unset or empty.
+std::vector<std::string> PathsFrom(const char* variable, char separator,
+                                   std::vector<std::string> defaults) {
+  const char* value = std::getenv(variable);
+  if (value == nullptr || *value == '\0') return defaults;
+  std::vector<std::string> paths;
+  std::istringstream list(value);
+  for (std::string path; std::getline(list, path, separator);) paths.push_back(path);
+  return paths;
+}
+
+// A directory repeats the bundle's certificates under two names each, and parsing is slow.
+void AddNewBlocks(std::string_view pem, std::set<std::string>* blocks) {
+  constexpr std::string_view kBegin = "-----BEGIN CERTIFICATE-----";
+  constexpr std::string_view kEnd = "-----END CERTIFICATE-----";
+  for (size_t begin = pem.find(kBegin); begin != std::string_view::npos;) {
+    const size_t end = pem.find(kEnd, begin);
+    if (end == std::string_view::npos) return;
+    blocks->emplace(pem.substr(begin, end + kEnd.size() - begin));
+    begin = pem.find(kBegin, end);
+  }
+}
+
+// As in Go, whatever is missing or malformed is skipped, and the first bundle is the only one.
+absl::StatusOr<Roots> ReadSystemRoots() {
+  std::set<std::string> blocks;
+  absl::Status failure;
+  for (const std::string& path :
+       PathsFrom("SSL_CERT_FILE", '\0',
+                 {"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt",
+                  "/etc/ssl/ca-bundle.pem", "/etc/pki/tls/cacert.pem",
+                  "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "/etc/ssl/cert.pem"})) {
+    const auto pem = base::ReadInputFile(path, kPemFileBytesMax);
+    if (pem.ok()) {
+      AddNewBlocks(*pem, &blocks);
+      break;
+    }
+    if (!absl::IsNotFound(pem.status())) failure.Update(pem.status());
+  }
+
+  for (const std::string& dir :
+       PathsFrom("SSL_CERT_DIR", ':', {"/etc/ssl/certs", "/etc/pki/tls/certs"})) {
+    for (const std::string& name :
+         base::PosixFiles().List(dir).value_or(std::vector<std::string>())) {
+      const auto pem = base::ReadInputFile(base::JoinPath(dir, name), kPemFileBytesMax);
+      if (pem.ok()) AddNewBlocks(*pem, &blocks);
+    }
+  }
+
+  Certificates roots;
+  for (const std::string& block : blocks) {
+    const auto parsed = ParseCertificates(block);
+    if (parsed.ok()) roots.insert(roots.end(), parsed->begin(), parsed->end());
+  }
+  if (roots.empty()) RETURN_IF_ERROR(base::Annotate(failure, "x509: failed to load system roots"));
+  return std::make_shared<const Certificates>(std::move(roots));
+}
+
+}  // namespace
+
+absl::StatusOr<Certificates> ReadCertificates(const std::string& path) {
+  ASSIGN_OR_RETURN(const std::string pem, base::ReadInputFile(path, kPemFileBytesMax));
+  absl::StatusOr<Certificates> certificates = ParseCertificates(pem);
+  RETURN_IF_ERROR(base::Annotate(certificates.status(), path));
+  if (!certificates->empty()) return certificates;
+  return base::MakeStatus(absl::StatusCode::kInvalidArgument, "no PEM certificate in {}", path);
+}
+
+absl::StatusOr<std::shared_ptr<EVP_PKEY>> ReadPrivateKey(const std::string& path) {
+  ASSIGN_OR_RETURN(const std::string pem, base::ReadInputFile(path, kPemFileBytesMax));
+  const Owned<BIO> input(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free_all);
+  const auto no_password = [](char*, int, int, void*) { return -1; };
+  EVP_PKEY* key = PEM_read_bio_PrivateKey(input.get(), nullptr, no_password, nullptr);
+  ERR_clear_error();
+  if (key != nullptr) return std::shared_ptr<EVP_PKEY>(key, EVP_PKEY_free);
+  return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                          "no unencrypted PEM private key in {}", path);
+}
+
+absl::StatusOr<Roots> ReadRoots(const std::string& ca_file) {
+  if (ca_file.empty()) {
+    static const auto* const system = new absl::StatusOr<Roots>(ReadSystemRoots());
+    return *system;
+  }
+  ASSIGN_OR_RETURN(Certificates roots, ReadCertificates(ca_file));
+  return std::make_shared<const Certificates>(std::move(roots));
+}
+
+}  // namespace x509
