@@ -29,8 +29,9 @@ void OnWorker(api::TaskLane& worker, const ExchangePtr& exchange, Work work, Don
     net::Loop& loop = held->loop();
     loop.Post([x = std::move(held), result = std::move(result), done = std::move(done)]() mutable {
       if (x->aborted()) return;
-      if (!result.ok()) return RespondWithError(*x, 500, base::Message(result.status()));
-      done(*std::move(result));
+      if (result.ok()) return done(*std::move(result));
+      RespondWithError(*x, absl::IsUnauthenticated(result.status()) ? 403 : 500,
+                       base::Message(result.status()));
     });
   });
   if (!posted) RespondWithError(*exchange, 503, "too many repair requests");
@@ -91,18 +92,32 @@ void Service::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
   if (exchange->header("X-Etcd-Cluster-ID") != base::IdToHex(member_.cluster_id()))
     return RespondWithError(*exchange, 412, "cluster ID mismatch");
   uint64_t from = 0;
-  if (!base::ParseHexId(exchange->header("X-Server-From"), &from) || from == member_.id() ||
-      member_.membership()->Find(from) == nullptr) {
+  const auto membership = member_.membership();
+  const cluster::Member* const found =
+      base::ParseHexId(exchange->header("X-Server-From"), &from) ? membership->Find(from) : nullptr;
+  if (found == nullptr || from == member_.id())
     return RespondWithError(*exchange, 403, "the sender is not a member of this cluster");
-  }
-  // Both ids are public, and the db has everything that auth protects.
-  if (member_.auth().enabled() && !exchange->connection().verified_client_certificate)
-    return RespondWithError(*exchange, 403, "with auth enabled, repair needs peer certificates");
 
-  if (path == kStatePath) return SendState(exchange);
-  LOG_INFO("sending the db to a member that is repairing itself",
-           {"remote-peer-id", base::IdToHex(from)});
-  std::make_shared<DbResponse>(worker_, std::move(exchange))->Start(member_.backend());
+  // Both ids are public, and the db has everything that auth protects. Names may need resolving.
+  OnWorker(
+      worker_, exchange,
+      [this, caller = exchange->connection(), claimed = *found,
+       policy = member_.auth().policy()]() -> absl::StatusOr<bool> {
+        const absl::Status known = CheckCaller(caller, claimed, own_, *policy);
+        if (known.ok()) return true;
+        LOG_WARN("refused a repair request", {"remote-peer-id", base::IdToHex(claimed.id)},
+                 {"remote-addr", caller.remote_address}, {"common-name", caller.common_name},
+                 {"error", known});
+        return known;
+      },
+      [this, exchange, from](bool /*known*/) {
+        if (exchange->path() == kStatePath) return SendState(exchange);
+        LOG_INFO("sending the db to a member that is repairing itself",
+                 {"remote-peer-id", base::IdToHex(from)},
+                 {"remote-addr", exchange->connection().remote_address},
+                 {"common-name", exchange->connection().common_name});
+        std::make_shared<DbResponse>(worker_, exchange)->Start(member_.backend());
+      });
 }
 
 void Service::SendState(const std::shared_ptr<net::HttpExchange>& exchange) {

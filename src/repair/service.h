@@ -3,10 +3,12 @@
 
 #include <memory>
 #include <string_view>
+#include <utility>
 
 #include "api/context.h"
 #include "member/member.h"
 #include "net/http.h"
+#include "repair/caller.h"
 
 namespace repair {
 
@@ -18,7 +20,8 @@ inline constexpr std::string_view kIndexHeader = "X-Engram-Index";
 class Service final : public net::HttpHandler {
  public:
   // `next` serves all other paths. Both outlive the service.
-  Service(member::Member& member, net::HttpHandler& next) : member_(member), next_(next) {}
+  Service(member::Member& member, OwnIdentity own, net::HttpHandler& next)
+      : member_(member), own_(std::move(own)), next_(next) {}
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override;
   // Before the member and the loops stop.
   void Stop() { worker_.Stop(); }
@@ -27,6 +30,7 @@ class Service final : public net::HttpHandler {
   void SendState(const std::shared_ptr<net::HttpExchange>& exchange);
 
   member::Member& member_;
+  const OwnIdentity own_;
   net::HttpHandler& next_;
   api::TaskLane worker_{/*threads=*/1, /*queue_max=*/16};
 };

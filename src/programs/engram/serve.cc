@@ -184,7 +184,11 @@ absl::Status Server::StartOnce() {
         DefragmentAtStart(p.member->backend(), config_.bootstrap_defrag_threshold_mb << 20));
 
   // The others are needed to get ready.
-  p.repair_service = std::make_unique<repair::Service>(*p.member, p.api->peer_http());
+  p.repair_service = std::make_unique<repair::Service>(
+      *p.member,
+      repair::OwnIdentity{.peer_urls = p.member_options->peer_urls,
+                          .cert_file = PeerClientOptions(config_).tls.cert_file},
+      p.api->peer_http());
   p.peer_door.Open(*p.repair_service);
   const auto ready = std::make_shared<std::promise<void>>();
   const std::future<void> is_ready = ready->get_future();
