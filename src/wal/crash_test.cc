@@ -141,9 +141,12 @@ class Machine {
         next.entries.push_back(entry);
         possible_.push_back(next);
       }
-      WritePending();
     }
-    return Done(log_->Save(Views(entries), state, sync), sync);
+    const uint64_t cuts = log_->cuts();
+    const absl::Status saved = log_->Save(Views(entries), state, sync);
+    // The state goes out with a sync, also with that of a cut, which a failure may have ended.
+    if (sync || log_->cuts() != cuts || !saved.ok()) WritePending();
+    return Done(saved, sync);
   }
 
   bool SaveSnapshot(uint64_t index) {

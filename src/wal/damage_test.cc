@@ -1,6 +1,6 @@
 // What a start makes of damaged logs: one test for each row of the table in docs/internals/wal.md.
-// The verdicts are etcd's.
 #include <algorithm>
+#include <map>
 
 #include "base/testing.h"
 #include "wal/segment_writer.h"
@@ -29,6 +29,19 @@ class DamageTest : public testing::Test {
     ASSERT_OK(log->Close());
     path_ = SegmentPath(files_, dir_, 0);
     offsets_ = RecordOffsets(files_, path_);
+  }
+  // One segment with a save, entries and state, for each of `sizes`; returns where each begins.
+  std::vector<uint64_t> BuildSaves(const std::vector<uint64_t>& sizes, size_t data_bytes) {
+    auto log = Log::Create(files_, dir_, kTestMetadata, kDamageOptions).value();
+    std::vector<uint64_t> begins;
+    for (const uint64_t size : sizes) {
+      begins.push_back(log->tail_bytes());
+      EXPECT_OK(
+          SaveRange(log.get(), log->last_index() + 1, log->last_index() + size, 1, data_bytes));
+    }
+    begins.push_back(log->tail_bytes());
+    path_ = SegmentPath(files_, dir_, 0);
+    return begins;
   }
   // `segments` full segments and one with two entries; returns the index of the last entry.
   uint64_t BuildSegments(size_t segments) {
@@ -85,10 +98,16 @@ class DamageTest : public testing::Test {
     ExpectGoesOn(std::move(opened));
   }
   void ExpectRefused(const std::string& what) {
-    const auto before = files_.List(dir_).value();
+    const auto before = AllFiles();
     EXPECT_THAT(OpenNewest(files_, dir_, kDamageOptions),
                 base::StatusIs(absl::StatusCode::kDataLoss, HasSubstr(what)));
-    EXPECT_EQ(files_.List(dir_).value(), before) << "nothing is touched";
+    EXPECT_TRUE(AllFiles() == before) << "nothing is touched";
+  }
+  std::map<std::string, std::string> AllFiles() {
+    std::map<std::string, std::string> all;
+    const std::vector<std::string> names = files_.List(dir_).value();
+    for (const std::string& name : names) all[name] = Read(base::JoinPath(dir_, name));
+    return all;
   }
   // The log can be written and read again.
   void ExpectGoesOn(Log::Opened opened) {
@@ -142,11 +161,72 @@ TEST_F(DamageTest, CutInsideTheFirstRecordHasNoMetadata) {
               base::StatusIs(absl::StatusCode::kDataLoss, HasSubstr("no metadata")));
 }
 
-TEST_F(DamageTest, JunkBehindTheEndIsZeroed) {
+TEST_F(DamageTest, JunkBehindTheEndIsZeroedAfterACopy) {
   Build(4, 50);
   Overwrite(offsets_.back() + 8, std::string(600, '\x5a'));
-  ExpectStarts(4);
-  EXPECT_EQ(Read(path_).find('\x5a'), std::string::npos);
+  ExpectRepaired(4, offsets_.back());
+}
+
+TEST_F(DamageTest, ZerosBeforeALaterSaveAreFatal) {
+  const std::vector<uint64_t> begins = BuildSaves(std::vector<uint64_t>(20, 1), 300);
+  const std::string whole = Read(path_);
+  for (uint64_t at = begins[0]; at + 512 <= begins[18]; at += 88) {
+    SCOPED_TRACE(at);
+    Write(path_, whole);
+    Overwrite(at, std::string(512, '\0'));
+    ExpectRefused(fmt::format("in file '{}'", path_));
+  }
+  ASSERT_OK_AND_ASSIGN(const VerifyReport report, Verify(files_, dir_, {}));
+  ASSERT_THAT(report.findings, SizeIs(1));
+  EXPECT_THAT(report.findings[0].what, testing::Not(HasSubstr("torn")));
+}
+
+// Its state commits entries that are lost, as that of a follower that catches up does.
+TEST_F(DamageTest, AnySectorsOfTheLastSaveMayBeLost) {
+  const std::vector<uint64_t> begins = BuildSaves({1, 8}, 300);
+  const std::string whole = Read(path_);
+  const uint64_t first = begins[1] / 512;
+  const uint64_t sectors = (begins[2] + 511) / 512 - first;
+  for (uint64_t lost = 1; lost < uint64_t{1} << sectors; ++lost) {
+    SCOPED_TRACE(lost);
+    std::string bytes = whole;
+    for (uint64_t i = 0; i < sectors; ++i) {
+      const uint64_t from = std::max((first + i) * 512, begins[1]);
+      const uint64_t count = 512 - from % 512;
+      if ((lost >> i & 1) != 0) bytes.replace(from, count, count, '\0');
+    }
+    Write(path_, bytes);
+    ASSERT_OK_AND_ASSIGN(const auto opened, Log::Read(files_, dir_, {}, kDamageOptions));
+    EXPECT_THAT(opened.recovered.entries, SizeIs(testing::Ge(1)));
+    EXPECT_EQ(Read(path_), bytes) << "reading changes nothing";
+  }
+}
+
+TEST_F(DamageTest, AValueThatHoldsALogIsNotTakenForOne) {
+  const std::vector<uint64_t> begins = BuildSaves({1, 1, 1}, 20);
+  const std::string records = Read(path_).substr(0, begins.back());
+  std::string value(1500, 'x');
+  for (int shift = 0; shift < 8; ++shift) value += records + "x";
+  {
+    ASSERT_OK_AND_ASSIGN(const auto opened, OpenNewest(files_, dir_, kDamageOptions));
+    ASSERT_OK(opened.log->Save(Views({MakeEntry(4, 1, value)}), std::nullopt, true));
+  }
+  Overwrite((begins.back() / 512 + 1) * 512, std::string(512, '\0'));
+  ExpectRepaired(3, begins.back());
+}
+
+TEST_F(DamageTest, AnyFlippedBitInALengthFieldIsFatal) {
+  Build(3, 50);
+  const std::string whole = Read(path_);
+  for (const uint64_t record : {offsets_[4], offsets_[5]}) {
+    for (uint64_t bit = 0; bit < 59; ++bit) {  // the next four have no meaning
+      SCOPED_TRACE(testing::Message() << record << " " << bit);
+      std::string bytes = whole;
+      bytes[record + bit / 8] = static_cast<char>(bytes[record + bit / 8] ^ 1 << bit % 8);
+      Write(path_, bytes);
+      ExpectRefused(fmt::format("in file '{}'", path_));
+    }
+  }
 }
 
 TEST_F(DamageTest, HugeLengthInTheTailIsRepaired) {
@@ -287,19 +367,40 @@ TEST_F(DamageTest, FirstSegmentMissingWithASnapshotBehindItStarts) {
   ExpectStarts(5);
 }
 
-TEST_F(DamageTest, LastSegmentMissingEmptyOrZeroStartsWithLess) {
-  for (const int kind : {0, 1, 2}) {
-    ASSERT_OK(base::RemoveTree(files_, dir_));
-    const uint64_t last = BuildSegments(2);
-    const std::string path = SegmentPath(files_, dir_, 2);
-    const size_t size = Read(path).size();
-    if (kind == 0) {
-      ASSERT_OK(files_.Remove(path));
-    } else {
-      Write(path, std::string(kind == 1 ? 0 : size, '\0'));
-    }
-    ExpectStarts(last - 2);
+// So does a crash in a cut leave it.
+TEST_F(DamageTest, LastSegmentMissingStartsWithLess) {
+  const uint64_t last = BuildSegments(2);
+  ASSERT_OK(files_.Remove(SegmentPath(files_, dir_, 2)));
+  ExpectStarts(last - 2);
+}
+
+TEST_F(DamageTest, LastSegmentEmptyOrZeroIsFatal) {
+  BuildSegments(2);
+  const std::string path = SegmentPath(files_, dir_, 2);
+  for (const size_t size : {Read(path).size(), size_t{0}}) {
+    Write(path, std::string(size, '\0'));
+    ExpectRefused(fmt::format("no metadata record found: in file '{}'", path));
   }
+}
+
+TEST_F(DamageTest, MiddleSegmentCutBetweenRecordsIsNamed) {
+  BuildSegments(2);
+  const std::string middle = SegmentPath(files_, dir_, 1);
+  Write(middle, Read(middle).substr(0, RecordOffsets(files_, middle)[5]));
+  ExpectRefused(fmt::format("in file '{}'", middle));
+}
+
+TEST_F(DamageTest, DamageBeforeTheSegmentsThatAStartReadsIsReported) {
+  const uint64_t last = BuildSegments(2);
+  {
+    ASSERT_OK_AND_ASSIGN(const auto opened, OpenNewest(files_, dir_, kDamageOptions));
+    ASSERT_OK(opened.log->SaveSnapshotRecord(MakeSnapshot(last - 1, 1)));
+  }
+  const std::string middle = SegmentPath(files_, dir_, 1);
+  Write(middle, Read(middle).substr(0, 1000));
+  ASSERT_OK_AND_ASSIGN(const SnapshotScan scan, ValidSnapshotRecords(files_, dir_));
+  EXPECT_THAT(scan.old_damage, base::StatusIs(absl::StatusCode::kDataLoss, HasSubstr(middle)));
+  ExpectStarts(1);
 }
 
 TEST_F(DamageTest, WrongIndexInANameStarts) {

@@ -44,6 +44,7 @@ absl::Status Log::CheckUsable() const {
   if (!failure_.ok()) return failure_;
   if (closed_)
     return absl::FailedPreconditionError(base::ToAbsl("wal: the log in " + dir_ + " is closed"));
+  CHECK(tail_ != nullptr);
   return absl::OkStatus();
 }
 
@@ -113,7 +114,7 @@ absl::Status Log::Save(std::span<const EntryView> entries, const std::optional<H
     tail_->Append(RecordType::kEntry, {head, head_bytes}, entry.data);
     last_index_ = entry.index;
   }
-  AppendPendingState();
+  if (sync || tail_->appended_bytes() >= options_.segment_bytes) AppendPendingState();
   RETURN_IF_ERROR(WriteAndPublish());
   if (tail_->written_bytes() >= options_.segment_bytes) return Cut();  // which syncs
   if (!sync) return absl::OkStatus();
@@ -334,7 +335,7 @@ absl::StatusOr<std::vector<Entry>> Log::ReadEntries(uint64_t from, uint64_t to,
 
 absl::Status Log::Close() {
   if (closed_) return absl::OkStatus();
-  RETURN_IF_ERROR(Sync());
+  if (tail_ != nullptr) RETURN_IF_ERROR(Sync());
   closed_ = true;
   const std::lock_guard lock(mutex_);
   CHECK_OP(next_.path.empty(), ==, (next_.file == nullptr));
@@ -343,7 +344,7 @@ absl::Status Log::Close() {
     next_ = {};
   }
   for (Segment& segment : segments_) segment.file.reset();
-  tail_->TakeFile().reset();
+  if (tail_ != nullptr) tail_->TakeFile().reset();
   return absl::OkStatus();
 }
 

@@ -32,7 +32,7 @@ struct LogOptions {
   uint64_t segment_bytes = kSegmentBytes;  // smaller in tests only
 };
 
-// What Open cut off the end of the log. The owner logs it.
+// What Resume cuts off the end of the log. The owner logs it.
 struct TornTail {
   std::string path;         // the segment
   std::string broken_path;  // the copy made before the cut
@@ -50,6 +50,7 @@ struct Recovered {
   // a server (as in etcd); tools and checks treat it as one.
   bool snapshot_found = false;
   std::optional<TornTail> torn_tail;
+  std::string last_segment;  // its path
 };
 
 class Log {
@@ -64,10 +65,14 @@ class Log {
                                                      const Metadata& metadata,
                                                      const LogOptions& options = {});
 
-  // Opens for appending from `start` (take it from ValidSnapshotRecords). Locks the segments from
-  // there on, reads them, cuts a torn tail once, zeroes what lies behind the last record, and goes
-  // on there. NotFound: no segment fits `start`. FailedPrecondition: another process holds a
-  // segment. DataLoss: damage, with file and offset.
+  // Locks the segments from `start` on (take it from ValidSnapshotRecords) and reads them. Changes
+  // nothing, and nothing may be saved before Resume. NotFound: no segment fits `start`.
+  // FailedPrecondition: another process holds a segment. DataLoss: damage, with file and offset.
+  static absl::StatusOr<Opened> Read(base::Files& files, const std::string& dir,
+                                     const SnapshotRecord& start, const LogOptions& options = {});
+  // Cuts a torn tail off, after a copy, and prepares for appending. Does nothing a second time.
+  absl::Status Resume();
+  // Read, then Resume.
   static absl::StatusOr<Opened> Open(base::Files& files, const std::string& dir,
                                      const SnapshotRecord& start, const LogOptions& options = {});
 
@@ -79,10 +84,11 @@ class Log {
 
   // Appends entries, then the state if given, with one write and, if `sync`, one fdatasync. An
   // entry with an index at or below the last one supersedes it and all after it. Entries must be
-  // consecutive and start at most one above the last index. Without entries and without `sync` the
-  // state is only remembered and goes out with the next write: a commit index alone is not worth a
-  // system call. May cut the segment, which costs two more fdatasyncs. Must-sync rule (the
-  // caller's): entries, or a changed vote or term.
+  // consecutive and start at most one above the last index. Without `sync` the state is only
+  // remembered and goes out with the next synced write: a commit index alone is not worth a system
+  // call, and a reader takes a state with records behind it as proof of a sync (tail.h). May cut
+  // the segment, which costs two more fdatasyncs. Must-sync rule (the caller's): entries, or a
+  // changed vote or term.
   absl::Status Save(std::span<const EntryView> entries, const std::optional<HardState>& state,
                     bool sync);
 
@@ -165,10 +171,9 @@ class Log {
   // log_open.cc
   absl::Status LockSegments(const std::vector<SegmentName>& names);
   absl::Status RemoveNextFiles();
-  absl::Status Recover(const SnapshotRecord& start, Recovered* recovered);
-  absl::StatusOr<bool> ReplaySegments(const SnapshotRecord& start, Recovered* recovered);
-  absl::Status CutTornTail(Recovered* recovered);
-  absl::Status PrepareTail(uint64_t former_bytes);
+  absl::Status ReplaySegments(const SnapshotRecord& start, Recovered* recovered);
+  absl::Status KeepTornTail();
+  absl::Status PrepareTail();
 
   base::Files& files_;
   const std::string dir_;
@@ -187,8 +192,9 @@ class Log {
   uint64_t opened_at_ = 0;               // what the tail held when it was opened
   uint64_t earlier_segments_bytes_ = 0;  // of the segments completed since
   bool closed_ = false;
+  std::optional<TornTail> torn_tail_;  // from Read to Resume
   absl::Status failure_;
-  std::unique_ptr<SegmentWriter> tail_;
+  std::unique_ptr<SegmentWriter> tail_;  // null before Resume
   uint32_t tail_crc_ =
       0;  // the running CRC at the end of what was recovered; the writer carries it on
   std::string scratch_;  // for encoding small records

@@ -1,4 +1,4 @@
-// How a log comes to be: Create and Open of class Log.
+// How a log comes to be: Create, Read and Resume of class Log.
 #include <algorithm>
 #include <array>
 #include <utility>
@@ -9,6 +9,7 @@
 #include "wal/replay.h"
 #include "wal/scan.h"
 #include "wal/segment_reader.h"
+#include "wal/tail.h"
 
 namespace wal {
 namespace {
@@ -51,8 +52,8 @@ absl::Status WriteFirstSegment(base::Files& files, const std::string& path,
   encoded.clear();
   EncodeSnapshot({}, &encoded);
   writer.Append(RecordType::kSnapshot, encoded);
-  RETURN_IF_ERROR(writer.Write());
-  return writer.Sync();
+  // The disk has room. Resume reserves it again, and Read need not go through its zeros.
+  return writer.Finish();
 }
 
 }  // namespace
@@ -89,15 +90,28 @@ absl::StatusOr<std::unique_ptr<Log>> Log::Create(base::Files& files, const std::
   return std::move(opened.log);
 }
 
-absl::StatusOr<Log::Opened> Log::Open(base::Files& files, const std::string& dir,
+absl::StatusOr<Log::Opened> Log::Read(base::Files& files, const std::string& dir,
                                       const SnapshotRecord& start, const LogOptions& options) {
   ASSIGN_OR_RETURN(const std::vector<SegmentName> all, ListSegments(files, dir));
   ASSIGN_OR_RETURN(const std::vector<SegmentName> names, SelectSegments(all, start.index, dir));
   Opened opened;
   opened.log.reset(new Log(files, dir, options));
   RETURN_IF_ERROR(opened.log->LockSegments(names));
-  RETURN_IF_ERROR(opened.log->RemoveNextFiles());
-  RETURN_IF_ERROR(opened.log->Recover(start, &opened.recovered));
+  RETURN_IF_ERROR(opened.log->ReplaySegments(start, &opened.recovered));
+  return opened;
+}
+
+absl::Status Log::Resume() {
+  if (tail_ != nullptr) return absl::OkStatus();
+  RETURN_IF_ERROR(RemoveNextFiles());
+  if (torn_tail_.has_value()) RETURN_IF_ERROR(KeepTornTail());
+  return PrepareTail();
+}
+
+absl::StatusOr<Log::Opened> Log::Open(base::Files& files, const std::string& dir,
+                                      const SnapshotRecord& start, const LogOptions& options) {
+  ASSIGN_OR_RETURN(Opened opened, Read(files, dir, start, options));
+  RETURN_IF_ERROR(opened.log->Resume());
   return opened;
 }
 
@@ -125,31 +139,15 @@ absl::Status Log::RemoveNextFiles() {
   return absl::OkStatus();
 }
 
-absl::Status Log::Recover(const SnapshotRecord& start, Recovered* recovered) {
-  ASSIGN_OR_RETURN(const uint64_t former_bytes, segments_.back().file->Size());
-  ASSIGN_OR_RETURN(bool torn, ReplaySegments(start, recovered));
-  if (torn) {
-    RETURN_IF_ERROR(CutTornTail(recovered));
-    const std::optional<TornTail> torn_tail = recovered->torn_tail;
-    // Once only: what is torn after the cut is not the work of a crash.
-    ASSIGN_OR_RETURN(torn, ReplaySegments(start, recovered));
-    if (torn) return Damage("cannot be repaired", torn_tail->path, recovered->torn_tail->offset);
-    recovered->torn_tail = torn_tail;
-  }
-  return PrepareTail(former_bytes);
-}
-
-// Reads all segments and sets the members that describe the log. True when the last one is torn;
-// recovered->torn_tail.offset is then where.
-absl::StatusOr<bool> Log::ReplaySegments(const SnapshotRecord& start, Recovered* recovered) {
-  entries_.Clear();
+// Reads all segments and sets the members that describe the log.
+absl::Status Log::ReplaySegments(const SnapshotRecord& start, Recovered* recovered) {
   Replay replay(start, &entries_);
-  uint32_t crc = 0;
   for (const Segment& segment : segments_) {
     const bool last = &segment == &segments_.back();
     const std::string path = PathOf(segment.name);
     ASSIGN_OR_RETURN(const uint64_t size, segment.file->Size());
-    SegmentReader reader(*segment.file, path, {.limit = size, .crc = crc, .last_segment = last});
+    SegmentReader reader(*segment.file, path,
+                         {.limit = size, .crc = tail_crc_, .last_segment = last});
     RecordView record;
     ReadOutcome outcome = ReadOutcome::kEnd;
     while (true) {
@@ -157,48 +155,47 @@ absl::StatusOr<bool> Log::ReplaySegments(const SnapshotRecord& start, Recovered*
       if (outcome != ReadOutcome::kRecord) break;
       RETURN_IF_ERROR(replay.Apply(record, segment.name.sequence, path));
     }
-    crc = reader.crc();
-    if (outcome == ReadOutcome::kTorn) {
-      if (!last)
-        return Damage("unexpected end of a segment that is not the last", path, reader.offset());
-      *recovered = {};
-      recovered->torn_tail =
-          TornTail{.path = path, .offset = reader.offset(), .cut_bytes = size - reader.offset()};
-      return true;
-    }
+    tail_crc_ = reader.crc();
     tail_written_ = reader.offset();
+    if (tail_written_ == 0 || !replay.has_metadata())
+      return Damage("no metadata record found", path, 0);
+    if (!last) {
+      if (outcome == ReadOutcome::kEnd) continue;
+      return Damage("unexpected end of a segment that is not the last", path, tail_written_);
+    }
+    ASSIGN_OR_RETURN(const bool torn, HasTornTail(*segment.file, reader, replay.highest_index()));
+    if (!torn) continue;
+    torn_tail_ = TornTail{.path = path,
+                          .broken_path = path + std::string(kBrokenSuffix),
+                          .offset = tail_written_,
+                          .cut_bytes = size - tail_written_};
   }
-  if (!replay.has_metadata())
-    return Damage("no metadata record found", PathOf(segments_.front().name), 0);
   metadata_ = replay.metadata();
   metadata_bytes_ = replay.metadata_bytes();
   state_ = replay.state();
-  const uint64_t count = replay.entries().size();
-  last_index_ = start.index + count;
-  tail_crc_ = crc;
+  last_index_ = start.index + replay.entries().size();
   *recovered = {.metadata = metadata_,
                 .state = state_,
                 .entries = std::move(replay.entries()),
-                .snapshot_found = replay.snapshot_found()};
-  return false;
+                .snapshot_found = replay.snapshot_found(),
+                .torn_tail = torn_tail_,
+                .last_segment = PathOf(segments_.back().name)};
+  return absl::OkStatus();
 }
 
-absl::Status Log::CutTornTail(Recovered* recovered) {
-  TornTail& torn = *recovered->torn_tail;
-  torn.broken_path = torn.path + std::string(kBrokenSuffix);
-  base::File& file = *segments_.back().file;
-  RETURN_IF_ERROR(CopyFile(files_, file, torn.broken_path));
-  RETURN_IF_ERROR(files_.SyncDirectory(dir_));
-  RETURN_IF_ERROR(file.Truncate(torn.offset));
-  return file.Sync();
+absl::Status Log::KeepTornTail() {
+  RETURN_IF_ERROR(CopyFile(files_, *segments_.back().file, torn_tail_->broken_path));
+  return files_.SyncDirectory(dir_);
 }
 
 // Zeroes what lies behind the last record, by cutting it off and allocating again, and makes what
 // was read durable: a process that was killed may have left it in the page cache, and raft will
 // vouch for it from now on.
-absl::Status Log::PrepareTail(uint64_t former_bytes) {
+absl::Status Log::PrepareTail() {
   auto file = std::move(segments_.back().file);
+  ASSIGN_OR_RETURN(const uint64_t former_bytes, file->Size());
   RETURN_IF_ERROR(file->Truncate(tail_written_));
+  if (torn_tail_.has_value()) RETURN_IF_ERROR(file->Sync());
   absl::Status reserved = file->Allocate(std::max(former_bytes, options_.segment_bytes));
   // A full disk must not keep a member from starting, or nobody could free space through it.
   // Without the reserve appends extend the file, and report the lack of space themselves.
@@ -206,13 +203,6 @@ absl::Status Log::PrepareTail(uint64_t former_bytes) {
   RETURN_IF_ERROR(file->Sync());
   tail_ = std::make_unique<SegmentWriter>(std::move(file), tail_written_, tail_crc_);
   opened_at_ = tail_written_;
-  if (tail_written_ != 0) return absl::OkStatus();
-  // An empty last segment (its content was lost or cut) gets its head, so that a later start may
-  // begin with it.
-  AppendHead(tail_.get());
-  RETURN_IF_ERROR(tail_->Write());
-  RETURN_IF_ERROR(tail_->Sync());
-  tail_written_ = tail_->written_bytes();
   return absl::OkStatus();
 }
 

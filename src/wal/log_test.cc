@@ -358,18 +358,14 @@ TEST_F(LogTest, HelpersWorkWhileTheLogIsWritten) {
   EXPECT_THAT(opened.recovered.entries, SizeIs(300));
 }
 
-TEST_F(LogTest, EmptyLastSegmentGetsItsHead) {
+TEST_F(LogTest, EmptyLastSegmentIsRefused) {
   auto log = Create();
   for (uint64_t i = 1; i <= 2; ++i) ASSERT_OK(SaveRange(log.get(), i, i, 1, 5000));
   log.reset();
   const std::string last = SegmentPath(files_, dir_, 2);
   ASSERT_OK_AND_ASSIGN(const auto file, files_.Open(last, {.write = true}));
   ASSERT_OK(file->Truncate(0));
-  ASSERT_OK(Open());
-  EXPECT_EQ(RecordOffsets(files_, last).size(), 4U) << "crc, metadata, state";
-  ASSERT_OK_AND_ASSIGN(const VerifyReport report, Verify(files_, dir_, {}));
-  EXPECT_THAT(report.findings, IsEmpty());
-  EXPECT_EQ(report.last_index, 2U);
+  EXPECT_THAT(Open(), base::StatusIs(absl::StatusCode::kDataLoss, testing::HasSubstr(last)));
 }
 
 TEST_F(LogTest, VerifyReportsTheWholeLog) {

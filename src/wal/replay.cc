@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "base/status.h"
 
 namespace wal {
@@ -60,6 +62,12 @@ absl::Status Replay::Apply(const RecordView& record, uint64_t sequence, const st
       return ApplySnapshot(record.data, path, record.offset);
   }
   return Damage(fmt::format("unexpected block type {}", record.type), path, record.offset);
+}
+
+uint64_t Replay::highest_index() const {
+  uint64_t index = start_.index + entries_.size();
+  for (const SnapshotRecord& snapshot : snapshots_) index = std::max(index, snapshot.index);
+  return index;
 }
 
 absl::Status Replay::ApplyMetadata(std::string_view data, const std::string& path,

@@ -43,6 +43,8 @@ class Replay {
   const HardState& state() const { return state_; }
   const std::vector<SnapshotRecord>& snapshots() const { return snapshots_; }
   bool snapshot_found() const { return snapshot_found_; }
+  // Of the entries and snapshot records that count so far.
+  uint64_t highest_index() const;
   std::vector<Entry>& entries() { return entries_; }
 
  private:

@@ -7,6 +7,7 @@
 #include "base/status.h"
 #include "wal/replay.h"
 #include "wal/segment_reader.h"
+#include "wal/tail.h"
 
 namespace wal {
 namespace {
@@ -42,6 +43,43 @@ absl::Status ScanRecord(const RecordView& record, const std::string& path,
   }
 }
 
+// The running CRC with which a segment begins and ends.
+struct SegmentEnds {
+  uint32_t first_crc = 0;
+  uint32_t last_crc = 0;
+  uint64_t bytes = 0;  // of its records
+};
+
+// Reads a segment by itself, so that damage is laid to the file that has it.
+absl::StatusOr<SegmentEnds> ScanSegment(base::Files& files, const std::string& path, bool last,
+                                        std::string* metadata_bytes, SnapshotScan* scan) {
+  ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
+  ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+  SegmentReader reader(*file, path, {.limit = size, .last_segment = last});
+  SegmentEnds ends;
+  bool has_head = false;
+  RecordView record;
+  ReadOutcome outcome = ReadOutcome::kEnd;
+  while (true) {
+    ASSIGN_OR_RETURN(outcome, reader.Next(&record));
+    if (outcome != ReadOutcome::kRecord) break;
+    if (record.offset == 0) ends.first_crc = reader.crc();
+    has_head |= static_cast<RecordType>(record.type) == RecordType::kMetadata;
+    RETURN_IF_ERROR(ScanRecord(record, path, metadata_bytes, scan));
+  }
+  ends.last_crc = reader.crc();
+  ends.bytes = reader.offset();
+  // A file gets a segment's name only once its head is synced.
+  if (!has_head) return Damage("no metadata record found", path, ends.bytes);
+  if (last) {
+    scan->torn_tail = outcome == ReadOutcome::kTorn;
+    return ends;
+  }
+  ASSIGN_OR_RETURN(const bool blank, IsBlankFrom(*file, ends.bytes));
+  if (!blank) return Damage("unexpected end of a segment that is not the last", path, ends.bytes);
+  return ends;
+}
+
 // Collects what Verify reports, record by record.
 class Verifier {
  public:
@@ -52,6 +90,13 @@ class Verifier {
 
   void AddFinding(const std::string& path, uint64_t offset, std::string what) {
     report_.findings.push_back({path, offset, std::move(what)});
+  }
+
+  uint64_t highest_index() const {
+    uint64_t index = report_.last_index;
+    for (const SnapshotRecord& snapshot : report_.snapshots)
+      index = std::max(index, snapshot.index);
+    return index;
   }
 
   void Add(const RecordView& record, const std::string& path) {
@@ -101,6 +146,7 @@ class Verifier {
                              report_.last_index));
     }
     if (report_.first_index == 0) report_.first_index = entry.index;
+    report_.changes_members |= entry.type != 0;
     report_.last_index = entry.index;
     report_.last_term = entry.term;
   }
@@ -146,13 +192,17 @@ absl::Status VerifySegment(base::Files& files, const std::string& path, bool las
       verifier->Add(record, path);
       continue;
     }
-    *crc = reader.crc();
-    if (*outcome == ReadOutcome::kTorn) {
+    const absl::StatusOr<bool> torn = HasTornTail(*file, reader, verifier->highest_index());
+    if (absl::IsDataLoss(torn.status())) {
+      verifier->AddFinding(path, reader.offset(), std::string(base::Message(torn.status())));
+    } else if (!torn.ok()) {
+      return torn.status();
+    } else if (*torn) {
       verifier->AddFinding(
           path, reader.offset(),
           last ? "torn tail: the last record is incomplete" : "unexpected end of the segment");
-      *crc = 0;
     }
+    *crc = torn.value_or(true) ? 0 : reader.crc();
     return absl::OkStatus();
   }
 }
@@ -185,42 +235,62 @@ absl::StatusOr<SnapshotScan> ValidSnapshotRecords(base::Files& files, const std:
     return base::MakeStatus(absl::StatusCode::kNotFound, "wal: file not found: no segment in {}",
                             dir);
   }
-  RETURN_IF_ERROR(CheckSequence(names, dir));
-  SnapshotScan scan;
+  SnapshotScan scan{.first_segment = names.front()};
   std::string metadata_bytes;
-  uint32_t crc = 0;
-  for (const SegmentName& name : names) {
-    const bool last = name == names.back();
-    const std::string path = base::JoinPath(dir, FormatSegmentName(name));
-    ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
-    ASSIGN_OR_RETURN(const uint64_t size, file->Size());
-    SegmentReader reader(*file, path, {.limit = size, .crc = crc, .last_segment = last});
-    RecordView record;
-    ReadOutcome outcome = ReadOutcome::kEnd;
-    while (true) {
-      ASSIGN_OR_RETURN(outcome, reader.Next(&record));
-      if (outcome != ReadOutcome::kRecord) break;
-      RETURN_IF_ERROR(ScanRecord(record, path, &metadata_bytes, &scan));
+  std::optional<SegmentEnds> previous;
+  for (size_t i = 0; i < names.size(); ++i) {
+    const bool last = i + 1 == names.size();
+    const std::string path = base::JoinPath(dir, FormatSegmentName(names[i]));
+    const auto earlier_snapshots = std::ssize(scan.snapshots);
+    const auto ends = ScanSegment(files, path, last, &metadata_bytes, &scan);
+    if (!ends.ok()) {
+      if (last || !absl::IsDataLoss(ends.status())) return ends.status();
+      scan = {.first_segment = names[i + 1], .old_damage = ends.status()};
+      previous.reset();
+      continue;
     }
-    crc = reader.crc();
-    if (outcome == ReadOutcome::kTorn) {
-      if (!last)
-        return Damage("unexpected end of a segment that is not the last", path, reader.offset());
-      scan.torn_tail = true;
+    absl::Status joined =
+        previous ? CheckSequence({names[i - 1], names[i]}, dir) : absl::OkStatus();
+    if (joined.ok() && previous && previous->last_crc != ends->first_crc) {
+      joined = Damage(
+          fmt::format("crc mismatch: records are missing before '{}'", FormatSegmentName(names[i])),
+          base::JoinPath(dir, FormatSegmentName(names[i - 1])), previous->bytes);
     }
+    if (!joined.ok()) {
+      scan.snapshots.erase(scan.snapshots.begin(), scan.snapshots.begin() + earlier_snapshots);
+      scan.first_segment = names[i];
+      scan.old_damage = joined;
+    }
+    previous = *ends;
   }
   std::erase_if(scan.snapshots, [&scan](const SnapshotRecord& snapshot) {
-    return snapshot.index > scan.state.commit;
+    return snapshot.index > scan.state.commit || snapshot.index < scan.first_segment.index;
   });
   // Earlier releases could record a member's own snapshot after a newer one that it had received.
   std::stable_sort(scan.snapshots.begin(), scan.snapshots.end(),
                    [](const auto& a, const auto& b) { return a.index < b.index; });
-  if (scan.snapshots.empty()) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "wal: no snapshot record at or below the commit index {} in {}",
-                            scan.state.commit, dir);
+  if (!scan.snapshots.empty()) return scan;
+  RETURN_IF_ERROR(scan.old_damage);
+  return base::MakeStatus(absl::StatusCode::kDataLoss,
+                          "wal: no snapshot record at or below the commit index {} in {}: '{}' is "
+                          "damaged, or the segment before it is missing",
+                          scan.state.commit, dir, FormatSegmentName(names.front()));
+}
+
+absl::StatusOr<bool> HasState(base::Files& files, const std::string& dir) {
+  ASSIGN_OR_RETURN(const std::vector<SegmentName> names, ListSegments(files, dir));
+  if (names.empty()) return false;
+  // Every later segment begins with the state.
+  const std::string path = base::JoinPath(dir, FormatSegmentName(names.back()));
+  ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
+  ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+  SegmentReader reader(*file, path, {.limit = size, .last_segment = true});
+  RecordView record;
+  while (true) {
+    ASSIGN_OR_RETURN(const ReadOutcome outcome, reader.Next(&record));
+    if (outcome != ReadOutcome::kRecord) return false;
+    if (static_cast<RecordType>(record.type) == RecordType::kState) return true;
   }
-  return scan;
 }
 
 absl::StatusOr<VerifyReport> Verify(base::Files& files, const std::string& dir,

@@ -31,12 +31,17 @@ struct SnapshotScan {
   bool has_metadata = false;
   bool torn_tail =
       false;  // the last segment ends in an incomplete record, which Log::Open would cut
+  SegmentName first_segment;  // from here on all segments are there and intact
+  absl::Status old_damage;    // before first_segment; a start from `snapshots` does not read it
 };
 
 // Reads every segment in `dir`, also those older than the newest snapshot, and checks all CRCs. A
-// torn tail is tolerated. NotFound when there is no segment; DataLoss, naming file and offset, for
-// anything damaged, a missing middle segment, or a log without any usable snapshot record.
+// torn tail is tolerated, and not examined. NotFound when there is no segment; DataLoss, naming
+// file and offset, unless the segments from some snapshot record to the end are there and intact.
 absl::StatusOr<SnapshotScan> ValidSnapshotRecords(base::Files& files, const std::string& dir);
+
+// Whether the log in `dir` has ever recorded a state. Reads no further than the first one.
+absl::StatusOr<bool> HasState(base::Files& files, const std::string& dir);
 
 // One thing wrong with a log.
 struct Finding {
@@ -54,6 +59,7 @@ struct VerifyReport {
   uint64_t last_index = 0;                // the greater of start.index and the last entry's index
   uint64_t last_term = 0;                 // term at last_index
   bool snapshot_found = false;            // whether a record of exactly `start` is there
+  bool changes_members = false;  // whether an entry after `start` is a configuration change
   uint64_t segments = 0;
   uint64_t records = 0;
 };
