@@ -1,29 +1,24 @@
 // From a data directory (or none) to everything a member runs on: the open db file, the WAL with
-// what it recovered, identity and membership. One call at start, on the starting thread. Source:
-// reference on-disk.md 3.5, 4.4, 7.1, 7.2.
+// what it recovered, identity and membership. A start judges before it changes: a refusal leaves
+// every file as it was. On the starting thread. Source: reference on-disk.md 3.5, 4.4, 7.1, 7.2.
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
 #include "cluster/membership.h"
 #include "member/options.h"
+#include "member/stored_log.h"
+#include "member/stored_membership.h"
 #include "mvcc/backend.h"
 #include "peer/transport.h"
 #include "raft/types.h"
 #include "wal/log.h"
 
 namespace member {
-
-struct DataPaths {
-  std::string member_dir;
-  std::string snap_dir;
-  std::string wal_dir;
-  std::string db;
-};
-DataPaths PathsOf(const MemberOptions& options);
 
 struct Bootstrapped {
   DataPaths paths;
@@ -44,6 +39,9 @@ struct Bootstrapped {
   std::vector<cluster::Member> remote_members;
   // What a log line should say.
   std::vector<std::string> notes;
+  // What FinishBootstrap has to do.
+  std::optional<wal::TornTail> torn_tail;
+  std::optional<std::vector<raft::Entry>> forced;  // of --force-new-cluster; among `entries` too
 };
 
 // `backend_options` carries the callbacks; paths and seams are filled in here. A first start in a
@@ -52,15 +50,8 @@ absl::StatusOr<Bootstrapped> Bootstrap(const MemberOptions& options,
                                        mvcc::BackendOptions backend_options,
                                        peer::Transport& transport);
 
-// The members, removed ones included, as `source` (an mvcc::Backend's view or image) holds them.
-// DataLoss, naming `path`, for pairs that are none.
-template <typename Source>
-absl::StatusOr<cluster::Membership::View> LoadMembership(const Source& source,
-                                                         const std::string& path);
-// The membership as the data of a raft snapshot.
-std::string V2StoreOf(const cluster::Membership::View& view);
-// Whether a server of `own_version` may run on this membership's cluster version.
-absl::Status CheckClusterVersion(const cluster::Membership::View& membership,
-                                 const std::string& own_version);
+// Makes `log`, which is `b`'s, ready for appending. Call it once the db's contents are loaded, so
+// that nothing can refuse the start any more.
+absl::Status FinishBootstrap(const MemberOptions& options, const Bootstrapped& b, wal::Log& log);
 
 }  // namespace member

@@ -182,6 +182,8 @@ TEST_F(ClusterTest, ForceNewClusterRefusesARemovedMember) {
   Result removal;
   Leader().member->RemoveMember(removed.member->id(), Into(&removal));
   ASSERT_OK(Await(removal).status);
+  ASSERT_TRUE(Until([&] { return removed.member->membership()->members.size() == 2; }));
+  ASSERT_OK(removed.member->Stop());
   removed.Kill(nullptr);
 
   removed.options.force_new_cluster = true;

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/status.h"
 #include "raft/codec.h"
 
@@ -14,88 +15,120 @@ namespace {
 
 using AppliedEntries = std::span<const raft::Entry>;
 
-absl::Status WrongDb(const Bootstrapped& b, const std::string& finding) {
-  return base::MakeStatus(absl::StatusCode::kDataLoss, "the db file {} {}. {}", b.paths.db, finding,
-                          kWrongDbAdvice);
+absl::Status WrongDb(const StoredLog& stored, const std::string& finding) {
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "the db file {} {}. {}", stored.db.path,
+                          finding, kWrongDbAdvice);
 }
 
-absl::Status CheckDbTerm(const Bootstrapped& b, AppliedEntries applied) {
-  const uint64_t in_log = applied.empty() ? b.start_term : applied.back().term;
-  const uint64_t in_db = b.backend->term();
+absl::Status CheckDbTerm(const StoredLog& stored, AppliedEntries applied) {
+  const uint64_t in_log = applied.empty() ? stored.start.term : applied.back().term;
+  const uint64_t in_db = stored.db.term;
   // etcd stores the term since 3.5.
   if (in_db == in_log || in_db == 0 || in_log == 0) return absl::OkStatus();
-  return WrongDb(b, fmt::format("ends with raft entry {} of term {}, but in the log in {} that "
-                                "entry has term {}: they have different histories",
-                                b.backend->consistent_index(), in_db, b.paths.wal_dir, in_log));
+  return WrongDb(stored,
+                 fmt::format("ends with raft entry {} of term {}, but in the log in {} that "
+                             "entry has term {}: they have different histories",
+                             stored.db.index, in_db, stored.dir, in_log));
+}
+
+std::set<uint64_t> MembersAtStart(const StoredLog& stored) {
+  const wal::ConfState& start = stored.start.conf_state;
+  std::set<uint64_t> ids(start.voters.begin(), start.voters.end());
+  ids.insert(start.learners.begin(), start.learners.end());
+  return ids;
 }
 
 // The db must list every member that the log has certainly added, as present or as removed. Other
 // additions may have been refused when they were applied.
-absl::Status CheckDbMembers(const Bootstrapped& b, const wal::ConfState& start,
-                            AppliedEntries applied) {
-  std::set<uint64_t> added(start.voters.begin(), start.voters.end());
-  added.insert(start.learners.begin(), start.learners.end());
+absl::Status CheckDbMembers(const StoredLog& stored, AppliedEntries applied) {
+  const uint64_t self = stored.recovered.metadata.node_id;
+  std::set<uint64_t> added = MembersAtStart(stored);
   for (const raft::Entry& entry : applied) {
     if (entry.type != raft::EntryType::kConfChange) continue;
     ASSIGN_OR_RETURN(const raft::ConfChange change, raft::DecodeConfChange(entry.data.view()));
     const bool founder = entry.term == 1;  // the first leader's term is 2
-    if (change.type != raft::ConfChangeType::kRemoveNode &&
-        (founder || change.node_id == b.member_id)) {
+    if (change.type != raft::ConfChangeType::kRemoveNode && (founder || change.node_id == self)) {
       added.insert(change.node_id);
     }
   }
 
-  ASSIGN_OR_RETURN(const auto view, LoadMembership(*b.backend->View(), b.paths.db));
+  const cluster::Membership::View& view = stored.db.membership;
   std::erase_if(added,
                 [&](uint64_t id) { return view.Find(id) != nullptr || view.removed.contains(id); });
   if (added.empty()) return absl::OkStatus();
-  if (added.contains(b.member_id)) {
-    return WrongDb(b, fmt::format("does not know member {}, whose log is in {}: they are of two "
-                                  "members",
-                                  base::IdToHex(b.member_id), b.paths.wal_dir));
+  if (added.contains(self)) {
+    return WrongDb(stored,
+                   fmt::format("does not know member {}, whose log is in {}: they are of two "
+                               "members",
+                               base::IdToHex(self), stored.dir));
   }
-  return WrongDb(b, fmt::format("does not know member {}, which the log in {} has added: they are "
-                                "of two clusters",
-                                base::IdToHex(*added.begin()), b.paths.wal_dir));
+  return WrongDb(stored,
+                 fmt::format("does not know member {}, which the log in {} has added: they are "
+                             "of two clusters",
+                             base::IdToHex(*added.begin()), stored.dir));
 }
 
 // A restored db has the index, term and members of a cluster that was just founded. Only its
 // contents tell it apart: the log has not written any by then.
-absl::Status CheckDbNotRestored(const Bootstrapped& b, AppliedEntries applied) {
+absl::Status CheckDbNotRestored(const StoredLog& stored, AppliedEntries applied) {
   const auto is_request = [](const raft::Entry& entry) {
     return entry.type == raft::EntryType::kNormal && !entry.data.empty();
   };
-  if (b.start_index > 0 || std::any_of(applied.begin(), applied.end(), is_request))
+  if (stored.start.index > 0 || std::any_of(applied.begin(), applied.end(), is_request))
     return absl::OkStatus();
+  if (!stored.db.has_data) return absl::OkStatus();
+  return WrongDb(stored,
+                 fmt::format("holds data at raft entry {}, before the log in {} wrote any: it "
+                             "is a restored snapshot",
+                             stored.db.index, stored.dir));
+}
 
-  const mvcc::ViewPtr view = b.backend->View();
-  ASSIGN_OR_RETURN(const int64_t revision, view->LastRevision());
-  ASSIGN_OR_RETURN(const auto compacted, view->Get(mvcc::Bucket::kMeta, "scheduledCompactRev"));
-  bool has_leases = false;
-  RETURN_IF_ERROR(view->ForEach(mvcc::Bucket::kLease, [&](std::string_view, std::string_view) {
-    has_leases = true;
-    return false;
-  }));
-  if (revision == 0 && !compacted && !has_leases) return absl::OkStatus();
-  return WrongDb(b, fmt::format("holds data at raft entry {}, before the log in {} wrote any: it "
-                                "is a restored snapshot",
-                                b.backend->consistent_index(), b.paths.wal_dir));
+// The db holds only entries that were synced to the WAL, so either file may be the wrong one.
+absl::Status DbIsAhead(const StoredLog& stored) {
+  const std::optional<wal::TornTail>& torn = stored.recovered.torn_tail;
+  const std::string ahead = fmt::format("holds raft entries up to {}, but the log in {} ends at {}",
+                                        stored.db.index, stored.dir, stored.last_index());
+  if (torn.has_value()) {
+    return base::MakeStatus(absl::StatusCode::kDataLoss,
+                            "the WAL segment {} is damaged at position {}: the db file {}. {}",
+                            torn->path, torn->offset, ahead, kDamagedLogAdvice);
+  }
+  return base::MakeStatus(
+      absl::StatusCode::kDataLoss,
+      "the db file {} {}: they are not of the same time. If the db file was replaced, put back the "
+      "member's own. If not, the WAL has lost the end of {} or a later segment. {}",
+      stored.db.path, ahead, stored.recovered.last_segment, kDamagedLogAdvice);
 }
 
 }  // namespace
 
-absl::Status CheckDbMatchesLog(const Bootstrapped& b, const wal::SnapshotRecord& start) {
-  const uint64_t consistent = b.backend->consistent_index();
-  const uint64_t last = start.index + b.entries.size();
-  if (consistent > last) {
-    return WrongDb(b, fmt::format("holds raft entries up to {}, but the log in {} ends at {}: they "
-                                  "are not of the same time",
-                                  consistent, b.paths.wal_dir, last));
+absl::Status WithAdvice(const absl::Status& status, std::string_view advice) {
+  if (!absl::IsDataLoss(status)) return status;
+  return base::MakeStatus(status.code(), "{}. {}", base::Message(status), advice);
+}
+
+absl::Status CheckDbMatchesLog(const StoredLog& stored) {
+  CHECK_OP(stored.db.index, >=, stored.start.index);
+  if (stored.db.index > stored.last_index()) return DbIsAhead(stored);
+  const AppliedEntries applied(stored.entries.data(), stored.db.index - stored.start.index);
+  RETURN_IF_ERROR(CheckDbMembers(stored, applied));
+  RETURN_IF_ERROR(CheckDbTerm(stored, applied));
+  return CheckDbNotRestored(stored, applied);
+}
+
+absl::StatusOr<std::vector<uint64_t>> StaleMembers(const StoredLog& stored) {
+  std::vector<uint64_t> stale;
+  std::set<uint64_t> known = MembersAtStart(stored);
+  if (stored.start.index > 0 && known.empty()) return stale;
+  for (const raft::Entry& entry : stored.entries) {
+    if (entry.type != raft::EntryType::kConfChange) continue;
+    ASSIGN_OR_RETURN(const raft::ConfChange change, raft::DecodeConfChange(entry.data.view()));
+    known.insert(change.node_id);
   }
-  const AppliedEntries applied(b.entries.data(), std::max(consistent, start.index) - start.index);
-  RETURN_IF_ERROR(CheckDbMembers(b, start.conf_state, applied));
-  RETURN_IF_ERROR(CheckDbTerm(b, applied));
-  return CheckDbNotRestored(b, applied);
+  for (const auto& [id, member] : stored.db.membership.members) {
+    if (!known.contains(id)) stale.push_back(id);
+  }
+  return stale;
 }
 
 }  // namespace member

@@ -15,11 +15,20 @@
 namespace member {
 namespace {
 
+// For a member that should be running.
 constexpr base::Duration kJoinTimeout = std::chrono::seconds(10);
-constexpr base::Duration kBootstrapCheckTimeout = std::chrono::seconds(1);
+// For an address that may lead nowhere, so that the whole time passes.
+constexpr base::Duration kBootstrapCheckTimeout = std::chrono::seconds(3);
 constexpr int kOk = 200;
 
 absl::Status CannotJoin(const std::string& text) { return absl::FailedPreconditionError(text); }
+
+absl::Status AlreadyBootstrapped(const MemberOptions& options, uint64_t id) {
+  return CannotJoin(
+      fmt::format("member {} has already been bootstrapped, and {} does not hold its log: put the "
+                  "data directory back, or remove the member and add it again",
+                  base::IdToHex(id), options.data_dir));
+}
 
 absl::StatusOr<RemoteCluster> AskMembers(peer::Transport& transport, const std::string& url,
                                          base::Duration timeout) {
@@ -80,8 +89,7 @@ std::map<uint64_t, std::string> MatchNames(const MemberOptions& options,
 bool IsDowngrading(const std::vector<cluster::Member>& others, peer::Transport& transport) {
   for (const cluster::Member& other : others) {
     for (const std::string& url : other.peer_urls) {
-      const auto enabled =
-          transport.Ask(url, {.path = "/downgrade/enabled"}, kBootstrapCheckTimeout);
+      const auto enabled = transport.Ask(url, {.path = "/downgrade/enabled"}, kJoinTimeout);
       if (enabled.ok() && enabled->status == kOk) return enabled->body == "true";
     }
   }
@@ -97,13 +105,15 @@ absl::Status CheckVersions(const MemberOptions& options, const std::vector<clust
   const std::pair newest(own.major, own.minor + (downgrading ? 1 : 0));
   const std::pair oldest = downgrading ? newest : kOldest;
   bool compatible = false;
+  bool responded = false;
   for (const cluster::Member& other : others) {
-    const auto versions = AskVersions(transport, other.peer_urls, kBootstrapCheckTimeout);
+    const auto versions = AskVersions(transport, other.peer_urls, kJoinTimeout);
     if (!versions.ok()) {
       LOG_WARN("failed to get version", {"remote-member-id", base::IdToHex(other.id)},
                {"error", versions.status()});
       continue;
     }
+    responded = true;
     const std::optional<cluster::Version>& decided = versions->cluster;
     if (!decided.has_value()) continue;
     const std::pair minor(decided->major, decided->minor);
@@ -114,6 +124,8 @@ absl::Status CheckVersions(const MemberOptions& options, const std::vector<clust
     compatible = true;
   }
   if (compatible) return absl::OkStatus();
+  if (!responded)
+    return CannotJoin("cannot fetch cluster info from peer urls: no member tells its version");
   return CannotJoin(fmt::format("incompatible with current running cluster{}",
                                 downgrading ? ": a downgrade is in progress" : ""));
 }
@@ -169,10 +181,18 @@ absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options,
     }
   }
   if (joined.member_id == 0) return invalid("unmatched member while checking PeerURLs");
+  if (HasServed(remote->members, joined.member_id))
+    return AlreadyBootstrapped(options, joined.member_id);
   if (learners > options.max_learners)
     return CannotJoin("membership: too many learner members in cluster");
   RETURN_IF_ERROR(CheckVersions(options, joined.others, transport));
   return joined;
+}
+
+bool HasServed(const std::vector<cluster::Member>& members, uint64_t id) {
+  return std::any_of(members.begin(), members.end(), [id](const cluster::Member& member) {
+    return member.id == id && !member.client_urls.empty();
+  });
 }
 
 absl::Status CheckNotBootstrapped(const MemberOptions& options, uint64_t member_id,
@@ -180,13 +200,8 @@ absl::Status CheckNotBootstrapped(const MemberOptions& options, uint64_t member_
   for (const std::string& url : OtherUrls(options)) {
     const auto remote = AskMembers(transport, url, kBootstrapCheckTimeout);
     if (!remote.ok()) continue;  // in a new cluster the others may not have started yet
-    for (const cluster::Member& member : remote->members) {
-      if (member.id == member_id && !member.client_urls.empty()) {
-        return CannotJoin(
-            fmt::format("member {} has already been bootstrapped", base::IdToHex(member_id)));
-      }
-    }
-    return absl::OkStatus();
+    // One that is behind may not know, so all are asked.
+    if (HasServed(remote->members, member_id)) return AlreadyBootstrapped(options, member_id);
   }
   return absl::OkStatus();
 }

@@ -25,6 +25,9 @@ struct JoinedCluster {
 // members, or run versions that do not fit.
 absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options, peer::Transport& transport);
 
+// Whether `members` lists `id` with client URLs, which a member publishes once it has a log.
+bool HasServed(const std::vector<cluster::Member>& members, uint64_t id);
+
 // FailedPrecondition when the others know this new member as one that has served clients: its data
 // were lost, and a start from nothing would break promises that it made.
 absl::Status CheckNotBootstrapped(const MemberOptions& options, uint64_t member_id,

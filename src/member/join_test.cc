@@ -14,12 +14,14 @@ class TableTransport final : public peer::Transport {
  public:
   void Send(std::vector<raft::Message>) override {}
   absl::StatusOr<peer::Answer> Ask(const std::string& url, const peer::Question& question,
-                                   base::Duration) override {
+                                   base::Duration timeout) override {
+    if (timeout < latency) return absl::DeadlineExceededError("i/o timeout");
     const auto it = table.find(url + question.path);
     if (it == table.end()) return absl::UnavailableError("connection refused");
     return it->second;
   }
   std::map<std::string, peer::Answer> table;
+  base::Duration latency{};
 };
 
 class JoinTest : public ::testing::Test {
@@ -87,7 +89,29 @@ TEST_F(JoinTest, NeedsACompatibleClusterVersion) {
   Version("3.6.0");
   EXPECT_OK(JoinCluster(options, transport));
   transport.table.erase("http://a:1/version");
-  EXPECT_EQ(Error(), "incompatible with current running cluster");
+  EXPECT_THAT(Error(), HasSubstr("no member tells its version"));
+}
+
+TEST_F(JoinTest, WaitsForSlowPeers) {
+  transport.latency = std::chrono::milliseconds(1200);
+  EXPECT_OK(JoinCluster(options, transport));
+  EXPECT_FALSE(CheckNotBootstrapped(options, 906894248056116548U, transport).ok());
+}
+
+TEST_F(JoinTest, AMemberThatServedOnceDoesNotJoinAgain) {
+  Members(
+      R"([{"id":1,"peerURLs":["http://a:1"]},)"
+      R"({"id":5,"peerURLs":["http://b:1","http://b:2"],"name":"b","clientURLs":["http://b:9"]}])");
+  EXPECT_THAT(Error(), HasSubstr("member 5 has already been bootstrapped"));
+}
+
+TEST_F(JoinTest, APeerThatIsBehindDoesNotVouchForAFirstStart) {
+  options.initial_cluster["c"] = {"http://c:1"};
+  transport.table["http://c:1/members"] = {
+      .status = 200,
+      .cluster_id = "c1",
+      .body = R"([{"id":5,"peerURLs":["http://b:1"],"name":"b","clientURLs":["http://b:9"]}])"};
+  EXPECT_FALSE(CheckNotBootstrapped(options, 5, transport).ok());
 }
 
 TEST_F(JoinTest, IsRefusedDuringADowngrade) {
@@ -114,7 +138,7 @@ TEST_F(JoinTest, AMemberThatServedOnceDoesNotStartFromNothing) {
   EXPECT_OK(CheckNotBootstrapped(options, 5, transport));
   EXPECT_THAT(CheckNotBootstrapped(options, 906894248056116548u, transport),
               base::StatusIs(absl::StatusCode::kFailedPrecondition,
-                             "member c95ef83803ad544 has already been bootstrapped"));
+                             HasSubstr("member c95ef83803ad544 has already been bootstrapped")));
   transport.table.clear();
   EXPECT_OK(CheckNotBootstrapped(options, 5, transport));
 }

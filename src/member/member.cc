@@ -11,9 +11,11 @@
 #include "member/apply_loop.h"
 #include "member/controllers/controllers.h"
 #include "member/controllers/peer_set.h"
+#include "member/db_check.h"
 #include "member/errors.h"
 #include "member/housekeeper.h"
 #include "member/log_storage.h"
+#include "member/lost_log.h"
 #include "member/pending_reply.h"
 #include "member/raft_loop.h"
 #include "member/runtime.h"
@@ -62,9 +64,11 @@ absl::Status Member::Open() {
   LOG_INFO("opened backend db", {"path", paths_.db},
            {"took", base::DurationText(options_.clock->Monotonic() - begun)});
 
-  ASSIGN_OR_RETURN(state_,
-                   StateMachine::Open(options_, *backend_, std::move(found.membership), observer_,
-                                      {.load_threads = runtime_.load_threads()}));
+  auto loaded = StateMachine::Open(options_, *backend_, std::move(found.membership), observer_,
+                                   {.load_threads = runtime_.load_threads()});
+  RETURN_IF_ERROR(WithAdvice(loaded.status(), kWrongDbAdvice));
+  state_ = *std::move(loaded);
+  RETURN_IF_ERROR(FinishBootstrap(options_, found, *log_));
   hub_ = std::make_unique<mvcc::WatchHub>(store(), mvcc::WatchHubOptions{});
   LOG_INFO("kvstore restored", {"current-rev", store().current_revision()});
 
@@ -266,6 +270,10 @@ void Member::HandOverLeadership() {
 void Member::Fatal(const absl::Status& error) {
   if (status_.failed.exchange(true)) return;
   status_.read_now = false;
+  if (IsLostLog(error)) {
+    if (const absl::Status kept = RememberLostLog(options_, error); !kept.ok())
+      LOG_ERROR("failed to record that this member must not restart", {"error", kept});
+  }
   observer_.OnFatal(error);
 }
 
@@ -339,10 +347,18 @@ void Member::OnMembershipChange() {
   if (IsRemoved(id_)) OnSelfRemoved();
 }
 
-void Member::OnMessage(raft::Message message) { inbox_->Step(std::move(message)); }
+bool Member::Admits(const raft::Message& message) {
+  const absl::Status alone = CheckNoRivalLeader(message, status_, state_->membership());
+  if (!alone.ok()) Fatal(alone);
+  return alone.ok();
+}
+
+void Member::OnMessage(raft::Message message) {
+  if (Admits(message)) inbox_->Step(std::move(message));
+}
 
 bool Member::OnMessageQuietly(raft::Message message) {
-  return inbox_->StepQuietly(std::move(message));
+  return Admits(message) && inbox_->StepQuietly(std::move(message));
 }
 
 void Member::WakeRaft() {

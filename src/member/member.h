@@ -143,6 +143,7 @@ class Member final : private peer::Host {
   void ConnectServices();
   bool NeedsReadIndex() const;
   void OnMembershipChange();
+  bool Admits(const raft::Message& message);
   void Fatal(const absl::Status& error);
 
   // peer::Host

@@ -130,13 +130,15 @@ TEST_F(RestartTest, SnapshotsReleaseTheLog) {
   EXPECT_EQ(t.revision(), 101);
 }
 
-TEST_F(RestartTest, ADbBehindTheSnapshotIsRefused) {
+TEST_F(RestartTest, ADbBehindTheOldestSegmentIsRefused) {
   t.options.snapshot_count = 5;
+  t.options.wal_segment_bytes = 4096;
+  t.options.max_wals = 1;
   ASSERT_OK(t.StartReady());
   t.Put("a", "1");
   ASSERT_OK(t.member->backend().ForceCommit());
   ASSERT_OK_AND_ASSIGN(const std::string old_db, t.disk.Contents(kDb));
-  for (int i = 0; i < 20; ++i) t.Put("a", "2");
+  for (int i = 0; i < 20; ++i) t.Put("a", std::string(1000, 'x'));
   ASSERT_FALSE(t.observer.snapshots.empty());
   t.Kill();
   t.disk.Put(kDb, old_db);

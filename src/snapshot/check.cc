@@ -194,6 +194,7 @@ class Checker {
     const auto scan = wal::ValidSnapshotRecords(files_, wal_dir);
     if (scan.ok()) {
       start = scan->snapshots.back();
+      if (!scan->old_damage.ok()) Find("", base::Message(scan->old_damage));
     } else if (absl::IsDataLoss(scan.status()) || absl::IsNotFound(scan.status())) {
       Find("", base::Message(scan.status()));
     } else {
@@ -212,7 +213,27 @@ class Checker {
     Tell(fmt::format("{}: {} segments, {} records, snapshot at {}, entries up to {}, commit {}",
                      wal_dir, report.segments, report.records, start.index, report.last_index,
                      report.state.commit));
-    if (db_.readable && scan.ok()) CheckTogether(start, report, db_path, snap_dir);
+    if (!db_.readable || !scan.ok()) return absl::OkStatus();
+    CheckTogether(start, report, db_path, snap_dir);
+    if (report.changes_members || db_.consistent_index < start.index) return absl::OkStatus();
+    return CheckNoStaleMembers(start, db_path, snap_dir);
+  }
+
+  // The restore of etcd 3.4 leaves the old cluster's members in the db, and records the new ones
+  // only in the .snap file.
+  absl::Status CheckNoStaleMembers(wal::SnapshotRecord start, const std::string& db_path,
+                                   const std::string& snap_dir) {
+    if (start.conf_state.voters.empty()) {
+      ASSIGN_OR_RETURN(const wal::LoadedSnap loaded,
+                       wal::LoadNewestSnap(files_, snap_dir, {&start, 1}, /*rename_broken=*/false));
+      if (!loaded.snap.has_value()) return absl::OkStatus();
+      start = loaded.snap->record;
+    }
+    std::map<uint64_t, cluster::Member> stale = db_.members;
+    for (const uint64_t id : start.conf_state.voters) stale.erase(id);
+    for (const uint64_t id : start.conf_state.learners) stale.erase(id);
+    for (const auto& [id, member] : stale)
+      Find(db_path, fmt::format("member {} is not among the log's members", base::IdToHex(id)));
     return absl::OkStatus();
   }
 

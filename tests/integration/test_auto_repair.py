@@ -71,7 +71,6 @@ def test_every_kind_of_wrong_db_is_replaced_under_load(tmp_path):
 
         db = db_of(victim)
         swaps = {
-            "an older copy": lambda: shutil.copy(older, db),
             "a newer snapshot": lambda: other.put("later", "more") and save_snapshot(other, db),
             "a restored snapshot": lambda: shutil.copy(restore(older, victim, tmp_path / "restored"), db),
             "another cluster's": lambda: shutil.copy(foreign, db),
@@ -81,6 +80,9 @@ def test_every_kind_of_wrong_db_is_replaced_under_load(tmp_path):
             "no file": db.unlink,
         }
         with load_on(other):
+            victim.stop()
+            shutil.copy(older, db)
+            assert victim.start().says("completing it from the WAL")
             for what, swap in swaps.items():
                 print(what)
                 victim.stop()

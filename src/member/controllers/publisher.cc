@@ -2,6 +2,7 @@
 
 #include <fmt/ranges.h>
 
+#include <memory>
 #include <string>
 #include <utility>
 
@@ -13,7 +14,13 @@
 namespace member {
 
 void Publisher::Tick(base::Duration now) {
-  if (!published_ && now >= next_attempt_ && context_.status.leader != raft::kNoNode) Publish(now);
+  // To the others, published client URLs mean that this member has a log. What it has applied is
+  // synced, so they are right even after a power cut.
+  const MemberStatus& status = context_.status;
+  if (!ready() && now >= next_attempt_ && status.leader != raft::kNoNode &&
+      status.applied_index > 0) {
+    published_ ? PromoteSelf(now) : Publish(now);
+  }
   MarkReadyIfDue();
 }
 
@@ -45,6 +52,7 @@ void Publisher::OnOutcome(const absl::Status& outcome) {
   }
 
   published_ = true;
+  next_attempt_ = context_.Now() + 2 * context_.options.election_timeout();
   const MemberOptions& options = context_.options;
   LOG_INFO("published local member to cluster through raft",
            {"local-member-id", base::IdToHex(context_.id)},
@@ -53,6 +61,27 @@ void Publisher::OnOutcome(const absl::Status& outcome) {
            {"cluster-id", base::IdToHex(context_.cluster_id)},
            {"publish-timeout", base::DurationText(options.request_timeout())});
   MarkReadyIfDue();
+}
+
+// A leader that is etcd does not know that this learner stands for a voter. The learner has applied
+// its own entry, so it has caught up.
+void Publisher::PromoteSelf(base::Duration now) {
+  const auto view = context_.state.membership().view();
+  const cluster::Member* self = view->Find(context_.id);
+  if (self == nullptr || !self->promote_when_ready) return;
+  next_attempt_ = now + context_.options.request_timeout();
+  LOG_INFO("proposing the promotion of this member, which was added in place of a voter",
+           {"local-member-id", base::IdToHex(context_.id)});
+  context_.raft.ProposeConfChange(
+      {.type = raft::ConfChangeType::kAddNode,
+       .node_id = context_.id,
+       .context =
+           cluster::EncodeChangeContext({.member = {.id = context_.id}, .is_promote = true})},
+      std::make_unique<CallbackProposal>([](const ApplyResult& result) {
+        if (result.status.ok()) return;
+        LOG_WARN("this member serves no clients until 'member promote' has made it a voter",
+                 {"error", result.status});
+      }));
 }
 
 void Publisher::MarkReadyIfDue() {

@@ -25,6 +25,7 @@ class Publisher final : public Controller {
  private:
   void Publish(base::Duration now);
   void OnOutcome(const absl::Status& outcome);
+  void PromoteSelf(base::Duration now);
   void MarkReadyIfDue();
 
   const ControllerContext& context_;

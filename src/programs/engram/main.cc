@@ -20,6 +20,7 @@
 #include "build_info/build_info.h"
 #include "flags.h"
 #include "gateway/gateway_command.h"
+#include "member/lost_log.h"
 #include "serve.h"
 
 extern char** environ;
@@ -39,12 +40,19 @@ std::string VersionText(const std::string& program) {
   return fmt::format("engram Version: {}\n", ENGRAM_VERSION) + etcd;
 }
 
+const char* ReasonToExit(const absl::Status& status) {
+  if (absl::IsUnimplemented(status))
+    return "exiting: the cluster uses a feature that this release does not support";
+  if (member::IsLostLog(status)) {
+    return "exiting: this member has lost part of its log; replace the member: remove it and add "
+           "it again with an empty data directory";
+  }
+  return "exiting after a storage error";
+}
+
 // Ends the process at once: nothing may be acknowledged after a failed write or sync.
 void Die(const absl::Status& status) {
-  base::Log(base::LogLevel::kFatal, "", "engram/main.cc:1",
-            absl::IsUnimplemented(status)
-                ? "exiting: the cluster uses a feature that this release does not support"
-                : "exiting after a storage error",
+  base::Log(base::LogLevel::kFatal, "", "engram/main.cc:1", ReasonToExit(status),
             {{"error", status}});
   ::_exit(kExitFailure);
 }

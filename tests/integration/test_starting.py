@@ -1,0 +1,180 @@
+"""Starts on data directories that are damaged, lost, rolled back or left by another program."""
+import hashlib
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from engram_testing import ENGRAM, ROOT, wait_for
+from harness.programs import debian_packages, server_program
+
+ENGRAMUTL = Path(ENGRAM).with_name("engramutl")
+
+
+def digests(node):
+    return {path: hashlib.sha256(path.read_bytes()).digest() for path in Path(node.data_dir).rglob("*") if path.is_file()}
+
+
+def refusal(node):
+    """The output of a start that must fail, and change no file."""
+    before = digests(node)
+    node.start(wait=False)
+    wait_for("the refusal", lambda: node.died() or node.says("ready to serve client requests"))
+    assert node.process.poll() == 1
+    assert digests(node) == before
+    return node.output()
+
+
+def fill(node, count, value="v"):
+    for i in range(count):
+        node.put(f"k{i}", value)
+
+
+def count_keys(node):
+    return int(node.get("k", "l", count_only=True).get("count", 0))
+
+
+def check(node):
+    return subprocess.run([ENGRAMUTL, "check", node.data_dir], capture_output=True, text=True, check=False)
+
+
+def record_offsets(log):
+    offsets, at = [], 0
+    while length := int.from_bytes(log[at:at + 7], "little"):
+        offsets.append(at)
+        at += 8 + (length + 7) // 8 * 8
+    return offsets
+
+
+@pytest.mark.parametrize("writer", ["engram", "etcd"])
+def test_zeros_in_the_middle_of_the_last_segment_are_damage(cluster, writer):
+    # The db holds none of the writes, so only the WAL itself can tell.
+    node, = cluster.start_new(1, [server_program(writer)], args=["--backend-batch-interval=1h"]).nodes
+    fill(node, 60, "v" * 200)
+    node.kill()
+    node.program = ENGRAM
+    segment, = Path(node.data_dir, "member/wal").glob("*.wal")
+    with segment.open("r+b") as file:
+        offsets = record_offsets(file.read(1 << 20))
+        at = offsets[len(offsets) // 2]
+        file.seek(at)
+        file.write(bytes(512))
+
+    assert f"{segment}' at position: {at}" in refusal(node)
+    assert "a synced record is unreadable" in check(node).stdout
+
+
+def test_an_older_db_is_completed_from_the_wal(cluster):
+    node, = cluster.start_new(1, args=["--snapshot-count=10"]).nodes
+    node.put("first", "v")
+    node.stop()
+    older = node.db.read_bytes()
+    fill(node.start(), 50)
+    wait_for("a raft snapshot", lambda: node.says("saved snapshot to disk"))
+    everything = node.everything()["kvs"]
+    node.stop()
+    node.db.write_bytes(older)
+
+    assert node.start().everything()["kvs"] == everything
+    assert node.says("completing it from the WAL")
+    node.stop()
+    node.program = server_program("etcd")
+    assert node.start().everything()["kvs"] == everything
+
+
+def test_a_wiped_founder_does_not_come_back(cluster):
+    founder, = cluster.start_new(1).nodes
+    fill(founder, 5, "v" * 300_000)
+    for name in ("m2", "m3"):
+        cluster.join(name).await_ready()
+    founder.wipe()
+    wait_for("another leader", lambda: cluster.leader().try_put("after", "v"))
+
+    first_flags = founder.cluster, founder.state
+    for founder.state in ("existing", "new"):
+        founder.cluster = cluster.names()
+        assert "has already been bootstrapped" in refusal(founder)
+
+    # These name no peer that it could ask.
+    founder.cluster, founder.state = first_flags
+    founder.start(wait=False)
+    wait_for("the founder to end", founder.died)
+    assert founder.says("replace the member")
+    assert "has lost part of its log" in refusal(founder)
+    assert count_keys(cluster.leader()) == 5
+
+
+def test_a_follower_that_was_rolled_back_ends_and_stays_down(cluster, tmp_path):
+    cluster.start_new(3, args=["--election-timeout=3000"])
+    follower = cluster.followers()[0]
+    follower.stop()
+    subprocess.run(["cp", "-a", "--sparse=always", follower.data_dir, tmp_path / "copy"], check=True)
+    follower.start()
+    fill(cluster.leader(), 10)
+    cluster.check_equal()
+    follower.wipe()
+    shutil.move(tmp_path / "copy", follower.data_dir)
+
+    follower.start(wait=False)
+    wait_for("the follower to end", follower.died)
+    assert follower.says("replace the member")
+    assert not follower.says("storage error")
+    assert "Remove the member and add it again" in refusal(follower)
+
+
+def test_the_members_that_a_restore_by_etcd_3_4_leaves_in_the_db_are_named(cluster, tmp_path):
+    programs = debian_packages("etcd-server", "etcd-client") / "usr/bin"
+    node = cluster.start_new(3, [programs / "etcd"] * 3).nodes[0]
+    fill(node, 5)
+    snapshot = tmp_path / "snapshot.db"
+    subprocess.run([programs / "etcdctl", f"--endpoints={node.endpoint}", "snapshot", "save", snapshot], check=True)
+    cluster.kill_all()
+    node.wipe()
+    node.program, node.cluster = ENGRAM, f"{node.name}={node.peer_url}"
+    subprocess.run([programs / "etcdctl", "snapshot", "restore", snapshot, f"--name={node.name}", f"--data-dir={node.data_dir}",
+                    f"--initial-cluster={node.cluster}", f"--initial-advertise-peer-urls={node.peer_url}",
+                    "--initial-cluster-token=test"], check=True)
+
+    assert "is not among the log's members" in check(node).stdout
+    assert "--force-new-cluster" in refusal(node)
+    node.args.append("--force-new-cluster")
+    assert count_keys(node.start()) == 5
+    node.args.pop()
+    node.restart().put("k5", "v")
+
+
+def test_a_cluster_that_is_forced_on_a_new_address_can_grow(cluster):
+    old = cluster.start_new(2).nodes[0]
+    fill(old, 5)
+    cluster.kill_all()
+    cluster.nodes.clear()
+    survivor = cluster.add_node("moved", args=["--force-new-cluster"])
+    shutil.move(old.data_dir, survivor.data_dir)
+    survivor.cluster = cluster.names()
+
+    members = survivor.start().ok("/v3/cluster/member/list")["members"]
+    assert [member["peerURLs"] for member in members] == [[survivor.peer_url]]
+    assert count_keys(cluster.join("second").await_ready()) == 5
+
+
+def test_a_second_member_becomes_a_voter_after_the_first_has_moved_to_etcd(cluster):
+    first, = cluster.start_new(1).nodes
+    second = cluster.add_node("m2")
+    first.ok("/v3/cluster/member/add", {"peerURLs": [second.peer_url]})
+    first.stop()
+    first.program = server_program("etcd")
+    first.start()
+
+    second.cluster, second.state = cluster.names(), "existing"
+    second.start().put("k", "v")
+    assert not any(member.get("isLearner") for member in first.ok("/v3/cluster/member/list")["members"])
+
+
+@pytest.mark.slow
+def test_the_damage_sweep_at_many_offsets():
+    program = ROOT / "build/release/bin/member_test"
+    if not program.exists():
+        pytest.skip("member_test is not built")
+    sweep = subprocess.run([program, "--gtest_also_run_disabled_tests", "--gtest_filter=DamageSweepTest.DISABLED_*"],
+                           capture_output=True, text=True, check=False)
+    assert "[  PASSED  ] 1 test" in sweep.stdout, sweep.stdout[-5000:]
