@@ -32,6 +32,11 @@ bool AreAlternatives(const FieldInfo* a, const FieldInfo* b) {
          a->containing_oneof() == b->containing_oneof();
 }
 
+// Whether libraries leave this value out.
+bool IsDefault(const FieldInfo& field, uint64_t number, std::string_view bytes) {
+  return number == 0 && bytes.empty() && !field.is_repeated() && !field.has_presence();
+}
+
 size_t ShortestEncoding(const base::wire::Reader& reader) {
   using base::wire::VarintSize;
   const size_t tag = VarintSize(uint64_t{reader.field()} << 3);
@@ -64,7 +69,9 @@ std::vector<FieldValue> FinalValues(const MessageInfo& type, std::string_view by
     if (field->message_type() == nullptr) value->bytes.clear();
     value->bytes.append(reader.bytes());
   }
-  for (FieldValue& value : singular) values.push_back(std::move(value));
+  for (FieldValue& value : singular) {
+    if (!IsDefault(*value.field, value.number, value.bytes)) values.push_back(std::move(value));
+  }
   return values;
 }
 
@@ -83,7 +90,7 @@ bool IsCanonical(const MessageInfo& type, std::string_view bytes) {
     size_t shortest = 0;
     for (base::wire::Reader reader(encoded); reader.Next();) {
       const FieldInfo* const field = KnownField(*message, reader);
-      if (field == nullptr) return false;
+      if (field == nullptr || IsDefault(*field, reader.varint(), reader.bytes())) return false;
       for (const FieldInfo* earlier : singular) {
         if (earlier == field || AreAlternatives(earlier, field)) return false;
       }

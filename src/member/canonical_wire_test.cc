@@ -61,6 +61,13 @@ TEST(CanonicalWire, UnknownFieldsWrongWireTypesAndGroupsAreDropped) {
     ExpectRewritten(TxnWithPut(Nested(1, "k") + odd));
 }
 
+TEST(CanonicalWire, AnEmptyRangeEndIsLeftOut) {
+  const auto& type = *etcdserverpb::DeleteRangeRequest::descriptor();
+  const std::string bytes = Nested(1, "k") + Nested(2, "z") + Nested(2, "");
+  EXPECT_FALSE(IsCanonical(type, Nested(1, "k") + Nested(2, "")));
+  EXPECT_EQ(Canonical(type, bytes), Nested(1, "k"));
+}
+
 TEST(CanonicalWire, PaddedVarintsAreShortened) {
   ExpectRewritten(TxnWithPut(std::string("\x18\x81\x80\x00", 4)));
 }
