@@ -5,6 +5,8 @@ ENGRAM_SEED repeats a run; ENGRAM_REQUESTS makes it longer.
 import os
 import random
 
+import pytest
+import rig
 from engram_testing import ENGRAM, b64, wait_for
 from raw_grpc import field, successes
 from server_testing import cluster, server_program
@@ -27,11 +29,14 @@ class Requests:
         self.random = random.Random(seed)
         self.revision = 1
         self.for_etcd = False
+        self.for_etcd36 = False
 
     def message(self, *fields):
         """`fields` are (number, value, probability)."""
         parts = [field(number, value) for number, value, probability in fields if self.random.random() < probability]
-        for strange, probability in ((ODD_FIELDS, 0.05), (BAD_FIELDS, 0.015), (parts, 0.03)):
+        # etcd 3.6 lets a group with the wrong end into the log, and 3.7 members end on it too: a listed limit.
+        bad = [bad for bad in BAD_FIELDS if not (self.for_etcd36 and bad.startswith(b"\x7b"))]
+        for strange, probability in ((ODD_FIELDS, 0.05), (bad, 0.015), (parts, 0.03)):
             if strange and self.random.random() < probability:
                 parts.insert(self.random.randint(0, len(parts)), self.random.choice(strange))
         return b"".join(parts)
@@ -96,17 +101,19 @@ def state(node):
     return revision, hashed["hash"], hashed.get("compact_revision"), leases, alarms
 
 
-def test_random_and_malformed_requests_have_one_effect_on_all_members():
+@pytest.mark.parametrize("part", ["etcd", "etcd-kubeadm"])
+def test_random_and_malformed_requests_have_one_effect_on_all_members(part):
     seed = int(os.environ.get("ENGRAM_SEED", random.randrange(2**32)))
     count = int(os.environ.get("ENGRAM_REQUESTS", 1000))
     print(f"ENGRAM_SEED={seed}")
     requests = Requests(seed)
     with cluster() as c:
-        c.start_new(3, programs=[ENGRAM, ENGRAM, server_program("etcd")], args=["--election-timeout=3000"])
+        c.start_new(3, programs=[ENGRAM, ENGRAM, rig.program(part, "etcd")], args=["--election-timeout=3000"])
         accepted = 0
         for number in range(1, count + 1):
             node = requests.random.choices(c.nodes, [2, 2, 1])[0]
             requests.for_etcd = node is c.nodes[2]
+            requests.for_etcd36 = requests.for_etcd and part == "etcd-kubeadm"
             method, message = requests.next()
             print(number, node.name, method, message.hex())
             accepted += successes(node, method, message)

@@ -1,0 +1,83 @@
+"""An acknowledged lease operation holds across changes of the leader, and no lease ends through the cluster's fault."""
+import contextlib
+import json
+import socket
+import time
+
+import pytest
+from engram_testing import ENGRAM, wait_for
+from harness.programs import server_program
+from raw_grpc import field, successes
+
+
+def renew(node, lease):
+    """The TTL, or None after an error."""
+    with contextlib.suppress(OSError):
+        reply = json.loads(node.http("POST", "/v3/lease/keepalive", json.dumps({"ID": lease}))[2].splitlines()[0])
+        if "result" in reply:
+            return int(reply["result"].get("TTL", 0))
+    return None
+
+
+def lead(cluster, node):
+    target = {"targetID": node.status()["header"]["member_id"]}
+    wait_for(f"{node.name} to lead", lambda: cluster.leader() is node or cluster.leader().call("/v3/maintenance/transfer-leadership", target) is None)
+
+
+@pytest.mark.parametrize("kind", ["engram", "etcd"])
+def test_a_lease_lives_as_promised_by_a_leader_whose_peer_port_refuses(kind, new_cluster):
+    ttl = 4
+    cluster = new_cluster(proxied=True).start_new(3, programs=[server_program(kind), ENGRAM, ENGRAM])
+    old, other, _ = cluster.nodes
+    lead(cluster, old)
+    old.ok("/v3/lease/grant", {"ID": 7, "TTL": ttl})
+    old.put("lock", "mine", lease=7)
+    promised = time.monotonic() + ttl
+    assert renew(old, 7) == ttl
+
+    cluster.isolate(old)
+    old.proxy.close()
+    ended = None
+    with socket.create_connection(("127.0.0.1", old.client_port), timeout=0.2) as client:
+        while ended is None:
+            sent, reply = time.monotonic(), b""
+            with contextlib.suppress(OSError):
+                client.sendall(b'POST /v3/lease/keepalive HTTP/1.1\r\nHost: x\r\nContent-Length: 8\r\n\r\n{"ID":7}')
+                while not reply.endswith(b"0\r\n\r\n") and (data := client.recv(4096)):
+                    reply += data
+            if b'"TTL":"4"' in reply:
+                promised = sent + ttl
+            if "kvs" not in other.get("lock", serializable=True):
+                ended = time.monotonic()
+            assert sent < promised + 60, "the lease does not end"
+            time.sleep(0.05)
+    assert ended >= promised
+
+
+def test_a_lease_that_was_revoked_through_a_follower_is_not_renewed(cluster):
+    cluster.start_new(3)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    for lease in range(1, 201):
+        leader.ok("/v3/lease/grant", {"ID": lease, "TTL": 60})
+        follower.ok("/v3/lease/revoke", {"ID": lease})
+        assert renew(leader, lease) == 0
+
+
+def test_a_renewal_that_is_sent_while_the_member_stands_still_counts(member):
+    member.ok("/v3/lease/grant", {"ID": 7, "TTL": 3})
+    with socket.create_connection(("127.0.0.1", member.client_port), timeout=60) as client:
+        member.pause()
+        client.sendall(b'POST /v3/lease/keepalive HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 8\r\n\r\n{"ID":7}')
+        time.sleep(3.5)
+        member.resume()
+        assert b'"TTL":"3"' in client.makefile("rb").read()
+
+
+def test_leases_that_end_together_all_go_while_writes_pass(member):
+    for _ in range(12):
+        assert successes(member, "Lease/LeaseGrant", field(1, 2), 1000) == 1000
+
+    def none_left():
+        member.put("other", "write")
+        return "leases" not in member.ok("/v3/lease/leases")
+    wait_for("all leases to end", none_left)
