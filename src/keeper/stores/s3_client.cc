@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/status.h"
 #include "stores/s3_errors.h"
+#include "stores/sigv4.h"
 
 namespace stores {
 namespace {
@@ -302,17 +303,15 @@ absl::StatusOr<S3Answer> S3Client::SendAs(const S3Credentials& credentials,
   BodyContext body{.transfer = &transfer, .curl = handle->curl};
   char detail[CURL_ERROR_SIZE] = "";
   const std::string url = UrlOf(request);
-  const std::string provider = fmt::format("aws:amz:{}:s3", endpoint_.region);
   curl_slist* headers = nullptr;
-  const auto add_header = [&headers](const std::string& line) {
+  for (const std::string& line : SignedHeaders({.method = request.method,
+                                 .url = url,
+                                 .headers = request.headers,
+                                 .body_sha256 = request.sha256},
+                                               credentials, endpoint_.region, clock_.Wall())) {
     headers = ::curl_slist_append(headers, line.c_str());
     CHECK(headers != nullptr);
-  };
-  add_header(fmt::format("x-amz-content-sha256: {}", base::DigestToHex(request.sha256)));
-  if (!credentials.session_token.empty()) {
-    add_header(fmt::format("x-amz-security-token: {}", credentials.session_token.view()));
   }
-  for (const std::string& line : request.headers) add_header(line);
 
   handle->Set(CURLOPT_URL, url.c_str());
   handle->Set(CURLOPT_PROTOCOLS_STR, "http,https");
@@ -327,10 +326,6 @@ absl::StatusOr<S3Answer> S3Client::SendAs(const S3Credentials& credentials,
     // Where the system keeps its CAs elsewhere than the one libcurl was built on. libcurl copies.
     handle->Set(CURLOPT_CAINFO, bundle.c_str());
   }
-  handle->Set(CURLOPT_AWS_SIGV4, provider.c_str());
-  handle->Set(CURLOPT_USERNAME, credentials.access_key.c_str());
-  // Ends in a zero, being the whole of a string.
-  handle->Set(CURLOPT_PASSWORD, credentials.secret_key.view().data());
   handle->Set(CURLOPT_HTTPHEADER, headers);
   handle->Set(CURLOPT_CONNECTTIMEOUT_MS, kConnectTimeoutMs);
   const auto left = std::chrono::duration_cast<std::chrono::milliseconds>(deadline.Left(clock_));

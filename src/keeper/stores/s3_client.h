@@ -1,8 +1,5 @@
 // One signed request to an S3 server at a time per thread, over libcurl: URLs, signing, deadlines,
 // bounds of what is received, and errors in our words. Thread-safe.
-//
-// libcurl 7.88 signs (CURLOPT_AWS_SIGV4) what it is given: the query must come sorted and
-// percent-encoded, "uploads=" with its '=', and the hash of the body in a header of ours.
 #pragma once
 
 #include <cstdint>

@@ -1,7 +1,9 @@
-"""An S3 service in memory, on loopback, with one versioned bucket. It checks every digest that it is sent, but no signature."""
+"""An S3 service in memory, on loopback, with one versioned bucket. It checks every signature, and every digest that it is sent."""
 import base64
 import hashlib
+import hmac
 import http.server
+import re
 import threading
 import time
 import urllib.parse
@@ -10,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 BUCKET = "backups"
+SECRET_KEY = "not-a-secret"  # of every access key
 PAGE = 3  # entries of a listing, so that every listing has pages
 
 
@@ -68,6 +71,28 @@ def element(name: str, *inside: str, **fields: object) -> str:
     return f"<{name}>" + "".join(f"<{k}>{v}</{k}>" for k, v in fields.items()) + "".join(inside) + f"</{name}>"
 
 
+def signature_error(request: Request) -> Response | None:
+    """Signature Version 4 as S3 checks it: the canonical request is rebuilt from the decoded path, query and headers."""
+    found = re.fullmatch(r"AWS4-HMAC-SHA256 Credential=[^/]+/(\d{8}/[^/]+/s3/aws4_request), ?SignedHeaders=([^,]+), ?Signature=(\w+)",
+                         request.headers.get("authorization", ""))
+    if not found:
+        return error(400, "AuthorizationHeaderMalformed")
+    scope, names, signature = found[1], sorted(found[2].split(";")), found[3]
+    if any(name not in names for name in request.headers if name == "host" or name.startswith("x-amz-")):
+        return error(403, "AccessDenied", "a header is not signed")
+    body_sha256 = request.headers["x-amz-content-sha256"]
+    query = sorted((urllib.parse.quote(name, safe=""), urllib.parse.quote(value, safe="")) for name, value in request.query.items())
+    canonical = [request.method, urllib.parse.quote(request.key), "&".join(map("=".join, query)),
+                 *(f"{name}:{' '.join(request.headers.get(name, '').split())}" for name in names), "", ";".join(names), body_sha256]
+    to_sign = ["AWS4-HMAC-SHA256", request.headers["x-amz-date"], scope, hashlib.sha256("\n".join(canonical).encode()).hexdigest()]
+    mac = f"AWS4{SECRET_KEY}".encode()
+    for text in (*scope.split("/"), "\n".join(to_sign)):
+        mac = hmac.digest(mac, text.encode(), "sha256")
+    if mac.hex() != signature:
+        return error(403, "SignatureDoesNotMatch")
+    return None if body_sha256 == hashlib.sha256(request.body).hexdigest() else error(400, "XAmzContentSHA256Mismatch")
+
+
 class LoopbackServer:
     """Calls `handle` for each request, one at a time."""
 
@@ -107,7 +132,7 @@ class LoopbackServer:
 
 
 class FakeS3(LoopbackServer):
-    """`quirk` sees each request first: it may answer in the service's place, or call `serve` and change the outcome."""
+    """`quirk` sees each signed request first: it may answer in the service's place, or call `serve` and change the outcome."""
 
     def __init__(self) -> None:
         self.versions: dict[str, list[Version]] = {}  # oldest first
@@ -125,6 +150,8 @@ class FakeS3(LoopbackServer):
                 self.versions[key].append(Version(None))
 
     def handle(self, request: Request) -> Response:
+        if refusal := signature_error(request):
+            return refusal
         if not request.headers["host"].startswith(f"{BUCKET}."):
             if request.key.split("/")[1] != BUCKET:
                 return error(404, "NoSuchBucket")

@@ -71,6 +71,18 @@ def test_minio_with_object_lock(r):
         back_up_verify_prune_restore(r)
 
 
+def test_minio_with_a_kms_key(r):
+    port = free_port()
+    with serving(r.folder, port, [tool("minio"), "server", f"--address=127.0.0.1:{port}", f"--console-address=127.0.0.1:{free_port()}", "data"],
+                 MINIO_ROOT_USER="tester", MINIO_ROOT_PASSWORD="not-a-secret", MINIO_UPDATE="off", MINIO_BROWSER="off", MINIO_CALLHOME_ENABLE="off",
+                 MINIO_KMS_SECRET_KEY=f"backup-key:{'A' * 43}=") as url:
+        wait_for("the bucket", lambda: request("PUT", f"{url}/backups"))
+        use_bucket(r, url, server_side_encryption="aws:kms", kms_key_id="backup-key")
+        back_up_verify_prune_restore(r)
+        use_bucket(r, url, server_side_encryption="aws:kms", kms_key_id="another-key")
+        assert r.keeper.run("check").code != 0, "the server did not use the key that was named"
+
+
 def test_seaweedfs(r):
     ports = {f"{part}.port{grpc}": free_port() for part in ("master", "volume", "filer", "s3") for grpc in ("", ".grpc")}
     (r.folder / "s3.json").write_text(json.dumps({"identities": [
