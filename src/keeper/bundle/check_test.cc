@@ -347,6 +347,17 @@ TEST_F(CheckTest, ManifestsParse) {
   EXPECT_THAT(Failures(), Contains("manifests/etcd.yaml: is a pod without containers"));
 }
 
+TEST_F(CheckTest, AKeyNameMayHoldColons) {
+  Set("enc.yaml",
+      "kind: EncryptionConfiguration\nresources:\n- providers:\n  - aescbc:\n      keys:\n"
+      "      - {name: 'key-22:54:38Z', secret: AAAAAAAAAAAAAAAAAAAAAA==}\n");
+  // Earlier releases recorded the second form.
+  options_.value_prefixes = {"k8s:enc:aescbc:v1:key-22:54:38Z:", "k8s:enc:aescbc:v1:key-22:"};
+  EXPECT_THAT(Failures(), IsEmpty());
+  options_.value_prefixes = {"k8s:enc:aescbc:v1:key-22:55:00Z:"};
+  EXPECT_THAT(Failures(), Contains(HasSubstr("does not name aescbc key `key-22:55:00Z`")));
+}
+
 TEST_F(CheckTest, NamesTheDecryptionKeyThatIsMissing) {
   options_.value_prefixes.insert("k8s:enc:aescbc:v1:k6:");
   EXPECT_THAT(

@@ -8,6 +8,7 @@
 #include "bundle/contents.h"
 #include "bundle/static_pods.h"
 #include "client/client.h"
+#include "text/encryption_prefix.h"
 
 namespace bundle {
 namespace {
@@ -31,12 +32,16 @@ std::optional<KeyName> ParsePrefix(std::string_view prefix) {
   prefix.remove_prefix(kLead.size());
   std::string parts[3];
   for (std::string& part : parts) {
-    const size_t colon = prefix.find(':');
+    const size_t colon = &part == &parts[2] ? prefix.rfind(':') : prefix.find(':');
     if (colon == 0 || colon == std::string_view::npos) return std::nullopt;
     part = prefix.substr(0, colon);
     prefix.remove_prefix(colon + 1);
   }
   return KeyName{.provider = parts[0], .version = parts[1], .name = parts[2]};
+}
+
+std::string PrefixOf(const KeyName& key) {
+  return fmt::format("k8s:enc:{}:{}:{}:", key.provider, key.version, key.name);
 }
 
 std::string Text(const KeyName& key) {
@@ -224,13 +229,16 @@ void CheckEncryption(const Contents& contents, const CheckOptions& options, Repo
   for (const std::string& prefix : options.value_prefixes) {
     const std::optional<KeyName> needed = ParsePrefix(prefix);
     const std::string subject = configs.empty() ? "encryption configuration" : configs;
+    const auto named = std::find_if(keys.begin(), keys.end(), [&](const KeyName& key) {
+      return text::NameSameKey(PrefixOf(key), prefix);
+    });
     if (!needed) {
       Add(report, Level::kWarning, subject,
           fmt::format("values in etcd begin with `{}`, which is not a known encryption prefix",
                       prefix));
-    } else if (keys.contains(*needed)) {
+    } else if (named != keys.end()) {
       Add(report, Level::kOk, subject,
-          fmt::format("names {}, which values in etcd need", Text(*needed)));
+          fmt::format("names {}, which values in etcd need", Text(*named)));
     } else if (configs.empty()) {
       Add(report, Level::kFailed, subject,
           fmt::format("is not in the bundle, and values in etcd are encrypted by {}: they would be "

@@ -233,13 +233,6 @@ TEST(TopPrefix, IsTheFirstFolderOrTheFirstTwoBehindASlash) {
   EXPECT_EQ(TopPrefix(""), "");
 }
 
-TEST(EncryptionOf, IsProviderVersionAndKey) {
-  EXPECT_EQ(EncryptionOf("k8s:enc:aescbc:v1:key1:\x01\x02"), "k8s:enc:aescbc:v1:key1:");
-  EXPECT_EQ(EncryptionOf("k8s:enc:kms:v2:plugin:bytes"), "k8s:enc:kms:v2:plugin:");
-  EXPECT_EQ(EncryptionOf("k8s:enc:aescbc:v1"), "");
-  EXPECT_EQ(EncryptionOf("k8s\0plain"), "");
-}
-
 // --- histories ---
 
 TEST(WhyAnotherHistory, IsEmptyWhileNothingFell) {

@@ -9,6 +9,7 @@
 #include "bolt/tx.h"
 #include "mvcc/key_value.h"
 #include "snapshot/records.h"
+#include "text/encryption_prefix.h"
 
 namespace capture {
 namespace {
@@ -18,10 +19,7 @@ namespace {
 constexpr size_t kPrefixesMax = 1000;
 // What is counted goes into the snapshot's record, whose size clients must not decide.
 constexpr size_t kPrefixBytesMax = 128;
-constexpr size_t kEncryptionsMax = 256;
 constexpr std::string_view kOtherPrefixes = "(other)";
-constexpr std::string_view kEncryptionMark = "k8s:enc:";
-constexpr size_t kEncryptionBytesMax = 256;
 
 void CountPrefix(std::string_view key, Examination* out) {
   const std::string_view top = TopPrefix(key);
@@ -89,10 +87,7 @@ absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
   for (const auto& [key, stored] : live) {
     CountPrefix(key, out);
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
-    const std::string_view encryption = EncryptionOf(kv.value);
-    if (!encryption.empty() && out->encryptions.size() < kEncryptionsMax) {
-      out->encryptions.emplace(encryption);
-    }
+    text::AddEncryptionPrefix(kv.value, &out->encryptions);
   }
   return absl::OkStatus();
 }
@@ -109,18 +104,6 @@ std::string_view TopPrefix(std::string_view key) {
     }
   }
   return slash == std::string_view::npos ? std::string_view() : key.substr(0, slash + 1);
-}
-
-std::string_view EncryptionOf(std::string_view value) {
-  if (!value.starts_with(kEncryptionMark)) return {};
-  // k8s:enc:<provider>:<version>:<key name>:
-  size_t end = kEncryptionMark.size();
-  for (int part = 0; part < 3; ++part) {
-    end = value.find(':', end);
-    if (end > kEncryptionBytesMax) return {};  // npos too
-    ++end;
-  }
-  return value.substr(0, end);
 }
 
 absl::StatusOr<Examination> Examine(base::Files& files, base::Clock& clock, const std::string& path,

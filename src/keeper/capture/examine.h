@@ -42,7 +42,4 @@ absl::StatusOr<Examination> Examine(base::Files& files, base::Clock& clock, cons
 // "/registry/pods/" of "/registry/pods/shop/web-1"; "jobs/" of "jobs/7"; "" of "x".
 std::string_view TopPrefix(std::string_view key);
 
-// "k8s:enc:aescbc:v1:key1:" of a value that begins so; empty for any other.
-std::string_view EncryptionOf(std::string_view value);
-
 }  // namespace capture

@@ -22,6 +22,7 @@
 #include "drill/server.h"
 #include "proto/rpc.pb.h"
 #include "restore/restore.h"
+#include "text/encryption_prefix.h"
 #include "text/format.h"
 
 namespace drill {
@@ -159,8 +160,7 @@ class Drill {
       for (const auto& kv : page.kvs()) {
         ++counts[std::string(capture::TopPrefix(kv.key()))];
         ++keys;
-        const std::string_view encryption = capture::EncryptionOf(kv.value());
-        if (!encryption.empty()) encryptions_.emplace(encryption);
+        text::AddEncryptionPrefix(kv.value(), &encryptions_);
       }
       if (!page.more() || page.kvs().empty()) break;
       from = page.kvs(page.kvs_size() - 1).key() + '\0';

@@ -14,6 +14,7 @@
 #include "kube/ciphers.h"
 #include "kube/codecs.h"
 #include "proto/kms.pb.h"
+#include "text/encryption_prefix.h"
 #include "text/escape.h"
 #include "yaml/yaml.h"
 
@@ -35,17 +36,15 @@ struct ValuePrefix {
 };
 
 absl::StatusOr<ValuePrefix> ParseValuePrefix(std::string_view value) {
-  constexpr size_t kPrefixBytesMax = 512;
-  std::string_view rest = value.substr(kEncryptedLead.size(), kPrefixBytesMax);
+  std::string_view rest = text::EncryptionPrefixOf(value);
+  if (rest.empty()) return absl::DataLossError("the encrypted value is truncated");
+  rest.remove_prefix(kEncryptedLead.size());
   ValuePrefix prefix;
-  for (std::string_view* part : {&prefix.provider, &prefix.version, &prefix.name}) {
-    const size_t colon = rest.find(':');
-    if (colon == std::string_view::npos) {
-      return absl::DataLossError("the encrypted value is truncated");
-    }
-    *part = rest.substr(0, colon);
-    rest.remove_prefix(colon + 1);
+  for (std::string_view* part : {&prefix.provider, &prefix.version}) {
+    *part = rest.substr(0, rest.find(':'));
+    rest.remove_prefix(part->size() + 1);
   }
+  prefix.name = rest.substr(0, rest.size() - 1);
   return prefix;
 }
 

@@ -9,12 +9,12 @@
 #include <utility>
 
 #include "base/status.h"
-#include "capture/examine.h"
 #include "client/methods.h"
 #include "ops/backups.h"
 #include "ops/host.h"
 #include "proto/rpc.pb.h"
 #include "restore/host_bundles.h"
+#include "text/encryption_prefix.h"
 
 namespace ops {
 namespace {
@@ -37,10 +37,7 @@ std::set<std::string> LiveEncryptions(const Context& context) {
       (*cluster)->any().Call(client::kRange, request, {.timeout = std::chrono::seconds(5)});
   if (!page.ok()) return unknown(client::ErrorText(page.status()));
 
-  for (const auto& kv : page->kvs()) {
-    const std::string_view encryption = capture::EncryptionOf(kv.value());
-    if (!encryption.empty()) prefixes.emplace(encryption);
-  }
+  for (const auto& kv : page->kvs()) text::AddEncryptionPrefix(kv.value(), &prefixes);
   return prefixes;
 }
 
