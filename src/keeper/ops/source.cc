@@ -20,20 +20,6 @@
 namespace ops {
 namespace {
 
-config::BucketDefaults DefaultsOfAwsTools(base::Files& files) {
-  const stores::AwsHost host = stores::RealAwsHost(files);
-  // A profile that cannot be read is reported when credentials are taken from it.
-  const auto profile = stores::SharedProfile(host, "");
-  const auto first = [&](const char* variable, const char* other, std::string_view setting) {
-    std::string value = host.variable(variable);
-    if (value.empty()) value = host.variable(other);
-    if (value.empty() && profile.ok()) value = stores::SettingOf(*profile, setting);
-    return value;
-  };
-  return {.endpoint = first("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "endpoint_url"),
-          .region = first("AWS_REGION", "AWS_DEFAULT_REGION", "region")};
-}
-
 // The same directory each time, so that a command removes what a killed one left decrypted.
 absl::StatusOr<std::string> TemporaryStateDir(base::Files& files) {
   const std::string parent = AbsolutePath(stores::EnvironmentVariable("TMPDIR"));
@@ -56,16 +42,24 @@ absl::StatusOr<config::Store> ParseStore(repository::Environment env, const Stor
   std::string location = where.location;
   if (location.starts_with("file://")) location.erase(0, 7);
   std::vector<std::string> options = where.options;
+  std::string profile;
+  bool names_ca = false;
   for (std::string& option : options) {
     const size_t value = option.find('=') + 1;
-    if (option.substr(0, value).ends_with("file=")) {
-      option = option.substr(0, value) + AbsolutePath(option.substr(value));
-    }
+    std::string key = option.substr(0, value);
+    std::replace(key.begin(), key.end(), '-', '_');
+    if (key.ends_with("_file=")) option = key + AbsolutePath(option.substr(value));
+    if (key == "profile=") profile = option.substr(value);
+    names_ca = names_ca || key == "ca_file=";
   }
   if (location.find("://") == std::string::npos) {
     return config::StoreAt(AbsolutePath(location), options, {});
   }
-  return config::StoreAt(location, options, DefaultsOfAwsTools(env.files));
+  // `init` writes these into the configuration, since the daemon has another environment.
+  const stores::AwsSettings aws =
+      stores::SettingsOfAwsTools(stores::RealAwsHost(env.files), profile);
+  if (!names_ca && !aws.ca_file.empty()) options.push_back("ca_file=" + AbsolutePath(aws.ca_file));
+  return config::StoreAt(location, options, {.endpoint = aws.s3_endpoint, .region = aws.region});
 }
 
 absl::StatusOr<std::vector<std::string>> ParseSigners(const std::vector<std::string>& typed) {

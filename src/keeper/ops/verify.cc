@@ -15,6 +15,7 @@
 #include "ops/put_back.h"
 #include "repository/heal.h"
 #include "repository/notes.h"
+#include "stores/s3_errors.h"
 
 namespace ops {
 namespace {
@@ -123,7 +124,7 @@ std::map<std::string, std::string> UnreachableStores(const Backups& backups) {
 
 absl::Status OutcomeOfVerify(const VerifyResult& result) {
   const auto lacks_key = [](const repository::BadCopy& c) {
-    return absl::IsPermissionDenied(c.why);
+    return absl::IsPermissionDenied(c.why) && !WasNotRead(c);
   };
   if (std::ranges::any_of(result.bad, lacks_key)) {
     return Failure(kKey,
@@ -210,7 +211,8 @@ nlohmann::json ToJson(const VerifyResult& result) {
 }
 
 bool WasNotRead(const repository::BadCopy& copy) {
-  return absl::IsUnavailable(copy.why) || absl::IsDeadlineExceeded(copy.why);
+  return absl::IsUnavailable(copy.why) || absl::IsDeadlineExceeded(copy.why) ||
+         stores::IsArchived(copy.why);
 }
 
 }  // namespace ops

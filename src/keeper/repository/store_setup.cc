@@ -90,11 +90,15 @@ absl::StatusOr<vault::Secret> ReadSecretOf(Environment env, const config::Secret
 
 absl::StatusOr<std::unique_ptr<stores::S3Store>> OpenBucket(Environment env,
                                                             const config::Store& store) {
+  const std::string ca_file =
+      store.ca_file.empty()
+          ? stores::SettingsOfAwsTools(stores::RealAwsHost(env.files), store.profile).ca_file
+          : store.ca_file;
   return stores::S3Store::Open(env.clock, stores::RealSleeper(),
                                {.endpoint = {.url = store.endpoint,
                                              .bucket = store.bucket,
                                              .region = store.region,
-                                             .ca_file = store.ca_file,
+                                             .ca_file = ca_file,
                                              .path_style = !store.virtual_hosted},
                                 .prefix = store.prefix,
                                 .server_side_encryption = store.server_side_encryption,

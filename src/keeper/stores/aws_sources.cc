@@ -40,6 +40,8 @@ absl::StatusOr<vault::Secret> ReadSmallFile(base::Files& files, const std::strin
   return vault::Secret(std::move(text));
 }
 
+bool IsTrue(std::string_view text) { return text == "true" || text == "True" || text == "TRUE"; }
+
 bool FitsInHeader(std::string_view text) {
   return std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c <= '~'; });
 }
@@ -98,6 +100,9 @@ absl::StatusOr<bool> MergeProfile(const absl::StatusOr<vault::Secret>& text,
   const auto found = profiles->find(name);
   if (found == profiles->end()) return false;
   for (auto& [setting, value] : found->second) (*profile)[setting] = std::move(value);
+  const auto services = profiles->find(fmt::format("services {}", SettingOf(*profile, "services")));
+  if (services == profiles->end()) return true;
+  for (auto& [setting, value] : services->second) (*profile)[setting] = std::move(value);
   return true;
 }
 
@@ -129,7 +134,8 @@ absl::StatusOr<CredentialsResponse> SendCredentialsRequest(const CredentialsRequ
   set(CURLOPT_CUSTOMREQUEST, request.method.c_str());
   if (request.method != "GET") set(CURLOPT_POSTFIELDS, request.body.c_str());
   if (request.direct) set(CURLOPT_PROXY, "");
-  const std::string ca_file = EnvironmentVariable("SSL_CERT_FILE");
+  const std::string ca_file =
+      request.ca_file.empty() ? EnvironmentVariable("SSL_CERT_FILE") : request.ca_file;
   if (!ca_file.empty()) set(CURLOPT_CAINFO, ca_file.c_str());
 
   const CURLcode code = ::curl_easy_perform(curl.get());
@@ -173,6 +179,31 @@ absl::StatusOr<AwsProfile> SharedProfile(const AwsHost& host, std::string name) 
                           config);
 }
 
+AwsSettings SettingsOfAwsTools(const AwsHost& host, const std::string& profile) {
+  const absl::StatusOr<AwsProfile> shared = SharedProfile(host, profile);
+  const auto first = [&](std::initializer_list<const char*> variables,
+                         std::initializer_list<std::string_view> settings) {
+    std::string value;
+    for (const char* variable : variables) {
+      if (value.empty()) value = host.variable(variable);
+    }
+    for (const std::string_view setting : settings) {
+      if (value.empty() && shared.ok()) value = SettingOf(*shared, setting);
+    }
+    return value;
+  };
+  AwsSettings settings{.region = first({"AWS_REGION", "AWS_DEFAULT_REGION"}, {"region"}),
+                       .ca_file = first({"AWS_CA_BUNDLE"}, {"ca_bundle"})};
+  if (IsTrue(first({"AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"}, {"ignore_configured_endpoint_urls"}))) {
+    return settings;
+  }
+  settings.s3_endpoint =
+      first({"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}, {"s3.endpoint_url", "endpoint_url"});
+  settings.sts_endpoint =
+      first({"AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"}, {"sts.endpoint_url", "endpoint_url"});
+  return settings;
+}
+
 absl::StatusOr<S3Credentials> LocalCredentials(const AwsHost& host, const std::string& profile) {
   if (profile.empty() && !host.variable("AWS_ACCESS_KEY_ID").empty()) {
     const vault::Secret secret_key(host.variable("AWS_SECRET_ACCESS_KEY"));
@@ -203,10 +234,10 @@ absl::StatusOr<S3Credentials> WebIdentityCredentials(const AwsHost& host, std::s
   ASSIGN_OR_RETURN(const vault::Secret token, ReadSmallFile(host.files, token_file));
   const std::string regional = fmt::format("https://sts.{}.amazonaws.com{}/", region,
                                            region.starts_with("cn-") ? ".cn" : "");
+  const AwsSettings settings = SettingsOfAwsTools(host, "");
   const CredentialsRequest request{
       .method = "POST",
-      .url =
-          VariableOr(host, "AWS_ENDPOINT_URL_STS", VariableOr(host, "AWS_ENDPOINT_URL", regional)),
+      .url = settings.sts_endpoint.empty() ? regional : settings.sts_endpoint,
       .headers = {"content-type: application/x-www-form-urlencoded"},
       .body = EncodeQuery(
           {{"Action", "AssumeRoleWithWebIdentity"},
@@ -214,7 +245,8 @@ absl::StatusOr<S3Credentials> WebIdentityCredentials(const AwsHost& host, std::s
            {"RoleArn", role},
            {"RoleSessionName", VariableOr(host, "AWS_ROLE_SESSION_NAME", "engram-keeper")},
            {"WebIdentityToken", std::string(vault::Trimmed(token.view()))}}),
-      .direct = false};
+      .direct = false,
+      .ca_file = settings.ca_file};
   ASSIGN_OR_RETURN(const std::string body, FetchBody(host, request));
   ASSIGN_OR_RETURN(const StsCredentials given, ParseStsCredentials(body));
   ASSIGN_OR_RETURN(S3Credentials credentials,
@@ -246,8 +278,7 @@ absl::StatusOr<S3Credentials> ContainerCredentials(const AwsHost& host) {
 }
 
 absl::StatusOr<S3Credentials> InstanceCredentials(const AwsHost& host) {
-  const std::string disabled = host.variable("AWS_EC2_METADATA_DISABLED");
-  if (disabled == "true" || disabled == "True" || disabled == "TRUE") {
+  if (IsTrue(host.variable("AWS_EC2_METADATA_DISABLED"))) {
     return NotSet("instance", "the metadata service, which AWS_EC2_METADATA_DISABLED forbids");
   }
   std::string service =

@@ -22,6 +22,7 @@ struct CredentialsRequest {
   std::vector<std::string> headers;  // "name: value"
   std::string body;
   bool direct = true;  // never through a proxy
+  std::string ca_file;
 };
 struct CredentialsResponse {
   long status = 0;
@@ -41,6 +42,16 @@ AwsHost RealAwsHost(base::Files& files);
 // A profile (empty: $AWS_PROFILE, else "default") of ~/.aws/config and ~/.aws/credentials together.
 // NotFound when neither has it.
 absl::StatusOr<AwsProfile> SharedProfile(const AwsHost& host, std::string name);
+
+// What the AWS tools would use, from their variables or else from SharedProfile; empty where it is
+// not set. A profile that cannot be read is reported only when credentials are taken from it.
+struct AwsSettings {
+  std::string s3_endpoint;
+  std::string sts_endpoint;
+  std::string region;
+  std::string ca_file;
+};
+AwsSettings SettingsOfAwsTools(const AwsHost& host, const std::string& profile);
 
 // The variables with keys, unless a profile is named or they are not set; then SharedProfile.
 absl::StatusOr<S3Credentials> LocalCredentials(const AwsHost& host, const std::string& profile);

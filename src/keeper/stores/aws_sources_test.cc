@@ -60,6 +60,27 @@ TEST_F(AwsSourcesTest, VariablesComeFirstUnlessAProfileIsNamed) {
               StatusIs(absl::StatusCode::kInvalidArgument, HasSubstr("no profile `c`")));
 }
 
+TEST_F(AwsSourcesTest, SettingsHaveThePrecedenceOfTheAwsTools) {
+  variables_["AWS_CONFIG_FILE"] =
+      Write("config",
+            "[default]\nregion = r0\n"
+            "[profile lab]\nregion = r1\nendpoint_url = all\nservices = own\nca_bundle = ca1\n"
+            "[services own]\ns3 =\n  endpoint_url = s3\nec2 =\n  endpoint_url = ec2\n");
+  const auto settings = [&](const std::string& profile) {
+    const AwsSettings s = SettingsOfAwsTools(host_, profile);
+    return std::vector{s.s3_endpoint, s.sts_endpoint, s.region, s.ca_file};
+  };
+  EXPECT_THAT(settings(""), ElementsAre("", "", "r0", ""));
+  EXPECT_THAT(settings("lab"), ElementsAre("s3", "all", "r1", "ca1"));
+  variables_["AWS_ENDPOINT_URL"] = "ALL";
+  variables_["AWS_ENDPOINT_URL_STS"] = "STS";
+  variables_["AWS_DEFAULT_REGION"] = "r2";
+  variables_["AWS_CA_BUNDLE"] = "ca2";
+  EXPECT_THAT(settings("lab"), ElementsAre("ALL", "STS", "r2", "ca2"));
+  variables_["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"] = "true";
+  EXPECT_THAT(settings("lab"), ElementsAre("", "", "r2", "ca2"));
+}
+
 TEST_F(AwsSourcesTest, AProfileMayNameAProgramButNoRole) {
   variables_["AWS_CONFIG_FILE"] =
       Write("config", fmt::format("[profile p]\ns3 =\n  max_bandwidth = 1MB/s\n"

@@ -120,14 +120,18 @@ absl::StatusOr<AwsProfiles> ParseAwsProfiles(std::string_view text) {
   const vault::Secret utf8 = vault::AsUtf8(text);
   AwsProfiles profiles;
   std::string section = "default";
+  std::string parent;  // the last setting, if it has no value: deeper lines belong to it
+  size_t parent_indent = 0;
   std::string_view rest = utf8.view();
   for (size_t number = 1; !rest.empty(); ++number) {
+    const size_t indent = rest.find_first_not_of(" \t");
     std::string_view line = vault::TakeLine(&rest);
     if (line.empty() || line.starts_with('#') || line.starts_with(';')) continue;
     if (line.starts_with('[') && line.find(']') != std::string_view::npos) {
       std::string_view name = vault::Trimmed(line.substr(1, line.find(']') - 1));
       if (name.starts_with("profile ")) name = vault::Unquoted(vault::Trimmed(name.substr(8)));
       section = name;
+      parent.clear();
       continue;
     }
     if (line.starts_with("export ")) line.remove_prefix(7);
@@ -143,6 +147,12 @@ absl::StatusOr<AwsProfiles> ParseAwsProfiles(std::string_view text) {
     // The quotes of a command are the shell's.
     value = name == "credential_process" ? vault::Trimmed(value)
                                          : vault::Unquoted(WithoutComment(value));
+    if (!parent.empty() && indent > parent_indent) {
+      name = fmt::format("{}.{}", parent, name);
+    } else {
+      parent = value.empty() ? name : "";
+      parent_indent = indent;
+    }
     profiles[section][name] = vault::Secret(std::string(value));
   }
   return profiles;

@@ -58,7 +58,7 @@ absl::StatusOr<S3Credentials> MakeS3Credentials(std::string_view access_key,
                                                 std::string_view secret_key,
                                                 std::string_view session_token);
 
-// The settings of one profile, with names in lower case.
+// The settings of one profile, with names in lower case. Nested ones are named "s3.endpoint_url".
 using AwsProfile = std::map<std::string, vault::Secret, std::less<>>;
 using AwsProfiles = std::map<std::string, AwsProfile, std::less<>>;
 // A credentials or config file of the AWS tools, or lines of `[export] NAME=value`. What stands

@@ -21,6 +21,8 @@ struct Rule {
 // without a word is put down to the clock.
 constexpr base::Duration kSkewMax = std::chrono::minutes(10);
 
+constexpr std::string_view kArchivedError = "InvalidObjectState";
+
 // The advice may name {bucket} and {region}.
 constexpr Rule kRules[] = {
     {"NoSuchKey", Code::kNotFound, ""},
@@ -34,6 +36,9 @@ constexpr Rule kRules[] = {
     {"OperationAborted", Code::kAborted, ""},
     {"AccessDenied", Code::kPermissionDenied,
      "allow it to this access key in the policy of the bucket {bucket}"},
+    {kArchivedError, Code::kPermissionDenied,
+     "the object is archived in cold storage such as Glacier: retrieve it with `aws s3api "
+     "restore-object`, and exclude the backups from the lifecycle transitions of {bucket}"},
     {"AllAccessDisabled", Code::kPermissionDenied, "the bucket {bucket} is disabled"},
     {"InvalidAccessKeyId", Code::kPermissionDenied, "correct the store's access key"},
     {"XAdminUserNotFound", Code::kPermissionDenied, "correct the store's access key"},
@@ -144,6 +149,12 @@ Verdict Judge(const S3Failure& failure) {
 }
 
 }  // namespace
+
+bool IsArchived(const absl::Status& status) {
+  // base::Annotate drops payloads, but the service's error code stays in the message.
+  return !status.ok() &&
+         base::Message(status).find(fmt::format(": {}", kArchivedError)) != std::string_view::npos;
+}
 
 absl::Status ToStatus(const S3Failure& failure) {
   Verdict verdict = Judge(failure);

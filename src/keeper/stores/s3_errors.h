@@ -27,7 +27,7 @@ struct S3Failure {
 //   NotFound            NoSuchKey, NoSuchUpload, a 404 without a code
 //   AlreadyExists       PreconditionFailed, 412
 //   FailedPrecondition  NoSuchBucket, wrong region, clock skew, a wrong endpoint
-//   PermissionDenied    AccessDenied, wrong or expired credentials
+//   PermissionDenied    AccessDenied, wrong or expired credentials, an archived object
 //   ResourceExhausted   quota, full
 //   OutOfRange          InvalidRange, 416
 //   Unavailable         SlowDown, 429, 5xx
@@ -35,5 +35,8 @@ struct S3Failure {
 //   Unimplemented       501, a 400 that calls a header unsupported
 //   Internal            everything else
 absl::Status ToStatus(const S3Failure& failure);
+
+// Whether a read failed because the object is in cold storage. No key or permission would help.
+bool IsArchived(const absl::Status& status);
 
 }  // namespace stores
