@@ -7,10 +7,9 @@
 
 #include "base/sha256.h"
 #include "base/status.h"
-#include "base/urls.h"
-#include "config/units.h"
 #include "net/http.h"
 #include "text/escape.h"
+#include "text/hosts.h"
 #include "vault/crypto.h"
 #include "vault/key_text.h"
 #include "vault/secret.h"
@@ -36,19 +35,6 @@ std::string CookieOf(const std::string& token) {
   return fmt::format("engram_keeper_{}={}", hex.substr(0, 8), hex.substr(8));
 }
 
-// "[::1]:80" is "::1". Empty if `authority` is malformed.
-std::string HostOf(std::string_view authority) {
-  const size_t colon = authority.rfind(':');
-  if (colon != std::string_view::npos && !authority.ends_with(']')) {
-    if (authority.find_first_not_of("0123456789", colon + 1) != std::string_view::npos) return "";
-    authority = authority.substr(0, colon);
-  }
-  if (authority.starts_with('[') && authority.ends_with(']')) {
-    authority = authority.substr(1, authority.size() - 2);
-  }
-  return config::LowerCase(authority);
-}
-
 }  // namespace
 
 absl::StatusOr<std::string> ReadToken(base::Files& files, const std::string& path) {
@@ -72,17 +58,12 @@ Access::Access(std::string token, std::vector<std::string> hosts)
     : token_(std::move(token)), hosts_(std::move(hosts)), cookie_(CookieOf(token_)) {}
 
 Refusal Access::Screen(const RequestHead& head) const {
-  const std::string host = HostOf(head.host);
-  if (host != "localhost" && !base::IsIpLiteral(host) && std::ranges::count(hosts_, host) == 0) {
+  if (!text::IsOwnHost(head.host, hosts_)) {
     return {403, fmt::format("the host name \"{}\" is not allowed: add it to `dashboard.hosts`, or "
                              "give `ui` --host",
                              text::Escape(head.host.substr(0, 255)))};
   }
-  // Either scheme: a proxy in front may have terminated TLS.
-  const auto from = [&](std::string_view scheme) {
-    return net::EqualsIgnoringCase(head.origin, fmt::format("{}://{}", scheme, head.host));
-  };
-  if (!head.origin.empty() && !from("http") && !from("https")) {
+  if (!text::IsOwnOrigin(head.origin, head.host)) {
     return {403, "requests from another origin are not allowed"};
   }
   if (head.method != "GET" && head.method != "HEAD") {

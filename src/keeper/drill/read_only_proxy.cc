@@ -18,6 +18,7 @@
 #include "net/server.h"
 #include "proto/rpc.pb.h"
 #include "rpc/server.h"
+#include "text/hosts.h"
 
 namespace drill {
 namespace {
@@ -150,10 +151,16 @@ class ReadOnlyProxy::Impl final : public net::HttpHandler {
   }
 
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override {
-    if (!ExchangeOnlyReads(*exchange)) {
-      return exchange->Respond(403, "application/json",
-                               fmt::format(R"({{"code":7,"message":"{}"}})", kReadOnlyText));
+    const auto refuse = [&](std::string_view why) {
+      exchange->Respond(403, "application/json",
+                        fmt::format(R"({{"code":7,"message":"{}"}})", why));
+    };
+    // Browsers cannot send gRPC without TLS, so that needs no such check.
+    if (!text::IsOwnHost(exchange->host()) ||
+        !text::IsOwnOrigin(exchange->header("Origin"), exchange->host())) {
+      return refuse("the sandbox serves only localhost and IP addresses, and no other origin");
     }
+    if (!ExchangeOnlyReads(*exchange)) return refuse(kReadOnlyText);
     exchange->ReadBody(kProxyBodyBytesMax, [this, exchange](absl::StatusOr<std::string> body) {
       if (!body.ok() || !HasRoom()) return exchange->Abort();
       const auto gone = std::make_shared<net::Interrupt>();

@@ -32,18 +32,31 @@ absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
     return given.empty() ? other : given;
   };
   std::unique_ptr<RestoredServer> server(new RestoredServer());
+  std::vector<std::string> flags = {"--name",
+                                    restored.name,
+                                    "--data-dir",
+                                    restored.data_dir,
+                                    "--listen-client-urls",
+                                    given_or(addresses.listen, endpoint),
+                                    "--advertise-client-urls",
+                                    given_or(addresses.advertise, endpoint),
+                                    "--listen-peer-urls",
+                                    given_or(addresses.listen_peers, restored.peer_urls),
+                                    "--initial-advertise-peer-urls",
+                                    restored.peer_urls,
+                                    "--initial-cluster",
+                                    restored.initial_cluster,
+                                    "--initial-cluster-token",
+                                    restored.token,
+                                    "--quota-backend-bytes",
+                                    "17179869184"};
+  // It serves Secrets without authentication, which no web page may read through a local browser.
+  if (endpoint.starts_with("http://")) {
+    flags.insert(flags.end(), {"--host-whitelist", "localhost,127.0.0.1", "--cors", endpoint});
+  }
   // ETCD_WAL_DIR and its like are the settings of this host's real member.
-  ASSIGN_OR_RETURN(
-      server->child_,
-      Child::Start(
-          program,
-          {"--name", restored.name, "--data-dir", restored.data_dir, "--listen-client-urls",
-           given_or(addresses.listen, endpoint), "--advertise-client-urls",
-           given_or(addresses.advertise, endpoint), "--listen-peer-urls",
-           given_or(addresses.listen_peers, restored.peer_urls), "--initial-advertise-peer-urls",
-           restored.peer_urls, "--initial-cluster", restored.initial_cluster,
-           "--initial-cluster-token", restored.token, "--quota-backend-bytes", "17179869184"},
-          log_path, "ETCD_", addresses.working_dir));
+  ASSIGN_OR_RETURN(server->child_,
+                   Child::Start(program, flags, log_path, "ETCD_", addresses.working_dir));
   ASSIGN_OR_RETURN(server->client_, client::Client::Open({.endpoints = {endpoint}}));
   const base::Duration until = clock.Monotonic() + timeout;
   absl::Status last;
