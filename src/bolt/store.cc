@@ -109,7 +109,10 @@ absl::Status Store::Start() {
   ASSIGN_OR_RETURN(file_bytes_, file_->Size());
   ASSIGN_OR_RETURN(page_bytes_, FindPageBytes(file_bytes_));
   ASSIGN_OR_RETURN(meta_, ReadMeta(file_bytes_));
-  RETURN_IF_ERROR(Map(MapBytes(std::max(file_bytes_, options_.map_reserve_bytes))));
+  // The reserve only saves remapping, and `ulimit -v` may not allow it.
+  if (!Map(MapBytes(std::max(file_bytes_, options_.map_reserve_bytes))).ok()) {
+    RETURN_IF_ERROR(Map(MapBytes(file_bytes_)));
+  }
   if (options_.read_only) return absl::OkStatus();
   return LoadFreePages();
 }

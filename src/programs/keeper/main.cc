@@ -1,4 +1,7 @@
 // engram-keeper: verified backups of etcd-compatible clusters, and point-in-time restores.
+#include <malloc.h>
+#include <sys/resource.h>
+
 #include <cstdio>
 #include <string>
 #include <string_view>
@@ -92,6 +95,10 @@ int main(int argc, char** argv) {
   const std::vector<std::string> arguments(argv + 1, argv + argc);
   // Commands speak for themselves; the daemon sets its own level.
   base::SetLogLevel(base::LogLevel::kError);
+  // Each arena of malloc reserves 64 MiB of address space, and there are eight for each core.
+  if (rlimit space{}; getrlimit(RLIMIT_AS, &space) == 0 && space.rlim_cur != RLIM_INFINITY) {
+    mallopt(M_ARENA_MAX, 2);
+  }
   keeper::Command root = keeper::RootCommand();
   keeper::AddSourceFlags(&root);
   const int code = engramctl::RunCommandLine(root, "engram-keeper", arguments);
