@@ -13,6 +13,10 @@ void ExportCluster(const agent::AgentState& state, const agent::Verdict& verdict
   const auto set = [&](const char* name, const char* help, double value) {
     metrics.Gauge(name, help, labels).Set(value);
   };
+  const auto count = [&](const char* name, const char* help, double total) {
+    prometheus::Counter& counter = metrics.Counter(name, help, labels);
+    counter.Increment(total - counter.Value());
+  };
   set("engram_keeper_protected", "1 while the cluster is protected; `status` names the risks.",
       verdict.Protected() ? 1 : 0);
   set("engram_keeper_quorum", "1 while the cluster serves a linearizable read.",
@@ -28,8 +32,8 @@ void ExportCluster(const agent::AgentState& state, const agent::Verdict& verdict
   set("engram_keeper_clock_ahead_seconds",
       "By how much this machine's clock was set ahead and nothing confirmed it; negative: back.",
       InSeconds(state.clock.ahead));
-  set("engram_keeper_clock_steps_total", "How often the clock was set, as this process saw it.",
-      static_cast<double>(state.clock_steps));
+  count("engram_keeper_clock_steps_total", "How often the clock was set, as this process saw it.",
+        static_cast<double>(state.clock_steps));
   set("engram_keeper_guarded", "1 while the cluster is being backed up without an error.",
       state.error.empty() ? 1 : 0);
   set("engram_keeper_last_full_timestamp_seconds", "When the last snapshot was taken.",
@@ -40,10 +44,10 @@ void ExportCluster(const agent::AgentState& state, const agent::Verdict& verdict
       InSeconds(state.newest_proven_at));
   set("engram_keeper_archived_revision", "The newest revision in a closed segment.",
       static_cast<double>(state.archived_revision));
-  set("engram_keeper_archived_events_total", "Events archived by this process.",
-      static_cast<double>(state.events));
-  set("engram_keeper_holes_total", "Gaps in the archive found by this process.",
-      static_cast<double>(state.holes));
+  count("engram_keeper_archived_events_total", "Events archived by this process.",
+        static_cast<double>(state.events));
+  count("engram_keeper_holes_total", "Gaps in the archive found by this process.",
+        static_cast<double>(state.holes));
   set("engram_keeper_suspect",
       "1 from a break in history or a suspect snapshot until it is accepted.",
       verdict.suspect ? 1 : 0);
@@ -51,19 +55,19 @@ void ExportCluster(const agent::AgentState& state, const agent::Verdict& verdict
       static_cast<double>(state.spool_bytes));
   set("engram_keeper_source_paused", "1 while a snapshot is paused for an overloaded member.",
       state.paused ? 1 : 0);
-  set("engram_keeper_source_pauses_total", "Snapshot pauses in this process.",
-      static_cast<double>(state.pauses));
-  set("engram_keeper_source_paused_seconds_total", "Total time of snapshot pauses.",
-      InSeconds(state.paused_for));
+  count("engram_keeper_source_pauses_total", "Snapshot pauses in this process.",
+        static_cast<double>(state.pauses));
+  count("engram_keeper_source_paused_seconds_total", "Total time of snapshot pauses.",
+        InSeconds(state.paused_for));
   set("engram_keeper_retention_ok",
       "0 when the last run of retention could not delete all expired objects.",
       state.retention.stopped.empty() ? 1 : 0);
   set("engram_keeper_retention_last_timestamp_seconds", "When retention last ran; 0: never.",
       InSeconds(state.retention.at));
-  set("engram_keeper_pruned_objects_total", "Objects that retention deleted, by this process.",
-      static_cast<double>(state.pruned_objects));
-  set("engram_keeper_pruned_bytes_total", "Bytes that retention deleted, by this process.",
-      static_cast<double>(state.pruned_bytes));
+  count("engram_keeper_pruned_objects_total", "Objects that retention deleted, by this process.",
+        static_cast<double>(state.pruned_objects));
+  count("engram_keeper_pruned_bytes_total", "Bytes that retention deleted, by this process.",
+        static_cast<double>(state.pruned_bytes));
   if (state.certificate_expiry_days.has_value()) {
     set("engram_keeper_certificate_expiry_days", "Days until the first certificate expires.",
         static_cast<double>(*state.certificate_expiry_days));
