@@ -29,8 +29,7 @@ absl::StatusOr<catalog::Target> ParseTargetText(const Context& context, const st
   if (typed == "latest") return catalog::Target(catalog::Latest{});
   ASSIGN_OR_RETURN(const std::optional<int64_t> revision, text::ParseRevision(typed));
   if (revision.has_value()) return catalog::Target(*revision);
-  ASSIGN_OR_RETURN(const catalog::Time time,
-                   text::ParseTime(typed, context.env.clock.Wall(), text::LocalOffset));
+  ASSIGN_OR_RETURN(const catalog::Time time, text::ParseLocalTime(typed, context.env.clock.Wall()));
   // A wrong zone or day must show before anything is restored.
   if (typed != "now" && !base::ParseRfc3339(typed).has_value()) {
     context.messages.Note(fmt::format("\"{}\" is {}", text::Escape(typed),

@@ -7,6 +7,7 @@
 #include <charconv>
 #include <cstdlib>
 #include <ctime>
+#include <fstream>
 #include <regex>
 #include <set>
 
@@ -135,6 +136,20 @@ absl::StatusOr<base::Duration> Resolve(std::string_view typed, const ClockReadin
   return *shown - *offsets.begin();
 }
 
+// Whether the C library understands this value of TZ: a rule such as "CET-1CEST", or a zone file.
+bool IsKnownZone(std::string zone) {
+  static const std::regex kNeedsNoFile(
+      R"(|(Etc/)?(UTC|UCT|GMT|Z|Zulu|Universal)|/etc/localtime|([A-Za-z]{3,}|<[-+\w]{3,}>)[-+]?\d.*)");
+  if (zone.starts_with(':')) zone.erase(0, 1);
+  if (zone.size() <= kTimeBytesMax && std::regex_match(zone, kNeedsNoFile)) return true;
+  const char* folder = std::getenv("TZDIR");
+  if (folder == nullptr || *folder == '\0') folder = "/usr/share/zoneinfo";
+  std::string magic(4, '\0');
+  std::ifstream(zone.starts_with('/') ? zone : fmt::format("{}/{}", folder, zone))
+      .read(magic.data(), 4);
+  return magic == "TZif";
+}
+
 }  // namespace
 
 seconds LocalOffset(seconds time) {
@@ -154,6 +169,19 @@ absl::StatusOr<base::Duration> ParseTime(std::string_view typed, base::Duration 
   }
   return InvalidTime(typed,
                      R"(use 2026-08-10T02:14:06Z, "2026-08-10 02:14", 02:14, "10m ago" or now)");
+}
+
+absl::StatusOr<base::Duration> ParseLocalTime(std::string_view typed, base::Duration now) {
+  bool needs_zone = false;
+  absl::StatusOr<base::Duration> time = ParseTime(typed, now, [&](seconds at) {
+    needs_zone = true;
+    return LocalOffset(at);
+  });
+  const char* zone = std::getenv("TZ");
+  if (!needs_zone || zone == nullptr || IsKnownZone(zone)) return time;
+  return InvalidTime(typed, fmt::format("TZ is \"{}\", but this host has no such time zone; add a "
+                                        "zone such as Z or +02:00, or install tzdata",
+                                        Escape(zone)));
 }
 
 std::string TimeWithZone(base::Duration time, Zone zone) {

@@ -32,6 +32,10 @@ std::chrono::seconds LocalOffset(std::chrono::seconds time);
 // else, and for a local time that a change of daylight saving time skips or repeats.
 absl::StatusOr<base::Duration> ParseTime(std::string_view typed, base::Duration now, Zone zone);
 
+// ParseTime in this host's zone. A time that needs the zone is InvalidArgument if TZ names one
+// whose file is not installed, for which the C library would silently use UTC.
+absl::StatusOr<base::Duration> ParseLocalTime(std::string_view typed, base::Duration now);
+
 // "2026-12-25 23:53:39 +05:30 (2026-12-25T18:23:39Z)".
 std::string TimeWithZone(base::Duration time, Zone zone);
 
