@@ -45,8 +45,8 @@ class Golden:
         compare({key: tuple(value) for key, value in point["keys"].items()}, keys, point["what"])
 
 
-@pytest.fixture(params=["format1", pytest.param("format1-beb01ac", marks=pytest.mark.slow), "format2",
-                        pytest.param("format2-hashed-timelines", marks=pytest.mark.slow)])
+@pytest.fixture(params=["format1", pytest.param("format1-beb01ac", marks=pytest.mark.slow), "format2-e091f35",
+                        pytest.param("format2", marks=pytest.mark.slow), pytest.param("format2-hashed-timelines", marks=pytest.mark.slow)])
 def golden(request):
     with scratch() as folder:
         made = Golden(folder, request.param)
