@@ -66,9 +66,23 @@ void ActiveTimeline::Report(AgentState* out) {
 
 void ActiveTimeline::OnMark(const capture::HistoryMark& now) {
   const base::MutexLock lock(mutex_);
-  state_.mark.revision = std::max(state_.mark.revision, now.revision);
-  state_.mark.raft_index = std::max(state_.mark.raft_index, now.raft_index);
-  state_.mark.quorum = now.quorum;
+  // A recovery takes the members from the newest snapshot, and so does a keeper on a new machine.
+  if (now.quorum && !state_.mark.members.empty() && !capture::HaveSameMembers(state_.mark, now)) {
+    triggers_.Want("the members changed");
+  }
+  capture::Advance(now, &state_.mark);
+}
+
+void ActiveTimeline::Outlive(const std::set<std::string>& timelines, bool recorded) {
+  const base::MutexLock lock(mutex_);
+  const size_t before = outlived_.size();
+  outlived_.insert(timelines.begin(), timelines.end());
+  if (!recorded && outlived_.size() > before) triggers_.Want("another cluster began a timeline");
+}
+
+std::set<std::string> ActiveTimeline::outlived() const {
+  const base::MutexLock lock(mutex_);
+  return outlived_;
 }
 
 void ActiveTimeline::OnStoredSnapshot(const catalog::Object& snapshot) {

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "absl/functional/function_ref.h"
@@ -36,6 +37,10 @@ class ActiveTimeline {
 
   // The cluster continues this timeline, and has come so far.
   void OnMark(const capture::HistoryMark& now);
+  // Later timelines of other clusters, by name. Each snapshot records them, and a new one is
+  // requested unless the stores have that record already.
+  void Outlive(const std::set<std::string>& timelines, bool recorded);
+  std::set<std::string> outlived() const;
   // The newest snapshot of it in the stores, by any keeper.
   void OnStoredSnapshot(const catalog::Object& snapshot);
   // A person has accepted a dispute that this snapshot was part of.
@@ -90,6 +95,7 @@ class ActiveTimeline {
   StoredCoverage coverage_ ABSL_GUARDED_BY(mutex_);  // by the steady clock
   SnapshotTriggers triggers_ ABSL_GUARDED_BY(mutex_);
   std::optional<catalog::Object> newest_stored_ ABSL_GUARDED_BY(mutex_);
+  std::set<std::string> outlived_ ABSL_GUARDED_BY(mutex_);
   capture::RowDigests archive_rows_ ABSL_GUARDED_BY(mutex_);
   uint64_t archive_member_ ABSL_GUARDED_BY(mutex_) = 0;  // that sent them
   base::Duration last_revision_at_ ABSL_GUARDED_BY(mutex_);

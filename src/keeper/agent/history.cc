@@ -21,17 +21,74 @@ bool Remembers(const HistoryEvidence& evidence, const catalog::Timeline& timelin
   return evidence.remembered.has_value() && evidence.remembered->timeline == timeline;
 }
 
+// Oldest first.
+std::vector<catalog::Timeline> KnownTimelines(const catalog::Inventory& stored,
+                                              const std::optional<StateFile>& remembered) {
+  std::vector<catalog::Timeline> known = catalog::TimelinesOf(stored);
+  if (remembered.has_value() && std::ranges::count(known, remembered->timeline) == 0) {
+    known.push_back(remembered->timeline);
+  }
+  return known;
+}
+
+// MarkOf, with what the state file adds.
+capture::HistoryMark KnownMark(const catalog::Inventory& stored,
+                               const std::optional<StateFile>& remembered,
+                               const catalog::Timeline& timeline) {
+  capture::HistoryMark mark = MarkOf(stored, timeline);
+  mark.revision = std::max(mark.revision, stored.StartOf(timeline).revision);
+  if (!remembered.has_value() || remembered->timeline != timeline) return mark;
+  const capture::HistoryMark& own = remembered->mark;
+  const bool newer = own.revision > mark.revision || own.raft_index > mark.raft_index;
+  if (mark.members.empty() || (newer && !own.members.empty())) mark.members = own.members;
+  mark.revision = std::max(mark.revision, own.revision);
+  mark.raft_index = std::max(mark.raft_index, own.raft_index);
+  mark.former_members.insert(own.former_members.begin(), own.former_members.end());
+  return mark;
+}
+
 // Why the cluster is not on `timeline` any more; empty: nothing speaks against it.
 std::string WhyEnded(const catalog::Inventory& stored, const HistoryEvidence& evidence,
                      const catalog::Timeline& timeline) {
-  capture::HistoryMark mark = MarkOf(stored, timeline);
-  mark.revision = std::max(mark.revision, stored.StartOf(timeline).revision);
-  if (Remembers(evidence, timeline)) {
-    if (!evidence.diverged.empty()) return evidence.diverged;
-    mark.revision = std::max(mark.revision, evidence.remembered->mark.revision);
-    mark.raft_index = std::max(mark.raft_index, evidence.remembered->mark.raft_index);
+  if (Remembers(evidence, timeline) && !evidence.diverged.empty()) return evidence.diverged;
+  return capture::WhyAnotherHistory(KnownMark(stored, evidence.remembered, timeline), evidence.now);
+}
+
+// Whether `later` is the timeline of another cluster than the one that continues `own`. Revisions
+// cannot tell: the real cluster is far ahead of a wiped member, as if it had grown from it.
+bool CanOutlive(const catalog::Inventory& stored, const HistoryEvidence& evidence,
+                const catalog::Timeline& own, const catalog::Timeline& later) {
+  if (catalog::OutlivedBy(stored, later).contains(own.Name())) return false;
+  // To return from a timeline that was the cluster's by right is another break.
+  if (Remembers(evidence, later) && !catalog::IsUnaccepted(stored, later)) return false;
+  const capture::HistoryMark& now = evidence.now;
+  const capture::HistoryMark other = KnownMark(stored, evidence.remembered, later);
+  if (other.cluster_id != now.cluster_id || capture::MemberThatIsBack(other, now) != 0) return true;
+  // Until it has a snapshot its members are unknown, and only its start shows the break.
+  return other.members.empty() && catalog::NewestSnapshot(stored, later) == nullptr &&
+         now.members.size() > 1 && other.revision < MarkOf(stored, own).revision;
+}
+
+// Removes the last timelines from `known` if the cluster has outlived them. Returns their names.
+std::set<std::string> TakeOutlived(const catalog::Inventory& stored,
+                                   const HistoryEvidence& evidence,
+                                   std::vector<catalog::Timeline>* known) {
+  if (!evidence.now.quorum || known->empty()) return {};
+  for (auto later = known->end() - 1; later != known->begin(); --later) {
+    const catalog::Timeline& own = *(later - 1);
+    const auto is_outlived = [&](const auto& one) {
+      return CanOutlive(stored, evidence, own, one);
+    };
+    if (!WhyEnded(stored, evidence, own).empty() ||
+        !std::all_of(later, known->end(), is_outlived)) {
+      continue;
+    }
+    std::set<std::string> names;
+    for (auto one = later; one != known->end(); ++one) names.insert(one->Name());
+    known->erase(later, known->end());
+    return names;
   }
-  return capture::WhyAnotherHistory(mark, evidence.now);
+  return {};
 }
 
 // Why a snapshot of the timeline is suspect, if nobody has accepted that.
@@ -49,6 +106,16 @@ std::string OpenSuspicion(const catalog::Inventory& stored, const catalog::Timel
 std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
                                          const HistoryEvidence& evidence,
                                          const std::vector<catalog::Timeline>& earlier) {
+  for (const catalog::Timeline& timeline : earlier) {
+    // A copy's restore mark does not count once the original has gone on beside it.
+    if (catalog::OutlivedBy(stored, earlier.back()).contains(timeline.Name()) &&
+        WhyEnded(stored, evidence, timeline).empty() &&
+        !WhyEnded(stored, evidence, earlier.back()).empty()) {
+      return catalog::Break{.why = fmt::format("timeline {} went on beside it on another cluster",
+                                               earlier.back().Name())};
+    }
+  }
+
   // Other names of this history are no earlier runs of the cluster, which use up a restore's mark.
   std::vector<catalog::Timeline> ended = earlier;
   while (!ended.empty() && WhyEnded(stored, evidence, ended.back()).empty()) ended.pop_back();
@@ -92,12 +159,43 @@ capture::HistoryMark MarkOf(const catalog::Inventory& inventory,
                             const catalog::Timeline& timeline) {
   capture::HistoryMark mark{.cluster_id = timeline.cluster_id,
                             .raft_index = inventory.StartOf(timeline).raft_index};
+  const catalog::Object* listing = nullptr;  // has the newest list of members
+  std::vector<const catalog::Object*> lists;
   for (const catalog::Object& object : inventory.objects) {
+    if (!object.members.empty()) lists.push_back(&object);
     if (object.timeline != timeline) continue;
     mark.revision = std::max(mark.revision, object.last_revision);
     mark.raft_index = std::max(mark.raft_index, object.raft_index);
+    if (!object.members.empty() &&
+        (listing == nullptr || object.raft_index >= listing->raft_index)) {
+      listing = &object;
+    }
+  }
+  if (listing == nullptr) return mark;
+  mark.members = listing->members;
+  std::ranges::sort(mark.members, {}, &catalog::Member::id);
+
+  // A timeline that broke off has also left behind the members of the one before.
+  const bool broke_off = catalog::IsUnaccepted(inventory, timeline);
+  for (const catalog::Object* other : lists) {
+    const bool earlier = other->timeline == timeline
+                             ? other->raft_index < listing->raft_index
+                             : broke_off && other->timeline.cluster_id == timeline.cluster_id;
+    if (earlier) capture::AddFormerMembers(other->members, &mark);
   }
   return mark;
+}
+
+capture::HistoryMark ExpectedMark(const catalog::Inventory& stored,
+                                  const std::optional<StateFile>& remembered) {
+  const std::vector<catalog::Timeline> known = KnownTimelines(stored, remembered);
+  if (known.empty()) return {};
+  const catalog::Timeline& own = remembered.has_value() ? remembered->timeline : known.back();
+  if (!catalog::IsUnaccepted(stored, own)) return KnownMark(stored, remembered, own);
+  const auto accepted = std::find_if(known.rbegin(), known.rend(), [&](const auto& timeline) {
+    return !catalog::IsUnaccepted(stored, timeline);
+  });
+  return KnownMark(stored, remembered, accepted == known.rend() ? own : *accepted);
 }
 
 absl::Status SurvivorIsBehind(const std::string& why) {
@@ -111,13 +209,12 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
     const catalog::Inventory& stored, const HistoryEvidence& evidence,
     absl::FunctionRef<bool(const catalog::Timeline&)> taken) {
   const capture::HistoryMark& now = evidence.now;
-  std::vector<catalog::Timeline> known = catalog::TimelinesOf(stored);
+  std::vector<catalog::Timeline> known = KnownTimelines(stored, evidence.remembered);
   const auto is_known = [&](const catalog::Timeline& timeline) {
     return std::find(known.begin(), known.end(), timeline) != known.end();
   };
-  TimelineChoice choice;
+  TimelineChoice choice{.outlives = TakeOutlived(stored, evidence, &known)};
   if (evidence.remembered.has_value()) {
-    if (!is_known(evidence.remembered->timeline)) known.push_back(evidence.remembered->timeline);
     choice.state.retention = evidence.remembered->retention;
     choice.state.clock = evidence.remembered->clock;
   }
@@ -128,14 +225,13 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
   // The current timeline goes on.
   if (choice.why.empty() && Remembers(evidence, known.back())) {
     choice.state = *evidence.remembered;
-    choice.state.mark.revision = now.revision;
-    choice.state.mark.quorum = now.quorum;
-    choice.state.mark.raft_index = std::max(choice.state.mark.raft_index, now.raft_index);
+    capture::Advance(now, &choice.state.mark);
     return choice;
   }
   if (choice.why.empty()) {
     choice.why = "another writer joined";
     choice.state.timeline = known.back();
+    choice.state.mark.former_members = MarkOf(stored, known.back()).former_members;
     known.pop_back();
     if (catalog::NewestSnapshot(stored, choice.state.timeline) == nullptr) {
       choice.state.history_break = BreakAfter(stored, evidence, known);
@@ -147,6 +243,8 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
   if (!known.empty()) {
     if (!now.quorum) return SurvivorIsBehind(choice.why);
     choice.follows = known.back();
+    capture::AddFormerMembers(KnownMark(stored, evidence.remembered, known.back()).members,
+                              &choice.state.mark);
     choice.state.history_break = BreakAfter(stored, evidence, known);
   }
   choice.state.timeline = {.cluster_id = now.cluster_id, .number = NumberOfNewTimeline(evidence)};

@@ -4,10 +4,12 @@
 // The stores come first, so keepers that see one history agree on its timeline, whichever of them
 // saw it first, and an old copy of a state directory hides nothing. Keepers that cannot see each
 // other may give one history two names, and settle on the later one; but not two histories one
-// name.
+// name. A cluster that goes on while a wiped member or a copy of it begins a later timeline keeps
+// its own, and outlives that one.
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 
 #include "absl/functional/function_ref.h"
@@ -20,6 +22,11 @@ namespace agent {
 
 // How far a timeline is known to have come.
 capture::HistoryMark MarkOf(const catalog::Inventory& inventory, const catalog::Timeline& timeline);
+
+// The last known state of the real cluster, for capture::Cluster::Expect: that of the remembered
+// timeline, or else the current one; but that of an earlier one while nobody has accepted it.
+capture::HistoryMark ExpectedMark(const catalog::Inventory& stored,
+                                  const std::optional<StateFile>& remembered);
 
 struct HistoryEvidence {
   std::optional<StateFile> remembered;
@@ -34,6 +41,7 @@ struct TimelineChoice {
   StateFile state;                           // to go on with
   std::string why;                           // this keeper enters the timeline; empty: it was on it
   std::optional<catalog::Timeline> follows;  // set when the timeline is a new one after another
+  std::set<std::string> outlives;            // later timelines of other clusters, by name
 };
 
 // The error for a cluster without a quorum whose survivor does not continue the history: it may

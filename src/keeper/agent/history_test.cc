@@ -136,5 +136,93 @@ TEST(ChooseTimeline, BeginsNoTimelineOnTheWordOfASurvivor) {
   EXPECT_EQ(Chosen(BackedUpTo200(), evidence)->state.timeline, kFirst);
 }
 
+std::vector<catalog::Member> Voters(const std::vector<uint64_t>& ids) {
+  std::vector<catalog::Member> members;
+  for (const uint64_t id : ids) members.push_back({.id = id});
+  return members;
+}
+
+constexpr catalog::Timeline kOfWipedMember{.cluster_id = kFirst.cluster_id, .number = 9};
+
+// Members 1 to 3 at revision 200; then a keeper that reached only the wiped member 1 backed it up.
+catalog::Inventory WithWipedMember() {
+  catalog::Inventory stored = BackedUpTo200();
+  stored.objects.back().members = Voters({1, 2, 3});
+  catalog::Object& empty = stored.objects.emplace_back(catalog::Full(0, 1, 200));
+  empty.timeline = kOfWipedMember;
+  empty.members = Voters({1});
+  empty.suspect = "the revision fell";
+  stored.timelines.push_back(kOfWipedMember);
+  return stored;
+}
+
+TEST(ChooseTimeline, TheRealMembersOutliveTheTimelineOfAWipedOne) {
+  for (const auto& members : {Voters({2, 3}), Voters({1, 2, 3}), Voters({3, 4, 5})}) {
+    for (const auto& remembered : std::vector<std::optional<StateFile>>{
+             std::nullopt, StateAt(kFirst, 200), StateAt(kOfWipedMember, 1)}) {
+      const auto choice =
+          Chosen(WithWipedMember(),
+                 {.remembered = remembered,
+                  .now = {.cluster_id = kFirst.cluster_id, .revision = 210, .members = members}});
+      EXPECT_EQ(choice->state.timeline, kFirst);
+      EXPECT_THAT(choice->outlives, ElementsAre(kOfWipedMember.Name()));
+      EXPECT_FALSE(choice->state.history_break.has_value());
+    }
+  }
+}
+
+TEST(ChooseTimeline, AWipedMemberThatOutgrewTheClusterStaysOnItsOwnTimeline) {
+  const auto choice =
+      Chosen(WithWipedMember(),
+             {.now = {.cluster_id = kFirst.cluster_id, .revision = 900, .members = Voters({1})}});
+  EXPECT_EQ(choice->state.timeline, kOfWipedMember);
+  EXPECT_TRUE(choice->outlives.empty());
+}
+
+TEST(ChooseTimeline, AMemberThatWasRemovedCannotContinueTheHistory) {
+  catalog::Inventory stored = BackedUpTo200();
+  stored.objects.back().members = Voters({1, 2, 3});
+  stored.objects.push_back(catalog::Full(1, 200, 110));
+  stored.objects.back().members = Voters({2, 3});
+  stored.objects.back().raft_index = 1;
+  const auto choice = Chosen(
+      stored, {.now = {.cluster_id = kFirst.cluster_id, .revision = 900, .members = Voters({1})}});
+  ASSERT_TRUE(choice->state.history_break.has_value());
+  EXPECT_THAT(choice->state.history_break->why, HasSubstr("member 1 had left"));
+}
+
+TEST(ChooseTimeline, ProductionOutlivesACopyAndTheCopyCannotTakeItsPlaceBack) {
+  catalog::Inventory stored = BackedUpTo200();
+  stored.objects.push_back(catalog::Full(1, 1000, 200));
+  stored.objects.back().timeline = kSecond;
+  stored.timelines.push_back(kSecond);
+  HistoryEvidence production{.now = {.cluster_id = kFirst.cluster_id, .revision = 210}};
+  EXPECT_THAT(Chosen(stored, production)->outlives, ElementsAre(kSecond.Name()));
+
+  // Not a survivor of the old cluster, nor a keeper that had followed the restore.
+  production.now.quorum = false;
+  EXPECT_FALSE(Chosen(stored, production).ok());
+  production.now.quorum = true;
+  production.remembered = StateAt(kSecond, 1000);
+  EXPECT_TRUE(Chosen(stored, production)->state.history_break.has_value());
+
+  stored.objects.front().outlives = {kSecond.Name()};
+  catalog::PutOutlivedTimelinesFirst(&stored);
+  ASSERT_THAT(stored.timelines, ElementsAre(kSecond, kFirst));
+  const auto copy = Chosen(stored, {.now = {.cluster_id = kSecond.cluster_id, .revision = 1001}});
+  ASSERT_TRUE(copy->state.history_break.has_value());
+  EXPECT_THAT(catalog::JudgeBreak(*copy->state.history_break, kSecond.cluster_id,
+                                  catalog::RestoreMark(kSecond.cluster_id, kFirst)),
+              HasSubstr("went on beside it"));
+}
+
+TEST(ExpectedMark, IsThatOfTheLastTimelineThatWasAccepted) {
+  catalog::Inventory stored = WithWipedMember();
+  EXPECT_EQ(ExpectedMark(stored, std::nullopt).members, Voters({1, 2, 3}));
+  EXPECT_EQ(ExpectedMark(stored, StateAt(kOfWipedMember, 1)).revision, 200);
+  stored.objects.back().suspect.clear();
+  EXPECT_EQ(ExpectedMark(stored, std::nullopt).members, Voters({1}));
+}
+
 }  // namespace
 }  // namespace agent

@@ -70,10 +70,12 @@ void RequestSnapshotPastLoss(const catalog::Inventory& stored, const StoreSummar
 
 absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 const config::Cluster& cluster,
+                                                const capture::HistoryMark& expected,
                                                 std::unique_ptr<capture::Cluster>* opened) {
   if (*opened == nullptr) {
     ASSIGN_OR_RETURN(*opened, repository::OpenCluster(env, cluster));
   }
+  (*opened)->Expect(expected);
   return (*opened)->Now(kAskClusterTimeout);
 }
 
@@ -111,7 +113,7 @@ base::Duration Monitor::Step() {
   }
   if (context_.scheduler.stopping()) return kStepEvery;
   absl::StatusOr<capture::HistoryMark> cluster =
-      AskCluster(context_.env, context_.cluster, &opened_);
+      AskCluster(context_.env, context_.cluster, tracker_.expected(), &opened_);
   call_at_ = clock.Monotonic() + kAskClusterEvery;
 
   const base::MutexLock lock(mutex_);

@@ -19,9 +19,11 @@
 
 namespace agent {
 
-// The cluster's part of the evidence. `*opened` is opened where it is null.
+// The cluster's part of the evidence. `expected` as for capture::Cluster::Expect. `*opened` is
+// opened where it is null.
 absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 const config::Cluster& cluster,
+                                                const capture::HistoryMark& expected,
                                                 std::unique_ptr<capture::Cluster>* opened);
 std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedStore>& stores);
 

@@ -77,6 +77,10 @@ bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
     if (!CompareWithWitness(full, witness, evidence.now, object)) continue;
     disputed = disputed || IsAnotherMember(member, witness.member_id);
   }
+  if (full.member.corrupt) {
+    object->suspect = catalog::kCorruptAlarm;
+    return false;
+  }
   if (!object->suspect.empty()) return !disputed;
 
   if (evidence.history_break.has_value()) {

@@ -25,6 +25,7 @@ struct BackupResult {
   capture::MemberState member;
   base::Duration received_in{0};
   bool yielded = false;  // the download was throttled in favour of the cluster's clients
+  std::vector<std::string> passed_over;  // as capture::Cluster::PassedOver
 };
 
 struct BundleResult {

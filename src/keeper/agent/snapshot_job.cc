@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "capture/membership.h"
 #include "capture/quorum.h"
 #include "capture/sealed_file.h"
 #include "catalog/breaks.h"
@@ -25,6 +26,16 @@ constexpr base::Duration kSnapshotRetryAfter = std::chrono::seconds(10);
 constexpr base::Duration kPollClusterEvery = std::chrono::seconds(10);
 constexpr base::Duration kAuthTimeout = std::chrono::seconds(2);
 constexpr char kNoQuorumError[] = "the cluster has no quorum";
+
+// Whether a snapshot's source belongs to the cluster as it was seen before and after the download.
+// For a moment in between, a wiped member may have been the only one to respond.
+bool IsOfCluster(const capture::MemberState& source, const capture::HistoryMark& before,
+                 const capture::HistoryMark& after) {
+  if (!capture::WhyAnotherHistory(before, capture::MarkOf(source)).empty()) return false;
+  return source.members.empty() || after.members.empty() ||
+         capture::HasMajorityOf(before.members, source.members) ||
+         capture::HasMajorityOf(after.members, source.members);
+}
 
 }  // namespace
 
@@ -114,12 +125,14 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
   const std::string auth_version = context_.cluster.policy.archive()
                                        ? tracker_.cluster().AuthVersion(kMemberTimeout).value_or("")
                                        : "";
+  const capture::HistoryMark before = timeline.state().mark;
   ASSIGN_OR_RETURN(const Download download, DownloadFromAnyMember(previous, progress));
   const capture::Full& full = download.full;
   RETURN_IF_ERROR(tracker_.Check());
   if (full.member.cluster_id != timeline.id().cluster_id || tracker_.current().get() != &timeline) {
     return absl::AbortedError("the cluster was replaced while its snapshot was taken");
   }
+  if (!IsOfCluster(full.member, before, timeline.state().mark)) return std::nullopt;
 
   catalog::Object object = Describe(timeline, download);
   if (Prove(timeline, full, previous, &object) && full.origin.voters == 1 && previous.has_value()) {
@@ -136,7 +149,8 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
   return BackupResult{.object = std::move(object),
                       .member = full.member,
                       .received_in = full.received_in,
-                      .yielded = full.yielded};
+                      .yielded = full.yielded,
+                      .passed_over = tracker_.cluster().PassedOver()};
 }
 
 // A member that fails, or is overloaded for too long, is passed over for the next one.
@@ -202,6 +216,7 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
 
   object.member_id = full.member.member_id;
   object.members = full.members;
+  if (full.member.quorum.ok()) object.outlives = timeline.outlived();
   object.raft_index = full.member.raft_index;
   object.server_version = full.member.version;
   object.storage_version = examination.storage_version;

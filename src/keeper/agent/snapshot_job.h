@@ -42,7 +42,7 @@ class SnapshotJob {
   };
   void PollCluster();
   absl::StatusOr<BackupResult> TakeLocked(const SnapshotProgress& progress);
-  // Nothing where the snapshot showed that another timeline has begun.
+  // Nothing where the snapshot turned out to be of another history than the timeline's.
   absl::StatusOr<std::optional<BackupResult>> TakeOn(ActiveTimeline& timeline,
                                                      const std::optional<catalog::Object>& previous,
                                                      const SnapshotProgress& progress);

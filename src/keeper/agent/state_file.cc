@@ -49,6 +49,31 @@ json BreakJson(const std::optional<catalog::Break>& history_break) {
   return {{"why", history_break->why}, {"earlier", earlier}};
 }
 
+// Unknown where they are missing, as in files of earlier releases.
+void ParseMembers(const json& state, capture::HistoryMark* mark) {
+  for (const json& one : state.value("members", json::array())) {
+    if (!one.is_object() || !one.value("id", json()).is_number_unsigned()) continue;
+    catalog::Member& member = mark->members.emplace_back();
+    member.id = one["id"];
+    member.learner = one.value("learner", json()) == true;
+    for (const json& url : one.value("client_urls", json::array())) {
+      if (url.is_string()) member.client_urls.push_back(url);
+    }
+  }
+  for (const json& id : state.value("former_members", json::array())) {
+    if (id.is_number_unsigned()) mark->former_members.insert(id.get<uint64_t>());
+  }
+}
+
+json MembersJson(const std::vector<catalog::Member>& members) {
+  json out = json::array();
+  for (const catalog::Member& member : members) {
+    out.push_back(
+        {{"id", member.id}, {"learner", member.learner}, {"client_urls", member.client_urls}});
+  }
+  return out;
+}
+
 }  // namespace
 
 std::string StatePath(const std::string& state_dir, const std::string& cluster) {
@@ -81,6 +106,7 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
   state.mark = {.cluster_id = parsed["cluster_id"],
                 .revision = parsed["revision"],
                 .raft_index = parsed["raft_index"]};
+  ParseMembers(parsed, &state.mark);
   state.archive.revision = parsed["archived_revision"];
   state.archive.digest = ParseDigestHex(parsed["archived_digest"]);
   state.archive.at = catalog::Time(parsed["archived_at"].get<int64_t>());
@@ -132,6 +158,8 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
       {"timeline_revision", state.timeline.number},
       {"revision", state.mark.revision},
       {"raft_index", state.mark.raft_index},
+      {"members", MembersJson(state.mark.members)},
+      {"former_members", state.mark.former_members},
       {"archived_revision", state.archive.revision},
       {"archived_digest",
        state.archive.digest.has_value() ? DigestHex(*state.archive.digest) : std::string()},

@@ -42,6 +42,28 @@ std::shared_ptr<ActiveTimeline> TimelineTracker::current() const {
   return current_;
 }
 
+capture::HistoryMark TimelineTracker::expected() const {
+  const std::shared_ptr<ActiveTimeline> timeline = current();
+  const capture::HistoryMark own =
+      timeline == nullptr ? capture::HistoryMark() : timeline->state().mark;
+  const base::MutexLock lock(mutex_);
+  return expected_.value_or(own);
+}
+
+absl::StatusOr<capture::HistoryMark> TimelineTracker::CallCluster(
+    const capture::HistoryMark& known) {
+  cluster_->Expect(known);
+  absl::StatusOr<capture::HistoryMark> now = cluster_->Now(kMemberTimeout);
+  // Without a quorum, the jobs report what each endpoint said.
+  if (!now.ok() || !now->quorum) return now;
+  const std::vector<std::string> logged = std::exchange(passed_over_, cluster_->PassedOver());
+  for (const std::string& line : passed_over_) {
+    if (std::ranges::count(logged, line) > 0) continue;
+    LOG_WARN("an endpoint is passed over", {"cluster", context_.cluster.name}, {"why", line});
+  }
+  return now;
+}
+
 absl::Status TimelineTracker::Check() {
   const base::MutexLock lock(history_mutex_);
   return CheckLocked();
@@ -56,12 +78,12 @@ absl::Status TimelineTracker::CheckLocked() {
   const std::shared_ptr<ActiveTimeline> timeline = current();
   // Read before the cluster is called: what the archive sees meanwhile must not look like a fall.
   const StateFile before = timeline->state();
-  ASSIGN_OR_RETURN(const capture::HistoryMark now, cluster_->Now(kMemberTimeout));
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(expected()));
   const std::string why = capture::WhyAnotherHistory(before.mark, now);
   if (!why.empty() && !now.quorum) return SurvivorIsBehind(why);
   if (why.empty()) timeline->OnMark(now);
   const bool superseded = superseded_.exchange(false);
-  return !why.empty() || superseded ? Choose(before, why) : absl::OkStatus();
+  return !why.empty() || superseded ? Choose(before, why, now) : absl::OkStatus();
 }
 
 absl::StatusOr<catalog::Inventory> TimelineTracker::LoadStored(base::Duration timeout) const {
@@ -77,9 +99,14 @@ absl::StatusOr<catalog::Inventory> TimelineTracker::LoadStored(base::Duration ti
 }
 
 absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
-                                     const std::string& diverged) {
-  // A dead cluster costs no reading of the stores.
-  RETURN_IF_ERROR(cluster_->Now(kMemberTimeout).status());
+                                     const std::string& diverged,
+                                     const std::optional<capture::HistoryMark>& seen) {
+  // A dead cluster costs no reading of the stores. They do tell which of two clusters is meant.
+  if (!seen.has_value()) {
+    const absl::Status called =
+        CallCluster(remembered.has_value() ? remembered->mark : capture::HistoryMark()).status();
+    if (!absl::IsFailedPrecondition(called)) RETURN_IF_ERROR(called);
+  }
   auto stored =
       LoadStored(remembered.has_value() ? kStoresPatience : ledger::LoadOptions().timeout);
   if (!stored.ok()) {
@@ -88,7 +115,10 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
              {"cluster", context_.cluster.name}, {"error", stored.status()});
     stored = catalog::Inventory();
   }
-  ASSIGN_OR_RETURN(const capture::HistoryMark now, cluster_->Now(kMemberTimeout));
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(ExpectedMark(*stored, remembered)));
+  if (!diverged.empty() && seen.has_value() && !capture::HaveSameMembers(*seen, now)) {
+    return absl::AbortedError("other members responded while the timeline was chosen");
+  }
   ASSIGN_OR_RETURN(
       const TimelineChoice choice,
       ChooseTimeline(*stored,
@@ -101,14 +131,17 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
   // A running keeper whose own history continues may join a timeline, but starts none: two keepers
   // of different clusters under one name would take turns at that for ever.
   const bool continues = current() != nullptr && diverged.empty();
-  if (continues && (choice.why.empty() || choice.follows.has_value())) return absl::OkStatus();
+  if (continues && choice.follows.has_value()) return absl::OkStatus();
   if (choice.follows.has_value()) {
     LOG_WARN("the cluster's history has diverged from the backups: a new timeline begins",
              {"cluster", context_.cluster.name}, {"why", choice.why},
              {"timeline", choice.state.timeline.Name()});
   }
-  RETURN_IF_ERROR(Enter(choice));
+  if (!continues || !choice.why.empty()) RETURN_IF_ERROR(Enter(choice));
   Observe(*stored);
+  if (!choice.outlives.empty()) superseded_ = false;
+  current()->Outlive(choice.outlives, /*recorded=*/false);
+  cluster_->Expect(expected());
   return absl::OkStatus();
 }
 
@@ -142,7 +175,21 @@ absl::Status TimelineTracker::Enter(const TimelineChoice& choice) {
 
 void TimelineTracker::Observe(const catalog::Inventory& stored) {
   const std::shared_ptr<ActiveTimeline> timeline = current();
+  std::optional<capture::HistoryMark> real;
+  if (timeline == nullptr) {
+    real = ExpectedMark(stored, std::nullopt);
+  } else if (catalog::IsUnaccepted(stored, timeline->id()) &&
+             std::ranges::any_of(stored.timelines, [&](const catalog::Timeline& other) {
+               return !catalog::IsUnaccepted(stored, other);
+             })) {
+    real = ExpectedMark(stored, timeline->state());
+  }
+  {
+    const base::MutexLock lock(mutex_);
+    expected_ = std::move(real);
+  }
   if (timeline == nullptr) return;
+  timeline->Outlive(catalog::OutlivedBy(stored, timeline->id()), /*recorded=*/true);
   if (const catalog::Object* newest = catalog::NewestSnapshot(stored, timeline->id())) {
     timeline->OnStoredSnapshot(*newest);
   }

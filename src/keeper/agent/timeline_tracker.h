@@ -6,6 +6,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -30,6 +31,9 @@ class TimelineTracker {
   // Requires current().
   capture::Cluster& cluster() const { return *cluster_; }
 
+  // For capture::Cluster::Expect; empty until the stores or the state file were read.
+  capture::HistoryMark expected() const;
+
   // Calls the cluster, and enters another timeline if it does not continue the current one.
   // Unavailable where that cannot be told.
   absl::Status Check();
@@ -50,7 +54,11 @@ class TimelineTracker {
 
  private:
   absl::Status CheckLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
-  absl::Status Choose(const std::optional<StateFile>& remembered, const std::string& diverged)
+  absl::StatusOr<capture::HistoryMark> CallCluster(const capture::HistoryMark& known)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
+  // `seen` is what the cluster said when it was found to have `diverged`, if it was called then.
+  absl::Status Choose(const std::optional<StateFile>& remembered, const std::string& diverged,
+                      const std::optional<capture::HistoryMark>& seen = std::nullopt)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   absl::Status Enter(const TimelineChoice& choice) ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   absl::StatusOr<catalog::Inventory> LoadStored(base::Duration timeout) const;
@@ -65,6 +73,9 @@ class TimelineTracker {
   base::Mutex save_mutex_;     // so that no older state overwrites a newer one
   mutable base::Mutex mutex_;
   std::shared_ptr<ActiveTimeline> current_ ABSL_GUARDED_BY(mutex_);
+  // What the stores expect, where that is not the current timeline.
+  std::optional<capture::HistoryMark> expected_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::string> passed_over_ ABSL_GUARDED_BY(history_mutex_);  // as it was logged
   RetentionRun retention_ ABSL_GUARDED_BY(mutex_);
   maintenance::ClockState clock_ ABSL_GUARDED_BY(mutex_);
 };

@@ -42,6 +42,7 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
     explicit Member(SlowWatchTest& owner) : test(owner) {}
     absl::Status CallRaw(std::string_view method, const Message&, Message* response,
                          const client::CallOptions&) override {
+      if (method == client::kMemberList.name) return absl::OkStatus();
       etcdserverpb::ResponseHeader* const header =
           method == client::kStatus.name
               ? static_cast<etcdserverpb::StatusResponse*>(response)->mutable_header()

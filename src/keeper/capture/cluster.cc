@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/status.h"
+#include "capture/membership.h"
 #include "capture/quorum.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
@@ -32,21 +33,60 @@ absl::Status ReadStatus(client::Client& client, base::Duration timeout, MemberSt
   return absl::OkStatus();
 }
 
-absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, MemberState* state) {
-  if (state->is_learner) return absl::UnavailableError("it is a learner");
-  ASSIGN_OR_RETURN(const int64_t revision, QuorumRevision(client, timeout));
-  // Its raft index is the quorum's only after the read.
-  RETURN_IF_ERROR(ReadStatus(client, timeout, state));
-  state->revision = revision;
+absl::Status ReadMemberList(client::Client& client, base::Duration timeout, MemberState* state) {
+  const auto list = client.Call(client::kMemberList, {}, {.timeout = timeout, .fail_fast = true});
+  // A proxy may refuse the call, or list other proxies: then it gives no evidence either way.
+  if (!list.ok()) return IsUnreachable(list.status()) ? list.status() : absl::OkStatus();
+  for (const etcdserverpb::Member& member : list->members()) {
+    state->members.push_back(
+        {.id = member.id(),
+         .client_urls = {member.clienturls().begin(), member.clienturls().end()},
+         .learner = member.islearner()});
+  }
+  std::ranges::sort(state->members, {}, &catalog::Member::id);
+  if (!std::ranges::binary_search(state->members, state->member_id, {}, &catalog::Member::id)) {
+    state->members.clear();
+  }
   return absl::OkStatus();
 }
 
-// A server that rejects a client certificate only hangs up, so the error has to name it.
-absl::Status NameCertificate(const absl::Status& status, const client::TlsOptions& tls) {
+absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, MemberState* state) {
+  if (state->is_learner) return absl::UnavailableError("it is a learner");
+  const absl::StatusOr<int64_t> revision = QuorumRevision(client, timeout);
+  if (!revision.ok() && !IsUnreachable(revision.status())) return revision.status();
+  // Its list and its raft index are the quorum's only after the read. A survivor has a list too.
+  const absl::Status listed = ReadMemberList(client, timeout, state);
+  RETURN_IF_ERROR(revision.status());
+  RETURN_IF_ERROR(listed);
+  RETURN_IF_ERROR(ReadStatus(client, timeout, state));
+  state->revision = *revision;
+  return absl::OkStatus();
+}
+
+// An alarm reads "memberID:7 alarm:CORRUPT". Without an id, it is not known which member is wrong.
+bool HasCorruptAlarm(const MemberState& member) {
+  return std::ranges::any_of(member.errors, [&](const std::string& error) {
+    return error.find("CORRUPT") != std::string::npos &&
+           (!error.starts_with("memberID:") ||
+            error.starts_with(fmt::format("memberID:{} ", member.member_id)));
+  });
+}
+
+bool UsesTls(const client::Options& options) {
+  return !options.tls.ca_file.empty() || !options.tls.cert_file.empty() ||
+         std::ranges::any_of(options.endpoints, [](const std::string& endpoint) {
+           return endpoint.starts_with("https:") || endpoint.starts_with("unixs:");
+         });
+}
+
+// Shortens gRPC's text for a closed port. A server that rejects a client certificate only hangs up,
+// so the error has to name it.
+absl::Status ExplainFailure(const absl::Status& status, const client::TlsOptions& tls) {
+  constexpr char kRefused[] = "Connection refused";
   const std::string_view text = base::Message(status);
-  const bool hung_up = absl::IsUnavailable(status) && !text.starts_with("etcdserver:") &&
-                       text.find("Connection refused") == std::string_view::npos;
-  if (!hung_up || tls.cert_file.empty()) return status;
+  if (!absl::IsUnavailable(status) || text.starts_with("etcdserver:")) return status;
+  if (text.find(kRefused) != std::string_view::npos) return absl::UnavailableError(kRefused);
+  if (tls.cert_file.empty()) return status;
   return base::MakeStatus(status.code(),
                           "{} (if the member is up, check the client certificate {} and the CA {})",
                           text, tls.cert_file, tls.ca_file.empty() ? "of the system" : tls.ca_file);
@@ -134,9 +174,10 @@ MemberState Cluster::Ask(const std::string& endpoint, base::Duration timeout, bo
   const auto client = ClientOf(endpoint, timeout);
   const absl::Status status = client.ok() ? ReadStatus(**client, timeout, &state) : client.status();
   if (!status.ok()) {
-    state.status = state.quorum = NameCertificate(status, options_.tls);
+    state.status = state.quorum = ExplainFailure(status, options_.tls);
   } else {
     if (read) state.quorum = ReadWithQuorum(**client, timeout, &state);
+    state.corrupt = HasCorruptAlarm(state);
     // Without a quorum the client is kept: its token could not be replaced.
     if (state.quorum.ok() || IsUnreachable(state.quorum)) return state;
   }
@@ -145,27 +186,60 @@ MemberState Cluster::Ask(const std::string& endpoint, base::Duration timeout, bo
   return state;
 }
 
-std::vector<MemberState> Cluster::AskAll(base::Duration timeout, bool read) {
-  std::vector<MemberState> states(endpoints().size());
-  network_.CallAll(states.size(),
-                   [&](size_t i) { states[i] = Ask(endpoints()[i], timeout, read); });
+std::vector<MemberState> Cluster::AskAll(const std::vector<std::string>& urls,
+                                         base::Duration timeout, bool read) {
+  std::vector<MemberState> states(urls.size());
+  network_.CallAll(states.size(), [&](size_t i) {
+    states[i] = Ask(urls[i], timeout, read);
+    states[i].configured = i < endpoints().size();
+  });
   return states;
 }
 
 std::vector<MemberState> Cluster::Survey(base::Duration timeout) {
-  return AskAll(timeout, /*read=*/false);
+  return AskAll(endpoints(), timeout, /*read=*/false);
+}
+
+void Cluster::Expect(HistoryMark known) {
+  const base::MutexLock lock(mutex_);
+  known_ = std::move(known);
+}
+
+std::vector<std::string> Cluster::PassedOver() {
+  const base::MutexLock lock(mutex_);
+  return passed_over_;
+}
+
+std::vector<MemberState> Cluster::AskMembership(const HistoryMark& known, base::Duration round,
+                                                base::Duration timeout) {
+  std::vector<MemberState> members = AskAll(endpoints(), round, /*read=*/true);
+  if (IsInDoubt(known, members)) {
+    // Everybody who could contradict it gets the whole time to do so.
+    std::vector<std::string> urls = UrlsOfOtherVoters(known, members, UsesTls(options_));
+    const bool hurried = round < timeout && std::ranges::any_of(members, [](const MemberState& m) {
+                           return absl::IsDeadlineExceeded(m.quorum);
+                         });
+    if (hurried || !urls.empty()) {
+      urls.insert(urls.begin(), endpoints().begin(), endpoints().end());
+      members = AskAll(urls, timeout, /*read=*/true);
+    }
+  }
+  PassOverStrangers(known, &members);
+  return members;
 }
 
 std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
   const base::Duration began = network_.Monotonic();
   bool once = false;
+  HistoryMark known;
   {
     const base::MutexLock lock(mutex_);
+    known = known_;
     once = quorum_missed_at_.has_value() && began - *quorum_missed_at_ < kQuorumMissedFor;
   }
   base::Duration round = once || endpoints().size() == 1 ? timeout : std::min(timeout, kFirstRound);
   while (true) {
-    std::vector<MemberState> members = AskAll(round, /*read=*/true);
+    std::vector<MemberState> members = AskMembership(known, round, timeout);
     const auto found = std::find_if(members.begin(), members.end(),
                                     [](const MemberState& m) { return m.quorum.ok(); });
     const bool may_change = std::any_of(members.begin(), members.end(), [](const MemberState& m) {
@@ -181,6 +255,11 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
     const base::MutexLock lock(mutex_);
     quorum_endpoint_ = found == members.end() ? "" : found->endpoint;
     quorum_missed_at_ = missed ? std::optional(network_.Monotonic()) : std::nullopt;
+    passed_over_.clear();
+    for (const MemberState& member : members) {
+      if (member.quorum.ok()) continue;
+      passed_over_.push_back(fmt::format("{}: {}", member.endpoint, base::Message(member.quorum)));
+    }
     return members;
   }
 }
@@ -201,38 +280,6 @@ absl::StatusOr<std::string> Cluster::AuthVersion(base::Duration timeout) {
                    client->Call(client::kAuthStatus, {},
                                 {.timeout = timeout, .require_leader = true, .fail_fast = true}));
   return fmt::format("{} at {}", answer.enabled() ? "on" : "off", answer.authrevision());
-}
-
-absl::StatusOr<MemberState> ChooseMember(const std::vector<MemberState>& members) {
-  const MemberState* best = nullptr;
-  uint64_t cluster_id = 0;
-  std::string reasons;
-  for (const MemberState& member : members) {
-    const auto reason = [&](std::string_view why) {
-      reasons += fmt::format("{}{}: {}", reasons.empty() ? "" : "; ", member.endpoint, why);
-    };
-    if (!member.status.ok()) {
-      reason(client::ErrorText(member.status));
-      continue;
-    }
-    if (cluster_id != 0 && member.cluster_id != cluster_id) {
-      return base::MakeStatus(
-          absl::StatusCode::kFailedPrecondition,
-          "the endpoints belong to different clusters: {} to {:x}, others to {:x}", member.endpoint,
-          member.cluster_id, cluster_id);
-    }
-    cluster_id = member.cluster_id;
-    if (member.is_learner) {
-      reason("it is a learner");
-    } else if (member.leader == 0) {
-      reason("it knows no leader");
-    } else if (best == nullptr || (best->Leads() && !member.Leads())) {
-      best = &member;
-    }
-  }
-  if (best != nullptr) return *best;
-  return base::MakeStatus(absl::StatusCode::kUnavailable,
-                          "no member can be asked for a snapshot: {}", reasons);
 }
 
 }  // namespace capture

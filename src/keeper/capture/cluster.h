@@ -35,6 +35,10 @@ struct MemberState {
   int64_t db_bytes = 0;
   bool is_learner = false;
   std::vector<std::string> errors;  // alarms, "etcdserver: no leader"
+  bool configured = true;           // false: called at the URL that a known voter advertised
+  bool corrupt = false;             // a CORRUPT alarm names it
+  // The rest is set by SurveyQuorum only.
+  std::vector<catalog::Member> members;  // as it lists them, by id; empty: it gave no list
   // OK: it served a linearizable read, so it holds every write acknowledged before the survey.
   absl::Status quorum = absl::UnavailableError("it was not asked");
 
@@ -58,9 +62,15 @@ class Cluster {
   // Asks all endpoints at once, each for at most `timeout`; in the order of the endpoints.
   std::vector<MemberState> Survey(base::Duration timeout);
 
-  // The same with a linearizable read from each member, repeated for about `timeout` until one
-  // serves it. While one does, a member that hangs costs a second.
+  // The last known state of the cluster, by which later surveys tell its members from strangers.
+  void Expect(HistoryMark known);
+
+  // Survey with a linearizable read from each member, repeated for about `timeout` until one serves
+  // it. While one does, a member that hangs costs a second. Strangers are passed over, and where
+  // the endpoints leave a doubt, the known voters are called too (membership.h).
   std::vector<MemberState> SurveyQuorum(base::Duration timeout);
+  // "ENDPOINT: WHY" for each endpoint that served no linearizable read in the last SurveyQuorum.
+  std::vector<std::string> PassedOver();
 
   // HistoryOf(SurveyQuorum(timeout)).
   absl::StatusOr<HistoryMark> Now(base::Duration timeout);
@@ -85,7 +95,10 @@ class Cluster {
         password_(options_.password) {}
 
   absl::StatusOr<std::unique_ptr<client::Client>> Connect(client::Options options);
-  std::vector<MemberState> AskAll(base::Duration timeout, bool read);
+  std::vector<MemberState> AskAll(const std::vector<std::string>& urls, base::Duration timeout,
+                                  bool read);
+  std::vector<MemberState> AskMembership(const HistoryMark& known, base::Duration round,
+                                         base::Duration timeout);
   MemberState Ask(const std::string& endpoint, base::Duration timeout, bool read);
 
   Network& network_;
@@ -95,6 +108,8 @@ class Cluster {
   base::Mutex mutex_;
   std::string password_ ABSL_GUARDED_BY(mutex_);
   std::map<std::string, std::shared_ptr<client::Client>> clients_ ABSL_GUARDED_BY(mutex_);
+  HistoryMark known_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::string> passed_over_ ABSL_GUARDED_BY(mutex_);
   std::string quorum_endpoint_ ABSL_GUARDED_BY(mutex_);  // empty: the last survey found no quorum
   // When a survey last found members but no quorum, by the steady clock.
   std::optional<base::Duration> quorum_missed_at_ ABSL_GUARDED_BY(mutex_);
@@ -102,10 +117,5 @@ class Cluster {
 
 // The newest revision by a linearizable read of one member. Fails at once where it knows no leader.
 absl::StatusOr<int64_t> QuorumRevision(client::Client& member, base::Duration timeout);
-
-// The member a full is best taken from: one that answers, knows a leader and is no learner; of
-// these a follower, whose reads cost the leader nothing. Unavailable, with what each endpoint said,
-// when there is none; FailedPrecondition when the endpoints belong to different clusters.
-absl::StatusOr<MemberState> ChooseMember(const std::vector<MemberState>& members);
 
 }  // namespace capture

@@ -31,7 +31,7 @@ absl::StatusOr<std::vector<MemberState>> UsableMembers(const std::vector<MemberS
   for (const MemberState& member : members) {
     if (member.quorum.ok()) {
       quorum.push_back(member);
-    } else if (member.status.ok() && !member.is_learner && IsUnreachable(member.quorum)) {
+    } else if (IsSurvivor(member)) {
       survivors.push_back(member);
     }
   }
@@ -61,11 +61,17 @@ bool IsUnreachable(const absl::Status& status) {
          absl::IsUnknown(status) || absl::IsCancelled(status);
 }
 
+bool IsSurvivor(const MemberState& member) {
+  return member.status.ok() && !member.is_learner && IsUnreachable(member.quorum);
+}
+
 absl::StatusOr<HistoryMark> HistoryOf(const std::vector<MemberState>& members) {
   ASSIGN_OR_RETURN(const std::vector<MemberState> usable, UsableMembers(members));
   const MemberState& best = MostAdvanced(usable);
-  HistoryMark now{
-      .cluster_id = best.cluster_id, .revision = best.revision, .quorum = best.quorum.ok()};
+  HistoryMark now{.cluster_id = best.cluster_id,
+                  .revision = best.revision,
+                  .quorum = best.quorum.ok(),
+                  .members = best.members};
   // A survivor of another history may have reached the old revision, and then only this shows it.
   if (!now.quorum) now.raft_index = best.raft_index;
   for (const MemberState& member : usable) {

@@ -18,6 +18,9 @@ namespace capture {
 // Whether an error may pass by itself, unlike a refusal of this user.
 bool IsUnreachable(const absl::Status& status);
 
+// Whether a member is a voter that responds, but reaches no quorum.
+bool IsSurvivor(const MemberState& member);
+
 // The quorum's id and revision, and the leader's raft index where it is among the endpoints.
 // Without a quorum, the id and revision of the survivor with the highest revision. Without a
 // survivor, an error with what each endpoint said.

@@ -47,17 +47,19 @@ Turn TurnOf(const Inventory& inventory, const Timeline& timeline) {
   return turn;
 }
 
-// The archive between a good snapshot and a suspect one holds the loss somewhere, so it is not
-// taken for good.
+// After a loss of keys, the archive between the good snapshot and the suspect one holds the loss
+// somewhere, so it is not taken for good.
 std::optional<GoodPoint> LastGoodOf(const Inventory& inventory, const Timeline& timeline) {
   const Turn turn = TurnOf(inventory, timeline);
   if (turn.last_good == nullptr) return std::nullopt;
-  if (turn.first_suspect != nullptr) {
-    return GoodPoint{timeline, turn.last_good->last_revision, turn.last_good->last_seen.to};
+  GoodPoint good{timeline, turn.last_good->last_revision, turn.last_good->last_seen.to};
+  if (turn.first_suspect == nullptr) {
+    const std::vector<Window> windows = FindWindows(inventory, timeline).windows;
+    if (windows.empty()) return std::nullopt;
+    good = {timeline, windows.back().last_revision, windows.back().to};
   }
-  const std::vector<Window> windows = FindWindows(inventory, timeline).windows;
-  if (windows.empty()) return std::nullopt;
-  return GoodPoint{timeline, windows.back().last_revision, windows.back().to};
+  // Nothing was ever written to a database at revision 1.
+  return good.revision > 1 ? std::optional(good) : std::nullopt;
 }
 
 std::string SuspectSnapshotText(const Object& snapshot) {
@@ -93,7 +95,7 @@ std::string WhyBaseIsDistrusted(const Inventory& inventory, const Timeline& time
 // The texts are those of agent/proofs.cc and agent/snapshot_job.cc, in every release.
 bool IsDisputed(const Object& snapshot) {
   const std::string& why = snapshot.suspect;
-  return why.starts_with("HashKV at revision ") ||
+  return why.starts_with("HashKV at revision ") || why == kCorruptAlarm ||
          (why.starts_with("revision ") && why.find(" is not what ") != std::string::npos);
 }
 
@@ -157,7 +159,7 @@ std::optional<Alarm> FindAlarm(const Inventory& inventory) {
     alarm.why = SuspectSnapshotText(*alarm.suspects.front());
     return alarm;
   }
-  if (!alarm.last_good.has_value()) return std::nullopt;  // there are no backups yet
+  if (!alarm.last_good.has_value()) return std::nullopt;  // there is nothing to lose yet
   alarm.why = fmt::format(
       "the cluster is suspect: its history broke, and the new timeline {} has no snapshot yet",
       timelines.back().Name());
@@ -195,6 +197,31 @@ std::string JudgeBreak(const Break& history_break, uint64_t cluster_id, std::str
   }
   return fmt::format("the cluster's history broke, and not by a restore of engram-keeper: {}",
                      history_break.why);
+}
+
+bool IsUnaccepted(const Inventory& inventory, const Timeline& timeline) {
+  return std::ranges::all_of(SnapshotsOf(inventory, timeline), [](const Object* snapshot) {
+    return !snapshot->suspect.empty() && !IsDistrusted(*snapshot);
+  });
+}
+
+std::set<std::string> OutlivedBy(const Inventory& inventory, const Timeline& timeline) {
+  std::set<std::string> names;
+  for (const Object& o : inventory.objects) {
+    if (o.timeline == timeline) names.insert(o.outlives.begin(), o.outlives.end());
+  }
+  return names;
+}
+
+void PutOutlivedTimelinesFirst(Inventory* inventory) {
+  std::vector<Timeline>& order = inventory->timelines;
+  // The oldest comes last, so it has the last word.
+  const std::vector<Timeline> newest_first(order.rbegin(), order.rend());
+  for (size_t i = 1; i < newest_first.size(); ++i) {
+    const std::set<std::string> outlived = OutlivedBy(*inventory, newest_first[i]);
+    std::stable_partition(std::ranges::find(order, newest_first[i]), order.end(),
+                          [&](const Timeline& other) { return outlived.contains(other.Name()); });
+  }
 }
 
 const Object* NewestSnapshot(const Inventory& inventory, const Timeline& timeline) {

@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -37,6 +38,9 @@ std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object);
 // Why a restore point of any timeline is suspect: it lies after the last good snapshot before a
 // suspect one, or only a distrusted snapshot leads to it. Empty: it is not.
 std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision);
+
+// The `suspect` of a snapshot from a member that the cluster itself has found to differ.
+inline constexpr std::string_view kCorruptAlarm = "the member that sent it has a CORRUPT alarm";
 
 // Whether a snapshot is suspect because it differs from another member's data: from the archive, an
 // earlier snapshot or a member's HashKV. Which side is wrong is not known.
@@ -78,6 +82,15 @@ std::string RestoreMark(uint64_t cluster_id, const Timeline& replaces);
 // ours made this cluster. A mark counts once: a restored cluster that is rolled back or restored by
 // other means still carries it.
 std::string JudgeBreak(const Break& history_break, uint64_t cluster_id, std::string_view mark);
+
+// Whether nothing but suspect snapshots, or none at all, vouch for a timeline.
+bool IsUnaccepted(const Inventory& inventory, const Timeline& timeline);
+
+// The names of the timelines that the snapshots of `timeline` say it has outlived.
+std::set<std::string> OutlivedBy(const Inventory& inventory, const Timeline& timeline);
+// Moves each timeline before the one that has outlived it, so that a wiped member or a rehearsal's
+// copy does not stay the current timeline.
+void PutOutlivedTimelinesFirst(Inventory* inventory);
 
 // A snapshot of a member that could not reach a quorum has a `strain` that begins with this text.
 inline constexpr std::string_view kNoQuorum = "taken without a quorum";

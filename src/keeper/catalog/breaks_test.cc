@@ -83,6 +83,16 @@ TEST(FindAlarm, GoesBackOverSeveralWipesToTheEndOfTheGoodTimeline) {
   EXPECT_EQ(good.revision, 15);
 }
 
+TEST(FindAlarm, NeverNamesAnEmptyDatabaseAsTheLastGoodPoint) {
+  Inventory inventory = Of({Full(0, 1, 100), Doubted(Full(0, 56, 200))});
+  EXPECT_FALSE(FindAlarm(inventory)->last_good.has_value());
+
+  inventory = Of({Full(1, 10, 50), OnTimeline(kSecond, Full(0, 1, 100)),
+                  OnTimeline(kSecond, Doubted(Full(0, 56, 200)))});
+  inventory.timelines = {kFirst, kSecond};
+  EXPECT_EQ(FindAlarm(inventory)->last_good->revision, 10);
+}
+
 TEST(FindAlarm, StandsUntilANewTimelineHasItsFirstSnapshot) {
   Inventory inventory = Of({Full(1, 10, 100), Doubted(Full(1, 20, 200))});
   inventory.timelines.push_back(kSecond);

@@ -160,6 +160,7 @@ struct Object {
   uint64_t key_count = 0;                  // kFull: live keys
   std::map<std::string, uint64_t>
       prefix_counts;  // kFull: live keys of each top-level prefix, "/registry/pods/"
+  std::map<std::string, uint64_t> leased_counts;  // kFull: those of them that have a lease
 
   // kFull: how values in it are encrypted at rest: "k8s:enc:aescbc:v1:key1:".
   Shared<std::set<std::string>> encryptions;
@@ -176,7 +177,10 @@ struct Object {
   bool pruned = false;            // removed on purpose; listed until the next checkpoint
 
   std::vector<Member> members;  // kFull
-  bool has_manifest = false;    // a store that lacks its manifest is damaged
+  // kFull: the names of timelines that began later than its own, on another cluster, while its own
+  // cluster went on. They are ordered before its timeline.
+  Shared<std::set<std::string>> outlives;
+  bool has_manifest = false;  // a store that lacks its manifest is damaged
   // kSegment: above 0, this is a block. It stands for so many consecutive segments of the roll-up
   // `container`, is fetched as one segment, and has no plain_sha256.
   uint32_t segments = 0;
@@ -218,7 +222,8 @@ struct Inventory {
   // How far each timeline's archive has been watched, also where nothing happened: at `second` the
   // newest revision was `first`.
   std::map<Timeline, std::pair<int64_t, Time>> watched;
-  // The order in which the timelines were first seen: the last one is the living one.
+  // The order in which the timelines were first seen, but for `outlives`: the last one is the
+  // living one.
   std::vector<Timeline> timelines;
   // By an object's first name: the time of the last pin, note or suspicion of it. The next one is
   // dated later, whatever its host's clock shows.

@@ -123,6 +123,8 @@ catalog::Object ReadObject(Fields& in, bool with_parts) {
   });
   o.key_count = in.Count("key_count", false);
   o.prefix_counts = in.Counts("prefix_counts");
+  o.leased_counts = in.Counts("leased_counts");
+  o.outlives = in.SetOfTexts("outlives", false);
   o.encryptions = in.SetOfTexts("encryptions", false);
   o.strain = in.Text("strain", false);
   o.suspect = in.Text("suspect", false);

@@ -70,6 +70,8 @@ json ObjectJson(const catalog::Object& o) {
   }
   Put(out, "key_count", o.key_count);
   Put(out, "prefix_counts", o.prefix_counts);
+  Put(out, "leased_counts", o.leased_counts);
+  Put(out, "outlives", o.outlives);
   Put(out, "encryptions", o.encryptions);
   Put(out, "strain", o.strain);
   Put(out, "suspect", o.suspect);

@@ -10,6 +10,7 @@
 
 #include "base/sha256.h"
 #include "base/status.h"
+#include "catalog/breaks.h"
 #include "ledger/checkpoint.h"
 #include "ledger/compact.h"
 #include "ledger/findings.h"
@@ -76,6 +77,7 @@ void SortByTimeline(Catalog* known) {
   for (const catalog::Timeline& timeline : timelines) began.emplace(timeline, Time::max());
   std::stable_sort(timelines.begin(), timelines.end(),
                    [&](const auto& a, const auto& b) { return began.at(a) < began.at(b); });
+  catalog::PutOutlivedTimelinesFirst(&known->inventory);
 
   std::map<catalog::Timeline, size_t> rank;
   for (const catalog::Timeline& timeline : timelines) rank.emplace(timeline, rank.size());

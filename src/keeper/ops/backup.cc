@@ -146,6 +146,9 @@ bool BundlePassed(const agent::BundleResult& taken) {
 
 absl::StatusOr<BackupResult> Backup(const Context& context, const BackupRequest& request) {
   ASSIGN_OR_RETURN(BackupResult result, TakeAndStoreSnapshot(context, request));
+  for (const std::string& line : result.taken.passed_over) {
+    context.messages.Warn("passed over " + text::Escape(line));
+  }
   result.outcome = WithExit(kUnreachable, result.outcome);
   if (!result.outcome.ok()) return result;
 

@@ -8,6 +8,7 @@
 
 #include "base/status.h"
 #include "capture/cluster.h"
+#include "capture/quorum.h"
 #include "maintenance/clock_watch.h"
 #include "ops/error.h"
 #include "ops/status.h"
@@ -73,7 +74,7 @@ void CheckMembers(repository::Environment env, const config::Cluster& cluster,
   const std::string what = "cluster " + cluster.name;
   const auto opened = repository::OpenCluster(env, cluster);
   if (!opened.ok()) return checks.Failed(what, base::Message(opened.status()));
-  const std::vector<capture::MemberState> members = (*opened)->Survey(kCheckTimeout);
+  const std::vector<capture::MemberState> members = (*opened)->SurveyQuorum(kCheckTimeout);
   size_t responding = 0;
   std::string version;
   for (const capture::MemberState& member : members) {
@@ -83,12 +84,15 @@ void CheckMembers(repository::Environment env, const config::Cluster& cluster,
     }
     ++responding;
     version = member.version;
+    if (absl::IsFailedPrecondition(member.quorum)) {
+      checks.Failed(what, fmt::format("{}: {}", member.endpoint, base::Message(member.quorum)));
+    }
     for (const std::string& error : member.errors)
       checks.Warning(what, fmt::format("{}: {}", member.endpoint, error));
   }
   if (responding == 0) return;
 
-  const auto chosen = capture::ChooseMember(members);
+  const auto chosen = capture::ChooseArchiveSource(members);
   if (!chosen.ok()) return checks.Failed(what, base::Message(chosen.status()));
   checks.Ok(what, fmt::format("{} of {} endpoints respond, etcd {}", responding, members.size(),
                               version));

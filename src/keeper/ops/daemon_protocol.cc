@@ -94,6 +94,7 @@ std::string EncodeResponse(const agent::BackupResult& result) {
   out["leader"] = result.member.leader;
   out["nanoseconds"] = result.received_in.count();
   out["yielded"] = result.yielded ? 1 : 0;
+  for (const std::string& line : result.passed_over) out["passed_over"].push_back({{"what", line}});
   return ResponseText(out);
 }
 
@@ -128,6 +129,9 @@ absl::StatusOr<agent::BackupResult> DecodeSnapshotResponse(std::string_view body
   ASSIGN_OR_RETURN(result.object, SpooledObjectOf(response));
   result.member.endpoint = response.Text("endpoint");
   result.member.member_id = response.Number<uint64_t>("member");
+  for (const ResponseFields& one : response.Elements("passed_over")) {
+    result.passed_over.push_back(one.Text("what"));
+  }
   result.member.leader = response.Number<uint64_t>("leader");
   return result;
 }

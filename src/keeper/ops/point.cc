@@ -74,10 +74,10 @@ std::optional<int64_t> UnchangedRevision(const Context& context,
   const std::vector<catalog::Window> windows = catalog::FindWindows(inventory, current).windows;
   if (windows.empty()) return std::nullopt;
   std::unique_ptr<capture::Cluster> opened;
-  const auto now = agent::AskCluster(context.env, context.cluster, &opened);
-  const bool unchanged =
-      now.ok() && now->quorum && now->revision == windows.back().last_revision &&
-      capture::WhyAnotherHistory(agent::MarkOf(inventory, current), *now).empty();
+  const capture::HistoryMark mark = agent::MarkOf(inventory, current);
+  const auto now = agent::AskCluster(context.env, context.cluster, mark, &opened);
+  const bool unchanged = now.ok() && now->quorum && now->revision == windows.back().last_revision &&
+                         capture::WhyAnotherHistory(mark, *now).empty();
   return unchanged ? std::optional(now->revision) : std::nullopt;
 }
 

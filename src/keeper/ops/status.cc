@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "agent/daemon_files.h"
+#include "agent/history.h"
 #include "agent/monitor.h"
 #include "base/status.h"
 #include "base/time_text.h"
@@ -80,12 +81,15 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
   const std::string& state_dir = context.config.state_dir;
   const agent::StateFile saved = SavedState(context.env, context.config, cluster);
   const catalog::Time now = context.env.clock.Wall();
+  const bool remembers = saved.timeline != catalog::Timeline();
+  const capture::HistoryMark expected =
+      agent::ExpectedMark(backups.inventory(), remembers ? std::optional(saved) : std::nullopt);
   std::unique_ptr<capture::Cluster> opened;
   const agent::Evidence evidence{
       .stores = agent::Summarize(cluster, backups.catalog(),
                                  agent::NamesOfUnopened(backups.stores()), now),
       .stores_read_in = read_in,
-      .cluster = agent::AskCluster(context.env, cluster, &opened),
+      .cluster = agent::AskCluster(context.env, cluster, expected, &opened),
       .daemon_problems = agent::LoadProblems(context.env, state_dir, cluster.name),
       .scheduled_drill = agent::LoadDrillRecord(context.env, state_dir, cluster.name).last,
       .clock = saved.clock};
@@ -100,6 +104,7 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
   if (result.stores.last_good.has_value()) {
     result.restore_last_good = RestoreCommandFor(context, *result.stores.last_good);
   }
+  if (evidence.cluster.ok()) result.passed_over = opened->PassedOver();
   result.mass_deletions = RecentMassDeletions(context, result);
   return result;
 }
@@ -114,6 +119,7 @@ nlohmann::json ToJson(const StatusResult& result) {
                         {"protected", verdict.Protected()},
                         {"suspect", verdict.suspect},
                         {"quorum", verdict.quorum},
+                        {"passed_over", result.passed_over},
                         {"mass_deletions", MassDeletionsJson(result.mass_deletions)},
                         {"retention", RetentionJson(result.retention_every, result.retention)}};
   if (verdict.rpo.has_value()) {

@@ -25,6 +25,8 @@ struct StatusResult {
   agent::RetentionRun retention;
   catalog::Time now{0};
   std::string restore_last_good;  // the shell command, if `stores.last_good` is set
+  // "ENDPOINT: WHY" for each endpoint that cannot be backed up from. No risk while others can.
+  std::vector<std::string> passed_over;
 
   struct MassDeletion {
     changes::MassDeletion alarm;

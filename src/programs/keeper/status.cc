@@ -78,6 +78,10 @@ int RunStatus(const Invocation& invocation) {
     rows.push_back(StatusRow(*status));
     json.push_back(ops::ToJson(*status));
     if (!status->verdict.Protected()) at_risk.push_back(cluster->name);
+    for (const std::string& line : status->passed_over) {
+      advice +=
+          fmt::format("\nEndpoint of {} passed over: {}\n", cluster->name, text::Escape(line));
+    }
     for (const auto& [alarm, undo] : status->mass_deletions) {
       advice += fmt::format("\nMASS DELETION in {}: {}. To get them back:\n  {}\n", cluster->name,
                             text::Escape(changes::AlarmText(alarm)), fmt::join(undo, "\n  "));

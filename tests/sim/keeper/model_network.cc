@@ -159,6 +159,9 @@ class ModelClient final : public client::Client {
                        const client::CallOptions&) override {
     RETURN_IF_ERROR(link_.Reach());
     if (method == client::kStatus.name) return Status(static_cast<pb::StatusResponse*>(response));
+    if (method == client::kMemberList.name) {
+      return MemberList(static_cast<pb::MemberListResponse*>(response));
+    }
     if (method == client::kAuthStatus.name) return link_.ReachQuorum();
     CHECK(method == client::kRange.name);
     if (!stale_reads_) RETURN_IF_ERROR(link_.ReachQuorum());
@@ -189,6 +192,17 @@ class ModelClient final : public client::Client {
     response->set_raftindex(link_.replica().raft_index);
     response->set_version("3.7.3");
     response->set_islearner(link_.condition() == Condition::kLearner);
+    return absl::OkStatus();
+  }
+
+  absl::Status MemberList(pb::MemberListResponse* response) const {
+    if (link_.condition() == Condition::kLearner) return NotForLearner();
+    for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
+      pb::Member& listed = *response->add_members();
+      listed.set_id(link_.cluster.member(i).id);
+      listed.add_clienturls(ModelEndpoints()[i]);
+      listed.set_islearner(link_.cluster.member(i).condition == Condition::kLearner);
+    }
     return absl::OkStatus();
   }
 

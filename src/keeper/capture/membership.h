@@ -1,0 +1,37 @@
+// Which endpoints are members of the cluster that is backed up. An equal cluster id proves nothing:
+// a first member that is wiped and restarted on its old flags founds an empty cluster with the same
+// cluster id and member id. Pure functions; any thread.
+//
+// `known` is the last known state of the cluster, read before the survey; it may be empty.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "capture/cluster.h"
+#include "capture/timeline.h"
+
+namespace capture {
+
+// What a member says of its history.
+HistoryMark MarkOf(const MemberState& member);
+
+// Whether `members` include a majority of the voters among `known`.
+bool HasMajorityOf(const std::vector<catalog::Member>& known,
+                   const std::vector<catalog::Member>& members);
+
+// Whether the best of the members that responded has only its own word for being the cluster.
+bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members);
+
+// A client URL of each known voter that has not responded and is not among the endpoints.
+// `tls_only`: those without encryption are left out.
+std::vector<std::string> UrlsOfOtherVoters(const HistoryMark& known,
+                                           const std::vector<MemberState>& members, bool tls_only);
+
+// Sets `quorum` of each member that must not be read to a FailedPrecondition that says why: it
+// belongs to another cluster than the best one does, or has a CORRUPT alarm while others have none.
+// Members that are not `configured` are removed, unless they have to stand in for an endpoint with
+// their cluster id.
+void PassOverStrangers(const HistoryMark& known, std::vector<MemberState>* members);
+
+}  // namespace capture
