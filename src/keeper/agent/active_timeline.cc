@@ -118,6 +118,7 @@ void ActiveTimeline::OnRevision(const capture::WholeRevision& revision, uint64_t
   const base::MutexLock lock(mutex_);
   if (std::exchange(archive_member_, member_id) != member_id) archive_rows_.Clear();
   archive_rows_.Append(number, revision.digest);
+  archive_rows_.checksums().Append(number, revision.put_crcs);
   state_.mark.revision = std::max(state_.mark.revision, number);
   if (state_.last_full.has_value()) {
     triggers_.OnRevision(*state_.last_full, number, revision.keys_added);
@@ -233,6 +234,7 @@ bool ActiveTimeline::WithArchiveWitness(absl::FunctionRef<bool(const Witness&)> 
 void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::string& auth_version) {
   const base::MutexLock lock(mutex_);
   state_.last_full = snapshot;
+  archive_rows_.checksums().ForgetThrough(snapshot.last_revision);
   state_.auth_version = auth_version;
   state_.history_break.reset();
   state_.mark.revision = std::max(state_.mark.revision, snapshot.last_revision);

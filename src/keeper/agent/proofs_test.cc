@@ -46,6 +46,48 @@ TEST(JudgeSnapshot, TheLastVoterThatDiffersFromAnotherMemberIsNoNewHistory) {
   }
 }
 
+// Compacted at 10, with a live row of revision 2 and one of 9; revision 11 is whole.
+capture::Full Compacted(uint32_t old_crc) {
+  capture::Full full{.member = {.member_id = 1}, .origin = {.voters = 3}};
+  full.examination.bounds.revision = 11;
+  full.examination.bounds.compact_revision = 10;
+  full.examination.rows.Append(11, {11});
+  full.examination.rows.checksums() = {.rows = {{2, old_crc}, {9, 90}, {11, 110}}, .through = 11};
+  return full;
+}
+
+TEST(JudgeSnapshot, ComparesTheRowsThatACompactionLeaves) {
+  capture::RowDigests previous;
+  previous.checksums() = {.rows = {{2, 20}, {3, 30}}, .through = 5};
+  capture::RowDigests archive;
+  for (uint8_t revision = 6; revision <= 11; ++revision) {
+    archive.Append(revision, {revision});
+    archive.checksums().Append(revision, {10U * revision});
+  }
+  const Witness of_previous{"f", 2, &previous};
+  const Witness of_archive{"archive", 3, &archive};
+  EXPECT_TRUE(JudgedBy(Compacted(20), {.witnesses = {of_archive, of_previous}}).Proven());
+  EXPECT_THAT(JudgedBy(Compacted(21), {.witnesses = {of_archive, of_previous}}).suspect,
+              testing::HasSubstr("revision 2 is not what f has"));
+
+  // Nobody else vouches for revision 2, and then for revision 9.
+  EXPECT_FALSE(JudgedBy(Compacted(21), {.witnesses = {of_archive}}).Proven());
+  EXPECT_FALSE(JudgedBy(Compacted(20), {.witnesses = {of_archive, {"f", 1, &previous}}}).Proven());
+  archive.Clear();
+  archive.Append(11, {11});
+  EXPECT_FALSE(JudgedBy(Compacted(20), {.witnesses = {of_archive, of_previous}}).Proven());
+
+  // A later snapshot need not have the row any more.
+  previous.checksums().through = 12;
+  EXPECT_EQ(JudgedBy(Compacted(20), {.witnesses = {of_previous}}).suspect, "");
+}
+
+TEST(JudgeSnapshot, DistrustsAMemberWithACorruptAlarm) {
+  capture::Full full = FromMemberOne(3);
+  full.member.corrupt = true;
+  EXPECT_TRUE(catalog::IsDisputed(JudgedBy(full, {})));
+}
+
 TEST(JudgeSnapshot, ComparesTheHashOfThePreviousSnapshot) {
   catalog::Object previous = catalog::Full(0, 2, 50);
   previous.proofs = {{.method = catalog::Proof::Method::kHashOfFile, .to = 2, .hash = 5}};

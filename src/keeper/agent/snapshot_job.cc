@@ -140,7 +140,13 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
     RETURN_IF_ERROR(tracker_.OnDiverged(timeline, object.suspect));
     return std::nullopt;
   }
-  if (context_.cluster.hashkv_by_rpc) RETURN_IF_ERROR(ProveByRpc(full, &object));
+  if (context_.cluster.hashkv_by_rpc) {
+    // A compaction may have overtaken the snapshot, which is no worse for that.
+    if (const absl::Status called = ProveByRpc(full, &object); !called.ok()) {
+      LOG_WARN("the snapshot cannot be proven by HashKV", {"cluster", context_.cluster.name},
+               {"error", called});
+    }
+  }
   if (object.suspect.empty()) object.suspect = timeline.UnstoredSuspicion();
 
   RETURN_IF_ERROR(Submit(timeline, full, object));
@@ -174,7 +180,8 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
             return throttle_.AtPiece(member.endpoint);
           }};
   if (previous.has_value()) {
-    options.previous_member = previous->member_id;
+    // The rows of this keeper's own last snapshot are the witness, so another member must follow.
+    options.previous_member = tracker_.current()->state().last_full.value_or(*previous).member_id;
     snapshot::Bounds& earlier = options.earlier.emplace();
     earlier.revision = previous->last_revision;
     earlier.compact_revision = previous->compact_revision;

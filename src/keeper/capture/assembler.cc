@@ -1,5 +1,6 @@
 #include "capture/assembler.h"
 
+#include "base/crc32c.h"
 #include "base/status.h"
 #include "mvcc/key_value.h"
 #include "proto/rpc.pb.h"
@@ -60,6 +61,7 @@ absl::Status Assembler::Complete(absl::FunctionRef<absl::Status(const WholeRevis
     const events::EventView view{.tombstone = event.tombstone, .key_value = event.key_value};
     ASSIGN_OR_RETURN(const std::string_view stored, StoredValue(view, &scratch));
     digester_.Add(event.tombstone, stored);
+    if (!event.tombstone) whole.put_crcs.push_back(base::Crc32c(0, stored));
     whole.view.events.push_back(view);
     whole.keys_added += int64_t{event.creates} - int64_t{event.tombstone};
   }

@@ -22,7 +22,8 @@ namespace capture {
 struct WholeRevision {
   events::RevisionView view;
   RowDigest digest;
-  int64_t keys_added = 0;  // created less deleted
+  int64_t keys_added = 0;          // created less deleted
+  std::vector<uint32_t> put_crcs;  // as in RowChecksums
 };
 
 class Assembler {

@@ -171,7 +171,8 @@ TEST(RowDigests, OfAnEmptyClusterAreLoadedToo) {
 
 TEST(RowDigests, AreLoadedAsTheyWereSavedAndDamageIsFound) {
   MemoryFiles files;
-  const RowDigests saved = Rows(5, {"a", "b", "c"});
+  RowDigests saved = Rows(5, {"a", "b", "c"});
+  saved.checksums().Append(7, {9, 8});
   ASSERT_OK(saved.Save(files, "/rows", "full 7"));
   std::string source;
   ASSERT_OK_AND_ASSIGN(const RowDigests loaded, RowDigests::Load(files, "/rows", &source));
@@ -179,6 +180,8 @@ TEST(RowDigests, AreLoadedAsTheyWereSavedAndDamageIsFound) {
   EXPECT_EQ(loaded.first(), 5);
   EXPECT_EQ(loaded.last(), 7);
   EXPECT_EQ(loaded.at(6), saved.at(6));
+  EXPECT_EQ(loaded.checksums().rows, (std::vector<RowChecksums::Row>{{7, 8}, {7, 9}}));
+  EXPECT_TRUE(loaded.checksums().Covers(7) && !loaded.checksums().Covers(6));
   const std::string whole = *files.Contents("/rows");
   for (size_t at = 0; at < whole.size(); ++at) {
     std::string flipped = whole;

@@ -1,9 +1,11 @@
 #include "capture/examine.h"
 
+#include <algorithm>
 #include <future>
 #include <string>
 #include <unordered_map>
 
+#include "base/crc32c.h"
 #include "base/status.h"
 #include "bolt/db.h"
 #include "bolt/tx.h"
@@ -84,11 +86,15 @@ absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
       }));
   window.Close();
   out->key_count = live.size();
+  RowChecksums& checksums = out->rows.checksums();
+  checksums.through = out->bounds.revision;
   for (const auto& [key, stored] : live) {
     CountPrefix(key, out);
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
+    checksums.rows.push_back({kv.mod_revision, base::Crc32c(0, stored)});
     text::AddEncryptionPrefix(kv.value, &out->encryptions);
   }
+  std::ranges::sort(checksums.rows);
   return absl::OkStatus();
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <array>
+#include <compare>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -31,6 +32,25 @@ class RowDigester {
   base::Sha256Stream rows_;
 };
 
+// A checksum for each key's value by itself. A compaction leaves no revision whole, but it leaves
+// the live rows, and each of them must be in every other delivery that covers its revision.
+struct RowChecksums {
+  struct Row {
+    int64_t revision = 0;
+    uint32_t crc = 0;  // CRC-32C of the stored bytes
+    friend auto operator<=>(const Row&, const Row&) = default;
+  };
+  // Sorted. Of the revisions in (after, through], at least the rows that were live at `through`.
+  std::vector<Row> rows;
+  int64_t after = 0;
+  int64_t through = 0;
+
+  // The puts of the next revision. One that does not follow the last begins anew.
+  void Append(int64_t revision, std::vector<uint32_t> crcs);
+  void ForgetThrough(int64_t revision);
+  bool Covers(int64_t revision) const { return after < revision && revision <= through; }
+};
+
 // What was delivered of a range of revisions without a gap.
 class RowDigests {
  public:
@@ -39,7 +59,7 @@ class RowDigests {
 
   // The next revision. One that does not follow the last begins anew.
   void Append(int64_t revision, const RowDigest& digest);
-  void Clear() { digests_.clear(); }
+  void Clear() { *this = {}; }
   bool empty() const { return digests_.empty(); }
   int64_t first() const { return first_; }
   int64_t last() const { return first_ + static_cast<int64_t>(digests_.size()) - 1; }
@@ -47,6 +67,9 @@ class RowDigests {
   const RowDigest& at(int64_t revision) const {
     return digests_[static_cast<size_t>(revision - first_)];
   }
+
+  RowChecksums& checksums() { return checksums_; }
+  const RowChecksums& checksums() const { return checksums_; }
 
   // How the revisions that both have, above `after`, compare.
   struct Comparison {
@@ -65,6 +88,7 @@ class RowDigests {
  private:
   int64_t first_ = 0;
   std::vector<RowDigest> digests_;
+  RowChecksums checksums_;
 };
 
 }  // namespace capture

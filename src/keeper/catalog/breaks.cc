@@ -7,6 +7,7 @@
 
 #include "catalog/coverage.h"
 #include "catalog/plan.h"
+#include "catalog/timetable.h"
 #include "catalog/windows.h"
 
 namespace catalog {
@@ -47,8 +48,16 @@ Turn TurnOf(const Inventory& inventory, const Timeline& timeline) {
   return turn;
 }
 
+// Whether a timeline is suspect only because snapshots of its members differ.
+bool OnlySnapshotsDisagree(const Inventory& inventory, const Timeline& timeline) {
+  return std::ranges::all_of(SnapshotsOf(inventory, timeline), [](const Object* snapshot) {
+    return snapshot->suspect.empty() || IsDistrusted(*snapshot) ||
+           (IsDisputed(*snapshot) && snapshot->suspect.find("the archive") == std::string::npos);
+  });
+}
+
 // After a loss of keys, the archive between the good snapshot and the suspect one holds the loss
-// somewhere, so it is not taken for good.
+// somewhere, so it is not taken for good. One member's wrong value does not spoil it.
 std::optional<GoodPoint> LastGoodOf(const Inventory& inventory, const Timeline& timeline) {
   const Turn turn = TurnOf(inventory, timeline);
   if (turn.last_good == nullptr) return std::nullopt;
@@ -57,6 +66,13 @@ std::optional<GoodPoint> LastGoodOf(const Inventory& inventory, const Timeline& 
     const std::vector<Window> windows = FindWindows(inventory, timeline).windows;
     if (windows.empty()) return std::nullopt;
     good = {timeline, windows.back().last_revision, windows.back().to};
+  } else if (OnlySnapshotsDisagree(inventory, timeline)) {
+    const int64_t reach =
+        Restorable({&turn.last_good, 1}, Archived(PartsOf(inventory, timeline).segments))
+            .back()
+            .last;
+    if (reach > good.revision)
+      good = {timeline, reach, Timetable(inventory, timeline).Of(reach).to};
   }
   // Nothing was ever written to a database at revision 1.
   return good.revision > 1 ? std::optional(good) : std::nullopt;

@@ -83,6 +83,14 @@ TEST(FindAlarm, GoesBackOverSeveralWipesToTheEndOfTheGoodTimeline) {
   EXPECT_EQ(good.revision, 15);
 }
 
+TEST(FindAlarm, FollowsTheArchiveWhereOnlyOneMembersSnapshotIsInDoubt) {
+  Inventory inventory = Of({Full(1, 10, 100), Segment(11, 25, 101, 250), Full(1, 20, 200)});
+  inventory.objects.back().suspect = "revision 2 is not what full-10-100 has";
+  EXPECT_EQ(FindAlarm(inventory)->last_good->revision, 25);
+  inventory.objects.back().suspect = "revision 12 is not what the archive has";
+  EXPECT_EQ(FindAlarm(inventory)->last_good->revision, 10);
+}
+
 TEST(FindAlarm, NeverNamesAnEmptyDatabaseAsTheLastGoodPoint) {
   Inventory inventory = Of({Full(0, 1, 100), Doubted(Full(0, 56, 200))});
   EXPECT_FALSE(FindAlarm(inventory)->last_good.has_value());
