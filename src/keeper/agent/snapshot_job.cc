@@ -231,6 +231,7 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
   object.kubernetes_version = kubernetes_version_();
   object.key_count = examination.key_count;
   object.prefix_counts = examination.prefix_counts;
+  object.leased_counts = examination.leased_counts;
   object.encryptions = examination.encryptions;
   object.strain = full.member.quorum.ok()
                       ? download.strain

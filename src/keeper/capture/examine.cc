@@ -23,17 +23,12 @@ constexpr size_t kPrefixesMax = 1000;
 constexpr size_t kPrefixBytesMax = 128;
 constexpr std::string_view kOtherPrefixes = "(other)";
 
-void CountPrefix(std::string_view key, Examination* out) {
-  const std::string_view top = TopPrefix(key);
-  const std::string prefix(top.size() <= kPrefixBytesMax ? top : kOtherPrefixes);
-  const auto at = out->prefix_counts.find(prefix);
-  if (at != out->prefix_counts.end()) {
-    ++at->second;
-  } else if (out->prefix_counts.size() < kPrefixesMax) {
-    out->prefix_counts[prefix] = 1;
-  } else {
-    ++out->prefix_counts[std::string(kOtherPrefixes)];
-  }
+void CountPrefix(std::string_view key, bool leased, Examination* out) {
+  std::string prefix(TopPrefix(key));
+  const bool fits = out->prefix_counts.size() < kPrefixesMax || out->prefix_counts.contains(prefix);
+  if (!fits || prefix.size() > kPrefixBytesMax) prefix = kOtherPrefixes;
+  ++out->prefix_counts[prefix];
+  if (leased) ++out->leased_counts[prefix];
 }
 
 // Walks the rows in order and gives each revision of the window its digest.
@@ -89,8 +84,8 @@ absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
   RowChecksums& checksums = out->rows.checksums();
   checksums.through = out->bounds.revision;
   for (const auto& [key, stored] : live) {
-    CountPrefix(key, out);
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
+    CountPrefix(key, kv.lease != 0, out);
     checksums.rows.push_back({kv.mod_revision, base::Crc32c(0, stored)});
     text::AddEncryptionPrefix(kv.value, &out->encryptions);
   }

@@ -23,6 +23,7 @@ struct Examination {
   std::string storage_version;
   uint64_t key_count = 0;                         // live keys
   std::map<std::string, uint64_t> prefix_counts;  // of each top-level prefix
+  std::map<std::string, uint64_t> leased_counts;  // those of them that have a lease
   RowDigests rows;                                // of (compact revision, revision]
   // How values of Kubernetes say that they are encrypted: "k8s:enc:aescbc:v1:key1:".
   std::set<std::string> encryptions;

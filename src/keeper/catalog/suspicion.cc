@@ -1,8 +1,13 @@
 #include "catalog/suspicion.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
+#include <map>
+#include <optional>
+#include <span>
+#include <string_view>
 #include <vector>
 
 namespace catalog {
@@ -12,24 +17,61 @@ namespace {
 // long.
 constexpr char kUncountedPrefixes[] = "(other)";
 
-uint64_t CountOf(const Object& full, const std::string& prefix) {
-  const auto found = full.prefix_counts.find(prefix);
-  return found == full.prefix_counts.end() ? 0 : found->second;
+// Kubernetes deletes these when they are old, so they are not even part of the total.
+constexpr std::string_view kExpiringResources[] = {
+    "certificatesigningrequests", "events", "leases", "masterleases", "peerserverleases",
+    "podcertificaterequests"};
+// No controller deletes these in bulk. Any other resource, custom ones too, may be emptied by one.
+constexpr std::string_view kLastingResources[] = {"apiextensions.k8s.io",
+                                                  "clusterrolebindings",
+                                                  "clusterroles",
+                                                  "configmaps",
+                                                  "daemonsets",
+                                                  "deployments",
+                                                  "namespaces",
+                                                  "persistentvolumeclaims",
+                                                  "persistentvolumes",
+                                                  "rolebindings",
+                                                  "roles",
+                                                  "secrets",
+                                                  "serviceaccounts",
+                                                  "services",
+                                                  "statefulsets"};
+
+// "pods" of "/registry/pods/"; none for a prefix that is not Kubernetes'.
+std::optional<std::string_view> ResourceOfPrefix(std::string_view prefix) {
+  for (const std::string_view root : {"/registry/", "/kubernetes.io/"}) {
+    if (prefix.size() <= root.size() || !prefix.starts_with(root)) continue;
+    return prefix.substr(root.size(), prefix.size() - root.size() - 1);
+  }
+  return std::nullopt;
 }
 
-// All keys but those that expire by themselves.
-uint64_t LastingKeys(const Object& full, const SuspicionLimits& limits) {
-  uint64_t expiring = 0;
-  for (const std::string& prefix : limits.expiring) expiring += CountOf(full, prefix);
-  return full.key_count - std::min(full.key_count, expiring);
+bool IsAmong(std::span<const std::string_view> resources, std::optional<std::string_view> one) {
+  return std::ranges::find(resources, one) != resources.end();
+}
+
+uint64_t CountIn(const std::map<std::string, uint64_t>& counts, const std::string& prefix) {
+  const auto found = counts.find(prefix);
+  return found == counts.end() ? 0 : found->second;
 }
 
 bool LostShare(uint64_t before, uint64_t now, double share) {
-  return now<before&& static_cast<double>(before - now)> share * static_cast<double>(before);
+  return before > now && static_cast<double>(before - now) > share * static_cast<double>(before);
 }
 
 std::string Lost(const std::string& what, uint64_t before, uint64_t now) {
   return fmt::format("{}: {} keys of {} are gone", what, before - now, before);
+}
+
+// The keys of a snapshot, but for the expiring resources and the `leased` keys.
+uint64_t LastingKeys(const Object& full, const std::map<std::string, uint64_t>& leased) {
+  uint64_t expiring = 0;
+  for (const auto& [prefix, count] : full.prefix_counts) {
+    expiring +=
+        IsAmong(kExpiringResources, ResourceOfPrefix(prefix)) ? count : CountIn(leased, prefix);
+  }
+  return full.key_count - std::min(full.key_count, expiring);
 }
 
 }  // namespace
@@ -37,16 +79,25 @@ std::string Lost(const std::string& what, uint64_t before, uint64_t now) {
 std::string Suspicion(const Object& before, const Object& full, const SuspicionLimits& limits) {
   if (before.timeline != full.timeline || before.last_revision > full.last_revision) return "";
   std::vector<std::string> reasons;
-  const uint64_t keys_before = LastingKeys(before, limits);
-  const uint64_t keys_now = LastingKeys(full, limits);
-  if (keys_before >= limits.keys_min && LostShare(keys_before, keys_now, limits.share)) {
-    reasons.push_back(Lost("in all", keys_before, keys_now));
-  }
-  for (const auto& [prefix, count] : before.prefix_counts) {
-    if (limits.expiring.contains(prefix) || prefix == kUncountedPrefixes) continue;
-    const uint64_t now = CountOf(full, prefix);
+  const uint64_t keys_before = LastingKeys(before, before.leased_counts);
+  // Earlier releases did not count leased keys, which must then be counted on both sides.
+  const auto& leased_now = before.leased_counts.empty() ? before.leased_counts : full.leased_counts;
+  const uint64_t keys_now = LastingKeys(full, leased_now);
+  const bool most =
+      keys_before >= limits.keys_min && LostShare(keys_before, keys_now, limits.share);
+  if (most) reasons.push_back(Lost("in all", keys_before, keys_now));
+
+  for (const auto& [prefix, all] : before.prefix_counts) {
+    const std::optional<std::string_view> resource = ResourceOfPrefix(prefix);
+    if (prefix == kUncountedPrefixes || IsAmong(kExpiringResources, resource)) continue;
+    // Such a prefix raises no alarm, but says where the keys went.
+    if (!most && resource.has_value() && !IsAmong(kLastingResources, resource)) continue;
+    const uint64_t count = all - std::min(all, CountIn(before.leased_counts, prefix));
+    const uint64_t now = CountIn(full.prefix_counts, prefix);
     // Which prefixes are counted apart differs from one snapshot to the next.
-    if (now == 0 && CountOf(full, kUncountedPrefixes) >= limits.vanished_keys_min) continue;
+    if (now == 0 && CountIn(full.prefix_counts, kUncountedPrefixes) >= limits.vanished_keys_min) {
+      continue;
+    }
     if (now == 0 && count >= limits.vanished_keys_min) {
       reasons.push_back(fmt::format("{}: all {} keys are gone", prefix, count));
     } else if (count >= limits.prefix_keys_min && LostShare(count, now, limits.share)) {
@@ -55,13 +106,11 @@ std::string Suspicion(const Object& before, const Object& full, const SuspicionL
   }
   // More than a few prefixes tell no more than their number does.
   constexpr size_t kNamed = 5;
-  std::string text;
-  for (size_t i = 0; i < std::min(reasons.size(), kNamed); ++i) {
-    text += (i == 0 ? "" : "; ") + reasons[i];
+  if (const size_t count = reasons.size(); count > kNamed) {
+    reasons.resize(kNamed);
+    reasons.push_back(fmt::format("and {} more prefixes", count - kNamed));
   }
-  if (reasons.size() > kNamed)
-    text += fmt::format("; and {} more prefixes", reasons.size() - kNamed);
-  return text;
+  return fmt::format("{}", fmt::join(reasons, "; "));
 }
 
 }  // namespace catalog

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <cstdint>
-#include <set>
 #include <string>
 
 #include "catalog/inventory.h"
@@ -19,13 +18,11 @@ struct SuspicionLimits {
   // A prefix that had at least so many keys and has none now is suspect; smaller ones come and go
   // with the last object of a kind (one CRD, three CSRs).
   uint64_t vanished_keys_min = 10;
-  // Prefixes that empty themselves by lease expiry, and so say nothing. They are left out of the
-  // total as well, or a quiet night would stop retention.
-  std::set<std::string> expiring = {"/registry/events/"};
 };
 
 // Why `full` is suspect as the successor of `before`, for people; empty: it is not. Fulls of
-// different timelines are never compared, nor is an older one with its successor.
+// different timelines are never compared, nor is an older one with its successor. Keys with a
+// lease, and what Kubernetes cleans up by itself, are no loss.
 std::string Suspicion(const Object& before, const Object& full, const SuspicionLimits& limits = {});
 
 }  // namespace catalog

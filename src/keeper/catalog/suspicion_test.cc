@@ -36,11 +36,12 @@ TEST(Suspicion, MoreThanHalfOfAllKeys) {
 }
 
 TEST(Suspicion, MoreThanHalfOfALargePrefix) {
-  const Object before = With(10, {{"/registry/pods/", 100}, {"/registry/big/", 5000}});
-  EXPECT_EQ(Suspicion(before, With(20, {{"/registry/pods/", 49}, {"/registry/big/", 5000}})),
-            "/registry/pods/: 51 keys of 100 are gone");
-  const Object smaller = With(10, {{"/registry/pods/", 99}, {"/registry/big/", 5000}});
-  EXPECT_EQ(Suspicion(smaller, With(20, {{"/registry/pods/", 40}, {"/registry/big/", 5000}})), "");
+  const Object before = With(10, {{"/registry/secrets/", 100}, {"/registry/big/", 5000}});
+  EXPECT_EQ(Suspicion(before, With(20, {{"/registry/secrets/", 49}, {"/registry/big/", 5000}})),
+            "/registry/secrets/: 51 keys of 100 are gone");
+  const Object smaller = With(10, {{"/registry/secrets/", 99}, {"/registry/big/", 5000}});
+  EXPECT_EQ(Suspicion(smaller, With(20, {{"/registry/secrets/", 40}, {"/registry/big/", 5000}})),
+            "");
 }
 
 TEST(Suspicion, AWholePrefixGoneUnlessItWasSmall) {
@@ -53,6 +54,32 @@ TEST(Suspicion, WhatExpiresByItselfSaysNothing) {
   EXPECT_EQ(Suspicion(before, With(20, {{"/registry/pods/", 50}})), "");
   EXPECT_THAT(Suspicion(before, With(20, {{"/registry/events/", 9000}, {"/registry/pods/", 5}})),
               HasSubstr("in all: 45 keys of 50"));
+}
+
+TEST(Suspicion, WhatKubernetesCleansUpSaysNothing) {
+  const Object now = With(20, {{"/registry/configmaps/", 300}});
+  for (const char* prefix : {"/registry/certificatesigningrequests/", "/registry/jobs/",
+                             "/registry/pods/", "/registry/argoproj.io/", "/kubernetes.io/jobs/"}) {
+    EXPECT_EQ(Suspicion(With(10, {{"/registry/configmaps/", 300}, {prefix, 200}}), now), "");
+  }
+  EXPECT_EQ(Suspicion(With(10, {{"/registry/configmaps/", 300},
+                                {"/registry/certificatesigningrequests/", 5000}}),
+                      now),
+            "");
+  EXPECT_EQ(Suspicion(With(10, {{"/registry/configmaps/", 300}, {"/registry/pods/", 900}}), now),
+            "in all: 900 keys of 1200 are gone; /registry/pods/: all 900 keys are gone");
+}
+
+TEST(Suspicion, KeysWithALeaseAreNoLossAndHideNone) {
+  Object before = With(10, {{"locks/", 500}, {"data/", 50}});
+  before.leased_counts = {{"locks/", 500}};
+  EXPECT_EQ(Suspicion(before, With(20, {{"data/", 50}})), "");
+
+  Object now = With(20, {{"locks/", 500}, {"data/", 5}});
+  now.leased_counts = before.leased_counts;
+  EXPECT_EQ(Suspicion(before, now), "in all: 45 keys of 50 are gone");
+  before.leased_counts.clear();  // as an earlier release recorded it
+  EXPECT_EQ(Suspicion(before, now), "");
 }
 
 TEST(Suspicion, APrefixThatIsNoLongerCountedApartIsNotGone) {
