@@ -20,6 +20,7 @@ struct View {
   TimelineWindows windows;
   Parts parts;
   std::vector<Range> archived;
+  std::optional<Time> as_of;
 };
 
 View Look(const Inventory& inventory, const Timeline& timeline, bool living) {
@@ -89,10 +90,21 @@ void CountBytes(RestorePoint* point) {
   if (point->refine && !fetched) point->bytes_to_fetch += point->refine->segment->stored_bytes;
 }
 
+const Object* BaseOf(const View& view, int64_t revision) {
+  const Object* any = ChooseBase(view.parts, view.archived, revision);
+  if (!view.as_of.has_value()) return any;
+  Parts by_then{.fulls = view.parts.fulls};
+  std::erase_if(by_then.fulls, [&](const Object* full) {
+    return SeenOf(*full).from > *view.as_of || !full->suspect.empty();
+  });
+  const Object* earlier = ChooseBase(by_then, view.archived, revision);
+  return earlier != nullptr ? earlier : any;
+}
+
 // `revision` lies in a window.
 RestorePoint MakePoint(const View& view, int64_t revision) {
   RestorePoint point{.timeline = view.timeline, .revision = revision, .possibly = revision};
-  point.base = ChooseBase(view.parts, view.archived, revision);
+  point.base = BaseOf(view, revision);
   CHECK(point.base != nullptr);
   point.base_is_above = point.base->last_revision > revision;
   if (point.base->last_revision < revision) {
@@ -230,7 +242,7 @@ const Object* ChooseBase(const Parts& parts, const std::vector<Range>& archived,
 }
 
 absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
-                           std::optional<Timeline> timeline) {
+                           std::optional<Timeline> timeline, std::optional<Time> as_of) {
   const std::vector<Timeline> timelines = TimelinesOf(inventory);
   if (timelines.empty()) return NothingToRestore(inventory);
   if (timeline && std::find(timelines.begin(), timelines.end(), *timeline) == timelines.end()) {
@@ -241,7 +253,8 @@ absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
   if (!timeline) {
     timeline = time != nullptr ? LivingAt(inventory, timelines, *time) : timelines.back();
   }
-  const View view = Look(inventory, *timeline, *timeline == timelines.back());
+  View view = Look(inventory, *timeline, *timeline == timelines.back());
+  view.as_of = time != nullptr ? *time : as_of;
   if (time != nullptr) return FindTime(view, *time);
   if (const int64_t* revision = std::get_if<int64_t>(&target)) return FindRevision(view, *revision);
   if (view.windows.windows.empty()) return NothingToRestore(inventory);

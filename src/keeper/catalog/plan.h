@@ -68,8 +68,11 @@ using Found = std::variant<RestorePoint, InHole>;
 // Without a timeline: for a moment the one that was living then, else the one living now.
 // NotFound: nothing can be restored at all (or there is no such timeline). OutOfRange: the target
 // never was, is older than the backups or newer than what is known; the text says what there is.
+// Users and roles change without a revision, so a time is restored from a snapshot that was taken
+// by then, if one leads to it. `as_of` gives a revision such a time.
 absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
-                           std::optional<Timeline> timeline = std::nullopt);
+                           std::optional<Timeline> timeline = std::nullopt,
+                           std::optional<Time> as_of = std::nullopt);
 
 // The full from which `target` is restored with the least: the nearest below from which segments
 // lead to it; else the nearest above that holds it. A suspect full serves only where no other

@@ -32,6 +32,16 @@ InHole HoleOf(const Inventory& inventory, const Target& target) {
   return std::get<InHole>(*found);
 }
 
+TEST(Find, TakesUsersAndRolesFromASnapshotOfThatTime) {
+  const Inventory quiet = Of({Full(1, 10, 100), Full(1, 10, 200), Full(1, 10, 300)});
+  EXPECT_EQ(PointOf(quiet, At(250)).base->name, "full-10-200");
+  EXPECT_EQ(PointOf(quiet, int64_t{10}).base->name, "full-10-300");
+
+  const Inventory archived = Of({Full(1, 5, 100), Segment(6, 10, 101, 110), Full(1, 10, 300)});
+  EXPECT_EQ(PointOf(archived, At(250)).base->name, "full-5-100");
+  EXPECT_EQ(PointOf(archived, At(300)).base->name, "full-10-300");
+}
+
 // Two fulls with segments between and after them, one a second.
 Inventory Plain() {
   Inventory inventory = Of({Full(5, 10, 110), Segment(8, 20, 108, 120), Segment(21, 30, 121, 130),

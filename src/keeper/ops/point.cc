@@ -196,7 +196,7 @@ absl::StatusOr<catalog::Found> RefineByTime(const Context& context, const Backup
 
   absl::StatusOr<catalog::Found> found = catalog::Found(coarse);
   if (certainly > coarse.revision)
-    found = catalog::Find(backups.inventory(), certainly, coarse.timeline);
+    found = catalog::Find(backups.inventory(), certainly, coarse.timeline, time);
   if (!found.ok()) return WithExit(kGap, found.status());
   if (auto* fine = std::get_if<catalog::RestorePoint>(&*found)) {
     fine->possibly = std::max(possibly, fine->revision);
