@@ -33,7 +33,7 @@ ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& 
   coverage_.Submitted(std::string(kBacklog));
   CoverLocked(state_.watched_at);
   if (state_.last_full.has_value() && !catalog::TakenWithoutQuorum(*state_.last_full)) {
-    CoverLocked(state_.last_full->last_seen.to);
+    CoverLocked(state_.last_full->last_seen.from);
   }
 }
 
@@ -240,7 +240,7 @@ void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::stri
   state_.mark.revision = std::max(state_.mark.revision, snapshot.last_revision);
   SettleCoverageLocked();
   coverage_.Submitted(snapshot.name);
-  if (!catalog::TakenWithoutQuorum(snapshot)) CoverLocked(snapshot.last_seen.to);
+  if (!catalog::TakenWithoutQuorum(snapshot)) CoverLocked(snapshot.last_seen.from);
 }
 
 void ActiveTimeline::CoverLocked(catalog::Time at) {

@@ -191,6 +191,7 @@ class Archiver::Session {
     if (!newest.ok()) {
       return Failed(fmt::format("{}: {}", source_.endpoint, client::ErrorText(newest.status())));
     }
+    member_lag_ = s_.clock.Monotonic() - asked.steady;
     const int64_t delivered = assembler_.next_revision() - 1;
     if (*newest < std::max(delivered, options_.position.revision)) {
       return Failed(fmt::format("{}: the revision fell to {}", source_.endpoint, *newest));
@@ -258,13 +259,14 @@ class Archiver::Session {
     return std::nullopt;
   }
 
-  // Finds the latest time at which the next revision was not there yet. That is `seen` only if the
-  // watch is known to keep up: else what comes next may have been there long before.
+  // Finds the latest time at which the next revision was not there yet. That is `seen`, less the
+  // member's own lag, only if the watch is known to keep up: else what comes next may have been
+  // there long before.
   void DateNextRevision(const base::Instant& now, base::Duration seen) {
     const int64_t next = assembler_.next_revision();
     const bool lags = !owed_.empty() && owed_.back().revision >= next;
     if (!lags && now.steady - progress_asked_ <= kMeasurementLasts) {
-      not_yet_seen_ = seen;
+      not_yet_seen_ = std::max(not_yet_seen_, seen - member_lag_);
       return;
     }
     for (const Owed& owed : owed_) {
@@ -423,6 +425,8 @@ class Archiver::Session {
   base::Instant heard_;             // when the clocks were last compared
   base::Duration stream_heard_{0};  // when the stream last sent events, or owed none
   base::Duration progress_asked_{0};
+  base::Duration member_lag_{
+      0};  // behind the quorum, at most: what its last linearizable read took
   struct Owed {
     int64_t revision = 0;     // that the quorum had
     base::Duration asked{0};  // by the steady clock

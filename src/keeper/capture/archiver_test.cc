@@ -43,12 +43,14 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
     absl::Status CallRaw(std::string_view method, const Message&, Message* response,
                          const client::CallOptions&) override {
       if (method == client::kMemberList.name) return absl::OkStatus();
+      const int64_t revision = test.revision_;
+      if (method == client::kRange.name) test.Lag();
       etcdserverpb::ResponseHeader* const header =
           method == client::kStatus.name
               ? static_cast<etcdserverpb::StatusResponse*>(response)->mutable_header()
               : static_cast<etcdserverpb::RangeResponse*>(response)->mutable_header();
       header->set_cluster_id(1);
-      header->set_revision(test.revision_);
+      header->set_revision(revision);
       return absl::OkStatus();
     }
     absl::StatusOr<std::unique_ptr<client::Stream>> OpenStream(
@@ -108,6 +110,13 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
     written_[++revision_] = now_;
     now_ += seconds(1);
   }
+  // A member that applies each write `lag_` seconds late takes that long for a linearizable read.
+  void Lag() {
+    for (int i = 0; i < lag_; ++i) {
+      Write();
+      released_ = std::max(released_, revision_ - lag_);
+    }
+  }
   void Archive() {
     for (int i = 0; i < 3; ++i) ASSERT_FALSE(archiver_->Step().has_value());
   }
@@ -116,6 +125,7 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
   int64_t revision_ = 1;
   int64_t released_ = 1;
   int64_t sent_ = 1;
+  int lag_ = 0;
   std::map<int64_t, base::Duration> written_;
   base::Duration complete_at_{0};
   base::Duration covered_at_ = now_;
@@ -149,6 +159,18 @@ TEST_F(SlowWatchTest, AWatchThatKeepsUpIsCoveredWithEverySegment) {
     Archive();
     ASSERT_LE(now_ - covered_at_, std::chrono::milliseconds(2200)) << "step " << i;
   }
+}
+
+TEST_F(SlowWatchTest, AMemberThatLagsBehindItsLeaderCoversNothingLater) {
+  lag_ = 4;
+  for (int i = 0; i < 40; ++i) {
+    Write();
+    released_ = std::max(released_, revision_ - lag_);
+    Archive();
+    while (sent_ < released_) Archive();
+    ASSERT_LE(covered_at_, written_.at(sent_ + 1) + seconds(1)) << "step " << i;
+  }
+  EXPECT_GT(covered_at_, now_ - seconds(20)) << "yet it moves on";
 }
 
 TEST_F(SlowWatchTest, WhatQueuedUpDuringAPauseIsNotTakenForNew) {
