@@ -7,6 +7,8 @@
 
 #include "base/log.h"
 #include "base/status.h"
+#include "catalog/coverage.h"
+#include "catalog/windows.h"
 
 namespace agent {
 namespace {
@@ -14,6 +16,12 @@ namespace {
 // So often a watch may fail to send one and the same revision before a snapshot takes its place.
 constexpr int kGapAttemptsMax = 3;
 constexpr base::Duration kArchiveRetryAfter = std::chrono::seconds(1);
+
+bool CanRestore(const catalog::Inventory& stored, const catalog::Hole& gap) {
+  const catalog::Parts parts = catalog::PartsOf(stored, gap.timeline);
+  return catalog::Covers(catalog::Restorable(parts.fulls, catalog::Archived(parts.segments)),
+                         {.first = gap.first_revision, .last = gap.last_revision});
+}
 
 }  // namespace
 
@@ -119,6 +127,13 @@ absl::Status ArchiveJob::CloseGap(bool past_snapshot) {
       past_snapshot ? snapshot.last_revision : snapshot.compact_revision, snapshot);
   tracker_.Save();
   if (!gap.has_value()) return absl::OkStatus();
+  // Where the stores cannot say that another keeper has it, it counts as lost.
+  if (const auto stored = tracker_.ObserveStores(); stored.ok() && CanRestore(*stored, *gap)) {
+    LOG_INFO("revisions were compacted before this keeper saw them, but the stores have them",
+             {"cluster", context_.cluster.name}, {"first", gap->first_revision},
+             {"last", gap->last_revision});
+    return absl::OkStatus();
+  }
   ++gaps_;
   LOG_ERROR("revisions were lost: compacted before they were archived",
             {"cluster", context_.cluster.name}, {"first", gap->first_revision},

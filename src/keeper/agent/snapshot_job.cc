@@ -22,6 +22,8 @@ namespace {
 
 constexpr std::string_view kSealedName = "full.sealed";
 constexpr base::Duration kSnapshotRetryAfter = std::chrono::seconds(10);
+// Doubled each time, up to half the interval of snapshots.
+constexpr base::Duration kNoRoomPause = std::chrono::minutes(1);
 // AuthStatus costs the cluster a raft entry.
 constexpr base::Duration kPollClusterEvery = std::chrono::seconds(10);
 constexpr base::Duration kAuthTimeout = std::chrono::seconds(2);
@@ -63,7 +65,7 @@ base::Duration SnapshotJob::Step() {
   }
   if (clock.Monotonic() < retry_at_) return kPollEvery;
 
-  const absl::StatusOr<BackupResult> taken = TakeLocked({});
+  const absl::StatusOr<BackupResult> taken = TakeIfThereIsRoom();
   if (taken.ok()) {
     error_.Set(taken->member.quorum.ok() ? "" : kNoQuorumError);
   } else if (!context_.scheduler.stopping()) {
@@ -96,8 +98,33 @@ absl::StatusOr<BackupResult> SnapshotJob::Take(const SnapshotProgress& progress)
 
 absl::StatusOr<BackupResult> SnapshotJob::TakeUrgently() {
   ++urgent_;
-  absl::StatusOr<BackupResult> taken = Take({});
+  const base::MutexLock taking(taking_mutex_);
+  absl::StatusOr<BackupResult> taken = TakeIfThereIsRoom();
   --urgent_;
+  return taken;
+}
+
+uint64_t SnapshotJob::RoomBytes() const {
+  const uint64_t limit = context_.config.spool_bytes_max;
+  const uint64_t used = tracker_.current()->writer()->depot->spool_bytes();
+  return std::min(limit - std::min(limit, used),
+                  context_.env.files.FreeBytes(context_.Dir()).value_or(limit));
+}
+
+// Each download costs the cluster as much whether it is stored or thrown away.
+absl::StatusOr<BackupResult> SnapshotJob::TakeIfThereIsRoom() {
+  const base::Clock& clock = context_.env.clock;
+  if (no_room_.has_value() && clock.Monotonic() < no_room_->until &&
+      RoomBytes() <= no_room_->room_bytes + no_room_->room_bytes / 4) {
+    return no_room_->why;
+  }
+  absl::StatusOr<BackupResult> taken = TakeLocked({});
+  const std::optional<NoRoom> before = std::exchange(no_room_, std::nullopt);
+  if (!absl::IsResourceExhausted(taken.status())) return taken;
+  const base::Duration pause =
+      std::min(before.has_value() ? 2 * before->pause : kNoRoomPause,
+               std::max(kNoRoomPause, context_.cluster.policy.full_every / 2));
+  no_room_ = {taken.status(), RoomBytes(), pause, clock.Monotonic() + pause};
   return taken;
 }
 

@@ -28,7 +28,8 @@ class SnapshotJob {
   base::Duration Step();
   // Begins after the call.
   absl::StatusOr<BackupResult> Take(const SnapshotProgress& progress);
-  // The same at full speed, which also goes for one that is under way.
+  // The same at full speed, which also goes for one that is under way. Like a scheduled one, it is
+  // refused for a while after one that found no room.
   absl::StatusOr<BackupResult> TakeUrgently();
 
   // How values were encrypted in the last one; see capture::Examination.
@@ -40,7 +41,16 @@ class SnapshotJob {
     capture::Full full;
     std::string strain;
   };
+  // The last snapshot did not fit into the spool, or onto its disk.
+  struct NoRoom {
+    absl::Status why;
+    uint64_t room_bytes = 0;  // at that time
+    base::Duration pause{0};
+    base::Duration until{0};  // by the steady clock
+  };
   void PollCluster();
+  uint64_t RoomBytes() const;
+  absl::StatusOr<BackupResult> TakeIfThereIsRoom();
   absl::StatusOr<BackupResult> TakeLocked(const SnapshotProgress& progress);
   // Nothing where the snapshot turned out to be of another history than the timeline's.
   absl::StatusOr<std::optional<BackupResult>> TakeOn(ActiveTimeline& timeline,
@@ -70,6 +80,7 @@ class SnapshotJob {
 
   base::Mutex taking_mutex_;  // held while one is taken; before the tracker's
   SourceThrottle throttle_;
+  std::optional<NoRoom> no_room_;  // under taking_mutex_
   mutable base::Mutex mutex_;
   std::set<std::string> encryptions_ ABSL_GUARDED_BY(mutex_);
 };

@@ -201,10 +201,10 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
                 all.back() != timeline->id();
 }
 
-absl::Status TimelineTracker::ObserveStores() {
-  ASSIGN_OR_RETURN(const catalog::Inventory stored, LoadStored(kStoresPatience));
+absl::StatusOr<catalog::Inventory> TimelineTracker::ObserveStores() {
+  ASSIGN_OR_RETURN(catalog::Inventory stored, LoadStored(kStoresPatience));
   Observe(stored);
-  return absl::OkStatus();
+  return stored;
 }
 
 RetentionRun TimelineTracker::retention() const {

@@ -41,8 +41,8 @@ class TimelineTracker {
   absl::Status OnDiverged(const ActiveTimeline& ended, const std::string& why);
   // Takes note of what the stores hold, which other keepers may have added to.
   void Observe(const catalog::Inventory& stored);
-  // Reads them for that.
-  absl::Status ObserveStores();
+  // Reads them for that, and returns what they hold.
+  absl::StatusOr<catalog::Inventory> ObserveStores();
 
   // The parts of the state file that belong to no timeline. Setting them saves nothing.
   RetentionRun retention() const;
