@@ -18,6 +18,7 @@
 #include "catalog/windows.h"
 #include "config/units.h"
 #include "events/segment.h"
+#include "ops/survey.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "text/times.h"
@@ -64,6 +65,29 @@ absl::Status RefuseLatest(const Context& context, const catalog::Alarm& alarm) {
     message += "No earlier point is known to be good; `windows` shows what can be restored";
   }
   return Failure(kUnproven, message);
+}
+
+// A rehearsal's copy that cannot reach production begins a timeline as a recovery does, and stays
+// the current one until production's next snapshot.
+absl::Status RefuseLatestOfCopy(const Context& context, const catalog::Inventory& inventory) {
+  const std::vector<catalog::Timeline>& timelines = inventory.timelines;
+  if (timelines.size() < 2 || context.cluster.endpoints.empty()) return absl::OkStatus();
+  for (const restore::LiveMember& live : LiveMembers(context)) {
+    const auto own = std::find_if(timelines.rbegin(), timelines.rend(), [&](const auto& timeline) {
+      return timeline.cluster_id == live.cluster_id;
+    });
+    if (!live.has_quorum || own == timelines.rbegin() || own == timelines.rend() ||
+        live.revision < agent::MarkOf(inventory, *own).revision) {
+      continue;
+    }
+    return Failure(
+        kUnproven,
+        fmt::format("refusing `latest`: the newest timeline is of another cluster than the running "
+                    "one; run `engram-keeper backup {}`, or add --timeline {} for the running "
+                    "cluster or --timeline {} for the other",
+                    context.cluster.name, own->Name(), timelines.back().Name()));
+  }
+  return absl::OkStatus();
 }
 
 // The newest restorable revision, if the cluster confirms that it is still its newest. The stores
@@ -272,6 +296,7 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
   const catalog::Inventory& inventory = backups.inventory();
   if (std::holds_alternative<catalog::Latest>(target) && !timeline.has_value()) {
     if (const auto alarm = catalog::FindAlarm(inventory)) return RefuseLatest(context, *alarm);
+    RETURN_IF_ERROR(RefuseLatestOfCopy(context, inventory));
   }
   ASSIGN_OR_RETURN(catalog::RestorePoint point,
                    PointOrFailure(FindInCatalog(context, inventory, target, timeline), inventory,

@@ -134,6 +134,7 @@ def test_a_rehearsal_copy_does_not_become_the_latest_backup(cluster, new_cluster
     rehearsal.ok("backup")
     production.start()
     put(production, "/registry/pods/0")
+    assert "of another cluster" in keeper.fails(UNPROVEN, "export").err
     keeper.ok("backup")
     assert restorable_keys(keeper) == restorable_keys(rehearsal) == KEYS
     keeper.ok("status", "--check")
