@@ -57,7 +57,7 @@ void ParseMembers(const json& state, capture::HistoryMark* mark) {
     member.id = one["id"];
     member.learner = one.value("learner", json()) == true;
     for (const json& url : one.value("client_urls", json::array())) {
-      if (url.is_string()) member.client_urls.push_back(url);
+      if (url.is_string()) member.client_urls.push_back(url.get<std::string>());
     }
   }
   for (const json& id : state.value("former_members", json::array())) {
