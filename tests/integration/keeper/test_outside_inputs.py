@@ -26,7 +26,8 @@ def test_a_key_name_with_colons_is_found_in_the_bundle(member, keeper, tmp_path)
 
     def configure_key(name):
         key = {"name": name, "secret": "A" * 43 + "="}
-        config.write_text(json.dumps({"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [key]}}]}]}))
+        resources = [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [key]}}]}]
+        config.write_text(json.dumps({"kind": "EncryptionConfiguration", "resources": resources}))
 
     prefix = "k8s:enc:aescbc:v1:aescbckey-2026-12-10T22:54:38Z:"
     member.put("/registry/secrets/default/a", prefix + "x:" + "y" * 46)
@@ -40,7 +41,8 @@ def test_a_key_name_with_colons_is_found_in_the_bundle(member, keeper, tmp_path)
     assert checked.code != OK and "`aescbckey-2026-12-10T22:54:38Z`" in checked.out, checked
 
 
-@pytest.mark.parametrize("endpoint", ["endpoint_url = {url}\n", "endpoint_url = http://127.0.0.1:1\nservices = own\n[services own]\ns3 =\n  endpoint_url = {url}\n"],
+@pytest.mark.parametrize("endpoint", ["endpoint_url = {url}\n",
+                                      "endpoint_url = http://127.0.0.1:1\nservices = own\n[services own]\ns3 =\n  endpoint_url = {url}\n"],
                          ids=["profile", "services"])
 def test_a_named_profile_gives_keys_endpoint_and_region(keeper, s3, tmp_path, endpoint):
     use_s3(keeper, s3, tmp_path)
@@ -110,7 +112,8 @@ def test_a_local_time_is_refused_if_its_zone_is_not_installed(member, keeper, tm
 
 def test_commands_work_in_little_address_space(member, keeper, tmp_path):
     def limited(*arguments):
-        run = subprocess.run(["sh", "-c", 'ulimit -v 1500000 && exec "$@"', "sh", KEEPER, "--config", keeper.config, *arguments], capture_output=True, text=True)
+        run = subprocess.run(["sh", "-c", 'ulimit -v 1500000 && exec "$@"', "sh", KEEPER, "--config", keeper.config, *arguments],
+                             capture_output=True, text=True)
         assert run.returncode == OK, run.stderr
         return run.stdout
 
