@@ -6,6 +6,7 @@
 #include <chrono>
 #include <cstddef>
 #include <memory>
+#include <optional>
 #include <utility>
 
 #include "base/bytes.h"
@@ -13,13 +14,17 @@
 #include "base/status.h"
 #include "base/urls.h"
 #include "member/errors.h"
+#include "member/stored_log.h"
+#include "member/wal_witness.h"
 #include "proto/rpc.pb.h"
 
 namespace api {
 namespace {
 
+constexpr base::Duration kReadyPollPause = std::chrono::milliseconds(50);
 constexpr base::Duration kHashRetryPause = std::chrono::milliseconds(250);
-constexpr base::Duration kAlarmPeriod = std::chrono::seconds(1);
+constexpr base::Duration kWatchPeriod = std::chrono::seconds(1);
+constexpr base::Duration kConfirmPauseMax = std::chrono::minutes(10);
 constexpr size_t kHashResponseBytesMax = 4096;
 constexpr const char* kCorruptionAdvice =
     "restart the corrupt member with --engram-auto-repair, or remove it from the cluster, delete "
@@ -95,9 +100,9 @@ absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, u
 
 // The member ends each of its calls after the request timeout.
 template <typename Result>
-Result CorruptionChecker::Await(std::future<Result> result) {
+Result CorruptionChecker::Await(std::future<Result> result, Result if_stopped) {
   while (result.wait_for(kHashRetryPause) != std::future_status::ready) {
-    if (stop_.is_set()) return member::StoppedError();
+    if (stop_.is_set()) return if_stopped;
   }
   return result.get();
 }
@@ -114,18 +119,20 @@ CorruptionChecker::~CorruptionChecker() {
 }
 
 void CorruptionChecker::Run() {
-  const absl::Status start = options_.at_start ? CheckAtStart() : absl::OkStatus();
+  const absl::Status start = AwaitStart();
   start_result_.set_value(start);
   if (!start.ok()) return;
 
   base::Duration store_due = NextCheckAt(clock_.Monotonic(), options_.period);
   base::Duration compactions_due = NextCheckAt(clock_.Monotonic(), options_.compaction_period);
-  const base::Duration alarm_period = options_.exit_for_repair ? kAlarmPeriod : base::Duration{};
+  const bool watches = options_.auto_repair || member_.options().confirms_db_copies;
+  const base::Duration watch_period = watches ? kWatchPeriod : base::Duration{};
   while (true) {
     const base::Duration due =
-        std::min({store_due, compactions_due, NextCheckAt(clock_.Monotonic(), alarm_period)});
+        std::min({store_due, compactions_due, NextCheckAt(clock_.Monotonic(), watch_period)});
     if (due == base::Duration::max() || stop_.WaitFor(due - clock_.Monotonic())) return;
-    if (options_.exit_for_repair) CheckOwnAlarm();
+    if (options_.auto_repair) CheckOwnAlarm();
+    ConfirmDb();
     if (clock_.Monotonic() >= store_due) {
       if (member_.is_leader()) CheckWholeStore();
       store_due = NextCheckAt(clock_.Monotonic(), options_.period);
@@ -137,20 +144,49 @@ void CorruptionChecker::Run() {
   }
 }
 
+// The member is checked once it has caught up. A leader cannot, if its quorum needs a follower that
+// waits for its db.
+absl::Status CorruptionChecker::AwaitStart() {
+  const auto ready = std::make_shared<std::promise<void>>();
+  const std::future<void> is_ready = ready->get_future();
+  member_.WhenReady([ready] { ready->set_value(); });
+  bool unchecked = options_.at_start;
+  for (bool caught_up = false; !caught_up;) {
+    caught_up = is_ready.wait_for(kReadyPollPause) == std::future_status::ready;
+    if (stop_.is_set()) return member::StoppedError();
+    if (!unchecked || (!caught_up && !IsDbAwaited())) continue;
+    RETURN_IF_ERROR(CheckAtStart());
+    member_.trust().MarkVerified();
+    unchecked = false;
+  }
+  return absl::OkStatus();
+}
+
+bool CorruptionChecker::IsDbAwaited() const {
+  const auto view = member_.membership();
+  return std::ranges::any_of(view->members, [this](const auto& listed) {
+    return member_.trust().IsAwaitedBy(listed.first);
+  });
+}
+
 absl::Status CorruptionChecker::CheckAtStart() {
-  if (member_.membership()->members.size() < 2) return absl::OkStatus();
+  if (member_.membership()->members.size() < 2) {
+    member_.trust().Confirm(member_.applied_index());
+    return absl::OkStatus();
+  }
   const std::string id = base::IdToHex(member_.id());
   LOG_INFO("starting initial corruption check", {"local-member-id", id},
            {"timeout", base::DurationText(member_.request_timeout())});
   ASSIGN_OR_RETURN(const bool confirmed, CompareWithMajority());
   if (!confirmed) {
+    RETURN_IF_ERROR(CheckAgainstWal(/*disputed=*/false));
     LOG_WARN("initial corruption check could not compare a majority of members; serving anyway",
              {"local-member-id", id});
     return absl::OkStatus();
   }
 
   LOG_INFO("initial corruption checking passed; no corruption", {"local-member-id", id});
-  if (options_.exit_for_repair && HasAlarm(member_.id())) {
+  if (options_.auto_repair && HasAlarm(member_.id())) {
     LOG_WARN("a majority has this member's data again; clearing its CORRUPT alarm");
     SetAlarm(member_.id(), /*raised=*/false);
   }
@@ -162,21 +198,68 @@ void CorruptionChecker::CheckOwnAlarm() {
   if (std::exchange(own_alarm_checked_, raised) || !raised) return;
   const absl::Status status = CompareWithMajority().status();
   if (absl::IsDataLoss(status)) {
-    options_.exit_for_repair(base::Annotate(status, "the next start replaces this member's db"));
+    options_.exit(base::Annotate(status, "the next start replaces this member's db"));
   } else if (!status.ok() && !stop_.is_set()) {
     LOG_WARN("failed to check this member's CORRUPT alarm", {"error", status});
   }
 }
 
+absl::Status CorruptionChecker::CheckAgainstWal(bool disputed) {
+  const member::MemberOptions& options = member_.options();
+  const auto found = member::FindChangedRecord(*options.files, member::PathsOf(options).wal_dir,
+                                               member_.backend());
+  if (!found.ok()) {
+    LOG_WARN("failed to compare the db with the WAL", {"error", found.status()});
+    return absl::OkStatus();
+  }
+  const std::optional<member::ChangedRecord>& changed = *found;
+  if (!changed.has_value() || !(changed->certain || disputed)) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kDataLoss,
+                          "{} found data inconsistency with {}its own WAL, which has another value "
+                          "for revision {} than its db: {}",
+                          base::IdToHex(member_.id()), disputed ? "peers and with " : "",
+                          changed->revision, kCorruptionAdvice);
+}
+
+void CorruptionChecker::ConfirmDb() {
+  const member::DbStanding standing = member_.trust().standing();
+  if (standing.settled()) confirm_pause_ = {};
+  if (standing.settled() || clock_.Monotonic() < confirm_due_) return;
+  // Two members of more are likely a db and its copy.
+  const auto reached = 1 + std::ranges::count(member_.peers(), true, &peer::PeerFacts::active);
+  if (static_cast<size_t>(reached) < std::min<size_t>(3, member_.membership()->members.size()))
+    return;
+
+  const uint64_t applied = member_.applied_index();
+  const absl::StatusOr<mvcc::HashKv> local = HashStore();
+  confirm_pause_ = std::clamp(2 * confirm_pause_, kWatchPeriod, kConfirmPauseMax);
+  confirm_due_ = clock_.Monotonic() + confirm_pause_;
+  if (stop_.is_set()) return;
+  if (!local.ok()) {
+    LOG_WARN("failed to check hash KV", {"error", local.status()});
+    return;
+  }
+  const HashRound round = AskPeers(*local, /*with_read=*/true);
+  if (DecideAtStart(round, /*out_of_time=*/false) == StartDecision::kServe) {
+    LOG_INFO("a majority has confirmed this member's data");
+    return member_.trust().Confirm(applied);
+  }
+  if (PeersThatAre(round, PeerAgreement::kDifferent) == 0) return;
+  LogPeerHashes(round);
+  if (const absl::Status own = CheckAgainstWal(/*disputed=*/true); !own.ok()) options_.exit(own);
+}
+
 absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
   const std::string id = base::IdToHex(member_.id());
+  const uint64_t applied = member_.applied_index();
+  bool wal_checked = false;
   ASSIGN_OR_RETURN(mvcc::HashKv local, HashStore());
   base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
   std::map<uint64_t, int64_t> peer_revisions;
   while (true) {
     const bool out_of_time = clock_.Monotonic() >= deadline;
-    HashRound round = AskPeers(local, /*with_read=*/true);
-    if (out_of_time) FindStalledPeers(&round, &peer_revisions);
+    HashRound round = AskPeers(local, /*with_read=*/member_.ready());
+    if (out_of_time) ExaminePeersBehind(&round, &peer_revisions);
     if (stop_.is_set()) return member::StoppedError();
     // A member that has lost its keys must not serve, and the peers' compactions have had time.
     round.compare_without_keys = out_of_time;
@@ -185,6 +268,7 @@ absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
 
     switch (decision) {
       case StartDecision::kServe:
+        member_.trust().Confirm(applied);
         return true;
       case StartDecision::kServeUnverified:
         return false;
@@ -200,10 +284,17 @@ absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
         break;
     }
 
-    if (out_of_time) {
+    const bool disputed = PeersThatAre(round, PeerAgreement::kDifferent) > 0;
+    if (disputed && !std::exchange(wal_checked, true)) RETURN_IF_ERROR(CheckAgainstWal(disputed));
+    if (out_of_time && disputed) {
+      LOG_ERROR("not serving clients: a peer has other data, and no majority tells which is right",
+                {"hint",
+                 "start the missing members; if that does not help, find the wrong member "
+                 "with 'engramutl hashkv' and a backup, and stop it and its copies"});
+    } else if (out_of_time) {
       LOG_WARN("not serving clients until a peer has caught up and confirms this member's data");
-      deadline = clock_.Monotonic() + member_.request_timeout();
     }
+    if (out_of_time) deadline = clock_.Monotonic() + member_.request_timeout();
     if (stop_.WaitFor(kHashRetryPause)) return member::StoppedError();
     // Otherwise the revision stays, so that peers that are behind can reach it.
     if (PeersThatAre(round, PeerAgreement::kNotComparable) > 0) {
@@ -260,16 +351,16 @@ absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
 HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read) {
   const int64_t revision = RevisionToAsk(local.hash_revision, local.compact_revision);
   const auto view = member_.membership();
-  std::vector<std::pair<const cluster::Member*, PendingHash>> calls;
+  std::vector<PendingHash> calls;
   for (const auto& [id, peer] : view->members) {
-    if (id != member_.id()) calls.emplace_back(&peer, AskPeer(peer, revision));
+    if (id != member_.id()) calls.push_back(AskPeer(peer, revision));
   }
 
-  HashRound round{
-      .local_id = member_.id(), .local = local, .local_is_learner = member_.is_learner()};
-  for (auto& [peer, hash] : calls)
-    round.peers.push_back(
-        {.id = peer->id, .hash = Await(std::move(hash)), .is_learner = peer->is_learner});
+  HashRound round{.local_id = member_.id(),
+                  .local = local,
+                  .local_is_learner = member_.is_learner(),
+                  .local_copy_of = member_.trust().standing().copy_of};
+  for (PendingHash& call : calls) round.peers.push_back(Await(std::move(call), PeerHash()));
   if (with_read && ReadLinearizably().ok()) {
     round.after_read = HashRound::Revisions{.current = member_.store().current_revision(),
                                             .compact = member_.store().compact_revision()};
@@ -279,28 +370,45 @@ HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read)
 
 CorruptionChecker::PendingHash CorruptionChecker::AskPeer(const cluster::Member& peer,
                                                           int64_t revision) {
-  std::promise<absl::StatusOr<mvcc::HashKv>> promise;
+  std::promise<PeerHash> promise;
   PendingHash hash = promise.get_future();
   auto done = [revision,
+               result =
+                   PeerHash{.id = peer.id, .hash = mvcc::HashKv(), .is_learner = peer.is_learner},
                set = std::move(promise)](const absl::StatusOr<peer::Answer>& response) mutable {
-    if (!response.ok()) return set.set_value(response.status());
-    set.set_value(ParsePeerHash(response->status, response->body, revision));
+    if (response.ok()) {
+      result.hash = ParsePeerHash(response->status, response->body, revision);
+      result.standing = ParsePeerStanding(response->body);
+    } else {
+      result.hash = response.status();
+    }
+    set.set_value(std::move(result));
   };
   member_.peer_client().Call(peer, HashRequest(member_.cluster_id(), revision),
                              member_.request_timeout(), std::move(done));
   return hash;
 }
 
-void CorruptionChecker::FindStalledPeers(HashRound* round, std::map<uint64_t, int64_t>* revisions) {
+void CorruptionChecker::ExaminePeersBehind(HashRound* round,
+                                           std::map<uint64_t, int64_t>* revisions) {
   const auto view = member_.membership();
   for (PeerHash& peer : round->peers) {
     const cluster::Member* const member = view->Find(peer.id);
     if (member == nullptr || Compare(*round, peer) != PeerAgreement::kBehind) continue;
     // Only a successful response has the peer's revision.
-    const absl::StatusOr<mvcc::HashKv> current = Await(AskPeer(*member, 0));
-    if (!current.ok()) continue;
-    peer.stalled = std::exchange((*revisions)[peer.id], current->current_revision) ==
-                   current->current_revision;
+    const PeerHash current = Await(AskPeer(*member, 0), PeerHash());
+    if (!current.hash.ok()) continue;
+    const mvcc::HashKv& theirs = *current.hash;
+    peer.stalled =
+        std::exchange((*revisions)[peer.id], theirs.current_revision) == theirs.current_revision;
+    peer.standing = current.standing;
+    peer.awaits_db = member_.trust().IsAwaitedBy(peer.id);
+    if (!peer.awaits_db) continue;
+    // A snapshot would overwrite the only other copy of these revisions.
+    const absl::StatusOr<mvcc::HashKv> own = member_.store().HashByRevision(theirs.hash_revision);
+    peer.differs_earlier =
+        own.ok() && own->has_keys && own->hash_revision == theirs.hash_revision &&
+        own->compact_revision == theirs.compact_revision && own->hash != theirs.hash;
   }
 }
 
@@ -308,7 +416,7 @@ absl::Status CorruptionChecker::ReadLinearizably() {
   const auto promise = std::make_shared<std::promise<absl::Status>>();
   std::future<absl::Status> result = promise->get_future();
   member_.Read([promise](const absl::Status& status) { promise->set_value(status); });
-  return Await(std::move(result));
+  return Await(std::move(result), member::StoppedError());
 }
 
 bool CorruptionChecker::RaiseAlarms(HashRound round) {

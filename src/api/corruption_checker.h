@@ -1,5 +1,6 @@
 // Compares this member's HashKV with its peers', Engram or etcd: once before it serves clients and,
 // while it leads, periodically and after compactions, where a difference raises the CORRUPT alarm.
+// A db that no majority has confirmed, a received one for example, is compared until one does.
 // hash_comparison.h decides; this class hashes, waits for peers and logs, on a thread of its own.
 #pragma once
 
@@ -34,30 +35,37 @@ struct CorruptionCheckOptions {
   bool at_start = false;
   base::Duration period{};             // of the whole store; 0: never
   base::Duration compaction_period{};  // of the hashes that compactions leave; 0: never
-  // Set for a member that repairs itself at start. Called when a CORRUPT alarm names it and its
-  // peers confirm that. Such a member also clears its alarm once it passes the check at start.
-  std::function<void(const absl::Status&)> exit_for_repair;
+  // The member repairs itself at start. It exits when a CORRUPT alarm names it and its peers
+  // confirm that, and clears its alarm once it passes the check at start.
+  bool auto_repair = false;
+  // Called when a member that serves turns out to be wrong.
+  std::function<void(const absl::Status&)> exit = nullptr;
 };
 
 class CorruptionChecker {
  public:
-  // Starts checking. `member` is ready, and is stopped only after the checker is destroyed.
+  // Starts checking. `member` is stopped only after the checker is destroyed.
   CorruptionChecker(member::Member& member, CorruptionCheckOptions options);
   // Waits for a local hash that is being computed, but not for peers.
   ~CorruptionChecker();
   CorruptionChecker(const CorruptionChecker&) = delete;
   CorruptionChecker& operator=(const CorruptionChecker&) = delete;
 
-  // Whether the member may serve clients; OK without `at_start`. Call it once.
+  // Whether the member may serve clients. Not OK before it is ready. Call it once.
   std::future<absl::Status> StartResult() { return start_result_.get_future(); }
 
  private:
-  using PendingHash = std::future<absl::StatusOr<mvcc::HashKv>>;
+  using PendingHash = std::future<PeerHash>;
 
   void Run();
   // Whether a majority has this member's data; false if too few could be compared.
   absl::StatusOr<bool> CompareWithMajority();
+  absl::Status AwaitStart();
+  bool IsDbAwaited() const;
   absl::Status CheckAtStart();
+  // DataLoss if this member's db is not what its WAL says. `disputed`: a peer has other data.
+  absl::Status CheckAgainstWal(bool disputed);
+  void ConfirmDb();
   void CheckOwnAlarm();
   void CheckWholeStore();
   void CheckCompactions();
@@ -67,9 +75,10 @@ class CorruptionChecker {
   HashRound AskPeers(const mvcc::HashKv& local, bool with_read);
   PendingHash AskPeer(const cluster::Member& peer, int64_t revision);
   template <typename Result>
-  Result Await(std::future<Result> result);
-  // Sets PeerHash::stalled. `revisions` are the peers' at the last call, by id, and are updated.
-  void FindStalledPeers(HashRound* round, std::map<uint64_t, int64_t>* revisions);
+  Result Await(std::future<Result> result, Result if_stopped);
+  // Fills in what PeerHash says of peers that are behind. `revisions` are the peers' at the last
+  // call, by id, and are updated.
+  void ExaminePeersBehind(HashRound* round, std::map<uint64_t, int64_t>* revisions);
   absl::Status ReadLinearizably();
   // Raises the alarms that `round` calls for; false if it calls for none.
   bool RaiseAlarms(HashRound round);
@@ -84,6 +93,8 @@ class CorruptionChecker {
   std::promise<absl::Status> start_result_;
   int64_t checked_compaction_ = 0;  // the newest on which all members agreed
   bool own_alarm_checked_ = false;
+  base::Duration confirm_due_{};
+  base::Duration confirm_pause_{};  // doubles with each attempt that fails
   std::thread thread_;
 };
 

@@ -5,8 +5,10 @@
 #include <limits>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <utility>
 
+#include "base/bytes.h"
 #include "base/go_text.h"
 #include "base/status.h"
 
@@ -27,6 +29,29 @@ size_t MembersOf(const HashRound& round) {
 }
 
 size_t MajorityOf(const HashRound& round) { return MembersOf(round) / 2 + 1; }
+
+// The member whose db `id` has, directly or through others; `id` itself if it has its own.
+uint64_t OriginOf(const HashRound& round, uint64_t id) {
+  std::set<uint64_t> seen;
+  while (seen.insert(id).second) {
+    const auto peer = std::ranges::find(round.peers, id, &PeerHash::id);
+    uint64_t source = id == round.local_id ? round.local_copy_of : 0;
+    if (peer != round.peers.end()) source = peer->standing.copy_of;
+    if (source == 0) return id;
+    id = source;
+  }
+  return *seen.begin();  // copies of each other
+}
+
+// The origins of the dbs of those peers that have a say and this agreement.
+std::set<uint64_t> OriginsOfPeers(const HashRound& round, PeerAgreement agreement) {
+  std::set<uint64_t> origins;
+  for (const PeerHash& peer : round.peers) {
+    if (HasSay(round, peer.is_learner) && Compare(round, peer) == agreement)
+      origins.insert(OriginOf(round, peer.id));
+  }
+  return origins;
+}
 
 bool IsAhead(const HashRound& round, const mvcc::HashKv& peer) {
   return round.after_read.has_value() && (peer.current_revision > round.after_read->current ||
@@ -53,6 +78,7 @@ std::optional<int64_t> IntegerField(const nlohmann::json& object, const char* na
 }  // namespace
 
 PeerAgreement Compare(const HashRound& round, const PeerHash& peer) {
+  if (peer.differs_earlier) return PeerAgreement::kDifferent;
   if (peer.hash.status() == mvcc::FutureRevisionError()) return PeerAgreement::kBehind;
   if (peer.hash.status() == mvcc::CompactedError()) return PeerAgreement::kNotComparable;
   if (!peer.hash.ok()) return PeerAgreement::kNoResponse;
@@ -75,18 +101,19 @@ std::vector<uint64_t> CorruptMembers(const HashRound& round) {
   using Contents = std::pair<bool, std::optional<uint32_t>>;
   struct Group {
     std::vector<uint64_t> ids;
-    size_t votes = 0;
+    std::set<uint64_t> origins;  // one vote each
   };
   std::map<Contents, Group> groups;
   const auto add = [&](const Contents& contents, uint64_t id, bool is_learner) {
     Group& group = groups[contents];
     group.ids.push_back(id);
-    group.votes += HasSay(round, is_learner) ? 1 : 0;
+    if (HasSay(round, is_learner)) group.origins.insert(OriginOf(round, id));
   };
   add({false, round.local.hash}, round.local_id, round.local_is_learner);
   for (const PeerHash& peer : round.peers) {
     const PeerAgreement agreement = Compare(round, peer);
     if (agreement != PeerAgreement::kSame && agreement != PeerAgreement::kDifferent) continue;
+    if (!peer.hash.ok()) continue;  // compared at another revision
     Contents contents{IsAhead(round, *peer.hash), std::nullopt};
     if (IsComparable(*peer.hash, round.local)) contents.second = peer.hash->hash;
     add(contents, peer.id, peer.is_learner);
@@ -96,7 +123,7 @@ std::vector<uint64_t> CorruptMembers(const HashRound& round) {
   std::vector<uint64_t> minority;
   bool has_majority = false;
   for (const auto& [contents, group] : groups) {
-    if (group.votes >= MajorityOf(round)) {
+    if (group.origins.size() >= MajorityOf(round)) {
       has_majority = true;
     } else {
       minority.insert(minority.end(), group.ids.begin(), group.ids.end());
@@ -120,19 +147,50 @@ StartDecision DecideAtStart(HashRound round, bool out_of_time) {
   const size_t same = own + CountPeers(round, PeerAgreement::kSame);
   const size_t different = CountPeers(round, PeerAgreement::kDifferent);
   const size_t behind = CountPeers(round, PeerAgreement::kBehind);
+  std::set<uint64_t> in_favour = OriginsOfPeers(round, PeerAgreement::kSame);
+  if (own > 0) in_favour.insert(OriginOf(round, round.local_id));
+  const size_t against = OriginsOfPeers(round, PeerAgreement::kDifferent).size();
+  const auto differs_unsettled = [&round](const PeerHash& peer) {
+    return Compare(round, peer) == PeerAgreement::kDifferent && !peer.standing.settled();
+  };
+  const bool outweighed =
+      against > 1 || (against == 1 && std::ranges::none_of(round.peers, differs_unsettled));
 
   // Equal hashes alone do not show that this member lacks the newest revisions.
-  if (same >= majority && (round.after_read.has_value() || out_of_time))
+  const bool current = round.after_read.has_value() || out_of_time;
+  if (current && (in_favour.size() >= majority || same == MembersOf(round)))
     return StartDecision::kServe;
-  if (MembersOf(round) - different < majority) return StartDecision::kRefuse;
+  if (outweighed && MembersOf(round) - against < majority) return StartDecision::kRefuse;
+  // The source of a copy has waited for the missing members already.
+  if (current && round.local_copy_of != 0 && same >= majority && different + behind == 0)
+    return StartDecision::kServeUnverified;
   if (!out_of_time) return StartDecision::kAskAgain;
 
   // A member that applied entries twice is ahead of a majority that never catches up. Other peers
   // that are behind may only be slow, and leaving could take the quorum from them.
-  const auto stalled = static_cast<size_t>(std::count_if(
-      round.peers.begin(), round.peers.end(), [](const PeerHash& peer) { return peer.stalled; }));
-  if (different > 0 || stalled >= majority) return StartDecision::kRefuse;
-  return behind > 0 && same == own ? StartDecision::kAskAgain : StartDecision::kServeUnverified;
+  size_t stalled = 0;
+  size_t catching_up = 0;
+  for (const PeerHash& peer : round.peers) {
+    if (peer.awaits_db) continue;
+    stalled += peer.stalled ? 1 : 0;
+    catching_up += Compare(round, peer) == PeerAgreement::kBehind ? 1 : 0;
+  }
+  if (outweighed || stalled >= majority) return StartDecision::kRefuse;
+  if (different > 0 || (catching_up > 0 && same == own)) return StartDecision::kAskAgain;
+  return StartDecision::kServeUnverified;
+}
+
+member::DbStanding ParsePeerStanding(std::string_view body) {
+  const auto json = nlohmann::json::parse(body, nullptr, /*allow_exceptions=*/false);
+  if (!json.is_object()) return {};
+  member::DbStanding standing{.unconfirmed = json.contains("engram_unconfirmed")};
+  const auto source = json.find("engram_copy_of");
+  uint64_t id = 0;
+  if (source != json.end() && source->is_string() &&
+      base::ParseHexId(source->get_ref<const std::string&>(), &id)) {
+    standing.copy_of = id;
+  }
+  return standing;
 }
 
 absl::StatusOr<mvcc::HashKv> ParsePeerHash(int http_status, std::string_view body,

@@ -1,7 +1,8 @@
 // What the hashes that members report say about who is corrupt. Pure functions, thread-safe.
 //
 // Two hashes are comparable when they were taken at the same revision and compact revision. Where
-// members differ, those outside of a majority of all voters are corrupt.
+// members differ, those outside of a majority of all voters are corrupt. A db and its unconfirmed
+// copies have one vote together.
 #pragma once
 
 #include <cstdint>
@@ -10,6 +11,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "member/db_trust.h"
 #include "mvcc/store.h"
 
 namespace api {
@@ -21,6 +23,11 @@ struct PeerHash {
   bool is_learner = false;
   // It is behind, and its revision has not changed for a request timeout.
   bool stalled = false;
+  member::DbStanding standing = {};
+  // It is behind, and needs this member's db to catch up.
+  bool awaits_db = false;
+  // It is behind, and has another hash than this member had at its revision.
+  bool differs_earlier = false;
 };
 
 struct HashRound {
@@ -28,6 +35,7 @@ struct HashRound {
   mvcc::HashKv local;
   std::vector<PeerHash> peers;  // all other members
   bool local_is_learner = false;
+  uint64_t local_copy_of = 0;  // see member::DbStanding
 
   // This member's state after a linearizable read that began after the peers had responded. No
   // healthy peer can have been ahead of it.
@@ -58,16 +66,18 @@ std::vector<uint64_t> CorruptMembers(const HashRound& round);
 
 enum class StartDecision {
   kServe,            // a majority has this member's data
-  kServeUnverified,  // no peer could be compared in time
+  kServeUnverified,  // none differs, and no further peer can be compared in time
   kRefuse,
   kAskAgain,
 };
-// For a member that has caught up and does not serve yet. `out_of_time`: the peers have had long
-// enough to respond.
+// For a member that does not serve yet. `out_of_time`: the peers have had long enough to respond.
+// A member is never refused on the word of one db that may be wrong itself.
 StartDecision DecideAtStart(HashRound round, bool out_of_time);
 
 // A response of a peer's /members/hashkv to a request for `revision`.
 absl::StatusOr<mvcc::HashKv> ParsePeerHash(int http_status, std::string_view body,
                                            int64_t revision);
+// Of the same response. etcd has none, and counts as settled.
+member::DbStanding ParsePeerStanding(std::string_view body);
 
 }  // namespace api

@@ -135,6 +135,59 @@ TEST(HashComparison, LearnersWithACopyOfACorruptDbOutvoteNobody) {
   EXPECT_EQ(DecideAtStart(learner, false), StartDecision::kServe);
 }
 
+TEST(HashComparison, ACopyIsNoEvidenceForItsSource) {
+  HashRound healthy = RoundWith({OtherHash(2), OtherHash(2)});
+  healthy.peers[1].standing.copy_of = 2;
+  EXPECT_EQ(DecideAtStart(healthy, true), StartDecision::kAskAgain);
+  EXPECT_THAT(CorruptMembers(healthy), testing::ElementsAre(kUnidentifiedMember));
+
+  HashRound source = RoundWith({kLocalHash, PeerDown()});
+  source.peers[0].standing.copy_of = 1;
+  EXPECT_EQ(DecideAtStart(source, false), StartDecision::kAskAgain);
+  EXPECT_EQ(DecideAtStart(source, true), StartDecision::kServeUnverified);
+
+  HashRound chain = RoundWith({kLocalHash, kLocalHash, OtherHash(2), PeerDown()});
+  chain.peers[0].standing.copy_of = 1;
+  chain.peers[1].standing.copy_of = 2;
+  EXPECT_THAT(CorruptMembers(chain), testing::ElementsAre(kUnidentifiedMember));
+}
+
+TEST(HashComparison, ACopyIsConfirmedByAnotherDbOrWhenThereIsNone) {
+  HashRound copy = RoundWith({kLocalHash, PeerDown()});
+  copy.local_copy_of = 2;
+  EXPECT_EQ(DecideAtStart(copy, false), StartDecision::kServeUnverified);
+  copy.peers[1].hash = kLocalHash;
+  EXPECT_EQ(DecideAtStart(copy, false), StartDecision::kServe);
+  copy.peers[1].standing.copy_of = 2;  // a cluster that has grown from one member
+  EXPECT_EQ(DecideAtStart(copy, false), StartDecision::kServe);
+}
+
+TEST(HashComparison, OneUnconfirmedPeerRefusesNobody) {
+  for (HashRound round : {RoundWith({OtherHash(2)}), RoundWith({OtherHash(2), PeerDown()})}) {
+    round.peers[0].standing.unconfirmed = true;
+    EXPECT_EQ(DecideAtStart(round, true), StartDecision::kAskAgain);
+  }
+  HashRound two = RoundWith({OtherHash(2), mvcc::FutureRevisionError()});
+  for (PeerHash& peer : two.peers) peer.standing.unconfirmed = true;
+  two.peers[1].differs_earlier = true;
+  EXPECT_EQ(DecideAtStart(two, true), StartDecision::kRefuse);
+}
+
+TEST(HashComparison, NobodyWaitsForAPeerThatWaitsForItsDb) {
+  HashRound round = RoundWith({mvcc::FutureRevisionError(), mvcc::FutureRevisionError()});
+  for (PeerHash& peer : round.peers) peer.stalled = peer.awaits_db = true;
+  EXPECT_EQ(DecideAtStart(round, true), StartDecision::kServeUnverified);
+}
+
+TEST(HashComparison, ReadsTheStandingOfPeers) {
+  const member::DbStanding standing =
+      ParsePeerStanding(R"({"engram_unconfirmed":1,"engram_copy_of":"ff"})");
+  EXPECT_TRUE(standing.unconfirmed);
+  EXPECT_EQ(standing.copy_of, 0xffU);
+  for (const char* body : {"", "[]", R"({"hash":1})", R"({"engram_copy_of":7})"})
+    EXPECT_TRUE(ParsePeerStanding(body).settled()) << body;
+}
+
 TEST(HashComparison, ReadsTheResponsesOfPeers) {
   const auto hash =
       ParsePeerHash(200, R"({"header":{"revision":9},"hash":4294967295,"compact_revision":-1})", 7);

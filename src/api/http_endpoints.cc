@@ -302,7 +302,8 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
     const bool posted =
         context.peer_helpers.Post([&context, &loop, exchange = exchange, revision]() mutable {
           auto hash = context.member.store().HashByRevision(revision);
-          loop.Post([exchange = std::move(exchange), hash = std::move(hash)] {
+          const member::DbStanding standing = context.member.trust().standing();
+          loop.Post([exchange = std::move(exchange), hash = std::move(hash), standing] {
             if (!hash.ok()) {
               std::string_view text = base::Message(hash.status());
               if (text.starts_with("etcdserver: ")) text.remove_prefix(12);
@@ -313,6 +314,8 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
             if (hash->hash != 0) json["hash"] = hash->hash;
             json["compact_revision"] = hash->compact_revision;
             json["hash_revision"] = hash->hash_revision;
+            if (standing.unconfirmed) json["engram_unconfirmed"] = 1;
+            if (standing.copy_of != 0) json["engram_copy_of"] = base::IdToHex(standing.copy_of);
             exchange->Respond(200, "application/json", json.dump());
           });
         });

@@ -185,6 +185,8 @@ void Member::ConnectLoops(std::unique_ptr<raft::RawNode> node) {
                                                      .storage = *storage_,
                                                      .log = *log_,
                                                      .transport = transport_,
+                                                     .state = *state_,
+                                                     .trust = trust_,
                                                      .apply = *apply_,
                                                      .snapshotter = *snapshotter_,
                                                      .waiters = waiters_,

@@ -19,6 +19,7 @@
 #include "lease/lessor.h"
 #include "member/apply/state_machine.h"
 #include "member/bootstrap.h"
+#include "member/db_trust.h"
 #include "member/lease_service.h"
 #include "member/observer.h"
 #include "member/options.h"
@@ -97,8 +98,8 @@ class Member final : private peer::Host {
   // Hands the leadership to `id`, a voter; NotLeader unless this member leads. `done` is called
   // once that has happened, or has not within an election timeout.
   void MoveLeader(uint64_t id, StatusCallback done);
-  // Before an orderly end: hands leadership, if this member has it, to the reachable voter with
-  // the longest log. Blocks, at most for the request timeout.
+  // Before an orderly end: hands leadership, if this member has it, to the fittest voter that it
+  // reaches. Blocks, at most for the request timeout.
   void HandOverLeadership();
 
   // --- parts ---
@@ -109,6 +110,7 @@ class Member final : private peer::Host {
   const auth::Store& auth() const { return state_->auth(); }
   const Alarms& alarms() const { return state_->alarms(); }
   cluster::Membership::ViewPtr membership() const { return state_->membership().view(); }
+  DbTrust& trust() { return trust_; }
   LeaseService& leases() { return *leases_; }
   PeerClient& peer_client() { return peer_client_; }
   PeerService& peer_service() { return *peer_service_; }
@@ -167,6 +169,7 @@ class Member final : private peer::Host {
   uint64_t id_ = 0;
   uint64_t cluster_id_ = 0;
   MemberStatus status_;
+  DbTrust trust_{options_};
   std::atomic<bool> removed_{false};
   std::atomic<bool> stopped_{false};
   Waiters waiters_{status_.applied_index};

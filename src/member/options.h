@@ -49,6 +49,10 @@ struct MemberOptions {
   uint64_t max_wals = 5;
   uint64_t max_snapshots = 5;
 
+  // The owner runs corruption checks, and tells Member::trust() their results.
+  bool checks_db_at_start = false;
+  bool confirms_db_copies = false;
+
   bool strict_reconfig_check = true;  // refuse membership changes that endanger the quorum
   size_t max_learners = 1;
   base::Duration downgrade_check_time = std::chrono::seconds(5);

@@ -25,12 +25,13 @@ void ProposalRouter::Fail(Proposal& proposal, absl::Status status) {
   proposal.Done({.status = std::move(status)});
 }
 
-void ProposalRouter::AddForwarded(raft::Message proposal, base::Duration now) {
-  forwarded_.push_back({.message = std::move(proposal), .received = now});
+void ProposalRouter::AddForwarded(raft::Message proposal, base::Duration arrived) {
+  forwarded_.push_back({.message = std::move(proposal), .arrived = arrived});
 }
 
 void ProposalRouter::Observe(const raft::Message& message, base::Duration now) {
-  if (message.term < node_.term()) return;
+  // A leader knows of its own transfer. It may read the successor's request long after that.
+  if (message.term < node_.term() || node_.role() == raft::Role::kLeader) return;
   if (message.type == raft::MessageType::kTimeoutNow) NoteTransfer(message.term + 1, now);
   if (raft::IsTransferVote(message)) NoteTransfer(message.term, now);
 }
@@ -47,6 +48,11 @@ bool ProposalRouter::InTransfer(base::Duration now) const {
 bool ProposalRouter::CanPropose() const {
   return node_.lead() != raft::kNoNode && node_.lead_transferee() == raft::kNoNode &&
          !apply_.backlogged() && log_has_room_;
+}
+
+// A proposal that is only passed on adds nothing to this member's backlog.
+bool ProposalRouter::CanPassOn() const {
+  return node_.role() == raft::Role::kLeader ? CanPropose() : node_.lead() != raft::kNoNode;
 }
 
 void ProposalRouter::Flush(base::Duration now) {
@@ -120,12 +126,13 @@ void ProposalRouter::ProposeBatch(std::vector<ProposalPtr> proposals) {
 }
 
 // Nobody here knows whether the client of a forwarded proposal still waits, so one is held only
-// briefly, and without a leader only during a transfer. Its member times out those that are
-// dropped.
+// briefly. A former leader passes it on only after a transfer: after any other change of leader,
+// the client has been told that it failed, and may have written a newer value.
 void ProposalRouter::FlushForwarded(base::Duration now) {
   uint64_t held_bytes = 0;
   for (Forwarded& forwarded : std::exchange(forwarded_, {})) {
-    if (now - forwarded.received > 2 * options_.election_timeout) continue;
+    if (now - forwarded.arrived > 2 * options_.election_timeout) continue;
+    if (node_.role() != raft::Role::kLeader && !InTransfer(now)) continue;
     const std::vector<raft::Entry>& entries = forwarded.message.entries;
     const auto is_unsafe = [&](const raft::Entry& entry) {
       return entry.type == raft::EntryType::kConfChange && !CheckAgain(entry.data).ok();
@@ -140,11 +147,10 @@ void ProposalRouter::FlushForwarded(base::Duration now) {
     const auto has_to_wait = [&](const raft::Entry& entry) {
       return entry.type == raft::EntryType::kConfChange && HoldChange(entry.data, now);
     };
-    if (CanPropose() && std::none_of(entries.begin(), entries.end(), has_to_wait)) {
+    if (CanPassOn() && std::none_of(entries.begin(), entries.end(), has_to_wait)) {
       const absl::Status stepped = node_.Step(std::move(forwarded.message));
       if (!stepped.ok()) LOG_DEBUG("dropped a forwarded proposal", {"error", stepped});
-    } else if ((node_.lead() != raft::kNoNode || InTransfer(now)) &&
-               held_bytes <= options_.held_bytes_max) {
+    } else if (held_bytes <= options_.held_bytes_max) {
       held_bytes += sizeof forwarded + raft::EncodedBytes(forwarded.message);
       forwarded_.push_back(std::move(forwarded));
     }
@@ -158,7 +164,7 @@ bool ProposalRouter::HoldChange(const raft::Buffer& data, base::Duration now) {
   // Still the leader after a transfer: that one failed, and the removal goes on without.
   const bool tried = InTransfer(now) && node_.term() < transfer_term_;
   if (node_.role() != raft::Role::kLeader || tried || !RemovesSelf(data)) return false;
-  const raft::NodeId successor = Successor();
+  const raft::NodeId successor = options_.successor();
   if (successor == raft::kNoNode) return false;
 
   LOG_INFO("transferring leadership before this member is removed",
@@ -177,20 +183,6 @@ bool ProposalRouter::RemovesSelf(const raft::Buffer& data) const {
   const auto change = raft::DecodeConfChange(data.view());
   return change.ok() && change->type == raft::ConfChangeType::kRemoveNode &&
          change->node_id == options_.self;
-}
-
-// Of the other voters that are being replicated to, the one with the longest log.
-raft::NodeId ProposalRouter::Successor() const {
-  raft::MemberProgress best;
-  for (const raft::MemberProgress& other : node_.GetStatus().progress) {
-    if (other.id == options_.self || other.learner) continue;
-    if (other.state != raft::ProgressState::kReplicate) continue;
-    if (best.id == raft::kNoNode ||
-        std::pair(other.match, other.recent_active) > std::pair(best.match, best.recent_active)) {
-      best = other;
-    }
-  }
-  return best.id;
 }
 
 void ProposalRouter::Tick(base::Duration now) {

@@ -34,6 +34,7 @@ struct ProposalRouterOptions {
   uint64_t uncommitted_bytes_max = 0;
   // Whether the quorum of the present members survives a change.
   std::function<absl::Status(const raft::ConfChange&)> check_change;
+  std::function<raft::NodeId()> successor;  // see RaftListener::ChooseSuccessor
 };
 
 class ProposalRouter {
@@ -50,7 +51,7 @@ class ProposalRouter {
 
   // These only queue; Flush must follow.
   void Add(ProposalPtr proposal) { held_.push_back(std::move(proposal)); }
-  void AddForwarded(raft::Message proposal, base::Duration now);
+  void AddForwarded(raft::Message proposal, base::Duration arrived);
   // To be shown every other message of a peer, before raft steps it.
   void Observe(const raft::Message& message, base::Duration now);
 
@@ -67,17 +68,17 @@ class ProposalRouter {
  private:
   struct Forwarded {
     raft::Message message;
-    base::Duration received{};
+    base::Duration arrived{};
     bool behind_change = false;  // as in Proposal
   };
 
   bool CanPropose() const;
+  bool CanPassOn() const;
   // Whether a membership change has to wait although other proposals can go.
   bool HoldChange(const raft::Buffer& data, base::Duration now);
   // For a change that was held behind another one, which its first check did not know of.
   absl::Status CheckAgain(const raft::Buffer& data) const;
   bool RemovesSelf(const raft::Buffer& data) const;
-  raft::NodeId Successor() const;
   absl::Status ReasonToDrop(const Proposal& proposal, base::Duration now) const;
   void FlushOwn(base::Duration now);
   void FlushForwarded(base::Duration now);

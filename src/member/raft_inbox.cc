@@ -16,7 +16,6 @@ namespace {
 
 constexpr uint64_t kQueuedMessagesMax = 4096;
 constexpr uint64_t kQueuedMessageBytesMax = 256 << 20;
-constexpr uint64_t kUnappliedEntriesMax = 5000;  // as etcd
 
 }  // namespace
 
@@ -94,10 +93,7 @@ bool RaftInbox::Enqueue(StatusCallback read, bool quietly) {
 void RaftInbox::Step(raft::Message message) { Enqueue(std::move(message), /*quietly=*/false); }
 
 bool RaftInbox::StepQuietly(raft::Message message) {
-  // A reader that waits for a slow disk would see its peer's responses late, and SlowDiskDetector
-  // would take that peer for slow as well.
-  const bool slow_disk = options_.clock->Monotonic() < status_.slow_disk_until.load();
-  return Enqueue(std::move(message), /*quietly=*/!slow_disk);
+  return Enqueue(std::move(message), /*quietly=*/true);
 }
 
 bool RaftInbox::Enqueue(raft::Message message, bool quietly) {

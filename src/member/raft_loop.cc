@@ -3,14 +3,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/bytes.h"
 #include "base/check.h"
+#include "base/log.h"
 #include "base/status.h"
 #include "member/errors.h"
 
 namespace member {
-namespace {
-constexpr base::Duration kSlowDiskMemory = std::chrono::seconds(10);
-}  // namespace
 
 RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
     : node_(std::move(node)),
@@ -27,11 +26,19 @@ RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
            .held_bytes_max = parts_.options.proposal_queue_bytes_max,
            .uncommitted_bytes_max = parts_.options.log_bytes_max,
            .check_change =
-               [this](const raft::ConfChange& change) { return listener_->CheckChange(change); }}),
+               [this](const raft::ConfChange& change) { return listener_->CheckChange(change); },
+           .successor = [this] { return listener_->ChooseSuccessor(); }}),
       reads_(*node_, parts_.waiters, parts_.observer, parts_.first_read_context,
-             parts_.options.request_timeout()) {
+             parts_.options.request_timeout()),
+      fitness_({.options = parts_.options,
+                .id = parts_.id,
+                .state = parts_.state,
+                .apply = parts_.apply,
+                .trust = parts_.trust,
+                .status = parts_.status}) {
   parts_.status.last_tick = Now();
   PublishStatus();
+  AssessFitness(Now());
 }
 
 void RaftLoop::Start(RaftListener& listener) {
@@ -65,14 +72,16 @@ void RaftLoop::Step(raft::Message message, base::Duration arrived) {
   ScheduleRound();
   switch (message.type) {
     case raft::MessageType::kProp:
-      return router_.AddForwarded(std::move(message), Now());
+      return router_.AddForwarded(std::move(message), arrived);
     case raft::MessageType::kApp:
       // Entries stay in memory until they are applied. The leader sends these again.
       if (!message.entries.empty() && parts_.apply.backlogged()) return;
       break;
-    case raft::MessageType::kAppResp:
-      if (!message.reject && message.term == node_->term())
-        listener_->OnFollowerSync(message.from, message.index, arrived);
+    case raft::MessageType::kHeartbeatResp:
+      if (message.term != node_->term()) break;
+      listener_->OnFollowerFitness(
+          message.from, static_cast<Fitness>(std::min(message.reject_hint,
+                                                      static_cast<uint64_t>(Fitness::kSilent))));
       break;
     default:
       break;
@@ -121,6 +130,7 @@ void RaftLoop::Tick() {
   const MemberOptions& options = parts_.options;
   for (base::Duration now = Now(); !failed() && next_tick_ <= now; now = Now()) {
     parts_.status.last_tick = now;
+    AssessFitness(now);
     node_->Tick();
     CampaignIfAlone();
     router_.Tick(now);
@@ -134,6 +144,13 @@ void RaftLoop::Tick() {
   if (failed()) return;
   parts_.executor.PostAt(next_tick_, [this] { Tick(); });
   ScheduleRound();
+}
+
+// An unfit member campaigns only after every fit one has had its turn.
+void RaftLoop::AssessFitness(base::Duration now) {
+  const Fitness fitness = fitness_.Assess(now, {}, {});
+  parts_.status.fitness = fitness;
+  node_->SetCampaignDelay(fitness == Fitness::kFit ? 0 : parts_.options.election_ticks);
 }
 
 // A lone voter need not wait for an election timeout: nobody else can have won meanwhile.
@@ -166,14 +183,14 @@ void RaftLoop::ProcessReady() {
       parts_.observer.OnSoftState(ready.soft_state->lead, ready.soft_state->role, node_->term());
     }
 
-    if (!ready.messages.empty()) parts_.transport.Send(std::move(ready.messages));
+    Send(std::move(ready.messages));
     if (const absl::Status saved = Persist(ready); !saved.ok()) return parts_.on_fatal(saved);
-    if (!ready.messages_after_write.empty())
-      parts_.transport.Send(std::move(ready.messages_after_write));
+    Send(std::move(ready.messages_after_write));
 
     if (ready.snapshot != nullptr) {
       const raft::SnapshotMetadata& metadata = ready.snapshot->metadata;
       restored_index_ = metadata.index;
+      parts_.trust.OnCopyReceived(node_->lead(), metadata.index);
       parts_.status.committed_index = node_->commit_index();
       parts_.apply.PushSnapshot(metadata.index, metadata.term,
                                 parts_.snapshotter.ReceivedDbPath(metadata.index));
@@ -186,6 +203,27 @@ void RaftLoop::ProcessReady() {
     if (ready.soft_state) OnLeaderChange(ready.soft_state->lead);
     PublishStatus();
   }
+}
+
+void RaftLoop::Send(std::vector<raft::Message> messages) {
+  const Fitness fitness = parts_.status.fitness;
+  for (auto it = messages.begin(); it != messages.end();) {
+    if (it->type == raft::MessageType::kHeartbeatResp)
+      it->reject_hint = static_cast<uint64_t>(fitness);
+    if (it->type != raft::MessageType::kSnap || MaySendDb(fitness)) {
+      ++it;
+      continue;
+    }
+    if (!parts_.trust.IsAwaitedBy(it->to)) {
+      LOG_WARN("not sending this member's db to a follower that needs a snapshot",
+               {"remote-peer-id", base::IdToHex(it->to)}, {"reason", FitnessText(fitness)});
+    }
+    parts_.trust.OnSnapshotWithheld(it->to);
+    // Raft tries again after the next heartbeat.
+    parts_.executor.Post([this, to = it->to] { node_->ReportSnapshot(to, /*ok=*/false); });
+    it = messages.erase(it);
+  }
+  if (!messages.empty()) parts_.transport.Send(std::move(messages));
 }
 
 void RaftLoop::HandOverCommitted(std::vector<raft::Entry> entries) {
@@ -250,9 +288,7 @@ absl::Status RaftLoop::PersistEntries(const raft::Ready& ready) {
 
   const base::Duration took = Now() - begun;
   parts_.observer.OnFsync(took);
-  if (took >= kSlowSync) parts_.status.slow_disk_until = begun + took + kSlowDiskMemory;
-  if (node_->role() == raft::Role::kLeader && !ready.entries.empty())
-    listener_->OnLeaderSync(ready.entries.back().index, begun, took);
+  fitness_.OnWalSync(took, begun + took);
   return absl::OkStatus();
 }
 

@@ -13,6 +13,8 @@
 #include "base/clock.h"
 #include "base/executor.h"
 #include "member/apply_loop.h"
+#include "member/db_trust.h"
+#include "member/fitness_monitor.h"
 #include "member/log_storage.h"
 #include "member/observer.h"
 #include "member/options.h"
@@ -37,10 +39,10 @@ class RaftListener {
   virtual void OnConfChange() = 0;
   // Whether the quorum of the present members survives `change`.
   virtual absl::Status CheckChange(const raft::ConfChange& change) = 0;
-  // This member, as the leader, has made its log durable up to `index`.
-  virtual void OnLeaderSync(raft::Index index, base::Duration begun, base::Duration took) = 0;
-  // A follower has done so, and its response arrived at the given time.
-  virtual void OnFollowerSync(raft::NodeId id, raft::Index index, base::Duration arrived) = 0;
+  // A follower has responded to a heartbeat of this leader.
+  virtual void OnFollowerFitness(raft::NodeId id, Fitness fitness) = 0;
+  // To whom this leader should hand over, if it must; kNoNode if it reaches no voter.
+  virtual raft::NodeId ChooseSuccessor() = 0;
 
  protected:
   ~RaftListener() = default;
@@ -58,6 +60,8 @@ class RaftLoop {
     MemberLogStorage& storage;
     wal::Log& log;
     peer::Transport& transport;
+    StateMachine& state;
+    DbTrust& trust;
     ApplyLoop& apply;
     Snapshotter& snapshotter;
     Waiters& waiters;
@@ -86,10 +90,12 @@ class RaftLoop {
 
  private:
   void Tick();
+  void AssessFitness(base::Duration now);
   void CampaignIfAlone();
   void RunRound();
   void StepNode(raft::Message message);
   void ProcessReady();
+  void Send(std::vector<raft::Message> messages);
   absl::Status Persist(raft::Ready& ready);
   absl::Status PersistEntries(const raft::Ready& ready);
   absl::Status PersistSnapshot(const raft::Snapshot& snapshot, const raft::HardState& state);
@@ -104,6 +110,7 @@ class RaftLoop {
   RaftListener* listener_ = nullptr;
   ProposalRouter router_;
   ReadIndexQueue reads_;
+  FitnessMonitor fitness_;
 
   base::Duration next_tick_{};
   bool round_scheduled_ = false;

@@ -5,10 +5,9 @@
 #include <cstdint>
 
 #include "base/clock.h"
+#include "member/fitness.h"
 
 namespace member {
-
-inline constexpr base::Duration kSlowSync = std::chrono::milliseconds(100);
 
 struct MemberStatus {
   // Written by the raft loop.
@@ -19,7 +18,7 @@ struct MemberStatus {
   std::atomic<uint64_t> snapshot_index{0};  // of the newest snapshot in the WAL, own or received
   std::atomic<uint64_t> wal_bytes{0};       // written since the start
   std::atomic<base::Duration> last_tick{};
-  std::atomic<base::Duration> slow_disk_until{};  // a WAL sync was slow shortly before this time
+  std::atomic<Fitness> fitness{Fitness::kFit};
   // A read of applied state is linearizable without a ReadIndex request: the only voter leads and
   // has applied an entry of its term.
   std::atomic<bool> read_now{false};

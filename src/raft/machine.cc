@@ -280,7 +280,7 @@ void Machine::Tick() {
     return;
   }
   ++election_elapsed_;
-  if (election_elapsed_ >= randomized_election_timeout_ && Promotable()) {
+  if (election_elapsed_ >= randomized_election_timeout_ + campaign_delay_ticks && Promotable()) {
     election_elapsed_ = 0;
     Hup(false);
   }

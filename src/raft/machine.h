@@ -67,6 +67,8 @@ class Machine {
 
   // See RawNode::SetConfChangeQueued.
   bool conf_change_queued = false;
+  // See RawNode::SetCampaignDelay.
+  int campaign_delay_ticks = 0;
   bool HasPendingConfChange() const;
   uint64_t uncommitted_bytes() const;
 

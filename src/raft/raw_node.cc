@@ -53,6 +53,8 @@ void RawNode::Tick() { machine_->Tick(); }
 
 void RawNode::Campaign() { CHECK(machine_->Step({.type = MessageType::kHup}).ok()); }
 
+void RawNode::SetCampaignDelay(int ticks) { machine_->campaign_delay_ticks = ticks; }
+
 absl::Status RawNode::Propose(Buffer data) {
   std::vector<Entry> entries;
   entries.push_back({.data = std::move(data)});

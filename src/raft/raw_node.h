@@ -182,6 +182,9 @@ class RawNode {
   // Starts an election (a pre-election with pre_vote). Nothing happens when leader, when not
   // promotable, or while a committed configuration change waits to be applied.
   void Campaign();
+  // The node waits so many ticks beyond its election timeout before it campaigns, which lets others
+  // win. It votes as usual, and Campaign() and transfers are not delayed.
+  void SetCampaignDelay(int ticks);
 
   // Appends to the leader's log, here or by forwarding. OK only means "on its way". kUnavailable as
   // above.

@@ -112,6 +112,8 @@ void Service::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
       },
       [this, exchange, from](bool /*known*/) {
         if (exchange->path() == kStatePath) return SendState(exchange);
+        if (const member::Fitness fitness = member_.status().fitness; !member::MaySendDb(fitness))
+          return RespondWithError(*exchange, 503, member::FitnessText(fitness));
         LOG_INFO("sending the db to a member that is repairing itself",
                  {"remote-peer-id", base::IdToHex(from)},
                  {"remote-addr", exchange->connection().remote_address},

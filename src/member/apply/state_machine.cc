@@ -162,6 +162,7 @@ lease::LessorOptions LessorOptionsOf(const MemberOptions& options) {
 StateMachine::StateMachine(const MemberOptions& options, mvcc::Backend& backend,
                            ApplyObserver& observer)
     : version_(options.version),
+      inline_pending_bytes_max_(std::min(kInlinePendingBytesMax, options.pending_bytes_max / 2)),
       clock_(*options.clock),
       observer_(observer),
       backend_(backend),
@@ -255,9 +256,10 @@ absl::StatusOr<ApplyResult> StateMachine::ApplyNormal(const raft::Entry& entry,
 }
 
 bool StateMachine::MayApplyInline(const std::vector<raft::Entry>& entries) const {
-  if (membership_.view()->members.size() <= 1) return true;  // nobody awaits heartbeats
-  // The db is falling behind, and an entry may have to wait for its commit.
-  if (backend_.sizes().pending_bytes > kInlinePendingBytesMax) return false;
+  // An entry waits for the db's commit once too much is pending, and the disk may hang.
+  uint64_t bytes = backend_.sizes().pending_bytes;
+  for (const raft::Entry& entry : entries) bytes += entry.data.size();
+  if (bytes > inline_pending_bytes_max_) return false;
   return std::all_of(entries.begin(), entries.end(), [this](const raft::Entry& entry) {
     RequestView request;
     return DecodeRequest(entry.data.view(), &request) &&

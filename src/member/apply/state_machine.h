@@ -66,7 +66,7 @@ class StateMachine {
   // Replaces the whole state by the db file that was received for the raft snapshot at `index`.
   absl::Status InstallSnapshot(const std::string& db_path, uint64_t index);
 
-  // Whether the raft loop may apply `entries` itself: they cannot delay a heartbeat. Any thread.
+  // Whether the raft loop may apply `entries` itself: they cannot delay a tick. Any thread.
   bool MayApplyInline(const std::vector<raft::Entry>& entries) const;
 
   mvcc::Backend& backend() { return backend_; }
@@ -89,6 +89,7 @@ class StateMachine {
                                absl::StatusCode code = absl::StatusCode::kDataLoss);
 
   const std::string version_;
+  const uint64_t inline_pending_bytes_max_;
   const base::Clock& clock_;
   ApplyObserver& observer_;
   mvcc::Backend& backend_;

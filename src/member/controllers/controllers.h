@@ -12,7 +12,6 @@
 #include "member/controllers/no_space.h"
 #include "member/controllers/publisher.h"
 #include "member/controllers/reconfig.h"
-#include "member/controllers/slow_disk.h"
 #include "member/controllers/snapshot_backoff.h"
 #include "member/controllers/version_monitor.h"
 #include "member/raft_loop.h"
@@ -33,12 +32,10 @@ class Controllers final : public RaftListener {
   absl::Status CheckChange(const raft::ConfChange& change) override {
     return reconfig.CheckChange(change);
   }
-  void OnLeaderSync(raft::Index index, base::Duration begun, base::Duration took) override {
-    slow_disk_.OnLeaderSync(index, begun, took);
+  void OnFollowerFitness(raft::NodeId id, Fitness fitness) override {
+    leader_transfer.OnFollowerFitness(id, fitness);
   }
-  void OnFollowerSync(raft::NodeId id, raft::Index index, base::Duration arrived) override {
-    slow_disk_.OnFollowerSync(id, index, arrived);
-  }
+  raft::NodeId ChooseSuccessor() override { return BestSuccessor(leader_transfer.Successors()); }
 
   const ControllerContext context;
   Publisher publisher{context};
@@ -52,10 +49,7 @@ class Controllers final : public RaftListener {
   SnapshotBackoff snapshot_backoff{context};
 
  private:
-  void HandOverIfDiskIsSlow(base::Duration now);
-
   const std::function<void()> on_membership_;
-  SlowDiskDetector slow_disk_;
 };
 
 }  // namespace member

@@ -49,6 +49,7 @@ void FailureDetector::OnPeerDown(raft::NodeId id) {
   LOG_WARN("the leader refuses connections; starting an election early",
            {"leader-member-id", base::IdToHex(id)});
 
+  if (context_.status.fitness != Fitness::kFit) return;  // it only votes
   const base::Duration now = context_.Now();
   const base::Duration turn = context_.options.tick / 4;
   const auto rank = std::count_if(voters.begin(), voters.end(),

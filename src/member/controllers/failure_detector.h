@@ -1,8 +1,9 @@
 // Starts an election before the election timeout when waiting is pointless.
 //
 // The leader's process has ended: followers forget it, which lets them grant pre-votes, and
-// campaign in turn, since the first may have the shorter log. A wrong suspicion deposes nobody,
-// because a quorum must grant the pre-vote; so this needs pre-vote, and a quorum of Engram members.
+// the fit ones campaign in turn, since the first may have the shorter log. A wrong suspicion
+// deposes nobody, because a quorum must grant the pre-vote; so this needs pre-vote, and a quorum of
+// Engram members.
 //
 // This member has just started, reaches its peers and knows no leader: most of its first election
 // timeout is skipped (--initial-election-tick-advance).

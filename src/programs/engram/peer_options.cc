@@ -74,7 +74,14 @@ api::CorruptionCheckOptions CorruptionCheckOptionsOf(const Config& config,
   return {.at_start = restarted && (config.auto_repair || IsEnabled(gates, "InitialCorruptCheck")),
           .period = config.corrupt_check_time,
           .compaction_period = IsEnabled(gates, "CompactHashCheck") ? config.compact_hash_check_time
-                                                                    : base::Duration{}};
+                                                                    : base::Duration{},
+          .auto_repair = config.auto_repair};
+}
+
+bool HasCorruptionChecks(const Config& config, const std::vector<FeatureGate>& gates) {
+  const auto checks = CorruptionCheckOptionsOf(config, gates, /*restarted=*/true);
+  return checks.at_start || checks.period > base::Duration{} ||
+         checks.compaction_period > base::Duration{};
 }
 
 }  // namespace engram

@@ -21,5 +21,6 @@ net::HttpClientOptions PeerClientOptions(const Config& config);
 api::CorruptionCheckOptions CorruptionCheckOptionsOf(const Config& config,
                                                      const std::vector<FeatureGate>& gates,
                                                      bool restarted);
+bool HasCorruptionChecks(const Config& config, const std::vector<FeatureGate>& gates);
 
 }  // namespace engram

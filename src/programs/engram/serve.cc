@@ -169,6 +169,10 @@ absl::Status Server::StartOnce() {
   RETURN_IF_ERROR(ListenForPeers(*p.peer_server, config_, p.tls, p.peer_door));
   p.member_options =
       MemberOptionsOf(config_, retention, gates, *std::move(cluster), *p.url_matcher);
+  api::CorruptionCheckOptions checks = CorruptionCheckOptionsOf(config_, gates, has_log);
+  checks.exit = fatal_;
+  p.member_options->checks_db_at_start = checks.at_start;
+  p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
   RETURN_IF_ERROR(OpenMember());
   p.api = std::make_unique<api::Api>(*p.member, *p.loops, *p.server_metrics, p.metrics,
                                      ApiOptionsOf(config_, auth_options),
@@ -190,16 +194,6 @@ absl::Status Server::StartOnce() {
                           .cert_file = PeerClientOptions(config_).tls.cert_file},
       p.api->peer_http());
   p.peer_door.Open(*p.repair_service);
-  const auto ready = std::make_shared<std::promise<void>>();
-  const std::future<void> is_ready = ready->get_future();
-  p.member->WhenReady([ready] { ready->set_value(); });
-  while (!interrupted_.is_set() &&
-         is_ready.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
-  }
-  if (interrupted_.is_set()) return absl::CancelledError("interrupted");
-
-  api::CorruptionCheckOptions checks = CorruptionCheckOptionsOf(config_, gates, has_log);
-  if (config_.auto_repair) checks.exit_for_repair = fatal_;
   p.corruption_checker = std::make_unique<api::CorruptionChecker>(*p.member, std::move(checks));
   std::future<absl::Status> checked = p.corruption_checker->StartResult();
   while (checked.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {

@@ -1,0 +1,50 @@
+// How far this member's db can be trusted, as the corruption checks have found. Thread-safe.
+#pragma once
+
+#include <atomic>
+#include <map>
+
+#include "base/clock.h"
+#include "base/mutex.h"
+#include "member/options.h"
+#include "raft/types.h"
+
+namespace member {
+
+// What a member tells others beside its hash, so that they know what the hash is worth.
+struct DbStanding {
+  bool unconfirmed = false;  // it checks at start, and no majority has had its data since
+  // It has its db from this member, and no majority of independent dbs has agreed since.
+  raft::NodeId copy_of = raft::kNoNode;
+
+  bool settled() const { return !unconfirmed && copy_of == raft::kNoNode; }
+};
+
+class DbTrust {
+ public:
+  explicit DbTrust(const MemberOptions& options);
+
+  // The check at start lets the member serve, if only for lack of peers to compare with.
+  void MarkVerified() { verified_ = true; }
+  bool verified() const { return verified_; }
+  // A majority has the data that this member had at `applied_index` or later.
+  void Confirm(raft::Index applied_index);
+  // Before the db of a snapshot at `index` is installed.
+  void OnCopyReceived(raft::NodeId from, raft::Index index);
+  DbStanding standing() const;
+
+  // Raft wants to send `to` a snapshot, and this member may not send its db.
+  void OnSnapshotWithheld(raft::NodeId to);
+  // Whether that has happened within the last request timeout.
+  bool IsAwaitedBy(raft::NodeId id) const;
+
+ private:
+  const MemberOptions& options_;
+  std::atomic<bool> verified_;
+  mutable base::Mutex mutex_;
+  DbStanding standing_ ABSL_GUARDED_BY(mutex_);
+  raft::Index copied_index_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::map<raft::NodeId, base::Duration> withheld_at_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace member
