@@ -1,6 +1,7 @@
 // A mutex whose use clang checks at compile time: a field marked ABSL_GUARDED_BY can be touched
-// only while its mutex is held. std::mutex lacks the attributes, and Debian's absl::Mutex is opaque
-// to ThreadSanitizer. To wait for a condition, pass the Mutex to a std::condition_variable_any.
+// only while its mutex is held. std::mutex lacks the attributes, and Debian's Abseil mutex is
+// opaque to ThreadSanitizer. To wait for a condition, pass the Mutex to a
+// std::condition_variable_any.
 #pragma once
 
 #include <mutex>
