@@ -157,14 +157,17 @@ struct Object {
   Shared<std::string> kubernetes_version;  // kFull, kBundle: of the API server; empty: unknown
   Shared<std::string> host;                // kBundle: whose files it holds; empty: not recorded
   std::vector<KmsKey> kms;                 // kBundle
-  uint64_t key_count = 0;                  // kFull: live keys
+  uint64_t key_count = 0;                  // kFull: live keys. kBundle: files
   std::map<std::string, uint64_t>
       prefix_counts;  // kFull: live keys of each top-level prefix, "/registry/pods/"
   std::map<std::string, uint64_t> leased_counts;  // kFull: those of them that have a lease
 
-  // kFull: how values in it are encrypted at rest: "k8s:enc:aescbc:v1:key1:".
+  // kFull: how values in it are encrypted at rest: "k8s:enc:aescbc:v1:key1:". kBundle: what it
+  // decrypts; see bundles.h.
   Shared<std::set<std::string>> encryptions;
-  std::string strain;  // kFull: how the member that sent it suffered, and what was done; usually ""
+  // Usually empty. kFull: how the member that sent it suffered, and what was done. kBundle: what it
+  // lacks.
+  std::string strain;
 
   std::vector<Proof> proofs;
   std::string suspect;  // why it is not trusted as a successor of the one before; empty: it is

@@ -1,24 +1,17 @@
 #include "catalog/replacements.h"
 
 #include <algorithm>
-#include <unordered_set>
+#include <iterator>
 #include <utility>
 
 #include "catalog/plan.h"
 
 namespace catalog {
 
-Replacements::Replacements(const Inventory& inventory, const RetentionPlan& plan) {
-  std::unordered_set<const Object*> kept;
-  for (const Kept& keep : plan.keeps) {
-    kept.insert(keep.object);
-    if (keep.object->kind == Kind::kBundle && Usable(*keep.object)) bundles_.push_back(keep.object);
-  }
-  std::stable_sort(bundles_.begin(), bundles_.end(), [](const Object* a, const Object* b) {
-    return a->last_seen.to < b->last_seen.to;
-  });
-
-  const auto goes = [&](const Object* object) { return !kept.contains(object); };
+Replacements::Replacements(const Inventory& inventory, const RetentionPlan& plan)
+    : hosts_(BundlesByHost(inventory)) {
+  for (const Kept& keep : plan.keeps) kept_.insert(keep.object);
+  const auto goes = [&](const Object* object) { return !kept_.contains(object); };
   for (const Timeline& timeline : TimelinesOf(inventory)) {
     Parts parts = PartsOf(inventory, timeline);
     std::erase_if(parts.fulls, goes);
@@ -29,15 +22,42 @@ Replacements::Replacements(const Inventory& inventory, const RetentionPlan& plan
   }
 }
 
+std::vector<const Object*> Replacements::OfBundle(const Object& bundle) const {
+  // One that is damaged or pruned already is in no host's list.
+  const auto own = std::ranges::find_if(hosts_, [&](const HostBundles& host) {
+    return std::ranges::any_of(host.all,
+                               [&](const Object* one) { return one->writer == bundle.writer; });
+  });
+  const auto host =
+      own != hosts_.end() ? own : std::ranges::find_if(hosts_, [&](const HostBundles& one) {
+        return !bundle.host->empty() && one.all.back()->host == bundle.host;
+      });
+  if (host == hosts_.end()) return {};
+
+  // Those that stay: the later ones first, then the earlier ones, each the nearest first.
+  std::vector<const Object*> staying;
+  std::ranges::copy_if(host->all, std::back_inserter(staying),
+                       [&](const Object* one) { return kept_.contains(one); });
+  const auto earlier = std::stable_partition(
+      staying.begin(), staying.end(),
+      [&](const Object* one) { return one->last_seen.to >= bundle.last_seen.to; });
+  std::reverse(earlier, staying.end());
+
+  std::vector<const Object*> found;
+  KeyNames keys = *bundle.encryptions;
+  bool whole = false;
+  for (const Object* one : staying) {
+    KeyNames left = KeysNotIn(*one, keys);
+    if (found.empty() || left != keys || (!whole && host->Whole(one))) found.push_back(one);
+    keys = std::move(left);
+    whole = whole || host->Whole(one);
+  }
+  return found;
+}
+
 std::vector<const Object*> Replacements::Of(const Object& object) const {
   if (object.kind == Kind::kDrill) return {};
-  if (object.kind == Kind::kBundle) {
-    const auto next = std::find_if(bundles_.begin(), bundles_.end(), [&](const Object* bundle) {
-      return bundle->writer == object.writer && bundle->last_seen.to >= object.last_seen.to;
-    });
-    if (next == bundles_.end()) return {};
-    return {*next};
-  }
+  if (object.kind == Kind::kBundle) return OfBundle(object);
 
   const auto staying = staying_.find(object.timeline);
   if (newest_snapshot_ == nullptr) return {};

@@ -3,8 +3,10 @@
 #pragma once
 
 #include <map>
+#include <unordered_set>
 #include <vector>
 
+#include "catalog/bundles.h"
 #include "catalog/coverage.h"
 #include "catalog/inventory.h"
 #include "catalog/retention.h"
@@ -17,17 +19,21 @@ class Replacements {
   Replacements(const Inventory& inventory, const RetentionPlan& plan);
 
   // For a snapshot, segment or roll-up: the next snapshot that stays, else the newest of all. For a
-  // snapshot also whatever restores its revision from now on. For a bundle the next one of its
-  // writer. Empty for a drill's report, and when nothing intact stays.
+  // snapshot also whatever restores its revision from now on. For a bundle the next ones of its
+  // host: any, a whole one, and one with each of its keys. Empty for a drill's report, and when
+  // nothing intact stays.
   std::vector<const Object*> Of(const Object& object) const;
 
  private:
+  std::vector<const Object*> OfBundle(const Object& bundle) const;
+
   struct Staying {
     Parts parts;
     std::vector<Range> archived;
   };
   std::map<Timeline, Staying> staying_;
-  std::vector<const Object*> bundles_;  // oldest first
+  std::vector<HostBundles> hosts_;
+  std::unordered_set<const Object*> kept_;
   const Object* newest_snapshot_ = nullptr;
 };
 

@@ -10,8 +10,10 @@
 
 #include "base/check.h"
 #include "catalog/breaks.h"
+#include "catalog/bundles.h"
 #include "catalog/calendar.h"
 #include "catalog/coverage.h"
+#include "catalog/dates.h"
 #include "catalog/plan.h"
 #include "catalog/rollup.h"
 #include "catalog/timetable.h"
@@ -20,10 +22,7 @@
 namespace catalog {
 namespace {
 
-// What a time without any news counts for at most, when the window is counted back.
-constexpr Time kSilenceMax = std::chrono::hours(24);
-
-Time TimeOf(const Object& object) { return SeenOf(object).to; }
+Time OwnDate(const Object& object) { return SeenOf(object).to; }
 
 // One timeline's parts and what of it must stay restorable.
 struct Branch {
@@ -42,18 +41,19 @@ class Retainer {
 
  private:
   std::string SuspectOfTheLiving() const;
-  Time BeginOfWindow() const;
   void MeasureWindow(Branch* branch, bool living);
   void KeepWindow(const Branch& branch);
-  void KeepLadder();
-  void KeepRungs(Period period, uint32_t count);
+  void KeepLadder(const Dating& date_of);
+  void KeepRungs(Period period, uint32_t count, const Dating& date_of);
   void KeepProven();
   void KeepPinned();
   void KeepChain(const Branch& branch, int64_t target, const std::string& why);
   void KeepUnstoredAndDamaged();
   void KeepEvidence(const Branch& branch);
-  void KeepBundlesAndDrills();
-  void KeepBundles(std::vector<const Object*> bundles, const std::set<Time>& points);
+  void KeepDrills();
+  void KeepBundles(const HostBundles& host, const Dating& date_of);
+  void KeepBundlesWhole(const HostBundles& host);
+  bool InWindow(const Branch& branch, const Object& full) const;
   void Thin(const Branch& branch);
   std::string ReasonToStay(const Branch& branch, const Object& full, bool newest_of_period,
                            const std::set<const Object*>& kept) const;
@@ -66,11 +66,13 @@ class Retainer {
   void Keep(const Object* object, std::string_view why);
   bool IsKept(const Object* object) const { return why_.contains(object); }
   std::vector<const Object*> UsableFulls() const;
+  Time TimeOf(const Object& object) const { return dates_.Of(object); }
 
   const Inventory& inventory_;
   const RetentionPolicy& policy_;
-  Time newest_{0};                                      // the end of the window
-  Time oldest_{0};                                      // and its begin
+  const Dates dates_;
+  const Time newest_;                                   // the end of the window
+  const Time oldest_;                                   // and its begin
   std::vector<Branch> branches_;                        // in order; the last is the living one
   std::unordered_map<const Object*, std::string> why_;  // what is kept
   std::set<const Object*> thinned_;
@@ -78,8 +80,12 @@ class Retainer {
 };
 
 Retainer::Retainer(Time now, const Inventory& inventory, const RetentionPolicy& policy)
-    : inventory_(inventory), policy_(policy), containers_(inventory) {
-  std::optional<Time> known;
+    : inventory_(inventory),
+      policy_(policy),
+      dates_(now, inventory),
+      newest_(dates_.newest()),
+      oldest_(dates_.Before(policy.window, policy.clock_is_right)),
+      containers_(inventory) {
   std::vector<Timeline> timelines = TimelinesOf(inventory);
   for (const Timeline& timeline : timelines) {
     Branch branch{.timeline = timeline, .parts = PartsOf(inventory, timeline)};
@@ -89,42 +95,16 @@ Retainer::Retainer(Time now, const Inventory& inventory, const RetentionPolicy& 
       if (segment->reread) reread.push_back(segment);
     }
     branch.verified = Archived(reread);
-    if (const auto end = Timetable(inventory, timeline).end()) {
-      known = std::max(known.value_or(*end), *end);
-    }
     branches_.push_back(std::move(branch));
   }
-  newest_ = std::min(now, known.value_or(now));
-  oldest_ = BeginOfWindow();
   for (Branch& branch : branches_) MeasureWindow(&branch, &branch == &branches_.back());
 }
 
-Time Retainer::BeginOfWindow() const {
-  std::vector<Time> moments;
-  const auto note = [&](Time time) {
-    if (time > Time(0) && time < newest_) moments.push_back(time);
-  };
-  for (const Object& object : inventory_.objects) note(TimeOf(object));
-  for (const auto& [timeline, watched] : inventory_.watched) note(watched.second);
-  std::sort(moments.begin(), moments.end(), std::greater<>());
-  Time left = policy_.window;
-  Time at = newest_;
-  for (const Time moment : moments) {
-    const Time counted = std::min(at - moment, kSilenceMax);
-    if (counted >= left) break;
-    left -= counted;
-    at = moment;
-  }
-  return at - left;
-}
-
 void Retainer::MeasureWindow(Branch* branch, bool living) {
-  const Timetable times(inventory_, branch->timeline);
-  const bool reaches_in =
-      policy_.window > Time(0) && times.end().has_value() && *times.end() >= oldest_;
+  const bool reaches_in = policy_.window > Time(0) && dates_.Reaches(branch->timeline, oldest_);
   if (!living && !reaches_in) return;
   const std::vector<Range> all = Restorable(branch->parts.fulls, branch->archived);
-  int64_t since = std::max<int64_t>(1, times.SurelyAt(oldest_));
+  int64_t since = std::max<int64_t>(1, dates_.SurelyAt(branch->timeline, oldest_));
   // However little of it can be restored, the newest point of the living timeline stays.
   if (living && !all.empty()) since = std::min(since, all.back().last);
   branch->since = since;
@@ -160,6 +140,15 @@ void Retainer::KeepWindow(const Branch& branch) {
     Keep(base, "the recovery window begins with it");
     if (base->last_revision <= since) above = base->last_revision;
   }
+  // On an idle cluster the base is the newest snapshot, which may have other users and roles.
+  const Object* in_force = nullptr;
+  for (const Object* full : branch.parts.fulls) {
+    if (full->last_revision != since || InWindow(branch, *full)) continue;
+    if (in_force == nullptr || TimeOf(*in_force) <= TimeOf(*full)) in_force = full;
+  }
+  if (in_force != nullptr && policy_.window > Time(0)) {
+    Keep(in_force, "the recovery window begins with it");
+  }
   for (const Object* segment : branch.parts.segments) {
     if (segment->last_revision <= above) continue;
     Keep(segment, segment->last_revision < since ? "leads to the recovery window"
@@ -167,17 +156,17 @@ void Retainer::KeepWindow(const Branch& branch) {
   }
 }
 
-void Retainer::KeepRungs(Period period, uint32_t count) {
+void Retainer::KeepRungs(Period period, uint32_t count, const Dating& date_of) {
   std::vector<const Object*> fulls = UsableFulls();
   // A suspect full stands for a period only where nothing else does.
-  std::stable_sort(fulls.begin(), fulls.end(), [](const Object* a, const Object* b) {
+  std::stable_sort(fulls.begin(), fulls.end(), [&](const Object* a, const Object* b) {
     if (a->suspect.empty() != b->suspect.empty()) return a->suspect.empty();
-    if (TimeOf(*a) != TimeOf(*b)) return TimeOf(*a) > TimeOf(*b);
+    if (date_of(*a) != date_of(*b)) return date_of(*a) > date_of(*b);
     if (a->last_revision != b->last_revision) return a->last_revision > b->last_revision;
     return a->Proven() && !b->Proven();
   });
   std::set<int64_t, std::greater<>> periods;
-  for (const Object* full : fulls) periods.insert(PeriodOf(period, TimeOf(*full)));
+  for (const Object* full : fulls) periods.insert(PeriodOf(period, date_of(*full)));
   // Periods that are yet to come, by a clock that was ahead, take nobody's place.
   const auto ahead = static_cast<size_t>(
       std::distance(periods.begin(), periods.lower_bound(PeriodOf(period, newest_))));
@@ -185,17 +174,17 @@ void Retainer::KeepRungs(Period period, uint32_t count) {
   // Histories that a period saw side by side are different points.
   std::set<std::pair<int64_t, Timeline>> taken;
   for (const Object* full : fulls) {
-    const int64_t number = PeriodOf(period, TimeOf(*full));
+    const int64_t number = PeriodOf(period, date_of(*full));
     if (!periods.contains(number) || !taken.emplace(number, full->timeline).second) continue;
-    Keep(full, "newest of " + PeriodText(period, TimeOf(*full)));
+    Keep(full, "newest of " + PeriodText(period, date_of(*full)));
   }
 }
 
-void Retainer::KeepLadder() {
-  KeepRungs(Period::kHour, policy_.hourly);
-  KeepRungs(Period::kDay, policy_.daily);
-  KeepRungs(Period::kWeek, policy_.weekly);
-  KeepRungs(Period::kMonth, policy_.monthly);
+void Retainer::KeepLadder(const Dating& date_of) {
+  KeepRungs(Period::kHour, policy_.hourly, date_of);
+  KeepRungs(Period::kDay, policy_.daily, date_of);
+  KeepRungs(Period::kWeek, policy_.weekly, date_of);
+  KeepRungs(Period::kMonth, policy_.monthly, date_of);
 }
 
 void Retainer::KeepProven() {
@@ -240,7 +229,11 @@ void Retainer::KeepPinned() {
 
 void Retainer::KeepUnstoredAndDamaged() {
   for (const Object& object : inventory_.objects) {
-    if (object.pruned || Usable(object)) continue;
+    if (object.pruned) continue;
+    if (object.kind != Kind::kSegment && dates_.Unknown(object) && OwnDate(object) < newest_) {
+      Keep(&object, "dated by a clock that was behind");
+    }
+    if (Usable(object)) continue;
     if (object.stores.empty() && object.damaged.empty()) {
       Keep(&object, "not in a store yet");
     } else if (TimeOf(object) >= oldest_) {
@@ -256,39 +249,57 @@ void Retainer::KeepEvidence(const Branch& branch) {
   }
 }
 
-// A bundle goes with the points that it belongs to: the newest one taken before each kept full.
-void Retainer::KeepBundlesAndDrills() {
-  std::map<std::string, std::vector<const Object*>> bundles;  // by writer: each host has its own
-  const Object* newest_drill = nullptr;
+void Retainer::KeepDrills() {
   Time oldest_point = newest_;
-  std::set<Time> points;
   for (const auto& [object, why] : why_) {
-    if (object->kind == Kind::kFull) points.insert(TimeOf(*object));
+    if (object->kind == Kind::kFull) oldest_point = std::min(oldest_point, TimeOf(*object));
   }
-  if (!points.empty()) oldest_point = std::min(oldest_point, *points.begin());
+  const Object* newest_drill = nullptr;
   for (const Object& object : inventory_.objects) {
-    if (object.pruned || !Usable(object)) continue;
-    if (object.kind == Kind::kBundle) bundles[object.writer].push_back(&object);
-    if (object.kind != Kind::kDrill) continue;
+    if (object.kind != Kind::kDrill || !Usable(object)) continue;
     if (newest_drill == nullptr || TimeOf(object) > TimeOf(*newest_drill)) newest_drill = &object;
     if (TimeOf(object) >= oldest_point) Keep(&object, "no older than the oldest point");
   }
   if (newest_drill != nullptr) Keep(newest_drill, "the newest drill");
-  for (auto& [writer, of_writer] : bundles) KeepBundles(std::move(of_writer), points);
 }
 
-void Retainer::KeepBundles(std::vector<const Object*> bundles, const std::set<Time>& points) {
-  std::stable_sort(bundles.begin(), bundles.end(),
-                   [](const Object* a, const Object* b) { return TimeOf(*a) < TimeOf(*b); });
-  for (size_t i = 0; i < bundles.size(); ++i) {
-    const Time from = TimeOf(*bundles[i]);
-    const bool newest = i + 1 == bundles.size();
-    const Time to = newest ? Time::max() : TimeOf(*bundles[i + 1]);
-    const auto served = points.lower_bound(from);
-    if (newest) Keep(bundles[i], "the newest bundle");
-    if (to > oldest_) Keep(bundles[i], "in force during the recovery window");
-    if (served != points.end() && *served < to) Keep(bundles[i], "belongs to a point that is kept");
+void Retainer::KeepBundles(const HostBundles& host, const Dating& date_of) {
+  const auto keep_for = [&](const KeyNames& keys, Time at, std::string_view why) {
+    for (const Object* bundle : BundlesFor(host, keys, at, date_of)) Keep(bundle, why);
+  };
+  Keep(host.all.back(), "the newest bundle");
+  keep_for({}, Time::max(), "the newest whole bundle");
+  keep_for({}, oldest_, "in force during the recovery window");
+  for (const Object* bundle : host.all) {
+    if (date_of(*bundle) > oldest_) Keep(bundle, "in force during the recovery window");
   }
+  for (const Object& point : inventory_.objects) {
+    const bool restores =
+        point.kind == Kind::kFull || (point.kind == Kind::kSegment && point.pinned);
+    if (!restores || !IsKept(&point)) continue;
+    keep_for(*point.encryptions, date_of(point), "belongs to a point that is kept");
+  }
+}
+
+// A bundle is judged by the whole one before it. No deletion may change that judgement.
+void Retainer::KeepBundlesWhole(const HostBundles& host) {
+  const Object* kept = nullptr;
+  const Object* previous = nullptr;
+  for (const Object* bundle : host.all) {
+    if (!host.Whole(bundle)) continue;
+    if (kept != nullptr && LostMostFiles(*bundle, *kept)) {
+      kept = LostMostFiles(*bundle, *previous) ? bundle : previous;
+      Keep(kept, "shows that later bundles with fewer files are whole");
+    }
+    if (IsKept(bundle)) kept = bundle;
+    previous = bundle;
+  }
+}
+
+// On an idle cluster the window's first revision is also that of much older snapshots.
+bool Retainer::InWindow(const Branch& branch, const Object& full) const {
+  return full.last_revision > *branch.since ||
+         (full.last_revision == *branch.since && TimeOf(full) >= oldest_);
 }
 
 // Why a full within the window stays; empty: it is not needed.
@@ -321,11 +332,11 @@ void Retainer::Thin(const Branch& branch) {
     return policy_.thin_every == Time(0) ? 0 : TimeOf(full) / policy_.thin_every;
   };
   for (const Object* full : branch.parts.fulls) {
-    if (full->last_revision >= *branch.since) newest[period_of(*full)] = full;
-    if (full->last_revision >= *branch.since || IsKept(full)) kept.insert(full);
+    if (InWindow(branch, *full)) newest[period_of(*full)] = full;
+    if (InWindow(branch, *full) || IsKept(full)) kept.insert(full);
   }
   for (const Object* full : branch.parts.fulls) {
-    if (full->last_revision < *branch.since) continue;
+    if (!InWindow(branch, *full)) continue;
     const std::string why = ReasonToStay(branch, *full, newest[period_of(*full)] == full, kept);
     if (!why.empty()) {
       Keep(full, why);
@@ -433,13 +444,20 @@ RetentionPlan Retainer::Run() {
     return plan;
   }
   for (const Branch& branch : branches_) KeepWindow(branch);
-  KeepLadder();
+  // Of two clocks that contradict each other either may be right, so both are served.
+  std::vector<Dating> datings = {OwnDate};
+  if (dates_.AnyCorrected()) datings.emplace_back([this](const Object& o) { return TimeOf(o); });
+  for (const Dating& date_of : datings) KeepLadder(date_of);
   KeepProven();
   KeepPinned();
   for (const Branch& branch : branches_) Thin(branch);
   KeepUnstoredAndDamaged();
   for (const Branch& branch : branches_) KeepEvidence(branch);
-  KeepBundlesAndDrills();
+  for (const HostBundles& host : BundlesByHost(inventory_)) {
+    for (const Dating& date_of : datings) KeepBundles(host, date_of);
+    KeepBundlesWhole(host);
+  }
+  KeepDrills();
   KeepSharedRollUps();
   for (const Branch& branch : branches_) CheckPromise(branch);
   return Result();

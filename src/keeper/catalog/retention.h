@@ -6,13 +6,13 @@
 // of each of the newest `hourly` hours, `daily` days, `weekly` ISO weeks and `monthly` months (UTC)
 // that have any; (3) the newest `keep_proven` proven fulls, and always the newest one of all and of
 // the living timeline; (4) what is pinned, with what it needs; (5) the newest restorable point; (6)
-// what is not in a store yet; (7) a suspect snapshot that alone casts doubt on what is kept. Within
-// the window snapshots are thinned to one every `thin_every` where segments that were read back, or
-// other snapshots, hold the same revisions.
+// what is not in a store yet; (7) a suspect snapshot that alone casts doubt on what is kept; (8) of
+// each host the bundles that go with all this (bundles.h). Within the window snapshots are thinned
+// to one every `thin_every` where segments that were read back, or other snapshots, hold the same
+// revisions.
 //
-// The window is counted back from the newest moment the logs know, not from `now`, if that is
-// later, and a silence in the logs counts for a day at most, however long it lasted: neither a
-// clock that jumped ahead nor a keeper that stood still for a month makes the days before it old.
+// The window is counted back from the newest backup, not from `now`, by the dates of dates.h:
+// neither a wrong clock nor a keeper that stood still for a month makes the days before it old.
 // Fulls of hours, days, weeks and months that are yet to come take no other's place in (2).
 #pragma once
 
@@ -32,6 +32,7 @@ struct RetentionPolicy {
   uint32_t monthly = 0;
   uint32_t keep_proven = 0;
   Time thin_every = std::chrono::hours(1);  // 0: fulls in the window are not thinned
+  bool clock_is_right = false;              // by the word of a person or a store
 };
 
 struct Kept {

@@ -4,7 +4,9 @@
 
 #include "base/testing.h"
 #include "catalog/breaks.h"
+#include "catalog/bundles.h"
 #include "catalog/calendar.h"
+#include "catalog/pins.h"
 #include "catalog/plan.h"
 #include "catalog/replacements.h"
 #include "catalog/test_inventory.h"
@@ -331,6 +333,158 @@ TEST(Retention, AThinnedSnapshotIsReplacedByItsNeighboursAndTheArchive) {
   EXPECT_THAT(Replacements(inventory, plan).Of(objects[2]),
               UnorderedElementsAre(&objects[0], &objects[1], &objects[4]));
   EXPECT_THAT(Replacements(inventory, {}).Of(objects[2]), IsEmpty());
+}
+
+constexpr char kKey1[] = "k8s:enc:aescbc:v1:key1:";
+constexpr char kKey2[] = "k8s:enc:aescbc:v1:key2:";
+constexpr char kKey3[] = "k8s:enc:aescbc:v1:key3:";
+
+Object Bundle(const std::string& name, int64_t seconds, KeyNames keys, uint64_t files = 30) {
+  Object bundle = Named(Full(0, 0, kMonday + seconds), name);
+  bundle.kind = Kind::kBundle;
+  bundle.host = "cp1";
+  bundle.plain_sha256 = name;
+  bundle.key_count = files;
+  keys.emplace(kNoEncryption);
+  bundle.encryptions = keys;
+  return bundle;
+}
+
+// A snapshot with a new key is pinned before the next bundle, and the key is rotated again.
+Inventory RotatedTwice() {
+  Inventory inventory = Of({Bundle("one", 0, {kKey1}), Named(Full(1, 1, kMonday + 60), "pinned"),
+                            Bundle("two", kHour, {kKey2}), Bundle("two again", 2 * kHour, {kKey2}),
+                            Bundle("three", 3 * kHour, {kKey3}), Full(2, 2, kMonday + 4 * kHour)});
+  inventory.objects[1].pinned = true;
+  inventory.objects[1].encryptions = {kKey2};
+  inventory.objects[5].encryptions = {kKey3};
+  return inventory;
+}
+
+TEST(Retention, KeepsABundleThatDecryptsEachKeptSnapshot) {
+  const Inventory inventory = RotatedTwice();
+  const RetentionPlan plan = Retain(At(kMonday + kDay), inventory, {});
+  EXPECT_THAT(Deleted(plan), ElementsAre("two again"));
+  EXPECT_THAT(Replacements(inventory, plan).Of(inventory.objects[3]),
+              UnorderedElementsAre(&inventory.objects[2], &inventory.objects[4]));
+  EXPECT_EQ(BundlesToTry(BundlesByHost(inventory)[0], {kKey2})[0]->name, "two again");
+}
+
+TEST(Retention, KeepsEachDifferentBundleWhoseKeysWereNotRecorded) {
+  Inventory inventory = RotatedTwice();
+  for (const size_t i : {0u, 2u, 3u}) inventory.objects[i].encryptions.clear();
+  inventory.objects[3].plain_sha256 = "two";
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), ElementsAre("two again"));
+}
+
+TEST(Retention, APinTakesBackThePruningOfItsSnapshotAndItsKeys) {
+  Inventory inventory = RotatedTwice();
+  for (const size_t i : {1u, 2u, 3u}) inventory.objects[i].pruned = true;
+  Inventory deleted = inventory;
+  EXPECT_THAT(RevivePinned(&deleted, [](const Object&) { return false; }), IsEmpty());
+  EXPECT_THAT(RevivePinned(&inventory, [](const Object&) { return true; }),
+              UnorderedElementsAre("pinned", "two"));
+  EXPECT_TRUE(inventory.objects[3].pruned);
+}
+
+TEST(Retention, AnIncompleteBundleReplacesNoWholeOne) {
+  Inventory inventory = Of({Bundle("whole", 0, {}), Bundle("shrunk", kHour, {}, 2),
+                            Bundle("empty", 2 * kHour, {}, 0), Full(1, 1, kMonday + 3 * kHour)});
+  inventory.objects[2].strain = "/etc/kubernetes does not exist";
+  for (const char* writer : {"w1", "a new state directory"}) {
+    inventory.objects[2].writer = writer;
+    EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), ElementsAre("shrunk"));
+    EXPECT_EQ(BundlesToTry(BundlesByHost(inventory)[0], {})[0]->name, "whole");
+    EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)),
+                ElementsAre(HasSubstr("does not exist")));
+  }
+  inventory.objects[2].pruned = true;
+  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)), ElementsAre(HasSubstr("2 of 30 files")));
+  inventory.objects[1].note = "intended";
+  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)), IsEmpty());
+}
+
+TEST(Retention, NoDeletionMakesAWholeBundleLookIncomplete) {
+  const Inventory inventory =
+      Of({Bundle("40", 0, {}, 40), Full(1, 1, kMonday + 60), Bundle("25", kHour, {}, 25),
+          Bundle("15", 2 * kHour, {}, 15), Full(2, 2, kMonday + kDay)});
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.daily = 2})), IsEmpty());
+}
+
+TEST(Retention, TheSameBundleOfManyStateDirectoriesIsKeptOnce) {
+  Inventory inventory = Of({Full(1, 1, kMonday + kDay)});
+  for (int64_t run = 0; run < 3; ++run) {
+    Object& bundle = inventory.objects.emplace_back(Bundle(std::to_string(run), run * kHour, {}));
+    bundle.writer = bundle.name;
+    bundle.plain_sha256 = "the same";
+  }
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), ElementsAre("0", "1"));
+}
+
+TEST(Retention, AKeyThatNoBundleHasIsARisk) {
+  Inventory inventory = RotatedTwice();
+  EXPECT_THAT(BundleRisks(inventory, &inventory.objects[5], hours(1)), IsEmpty());
+  inventory.objects[4].damaged = {"disk"};
+  EXPECT_THAT(BundleRisks(inventory, &inventory.objects[5], hours(1)),
+              ElementsAre(HasSubstr("key3")));
+}
+
+TEST(Retention, ThePolicyAppliesToAnIdleCluster) {
+  Inventory inventory = Of({});
+  for (int64_t i = 1; i <= 20; ++i) inventory.objects.push_back(Full(1, 7, kMonday + i * kHour));
+  const Time now = At(kMonday + 20 * kHour);
+  EXPECT_EQ(Retain(now, inventory, {.hourly = 3}).keeps.size(), 3u);
+  // Five in the window, and the one that was in force when it began.
+  EXPECT_EQ(Retain(now, inventory, {.window = At(4 * kHour + 60)}).keeps.size(), 6u);
+}
+
+TEST(Retention, ABackupUnderAClockFarBehindCostsNoOther) {
+  Inventory inventory = Of({Full(1, 1, kMonday)});
+  inventory.timelines.push_back(kSecond);
+  for (int64_t i = 1; i <= 5; ++i) {
+    const int64_t at = i < 5 ? kMonday + 4 * kDay + i * 60 : kMonday - 3000 * kDay;
+    inventory.objects.emplace_back(Full(10 * i, 10 * i, at)).timeline = kSecond;
+  }
+  const RetentionPolicy policy{.window = hours(48)};
+  for (const Kept& kept : Retain(At(kMonday + 5 * kDay), inventory, policy).keeps) {
+    inventory.objects[static_cast<size_t>(kept.object->last_revision / 10)].note = "kept";
+  }
+  for (size_t i = 1; i <= 5; ++i) EXPECT_EQ(inventory.objects[i].note, "kept") << i;
+}
+
+// A snapshot every half hour. For a while, or up to the prune, the clock is wrong.
+TEST(Retention, NoWrongClockCostsAPointOfTheWindow) {
+  const uint64_t first = FirstSeed(1);
+  for (uint64_t seed = first; seed < first + SeedCount(500); ++seed) {
+    SCOPED_TRACE("ENGRAM_SEED=" + std::to_string(seed));
+    base::SeededRandom random(seed);
+    const auto below = [&](int64_t n) {
+      return static_cast<int64_t>(random.Below(static_cast<uint64_t>(n)));
+    };
+    const int64_t error =
+        (random.OneIn(2) ? 1 : -1) * (kHour + below(random.OneIn(2) ? kDay : 900 * kDay));
+    const int64_t from = 2 + below(47), to = from + below(30), window = 1 + below(40);
+    const auto shown = [&](int64_t i) {
+      return kMonday + i * kHour / 2 + (from <= i && i <= to ? error : 0);
+    };
+    Inventory inventory = Of({});
+    for (int64_t i = 1; i <= 48; ++i) inventory.objects.push_back(Full(i, i, shown(i)));
+
+    const RetentionPlan plan = Retain(At(shown(49)), inventory, {.window = At(window * kHour / 2)});
+    for (const Deletion& deletion : plan.deletions) {
+      ASSERT_LT(deletion.objects[0]->last_revision, 49 - window) << "off by " << error;
+    }
+  }
+}
+
+TEST(Retention, ADateThatWasAheadCostsNoTierOnceItHasCome) {
+  Inventory inventory = Of({Full(1, 1, kMonday + 10 * kDay)});
+  for (int64_t day = 2; day <= 11; ++day)
+    inventory.objects.push_back(Full(day, day, kMonday + day * kDay + 60));
+  for (const Deletion& deletion :
+       Retain(At(kMonday + 12 * kDay), inventory, {.daily = 10}).deletions) {
+    EXPECT_EQ(deletion.objects[0]->last_revision, 1);
+  }
 }
 
 RetentionPolicy RandomPolicy(base::Random* random) {

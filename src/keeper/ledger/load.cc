@@ -11,6 +11,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/pins.h"
 #include "ledger/checkpoint.h"
 #include "ledger/compact.h"
 #include "ledger/findings.h"
@@ -436,6 +437,10 @@ class Loader {
     catalog_.decisions = builder.Decisions();
     catalog_.inventory = builder.Take();
     SortByTimeline(&catalog_);
+    catalog_.revived = catalog::RevivePinned(&catalog_.inventory, [&](const catalog::Object& o) {
+      return std::ranges::any_of(
+          listings, [&](const auto& store) { return store.second->Has(o.In(store.first).name); });
+    });
     if (!options_.mark_missing) return;
     // Only then does it show which objects are left in no store of this reader.
     MarkMissing();

@@ -91,6 +91,7 @@ struct Catalog {
   Checkpoint checkpoint;           // that the load began with
   uint64_t since_checkpoint = 0;   // records and manifests that were read after it
   std::set<std::string> unlogged;  // roll-ups that only their manifests state
+  std::set<std::string> revived;   // objects that a record prunes, and that stay for a pin
 
   Beginning BeginningOf(const catalog::Timeline& timeline) const {
     const auto found = beginnings.find(timeline);

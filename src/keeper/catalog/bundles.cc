@@ -1,0 +1,189 @@
+#include "catalog/bundles.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+#include <iterator>
+#include <tuple>
+
+#include "catalog/coverage.h"
+#include "catalog/timetable.h"
+
+namespace catalog {
+namespace {
+
+Time DateOfBundle(const Object& bundle) { return SeenOf(bundle).to; }
+
+bool KeysAreRecorded(const Object& bundle) { return !bundle.encryptions->empty(); }
+
+// The <n> of "<utc>-<n>.tar.zst", which grows with its writer's log whatever the clock shows.
+uint64_t NumberOfBundle(const Object& bundle) {
+  const std::string& name = bundle.FirstName();
+  const size_t at = name.rfind("Z-");
+  uint64_t number = 0;
+  if (at != std::string::npos) std::from_chars(&name[at + 2], name.data() + name.size(), number);
+  return number;
+}
+
+// Whether a new writer is an earlier one with a new state directory, as each run of a CronJob is.
+bool TakesPlaceOf(const Object& first, const Object& last) {
+  return !first.host->empty() && *first.host == *last.host &&
+         DateOfBundle(last) <= DateOfBundle(first) &&
+         (first.plain_sha256 == last.plain_sha256 || !first.strain.empty() || !last.strain.empty());
+}
+
+void FindIncomplete(HostBundles* host) {
+  const Object* whole = nullptr;
+  for (const Object* bundle : host->all) {
+    if (!bundle->strain.empty()) {
+      host->incomplete[bundle] = bundle->strain + "; put the files back, or correct `bundle.paths`";
+    } else if (whole != nullptr && bundle->note.empty() && LostMostFiles(*bundle, *whole)) {
+      host->incomplete[bundle] = fmt::format(
+          "it has {} of {} files; put them back, or run `engram-keeper annotate {} intended`",
+          bundle->key_count, whole->key_count, bundle->name);
+    } else {
+      whole = bundle;
+    }
+  }
+}
+
+// The last of the bundles that `serves` and is dated up to `at`; else the first after it.
+const Object* NearestBundle(const HostBundles& host, Time at, const Dating& date_of,
+                            const std::function<bool(const Object*)>& serves) {
+  const Object* before = nullptr;
+  const Object* after = nullptr;
+  for (const Object* bundle : host.all) {
+    if (!serves(bundle)) continue;
+    if (date_of(*bundle) <= at) {
+      before = bundle;
+    } else if (after == nullptr) {
+      after = bundle;
+    }
+  }
+  return before != nullptr ? before : after;
+}
+
+}  // namespace
+
+KeyNames KeysNotIn(const Object& bundle, KeyNames needed) {
+  // A key's name may have colons, at the first of which a value's prefix may have been cut.
+  std::erase_if(needed, [&](const std::string& prefix) {
+    return std::ranges::any_of(*bundle.encryptions, [&](const std::string& key) {
+      return key.starts_with(prefix) || prefix.starts_with(key);
+    });
+  });
+  return needed;
+}
+
+bool LostMostFiles(const Object& bundle, const Object& before) {
+  return KeysAreRecorded(bundle) && 2 * bundle.key_count < before.key_count;
+}
+
+std::vector<HostBundles> BundlesByHost(const Inventory& inventory) {
+  std::map<std::string, HostBundles> by_writer;
+  for (const Object& object : inventory.objects) {
+    if (object.kind != Kind::kBundle || !Usable(object)) continue;
+    by_writer[*object.writer].all.push_back(&object);
+  }
+  const auto order = [&](const Object* bundle) {
+    const auto timeline = std::ranges::find(inventory.timelines, bundle->timeline);
+    return std::tuple(timeline - inventory.timelines.begin(), NumberOfBundle(*bundle),
+                      DateOfBundle(*bundle));
+  };
+  std::vector<HostBundles> writers;
+  for (auto& [id, writer] : by_writer) {
+    std::ranges::stable_sort(writer.all, {}, order);
+    writers.push_back(std::move(writer));
+  }
+  std::ranges::stable_sort(writers, {},
+                           [](const HostBundles& one) { return DateOfBundle(*one.all.front()); });
+
+  std::vector<HostBundles> hosts;
+  for (const HostBundles& writer : writers) {
+    auto host = std::ranges::find_if(hosts, [&](const HostBundles& earlier) {
+      return TakesPlaceOf(*writer.all.front(), *earlier.all.back());
+    });
+    if (host == hosts.end()) host = hosts.emplace(hosts.end());
+    std::ranges::copy(writer.all, std::back_inserter(host->all));
+  }
+  for (HostBundles& host : hosts) FindIncomplete(&host);
+  return hosts;
+}
+
+std::set<const Object*> BundlesFor(const HostBundles& host, const KeyNames& keys, Time at,
+                                   const Dating& date_of) {
+  std::set<const Object*> needed;
+  const auto take = [&](const std::function<bool(const Object*)>& serves) {
+    const Object* const nearest = NearestBundle(host, at, date_of, serves);
+    if (nearest != nullptr) needed.insert(nearest);
+    return nearest != nullptr;
+  };
+  const auto decrypts = [&](const Object* bundle) { return KeysNotIn(*bundle, keys).empty(); };
+  take([](const Object*) { return true; });
+  take([&](const Object* bundle) { return host.Whole(bundle); });
+  if (take([&](const Object* bundle) { return host.Whole(bundle) && decrypts(bundle); })) {
+    return needed;
+  }
+  if (take(decrypts)) return needed;
+
+  for (const std::string& key : keys) {
+    take([&](const Object* bundle) { return KeysNotIn(*bundle, {key}).empty(); });
+  }
+  // Any bundle of an earlier release may be the only one with these keys.
+  std::set<std::string> contents;
+  for (const Object* bundle : host.all) {
+    if (!KeysAreRecorded(*bundle) && contents.insert(bundle->plain_sha256).second) {
+      needed.insert(bundle);
+    }
+  }
+  return needed;
+}
+
+std::vector<const Object*> BundlesToTry(const HostBundles& host, const KeyNames& keys,
+                                        std::optional<Time> replayed_to) {
+  const Object* const in_force =
+      replayed_to.has_value()
+          ? NearestBundle(host, *replayed_to, DateOfBundle, [](const Object*) { return true; })
+          : nullptr;
+  const auto rank = [&](const Object* bundle) {
+    const auto lacks = [&](const KeyNames& names) {
+      return KeysAreRecorded(*bundle) && !KeysNotIn(*bundle, names).empty();
+    };
+    const bool lacks_any = lacks(keys);
+    return std::tuple(lacks_any, !lacks_any && in_force != nullptr && lacks(*in_force->encryptions),
+                      !host.Whole(bundle));
+  };
+  std::vector<const Object*> bundles(host.all.rbegin(), host.all.rend());
+  std::ranges::stable_sort(bundles, {}, rank);
+  return bundles;
+}
+
+std::vector<std::string> BundleRisks(const Inventory& inventory, const Object* snapshot,
+                                     Time every) {
+  const std::vector<HostBundles> hosts = BundlesByHost(inventory);
+  KeyNames lacking = snapshot == nullptr ? KeyNames() : *snapshot->encryptions;
+  Time newest{0};
+  for (const HostBundles& host : hosts) {
+    newest = std::max(newest, DateOfBundle(*host.all.back()));
+    if (!KeysAreRecorded(*host.all.back())) lacking.clear();
+    for (const Object* bundle : host.all) lacking = KeysNotIn(*bundle, std::move(lacking));
+  }
+
+  std::vector<std::string> risks;
+  for (const HostBundles& host : hosts) {
+    const Object* const last = host.all.back();
+    if (host.Whole(last) || newest - DateOfBundle(*last) > 2 * every) continue;
+    risks.push_back(fmt::format("the newest bundle of host {} is incomplete: {}", *last->host,
+                                host.incomplete.at(last)));
+  }
+  if (!lacking.empty()) {
+    risks.push_back(
+        fmt::format("no bundle has the key for values that begin with `{}`: add the encryption "
+                    "configuration to `bundle.paths`, and run `engram-keeper bundle take`",
+                    *lacking.begin()));
+  }
+  return risks;
+}
+
+}  // namespace catalog

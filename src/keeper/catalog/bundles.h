@@ -1,0 +1,54 @@
+// Which bundle goes with which restore point. Pure functions, thread-safe; pointers into the
+// inventory are valid as long as it is unchanged.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "catalog/inventory.h"
+
+namespace catalog {
+
+// Among the `encryptions` of every bundle whose keys were recorded. Earlier releases recorded none.
+inline constexpr std::string_view kNoEncryption = "identity";
+
+// Value prefixes, as in Object::encryptions.
+using KeyNames = std::set<std::string>;
+// Those of `needed` that the bundle is not known to decrypt.
+KeyNames KeysNotIn(const Object& bundle, KeyNames needed);
+
+// The usable bundles of one host: those of one writer, and of the writers that took its place.
+struct HostBundles {
+  std::vector<const Object*> all;                   // in the order in which they were taken
+  std::map<const Object*, std::string> incomplete;  // and why
+
+  bool Whole(const Object* bundle) const { return !incomplete.contains(bundle); }
+};
+std::vector<HostBundles> BundlesByHost(const Inventory& inventory);
+
+// Whether so many files of the whole bundle `before` are gone that `bundle` does not replace it.
+bool LostMostFiles(const Object& bundle, const Object& before);
+
+// What retention keeps of a host for a restore point at `at` whose values need `keys`: the bundle
+// and the whole bundle that were in force, and the nearest ones that decrypt.
+using Dating = std::function<Time(const Object&)>;
+std::set<const Object*> BundlesFor(const HostBundles& host, const KeyNames& keys, Time at,
+                                   const Dating& date_of);
+
+// A host's bundles in the order in which a restore tries them: those that may decrypt `keys`, then
+// whole ones, then the newest. With `replayed_to`, the time of the last replayed change, the keys
+// that were in force then count too.
+std::vector<const Object*> BundlesToTry(const HostBundles& host, const KeyNames& keys,
+                                        std::optional<Time> replayed_to = std::nullopt);
+
+// Why the bundles would not serve a recovery from `snapshot`, which may be null; a line each. A
+// host that took no bundle during two intervals `every` of another host's is gone.
+std::vector<std::string> BundleRisks(const Inventory& inventory, const Object* snapshot,
+                                     Time every);
+
+}  // namespace catalog
