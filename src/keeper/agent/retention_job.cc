@@ -11,11 +11,9 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "catalog/schedule.h"
-#include "ledger/load.h"
 #include "maintenance/prune.h"
 #include "repository/audit.h"
-#include "repository/heal.h"
-#include "repository/notes.h"
+#include "repository/repository.h"
 #include "text/format.h"
 
 namespace agent {
@@ -75,26 +73,23 @@ absl::StatusOr<RetentionRun> RetentionJob::Prune() {
 
   // What is deleted is judged by this time: a clock that is set later is seen by the next run.
   const catalog::Time now = clock_watch_.Look();
-  const std::vector<repository::OpenedStore> stores = repository::OpenStores(env, config, cluster);
-  ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
-  ASSIGN_OR_RETURN(const repository::ReaderKeys keys, repository::LoadReaderKeys(env, config));
-  ASSIGN_OR_RETURN(ledger::Catalog known,
-                   ledger::LoadCatalog(env.clock, readable, cluster.name,
-                                       {.trusted = keys.trusted,
-                                        .mark_missing = true,
-                                        .files = &env.files,
-                                        .logs_dir = repository::LogsDir(config)}));
-  repository::RecheckDamage(env.clock, readable, &known.inventory);
+  ASSIGN_OR_RETURN(const auto repository,
+                   repository::Repository::Open(env, config, cluster,
+                                                {.mark_missing = true, .recheck_damage = true}));
+  const std::vector<repository::OpenedStore>& stores = repository.stores();
   const maintenance::StoreClocks clocks = maintenance::AskClocks(env, stores);
   if (clocks.Agree()) clock_watch_.Confirm();
-  const catalog::RetentionPlan plan =
-      maintenance::PlanPruning(now, clocks, clock_watch_.state(), cluster.retention, stores, known);
+  const catalog::RetentionPlan plan = maintenance::PlanPruning(
+      now, clocks, clock_watch_.state(), cluster.retention, stores, repository.catalog());
   if (!plan.stopped.empty()) return RetentionRun{.stopped = plan.stopped};
 
   const std::string action = fmt::format("(retention of {})", cluster.name);
-  if (!plan.deletions.empty()) RETURN_IF_ERROR(repository::Audit(env, config, action, ""));
+  const absl::Status audited =
+      plan.deletions.empty() ? absl::OkStatus() : repository::Audit(env, config, action, "");
+  // A store may share the state directory's disk, and then only this run makes room.
+  if (!absl::IsResourceExhausted(audited)) RETURN_IF_ERROR(audited);
   const auto pruned = maintenance::Prune(
-      env, config, stores, plan, known.inventory,
+      repository, plan,
       [this](const catalog::Timeline& timeline,
              const std::vector<ledger::Fact>& facts) -> absl::Status {
         ASSIGN_OR_RETURN(const auto writer, writers_.Started(timeline, "its objects are pruned"));

@@ -5,9 +5,11 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <tuple>
 
 #include "base/status.h"
 #include "catalog/damage.h"
+#include "catalog/pins.h"
 #include "catalog/replacements.h"
 #include "catalog/rollup.h"
 #include "ledger/names.h"
@@ -17,13 +19,19 @@ namespace maintenance {
 namespace {
 
 constexpr base::Duration kPruneTimeout = std::chrono::minutes(1);
-// So many go into the log at a time, and then out of the stores.
-constexpr size_t kBatch = 256;
+// An upload needs so much beside its object, for the manifest and the log.
+constexpr uint64_t kLogRoomBytes = uint64_t{1} << 20;
 
 // A store that may be deleted from.
 struct Emptied {
   std::string name;
   std::shared_ptr<stores::Store> store;
+};
+
+// What a store still has of objects that are gone, and whose it is. Manifests come first.
+struct Leftovers {
+  Emptied in;
+  std::vector<std::pair<std::string, const catalog::Object*>> names;
 };
 
 std::string ObjectOf(const std::string& name) {
@@ -61,7 +69,11 @@ class ReplacementReader {
  public:
   ReplacementReader(base::Clock& clock, const std::vector<repository::OpenedStore>& stores,
                     const catalog::Inventory& inventory, const catalog::RetentionPlan& plan)
-      : clock_(clock), stores_(stores), replacements_(inventory, plan), containers_(inventory) {}
+      : clock_(clock),
+        stores_(stores),
+        inventory_(inventory),
+        replacements_(inventory, plan),
+        containers_(inventory) {}
 
   // OK when `object` may go from the store; what replaces it is its new name unless it `goes`.
   absl::Status Allows(const catalog::Object& object, bool goes, const std::string& name) {
@@ -69,8 +81,10 @@ class ReplacementReader {
         std::find_if(stores_.begin(), stores_.end(),
                      [&](const repository::OpenedStore& one) { return one.name == name; });
     if (store == stores_.end() || object.kind == catalog::Kind::kDrill) return absl::OkStatus();
-    const std::vector<const catalog::Object*> needed =
+    std::vector<const catalog::Object*> needed =
         goes ? replacements_.Of(object) : std::vector{&object};
+    if (const catalog::Object* newest = goes ? StandIn(*store, object, needed) : nullptr)
+      needed = {newest};
     if (needed.empty()) {
       return base::MakeStatus(absl::StatusCode::kDataLoss, "nothing intact replaces {}",
                               object.name);
@@ -100,6 +114,40 @@ class ReplacementReader {
   const std::map<catalog::Timeline, std::vector<ledger::Fact>>& damage() const { return damage_; }
 
  private:
+  // A full store gets what replaces an object only after something was deleted. Until then its own
+  // newest snapshot replaces the older objects. Null: that does not apply.
+  const catalog::Object* StandIn(const repository::OpenedStore& store,
+                                 const catalog::Object& object,
+                                 const std::vector<const catalog::Object*>& needed) {
+    uint64_t waiting_bytes = 0;
+    for (const catalog::Object* one : needed) {
+      if (!one->stores.contains(store.name) && !one->damaged.contains(store.name))
+        waiting_bytes += one->stored_bytes;
+    }
+    if (waiting_bytes == 0 || object.kind == catalog::Kind::kBundle) return nullptr;
+    const auto [room, first] = room_.try_emplace(store.name);
+    if (first) room->second = RoomIn(*store.store);
+    if (room->second >= waiting_bytes + kLogRoomBytes) return nullptr;
+
+    const auto order = [&](const catalog::Object& o) {
+      return std::tuple(std::ranges::find(inventory_.timelines, o.timeline), o.last_revision,
+                        o.last_seen.to);
+    };
+    const catalog::Object* newest = &object;
+    for (const catalog::Object& one : inventory_.objects) {
+      if (one.kind != catalog::Kind::kFull || one.pruned || !one.stores.contains(store.name))
+        continue;
+      if (one.suspect.empty() && order(*newest) < order(one)) newest = &one;
+    }
+    return newest == &object ? nullptr : newest;
+  }
+
+  uint64_t RoomIn(stores::Store& store) const {
+    const auto described = store.Describe(stores::Deadline::In(clock_, kPruneTimeout));
+    if (absl::IsResourceExhausted(described.status())) return 0;
+    return described.ok() ? described->free_bytes.value_or(UINT64_MAX) : UINT64_MAX;
+  }
+
   absl::Status ReadBack(const ledger::ReadableStore& store, const catalog::Object& object) {
     if (const auto read = read_.find({&object, store.name}); read != read_.end()) {
       return read->second;
@@ -121,9 +169,11 @@ class ReplacementReader {
 
   base::Clock& clock_;
   const std::vector<repository::OpenedStore>& stores_;
+  const catalog::Inventory& inventory_;
   const catalog::Replacements replacements_;
   const catalog::Containers containers_;
   std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_;
+  std::map<std::string, uint64_t> room_;  // free bytes, by store
   std::map<catalog::Timeline, std::vector<ledger::Fact>> damage_;
 };
 
@@ -168,12 +218,15 @@ void KeepWhatMayComeBack(catalog::Time now, const catalog::Inventory& inventory,
 
 class Pruner {
  public:
-  Pruner(repository::Environment env, const catalog::Inventory& inventory, const Noting& note,
-         ReplacementReader& reader)
-      : env_(env), inventory_(inventory), note_(note), reader_(reader) {}
+  Pruner(const repository::Repository& repository, const Noting& note, ReplacementReader& reader)
+      : repository_(repository),
+        env_(repository.env()),
+        inventory_(repository.inventory()),
+        note_(note),
+        reader_(reader) {}
 
-  void Open(const config::Config& config, const std::string& store) {
-    auto opened = repository::OpenForPruning(env_, config, store);
+  void Open(const std::string& store) {
+    auto opened = repository::OpenForPruning(env_, repository_.config(), store);
     const absl::Status status =
         opened.ok() ? stores::ProbeDelete(**opened, inventory_.cluster + "/", Soon())
                     : opened.status();
@@ -190,40 +243,72 @@ class Pruner {
       const auto& [store, why] = result_.refused.front();
       return base::Annotate(why, "nothing may be deleted from store " + store);
     }
-    SweepLeftovers();
     const catalog::RetentionPlan plan = WithEvidence(wanted);
-    for (const auto& [timeline, facts] : reader_.damage()) RETURN_IF_ERROR(note_(timeline, facts));
+    const absl::Status noted = NoteDeletions(plan.deletions);
+    const bool full = absl::IsResourceExhausted(noted);
+    if (!full) RETURN_IF_ERROR(noted);
 
-    for (size_t at = 0; at < plan.deletions.size() && !stores_.empty();) {
-      const catalog::Timeline timeline = plan.deletions[at].objects.front()->timeline;
-      size_t end = at;
-      std::vector<ledger::Fact> facts;
-      while (end < plan.deletions.size() && end - at < kBatch &&
-             plan.deletions[end].objects.front()->timeline == timeline) {
-        for (const catalog::Object* object : plan.deletions[end].objects) {
-          // What a roll-up holds goes with it. But the manifest that is deleted may be all that
-          // says what it holds, so segments that are listed one by one get records of their own.
-          const bool held = object->kind != catalog::Kind::kRollUp && !object->container.empty();
-          const bool described = plan.deletions[end].objects.front()->has_manifest;
-          if (held && (object->IsBlock() || !described)) continue;
-          facts.push_back(ledger::Pruned{.name = object->name, .why = plan.deletions[end].why});
-        }
-        ++end;
-      }
-      RETURN_IF_ERROR(note_(timeline, facts));
-      for (; at < end; ++at) {
-        for (const std::string& name : NamesOf(plan.deletions[at])) DeleteEverywhere(name);
-        ++result_.objects;
-        result_.bytes += plan.deletions[at].stored_bytes;
-      }
+    const std::vector<Leftovers> leftovers = FindLeftovers();
+    const auto any = [](const Leftovers& left) { return !left.names.empty(); };
+    if (plan.deletions.empty() && std::ranges::none_of(leftovers, any)) return noted;
+    ASSIGN_OR_RETURN(const std::set<std::string> pinned, NeededByPins(plan));
+
+    for (const Leftovers& left : leftovers) Sweep(left, pinned);
+    std::vector<catalog::Deletion> done;
+    for (const catalog::Deletion& deletion : plan.deletions) {
+      if (stores_.empty()) break;
+      const auto needed = [&](const catalog::Object* one) { return pinned.contains(one->name); };
+      if (std::ranges::any_of(deletion.objects, needed)) continue;
+      for (const std::string& name : NamesOf(deletion)) DeleteEverywhere(name);
+      ++result_.objects;
+      result_.bytes += deletion.stored_bytes;
+      if (full) done.push_back(deletion);
     }
-    return absl::OkStatus();
+    return full ? NoteDeletions(done) : absl::OkStatus();
   }
 
   PruneResult Take() { return std::move(result_); }
 
  private:
   stores::Deadline Soon() const { return stores::Deadline::In(env_.clock, kPruneTimeout); }
+
+  // With the damage that the search for evidence found.
+  absl::Status NoteDeletions(const std::vector<catalog::Deletion>& deletions) const {
+    std::map<catalog::Timeline, std::vector<ledger::Fact>> facts = reader_.damage();
+    for (const catalog::Deletion& deletion : deletions) {
+      const catalog::Object& outermost = *deletion.objects.front();
+      for (const catalog::Object* object : deletion.objects) {
+        // What a roll-up holds goes with it. But the manifest that is deleted may be all that
+        // says what it holds, so segments that are listed one by one get records of their own.
+        const bool held = object->kind != catalog::Kind::kRollUp && !object->container.empty();
+        if (held && (object->IsBlock() || !outermost.has_manifest)) continue;
+        facts[outermost.timeline].emplace_back(ledger::Pruned{object->name, deletion.why});
+      }
+    }
+    for (const auto& [timeline, of_timeline] : facts) RETURN_IF_ERROR(note_(timeline, of_timeline));
+    return absl::OkStatus();
+  }
+
+  // What stays, of the plan and the leftovers, for the pins that the stores show now. `keep` writes
+  // its pin and then looks for records of pruning, so one of the two sees the other.
+  absl::StatusOr<std::set<std::string>> NeededByPins(const catalog::RetentionPlan& plan) const {
+    ASSIGN_OR_RETURN(ledger::Catalog now, repository_.Load());
+    if (!now.unreadable.empty()) {
+      return base::Annotate(now.unreadable[0].second, "store " + now.unreadable[0].first);
+    }
+    // A full store does not show these records yet.
+    std::set<std::string> going;
+    for (const catalog::Deletion& deletion : plan.deletions) {
+      for (const catalog::Object* object : deletion.objects) going.insert(object->name);
+    }
+    for (catalog::Object& object : now.inventory.objects) {
+      object.pruned = object.pruned || going.contains(object.name);
+    }
+    now.revived.merge(catalog::RevivePinned(&now.inventory, [&](const catalog::Object& object) {
+      return going.contains(object.name);
+    }));
+    return std::move(now.revived);
+  }
 
   bool Allowed(const catalog::Object& object, bool goes, const std::string& store) {
     const absl::Status allowed = reader_.Allows(object, goes, store);
@@ -271,29 +356,36 @@ class Pruner {
   }
 
   // What an interrupted run, a store that was away, or a copy that came late left behind.
-  void SweepLeftovers() {
+  std::vector<Leftovers> FindLeftovers() {
     const std::map<std::string, const catalog::Object*> gone = Gone(inventory_);
-    if (gone.empty()) return;
-    const std::vector<Emptied> stores = stores_;
-    for (const Emptied& store : stores) {
-      std::vector<std::string> left;
-      absl::Status status = ledger::ListAll(
+    std::vector<Leftovers> all;
+    if (gone.empty()) return all;
+    for (const Emptied& store : std::vector(stores_)) {
+      Leftovers left{store};
+      const absl::Status listed = ledger::ListAll(
           *store.store, inventory_.cluster + "/", [this] { return Soon(); },
           [&](const stores::ObjectInfo& object) {
-            if (gone.contains(ObjectOf(object.name))) left.push_back(object.name);
+            const auto of = gone.find(ObjectOf(object.name));
+            if (of != gone.end()) left.names.emplace_back(object.name, of->second);
           });
-      std::stable_partition(left.begin(), left.end(),
-                            [](const std::string& name) { return ObjectOf(name) != name; });
-      for (size_t i = 0; i < left.size() && status.ok(); ++i) {
-        const catalog::Object& object = *gone.at(ObjectOf(left[i]));
-        if (!Allowed(object, object.pruned, store.name)) continue;
-        status = store.store->Delete(left[i], Soon());
-        result_.leftovers += status.ok() && ObjectOf(left[i]) == left[i];
-      }
-      if (!status.ok()) Refused(store.name, status);
+      std::stable_partition(left.names.begin(), left.names.end(),
+                            [](const auto& one) { return ObjectOf(one.first) != one.first; });
+      listed.ok() ? all.push_back(std::move(left)) : Refused(store.name, listed);
+    }
+    return all;
+  }
+
+  void Sweep(const Leftovers& left, const std::set<std::string>& pinned) {
+    for (const auto& [name, object] : left.names) {
+      if (pinned.contains(object->name) || !Allowed(*object, object->pruned, left.in.name))
+        continue;
+      const absl::Status deleted = left.in.store->Delete(name, Soon());
+      if (!deleted.ok()) return Refused(left.in.name, deleted);
+      result_.leftovers += ObjectOf(name) == name;
     }
   }
 
+  const repository::Repository& repository_;
   const repository::Environment env_;
   const catalog::Inventory& inventory_;
   const Noting& note_;
@@ -307,7 +399,7 @@ class Pruner {
 catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
                                    const ClockState& clock, const config::Retention& retention,
                                    const std::vector<repository::OpenedStore>& stores,
-                                   const ledger::Catalog& known) {
+                                   const ledger::Catalog& known, bool clock_is_right) {
   for (const repository::OpenedStore& store : stores) {
     if (store.store != nullptr) continue;
     return {.stopped = "store " + store.name +
@@ -321,7 +413,8 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
   if (std::string objection = ClockObjection(clocks); !objection.empty()) {
     return {.stopped = std::move(objection)};
   }
-  if (clock.ahead > base::Duration(0)) return {.stopped = ClockText(clock, retention)};
+  if (!clock_is_right && clock.ahead > base::Duration(0))
+    return {.stopped = ClockText(clock, retention)};
   if (std::string lost = NewestSnapshotIsLost(known.inventory); !lost.empty()) {
     return {.stopped = std::move(lost)};
   }
@@ -330,19 +423,19 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
                                         .daily = retention.daily,
                                         .weekly = retention.weekly,
                                         .monthly = retention.monthly,
-                                        .keep_proven = retention.keep_proven};
+                                        .keep_proven = retention.keep_proven,
+                                        .clock_is_right = clock_is_right || clocks.Agree()};
   catalog::RetentionPlan plan = catalog::Retain(now, known.inventory, policy);
   KeepWhatMayComeBack(now, known.inventory, policy, &plan);
   return plan;
 }
 
-absl::StatusOr<PruneResult> Prune(repository::Environment env, const config::Config& config,
-                                  const std::vector<repository::OpenedStore>& stores,
-                                  const catalog::RetentionPlan& plan,
-                                  const catalog::Inventory& inventory, const Noting& note) {
-  ReplacementReader reader(env.clock, stores, inventory, plan);
-  Pruner pruner(env, inventory, note, reader);
-  for (const repository::OpenedStore& store : stores) pruner.Open(config, store.name);
+absl::StatusOr<PruneResult> Prune(const repository::Repository& repository,
+                                  const catalog::RetentionPlan& plan, const Noting& note) {
+  ReplacementReader reader(repository.env().clock, repository.stores(), repository.inventory(),
+                           plan);
+  Pruner pruner(repository, note, reader);
+  for (const repository::OpenedStore& store : repository.stores()) pruner.Open(store.name);
   RETURN_IF_ERROR(pruner.Run(plan));
   return pruner.Take();
 }

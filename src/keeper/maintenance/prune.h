@@ -14,7 +14,7 @@
 #include "ledger/load.h"
 #include "ledger/record.h"
 #include "maintenance/clock_watch.h"
-#include "repository/setup.h"
+#include "repository/repository.h"
 
 namespace maintenance {
 
@@ -23,10 +23,11 @@ namespace maintenance {
 // does not know what time it is: whose clock is ahead of a store's, or was set ahead (`clock`) and
 // is confirmed by nothing. Nothing goes while the newest snapshot is damaged, and nothing damaged
 // goes that would stay if it were intact: its disk may only be unmounted.
+// `clock_is_right` is a person's word, and overrules `clock`.
 catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
                                    const ClockState& clock, const config::Retention& retention,
                                    const std::vector<repository::OpenedStore>& stores,
-                                   const ledger::Catalog& known);
+                                   const ledger::Catalog& known, bool clock_is_right = false);
 
 // Writes facts into this keeper's log of a timeline.
 using Noting = std::function<absl::Status(const catalog::Timeline& timeline,
@@ -44,15 +45,15 @@ struct PruneResult {
   std::string withheld;
 };
 
-// Carries out `plan`, made over `known.inventory`, with the credentials that each store has for it.
+// Carries out `plan`, made over the repository's inventory, with the credentials that each store
+// has for it. PermissionDenied, with nothing changed, when no store lets anything go.
+//
 // An object goes only when what replaces it was read back from every store that has the object;
 // damage that this finds is noted. The log says first what goes, so that nothing is missed that was
-// deleted on purpose; a run that was interrupted between is made up for by the next one. Before
-// that each store is asked whether it lets anything go: PermissionDenied, with nothing changed,
-// when none does.
-absl::StatusOr<PruneResult> Prune(repository::Environment env, const config::Config& config,
-                                  const std::vector<repository::OpenedStore>& stores,
-                                  const catalog::RetentionPlan& plan,
-                                  const catalog::Inventory& inventory, const Noting& note);
+// deleted on purpose; a run that was interrupted between is made up for by the next one. Then the
+// catalog is read again, and what was pinned meanwhile stays. Only where a full disk takes no
+// record does the deletion come first.
+absl::StatusOr<PruneResult> Prune(const repository::Repository& repository,
+                                  const catalog::RetentionPlan& plan, const Noting& note);
 
 }  // namespace maintenance

@@ -200,10 +200,9 @@ class World : public testing::Test, public repository::Backends {
                                                     repository.stores(), repository.catalog());
     if (!plan.stopped.empty()) return absl::FailedPreconditionError(plan.stopped);
     ASSIGN_OR_RETURN(const PruneResult result,
-                     Prune(env(), config_, repository.stores(), plan, repository.inventory(),
-                           [&](const auto& timeline, const auto& facts) {
-                             return repository.Note(timeline, facts);
-                           }));
+                     Prune(repository, plan, [&](const auto& timeline, const auto& facts) {
+                       return repository.Note(timeline, facts);
+                     }));
     if (!result.refused.empty()) return result.refused[0].second;
     return result.withheld.empty() ? absl::OkStatus() : absl::DataLossError(result.withheld);
   }

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 
 #include "base/status.h"
 #include "catalog/breaks.h"
@@ -28,6 +29,24 @@ absl::StatusOr<DecisionResult> RecordDecision(const Backups& backups, const cata
   return DecisionResult{.name = object.name};
 }
 
+// A prune records what it deletes and then looks for pins; this is the other half. If no such
+// record shows now, every prune that is under way or yet to come sees the pin.
+absl::Status ConfirmPin(Backups* backups, const catalog::Object& object) {
+  const std::set<std::string> before = backups->catalog().revived;
+  RETURN_IF_ERROR(base::Annotate(backups->Reload(), "the pin is recorded, but not confirmed"));
+  const auto now = FindObject(backups->inventory(), object.name);
+  const std::set<std::string>& revived = backups->catalog().revived;
+  if (now.ok() && !(*now)->pruned && std::ranges::includes(before, revived))
+    return absl::OkStatus();
+
+  RETURN_IF_ERROR(
+      RecordDecision(*backups, object, {ledger::Pinned{.name = object.name, .pinned = false}})
+          .status());
+  return Failure(kGap, fmt::format("{} cannot be kept: a prune has begun to delete it or what it "
+                                   "needs; `list` shows what is left",
+                                   object.name));
+}
+
 }  // namespace
 
 absl::StatusOr<DecisionResult> Keep(const Context& context, const KeepRequest& request) {
@@ -43,8 +62,13 @@ absl::StatusOr<DecisionResult> Keep(const Context& context, const KeepRequest& r
     context.messages.Warn(
         fmt::format("{} has no intact copy: the pin counts once it is put back", object->name));
   }
-  return RecordDecision(backups, *object,
-                        {ledger::Pinned{.name = object->name, .pinned = !request.release}});
+  const catalog::Object chosen = *object;
+  ASSIGN_OR_RETURN(
+      DecisionResult result,
+      RecordDecision(backups, chosen,
+                     {ledger::Pinned{.name = chosen.name, .pinned = !request.release}}));
+  if (!request.release && !chosen.pinned) RETURN_IF_ERROR(ConfirmPin(&backups, chosen));
+  return result;
 }
 
 absl::StatusOr<DecisionResult> Annotate(const Context& context, const AnnotateRequest& request) {

@@ -159,8 +159,7 @@ absl::StatusOr<RewrapResult> Rewrap(const Context& context, const RewrapRequest&
     return backups.Note(timeline, facts);
   };
   // Old copies that an earlier run could not delete.
-  const auto swept =
-      maintenance::Prune(env, context.config, backups.stores(), {}, backups.inventory(), note);
+  const auto swept = maintenance::Prune(backups, {}, note);
   if (!swept.ok()) context.messages.Warn(std::string(base::Message(swept.status())));
   const maintenance::RewrapWorld world{
       .files = env.files,

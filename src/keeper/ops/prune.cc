@@ -18,9 +18,7 @@ absl::Status ExecutePruning(const Context& context, const Backups& backups,
   const auto note = [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts) {
     return backups.Note(timeline, facts);
   };
-  ASSIGN_OR_RETURN(const maintenance::PruneResult pruned,
-                   maintenance::Prune(context.env, context.config, backups.stores(), plan,
-                                      backups.inventory(), note));
+  ASSIGN_OR_RETURN(const maintenance::PruneResult pruned, maintenance::Prune(backups, plan, note));
   for (const auto& [store, why] : pruned.refused) {
     context.messages.Warn(
         fmt::format("store {} did not delete its copies: {}", store, base::Message(why)));
@@ -34,11 +32,11 @@ absl::Status ExecutePruning(const Context& context, const Backups& backups,
 
 absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& request) {
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kPrune));
-  maintenance::ClockState clock = SavedState(context.env, context.config, context.cluster).clock;
-  if (request.clock_is_right) clock.ahead = base::Duration(0);
+  const maintenance::ClockState clock =
+      SavedState(context.env, context.config, context.cluster).clock;
   const catalog::RetentionPlan plan = maintenance::PlanPruning(
       context.env.clock.Wall(), maintenance::AskClocks(context.env, backups.stores()), clock,
-      context.cluster.retention, backups.stores(), backups.catalog());
+      context.cluster.retention, backups.stores(), backups.catalog(), request.clock_is_right);
   if (!plan.stopped.empty())
     return Failure(kUnsafe, "nothing is pruned: " + text::Escape(plan.stopped));
 

@@ -1,0 +1,130 @@
+// Pruning beside pins and on full stores.
+#include "maintenance/test_world.h"
+
+namespace maintenance {
+namespace {
+
+// Takes nothing new while it holds `limit` snapshots or more.
+class LimitedStore final : public stores::Decorator {
+ public:
+  explicit LimitedStore(const base::Clock& clock)
+      : Decorator(std::make_unique<stores::MemoryStore>(clock)) {}
+  absl::Status Put(std::string_view name, const stores::Content& content,
+                   const stores::Deadline& deadline) override {
+    RETURN_IF_ERROR(Room(deadline));
+    return Decorator::Put(name, content, deadline);
+  }
+  absl::Status Replace(std::string_view name, std::string_view bytes,
+                       const stores::Deadline& deadline) override {
+    RETURN_IF_ERROR(Room(deadline));
+    return Decorator::Replace(name, bytes, deadline);
+  }
+  absl::StatusOr<stores::Description> Describe(const stores::Deadline& deadline) override {
+    RETURN_IF_ERROR(Room(deadline));
+    return Decorator::Describe(deadline);
+  }
+
+  size_t limit = SIZE_MAX;
+
+ private:
+  absl::Status Room(const stores::Deadline& deadline) {
+    size_t snapshots = 0;
+    RETURN_IF_ERROR(stores::ForEachObject(*this, "", deadline, [&](const stores::ObjectInfo& one) {
+      snapshots += one.name.find("/fulls/") != std::string::npos;
+      return absl::OkStatus();
+    }));
+    return snapshots < limit ? absl::OkStatus() : absl::ResourceExhaustedError("full");
+  }
+};
+
+class PruneTest : public World {
+ protected:
+  void TakeSnapshots(int count) {
+    for (int i = 0; i < count; ++i) {
+      clock_.Advance(std::chrono::seconds(1));
+      ++revision_;
+      ASSERT_OK(Snapshot());
+    }
+  }
+  std::string NameOfSnapshot(int64_t revision) const {
+    return fmt::format("{}/fulls/{:016x}.db.zst.age", place_.Folder(), revision);
+  }
+  std::shared_ptr<LimitedStore> Limit(const std::string& name) {
+    auto store = std::make_shared<LimitedStore>(clock_);
+    stores_[name] = store;
+    return store;
+  }
+  // From another state directory.
+  void PinAsAnotherKeeper(int64_t revision) {
+    config::Config other = config_;
+    other.state_dir = "/other";
+    ASSERT_OK_AND_ASSIGN(const auto repository,
+                         repository::Repository::Open(env(), other, other.clusters[0]));
+    ASSERT_OK(repository.Note(place_.timeline, {ledger::Pinned{NameOfSnapshot(revision)}}));
+  }
+};
+
+TEST_F(PruneTest, APinWinsOverAPruneWhoseRecordsWereNotShipped) {
+  ASSERT_NO_FATAL_FAILURE(TakeSnapshots(3));
+  ASSERT_OK_AND_ASSIGN(const auto repository, Open());
+  const auto plan =
+      PlanPruning(clock_.Wall(), {}, {}, {}, repository.stores(), repository.catalog());
+  const auto fail = [&](const auto& timeline, const auto& facts) {
+    changes_left_ = 0;
+    return repository.Note(timeline, facts);
+  };
+  ASSERT_FALSE(Prune(repository, plan, fail).ok());
+  changes_left_ = INT64_MAX;
+
+  ASSERT_NO_FATAL_FAILURE(PinAsAnotherKeeper(2));
+  for (int round = 0; round < 3; ++round) {
+    ASSERT_OK(PruneTo({}));
+    EXPECT_EQ(Restorable({.mark_missing = true}), (std::set<int64_t>{2, 4}));
+    ASSERT_OK(Checkpoint());
+  }
+  EXPECT_THAT(Complaints(), testing::IsEmpty());
+}
+
+TEST_F(PruneTest, APinThatCameAfterThePlanIsSeen) {
+  ASSERT_NO_FATAL_FAILURE(TakeSnapshots(3));
+  ASSERT_OK_AND_ASSIGN(const auto repository, Open());
+  const auto plan =
+      PlanPruning(clock_.Wall(), {}, {}, {}, repository.stores(), repository.catalog());
+  ASSERT_NO_FATAL_FAILURE(PinAsAnotherKeeper(2));
+  ASSERT_OK_AND_ASSIGN(const PruneResult result,
+                       Prune(repository, plan, [&](const auto& timeline, const auto& facts) {
+                         return repository.Note(timeline, facts);
+                       }));
+  EXPECT_EQ(result.objects, 1u);
+  EXPECT_EQ(Restorable({.mark_missing = true}), (std::set<int64_t>{2, 4}));
+}
+
+TEST_F(PruneTest, MakesRoomInAStoreThatTakesNoRecord) {
+  const auto store = Limit("a");
+  ASSERT_NO_FATAL_FAILURE(TakeSnapshots(4));
+  ASSERT_NO_FATAL_FAILURE(PinAsAnotherKeeper(3));
+  store->limit = 4;
+  ASSERT_OK(PruneTo({}));
+  EXPECT_EQ(Objects("a", "/fulls/").size(), 2u);
+  NewDisk({});
+  EXPECT_THAT(Complaints(), testing::IsEmpty());
+  EXPECT_EQ(Restorable(), (std::set<int64_t>{3, 5}));
+}
+
+TEST_F(PruneTest, AFullStoreThatLacksTheNewestSnapshotKeepsItsOwnNewest) {
+  AddStore("b");
+  const auto store = Limit("b");
+  ASSERT_NO_FATAL_FAILURE(TakeSnapshots(3));
+  store->limit = 3;
+  ++revision_;
+  ASSERT_FALSE(Snapshot().ok());
+  EXPECT_THAT(PruneTo({}), base::StatusIs(absl::StatusCode::kDataLoss));
+  EXPECT_THAT(Objects("b", "/fulls/"), testing::ElementsAre(testing::Key(NameOfSnapshot(4))));
+
+  ASSERT_NO_FATAL_FAILURE(TakeSnapshots(1));
+  ASSERT_OK(PruneTo({}));
+  EXPECT_THAT(Objects("b", "/fulls/"), testing::ElementsAre(testing::Key(NameOfSnapshot(6))));
+}
+
+}  // namespace
+}  // namespace maintenance
