@@ -1,17 +1,37 @@
 #include "agent/bundle_job.h"
 
+#include <fmt/format.h>
+
+#include <algorithm>
 #include <utility>
 
 #include "base/log.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "capture/sealed_file.h"
+#include "catalog/bundles.h"
 #include "restore/members.h"
+#include "text/escape.h"
 
 namespace agent {
 namespace {
 
 constexpr base::Duration kBundleRetryAfter = std::chrono::seconds(10);
+// Between two looks at the files: at least this, and so many times what the last one took.
+constexpr base::Duration kLookAtFilesEvery = std::chrono::seconds(5);
+constexpr int kLookAtFilesFactor = 500;
+constexpr size_t kLackBytesMax = 512;
+
+// What an incomplete bundle lacks; empty: nothing.
+std::string LackOf(const bundle::Taken& taken, const bundle::Report& report) {
+  std::string lack;
+  if (!taken.missing.empty()) {
+    lack = fmt::format("{} {}", taken.missing[0].path, taken.missing[0].what);
+  } else if (!report.missing.empty()) {
+    lack = fmt::format("the API server needs {}", report.missing[0]);
+  }
+  return text::Escape(lack.substr(0, kLackBytesMax));
+}
 
 }  // namespace
 
@@ -23,8 +43,30 @@ BundleJob::BundleJob(const Context& context, TimelineTracker& tracker, TimelineW
       encryptions_(std::move(encryptions)) {}
 
 void BundleJob::Step() {
-  if (context_.cluster.bundle.paths.empty() || context_.env.clock.Monotonic() < due_.load()) return;
-  Log(Take());
+  if (context_.cluster.bundle.paths.empty()) return;
+  if (context_.env.clock.Monotonic() >= due_.load() || FilesHaveNews()) Log(Take());
+}
+
+// A key may be added, used and removed again between two scheduled bundles.
+bool BundleJob::FilesHaveNews() {
+  const base::Clock& clock = context_.env.clock;
+  const base::Duration began = clock.Monotonic();
+  const std::set<std::string> in_use = encryptions_();
+  if (std::exchange(looked_for_, in_use) == in_use && began < look_at_) return false;
+
+  std::string tar;
+  const auto taken = bundle::Take(context_.cluster.bundle.paths, [&](std::string_view bytes) {
+    tar += bytes;
+    return absl::OkStatus();
+  });
+  const auto report = taken.ok() ? bundle::CheckFilesOnly(tar) : taken.status();
+  look_at_ = began + std::max(kLookAtFilesEvery, kLookAtFilesFactor * (clock.Monotonic() - began));
+
+  const base::MutexLock lock(mutex_);
+  if (!report.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
+  return !catalog::KeysNotIn(*last_, report->keys).empty() ||
+         (!last_->strain.empty() && LackOf(*taken, *report).empty()) ||
+         2 * last_->key_count < taken->files;
 }
 
 absl::StatusOr<BundleResult> BundleJob::Take() {
@@ -71,6 +113,10 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
     check.value_prefixes = encryptions_();
     ASSIGN_OR_RETURN(result.report, bundle::Check(tar, check));
     object.kubernetes_version = result.report.kubernetes_version;
+    object.encryptions = result.report.keys;
+    object.encryptions.insert(std::string(catalog::kNoEncryption));
+    object.key_count = result.taken.files;
+    object.strain = LackOf(result.taken, result.report);
     for (const bundle::KmsPlugin& plugin : result.report.kms) {
       object.kms.push_back({.provider = plugin.name,
                             .version = plugin.version,
@@ -84,9 +130,15 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
     return submitted;
   }
 
-  const base::MutexLock lock(mutex_);
-  kubernetes_version_ = result.report.kubernetes_version;
-  certificate_expiry_days_ = result.report.first_expiry_days;
+  bool new_key = false;
+  {
+    const base::MutexLock lock(mutex_);
+    new_key = last_.has_value() && !catalog::KeysNotIn(*last_, result.report.keys).empty();
+    last_ = object;
+    certificate_expiry_days_ = result.report.first_expiry_days;
+  }
+  // Else no single bundle may decrypt both the last snapshot and the changes after it.
+  if (new_key) timeline->RequestSnapshot("the encryption configuration has a new key");
   return result;
 }
 
@@ -109,7 +161,7 @@ void BundleJob::Log(const absl::StatusOr<BundleResult>& result) const {
 
 std::string BundleJob::kubernetes_version() const {
   const base::MutexLock lock(mutex_);
-  return kubernetes_version_;
+  return last_.has_value() ? *last_->kubernetes_version : "";
 }
 
 void BundleJob::Report(AgentState* out) const {

@@ -1,5 +1,6 @@
-// Takes bundles of the control plane's files, on schedule and on request. Thread-safe; one bundle
-// at a time. Requires an attached tracker.
+// Takes bundles of the control plane's files: on schedule, on request, and when the files have a
+// key that the last bundle lacks or are complete again. Thread-safe; one bundle at a time, Step()
+// from one thread. Requires an attached tracker.
 #pragma once
 
 #include <atomic>
@@ -35,6 +36,7 @@ class BundleJob {
 
  private:
   absl::StatusOr<BundleResult> TakeLocked();
+  bool FilesHaveNews();
   void Log(const absl::StatusOr<BundleResult>& result) const;
 
   const Context& context_;
@@ -42,10 +44,13 @@ class BundleJob {
   TimelineWriters& writers_;
   const std::function<std::set<std::string>()> encryptions_;
   std::atomic<base::Duration> due_{base::Duration(0)};  // by the steady clock
+  // Of the thread that calls Step().
+  base::Duration look_at_{0};
+  std::set<std::string> looked_for_;
 
   base::Mutex taking_mutex_;  // held while one is taken
   mutable base::Mutex mutex_;
-  std::string kubernetes_version_ ABSL_GUARDED_BY(mutex_);
+  std::optional<catalog::Object> last_ ABSL_GUARDED_BY(mutex_);
   std::optional<int64_t> certificate_expiry_days_ ABSL_GUARDED_BY(mutex_);
 };
 

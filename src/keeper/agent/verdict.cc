@@ -7,6 +7,7 @@
 
 #include "agent/history.h"
 #include "base/status.h"
+#include "catalog/bundles.h"
 #include "catalog/coverage.h"
 #include "catalog/rollup.h"
 #include "catalog/windows.h"
@@ -179,6 +180,7 @@ void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
       risks->emplace_back("the newest snapshot was taken without a quorum and may lack writes");
     }
   }
+  risks->insert(risks->end(), stores.bundle_risks.begin(), stores.bundle_risks.end());
   for (const std::string& store : stores.unreadable) {
     risks->push_back(fmt::format("store {} cannot be read", store));
   }
@@ -231,6 +233,11 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.last_good = alarm->last_good;
   }
   SummarizeObjects(cluster, known, alarm, now, &summary);
+  if (!cluster.bundle.paths.empty()) {
+    summary.bundle_risks = catalog::BundleRisks(
+        inventory, summary.newest_snapshot ? &*summary.newest_snapshot : nullptr,
+        cluster.bundle.every);
+  }
   return summary;
 }
 

@@ -52,6 +52,7 @@ struct StoreSummary {
   size_t copies_missing = 0;  // of objects that another store has
   size_t objects_lost = 0;    // without any intact copy, and not acknowledged
   size_t findings = 0;
+  std::vector<std::string> bundle_risks;
   std::vector<std::string> unreadable;  // stores, by name
 };
 // `unopened` names the stores that could not even be opened.

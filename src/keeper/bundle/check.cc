@@ -37,6 +37,11 @@ std::string Normal(std::string_view absolute) {
   return path;
 }
 
+CheckOptions WithoutSockets() {
+  return {.socket_exists = [](const std::string&) { return true; },
+          .ask_kms = [](const std::string&) { return KmsStatus{.healthz = "ok"}; }};
+}
+
 }  // namespace
 
 bool Report::Passed() const {
@@ -128,14 +133,20 @@ absl::StatusOr<Report> Check(std::string_view tar, const CheckOptions& options) 
   return report;
 }
 
+absl::StatusOr<Report> CheckFilesOnly(std::string_view tar) {
+  ASSIGN_OR_RETURN(const Contents contents, Contents::Read(tar));
+  Report report;
+  CheckManifests(contents, WithoutSockets(), &report);
+  CheckEncryption(contents, WithoutSockets(), &report);
+  return report;
+}
+
 absl::StatusOr<std::vector<std::string>> Undecryptable(
     std::string_view tar, const std::set<std::string>& value_prefixes) {
   ASSIGN_OR_RETURN(const Contents contents, Contents::Read(tar));
   // What is wrong with the configuration itself stands in both.
   Report with, without;
-  const CheckOptions no_sockets{
-      .socket_exists = [](const std::string&) { return true; },
-      .ask_kms = [](const std::string&) { return KmsStatus{.healthz = "ok"}; }};
+  const CheckOptions no_sockets = WithoutSockets();
   CheckOptions values = no_sockets;
   values.value_prefixes = value_prefixes;
   CheckEncryption(contents, no_sockets, &without);

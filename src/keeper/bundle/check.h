@@ -40,7 +40,9 @@ struct Report {
   std::optional<int64_t> first_expiry_days;
   std::string first_expiring;
   std::vector<KmsPlugin> kms;
-  std::string kubernetes_version;  // "v1.37.2", of the API server's image; empty: nothing says it
+  std::set<std::string> keys;        // the prefixes of the values that it decrypts
+  std::vector<std::string> missing;  // files that the API server needs
+  std::string kubernetes_version;    // "v1.37.2", of the API server's image; empty: nothing says it
   bool Passed() const;
 };
 
@@ -59,6 +61,8 @@ struct CheckOptions {
 
 // Fails only where the tar cannot be read.
 absl::StatusOr<Report> Check(std::string_view tar, const CheckOptions& options);
+// The manifests and the encryption configuration alone. No KMS plugin is tried.
+absl::StatusOr<Report> CheckFilesOnly(std::string_view tar);
 // What no encryption configuration in the bundle can decrypt, of values that begin with these
 // prefixes: a line each.
 absl::StatusOr<std::vector<std::string>> Undecryptable(std::string_view tar,

@@ -226,6 +226,9 @@ void CheckEncryption(const Contents& contents, const CheckOptions& options, Repo
     keys.merge(Reader(document, options, report).Read());
     configs += (configs.empty() ? "" : ", ") + document.path;
   }
+  for (const KeyName& key : keys) {
+    report->keys.insert(fmt::format("k8s:enc:{}:{}:{}:", key.provider, key.version, key.name));
+  }
   for (const std::string& prefix : options.value_prefixes) {
     const std::optional<KeyName> needed = ParsePrefix(prefix);
     const std::string subject = configs.empty() ? "encryption configuration" : configs;

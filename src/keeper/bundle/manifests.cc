@@ -99,6 +99,7 @@ void CheckFiles(const StaticPod& pod, const Contents& contents, Level level, Rep
       const std::string on_host = pod.HostPath(files[i]);
       const File* file = contents.At(on_host);
       if (file == nullptr) {
+        if (level == Level::kFailed) report->missing.push_back(on_host);
         Add(report, level, pod.path.substr(1),
             fmt::format("--{} {} {}, which is not in the bundle: add it to bundle.paths", flag,
                         read.empty() || flag == "tls-sni-cert-key" ? "names" : "leads to",

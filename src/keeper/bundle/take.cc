@@ -72,6 +72,14 @@ class Walk {
 
   // Takes what `path` leads to, under its real name, and every link on the way there.
   absl::Status Follow(const std::string& path, int depth);
+  // The same for a path that was asked for.
+  absl::Status Begin(const std::string& path) {
+    const uint64_t before = reached_ + taken_.missing.size();
+    RETURN_IF_ERROR(Follow(path, 0));
+    if (reached_ + taken_.missing.size() == before)
+      taken_.missing.push_back({path, "has no files"});
+    return absl::OkStatus();
+  }
   absl::StatusOr<Taken> Finish() {
     RETURN_IF_ERROR(writer_.Finish());
     return std::move(taken_);
@@ -87,11 +95,13 @@ class Walk {
                    std::string_view content);
   void Refuse(const std::string& path, std::string what) {
     taken_.refused.push_back({.path = path, .what = std::move(what)});
+    taken_.missing.push_back(taken_.refused.back());
   }
 
   TarWriter writer_;
   const TakeLimits& limits_;
   std::set<std::string> seen_;  // a path may be listed twice, or lie in a listed folder
+  uint64_t reached_ = 0;        // files, and paths that were taken before
   Taken taken_;
 };
 
@@ -147,6 +157,8 @@ absl::Status Walk::AddFile(const std::string& path) {
     taken_.changed.push_back({.path = path, .what = "changed while it was read"});
     break;
   }
+  ++reached_;
+  ++taken_.files;
   return Add(path, before, {.type = Entry::Type::kFile}, content);
 }
 
@@ -193,7 +205,10 @@ absl::Status Walk::Visit(const std::string& path, int depth) {
     Refuse(path, "this path " + fault);
     return absl::OkStatus();
   }
-  if (!seen_.insert(path).second) return absl::OkStatus();
+  if (!seen_.insert(path).second) {
+    ++reached_;
+    return absl::OkStatus();
+  }
   struct stat info {};
   if (::lstat(path.c_str(), &info) != 0) {
     Refuse(path, errno == ENOENT ? "does not exist" : "cannot be read: " + SystemText(errno));
@@ -205,7 +220,7 @@ absl::Status Walk::Visit(const std::string& path, int depth) {
     return LeadsToFiles(path) ? Follow(path, depth) : absl::OkStatus();
   }
   if (S_ISREG(info.st_mode)) return AddFile(path);
-  Refuse(path, KindText(info.st_mode));
+  taken_.refused.push_back({.path = path, .what = KindText(info.st_mode)});
   return absl::OkStatus();
 }
 
@@ -246,7 +261,7 @@ absl::StatusOr<Taken> Take(const std::vector<std::string>& paths, Sink sink,
     if (!path.starts_with('/')) {
       return base::MakeStatus(absl::StatusCode::kInvalidArgument, "`{}` is a relative path", path);
     }
-    RETURN_IF_ERROR(walk.Follow(path, 0));
+    RETURN_IF_ERROR(walk.Begin(path));
   }
   return walk.Finish();
 }

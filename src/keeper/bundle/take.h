@@ -26,12 +26,16 @@ struct Trouble {
 
 struct Taken {
   uint64_t entries = 0;
+  uint64_t files = 0;  // of them
   uint64_t bytes = 0;  // of contents
   // Not taken: missing, not readable, a socket, pipe or device, too large. The bundle is taken all
   // the same: a key less is worse than a complaint more.
   std::vector<Trouble> refused;
   // Taken, but the file changed each time it was read: it may be half old, half new.
   std::vector<Trouble> changed;
+  // What a recovery would miss: the refused paths but for sockets, pipes and devices, and the given
+  // paths that lead to no file.
+  std::vector<Trouble> missing;
 };
 
 // `paths` are absolute; folders are taken with all they hold, in the order of names, symbolic links

@@ -13,6 +13,7 @@
 #include "agent/cluster_agent.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/bundles.h"
 #include "catalog/coverage.h"
 #include "ops/backups.h"
 #include "ops/bundle.h"
@@ -99,9 +100,11 @@ absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context) {
 }
 
 // Whether another machine would find the snapshot in each store alone. If a store has an alarm,
-// the snapshot becomes suspect and `last_good` is set.
+// the snapshot becomes suspect and `last_good` is set. `unbundled` gets the snapshot's keys that a
+// store has in no bundle of this keeper.
 absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
-                             std::optional<catalog::GoodPoint>* last_good) {
+                             std::optional<catalog::GoodPoint>* last_good,
+                             catalog::KeyNames* unbundled) {
   ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
                    repository::LoadReaderKeys(context.env, context.config));
   for (const repository::OpenedStore& store :
@@ -118,6 +121,12 @@ absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
                                  "`engram-keeper verify`",
                                  snapshot->name, store.name));
     }
+    catalog::KeyNames lacking = *(*listed)->encryptions;
+    for (const catalog::Object& bundle : known.inventory.objects) {
+      if (bundle.kind != catalog::Kind::kBundle || bundle.writer != (*listed)->writer) continue;
+      if (catalog::Usable(bundle)) lacking = catalog::KeysNotIn(bundle, std::move(lacking));
+    }
+    unbundled->merge(lacking);
     const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.inventory);
     if (!alarm.has_value()) continue;
     if (snapshot->suspect.empty()) snapshot->suspect = catalog::WhySuspect(alarm, **listed);
@@ -138,8 +147,24 @@ absl::Status SuspectSnapshotFailure(const Context& context,
   return Failure(kUnproven, message);
 }
 
+// The next rotation may remove these keys before a scheduled bundle has them.
+absl::Status BundleKeys(const Context& context, const catalog::KeyNames& keys) {
+  if (keys.empty() || context.cluster.bundle.paths.empty()) return absl::OkStatus();
+  const absl::StatusOr<TakeBundleResult> bundle = TakeAndStoreBundle(context);
+  const absl::Status stored = bundle.ok() ? bundle->outcome : bundle.status();
+  RETURN_IF_ERROR(WithExit(
+      kUnreachable, base::Annotate(stored, "the snapshot is stored, but no bundle with its keys")));
+  for (const std::string& key : catalog::KeysNotIn(bundle->taken.object, keys)) {
+    context.messages.Warn(fmt::format(
+        "no bundle has the key for values that begin with `{}`: add the encryption configuration "
+        "to `bundle.paths`",
+        text::Escape(key)));
+  }
+  return absl::OkStatus();
+}
+
 bool BundlePassed(const agent::BundleResult& taken) {
-  return taken.report.Passed() && taken.taken.refused.empty();
+  return taken.report.Passed() && taken.taken.refused.empty() && taken.object.strain.empty();
 }
 
 }  // namespace
@@ -154,7 +179,9 @@ absl::StatusOr<BackupResult> Backup(const Context& context, const BackupRequest&
 
   catalog::Object& snapshot = result.taken.object;
   std::optional<catalog::GoodPoint> last_good;
-  result.outcome = CheckRestorable(context, &snapshot, &last_good);
+  catalog::KeyNames unbundled;
+  result.outcome = CheckRestorable(context, &snapshot, &last_good, &unbundled);
+  if (result.outcome.ok()) result.outcome = BundleKeys(context, unbundled);
   if (!result.outcome.ok()) return result;
   result.restorable = true;
 
@@ -216,7 +243,10 @@ absl::StatusOr<TakeBundleResult> TakeBundle(const Context& context) {
   }
   result.outcome = WithExit(kUnreachable, result.outcome);
   if (result.outcome.ok() && !BundlePassed(result.taken)) {
-    result.outcome = Failure(kDamaged, "the bundle is stored, but is incomplete or failed a check");
+    result.outcome =
+        Failure(kDamaged,
+                "the bundle is stored, but is incomplete or failed a check" +
+                    (result.taken.object.strain.empty() ? "" : ": " + result.taken.object.strain));
   }
   return result;
 }

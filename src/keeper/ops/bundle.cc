@@ -56,6 +56,11 @@ absl::StatusOr<const catalog::Object*> ChooseBundle(const Context& context,
         "this keeper took no bundle: these are the files of {}, which may be another host",
         restore::OriginOf(*picked->object)));
   }
+  if (picked->object != picked->host.all.back()) {
+    context.messages.Warn(fmt::format(
+        "the newest bundle is incomplete or lacks a key of the newest snapshot: using {}",
+        picked->object->name));
+  }
   return picked->object;
 }
 

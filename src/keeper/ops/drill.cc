@@ -16,6 +16,7 @@
 #include "maintenance/scratch.h"
 #include "ops/host.h"
 #include "repository/writer.h"
+#include "restore/recovery.h"
 
 namespace ops {
 namespace {
@@ -153,8 +154,11 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   // Any host's bundle serves a drill; this host's names the KMS sockets that are here.
   RecordingFetcher fetcher(context, backups);
   const auto picked = restore::PickBundle(inventory, ThisHostOf(context));
-  if (const catalog::Object* files = picked.ok() ? picked->object : FindBundle(inventory, "")) {
-    ASSIGN_OR_RETURN(options.bundle_tar, fetcher.FetchBytes(*files));
+  const std::vector<catalog::HostBundles> hosts = restore::HostsNewestFirst(inventory);
+  if (!hosts.empty()) {
+    const restore::HostBundle files =
+        restore::ReadHostBundle(fetcher, picked.ok() ? picked->host : hosts.front(), point);
+    ASSIGN_OR_RETURN(options.bundle_tar, fetcher.FetchBytes(*FindBundle(inventory, files.name)));
   }
 
   DrillResult result;

@@ -166,7 +166,7 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(const Context& context,
       .snapshot_time = point.base->last_seen.to,
       .loss = restore::CountLoss(inventory, point, survey.Live()),
       .rollback = survey.has_quorum,
-      .bundles = restore::ReadHostBundles(fetcher, inventory, *point.base),
+      .bundles = restore::ReadHostBundles(fetcher, inventory, point),
       .bytes_to_fetch = materials.bytes_to_fetch,
       .proof_revision = point.proven == nullptr ? 0 : point.proof.to};
   ASSIGN_OR_RETURN(plan.members, restore::PlanMembers(members, plan.bundles,

@@ -3,49 +3,50 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <functional>
 
 #include "base/status.h"
+#include "catalog/breaks.h"
 #include "catalog/timetable.h"
+#include "catalog/windows.h"
 #include "restore/members.h"
 #include "text/escape.h"
 
 namespace restore {
 
-std::vector<std::vector<const catalog::Object*>> BundlesByWriter(
-    const catalog::Inventory& inventory) {
-  std::vector<const catalog::Object*> bundles;
-  for (auto o = inventory.objects.rbegin(); o != inventory.objects.rend(); ++o) {
-    if (o->kind == catalog::Kind::kBundle && o->Available()) bundles.push_back(&*o);
-  }
-  std::stable_sort(bundles.begin(), bundles.end(),
-                   [](const auto* a, const auto* b) { return a->last_seen.to > b->last_seen.to; });
-
-  std::vector<std::vector<const catalog::Object*>> groups;
-  for (const catalog::Object* bundle : bundles) {
-    auto group = std::find_if(groups.begin(), groups.end(),
-                              [&](const auto& g) { return *g.front()->writer == *bundle->writer; });
-    if (group == groups.end()) group = groups.emplace(groups.end());
-    group->push_back(bundle);
-  }
-  return groups;
+std::vector<catalog::HostBundles> HostsNewestFirst(const catalog::Inventory& inventory) {
+  std::vector<catalog::HostBundles> hosts = catalog::BundlesByHost(inventory);
+  std::ranges::stable_sort(hosts, std::greater<>(), [](const catalog::HostBundles& host) {
+    return host.all.back()->last_seen.to;
+  });
+  return hosts;
 }
 
 absl::StatusOr<PickedBundle> PickBundle(const catalog::Inventory& inventory, const ThisHost& host) {
-  const auto groups = BundlesByWriter(inventory);
+  const std::vector<catalog::HostBundles> groups = HostsNewestFirst(inventory);
   if (groups.empty()) return absl::NotFoundError("there is no bundle");
-  std::vector<const catalog::Object*> named;
-  for (const auto& group : groups) {
-    const catalog::Object* newest = group.front();
-    if (*newest->writer == host.writer) return PickedBundle{.object = newest, .own = true};
-    if (SameHost(*newest->host, host.name)) named.push_back(newest);
+  catalog::KeyNames keys;
+  for (const catalog::Timeline& timeline : inventory.timelines) {
+    if (const auto* snapshot = catalog::NewestSnapshot(inventory, timeline))
+      keys = *snapshot->encryptions;
+  }
+  const auto pick = [&](const catalog::HostBundles& group, bool own) {
+    return PickedBundle{catalog::BundlesToTry(group, keys).front(), group, own};
+  };
+
+  std::vector<const catalog::HostBundles*> named;
+  for (const catalog::HostBundles& group : groups) {
+    const auto ours = [&](const catalog::Object* bundle) { return *bundle->writer == host.writer; };
+    if (std::ranges::any_of(group.all, ours)) return pick(group, true);
+    if (SameHost(*group.all.back()->host, host.name)) named.push_back(&group);
   }
   // Beside a state directory that wrote none, a namesake may be another keeper on this host.
-  if (named.size() == 1) return PickedBundle{.object = named[0], .own = host.writer.empty()};
-  if (groups.size() == 1) return PickedBundle{.object = groups[0].front()};
+  if (named.size() == 1) return pick(*named[0], host.writer.empty());
+  if (groups.size() == 1) return pick(groups[0], false);
 
   std::string candidates;
   for (const auto& group : groups) {
-    const catalog::Object& newest = *group.front();
+    const catalog::Object& newest = *pick(group, false).object;
     candidates += fmt::format("\n  --point {}  # {}, {}", text::ShellQuote(newest.name),
                               OriginOf(newest), catalog::TimeText(newest.last_seen.to));
   }

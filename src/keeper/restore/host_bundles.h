@@ -7,13 +7,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "catalog/bundles.h"
 #include "catalog/inventory.h"
 
 namespace restore {
-
-// The available bundles of each writer, newest first; the writer with the newest one comes first.
-std::vector<std::vector<const catalog::Object*>> BundlesByWriter(
-    const catalog::Inventory& inventory);
 
 struct ThisHost {
   std::string writer;  // of its state directory; empty: it has none
@@ -22,13 +19,17 @@ struct ThisHost {
 
 struct PickedBundle {
   const catalog::Object* object = nullptr;
-  bool own = false;  // false: the only candidate, but not known to be this host's
+  catalog::HostBundles host;  // that it is one of
+  bool own = false;           // false: the only candidate, but not known to be this host's
 };
 
-// The newest bundle of this host's writer; else of the one writer with this host's name; else of
-// the only host that there is. NotFound: there are no bundles. FailedPrecondition lists the
-// candidates when there are several.
+// The newest whole bundle that decrypts the newest snapshot: of this host's writer; else of the one
+// writer with this host's name; else of the only host that there is. NotFound: there are no
+// bundles. FailedPrecondition lists the candidates when there are several.
 absl::StatusOr<PickedBundle> PickBundle(const catalog::Inventory& inventory, const ThisHost& host);
+
+// catalog::BundlesByHost; the host with the newest bundle comes first.
+std::vector<catalog::HostBundles> HostsNewestFirst(const catalog::Inventory& inventory);
 
 // "host cp1", or "writer 0123456789abcdef" for a bundle that records no host.
 std::string OriginOf(const catalog::Object& bundle);

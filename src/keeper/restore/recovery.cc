@@ -133,20 +133,26 @@ int64_t PlanNumber(const nlohmann::json& object, const std::string& name) {
 
 }  // namespace
 
+HostBundle ReadHostBundle(repository::Fetcher& fetcher, const catalog::HostBundles& host,
+                          const catalog::RestorePoint& point) {
+  const auto replayed_to = point.segments.empty() ? std::nullopt : std::optional(point.seen.to);
+  std::optional<HostBundle> best;
+  for (const catalog::Object* object :
+       catalog::BundlesToTry(host, *point.base->encryptions, replayed_to)) {
+    HostBundle read = ReadBundle(fetcher, *object, *point.base);
+    read.newest = object == host.all.back();
+    if (read.unread.empty() && read.undecryptable.empty()) return read;
+    if (!best.has_value()) best = std::move(read);
+  }
+  return *std::move(best);
+}
+
 std::vector<HostBundle> ReadHostBundles(repository::Fetcher& fetcher,
                                         const catalog::Inventory& inventory,
-                                        const catalog::Object& snapshot) {
-  const auto serves = [](const HostBundle& b) {
-    return b.unread.empty() && b.undecryptable.empty();
-  };
+                                        const catalog::RestorePoint& point) {
   std::vector<HostBundle> chosen;
-  for (const auto& group : BundlesByWriter(inventory)) {
-    chosen.push_back(ReadBundle(fetcher, *group[0], snapshot));
-    for (size_t i = 1; i < group.size() && !serves(chosen.back()); ++i) {
-      HostBundle older = ReadBundle(fetcher, *group[i], snapshot);
-      older.newest = false;
-      if (serves(older)) chosen.back() = std::move(older);
-    }
+  for (const catalog::HostBundles& host : HostsNewestFirst(inventory)) {
+    chosen.push_back(ReadHostBundle(fetcher, host, point));
   }
   return chosen;
 }

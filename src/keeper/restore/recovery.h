@@ -10,7 +10,9 @@
 
 #include "absl/status/statusor.h"
 #include "bundle/static_pods.h"
+#include "catalog/bundles.h"
 #include "catalog/inventory.h"
+#include "catalog/plan.h"
 #include "cluster/membership.h"
 #include "repository/fetch.h"
 #include "restore/loss.h"
@@ -35,17 +37,21 @@ struct HostBundle {
   std::string name;
   std::string host;    // empty: not recorded
   std::string origin;  // for people
-  // False for an older one, chosen because the newest cannot decrypt the restored values.
+  // False for an older one, chosen because the newest is incomplete or cannot decrypt the restored
+  // values.
   bool newest = true;
   std::vector<std::string> undecryptable;  // what it cannot decrypt, a line each
   std::string unread;                      // why it could not be opened; empty: it was
   std::vector<bundle::StaticPod> pods;
 };
-// For each host the newest bundle that can decrypt what `snapshot` holds, else its newest.
+// The host's newest whole bundle that can decrypt what `point` holds; see catalog::BundlesToTry.
 // Blocking.
+HostBundle ReadHostBundle(repository::Fetcher& fetcher, const catalog::HostBundles& host,
+                          const catalog::RestorePoint& point);
+// The same for each host.
 std::vector<HostBundle> ReadHostBundles(repository::Fetcher& fetcher,
                                         const catalog::Inventory& inventory,
-                                        const catalog::Object& snapshot);
+                                        const catalog::RestorePoint& point);
 
 struct MemberPlan {
   std::string name;

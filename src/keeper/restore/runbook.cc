@@ -129,10 +129,11 @@ class RunbookWriter {
                                          bundle.origin, ExtractAside(bundle.name)));
       }
       if (!bundle.newest) {
-        here.notes.push_back(fmt::format(
-            "The newest bundle of {} is unreadable or lacks a key that the restored values need. "
-            "The encryption configuration in use must have the keys of: {}",
-            bundle.origin, ExtractAside(bundle.name)));
+        here.notes.push_back(
+            fmt::format("The newest bundle of {} is unreadable, incomplete or lacks a key that the "
+                        "restored values need. "
+                        "The encryption configuration in use must have the keys of: {}",
+                        bundle.origin, ExtractAside(bundle.name)));
       }
     }
     if (plan_.bundles.empty()) here.notes.push_back("These files were not backed up.");

@@ -210,7 +210,6 @@ def r68_plan_tells_when_no_bundle_decrypts_what_is_restored(kind):
     """The key was rotated between the backup and the restore: the newest bundle has the new one only."""
     with rig(kind, segment=0) as r:
         config = r.folder / "enc.yaml"
-        r.keeper.configure(cluster_more=f"bundle: {{paths: [{config}], every: 1h}}")
 
         def holds(key):
             config.write_text(ENCRYPTION.format(name=key))
@@ -229,16 +228,18 @@ def r68_plan_tells_when_no_bundle_decrypts_what_is_restored(kind):
         first = holds("key1")
         plan, err, _ = planned(first)
         assert plan["bundle"] == "" and "key1" in plan["undecryptable"][0] and "no bundle" in err, (plan, err)
+        r.keeper.configure(cluster_more=f"bundle: {{paths: [{config}], every: 1h}}")
         r.keeper.ok("bundle", "take")
-        second = holds("key2")
-        r.keeper.ok("bundle", "take")
+        second = holds("key2")  # `backup` takes the bundle with the new key
         old, new = (o["name"] for o in r.keeper.json("list") if o["kind"] == "bundle")
         for revision, bundle in ((first, old), (second, new)):
             plan, err, runbook = planned(revision)
             assert plan["bundle"] == bundle and plan["undecryptable"] == [] and "decrypt" not in err, (plan, err)
             assert f"--point {bundle}" in runbook, runbook
         third = r.client.put("/registry/secrets/default/token", "k8s:enc:aescbc:v1:key3:sealed")
-        assert r.keeper.json("backup")["revision"] == third
+        backup = r.keeper.ok("backup", "-o", "json")
+        assert backup.json["revision"] == third and "key3" in backup.err, backup
+        new = [o["name"] for o in r.keeper.json("list") if o["kind"] == "bundle"][-1]
         plan, err, runbook = planned(third)
         assert plan["bundle"] == new and "key3" in plan["undecryptable"][0] and "key3" in err, (plan, err)
         assert "NOBODY CAN READ" in runbook, runbook
