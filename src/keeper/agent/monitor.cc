@@ -141,12 +141,26 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
                                         .cancelled = &context_.scheduler.stopping(),
                                         .mark_missing = true}));
   tracker_.Observe(known.inventory);
-  StoreSummary summary =
-      Summarize(context_.cluster, known, NamesOfUnopened(stores), env.clock.Wall());
+  StoreSummary summary = Summarize(context_.cluster, known, NamesOfUnopened(stores),
+                                   env.clock.Wall(), context_.config.encryption.recipients);
   if (timeline != nullptr) {
+    RequestSufficientSnapshot(summary, *timeline);
     RequestSnapshotPastLoss(known.inventory, summary, due_revision, *timeline);
   }
   return summary;
+}
+
+// After a change of recipients, or when another keeper's retention took the last snapshot of a
+// store that only this keeper has. A new one is for this keeper's recipients and stores.
+void Monitor::RequestSufficientSnapshot(const StoreSummary& summary, ActiveTimeline& timeline) {
+  if (summary.sufficiency.Enough() || summary.timeline != timeline.id()) return;
+  if (summary.copies_missing > 0 || !summary.unreadable.empty()) return;
+  if (!timeline.state().last_full.has_value()) return;  // the first one is under way
+  const base::Duration now = context_.env.clock.Monotonic();
+  std::optional<base::Duration>& last = sufficient_snapshot_requested_at_;
+  if (last.has_value() && now - *last < context_.cluster.policy.full_every) return;
+  last = now;
+  timeline.RequestSnapshot("one store and one identity are not enough for a restore");
 }
 
 void Monitor::NoteDelivered(const AgentState& state) {

@@ -49,6 +49,7 @@ class Monitor {
 
  private:
   absl::StatusOr<StoreSummary> ReadStores();
+  void RequestSufficientSnapshot(const StoreSummary& summary, ActiveTimeline& timeline);
   void NoteDelivered(const AgentState& state);
   int64_t TakeDueRevision(const catalog::Timeline& timeline);
   void PublishProblems(const std::vector<std::string>& problems);
@@ -61,6 +62,7 @@ class Monitor {
   std::optional<base::Duration> read_at_;
   base::Duration read_took_{0};
   base::Duration call_at_{0};
+  std::optional<base::Duration> sufficient_snapshot_requested_at_;
   std::unique_ptr<capture::Cluster> opened_;
   std::optional<std::vector<std::string>> published_;  // none: the file is an earlier process's
   base::Duration published_at_{0};

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include "agent/history.h"
@@ -29,8 +30,32 @@ std::string WholeSeconds(base::Duration span) {
   return config::DurationText(std::chrono::floor<std::chrono::seconds>(span));
 }
 
-void KeepLaterDrill(const std::optional<DrillResult>& drill, std::optional<DrillResult>* last) {
-  if (drill.has_value() && (!last->has_value() || (*last)->began <= drill->began)) *last = drill;
+bool IsInFuture(catalog::Time time, catalog::Time now) { return time > now + kClockSkewMax; }
+
+// A drill that is dated in the future may have run at any time, so it is ranked for the worse.
+void KeepLaterDrill(const std::optional<DrillResult>& drill, catalog::Time now,
+                    std::optional<DrillResult>* last) {
+  const auto rank = [&](const DrillResult& one) {
+    return one.passed && IsInFuture(one.began, now) ? catalog::Time(0) : one.began;
+  };
+  if (drill.has_value() && (!last->has_value() || rank(**last) <= rank(*drill))) *last = drill;
+}
+
+std::optional<DrillResult> LastDrill(const catalog::Inventory& inventory, catalog::Time now) {
+  std::map<std::string, DrillResult> by_writer;
+  for (const catalog::Object& o : inventory.objects) {
+    if (o.pruned || o.kind != catalog::Kind::kDrill) continue;
+    if (o.note != "passed" && o.note != "failed") continue;
+    const DrillResult drill{.began = o.last_seen.from,
+                            .took = o.last_seen.to - o.last_seen.from,
+                            .passed = o.note == "passed"};
+    // The order of a writer's log counts for more than a date in the future.
+    DrillResult& last = by_writer.try_emplace(*o.writer, drill).first->second;
+    if (IsInFuture(last.began, now) || last.began <= drill.began) last = drill;
+  }
+  std::optional<DrillResult> last;
+  for (const auto& [writer, drill] : by_writer) KeepLaterDrill(drill, now, &last);
+  return last;
 }
 
 // By the text under which `verify --acknowledge` records it: of a segment in a roll-up, that names
@@ -59,12 +84,6 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
         (proven == nullptr || proven->timeline != o.timeline ||
          proven->last_revision <= o.last_revision)) {
       proven = &o;
-    }
-    if (o.kind == catalog::Kind::kDrill && (o.note == "passed" || o.note == "failed")) {
-      KeepLaterDrill(DrillResult{.began = o.last_seen.from,
-                                 .took = o.last_seen.to - o.last_seen.from,
-                                 .passed = o.note == "passed"},
-                     &summary->drill);
     }
     if (o.kind == catalog::Kind::kSegment && o.damaged.empty() &&
         std::chrono::abs(now - o.last_seen.to) < kSegmentUnderWay) {
@@ -163,6 +182,26 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
   }
 }
 
+void JudgeSufficiency(const StoreSummary& stores, std::vector<std::string>* risks) {
+  const Sufficiency& found = stores.sufficiency;
+  if (found.no_common_recipient || found.own_recipients_lag) {
+    risks->push_back(fmt::format(
+        "{}: put the same recovery recipient into encryption.recipients of every keeper, restart "
+        "them, and run `engram-keeper backup`",
+        found.no_common_recipient
+            ? "no single identity decrypts all that the newest restore point needs"
+            : "no recipient of this keeper decrypts the newest restore point"));
+  }
+  // These have risks of their own, which say more.
+  if (stores.copies_missing > 0 || !stores.unreadable.empty()) return;
+  for (const std::string& store : found.lagging_stores) {
+    risks->push_back(
+        fmt::format("the newest restore point is missing in store {}: run `engram-keeper backup` "
+                    "or `engram-keeper copy`",
+                    store));
+  }
+}
+
 void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
   if (const std::optional<catalog::Object>& newest = stores.newest_snapshot; newest.has_value()) {
     if (!catalog::Usable(*newest) || !newest->damaged.empty()) {
@@ -207,7 +246,8 @@ base::Duration RpoLimit(const config::Policy& policy) {
 }
 
 StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& known,
-                       const std::vector<std::string>& unopened, catalog::Time now) {
+                       const std::vector<std::string>& unopened, catalog::Time now,
+                       const std::vector<std::string>& recipients) {
   const catalog::Inventory& inventory = known.inventory;
   StoreSummary summary{.findings = known.findings.size(), .unreadable = unopened};
   for (const auto& [store, why] : known.unreadable) summary.unreadable.push_back(store);
@@ -225,6 +265,12 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.complete_until = CompleteUntil(inventory, timeline.timeline, timeline.windows.back());
     summary.restorable_revision = timeline.windows.back().last_revision;
     summary.window = timeline.windows.back().to - timeline.windows.back().from;
+    summary.sufficiency =
+        CheckSufficiency(catalog::PartsOf(inventory, timeline.timeline),
+                         {.recipients = recipients,
+                          .stores = cluster.stores,
+                          .now = now,
+                          .lag_max = std::max(RpoLimit(cluster.policy), kSegmentUnderWay)});
   }
 
   const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
@@ -238,6 +284,7 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
         inventory, summary.newest_snapshot ? &*summary.newest_snapshot : nullptr,
         cluster.bundle.every);
   }
+  summary.drill = LastDrill(inventory, now);
   return summary;
 }
 
@@ -259,10 +306,13 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
     risks.emplace_back("the cluster has no quorum");
   }
   JudgeRpo(cluster, evidence, now, &verdict);
-  if (evidence.stores.ok()) JudgeStores(*evidence.stores, &risks);
+  if (evidence.stores.ok()) {
+    JudgeStores(*evidence.stores, &risks);
+    JudgeSufficiency(*evidence.stores, &risks);
+  }
 
   verdict.drill = evidence.scheduled_drill;
-  if (evidence.stores.ok()) KeepLaterDrill(evidence.stores->drill, &verdict.drill);
+  if (evidence.stores.ok()) KeepLaterDrill(evidence.stores->drill, now, &verdict.drill);
   if (verdict.drill.has_value() && !verdict.drill->passed) {
     risks.push_back(fmt::format(
         "the last drill failed: run `engram-keeper drill run {}` to see why", cluster.name));

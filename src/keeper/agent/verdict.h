@@ -2,9 +2,9 @@
 // any thread.
 //
 // Protected means that there is no risk: the stores can restore a time that is recent enough for
-// the policy, every store answers and has its copies, the newest snapshot is intact and not
-// suspect, the cluster has a quorum and continues the history that was backed up, and the last
-// drill did not fail. What is not known is a risk.
+// the policy, with one store and one identity; every store answers and has its copies, the newest
+// snapshot is intact and not suspect, the cluster has a quorum and continues the history that was
+// backed up, and the last drill did not fail. What is not known is a risk.
 #pragma once
 
 #include <cstddef>
@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "agent/sufficiency.h"
 #include "capture/timeline.h"
 #include "catalog/breaks.h"
 #include "catalog/inventory.h"
@@ -42,6 +43,7 @@ struct StoreSummary {
   // the archive long after the next one was written, so this may be before `restorable_until`.
   std::optional<catalog::Time> complete_until;
   base::Duration window{0};  // the newest one
+  Sufficiency sufficiency;
   std::optional<catalog::Object> newest_snapshot;
 
   std::optional<catalog::Object> newest_proven;
@@ -55,9 +57,10 @@ struct StoreSummary {
   std::vector<std::string> bundle_risks;
   std::vector<std::string> unreadable;  // stores, by name
 };
-// `unopened` names the stores that could not even be opened.
+// `unopened` names the stores that could not even be opened. `recipients` are this keeper's.
 StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& known,
-                       const std::vector<std::string>& unopened, catalog::Time now);
+                       const std::vector<std::string>& unopened, catalog::Time now,
+                       const std::vector<std::string>& recipients = {});
 
 struct Evidence {
   absl::StatusOr<StoreSummary> stores = absl::UnavailableError("not read yet");

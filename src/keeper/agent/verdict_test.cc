@@ -23,7 +23,7 @@ class VerdictTest : public testing::Test {
   }
 
   Verdict Judged() {
-    evidence_.stores = Summarize(cluster_, known_, {}, now_);
+    evidence_.stores = Summarize(cluster_, known_, {}, now_, recipients_);
     return Judge(cluster_, evidence_, now_);
   }
   void AddDrill(int64_t at, const char* result) {
@@ -36,6 +36,7 @@ class VerdictTest : public testing::Test {
 
   config::Cluster cluster_{.name = "prod", .endpoints = {"http://m1:2379"}, .stores = {"disk"}};
   ledger::Catalog known_;
+  std::vector<std::string> recipients_;
   Evidence evidence_;
   catalog::Time now_ = At(1010);
 };
@@ -141,6 +142,59 @@ TEST_F(VerdictTest, TheLastDrillCountsWhereverItIsRecorded) {
   EXPECT_THAT(Judged().risks, IsEmpty());
   evidence_.scheduled_drill = DrillResult{.began = At(1008), .passed = false};
   EXPECT_FALSE(Judged().Protected());
+}
+
+TEST_F(VerdictTest, ADrillDatedInTheFutureHidesNoFailure) {
+  AddDrill(9000, "passed");
+  AddDrill(1005, "failed");
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the last drill failed")));
+  known_.inventory.objects.back().writer = "another";
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the last drill failed")));
+  known_.inventory.objects.pop_back();
+  evidence_.scheduled_drill = DrillResult{.began = At(1008), .passed = false};
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the last drill failed")));
+}
+
+TEST_F(VerdictTest, AFailedDrillDatedInTheFutureIsSupersededByItsWritersNextOne) {
+  AddDrill(9000, "failed");
+  EXPECT_FALSE(Judged().Protected());
+  AddDrill(1005, "passed");
+  EXPECT_THAT(Judged().risks, IsEmpty());
+}
+
+// A second keeper has archived revisions 201 to 210.
+class TwoKeepersTest : public VerdictTest {
+ protected:
+  TwoKeepersTest() {
+    Snapshot().recipients = {"one", "recovery"};
+    recipients_ = {"one", "recovery"};
+    known_.inventory.objects.push_back(catalog::Segment(201, 210, 1004, 1005));
+    Theirs().writer = "w2";
+    evidence_.cluster->revision = 210;
+  }
+  catalog::Object& Snapshot() { return known_.inventory.objects[0]; }
+  catalog::Object& Theirs() { return known_.inventory.objects[1]; }
+  // Time passes, and the cluster is idle.
+  void WaitUntil(int64_t seconds) {
+    now_ = At(seconds);
+    known_.inventory.watched[catalog::kFirst] = {210, now_};
+  }
+};
+
+TEST_F(TwoKeepersTest, OneRecipientMustOpenAllThatTheNewestPointNeeds) {
+  Theirs().recipients = {"two", "another recovery"};
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no single identity")));
+  Theirs().recipients = {"two", "recovery"};
+  EXPECT_THAT(Judged().risks, IsEmpty());
+}
+
+TEST_F(TwoKeepersTest, AnotherKeepersRecipientsDoNotProtectForLong) {
+  Theirs().recipients = {"two"};
+  known_.inventory.objects.push_back(catalog::Full(1, 200, 1001));
+  known_.inventory.objects.back().recipients = {"two"};
+  EXPECT_THAT(Judged().risks, IsEmpty());
+  WaitUntil(1100);
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no recipient of this keeper")));
 }
 
 }  // namespace

@@ -56,7 +56,8 @@ const char* RoleName(Store::Role role);
 struct Encryption {
   // age public keys, "age1...". Empty only where the file says `encryption: none`.
   std::vector<std::string> recipients;
-  std::string identity_file;  // only where restores and drills run; may be empty
+  std::string identity_file;                     // only where restores and drills run; may be empty
+  std::vector<std::string> more_identity_files;  // no key of the file: --identity, repeated
   bool none() const { return recipients.empty(); }
   friend bool operator==(const Encryption&, const Encryption&) = default;
 };
@@ -124,6 +125,13 @@ struct Drill {
   friend bool operator==(const Drill&, const Drill&) = default;
 };
 
+// How the daemon reads back what is kept.
+struct Verify {
+  Duration every{0};       // from the start of one pass to that of the next; 0: never
+  uint64_t bandwidth = 0;  // bytes a second, for each store
+  friend bool operator==(const Verify&, const Verify&) = default;
+};
+
 struct Cluster {
   std::string name;
   std::vector<std::string> endpoints;  // "https://10.0.0.1:2379", all of one scheme
@@ -134,6 +142,8 @@ struct Cluster {
   Bundle bundle;
   Retention retention;
   Drill drill;
+  // None: the file has no such section, and no pass or drill is ever overdue.
+  std::optional<Verify> verify;
   // Whether members are asked for HashKV as a proof; on etcd this holds up writes.
   bool hashkv_by_rpc = false;
   // The TTL of leases whose granted one could not be looked up.

@@ -4,6 +4,7 @@
 #include <charconv>
 
 #include "base/status.h"
+#include "config/keys.h"
 #include "config/units.h"
 
 namespace config {
@@ -57,7 +58,10 @@ std::vector<std::string> Faults::Texts(Lines lines) const {
   std::stable_sort(lines.begin(), lines.end(),
                    [](const auto& a, const auto& b) { return a.first < b.first; });
   std::vector<std::string> texts;
-  for (const auto& [line, text] : lines) {
+  for (auto& [line, text] : lines) {
+    if (HoldsPrivateKey(text)) {
+      text = "a private key must not be here: give the path of its file, or its public key";
+    }
     // What comes from flags has no line.
     texts.push_back(line == 0 ? fmt::format("{}: {}", file_, text)
                               : fmt::format("{}:{}: {}", file_, line, text));

@@ -126,6 +126,10 @@ absl::StatusOr<Store> StoreAt(std::string_view location, const std::vector<std::
   return store;
 }
 
+std::string NumberedStoreName(size_t index) {
+  return index == 0 ? "store" : fmt::format("store-{}", index + 1);
+}
+
 absl::StatusOr<Cluster> ClusterOf(const ClusterFlags& flags, const Store& store) {
   yaml::Value map, tls, user;
   AddValue(&map, "name", ScalarValue(flags.name));

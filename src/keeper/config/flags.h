@@ -22,6 +22,9 @@ struct BucketDefaults {
 absl::StatusOr<Store> StoreAt(std::string_view location, const std::vector<std::string>& options,
                               const BucketDefaults& defaults);
 
+// The name of the store of the --store flag at this index: "store", "store-2", ...
+std::string NumberedStoreName(size_t index);
+
 struct ClusterFlags {
   std::string name;
   std::vector<std::string> endpoints;  // may be empty: the cluster is not contacted

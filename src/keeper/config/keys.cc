@@ -2,6 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <cctype>
+
 #include "base/status.h"
 #include "config/units.h"
 #include "vault/age_keys.h"
@@ -23,6 +26,22 @@ std::string RecipientFault(std::string_view text) {
     return fmt::format("`{}` is not an age recipient, which begins with age1", text);
   }
   return std::string(base::Message(vault::Recipient::Parse(text).status()));
+}
+
+bool HoldsPrivateKey(std::string_view text) {
+  constexpr size_t kKeyDigitsMin = 16;
+  const std::string lower = LowerCase(text);
+  const auto is_digit = [](unsigned char c) { return std::isalnum(c) || c == '+' || c == '/'; };
+  for (const std::string_view mark : {"age-secret-key-1", "engram-signing-secret-1"}) {
+    for (size_t at = lower.find(mark); at != std::string::npos; at = lower.find(mark, at + 1)) {
+      // Unquoted, the shell makes two words of a signing key's line.
+      if (at + mark.size() == lower.size() && mark.starts_with("engram")) return true;
+      const size_t begin = std::min(lower.find_first_not_of(' ', at + mark.size()), lower.size());
+      const std::string digits = lower.substr(begin, kKeyDigitsMin);
+      if (digits.size() == kKeyDigitsMin && std::ranges::all_of(digits, is_digit)) return true;
+    }
+  }
+  return lower.find("private key-----") != std::string::npos;
 }
 
 std::optional<std::string> SignerText(std::string_view text) {

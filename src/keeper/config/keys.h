@@ -16,4 +16,8 @@ std::string RecipientFault(std::string_view text);
 // or its base64 alone; nullopt for anything else. Nothing of a secret line is repeated by callers.
 std::optional<std::string> SignerText(std::string_view text);
 
+// Whether `text` contains an age identity, a secret signing key or a PEM private key, in whole or
+// in part. Such a text must not be repeated in a message or a log.
+bool HoldsPrivateKey(std::string_view text);
+
 }  // namespace config

@@ -90,20 +90,26 @@ void ExpectInOwnStores(const std::set<std::string>& names, catalog::Inventory* i
 absl::Status MarkMissingCopies(const std::string& name, stores::Store& store,
                                const Listing& listing, const NextDeadline& deadline,
                                catalog::Inventory* inventory) {
-  std::map<std::string, bool> asked;  // whether it is there, by the name in the store
+  std::map<std::string, std::optional<uint64_t>> asked;  // sizes, by the name in the store
   int missing = 0;
   for (catalog::Object& object : inventory->objects) {
     if (object.pruned || !object.stores.contains(name)) continue;
     const catalog::Extent extent = object.In(name);
-    if (listing.Has(extent.name)) continue;
-    const auto [there, fresh] = asked.try_emplace(*extent.name, false);
+    const auto fits = [&](const std::optional<uint64_t>& bytes) {
+      if (!bytes.has_value()) return false;
+      return extent.name == object.name ? *bytes == object.stored_bytes
+                                        : *bytes >= extent.offset + object.stored_bytes;
+    };
+    const std::optional<uint64_t> listed = listing.BytesOf(extent.name);
+    if (fits(listed)) continue;
+    const auto [there, fresh] = asked.try_emplace(*extent.name, listed);
     if (fresh && (missing < kMissingConfirmedMax || object.kind == catalog::Kind::kFull)) {
-      absl::Status found = store.Stat(extent.name, deadline()).status();
-      if (!found.ok() && !absl::IsNotFound(found)) return found;
-      there->second = found.ok();
-      missing += found.ok() ? 0 : 1;
+      const absl::StatusOr<uint64_t> found = store.Stat(extent.name, deadline());
+      if (!found.ok() && !absl::IsNotFound(found.status())) return found.status();
+      there->second = found.ok() ? std::optional(*found) : std::nullopt;
+      missing += fits(there->second) ? 0 : 1;
     }
-    if (there->second) continue;
+    if (fits(there->second)) continue;
     object.stores.erase(name);
     object.damaged.insert(name);
   }

@@ -6,11 +6,12 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
 
-#include "absl/container/flat_hash_set.h"
+#include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "catalog/inventory.h"
 #include "ledger/log_reader.h"
@@ -21,12 +22,16 @@ namespace ledger {
 // The objects that a store lists, in a few bytes each: there may be a million.
 class Listing {
  public:
-  void Add(const stores::ObjectInfo& object) { hashes_.insert(Hash(object.name)); }
-  bool Has(std::string_view name) const { return hashes_.contains(Hash(name)); }
+  void Add(const stores::ObjectInfo& object) { bytes_[Hash(object.name)] = object.bytes; }
+  bool Has(std::string_view name) const { return bytes_.contains(Hash(name)); }
+  std::optional<uint64_t> BytesOf(std::string_view name) const {
+    const auto found = bytes_.find(Hash(name));
+    return found == bytes_.end() ? std::nullopt : std::optional(found->second);
+  }
 
  private:
   static size_t Hash(std::string_view name) { return std::hash<std::string_view>()(name); }
-  absl::flat_hash_set<size_t> hashes_;
+  absl::flat_hash_map<size_t, uint64_t> bytes_;  // by the hash of the name
 };
 
 // Logs call a store what the configuration of their writer called it. A copy that they place in a
@@ -40,7 +45,8 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
 // other copy is expected in each of `names`, for MarkMissingCopies to look for it.
 void ExpectInOwnStores(const std::set<std::string>& names, catalog::Inventory* inventory);
 
-// Marks the copies as damaged that store `name` should have and has not. An error is of the store.
+// Marks the copies as damaged that store `name` should have and lacks, or has with a wrong size. An
+// error is of the store.
 absl::Status MarkMissingCopies(const std::string& name, stores::Store& store,
                                const Listing& listing, const NextDeadline& deadline,
                                catalog::Inventory* inventory);

@@ -18,6 +18,7 @@
 #include "catalog/windows.h"
 #include "config/units.h"
 #include "events/segment.h"
+#include "ops/readable_point.h"
 #include "ops/survey.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -305,10 +306,12 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
   const auto* time = std::get_if<catalog::Time>(&target);
   if (time != nullptr && point.refine.has_value() &&
       (point.refine->segment->recipients.empty() || !backups.keys().identities.empty())) {
-    ASSIGN_OR_RETURN(const catalog::Found fine,
-                     RefineByTime(context, backups, point, *point.refine, *time));
+    ASSIGN_OR_RETURN(
+        const catalog::Found fine,
+        RefineByTime(context, backups, point, ReadableRefinement(backups, point), *time));
     ASSIGN_OR_RETURN(point, PointOrFailure(fine, inventory, target, timeline));
   }
+  point = ReadablePoint(context, backups, point);
   WarnOfDoubts(context.messages, inventory, point);
   return point;
 }

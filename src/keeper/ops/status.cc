@@ -86,8 +86,9 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
       agent::ExpectedMark(backups.inventory(), remembers ? std::optional(saved) : std::nullopt);
   std::unique_ptr<capture::Cluster> opened;
   const agent::Evidence evidence{
-      .stores = agent::Summarize(cluster, backups.catalog(),
-                                 agent::NamesOfUnopened(backups.stores()), now),
+      .stores =
+          agent::Summarize(cluster, backups.catalog(), agent::NamesOfUnopened(backups.stores()),
+                           now, context.config.encryption.recipients),
       .stores_read_in = read_in,
       .cluster = agent::AskCluster(context.env, cluster, expected, &opened),
       .daemon_problems = agent::LoadProblems(context.env, state_dir, cluster.name),

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <utility>
 
+#include "base/status.h"
 #include "base/urls.h"
 #include "net/http_client.h"
 

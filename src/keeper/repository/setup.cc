@@ -128,14 +128,14 @@ absl::StatusOr<ReaderKeys> LoadReaderKeys(Environment env, const config::Config&
     keys.revoked.push_back(key);
     std::erase(keys.trusted, key);
   }
-  if (!config.encryption.identity_file.empty()) {
-    ASSIGN_OR_RETURN(const vault::Secret text,
-                     vault::ReadSecret(env.files, {.file = config.encryption.identity_file}));
-    auto identities = vault::ParseIdentities(text.view());
-    if (!identities.ok()) {
-      return base::Annotate(identities.status(), config.encryption.identity_file);
-    }
-    keys.identities = *std::move(identities);
+  if (config.encryption.identity_file.empty()) return keys;
+  std::vector<std::string> paths = config.encryption.more_identity_files;
+  paths.insert(paths.begin(), config.encryption.identity_file);
+  for (const std::string& path : paths) {
+    ASSIGN_OR_RETURN(const vault::Secret text, vault::ReadSecret(env.files, {.file = path}));
+    const auto identities = vault::ParseIdentities(text.view());
+    if (!identities.ok()) return base::Annotate(identities.status(), path);
+    keys.identities.insert(keys.identities.end(), identities->begin(), identities->end());
   }
   return keys;
 }

@@ -81,6 +81,8 @@ int OpenForClusters(const Invocation& invocation, Session* session,
 
 // Whether a flag was given, on the command line or by its environment variable.
 bool Given(const engramctl::FlagSet& flags, std::string_view flag);
+// Every value of a string flag that may be repeated. Unlike a list flag, it is not split at commas.
+std::vector<std::string> AllValues(const Invocation& invocation, std::string_view flag);
 // The value of --bump-to; 0: not given.
 int64_t BumpTo(const engramctl::FlagSet& flags);
 // The point that the flag `name` ("to", "at") and --timeline select.

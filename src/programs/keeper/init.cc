@@ -66,9 +66,10 @@ int RunInit(const Invocation& invocation) {
   if (flags.Changed("config") || flags.String("dir").empty()) {
     return Fail(kUsage, "init writes DIR/keeper.yaml: give --dir DIR");
   }
+  const std::vector<ops::StoreLocation> stores = StoresOfFlags(invocation);
   ops::InitRequest request{.dir = flags.String("dir"),
                            .state_dir = flags.String("state-dir"),
-                           .store = StoreOfFlags(flags),
+                           .store = stores.empty() ? ops::StoreLocation() : stores.back(),
                            .cluster = AccessOfFlags(flags),
                            .trusted_signers = flags.List(kTrustedSigner.name)};
   request.cluster.name = flags.String("name");

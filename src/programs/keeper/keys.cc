@@ -23,18 +23,18 @@ constexpr FlagSpec kRewrapFlags[] = {
 };
 
 int RunGenerate(const Invocation& invocation) {
-  const std::string& identity_path = invocation.flags->String("identity");
-  const std::string& signing_path = invocation.flags->String("signing");
-  if (identity_path.empty() && signing_path.empty()) {
+  const std::vector<std::string> identity_paths = AllValues(invocation, "identity");
+  const std::vector<std::string> signing_paths = AllValues(invocation, "signing");
+  if (identity_paths.empty() && signing_paths.empty()) {
     return Fail(kUsage, "keys generate: give --identity FILE, --signing FILE or both");
   }
   const Session session;
-  if (!identity_path.empty()) {
+  for (const std::string& identity_path : identity_paths) {
     const auto recipient = ops::GenerateIdentity(session.env, identity_path);
     if (!recipient.ok()) return Fail(recipient.status());
     Emit(fmt::format("identity   {}\nrecipient  {}\n", identity_path, *recipient));
   }
-  if (!signing_path.empty()) {
+  for (const std::string& signing_path : signing_paths) {
     const auto signer = ops::GenerateSigningKey(session.env, signing_path);
     if (!signer.ok()) return Fail(signer.status());
     Emit(fmt::format("signing    {}\npublic     {}\n", signing_path, *signer));

@@ -1,4 +1,5 @@
 // engram-keeper: verified backups of etcd-compatible clusters, and point-in-time restores.
+#include <fmt/format.h>
 #include <malloc.h>
 #include <sys/resource.h>
 
@@ -10,6 +11,7 @@
 #include "base/log.h"
 #include "build_info/build_info.h"
 #include "commands.h"
+#include "config/keys.h"
 #include "source.h"
 
 namespace keeper {
@@ -39,6 +41,20 @@ int RunOptions(const Invocation&) {
   engramctl::FlagSet flags;
   flags.Add(kGlobalFlags);
   Emit("The following options can be passed to any command:\n\n" + engramctl::DescribeFlags(flags));
+  return kOk;
+}
+
+// Runs before anything parses, prints or records the arguments. Returns 0 or an exit status.
+int RefusePrivateKeys(const std::vector<std::string>& arguments) {
+  for (size_t i = 0; i < arguments.size(); ++i) {
+    if (!config::HoldsPrivateKey(arguments[i])) continue;
+    const bool is_identity =
+        arguments[i].starts_with("--identity=") || (i > 0 && arguments[i - 1] == "--identity");
+    return Fail(is_identity ? kKey : kUsage,
+                fmt::format("{} is a private key: give the path of its file, or its public key, "
+                            "and remove it from the shell's history",
+                            is_identity ? "--identity" : fmt::format("argument {}", i + 1)));
+  }
   return kOk;
 }
 
@@ -99,6 +115,7 @@ int main(int argc, char** argv) {
   if (rlimit space{}; getrlimit(RLIMIT_AS, &space) == 0 && space.rlim_cur != RLIM_INFINITY) {
     mallopt(M_ARENA_MAX, 2);
   }
+  if (const int refused = keeper::RefusePrivateKeys(arguments); refused != 0) return refused;
   keeper::Command root = keeper::RootCommand();
   keeper::AddSourceFlags(&root);
   const int code = engramctl::RunCommandLine(root, "engram-keeper", arguments);

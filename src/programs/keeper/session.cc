@@ -10,6 +10,7 @@
 
 #include "base/status.h"
 #include "commands.h"
+#include "config/keys.h"
 #include "ops/host.h"
 #include "repository/audit.h"
 #include "source.h"
@@ -33,6 +34,9 @@ absl::Status TakeEnvironment(engramctl::FlagSet& flags) {
     const std::string name = EnvironmentName(spec->name);
     const char* value = std::getenv(name.c_str());
     if (value == nullptr) continue;
+    if (config::HoldsPrivateKey(value)) {
+      return absl::InvalidArgumentError(name + " is a private key: give the path of its file");
+    }
     const absl::Status set = flags.SetFromEnvironment(spec->name, value);
     if (!set.ok()) return base::Annotate(set, name);
   }
@@ -134,6 +138,25 @@ int64_t BumpTo(const engramctl::FlagSet& flags) {
 
 bool Given(const engramctl::FlagSet& flags, std::string_view flag) {
   return flags.Changed(flag) || std::getenv(EnvironmentName(flag).c_str()) != nullptr;
+}
+
+std::vector<std::string> AllValues(const Invocation& invocation, std::string_view flag) {
+  const std::string bare = fmt::format("--{}", flag);
+  const auto end = std::ranges::find(invocation.arguments, "--");
+  std::vector<std::string> values;
+  for (auto word = invocation.arguments.begin(); word != end; ++word) {
+    if (*word == bare && word + 1 != end) {
+      values.push_back(*++word);
+    } else if (word->starts_with(bare + "=")) {
+      values.push_back(word->substr(bare.size() + 1));
+    }
+  }
+  if (values.empty()) values.push_back(invocation.flags->String(flag));  // of the environment
+  std::vector<std::string> distinct;
+  for (const std::string& value : values) {
+    if (!value.empty() && std::ranges::count(distinct, value) == 0) distinct.push_back(value);
+  }
+  return distinct;
 }
 
 int Begin(const Invocation& invocation, Session* session, size_t words_max) {

@@ -15,9 +15,11 @@ namespace keeper {
 namespace {
 
 constexpr FlagSpec kSourceFlags[] = {
-    {.name = "store", .help = "a directory or s3://BUCKET/PREFIX, instead of a configuration"},
+    {.name = "store",
+     .help = "a directory or s3://BUCKET/PREFIX, instead of a configuration (repeatable)"},
     kStoreOption,
-    {.name = "identity", .help = "the file with the age identity that decrypts backups"},
+    {.name = "identity",
+     .help = "the file with the age identity that decrypts backups (repeatable)"},
     kTrustedSigner,
     {.name = "revoked-signer",
      .type = FlagType::kStringList,
@@ -62,13 +64,31 @@ bool HasSourceFlags(const engramctl::FlagSet& flags) {
   return flags.Find("include-deleted") != nullptr;
 }
 
-absl::Status LoadFromStore(const engramctl::FlagSet& flags, Session* session) {
+// Adds the one store of `more`, and the clusters in it.
+void AddStoreOf(config::Config more, config::Config* config) {
+  config::Store& store = more.stores.front();
+  store.name = config::NumberedStoreName(config->stores.size());
+  config->state_dir = more.state_dir;
+  config->stores.push_back(store);
+  for (config::Cluster& cluster : more.clusters) {
+    const auto known = std::ranges::find(config->clusters, cluster.name, &config::Cluster::name);
+    cluster.stores.clear();
+    (known != config->clusters.end() ? *known : config->clusters.emplace_back(std::move(cluster)))
+        .stores.push_back(store.name);
+  }
+}
+
+absl::Status LoadFromStores(const Invocation& invocation, Session* session) {
+  const engramctl::FlagSet& flags = *invocation.flags;
   if (flags.Changed("config")) return ops::Failure(kUsage, "give --config or --store, not both");
-  ASSIGN_OR_RETURN(
-      session->config,
-      ops::ConfigOfStore(session->env, {.store = StoreOfFlags(flags),
-                                        .include_deleted = flags.Bool("include-deleted"),
-                                        .access = AccessOfFlags(flags)}));
+  for (const ops::StoreLocation& store : StoresOfFlags(invocation)) {
+    ASSIGN_OR_RETURN(
+        config::Config one,
+        ops::ConfigOfStore(session->env, {.store = store,
+                                          .include_deleted = flags.Bool("include-deleted"),
+                                          .access = AccessOfFlags(flags)}));
+    AddStoreOf(std::move(one), &session->config);
+  }
   return absl::OkStatus();
 }
 
@@ -104,7 +124,7 @@ bool HasNoConfigFile(const Invocation& invocation) {
 
 absl::Status LoadSource(const Invocation& invocation, Session* session) {
   const engramctl::FlagSet& flags = *invocation.flags;
-  RETURN_IF_ERROR(HasNoConfigFile(invocation) ? LoadFromStore(flags, session)
+  RETURN_IF_ERROR(HasNoConfigFile(invocation) ? LoadFromStores(invocation, session)
                                               : LoadFromFile(flags, session));
   config::Config& config = session->config;
   const std::string_view verb = invocation.command->name;
@@ -114,7 +134,10 @@ absl::Status LoadSource(const Invocation& invocation, Session* session) {
   }
   if (!HasSourceFlags(flags)) return absl::OkStatus();
 
-  if (!flags.String("identity").empty()) config.encryption.identity_file = flags.String("identity");
+  if (const std::vector<std::string> paths = AllValues(invocation, "identity"); !paths.empty()) {
+    config.encryption.identity_file = paths.front();
+    config.encryption.more_identity_files.assign(paths.begin() + 1, paths.end());
+  }
   for (const auto& [flag, list] : {std::pair("trusted-signer", &config.trusted_signers),
                                    std::pair("revoked-signer", &config.revoked_signers)}) {
     const auto signers = ops::ParseSigners(flags.List(flag));
@@ -137,8 +160,9 @@ std::vector<std::string> SourceFlags(const Invocation& invocation) {
   if (!HasNoConfigFile(invocation)) {
     if (Given(flags, "config")) add("config", ops::AbsolutePath(flags.String("config")));
   } else {
-    const std::string& store = flags.String("store");
-    add("store", store.find("://") == std::string::npos ? ops::AbsolutePath(store) : store);
+    for (const std::string& store : AllValues(invocation, "store")) {
+      add("store", store.find("://") == std::string::npos ? ops::AbsolutePath(store) : store);
+    }
     for (const std::string& option : flags.List("store-option")) add("store-option", option);
     const config::ClusterFlags access = AccessOfFlags(flags);
     for (const std::string& endpoint : access.endpoints) add("endpoints", endpoint);
@@ -147,7 +171,9 @@ std::vector<std::string> SourceFlags(const Invocation& invocation) {
     add("key", access.tls.key_file);
   }
   if (!HasSourceFlags(flags)) return words;
-  add("identity", ops::AbsolutePath(flags.String("identity")));
+  for (const std::string& path : AllValues(invocation, "identity")) {
+    add("identity", ops::AbsolutePath(path));
+  }
   for (const std::string_view flag : {"trusted-signer", "revoked-signer"}) {
     for (const std::string& signer : flags.List(flag)) add(flag, signer);
   }
@@ -157,8 +183,19 @@ std::vector<std::string> SourceFlags(const Invocation& invocation) {
   return words;
 }
 
-ops::StoreLocation StoreOfFlags(const engramctl::FlagSet& flags) {
-  return {.location = flags.String("store"), .options = flags.List(kStoreOption.name)};
+std::vector<ops::StoreLocation> StoresOfFlags(const Invocation& invocation) {
+  const std::vector<std::string> locations = AllValues(invocation, "store");
+  const auto is_bucket = [](const std::string& location) {
+    return location.find("://") != std::string::npos && !location.starts_with("file://");
+  };
+  std::vector<ops::StoreLocation> stores;
+  for (const std::string& location : locations) {
+    stores.push_back({.location = location});
+    if (is_bucket(location) || std::ranges::none_of(locations, is_bucket)) {
+      stores.back().options = invocation.flags->List(kStoreOption.name);
+    }
+  }
+  return stores;
 }
 
 config::ClusterFlags AccessOfFlags(const engramctl::FlagSet& flags) {

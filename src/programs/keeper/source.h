@@ -38,7 +38,8 @@ inline constexpr FlagSpec kCaCert = {.name = "cacert",
                                      .help = "the CA certificate of the endpoints"};
 inline constexpr FlagSpec kClientCert = {.name = "cert", .help = "a client certificate"};
 inline constexpr FlagSpec kClientKey = {.name = "key", .help = "the key of that certificate"};
-ops::StoreLocation StoreOfFlags(const engramctl::FlagSet& flags);
+// One for each --store. Of several, only the buckets get the --store-option flags.
+std::vector<ops::StoreLocation> StoresOfFlags(const Invocation& invocation);
 // Endpoints and certificates, if the command has flags for them.
 config::ClusterFlags AccessOfFlags(const engramctl::FlagSet& flags);
 

@@ -1,0 +1,114 @@
+"""A keeper on each node: one store and one identity are enough, however many keepers write."""
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from engram_testing import wait_for
+from rig import KEY, UNPROVEN, USAGE, Keeper, Rig, compare, rig
+
+
+@pytest.fixture
+def r() -> Iterator[Rig]:
+    with rig("engram") as made:
+        made.client.put("/a", "1")
+        yield made
+
+
+def second_keeper(r: Rig, **options: Any) -> Keeper:
+    """With keys of its own, on the first one's store0. They trust each other's signers."""
+    one, two = r.keeper, r.another_keeper("two", **options)
+    two.stores[0] = one.stores[0]
+    one.configure(more=f"trusted_signers: ['{two.signer}']")
+    two.configure(more=f"trusted_signers: ['{one.signer}']")
+    return two
+
+
+def risks(keeper: Keeper) -> str:
+    return "; ".join(keeper.json("status")[0]["risks"])
+
+
+def restore(r: Rig, store: Path, *flags: object) -> Any:
+    """As on a new machine."""
+    target = r.folder / f"restored{len(list(r.folder.glob('restored*')))}"
+    signers = [word for keeper in r.keepers for word in ("--trusted-signer", keeper.signer)]
+    run = r.keeper.plain("restore", "--store", str(store), *signers, *map(str, flags), "--data-dir", str(target), "--no-bump")
+    if run.code == 0:
+        compare(r.client.state()[1], r.on(target).client().state()[1], "restored")
+    return run
+
+
+def test_a_point_that_needs_two_identities_is_not_protected_and_both_restore_it(r: Rig) -> None:
+    one, two = r.keeper, second_keeper(r)
+    one.ok("backup")
+    two.start()
+    two.archived(r.client.put("/a", "2"))
+    two.stop()
+    for snapshot in two.objects(kind="fulls"):
+        if (two.state_dir / "writer").read_text().strip() in snapshot.parts:
+            snapshot.unlink()
+    one.run("verify", "--acknowledge")
+
+    for keeper in (one, two):
+        assert "no single identity" in risks(keeper) and "encryption.recipients" in risks(keeper)
+        keeper.fails(UNPROVEN, "status", "--check")
+    refused = restore(r, one.store(), "--identity", one.recovery)
+    assert refused.code == KEY and "newest earlier revision without them is 2" in refused.err, refused
+    assert restore(r, one.store(), "--identity", one.recovery, "--identity", two.recovery).code == 0
+
+
+def test_each_identity_restores_from_what_its_own_keeper_wrote(r: Rig) -> None:
+    one, two = r.keeper, second_keeper(r)
+    one.start()
+    r.client.put("/a", "2")
+    two.start()
+    last = [r.client.put(f"/b/{i}", "x") for i in range(5)][-1]
+    for keeper in (one, two):
+        keeper.archived(last)
+    for keeper in (one, two):
+        keeper.stop()
+    for keeper in (one, two):
+        run = restore(r, one.store(), "--identity", keeper.recovery)
+        assert run.code == 0, run
+
+
+def test_the_daemon_takes_a_snapshot_for_new_recipients(r: Rig) -> None:
+    keeper, other = r.keeper, r.another_keeper("new keys")
+    keeper.start().stop()
+    keeper.configure(recipients=other.recipients, identity=other.identity)
+    keeper.start()
+    keeper.archived(r.client.put("/a", "2"))
+    wait_for("a second snapshot", lambda: len(keeper.objects(kind="fulls")) > 1)
+    wait_for("protection", lambda: not risks(keeper))
+    assert restore(r, keeper.store(), "--identity", other.recovery).code == 0
+
+
+@pytest.mark.parametrize("keep_bytes", [0, 100])
+def test_a_snapshot_of_the_wrong_size_does_not_protect(r: Rig, keep_bytes: int) -> None:
+    r.keeper.ok("backup")
+    r.keeper.ok("status", "--check")
+    snapshot, = r.keeper.objects(kind="fulls")
+    snapshot.chmod(0o600)
+    snapshot.write_bytes(snapshot.read_bytes()[:keep_bytes])
+    assert "the newest snapshot is damaged" in risks(r.keeper)
+
+
+def test_a_pasted_private_key_is_neither_printed_nor_recorded(r: Rig) -> None:
+    keeper = r.keeper
+    keeper.ok("backup")
+    identity = keeper.identity.read_text().split()[-1]
+    signing = keeper.sign.read_text().strip().splitlines()[-1]
+    runs = [keeper.fails(KEY, "get", "/a", "--identity", identity),
+            keeper.fails(KEY, "get", "/a", f"--identity={keeper.identity.read_text()}"),
+            keeper.fails(USAGE, "get", "/a", "--trusted-signer", signing),
+            keeper.fails(USAGE, "get", "/a", "--trusted-signer", *signing.split()),
+            keeper.fails(USAGE, "get", "/a", "--no-such-flag=" + identity.lower()),
+            keeper.fails(USAGE, "keys", "generate", "--signing", identity)]
+    keeper.env = {"ENGRAM_KEEPER_IDENTITY": identity}
+    runs.append(keeper.fails(USAGE, "get", "/a"))
+    keeper.env = None
+    keeper.configure(identity=identity)
+    runs.append(keeper.fails(USAGE, "check"))
+    assert all("private key" in run.err for run in runs)
+    said = "".join(run.out + run.err for run in runs) + (keeper.state_dir / "audit.jsonl").read_text()
+    assert identity[16:].lower() not in said.lower() and signing.split()[1] not in said
