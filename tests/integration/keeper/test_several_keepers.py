@@ -112,3 +112,12 @@ def test_a_pasted_private_key_is_neither_printed_nor_recorded(r: Rig) -> None:
     assert all("private key" in run.err for run in runs)
     said = "".join(run.out + run.err for run in runs) + (keeper.state_dir / "audit.jsonl").read_text()
     assert identity[16:].lower() not in said.lower() and signing.split()[1] not in said
+
+
+def test_the_first_nodes_bundle_paths_work_without_super_admin_conf(r: Rig) -> None:
+    admin = r.folder / "admin.conf"
+    admin.write_text("a file of the control plane")
+    r.keeper.configure(cluster_more=f"bundle: {{paths: [{admin}, {r.folder}/super-admin.conf]}}")
+    r.keeper.ok("backup")
+    r.keeper.ok("bundle", "take")
+    assert not risks(r.keeper)
