@@ -244,7 +244,7 @@ class Pruner {
       return base::Annotate(why, "nothing may be deleted from store " + store);
     }
     const catalog::RetentionPlan plan = WithEvidence(wanted);
-    const absl::Status noted = NoteDeletions(plan.deletions);
+    absl::Status noted = NoteDeletions(plan.deletions);
     const bool full = absl::IsResourceExhausted(noted);
     if (!full) RETURN_IF_ERROR(noted);
 
