@@ -136,5 +136,8 @@ def test_a_rehearsal_copy_does_not_become_the_latest_backup(cluster, new_cluster
     put(production, "/registry/pods/0")
     assert "of another cluster" in keeper.fails(UNPROVEN, "export").err
     keeper.ok("backup")
-    assert restorable_keys(keeper) == restorable_keys(rehearsal) == KEYS
+    assert restorable_keys(keeper) == KEYS
+    assert "of another cluster" in rehearsal.fails(UNPROVEN, "export").err
+    copy.kill()
+    assert restorable_keys(rehearsal) == KEYS
     keeper.ok("status", "--check")
