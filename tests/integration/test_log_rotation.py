@@ -17,7 +17,7 @@ def test_rotation_touches_only_its_own_files(cluster, tmp_path, kind, limit):
         (logs / name).write_text("old")
     (logs / "etcd.log").write_text("x" * (1 << 20))
     flags = [f"--log-outputs=stderr,{logs}/etcd.log", "--enable-log-rotation", f'--log-rotation-config-json={{"maxsize": 1, {limit}}}']
-    cluster.start_new(1, program=server_program(kind), args=flags)
+    cluster.start_new(1, programs=[server_program(kind)], args=flags)
     wait_for("the old files to go", lambda: not any((logs / name).exists() for name in OWN))
     cluster.nodes[0].stop()
     assert [name for name in OTHERS if not (logs / name).exists()] == []
