@@ -175,8 +175,8 @@ class TwoKeepersTest : public VerdictTest {
   catalog::Object& Snapshot() { return known_.inventory.objects[0]; }
   catalog::Object& Theirs() { return known_.inventory.objects[1]; }
   // Time passes, and the cluster is idle.
-  void WaitUntil(int64_t seconds) {
-    now_ = At(seconds);
+  void WaitUntil(int64_t time) {
+    now_ = At(time);
     known_.inventory.watched[catalog::kFirst] = {210, now_};
   }
 };
