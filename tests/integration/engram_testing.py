@@ -23,6 +23,8 @@ ENGRAM = f"{BIN}/engram"
 
 
 port_claims = []
+# The keeper's golden stores record members at these ports and it calls them there, so no test may listen on one.
+RECORDED_PORTS = {31363, 31725, 31871}
 
 
 def claim_port(port):
@@ -45,7 +47,7 @@ def free_ports(count):
     """Ports that no other test will use, above those of etcd's suites and below the kernel's ephemeral ones: a server may listen on them much later."""
     ports = []
     for port in random.SystemRandom().sample(range(22000, 32000), 200 + count):
-        if claim_port(port):
+        if port not in RECORDED_PORTS and claim_port(port):
             ports.append(port)
         if len(ports) == count:
             return ports

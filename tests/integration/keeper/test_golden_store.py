@@ -1,15 +1,12 @@
 """Stores and state directories of earlier releases open whole, and backups into them go on. See tests/data/keeper/README.md."""
-import functools
 import json
 import re
 import shutil
 import tarfile
 
 import pytest
-from engram_testing import claim_port
-from rig import ROOT, Keeper, Member, compare, scratch, wait_for
-
-CLAIMED = set()  # ports; a claim lasts as long as the process
+from engram_testing import RECORDED_PORTS
+from rig import ROOT, Keeper, Member, compare, scratch
 
 
 class Golden:
@@ -98,10 +95,7 @@ def test_backups_go_on_and_a_prune_keeps_what_it_should(golden):
     writer = (keeper.state_dir / "writer").read_text()
     # The keeper calls the old cluster's member at the address that the store records.
     recorded = (path.read_bytes() for path in golden.folder.glob("store0/**/*") if path.is_file())
-    for port in {int(port) for data in recorded for port in re.findall(rb'client_urls":\["http://127.0.0.1:(\d+)', data)}:
-        if port not in (golden.member.client_port, golden.member.peer_port, keeper.port) and port not in CLAIMED:
-            wait_for(f"port {port} to be free", functools.partial(claim_port, port))
-            CLAIMED.add(port)
+    assert {int(port) for data in recorded for port in re.findall(rb'client_urls":\["http://127.0.0.1:(\d+)', data)} <= RECORDED_PORTS
     client = golden.member.start().client()
     keeper.start()
     keeper.archived(client.put("/new", "archived"))
