@@ -229,10 +229,12 @@ class Suite:
         return function
 
     def main(self):
-        wanted = sys.argv[1:]
+        wanted = tuple(sys.argv[1:])  # names, or how they begin
+        if unknown := [name for name in wanted if not any(function.__name__.startswith(name) for function in self.tests)]:
+            sys.exit(f"no test's name begins with {', '.join(unknown)}")
         passed = failed = skipped = 0
         for function in self.tests:
-            if wanted and function.__name__ not in wanted:
+            if wanted and not function.__name__.startswith(wanted):
                 continue
             began = time.monotonic()
             try:
