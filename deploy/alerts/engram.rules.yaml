@@ -96,3 +96,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B wait for the db file; the disk cannot keep up"
+      - alert: EngramCertificateExpiresSoon
+        expr: engram_certificate_expiry_timestamp_seconds{job="engram"} - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate in {{ $labels.flag }} expires within 14 days; replace it"
+      - alert: EngramCertificateExpired
+        expr: engram_certificate_expiry_timestamp_seconds{job="engram"} < time()
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate in {{ $labels.flag }} has expired; replace it, or remove it if it is an unused CA"
+      - alert: EngramLogLinesLost
+        expr: increase(engram_log_lost_lines_total{job="engram"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} loses log lines: nothing reads its output, or the log's disk is full"

@@ -4,19 +4,17 @@
 #include <algorithm>
 #include <cstddef>
 #include <optional>
-#include <thread>
 #include <utility>
 
 #include "api/write.h"
 #include "auth/crypto_pool.h"
+#include "base/cpus.h"
 #include "member/errors.h"
 #include "rpc/call.h"
 
 namespace api {
 
-inline size_t CryptoThreads() {
-  return std::clamp(std::thread::hardware_concurrency() / 2, 1U, 8U);
-}
+inline size_t CryptoThreads() { return std::clamp(base::UsableCpus() / 2, 1U, 8U); }
 
 // Like OnHelper. `held_bytes` is what `work` and `then` keep alive. Work whose client has given up
 // is skipped, so that a backlog drains.

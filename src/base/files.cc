@@ -1,5 +1,6 @@
 #include "base/files.h"
 
+#include "base/errno_status.h"
 #include "base/status.h"
 
 namespace base {
@@ -47,6 +48,9 @@ absl::Status RemoveTree(Files& files, const std::string& path) {
 absl::StatusOr<std::string> ReadFile(Files& files, const std::string& path) {
   ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
   ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+  // A backstop: what is read whole is far smaller, and this is less than memory usually allows.
+  constexpr uint64_t kWholeFileBytesMax = 1 << 30;
+  if (size > kWholeFileBytesMax) return FileTooLarge(path, kWholeFileBytesMax);
   std::string data(size, '\0');
   ASSIGN_OR_RETURN(const size_t got, file->ReadAt(0, data.data(), data.size()));
   data.resize(got);

@@ -1,27 +1,17 @@
 #include "base/log.h"
 
-#include <dirent.h>
-#include <fcntl.h>
-#include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/un.h>
-#include <unistd.h>
-
-#include <algorithm>
 #include <atomic>
 #include <cctype>
-#include <cerrno>
-#include <cmath>
-#include <cstring>
+#include <cstdlib>
 #include <ctime>
-#include <map>
 #include <mutex>
-#include <optional>
 #include <unordered_map>
 
-#include "base/files.h"
+#include "base/check.h"
+#include "base/log_output.h"
+#include "base/log_queue.h"
+#include "base/standard_streams.h"
 #include "base/status.h"
-#include "base/time_text.h"
 #include "base/utf8.h"
 
 namespace base {
@@ -48,181 +38,18 @@ std::string Timestamp(bool seconds_only) {
   return fmt::format("{}.{:06}Z", date, now.tv_nsec / 1000);
 }
 
-// Where lines go. Writes are whole lines, so that lines of several processes on one file do not
-// mix.
-class Output {
- public:
-  virtual ~Output() = default;
-  virtual void Write(std::string_view line, LogLevel level) = 0;
-};
-
-// As Go prints it: in lower case.
-std::string ErrnoText(int error) {
-  std::string text = std::strerror(error);
-  text[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[0])));
-  return text;
-}
-
-void WriteAll(int fd, std::string_view data) {
-  while (!data.empty()) {
-    const ssize_t n = ::write(fd, data.data(), data.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return;  // There is nowhere left to complain to.
-    data.remove_prefix(static_cast<size_t>(n));
-  }
-}
-
-class FdOutput final : public Output {
- public:
-  explicit FdOutput(int fd) : fd_(fd) {}
-  void Write(std::string_view line, LogLevel) override { WriteAll(fd_, line); }
-
- private:
-  const int fd_;
-};
-
-// The time in a name such as "etcd-2026-08-10T02-14-06.123.log"; nothing for any other name.
-std::optional<Duration> RotationTime(std::string_view name, std::string_view prefix,
-                                     std::string_view suffix) {
-  constexpr std::string_view kShape = "0000-00-00T00-00-00.000";
-  if (name.size() != prefix.size() + kShape.size() + suffix.size() || !name.starts_with(prefix) ||
-      !name.ends_with(suffix)) {
-    return std::nullopt;
-  }
-  std::string time(name.substr(prefix.size(), kShape.size()));
-  for (size_t i = 0; i < kShape.size(); ++i) {
-    if (kShape[i] == '0' ? time[i] < '0' || time[i] > '9' : time[i] != kShape[i])
-      return std::nullopt;
-  }
-  time[13] = time[16] = ':';
-  return ParseRfc3339(time + "Z");
-}
-
-class FileOutput final : public Output {
- public:
-  FileOutput(std::string path, const LogConfig& config)
-      : path_(std::move(path)),
-        rotate_bytes_(config.rotate_bytes),
-        backups_max_(config.rotate_backups_max),
-        age_days_max_(config.rotate_age_days_max) {}
-  ~FileOutput() override {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  FileOutput(const FileOutput&) = delete;
-  FileOutput& operator=(const FileOutput&) = delete;
-
-  absl::Status Open() {
-    const mode_t mode = rotate_bytes_ > 0 ? 0600 : 0666;
-    fd_ = ::open(path_.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, mode);
-    if (fd_ < 0) {
-      return MakeStatus(absl::StatusCode::kInvalidArgument, "open {}: {}", path_, ErrnoText(errno));
-    }
-    struct stat st {};
-    size_ = ::fstat(fd_, &st) == 0 ? static_cast<uint64_t>(st.st_size) : 0;
-    return absl::OkStatus();
-  }
-
-  void Write(std::string_view line, LogLevel) override {
-    if (rotate_bytes_ > 0 && size_ > 0 && size_ + line.size() > rotate_bytes_) Rotate();
-    WriteAll(fd_, line);
-    size_ += line.size();
-  }
-
- private:
-  void Rotate() {
-    const std::string dir = DirName(path_);
-    const std::string base_name = BaseName(path_);
-    const size_t dot = base_name.rfind('.');
-    const std::string stem = dot == std::string::npos ? base_name : base_name.substr(0, dot);
-    const std::string extension = dot == std::string::npos ? "" : base_name.substr(dot);
-    timespec now{};
-    ::clock_gettime(CLOCK_REALTIME, &now);
-    tm utc{};
-    ::gmtime_r(&now.tv_sec, &utc);
-    char date[32];
-    std::strftime(date, sizeof date, "%Y-%m-%dT%H-%M-%S", &utc);
-    const std::string backup =
-        JoinPath(dir, fmt::format("{}-{}.{:03}{}", stem, date, now.tv_nsec / 1000000, extension));
-    if (::rename(path_.c_str(), backup.c_str()) != 0)
-      return;  // Better a large file than lost lines.
-    const int old_fd = fd_;
-    if (Open().ok()) {
-      ::close(old_fd);
-    } else {
-      fd_ = old_fd;
-    }
-    RemoveOld(dir, stem + "-", extension);
-  }
-
-  // Touches only names that Rotate makes, or that etcd makes by compressing those.
-  void RemoveOld(const std::string& dir, const std::string& prefix, const std::string& extension) {
-    const auto names = PosixFiles().List(dir);
-    if (!names.ok()) return;
-    std::map<Duration, std::vector<std::string>> backups;
-    for (const std::string& name : *names) {
-      std::optional<Duration> time = RotationTime(name, prefix, extension);
-      if (!time.has_value()) time = RotationTime(name, prefix, extension + ".gz");
-      if (time.has_value()) backups[*time].push_back(JoinPath(dir, name));
-    }
-
-    size_t left = backups.size();
-    for (const auto& [time, paths] : backups) {
-      const bool too_many = backups_max_ > 0 && left > backups_max_;
-      const bool too_old =
-          age_days_max_ > 0 && SystemClock().Wall() - time >
-                                   std::chrono::duration<double, std::ratio<86400>>(age_days_max_);
-      --left;
-      if (!too_many && !too_old) return;
-      for (const std::string& path : paths) ::unlink(path.c_str());
-    }
-  }
-
-  const std::string path_;
-  const uint64_t rotate_bytes_;
-  const uint64_t backups_max_;
-  const uint64_t age_days_max_;
-  int fd_ = -1;
-  uint64_t size_ = 0;
-};
-
-class JournalOutput final : public Output {
- public:
-  ~JournalOutput() override {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  absl::Status Open() {
-    fd_ = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    sockaddr_un address{};
-    address.sun_family = AF_UNIX;
-    std::strncpy(address.sun_path, "/run/systemd/journal/socket", sizeof address.sun_path - 1);
-    if (fd_ < 0 ||
-        ::connect(fd_, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) {
-      return MakeStatus(
-          absl::StatusCode::kUnavailable,
-          "can't find journal (dial unixgram /run/systemd/journal/socket: connect: {})",
-          ErrnoText(errno));
-    }
-    return absl::OkStatus();
-  }
-  void Write(std::string_view line, LogLevel level) override {
-    static constexpr int kPriority[] = {7, 6, 4, 3, 2, 2};
-    if (!line.empty() && line.back() == '\n') line.remove_suffix(1);
-    const std::string record = fmt::format("PRIORITY={}\nSYSLOG_IDENTIFIER=engram\nMESSAGE={}\n",
-                                           kPriority[static_cast<size_t>(level)], line);
-    (void)::send(fd_, record.data(), record.size(), MSG_NOSIGNAL);
-  }
-
- private:
-  int fd_ = -1;
+struct LineFormat {
+  bool console = false;
+  bool seconds_only = false;
 };
 
 // The process's logger. Never destroyed, so that threads may log while the process ends.
 struct State {
   std::atomic<LogLevel> level = LogLevel::kInfo;
   std::mutex mutex;  // guards the rest
-  bool console = false;
-  bool seconds_only = false;
-  std::vector<std::unique_ptr<Output>> outputs;
+  LineFormat format;
+  std::vector<std::unique_ptr<LogOutput>> outputs;
+  std::vector<LogQueue*> queues;                   // the outputs again, after QueueLogOutputs
   std::unordered_map<std::string, uint64_t> seen;  // messages of the second `seen_second`
   time_t seen_second = 0;
 };
@@ -230,7 +57,7 @@ struct State {
 State& GetState() {
   static State* const state = [] {
     auto* s = new State;
-    s->outputs.push_back(std::make_unique<FdOutput>(STDERR_FILENO));
+    s->outputs.push_back(*OpenLogOutput("stderr", {}));
     return s;
   }();
   return *state;
@@ -260,11 +87,11 @@ std::string ConsoleJson(std::string_view json) {
 }
 
 template <typename Fields>
-std::string Render(const State& state, LogLevel level, std::string_view logger,
+std::string Render(LineFormat format, LogLevel level, std::string_view logger,
                    std::string_view caller, std::string_view message, const Fields& fields) {
-  const std::string ts = Timestamp(state.seconds_only);
+  const std::string ts = Timestamp(format.seconds_only);
   std::string line;
-  if (state.console) {
+  if (format.console) {
     line = fmt::format("{}\t{}\t", ts, LevelName(level));
     if (!logger.empty()) line.append(logger).append("\t");
     line.append(caller).append("\t").append(message);
@@ -304,8 +131,15 @@ void LogTo(LogLevel level, std::string_view logger, std::string_view caller,
   const std::lock_guard lock(state.mutex);
   const bool is_audit_record = logger == "audit" && level == LogLevel::kInfo;
   if (!is_audit_record && !Sampled(&state, message)) return;
-  const std::string line = Render(state, level, logger, caller, message, fields);
+  const std::string line = Render(state.format, level, logger, caller, message, fields);
   for (const auto& output : state.outputs) output->Write(line, level);
+  if (level != LogLevel::kFatal || state.queues.empty()) return;
+
+  // The lock keeps later lines from pushing this one out. The reason to exit may also be the reason
+  // why a log file refuses it: a full disk.
+  bool written = false;
+  for (LogQueue* queue : state.queues) written = queue->Flush() || written;
+  if (!written) WriteLastWords(line);
 }
 
 }  // namespace
@@ -411,29 +245,48 @@ LogField LogField::Json(std::string_view k, std::string json) {
 }
 
 absl::Status ConfigureLog(const LogConfig& config) {
-  std::vector<std::unique_ptr<Output>> outputs;
+  std::vector<std::unique_ptr<LogOutput>> outputs;
   for (const std::string& name : config.outputs) {
-    if (name == "stderr" || name == "default") {
-      outputs.push_back(std::make_unique<FdOutput>(STDERR_FILENO));
-    } else if (name == "stdout") {
-      outputs.push_back(std::make_unique<FdOutput>(STDOUT_FILENO));
-    } else if (name == "systemd/journal") {
-      auto journal = std::make_unique<JournalOutput>();
-      RETURN_IF_ERROR(journal->Open());
-      outputs.push_back(std::move(journal));
-    } else {
-      auto file = std::make_unique<FileOutput>(name, config);
-      RETURN_IF_ERROR(file->Open());
-      outputs.push_back(std::move(file));
-    }
+    ASSIGN_OR_RETURN(outputs.emplace_back(), OpenLogOutput(name, config));
   }
   State& state = GetState();
   const std::lock_guard lock(state.mutex);
   state.level = config.level;
-  state.console = config.console;
-  state.seconds_only = config.seconds_only;
+  CHECK(state.queues.empty());
+  state.format = {.console = config.console, .seconds_only = config.seconds_only};
   state.outputs = std::move(outputs);
   return absl::OkStatus();
+}
+
+void QueueLogOutputs() {
+  State& state = GetState();
+  const std::lock_guard lock(state.mutex);
+  CHECK(state.queues.empty());
+  const auto notice = [format = state.format](uint64_t lines) {
+    return Render(format, LogLevel::kWarn, "", CallerText(ShortPath(__FILE__), __LINE__),
+                  "log lines were lost because this output did not take them",
+                  std::vector<LogField>{{"lines", lines}});
+  };
+  for (std::unique_ptr<LogOutput>& output : state.outputs) {
+    auto queue = std::make_unique<LogQueue>(std::move(output), notice);
+    state.queues.push_back(queue.get());
+    output = std::move(queue);
+  }
+  std::atexit(FlushLog);
+}
+
+void FlushLog() {
+  State& state = GetState();
+  const std::lock_guard lock(state.mutex);
+  for (LogQueue* queue : state.queues) queue->Flush();
+}
+
+uint64_t LostLogLines() {
+  State& state = GetState();
+  const std::lock_guard lock(state.mutex);
+  uint64_t lines = 0;
+  for (const LogQueue* queue : state.queues) lines += queue->lost_lines();
+  return lines;
 }
 
 bool LogEnabled(LogLevel level) {

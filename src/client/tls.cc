@@ -43,7 +43,17 @@ bool HasPem(const std::string& text, std::string_view kind) {
   return begin != std::string::npos && text.find(kind, begin) != std::string::npos;
 }
 
-absl::Status CheckKeyPair(const std::string& certificate_pem, const std::string& key_pem) {
+std::string TextOf(const Bio& bio) {
+  char* text = nullptr;
+  const long length = BIO_get_mem_data(bio.get(), &text);
+  return {text, static_cast<size_t>(length)};
+}
+
+// Returns the key that belongs to the certificate, in a form that gRPC reads.
+absl::StatusOr<std::string> ReadKeyOf(const std::string& certificate_pem,
+                                      const std::string& key_file) {
+  ASSIGN_OR_RETURN(const std::string key_pem,
+                   base::ReadInputFile(key_file, x509::kPemFileBytesMax));
   const Certificate certificate(
       PEM_read_bio_X509(BioOf(certificate_pem).get(), nullptr, nullptr, nullptr));
   if (certificate == nullptr && HasPem(certificate_pem, "PRIVATE KEY-----")) {
@@ -54,15 +64,26 @@ absl::Status CheckKeyPair(const std::string& certificate_pem, const std::string&
   if (certificate == nullptr) {
     return absl::InvalidArgumentError("tls: failed to find any PEM data in certificate input");
   }
-  const auto no_password = [](char*, int, int, void*) { return -1; };
-  const Key key(PEM_read_bio_PrivateKey(BioOf(key_pem).get(), nullptr, no_password, nullptr));
+  const std::shared_ptr<EVP_PKEY> key = x509::ParsePrivateKey(key_pem);
   if (key == nullptr) {
     return absl::InvalidArgumentError("tls: failed to find any PEM data in key input");
   }
   if (X509_check_private_key(certificate.get(), key.get()) != 1) {
     return absl::InvalidArgumentError("tls: private key does not match public key");
   }
-  return absl::OkStatus();
+  // gRPC would fail every connection without a word.
+  constexpr int kRsaBitsMin = 2048;
+  if (const int bits = EVP_PKEY_get_bits(key.get());
+      EVP_PKEY_is_a(key.get(), "RSA") == 1 && bits < kRsaBitsMin) {
+    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                            "tls: {} is an RSA key of {} bits; use at least {}", key_file, bits,
+                            kRsaBitsMin);
+  }
+
+  const Bio pem(BIO_new(BIO_s_mem()));
+  if (PEM_write_bio_PrivateKey(pem.get(), key.get(), nullptr, nullptr, 0, nullptr, nullptr) != 1)
+    return absl::InternalError("tls: failed to encode the private key");
+  return TextOf(pem);
 }
 
 // A root that has signed nothing, since gRPC verifies nothing itself. Without one it would parse
@@ -80,9 +101,7 @@ std::string PlaceholderRoot() {
       PEM_write_bio_X509(pem.get(), root.get()) != 1) {
     return "";
   }
-  char* text = nullptr;
-  const long length = BIO_get_mem_data(pem.get(), &text);
-  return {text, static_cast<size_t>(length)};
+  return TextOf(pem);
 }
 
 // gRPC destroys it with the last of its channel's handshakes.
@@ -146,8 +165,7 @@ absl::StatusOr<TlsMaterial> ReadTls(const TlsOptions& tls) {
   }
   ASSIGN_OR_RETURN(material.certificate,
                    base::ReadInputFile(tls.cert_file, x509::kPemFileBytesMax));
-  ASSIGN_OR_RETURN(material.key, base::ReadInputFile(tls.key_file, x509::kPemFileBytesMax));
-  RETURN_IF_ERROR(CheckKeyPair(material.certificate, material.key));
+  ASSIGN_OR_RETURN(material.key, ReadKeyOf(material.certificate, tls.key_file));
   return material;
 }
 

@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "base/check.h"
+#include "base/cpus.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "mvcc/store_impl.h"
@@ -81,8 +82,7 @@ absl::StatusOr<Loaded> LoadAll(const Backend& backend, int threads_wanted) {
   }));
   ASSIGN_OR_RETURN(const int64_t last, view->LastRevision());
 
-  int threads =
-      threads_wanted > 0 ? threads_wanted : static_cast<int>(std::thread::hardware_concurrency());
+  int threads = threads_wanted > 0 ? threads_wanted : static_cast<int>(base::UsableCpus());
   const int64_t span = last - first + 1;
   threads =
       static_cast<int>(std::clamp<int64_t>(span / kRevisionsPerThreadMin, 1, std::max(1, threads)));

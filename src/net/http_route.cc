@@ -57,11 +57,11 @@ void HttpRoute::Dispatch() {
     }
     const bool use_kept = next->may_use_kept && !idle_.empty();
     if (!use_kept) {
-      if (running_.size() >= kConnectionsMax || connecting_ >= kConnectingMax) return;
+      if (running_.size() >= connections_max || connecting_ >= kConnectingMax) return;
       // The old addresses serve until there are new ones.
       if (addresses_fresh_until_ < loop_.Now()) Resolve();
       if (addresses_.empty()) return;
-      if (running_.size() + idle_.size() >= kConnectionsMax) idle_.pop_front();
+      if (running_.size() + idle_.size() >= connections_max) idle_.pop_front();
     }
 
     running_.splice(running_.end(), waiting_, next);

@@ -1,6 +1,7 @@
 // The requests of an AsyncHttpClient to one URL, and its connections there. Loop thread.
 #pragma once
 
+#include <atomic>
 #include <deque>
 #include <list>
 #include <memory>
@@ -17,6 +18,8 @@ namespace net {
 class HttpRoute {
  public:
   static constexpr size_t kConnectionsMax = 128;
+  // Of every route of the process. Lower under a small limit of open files.
+  static inline std::atomic<size_t> connections_max = kConnectionsMax;
   // A handshake costs the other side's loop a millisecond or more.
   static constexpr size_t kConnectingMax = 4;
   static constexpr size_t kRequestBytesMax = 4 << 20;  // with what each request costs here

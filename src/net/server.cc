@@ -119,7 +119,15 @@ bool ConnectionQuota::TryTake() {
   uint32_t left = free_.load(std::memory_order_relaxed);
   while (left > 0 && !free_.compare_exchange_weak(left, left - 1, std::memory_order_relaxed)) {
   }
-  return left > 0;
+  if (left == 0) return false;
+  if (whole_ == nullptr || whole_->TryTake()) return true;
+  free_.fetch_add(1, std::memory_order_relaxed);
+  return false;
+}
+
+void ConnectionQuota::GiveBack() {
+  free_.fetch_add(1, std::memory_order_relaxed);
+  if (whole_ != nullptr) whole_->GiveBack();
 }
 
 struct Server::Impl {

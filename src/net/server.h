@@ -8,6 +8,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
@@ -53,15 +54,19 @@ struct Http1Options {
   uint32_t pipelined_max = 16;  // requests read ahead while one is being answered
 };
 
-// A number of connections that several listeners share. Thread-safe.
+// A number of connections that several listeners share. Each also counts against `whole`, if there
+// is one. Thread-safe.
 class ConnectionQuota {
  public:
-  explicit ConnectionQuota(uint32_t connections_max) : free_(connections_max) {}
+  explicit ConnectionQuota(uint32_t connections_max,
+                           std::shared_ptr<ConnectionQuota> whole = nullptr)
+      : free_(connections_max), whole_(std::move(whole)) {}
   bool TryTake();
-  void GiveBack() { free_.fetch_add(1, std::memory_order_relaxed); }
+  void GiveBack();
 
  private:
   std::atomic<uint32_t> free_;
+  const std::shared_ptr<ConnectionQuota> whole_;
 };
 
 struct ListenerOptions {

@@ -19,7 +19,7 @@
 namespace net {
 namespace {
 
-constexpr int kBacklog = 4096;
+constexpr int kBacklog = 1 << 16;  // the kernel lowers it to net.core.somaxconn
 
 struct Bindable {
   sockaddr_storage storage{};

@@ -86,13 +86,29 @@ absl::StatusOr<Certificates> ReadCertificates(const std::string& path) {
   return base::MakeStatus(absl::StatusCode::kInvalidArgument, "no PEM certificate in {}", path);
 }
 
+// As in Go, the contents decide the format, whatever the block's label says of it.
+std::shared_ptr<EVP_PKEY> ParsePrivateKey(const std::string& pem) {
+  const Owned<BIO> input(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free_all);
+  char* label = nullptr;
+  char* headers = nullptr;
+  unsigned char* der = nullptr;
+  long length = 0;
+  EVP_PKEY* key = nullptr;
+  while (key == nullptr && PEM_read_bio(input.get(), &label, &headers, &der, &length) == 1) {
+    const unsigned char* cursor = der;
+    if (std::string_view(label).ends_with("PRIVATE KEY"))
+      key = d2i_AutoPrivateKey(nullptr, &cursor, length);
+    OPENSSL_free(label);
+    OPENSSL_free(headers);
+    OPENSSL_clear_free(der, static_cast<size_t>(length));
+  }
+  ERR_clear_error();
+  return {key, EVP_PKEY_free};
+}
+
 absl::StatusOr<std::shared_ptr<EVP_PKEY>> ReadPrivateKey(const std::string& path) {
   ASSIGN_OR_RETURN(const std::string pem, base::ReadInputFile(path, kPemFileBytesMax));
-  const Owned<BIO> input(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free_all);
-  const auto no_password = [](char*, int, int, void*) { return -1; };
-  EVP_PKEY* key = PEM_read_bio_PrivateKey(input.get(), nullptr, no_password, nullptr);
-  ERR_clear_error();
-  if (key != nullptr) return std::shared_ptr<EVP_PKEY>(key, EVP_PKEY_free);
+  if (std::shared_ptr<EVP_PKEY> key = ParsePrivateKey(pem)) return key;
   return base::MakeStatus(absl::StatusCode::kInvalidArgument,
                           "no unencrypted PEM private key in {}", path);
 }

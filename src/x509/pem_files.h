@@ -16,7 +16,8 @@ inline constexpr size_t kPemFileBytesMax = 16 << 20;
 
 // At least one certificate.
 absl::StatusOr<Certificates> ReadCertificates(const std::string& path);
-// Never asks for a password: an encrypted key is an error.
+// The first private key in PEM text, or null. Never asks for a password: an encrypted key is none.
+std::shared_ptr<evp_pkey_st> ParsePrivateKey(const std::string& pem);
 absl::StatusOr<std::shared_ptr<evp_pkey_st>> ReadPrivateKey(const std::string& path);
 
 using Roots = std::shared_ptr<const Certificates>;

@@ -10,7 +10,7 @@ import pytest
 import rig
 from certificate_table import FROM_SERVER, ON_CLIENT_PORT, ON_PEER_PORT, Table
 from engram_testing import BIN, wait_for
-from harness.certificates import LOOPBACK, Pki
+from harness.certificates import LOOPBACK, Pki, openssl
 from harness.programs import server_program
 
 KINDS = ["engram", pytest.param("etcd", marks=pytest.mark.slow)]
@@ -154,3 +154,46 @@ def test_the_client_says_what_is_wrong_and_honours_the_variables_for_system_root
     for variables in ({"SSL_CERT_FILE": pki.file(root), "SSL_CERT_DIR": tmp_path / "none"},
                       {"SSL_CERT_FILE": tmp_path / "none", "SSL_CERT_DIR": tmp_path / "roots"}):
         assert ctl(node, *identity(pki, own), "--command-timeout=60s", "put", "k", "v", env=variables).stdout == "OK\n"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_own_keys_and_file_layouts_that_a_server_takes(kind, pki, cluster):
+    root = pki.authority("root")
+    own = pki.issue("member", root, LOOPBACK)
+    cert_file, key_file = pki.file(own), pki.file(own)
+    key_file.write_text(own.key.path.read_text())
+    node = secure_client_port(cluster.add_node("m1", program=server_program(kind), args=[f"--cert-file={cert_file}", f"--key-file={key_file}"]))
+    cluster.start_new()
+
+    def serves(key_kind, layout, version):
+        new = pki.issue("member", root, LOOPBACK, key=pki.key(key_kind))
+        for path, text in zip((cert_file, key_file), layout(new.pem, new.key.path), strict=True):
+            path.write_text(text)
+        context = presenting(pki, [own], ssl.PROTOCOL_TLS_CLIENT)
+        context.maximum_version = version
+        with socket.create_connection(("127.0.0.1", node.client_port), timeout=90) as connection, context.wrap_socket(connection) as secured:
+            return secured.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert(new.pem)
+
+    def traditional(key):
+        return openssl("pkey", "-in", key, "-traditional").decode()
+
+    for key_kind in ("EC:P-384", "EC:P-521", "ED25519", "RSA:1024", "RSA:2048"):
+        for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+            assert serves(key_kind, lambda pem, key: (pem, key.read_text()), version), (key_kind, version)
+    layouts = {
+        "one file for both": lambda pem, key: (key.read_text() + pem, pem + key.read_text()),
+        "text around the blocks, and CRLF": lambda pem, key: [f"Bag Attributes\n{text}the end".replace("\n", "\r\n") for text in (pem, key.read_text())],
+        "parameters before the key": lambda pem, key: (pem, openssl("ecparam", "-name", "prime256v1").decode() + traditional(key)),
+        "PKCS 8 under the old label": lambda pem, key: (pem, key.read_text().replace("PRIVATE KEY", "EC PRIVATE KEY")),
+        "the old format under the label of PKCS 8": lambda pem, key: (pem, traditional(key).replace("EC PRIVATE KEY", "PRIVATE KEY")),
+        "no line breaks in the base64": lambda pem, key: (pem.replace("\n", "").replace("E-----M", "E-----\nM").replace("-----END", "\n-----END") + "\n",
+                                                          key.read_text()),
+    }
+    assert [name for name, layout in layouts.items() if not serves("EC:P-256", layout, ssl.TLSVersion.TLSv1_3)] == []
+
+
+def test_the_client_names_a_key_that_is_too_short_for_it(pki):
+    own = pki.issue("client", None, key=pki.key("RSA:1024"))
+    result = subprocess.run([f"{BIN}/engramctl", "--endpoints=https://127.0.0.1:0", "--insecure-skip-tls-verify", *identity(pki, own), "get", "k"],
+                            capture_output=True, text=True, timeout=120)
+    assert "RSA key of 1024 bits" in result.stderr

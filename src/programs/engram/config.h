@@ -148,6 +148,8 @@ struct Config {
 
   // Filled by parsing: which flags were given, by name.
   std::map<std::string, bool> given;
+  // What experimental flags have put at the start of feature_gates.
+  std::string aliased_gates;
   // What in the configuration file has no effect; logged once logging is set up.
   std::vector<std::string> file_warnings;
 

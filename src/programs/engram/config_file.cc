@@ -11,6 +11,7 @@
 
 #include "base/go_text.h"
 #include "base/status.h"
+#include "experimental_flags.h"
 #include "flags.h"
 #include "yaml_document.h"
 
@@ -203,7 +204,13 @@ absl::Status LoadConfigFile(std::string_view text, Config* config) {
   if (settings.empty()) config->file_warnings.emplace_back("nothing is set; all defaults are used");
   for (const Flag& flag : Flags()) {
     const auto found = settings.find(KeyOf(flag));
-    if (found != settings.end()) RETURN_IF_ERROR(SetFrom(flag, *found->second, config));
+    if (found == settings.end()) continue;
+    absl::Status set = SetFrom(flag, *found->second, config);
+    if (set.ok()) continue;
+    if (!flag.name.starts_with(kExperimentalPrefix)) return set;
+    // etcd 3.7 starts with such a file, since it does not know the key.
+    config->file_warnings.push_back(
+        fmt::format("{} is ignored: {}", flag.name, base::Message(set)));
   }
   RETURN_IF_ERROR(SetCommonNames(settings, kClientAllowedCnKey, &config->client_tls));
   RETURN_IF_ERROR(

@@ -11,6 +11,7 @@
 #include "base/go_text.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "experimental_flags.h"
 #include "ineffective_flags.h"
 
 namespace engram {
@@ -128,7 +129,7 @@ Set Gates() {
   return [](Config& c, std::string_view v) {
     const auto gates = ResolveFeatureGates(v);
     if (!gates.ok()) return gates.status();
-    c.feature_gates = std::string(v);
+    c.feature_gates = c.aliased_gates + std::string(v);
     return absl::OkStatus();
   };
 }
@@ -247,8 +248,8 @@ std::vector<Flag> MakeFlags() {
        "Maximum concurrent streams on one client connection."},
       {"engram-max-connections", FlagType::kUint32,
        Uint(M(max_connections), std::numeric_limits<uint32_t>::max()), "", kMember,
-       "Maximum connections per client URL; further ones wait. 0 means the open-file limit minus "
-       "150."},
+       "Maximum connections per client URL; further ones wait. 0 means as many as the open-file "
+       "limit allows."},
       {"engram-max-watchers", FlagType::kUint, Uint(M(max_watchers)), "", kMember,
        "Maximum watchers across all clients (default 5000000)."},
       {"engram-max-proposal-queue-bytes", FlagType::kUint, Uint(M(max_proposal_queue_bytes)), "",
@@ -440,6 +441,7 @@ std::vector<Flag> MakeFlags() {
         "test.outputdir"}) {
     f.push_back({name, FlagType::kIgnored, Ignore(), "-", "", ""});
   }
+  AddExperimentalFlags(&f);
   return f;
 }
 
@@ -555,6 +557,10 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
       return absl::InvalidArgumentError("");
     }
     if (const absl::Status set = flag->set(*config, value); !set.ok()) {
+      if (flag->name.starts_with(kExperimentalPrefix)) {  // etcd 3.7 starts with it, too
+        LOG_WARN("ignored an invalid environment variable", {"environment-variable", entry});
+        continue;
+      }
       return base::MakeStatus(absl::StatusCode::kInvalidArgument, "invalid value {} for {}: {}",
                               base::GoQuote(value), name, base::Message(set));
     }
@@ -604,6 +610,8 @@ std::string HelpText(std::string_view) {
       out += fmt::format("\n{}:\n", group);
     }
     out += fmt::format("  --{}\n    {}", flag.name, flag.help);
+    if (const std::string successor = SuccessorOf(flag.name); !successor.empty())
+      out += fmt::format("Use {}.", successor);
     const std::string_view reason = WhyIneffective(flag.name);
     out += reason.empty() ? "\n" : fmt::format(" No effect: {}.\n", reason);
   }

@@ -3,6 +3,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "experimental_flags.h"
 #include "flags.h"
 
 namespace engram {
@@ -68,6 +69,7 @@ void AddLogRotation(const Config& config, std::vector<IneffectiveSetting>* setti
 std::string_view WhyIneffective(std::string_view flag) {
   if (const Flag* known = FindFlag(flag); known != nullptr && known->type == FlagType::kIgnored)
     return flag == "config" ? "use --config-file" : "etcd ignores it too";
+  if (flag.starts_with(kExperimentalPrefix)) flag.remove_prefix(kExperimentalPrefix.size());
   for (const auto& [name, reason] : kIneffectiveFlags) {
     if (name.ends_with('-') ? flag.starts_with(name) : flag == name) return reason;
   }

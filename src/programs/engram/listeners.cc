@@ -45,6 +45,13 @@ net::TlsOptions TlsOptionsOf(const TransportSecurity& tls, const Config& config)
           .cipher_suites = config.cipher_suites};
 }
 
+net::SelfSignedOptions SelfSignedOptionsOf(const std::vector<Url>& urls, const Config& config,
+                                           const char* kind) {
+  return {.directory = config.data_dir + "/fixtures/" + kind,
+          .hosts = Hosts(urls),
+          .validity_years = static_cast<int>(config.self_signed_cert_validity)};
+}
+
 // Certificates made by ourselves where asked for and none are given.
 absl::Status UseAutoTls(TransportSecurity* tls, const std::vector<Url>& urls, const Config& config,
                         const char* kind) {
@@ -55,13 +62,25 @@ absl::Status UseAutoTls(TransportSecurity* tls, const std::vector<Url>& urls, co
   if (!tls->auto_tls || !AnyTls(urls)) return absl::OkStatus();
   ASSIGN_OR_RETURN(
       const net::CertificatePair pair,
-      net::EnsureSelfSigned({.directory = config.data_dir + "/fixtures/" + kind,
-                             .hosts = Hosts(urls),
-                             .validity_years = static_cast<int>(config.self_signed_cert_validity)},
-                            base::SystemClock().Wall()));
+      net::EnsureSelfSigned(SelfSignedOptionsOf(urls, config, kind), base::SystemClock().Wall()));
   tls->cert_file = pair.cert_file;
   tls->key_file = pair.key_file;
   return absl::OkStatus();
+}
+
+std::vector<CertificateFile> CertificateFilesOf(const Config& config, bool secure_clients) {
+  std::vector<CertificateFile> files = {
+      {"cert-file", secure_clients ? config.client_tls.cert_file : ""},
+      {"peer-cert-file", config.peer_tls.cert_file},
+      {"trusted-ca-file", secure_clients ? config.client_tls.trusted_ca_file : ""},
+      {"peer-trusted-ca-file", config.peer_tls.trusted_ca_file},
+      {"peer-client-cert-file", config.peer_tls.client_cert_file}};
+  if (config.client_tls.auto_tls)
+    files[0].self_signed = SelfSignedOptionsOf(config.listen_client_urls, config, "client");
+  if (config.peer_tls.auto_tls)
+    files[1].self_signed = SelfSignedOptionsOf(config.listen_peer_urls, config, "peer");
+  std::erase_if(files, [](const CertificateFile& file) { return file.path.empty(); });
+  return files;
 }
 
 // Opens a socket for each address of `urls`. `traffic` names it in the log; null is peer traffic.
@@ -152,7 +171,17 @@ absl::StatusOr<TlsServers> SetUpTls(Config* config) {
       AnyTls(given.listen_metrics_urls)) {
     ASSIGN_OR_RETURN(servers.client, net::TlsServer::Create(TlsOptionsOf(given.client_tls, given)));
   }
+  servers.files = CertificateFilesOf(given, servers.client != nullptr);
   return servers;
+}
+
+ConnectionQuotas::ConnectionQuotas(const ResourcePlan& of)
+    : plan(of), all(std::make_shared<net::ConnectionQuota>(of.connections)) {
+  const auto not_for_peers =
+      std::make_shared<net::ConnectionQuota>(of.client_connections + of.metrics_connections, all);
+  clients = std::make_shared<net::ConnectionQuota>(of.client_connections, not_for_peers);
+  metrics = std::make_shared<net::ConnectionQuota>(
+      of.metrics_connections + of.client_connections / 2, not_for_peers);
 }
 
 absl::Status CheckListenUrls(const Config& config) {
@@ -181,10 +210,15 @@ absl::Status CheckListenUrls(const Config& config) {
 }
 
 absl::Status ListenForPeers(net::Server& server, const Config& config, const TlsServers& tls,
-                            net::HttpHandler& handler) {
+                            const ConnectionQuotas& quotas, net::HttpHandler& handler) {
   server.set_on_rejected(LogRejected("rejected connection on peer endpoint"));
   net::ListenerOptions options;
   options.http = &handler;
+  options.quota = quotas.all;
+  // Silent connections make room for members before they have used up the members' part.
+  options.unfinished_connections_max = std::min(
+      options.unfinished_connections_max, quotas.plan.connections - quotas.plan.client_connections -
+                                              quotas.plan.metrics_connections - 4);
   options.http2 = false;
   options.http1.output.small_bytes = UINT64_MAX;  // slow clients must not cut off members
   // A member that takes nothing for this long is given up; it comes back by itself. A body may
@@ -196,10 +230,11 @@ absl::Status ListenForPeers(net::Server& server, const Config& config, const Tls
 }
 
 absl::Status ListenForClients(net::Server& server, const Config& config, const TlsServers& tls,
-                              api::Api& services) {
+                              const ConnectionQuotas& quotas, api::Api& services) {
   server.set_on_rejected(LogRejected("rejected connection on client endpoint"));
   net::ListenerOptions client_options;
   client_options.connections_max = static_cast<uint32_t>(config.max_connections);
+  client_options.quota = quotas.clients;
   client_options.grpc = &services.grpc();
   const bool split = !config.listen_client_http_urls.empty();
   if (!split) client_options.http = &services.client_http();
@@ -216,6 +251,7 @@ absl::Status ListenForClients(net::Server& server, const Config& config, const T
   if (split) {
     net::ListenerOptions http_options;
     http_options.connections_max = client_options.connections_max;
+    http_options.quota = quotas.clients;
     http_options.http = &services.client_http();
     RETURN_IF_ERROR(Open(server, config.listen_client_http_urls, http_options, tls.client,
                          config.reuse_port, "http"));
@@ -224,9 +260,10 @@ absl::Status ListenForClients(net::Server& server, const Config& config, const T
 }
 
 absl::Status ListenForMetrics(net::Server& server, const Config& config, const TlsServers& tls,
-                              api::Api& services) {
+                              const ConnectionQuotas& quotas, api::Api& services) {
   net::ListenerOptions options;
   options.http = &services.metrics_http();
+  options.quota = quotas.metrics;
   return Open(server, config.listen_metrics_urls, options, tls.client, config.reuse_port,
               "metrics");
 }

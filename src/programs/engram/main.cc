@@ -15,13 +15,18 @@
 #include <vector>
 
 #include "base/files.h"
+#include "base/input_file.h"
 #include "base/log.h"
+#include "base/log_queue.h"
+#include "base/standard_streams.h"
 #include "base/status.h"
 #include "build_info/build_info.h"
 #include "flags.h"
 #include "gateway/gateway_command.h"
+#include "host.h"
 #include "member/lost_log.h"
 #include "serve.h"
+#include "yaml_document.h"
 
 extern char** environ;
 
@@ -82,7 +87,9 @@ absl::Status ConfigureLogging(const Config& config) {
     log.rotate_backups_max = rotation.backups;
     log.rotate_age_days_max = rotation.days;
   }
-  return base::ConfigureLog(log);
+  RETURN_IF_ERROR(base::ConfigureLog(log));
+  base::QueueLogOutputs();
+  return absl::OkStatus();
 }
 
 // Touching a page of a mapped file that has been cut short or cannot be read raises SIGBUS: say so
@@ -93,7 +100,7 @@ void OnBusError(int, siginfo_t* info, void*) {
                               "a page of a mapped file at address %p cannot be read: the db file "
                               "was truncated or the disk is failing\n",
                               info->si_addr);
-  if (n > 0) (void)!::write(STDERR_FILENO, text, static_cast<size_t>(n));
+  if (n > 0) base::WriteLastWords(text);
   ::_exit(kExitFailure);
 }
 
@@ -121,7 +128,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
   if (const char* path = std::getenv("ETCD_CONFIG_FILE"); config_file.empty() && path != nullptr)
     config_file = path;
   if (!config_file.empty()) {
-    auto text = base::ReadFile(base::PosixFiles(), config_file);
+    auto text = base::ReadInputFile(config_file, kYamlBytesMax);
     if (!text.ok()) return refuse(text.status());
     const absl::Status loaded = LoadConfigFile(*text, &config);
     if (!loaded.ok() && base::Message(loaded).starts_with("unexpected error setting up")) {
@@ -164,13 +171,13 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
   sigaddset(&signals, SIGTERM);
   sigaddset(&signals, SIGINT);
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
-  ::signal(SIGPIPE, SIG_IGN);
   struct sigaction bus {};
   bus.sa_sigaction = OnBusError;
   bus.sa_flags = SA_SIGINFO;
   ::sigaction(SIGBUS, &bus, nullptr);
 
   const auto end_by = [](int taken) {
+    base::FlushLog();
     if (::getpid() == 1) return 0;
     // As etcd: the process dies of the signal it was sent, of the first where there were several.
     ::signal(taken, SIG_DFL);
@@ -225,6 +232,8 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
 }  // namespace engram
 
 int main(int argc, char** argv) {
+  if (!base::OpenStandardStreams()) return engram::kExitFailure;
+  engram::PrepareProcess();
   // Buffers of long answers and batches come and go by the megabyte: given back to the system each
   // time they would cost more page faults than what is put into them.
   mallopt(M_MMAP_THRESHOLD, 4 << 20);

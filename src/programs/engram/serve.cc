@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <atomic>
 #include <future>
-#include <thread>
 #include <utility>
 
 #include "absl/cleanup/cleanup.h"
@@ -12,10 +11,13 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "discovery.h"
+#include "experimental_flags.h"
 #include "flags.h"
+#include "host.h"
 #include "ineffective_flags.h"
 #include "listeners.h"
 #include "net/held_bytes.h"
+#include "net/http_route.h"
 #include "net/loop.h"
 #include "net/server.h"
 #include "net/url_matcher.h"
@@ -73,6 +75,7 @@ absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min) 
 
 struct Server::Parts {
   base::Metrics metrics;
+  std::unique_ptr<CertificateWatch> certificate_watch;
   std::unique_ptr<net::UrlMatcher> url_matcher;
   std::unique_ptr<peer::HttpTransport> transport;
   std::unique_ptr<api::ServerMetrics> server_metrics;
@@ -150,6 +153,10 @@ absl::Status Server::StartOnce() {
     cluster = std::map<std::string, std::vector<std::string>>();
   }
   LogConfig(config_, gates, initialized);
+  for (const auto& [flag, given] : config_.given) {
+    if (const std::string successor = SuccessorOf(flag); !successor.empty())
+      LOG_WARN("flag is deprecated", {"flag", "--" + flag}, {"use", successor});
+  }
   for (const IneffectiveSetting& setting : IneffectiveSettings(config_, gates))
     LOG_WARN("flag has no effect", {"flag", setting.flag}, {"reason", setting.reason});
 
@@ -161,12 +168,16 @@ absl::Status Server::StartOnce() {
     removed_();
   };
 
+  p.certificate_watch = std::make_unique<CertificateWatch>(p.tls.files, p.metrics);
+  ExportLostLogLines(p.metrics);
+  const ConnectionQuotas quotas(PlanForThisHost());
+  net::HttpRoute::connections_max = quotas.plan.calls_per_peer;
   net::held_bytes_max = config_.max_buffered_bytes;
   p.transport = std::make_unique<peer::HttpTransport>(TransportOptionsOf(config_, p.metrics));
-  p.loops = std::make_unique<net::LoopPool>(std::max(2U, std::thread::hardware_concurrency()));
+  p.loops = std::make_unique<net::LoopPool>(quotas.plan.io_threads);
   p.peer_loop = std::make_unique<net::LoopPool>(1, "peer");
   p.peer_server = std::make_unique<net::Server>(*p.peer_loop);
-  RETURN_IF_ERROR(ListenForPeers(*p.peer_server, config_, p.tls, p.peer_door));
+  RETURN_IF_ERROR(ListenForPeers(*p.peer_server, config_, p.tls, quotas, p.peer_door));
   p.member_options =
       MemberOptionsOf(config_, retention, gates, *std::move(cluster), *p.url_matcher);
   api::CorruptionCheckOptions checks = CorruptionCheckOptionsOf(config_, gates, has_log);
@@ -180,7 +191,7 @@ absl::Status Server::StartOnce() {
   // Probes and metrics must not wait for a quorum.
   if (!config_.listen_metrics_urls.empty()) {
     p.metrics_server = std::make_unique<net::Server>(*p.loops);
-    RETURN_IF_ERROR(ListenForMetrics(*p.metrics_server, config_, p.tls, *p.api));
+    RETURN_IF_ERROR(ListenForMetrics(*p.metrics_server, config_, p.tls, quotas, *p.api));
   }
 
   if (config_.bootstrap_defrag_threshold_mb > 0)
@@ -202,7 +213,7 @@ absl::Status Server::StartOnce() {
   RETURN_IF_ERROR(checked.get());
   p.api->MarkStarted();
   p.client_server = std::make_unique<net::Server>(*p.loops);
-  RETURN_IF_ERROR(ListenForClients(*p.client_server, config_, p.tls, *p.api));
+  RETURN_IF_ERROR(ListenForClients(*p.client_server, config_, p.tls, quotas, *p.api));
   LOG_INFO("ready to serve client requests");
   NotifyReady();
   return absl::OkStatus();
@@ -254,6 +265,7 @@ void Server::Stop() {
   p.peer_server.reset();
   p.api.reset();
   p.member.reset();
+  p.certificate_watch.reset();
   LOG_INFO("closed etcd server", {"name", config_.name}, {"data-dir", config_.data_dir});
 }
 

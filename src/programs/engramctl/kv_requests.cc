@@ -174,7 +174,9 @@ BadRequest ParsePut(const FlagSet& flags, std::span<const std::string> words,
     value = words[1];
   } else if (!ignore_value) {
     // An empty input counts as none: an empty value must be given as an argument.
-    if (!ReadAllInput(&value).ok() || value.empty()) return BadArguments(kUsage);
+    const absl::Status read = ReadAllInput(&value);
+    if (absl::IsInvalidArgument(read)) return BadArguments(base::Message(read));
+    if (!read.ok() || value.empty()) return BadArguments(kUsage);
   }
   request->set_value(std::move(value));
   if (!lease.ok()) {

@@ -4,10 +4,12 @@
 #include <string_view>
 #include <vector>
 
+#include "base/standard_streams.h"
 #include "build_info/build_info.h"
 #include "commands.h"
 
 int main(int argc, char** argv) {
+  if (!base::OpenStandardStreams()) return 1;
   if (build_info::PrintVersionIfRequested("engramctl", argc, argv)) return 0;
   std::string_view program = argc > 0 ? argv[0] : "engramctl";
   program = program.substr(program.rfind('/') + 1);

@@ -15,6 +15,7 @@
 #include <random>
 
 #include "base/environment_text.h"
+#include "base/errno_status.h"
 #include "base/status.h"
 #include "discovery.h"
 #include "print.h"
@@ -197,6 +198,8 @@ void LogAttempt(const client::AttemptFailure& failure) {
                   JsonString(client::RpcErrorText(failure.status))));
 }
 
+constexpr size_t kInputBytesMax = 256 << 20;
+
 constexpr int kEndingSignals[] = {SIGINT, SIGTERM, SIGQUIT, SIGHUP};
 termios terminal_before_password{};
 
@@ -365,6 +368,7 @@ absl::Status ReadAllInput(std::string* out) {
     if (n == 0) return absl::OkStatus();
     if (n > 0) {
       out->append(buffer, static_cast<size_t>(n));
+      if (out->size() > kInputBytesMax) return base::FileTooLarge("/dev/stdin", kInputBytesMax);
     } else if (errno != EINTR) {
       return base::MakeStatus(absl::StatusCode::kInternal, "read /dev/stdin: {}",
                               std::strerror(errno));
@@ -377,6 +381,11 @@ bool ReadLine(std::string* line) {
   for (int c = std::fgetc(stdin); c != EOF; c = std::fgetc(stdin)) {
     if (c == '\n') return true;
     *line += static_cast<char>(c);
+    if (line->size() <= kInputBytesMax) continue;
+    Fail(kExitInvalidInput, fmt::format("a line of the input is longer than the limit of {} MiB",
+                                        kInputBytesMax >> 20));
+    line->clear();
+    break;
   }
   return false;
 }

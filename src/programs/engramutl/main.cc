@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/standard_streams.h"
 #include "build_info/build_info.h"
 #include "commands.h"
 #include "print.h"
@@ -72,6 +73,7 @@ std::span<const FlagSpec> GlobalFlags() { return kGlobalFlags; }
 }  // namespace engramutl
 
 int main(int argc, char** argv) {
+  if (!base::OpenStandardStreams()) return 1;
   if (build_info::PrintVersionIfRequested("engramutl", argc, argv)) return 0;
   std::string_view program = argc > 0 ? argv[0] : "engramutl";
   program = program.substr(program.rfind('/') + 1);

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "base/standard_streams.h"
 #include "build_info/build_info.h"
 #include "commands.h"
 #include "config/keys.h"
@@ -107,6 +108,7 @@ Command RootCommand() {
 }  // namespace keeper
 
 int main(int argc, char** argv) {
+  if (!base::OpenStandardStreams()) return 1;
   if (build_info::PrintVersionIfRequested("engram-keeper", argc, argv)) return 0;
   const std::vector<std::string> arguments(argv + 1, argv + argc);
   // Commands speak for themselves; the daemon sets its own level.
