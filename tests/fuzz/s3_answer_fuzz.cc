@@ -11,6 +11,7 @@
 #include "stores/s3_client.h"
 #include "stores/s3_credentials.h"
 #include "stores/s3_errors.h"
+#include "web/client.h"
 
 namespace {
 
@@ -68,7 +69,7 @@ void ReadNames(std::string_view text) {
     CHECK(text.find("..") == std::string_view::npos || text.find("/..") == std::string_view::npos);
     CHECK(!text.starts_with('/') && !text.starts_with('.') && !text.ends_with('/'));
   }
-  const std::string encoded = stores::PercentEncode(text, true);
+  const std::string encoded = web::PercentEncode(text, true);
   CHECK(IsPrintable(encoded) && encoded.find(' ') == std::string::npos);
 }
 

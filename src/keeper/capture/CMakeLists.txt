@@ -1,3 +1,3 @@
-find_package(CURL REQUIRED)
-engram_library(capture DEPS base text client snapshot vault catalog events ledger EXTERNAL engram_proto CURL::libcurl
+engram_library(capture DEPS base text client snapshot vault catalog events ledger EXTERNAL engram_proto
                    TEST_DEPS test_support)
+target_link_libraries(capture PRIVATE web)

@@ -1,6 +1,5 @@
 #include "capture/source_health.h"
 
-#include <curl/curl.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -10,6 +9,7 @@
 #include <utility>
 
 #include "base/status.h"
+#include "web/client.h"
 
 namespace capture {
 namespace {
@@ -62,13 +62,6 @@ std::optional<double> Usual(const std::optional<Vitals::Latency>& before,
 
 std::string Milliseconds(double seconds) { return fmt::format("{:.1f} ms", seconds * 1e3); }
 
-size_t TakeBytes(char* data, size_t size, size_t count, void* out) {
-  auto& body = *static_cast<std::string*>(out);
-  if (body.size() + size * count > kPageBytesMax) return 0;
-  body.append(data, size * count);
-  return size * count;
-}
-
 }  // namespace
 
 std::optional<Vitals> ParseVitals(std::string_view page) {
@@ -85,35 +78,21 @@ std::optional<Vitals> ParseVitals(std::string_view page) {
 }
 
 absl::StatusOr<Vitals> ReadVitals(const MetricsAccess& access, base::Duration timeout) {
-  const std::unique_ptr<CURL, void (*)(CURL*)> curl(curl_easy_init(), curl_easy_cleanup);
-  if (curl == nullptr) return absl::InternalError("curl cannot be set up");
   const std::string address = access.url + "/metrics";
-  std::string body;
-  curl_easy_setopt(curl.get(), CURLOPT_URL, address.c_str());
-  if (!access.ca_file.empty()) {
-    curl_easy_setopt(curl.get(), CURLOPT_CAINFO, access.ca_file.c_str());
-  }
-  if (!access.cert_file.empty()) {
-    curl_easy_setopt(curl.get(), CURLOPT_SSLCERT, access.cert_file.c_str());
-    curl_easy_setopt(curl.get(), CURLOPT_SSLKEY, access.key_file.c_str());
-  }
-  curl_easy_setopt(curl.get(), CURLOPT_TIMEOUT_MS,
-                   static_cast<long>(timeout / std::chrono::milliseconds(1)));
-  curl_easy_setopt(curl.get(), CURLOPT_NOSIGNAL, 1L);
-  curl_easy_setopt(curl.get(), CURLOPT_NOPROXY, "*");
-  curl_easy_setopt(curl.get(), CURLOPT_WRITEFUNCTION, TakeBytes);
-  curl_easy_setopt(curl.get(), CURLOPT_WRITEDATA, &body);
-  const CURLcode code = curl_easy_perform(curl.get());
-  if (code != CURLE_OK) {
+  const absl::StatusOr<web::Response> page =
+      web::Client().Send({.url = address,
+                          .body_bytes_max = kPageBytesMax,
+                          .timeout = timeout,
+                          .tls = {.ca_file = access.ca_file,
+                                  .cert_file = access.cert_file,
+                                  .key_file = access.key_file},
+                          .proxy = ""});
+  if (!page.ok() || page->status != 200) {
     return base::MakeStatus(absl::StatusCode::kUnavailable, "{}: {}", address,
-                            curl_easy_strerror(code));
+                            page.ok() ? fmt::format("status {}", page->status)
+                                      : std::string(base::Message(page.status())));
   }
-  long status = 0;
-  curl_easy_getinfo(curl.get(), CURLINFO_RESPONSE_CODE, &status);
-  if (status != 200) {
-    return base::MakeStatus(absl::StatusCode::kUnavailable, "{}: status {}", address, status);
-  }
-  const std::optional<Vitals> vitals = ParseVitals(body);
+  const std::optional<Vitals> vitals = ParseVitals(page->body);
   if (!vitals.has_value()) {
     return base::MakeStatus(absl::StatusCode::kUnavailable,
                             "{}: the page tells neither fsync nor commit times", address);

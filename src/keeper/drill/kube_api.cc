@@ -1,26 +1,18 @@
 #include "drill/kube_api.h"
 
-#include <curl/curl.h>
 #include <fmt/format.h>
 
 #include "base/status.h"
+#include "web/client.h"
 
 namespace drill {
 namespace {
 
 using nlohmann::json;
 
-constexpr long kCallTimeoutSeconds = 60;
 constexpr size_t kAnswerBytesMax = size_t{256} << 20;
 constexpr int kPageObjects = 500;
 constexpr long kOk = 200, kCreated = 201, kConflict = 409;
-
-size_t Append(char* data, size_t size, size_t count, void* out) {
-  auto* text = static_cast<std::string*>(out);
-  if (text->size() + size * count > kAnswerBytesMax) return 0;
-  text->append(data, size * count);
-  return size * count;
-}
 
 // What the API says is wrong.
 absl::Status Refusal(const KubeApi::Answer& answer) {
@@ -34,35 +26,17 @@ absl::Status Refusal(const KubeApi::Answer& answer) {
 
 absl::StatusOr<KubeApi::Answer> KubeApi::Ask(const std::string& path,
                                              const std::string& body) const {
-  CURL* curl = curl_easy_init();
-  if (curl == nullptr) return absl::InternalError("cannot initialize libcurl");
-  Answer answer;
-  const std::string address = url_ + path;
-  curl_slist* headers =
-      curl_slist_append(nullptr, fmt::format("Authorization: Bearer {}", token_).c_str());
-  curl_easy_setopt(curl, CURLOPT_URL, address.c_str());
-  curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 0L);
-  curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
-  curl_easy_setopt(curl, CURLOPT_TIMEOUT, kCallTimeoutSeconds);
-  curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-  curl_easy_setopt(curl, CURLOPT_NOPROXY, "*");
-  curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, &Append);
-  curl_easy_setopt(curl, CURLOPT_WRITEDATA, &answer.body);
-  if (!body.empty()) {
-    headers = curl_slist_append(headers, "Content-Type: application/json");
-    curl_easy_setopt(curl, CURLOPT_POSTFIELDS, body.c_str());
-    curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(body.size()));
-  }
-  curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
-  const CURLcode code = curl_easy_perform(curl);
-  curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &answer.status);
-  curl_slist_free_all(headers);
-  curl_easy_cleanup(curl);
-  if (code != CURLE_OK) {
-    return base::MakeStatus(absl::StatusCode::kUnavailable, "{} {}: {}",
-                            body.empty() ? "GET" : "POST", path, curl_easy_strerror(code));
-  }
-  return answer;
+  web::Request request{.method = body.empty() ? "GET" : "POST",
+                       .url = url_ + path,
+                       .headers = {fmt::format("Authorization: Bearer {}", token_)},
+                       .body = body,
+                       .body_bytes_max = kAnswerBytesMax,
+                       .tls = {.skip_verify = true}};
+  if (!body.empty()) request.headers.emplace_back("Content-Type: application/json");
+  absl::StatusOr<web::Response> answer = web::Client().Send(request);
+  if (answer.ok()) return Answer{answer->status, std::move(answer->body)};
+  return base::MakeStatus(absl::StatusCode::kUnavailable, "{} {}: {}", request.method, path,
+                          base::Message(answer.status()));
 }
 
 absl::StatusOr<json> KubeApi::Get(const std::string& path) const {
@@ -85,11 +59,9 @@ template <typename Use>
 absl::Status KubeApi::ForEachPage(const std::string& path, Use use) const {
   std::string next;
   do {
-    char* escaped = curl_easy_escape(nullptr, next.c_str(), static_cast<int>(next.size()));
     const std::string page_path =
         fmt::format("{}?limit={}{}", path, kPageObjects,
-                    next.empty() ? std::string() : fmt::format("&continue={}", escaped));
-    curl_free(escaped);
+                    next.empty() ? std::string() : "&continue=" + web::PercentEncode(next));
     ASSIGN_OR_RETURN(json page, Get(page_path));
     next = page.value("metadata", json::object()).value("continue", "");
     use(page["items"]);

@@ -1,7 +1,7 @@
-find_package(CURL REQUIRED)
 find_package(pugixml REQUIRED)
-engram_library(stores DEPS base vault EXTERNAL absl::any_invocable absl::function_ref CURL::libcurl OpenSSL::SSL
+engram_library(stores DEPS base vault EXTERNAL absl::any_invocable absl::function_ref OpenSSL::SSL
                nlohmann_json::nlohmann_json pugixml::pugixml TEST_DEPS stores_testing test_support)
+target_link_libraries(stores PRIVATE web)
 
 # What only tests link: a store in memory, one that goes wrong, a server that says what it is told, time that tests turn.
 if(BUILD_TESTING)

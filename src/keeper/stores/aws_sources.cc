@@ -1,29 +1,20 @@
 #include "stores/aws_sources.h"
 
 #include <arpa/inet.h>
-#include <curl/curl.h>
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <memory>
 #include <utility>
 
-#include "base/check.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "stores/s3_answers.h"
 #include "stores/s3_client.h"
 #include "vault/key_text.h"
+#include "web/client.h"
 
 namespace stores {
 namespace {
-
-size_t AppendBounded(char* data, size_t size, size_t count, void* user) {
-  std::string& body = *static_cast<std::string*>(user);
-  if (size * count > vault::kSecretBytesMax - body.size()) return 0;
-  body.append(data, size * count);
-  return size * count;
-}
 
 std::string VariableOr(const AwsHost& host, const char* name, std::string fallback) {
   std::string value = host.variable(name);
@@ -109,44 +100,19 @@ absl::StatusOr<bool> MergeProfile(const absl::StatusOr<vault::Secret>& text,
 }  // namespace
 
 absl::StatusOr<CredentialsResponse> SendCredentialsRequest(const CredentialsRequest& request) {
-  const std::unique_ptr<CURL, decltype(&::curl_easy_cleanup)> curl(::curl_easy_init(),
-                                                                   &::curl_easy_cleanup);
-  CHECK(curl != nullptr);
-  const auto set = [&](CURLoption option, auto value) {
-    CHECK(::curl_easy_setopt(curl.get(), option, value) == CURLE_OK);
-  };
-  curl_slist* headers = nullptr;
-  for (const std::string& line : request.headers) {
-    headers = ::curl_slist_append(headers, line.c_str());
-    CHECK(headers != nullptr);
-  }
-  CredentialsResponse response;
-  char detail[CURL_ERROR_SIZE] = "";
-  set(CURLOPT_URL, request.url.c_str());
-  set(CURLOPT_PROTOCOLS_STR, "http,https");
-  set(CURLOPT_NOSIGNAL, 1L);
-  set(CURLOPT_CONNECTTIMEOUT_MS, 3'000L);
-  set(CURLOPT_TIMEOUT_MS, 10'000L);
-  set(CURLOPT_HTTPHEADER, headers);
-  set(CURLOPT_ERRORBUFFER, detail);
-  set(CURLOPT_WRITEFUNCTION, &AppendBounded);
-  set(CURLOPT_WRITEDATA, &response.body);
-  set(CURLOPT_CUSTOMREQUEST, request.method.c_str());
-  if (request.method != "GET") set(CURLOPT_POSTFIELDS, request.body.c_str());
-  if (request.direct) set(CURLOPT_PROXY, "");
-  const std::string ca_file =
-      request.ca_file.empty() ? EnvironmentVariable("SSL_CERT_FILE") : request.ca_file;
-  if (!ca_file.empty()) set(CURLOPT_CAINFO, ca_file.c_str());
-
-  const CURLcode code = ::curl_easy_perform(curl.get());
-  ::curl_slist_free_all(headers);
-  if (code != CURLE_OK) {
-    return base::MakeStatus(absl::StatusCode::kUnavailable, "S3 credentials: {} {}: {}",
-                            request.method, request.url,
-                            detail[0] != '\0' ? detail : ::curl_easy_strerror(code));
-  }
-  ::curl_easy_getinfo(curl.get(), CURLINFO_RESPONSE_CODE, &response.status);
-  return response;
+  web::Request sent{.method = request.method,
+                    .url = request.url,
+                    .headers = request.headers,
+                    .body = request.body,
+                    .body_bytes_max = vault::kSecretBytesMax,
+                    .connect_timeout = std::chrono::seconds(3),
+                    .timeout = std::chrono::seconds(10),
+                    .tls = {.ca_file = request.ca_file, .ca_setting = "AWS_CA_BUNDLE"}};
+  if (request.direct) sent.proxy = "";
+  absl::StatusOr<web::Response> response = web::Client().Send(sent);
+  if (response.ok()) return CredentialsResponse{response->status, std::move(response->body)};
+  return base::MakeStatus(absl::StatusCode::kUnavailable, "S3 credentials: {} {}: {}",
+                          request.method, request.url, base::Message(response.status()));
 }
 
 AwsHost RealAwsHost(base::Files& files) {

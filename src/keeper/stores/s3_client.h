@@ -1,12 +1,11 @@
-// One signed request to an S3 server at a time per thread, over libcurl: URLs, signing, deadlines,
-// bounds of what is received, and errors in our words. Thread-safe.
+// Signed requests to an S3 server: URLs, credentials, deadlines, and errors in our words.
+// Thread-safe.
 #pragma once
 
 #include <cstdint>
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -15,11 +14,16 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
+#include "base/mutex.h"
 #include "base/sha256.h"
 #include "stores/content.h"
 #include "stores/deadline.h"
 #include "stores/s3_credentials.h"
 #include "vault/stream.h"
+
+namespace web {
+class Client;
+}
 
 namespace stores {
 
@@ -29,6 +33,14 @@ struct S3Endpoint {
   std::string region = "us-east-1";
   std::string ca_file;     // empty: what the system trusts
   bool path_style = true;  // else the bucket is part of the host name
+};
+
+struct S3Answer {
+  long status = 0;
+  std::map<std::string, std::string, std::less<>> headers;  // names in lower case
+  std::string body;
+  bool ok() const { return status >= 200 && status < 300; }
+  std::string_view Header(std::string_view name) const;
 };
 
 struct S3Request {
@@ -45,15 +57,7 @@ struct S3Request {
   // Where the body of a successful answer goes; null: into S3Answer::body.
   vault::Sink* sink = nullptr;
   // Asked before the first byte goes to the sink.
-  std::function<absl::Status(const struct S3Answer&)> before_body;
-};
-
-struct S3Answer {
-  long status = 0;
-  std::map<std::string, std::string, std::less<>> headers;  // names in lower case
-  std::string body;
-  bool ok() const { return status >= 200 && status < 300; }
-  std::string_view Header(std::string_view name) const;
+  std::function<absl::Status(const S3Answer&)> before_body;
 };
 
 class S3Client {
@@ -82,29 +86,24 @@ class S3Client {
   std::optional<base::Duration> clock_skew() const;
 
  private:
-  struct Handle;
   S3Client(const base::Clock& clock, S3Endpoint endpoint, std::string base_url,
            S3CredentialsSource credentials);
   absl::StatusOr<S3Answer> SendAs(const S3Credentials& credentials, const S3Request& request,
                                   const Deadline& deadline);
-  std::unique_ptr<Handle> TakeHandle();
-  void GiveBack(std::unique_ptr<Handle> handle);
   std::string UrlOf(const S3Request& request) const;
   void NoteDate(const S3Answer& answer);
 
   const base::Clock& clock_;
   const S3Endpoint endpoint_;
   const std::string base_url_;
-  mutable std::mutex mutex_;                   // leaf; guards what follows
-  std::vector<std::unique_ptr<Handle>> idle_;  // with their connections
-  std::optional<base::Duration> clock_skew_;
+  const std::unique_ptr<web::Client> http_;
+  mutable base::Mutex mutex_;
+  std::optional<base::Duration> clock_skew_ ABSL_GUARDED_BY(mutex_);
   S3CredentialsCache credentials_;
 };
 
 inline constexpr std::string_view kIfAbsentHeader = "if-none-match: *";
 
-// Everything but letters, digits, and "-._~" as %XX; slashes stay where `keep_slashes`.
-std::string PercentEncode(std::string_view text, bool keep_slashes);
 // The sorted query, each name with '='.
 std::string EncodeQuery(const std::map<std::string, std::string>& query);
 

@@ -42,9 +42,6 @@ constexpr char kHeadOfNothing[] = "HTTP/1.1 404 Not Found\r\n\r\n";
 
 class S3StoreTest : public testing::Test {
  protected:
-  // Whatever proxy the machine has, loopback is not behind it.
-  static void SetUpTestSuite() { ::setenv("no_proxy", "127.0.0.1", 1); }
-
   // What the server answers from now on; replaced before the store is used.
   void Script(ScriptedServer::Script script) {
     store_.reset();  // a server does not end while a connection to it is open
@@ -155,7 +152,7 @@ TEST_F(S3StoreTest, QueriesAreSortedAndEncoded) {
   EXPECT_EQ(server_->requests().back().target,
             "/bucket?list-type=2&max-keys=7&prefix=pre%2Fa%3D%2F&start-after=pre%2Fa%3D%2Fb");
   EXPECT_EQ(EncodeQuery({{"uploads", ""}, {"prefix", "a:b c"}}), "prefix=a%3Ab%20c&uploads=");
-  EXPECT_EQ(PercentEncode("a/b~\xc3", true), "a/b~%C3");
+  EXPECT_EQ(EncodeQuery({{"prefix", "a/b~\xc3"}}), "prefix=a%2Fb~%C3");
 }
 
 TEST_F(S3StoreTest, EndpointsAndBucketsAreChecked) {

@@ -1,2 +1,2 @@
-find_package(CURL REQUIRED)
-engram_library(undelete DEPS base text yaml kube EXTERNAL absl::strings nlohmann_json::nlohmann_json CURL::libcurl)
+engram_library(undelete DEPS base text yaml kube EXTERNAL absl::strings nlohmann_json::nlohmann_json)
+target_link_libraries(undelete PRIVATE web)

@@ -1,9 +1,9 @@
 #include "undelete/api.h"
 
-#include <curl/curl.h>
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cstdlib>
 #include <set>
 #include <thread>
 #include <utility>
@@ -13,71 +13,15 @@
 #include "base/status.h"
 #include "text/escape.h"
 #include "undelete/exec_plugin.h"
+#include "web/client.h"
 
 namespace undelete {
 namespace {
 
 using Steady = std::chrono::steady_clock;
-using CurlHandle = std::unique_ptr<CURL, void (*)(CURL*)>;
-using CurlList = std::unique_ptr<curl_slist, void (*)(curl_slist*)>;
 
-constexpr long kConnectTimeoutSeconds = 10;
-constexpr long kRequestTimeoutSeconds = 70;  // the API server gives up after 60
+constexpr base::Duration kRequestTimeout = std::chrono::seconds(70);  // the server's is 60
 constexpr size_t kResponseBytesMax = size_t{64} << 20;
-
-// Where requests go.
-struct Address {
-  std::string url;
-  std::string connect_to;  // for CURLOPT_CONNECT_TO, where `url` has the TLS server name
-  bool loopback = false;
-};
-
-absl::StatusOr<Address> AddressOf(const Kubeconfig& config) {
-  const std::unique_ptr<CURLU, void (*)(CURLU*)> url(curl_url(), curl_url_cleanup);
-  const auto part = [&](CURLUPart which, unsigned flags) {
-    char* text = nullptr;
-    curl_url_get(url.get(), which, &text, flags);
-    std::string copy = text != nullptr ? text : "";
-    curl_free(text);
-    return copy;
-  };
-  if (curl_url_set(url.get(), CURLUPART_URL, config.server.c_str(), 0) != CURLUE_OK) {
-    return absl::InvalidArgumentError("the kubeconfig's `server` is not a URL");
-  }
-  const std::string host = part(CURLUPART_HOST, 0);
-  Address address{.url = config.server,
-                  .loopback = host == "localhost" || host == "[::1]" ||
-                              (host.starts_with("127.") &&
-                               host.find_first_not_of("0123456789.") == std::string::npos)};
-  if (config.tls_server_name.empty()) return address;
-
-  address.connect_to = fmt::format("::{}:{}", host, part(CURLUPART_PORT, CURLU_DEFAULT_PORT));
-  if (curl_url_set(url.get(), CURLUPART_HOST, config.tls_server_name.c_str(), 0) != CURLUE_OK) {
-    return absl::InvalidArgumentError("the kubeconfig's `tls-server-name` is not a host name");
-  }
-  address.url = part(CURLUPART_URL, 0);
-  if (address.url.ends_with('/')) address.url.pop_back();
-  return address;
-}
-
-size_t AppendResponse(char* data, size_t size, size_t count, void* out) {
-  auto* body = static_cast<std::string*>(out);
-  if (body->size() + size * count > kResponseBytesMax) return 0;
-  body->append(data, size * count);
-  return size * count;
-}
-
-void SetPem(CURL* curl, CURLoption option, const std::string& pem) {
-  if (pem.empty()) return;
-  curl_blob blob{.data = const_cast<char*>(pem.data()), .len = pem.size(), .flags = CURL_BLOB_COPY};
-  curl_easy_setopt(curl, option, &blob);
-}
-
-CurlList ListOf(const std::vector<std::string>& lines) {
-  curl_slist* list = nullptr;
-  for (const std::string& line : lines) list = curl_slist_append(list, line.c_str());
-  return {list, curl_slist_free_all};
-}
 
 // An object, a Status, or the beginning of what a proxy sent instead.
 Json BodyOf(const std::string& text) {
@@ -96,9 +40,8 @@ Json BodyOf(const std::string& text) {
 
 class HttpApi final : public Api {
  public:
-  HttpApi(Kubeconfig config, Address address, ApiOptions options)
+  HttpApi(Kubeconfig config, ApiOptions options)
       : config_(std::move(config)),
-        address_(std::move(address)),
         options_(std::move(options)),
         credentials_(std::make_shared<Credentials>(config_.credentials)) {}
 
@@ -196,86 +139,37 @@ class HttpApi final : public Api {
     }
   }
 
-  // A handle keeps its connection open.
-  CurlHandle TakeHandle() {
-    const base::MutexLock lock(mutex_);
-    if (idle_.empty()) return {curl_easy_init(), curl_easy_cleanup};
-    CurlHandle handle = std::move(idle_.back());
-    idle_.pop_back();
-    return handle;
-  }
-
-  void SetTransport(CURL* curl, const Credentials& credentials) const {
-    curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L);
-    curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, kConnectTimeoutSeconds);
-    curl_easy_setopt(curl, CURLOPT_TIMEOUT, kRequestTimeoutSeconds);
-    if (!config_.proxy_url.empty()) {
-      curl_easy_setopt(curl, CURLOPT_PROXY, config_.proxy_url.c_str());
-      curl_easy_setopt(curl, CURLOPT_NOPROXY, "");
-    } else if (address_.loopback) {
-      curl_easy_setopt(curl, CURLOPT_NOPROXY, "*");
-    }
-    if (config_.skip_tls_verify) {
-      curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 0L);
-      curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
-    }
-    if (config_.skip_tls_verify || !config_.ca_pem.empty()) {
-      curl_easy_setopt(curl, CURLOPT_CAINFO, static_cast<const char*>(nullptr));
-      curl_easy_setopt(curl, CURLOPT_CAPATH, static_cast<const char*>(nullptr));
-    }
-    SetPem(curl, CURLOPT_CAINFO_BLOB, config_.ca_pem);
-    SetPem(curl, CURLOPT_SSLCERT_BLOB, credentials.certificate_pem);
-    SetPem(curl, CURLOPT_SSLKEY_BLOB, credentials.key_pem);
-  }
-
   Attempt Send(const Request& request, const Credentials& credentials) {
-    CurlHandle handle = TakeHandle();
-    CURL* curl = handle.get();
-    if (curl == nullptr) return {.error = "out of memory"};
-    SetTransport(curl, credentials);
-
-    std::vector<std::string> lines = config_.impersonation;
-    lines.insert(lines.end(), {"Accept: application/json", "User-Agent: engram-keeper", "Expect:"});
-    if (!credentials.authorization.empty())
-      lines.push_back("Authorization: " + credentials.authorization);
-    if (!request.content_type.empty()) {
-      lines.push_back("Content-Type: " + request.content_type);
-      curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request.body.data());
-      curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE,
-                       static_cast<curl_off_t>(request.body.size()));
+    web::Request sent{.method = request.method,
+                      .url = config_.server + request.path,
+                      .headers = config_.impersonation,
+                      .body = request.body,
+                      .body_bytes_max = kResponseBytesMax,
+                      .timeout = kRequestTimeout,
+                      .tls = {.ca_pem = config_.ca_pem,
+                              .cert_pem = credentials.certificate_pem,
+                              .key_pem = credentials.key_pem,
+                              .server_name = config_.tls_server_name,
+                              .skip_verify = config_.skip_tls_verify,
+                              .ca_setting = "the kubeconfig's certificate-authority"}};
+    if (!config_.proxy_url.empty()) sent.proxy = config_.proxy_url;
+    sent.headers.insert(sent.headers.end(),
+                        {"Accept: application/json", "User-Agent: engram-keeper"});
+    if (!credentials.authorization.empty()) {
+      sent.headers.push_back("Authorization: " + credentials.authorization);
     }
-    const CurlList headers = ListOf(lines);
-    const CurlList connect_to = ListOf({address_.connect_to});
-    if (!address_.connect_to.empty()) curl_easy_setopt(curl, CURLOPT_CONNECT_TO, connect_to.get());
-    std::string body;
-    char error[CURL_ERROR_SIZE] = "";
-    curl_easy_setopt(curl, CURLOPT_URL, (address_.url + request.path).c_str());
-    curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request.method.c_str());
-    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers.get());
-    curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, &AppendResponse);
-    curl_easy_setopt(curl, CURLOPT_WRITEDATA, &body);
-    curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, error);
+    if (!request.content_type.empty())
+      sent.headers.push_back("Content-Type: " + request.content_type);
 
-    Attempt attempt;
-    if (const CURLcode code = curl_easy_perform(curl); code != CURLE_OK) {
-      attempt.error = error[0] != '\0' ? error : curl_easy_strerror(code);
-    } else {
-      long status = 0;
-      curl_off_t seconds = 0;
-      curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
-      curl_easy_getinfo(curl, CURLINFO_RETRY_AFTER, &seconds);
-      attempt.response = {.status = static_cast<int>(status), .body = BodyOf(body)};
-      attempt.retry_after = std::chrono::seconds(std::clamp<curl_off_t>(seconds, 0, 3600));
-    }
-    curl_easy_reset(curl);
-    const base::MutexLock lock(mutex_);
-    idle_.push_back(std::move(handle));
-    return attempt;
+    const absl::StatusOr<web::Response> got = http_.Send(sent);
+    if (!got.ok()) return {.error = std::string(base::Message(got.status()))};
+    const long seconds = std::strtol(std::string(got->Header("retry-after")).c_str(), nullptr, 10);
+    return {.response = {.status = static_cast<int>(got->status), .body = BodyOf(got->body)},
+            .retry_after = std::chrono::seconds(std::clamp(seconds, 0L, 3600L))};
   }
 
   const Kubeconfig config_;
-  const Address address_;
+  web::Client http_;
   const ApiOptions options_;
 
   base::Mutex mutex_;
@@ -283,22 +177,22 @@ class HttpApi final : public Api {
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);  // once set, every call fails with it
   std::optional<Steady::time_point> last_served_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> noted_ ABSL_GUARDED_BY(mutex_);
-  std::vector<CurlHandle> idle_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Api>> ConnectApi(Kubeconfig config, ApiOptions options) {
-  static const CURLcode initialized = curl_global_init(CURL_GLOBAL_DEFAULT);
-  if (initialized != CURLE_OK) return absl::InternalError(curl_easy_strerror(initialized));
-  ASSIGN_OR_RETURN(Address address, AddressOf(config));
-  if (config.server.starts_with("http://") && !address.loopback) {
+  const absl::StatusOr<bool> loopback = web::IsLoopbackUrl(config.server);
+  if (!loopback.ok() || config.server.find("://") == std::string::npos) {
+    return absl::InvalidArgumentError("the kubeconfig's `server` is not a URL");
+  }
+  if (config.server.starts_with("http://") && !*loopback) {
     return absl::InvalidArgumentError(
         "the kubeconfig's `server` uses http://, which would send Secrets in the clear: use "
         "https://");
   }
   const std::optional<ExecPlugin> plugin = config.exec;
-  auto api = std::make_unique<HttpApi>(std::move(config), std::move(address), std::move(options));
+  auto api = std::make_unique<HttpApi>(std::move(config), std::move(options));
   if (plugin.has_value()) RETURN_IF_ERROR(api->Refresh(*plugin, nullptr));
   return std::unique_ptr<Api>(std::move(api));
 }

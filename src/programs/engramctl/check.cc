@@ -1,4 +1,3 @@
-#include <curl/curl.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -19,6 +18,7 @@
 #include "proto/rpc.pb.h"
 #include "session.h"
 #include "text.h"
+#include "web/client.h"
 
 namespace engramctl {
 namespace {
@@ -243,11 +243,6 @@ int RunPerf(const Invocation& invocation) {
   return good ? kExitOk : kExitError;
 }
 
-size_t AppendBody(char* data, size_t size, size_t count, void* body) {
-  static_cast<std::string*>(body)->append(data, size * count);
-  return size * count;
-}
-
 // The resident memory of the member at the first endpoint, from its metrics.
 absl::StatusOr<double> ResidentBytes(const client::Options& options) {
   const client::Endpoint endpoint = client::ParseEndpoint(options.endpoints.front());
@@ -257,30 +252,16 @@ absl::StatusOr<double> ResidentBytes(const client::Options& options) {
                         !options.insecure_transport));
   const std::string url =
       fmt::format("{}://{}/metrics", secure ? "https" : "http", endpoint.authority);
-  const std::unique_ptr<CURL, decltype(&curl_easy_cleanup)> curl(curl_easy_init(),
-                                                                 &curl_easy_cleanup);
-  std::string body;
-  curl_easy_setopt(curl.get(), CURLOPT_URL, url.c_str());
-  curl_easy_setopt(curl.get(), CURLOPT_WRITEFUNCTION, &AppendBody);
-  curl_easy_setopt(curl.get(), CURLOPT_WRITEDATA, &body);
-  curl_easy_setopt(curl.get(), CURLOPT_TIMEOUT, 10L);
-  curl_easy_setopt(curl.get(), CURLOPT_NOSIGNAL, 1L);
-  if (!options.tls.ca_file.empty()) {
-    curl_easy_setopt(curl.get(), CURLOPT_CAINFO, options.tls.ca_file.c_str());
-  }
-  if (!options.tls.cert_file.empty()) {
-    curl_easy_setopt(curl.get(), CURLOPT_SSLCERT, options.tls.cert_file.c_str());
-    curl_easy_setopt(curl.get(), CURLOPT_SSLKEY, options.tls.key_file.c_str());
-  }
-  if (options.tls.skip_verify) {
-    curl_easy_setopt(curl.get(), CURLOPT_SSL_VERIFYPEER, 0L);
-    curl_easy_setopt(curl.get(), CURLOPT_SSL_VERIFYHOST, 0L);
-  }
-  if (const CURLcode code = curl_easy_perform(curl.get()); code != CURLE_OK) {
-    return base::MakeStatus(absl::StatusCode::kUnavailable, "get {}: {}", url,
-                            curl_easy_strerror(code));
-  }
-  for (const std::string& line : Split(body, '\n')) {
+  const absl::StatusOr<web::Response> page =
+      web::Client().Send({.url = url,
+                          .timeout = std::chrono::seconds(10),
+                          .tls = {.ca_file = options.tls.ca_file,
+                                  .cert_file = options.tls.cert_file,
+                                  .key_file = options.tls.key_file,
+                                  .skip_verify = options.tls.skip_verify,
+                                  .ca_setting = "--cacert"}});
+  RETURN_IF_ERROR(base::Annotate(page.status(), "get " + url));
+  for (const std::string& line : Split(page->body, '\n')) {
     constexpr std::string_view kName = "process_resident_memory_bytes ";
     if (line.substr(0, kName.size()) != kName) continue;
     char* end = nullptr;

@@ -1,0 +1,2 @@
+find_package(CURL REQUIRED)
+engram_library(web DEPS base EXTERNAL CURL::libcurl OpenSSL::SSL)
