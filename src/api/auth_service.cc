@@ -8,12 +8,12 @@
 #include "api/access.h"
 #include "api/crypto_work.h"
 #include "api/write.h"
-#include "auth/base64.h"
 #include "auth/errors.h"
 #include "auth/jwt.h"
 #include "auth/password.h"
 #include "auth/policy.h"
 #include "auth/simple_token.h"
+#include "base/base64.h"
 #include "base/log.h"
 #include "base/wire.h"
 #include "proto/internal.pb.h"
@@ -154,7 +154,7 @@ void HashAndPropose(const Context& context, auth::CryptoPool& pool, const rpc::C
         [&context, call, kind, held](const absl::StatusOr<std::string>& hash) {
           if (!hash.ok()) return call->Finish(hash.status());
           held->clear_password();
-          held->set_hashedpassword(auth::EncodeBase64(auth::Base64::kStandard, *hash));
+          held->set_hashedpassword(base::EncodeBase64(*hash));
           ProposeAuthRequest(context, call, kind, held.get());
         });
   });

@@ -6,42 +6,6 @@
 
 namespace api {
 
-bool TaskLane::Post(absl::AnyInvocable<void()> task) {
-  {
-    const std::lock_guard lock(mutex_);
-    if (stopping_ || queue_.size() >= queue_max_) return false;
-    queue_.push_back(std::move(task));
-    while (std::ssize(threads_) < thread_count_) threads_.emplace_back([this] { Main(); });
-  }
-  wake_.notify_one();
-  return true;
-}
-
-void TaskLane::Stop() {
-  std::vector<std::thread> threads;
-  {
-    const std::lock_guard lock(mutex_);
-    stopping_ = true;
-    threads.swap(threads_);
-  }
-  wake_.notify_all();
-  for (std::thread& thread : threads) thread.join();
-}
-
-void TaskLane::Main() {
-  while (true) {
-    absl::AnyInvocable<void()> task;
-    {
-      std::unique_lock lock(mutex_);
-      wake_.wait(lock, [this] { return stopping_ || !queue_.empty(); });
-      if (queue_.empty()) return;
-      task = std::move(queue_.front());
-      queue_.pop_front();
-    }
-    task();
-  }
-}
-
 std::shared_ptr<std::string> ByteBudget::TryAllocate(uint64_t bytes) {
   uint64_t left = left_.load(std::memory_order_relaxed);
   do {

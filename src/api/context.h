@@ -19,6 +19,7 @@
 #include "auth/options.h"
 #include "base/clock.h"
 #include "base/random.h"
+#include "base/task_queue.h"
 #include "member/errors.h"
 #include "member/member.h"
 #include "net/loop.h"
@@ -48,27 +49,7 @@ struct ApiOptions {
   auth::Options auth;
 };
 
-// Threads that run tasks in the order of a bounded queue; they start with the first task.
-// Thread-safe.
-class TaskLane {
- public:
-  TaskLane(int threads, size_t queue_max) : thread_count_(threads), queue_max_(queue_max) {}
-  ~TaskLane() { Stop(); }
-  // False when the queue is full; the caller responds "too many requests".
-  bool Post(absl::AnyInvocable<void()> task);
-  // Runs what is queued, then joins. Idempotent.
-  void Stop();
-
- private:
-  void Main();
-  const int thread_count_;
-  const size_t queue_max_;
-  std::mutex mutex_;
-  std::condition_variable wake_;
-  std::deque<absl::AnyInvocable<void()>> queue_;  // guarded by mutex_
-  bool stopping_ = false;                         // guarded by mutex_
-  std::vector<std::thread> threads_;              // guarded by mutex_
-};
+using TaskLane = base::TaskQueue;
 
 // For what must not run on a loop: hashes, snapshots, defragmentation, cold ranges.
 using HelperPool = TaskLane;

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "base/base64.h"
 #include "base/go_text.h"
 #include "base/status.h"
 #include "base/utf8.h"
@@ -350,35 +351,8 @@ class JsonReader {
 
   // Either alphabet, line ends anywhere, and padding exactly where the length is a multiple of 4.
   static std::optional<std::string> FromBase64(std::string_view text) {
-    const bool url = text.find_first_of("-_") != text.npos;
-    const bool padded = text.size() % 4 == 0;
-    std::string out;
-    out.reserve(text.size() / 4 * 3 + 2);
-    uint32_t bits = 0;
-    size_t digits = 0;
-    size_t padding = 0;
-    for (const char c : text) {
-      if (c == '\r' || c == '\n') continue;
-      if (c == '=') {
-        ++padding;
-        continue;
-      }
-      const int digit = Base64Digit(c, url);
-      if (digit < 0 || padding > 0) return std::nullopt;
-      bits = bits << 6 | static_cast<uint32_t>(digit);
-      if (++digits % 4 != 1) out.push_back(static_cast<char>(bits >> (6 - 2 * ((digits - 1) % 4))));
-    }
-    const size_t missing = (4 - digits % 4) % 4;
-    if (missing == 3 || padding != (padded ? missing : 0)) return std::nullopt;
-    return out;
-  }
-
-  static int Base64Digit(char c, bool url) {
-    if (c >= 'A' && c <= 'Z') return c - 'A';
-    if (c >= 'a' && c <= 'z') return c - 'a' + 26;
-    if (c >= '0' && c <= '9') return c - '0' + 52;
-    if (c == (url ? '-' : '+')) return 62;
-    return c == (url ? '_' : '/') ? 63 : -1;
+    return base::DecodeBase64(
+        text, {.url = text.find_first_of("-_") != text.npos, .padded = text.size() % 4 == 0});
   }
 
   const std::string_view text_;

@@ -5,7 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "auth/base64.h"
+#include "base/base64.h"
 #include "base/log.h"
 #include "base/status.h"
 
@@ -23,7 +23,7 @@ struct Claims {
 
 // Anything but an object if the part is malformed.
 nlohmann::json ParsePart(std::string_view part) {
-  return nlohmann::json::parse(DecodeBase64(Base64::kUrl, part).value_or(""), nullptr,
+  return nlohmann::json::parse(base::DecodeBase64(part, base::kBase64Jwt).value_or(""), nullptr,
                                /*allow_exceptions=*/false);
 }
 
@@ -76,10 +76,10 @@ absl::StatusOr<std::string> Jwt::Issue(const Identity& who, base::Duration now) 
   const std::string header = fmt::format(R"({{"alg":"{}","typ":"JWT"}})", signer_.algorithm());
   const std::string claims = fmt::format(R"({{"exp":{},"revision":{},"username":{}}})",
                                          expiry.count(), who.revision, base::JsonString(who.user));
-  const std::string text =
-      EncodeBase64(Base64::kUrl, header) + "." + EncodeBase64(Base64::kUrl, claims);
+  const std::string text = base::EncodeBase64(header, base::kBase64Jwt) + "." +
+                           base::EncodeBase64(claims, base::kBase64Jwt);
   ASSIGN_OR_RETURN(const std::string signature, signer_.Sign(text));
-  return text + "." + EncodeBase64(Base64::kUrl, signature);
+  return text + "." + base::EncodeBase64(signature, base::kBase64Jwt);
 }
 
 std::optional<Identity> Jwt::Verify(std::string_view token, base::Duration now) const {
@@ -89,7 +89,7 @@ std::optional<Identity> Jwt::Verify(std::string_view token, base::Duration now) 
 
   // The signature comes first, by the configured algorithm: JSON from strangers is never parsed.
   const std::string_view text = token.substr(0, token.rfind('.'));
-  const auto signature = DecodeBase64(Base64::kUrl, token.substr(text.size() + 1));
+  const auto signature = base::DecodeBase64(token.substr(text.size() + 1), base::kBase64Jwt);
   if (!signature || !signer_.Verify(text, *signature)) return std::nullopt;
 
   const size_t dot = text.find('.');

@@ -1,7 +1,7 @@
 #include "auth/jwt.h"
 
-#include "auth/base64.h"
 #include "auth/options.h"
+#include "base/base64.h"
 #include "base/files.h"
 #include "base/testing.h"
 #include "support/memory_files.h"
@@ -18,9 +18,9 @@ Signer HmacSigner(const std::string& secret = "secret") {
 
 std::string Signed(std::string_view header, std::string_view claims,
                    const Signer& signer = HmacSigner()) {
-  const std::string text =
-      EncodeBase64(Base64::kUrl, header) + "." + EncodeBase64(Base64::kUrl, claims);
-  return text + "." + EncodeBase64(Base64::kUrl, signer.Sign(text).value());
+  const std::string text = base::EncodeBase64(header, base::kBase64Jwt) + "." +
+                           base::EncodeBase64(claims, base::kBase64Jwt);
+  return text + "." + base::EncodeBase64(signer.Sign(text).value(), base::kBase64Jwt);
 }
 
 TEST(Jwt, HasEtcdsClaimsAndExpiresAlsoWhenCached) {

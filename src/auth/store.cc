@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <utility>
 
-#include "auth/base64.h"
 #include "auth/errors.h"
 #include "auth/permission_order.h"
 #include "auth/policy.h"
 #include "auth/simple_token.h"
 #include "auth/token_table.h"
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -50,7 +50,7 @@ absl::Status LoadRecords(const mvcc::Backend& backend, Bucket bucket, Decode dec
 absl::Status SetPassword(std::string_view encoded_hash, User* user) {
   user->password_hash.clear();
   if (user->no_password) return absl::OkStatus();
-  auto hash = DecodeBase64(Base64::kStandard, encoded_hash);
+  auto hash = base::DecodeBase64(encoded_hash);
   if (!hash) return NoPasswordUserError();
   user->password_hash = *std::move(hash);
   return absl::OkStatus();

@@ -17,6 +17,7 @@
 #include "base/check.h"
 #include "base/limit.h"
 #include "base/status.h"
+#include "base/task_queue.h"
 #include "net/connection.h"
 #include "net/loop.h"
 #include "net/sockets.h"
@@ -37,55 +38,6 @@ uint32_t DefaultConnectionsMax() {
   return static_cast<uint32_t>(
       std::clamp<uint64_t>(files > kReservedFiles ? files - kReservedFiles : 16, 16, 10'000'000));
 }
-
-// Calls that block, away from the loops: name look-ups of client certificates. Few and rare, so one
-// thread does.
-class BlockingRunner {
- public:
-  ~BlockingRunner() { Stop(); }
-
-  void Run(absl::AnyInvocable<void()> work) {
-    std::lock_guard lock(mutex_);
-    if (stopping_ || queue_.size() >= kQueueMax) return;
-    queue_.push_back(std::move(work));
-    if (!thread_.joinable()) thread_ = std::thread([this] { Loop(); });
-    changed_.notify_one();
-  }
-
-  void Stop() {
-    std::thread thread;
-    {
-      std::lock_guard lock(mutex_);
-      stopping_ = true;
-      queue_.clear();
-      thread.swap(thread_);
-      changed_.notify_one();
-    }
-    if (thread.joinable()) thread.join();
-  }
-
- private:
-  static constexpr size_t kQueueMax = 1024;
-
-  void Loop() {
-    std::unique_lock lock(mutex_);
-    for (;;) {
-      changed_.wait(lock, [this] { return stopping_ || !queue_.empty(); });
-      if (stopping_) return;
-      absl::AnyInvocable<void()> work = std::move(queue_.front());
-      queue_.pop_front();
-      lock.unlock();
-      work();
-      lock.lock();
-    }
-  }
-
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  std::deque<absl::AnyInvocable<void()>> queue_;  // guarded by mutex_
-  bool stopping_ = false;                         // guarded by mutex_
-  std::thread thread_;                            // guarded by mutex_
-};
 
 // The kernel lets such sockets be bound together as long as neither listens.
 bool Overlap(const ListeningSocket& a, const ListeningSocket& b) {
@@ -148,7 +100,8 @@ struct Server::Impl {
   LoopPool& loops;
   std::function<void(const RejectedConnection&)> on_rejected;
   std::vector<std::unique_ptr<ListenerImpl>> listeners;
-  BlockingRunner blocking;
+  // For name look-ups of client certificates, which are few and rare.
+  base::TaskQueue blocking{/*threads=*/1, /*queue_max=*/1024};
   bool accepting = true;
   bool shut_down = false;
   mutable std::mutex mutex;
@@ -175,7 +128,7 @@ struct Server::Impl::PerLoop final : public ConnectionOwner {
   }
   void RunBlocking(Loop& on, absl::AnyInvocable<bool()> work,
                    absl::AnyInvocable<void(bool)> done) override {
-    impl.blocking.Run([&on, work = std::move(work), done = std::move(done)]() mutable {
+    impl.blocking.Post([&on, work = std::move(work), done = std::move(done)]() mutable {
       const bool result = work();
       on.Post([done = std::move(done), result]() mutable { done(result); });
     });
@@ -464,7 +417,7 @@ void Server::Shutdown(base::Duration grace) {
     std::unique_lock lock(impl.mutex);
     impl.none_left.wait_for(lock, grace, [&] { return impl.open == 0; });
   }
-  impl.blocking.Stop();
+  impl.blocking.Abandon();
   for (auto& listener : impl.listeners) listener->CloseAll();
   {
     std::unique_lock lock(impl.mutex);

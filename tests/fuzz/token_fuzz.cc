@@ -5,14 +5,13 @@
 #include <string>
 #include <string_view>
 
-#include "auth/base64.h"
 #include "auth/jwt.h"
 #include "auth/records.h"
 #include "auth/simple_token.h"
+#include "base/base64.h"
 #include "base/check.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  using auth::Base64;
   const std::string_view input(reinterpret_cast<const char*>(data), size);
   constexpr std::chrono::seconds kNow(1000);
   const auth::Signer signer = auth::Signer::Create("HS256", {.private_key = "secret"}).value();
@@ -22,16 +21,16 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   CHECK(!(jwt.Verify(input, kNow) && other.Verify(input, kNow)));
   if (const auto index = auth::EntryIndexOfSimpleToken(input))
     CHECK(auth::EntryIndexOfSimpleToken(auth::SimpleToken("prefix", *index)) == index);
-  for (const Base64 form : {Base64::kStandard, Base64::kUrl})
-    CHECK(auth::DecodeBase64(form, auth::EncodeBase64(form, input)) == input);
+  for (const base::Base64Form form : {base::Base64Form(), base::kBase64Jwt})
+    CHECK(base::DecodeBase64(base::EncodeBase64(input, form), form) == input);
   if (const auto user = auth::DecodeUser(input)) CHECK(auth::DecodeUser(auth::EncodeUser(*user)));
   if (const auto role = auth::DecodeRole(input)) CHECK(auth::DecodeRole(auth::EncodeRole(*role)));
 
   const std::string_view header = input.substr(0, input.find('\n'));
-  const std::string text = auth::EncodeBase64(Base64::kUrl, header) + "." +
-                           auth::EncodeBase64(Base64::kUrl, input.substr(header.size()));
+  const std::string text = base::EncodeBase64(header, base::kBase64Jwt) + "." +
+                           base::EncodeBase64(input.substr(header.size()), base::kBase64Jwt);
   const std::string token =
-      text + "." + auth::EncodeBase64(Base64::kUrl, signer.Sign(text).value());
+      text + "." + base::EncodeBase64(signer.Sign(text).value(), base::kBase64Jwt);
   CHECK(!other.Verify(token, kNow));
   CHECK(!jwt.Verify(text + ".", kNow));
   const auto who = jwt.Verify(token, kNow);

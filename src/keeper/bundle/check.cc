@@ -1,9 +1,8 @@
 #include "bundle/check.h"
 
-#include <openssl/evp.h>
-
 #include <algorithm>
 
+#include "base/base64.h"
 #include "base/status.h"
 #include "bundle/contents.h"
 #include "bundle/take.h"
@@ -56,23 +55,9 @@ void Add(Report* report, Finding::Level level, std::string subject, std::string 
 }
 
 std::optional<std::string> FromBase64(std::string_view text) {
-  std::string packed;
-  for (const char c : text) {
-    if (c != '\n' && c != '\r' && c != ' ' && c != '\t') packed.push_back(c);
-  }
-  if (packed.size() % 4 != 0) return std::nullopt;
-  std::string bytes(packed.size() / 4 * 3, '\0');
-  const int n = EVP_DecodeBlock(reinterpret_cast<unsigned char*>(bytes.data()),
-                                reinterpret_cast<const unsigned char*>(packed.data()),
-                                static_cast<int>(packed.size()));
-  if (n < 0) return std::nullopt;
-  // The decoder counts the padding as zeros.
-  size_t padding = 0;
-  while (padding < 2 && padding < packed.size() && packed[packed.size() - 1 - padding] == '=') {
-    ++padding;
-  }
-  bytes.resize(static_cast<size_t>(n) - padding);
-  return bytes;
+  std::string packed(text);
+  std::erase_if(packed, [](char c) { return c == ' ' || c == '\t'; });
+  return base::DecodeBase64(packed);
 }
 
 absl::StatusOr<Contents> Contents::Read(std::string_view tar) {

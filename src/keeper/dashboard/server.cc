@@ -8,23 +8,25 @@
 #include <map>
 #include <utility>
 
+#include "base/base64.h"
 #include "base/log.h"
 #include "base/sha256.h"
 #include "base/status.h"
+#include "base/task_queue.h"
 #include "base/urls.h"
 #include "dashboard/access.h"
 #include "dashboard/web_files.h"
-#include "dashboard/workers.h"
 #include "net/http.h"
 #include "net/loop.h"
 #include "net/server.h"
 #include "net/tls.h"
 #include "text/escape.h"
-#include "vault/crypto.h"
 
 namespace dashboard {
 namespace {
 
+constexpr size_t kWaitingRequestsMax = 256;
+constexpr base::Duration kDropCatalogsEvery = std::chrono::seconds(10);
 constexpr std::string_view kApiPrefix = "/api/v1/";
 constexpr std::string_view kSignInPage = "sign-in.html";
 constexpr std::string_view kPagePolicy =
@@ -32,8 +34,8 @@ constexpr std::string_view kPagePolicy =
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 // Slow reads of content must not hold up the verdict, and each can take much memory.
-constexpr size_t kCatalogThreads = 4;
-constexpr size_t kContentThreads = 2;
+constexpr int kCatalogThreads = 4;
+constexpr int kContentThreads = 2;
 constexpr uint32_t kConnectionsMax = 128;
 
 const WebFile* FindWebFile(std::string_view name) {
@@ -57,9 +59,9 @@ std::string SignInPolicy() {
   const size_t begin = page.find(kOpen) + kOpen.size();
   const base::Digest digest = base::Sha256(page.substr(begin, page.find("</style>") - begin));
   return fmt::format(
-      "default-src 'none'; style-src 'sha256-{}='; img-src data:; base-uri 'none'; form-action "
+      "default-src 'none'; style-src 'sha256-{}'; img-src data:; base-uri 'none'; form-action "
       "'self'; frame-ancestors 'none'",
-      vault::ToBase64(digest));
+      base::EncodeBase64(base::DigestBytes(digest)));
 }
 
 RequestHead HeadOf(const net::HttpExchange& exchange) {
@@ -106,7 +108,9 @@ absl::StatusOr<net::ListenAddress> ParseAddress(const std::string& listen) {
 class RunningServer final : public Server, private net::HttpHandler {
  public:
   RunningServer(const Source& source, const config::Dashboard& settings, const std::string& token)
-      : access_(token, settings.hosts), api_(source) {}
+      : access_(token, settings.hosts), api_(source) {
+    loops_.at(0).Post([this] { DropCatalogsLater(); });
+  }
 
   ~RunningServer() override {
     stopping_ = true;
@@ -176,10 +180,10 @@ class RunningServer final : public Server, private net::HttpHandler {
     const uint64_t number = ++requests_;
     const std::string_view path = exchange->path().substr(kApiPrefix.size());
     const auto cancelled = std::make_shared<std::atomic<bool>>(false);
-    Workers& workers = JsonApi::ReadsContent(path) ? content_workers_ : catalog_workers_;
+    base::TaskQueue& workers = JsonApi::ReadsContent(path) ? content_workers_ : catalog_workers_;
     const bool queued =
-        workers.TryRun([this, number, cancelled, &loop = exchange->loop(),
-                        resource = std::string(path), query = std::string(exchange->query())] {
+        workers.Post([this, number, cancelled, &loop = exchange->loop(),
+                      resource = std::string(path), query = std::string(exchange->query())] {
           if (*cancelled || stopping_) return;
           loop.Post([this, number, response = Compute(resource, query, *cancelled)]() mutable {
             if (auto node = waiting_.extract(number)) SendJson(*node.mapped(), std::move(response));
@@ -191,6 +195,14 @@ class RunningServer final : public Server, private net::HttpHandler {
       waiting_.erase(number);
     });
     waiting_.emplace(number, std::move(exchange));
+  }
+
+  void DropCatalogsLater() {
+    loops_.at(0).RunAfter(kDropCatalogsEvery, [this] {
+      // Only after a request, so that an unused dashboard starts no workers.
+      if (requests_ > 0) catalog_workers_.Post([this] { api_.DropStaleCatalogs(); });
+      DropCatalogsLater();
+    });
   }
 
   Response Compute(const std::string& resource, const std::string& query,
@@ -215,10 +227,11 @@ class RunningServer final : public Server, private net::HttpHandler {
   uint64_t requests_ = 0;
   std::map<uint64_t, std::shared_ptr<net::HttpExchange>> waiting_;
 
+  // The loop's timer posts to them, so they outlive it.
+  base::TaskQueue catalog_workers_{kCatalogThreads, kWaitingRequestsMax};
+  base::TaskQueue content_workers_{kContentThreads, kWaitingRequestsMax};
   net::LoopPool loops_{1, "dashboard"};
   net::Server server_{loops_};
-  Workers catalog_workers_{kCatalogThreads, [this] { api_.DropStaleCatalogs(); }};
-  Workers content_workers_{kContentThreads, [this] { api_.DropStaleCatalogs(); }};
 };
 
 }  // namespace

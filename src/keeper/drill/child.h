@@ -1,8 +1,6 @@
 // A program started for a drill: its output goes to a file, and it ends with its owner. One thread.
 #pragma once
 
-#include <sys/types.h>
-
 #include <memory>
 #include <optional>
 #include <string>
@@ -13,6 +11,7 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/files.h"
+#include "base/process.h"
 #include "restore/cleanup.h"
 
 namespace drill {
@@ -32,18 +31,19 @@ class Child {
   Child(const Child&) = delete;
   Child& operator=(const Child&) = delete;
 
-  // Whether it still runs; if not, how it ended: "exited with 1".
+  // Whether it still runs; if not, how it ended: "ended with exit code 1".
   bool Running(std::string* how);
   // The end of what it wrote.
   std::string LastWords(base::Files& files) const;
 
  private:
-  Child(pid_t pid, std::string log_path)
-      : pid_(pid), log_path_(std::move(log_path)), on_signal_(std::in_place, pid) {}
+  Child(std::unique_ptr<base::Process> process, std::string log_path)
+      : process_(std::move(process)),
+        log_path_(std::move(log_path)),
+        on_signal_(std::in_place, process_->pid()) {}
 
-  pid_t pid_;  // 0 once it was waited for
+  const std::unique_ptr<base::Process> process_;
   const std::string log_path_;
-  std::string how_;
   std::optional<restore::KillOnSignal> on_signal_;  // while it runs
 };
 

@@ -2,14 +2,13 @@
 // waiting together share one run, which begins after the last of them arrived. Thread-safe.
 #pragma once
 
-#include <condition_variable>
 #include <cstddef>
 #include <functional>
 #include <list>
 #include <string>
-#include <thread>
 
 #include "base/mutex.h"
+#include "base/task_queue.h"
 
 namespace http_api {
 
@@ -31,7 +30,6 @@ class WorkQueue {
     std::function<bool()> wanted;
   };
 
-  WorkQueue();
   // Waits for the work that is running, and does not begin any other.
   ~WorkQueue();
 
@@ -39,13 +37,12 @@ class WorkQueue {
   bool Add(Item item);
 
  private:
-  void Run();
+  void Run(const std::string& key);
 
   base::Mutex mutex_;
-  std::condition_variable_any changed_;
   std::list<Item> waiting_ ABSL_GUARDED_BY(mutex_);
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
-  std::thread thread_;
+  base::TaskQueue thread_{/*threads=*/1, kWaitingMax};  // one task for each key that is waiting
 };
 
 }  // namespace http_api

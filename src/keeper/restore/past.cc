@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "base/base64.h"
 #include "base/status.h"
 #include "base/utf8.h"
 #include "bolt/db.h"
@@ -44,10 +45,7 @@ void PutBytes(nlohmann::json& out, const std::string& name, const std::string& b
   if (base::IsUtf8(bytes)) {
     out[name] = bytes;
   } else {
-    // Padded, for stock decoders refuse what is not.
-    std::string text = vault::ToBase64(vault::AsBytes(bytes));
-    text.append((4 - text.size() % 4) % 4, '=');
-    out[name + "_base64"] = std::move(text);
+    out[name + "_base64"] = base::EncodeBase64(bytes);
   }
 }
 

@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <memory>
 
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "base/status.h"
-#include "vault/crypto.h"
 
 namespace stores {
 namespace {
@@ -79,12 +79,14 @@ absl::StatusOr<std::vector<S3Part>> HashParts(const Content& content, bool with_
   return parts;
 }
 
-std::string S3Checksum(const base::Digest& sha256) { return vault::ToBase64(sha256) + "="; }
+std::string S3Checksum(const base::Digest& sha256) {
+  return base::EncodeBase64(base::DigestBytes(sha256));
+}
 
 std::vector<std::string> IntegrityHeaders(const S3Part& part, bool sha256_checksum) {
   if (sha256_checksum) return {"x-amz-checksum-sha256: " + S3Checksum(part.sha256)};
   if (part.md5.empty()) return {};
-  return {fmt::format("content-md5: {}==", vault::ToBase64(vault::AsBytes(part.md5)))};
+  return {"content-md5: " + base::EncodeBase64(part.md5)};
 }
 
 bool ChecksumMatches(std::string_view checksum, const std::vector<S3Part>& parts) {

@@ -11,16 +11,12 @@
 #include <limits>
 #include <memory>
 
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "base/check.h"
 
 namespace vault {
 namespace {
-
-bool IsBase64(char c) {
-  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '+' ||
-         c == '/';
-}
 
 // OpenSSL's cipher, because it is more than twice as fast as libsodium's.
 using CipherContext = std::unique_ptr<EVP_CIPHER_CTX, decltype(&::EVP_CIPHER_CTX_free)>;
@@ -133,24 +129,17 @@ bool OpenChaCha(const Key& key, const Nonce& nonce, Bytes sealed, uint8_t* out) 
 }
 
 std::string ToBase64(Bytes bytes) {
-  constexpr int kVariant = sodium_base64_VARIANT_ORIGINAL_NO_PADDING;
-  std::string text(sodium_base64_ENCODED_LEN(bytes.size(), kVariant), '\0');
-  ::sodium_bin2base64(text.data(), text.size(), bytes.data(), bytes.size(), kVariant);
-  text.pop_back();  // the terminating zero
-  return text;
+  return base::EncodeBase64({reinterpret_cast<const char*>(bytes.data()), bytes.size()},
+                            base::kBase64Unpadded);
 }
 
 std::optional<std::string> FromBase64(std::string_view text) {
-  // libsodium 1.0.18 takes some bytes beyond ASCII for letters, where char is signed.
-  if (!std::all_of(text.begin(), text.end(), IsBase64)) return std::nullopt;
-  std::string bytes(text.size() / 4 * 3 + 3, '\0');
-  size_t length = 0;
-  if (::sodium_base642bin(reinterpret_cast<unsigned char*>(bytes.data()), bytes.size(), text.data(),
-                          text.size(), nullptr, &length, nullptr,
-                          sodium_base64_VARIANT_ORIGINAL_NO_PADDING) != 0) {
-    return std::nullopt;
-  }
-  bytes.resize(length);
+  std::optional<std::string> bytes = base::DecodeBase64(text, base::kBase64Unpadded);
+  if (!bytes.has_value()) return std::nullopt;
+  std::string again = ToBase64(AsBytes(*bytes));
+  const bool canonical = again == text;
+  Wipe(again.data(), again.size());  // it may be a key
+  if (!canonical) return std::nullopt;
   return bytes;
 }
 

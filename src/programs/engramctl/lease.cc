@@ -4,6 +4,7 @@
 
 #include <thread>
 
+#include "base/base64.h"
 #include "base/status.h"
 #include "commands.h"
 #include "print.h"
@@ -115,7 +116,7 @@ std::string TimeToLiveLine(const pb::LeaseTimeToLiveResponse& response, bool key
 std::string TimeToLiveJson(const pb::LeaseTimeToLiveResponse& response) {
   std::string keys = response.keys_size() == 0 ? "null" : "[";
   for (int i = 0; i < response.keys_size(); ++i) {
-    keys += fmt::format("{}\"{}\"", i > 0 ? "," : "", Base64(response.keys(i)));
+    keys += fmt::format("{}\"{}\"", i > 0 ? "," : "", base::EncodeBase64(response.keys(i)));
   }
   if (response.keys_size() > 0) keys += ']';
   return FlatJson(response.header(),

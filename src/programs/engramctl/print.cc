@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "base/base64.h"
 #include "proto/kv.pb.h"
 #include "proto/rpc.pb.h"
 #include "text.h"
@@ -97,7 +98,7 @@ class JsonPrinter {
         break;
       case FieldDescriptor::CPPTYPE_STRING: {
         const std::string value = get(&Reflection::GetString, &Reflection::GetRepeatedString);
-        out_ += field.type() == FieldDescriptor::TYPE_BYTES ? '"' + Base64(value) + '"'
+        out_ += field.type() == FieldDescriptor::TYPE_BYTES ? '"' + base::EncodeBase64(value) + '"'
                                                             : JsonString(value);
         break;
       }

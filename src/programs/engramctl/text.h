@@ -33,7 +33,6 @@ std::string QuoteChar(char c);
 
 // "\x66\x6f" for "fo".
 std::string HexEscape(std::string_view bytes);
-std::string Base64(std::string_view bytes);
 // A JSON string with encoding/json's escapes (< > & and line separators included).
 std::string JsonString(std::string_view text);
 

@@ -90,14 +90,6 @@ TEST(HumanSize, CountsInThousands) {
   EXPECT_EQ(HumanSize(82854982), "83 MB");
 }
 
-TEST(Base64, PadsTheEnd) {
-  EXPECT_EQ(Base64(""), "");
-  EXPECT_EQ(Base64("f"), "Zg==");
-  EXPECT_EQ(Base64("fo"), "Zm8=");
-  EXPECT_EQ(Base64("foo"), "Zm9v");
-  EXPECT_EQ(Base64("\x01\xff\n"), "Af8K");
-}
-
 TEST(JsonString, EscapesAsEncodingJson) {
   EXPECT_EQ(JsonString("a<b>&\"\\\n\x01\x7f"), "\"a\\u003cb\\u003e\\u0026\\\"\\\\\\n\\u0001\x7f\"");
   EXPECT_EQ(JsonString("\xff"), "\"\\ufffd\"");

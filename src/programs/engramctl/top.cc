@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/base64.h"
 #include "base/status.h"
 #include "commands.h"
 #include "print.h"
@@ -198,7 +199,7 @@ std::string TopJson(const TopResult& result) {
   rows.reserve(result.rows.size());
   for (const TopRow& row : result.rows) {
     rows.push_back(fmt::format(R"({{"prefix":{},"prefix_base64":"{}",{}}})",
-                               JsonString(EscapePrefix(row.prefix)), Base64(row.prefix),
+                               JsonString(EscapePrefix(row.prefix)), base::EncodeBase64(row.prefix),
                                TopRowJson(row, result.has_rates)));
   }
   return fmt::format(R"({{"revision":{},"compact_revision":{},"db_bytes":{},"prefixes":[{}],)"

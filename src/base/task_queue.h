@@ -1,0 +1,42 @@
+// Threads that run tasks in the order of a bounded queue. They start with the first task.
+// Thread-safe.
+#pragma once
+
+#include <condition_variable>
+#include <cstddef>
+#include <deque>
+#include <thread>
+#include <vector>
+
+#include "absl/functional/any_invocable.h"
+#include "base/mutex.h"
+
+namespace base {
+
+class TaskQueue {
+ public:
+  using Task = absl::AnyInvocable<void()>;
+
+  TaskQueue(int threads, size_t queue_max) : thread_count_(threads), queue_max_(queue_max) {}
+  ~TaskQueue() { Stop(); }
+
+  // False if the queue is full, or after Stop.
+  bool Post(Task task);
+  // Runs what is queued, then joins. Idempotent. Not from a task.
+  void Stop();
+  // Stop, but tasks that have not begun are destroyed instead.
+  void Abandon();
+
+ private:
+  void Work();
+
+  const int thread_count_;
+  const size_t queue_max_;
+  Mutex mutex_;
+  std::condition_variable_any wake_;
+  std::deque<Task> queue_ ABSL_GUARDED_BY(mutex_);
+  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  std::vector<std::thread> threads_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace base
