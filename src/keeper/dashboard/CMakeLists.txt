@@ -1,5 +1,5 @@
 find_file(ENGRAM_DYGRAPHS dygraph.min.js PATHS /usr/share/javascript/dygraphs REQUIRED)
-engram_library(dashboard DEPS base net text vault config ops EXTERNAL nlohmann_json::nlohmann_json TEST_DEPS test_support)
+engram_library(dashboard DEPS base net text vault config ops history EXTERNAL nlohmann_json::nlohmann_json TEST_DEPS test_support)
 
 # The browser's files are compiled into the program.
 file(GLOB web_files CONFIGURE_DEPENDS web/*)

@@ -14,16 +14,16 @@
 #include "changes/describe.h"
 #include "config/units.h"
 #include "dashboard/overview.h"
+#include "history/activity.h"
+#include "history/changes.h"
+#include "history/objects.h"
+#include "history/past.h"
+#include "history/undelete.h"
 #include "net/http.h"
-#include "ops/activity.h"
-#include "ops/changes.h"
 #include "ops/drill.h"
 #include "ops/list.h"
-#include "ops/objects.h"
-#include "ops/past.h"
 #include "ops/point.h"
 #include "ops/status.h"
-#include "ops/undelete.h"
 #include "restore/loss.h"
 #include "text/escape.h"
 #include "text/times.h"
@@ -75,7 +75,7 @@ struct Call {
 };
 
 absl::StatusOr<Json> GetStatus(const Call& call) {
-  return ops::ToJson(ops::Status(call.context, call.backups, call.catalog_age));
+  return ToJson(ops::Status(call.context, call.backups, call.catalog_age));
 }
 
 absl::StatusOr<Json> GetOverview(const Call& call) {
@@ -83,17 +83,11 @@ absl::StatusOr<Json> GetOverview(const Call& call) {
                       ops::Status(call.context, call.backups, call.catalog_age));
 }
 
-absl::StatusOr<Json> GetBackups(const Call& call) {
-  return ops::ToJson(ops::List(call.backups, {}));
-}
+absl::StatusOr<Json> GetBackups(const Call& call) { return ToJson(ops::List(call.backups, {})); }
 
-absl::StatusOr<Json> GetWindows(const Call& call) {
-  return ops::ToJson(ops::Windows(call.backups));
-}
+absl::StatusOr<Json> GetWindows(const Call& call) { return ToJson(ops::Windows(call.backups)); }
 
-absl::StatusOr<Json> GetDrills(const Call& call) {
-  return ops::ToJson(ops::DrillHistory(call.backups));
-}
+absl::StatusOr<Json> GetDrills(const Call& call) { return ToJson(ops::DrillHistory(call.backups)); }
 
 absl::StatusOr<Json> GetDrill(const Call& call) {
   return ops::DrillReport(call.context, call.backups, call.Text("report"));
@@ -101,9 +95,9 @@ absl::StatusOr<Json> GetDrill(const Call& call) {
 
 absl::StatusOr<Json> GetTimeline(const Call& call) {
   return Json{{"now", base::Rfc3339(call.context.env.clock.Wall())},
-              {"timelines", ops::ToJson(ops::Windows(call.backups))},
+              {"timelines", ToJson(ops::Windows(call.backups))},
               {"snapshots", SnapshotsJson(call.backups.inventory())},
-              {"drills", ops::ToJson(ops::DrillHistory(call.backups))},
+              {"drills", ToJson(ops::DrillHistory(call.backups))},
               {"commands", {{"drill", changes::CommandLine(call.Target(), "drill run", "")}}}};
 }
 
@@ -130,30 +124,30 @@ absl::StatusOr<Json> GetPoint(const Call& call) {
 }
 
 absl::StatusOr<Json> GetActivity(const Call& call) {
-  return ops::ActivityJson(call.context, call.backups, kIndexBudget);
+  return history::ActivityJson(call.context, call.backups, kIndexBudget);
 }
 
 absl::StatusOr<Json> GetSizes(const Call& call) {
-  return ops::SizesJson(call.context, call.backups, kIndexBudget);
+  return history::SizesJson(call.context, call.backups, kIndexBudget);
 }
 
 absl::StatusOr<Json> GetChanges(const Call& call) {
-  ops::ChangesRequest request{.since = call.Point("since", "1h"),
-                              .until = call.Point("until"),
-                              .timeline = call.Text("timeline"),
-                              .ns = call.Text("namespace"),
-                              .kind = call.Text("kind")};
+  history::ChangesRequest request{.since = call.Point("since", "1h"),
+                                  .until = call.Point("until"),
+                                  .timeline = call.Text("timeline"),
+                                  .ns = call.Text("namespace"),
+                                  .kind = call.Text("kind")};
   ASSIGN_OR_RETURN(request.deletions_only, call.Flag("deleted"));
   ASSIGN_OR_RETURN(request.all, call.Flag("all"));
   ASSIGN_OR_RETURN(request.limit, call.Number("limit", request.limit));
-  ASSIGN_OR_RETURN(const ops::ChangesResult result,
-                   ops::Changes(call.context, call.backups, request));
-  return ops::ToJson(result);
+  ASSIGN_OR_RETURN(const history::ChangesResult result,
+                   history::Changes(call.context, call.backups, request));
+  return ToJson(result);
 }
 
 // The command that brings back the version before `entry`.
-std::string UndoOfVersion(const changes::CommandTarget& target, const ops::HistoryResult& history,
-                          const restore::Change& change) {
+std::string UndoOfVersion(const changes::CommandTarget& target,
+                          const history::HistoryResult& history, const restore::Change& change) {
   if (!change.deleted && change.version == 1) return "";
   // At its own revision the object is gone, so undelete looks for where its deletion began.
   if (change.deleted && history.object.has_value()) {
@@ -163,15 +157,16 @@ std::string UndoOfVersion(const changes::CommandTarget& target, const ops::Histo
 }
 
 absl::StatusOr<Json> GetHistory(const Call& call) {
-  ops::HistoryRequest request{.name = call.Text("key"),
-                              .timeline = call.Text("timeline"),
-                              .limit_keys = true,
-                              .with_diffs = true};
+  history::HistoryRequest request{.name = call.Text("key"),
+                                  .timeline = call.Text("timeline"),
+                                  .limit_keys = true,
+                                  .with_diffs = true};
   if (request.name.empty()) return ops::Failure(ops::kUsage, "key is missing: give an etcd key");
   request.object = kube::ParseKey(request.name);
   ASSIGN_OR_RETURN(const size_t limit, call.Number("limit", kVersionsByDefault));
   request.limit = std::min(limit, kVersionsMax);
-  ASSIGN_OR_RETURN(ops::HistoryResult history, ops::History(call.context, call.backups, request));
+  ASSIGN_OR_RETURN(history::HistoryResult history,
+                   history::History(call.context, call.backups, request));
   const bool more = history.entries.size() >= request.limit && request.limit < kVersionsMax;
   if (history.entries.size() > request.limit) {
     history.entries.erase(history.entries.begin(),
@@ -185,7 +180,7 @@ absl::StatusOr<Json> GetHistory(const Call& call) {
     target.flags.insert(target.flags.end(), {"--timeline", request.timeline});
   }
   Json out = {
-      {"name", changes::NameOf(history.key)}, {"versions", ops::ToJson(history)}, {"more", more}};
+      {"name", changes::NameOf(history.key)}, {"versions", ToJson(history)}, {"more", more}};
   for (size_t i = 0; i < history.entries.size(); ++i) {
     std::string undo = UndoOfVersion(target, history, history.entries[i].change);
     if (history.entries[i].in_snapshot_only) out["versions"][i]["in_snapshot_only"] = true;
@@ -201,14 +196,14 @@ absl::StatusOr<Json> GetHistory(const Call& call) {
 // Without a kubeconfig it only plans.
 absl::StatusOr<Json> GetUndelete(const Call& call) {
   ASSIGN_OR_RETURN(
-      const ops::UndeleteResult plan,
-      ops::Undelete(call.context, call.backups,
-                    {.query = {.name = call.Text("object"), .ns = call.Text("namespace")},
-                     .at = call.Point("at"),
-                     .since = call.Point("since"),
-                     .until = call.Point("until"),
-                     .timeline = call.Text("timeline")}));
-  Json out = ops::ToJson(plan);
+      const history::UndeleteResult plan,
+      history::Undelete(call.context, call.backups,
+                        {.query = {.name = call.Text("object"), .ns = call.Text("namespace")},
+                         .at = call.Point("at"),
+                         .since = call.Point("since"),
+                         .until = call.Point("until"),
+                         .timeline = call.Text("timeline")}));
+  Json out = ToJson(plan);
   out["text"] = undelete::Describe(plan.report, {});
   return out;
 }

@@ -4,7 +4,7 @@
 #include <chrono>
 
 #include "base/log.h"
-#include "ops/activity.h"
+#include "history/activity.h"
 #include "ops/backups.h"
 
 namespace http_api {
@@ -28,7 +28,7 @@ std::optional<agent::Job> IndexJob(repository::Environment env, const config::Co
                                .cancelled = &stopping};
     const absl::StatusOr<ops::Backups> backups = ops::OpenBackups(context);
     const absl::Status updated =
-        backups.ok() ? ops::UpdateIndex(context, *backups) : backups.status();
+        backups.ok() ? history::UpdateIndex(context, *backups) : backups.status();
     if (!updated.ok() && !stopping) {
       LOG_WARN("cannot update the index, so the next `history` or `undelete` may be slow",
                {"cluster", cluster.name}, {"error", updated});

@@ -1,5 +1,5 @@
 // changes: what happened in a range of times.
-#include "ops/changes.h"
+#include "history/changes.h"
 
 #include <fmt/format.h>
 
@@ -29,7 +29,7 @@ constexpr FlagSpec kChangesFlags[] = {
     kTimelineFlag,
 };
 
-std::string ChangesText(const ops::ChangesResult& result) {
+std::string ChangesText(const history::ChangesResult& result) {
   const auto line = [](std::string_view time, std::string_view change, const std::string& what) {
     return fmt::format("{:<20}  {:<7}  {}\n", time, change, text::Escape(what));
   };
@@ -49,7 +49,7 @@ std::string ChangesText(const ops::ChangesResult& result) {
         fmt::format("({} earlier changes not shown; raise --limit, or try --deleted or --until)\n",
                     CountText(folded.omitted));
   }
-  if (const std::string hidden = ops::HiddenText(folded.hidden); !hidden.empty()) {
+  if (const std::string hidden = history::HiddenText(folded.hidden); !hidden.empty()) {
     out += fmt::format("({}; --all shows them)\n", hidden);
   }
   return out;
@@ -64,18 +64,19 @@ int RunChanges(const Invocation& invocation) {
   if (!backups.ok()) return Fail(backups.status());
 
   const engramctl::FlagSet& flags = session.flags();
-  const auto result = ops::Changes(context, *backups,
-                                   {.since = flags.String("since"),
-                                    .until = flags.String("until"),
-                                    .timeline = flags.String(kTimelineFlag.name),
-                                    .ns = flags.String("namespace"),
-                                    .kind = flags.String("kind"),
-                                    .deletions_only = flags.Bool("deleted"),
-                                    .all = flags.Bool("all"),
-                                    .limit = flags.Uint("limit"),
-                                    .encryption_config_file = flags.String("encryption-config")});
+  const auto result =
+      history::Changes(context, *backups,
+                       {.since = flags.String("since"),
+                        .until = flags.String("until"),
+                        .timeline = flags.String(kTimelineFlag.name),
+                        .ns = flags.String("namespace"),
+                        .kind = flags.String("kind"),
+                        .deletions_only = flags.Bool("deleted"),
+                        .all = flags.Bool("all"),
+                        .limit = flags.Uint("limit"),
+                        .encryption_config_file = flags.String("encryption-config")});
   if (!result.ok()) return Fail(result.status());
-  Print(session, ops::ToJson(*result), [&] { return ChangesText(*result); });
+  Print(session, history::ToJson(*result), [&] { return ChangesText(*result); });
   return Fail(result->outcome);
 }
 

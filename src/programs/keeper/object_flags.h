@@ -2,7 +2,7 @@
 #pragma once
 
 #include "commands.h"
-#include "ops/objects.h"
+#include "history/objects.h"
 
 namespace keeper {
 
@@ -24,7 +24,7 @@ inline constexpr FlagSpec kShowManagedFieldsFlag = {
     .name = "show-managed-fields", .type = FlagType::kBool, .help = "keep metadata.managedFields"};
 
 // From those of the flags above that the command has.
-inline ops::ObjectOptions ObjectOptionsOf(const engramctl::FlagSet& flags) {
+inline history::ObjectOptions ObjectOptionsOf(const engramctl::FlagSet& flags) {
   const auto is_set = [&](const FlagSpec& flag) {
     return flags.Find(flag.name) != nullptr && flags.Bool(flag.name);
   };

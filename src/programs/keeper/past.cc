@@ -1,5 +1,5 @@
 // history, get, diff, export: etcd keys and Kubernetes objects, from backups alone.
-#include "ops/past.h"
+#include "history/past.h"
 
 #include <fmt/format.h>
 
@@ -48,19 +48,19 @@ constexpr FlagSpec kHistoryFlags[] = {
 
 // Nothing if the command is about etcd keys. Only flags on the command line turn it to objects: a
 // variable that is set for another command must not change the output of an old script.
-absl::StatusOr<std::optional<ops::ObjectQuery>> ObjectQueryOf(const engramctl::FlagSet& flags,
-                                                              const std::string& name) {
+absl::StatusOr<std::optional<history::ObjectQuery>> ObjectQueryOf(const engramctl::FlagSet& flags,
+                                                                  const std::string& name) {
   if (name.empty() && !flags.Changed("namespace") && !flags.Changed("selector") &&
       !flags.Changed("all-namespaces")) {
-    return std::optional<ops::ObjectQuery>();
+    return std::optional<history::ObjectQuery>();
   }
   if (flags.Changed("prefix")) {
     return ops::Failure(kUsage, "--prefix selects etcd keys: give it without TYPE, -n, -A and -l");
   }
   return std::optional(
-      ops::ObjectQuery{.name = name,
-                       .ns = flags.Bool("all-namespaces") ? "" : flags.String("namespace"),
-                       .selector = flags.String("selector")});
+      history::ObjectQuery{.name = name,
+                           .ns = flags.Bool("all-namespaces") ? "" : flags.String("namespace"),
+                           .selector = flags.String("selector")});
 }
 
 // For commands where a name is always given.
@@ -76,11 +76,11 @@ int RunGet(const Invocation& invocation) {
   const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
   const auto result =
-      ops::Get(context, *backups,
-               {.point = {session.flags().String("at"), session.flags().String("timeline")},
-                .name = session.words[0],
-                .ns = NamespaceOnCommandLine(session.flags()),
-                .options = ObjectOptionsOf(session.flags())});
+      history::Get(context, *backups,
+                   {.point = {session.flags().String("at"), session.flags().String("timeline")},
+                    .name = session.words[0],
+                    .ns = NamespaceOnCommandLine(session.flags()),
+                    .options = ObjectOptionsOf(session.flags())});
   if (!result.ok()) return Fail(result.status());
 
   if (!result->object.is_null() && session.output != Output::kJson) {
@@ -92,7 +92,7 @@ int RunGet(const Invocation& invocation) {
     Emit(result->entry.value + "\n");
     return kOk;
   }
-  return Print(session, ops::ToJson(*result), [&] { return result->entry.value + "\n"; });
+  return Print(session, history::ToJson(*result), [&] { return result->entry.value + "\n"; });
 }
 
 int RunExport(const Invocation& invocation) {
@@ -109,14 +109,14 @@ int RunExport(const Invocation& invocation) {
   const ops::PointRequest point{flags.String("at"), flags.String("timeline")};
 
   if (!query->has_value()) {
-    return Fail(ops::ExportKeys(context, *backups, point, flags.String("prefix"),
-                                [](const std::string& key, const restore::Entry& entry) {
-                                  Emit(text::EscapeJson(restore::EntryLine(key, entry)) + "\n");
-                                }));
+    return Fail(history::ExportKeys(context, *backups, point, flags.String("prefix"),
+                                    [](const std::string& key, const restore::Entry& entry) {
+                                      Emit(text::EscapeJson(restore::EntryLine(key, entry)) + "\n");
+                                    }));
   }
   nlohmann::json items = nlohmann::json::array();
-  const absl::Status outcome = ops::ExportObjects(
-      context, *backups, {point, query->value_or(ops::ObjectQuery()), ObjectOptionsOf(flags)},
+  const absl::Status outcome = history::ExportObjects(
+      context, *backups, {point, query->value_or(history::ObjectQuery()), ObjectOptionsOf(flags)},
       [&](nlohmann::json object) {
         if (session.output == Output::kJson) {
           items.push_back(std::move(object));
@@ -136,9 +136,9 @@ bool ReadsAsPoint(const std::string& word) {
          text::ParseTime(word, base::SystemClock().Wall(), text::LocalOffset).ok();
 }
 
-std::string DifferencesText(const ops::DiffResult& result) {
+std::string DifferencesText(const history::DiffResult& result) {
   std::string out;
-  for (const ops::Difference& difference : result.differences) {
+  for (const history::Difference& difference : result.differences) {
     if (!difference.object.has_value()) {
       out += fmt::format("{:<8}  {}\n", difference.change, text::Escape(difference.key));
       continue;
@@ -170,23 +170,23 @@ int RunDiff(const Invocation& invocation) {
   const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
 
-  const auto result = ops::Diff(context, *backups,
-                                {.from = {words[0], flags.String("timeline")},
-                                 .to = {words[1], flags.String("timeline")},
-                                 .prefix = flags.String("prefix"),
-                                 .query = *query,
-                                 .options = ObjectOptionsOf(flags)});
+  const auto result = history::Diff(context, *backups,
+                                    {.from = {words[0], flags.String("timeline")},
+                                     .to = {words[1], flags.String("timeline")},
+                                     .prefix = flags.String("prefix"),
+                                     .query = *query,
+                                     .options = ObjectOptionsOf(flags)});
   if (!result.ok()) return Fail(result.status());
-  Print(session, ops::ToJson(*result), [&] { return DifferencesText(*result); });
+  Print(session, history::ToJson(*result), [&] { return DifferencesText(*result); });
   return Fail(result->outcome);
 }
 
-std::string KeyHistoryText(const ops::HistoryResult& result, const std::string& timeline) {
+std::string KeyHistoryText(const history::HistoryResult& result, const std::string& timeline) {
   std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"}};
-  for (const ops::HistoryEntry& entry : result.entries) {
+  for (const history::HistoryEntry& entry : result.entries) {
     const restore::Change& change = entry.change;
     rows.push_back({std::to_string(change.revision), TimeText(change.seen.to),
-                    ops::ChangeName(change), change.deleted ? "" : SizeText(change.bytes),
+                    history::ChangeName(change), change.deleted ? "" : SizeText(change.bytes),
                     change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
   }
   const restore::Change& last = result.entries.back().change;
@@ -197,15 +197,15 @@ std::string KeyHistoryText(const ops::HistoryResult& result, const std::string& 
                      result.key.starts_with('-') ? "-- " : "", text::ShellQuote(result.key));
 }
 
-std::string ObjectHistoryText(const Session& session, const ops::HistoryResult& result,
+std::string ObjectHistoryText(const Session& session, const history::HistoryResult& result,
                               const kube::ObjectKey& key) {
   std::string out;
   std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "WHAT"}};
   for (const auto& [change, summary, diff, in_snapshot_only] : result.entries) {
     const std::string time = (in_snapshot_only ? "before " : "") + TimeText(change.seen.to);
-    rows.push_back({std::to_string(change.revision), time, ops::ChangeName(change), summary});
-    out += fmt::format("revision {}, {}: {}\n{}\n", change.revision, time, ops::ChangeName(change),
-                       diff);
+    rows.push_back({std::to_string(change.revision), time, history::ChangeName(change), summary});
+    out += fmt::format("revision {}, {}: {}\n{}\n", change.revision, time,
+                       history::ChangeName(change), diff);
   }
   if (!session.flags().Bool("diff")) out = Table(rows);
   if (!result.entries.back().change.deleted) return out;
@@ -230,15 +230,15 @@ int RunHistory(const Invocation& invocation) {
   const ops::Context context = session.context();
   const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
-  const auto result = ops::History(context, *backups,
-                                   {.name = session.words[0],
-                                    .ns = NamespaceOnCommandLine(flags),
-                                    .timeline = flags.String("timeline"),
-                                    .limit = flags.Uint("limit"),
-                                    .with_diffs = flags.Bool("diff"),
-                                    .options = ObjectOptionsOf(flags)});
+  const auto result = history::History(context, *backups,
+                                       {.name = session.words[0],
+                                        .ns = NamespaceOnCommandLine(flags),
+                                        .timeline = flags.String("timeline"),
+                                        .limit = flags.Uint("limit"),
+                                        .with_diffs = flags.Bool("diff"),
+                                        .options = ObjectOptionsOf(flags)});
   if (!result.ok()) return Fail(result.status());
-  Print(session, ops::ToJson(*result), [&]() -> std::string {
+  Print(session, history::ToJson(*result), [&]() -> std::string {
     if (result->entries.empty()) return "";
     return result->object.has_value() ? ObjectHistoryText(session, *result, *result->object)
                                       : KeyHistoryText(*result, flags.String("timeline"));

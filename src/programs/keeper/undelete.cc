@@ -1,5 +1,5 @@
 // undelete: puts deleted Kubernetes objects back.
-#include "ops/undelete.h"
+#include "history/undelete.h"
 
 #include <fmt/format.h>
 
@@ -45,7 +45,7 @@ constexpr FlagSpec kUndeleteFlags[] = {
     kEtcdPrefixFlag,
 };
 
-std::string UndeleteText(const ops::UndeleteResult& result, bool each_object) {
+std::string UndeleteText(const history::UndeleteResult& result, bool each_object) {
   std::string out;
   if (result.deletion.has_value()) {
     out = fmt::format("Deletion began {} (revision {}). ", TimeText(result.deletion->time),
@@ -79,24 +79,25 @@ int RunUndelete(const Invocation& invocation) {
   const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
   const auto result =
-      ops::Undelete(context, *backups,
-                    {.query = {.name = session.words.empty() ? "" : session.words[0],
-                               .ns = flags.String("namespace"),
-                               .selector = flags.String("selector")},
-                     .at = flags.String("at"),
-                     .since = flags.String("since"),
-                     .until = flags.String("until"),
-                     .timeline = flags.String("timeline"),
-                     .revert = flags.Bool("revert"),
-                     .options = ObjectOptionsOf(flags),
-                     .kubeconfig = flags.String("kubeconfig"),
-                     .kube_context = flags.String("context"),
-                     .apply = flags.Bool("yes"),
-                     .allow_other_cluster = flags.Bool("allow-other-cluster"),
-                     .wait = flags.Duration("wait"),
-                     .retry_for = flags.Duration("retry-for")});
+      history::Undelete(context, *backups,
+                        {.query = {.name = session.words.empty() ? "" : session.words[0],
+                                   .ns = flags.String("namespace"),
+                                   .selector = flags.String("selector")},
+                         .at = flags.String("at"),
+                         .since = flags.String("since"),
+                         .until = flags.String("until"),
+                         .timeline = flags.String("timeline"),
+                         .revert = flags.Bool("revert"),
+                         .options = ObjectOptionsOf(flags),
+                         .kubeconfig = flags.String("kubeconfig"),
+                         .kube_context = flags.String("context"),
+                         .apply = flags.Bool("yes"),
+                         .allow_other_cluster = flags.Bool("allow-other-cluster"),
+                         .wait = flags.Duration("wait"),
+                         .retry_for = flags.Duration("retry-for")});
   if (!result.ok()) return Fail(result.status());
-  Print(session, ops::ToJson(*result), [&] { return UndeleteText(*result, flags.Bool("list")); });
+  Print(session, history::ToJson(*result),
+        [&] { return UndeleteText(*result, flags.Bool("list")); });
   return Fail(result->outcome);
 }
 

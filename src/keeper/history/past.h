@@ -12,12 +12,12 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
+#include "history/context.h"
+#include "history/objects.h"
 #include "kube/names.h"
-#include "ops/objects.h"
-#include "ops/point.h"
 #include "restore/past.h"
 
-namespace ops {
+namespace history {
 
 struct GetRequest {
   PointRequest point;
@@ -108,4 +108,4 @@ nlohmann::json ToJson(const HistoryResult& result);
 // "created", "changed" or "deleted".
 const char* ChangeName(const restore::Change& change);
 
-}  // namespace ops
+}  // namespace history

@@ -11,15 +11,14 @@
 
 #include "absl/status/statusor.h"
 #include "catalog/plan.h"
+#include "history/context.h"
 #include "kube/decrypter.h"
 #include "kube/names.h"
 #include "kube/selector.h"
 #include "maintenance/scratch.h"
-#include "ops/backups.h"
-#include "ops/context.h"
 #include "restore/past.h"
 
-namespace ops {
+namespace history {
 
 struct ObjectOptions {
   std::string etcd_prefix{kube::kDefaultRoot};  // kube-apiserver's --etcd-prefix
@@ -108,4 +107,4 @@ class ObjectReader {
 // A file that a flag names; also a pipe. Fails with kUsage.
 absl::StatusOr<std::string> ReadNamedFile(const std::string& path, size_t bytes_max);
 
-}  // namespace ops
+}  // namespace history

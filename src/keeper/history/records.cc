@@ -1,4 +1,4 @@
-#include "ops/records.h"
+#include "history/records.h"
 
 #include <memory>
 #include <string>
@@ -9,7 +9,7 @@
 #include "snapshot/inspect.h"
 #include "snapshot/records.h"
 
-namespace ops {
+namespace history {
 
 absl::Status ForEachSnapshotRecord(const Context& context, repository::Fetcher& fetcher,
                                    const catalog::Object& snapshot, changes::OnEvent each) {
@@ -45,4 +45,4 @@ changes::FetchSegment SegmentFetcher(const Context& context, repository::Fetcher
   };
 }
 
-}  // namespace ops
+}  // namespace history

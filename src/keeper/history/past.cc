@@ -1,4 +1,4 @@
-#include "ops/past.h"
+#include "history/past.h"
 
 #include <fmt/format.h>
 
@@ -11,12 +11,12 @@
 #include "base/time_text.h"
 #include "catalog/coverage.h"
 #include "catalog/windows.h"
+#include "history/histories.h"
 #include "kube/diff.h"
-#include "ops/histories.h"
 #include "text/escape.h"
 #include "text/format.h"
 
-namespace ops {
+namespace history {
 namespace {
 
 using KeyEntries = std::map<std::string, restore::Entry>;
@@ -444,4 +444,4 @@ nlohmann::json ToJson(const HistoryResult& result) {
   return json;
 }
 
-}  // namespace ops
+}  // namespace history

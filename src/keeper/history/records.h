@@ -7,10 +7,10 @@
 #include "absl/status/status.h"
 #include "catalog/inventory.h"
 #include "changes/archive.h"
-#include "ops/context.h"
+#include "history/context.h"
 #include "repository/fetch.h"
 
-namespace ops {
+namespace history {
 
 // Calls `each` for every record in the order of revisions; the events have no time. The snapshot is
 // decrypted into a scratch folder, which is removed before this returns.
@@ -20,4 +20,4 @@ absl::Status ForEachSnapshotRecord(const Context& context, repository::Fetcher& 
 // Fails with Cancelled once the context is. Both arguments outlive the result.
 changes::FetchSegment SegmentFetcher(const Context& context, repository::Fetcher& fetcher);
 
-}  // namespace ops
+}  // namespace history

@@ -1,4 +1,4 @@
-#include "ops/histories.h"
+#include "history/histories.h"
 
 #include <algorithm>
 #include <iterator>
@@ -8,10 +8,10 @@
 #include <vector>
 
 #include "base/status.h"
+#include "history/activity.h"
 #include "maintenance/scratch.h"
-#include "ops/activity.h"
 
-namespace ops {
+namespace history {
 namespace {
 
 // A busy key has many changes in each segment, so a few may be enough.
@@ -129,4 +129,4 @@ absl::StatusOr<restore::Histories> LoadNewestHistories(const Context& context,
   return histories;
 }
 
-}  // namespace ops
+}  // namespace history

@@ -8,10 +8,10 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "ops/objects.h"
+#include "history/objects.h"
 #include "undelete/plan.h"
 
-namespace ops {
+namespace history {
 
 // Times are typed as for FindPoint; empty: not given.
 struct UndeleteRequest {
@@ -57,4 +57,4 @@ absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& b
 // Described in docs/keeper/objects.md.
 nlohmann::json ToJson(const UndeleteResult& result);
 
-}  // namespace ops
+}  // namespace history

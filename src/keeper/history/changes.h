@@ -10,10 +10,9 @@
 #include "catalog/windows.h"
 #include "changes/describe.h"
 #include "changes/fold.h"
-#include "ops/backups.h"
-#include "ops/context.h"
+#include "history/context.h"
 
-namespace ops {
+namespace history {
 
 inline constexpr size_t kChangesLimitMax = 10'000;
 
@@ -51,4 +50,4 @@ nlohmann::json ToJson(const ChangesResult& result);
 // "9,120 routine updates not shown (...)"; empty if there are none.
 std::string HiddenText(const changes::Hidden& hidden);
 
-}  // namespace ops
+}  // namespace history

@@ -1,4 +1,4 @@
-#include "ops/deletions.h"
+#include "history/deletions.h"
 
 #include <fmt/format.h>
 
@@ -15,16 +15,16 @@
 #include "changes/archive.h"
 #include "changes/noise.h"
 #include "events/segment.h"
+#include "history/context.h"
+#include "history/histories.h"
+#include "history/records.h"
 #include "kube/diff.h"
 #include "mvcc/key_value.h"
-#include "ops/histories.h"
-#include "ops/point.h"
-#include "ops/records.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "undelete/rules.h"
 
-namespace ops {
+namespace history {
 namespace {
 
 // Of one object, at a time.
@@ -544,4 +544,4 @@ absl::StatusOr<Deletions> FindDeletions(const Context& context, const Backups& b
   return DeletionFinder(context, backups, request, reader, result).Find();
 }
 
-}  // namespace ops
+}  // namespace history

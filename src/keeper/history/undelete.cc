@@ -1,4 +1,4 @@
-#include "ops/undelete.h"
+#include "history/undelete.h"
 
 #include <fmt/format.h>
 
@@ -10,12 +10,12 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
-#include "ops/deletions.h"
+#include "history/deletions.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "undelete/execute.h"
 
-namespace ops {
+namespace history {
 namespace {
 
 constexpr base::Duration kArchiveWaitMax = std::chrono::seconds(10);
@@ -200,4 +200,4 @@ nlohmann::json ToJson(const UndeleteResult& result) {
   return json;
 }
 
-}  // namespace ops
+}  // namespace history

@@ -1,4 +1,4 @@
-#include "ops/changes.h"
+#include "history/changes.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -14,14 +14,14 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "config/units.h"
-#include "ops/objects.h"
-#include "ops/point.h"
-#include "ops/records.h"
+#include "history/context.h"
+#include "history/objects.h"
+#include "history/records.h"
 #include "restore/past.h"
 #include "text/escape.h"
 #include "text/format.h"
 
-namespace ops {
+namespace history {
 namespace {
 
 // A range of changes; each end is either a time or a revision.
@@ -369,4 +369,4 @@ std::string HiddenText(const changes::Hidden& hidden) {
                      fmt::join(kinds, ", "));
 }
 
-}  // namespace ops
+}  // namespace history

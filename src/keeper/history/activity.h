@@ -8,11 +8,10 @@
 
 #include "absl/status/statusor.h"
 #include "changes/index.h"
-#include "ops/backups.h"
-#include "ops/context.h"
+#include "history/context.h"
 #include "restore/past.h"
 
-namespace ops {
+namespace history {
 
 // False if the archive is so small that it is read faster than it is indexed.
 bool IsWorthIndexing(const Backups& backups, const catalog::Timeline& timeline);
@@ -37,4 +36,4 @@ absl::StatusOr<nlohmann::json> ActivityJson(const Context& context, const Backup
 absl::StatusOr<nlohmann::json> SizesJson(const Context& context, const Backups& backups,
                                          base::Duration budget);
 
-}  // namespace ops
+}  // namespace history

@@ -4,11 +4,10 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "ops/backups.h"
-#include "ops/context.h"
+#include "history/context.h"
 #include "restore/past.h"
 
-namespace ops {
+namespace history {
 
 // restore::HistoriesOf, which skips the segments that the index rules out and reads the others
 // in parallel. More changes than `query.values_max` may come with their value.
@@ -21,4 +20,4 @@ absl::StatusOr<restore::Histories> LoadNewestHistories(const Context& context,
                                                        restore::HistoryQuery query,
                                                        const std::string& key);
 
-}  // namespace ops
+}  // namespace history

@@ -1,4 +1,4 @@
-#include "ops/activity.h"
+#include "history/activity.h"
 
 #include <fmt/format.h>
 
@@ -13,9 +13,9 @@
 #include "catalog/windows.h"
 #include "changes/index.h"
 #include "changes/sizes.h"
-#include "ops/records.h"
+#include "history/records.h"
 
-namespace ops {
+namespace history {
 namespace {
 
 constexpr const char* kSizesFolder = "sizes";
@@ -204,4 +204,4 @@ absl::StatusOr<nlohmann::json> SizesJson(const Context& context, const Backups& 
   return nlohmann::json{{"points", std::move(points)}, {"pending", pending}};
 }
 
-}  // namespace ops
+}  // namespace history

@@ -5,11 +5,11 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "ops/objects.h"
-#include "ops/undelete.h"
+#include "history/objects.h"
+#include "history/undelete.h"
 #include "undelete/plan.h"
 
-namespace ops {
+namespace history {
 
 struct Deletions {
   undelete::Versions versions;
@@ -29,4 +29,4 @@ absl::StatusOr<Deletions> FindDeletions(const Context& context, const Backups& b
 // `reader` outlives the result.
 undelete::Reader VersionReader(ObjectReader& reader);
 
-}  // namespace ops
+}  // namespace history

@@ -1,4 +1,4 @@
-#include "ops/objects.h"
+#include "history/objects.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -14,14 +14,14 @@
 #include "base/status.h"
 #include "bundle/descriptor.h"
 #include "catalog/windows.h"
+#include "history/context.h"
+#include "history/histories.h"
 #include "kube/secrets.h"
-#include "ops/histories.h"
-#include "ops/point.h"
 #include "repository/audit.h"
 #include "text/escape.h"
 #include "text/format.h"
 
-namespace ops {
+namespace history {
 namespace {
 
 constexpr size_t kEncryptionConfigBytesMax = size_t{1} << 20;
@@ -265,4 +265,4 @@ absl::StatusOr<ObjectFilter> ObjectReader::Resolve(const ObjectQuery& query,
   return filter;
 }
 
-}  // namespace ops
+}  // namespace history
