@@ -1,2 +1,2 @@
-engram_library(http_api DEPS net agent ops history EXTERNAL engram_proto nlohmann_json::nlohmann_json TEST_DEPS test_support)
+engram_library(http_api DEPS net agent ops EXTERNAL engram_proto nlohmann_json::nlohmann_json TEST_DEPS test_support)
 target_compile_definitions(http_api PRIVATE ENGRAM_VERSION="${PROJECT_VERSION}")

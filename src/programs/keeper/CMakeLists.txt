@@ -2,6 +2,6 @@
 file(GLOB sources CONFIGURE_DEPENDS *.cc)
 add_executable(engram-keeper ${sources})
 target_include_directories(engram-keeper PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
-target_link_libraries(engram-keeper PRIVATE engramutl_cli ops http_api dashboard bundle drill restore config net nlohmann_json::nlohmann_json)
+target_link_libraries(engram-keeper PRIVATE engramutl_cli ops history service dashboard bundle drill restore config net nlohmann_json::nlohmann_json)
 target_compile_definitions(engram-keeper PRIVATE ENGRAM_VERSION="${PROJECT_VERSION}")
 engram_compile(engram-keeper)

@@ -9,7 +9,7 @@
 #include "config/config.h"
 #include "repository/setup.h"
 
-namespace http_api {
+namespace service {
 
 // Nothing if there is no archive, or this host cannot read it. A step ends early once `stopping` is
 // set. The references outlive the job.
@@ -17,4 +17,4 @@ std::optional<agent::Job> IndexJob(repository::Environment env, const config::Co
                                    const config::Cluster& cluster,
                                    const std::atomic<bool>& stopping);
 
-}  // namespace http_api
+}  // namespace service

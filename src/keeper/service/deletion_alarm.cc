@@ -1,10 +1,10 @@
-#include "http_api/deletion_alarm.h"
+#include "service/deletion_alarm.h"
 
 #include <chrono>
 
 #include "base/log.h"
 
-namespace http_api {
+namespace service {
 
 DeletionAlarm::DeletionAlarm(repository::Environment env, const config::Config& config,
                              const config::Cluster& cluster, base::Metrics& metrics)
@@ -47,4 +47,4 @@ agent::Job DeletionAlarm::SaveJob() const {
   return {.step = save, .on_stop = save};
 }
 
-}  // namespace http_api
+}  // namespace service

@@ -12,7 +12,7 @@
 #include "config/config.h"
 #include "repository/setup.h"
 
-namespace http_api {
+namespace service {
 
 class DeletionAlarm {
  public:
@@ -29,4 +29,4 @@ class DeletionAlarm {
   const std::shared_ptr<changes::DeletionWatch> watch_;
 };
 
-}  // namespace http_api
+}  // namespace service

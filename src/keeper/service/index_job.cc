@@ -1,4 +1,4 @@
-#include "http_api/index_job.h"
+#include "service/index_job.h"
 
 #include <algorithm>
 #include <chrono>
@@ -7,7 +7,7 @@
 #include "history/activity.h"
 #include "ops/backups.h"
 
-namespace http_api {
+namespace service {
 
 std::optional<agent::Job> IndexJob(repository::Environment env, const config::Config& config,
                                    const config::Cluster& cluster,
@@ -39,4 +39,4 @@ std::optional<agent::Job> IndexJob(repository::Environment env, const config::Co
   return agent::Job{.step = update, .first_after = every, .low_priority = true};
 }
 
-}  // namespace http_api
+}  // namespace service
