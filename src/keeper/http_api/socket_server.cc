@@ -16,11 +16,11 @@
 #include "net/http.h"
 #include "net/loop.h"
 #include "net/server.h"
-#include "ops/daemon_protocol.h"
 #include "ops/drill.h"
 #include "ops/list.h"
-#include "ops/socket_dir.h"
 #include "ops/status.h"
+#include "protocol/messages.h"
+#include "protocol/socket_dir.h"
 
 namespace http_api {
 namespace {
@@ -32,7 +32,7 @@ constexpr net::Http1Options kSocketLimits = {.request_line_bytes_max = 1 << 10,
                                              .header_timeout = std::chrono::minutes(1)};
 
 Response ErrorResponse(int status, const absl::Status& error) {
-  return {.status = status, .json = ops::EncodeResponse(error)};
+  return {.status = status, .json = protocol::EncodeResponse(error, ops::ExitOf(error))};
 }
 
 // Clients may try again later.
@@ -48,7 +48,7 @@ Response TakeResponse(agent::ClusterAgent& taker, const Take& take) {
   const auto result = take();
   if (absl::IsCancelled(result.status())) return BusyResponse("shutting down");
   if (!result.ok()) return ErrorResponse(500, result.status());
-  return {.status = 202, .json = ops::EncodeResponse(*result)};
+  return {.status = 202, .json = protocol::EncodeResponse(*result)};
 }
 
 template <typename Result>
@@ -97,7 +97,7 @@ void SendResponse(net::HttpExchange& exchange, const Response& response) {
 
 class SocketServer::Impl final : public net::HttpHandler {
  public:
-  Impl(repository::Environment env, const config::Config& config, ops::SocketDir dir,
+  Impl(repository::Environment env, const config::Config& config, protocol::SocketDir dir,
        const std::vector<std::unique_ptr<agent::ClusterAgent>>& agents)
       : env_(env), config_(config), dir_(std::move(dir)) {
     for (const auto& one : agents) clusters_[one->context().cluster.name].agent = one.get();
@@ -110,21 +110,22 @@ class SocketServer::Impl final : public net::HttpHandler {
   }
 
   absl::Status Listen() {
-    RETURN_IF_ERROR(dir_.PrepareToListen(ops::kSocketName));
+    RETURN_IF_ERROR(dir_.PrepareToListen(protocol::kSocketName));
     const net::ListenerOptions options{
-        .address = net::ListenAddress::Unix(dir_.PathOf(ops::kSocketName)),
+        .address = net::ListenAddress::Unix(dir_.PathOf(protocol::kSocketName)),
         .http = this,
         .http2 = false,
         .connections_max = kSocketConnectionsMax,
         .http1 = kSocketLimits};
     RETURN_IF_ERROR(server_.Listen(options).status());
-    return dir_.InheritOwner(ops::kSocketName);
+    return dir_.InheritOwner(protocol::kSocketName);
   }
 
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override {
     const std::string_view path = exchange->path();
-    const std::string_view rest =
-        path.starts_with(ops::kClustersRoute) ? path.substr(ops::kClustersRoute.size()) : "";
+    const std::string_view rest = path.starts_with(protocol::kClustersRoute)
+                                      ? path.substr(protocol::kClustersRoute.size())
+                                      : "";
     const size_t slash = std::min(rest.find('/'), rest.size());
     const std::string_view name = rest.substr(std::min(slash + 1, rest.size()));
     const auto cluster = clusters_.find(std::string(rest.substr(0, slash)));
@@ -190,7 +191,7 @@ class SocketServer::Impl final : public net::HttpHandler {
 
   const repository::Environment env_;
   const config::Config& config_;
-  const ops::SocketDir dir_;  // open until the server has removed the socket
+  const protocol::SocketDir dir_;  // open until the server has removed the socket
   std::atomic<bool> cancelled_ = false;
   net::LoopPool loops_{1, "api"};
   net::Server server_{loops_};
@@ -203,9 +204,9 @@ SocketServer::~SocketServer() = default;
 absl::StatusOr<std::unique_ptr<SocketServer>> SocketServer::Start(
     repository::Environment env, const config::Config& config,
     const std::vector<std::unique_ptr<agent::ClusterAgent>>& agents) {
-  const std::string path = base::JoinPath(config.state_dir, ops::kSocketDirName);
+  const std::string path = base::JoinPath(config.state_dir, protocol::kSocketDirName);
   RETURN_IF_ERROR(base::MakeDirectories(env.files, path, 0700));
-  ASSIGN_OR_RETURN(ops::SocketDir dir, ops::SocketDir::Open(path));
+  ASSIGN_OR_RETURN(protocol::SocketDir dir, protocol::SocketDir::Open(path));
   auto impl = std::make_unique<Impl>(env, config, std::move(dir), agents);
   RETURN_IF_ERROR(impl->Listen());
   return std::unique_ptr<SocketServer>(new SocketServer(std::move(impl)));

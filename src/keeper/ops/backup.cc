@@ -17,8 +17,8 @@
 #include "catalog/coverage.h"
 #include "ops/backups.h"
 #include "ops/bundle.h"
-#include "ops/daemon_client.h"
 #include "ops/point.h"
+#include "protocol/client.h"
 #include "text/escape.h"
 #include "text/format.h"
 
@@ -59,13 +59,20 @@ absl::Status WaitListed(const Context& context, const std::string& name, base::D
   }
 }
 
+protocol::Caller CallerOf(const Context& context) {
+  return {.env = context.env,
+          .state_dir = context.config.state_dir,
+          .cluster = context.cluster.name,
+          .note = [&context](const std::string& text) { context.messages.Note(text); }};
+}
+
 // The result's `outcome` says why a store lacks the snapshot, which then waits in the spool.
 absl::StatusOr<BackupResult> TakeAndStoreSnapshot(const Context& context,
                                                   const BackupRequest& request) {
   ASSIGN_OR_RETURN(const auto own, CreateAgent(context));
   ASSIGN_OR_RETURN(std::optional<agent::BackupResult> by_daemon,
-                   OwnOrRequestSnapshot(
-                       context, [&] { return own->Own(); }, request.timeout));
+                   protocol::OwnOrRequestSnapshot(
+                       CallerOf(context), [&] { return own->Own(); }, request.timeout));
   BackupResult result;
   if (by_daemon.has_value()) {
     result.taken = *std::move(by_daemon);
@@ -85,8 +92,8 @@ absl::StatusOr<BackupResult> TakeAndStoreSnapshot(const Context& context,
 absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context) {
   ASSIGN_OR_RETURN(const auto own, CreateAgent(context));
   ASSIGN_OR_RETURN(std::optional<agent::BundleResult> by_daemon,
-                   OwnOrRequestBundle(
-                       context, [&] { return own->Own(); }, kBundleTimeout));
+                   protocol::OwnOrRequestBundle(
+                       CallerOf(context), [&] { return own->Own(); }, kBundleTimeout));
   TakeBundleResult result;
   if (by_daemon.has_value()) {
     result.taken = *std::move(by_daemon);

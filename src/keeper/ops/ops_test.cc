@@ -10,7 +10,6 @@
 #include "capture/network.h"
 #include "config/load.h"
 #include "ops/copy.h"
-#include "ops/daemon_protocol.h"
 #include "ops/decide.h"
 #include "ops/drill.h"
 #include "ops/first_start.h"
@@ -23,6 +22,7 @@
 #include "ops/source.h"
 #include "ops/status.h"
 #include "ops/verify.h"
+#include "protocol/messages.h"
 #include "stores/testing/memory_store.h"
 
 namespace ops {
@@ -214,15 +214,17 @@ TEST_F(OpsTest, DaemonResponsesSurviveTheSocket) {
   agent::BackupResult sent{.object = snapshot_, .yielded = true};
   sent.member.member_id = ~uint64_t{0};
   ASSERT_OK_AND_ASSIGN(const agent::BackupResult received,
-                       DecodeSnapshotResponse(EncodeResponse(sent)));
+                       protocol::DecodeSnapshotResponse(protocol::EncodeResponse(sent)));
   EXPECT_EQ(received.object.name, snapshot_.name);
   EXPECT_EQ(received.member.member_id, sent.member.member_id);
   EXPECT_TRUE(received.yielded);
 
   const absl::Status error = absl::UnavailableError("no member responds");
-  EXPECT_EQ(DecodeBundleResponse(EncodeResponse(error)).status(), error);
+  EXPECT_EQ(
+      protocol::DecodeBundleResponse(protocol::EncodeResponse(error, ops::ExitOf(error))).status(),
+      error);
   for (const char* body : {"", "[]", "{}", R"({"code":0,"name":5})", R"({"code":99})"}) {
-    EXPECT_FALSE(DecodeSnapshotResponse(body).ok()) << body;
+    EXPECT_FALSE(protocol::DecodeSnapshotResponse(body).ok()) << body;
   }
 }
 

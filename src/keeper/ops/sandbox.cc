@@ -11,7 +11,7 @@
 #include "drill/server.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
-#include "ops/socket_dir.h"
+#include "protocol/socket_dir.h"
 #include "restore/restore.h"
 
 namespace ops {
@@ -41,7 +41,7 @@ struct Sandbox::State {
   SandboxResult result;
   std::unique_ptr<maintenance::ScratchFolder> folder;
   restore::Report restored;
-  std::optional<SocketDir> sockets;
+  std::optional<protocol::SocketDir> sockets;
   std::unique_ptr<drill::RestoredServer> server;
   std::unique_ptr<drill::ReadOnlyProxy> proxy;
 };
@@ -90,7 +90,7 @@ absl::StatusOr<SandboxResult> Sandbox::Serve() {
   if (!s.result.writable) {
     // The server itself accepts writes, so it gets no TCP port: only sockets in the scratch
     // directory, which no other user can enter.
-    ASSIGN_OR_RETURN(SocketDir dir, SocketDir::Open(s.folder->path()));
+    ASSIGN_OR_RETURN(protocol::SocketDir dir, protocol::SocketDir::Open(s.folder->path()));
     addresses = {.endpoint = "unix://" + dir.PathOf(kInnerClientSocket),
                  .listen = fmt::format("unix://{}", kInnerClientSocket),
                  .advertise = s.result.endpoint,

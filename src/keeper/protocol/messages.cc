@@ -1,4 +1,4 @@
-#include "ops/daemon_protocol.h"
+#include "protocol/messages.h"
 
 #include <algorithm>
 #include <cstdint>
@@ -9,9 +9,8 @@
 #include "base/status.h"
 #include "ledger/log.h"
 #include "ledger/record.h"
-#include "ops/error.h"
 
-namespace ops {
+namespace protocol {
 namespace {
 
 std::string ResponseText(const nlohmann::json& response) {
@@ -115,9 +114,9 @@ std::string EncodeResponse(const agent::BundleResult& result) {
   return ResponseText(out);
 }
 
-std::string EncodeResponse(const absl::Status& error) {
+std::string EncodeResponse(const absl::Status& error, int exit_status) {
   return ResponseText({{"code", static_cast<int>(error.code())},
-                       {"exit_status", static_cast<int>(ExitOf(error))},
+                       {"exit_status", exit_status},
                        {"message", std::string(base::Message(error))}});
 }
 
@@ -158,4 +157,4 @@ absl::StatusOr<agent::BundleResult> DecodeBundleResponse(std::string_view body) 
   return result;
 }
 
-}  // namespace ops
+}  // namespace protocol

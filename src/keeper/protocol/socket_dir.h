@@ -10,7 +10,7 @@
 #include "absl/status/statusor.h"
 #include "net/sockets.h"
 
-namespace ops {
+namespace protocol {
 
 class SocketDir {
  public:
@@ -32,4 +32,4 @@ class SocketDir {
   net::Fd fd_;
 };
 
-}  // namespace ops
+}  // namespace protocol

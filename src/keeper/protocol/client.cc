@@ -1,4 +1,4 @@
-#include "ops/daemon_client.h"
+#include "protocol/client.h"
 
 #include <fmt/format.h>
 
@@ -11,11 +11,11 @@
 
 #include "base/status.h"
 #include "net/http_client.h"
-#include "ops/daemon_protocol.h"
-#include "ops/socket_dir.h"
+#include "protocol/messages.h"
+#include "protocol/socket_dir.h"
 #include "repository/guard_names.h"
 
-namespace ops {
+namespace protocol {
 namespace {
 
 constexpr base::Duration kOwnerPollEvery = std::chrono::milliseconds(50);
@@ -30,11 +30,11 @@ struct RequestKind {
 // `requests` for a file ID that says what is wanted, and writes the response to ID.answer.
 class RequestFile {
  public:
-  explicit RequestFile(const Context& context)
-      : files_(context.env.files),
-        dir_(fmt::format("{}/clusters/{}/{}", context.config.state_dir, context.cluster.name,
+  explicit RequestFile(const Caller& caller)
+      : files_(caller.env.files),
+        dir_(fmt::format("{}/clusters/{}/{}", caller.state_dir, caller.cluster,
                          repository::kRequestsName)),
-        request_(fmt::format("{}/{:016x}", dir_, context.env.random.Next())),
+        request_(fmt::format("{}/{:016x}", dir_, caller.env.random.Next())),
         answer_(request_ + ".answer") {}
   RequestFile(const RequestFile&) = delete;
   RequestFile& operator=(const RequestFile&) = delete;
@@ -83,17 +83,16 @@ absl::StatusOr<std::string> PostToDaemon(net::HttpClient& connection, const std:
 }
 
 // The body of the daemon's response; nothing if this process became the owner.
-absl::StatusOr<std::optional<std::string>> OwnOrRequest(const Context& context, TryToOwn try_to_own,
+absl::StatusOr<std::optional<std::string>> OwnOrRequest(const Caller& caller, TryToOwn try_to_own,
                                                         const RequestKind& kind,
                                                         base::Duration timeout) {
-  const base::Clock& clock = context.env.clock;
+  const base::Clock& clock = caller.env.clock;
   const base::Duration end = clock.Monotonic() + timeout;
-  const std::string target =
-      fmt::format("{}{}/{}", kClustersRoute, context.cluster.name, kind.route);
+  const std::string target = fmt::format("{}{}/{}", kClustersRoute, caller.cluster, kind.route);
   const net::Interrupt never;
   const base::Duration explain_at = clock.Monotonic() + kExplainWaitAfter;
   bool explained = false;
-  RequestFile file(context);
+  RequestFile file(caller);
   while (true) {
     if (file.IsAnswered()) {
       ASSIGN_OR_RETURN(std::string answer, file.ReadAnswer());
@@ -102,22 +101,20 @@ absl::StatusOr<std::optional<std::string>> OwnOrRequest(const Context& context, 
     ASSIGN_OR_RETURN(const bool own, try_to_own());
     if (own) return std::optional<std::string>();
 
-    const auto connection = ConnectToDaemon(context.config.state_dir, never);
+    const auto connection = ConnectToDaemon(caller.state_dir, never);
     if (!connection.ok()) RETURN_IF_ERROR(file.Write(kind.file_content));
     absl::StatusOr<std::string> body =
         connection.ok() ? PostToDaemon(**connection, target, end - clock.Monotonic())
                         : absl::StatusOr<std::string>(connection.status());
     if (body.ok()) return std::optional(*std::move(body));
     if (clock.Monotonic() >= end) {
-      return Failure(
-          kUnreachable,
-          fmt::format(
-              "another process is using {} and did not respond in time ({}): see the daemon's log",
-              context.config.state_dir, base::Message(body.status())));
+      return absl::UnavailableError(fmt::format(
+          "another process is using {} and did not respond in time ({}): see the daemon's log",
+          caller.state_dir, base::Message(body.status())));
     }
     if (!explained && clock.Monotonic() >= explain_at) {
-      context.messages.Note(fmt::format("waiting for another process that is using {} ({})",
-                                        context.config.state_dir, base::Message(body.status())));
+      caller.note(fmt::format("waiting for another process that is using {} ({})", caller.state_dir,
+                              base::Message(body.status())));
       explained = true;
     }
     std::this_thread::sleep_for(kOwnerPollEvery);
@@ -126,12 +123,12 @@ absl::StatusOr<std::optional<std::string>> OwnOrRequest(const Context& context, 
 
 }  // namespace
 
-absl::StatusOr<std::optional<agent::BackupResult>> OwnOrRequestSnapshot(const Context& context,
+absl::StatusOr<std::optional<agent::BackupResult>> OwnOrRequestSnapshot(const Caller& caller,
                                                                         TryToOwn try_to_own,
                                                                         base::Duration timeout) {
   ASSIGN_OR_RETURN(
       const std::optional<std::string> body,
-      OwnOrRequest(context, try_to_own, {.route = "snapshot", .file_content = "full"}, timeout));
+      OwnOrRequest(caller, try_to_own, {.route = "snapshot", .file_content = "full"}, timeout));
   std::optional<agent::BackupResult> result;
   if (body.has_value()) {
     ASSIGN_OR_RETURN(result, DecodeSnapshotResponse(*body));
@@ -139,12 +136,12 @@ absl::StatusOr<std::optional<agent::BackupResult>> OwnOrRequestSnapshot(const Co
   return result;
 }
 
-absl::StatusOr<std::optional<agent::BundleResult>> OwnOrRequestBundle(const Context& context,
+absl::StatusOr<std::optional<agent::BundleResult>> OwnOrRequestBundle(const Caller& caller,
                                                                       TryToOwn try_to_own,
                                                                       base::Duration timeout) {
   ASSIGN_OR_RETURN(
       const std::optional<std::string> body,
-      OwnOrRequest(context, try_to_own, {.route = "bundle", .file_content = "bundle"}, timeout));
+      OwnOrRequest(caller, try_to_own, {.route = "bundle", .file_content = "bundle"}, timeout));
   std::optional<agent::BundleResult> result;
   if (body.has_value()) {
     ASSIGN_OR_RETURN(result, DecodeBundleResponse(*body));
@@ -152,4 +149,4 @@ absl::StatusOr<std::optional<agent::BundleResult>> OwnOrRequestBundle(const Cont
   return result;
 }
 
-}  // namespace ops
+}  // namespace protocol

@@ -9,7 +9,7 @@
 #include "absl/status/statusor.h"
 #include "agent/results.h"
 
-namespace ops {
+namespace protocol {
 
 // The socket is STATE_DIR/api/keeper.sock.
 inline constexpr char kSocketDirName[] = "api";
@@ -20,10 +20,10 @@ inline constexpr size_t kDaemonResponseBytesMax = size_t{64} << 20;
 // JSON. Daemons that predate the socket write the same into their answer files.
 std::string EncodeResponse(const agent::BackupResult& result);
 std::string EncodeResponse(const agent::BundleResult& result);
-std::string EncodeResponse(const absl::Status& error);
+std::string EncodeResponse(const absl::Status& error, int exit_status);
 
 // An error is the daemon's, or DataLoss if `body` is no response.
 absl::StatusOr<agent::BackupResult> DecodeSnapshotResponse(std::string_view body);
 absl::StatusOr<agent::BundleResult> DecodeBundleResponse(std::string_view body);
 
-}  // namespace ops
+}  // namespace protocol

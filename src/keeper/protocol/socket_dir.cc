@@ -1,4 +1,4 @@
-#include "ops/socket_dir.h"
+#include "protocol/socket_dir.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -11,7 +11,7 @@
 #include "base/files.h"
 #include "base/status.h"
 
-namespace ops {
+namespace protocol {
 namespace {
 
 absl::Status SocketDirError(std::string_view call, const std::string& path) {
@@ -52,4 +52,4 @@ absl::Status SocketDir::InheritOwner(const std::string& name) const {
   return absl::OkStatus();
 }
 
-}  // namespace ops
+}  // namespace protocol

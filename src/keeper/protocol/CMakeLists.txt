@@ -1,0 +1,1 @@
+engram_library(protocol DEPS net agent EXTERNAL engram_proto nlohmann_json::nlohmann_json)
