@@ -1,4 +1,5 @@
-// Arbitrary bytes as a time or revision that somebody typed, and as a key that is printed.
+// Arbitrary bytes as a time or revision that somebody typed, as a key that is printed, as an
+// encrypted value and as a Host header.
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -7,7 +8,9 @@
 
 #include "base/check.h"
 #include "base/utf8.h"
+#include "text/encryption_prefix.h"
 #include "text/escape.h"
+#include "text/hosts.h"
 #include "text/times.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
@@ -19,6 +22,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (time.ok()) CHECK(!text::TimeWithZone(*time, zone).empty());
   const auto revision = text::ParseRevision(input);
   if (revision.ok()) CHECK(revision->value_or(0) >= 0);
+  const std::string value = "k8s:enc:" + std::string(input);
+  const std::string_view prefix = text::EncryptionPrefixOf(value);
+  CHECK(prefix.empty() || (prefix.ends_with(':') && value.starts_with(prefix)));
+  CHECK(!text::IsOwnHost(std::string(input.substr(0, input.find('\0'))) + ".example"));
 
   for (const std::string& printed : {text::Escape(input), text::ShellQuote(input)}) {
     CHECK(base::IsUtf8(printed));

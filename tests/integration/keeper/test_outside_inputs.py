@@ -3,6 +3,7 @@ import http.client
 import json
 import os
 import signal
+import ssl
 import subprocess
 import urllib.parse
 import urllib.request
@@ -57,6 +58,30 @@ def test_a_named_profile_gives_keys_endpoint_and_region(keeper, s3, tmp_path, en
     listed = keeper.plain("list", "--store=s3://backups", "--store-option=profile=lab", "--trust-any-signer", "-o", "json")
     assert listed.code == OK and name in listed.out, listed
     assert {(q.access_key, q.headers["authorization"].split("/")[2]) for q in s3.requests} == {("LAB", "lab-1")}
+
+
+def test_a_ca_bundle_may_hold_only_the_intermediate(keeper, s3, tmp_path):
+    def issue(name, issuer, *extensions):
+        signer = ["-CA", f"{issuer}.pem", "-CAkey", f"{issuer}.key"] if issuer else []
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", f"/CN={name}",
+                        "-keyout", f"{name}.key", "-out", f"{name}.pem", *signer, *extensions], cwd=tmp_path, check=True, capture_output=True)
+
+    issue("root", None)
+    issue("other", None)
+    issue("intermediate", "root")
+    issue("server", "intermediate", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server.pem", tmp_path / "server.key")
+    accept = s3.server.get_request
+    s3.server.get_request = lambda: (context.wrap_socket(accept()[0], server_side=True), ("127.0.0.1", 0))
+
+    use_s3(keeper, s3, tmp_path, endpoint=f"https://127.0.0.1:{s3.port}")
+    keeper.env["https_proxy"] = "http://127.0.0.1:1"  # not for loopback
+    assert "give the server's CA as the store's ca_file" in keeper.run("check").out
+    keeper.env["AWS_CA_BUNDLE"] = str(tmp_path / "other.pem")
+    assert "other.pem is not the server's CA" in keeper.run("check").out
+    keeper.env["AWS_CA_BUNDLE"] = str(tmp_path / "intermediate.pem")
+    keeper.ok("backup")
 
 
 def test_an_object_in_glacier_is_called_archived(member, keeper, s3, tmp_path):
