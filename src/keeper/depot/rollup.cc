@@ -15,6 +15,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "ledger/names.h"
+#include "ledger/removal.h"
 #include "ledger/sidecars.h"
 #include "stores/object_source.h"
 #include "vault/stream.h"
@@ -151,10 +152,15 @@ class Worker {
     for (const std::string& name : std::set(pending_)) {
       if (!name.starts_with(folder_)) continue;
       if (!by_name_.contains(name) && !options_.policy.taken.contains(name)) {
+        std::vector<std::string> names =
+            ledger::SidecarsOf({.kind = catalog::Kind::kRollUp, .name = name});
+        names.push_back(name);
         for (const RollUpStore& store : stores_) {
-          const catalog::Object container{.kind = catalog::Kind::kRollUp, .name = name};
-          RETURN_IF_ERROR(In(store, ledger::DeleteSidecars(*store.pruning, container, Soon())));
-          RETURN_IF_ERROR(In(store, store.pruning->Delete(name, Soon())));
+          for (const std::string& one : names) {
+            RETURN_IF_ERROR(
+                In(store, ledger::Remove(*store.pruning, one,
+                                         ledger::evidence::NeverRecorded{known_}, Soon())));
+          }
         }
       }
       pending_.erase(name);
@@ -213,7 +219,11 @@ class Worker {
         continue;
       }
       RETURN_IF_ERROR(read);
-      for (const std::string& part : names) RETURN_IF_ERROR(store.pruning->Delete(part, Soon()));
+      for (const std::string& part : names) {
+        const catalog::Object& moved = *by_name_.at(ledger::ObjectOfSidecar(part).value_or(part));
+        RETURN_IF_ERROR(ledger::Remove(*store.pruning, part,
+                                       ledger::evidence::Moved{moved, container.name}, Soon()));
+      }
     }
     return absl::OkStatus();
   }
@@ -276,8 +286,11 @@ class Worker {
         return false;
       }
       for (const RollUpStore* store : lacking) {
-        RETURN_IF_ERROR(In(*store, store->pruning->Delete(container.name, Soon())));
-        RETURN_IF_ERROR(In(*store, Put(*store, container.name, made)));
+        const stores::FileContent content(*made.file, made.bytes, made.sha256);
+        RETURN_IF_ERROR(
+            In(*store, ledger::Remove(*store->pruning, container.name,
+                                      ledger::evidence::Rewritten{content, store->store.get()},
+                                      Soon(made.bytes))));
         RETURN_IF_ERROR(In(*store, ReadBack(*store, container)));
         RETURN_IF_ERROR(In(*store, sidecars_.EnsureNested(container, {store->name, store->store})));
         if (container.damaged.contains(store->name)) {

@@ -4,6 +4,7 @@
 
 #include "base/sha256.h"
 #include "base/status.h"
+#include "ledger/removal.h"
 #include "ledger/sidecars.h"
 #include "vault/stream.h"
 
@@ -21,11 +22,14 @@ absl::Status CheckSpooled(const stores::Content& content, const std::string& pat
 }
 
 // AlreadyExists if the copy has to stay.
-absl::Status DeleteDamagedCopy(stores::Store& store, const catalog::Object& object,
-                               const vault::VerifyingKey& signer,
-                               const stores::Deadline& deadline) {
+absl::Status ReplaceDamagedCopy(stores::Store& store, const catalog::Object& object,
+                                const stores::Content& content, const vault::VerifyingKey& signer,
+                                const stores::Deadline& deadline) {
   absl::Status status = ledger::ReadManifest(store, object, {signer}, deadline).status();
-  if (status.ok() || absl::IsNotFound(status)) status = store.Delete(object.name, deadline);
+  if (status.ok() || absl::IsNotFound(status)) {
+    status = ledger::Remove(store, object.name, ledger::evidence::Rewritten{content}, deadline);
+    if (absl::IsDataLoss(status)) return status;  // of this upload, which is repeated
+  }
   if (!absl::IsDataLoss(status) && !absl::IsPermissionDenied(status)) return status;
   return base::MakeStatus(absl::StatusCode::kAlreadyExists,
                           "{} exists with other content and cannot be replaced: {}", object.name,
@@ -54,10 +58,8 @@ UploadResult Upload(base::Files& files, const std::string& path, const catalog::
     if (!spooled.ok()) return {spooled};
   }
   if (absl::IsAlreadyExists(put)) {
-    const absl::Status deleted = DeleteDamagedCopy(store, object, signer, deadline(0));
-    if (absl::IsAlreadyExists(deleted)) return {deleted, Obstacle::kNameTaken};
-    if (!deleted.ok()) return {deleted};
-    put = store.Put(object.name, content, deadline(object.stored_bytes));
+    put = ReplaceDamagedCopy(store, object, content, signer, deadline(object.stored_bytes));
+    if (absl::IsAlreadyExists(put)) return {put, Obstacle::kNameTaken};
   }
   return {put.ok() ? ConfirmSize(store, object, deadline(0)) : put};
 }

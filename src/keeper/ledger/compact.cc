@@ -13,6 +13,7 @@
 #include "ledger/locate.h"
 #include "ledger/manifest.h"
 #include "ledger/names.h"
+#include "ledger/removal.h"
 #include "ledger/repair.h"
 #include "ledger/sidecars.h"
 
@@ -197,7 +198,8 @@ absl::StatusOr<uint64_t> CollectIn(const Compaction& compaction, size_t number,
     if (intact) old.push_back(ChunkName(*place, range));
   }
   for (const std::string& name : old) {
-    RETURN_IF_ERROR(compaction.pruning[number].store->Delete(name, compaction.deadline()));
+    RETURN_IF_ERROR(Remove(*compaction.pruning[number].store, name, evidence::Checkpointed{known},
+                           compaction.deadline()));
   }
   return old.size();
 }

@@ -15,6 +15,7 @@
 #include "ledger/log.h"
 #include "ledger/merge.h"
 #include "ledger/names.h"
+#include "ledger/removal.h"
 #include "ledger/sidecars.h"
 #include "ledger/signed.h"
 #include "ledger/store_id.h"
@@ -242,7 +243,9 @@ struct LogWriter::State {
         }
         checked = covered.in.first;
       }
-      RETURN_IF_ERROR(pruning.Delete(ChunkName(place, covered.chunk), deadline));
+      const std::vector<SeqRange> read_back = {covered.in};
+      RETURN_IF_ERROR(Remove(pruning, ChunkName(place, covered.chunk),
+                             evidence::InOtherChunks{read_back}, deadline));
     }
     return absl::OkStatus();
   }

@@ -7,6 +7,7 @@
 #include "base/status.h"
 #include "ledger/checkpoint.h"
 #include "ledger/names.h"
+#include "ledger/removal.h"
 #include "ledger/sidecars.h"
 
 namespace ledger {
@@ -29,7 +30,8 @@ class CopyRepair {
     if (own_ != nullptr) RETURN_IF_ERROR(FillFromOwnLog());
     for (const SeqRange& range : copy_.damaged) {
       if (!Uncovered(AboveFloor(range), copy_.intact).empty()) continue;
-      RETURN_IF_ERROR(target_.store->Delete(ChunkName(log_.place, range), Soon()));
+      RETURN_IF_ERROR(Remove(*target_.store, ChunkName(log_.place, range),
+                             evidence::InOtherChunks{copy_.intact, log_.floor}, Soon()));
     }
     RETURN_IF_ERROR(RestoreDecisions());
     for (const ReadableStore& source : stores_) RETURN_IF_ERROR(CopyHeadFrom(source));
@@ -111,8 +113,9 @@ class CopyRepair {
     if (replaces && bytes.size() <= stores::kReplaceBytesMax) {
       RETURN_IF_ERROR(store.Replace(name, bytes, Soon()));
     } else {
-      if (replaces) RETURN_IF_ERROR(store.Delete(name, Soon()));
-      RETURN_IF_ERROR(store.Put(name, stores::BytesContent(bytes), Soon()));
+      const stores::BytesContent content(bytes);
+      RETURN_IF_ERROR(replaces ? Remove(store, name, evidence::Rewritten{content}, Soon())
+                               : store.Put(name, content, Soon()));
     }
     RETURN_IF_ERROR(stores::VerifyObject(store, name, bytes.size(), base::Sha256(bytes), Soon()));
     copy_.intact.push_back(range);

@@ -8,6 +8,7 @@
 #include "base/status.h"
 #include "ledger/locate.h"
 #include "ledger/names.h"
+#include "ledger/removal.h"
 
 namespace ledger {
 namespace {
@@ -73,8 +74,7 @@ absl::Status PutOver(stores::Store& store, const std::string& name, std::string_
   if (absl::IsAlreadyExists(put) && bytes.size() <= stores::kReplaceBytesMax) {
     put = store.Replace(name, bytes, deadline);
   } else if (absl::IsAlreadyExists(put)) {
-    RETURN_IF_ERROR(store.Delete(name, deadline));
-    put = store.Put(name, content, deadline);
+    put = Remove(store, name, evidence::Rewritten{content}, deadline);
   }
   RETURN_IF_ERROR(put);
 
@@ -90,14 +90,6 @@ absl::Status PutSidecars(stores::Store& store, std::string_view object, const Si
     RETURN_IF_ERROR(PutOver(store, IndexName(object), sidecars.index, deadline));
   }
   return PutOver(store, ManifestName(object), sidecars.manifest, deadline);
-}
-
-absl::Status DeleteSidecars(stores::Store& store, const catalog::Object& object,
-                            const stores::Deadline& deadline) {
-  if (object.IsBlock()) return absl::OkStatus();
-  RETURN_IF_ERROR(store.Delete(ManifestName(object.name), deadline));
-  if (object.kind != catalog::Kind::kRollUp) return absl::OkStatus();
-  return store.Delete(IndexName(object.name), deadline);
 }
 
 absl::StatusOr<Manifest> ReadManifest(stores::Store& store, const catalog::Object& object,

@@ -36,9 +36,6 @@ absl::Status PutOver(stores::Store& store, const std::string& name, std::string_
 // was read back there.
 absl::Status PutSidecars(stores::Store& store, std::string_view object, const Sidecars& sidecars,
                          const stores::Deadline& deadline);
-// Before the object itself, so that a deleted object is not taken for a missing one.
-absl::Status DeleteSidecars(stores::Store& store, const catalog::Object& object,
-                            const stores::Deadline& deadline);
 
 // The manifest of `object` in a store. NotFound; DataLoss when it is damaged, not trusted or of
 // other bytes; other errors are the store's. The same holds for the index.

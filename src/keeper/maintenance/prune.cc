@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <optional>
 #include <set>
 #include <tuple>
 
@@ -13,6 +14,7 @@
 #include "catalog/replacements.h"
 #include "catalog/rollup.h"
 #include "ledger/names.h"
+#include "ledger/removal.h"
 #include "repository/heal.h"
 
 namespace maintenance {
@@ -21,6 +23,8 @@ namespace {
 constexpr base::Duration kPruneTimeout = std::chrono::minutes(1);
 // An upload needs so much beside its object, for the manifest and the log.
 constexpr uint64_t kLogRoomBytes = uint64_t{1} << 20;
+
+using Objects = std::vector<const catalog::Object*>;
 
 // A store that may be deleted from.
 struct Emptied {
@@ -51,16 +55,19 @@ std::map<std::string, const catalog::Object*> Gone(const catalog::Inventory& inv
   return gone;
 }
 
-// Manifests go first, so that a deleted object is not taken for a missing one.
-std::vector<std::string> NamesOf(const catalog::Deletion& deletion) {
-  std::set<std::string> sidecars;
-  for (const std::string& name : deletion.names) sidecars.insert(ledger::ManifestName(name));
+// With the object that each belongs to. Sidecars go first.
+using Names = std::vector<std::pair<std::string, const catalog::Object*>>;
+Names NamesOf(const catalog::Deletion& deletion) {
+  const std::set<std::string> stored(deletion.names.begin(), deletion.names.end());
+  Names names, data;
   for (const catalog::Object* object : deletion.objects) {
-    if (object->kind != catalog::Kind::kRollUp) continue;
-    sidecars.insert({ledger::ManifestName(object->name), ledger::IndexName(object->name)});
+    const bool lies_apart = stored.contains(object->name);
+    if (lies_apart) data.emplace_back(object->name, object);
+    if (!lies_apart && object->kind != catalog::Kind::kRollUp) continue;
+    for (std::string& name : ledger::SidecarsOf(*object))
+      names.emplace_back(std::move(name), object);
   }
-  std::vector<std::string> names(sidecars.rbegin(), sidecars.rend());
-  names.insert(names.end(), deletion.names.begin(), deletion.names.end());
+  names.insert(names.end(), data.begin(), data.end());
   return names;
 }
 
@@ -75,26 +82,26 @@ class ReplacementReader {
         replacements_(inventory, plan),
         containers_(inventory) {}
 
-  // OK when `object` may go from the store; what replaces it is its new name unless it `goes`.
-  absl::Status Allows(const catalog::Object& object, bool goes, const std::string& name) {
-    const auto store =
-        std::find_if(stores_.begin(), stores_.end(),
-                     [&](const repository::OpenedStore& one) { return one.name == name; });
-    if (store == stores_.end() || object.kind == catalog::Kind::kDrill) return absl::OkStatus();
-    std::vector<const catalog::Object*> needed =
-        goes ? replacements_.Of(object) : std::vector{&object};
-    if (const catalog::Object* newest = goes ? StandIn(*store, object, needed) : nullptr)
-      needed = {newest};
+  // What replaces `object` in the store, once it was read back there: its new name unless it
+  // `goes`.
+  absl::StatusOr<Objects> Replacing(const catalog::Object& object, bool goes,
+                                    const std::string& name) {
+    if (object.kind == catalog::Kind::kDrill && goes) return Objects();
+    Objects needed = goes ? replacements_.Of(object) : Objects{&object};
     if (needed.empty()) {
       return base::MakeStatus(absl::StatusCode::kDataLoss, "nothing intact replaces {}",
                               object.name);
     }
+    const auto store = std::ranges::find(stores_, name, &repository::OpenedStore::name);
+    if (store == stores_.end()) return needed;  // of another keeper, and not deleted from
+    if (const catalog::Object* newest = goes ? StandIn(*store, object, needed) : nullptr)
+      needed = {newest};
     for (const catalog::Object* one : needed) {
       RETURN_IF_ERROR(base::Annotate(
           ReadBack({store->name, store->store}, *one),
           fmt::format("{} in store {}, which replaces {}", one->name, name, object.name)));
     }
-    return absl::OkStatus();
+    return needed;
   }
 
   // The stores that have an object although the logs call it damaged there or do not state it, as
@@ -259,7 +266,9 @@ class Pruner {
       if (stores_.empty()) break;
       const auto needed = [&](const catalog::Object* one) { return pinned.contains(one->name); };
       if (std::ranges::any_of(deletion.objects, needed)) continue;
-      for (const std::string& name : NamesOf(deletion)) DeleteEverywhere(name);
+      for (const auto& [name, object] : NamesOf(deletion)) {
+        DeleteEverywhere(name, ledger::evidence::Expired{*object, read_back_[deletion.name]});
+      }
       ++result_.objects;
       result_.bytes += deletion.stored_bytes;
       if (full) done.push_back(deletion);
@@ -310,13 +319,16 @@ class Pruner {
     return std::move(now.revived);
   }
 
-  bool Allowed(const catalog::Object& object, bool goes, const std::string& store) {
-    const absl::Status allowed = reader_.Allows(object, goes, store);
-    if (!allowed.ok() && result_.withheld.empty()) {
+  // Nothing where the object has to stay.
+  std::optional<Objects> Allowed(const catalog::Object& object, bool goes,
+                                 const std::string& store) {
+    absl::StatusOr<Objects> replacing = reader_.Replacing(object, goes, store);
+    if (replacing.ok()) return *std::move(replacing);
+    if (result_.withheld.empty()) {
       result_.withheld = fmt::format("not everything was deleted: {}; run `copy`, or a new backup",
-                                     base::Message(allowed));
+                                     base::Message(replacing.status()));
     }
-    return allowed.ok();
+    return std::nullopt;
   }
 
   // The deletions for which there is evidence.
@@ -328,7 +340,9 @@ class Pruner {
         stores.insert(object->stores.begin(), object->stores.end());
       }
       const auto allowed = [&](const std::string& store) {
-        return Allowed(*deletion.objects.front(), true, store);
+        const std::optional<Objects> read = Allowed(*deletion.objects.front(), true, store);
+        if (read.has_value()) read_back_[deletion.name] = *read;
+        return read.has_value();
       };
       if (std::all_of(stores.begin(), stores.end(), allowed)) plan.deletions.push_back(deletion);
     }
@@ -347,10 +361,10 @@ class Pruner {
     std::erase_if(stores_, [&](const Emptied& s) { return s.name == store; });
   }
 
-  void DeleteEverywhere(const std::string& name) {
+  void DeleteEverywhere(const std::string& name, const ledger::Evidence& evidence) {
     const std::vector<Emptied> stores = stores_;
     for (const Emptied& store : stores) {
-      const absl::Status deleted = store.store->Delete(name, Soon());
+      const absl::Status deleted = ledger::Remove(*store.store, name, evidence, Soon());
       if (!deleted.ok()) Refused(store.name, deleted);
     }
   }
@@ -377,9 +391,14 @@ class Pruner {
 
   void Sweep(const Leftovers& left, const std::set<std::string>& pinned) {
     for (const auto& [name, object] : left.names) {
-      if (pinned.contains(object->name) || !Allowed(*object, object->pruned, left.in.name))
-        continue;
-      const absl::Status deleted = left.in.store->Delete(name, Soon());
+      if (pinned.contains(object->name)) continue;
+      const std::optional<Objects> read = Allowed(*object, object->pruned, left.in.name);
+      if (!read.has_value()) continue;
+      const absl::Status deleted = ledger::Remove(
+          *left.in.store, name,
+          object->pruned ? ledger::Evidence(ledger::evidence::Expired{*object, *read})
+                         : ledger::evidence::Moved{*object, object->name},
+          Soon());
       if (!deleted.ok()) return Refused(left.in.name, deleted);
       result_.leftovers += ObjectOf(name) == name;
     }
@@ -391,6 +410,7 @@ class Pruner {
   const Noting& note_;
   ReplacementReader& reader_;
   std::vector<Emptied> stores_;
+  std::map<std::string, Objects> read_back_;  // by deletion
   PruneResult result_;
 };
 

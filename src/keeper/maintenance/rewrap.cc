@@ -15,6 +15,7 @@
 #include "base/status.h"
 #include "catalog/rollup.h"
 #include "ledger/log.h"
+#include "ledger/removal.h"
 #include "ledger/sidecars.h"
 #include "repository/heal.h"
 #include "stores/object_source.h"
@@ -434,10 +435,10 @@ class Rewrapper {
     for (const Made& made : batch_) {
       result_.rewrapped += made.objects.size();
       result_.bytes += made.bytes;
-      for (const catalog::Object* object : made.objects) DeleteOld(*object);
+      for (const catalog::Object* object : made.objects) DeleteOld(*object, made.name);
       RETURN_IF_ERROR(Clear(made.path));
     }
-    for (const catalog::Object* container : emptied) DeleteOld(*container);
+    for (const catalog::Object* container : emptied) DeleteOld(*container, batch_.back().name);
     batch_.clear();
     batch_bytes_ = 0;
     return absl::OkStatus();
@@ -494,18 +495,23 @@ class Rewrapper {
   }
 
   // But for what a store has in a roll-up alone.
-  void DeleteOld(const catalog::Object& object) {
+  void DeleteOld(const catalog::Object& object, const std::string& read_back) {
     for (const std::string& store : object.stores) {
       const bool held = object.held.contains(store);
       if (held && object.kind != catalog::Kind::kRollUp) continue;
-      const auto at = std::find_if(world_.emptied.begin(), world_.emptied.end(),
-                                   [&](const auto& s) { return s.name == store; });
-      absl::Status deleted = at != world_.emptied.end()
-                                 ? ledger::DeleteSidecars(*at->store, object, In(0))
-                                 : absl::PermissionDeniedError("it may not be deleted from");
-      if (held) continue;  // `prune` sweeps sidecars that are left
-      if (deleted.ok()) deleted = at->store->Delete(object.name, In(0));
-      if (!deleted.ok()) result_.left.push_back({object.name, store, deleted});
+      const auto at = std::ranges::find(world_.emptied, store, &ledger::ReadableStore::name);
+      absl::Status deleted;
+      if (at == world_.emptied.end())
+        deleted = absl::PermissionDeniedError("it may not be deleted from");
+      std::vector<std::string> names = ledger::SidecarsOf(object);
+      if (!held) names.push_back(object.name);
+      for (const std::string& name : names) {
+        if (deleted.ok())
+          deleted =
+              ledger::Remove(*at->store, name, ledger::evidence::Moved{object, read_back}, In(0));
+      }
+      // `prune` sweeps sidecars that are left.
+      if (!deleted.ok() && !held) result_.left.push_back({object.name, store, deleted});
     }
   }
 

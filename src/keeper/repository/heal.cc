@@ -10,6 +10,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "catalog/rollup.h"
+#include "ledger/removal.h"
 #include "ledger/sidecars.h"
 #include "vault/stream.h"
 
@@ -54,11 +55,11 @@ absl::Status Upload(base::Files& files, base::Clock& clock, const ledger::Readab
   if (!base::ParseDigest(object.stored_sha256, &digest)) {
     return absl::DataLossError("it has no recorded checksum");
   }
-  if (replaces) {
-    RETURN_IF_ERROR(to.store->Delete(object.name, DeadlineFor(clock, object)));
-  }
-  return to.store->Put(object.name, stores::FileContent(*file, object.stored_bytes, digest),
-                       DeadlineFor(clock, object));
+  const stores::FileContent content(*file, object.stored_bytes, digest);
+  const stores::Deadline deadline = DeadlineFor(clock, object);
+  return replaces ? ledger::Remove(*to.store, object.name, ledger::evidence::Rewritten{content},
+                                   deadline)
+                  : to.store->Put(object.name, content, deadline);
 }
 
 }  // namespace
