@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "base/mutex.h"
 #include "config/config.h"
-#include "repository/setup.h"
+#include "repository/repository.h"
 
 namespace agent {
 
@@ -24,6 +24,7 @@ struct Context {
   const config::Cluster& cluster;
   repository::WriterKeys keys;
   Scheduler& scheduler;
+  const repository::Repository backups = repository::Repository::Of(env, config, cluster);
 
   // The cluster's part of the state directory.
   std::string Dir() const {

@@ -128,20 +128,14 @@ base::Duration Monitor::Step() {
 
 absl::StatusOr<StoreSummary> Monitor::ReadStores() {
   const repository::Environment& env = context_.env;
-  const std::vector<repository::OpenedStore> stores =
-      repository::OpenStores(env, context_.config, context_.cluster);
-  ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
   const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
   const int64_t due_revision = timeline != nullptr ? TakeDueRevision(timeline->id()) : 0;
-  ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
-                   repository::LoadReaderKeys(env, context_.config));
-  ASSIGN_OR_RETURN(const ledger::Catalog known,
-                   ledger::LoadCatalog(env.clock, readable, context_.cluster.name,
-                                       {.trusted = keys.trusted,
-                                        .cancelled = &context_.scheduler.stopping(),
-                                        .mark_missing = true}));
+  ASSIGN_OR_RETURN(
+      const repository::Repository stored,
+      context_.backups.Read({.mark_missing = true, .cancelled = &context_.scheduler.stopping()}));
+  const ledger::Catalog& known = stored.catalog();
   tracker_.Observe(known.inventory);
-  StoreSummary summary = Summarize(context_.cluster, known, NamesOfUnopened(stores),
+  StoreSummary summary = Summarize(context_.cluster, known, NamesOfUnopened(stored.stores()),
                                    env.clock.Wall(), context_.config.encryption.recipients);
   if (timeline != nullptr) {
     RequestSufficientSnapshot(summary, *timeline);

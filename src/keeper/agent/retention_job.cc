@@ -74,8 +74,7 @@ absl::StatusOr<RetentionRun> RetentionJob::Prune() {
   // What is deleted is judged by this time: a clock that is set later is seen by the next run.
   const catalog::Time now = clock_watch_.Look();
   ASSIGN_OR_RETURN(const auto repository,
-                   repository::Repository::Open(env, config, cluster,
-                                                {.mark_missing = true, .recheck_damage = true}));
+                   context_.backups.Read({.mark_missing = true, .recheck_damage = true}));
   const std::vector<repository::OpenedStore>& stores = repository.stores();
   const maintenance::StoreClocks clocks = maintenance::AskClocks(env, stores);
   if (clocks.Agree()) clock_watch_.Confirm();

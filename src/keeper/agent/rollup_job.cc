@@ -19,7 +19,7 @@ std::shared_ptr<ledger::LogWriter> LogOfWriter(const std::shared_ptr<TimelineWri
 RollUpJob::RollUpJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers)
     : context_(context),
       housekeeper_(
-          context.env, context.config, context.cluster, context.PathOf(repository::kContainerName),
+          context.backups, context.PathOf(repository::kContainerName),
           [&tracker] { return LogOfWriter(tracker.current()->writer()); },
           [&writers](const catalog::Timeline& timeline)
               -> absl::StatusOr<std::shared_ptr<ledger::LogWriter>> {

@@ -87,15 +87,8 @@ absl::Status TimelineTracker::CheckLocked() {
 }
 
 absl::StatusOr<catalog::Inventory> TimelineTracker::LoadStored(base::Duration timeout) const {
-  const repository::Environment& env = context_.env;
-  ASSIGN_OR_RETURN(const auto readable, repository::Readable(repository::OpenStores(
-                                            env, context_.config, context_.cluster)));
-  ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
-                   repository::LoadReaderKeys(env, context_.config));
-  ASSIGN_OR_RETURN(ledger::Catalog known,
-                   ledger::LoadCatalog(env.clock, readable, context_.cluster.name,
-                                       {.trusted = keys.trusted, .timeout = timeout}));
-  return std::move(known.inventory);
+  ASSIGN_OR_RETURN(auto stored, context_.backups.Read({.stores_alone = true, .timeout = timeout}));
+  return std::move(stored.catalog().inventory);
 }
 
 absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,

@@ -14,8 +14,7 @@
 namespace agent {
 
 absl::Status TimelineWriters::Open() {
-  std::vector<repository::OpenedStore> stores =
-      repository::OpenStores(context_.env, context_.config, context_.cluster);
+  std::vector<repository::OpenedStore> stores = context_.backups.Connect();
   ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
   std::string id = writer_id();
   if (id.empty()) {
@@ -67,9 +66,7 @@ absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Of(
   auto writer = std::make_shared<TimelineWriter>();
   const ledger::Place place{
       .cluster = context_.cluster.name, .timeline = timeline, .writer = writer_id_};
-  ASSIGN_OR_RETURN(writer->log, ledger::LogWriter::Open(env.files, env.clock,
-                                                        repository::LogsDir(context_.config), place,
-                                                        context_.keys.signing));
+  ASSIGN_OR_RETURN(writer->log, context_.backups.OpenLog(place, context_.keys.signing));
   std::vector<depot::NamedStore> stores;
   stores.reserve(stores_.size());
   for (const repository::OpenedStore& store : stores_) {

@@ -191,7 +191,9 @@ class Loader {
     if (absl::IsNotFound(bytes.status())) return absl::NotFoundError("the checkpoint is missing");
     RETURN_IF_ERROR(bytes.status());
     trust_.Consider(KeyNamedBy(*bytes), store.name, name);
-    RETURN_IF_ERROR(CheckCheckpoint(name, *bytes, trust_.keys()));
+    const absl::Status checked = CheckCheckpoint(name, *bytes, trust_.keys());
+    catalog_.untrusted_signer |= absl::IsPermissionDenied(checked);
+    RETURN_IF_ERROR(checked);
     return bytes;
   }
 
@@ -410,6 +412,7 @@ class Loader {
       store.failure = copy.failure;
       if (!copy.failure.ok()) continue;
       for (const std::string& finding : copy.findings) Finding(store, finding);
+      catalog_.untrusted_signer |= copy.untrusted;
       if (copy.head.has_value()) {
         gatherer_.Saw(log.place, copy.head->watched);
         Signed(log.place, copy.head->at);

@@ -77,6 +77,7 @@ struct Catalog {
   std::map<std::string, Time> last_signed;
   // What is wrong, a line each, with the store's name before it.
   std::vector<std::string> findings;
+  bool untrusted_signer = false;  // some of them are about a key that is not trusted
   // Stores that could not be read, and why.
   std::vector<std::pair<std::string, absl::Status>> unreadable;
   std::vector<std::string> acknowledged;  // findings that a person accepted; not among `findings`

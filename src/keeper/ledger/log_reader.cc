@@ -119,6 +119,7 @@ class LogMerger {
     absl::StatusOr<Head> head =
         bytes.ok() ? DecodeHead(place_, *bytes, options_.trusted) : bytes.status();
     progress_[source].head = head.status();
+    copies_[source].untrusted |= bytes.ok() && absl::IsPermissionDenied(head.status());
     if (!head.ok()) return;
     base::Digest digest{};
     if (base::ParseDigest(head->sha256, &digest)) salvage_.Expect(head->seq, digest);
@@ -163,6 +164,7 @@ class LogMerger {
     if (!chunk.ok()) {
       copy.findings.push_back(fmt::format("{}: {}", name, base::Message(chunk.status())));
       if (!bytes.ok()) return;
+      copy.untrusted |= absl::IsPermissionDenied(chunk.status());
       const auto last = SignedLastLine(place_, *bytes, range, options_.trusted);
       if (last.has_value()) salvage_.Expect(range.last, *last);
       salvage_.Offer(range, *bytes);

@@ -49,6 +49,7 @@ struct LogCopy {
   std::vector<SeqRange> decisions;  // intact copies; only a thorough reading finds them
   std::optional<Head> head;
   std::vector<std::string> findings;  // what is wrong, a line each, naming object and record
+  bool untrusted = false;             // some of it is signed by a key that is not trusted
 };
 
 struct ReadOptions {

@@ -27,13 +27,12 @@ constexpr int kLooksAtOthers = 4;
 
 }  // namespace
 
-Housekeeper::Housekeeper(repository::Environment env, const config::Config& config,
-                         const config::Cluster& cluster, std::string scratch_path, LogOf log_of,
+Housekeeper::Housekeeper(repository::Repository repository, std::string scratch_path, LogOf log_of,
                          OpenLog open_log, const std::atomic<bool>* cancelled,
                          std::function<bool(base::Duration)> pause)
-    : env_(env),
-      config_(config),
-      cluster_(cluster),
+    : repository_(std::move(repository)),
+      env_(repository_.env()),
+      cluster_(repository_.cluster()),
       scratch_path_(std::move(scratch_path)),
       log_of_(std::move(log_of)),
       open_log_(std::move(open_log)),
@@ -48,9 +47,9 @@ base::Duration Housekeeper::every() const {
 absl::Status Housekeeper::OpenStores() {
   if (!stores_.empty()) return absl::OkStatus();
   std::vector<depot::RollUpStore> stores;
-  for (repository::OpenedStore& opened : repository::OpenStores(env_, config_, cluster_)) {
+  for (repository::OpenedStore& opened : repository_.Connect()) {
     RETURN_IF_ERROR(base::Annotate(opened.status, "store " + opened.name));
-    auto pruning = repository::OpenForPruning(env_, config_, opened.name);
+    auto pruning = repository_.ForDeleting(opened.name);
     if (!pruning.ok()) return base::Annotate(pruning.status(), "store " + opened.name);
     stores.push_back({opened.name, std::move(opened.store), *std::move(pruning)});
   }
@@ -96,7 +95,7 @@ absl::Status Housekeeper::Pass() {
 
   // One step that fails does not hold up the others.
   absl::Status status =
-      CollectLogs(env_, config_, cluster_, Compaction(), known, own.writer, log->key()).status();
+      CollectLogs(repository_, Compaction(), known, own.writer, log->key()).status();
   status.Update(RollUp(*log, &known));
   if (cancelled_) return status;
   status.Update(WriteMissingManifests(*log, known));
@@ -151,17 +150,17 @@ absl::Status Housekeeper::WriteMissingManifests(const ledger::LogWriter& log,
 // and nobody else may say that it is whole.
 absl::Status Housekeeper::SignOldHeads(const ledger::Place& own) {
   if (old_heads_signed_) return absl::OkStatus();
-  ASSIGN_OR_RETURN(const std::vector<catalog::Timeline> timelines,
-                   ledger::LogWriter::TimelinesIn(env_.files, repository::LogsDir(config_),
-                                                  own.cluster, own.writer));
+  ASSIGN_OR_RETURN(
+      const std::vector<catalog::Timeline> timelines,
+      ledger::LogWriter::TimelinesIn(env_.files, repository::LogsDir(repository_.config()),
+                                     own.cluster, own.writer));
   const std::shared_ptr<ledger::LogWriter> current = log_of_();
   for (const catalog::Timeline& timeline : timelines) {
     if (timeline == own.timeline) continue;
     // A full disk leaves empty logs of timelines that never began. Begun now, one of them would
     // pass for the current timeline.
     ASSIGN_OR_RETURN(const auto log,
-                     ledger::LogWriter::Open(env_.files, env_.clock, repository::LogsDir(config_),
-                                             {own.cluster, timeline, own.writer}, current->key()));
+                     repository_.OpenLog({own.cluster, timeline, own.writer}, current->key()));
     if (log->last_seq() > 0) RETURN_IF_ERROR(NoteIn(timeline, {}));
   }
   old_heads_signed_ = true;
@@ -170,15 +169,10 @@ absl::Status Housekeeper::SignOldHeads(const ledger::Place& own) {
 
 // Who does not see every store moves nothing.
 absl::StatusOr<ledger::Catalog> Housekeeper::LoadAll() {
-  ASSIGN_OR_RETURN(const repository::ReaderKeys keys, repository::LoadReaderKeys(env_, config_));
-  ASSIGN_OR_RETURN(ledger::Catalog known,
-                   ledger::LoadCatalog(env_.clock, readable_, cluster_.name,
-                                       {.trusted = keys.trusted,
-                                        .cancelled = &cancelled_,
-                                        .files = &env_.files,
-                                        .logs_dir = repository::LogsDir(config_)}));
-  if (!known.unreadable.empty()) return known.unreadable.front().second;
-  return known;
+  ASSIGN_OR_RETURN(auto read, repository_.Read({.cancelled = &cancelled_}));
+  for (const repository::OpenedStore& store : read.stores()) RETURN_IF_ERROR(store.status);
+  if (!read.catalog().unreadable.empty()) return read.catalog().unreadable.front().second;
+  return std::move(read.catalog());
 }
 
 absl::Status Housekeeper::RollUpOthers(const ledger::LogWriter& log, ledger::Catalog* known) {

@@ -19,7 +19,7 @@
 #include "ledger/compact.h"
 #include "ledger/load.h"
 #include "ledger/log.h"
-#include "repository/setup.h"
+#include "repository/repository.h"
 
 namespace maintenance {
 
@@ -30,10 +30,9 @@ class Housekeeper {
   // The own log of any timeline, which is begun where there is none.
   using OpenLog =
       std::function<absl::StatusOr<std::shared_ptr<ledger::LogWriter>>(const catalog::Timeline&)>;
-  // `config` and the cluster in it outlive it. `scratch_path` is a file for its use alone.
+  // `scratch_path` is a file for its use alone.
   // `*cancelled` ends a pass early; `pause` waits, and returns whether it was cancelled.
-  Housekeeper(repository::Environment env, const config::Config& config,
-              const config::Cluster& cluster, std::string scratch_path, LogOf log_of,
+  Housekeeper(repository::Repository repository, std::string scratch_path, LogOf log_of,
               OpenLog open_log, const std::atomic<bool>* cancelled,
               std::function<bool(base::Duration)> pause);
 
@@ -53,8 +52,8 @@ class Housekeeper {
   depot::RollUpOptions Options();
   stores::Deadline Soon() const;
 
+  const repository::Repository repository_;
   const repository::Environment env_;
-  const config::Config& config_;
   const config::Cluster& cluster_;
   const std::string scratch_path_;
   const LogOf log_of_;

@@ -20,6 +20,7 @@
 #include "ledger/log.h"
 #include "maintenance/scratch.h"
 #include "repository/notes.h"
+#include "repository/repository.h"
 #include "vault/stream.h"
 
 namespace maintenance {
@@ -154,7 +155,8 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
     return ImportResult{.object = *earlier, .is_new = false};
   }
   std::vector<depot::NamedStore> stores;
-  for (const repository::OpenedStore& store : repository::OpenStores(env, config, cluster)) {
+  for (const repository::OpenedStore& store :
+       repository::Repository::Of(env, config, cluster).Connect()) {
     RETURN_IF_ERROR(store.status);
     stores.push_back({store.name, store.store});
   }

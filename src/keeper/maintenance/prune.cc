@@ -233,7 +233,7 @@ class Pruner {
         reader_(reader) {}
 
   void Open(const std::string& store) {
-    auto opened = repository::OpenForPruning(env_, repository_.config(), store);
+    auto opened = repository_.ForDeleting(store);
     const absl::Status status =
         opened.ok() ? stores::ProbeDelete(**opened, inventory_.cluster + "/", Soon())
                     : opened.status();

@@ -113,7 +113,7 @@ absl::StatusOr<std::string> CheckpointNow(repository::Repository& repository) {
   std::vector<ledger::ReadableStore> pruning;
   for (const repository::OpenedStore& store : repository.stores()) {
     RETURN_IF_ERROR(base::Annotate(store.status, "store " + store.name));
-    ASSIGN_OR_RETURN(auto opened, repository::OpenForPruning(env, config, store.name));
+    ASSIGN_OR_RETURN(auto opened, repository.ForDeleting(store.name));
     pruning.push_back({store.name, std::move(opened)});
   }
   if (repository.inventory().timelines.empty()) return absl::NotFoundError("there are no backups");
@@ -130,9 +130,8 @@ absl::StatusOr<std::string> CheckpointNow(repository::Repository& repository) {
                    ledger::WriteCheckpoint(compaction, std::move(known), writer, keys.signing));
   RETURN_IF_ERROR(repository.Note(timeline, {ledger::Announcement(name)}));
   RETURN_IF_ERROR(repository.Reload());
-  RETURN_IF_ERROR(CollectLogs(env, config, repository.cluster(), compaction, repository.catalog(),
-                              writer, keys.signing)
-                      .status());
+  RETURN_IF_ERROR(
+      CollectLogs(repository, compaction, repository.catalog(), writer, keys.signing).status());
   return name;
 }
 

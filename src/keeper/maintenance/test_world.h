@@ -169,8 +169,8 @@ class World : public testing::Test, public repository::Backends {
                                      {"prod", timeline, place_.writer}, key_);
     };
     Housekeeper housekeeper(
-        env(), config_, cluster(), "/state/container", [&] { return log_; }, open, &cancelled_,
-        [](base::Duration) { return false; });
+        repository::Repository::Of(env(), config_, cluster()), "/state/container",
+        [&] { return log_; }, open, &cancelled_, [](base::Duration) { return false; });
     for (int pass = 0; pass < passes; ++pass) RETURN_IF_ERROR(housekeeper.Pass());
     return absl::OkStatus();
   }

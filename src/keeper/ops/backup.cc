@@ -37,15 +37,11 @@ absl::StatusOr<std::unique_ptr<agent::ClusterAgent>> CreateAgent(const Context& 
 // Waits until the logs say that every store has an object that the daemon is uploading.
 absl::Status WaitListed(const Context& context, const std::string& name, base::Duration timeout) {
   const base::Duration end = context.env.clock.Monotonic() + timeout;
+  const Backups backups = Backups::Of(context.env, context.config, context.cluster);
   while (true) {
     std::set<std::string> missing(context.cluster.stores.begin(), context.cluster.stores.end());
-    const auto opened = repository::OpenStores(context.env, context.config, context.cluster);
-    ASSIGN_OR_RETURN(const auto readable, repository::Readable(opened));
-    ASSIGN_OR_RETURN(const auto keys, repository::LoadReaderKeys(context.env, context.config));
-    ASSIGN_OR_RETURN(const ledger::Catalog known,
-                     ledger::LoadCatalog(context.env.clock, readable, context.cluster.name,
-                                         {.trusted = keys.trusted}));
-    for (const catalog::Object& object : known.inventory.objects) {
+    ASSIGN_OR_RETURN(const Backups stored, backups.Read({.stores_alone = true}));
+    for (const catalog::Object& object : stored.inventory().objects) {
       if (object.name != name) continue;
       for (const std::string& store : object.stores) missing.erase(store);
     }
@@ -112,21 +108,17 @@ absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context) {
 absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
                              std::optional<catalog::GoodPoint>* last_good,
                              catalog::KeyNames* unbundled) {
-  ASSIGN_OR_RETURN(const repository::ReaderKeys keys,
-                   repository::LoadReaderKeys(context.env, context.config));
-  for (const repository::OpenedStore& store :
-       repository::OpenStores(context.env, context.config, context.cluster)) {
-    RETURN_IF_ERROR(base::Annotate(store.status, "store " + store.name));
-    ASSIGN_OR_RETURN(
-        const ledger::Catalog known,
-        ledger::LoadCatalog(context.env.clock, {{store.name, store.store}}, context.cluster.name,
-                            {.trusted = keys.trusted, .mark_missing = true}));
+  for (const std::string& store : context.cluster.stores) {
+    ASSIGN_OR_RETURN(const Backups alone,
+                     Backups::Open(context.env, context.config, context.cluster,
+                                   {.mark_missing = true, .only_store = store}));
+    const ledger::Catalog& known = alone.catalog();
     const auto listed = FindObject(known.inventory, snapshot->name);
     if (!listed.ok() || !catalog::Usable(**listed)) {
       return Failure(kDamaged,
                      fmt::format("{} was written to store {}, but cannot be restored from it: run "
                                  "`engram-keeper verify`",
-                                 snapshot->name, store.name));
+                                 snapshot->name, store));
     }
     catalog::KeyNames lacking = *(*listed)->encryptions;
     for (const catalog::Object& bundle : known.inventory.objects) {

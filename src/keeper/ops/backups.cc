@@ -36,10 +36,7 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
   if (shown < findings.size()) {
     messages.Warn(fmt::format("`engram-keeper verify` lists all {} findings", findings.size()));
   }
-  const auto untrusted = [](const std::string& finding) {
-    return finding.find("not among the trusted") != std::string::npos;
-  };
-  if (std::ranges::any_of(findings, untrusted)) {
+  if (!findings.empty() && backups.catalog().untrusted_signer) {
     messages.Note(
         "if that key is yours, add it to trusted_signers (--trusted-signer); `list "
         "--trust-any-signer` prints it");

@@ -12,6 +12,7 @@
 #include "maintenance/clock_watch.h"
 #include "ops/error.h"
 #include "ops/status.h"
+#include "repository/repository.h"
 #include "repository/store_setup.h"
 #include "text/format.h"
 
@@ -183,7 +184,8 @@ CheckResult Check(repository::Environment env, const config::Config& config,
     CheckClock(SavedState(env, config, *cluster).clock, *cluster, checks);
     CheckRetention(*cluster, checks);
     CheckMembers(env, *cluster, checks);
-    for (const repository::OpenedStore& store : repository::OpenStores(env, config, *cluster)) {
+    for (const repository::OpenedStore& store :
+         repository::Repository::Of(env, config, *cluster).Connect()) {
       CheckStore(env, config, store, checks);
     }
   }

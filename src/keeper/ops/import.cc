@@ -37,14 +37,6 @@ absl::StatusOr<std::vector<std::pair<catalog::Time, std::string>>> FilesByAge(
   return files;
 }
 
-absl::StatusOr<ledger::Catalog> LoadImports(const Context& context, const std::string& name) {
-  ASSIGN_OR_RETURN(const auto keys, repository::LoadReaderKeys(context.env, context.config));
-  ASSIGN_OR_RETURN(const auto readable, repository::Readable(repository::OpenStores(
-                                            context.env, context.config, context.cluster)));
-  return ledger::LoadCatalog(context.env.clock, readable, name,
-                             {.trusted = keys.trusted, .mark_missing = true});
-}
-
 }  // namespace
 
 absl::StatusOr<ImportResult> Import(const Context& context, const ImportRequest& request) {
@@ -57,7 +49,10 @@ absl::StatusOr<ImportResult> Import(const Context& context, const ImportRequest&
                                result.cluster));
   }
   ASSIGN_OR_RETURN(const auto files, FilesByAge(request.paths, context.env.clock.Wall()));
-  ASSIGN_OR_RETURN(ledger::Catalog known, LoadImports(context, result.cluster));
+  ASSIGN_OR_RETURN(Backups imports,
+                   Backups::Open(context.env, context.config, context.cluster,
+                                 {.mark_missing = true, .stored_as = result.cluster}));
+  ledger::Catalog& known = imports.catalog();
 
   for (const auto& [time, path] : files) {
     auto imported = maintenance::ImportSnapshot(context.env, context.config, context.cluster,
@@ -98,15 +93,12 @@ absl::StatusOr<int64_t> SafeRevisionAboveOwnBackups(const Context& context,
   const std::string suffix = maintenance::ImportedName("");
   if (!name.ends_with(suffix) || name == suffix) return 0;
   const std::string owner = name.substr(0, name.size() - suffix.size());
-  ASSIGN_OR_RETURN(const ledger::Catalog own,
-                   ledger::LoadCatalog(context.env.clock, backups.readable(), owner,
-                                       {.trusted = backups.keys().trusted,
-                                        .trust_any_signer = context.trust_any_signer,
-                                        .revoked = backups.keys().revoked}));
-  if (own.inventory.objects.empty()) return 0;
+  ASSIGN_OR_RETURN(const Backups own, backups.Read({.trust_any_signer = context.trust_any_signer,
+                                                    .stored_as = owner}));
+  if (own.inventory().objects.empty()) return 0;
   context.messages.Warn(fmt::format(
       "cluster {} has backups of its own, which the count of lost revisions omits", owner));
-  return restore::SafeRevision(own.inventory, context.env.clock.Wall());
+  return restore::SafeRevision(own.inventory(), context.env.clock.Wall());
 }
 
 }  // namespace ops

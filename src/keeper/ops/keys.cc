@@ -75,11 +75,10 @@ RewrapResult DescribeRewrapPlan(const maintenance::RewrapPlan& plan) {
 }
 
 // Old copies stay in the other stores.
-std::vector<ledger::ReadableStore> StoresThatMayDelete(const Context& context,
-                                                       const Backups& backups) {
+std::vector<ledger::ReadableStore> StoresThatMayDelete(const Backups& backups) {
   std::vector<ledger::ReadableStore> deleting;
   for (const ledger::ReadableStore& store : backups.readable()) {
-    auto opened = repository::OpenForPruning(context.env, context.config, store.name);
+    auto opened = backups.ForDeleting(store.name);
     if (opened.ok()) deleting.push_back({store.name, *std::move(opened)});
   }
   return deleting;
@@ -154,7 +153,7 @@ absl::StatusOr<RewrapResult> Rewrap(const Context& context, const RewrapRequest&
   RewrapResult result = DescribeRewrapPlan(plan);
   if (!request.execute) return result;
 
-  const std::vector<ledger::ReadableStore> deleting = StoresThatMayDelete(context, backups);
+  const std::vector<ledger::ReadableStore> deleting = StoresThatMayDelete(backups);
   const auto note = [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts) {
     return backups.Note(timeline, facts);
   };

@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "base/mutex.h"
 #include "base/status.h"
 #include "ledger/sidecars.h"
 #include "repository/heal.h"
@@ -14,13 +15,58 @@
 
 namespace repository {
 
+// Buckets stay open. A directory is opened at each reading: its disk may have been unmounted.
+struct Repository::Connections {
+  base::Mutex mutex;
+  std::map<std::string, std::shared_ptr<stores::Store>> buckets ABSL_GUARDED_BY(mutex);
+
+  OpenedStore Open(Environment env, const config::Config& config, const std::string& name) {
+    const base::MutexLock lock(mutex);
+    if (const auto open = buckets.find(name); open != buckets.end())
+      return {name, open->second, {}};
+    OpenedStore opened = OpenStores(env, config, {.stores = {name}}).front();
+    if (opened.store != nullptr && config.FindStore(name)->type == config::Store::Type::kS3) {
+      buckets[name] = opened.store;
+    }
+    return opened;
+  }
+};
+
+Repository Repository::Of(Environment env, const config::Config& config,
+                          const config::Cluster& cluster) {
+  return Repository(std::make_shared<const Source>(
+      Source{env, config, cluster, std::make_shared<Connections>(), {}, {}, {}, {}}));
+}
+
 absl::StatusOr<Repository> Repository::Open(Environment env, const config::Config& config,
                                             const config::Cluster& cluster,
                                             const OpenOptions& options) {
-  std::vector<OpenedStore> stores = OpenStores(env, config, cluster);
+  return Of(env, config, cluster).Read(options);
+}
+
+std::vector<OpenedStore> Repository::Connect() const {
+  return OpenStores(env(), config(), cluster());
+}
+
+absl::StatusOr<std::shared_ptr<stores::Store>> Repository::ForDeleting(
+    const std::string& store) const {
+  return OpenForPruning(env(), config(), store);
+}
+
+absl::StatusOr<std::unique_ptr<ledger::LogWriter>> Repository::OpenLog(
+    const ledger::Place& place, const vault::SigningKey& key) const {
+  return ledger::LogWriter::Open(env().files, env().clock, LogsDir(config()), place, key);
+}
+
+absl::StatusOr<Repository> Repository::Read(const OpenOptions& options) const {
+  std::vector<OpenedStore> stores;
+  for (const std::string& name : cluster().stores) {
+    if (!options.only_store.empty() && name != options.only_store) continue;
+    stores.push_back(source_->connections->Open(env(), config(), name));
+  }
   ASSIGN_OR_RETURN(std::vector<ledger::ReadableStore> readable, Readable(stores));
 
-  absl::StatusOr<ReaderKeys> keys = LoadReaderKeys(env, config);
+  absl::StatusOr<ReaderKeys> keys = LoadReaderKeys(env(), config());
   if (!keys.ok()) return absl::PermissionDeniedError(keys.status().message());
   if (keys->trusted.empty() && !options.trust_any_signer) {
     return absl::PermissionDeniedError(
@@ -28,8 +74,9 @@ absl::StatusOr<Repository> Repository::Open(Environment env, const config::Confi
         "or, if both are lost, --trust-any-signer");
   }
 
-  Repository repository(std::make_shared<const Source>(Source{
-      env, config, cluster, options, std::move(stores), std::move(readable), *std::move(keys)}));
+  Repository repository(std::make_shared<const Source>(
+      Source{env(), config(), cluster(), source_->connections, options, std::move(stores),
+             std::move(readable), *std::move(keys)}));
   RETURN_IF_ERROR(repository.Reload());
   return repository;
 }
@@ -43,12 +90,14 @@ absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
                            .timeout = options.timeout,
                            .cancelled = options.cancelled,
                            .mark_missing = options.mark_missing,
-                           .files = only_shown ? nullptr : &env.files,
+                           .files = only_shown || options.stores_alone ? nullptr : &env.files,
                            .logs_dir = LogsDir(config),
                            .revoked = keys.revoked,
                            .thorough = options.thorough};
-  ASSIGN_OR_RETURN(ledger::Catalog loaded,
-                   ledger::LoadCatalog(env.clock, readable, cluster.name, load));
+  ASSIGN_OR_RETURN(
+      ledger::Catalog loaded,
+      ledger::LoadCatalog(env.clock, readable,
+                          options.stored_as.empty() ? cluster.name : options.stored_as, load));
   if (options.recheck_damage) RecheckDamage(env.clock, readable, &loaded.inventory);
   return loaded;
 }

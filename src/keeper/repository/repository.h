@@ -1,4 +1,5 @@
-// The backups of one cluster: its stores, the keys, and the catalog as it was last loaded.
+// The backups of one cluster: its stores, the keys, and the catalog as it was last loaded. The
+// layers above reach the stores only through it.
 // Blocking. Const methods may be called from several threads.
 #pragma once
 
@@ -31,8 +32,12 @@ struct OpenOptions {
   bool recheck_damage = false;
   // See ledger::LoadOptions. For verify, copy and repair.
   bool thorough = false;
+  // The state directory's logs do not fill in records that the stores lack.
+  bool stores_alone = false;
   base::Duration timeout = std::chrono::minutes(2);  // of each request to a store
   const std::atomic<bool>* cancelled = nullptr;      // outlives the repository
+  std::string only_store;                            // not empty: as if the cluster had no other
+  std::string stored_as;  // not empty: the backups of this name, in the cluster's stores
 };
 
 class Repository {
@@ -43,6 +48,20 @@ class Repository {
   static absl::StatusOr<Repository> Open(Environment env, const config::Config& config,
                                          const config::Cluster& cluster,
                                          const OpenOptions& options = {});
+
+  // The same without any I/O, and so without stores, keys and catalog: for Read() and the other
+  // methods up to OpenLog(). The daemon has one for each cluster.
+  static Repository Of(Environment env, const config::Config& config,
+                       const config::Cluster& cluster);
+  // As Open(). The result shares this repository's connections.
+  absl::StatusOr<Repository> Read(const OpenOptions& options = {}) const;
+  // All stores of the cluster, with connections of their own.
+  std::vector<OpenedStore> Connect() const;
+  // One of them with the right to delete, for ledger::Remove.
+  absl::StatusOr<std::shared_ptr<stores::Store>> ForDeleting(const std::string& store) const;
+  // A log in the state directory, which is created where there is none.
+  absl::StatusOr<std::unique_ptr<ledger::LogWriter>> OpenLog(const ledger::Place& place,
+                                                             const vault::SigningKey& key) const;
 
   Environment env() const { return source_->env; }
   const config::Config& config() const { return source_->config; }
@@ -88,10 +107,12 @@ class Repository {
   absl::Status RecordDamage(const std::vector<BadCopy>& copies) const;
 
  private:
+  struct Connections;
   struct Source {
     Environment env;
     const config::Config& config;
     const config::Cluster& cluster;
+    std::shared_ptr<Connections> connections;
     OpenOptions options;
     std::vector<OpenedStore> stores;
     std::vector<ledger::ReadableStore> readable;
