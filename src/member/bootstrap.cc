@@ -79,7 +79,7 @@ absl::Status BootstrapMembers(const MemberOptions& options, Bootstrapped* b) {
   std::sort(b->bootstrap_members.begin(), b->bootstrap_members.end(),
             [](const auto& x, const auto& y) { return x.id < y.id; });
   b->cluster_id = base::ClusterId(ids);
-  b->is_new = true;
+  b->is_new = b->is_founding = true;
   return absl::OkStatus();
 }
 
@@ -162,6 +162,8 @@ absl::Status JudgeRestart(const MemberOptions& options, StoredLog& stored,
   if (!options.force_new_cluster) {
     RETURN_IF_ERROR(JudgeStaleMembers(stored, &b->notes));
     b->entries = std::move(stored.entries);
+    b->is_founding = !options.join_existing && b->start_index == 0 && !b->entries.empty() &&
+                     b->entries.back().term == 1;
     const cluster::Member* self = stored.db.membership.Find(b->member_id);
     if (self == nullptr || stored.db.membership.members.size() == 1) return absl::OkStatus();
     return CheckNotRunningElsewhere(options, *self, b->cluster_id, transport);

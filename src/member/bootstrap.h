@@ -25,6 +25,7 @@ struct Bootstrapped {
   uint64_t member_id = 0;
   uint64_t cluster_id = 0;
   bool is_new = false;
+  bool is_founding = false;  // its log holds no more than a new founder's
   std::unique_ptr<mvcc::Backend> backend;
   std::unique_ptr<wal::Log> log;
   cluster::Membership::View membership;

@@ -25,6 +25,8 @@ class WireTransport final : public peer::Transport {
   void Open(const peer::Identity& identity, peer::Host& host) override;
   void Close() override;
   void Send(std::vector<raft::Message> messages) override;
+  absl::StatusOr<peer::Answer> Ask(const std::string& url, const peer::Question& question,
+                                   base::Duration timeout) override;
   std::optional<base::Duration> ActiveSince(raft::NodeId) const override {
     return base::Duration::zero();
   }
@@ -92,6 +94,19 @@ class Network {
         {.type = raft::MessageType::kSnap, .to = to.id(), .from = from.id(), .term = from.term()});
   }
 
+  // Of all calls, only that for the members is served.
+  absl::StatusOr<peer::Answer> Ask(raft::NodeId from, const std::string& url,
+                                   const peer::Question& question) {
+    const auto it = members_by_url.find(url);
+    Member* const to = it == members_by_url.end() ? nullptr : it->second->get();
+    if (to == nullptr || question.path != "/members" || HostFor(from, to->id()) == nullptr)
+      return absl::UnavailableError("connection refused");
+    return peer::Answer{.status = 200,
+                        .cluster_id = fmt::format("{:x}", to->cluster_id()),
+                        .body = to->peer_service().MembersJson()};
+  }
+
+  std::map<std::string, const std::unique_ptr<Member>*> members_by_url;
   uint64_t snapshots_begun = 0;
   uint64_t snapshots_sent = 0;
   // Called once, between reading the next snapshot at its sender and its arrival.
@@ -145,6 +160,11 @@ inline void WireTransport::Open(const peer::Identity& identity, peer::Host& host
   network_.Attach(id_, &host);
 }
 inline void WireTransport::Close() { network_.Detach(id_); }
+inline absl::StatusOr<peer::Answer> WireTransport::Ask(const std::string& url,
+                                                       const peer::Question& question,
+                                                       base::Duration) {
+  return network_.Ask(id_, url, question);
+}
 inline void WireTransport::Send(std::vector<raft::Message> messages) {
   for (raft::Message& message : messages) network_.Send(std::move(message));
 }
@@ -155,6 +175,7 @@ struct Node {
     options.name = fmt::format("m{}", number);
     options.data_dir = "/data";
     options.peer_urls = {Url(number)};
+    network.members_by_url[Url(number)] = &member;
     options.client_urls = {fmt::format("http://127.0.0.1:{}", 100 + number)};
     for (int i = 0; i < 3; ++i) options.initial_cluster[fmt::format("m{}", i)] = {Url(i)};
     options.wal_segment_bytes = 1 << 14;

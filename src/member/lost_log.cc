@@ -2,11 +2,16 @@
 
 #include <string>
 
+#include "base/log.h"
 #include "base/status.h"
+#include "member/join.h"
+#include "member/peer_responses.h"
 #include "member/stored_log.h"
 
 namespace member {
 namespace {
+
+constexpr raft::Term kFirstLeaderTerm = 2;
 
 std::string MarkerPath(const MemberOptions& options) {
   return base::JoinPath(PathsOf(options).member_dir, "log-lost");
@@ -18,17 +23,68 @@ bool IsLostLog(const absl::Status& error) {
   return absl::IsDataLoss(error) && base::Message(error).starts_with("raft: ");
 }
 
-absl::Status CheckNoRivalLeader(const raft::Message& message, const MemberStatus& status,
-                                const cluster::Membership& membership) {
-  const bool of_leader = message.type == raft::MessageType::kHeartbeat ||
-                         message.type == raft::MessageType::kApp ||
-                         message.type == raft::MessageType::kSnap;
-  if (!of_leader || !status.read_now || membership.view()->removed.contains(message.from))
-    return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kDataLoss,
-                          "raft: member {:x} leads this cluster in term {}, but this member's log "
-                          "says that it is the only voter: was it truncated, replaced or lost?",
-                          message.from, message.term);
+bool LostLogGuard::Admits(const raft::Message& message) {
+  if (IsRival(message)) {
+    parts_.on_fatal(base::MakeStatus(
+        absl::StatusCode::kDataLoss,
+        "raft: member {:x} acts for this cluster in term {}, but this member's log says that it "
+        "is the only voter: was it truncated, replaced or lost?",
+        message.from, message.term));
+    return false;
+  }
+  // The first leader knows what each member has acknowledged, and raft notices the loss itself.
+  if (!in_doubt_ || message.term <= kFirstLeaderTerm ||
+      parts_.status.applied_term >= kFirstLeaderTerm) {
+    return true;
+  }
+  if (calls_ == 0) AskWhetherKnown(message.from);
+  return !in_doubt_;
+}
+
+// A sole voter that leads has every committed entry, so it knows each leader and candidate. A
+// candidate counts only against a new log: an old member must not end a cluster that was restored.
+bool LostLogGuard::IsRival(const raft::Message& message) const {
+  using raft::MessageType;
+  if (!parts_.status.read_now) return false;
+  const bool leads = message.type == MessageType::kHeartbeat || message.type == MessageType::kApp ||
+                     message.type == MessageType::kSnap;
+  const bool campaigns =
+      message.type == MessageType::kVote || message.type == MessageType::kPreVote;
+  if (!leads && !(campaigns && founding_)) return false;
+  const cluster::Membership::ViewPtr view = parts_.membership.view();
+  return !view->removed.contains(message.from) && (leads || view->Find(message.from) == nullptr);
+}
+
+// The sender has shown that it is ahead. If its address is not known, all others are asked.
+void LostLogGuard::AskWhetherKnown(raft::NodeId sender) {
+  const cluster::Membership::ViewPtr view = parts_.membership.view();
+  for (const auto& [id, other] : view->members) {
+    if (id == parts_.id || (id != sender && view->Find(sender) != nullptr)) continue;
+    ++calls_;
+    parts_.peers.Call(other, {.path = "/members"}, parts_.options.request_timeout(),
+                      [this](const absl::StatusOr<peer::Answer>& response) {
+                        OnMembers(response);
+                        --calls_;
+                      });
+  }
+}
+
+void LostLogGuard::OnMembers(const absl::StatusOr<peer::Answer>& response) {
+  const absl::StatusOr<RemoteCluster> remote =
+      response.ok() ? DecodeRemoteCluster(*response) : response.status();
+  if (!remote.ok()) {
+    LOG_WARN("failed to ask a peer whether this member has run before", {"error", remote.status()});
+    return;
+  }
+  // It may have caught up and published itself meanwhile.
+  if (!HasServed(remote->members, parts_.id) || parts_.status.applied_term >= kFirstLeaderTerm) {
+    in_doubt_ = false;
+    return;
+  }
+  parts_.on_fatal(base::MakeStatus(
+      absl::StatusCode::kDataLoss,
+      "raft: member {:x} has already been bootstrapped, but its log is new: was it lost?",
+      parts_.id));
 }
 
 absl::Status RememberLostLog(const MemberOptions& options, const absl::Status& error) {

@@ -3,11 +3,15 @@
 // member then ends, and leaves a file that stops its restarts. See docs/decisions/0023.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
+#include <functional>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "cluster/membership.h"
 #include "member/options.h"
+#include "member/peer_client.h"
 #include "member/status.h"
 #include "raft/types.h"
 
@@ -16,10 +20,35 @@ namespace member {
 // Whether a fatal error says that the cluster knows more of this member's log than the member.
 bool IsLostLog(const absl::Status& error);
 
-// OK unless `message` shows that. A sole voter that leads has every committed entry, so no other
-// leader can exist that it has not removed. Any thread.
-absl::Status CheckNoRivalLeader(const raft::Message& message, const MemberStatus& status,
-                                const cluster::Membership& membership);
+// Stands between the transport and raft. Thread-safe.
+class LostLogGuard {
+ public:
+  // The references outlive this, and this outlives the calls to peers.
+  struct Parts {
+    const MemberOptions& options;
+    uint64_t id = 0;
+    const MemberStatus& status;
+    const cluster::Membership& membership;
+    PeerClient& peers;
+    std::function<void(const absl::Status&)> on_fatal;
+  };
+  // `founding`: the log holds only the entries that found the cluster, as a wiped founder's does.
+  LostLogGuard(Parts parts, bool founding)
+      : parts_(std::move(parts)), founding_(founding), in_doubt_(founding) {}
+
+  // Whether raft may see `message`. What is held back, its sender repeats.
+  bool Admits(const raft::Message& message);
+
+ private:
+  bool IsRival(const raft::Message& message) const;
+  void AskWhetherKnown(raft::NodeId sender);
+  void OnMembers(const absl::StatusOr<peer::Answer>& response);
+
+  const Parts parts_;
+  const bool founding_;
+  std::atomic<bool> in_doubt_;
+  std::atomic<int> calls_{0};
+};
 
 absl::Status RememberLostLog(const MemberOptions& options, const absl::Status& error);
 // FailedPrecondition after RememberLostLog.

@@ -69,6 +69,14 @@ absl::Status Member::Open() {
   RETURN_IF_ERROR(WithAdvice(loaded.status(), kWrongDbAdvice));
   state_ = *std::move(loaded);
   RETURN_IF_ERROR(FinishBootstrap(options_, found, *log_));
+  lost_log_guard_ = std::make_unique<LostLogGuard>(
+      LostLogGuard::Parts{.options = options_,
+                          .id = id_,
+                          .status = status_,
+                          .membership = state_->membership(),
+                          .peers = peer_client_,
+                          .on_fatal = [this](const absl::Status& error) { Fatal(error); }},
+      found.is_founding);
   hub_ = std::make_unique<mvcc::WatchHub>(store(), mvcc::WatchHubOptions{});
   LOG_INFO("kvstore restored", {"current-rev", store().current_revision()});
 
@@ -349,18 +357,12 @@ void Member::OnMembershipChange() {
   if (IsRemoved(id_)) OnSelfRemoved();
 }
 
-bool Member::Admits(const raft::Message& message) {
-  const absl::Status alone = CheckNoRivalLeader(message, status_, state_->membership());
-  if (!alone.ok()) Fatal(alone);
-  return alone.ok();
-}
-
 void Member::OnMessage(raft::Message message) {
-  if (Admits(message)) inbox_->Step(std::move(message));
+  if (lost_log_guard_->Admits(message)) inbox_->Step(std::move(message));
 }
 
 bool Member::OnMessageQuietly(raft::Message message) {
-  return Admits(message) && inbox_->StepQuietly(std::move(message));
+  return lost_log_guard_->Admits(message) && inbox_->StepQuietly(std::move(message));
 }
 
 void Member::WakeRaft() {

@@ -39,6 +39,7 @@ namespace member {
 class ApplyLoop;
 class Controllers;
 class Housekeeper;
+class LostLogGuard;
 class MemberLogStorage;
 class PeerSet;
 class RaftLoop;
@@ -145,7 +146,6 @@ class Member final : private peer::Host {
   void ConnectServices();
   bool NeedsReadIndex() const;
   void OnMembershipChange();
-  bool Admits(const raft::Message& message);
   void Fatal(const absl::Status& error);
 
   // peer::Host
@@ -179,6 +179,7 @@ class Member final : private peer::Host {
   std::unique_ptr<wal::Log> log_;
   std::unique_ptr<RaftInbox> inbox_;
   std::unique_ptr<StateMachine> state_;
+  std::unique_ptr<LostLogGuard> lost_log_guard_;
   std::unique_ptr<mvcc::WatchHub> hub_;
   std::unique_ptr<MemberLogStorage> storage_;
   std::unique_ptr<Housekeeper> housekeeper_;

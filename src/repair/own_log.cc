@@ -43,7 +43,7 @@ std::string ReplacedDbPath(base::Files& files, const member::DataPaths& paths) {
 absl::StatusOr<OwnLog> OwnLog::Open(base::Files& files, const member::DataPaths& paths) {
   ASSIGN_OR_RETURN(const wal::SnapshotScan scan, wal::ValidSnapshotRecords(files, paths.wal_dir));
   const wal::SnapshotRecord& start = scan.snapshots.back();
-  ASSIGN_OR_RETURN(wal::Log::Opened opened, wal::Log::Open(files, paths.wal_dir, start));
+  ASSIGN_OR_RETURN(wal::Log::Opened opened, wal::Log::Read(files, paths.wal_dir, start));
   ASSIGN_OR_RETURN(const wal::LoadedSnap loaded,
                    wal::LoadNewestSnap(files, paths.snap_dir, scan.snapshots, false));
 
@@ -66,6 +66,7 @@ absl::Status OwnLog::Install(const Replacement& db) {
   if (!log_has_entry && db.index == commit_index())
     return absl::FailedPreconditionError("the WAL has another history than the cluster");
 
+  RETURN_IF_ERROR(log_->Resume());
   if (base::Exists(*files_, paths_.db)) {
     RETURN_IF_ERROR(files_->Rename(paths_.db, ReplacedDbPath(*files_, paths_)));
     RETURN_IF_ERROR(files_->SyncDirectory(paths_.member_dir));

@@ -280,7 +280,7 @@ absl::StatusOr<SnapshotScan> ValidSnapshotRecords(base::Files& files, const std:
 absl::StatusOr<bool> HasState(base::Files& files, const std::string& dir) {
   ASSIGN_OR_RETURN(const std::vector<SegmentName> names, ListSegments(files, dir));
   if (names.empty()) return false;
-  // Every later segment begins with the state.
+  if (names.back().sequence > 0) return true;
   const std::string path = base::JoinPath(dir, FormatSegmentName(names.back()));
   ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
   ASSIGN_OR_RETURN(const uint64_t size, file->Size());

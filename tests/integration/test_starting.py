@@ -104,6 +104,24 @@ def test_a_wiped_founder_does_not_come_back(cluster):
     assert count_keys(cluster.leader()) == 5
 
 
+def test_a_wiped_founder_that_starts_first_elects_nobody_who_lacks_a_write(cluster):
+    leader = cluster.start_new(3).leader()
+    stale, wiped = cluster.followers()
+    wait_for("all to be known", lambda: all("clientURLs" in member for member in stale.ok("/v3/cluster/member/list", {"linearizable": True})["members"]))
+    stale.stop()
+    fill(leader, 1)
+    leader.kill()
+    wiped.wipe()
+
+    wiped.start(wait=False)
+    wait_for("the start", lambda: wiped.says("starting local member"))
+    stale.start(wait=False)
+    wait_for("the wiped member to end", lambda: wiped.died() or stale.says("ready to serve client requests"))
+    assert wiped.says("replace the member")
+    leader.start()
+    assert count_keys(stale.await_ready()) == 1
+
+
 def test_a_follower_that_was_rolled_back_ends_and_stays_down(cluster, tmp_path):
     cluster.start_new(3, args=["--election-timeout=3000"])
     follower = cluster.followers()[0]

@@ -23,6 +23,7 @@ constexpr int64_t kUnknownLease = 1'000'000;
 bool Clients::Serves(const Machine& machine) {
   Process* const process = machine.process();
   if (process == nullptr || process->paused() || process->member().is_learner()) return false;
+  if (machine.counts_as_failed()) return false;
   // A server listens only once it is ready. Founders are tried earlier, which asks more of them.
   return !machine.joins() || process->member().ready();
 }
@@ -49,7 +50,8 @@ void Clients::MakeCalls() {
 void Clients::PollWatches() {
   for (const auto& machine : cluster_.machines()) {
     Process* const process = machine->process();
-    if (process != nullptr && !process->paused()) process->watch().Poll();
+    if (process != nullptr && !process->paused() && !machine->counts_as_failed())
+      process->watch().Poll();
   }
 }
 

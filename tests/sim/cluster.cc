@@ -57,9 +57,10 @@ member::MemberOptions Cluster::OptionsFor(const Machine& machine) const {
   options.name = machine.name();
   options.peer_urls = {machine.url()};
   options.client_urls = {fmt::format("http://127.0.0.1:{}", 3000 + machine.number())};
-  options.join_existing = machine.joins();
+  options.join_existing = machine.joins() || machine.rejoins;
+  options.force_new_cluster = machine.forces_new_cluster;
   for (const auto& other : machines_) {
-    if (other.get() == &machine || (machine.joins() ? IsMember(*other) : !other->joins()))
+    if (other.get() == &machine || (options.join_existing ? IsMember(*other) : !other->joins()))
       options.initial_cluster[other->name()] = {other->url()};
   }
   return options;
@@ -82,7 +83,7 @@ Machine* Cluster::Find(const std::string& url) const {
 Machine* Cluster::Leader() const {
   for (const auto& machine : machines_) {
     Process* const process = machine->process();
-    if (process != nullptr && process->member().is_leader() &&
+    if (process != nullptr && !machine->counts_as_failed() && process->member().is_leader() &&
         process->member().term() == oracle_.term()) {
       return machine.get();
     }

@@ -50,6 +50,10 @@ namespace sim {
   X(kMembersAdded, "members added") \
   X(kMembersPromoted, "learners promoted") \
   X(kMembersRemoved, "members removed") \
+  X(kWipes, "wiped data directories") \
+  X(kRollbacks, "rolled-back data directories") \
+  X(kReplacements, "replaced members") \
+  X(kForcedClusters, "starts with --force-new-cluster") \
   X(kChangesBehindApply, "membership changes behind a stalled apply loop") \
   X(kSnapshotsSaved, "snapshots saved") \
   X(kSnapshotsInstalled, "snapshots installed") \

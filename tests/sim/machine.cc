@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/status.h"
+#include "member/lost_log.h"
 #include "sim/cluster.h"
 #include "sim/verify.h"
 
@@ -18,7 +19,7 @@ Machine::Machine(Cluster& cluster, size_t number, bool joins)
       clock_(world_) {}
 
 Duration Machine::Due() {
-  if (process_ == nullptr) return start_at_;
+  if (process_ == nullptr) return retired_ ? kNever : start_at_;
   if (process_->killed()) return process_->in_sync() ? kNever : world_.now();
   return MustEnd() ? world_.now() : process_->Due();
 }
@@ -32,7 +33,7 @@ void Machine::Run() {
 }
 
 void Machine::CheckProcess() {
-  if (process() == nullptr) return;
+  if (process() == nullptr || counts_as_failed_) return;
   member::Member& member = process_->member();
   const raft::Index index = member.backend().consistent_index();
   if (member.ReadNow() && index < cluster_.oracle().floor()) {
@@ -76,7 +77,12 @@ void Machine::OnStartFailed(const absl::Status& error, bool first_start) {
   const bool refused = text.starts_with("cannot fetch cluster info") ||
                        text.starts_with("error validating peerURLs") ||
                        text.starts_with("incompatible with current running cluster");
-  if (!joins_ || !first_start || !refused) return world_.Fail("{} does not start: {}", name_, text);
+  if (lost_data_ && text.find("has already been bootstrapped") != std::string_view::npos) {
+    if (!CopyDisk().empty()) world_.Fail("the refused start of {} has made files", name_);
+    return Retire();
+  }
+  if (!refused || !(lost_data_ || (joins_ && first_start)))
+    return world_.Fail("{} does not start: {}", name_, text);
   process_.reset();
   StartIn(milliseconds(500));
 }
@@ -89,6 +95,7 @@ bool Machine::MustEnd() const {
 }
 
 void Machine::End() {
+  if (lost_data_ && member::IsLostLog(process_->fatal())) return Retire();
   if (!process_->fatal().ok() && !disk_faulty()) {
     return world_.Fail("{} ends itself on a healthy disk: {}", name_,
                        base::Message(process_->fatal()));
@@ -187,9 +194,42 @@ void Machine::Heal() {
   }
 }
 
+// --- lost data, and the operator ---
+
+DiskImage Machine::CopyDisk() const {
+  DiskImage image;
+  for (const std::string& path : disk_.AllPaths()) {
+    if (auto contents = disk_.Contents(path); contents.ok()) image[path] = *std::move(contents);
+  }
+  return image;
+}
+
+void Machine::ReplaceDisk(const DiskImage& image, bool unnoticed) {
+  world_.Trace("{}: {}", name_, image.empty() ? "is wiped" : "is rolled back");
+  if (const absl::Status removed = base::RemoveTree(disk_, kDataDir); !removed.ok())
+    return world_.Fail("{} cannot be wiped: {}", name_, base::Message(removed));
+  disk_.CrashAll(/*keep=*/true);
+  for (const auto& [path, contents] : image) disk_.Put(path, contents);
+  lost_data_ = true;
+  counts_as_failed_ = unnoticed;
+  stopped_at_ = 0;
+  StartIn(world_.Between({}, milliseconds(200)));
+}
+
+void Machine::Readmit() {
+  lost_data_ = counts_as_failed_ = false;
+  Verify(/*thorough=*/true);
+}
+
+void Machine::Retire() {
+  Crash(/*power_cut=*/false);
+  retired_ = true;
+}
+
 // --- checks ---
 
 void Machine::Verify(bool thorough) {
+  if (counts_as_failed_) return;
   member::Member& member = process_->member();
   const raft::Index index = member.backend().consistent_index();
   if (!cluster_.oracle().Seek(replay_, index))

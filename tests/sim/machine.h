@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 
@@ -17,6 +18,8 @@ inline constexpr char kDataDir[] = "/data";
 inline constexpr char kDbPath[] = "/data/member/snap/db";
 
 class Cluster;
+
+using DiskImage = std::map<std::string, std::string>;  // path -> contents
 
 class Machine final : public Actor {
  public:
@@ -44,6 +47,20 @@ class Machine final : public Actor {
   void StartIn(Duration delay) { start_at_ = world_.now() + delay; }
   Duration wal_sync_delay{};
   Duration downtime_max = seconds(3);
+
+  // --- lost data, and the operator ---
+  DiskImage CopyDisk() const;
+  // Starts it, which must be down, on other files. From then on it may refuse or end for that
+  // reason, and is retired if it does. `unnoticed`: a start cannot tell, which is a listed limit,
+  // so it counts as failed until it is retired or readmitted.
+  void ReplaceDisk(const DiskImage& image, bool unnoticed);
+  void Readmit();
+  void Retire();
+  bool retired() const { return retired_; }
+  // No client uses it, and the oracle does not hear of it.
+  bool counts_as_failed() const { return counts_as_failed_; }
+  bool rejoins = false;  // a founder that is started with `existing`
+  bool forces_new_cluster = false;
 
   // Compares the member with the model at its index; `thorough`: history and records too.
   void Verify(bool thorough);
@@ -97,6 +114,10 @@ class Machine final : public Actor {
   Duration start_at_{};
   Duration started_{};
   raft::Index stopped_at_ = 0;  // what the db held at the last orderly stop
+
+  bool lost_data_ = false;
+  bool counts_as_failed_ = false;
+  bool retired_ = false;
 
   bool armed_ = false;
   uint64_t fail_in_ = 0;

@@ -24,7 +24,7 @@ Nemesis::Nemesis(Cluster& cluster, Clients& clients)
       &Nemesis::FillDisk, &Nemesis::FailNextStart, &Nemesis::SlowWal,
       &Nemesis::StallDb,  &Nemesis::Defragment,    &Nemesis::CutPowerInCompaction};
   const bool changes_members = world_.OneIn(2);
-  if (cluster.founders() > 1 || changes_members) {
+  if (cluster.machines().size() > 1 || changes_members) {
     possible.insert(possible.end(),
                     {&Nemesis::Partition, &Nemesis::PartitionOneWay, &Nemesis::DegradeNetwork,
                      &Nemesis::BreakConnections, &Nemesis::SuspectWrongly, &Nemesis::FallBehind,

@@ -148,11 +148,12 @@ void Process::OnSoftState(uint64_t leader, raft::Role role, uint64_t term) {
   ++role_changes_;
   world_.Trace("{}: role {}, leader {:x}, term {}", machine_.name(), static_cast<int>(role), leader,
                term);
-  if (leader != raft::kNoNode) cluster_.oracle().OnLeader(term, leader);
+  if (leader != raft::kNoNode && !machine_.counts_as_failed())
+    cluster_.oracle().OnLeader(term, leader);
 }
 
 void Process::OnCommitted(std::span<const raft::Entry> entries) {
-  if (killed_) return;
+  if (killed_ || machine_.counts_as_failed()) return;
   cluster_.oracle().OnCommitted(machine_.name(), entries);
   for (const raft::Entry& entry : entries) {
     if (entry.type != raft::EntryType::kNormal && runtime_.apply().busy())

@@ -3,6 +3,7 @@
 #include <optional>
 
 #include "base/status.h"
+#include "sim/history.h"
 
 namespace sim {
 namespace {
@@ -44,9 +45,20 @@ void Scenario::Run() {
   if (seed_ % 20 == 2) {
     RunSlowLeader();
   } else {
+    if (seed_ % 12 == 1 || seed_ % 24 == 4) RunHistory();
     RunFaults();
   }
   Finish();
+}
+
+void Scenario::RunHistory() {
+  // A log that is never truncated makes new members replay the time before the cluster grew.
+  if (world_.OneIn(2)) {
+    const member::MemberOptions defaults;
+    cluster_.options().snapshot_count = defaults.snapshot_count;
+    cluster_.options().log_bytes_max = defaults.log_bytes_max;
+  }
+  History(cluster_, *clients_).Run();
 }
 
 void Scenario::RunFaults() {

@@ -32,6 +32,7 @@ class Scenario {
  private:
   // Calls `step` again and again, after pauses of up to `pause_max`, while `*running`.
   void Repeat(const bool* running, Duration pause_max, const std::function<void()>& step);
+  void RunHistory();
   void RunFaults();
   void RunSlowLeader();
   void Finish();

@@ -58,8 +58,7 @@ class PeerDoor final : public net::HttpHandler {
 // cannot be read is reported when the member opens it.
 bool IsUnfinishedDiscovery(const Config& config, const std::string& wal_dir) {
   if (config.discovery_endpoints.empty() && config.discovery_srv.empty()) return false;
-  const auto scan = wal::ValidSnapshotRecords(base::PosixFiles(), wal_dir);
-  return scan.ok() && scan->state.empty();
+  return !wal::HasState(base::PosixFiles(), wal_dir).value_or(true);
 }
 
 absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min) {

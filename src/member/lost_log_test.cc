@@ -1,0 +1,96 @@
+// Members whose log was lost, and starts with --force-new-cluster.
+#include "member/lost_log.h"
+
+#include "member/cluster_for_test.h"
+
+namespace member {
+namespace {
+
+class LostLogTest : public ClusterTest {
+ protected:
+  // Steps until `node` has met a fatal error, which Step() would take for a failure.
+  absl::Status UntilFatal(Node& node) {
+    node.stopped = true;
+    EXPECT_TRUE(Until([&node] {
+      node.runtime->RunOnce();
+      return !node.observer.fatal.ok();
+    }));
+    return node.observer.fatal;
+  }
+};
+
+TEST_F(LostLogTest, AWipedFounderThatReachesAPeerIsRefused) {
+  Start();
+  Node& wiped = Follower();
+  wiped.Kill(nullptr);
+  ASSERT_OK(base::RemoveTree(wiped.disk, "/data"));
+  EXPECT_THAT(wiped.Start(), base::StatusIs(absl::StatusCode::kFailedPrecondition,
+                                            testing::HasSubstr("already been bootstrapped")));
+  EXPECT_FALSE(base::Exists(wiped.disk, "/data"));
+}
+
+TEST_F(LostLogTest, AWipedFounderThatStartsFirstElectsNobodyWhoLacksAWrite) {
+  Start();
+  Node& leader = Leader();
+  Node& stale = Follower();
+  Node& wiped = **std::find_if(nodes_.begin(), nodes_.end(), [&](const auto& node) {
+    return node.get() != &leader && node.get() != &stale;
+  });
+  ASSERT_OK(stale.member->Stop());
+  stale.Kill(nullptr);
+  Put(leader, "acknowledged");
+  leader.Kill(nullptr);
+  wiped.Kill(nullptr);
+  ASSERT_OK(base::RemoveTree(wiped.disk, "/data"));
+
+  for (int start = 0; start < 2; ++start) {  // the second one finds a log
+    wiped.Kill(nullptr);
+    ASSERT_OK(wiped.Start());
+    for (int i = 0; i < 5; ++i) Step();
+  }
+  ASSERT_OK(stale.Start());
+  EXPECT_TRUE(IsLostLog(UntilFatal(wiped)));
+  EXPECT_FALSE(stale.member->is_leader());
+  wiped.Kill(nullptr);
+  EXPECT_THAT(wiped.Start(), base::StatusIs(absl::StatusCode::kFailedPrecondition,
+                                            testing::HasSubstr("has lost part of its log")));
+}
+
+TEST_F(LostLogTest, AFounderThatStartsLateVotes) {
+  ASSERT_OK(nodes_[0]->Start());
+  ASSERT_OK(nodes_[1]->Start());
+  Put(Leader(), "k");
+  Leader().Kill(nullptr);
+  ASSERT_OK(nodes_[2]->Start());
+  Put(Leader(), "k");
+}
+
+TEST_F(LostLogTest, ForceNewClusterDropsAnUncommittedRemovalOfTheSurvivor) {
+  Start();
+  Node& leader = Leader();
+  Node& survivor = Follower();
+  Put(survivor, "before");
+  for (int i = 0; i < 300; ++i) Step();
+  const uint64_t id = survivor.member->id();
+  Result removal;
+  leader.member->RemoveMember(id, Into(&removal));
+  BeginPut(leader, "behind");
+  Step();  // the leader sends both entries, and never learns that they have arrived
+  for (auto& node : nodes_) node->stopped = node.get() != &survivor;
+  for (int i = 0; i < 3; ++i) Step();
+  ASSERT_FALSE(removal->has_value());
+  for (auto& node : nodes_) node->Kill(nullptr);
+
+  for (const bool force : {true, false}) {
+    survivor.options.force_new_cluster = force;
+    ASSERT_OK(survivor.Start());
+    ASSERT_TRUE(Until([&] { return survivor.member->ready(); }));
+    EXPECT_THAT(survivor.member->membership()->Voters(), testing::ElementsAre(id));
+    EXPECT_EQ(Count(survivor, "before"), 1);
+    EXPECT_EQ(Count(survivor, "behind"), 1);
+    survivor.Kill(&random_);
+  }
+}
+
+}  // namespace
+}  // namespace member

@@ -1,0 +1,42 @@
+// What a cluster has been through before the random faults begin: it grows from one member, loses a
+// data directory or its quorum, and the operator repairs that.
+#pragma once
+
+#include <cstddef>
+#include <functional>
+#include <string_view>
+
+#include "sim/clients.h"
+#include "sim/cluster.h"
+
+namespace sim {
+
+class History {
+ public:
+  History(Cluster& cluster, Clients& clients)
+      : cluster_(cluster), world_(cluster.world()), clients_(clients) {}
+
+  // Ends with three voters, unless the world has failed.
+  void Run();
+
+ private:
+  void WriteLongPrologue();
+  void GrowTo(size_t voters);
+  void Wipe(Machine& victim);
+  void RollBack(Machine& victim, const DiskImage& image);
+  void ForceNewCluster(Machine& survivor);
+  // Kills it, and waits until the others have a leader that has written since.
+  void TakeDown(Machine& victim);
+  void Remove(Machine& victim);
+
+  bool AllServe() const;
+  // Calls `attempt`, if given, on the leader now and then. False once the world has failed.
+  bool Await(std::string_view what, const std::function<bool()>& holds,
+             const std::function<void(member::Member& leader)>& attempt = nullptr);
+
+  Cluster& cluster_;
+  World& world_;
+  Clients& clients_;
+};
+
+}  // namespace sim
