@@ -16,6 +16,7 @@ class PeerProxy:
         self.port = free_port()
         self.connections = set()
         self.listener = None
+        self.delay = 0  # seconds before each new connection is forwarded
         self.open()
 
     def open(self):
@@ -41,6 +42,7 @@ class PeerProxy:
             for end in (client, server):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             senders = re.findall(r"(?i)x-server-from: (\w+)", client.recv(65536, socket.MSG_PEEK).decode("latin-1"))
+            time.sleep(self.delay)
             back = threading.Thread(target=self.copy, args=(server, client, senders), daemon=True)
             back.start()
             self.copy(client, server, senders)

@@ -1,5 +1,9 @@
 """Starts on data directories that are damaged, lost, rolled back or left by another program."""
+import contextlib
 import hashlib
+import http.client
+import json
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -7,6 +11,7 @@ from pathlib import Path
 import pytest
 from engram_testing import ENGRAM, ROOT, wait_for
 from harness.programs import debian_packages, server_program
+from raw_grpc import varint
 
 ENGRAMUTL = Path(ENGRAM).with_name("engramutl")
 
@@ -173,6 +178,40 @@ def test_a_cluster_that_is_forced_on_a_new_address_can_grow(cluster):
     members = survivor.start().ok("/v3/cluster/member/list")["members"]
     assert [member["peerURLs"] for member in members] == [[survivor.peer_url]]
     assert count_keys(cluster.join("second").await_ready()) == 5
+
+
+def test_a_survivor_whose_log_ends_with_its_own_uncommitted_removal_can_be_forced(cluster):
+    for name in ("m1", "m2", "m3"):
+        cluster.add_node(name, args=["--strict-reconfig-check=false", "--election-timeout=5000"]).allow_stalls()
+    leader = cluster.start_new().leader()
+    survivor, other = cluster.followers()
+    fill(leader, 5)
+    cluster.check_equal()
+    own_id = survivor.status()["header"]["member_id"]
+
+    # The leader sends the entry but cannot sync it, so only the survivor has it.
+    other.kill()
+    leader.stall_file.touch()
+    segment, = Path(survivor.data_dir, "member/wal").glob("*.wal")
+    removal = b"\x10\x01\x18" + varint(int(own_id))  # the type and the member of a ConfChange
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", leader.client_port)) as call, segment.open("rb") as log:
+        call.request("POST", "/v3/cluster/member/remove", json.dumps({"ID": own_id}))
+        wait_for("the removal to reach the survivor's WAL", lambda: removal in os.pread(log.fileno(), 1 << 20, 0))
+        cluster.kill_all()
+
+    survivor.args.append("--force-new-cluster")
+    assert [member["ID"] for member in survivor.start().ok("/v3/cluster/member/list")["members"]] == [own_id]
+    survivor.args.pop()
+    assert count_keys(survivor.restart()) == 5
+
+
+@pytest.mark.slow
+def test_a_member_joins_peers_that_respond_late(new_cluster):
+    cluster = new_cluster(proxied=True)
+    first, = cluster.start_new(1).nodes
+    fill(first, 5)
+    first.proxy.delay = 1.2
+    assert count_keys(cluster.join("m2").await_ready()) == 5
 
 
 def test_a_second_member_becomes_a_voter_after_the_first_has_moved_to_etcd(cluster):
