@@ -3,6 +3,7 @@
 #include <optional>
 
 #include "member/cluster_for_test.h"
+#include "member/errors.h"
 
 namespace member {
 namespace {
@@ -90,6 +91,23 @@ TEST_F(ClusterLeaseTest, ANewLeaderDoesNotRenewWhatTheOldOneRevoked) {
   Pass(std::chrono::milliseconds(200));
   next.runtime->apply().set_busy(false);
   EXPECT_THAT(AwaitTtl(ttl), base::IsOkAndHolds(0));
+}
+
+TEST_F(ClusterLeaseTest, AnExpiryIsDroppedOnceAnotherMemberHasLed) {
+  Start();
+  Node& leader = Leader();
+  Grant(leader, 7, 60);
+  Result expired;
+  ProposalPtr expiry = Into(&expired);
+  expiry->leader_term = leader.member->term();
+  MakeLeader(Follower());
+  MakeLeader(leader);
+
+  pb::LeaseRevokeRequest revoke;
+  revoke.set_id(7);
+  leader.member->Propose(RequestKind::kLeaseRevoke, revoke.SerializeAsString(), std::move(expiry));
+  EXPECT_EQ(Await(expired).status, NotLeaderError());
+  EXPECT_TRUE(leader.member->lessor().Exists(7));
 }
 
 TEST_F(ClusterLeaseTest, ALeaseLivesWhileItsRenewalWaitsForALongEntry) {

@@ -126,7 +126,7 @@ void LeaseService::ClearCheckpoint(int64_t id, ResultCallback<int64_t> done) {
         if (!result.status.ok()) return reply(result.status);
         RenewHeld(id, /*cleared=*/true, std::move(reply));
       });
-  proposal->as_leader = true;
+  proposal->leader_term = parts_.status.term;
   // From the raft loop, so that it follows a checkpoint which that loop is just proposing.
   parts_.raft.Post([this, id, reply = PendingReply<ProposalPtr>(std::move(proposal))]() mutable {
     etcdserverpb::LeaseCheckpointRequest request;

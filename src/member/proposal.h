@@ -41,8 +41,9 @@ class Proposal {
   uint64_t request_id = 0;
   raft::Buffer data;         // of its entry; taken over when it is proposed
   base::Duration started{};  // monotonic
-  // Decided by the leader's own clocks: dropped, and not passed on, once this member leads no more.
-  bool as_leader = false;
+  // Unless 0, it was decided by the leader of this term, by its own clocks. It is dropped, and not
+  // passed on, unless this member still leads in that term.
+  raft::Term leader_term = 0;
   bool behind_change = false;  // a membership change that has waited for another one
 };
 using ProposalPtr = std::unique_ptr<Proposal>;

@@ -67,7 +67,9 @@ absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Durati
     return absl::CancelledError("context canceled");
   if (now >= proposal.deadline) return absl::DeadlineExceededError("context deadline exceeded");
   if (now - proposal.started > options_.request_timeout) return TimeoutError();
-  if (proposal.as_leader && node_.role() != raft::Role::kLeader) return NotLeaderError();
+  const bool still_leads =
+      node_.role() == raft::Role::kLeader && node_.term() == proposal.leader_term;
+  if (proposal.leader_term != 0 && !still_leads) return NotLeaderError();
   return absl::OkStatus();
 }
 

@@ -94,7 +94,7 @@ void LeaseExpiry::WriteCheckpoints() {
 void LeaseExpiry::ProposeAsLeader(RequestKind kind, const google::protobuf::MessageLite& request,
                                   CallbackProposal::Fn done) {
   auto proposal = std::make_unique<CallbackProposal>(std::move(done));
-  proposal->as_leader = true;
+  proposal->leader_term = promoted_term_;
   proposal->identity = context_.state.auth().RootIdentity();
   context_.raft.Propose(kind, request.SerializeAsString(), std::move(proposal));
 }
