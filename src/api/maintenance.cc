@@ -245,9 +245,7 @@ std::vector<std::string> StatusErrors(const Context& context) {
   std::vector<std::string> errors;
   if (context.member.leader() == raft::kNoNode) errors.emplace_back("etcdserver: no leader");
   for (const member::Alarm& alarm : context.member.alarms().List(0)) {
-    const std::string type = alarm.type == 1   ? "NOSPACE"
-                             : alarm.type == 2 ? "CORRUPT"
-                                               : std::to_string(alarm.type);
+    const std::string type = member::AlarmTypeName(alarm.type);
     errors.push_back(fmt::format(
         "{}alarm:{}", alarm.member_id == 0 ? "" : fmt::format("memberID:{} ", alarm.member_id),
         type));

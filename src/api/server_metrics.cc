@@ -574,16 +574,15 @@ void ServerMetrics::OnApplied(std::string_view op, base::Duration took, bool suc
 }
 
 void ServerMetrics::OnAlarm(const member::Alarm& alarm, bool active) {
-  auto& gauge = impl_->m.Gauge("etcd_debugging_server_alarms", "Active alarms.",
-                               {{"server_id", base::IdToHex(alarm.member_id)},
-                                {"alarm_type", alarm.type == 1 ? "NOSPACE" : "CORRUPT"}});
+  const std::string type = member::AlarmTypeName(alarm.type);
+  auto& gauge =
+      impl_->m.Gauge("etcd_debugging_server_alarms", "Active alarms.",
+                     {{"server_id", base::IdToHex(alarm.member_id)}, {"alarm_type", type}});
   gauge.Set(active ? 1 : 0);
   if (active) {
-    LOG_WARN("alarm raised", {"alarm", alarm.type == 1 ? "NOSPACE" : "CORRUPT"},
-             {"from", base::IdToHex(alarm.member_id)});
+    LOG_WARN("alarm raised", {"alarm", type}, {"from", base::IdToHex(alarm.member_id)});
   } else {
-    LOG_WARN("alarm disarmed", {"alarm", alarm.type == 1 ? "NOSPACE" : "CORRUPT"},
-             {"from", base::IdToHex(alarm.member_id)});
+    LOG_WARN("alarm disarmed", {"alarm", type}, {"from", base::IdToHex(alarm.member_id)});
   }
 }
 

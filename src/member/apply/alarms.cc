@@ -7,6 +7,12 @@
 
 namespace member {
 
+std::string AlarmTypeName(int type) {
+  if (type == static_cast<int>(AlarmType::kNoSpace)) return "NOSPACE";
+  if (type == static_cast<int>(AlarmType::kCorrupt)) return "CORRUPT";
+  return std::to_string(type);
+}
+
 std::string EncodeAlarm(const Alarm& alarm) {
   std::string out;
   base::wire::AppendNonZero(&out, 1, alarm.member_id);

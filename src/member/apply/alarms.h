@@ -22,6 +22,9 @@ struct Alarm {
   auto operator<=>(const Alarm&) const = default;
 };
 
+// NOSPACE or CORRUPT. A client may raise any other number, which is shown as it is, like etcd does.
+std::string AlarmTypeName(int type);
+
 // {1: memberID, 2: alarm}, zeros left out.
 std::string EncodeAlarm(const Alarm& alarm);
 
