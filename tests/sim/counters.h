@@ -43,6 +43,7 @@ namespace sim {
   X(kLostMessages, "lost messages") \
   X(kDelayedMessages, "delayed messages") \
   X(kReorderedMessages, "reordered messages") \
+  X(kReplacedStreams, "streams replaced before they close") \
   X(kBrokenConnections, "broken connections") \
   X(kLeaders, "elected leaders") \
   X(kTransfers, "leadership transfers") \

@@ -28,7 +28,7 @@ Nemesis::Nemesis(Cluster& cluster, Clients& clients)
     possible.insert(possible.end(),
                     {&Nemesis::Partition, &Nemesis::PartitionOneWay, &Nemesis::DegradeNetwork,
                      &Nemesis::BreakConnections, &Nemesis::SuspectWrongly, &Nemesis::FallBehind,
-                     &Nemesis::MoveLeader, &Nemesis::RefusePeers});
+                     &Nemesis::MoveLeader, &Nemesis::RefusePeers, &Nemesis::ReplaceStreams});
   }
   faults_ = {&Nemesis::FailDisk};
   for (const Fault fault : possible) {
@@ -173,6 +173,13 @@ void Nemesis::RefusePeers(Machine& victim) {
   world_.Note(Count::kRefusingPorts);
   cluster_.network().ReportDown(victim);
   CutOff(victim, victim, DrawDuration());
+}
+
+void Nemesis::ReplaceStreams(Machine& victim) {
+  for (const auto& other : cluster_.machines()) {
+    if (other.get() != &victim && other->process() != nullptr)
+      other->process()->streams().Replace(victim);
+  }
 }
 
 // Its own snapshot waits for the db while it misses so much that it is sent the leader's.

@@ -40,6 +40,7 @@ class Nemesis {
   void BreakConnections(Machine& victim);
   void SuspectWrongly(Machine& victim);
   void RefusePeers(Machine& victim);
+  void ReplaceStreams(Machine& victim);
   void FallBehind(Machine& victim);
   // The operator.
   void MoveLeader(Machine& victim);

@@ -187,10 +187,8 @@ void Process::Send(std::vector<raft::Message> messages) {
 
 std::optional<Duration> Process::ActiveSince(raft::NodeId id) const {
   const Machine* other = cluster_.Find(id);
-  if (other == nullptr || !peers_.contains(id) || !cluster_.network().Connected(machine_, *other))
-    return std::nullopt;
-  // Runs are too short to wait until a connection counts as steady.
-  return machine_.clock().Monotonic() - seconds(5) - (world_.now() - other->started());
+  if (other == nullptr || !peers_.contains(id)) return std::nullopt;
+  return streams_.ActiveSince(*other);
 }
 
 void Process::StartCall(peer::Call call) {

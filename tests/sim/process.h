@@ -15,6 +15,7 @@
 #include "member/runtime_for_test.h"
 #include "peer/transport.h"
 #include "sim/sim_files.h"
+#include "sim/streams.h"
 #include "sim/watch.h"
 #include "sim/world.h"
 
@@ -56,6 +57,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   member::Member& member() { return *member_; }
   peer::Host& host() { return *host_; }
   Watch& watch() { return *watch_; }
+  Streams& streams() { return streams_; }
   bool alive() const { return member_ != nullptr && !killed_ && fatal_.ok(); }
   bool started() const { return member_ != nullptr; }
   bool killed() const { return killed_; }
@@ -121,6 +123,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   Duration backend_due_{};  // by the world's time
   Duration paused_until_{};
   std::set<raft::NodeId> peers_;
+  mutable Streams streams_{cluster_, machine_};
   peer::Host* host_ = nullptr;
   absl::Status fatal_;
   bool killed_ = false;
