@@ -47,7 +47,9 @@ const google::protobuf::Descriptor& TypeOf(member::RequestKind kind) {
 // Rounds of consensus between the turns of `loop`, for as long as they are owed.
 void RunConsensus(member::Member& member, net::Loop& loop) {
   loop.StepAside([&member, &loop] {
-    if (member.RunIfIdle()) loop.Post([&member, &loop] { RunConsensus(member, loop); });
+    // The responses of the round must not wait for the sync.
+    if (member.RunAndSyncIfIdle([] { net::Loop::WakeForHeldPosts(); }))
+      loop.Post([&member, &loop] { RunConsensus(member, loop); });
   });
 }
 

@@ -1,14 +1,34 @@
 #include "member/apply_loop.h"
 
+#include <limits>
+#include <memory>
+
 #include "base/check.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "member/request.h"
+#include "member/views.h"
 
 namespace member {
 namespace {
 
 constexpr size_t kInlineEntriesMax = 16;
+
+// Its response waits for a commit of the db. A physical one may rightly outlast the request
+// timeout.
+bool IsLogicalCompaction(const RequestView& request) {
+  return request.kind == RequestKind::kCompaction && VarintField(request.message, 2) == 0;
+}
+
+// Leaves `proposal` among the waiters, where it can time out, and returns one that completes it.
+ProposalPtr LeaveWaiting(ProposalPtr proposal, Waiters& waiters) {
+  const uint64_t id = proposal->request_id;
+  proposal->term = std::numeric_limits<raft::Term>::max();  // no change of leader can lose it
+  waiters.Add(std::move(proposal));
+  return std::make_unique<CallbackProposal>([&waiters, id](ApplyResult result) {
+    if (const ProposalPtr waiting = waiters.Take(id)) waiting->Done(std::move(result));
+  });
+}
 
 }  // namespace
 
@@ -54,6 +74,8 @@ absl::Status ApplyLoop::Apply(const raft::Entry& entry) {
   ProposalPtr proposal;
   if (!entry.data.empty() && DecodeRequest(entry.data.view(), &request))
     proposal = parts_.waiters.Take(request.id);
+  if (proposal != nullptr && IsLogicalCompaction(request))
+    proposal = LeaveWaiting(std::move(proposal), parts_.waiters);
   absl::StatusOr<ApplyResult> result = parts_.state.ApplyNormal(entry, &proposal);
   if (proposal != nullptr) {
     responses_.push_back({.proposal = std::move(proposal),

@@ -55,9 +55,12 @@ raft::NodeId BestSuccessor(std::span<const Successor> successors) {
 bool ShouldHandOver(Fitness own, std::span<const Successor> successors, size_t voters) {
   const auto fitter = std::count_if(successors.begin(), successors.end(),
                                     [own](const Successor& other) { return other.fitness < own; });
-  // A successor that needs this member's WAL for its quorum would wait for it as well.
-  const bool wal_trouble = own == Fitness::kSlowWal || own == Fitness::kWalHangs;
-  return static_cast<size_t>(fitter) >= (wal_trouble ? voters / 2 + 1 : 1);
+  if (fitter == 0 || (own != Fitness::kSlowWal && own != Fitness::kWalHangs)) return fitter > 0;
+  // A successor that needs this member's WAL for its quorum would wait for it as well. But while
+  // that WAL hangs, a voter can catch up only from a successor.
+  const auto joining =
+      own == Fitness::kWalHangs ? std::ranges::count(successors, true, &Successor::catching_up) : 0;
+  return static_cast<size_t>(fitter + joining) > voters / 2;
 }
 
 }  // namespace member

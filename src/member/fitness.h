@@ -53,6 +53,7 @@ struct Successor {
   Fitness fitness = Fitness::kFit;
   raft::Index match = 0;
   base::Duration connected_since{};
+  bool catching_up = false;  // kSilent only because it does not replicate yet; it could vote
 };
 // The fittest; of those, the one with the longest log, and then the one connected longest. kNoNode
 // if there is none.

@@ -88,7 +88,7 @@ void LeaseService::TimeToLive(int64_t id, bool keys, CancelFlag cancelled,
 // The only voter need not wait for a long entry: what it has not applied, nobody was told of.
 void LeaseService::Confirm(StatusCallback done) {
   if (parts_.status.read_now) return done(absl::OkStatus());
-  parts_.raft.Read(std::move(done));
+  parts_.raft.ReadAsLeader(std::move(done));
 }
 
 void LeaseService::RenewHere(int64_t id, ResultCallback<int64_t> done) {

@@ -15,6 +15,7 @@
 #include "member/errors.h"
 #include "member/housekeeper.h"
 #include "member/log_storage.h"
+#include "member/log_writer.h"
 #include "member/lost_log.h"
 #include "member/pending_reply.h"
 #include "member/raft_loop.h"
@@ -24,7 +25,7 @@
 namespace member {
 namespace {
 
-// Unacknowledged entries per follower; also what the raft loop reads from the WAL in one go.
+// Unacknowledged entries per follower.
 constexpr uint64_t kInflightBytesMax = 16 << 20;
 
 }  // namespace
@@ -114,12 +115,15 @@ mvcc::BackendOptions Member::DbOptions() {
 absl::StatusOr<std::unique_ptr<raft::RawNode>> Member::OpenRaft(Bootstrapped& found) {
   status_.applied_index =
       std::min(std::max(found.start_index, backend_->consistent_index()), found.hard_state.commit);
-  storage_ = std::make_unique<MemberLogStorage>(*log_, found.hard_state, found.conf_state,
-                                                found.start_index, found.start_term);
+  inbox_ = std::make_unique<RaftInbox>(options_, id_, runtime_.raft(), runtime_.wal(), status_);
+  storage_ =
+      std::make_unique<MemberLogStorage>(*log_, runtime_.housekeeping(), *inbox_, found.hard_state,
+                                         found.conf_state, found.start_index, found.start_term);
   storage_->memory().Append(std::move(found.entries));
   ASSIGN_OR_RETURN(auto node, raft::RawNode::Create({.id = id_,
                                                      .election_ticks = options_.election_ticks,
                                                      .applied = status_.applied_index,
+                                                     .async_storage_writes = true,
                                                      .max_inflight_bytes = kInflightBytesMax,
                                                      .check_quorum = true,
                                                      .pre_vote = options_.pre_vote,
@@ -140,7 +144,13 @@ absl::StatusOr<std::unique_ptr<raft::RawNode>> Member::OpenRaft(Bootstrapped& fo
 
 void Member::ConnectLoops(std::unique_ptr<raft::RawNode> node) {
   const auto fatal = [this](const absl::Status& error) { Fatal(error); };
-  inbox_ = std::make_unique<RaftInbox>(options_, id_, runtime_.raft(), status_);
+  writer_ = std::make_unique<LogWriter>(LogWriter::Parts{.clock = *options_.clock,
+                                                         .log = *log_,
+                                                         .raft = *inbox_,
+                                                         .status = status_,
+                                                         .observer = observer_,
+                                                         .queued_bytes_max = options_.log_bytes_max,
+                                                         .on_fatal = fatal});
   housekeeper_ = std::make_unique<Housekeeper>(options_, *log_, status_, runtime_.housekeeping());
 
   const auto on_saved = [this](raft::Index index) {
@@ -151,10 +161,11 @@ void Member::ConnectLoops(std::unique_ptr<raft::RawNode> node) {
       std::make_unique<Snapshotter>(Snapshotter::Parts{.options = options_,
                                                        .paths = paths_,
                                                        .backend = *backend_,
-                                                       .log = *log_,
+                                                       .writer = *writer_,
                                                        .storage = *storage_,
                                                        .membership = state_->membership(),
                                                        .apply = runtime_.apply(),
+                                                       .housekeeping = runtime_.housekeeping(),
                                                        .raft = *inbox_,
                                                        .status = status_,
                                                        .observer = observer_,
@@ -191,7 +202,8 @@ void Member::ConnectLoops(std::unique_ptr<raft::RawNode> node) {
                                                      .first_read_context = inbox_->NextRequestId(),
                                                      .executor = runtime_.raft(),
                                                      .storage = *storage_,
-                                                     .log = *log_,
+                                                     .inbox = *inbox_,
+                                                     .writer = *writer_,
                                                      .transport = transport_,
                                                      .state = *state_,
                                                      .trust = trust_,
@@ -241,7 +253,8 @@ absl::Status Member::Stop() {
   }
 
   absl::Status stopped;
-  if (backend_ != nullptr) stopped = backend_->Stop();
+  if (writer_ != nullptr) stopped = writer_->Finish();
+  if (backend_ != nullptr) stopped.Update(backend_->Stop());
   if (state_ != nullptr) store().StopCompactions();  // while their callers are still there
   if (log_ != nullptr) stopped.Update(log_->Close());
   return stopped;
@@ -308,7 +321,11 @@ bool Member::ProposeQuietly(RequestKind kind, std::string_view message, Proposal
   return inbox_->ProposeQuietly(kind, message, std::move(proposal));
 }
 
-bool Member::RunIfIdle() { return runtime_.raft().RunIfIdle(); }
+bool Member::RunIfIdle() { return inbox_->RunIfIdle(); }
+
+bool Member::RunAndSyncIfIdle(absl::FunctionRef<void()> before_sync) {
+  return inbox_->RunAndSyncIfIdle(before_sync);
+}
 
 uint64_t Member::NextRequestId() { return inbox_->NextRequestId(); }
 
@@ -365,9 +382,7 @@ bool Member::OnMessageQuietly(raft::Message message) {
   return lost_log_guard_->Admits(message) && inbox_->StepQuietly(std::move(message));
 }
 
-void Member::WakeRaft() {
-  runtime_.raft().Post([] {});
-}
+void Member::WakeRaft() { inbox_->Wake(); }
 
 bool Member::IsRemoved(raft::NodeId id) const { return membership()->removed.contains(id); }
 

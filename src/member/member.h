@@ -40,6 +40,7 @@ class ApplyLoop;
 class Controllers;
 class Housekeeper;
 class LostLogGuard;
+class LogWriter;
 class MemberLogStorage;
 class PeerSet;
 class RaftLoop;
@@ -74,6 +75,7 @@ class Member final : private peer::Host {
   [[nodiscard]] bool ProposeQuietly(RequestKind kind, std::string_view message,
                                     ProposalPtr proposal);
   [[nodiscard]] bool RunIfIdle() override;
+  [[nodiscard]] bool RunAndSyncIfIdle(absl::FunctionRef<void()> before_sync) override;
   uint64_t NextRequestId();
   // Whether a request of this cost has room under the quota. One without cost always has.
   bool HasRoom(uint64_t cost) const { return state_->quota().HasRoom(cost); }
@@ -182,6 +184,7 @@ class Member final : private peer::Host {
   std::unique_ptr<LostLogGuard> lost_log_guard_;
   std::unique_ptr<mvcc::WatchHub> hub_;
   std::unique_ptr<MemberLogStorage> storage_;
+  std::unique_ptr<LogWriter> writer_;
   std::unique_ptr<Housekeeper> housekeeper_;
   std::unique_ptr<Snapshotter> snapshotter_;
   std::unique_ptr<ApplyLoop> apply_;

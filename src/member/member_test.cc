@@ -324,7 +324,7 @@ TEST(MemberThreadsTest, CallersThatRunConsensusThemselvesLoseNothing) {
       if (t.member->ProposeQuietly(RequestKind::kPut, put.SerializeAsString(),
                                    std::move(proposal))) {
         ++quiet;
-        while (t.member->RunIfIdle()) {
+        while (t.member->RunAndSyncIfIdle([] {})) {
         }
       }
       ASSERT_OK(done->get_future().get());

@@ -55,11 +55,11 @@ bool ProposalRouter::CanPassOn() const {
   return node_.role() == raft::Role::kLeader ? CanPropose() : node_.lead() != raft::kNoNode;
 }
 
-void ProposalRouter::Flush(base::Duration now) {
+void ProposalRouter::Flush(base::Duration now, bool hold_own) {
   if (node_.lead_transferee() != raft::kNoNode) NoteTransfer(node_.term() + 1, now);
   log_has_room_ = node_.uncommitted_bytes() <= options_.uncommitted_bytes_max;
   if (!forwarded_.empty()) FlushForwarded(now);
-  if (!held_.empty()) FlushOwn(now);
+  if (!held_.empty()) FlushOwn(now, hold_own);
 }
 
 absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Duration now) const {
@@ -73,7 +73,7 @@ absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Durati
   return absl::OkStatus();
 }
 
-void ProposalRouter::FlushOwn(base::Duration now) {
+void ProposalRouter::FlushOwn(base::Duration now, bool hold) {
   std::vector<ProposalPtr> batch;
   uint64_t held_bytes = 0;
   for (ProposalPtr& proposal : std::exchange(held_, {})) {
@@ -93,7 +93,7 @@ void ProposalRouter::FlushOwn(base::Duration now) {
         }
       }
     }
-    if (CanPropose() && !(is_change && HoldChange(proposal->data, now))) {
+    if (!hold && CanPropose() && !(is_change && HoldChange(proposal->data, now))) {
       if (is_change && RemovesSelf(proposal->data)) own_removal_id_ = proposal->request_id;
       batch.push_back(std::move(proposal));
     } else if (held_bytes <= options_.held_bytes_max) {

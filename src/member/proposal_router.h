@@ -4,6 +4,7 @@
 //
 //   no leader, or the leadership is being transferred   held, up to the request timeout
 //   committing or applying is far behind                the same
+//   this member is writing its WAL                      the same, unless it was forwarded
 //   it is a membership change, and one is not applied   the same, and then checked again
 //   its client has gone while it was held               dropped
 //   it removes the leader                               the leader transfers its leadership first
@@ -55,8 +56,8 @@ class ProposalRouter {
   // To be shown every other message of a peer, before raft steps it.
   void Observe(const raft::Message& message, base::Duration now);
 
-  // Hands raft what can go now.
-  void Flush(base::Duration now);
+  // Hands raft what can go now. `hold_own`: but none of this member's own proposals.
+  void Flush(base::Duration now, bool hold_own);
   // Ends the proposals whose entries are overdue.
   void Tick(base::Duration now);
   // Whether the present change of leader, if there is one, is a transfer.
@@ -80,7 +81,7 @@ class ProposalRouter {
   absl::Status CheckAgain(const raft::Buffer& data) const;
   bool RemovesSelf(const raft::Buffer& data) const;
   absl::Status ReasonToDrop(const Proposal& proposal, base::Duration now) const;
-  void FlushOwn(base::Duration now);
+  void FlushOwn(base::Duration now, bool hold);
   void FlushForwarded(base::Duration now);
   void ProposeBatch(std::vector<ProposalPtr> proposals);
   void Fail(Proposal& proposal, absl::Status status);

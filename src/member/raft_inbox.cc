@@ -1,6 +1,7 @@
 #include "member/raft_inbox.h"
 
 #include <string>
+#include <tuple>
 #include <utility>
 
 #include "base/limit.h"
@@ -16,12 +17,20 @@ namespace {
 
 constexpr uint64_t kQueuedMessagesMax = 4096;
 constexpr uint64_t kQueuedMessageBytesMax = 256 << 20;
+constexpr int kRoundsAfterASyncMax = 3;
+
+// This thread is inside RunAndSyncIfIdle.
+thread_local bool t_runs_wal = false;
 
 }  // namespace
 
 RaftInbox::RaftInbox(const MemberOptions& options, raft::NodeId self, base::Executor& executor,
-                     const MemberStatus& status)
-    : options_(options), executor_(executor), status_(status), ids_(self, options.clock->Wall()) {}
+                     base::Executor& wal, const MemberStatus& status)
+    : options_(options),
+      executor_(executor),
+      wal_(wal),
+      status_(status),
+      ids_(self, options.clock->Wall()) {}
 
 void RaftInbox::Propose(RequestKind kind, std::string_view message, ProposalPtr proposal) {
   if (Wrap(kind, message, *proposal)) Enqueue(std::move(proposal), /*quietly=*/false);
@@ -67,14 +76,40 @@ bool RaftInbox::Enqueue(ProposalPtr proposal, bool quietly) {
   }
 
   proposal->started = options_.clock->Monotonic();
-  proposal_bytes_ += proposal->data.size();
-  // Two words, which a task holds without an allocation.
-  auto task = [this, reply = PendingReply<ProposalPtr>(std::move(proposal))]() mutable {
-    ProposalPtr taken = reply.Take();
-    proposal_bytes_ -= taken->data.size();
-    loop_->Propose(std::move(taken));
-  };
-  return Submit(std::move(task), quietly);
+  bool paused = false;
+  {
+    const base::MutexLock lock(mutex_);
+    if (!closed_) {
+      proposal_bytes_ += proposal->data.size();
+      proposals_.push_back(std::exchange(proposal, nullptr));
+    }
+    paused = paused_;
+  }
+  if (proposal != nullptr) proposal->Done({.status = StoppedError()});
+  if (proposal != nullptr || paused) return false;
+  return Submit([this] { loop_->ScheduleRound(); }, quietly);
+}
+
+void RaftInbox::TakeProposals(std::vector<ProposalPtr>* proposals) {
+  const base::MutexLock lock(mutex_);
+  proposals->swap(proposals_);  // both keep their capacity
+  proposal_bytes_ = 0;
+  paused_ = false;
+}
+
+void RaftInbox::PauseProposals() {
+  const base::MutexLock lock(mutex_);
+  paused_ = true;
+}
+
+void RaftInbox::Close() {
+  {
+    const base::MutexLock lock(mutex_);
+    closed_ = true;
+  }
+  std::vector<ProposalPtr> left;
+  TakeProposals(&left);
+  for (const ProposalPtr& proposal : left) proposal->Done({.status = StoppedError()});
 }
 
 void RaftInbox::Read(StatusCallback done) { Enqueue(std::move(done), /*quietly=*/false); }
@@ -83,9 +118,15 @@ bool RaftInbox::ReadQuietly(StatusCallback done) {
   return Enqueue(std::move(done), /*quietly=*/true);
 }
 
+void RaftInbox::ReadAsLeader(StatusCallback done) {
+  executor_.Post([this, reply = PendingReply<StatusCallback>(std::move(done))]() mutable {
+    loop_->Read(reply.Take(), ReadKind::kAsLeader);
+  });
+}
+
 bool RaftInbox::Enqueue(StatusCallback read, bool quietly) {
   auto task = [this, reply = PendingReply<StatusCallback>(std::move(read))]() mutable {
-    loop_->Read(reply.Take());
+    loop_->Read(reply.Take(), ReadKind::kOnAnyMember);
   };
   return Submit(std::move(task), quietly);
 }
@@ -121,6 +162,34 @@ void RaftInbox::Post(base::Executor::Task task) { executor_.Post(WithRound(std::
 
 void RaftInbox::PostAt(base::Duration due, base::Executor::Task task) {
   executor_.PostAt(due, WithRound(std::move(task)));
+}
+
+void RaftInbox::PostAndRun(base::Executor::Task task) {
+  // Whoever else owes the call may be this very thread, which has waited for the disk since.
+  std::ignore = executor_.PostQuietly(WithRound(std::move(task)));
+  for (int round = 0; round < kRoundsAfterASyncMax; ++round) {
+    if (!executor_.RunIfIdle()) return;
+  }
+  executor_.Post([] {});
+}
+
+bool RaftInbox::RunAndSyncIfIdle(absl::FunctionRef<void()> before_sync) {
+  const bool outer = std::exchange(t_runs_wal, true);  // the simulator's calls nest
+  const bool more_rounds = executor_.RunIfIdle();
+  before_sync();
+  const bool more_syncs = wal_.RunIfIdle();
+  t_runs_wal = outer;
+  return more_rounds || more_syncs;
+}
+
+void RaftInbox::Wake() {
+  executor_.Post([] {});
+  wal_.Post([] {});
+}
+
+void RaftInbox::PostWrite(base::Executor::Task write, bool is_short) {
+  if (!is_short || !t_runs_wal) return wal_.Post(std::move(write));
+  std::ignore = wal_.PostQuietly(std::move(write));  // RunAndSyncIfIdle makes the call
 }
 
 base::Executor::Task RaftInbox::WithRound(base::Executor::Task task) {

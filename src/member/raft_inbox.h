@@ -5,9 +5,12 @@
 #include <atomic>
 #include <cstdint>
 #include <string_view>
+#include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "base/executor.h"
 #include "base/ids.h"
+#include "base/mutex.h"
 #include "member/options.h"
 #include "member/proposal.h"
 #include "member/request.h"
@@ -23,7 +26,7 @@ class RaftInbox {
  public:
   // The references outlive the inbox.
   RaftInbox(const MemberOptions& options, raft::NodeId self, base::Executor& executor,
-            const MemberStatus& status);
+            base::Executor& wal, const MemberStatus& status);
   // Before the executor runs.
   void Connect(RaftLoop& loop) { loop_ = &loop; }
 
@@ -40,6 +43,7 @@ class RaftInbox {
   // See RaftLoop::Read.
   void Read(StatusCallback done);
   [[nodiscard]] bool ReadQuietly(StatusCallback done);
+  void ReadAsLeader(StatusCallback done);
   // Drops `message` when too many wait; raft sends again.
   void Step(raft::Message message);
   [[nodiscard]] bool StepQuietly(raft::Message message);
@@ -47,6 +51,24 @@ class RaftInbox {
   // Runs `task` on the raft loop, followed by a round. Dropped once the member has failed.
   void Post(base::Executor::Task task);
   void PostAt(base::Duration due, base::Executor::Task task);
+  // Post from the WAL's executor, whose thread then runs the round if the loop is idle.
+  void PostAndRun(base::Executor::Task task);
+
+  // What a quiet poster owes: a round. True: it owes another call, or one of Wake.
+  [[nodiscard]] bool RunIfIdle() { return executor_.RunIfIdle(); }
+  // The same for a thread that may hang. It then does the round's sync too, outside of the loop.
+  [[nodiscard]] bool RunAndSyncIfIdle(absl::FunctionRef<void()> before_sync);
+  void Wake();
+
+  // --- the raft loop ---
+  // Posts to the WAL's executor. A short write is left to this round's thread, if that may hang.
+  void PostWrite(base::Executor::Task write, bool is_short);
+  // Moves the proposals that have come into `proposals`, which must be empty.
+  void TakeProposals(std::vector<ProposalPtr>* proposals);
+  // Until the next TakeProposals, a proposal leads to no round.
+  void PauseProposals();
+  // After the executor has stopped: ends the proposals that are here, and all later ones.
+  void Close();
 
  private:
   // False when `proposal` was completed with an error instead.
@@ -59,6 +81,7 @@ class RaftInbox {
 
   const MemberOptions& options_;
   base::Executor& executor_;
+  base::Executor& wal_;
   const MemberStatus& status_;
   RaftLoop* loop_ = nullptr;
   base::IdGenerator ids_;
@@ -66,6 +89,11 @@ class RaftInbox {
   std::atomic<uint64_t> proposal_bytes_{0};
   std::atomic<uint64_t> message_bytes_{0};
   std::atomic<uint64_t> messages_{0};
+
+  base::Mutex mutex_;
+  std::vector<ProposalPtr> proposals_ ABSL_GUARDED_BY(mutex_);
+  bool paused_ ABSL_GUARDED_BY(mutex_) = false;
+  bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace member

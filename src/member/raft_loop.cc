@@ -43,6 +43,9 @@ RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
 
 void RaftLoop::Start(RaftListener& listener) {
   listener_ = &listener;
+  parts_.writer.Connect([this](LogAppend append, std::optional<base::Duration> sync_took) {
+    OnWritten(std::move(append), sync_took);
+  });
   next_tick_ = Now() + parts_.options.tick;
   parts_.executor.PostAt(next_tick_, [this] { Tick(); });
   parts_.executor.Post([this] {
@@ -53,22 +56,26 @@ void RaftLoop::Start(RaftListener& listener) {
 
 void RaftLoop::FailAll(const absl::Status& status) {
   parts_.status.read_now = false;
+  parts_.inbox.Close();
   router_.FailAll(status);
   reads_.FailAfter(0, status);
 }
 
-void RaftLoop::Propose(ProposalPtr proposal) {
-  router_.Add(std::move(proposal));
-  ScheduleRound();
+void RaftLoop::TakeProposals() {
+  parts_.inbox.TakeProposals(&taken_);
+  for (ProposalPtr& proposal : taken_) router_.Add(std::move(proposal));
+  taken_.clear();
 }
 
-void RaftLoop::Read(StatusCallback done) {
-  reads_.Add(std::move(done), Now());
+void RaftLoop::Read(StatusCallback done, ReadKind kind) {
+  if (kind == ReadKind::kAsLeader && node_->role() != raft::Role::kLeader)
+    return done(LeaderChangedError());
+  reads_.Add(std::move(done), kind, Now());
   ScheduleRound();
 }
 
 void RaftLoop::Step(raft::Message message, base::Duration arrived) {
-  if (failed()) return;
+  if (failed() || (parts_.writer.full() && MayAddToWrites(message))) return;
   ScheduleRound();
   switch (message.type) {
     case raft::MessageType::kProp:
@@ -88,6 +95,13 @@ void RaftLoop::Step(raft::Message message, base::Duration arrived) {
   }
   router_.Observe(message, Now());
   StepNode(std::move(message));
+}
+
+// With entries, or with a response that has to wait for the WAL.
+bool RaftLoop::MayAddToWrites(const raft::Message& message) const {
+  return message.type == raft::MessageType::kApp || message.type == raft::MessageType::kVote ||
+         message.type == raft::MessageType::kPreVote ||
+         (message.type == raft::MessageType::kHeartbeat && message.term < node_->term());
 }
 
 void RaftLoop::StepNode(raft::Message message) {
@@ -131,8 +145,10 @@ void RaftLoop::Tick() {
   for (base::Duration now = Now(); !failed() && next_tick_ <= now; now = Now()) {
     parts_.status.last_tick = now;
     AssessFitness(now);
-    node_->Tick();
+    // An election does not time out while this member is still writing its vote.
+    if (node_->lead() != raft::kNoNode || !parts_.writer.writing()) node_->Tick();
     CampaignIfAlone();
+    TakeProposals();  // so that they time out behind a write that hangs
     router_.Tick(now);
     reads_.Tick(now);
     parts_.snapshotter.Tick();
@@ -148,9 +164,17 @@ void RaftLoop::Tick() {
 
 // An unfit member campaigns only after every fit one has had its turn.
 void RaftLoop::AssessFitness(base::Duration now) {
-  const Fitness fitness = fitness_.Assess(now, {}, {});
+  const Fitness fitness =
+      fitness_.Assess(now, parts_.writer.Wait(now), parts_.snapshotter.SnapFileWait(now));
   parts_.status.fitness = fitness;
-  node_->SetCampaignDelay(fitness == Fitness::kFit ? 0 : parts_.options.election_ticks);
+  const MemberOptions& options = parts_.options;
+  int delay_ticks = fitness == Fitness::kFit ? 0 : options.election_ticks;
+  // The voters may need as long to write their votes as this candidate did.
+  if (node_->role() == raft::Role::kCandidate) {
+    const base::Duration wait = std::min(parts_.writer.last_wait(), options.request_timeout());
+    delay_ticks += static_cast<int>(wait / options.tick);
+  }
+  node_->SetCampaignDelay(delay_ticks);
 }
 
 // A lone voter need not wait for an election timeout: nobody else can have won meanwhile.
@@ -166,43 +190,90 @@ void RaftLoop::RunRound() {
   // Twice, since the first pass may end an election that proposals were held for.
   for (int pass = 0; pass < 2 && !failed(); ++pass) {
     const base::Duration now = Now();
-    router_.Flush(now);
+    // No proposal of this member could be answered before its write ends. They form the next batch.
+    const bool writing = parts_.writer.writing();
+    if (!writing) TakeProposals();
+    router_.Flush(now, /*hold_own=*/writing);
     reads_.Flush(now);
     ProcessReady();
   }
+  if (parts_.writer.writing()) parts_.inbox.PauseProposals();
   PublishStatus();
   round_scheduled_ = false;
 }
 
 void RaftLoop::ProcessReady() {
-  while (!failed() && node_->HasReady()) {
-    raft::Ready ready = node_->TakeReady();
-    if (ready.soft_state) {
-      PublishStatus();
-      listener_->OnSoftState(*ready.soft_state);
-      parts_.observer.OnSoftState(ready.soft_state->lead, ready.soft_state->role, node_->term());
-    }
+  do {
+    while (!failed() && node_->HasReady()) Dispatch(node_->TakeReady());
+    parts_.writer.Flush();
+  } while (!failed() && node_->HasReady());
+}
 
-    Send(std::move(ready.messages));
-    if (const absl::Status saved = Persist(ready); !saved.ok()) return parts_.on_fatal(saved);
-    Send(std::move(ready.messages_after_write));
-
-    if (ready.snapshot != nullptr) {
-      const raft::SnapshotMetadata& metadata = ready.snapshot->metadata;
-      restored_index_ = metadata.index;
-      parts_.trust.OnCopyReceived(node_->lead(), metadata.index);
-      parts_.status.committed_index = node_->commit_index();
-      parts_.apply.PushSnapshot(metadata.index, metadata.term,
-                                parts_.snapshotter.ReceivedDbPath(metadata.index));
-    }
-    if (!ready.committed_entries.empty()) HandOverCommitted(std::move(ready.committed_entries));
-    if (failed()) return;
-    if (!ready.read_states.empty()) reads_.OnConfirmed(ready.read_states, Now());
-
-    node_->Advance();
-    if (ready.soft_state) OnLeaderChange(ready.soft_state->lead);
+// Raft hands out as committed only what this member's WAL has, so the db never gets ahead of it.
+void RaftLoop::Dispatch(raft::Ready ready) {
+  if (ready.soft_state) {
     PublishStatus();
+    listener_->OnSoftState(*ready.soft_state);
+    parts_.observer.OnSoftState(ready.soft_state->lead, ready.soft_state->role, node_->term());
   }
+
+  LogAppend append{
+      .entries = std::move(ready.entries), .state = ready.hard_state, .must_sync = ready.must_sync};
+  std::vector<raft::Message> votes;
+  std::vector<raft::Message> applied;
+  for (raft::Message& message : ready.messages) {
+    if (message.to == raft::kAppendThread) append.responses = std::move(message.responses);
+    if (message.to == raft::kApplyThread) applied = std::move(message.responses);
+    if (message.type == raft::MessageType::kVote) votes.push_back(message);
+  }
+  std::erase_if(ready.messages, [](const raft::Message& message) {
+    return message.to == raft::kAppendThread || message.to == raft::kApplyThread ||
+           message.type == raft::MessageType::kVote;
+  });
+  Send(std::move(ready.messages));
+
+  // A request for votes speaks of a term and a log that a restart must not take back: the response
+  // may reach the next process. It goes first, or a granted pre-vote would bring on a rival.
+  append.responses.insert(append.responses.begin(), votes.begin(), votes.end());
+  if (ready.snapshot != nullptr) SaveSnapshot(ready.snapshot, ready.hard_state);
+  if (append.must_sync || !append.state.empty() || !append.responses.empty())
+    parts_.writer.Append(std::move(append));
+
+  if (!ready.committed_entries.empty()) HandOverCommitted(std::move(ready.committed_entries));
+  if (failed()) return;
+  for (raft::Message& response : applied) StepOwn(std::move(response));
+  if (!ready.read_states.empty()) reads_.OnConfirmed(ready.read_states, Now());
+  if (ready.soft_state) OnLeaderChange(ready.soft_state->lead);
+  PublishStatus();
+}
+
+void RaftLoop::SaveSnapshot(const raft::SnapshotPtr& snapshot, const raft::HardState& state) {
+  const raft::Index index = snapshot->metadata.index;
+  restored_index_ = index;
+  parts_.trust.OnCopyReceived(node_->lead(), index);
+  parts_.snapshotter.SaveReceived(snapshot, state, [this, index, term = snapshot->metadata.term] {
+    parts_.apply.PushSnapshot(index, term, parts_.snapshotter.ReceivedDbPath(index));
+  });
+}
+
+void RaftLoop::OnWritten(LogAppend append, std::optional<base::Duration> sync_took) {
+  if (sync_took.has_value()) fitness_.OnWalSync(*sync_took, Now());
+  parts_.storage.memory().Append(std::move(append.entries));
+  std::vector<raft::Message> to_peers;
+  for (raft::Message& response : append.responses) {
+    if (response.to == parts_.id) {
+      StepOwn(std::move(response));
+    } else {
+      to_peers.push_back(std::move(response));
+    }
+  }
+  Send(std::move(to_peers));
+}
+
+void RaftLoop::StepOwn(raft::Message response) {
+  // NotFound: this member has been removed since.
+  const absl::Status stepped = node_->Step(std::move(response));
+  if (!stepped.ok() && !absl::IsNotFound(stepped)) parts_.on_fatal(stepped);
 }
 
 void RaftLoop::Send(std::vector<raft::Message> messages) {
@@ -239,62 +310,10 @@ void RaftLoop::HandOverCommitted(std::vector<raft::Entry> entries) {
   parts_.apply.Push(std::move(entries));
 }
 
-absl::Status RaftLoop::Persist(raft::Ready& ready) {
-  if (ready.snapshot != nullptr)
-    RETURN_IF_ERROR(PersistSnapshot(*ready.snapshot, ready.hard_state));
-  RETURN_IF_ERROR(PersistEntries(ready));
-  parts_.storage.memory().Append(std::move(ready.entries));
-  return absl::OkStatus();
-}
-
-// The snapshot's db lies beside the member's own, durably. After a crash the log does not begin
-// with the snapshot yet, or it does and the start puts that db in place.
-absl::Status RaftLoop::PersistSnapshot(const raft::Snapshot& snapshot,
-                                       const raft::HardState& state) {
-  RETURN_IF_ERROR(parts_.snapshotter.SaveReceived(snapshot));
-  // The log may begin at a snapshot only once its index is known to be committed. No more than
-  // that is claimed: the entries after it are not written yet.
-  const raft::Index index = snapshot.metadata.index;
-  std::optional<wal::HardState> commit;
-  if (!state.empty())
-    commit = wal::HardState{.term = state.term, .vote = state.vote, .commit = index};
-  RETURN_IF_ERROR(parts_.log.Save({}, commit, /*sync=*/true));
-
-  parts_.log.ReleaseTo(index);
-  parts_.status.snapshot_index = index;
-  return parts_.storage.ApplySnapshot(std::make_shared<raft::Snapshot>(snapshot));
-}
-
-absl::Status RaftLoop::PersistEntries(const raft::Ready& ready) {
-  if (ready.entries.empty() && ready.hard_state.empty()) return absl::OkStatus();
-  views_.clear();
-  for (const raft::Entry& entry : ready.entries) {
-    views_.push_back({.term = entry.term,
-                      .index = entry.index,
-                      .type = static_cast<uint32_t>(entry.type),
-                      .data = entry.data.view()});
-  }
-  std::optional<wal::HardState> state;
-  if (!ready.hard_state.empty()) {
-    state = wal::HardState{.term = ready.hard_state.term,
-                           .vote = ready.hard_state.vote,
-                           .commit = ready.hard_state.commit};
-  }
-
-  const base::Duration begun = Now();
-  RETURN_IF_ERROR(parts_.log.Save(views_, state, ready.must_sync));
-  parts_.status.wal_bytes.store(parts_.log.written_bytes(), std::memory_order_relaxed);
-  if (!ready.must_sync) return absl::OkStatus();
-
-  const base::Duration took = Now() - begun;
-  parts_.observer.OnFsync(took);
-  fitness_.OnWalSync(took, begun + took);
-  return absl::OkStatus();
-}
-
 void RaftLoop::OnLeaderChange(raft::NodeId leader) {
   if (std::exchange(last_leader_, leader) == leader) return;
   const base::Duration now = Now();
+  if (leader != parts_.id) reads_.FailLeaderReads();
   if (leader != raft::kNoNode) return reads_.Request(now);
   // There may be no other leader for long; clients do better to try another member.
   if (!router_.InTransfer(now)) reads_.FailAfter(node_->commit_index(), LeaderChangedError());

@@ -1,6 +1,6 @@
-// Owns the raft state machine and the WAL's tail. All that one batch of its executor brings becomes
-// one round: one write, one fdatasync, one hand-over to the apply loop. It never waits for the
-// apply loop or for a peer. Every method runs on the executor; other threads use RaftInbox.
+// Owns the raft state machine. All that one batch of its executor brings becomes one round, which
+// hands entries to the LogWriter and to the apply loop. It never waits: not for those two, a file
+// or a peer. Every method runs on the executor; other threads use RaftInbox.
 #pragma once
 
 #include <cstdint>
@@ -16,16 +16,17 @@
 #include "member/db_trust.h"
 #include "member/fitness_monitor.h"
 #include "member/log_storage.h"
+#include "member/log_writer.h"
 #include "member/observer.h"
 #include "member/options.h"
 #include "member/proposal_router.h"
+#include "member/raft_inbox.h"
 #include "member/read_index_queue.h"
 #include "member/snapshotter.h"
 #include "member/status.h"
 #include "member/waiters.h"
 #include "peer/transport.h"
 #include "raft/raw_node.h"
-#include "wal/log.h"
 
 namespace member {
 
@@ -58,7 +59,8 @@ class RaftLoop {
     uint64_t first_read_context = 1;
     base::Executor& executor;
     MemberLogStorage& storage;
-    wal::Log& log;
+    RaftInbox& inbox;
+    LogWriter& writer;
     peer::Transport& transport;
     StateMachine& state;
     DbTrust& trust;
@@ -76,9 +78,8 @@ class RaftLoop {
   // After the executor has stopped: ends the calls that still wait.
   void FailAll(const absl::Status& status);
 
-  void Propose(ProposalPtr proposal);
   // `done` is called once a read of applied state is linearizable, or with why not.
-  void Read(StatusCallback done);
+  void Read(StatusCallback done, ReadKind kind);
   void Step(raft::Message message, base::Duration arrived);
   void OnConfChangeApplied(const AppliedConfChange& applied);
   // The peers say that this member is no longer part of the cluster.
@@ -96,9 +97,12 @@ class RaftLoop {
   void StepNode(raft::Message message);
   void ProcessReady();
   void Send(std::vector<raft::Message> messages);
-  absl::Status Persist(raft::Ready& ready);
-  absl::Status PersistEntries(const raft::Ready& ready);
-  absl::Status PersistSnapshot(const raft::Snapshot& snapshot, const raft::HardState& state);
+  void Dispatch(raft::Ready ready);
+  void SaveSnapshot(const raft::SnapshotPtr& snapshot, const raft::HardState& state);
+  void OnWritten(LogAppend append, std::optional<base::Duration> sync_took);
+  void StepOwn(raft::Message response);
+  void TakeProposals();
+  bool MayAddToWrites(const raft::Message& message) const;
   void HandOverCommitted(std::vector<raft::Entry> entries);
   void OnLeaderChange(raft::NodeId leader);
   void PublishStatus();
@@ -120,7 +124,7 @@ class RaftLoop {
   size_t unapplied_conf_changes_ = 0;
   // The leader's request to take over, while raft may not campaign because of those changes.
   std::optional<raft::Message> deferred_take_over_;
-  std::vector<wal::EntryView> views_;  // scratch
+  std::vector<ProposalPtr> taken_;  // scratch
 };
 
 }  // namespace member

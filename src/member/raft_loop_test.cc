@@ -1,4 +1,4 @@
-// The raft loop waits for nothing but its WAL. Three members with simulated clock, disks and
+// The raft loop waits for nothing. Three members with simulated clock, disks and
 // network.
 #include <algorithm>
 #include <chrono>
@@ -214,6 +214,7 @@ TEST_F(RaftLoopTest, OnlyShortEntriesAreAppliedOnTheRaftLoop) {
   const auto run_raft_only = [&] {
     for (int i = 0; i < 10; ++i) {
       leader.runtime->raft().RunBatch();
+      leader.runtime->wal().RunBatch();
       Step();
     }
   };

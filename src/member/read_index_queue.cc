@@ -19,8 +19,8 @@ ReadIndexQueue::ReadIndexQueue(raft::RawNode& node, Waiters& waiters, MemberObse
       timeout_(timeout),
       next_context_(first_context) {}
 
-void ReadIndexQueue::Add(StatusCallback done, base::Duration now) {
-  reads_.push_back({.context = next_context_, .since = now, .done = std::move(done)});
+void ReadIndexQueue::Add(StatusCallback done, ReadKind kind, base::Duration now) {
+  reads_.push_back({.context = next_context_, .since = now, .kind = kind, .done = std::move(done)});
 }
 
 void ReadIndexQueue::Flush(base::Duration now) {
@@ -42,7 +42,7 @@ void ReadIndexQueue::OnConfirmed(const std::vector<raft::ReadState>& states, bas
     if (context >= next_context_) continue;  // not a request of this run
     for (; !reads_.empty() && reads_.front().context <= context; reads_.pop_front()) {
       Read& read = reads_.front();
-      waiters_.WhenApplied(state.index, read.since + timeout_, std::move(read.done));
+      waiters_.WhenApplied(state.index, read.since + timeout_, read.kind, std::move(read.done));
     }
   }
   Flush(now);
@@ -62,6 +62,17 @@ void ReadIndexQueue::FailAfter(raft::Index index, const absl::Status& status) {
   if (!reads_.empty()) observer_.OnReadIndexFailed(/*timed_out=*/false);
   for (Read& read : std::exchange(reads_, {})) read.done(status);
   for (StatusCallback& done : waiters_.TakeReadsAfter(index)) done(status);
+}
+
+void ReadIndexQueue::FailLeaderReads() {
+  for (Read& read : std::exchange(reads_, {})) {
+    if (read.kind == ReadKind::kAsLeader) {
+      read.done(LeaderChangedError());
+    } else {
+      reads_.push_back(std::move(read));
+    }
+  }
+  for (StatusCallback& done : waiters_.TakeLeaderReads()) done(LeaderChangedError());
 }
 
 }  // namespace member

@@ -23,7 +23,7 @@ class ReadIndexQueue {
                  uint64_t first_context, base::Duration timeout);
 
   // `done` is called once the confirmed index is applied, or with an error. Flush must follow.
-  void Add(StatusCallback done, base::Duration now);
+  void Add(StatusCallback done, ReadKind kind, base::Duration now);
   // Sends a request if reads are waiting and none is in flight.
   void Flush(base::Duration now);
   void OnConfirmed(const std::vector<raft::ReadState>& states, base::Duration now);
@@ -32,11 +32,14 @@ class ReadIndexQueue {
   void Tick(base::Duration now);
   // Ends the reads that are not confirmed yet, or wait for an entry after `index`.
   void FailAfter(raft::Index index, const absl::Status& status);
+  // Ends all of ReadKind::kAsLeader.
+  void FailLeaderReads();
 
  private:
   struct Read {
     uint64_t context = 0;  // of the first request that was sent after it came
     base::Duration since{};
+    ReadKind kind = ReadKind::kOnAnyMember;
     StatusCallback done;
   };
 

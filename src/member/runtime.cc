@@ -128,10 +128,11 @@ class ThreadExecutor final : public base::Executor {
 class ThreadRuntime final : public Runtime {
  public:
   explicit ThreadRuntime(const base::Clock& clock)
-      : raft_(clock), apply_(clock), housekeeping_(clock), retries_(clock) {}
+      : raft_(clock), wal_(clock), apply_(clock), housekeeping_(clock), retries_(clock) {}
   ~ThreadRuntime() override { ThreadRuntime::Stop(); }
 
   base::Executor& raft() override { return raft_; }
+  base::Executor& wal() override { return wal_; }
   base::Executor& apply() override { return apply_; }
   base::Executor& housekeeping() override { return housekeeping_; }
   base::Executor& retries() override { return retries_; }
@@ -139,16 +140,18 @@ class ThreadRuntime final : public Runtime {
 
   void Start(mvcc::Backend& backend) override {
     backend.Start();
-    for (ThreadExecutor* executor : {&apply_, &housekeeping_, &retries_, &raft_}) executor->Start();
+    for (ThreadExecutor* executor : {&apply_, &housekeeping_, &retries_, &wal_, &raft_})
+      executor->Start();
   }
   void Stop() override {
-    for (ThreadExecutor* executor : {&raft_, &retries_, &housekeeping_})
+    for (ThreadExecutor* executor : {&raft_, &wal_, &retries_, &housekeeping_})
       executor->Stop(/*drain=*/false);
     apply_.Stop(/*drain=*/true);
   }
 
  private:
   ThreadExecutor raft_;
+  ThreadExecutor wal_;
   ThreadExecutor apply_;
   ThreadExecutor housekeeping_;
   ThreadExecutor retries_;

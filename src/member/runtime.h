@@ -15,11 +15,13 @@ class Runtime {
  public:
   virtual ~Runtime() = default;
 
-  // The raft loop and the controllers. Waits for the WAL.
+  // The raft loop and the controllers. Waits for no file.
   virtual base::Executor& raft() = 0;
+  // Writes and syncs the WAL.
+  virtual base::Executor& wal() = 0;
   // The apply loop. May wait for the db, and for long requests.
   virtual base::Executor& apply() = 0;
-  // Preallocates and removes files.
+  // Preallocates and removes files, writes .snap files, and reads old entries from the WAL.
   virtual base::Executor& housekeeping() = 0;
   // Retries of calls to peers. Never waits, so a slow disk does not delay a lease renewal.
   virtual base::Executor& retries() = 0;

@@ -74,9 +74,10 @@ class ManualExecutor final : public base::Executor {
 class ManualRuntime final : public Runtime {
  public:
   explicit ManualRuntime(const base::Clock& clock)
-      : raft_(clock), apply_(clock), housekeeping_(clock), retries_(clock) {}
+      : raft_(clock), wal_(clock), apply_(clock), housekeeping_(clock), retries_(clock) {}
 
   ManualExecutor& raft() override { return raft_; }
+  ManualExecutor& wal() override { return wal_; }
   ManualExecutor& apply() override { return apply_; }
   ManualExecutor& housekeeping() override { return housekeeping_; }
   ManualExecutor& retries() override { return retries_; }
@@ -84,7 +85,7 @@ class ManualRuntime final : public Runtime {
 
   void Start(mvcc::Backend& backend) override { backend_ = &backend; }
   void Stop() override {
-    for (ManualExecutor* executor : {&raft_, &retries_, &housekeeping_}) executor->Stop();
+    for (ManualExecutor* executor : {&raft_, &wal_, &retries_, &housekeeping_}) executor->Stop();
     apply_.Drain();
     apply_.Stop();
     backend_ = nullptr;
@@ -93,14 +94,16 @@ class ManualRuntime final : public Runtime {
   // One batch of the raft loop, and what follows from it. `db_stalls` leaves out the commit.
   void RunOnce(bool db_stalls = false) {
     raft_.RunBatch();
+    if (!wal_.busy()) wal_.Drain();
     if (!apply_.busy()) apply_.Drain();
     if (!db_stalls && backend_ != nullptr) backend_->RunOnce();
-    housekeeping_.RunBatch();
+    if (!housekeeping_.busy()) housekeeping_.RunBatch();
     retries_.RunBatch();
   }
 
  private:
   ManualExecutor raft_;
+  ManualExecutor wal_;
   ManualExecutor apply_;
   ManualExecutor housekeeping_;
   ManualExecutor retries_;

@@ -17,6 +17,14 @@ constexpr base::Duration kCatchUpPatience = std::chrono::seconds(30);
 // Beyond that another snapshot is cheaper.
 constexpr uint64_t kRetainedBytesMin = 1 << 30;
 
+wal::SnapshotRecord RecordOf(const raft::SnapshotMetadata& metadata) {
+  return {.index = metadata.index,
+          .term = metadata.term,
+          .conf_state = {.voters = metadata.conf_state.voters,
+                         .learners = metadata.conf_state.learners,
+                         .auto_leave = false}};
+}
+
 // A database on its way in: beside its name until it is whole.
 class FileSink final : public peer::SnapshotSink {
  public:
@@ -102,39 +110,69 @@ void Snapshotter::CommitThenSave(uint64_t index) {
   parts_.backend.RequestCommit(
       [this, index, view = parts_.membership.view()](const absl::Status& committed) {
         if (!committed.ok()) return;  // the backend ends the process
-        parts_.raft.Post([this, index, view] {
-          const absl::Status saved = Save(index, *view);
-          if (!saved.ok()) return parts_.on_fatal(saved);
-          running_.store(false);
-        });
+        parts_.raft.Post([this, index, view] { Save(index, *view); });
       });
 }
 
-absl::Status Snapshotter::Save(uint64_t index, const cluster::Membership::View& view) {
-  // The leader's snapshot came while the db was committing. A record behind that one's would send
-  // etcd's tools, and releases that start from the last record, to entries that are gone.
-  if (index <= parts_.status.snapshot_index) return absl::OkStatus();
-  CHECK_OP(parts_.backend.durable_index(), >=, index);
-
-  const std::string data = V2StoreOf(view);
-  ASSIGN_OR_RETURN(
-      const raft::SnapshotPtr snapshot,
-      parts_.storage.memory().CreateSnapshot(
-          index, {.voters = view.Voters(), .learners = view.Learners()}, raft::Buffer::Copy(data)));
-  const wal::SnapshotRecord record{
-      .index = index,
-      .term = snapshot->metadata.term,
-      .conf_state = {.voters = view.Voters(), .learners = view.Learners(), .auto_leave = false}};
-  RETURN_IF_ERROR(Record({.record = record, .data = data}));
-
-  TruncateLog(index);
-  parts_.status.snapshot_index = index;
-  LOG_INFO("saved snapshot to disk", {"snapshot-index", index});
-  parts_.on_saved(index);
-  return absl::OkStatus();
+// The leader's snapshot came meanwhile. A record behind that one's would send etcd's tools, and
+// releases that start from the last record, to entries that are gone.
+bool Snapshotter::GiveUpIfOvertaken(uint64_t index) {
+  if (index > std::max(received_index_, parts_.status.snapshot_index.load())) return false;
+  running_.store(false);
+  return true;
 }
 
-void Snapshotter::TruncateLog(uint64_t index) {
+void Snapshotter::Save(uint64_t index, const cluster::Membership::View& view) {
+  if (GiveUpIfOvertaken(index)) return;
+  CHECK_OP(parts_.backend.durable_index(), >=, index);
+  const std::optional<raft::Term> term = parts_.storage.TermAt(index);
+  CHECK(term.has_value());
+  raft::SnapshotPtr snapshot = std::make_shared<raft::Snapshot>(raft::Snapshot{
+      .data = raft::Buffer::Own(V2StoreOf(view)),
+      .metadata = {.conf_state = {.voters = view.Voters(), .learners = view.Learners()},
+                   .index = index,
+                   .term = *term}});
+
+  snap_file_begun_ = parts_.options.clock->Monotonic();
+  parts_.housekeeping.Post([this, own = std::move(snapshot)] {
+    if (parts_.status.failed) return;
+    if (const absl::Status saved = WriteSnapFile(*own); !saved.ok()) return parts_.on_fatal(saved);
+    parts_.raft.Post([this, own] { Record(own); });
+  });
+}
+
+base::Duration Snapshotter::SnapFileWait(base::Duration now) const {
+  return now - snap_file_begun_.value_or(now);
+}
+
+void Snapshotter::Record(const raft::SnapshotPtr& snapshot) {
+  snap_file_begun_.reset();
+  if (GiveUpIfOvertaken(snapshot->metadata.index)) return;
+  parts_.writer.Run(
+      [snapshot](wal::Log& log) { return log.SaveSnapshotRecord(RecordOf(snapshot->metadata)); },
+      [this, snapshot] { OnRecorded(*snapshot); });
+}
+
+void Snapshotter::OnRecorded(const raft::Snapshot& snapshot) {
+  const raft::Index index = snapshot.metadata.index;
+  const auto created =
+      parts_.storage.memory().CreateSnapshot(index, snapshot.metadata.conf_state, snapshot.data);
+  if (!created.ok()) return parts_.on_fatal(created.status());
+  const bool release = TruncateLog(index);
+  parts_.status.snapshot_index = index;
+  running_.store(false);
+  LOG_INFO("saved snapshot to disk", {"snapshot-index", index});
+  if (!release) return parts_.on_saved(index);
+
+  parts_.writer.Run(
+      [index](wal::Log& log) {
+        log.ReleaseTo(index);
+        return absl::OkStatus();
+      },
+      [this, index] { parts_.on_saved(index); });
+}
+
+bool Snapshotter::TruncateLog(uint64_t index) {
   MemberLogStorage& storage = parts_.storage;
   const raft::MemoryStorage& memory = storage.memory();
   const uint64_t old = index - std::min(index, parts_.options.snapshot_catchup_entries);
@@ -144,16 +182,16 @@ void Snapshotter::TruncateLog(uint64_t index) {
   while (full && memory.MemoryBytes() > bytes_max / 4 && memory.FirstIndex() <= index)
     storage.EvictUpTo(memory.FirstIndex());
 
-  const uint64_t written = parts_.log.written_bytes();
+  const uint64_t written = parts_.status.wal_bytes;
   const uint64_t retained_since = retained_since_bytes_.value_or(written);
   if (FollowerIsCatchingUp() &&
       written - retained_since < std::max(kRetainedBytesMin, parts_.backend.sizes().file_bytes)) {
     retained_since_bytes_ = retained_since;
-    return;
+    return false;
   }
   retained_since_bytes_.reset();
   storage.ForgetUpTo(old);
-  parts_.log.ReleaseTo(index);
+  return true;
 }
 
 bool Snapshotter::FollowerIsCatchingUp() const {
@@ -177,6 +215,9 @@ absl::StatusOr<peer::OutgoingSnapshot> Snapshotter::OpenOutgoing() {
 }
 
 absl::StatusOr<std::unique_ptr<peer::SnapshotSink>> Snapshotter::OpenIncoming(raft::Index index) {
+  // The leader would send one after the other, and none could be installed or removed.
+  if (parts_.status.fitness == Fitness::kWalHangs)
+    return absl::UnavailableError("the disk of this member's WAL does not respond");
   base::Files& files = *parts_.options.files;
   const std::string& dir = parts_.paths.snap_dir;
   // A start removes leftover files of this prefix.
@@ -190,29 +231,49 @@ std::string Snapshotter::ReceivedDbPath(raft::Index index) const {
   return base::JoinPath(parts_.paths.snap_dir, wal::SnapDbFileName(index));
 }
 
-absl::Status Snapshotter::SaveReceived(const raft::Snapshot& snapshot) {
-  const raft::SnapshotMetadata& metadata = snapshot.metadata;
-  const std::string database = ReceivedDbPath(metadata.index);
-  if (!base::Exists(*parts_.options.files, database)) {
-    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                            "a snapshot at {} came without its database {}", metadata.index,
-                            database);
-  }
-  const wal::SnapshotRecord record{.index = metadata.index,
-                                   .term = metadata.term,
-                                   .conf_state = {.voters = metadata.conf_state.voters,
-                                                  .learners = metadata.conf_state.learners,
-                                                  .auto_leave = false}};
-  std::string data(snapshot.data.view());
-  if (data.empty()) data = V2StoreOf(*parts_.membership.view());
-  return Record({.record = record, .data = data});
+void Snapshotter::SaveReceived(const raft::SnapshotPtr& snapshot, const raft::HardState& state,
+                               base::Executor::Task then) {
+  received_index_ = snapshot->metadata.index;
+  parts_.writer.Run(
+      [this, snapshot, state](wal::Log& log) { return WriteReceived(*snapshot, state, log); },
+      [this, snapshot, next = std::move(then)]() mutable {
+        const absl::Status replaced = parts_.storage.ApplySnapshot(snapshot);
+        if (!replaced.ok()) return parts_.on_fatal(replaced);
+        parts_.status.snapshot_index = snapshot->metadata.index;
+        next();
+      });
 }
 
-absl::Status Snapshotter::Record(const wal::SnapFile& snap) {
+// The snapshot's db lies beside the member's own, durably. After a crash the log does not begin
+// with the snapshot yet, or it does and the start puts that db in place.
+absl::Status Snapshotter::WriteReceived(const raft::Snapshot& snapshot,
+                                        const raft::HardState& state, wal::Log& log) {
+  const raft::Index index = snapshot.metadata.index;
+  const std::string database = ReceivedDbPath(index);
+  if (!base::Exists(*parts_.options.files, database)) {
+    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                            "a snapshot at {} came without its database {}", index, database);
+  }
+  RETURN_IF_ERROR(WriteSnapFile(snapshot));
+  RETURN_IF_ERROR(log.SaveSnapshotRecord(RecordOf(snapshot.metadata)));
+  // The log may begin at a snapshot only once its index is known to be committed. No more than
+  // that is claimed: the entries after it are not written yet.
+  CHECK(!state.empty());
+  RETURN_IF_ERROR(log.Save({},
+                           wal::HardState{.term = state.term, .vote = state.vote, .commit = index},
+                           /*sync=*/true));
+  log.ReleaseTo(index);
+  return absl::OkStatus();
+}
+
+absl::Status Snapshotter::WriteSnapFile(const raft::Snapshot& snapshot) {
+  wal::SnapFile snap{.record = RecordOf(snapshot.metadata),
+                     .data = std::string(snapshot.data.view())};
+  if (snap.data.empty()) snap.data = V2StoreOf(*parts_.membership.view());
   wal::SnapFileTimes took;
   RETURN_IF_ERROR(wal::WriteSnapFile(*parts_.options.files, parts_.paths.snap_dir, snap, &took));
   parts_.observer.OnSnapFileWritten(took.encode, took.write);
-  return parts_.log.SaveSnapshotRecord(snap.record);
+  return absl::OkStatus();
 }
 
 }  // namespace member

@@ -18,6 +18,7 @@
 #include "cluster/membership.h"
 #include "member/bootstrap.h"
 #include "member/log_storage.h"
+#include "member/log_writer.h"
 #include "member/observer.h"
 #include "member/options.h"
 #include "member/raft_inbox.h"
@@ -36,15 +37,15 @@ class Snapshotter {
     const MemberOptions& options;
     const DataPaths& paths;
     mvcc::Backend& backend;
-    wal::Log& log;
+    LogWriter& writer;
     MemberLogStorage& storage;
     const cluster::Membership& membership;
     base::Executor& apply;
+    base::Executor& housekeeping;
     RaftInbox& raft;
     MemberStatus& status;
     MemberObserver& observer;
-    // Both are called on the raft loop.
-    std::function<void(raft::Index)> on_saved;
+    std::function<void(raft::Index)> on_saved;  // called on the raft loop
     std::function<void(const absl::Status&)> on_fatal;
   };
   explicit Snapshotter(Parts parts);
@@ -55,21 +56,32 @@ class Snapshotter {
   void OnApplied(uint64_t applied_index);
   // Raft loop.
   void Tick();
+  // For how long a .snap file has been waiting to be written; zero without one. Raft loop.
+  base::Duration SnapFileWait(base::Duration now) const;
 
   // The present state for a follower, and room for a leader's. Transport threads; both block.
   absl::StatusOr<peer::OutgoingSnapshot> OpenOutgoing();
   absl::StatusOr<std::unique_ptr<peer::SnapshotSink>> OpenIncoming(raft::Index index);
   std::string ReceivedDbPath(raft::Index index) const;
-  // Writes the .snap file and the WAL record of a received snapshot. Raft loop.
-  absl::Status SaveReceived(const raft::Snapshot& snapshot);
+  // Makes the log begin at a received snapshot, durably; `then` follows. `state` is that of the
+  // same raft::Ready. Raft loop.
+  void SaveReceived(const raft::SnapshotPtr& snapshot, const raft::HardState& state,
+                    base::Executor::Task then);
 
  private:
   class ImageSource;
 
   void CommitThenSave(uint64_t index);
-  absl::Status Save(uint64_t index, const cluster::Membership::View& view);
-  absl::Status Record(const wal::SnapFile& snap);
-  void TruncateLog(uint64_t index);
+  // The steps of an own snapshot, each on the raft loop.
+  void Save(uint64_t index, const cluster::Membership::View& view);
+  void Record(const raft::SnapshotPtr& snapshot);
+  void OnRecorded(const raft::Snapshot& snapshot);
+  bool GiveUpIfOvertaken(uint64_t index);
+  absl::Status WriteSnapFile(const raft::Snapshot& snapshot);
+  absl::Status WriteReceived(const raft::Snapshot& snapshot, const raft::HardState& state,
+                             wal::Log& log);
+  // False if the WAL is retained for a follower.
+  bool TruncateLog(uint64_t index);
   bool FollowerIsCatchingUp() const;
   void ExtendCatchUp();
 
@@ -82,8 +94,10 @@ class Snapshotter {
   std::atomic<base::Duration> catch_up_until_{};
   std::atomic<uint64_t> received_count_{0};
   // Raft loop.
+  raft::Index received_index_ = 0;  // of the newest received snapshot, perhaps not saved yet
+  std::optional<base::Duration> snap_file_begun_;
   uint64_t wal_reads_seen_ = 0;
-  std::optional<uint64_t> retained_since_bytes_;  // wal::Log::written_bytes() when retention began
+  std::optional<uint64_t> retained_since_bytes_;  // MemberStatus::wal_bytes when retention began
 };
 
 }  // namespace member

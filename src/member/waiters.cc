@@ -43,11 +43,12 @@ size_t Waiters::proposals() const {
   return proposals_.size();
 }
 
-void Waiters::WhenApplied(uint64_t index, base::Duration deadline, StatusCallback done) {
+void Waiters::WhenApplied(uint64_t index, base::Duration deadline, ReadKind kind,
+                          StatusCallback done) {
   {
     const std::lock_guard lock(mutex_);
     if (applied_index_.load() < index) {
-      reads_.emplace(index, Read{.deadline = deadline, .done = std::move(done)});
+      reads_.emplace(index, Read{.deadline = deadline, .kind = kind, .done = std::move(done)});
       return;
     }
   }
@@ -69,6 +70,20 @@ std::vector<StatusCallback> Waiters::TakeOverdueReads(base::Duration now) {
   // Later reads have later deadlines, and nearly always higher indexes.
   const auto in_time = [now](const auto& read) { return read.second.deadline >= now; };
   return TakeReadsLocked(reads_.begin(), std::find_if(reads_.begin(), reads_.end(), in_time));
+}
+
+std::vector<StatusCallback> Waiters::TakeLeaderReads() {
+  std::vector<StatusCallback> taken;
+  const std::lock_guard lock(mutex_);
+  for (auto it = reads_.begin(); it != reads_.end();) {
+    if (it->second.kind == ReadKind::kAsLeader) {
+      taken.push_back(std::move(it->second.done));
+      it = reads_.erase(it);
+    } else {
+      ++it;
+    }
+  }
+  return taken;
 }
 
 std::vector<StatusCallback> Waiters::TakeReadsLocked(Reads::iterator first, Reads::iterator last) {

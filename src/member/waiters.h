@@ -20,6 +20,13 @@ namespace member {
 
 using StatusCallback = absl::AnyInvocable<void(const absl::Status&)>;
 
+enum class ReadKind : uint8_t {
+  kOnAnyMember,
+  // Fails as soon as this member ceases to lead. A lease renewal must then get to the next leader,
+  // however long this member takes to apply.
+  kAsLeader,
+};
+
 // Told when the apply loop completes the calls of a batch, so that it can send their responses
 // together. Nothing is applied between the two calls.
 class ResponseSink {
@@ -44,14 +51,16 @@ class Waiters {
   size_t proposals() const;
 
   // Calls `done` at once if `index` is applied, and keeps it otherwise.
-  void WhenApplied(uint64_t index, base::Duration deadline, StatusCallback done);
+  void WhenApplied(uint64_t index, base::Duration deadline, ReadKind kind, StatusCallback done);
   std::vector<StatusCallback> TakeReadsUpTo(uint64_t index);
   std::vector<StatusCallback> TakeReadsAfter(uint64_t index);
   std::vector<StatusCallback> TakeOverdueReads(base::Duration now);
+  std::vector<StatusCallback> TakeLeaderReads();
 
  private:
   struct Read {
     base::Duration deadline{};
+    ReadKind kind = ReadKind::kOnAnyMember;
     StatusCallback done;
   };
   using Reads = std::multimap<uint64_t, Read>;

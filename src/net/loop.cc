@@ -25,7 +25,7 @@ constexpr int kEventsPerTurn = 256;
 constexpr base::Duration kInlinePostsTimeMax = std::chrono::milliseconds(1);
 
 // The loop that this thread has stepped aside from.
-thread_local const Loop* t_aside_from = nullptr;
+thread_local Loop* t_aside_from = nullptr;
 thread_local InlinePosts* t_inline_posts = nullptr;
 
 // For the loop's own descriptors, whose events are those without a watcher.
@@ -121,6 +121,14 @@ void Loop::WakeIfPosted() {
     if (posted_.empty() || std::exchange(wake_pending_, true)) return;
   }
   Wake();
+}
+
+void Loop::WakeForHeldPosts() {
+  if (t_aside_from != nullptr) t_aside_from->WakeIfPosted();
+  if (t_inline_posts == nullptr) return;
+  for (Loop* loop : std::exchange(t_inline_posts->loops_, {})) {
+    if (loop != nullptr) loop->WakeIfPosted();
+  }
 }
 
 InlinePosts::InlinePosts() { CHECK(std::exchange(t_inline_posts, this) == nullptr); }

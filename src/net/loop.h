@@ -78,6 +78,8 @@ class Loop {
   void PostAll(std::vector<Task> tasks);
   // Has posted tasks run now, even those that StepAside or InlinePosts would hold back.
   void WakeIfPosted();
+  // The same for each loop whose tasks this thread holds back: before it blocks.
+  static void WakeForHeldPosts();
   // If the loop sleeps, the caller becomes its thread for `work` and the end-of-turn hooks, which
   // saves a wake-up. False, with nothing run, if it is busy. Not from this loop's thread, nor under
   // a lock that code on the loop may take.

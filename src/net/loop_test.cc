@@ -93,6 +93,24 @@ TEST(Loop, ServesTimersPostsAndSocketsWhileItsThreadIsAside) {
   for (const int end : reader.ends) ::close(end);
 }
 
+TEST(Loop, AThreadThatIsAboutToBlockHoldsNoPostBack) {
+  std::promise<void> own, other, done;
+  LoopPool pool(2);
+  Loop& loop = pool.at(0);
+  loop.Post([&] {
+    loop.StepAside([&] {
+      loop.Post([&] { own.set_value(); });
+      pool.at(1).Post([&] { other.set_value(); });
+      Loop::WakeForHeldPosts();
+      own.get_future().wait();
+      other.get_future().wait();
+      done.set_value();
+    });
+  });
+  done.get_future().wait();
+  pool.Stop();
+}
+
 // Each client waits for its answer, so a lost wake-up hangs; two threads in the loop at once are
 // seen by the count, and by ThreadSanitizer.
 TEST(Loop, ChangesHandsWithoutLosingAnything) {

@@ -124,7 +124,9 @@ absl::Status IncomingStream::Deliver(StreamDecoder& decoder, std::string_view by
   });
   // What a round posts to the clients' loops is left to their threads. One response can take
   // seconds to build, and the leader's heartbeats would wait in this stream.
-  for (int round = 0; owed && round < kInlineRoundsMax; ++round) owed = host.RunIfIdle();
+  // For the same reason only the reader of appends waits for the disk.
+  for (int round = 0; owed && round < kInlineRoundsMax; ++round)
+    owed = kind_ == StreamKind::kMsgApp ? host.RunAndSyncIfIdle([] {}) : host.RunIfIdle();
   if (owed) host.WakeRaft();
   return decoded;
 }

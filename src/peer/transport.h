@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
@@ -49,14 +50,18 @@ class Host {
  public:
   // A message of another member for this one. What does not fit into the queue is dropped.
   virtual void OnMessage(raft::Message message) = 0;
-  // The same for a thread that can wait for the disk, and so may run the raft round itself. See
-  // base::Executor::PostQuietly and RunIfIdle.
+  // The same for a thread that may run the raft round itself. See base::Executor::PostQuietly and
+  // RunIfIdle.
   [[nodiscard]] virtual bool OnMessageQuietly(raft::Message message) {
     OnMessage(std::move(message));
     return false;
   }
   [[nodiscard]] virtual bool RunIfIdle() { return false; }
-  // In place of a call of RunIfIdle that is owed.
+  // The same for a thread that may hang: after `before_sync` it also does the round's WAL sync.
+  [[nodiscard]] virtual bool RunAndSyncIfIdle(absl::FunctionRef<void()> /*before_sync*/) {
+    return RunIfIdle();
+  }
+  // In place of one of these calls that is owed.
   virtual void WakeRaft() {}
   virtual bool IsRemoved(raft::NodeId id) const = 0;
   // Messages to `id` were or may be lost.

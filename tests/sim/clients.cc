@@ -133,9 +133,18 @@ void Clients::CheckFailure(const Call& call, const absl::Status& status) {
     world_.Fail("a call through {} fails: {}", call.via->name(), base::Message(status));
 }
 
+// Whatever hangs, a process that runs ends each call by the request timeout.
+void Clients::CheckInTime(const Call& call, Process& process) {
+  if (!call.has_timeout) return;
+  const Duration took = world_.now() - std::max(call.begun, process.paused_until());
+  if (took > process.member().request_timeout() + milliseconds(500))
+    world_.Fail("a call through {} ends after {} ms", call.via->name(), took / milliseconds(1));
+}
+
 void Clients::Write(Machine& via, const Op& op) {
   const uint64_t number = oracle_.Issue(op, /*in_order=*/alone());
-  const Call call = Begin(via);
+  Call call = Begin(via);
+  call.has_timeout = !op.physical;
   auto proposal = std::make_unique<member::CallbackProposal>(
       [this, call, number](const member::ApplyResult& result) {
         OnWriteResult(call, number, result);
@@ -174,6 +183,7 @@ void Clients::CancelLater(const Call& call, uint64_t number,
 void Clients::OnWriteResult(const Call& call, uint64_t number, const member::ApplyResult& result) {
   Process* const process = End(call, result.status);
   if (process == nullptr) return;
+  CheckInTime(call, *process);
   if (!oracle_.OnResult(number, result)) return CheckFailure(call, result.status);
   if (const int64_t visible = process->member().store().current_revision();
       visible < result.revision)
@@ -184,6 +194,7 @@ void Clients::Read(Machine& via) {
   auto done = [this, call = Begin(via), floor = oracle_.floor()](const absl::Status& status) {
     Process* const process = End(call, status);
     if (process == nullptr) return;
+    CheckInTime(call, *process);
     if (!status.ok()) return CheckFailure(call, status);
 
     world_.Note(Count::kReads);

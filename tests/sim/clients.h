@@ -39,6 +39,7 @@ class Clients {
     uint64_t run = 0;
     Duration begun{};
     bool must_succeed = false;
+    bool has_timeout = true;  // a physical compaction has none, as docs/status.md says
   };
 
   Op DrawOp();
@@ -47,6 +48,7 @@ class Clients {
   Call Begin(Machine& via);
   // The process that made the call, if it is still there to pass a response on.
   Process* End(const Call& call, const absl::Status& status);
+  void CheckInTime(const Call& call, Process& process);
   void CheckFailure(const Call& call, const absl::Status& status);
   void OnWriteResult(const Call& call, uint64_t number, const member::ApplyResult& result);
   void CancelLater(const Call& call, uint64_t number, std::shared_ptr<std::atomic<bool>> cancelled);

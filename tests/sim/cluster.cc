@@ -23,6 +23,7 @@ member::MemberOptions DrawOptions(World& world) {
   if (world.OneIn(4)) options.backend_batch_limit = 1 + world.Below(5);
   options.compaction_batch_limit = 1 + world.Below(world.OneIn(2) ? 12 : 1000);
   if (world.OneIn(2)) options.compaction_slice = Duration{};
+  options.checks_db_at_start = world.OneIn(4);
   options.lease_checkpoints = world.OneIn(3);
   options.lease_checkpoint_interval = seconds(3);
   return options;

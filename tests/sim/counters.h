@@ -36,6 +36,8 @@ namespace sim {
   X(kInterruptedDefragmentations, "interrupted defragmentations") \
   X(kInterruptedCompactions, "interrupted compactions") \
   X(kSlowSyncs, "slow WAL syncs") \
+  X(kWalHangs, "hung WAL disks") \
+  X(kSnapDirHangs, "hung snap directories") \
   X(kDbStalls, "stalled db commits") \
   X(kApplyStalls, "stalled apply loops") \
   X(kPartitions, "partitions") \
@@ -48,6 +50,8 @@ namespace sim {
   X(kLeaders, "elected leaders") \
   X(kTransfers, "leadership transfers") \
   X(kSlowDiskTransfers, "transfers because of a slow disk") \
+  X(kHungDiskTransfers, "transfers because of a hung disk") \
+  X(kPassedOn, "proposals passed on by a former leader") \
   X(kMembersAdded, "members added") \
   X(kMembersPromoted, "learners promoted") \
   X(kMembersRemoved, "members removed") \

@@ -22,7 +22,8 @@ Nemesis::Nemesis(Cluster& cluster, Clients& clients)
       &Nemesis::Kill,     &Nemesis::CrashAll,      &Nemesis::Stop,
       &Nemesis::Pause,    &Nemesis::StallApply,    &Nemesis::FailDisk,
       &Nemesis::FillDisk, &Nemesis::FailNextStart, &Nemesis::SlowWal,
-      &Nemesis::StallDb,  &Nemesis::Defragment,    &Nemesis::CutPowerInCompaction};
+      &Nemesis::StallDb,  &Nemesis::Defragment,    &Nemesis::CutPowerInCompaction,
+      &Nemesis::HangDisk};
   const bool changes_members = world_.OneIn(2);
   if (cluster.machines().size() > 1 || changes_members) {
     possible.insert(possible.end(),
@@ -97,6 +98,14 @@ void Nemesis::SlowWal(Machine& victim) {
   const Duration longest = world_.OneIn(4) ? milliseconds(1500) : milliseconds(100);
   victim.wal_sync_delay = world_.Between(milliseconds(1), longest);
   world_.After(DrawDuration(), [&victim] { victim.wal_sync_delay = {}; });
+}
+
+// For longer than any timeout, at times. The db's is StallDb.
+void Nemesis::HangDisk(Machine& victim) {
+  const bool wal = !world_.OneIn(3);
+  world_.Note(wal ? Count::kWalHangs : Count::kSnapDirHangs);
+  world_.Trace("{}: its {} hangs", victim.name(), wal ? "WAL" : "snap directory");
+  victim.process()->Stall(wal ? Lane::kWal : Lane::kHousekeeping, 3 * DrawDuration());
 }
 
 void Nemesis::StallDb(Machine& victim) {

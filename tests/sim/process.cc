@@ -5,12 +5,13 @@
 
 #include "base/status.h"
 #include "sim/cluster.h"
+#include "sim/requests.h"
 
 namespace sim {
 namespace {
 
-constexpr Lane kLanes[] = {Lane::kRaft, Lane::kApply, Lane::kBackend, Lane::kHousekeeping,
-                           Lane::kRetries};
+constexpr Lane kLanes[] = {Lane::kRaft,    Lane::kWal,          Lane::kApply,
+                           Lane::kBackend, Lane::kHousekeeping, Lane::kRetries};
 
 }  // namespace
 
@@ -34,6 +35,13 @@ absl::Status Process::Start(member::MemberOptions options) {
   options.clock = &machine_.clock();
   options.random = &world_.random();
   options.runtime = &runtime_;
+  // The corruption check at start takes a while, and finds nothing.
+  options.checks_db_at_start = options.checks_db_at_start && machine_.run() > 1;
+  if (options.checks_db_at_start) {
+    world_.After(world_.Between({}, seconds(4)), [&machine = machine_, run = machine_.run()] {
+      if (Process* same = machine.process(run)) same->member().trust().MarkVerified();
+    });
+  }
   ASSIGN_OR_RETURN(member_, member::Member::Start(std::move(options), *this, *this));
   watch_ = std::make_unique<Watch>(world_, cluster_.oracle().model(), member_->watch_hub(),
                                    machine_.watch_revision);
@@ -59,12 +67,13 @@ void Process::Kill() {
 
 member::ManualExecutor& Process::executor(Lane lane) {
   if (lane == Lane::kRaft) return runtime_.raft();
+  if (lane == Lane::kWal) return runtime_.wal();
   if (lane == Lane::kApply) return runtime_.apply();
   return lane == Lane::kHousekeeping ? runtime_.housekeeping() : runtime_.retries();
 }
 
 Duration Process::DueOf(Lane lane) {
-  if (lane == Lane::kRaft && in_sync()) return kNever;
+  if (lane == Lane::kWal && in_sync()) return kNever;
   Schedule& next = schedule(lane);
   const Duration ready = lane == Lane::kBackend ? std::max(backend_due_, world_.now())
                                                 : machine_.clock().When(executor(lane).due());
@@ -98,15 +107,20 @@ void Process::Run() {
     return;
   }
   const uint64_t applied = member_->applied_index();
-  runtime_.apply().set_busy(world_.now() < schedule(Lane::kApply).stalled_until);
+  MarkStalledLanesBusy();
   executor(lane).RunBatch();
   // The backend has no executor that would say when it has work.
   if (lane == Lane::kApply || member_->applied_index() != applied) backend_due_ = world_.now();
 }
 
-void Process::RunInline() {
-  runtime_.apply().set_busy(world_.now() < schedule(Lane::kApply).stalled_until);
-  while (alive() && member_->RunIfIdle()) {
+void Process::MarkStalledLanesBusy() {
+  for (const Lane lane : {Lane::kApply, Lane::kWal})
+    executor(lane).set_busy(world_.now() < schedule(lane).stalled_until);
+}
+
+void Process::RunInline(bool may_sync) {
+  MarkStalledLanesBusy();
+  while (alive() && (may_sync ? member_->RunAndSyncIfIdle([] {}) : member_->RunIfIdle())) {
   }
   backend_due_ = world_.now();
 }
@@ -125,7 +139,7 @@ void Process::Stall(Lane lane, Duration duration) {
 void Process::Pause(Duration duration) { paused_until_ = world_.now() + duration; }
 
 void Process::Resume() {
-  paused_until_ = {};
+  paused_until_ = std::min(paused_until_, world_.now());
   for (Schedule& lane : lanes_) lane.stalled_until = {};
 }
 
@@ -174,9 +188,30 @@ void Process::OnDefragment(Duration, const absl::Status& status) {
 
 // --- transport ---
 
+void Process::OnForwarded(const raft::Message& proposal) {
+  for (const raft::Entry& entry : proposal.entries)
+    forwarded_at_[RequestNumberOf(entry)] = world_.now();
+}
+
+void Process::CheckOutgoing(const raft::Message& message) {
+  if (message.type == raft::MessageType::kSnap && !member_->trust().verified())
+    world_.Fail("{} sends its db before it has passed its check", machine_.name());
+  if (message.type != raft::MessageType::kProp) return;
+  const Duration deadline = 2 * member_->options().election_timeout() * 102 / 100;  // clocks drift
+  for (const raft::Entry& entry : message.entries) {
+    const uint64_t number = RequestNumberOf(entry);
+    const auto came = forwarded_at_.find(number);
+    if (number == 0 || came == forwarded_at_.end()) continue;
+    world_.Note(Count::kPassedOn);
+    if (world_.now() - came->second > deadline)
+      world_.Fail("{} passes request {} on after its deadline", machine_.name(), number);
+  }
+}
+
 void Process::Send(std::vector<raft::Message> messages) {
   if (!alive()) return;
   for (raft::Message& message : messages) {
+    CheckOutgoing(message);
     if (peers_.contains(message.to)) {
       cluster_.network().Send(machine_, std::move(message));
     } else if (message.type == raft::MessageType::kSnap) {

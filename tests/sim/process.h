@@ -25,7 +25,7 @@ class Cluster;
 class Machine;
 
 // What would be the threads of a server.
-enum class Lane : uint8_t { kRaft, kApply, kBackend, kHousekeeping, kRetries };
+enum class Lane : uint8_t { kRaft, kWal, kApply, kBackend, kHousekeeping, kRetries };
 
 class Process final : public member::MemberObserver, public peer::Transport {
  public:
@@ -43,8 +43,8 @@ class Process final : public member::MemberObserver, public peer::Transport {
   // When a lane has work, and its next batch.
   Duration Due();
   void Run();
-  // What the API does after a quiet proposal.
-  void RunInline();
+  // What the API or the reader of a stream does after a quiet post.
+  void RunInline(bool may_sync = true);
 
   void StartDefragmentation();
 
@@ -62,8 +62,10 @@ class Process final : public member::MemberObserver, public peer::Transport {
   bool started() const { return member_ != nullptr; }
   bool killed() const { return killed_; }
   bool paused() const { return world_.now() < paused_until_; }
-  // Its raft loop waits for the disk, further up the stack.
-  bool in_sync() { return runtime_.raft().running(); }
+  // When its last pause ended, or will.
+  Duration paused_until() const { return paused_until_; }
+  // A write of its WAL waits for the disk, further up the stack.
+  bool in_sync() { return runtime_.wal().running(); }
   bool removed() const { return removed_; }
   // Why the member said that the process must end.
   const absl::Status& fatal() const { return fatal_; }
@@ -76,6 +78,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   // --- for the network ---
   // Like the real transport, it responds to a sender that it was not told of.
   void OnHeardFrom(raft::NodeId id) { peers_.insert(id); }
+  void OnForwarded(const raft::Message& proposal);
   // The dbs that are being sent, by receiver.
   std::map<raft::NodeId, std::unique_ptr<peer::SnapshotSource>> outgoing_snapshots;
   // Its clients' calls that have no response yet.
@@ -111,6 +114,8 @@ class Process final : public member::MemberObserver, public peer::Transport {
   Schedule& schedule(Lane lane) { return lanes_[static_cast<size_t>(lane)]; }
   member::ManualExecutor& executor(Lane lane);
   Duration DueOf(Lane lane);
+  void MarkStalledLanesBusy();
+  void CheckOutgoing(const raft::Message& message);
   void WaitForWalSync();
 
   Cluster& cluster_;
@@ -118,12 +123,13 @@ class Process final : public member::MemberObserver, public peer::Transport {
   Machine& machine_;
   SimFiles files_;
   member::ManualRuntime runtime_;
-  std::array<Schedule, 5> lanes_;
+  std::array<Schedule, 6> lanes_;
   Lane next_lane_ = Lane::kRaft;
   Duration backend_due_{};  // by the world's time
   Duration paused_until_{};
   std::set<raft::NodeId> peers_;
   mutable Streams streams_{cluster_, machine_};
+  std::map<uint64_t, Duration> forwarded_at_;  // when a request last came from another member
   peer::Host* host_ = nullptr;
   absl::Status fatal_;
   bool killed_ = false;

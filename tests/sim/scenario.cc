@@ -1,5 +1,6 @@
 #include "sim/scenario.h"
 
+#include <algorithm>
 #include <optional>
 
 #include "base/status.h"
@@ -44,6 +45,8 @@ void Scenario::Run() {
   });
   if (seed_ % 20 == 2) {
     RunSlowLeader();
+  } else if (seed_ % 20 == 11 || seed_ % 20 == 12) {
+    RunHungLeader();
   } else {
     if (seed_ % 12 == 1 || seed_ % 24 == 4) RunHistory();
     RunFaults();
@@ -108,6 +111,31 @@ void Scenario::RunSlowLeader() {
   if (!world_.RunUntil(moved, seconds(15))) return world_.Fail("a leader with a slow disk stays");
   world_.Note(Count::kSlowDiskTransfers);
   world_.RunFor(seconds(1));
+}
+
+// The only fault is that one of the leader's disks hangs for good. The others must carry on.
+void Scenario::RunHungLeader() {
+  const auto all_ready = [this] {
+    return cluster_.Leader() != nullptr &&
+           std::ranges::all_of(cluster_.machines(), [](const auto& machine) {
+             return machine->process() != nullptr && machine->process()->member().ready();
+           });
+  };
+  if (!world_.RunUntil(all_ready, seconds(20))) return world_.Fail("the members are not ready");
+  Machine* const hung = cluster_.Leader();
+  constexpr Lane kDisks[] = {Lane::kWal, Lane::kBackend, Lane::kHousekeeping};
+  const Lane disk = kDisks[world_.Below(3)];
+  hung->process()->Stall(disk, seconds(1000));
+
+  const auto moved = [&] { return cluster_.Leader() != nullptr && cluster_.Leader() != hung; };
+  if (!world_.RunUntil(moved, disk == Lane::kWal ? seconds(2) : seconds(20)))
+    return world_.Fail("a leader with a hung disk stays");
+  world_.Note(Count::kHungDiskTransfers);
+  const raft::Index index = cluster_.oracle().last_index();
+  const raft::Term term = cluster_.oracle().term();
+  world_.RunFor(seconds(8));
+  if (cluster_.oracle().last_index() < index + 10 || cluster_.oracle().term() != term)
+    world_.Fail("a follower with a hung disk disturbs the others");
 }
 
 bool Scenario::RunWithDiskFailure(uint64_t n, bool once, bool power_cut) {

@@ -35,6 +35,7 @@ class Scenario {
   void RunHistory();
   void RunFaults();
   void RunSlowLeader();
+  void RunHungLeader();
   void Finish();
   bool Settle();
   // Empty once the cluster is whole and idle.

@@ -65,8 +65,12 @@ std::vector<Successor> LeaderTransfer::Successors() const {
     // One that waits for a snapshot could not take over, however fit it is.
     const bool follows = heard && other.state == raft::ProgressState::kReplicate;
     const Fitness fitness = follows ? report->second.fitness : Fitness::kSilent;
-    successors.push_back(
-        {.id = other.id, .fitness = fitness, .match = other.match, .connected_since = *since});
+    const bool can_vote = heard && report->second.fitness < Fitness::kWalHangs;
+    successors.push_back({.id = other.id,
+                          .fitness = fitness,
+                          .match = other.match,
+                          .connected_since = *since,
+                          .catching_up = can_vote && !follows});
   }
   return successors;
 }

@@ -1,0 +1,196 @@
+// Three members with simulated clock, disks and network, one of whose disks does not respond.
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "member/cluster_for_test.h"
+#include "member/errors.h"
+
+namespace member {
+namespace {
+
+class HungDiskTest : public ClusterTest {
+ protected:
+  static void HangWal(Node& node, bool hangs) { node.runtime->wal().set_busy(hangs); }
+  void RunFor(int seconds) {
+    for (int i = 0; i < 50 * seconds; ++i) Step();
+  }
+};
+
+TEST_F(HungDiskTest, CallsThroughAFollowerEndByTheRequestTimeout) {
+  Start();
+  Node& follower = Follower();
+  const uint64_t term = follower.member->term();
+  HangWal(follower, true);
+  Put(Leader(), "k");
+  RunFor(1);
+  const Result put = BeginPut(follower, "through it");
+  const Result read = BeginRead(follower);
+  RunFor(8);
+  ASSERT_TRUE(put->has_value() && read->has_value());
+  EXPECT_EQ(Await(put).status, TimeoutError());
+  EXPECT_EQ(Await(read).status, TimeoutError());
+  EXPECT_EQ(Count(follower, "k"), 0);  // its db stays behind its WAL
+  EXPECT_EQ(follower.member->term(), term);
+
+  HangWal(follower, false);
+  ExpectEqual();
+  EXPECT_EQ(Count(follower, "through it"), 0);
+}
+
+TEST_F(HungDiskTest, NothingIsAcknowledgedWithoutAQuorumOfDisks) {
+  Start();
+  Node& leader = Leader();
+  HangWal(leader, true);
+  HangWal(Follower(), true);
+  const uint64_t committed = leader.member->committed_index();
+  EXPECT_EQ(Await(BeginPut(leader, "k")).status, TimeoutError());
+  EXPECT_EQ(Await(BeginPut(leader, "behind it")).status, TimeoutError());
+  for (auto& node : nodes_) EXPECT_EQ(node->member->committed_index(), committed);
+
+  for (auto& node : nodes_) HangWal(*node, false);
+  RunFor(1);
+  EXPECT_EQ(Count(leader, "behind it"), 0);
+}
+
+TEST_F(HungDiskTest, ALeaderHandsOverAndNoWriteOfTheOthersFails) {
+  Start();
+  Node& hung = Leader();
+  Node& follower = Follower();
+  HangWal(hung, true);
+  Put(follower, "k");
+  const Result read = BeginRead(hung);
+  for (const base::Duration end = clock_.now + std::chrono::seconds(2); clock_.now < end;)
+    Put(follower, "k");
+  EXPECT_NE(&Leader(), &hung);
+  EXPECT_EQ(Count(hung, "k"), 0);
+  EXPECT_EQ(Await(read).status, TimeoutError());
+
+  hung.Kill(&random_);
+  Start();
+  ExpectEqual();
+}
+
+TEST_F(HungDiskTest, ACandidateAsksForVotesOnlyWhenItsTermIsDurable) {
+  Start();
+  Node& leader = Leader();
+  Node& hung = Follower();
+  const uint64_t term = leader.member->term();
+  HangWal(hung, true);
+  leader.member->MoveLeader(hung.member->id(), [](const absl::Status&) {});
+  RunFor(10);
+  EXPECT_EQ(hung.member->term(), term + 1);
+  EXPECT_EQ(leader.member->term(), term);
+  Put(leader, "k");
+}
+
+TEST_F(HungDiskTest, ALeaderHandsOverThoughTheThirdMemberNeedsASnapshot) {
+  Start();
+  Node& hung = Leader();
+  Node& behind = Follower();
+  network_.Part({behind.member->id()});
+  PutMany(hung, 100);
+  HangWal(hung, true);
+  BeginPut(hung, "hangs");
+  RunFor(1);
+  network_.host(*hung.member).OnUnreachable(behind.member->id());
+  network_.Part({});
+  RunFor(5);
+  ASSERT_NE(&Leader(), &hung);
+  Put(Leader(), "afterwards");
+}
+
+TEST_F(HungDiskTest, ARenewalDoesNotWaitForAFormerLeader) {
+  Start();
+  Node& hung = Leader();
+  Grant(hung, 7, 60);
+  HangWal(hung, true);
+  Put(Follower(), "committed, but not applied by the leader");
+  const auto ttl = std::make_shared<std::optional<absl::StatusOr<int64_t>>>();
+  hung.member->leases().RenewHere(7, [ttl](const absl::StatusOr<int64_t>& got) { *ttl = got; });
+  ASSERT_TRUE(Until([&] { return !hung.member->is_leader(); }));
+  ASSERT_TRUE(ttl->has_value());
+  EXPECT_EQ((*ttl)->status(), LeaderChangedError());
+}
+
+TEST_F(HungDiskTest, ALeaderIsElectedThoughEachSyncOutlastsTheElectionTimeout) {
+  constexpr int kStepsOfASync = 200;  // 4 s
+  StartAll();
+  std::map<Node*, int> waited;
+  for (auto& node : nodes_) HangWal(*node, true);
+  const auto all_follow = [&] {
+    for (auto& node : nodes_) {
+      ManualExecutor& wal = node->runtime->wal();
+      if (wal.due() == base::Duration::max() || ++waited[node.get()] < kStepsOfASync) continue;
+      waited[node.get()] = 0;
+      wal.RunBatch();
+    }
+    return std::ranges::all_of(nodes_,
+                               [](const auto& node) { return node->member->leader() != 0; });
+  };
+  EXPECT_TRUE(Until(all_follow));
+}
+
+TEST_F(HungDiskTest, AFollowerIsNotFilledWithSnapshots) {
+  Start();
+  Node& hung = Follower();
+  HangWal(hung, true);
+  PutMany(Leader(), 1);
+  RunFor(1);
+  network_.Part({hung.member->id()});
+  PutMany(Leader(), 100);
+  network_.host(*Leader().member).OnUnreachable(hung.member->id());
+  network_.Part({});
+  RunFor(10);
+  EXPECT_GT(network_.snapshots_begun, 0U);
+  EXPECT_EQ(network_.snapshots_sent, 0U);
+
+  HangWal(hung, false);
+  ExpectEqual();
+}
+
+TEST_F(HungDiskTest, ASnapFileThatHangsDelaysNoWrite) {
+  Start();
+  Node& hung = Leader();
+  hung.runtime->housekeeping().set_busy(true);
+  PutMany(hung, 40);
+  EXPECT_THAT(hung.observer.snapshots, testing::IsEmpty());
+  RunFor(7);
+  EXPECT_NE(&Leader(), &hung);
+
+  hung.runtime->housekeeping().set_busy(false);
+  EXPECT_TRUE(Until([&] { return !hung.observer.snapshots.empty(); }));
+}
+
+TEST_F(HungDiskTest, ACompactionEndsByTheRequestTimeoutWhileTheDbHangs) {
+  Start();
+  Node& hung = Follower();
+  pb::CompactionRequest compaction;
+  compaction.set_revision(PutMany(hung, 3));
+  hung.db_stalls = true;
+  EXPECT_EQ(Do(hung, RequestKind::kCompaction, compaction).status, TimeoutError());
+  hung.db_stalls = false;
+  ExpectEqual();
+}
+
+TEST(LoneMemberTest, LongRequestsAreNotAppliedOnTheRaftLoop) {
+  TestMember t;
+  ASSERT_OK(t.StartReady());
+  pb::DeleteRangeRequest request;
+  request.set_key("a");
+  request.set_range_end("z");
+  const auto result = t.Propose(RequestKind::kDeleteRange, request.SerializeAsString());
+  for (int i = 0; i < 5; ++i) {
+    t.runtime->raft().RunBatch();
+    t.runtime->wal().RunBatch();
+  }
+  EXPECT_FALSE(result->has_value());
+  t.runtime->apply().RunBatch();
+  EXPECT_TRUE(result->has_value());
+}
+
+}  // namespace
+}  // namespace member

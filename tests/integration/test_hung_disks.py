@@ -1,0 +1,71 @@
+"""A disk that hangs leaves no client without a response, and a leader with one hands over."""
+import concurrent.futures
+
+import pytest
+from engram_testing import b64, wait_for
+
+TIMED_OUT = "etcdserver: request timed out"
+
+
+def start_three(cluster):
+    for name in ("m1", "m2", "m3"):
+        cluster.add_node(name).allow_stalls()
+    return cluster.start_new().leader(), cluster.followers()[0]
+
+
+def put(node, key, value):
+    """The error message, or None."""
+    return node.call("/v3/kv/put", {"key": b64(key), "value": b64(value)})[1].get("message")
+
+
+def test_a_lone_member_ends_its_calls_while_its_wal_hangs(cluster):
+    node = cluster.add_node("m1").allow_stalls()
+    cluster.start_new()
+    lease = node.ok("/v3/lease/grant", {"TTL": 600})["ID"]
+    node.stall_file.touch()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        first = pool.submit(put, node, "first", "v")
+        wait_for("the sync to stall", node.stall_file.read_text)
+        assert put(node, "behind", "v") == TIMED_OUT
+        assert first.result() == TIMED_OUT
+    assert node.ok("/v3/lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
+
+    node.stall_file.unlink()
+    node.put("afterwards", "v")
+    assert "kvs" not in node.get("behind")
+
+
+def test_a_leader_whose_wal_hangs_hands_over_and_brings_back_no_old_write(cluster):
+    hung, follower = start_three(cluster)
+    lease = hung.ok("/v3/lease/grant", {"TTL": 600})["ID"]
+    hung.stall_file.touch()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        own = pool.submit(put, hung, "own", "v")
+        wait_for("the sync to stall", hung.stall_file.read_text)
+        put(follower, "k", "old")
+        wait_for("another leader", lambda: cluster.leader() is not hung)
+        wait_for("a write", lambda: follower.try_put("k", "new"))
+        read = pool.submit(hung.call, "/v3/kv/range", {"key": b64("k")})
+        assert hung.ok("/v3/lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
+        assert own.result().startswith(TIMED_OUT)
+        assert read.result()[1]["message"] == TIMED_OUT
+
+    hung.stall_file.unlink()
+    wait_for("a write through the old leader", lambda: hung.try_put("afterwards", "v"))
+    cluster.check_equal()
+    assert follower.get("k")["kvs"][0]["value"] == b64("new")
+
+
+@pytest.mark.slow
+def test_a_leader_whose_db_hangs_hands_over(cluster):
+    for name in ("m1", "m2", "m3"):
+        cluster.add_node(name).allow_stalls().env["ENGRAM_STALL_PATH"] = "/snap/db"
+    hung, follower = cluster.start_new().leader(), cluster.followers()[0]
+    hung.stall_file.touch()
+    for i in range(140):
+        wait_for("a write", lambda i=i: follower.try_put(f"k{i}", "v" * (1 << 20)))
+    wait_for("another leader", lambda: cluster.leader() is not hung)
+    assert hung.says("another member is fitter to lead")
+
+    hung.stall_file.unlink()
+    wait_for("a write through the old leader", lambda: hung.try_put("afterwards", "v"))
