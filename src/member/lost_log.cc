@@ -28,7 +28,8 @@ bool LostLogGuard::Admits(const raft::Message& message) {
     parts_.on_fatal(base::MakeStatus(
         absl::StatusCode::kDataLoss,
         "raft: member {:x} acts for this cluster in term {}, but this member's log says that it "
-        "is the only voter: was it truncated, replaced or lost?",
+        "is the only voter: was it truncated, replaced or lost, or does a member of an earlier "
+        "cluster still run?",
         message.from, message.term));
     return false;
   }
@@ -42,7 +43,8 @@ bool LostLogGuard::Admits(const raft::Message& message) {
 }
 
 // A sole voter that leads has every committed entry, so it knows each leader and candidate. A
-// candidate counts only against a new log: an old member must not end a cluster that was restored.
+// candidate counts only against a new log: a forgotten member must not end a cluster that was
+// restored or rebuilt under the same id, and is in use.
 bool LostLogGuard::IsRival(const raft::Message& message) const {
   using raft::MessageType;
   if (!parts_.status.read_now) return false;
@@ -50,7 +52,7 @@ bool LostLogGuard::IsRival(const raft::Message& message) const {
                      message.type == MessageType::kSnap;
   const bool campaigns =
       message.type == MessageType::kVote || message.type == MessageType::kPreVote;
-  if (!leads && !(campaigns && founding_)) return false;
+  if (!leads && !(campaigns && parts_.options.clock->Monotonic() < new_until_)) return false;
   const cluster::Membership::ViewPtr view = parts_.membership.view();
   return !view->removed.contains(message.from) && (leads || view->Find(message.from) == nullptr);
 }

@@ -34,18 +34,22 @@ class LostLogGuard {
   };
   // `founding`: the log holds only the entries that found the cluster, as a wiped founder's does.
   LostLogGuard(Parts parts, bool founding)
-      : parts_(std::move(parts)), founding_(founding), in_doubt_(founding) {}
+      : parts_(std::move(parts)),
+        new_until_(founding ? parts_.options.clock->Monotonic() + kNewTime : base::Duration::min()),
+        in_doubt_(founding) {}
 
   // Whether raft may see `message`. What is held back, its sender repeats.
   bool Admits(const raft::Message& message);
 
  private:
+  static constexpr base::Duration kNewTime = std::chrono::minutes(1);
+
   bool IsRival(const raft::Message& message) const;
   void AskWhetherKnown(raft::NodeId sender);
   void OnMembers(const absl::StatusOr<peer::Answer>& response);
 
   const Parts parts_;
-  const bool founding_;
+  const base::Duration new_until_;  // monotonic
   std::atomic<bool> in_doubt_;
   std::atomic<int> calls_{0};
 };

@@ -65,6 +65,27 @@ TEST_F(LostLogTest, AFounderThatStartsLateVotes) {
   Put(Leader(), "k");
 }
 
+TEST_F(LostLogTest, AnUnknownCandidateEndsALoneFounderOnlyInItsFirstMinute) {
+  Node& founder = *nodes_[0];
+  founder.options.initial_cluster = {{"m0", {Node::Url(0)}}};
+  const auto campaign_after = [&](base::Duration time) {
+    ASSERT_OK(founder.Start());
+    Put(Leader(), "k");
+    Step(time);
+    Put(Leader(), "k");
+    network_.Send(
+        {.type = raft::MessageType::kPreVote, .to = founder.member->id(), .from = 77, .term = 9});
+  };
+  campaign_after(std::chrono::minutes(2));
+  for (int i = 0; i < 10; ++i) Step();
+  Put(founder, "k");
+
+  founder.Kill(nullptr);
+  ASSERT_OK(base::RemoveTree(founder.disk, "/data"));
+  campaign_after(std::chrono::seconds(2));
+  EXPECT_TRUE(IsLostLog(UntilFatal(founder)));
+}
+
 TEST_F(LostLogTest, ForceNewClusterDropsAnUncommittedRemovalOfTheSurvivor) {
   Start();
   Node& leader = Leader();
