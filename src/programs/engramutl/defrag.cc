@@ -1,6 +1,11 @@
 #include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
 
 #include "base/clock.h"
+#include "base/errno_status.h"
 #include "base/files.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -24,6 +29,8 @@ int RunDefrag(const Invocation& invocation) {
     return FailUsage(invocation, "required flag(s) \"data-dir\" not set");
   const std::string& data_dir = invocation.flags->String("data-dir");
   const std::string path = base::JoinPath(data_dir, "member/snap/db");
+  struct stat before {};
+  const bool existed = ::stat(path.c_str(), &before) == 0;
   const auto result = snapshot::Defragment(
       base::PosixFiles(), base::SystemClock(), path, LockTimeout(invocation),
       [&](const snapshot::DefragmentSizes& sizes) {
@@ -36,6 +43,11 @@ int RunDefrag(const Invocation& invocation) {
     return engramctl::Fail(engramctl::kExitError,
                            fmt::format("Failed to defragment etcd data[{}] ({})", data_dir,
                                        base::Message(result.status())));
+  }
+  // The copy belongs to root, and a server that runs as another user could not open it.
+  if (existed && ::geteuid() == 0 && ::lchown(path.c_str(), before.st_uid, before.st_gid) != 0) {
+    LOG_WARN("failed to give the db file back to its owner",
+             {"error", base::ErrnoStatus(errno, "chown", path)});
   }
   LOG_INFO("finished defragmenting directory", {"path", path},
            {"current-db-size-bytes-diff",
