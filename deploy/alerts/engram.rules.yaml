@@ -112,3 +112,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} loses log lines: nothing reads its output, or the log's disk is full"
+      - alert: EngramDataFilesMissing
+        expr: engram_data_files_missing{job="engram"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: its data files were deleted or moved; save a snapshot before it stops"

@@ -148,6 +148,14 @@ def test_the_reason_to_exit_reaches_standard_error_if_nobody_reads_the_log(clust
         assert json.loads(process.communicate(timeout=120)[1])["level"] == "fatal"
 
 
+def test_the_reason_for_a_refused_start_is_the_last_line(cluster):
+    node = cluster.add_node("m1")
+    node.cluster = cluster.names()
+    Path(node.data_dir, "proxy").mkdir(parents=True)
+    wait_for("the refusal", node.start(wait=False).died)
+    assert json.loads(node.output().splitlines()[-1])["level"] == "fatal"
+
+
 def test_experimental_flags_and_variables_take_effect_with_a_warning(cluster):
     node = cluster.add_node("m1", args=["--experimental-initial-corrupt-check=true"], env={**os.environ, "ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES": "77"})
     cluster.start_new()

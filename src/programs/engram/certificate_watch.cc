@@ -87,24 +87,17 @@ class WatchedFile {
 
 }  // namespace
 
-CertificateWatch::CertificateWatch(const std::vector<CertificateFile>& files,
-                                   base::Metrics& metrics) {
+std::unique_ptr<Repeating> WatchCertificates(const std::vector<CertificateFile>& files,
+                                             base::Metrics& metrics) {
   if (files.empty()) {
     ExpiryGauge(metrics, "cert-file").Set(std::numeric_limits<double>::infinity());
-    return;
+    return nullptr;
   }
   std::vector<WatchedFile> watched;
   for (const CertificateFile& file : files) watched.emplace_back(file, metrics).CheckIfDue();
-  thread_ = std::thread([this, all = std::move(watched)]() mutable {
-    while (!stop_.WaitFor(kStampInterval)) {
-      for (WatchedFile& file : all) file.CheckIfDue();
-    }
+  return std::make_unique<Repeating>(kStampInterval, [all = std::move(watched)]() mutable {
+    for (WatchedFile& file : all) file.CheckIfDue();
   });
-}
-
-CertificateWatch::~CertificateWatch() {
-  stop_.Set();
-  if (thread_.joinable()) thread_.join();
 }
 
 }  // namespace engram

@@ -1,15 +1,15 @@
 // Tells operators before a certificate expires, and renews those that the server has issued itself.
-// The main thread owns it; it has a thread of its own, since it reads and writes files.
+// The main thread.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "base/metrics.h"
-#include "net/http_client.h"
 #include "net/tls.h"
+#include "repeating.h"
 
 namespace engram {
 
@@ -19,15 +19,9 @@ struct CertificateFile {
   std::optional<net::SelfSignedOptions> self_signed = std::nullopt;
 };
 
-class CertificateWatch {
- public:
-  // Checks the files now, whenever one changes, and daily. `metrics` outlives the watch.
-  CertificateWatch(const std::vector<CertificateFile>& files, base::Metrics& metrics);
-  ~CertificateWatch();
-
- private:
-  net::Interrupt stop_;
-  std::thread thread_;
-};
+// Checks the files now, whenever one changes, and daily. Null without files. `metrics` outlives the
+// result.
+std::unique_ptr<Repeating> WatchCertificates(const std::vector<CertificateFile>& files,
+                                             base::Metrics& metrics);
 
 }  // namespace engram

@@ -211,6 +211,8 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
     ::pthread_kill(waiter.native_handle(), SIGTERM);
     waiter.join();
     const int code = Fail(start);
+    // The reason stays the last line, which is what a pod's status and `tail` show.
+    if (base::LogEnabled(base::LogLevel::kInfo)) base::SetLogLevel(base::LogLevel::kWarn);
     server.Stop();
     return code;
   }

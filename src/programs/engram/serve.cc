@@ -10,6 +10,7 @@
 #include "auth/options.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "data_watch.h"
 #include "discovery.h"
 #include "experimental_flags.h"
 #include "flags.h"
@@ -63,7 +64,12 @@ bool IsUnfinishedDiscovery(const Config& config, const std::string& wal_dir) {
 
 absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min) {
   const mvcc::BackendSizes sizes = backend.sizes();
-  if (sizes.file_bytes - sizes.in_use_bytes >= free_bytes_min) return backend.Defragment();
+  if (sizes.file_bytes - sizes.in_use_bytes >= free_bytes_min) {
+    absl::Status done = backend.Defragment();
+    if (!absl::IsResourceExhausted(done) || !backend.fatal_status().ok()) return done;
+    LOG_WARN("starting without defragmentation", {"error", done});
+    return absl::OkStatus();
+  }
   LOG_INFO("Skipping defragmentation", {"current-db-size-bytes", sizes.file_bytes},
            {"current-db-size-in-use-bytes", sizes.in_use_bytes},
            {"bootstrap-defrag-threshold-bytes", free_bytes_min});
@@ -74,7 +80,8 @@ absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min) 
 
 struct Server::Parts {
   base::Metrics metrics;
-  std::unique_ptr<CertificateWatch> certificate_watch;
+  std::unique_ptr<Repeating> certificate_watch;
+  std::unique_ptr<Repeating> data_watch;
   std::unique_ptr<net::UrlMatcher> url_matcher;
   std::unique_ptr<peer::HttpTransport> transport;
   std::unique_ptr<api::ServerMetrics> server_metrics;
@@ -167,7 +174,7 @@ absl::Status Server::StartOnce() {
     removed_();
   };
 
-  p.certificate_watch = std::make_unique<CertificateWatch>(p.tls.files, p.metrics);
+  p.certificate_watch = WatchCertificates(p.tls.files, p.metrics);
   ExportLostLogLines(p.metrics);
   const ConnectionQuotas quotas(PlanForThisHost());
   net::HttpRoute::connections_max = quotas.plan.calls_per_peer;
@@ -184,6 +191,8 @@ absl::Status Server::StartOnce() {
   p.member_options->checks_db_at_start = checks.at_start;
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
   RETURN_IF_ERROR(OpenMember());
+  ASSIGN_OR_RETURN(p.data_watch,
+                   WatchDataFiles(member::PathsOf(*p.member_options), p.metrics, fatal_));
   p.api = std::make_unique<api::Api>(*p.member, *p.loops, *p.server_metrics, p.metrics,
                                      ApiOptionsOf(config_, auth_options),
                                      HttpOptionsOf(config_, command_line_, *p.transport));
@@ -239,6 +248,7 @@ void Server::Stop() {
   p.stopped = true;
   LOG_INFO("closing etcd server", {"name", config_.name}, {"data-dir", config_.data_dir});
   constexpr base::Duration kGrace = std::chrono::milliseconds(500);
+  p.data_watch.reset();
   p.corruption_checker.reset();
   if (p.member != nullptr) p.member->HandOverLeadership();
   if (p.client_server != nullptr) {

@@ -1,0 +1,64 @@
+#include "data_watch.h"
+
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "base/files.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "wal/scan.h"
+
+namespace engram {
+namespace {
+
+constexpr base::Duration kDataCheckInterval = std::chrono::seconds(1);
+constexpr base::Duration kDataReminderInterval = std::chrono::minutes(1);
+
+struct DataWatch {
+  member::DataPaths paths;
+  std::unique_ptr<base::File> wal_dir;  // open, so that no other directory gets its inode
+  prometheus::Gauge& missing;
+  std::function<void(const absl::Status&)> fatal;
+  std::optional<base::Duration> logged_at = std::nullopt;
+
+  // Other errors prove nothing, and those of a failing disk reach the member by its own writes.
+  void operator()() {
+    base::Files& files = base::PosixFiles();
+    const absl::StatusOr<bool> has_log = wal::HasLog(files, paths.wal_dir);
+    if (has_log.value_or(false) && !wal_dir->IsInPlace().value_or(true) &&
+        base::Exists(files, paths.wal_dir)) {
+      return fatal(base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                                    "{} was replaced while this member was running; the next "
+                                    "start uses the files that are there now",
+                                    paths.wal_dir));
+    }
+
+    const bool lacks_log = !has_log.value_or(true);
+    const bool lacks_any = lacks_log || absl::IsNotFound(files.Stat(paths.db).status());
+    missing.Set(lacks_any ? 1 : 0);
+    const base::Duration now = base::SystemClock().Monotonic();
+    if (!lacks_any || (logged_at.has_value() && now - *logged_at < kDataReminderInterval)) return;
+    logged_at = now;
+    LOG_ERROR(
+        "this member's data was deleted or moved, and will be lost when it stops; move it back, or "
+        "run 'engramctl snapshot save' now",
+        {"path", lacks_log ? paths.wal_dir : paths.db});
+  }
+};
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
+    const member::DataPaths& paths, base::Metrics& metrics,
+    std::function<void(const absl::Status&)> fatal) {
+  ASSIGN_OR_RETURN(std::unique_ptr<base::File> wal_dir, base::PosixFiles().Open(paths.wal_dir, {}));
+  prometheus::Gauge& missing =
+      metrics.Gauge("engram_data_files_missing", "1 if the db file or the WAL is not at its path.");
+  return std::make_unique<Repeating>(kDataCheckInterval, DataWatch{.paths = paths,
+                                                                   .wal_dir = std::move(wal_dir),
+                                                                   .missing = missing,
+                                                                   .fatal = std::move(fatal)});
+}
+
+}  // namespace engram

@@ -1,0 +1,93 @@
+"""What operators do to a data directory: delete or replace it while the member runs, fill its disk, and use tools as root."""
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from engram_testing import BIN, wait_for
+
+
+def run(program, *arguments):
+    subprocess.run([f"{BIN}/{program}", *arguments], capture_output=True, check=True, timeout=120)
+
+
+def save(node, path):
+    run("engramctl", f"--endpoints={node.endpoint}", "--command-timeout=60s", "snapshot", "save", path)
+    return path
+
+
+def restore(node, snapshot):
+    run("engramutl", "snapshot", "restore", snapshot, f"--data-dir={node.data_dir}", f"--name={node.name}", f"--initial-cluster={node.cluster}",
+        f"--initial-advertise-peer-urls={node.peer_url}")
+
+
+def reports_missing(node):
+    return b"\nengram_data_files_missing 1\n" in node.http("GET", "/metrics")[2]
+
+
+@pytest.mark.parametrize("pattern", ["member", "member/wal/*", "member/snap/db"])
+def test_deleted_files_are_reported_while_the_data_can_still_be_saved(pattern, member, tmp_path):
+    member.put("before", "v")
+    assert not reports_missing(member)
+    subprocess.run(["rm", "-r", *Path(member.data_dir).glob(pattern)], check=True)
+    wait_for("the report", lambda: reports_missing(member) and member.says("snapshot save"))
+    member.put("after", "v")
+
+    snapshot = save(member, tmp_path / "rescued.db")
+    member.wipe()
+    restore(member, snapshot)
+    assert member.start().everything()["count"] == "2"
+
+
+def test_a_directory_that_is_moved_back_is_in_use_again(member, tmp_path):
+    aside = Path(member.data_dir).rename(tmp_path / "aside")
+    wait_for("the report", lambda: reports_missing(member))
+    member.put("k", "v")
+    aside.rename(member.data_dir)
+    wait_for("its end", lambda: not reports_missing(member))
+    assert member.restart().everything()["count"] == "1"
+
+
+def test_a_member_ends_rather_than_write_into_a_restored_directory(member, tmp_path):
+    member.put("saved", "v")
+    snapshot = save(member, tmp_path / "snapshot.db")
+    member.put("later", "v")
+    Path(member.data_dir).rename(tmp_path / "aside")
+    restore(member, snapshot)
+
+    wait_for("the member to end", member.died)
+    assert member.says("was replaced while this member was running")
+    assert member.start().everything()["count"] == "1"
+
+
+def test_a_start_goes_on_without_space_to_defragment(cluster, tmp_path):
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode != 0:
+        pytest.skip("cannot mount a small file system")
+    node, = cluster.start_new(1).nodes
+    for i in range(4):
+        node.put(f"k{i}", "v" * 500_000)
+    revision = node.ok("/v3/kv/deleterange", {"key": "azA=", "range_end": "azM="})["header"]["revision"]  # all but k3
+    node.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+    node.stop()
+
+    # The db file is on a disk of its own, with 1 MiB to spare.
+    snap = node.db.parent
+    shutil.move(snap, tmp_path / "snap")
+    snap.mkdir()
+    script = f'mount -t tmpfs -o size={(tmp_path / "snap/db").stat().st_size + (1 << 20)} small "$0" && cp {tmp_path}/snap/* "$0" && exec "$@"'
+    node.args.append("--bootstrap-defrag-threshold-megabytes=1")
+    command = node.command()
+    node.command = lambda: ["unshare", "--mount", "sh", "-c", script, snap, *command]
+    assert node.start().everything(count_only=True)["count"] == "1"
+    assert node.says("starting without defragmentation")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_db_file_that_root_defragments_keeps_its_owner(member):
+    member.stop()
+    os.chown(member.db, 1234, 5678)
+    before = member.db.stat()
+    run("engramutl", "defrag", f"--data-dir={member.data_dir}")
+    after = member.db.stat()
+    assert after.st_ino != before.st_ino and (after.st_uid, after.st_gid) == (1234, 5678)
