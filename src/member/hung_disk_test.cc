@@ -165,6 +165,37 @@ TEST_F(HungDiskTest, ASnapFileThatHangsDelaysNoWrite) {
   EXPECT_TRUE(Until([&] { return !hung.observer.snapshots.empty(); }));
 }
 
+TEST_F(HungDiskTest, ALogThatCannotBeTruncatedStopsGrowing) {
+  constexpr uint64_t kLogBytes = 16 << 10;
+  const std::string value(4 << 10, 'v');
+  for (auto& node : nodes_) node->options.log_bytes_max = kLogBytes;
+  Start();
+  Node& follower = Follower();
+  Node& leader = Leader();
+  for (auto& node : nodes_) node->runtime->housekeeping().set_busy(node.get() != &leader);
+  uint64_t written = 0;
+  while (written < 10 * kLogBytes && Await(BeginPut(leader, "k", value)).status.ok())
+    written += value.size();
+  EXPECT_LE(written, 5 * kLogBytes);
+
+  for (auto& node : nodes_) node->runtime->housekeeping().set_busy(false);
+  Put(follower, "afterwards");
+  ExpectEqual();
+}
+
+TEST(LoneMemberTest, ALogThatCannotBeTruncatedTakesNoProposals) {
+  TestMember t;
+  t.options.log_bytes_max = 16 << 10;
+  ASSERT_OK(t.StartReady());
+  t.runtime->housekeeping().set_busy(true);
+  int puts = 0;
+  while (puts < 40 && t.Put("k", std::string(4 << 10, 'v')).status.ok()) ++puts;
+  EXPECT_LE(puts, 17);
+  EXPECT_EQ(t.member->status().fitness, Fitness::kDbHangs);
+  t.runtime->housekeeping().set_busy(false);
+  EXPECT_OK(t.Put("afterwards", "v").status);
+}
+
 TEST_F(HungDiskTest, ACompactionEndsByTheRequestTimeoutWhileTheDbHangs) {
   Start();
   Node& hung = Follower();

@@ -14,7 +14,6 @@ namespace member {
 
 ProposalRouter::ProposalRouter(Parts parts, ProposalRouterOptions options)
     : node_(parts.node),
-      apply_(parts.apply),
       waiters_(parts.waiters),
       status_(parts.status),
       observer_(parts.observer),
@@ -46,8 +45,7 @@ bool ProposalRouter::InTransfer(base::Duration now) const {
 }
 
 bool ProposalRouter::CanPropose() const {
-  return node_.lead() != raft::kNoNode && node_.lead_transferee() == raft::kNoNode &&
-         !apply_.backlogged() && log_has_room_;
+  return node_.lead() != raft::kNoNode && node_.lead_transferee() == raft::kNoNode && log_has_room_;
 }
 
 // A proposal that is only passed on adds nothing to this member's backlog.
@@ -57,7 +55,8 @@ bool ProposalRouter::CanPassOn() const {
 
 void ProposalRouter::Flush(base::Duration now, bool hold_own) {
   if (node_.lead_transferee() != raft::kNoNode) NoteTransfer(node_.term() + 1, now);
-  log_has_room_ = node_.uncommitted_bytes() <= options_.uncommitted_bytes_max;
+  log_has_room_ =
+      node_.uncommitted_bytes() <= options_.uncommitted_bytes_max && !options_.is_memory_full();
   if (!forwarded_.empty()) FlushForwarded(now);
   if (!held_.empty()) FlushOwn(now, hold_own);
 }

@@ -3,7 +3,7 @@
 // only its applied entry tells the outcome. Raft loop.
 //
 //   no leader, or the leadership is being transferred   held, up to the request timeout
-//   committing or applying is far behind                the same
+//   committing, applying or saving is behind            the same
 //   this member is writing its WAL                      the same, unless it was forwarded
 //   it is a membership change, and one is not applied   the same, and then checked again
 //   its client has gone while it was held               dropped
@@ -18,7 +18,6 @@
 
 #include "absl/status/status.h"
 #include "base/clock.h"
-#include "member/apply_loop.h"
 #include "member/observer.h"
 #include "member/proposal.h"
 #include "member/status.h"
@@ -33,6 +32,7 @@ struct ProposalRouterOptions {
   base::Duration election_timeout{};
   uint64_t held_bytes_max = 0;  // of own and of forwarded proposals, each
   uint64_t uncommitted_bytes_max = 0;
+  std::function<bool()> is_memory_full;  // of entries; then none may be added to the log
   // Whether the quorum of the present members survives a change.
   std::function<absl::Status(const raft::ConfChange&)> check_change;
   std::function<raft::NodeId()> successor;  // see RaftListener::ChooseSuccessor
@@ -43,7 +43,6 @@ class ProposalRouter {
   // All of them outlive the router.
   struct Parts {
     raft::RawNode& node;
-    const ApplyLoop& apply;
     Waiters& waiters;
     const MemberStatus& status;
     MemberObserver& observer;
@@ -88,7 +87,6 @@ class ProposalRouter {
   void NoteTransfer(raft::Term successor_term, base::Duration now);
 
   raft::RawNode& node_;
-  const ApplyLoop& apply_;
   Waiters& waiters_;
   const MemberStatus& status_;
   MemberObserver& observer_;

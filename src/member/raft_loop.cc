@@ -16,7 +16,6 @@ RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
       parts_(std::move(parts)),
       router_(
           {.node = *node_,
-           .apply = parts_.apply,
            .waiters = parts_.waiters,
            .status = parts_.status,
            .observer = parts_.observer},
@@ -25,6 +24,7 @@ RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
            .election_timeout = parts_.options.election_timeout(),
            .held_bytes_max = parts_.options.proposal_queue_bytes_max,
            .uncommitted_bytes_max = parts_.options.log_bytes_max,
+           .is_memory_full = [this] { return IsMemoryFull(); },
            .check_change =
                [this](const raft::ConfChange& change) { return listener_->CheckChange(change); },
            .successor = [this] { return listener_->ChooseSuccessor(); }}),
@@ -81,8 +81,7 @@ void RaftLoop::Step(raft::Message message, base::Duration arrived) {
     case raft::MessageType::kProp:
       return router_.AddForwarded(std::move(message), arrived);
     case raft::MessageType::kApp:
-      // Entries stay in memory until they are applied. The leader sends these again.
-      if (!message.entries.empty() && parts_.apply.backlogged()) return;
+      if (!message.entries.empty() && IsMemoryFull()) return;  // the leader sends them again
       break;
     case raft::MessageType::kHeartbeatResp:
       if (message.term != node_->term()) break;
@@ -95,6 +94,11 @@ void RaftLoop::Step(raft::Message message, base::Duration arrived) {
   }
   router_.Observe(message, Now());
   StepNode(std::move(message));
+}
+
+// Entries stay in memory until they are applied, and then until a snapshot covers them.
+bool RaftLoop::IsMemoryFull() const {
+  return parts_.apply.backlogged() || parts_.snapshotter.IsLogFull();
 }
 
 // With entries, or with a response that has to wait for the WAL.
@@ -165,7 +169,7 @@ void RaftLoop::Tick() {
 // An unfit member campaigns only after every fit one has had its turn.
 void RaftLoop::AssessFitness(base::Duration now) {
   const Fitness fitness =
-      fitness_.Assess(now, parts_.writer.Wait(now), parts_.snapshotter.SnapFileWait(now));
+      fitness_.Assess(now, parts_.writer.Wait(now), parts_.snapshotter.DiskWait(now));
   parts_.status.fitness = fitness;
   const MemberOptions& options = parts_.options;
   int delay_ticks = fitness == Fitness::kFit ? 0 : options.election_ticks;

@@ -102,6 +102,7 @@ class RaftLoop {
   void OnWritten(LogAppend append, std::optional<base::Duration> sync_took);
   void StepOwn(raft::Message response);
   void TakeProposals();
+  bool IsMemoryFull() const;
   bool MayAddToWrites(const raft::Message& message) const;
   void HandOverCommitted(std::vector<raft::Entry> entries);
   void OnLeaderChange(raft::NodeId leader);

@@ -16,6 +16,8 @@ constexpr base::Duration kCatchUpPatience = std::chrono::seconds(30);
 // The WAL retained for a follower may grow by this much, or by the size of the db if that is more.
 // Beyond that another snapshot is cheaper.
 constexpr uint64_t kRetainedBytesMin = 1 << 30;
+// Times log_bytes_max. That much each may be applied, queued for applying and not committed.
+constexpr uint64_t kFullLogFactor = 4;
 
 wal::SnapshotRecord RecordOf(const raft::SnapshotMetadata& metadata) {
   return {.index = metadata.index,
@@ -103,6 +105,13 @@ void Snapshotter::Tick() {
   if (std::exchange(wal_reads_seen_, wal_reads) != wal_reads && FollowerIsCatchingUp())
     ExtendCatchUp();
   if (parts_.storage.memory().MemoryBytes() > parts_.options.log_bytes_max) Request();
+  if (!IsLogFull()) return log_full_since_.reset();
+  log_full_since_ = log_full_since_.value_or(parts_.options.clock->Monotonic());
+}
+
+bool Snapshotter::IsLogFull() const {
+  return running_ &&
+         parts_.storage.memory().MemoryBytes() > kFullLogFactor * parts_.options.log_bytes_max;
 }
 
 // Between two batches, so that the membership is the one at `index`.
@@ -141,8 +150,8 @@ void Snapshotter::Save(uint64_t index, const cluster::Membership::View& view) {
   });
 }
 
-base::Duration Snapshotter::SnapFileWait(base::Duration now) const {
-  return now - snap_file_begun_.value_or(now);
+base::Duration Snapshotter::DiskWait(base::Duration now) const {
+  return now - std::min(snap_file_begun_.value_or(now), log_full_since_.value_or(now));
 }
 
 void Snapshotter::Record(const raft::SnapshotPtr& snapshot) {

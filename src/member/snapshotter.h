@@ -56,8 +56,10 @@ class Snapshotter {
   void OnApplied(uint64_t applied_index);
   // Raft loop.
   void Tick();
-  // For how long a .snap file has been waiting to be written; zero without one. Raft loop.
-  base::Duration SnapFileWait(base::Duration now) const;
+  // So much has entered the log while a snapshot waits for the disk that no more should. Raft loop.
+  bool IsLogFull() const;
+  // For how long that has been so, or a .snap file has been waiting to be written. Raft loop.
+  base::Duration DiskWait(base::Duration now) const;
 
   // The present state for a follower, and room for a leader's. Transport threads; both block.
   absl::StatusOr<peer::OutgoingSnapshot> OpenOutgoing();
@@ -96,6 +98,7 @@ class Snapshotter {
   // Raft loop.
   raft::Index received_index_ = 0;  // of the newest received snapshot, perhaps not saved yet
   std::optional<base::Duration> snap_file_begun_;
+  std::optional<base::Duration> log_full_since_;
   uint64_t wal_reads_seen_ = 0;
   std::optional<uint64_t> retained_since_bytes_;  // MemberStatus::wal_bytes when retention began
 };
