@@ -281,7 +281,8 @@ bool Gate::Enforce(rpc::Call& call, std::string_view request) const {
   if (rule == Rule::kLeaseList) {  // may look at every key that has a lease
     const rpc::CallPtr held = call.shared_from_this();
     OnHelper(
-        context_, held, [this, &call] { return CheckRule(context_, call, Rule::kLeaseList, ""); },
+        context_.helpers, held,
+        [this, &call] { return CheckRule(context_, call, Rule::kLeaseList, ""); },
         [bytes = std::string(request)](const rpc::CallPtr& done, const absl::Status& status) {
           if (!status.ok()) return done->Abort(status);
           done->DeliverAdmitted(bytes);

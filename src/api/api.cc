@@ -39,6 +39,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
     : options_(std::move(options)), server_metrics_(server_metrics), member_(member) {
   helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
   peer_helpers_ = std::make_unique<HelperPool>(options_.helpers, kPeerHelperQueueMax);
+  disk_helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
   answers_ = std::make_unique<Answers>(loops);
   member.set_response_sink(*answers_);
   context_ = std::make_unique<Context>(
@@ -46,6 +47,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
               .loops = loops,
               .helpers = *helpers_,
               .peer_helpers = *peer_helpers_,
+              .disk_helpers = *disk_helpers_,
               .answers = *answers_,
               .answer_bytes = std::make_shared<ByteBudget>(options_.answer_bytes_max),
               .options = options_,

@@ -43,6 +43,7 @@ class Api {
     auth_->Stop();
     helpers_->Stop();
     peer_helpers_->Stop();
+    disk_helpers_->Stop();
   }
 
  private:
@@ -54,6 +55,7 @@ class Api {
   std::atomic<int64_t> short_calls_{0};
   std::unique_ptr<HelperPool> helpers_;
   std::unique_ptr<HelperPool> peer_helpers_;
+  std::unique_ptr<HelperPool> disk_helpers_;
   std::unique_ptr<Answers> answers_;
   std::unique_ptr<Context> context_;
   std::vector<std::unique_ptr<LeaderMonitor>> leader_monitors_;  // by loop

@@ -101,6 +101,7 @@ struct Context {
   net::LoopPool& loops;
   HelperPool& helpers;
   HelperPool& peer_helpers;  // clients must not delay a corruption check
+  HelperPool& disk_helpers;  // for what waits for a commit of the db, which must not delay reads
   Answers& answers;
   std::shared_ptr<ByteBudget> answer_bytes;
   const ApiOptions& options;
@@ -126,22 +127,21 @@ bool Parse(std::string_view bytes, P* message) {
 // Runs `work` on a helper and hands its result to `answer` on the call's loop, unless the call is
 // over by then. `answer` lives until it has run, so it is what keeps alive what `work` refers to.
 template <typename Work, typename Answer>
-void OnHelper(const Context& context, rpc::CallPtr call, Work work, Answer answer) {
+void OnHelper(HelperPool& helpers, rpc::CallPtr call, Work work, Answer answer) {
   WaitingCall waiting(call->request_bytes());
   // The queue's length limits small ones, so a snapshot goes on while other calls wait for a
   // quorum.
   if (!waiting.admitted() && call->request_bytes() > WaitingCall::kSmallRequestBytes)
     return call->Finish(member::TooManyRequestsError());
-  const bool posted =
-      context.helpers.Post([call, counted = std::move(waiting), work = std::move(work),
-                            answer = std::move(answer)]() mutable {
-        auto result = work();
-        net::Loop& loop = call->loop();
-        loop.Post([call = std::move(call), result = std::move(result),
-                   answer = std::move(answer)]() mutable {
+  const bool posted = helpers.Post([call, counted = std::move(waiting), work = std::move(work),
+                                    answer = std::move(answer)]() mutable {
+    auto result = work();
+    net::Loop& loop = call->loop();
+    loop.Post(
+        [call = std::move(call), result = std::move(result), answer = std::move(answer)]() mutable {
           if (!call->done()) answer(call, std::move(result));
         });
-      });
+  });
   if (!posted) call->Finish(member::TooManyRequestsError());
 }
 

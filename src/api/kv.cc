@@ -148,7 +148,7 @@ void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const membe
   if (member::IsShort(txn))
     return RespondToReadTxn(context, call, ReadPermittedTxn(context, *call, txn));
   OnHelper(
-      context, call,
+      context.helpers, call,
       [&context, &caller = *call,
        bytes = std::string(request)]() -> absl::StatusOr<member::Outcome> {
         member::TxnView again;

@@ -42,7 +42,7 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
   // As api::OnHelper; keeps this alive until `then` has run.
   template <typename Work, typename Then>
   void OnHelper(Work work, Then then) {
-    api::OnHelper(context_, call_, std::move(work),
+    api::OnHelper(context_.helpers, call_, std::move(work),
                   [self = shared_from_this(), then = std::move(then)](
                       const rpc::CallPtr&, auto result) mutable { then(std::move(result)); });
   }

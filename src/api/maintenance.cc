@@ -60,7 +60,7 @@ void Status(const Context& context, rpc::CallPtr call, std::string_view) {
 
 void Defragment(const Context& context, rpc::CallPtr call, std::string_view) {
   OnHelper(
-      context, std::move(call),
+      context.disk_helpers, std::move(call),
       [&context] {
         const base::Duration begun = context.clock.Monotonic();
         const mvcc::BackendSizes before = context.member.backend().sizes();
@@ -84,7 +84,7 @@ void Defragment(const Context& context, rpc::CallPtr call, std::string_view) {
 
 void Hash(const Context& context, rpc::CallPtr call, std::string_view) {
   OnHelper(
-      context, std::move(call), [&context] { return context.member.backend().Hash(); },
+      context.disk_helpers, std::move(call), [&context] { return context.member.backend().Hash(); },
       [&context](const rpc::CallPtr& done, const absl::StatusOr<uint32_t>& hash) {
         if (!hash.ok()) return done->Finish(hash.status());
         rpc::Message message = context.WithHeader(context.member.store().current_revision());
@@ -97,7 +97,7 @@ void HashKv(const Context& context, rpc::CallPtr call, std::string_view request)
   pb::HashKVRequest ask;
   if (!Parse(request, &ask)) return call->Finish(UnmarshalError());
   OnHelper(
-      context, std::move(call),
+      context.helpers, std::move(call),
       [&context, revision = ask.revision()] {
         return context.member.store().HashByRevision(revision);
       },
@@ -135,7 +135,7 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
 
   void Start() {
     OnHelper(
-        context_, call_, [this] { return Open(); },
+        context_.disk_helpers, call_, [this] { return Open(); },
         [self = shared_from_this()](const rpc::CallPtr& call, const absl::Status& status) {
           if (!status.ok()) return call->Finish(status);
           LOG_INFO("sending database snapshot to client",
@@ -157,7 +157,7 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
       return call_->NotifyWhenWritable(kQueuedBytes, [self = shared_from_this()] { self->Next(); });
     }
     OnHelper(
-        context_, call_, [this] { return Read(); },
+        context_.helpers, call_, [this] { return Read(); },
         [self = shared_from_this()](const rpc::CallPtr&, absl::StatusOr<Messages> messages) {
           self->Send(std::move(messages));
         });

@@ -1,5 +1,7 @@
 """A disk that hangs leaves no client without a response, and a leader with one hands over."""
 import concurrent.futures
+import contextlib
+import http.client
 
 import pytest
 from engram_testing import b64, wait_for
@@ -54,6 +56,25 @@ def test_a_leader_whose_wal_hangs_hands_over_and_brings_back_no_old_write(cluste
     wait_for("a write through the old leader", lambda: hung.try_put("afterwards", "v"))
     cluster.check_equal()
     assert follower.get("k")["kvs"][0]["value"] == b64("new")
+
+
+def test_large_ranges_pass_calls_that_wait_for_a_hung_db(cluster):
+    node = cluster.add_node("m1").allow_stalls()
+    node.env["ENGRAM_STALL_PATH"] = "/snap/db"
+    cluster.start_new()
+    node.stall_file.touch()
+    for first in range(0, 2000, 125):
+        node.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"k{i}")}} for i in range(first, first + 125)]})
+    wait_for("the commit to stall", node.stall_file.read_text)
+    with contextlib.ExitStack() as stack:
+        waiting = []
+        for call in ("snapshot", "hash", "defragment", "snapshot"):
+            waiting.append(stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.client_port, timeout=60))))
+            waiting[-1].request("POST", f"/v3/maintenance/{call}", "{}")
+        for _ in range(3):
+            assert len(node.ok("/v3/kv/range", {"key": b64("k"), "range_end": b64("l")})["kvs"]) == 2000
+        node.stall_file.unlink()
+        assert [connection.getresponse().status for connection in waiting] == [200] * 4
 
 
 @pytest.mark.slow
