@@ -280,6 +280,22 @@ TEST_F(LogTest, ReleaseFollowsTheIndexAndPurgeFollowsTheLocks) {
   EXPECT_TRUE(opened.recovered.snapshot_found);
 }
 
+// The segments begin at 0, 9 and 4.
+TEST_F(LogTest, OpensWhenASegmentBeginsBelowTheOneBeforeIt) {
+  auto log = Create();
+  std::vector<Entry> uncommitted;
+  for (uint64_t i = 1; i <= 8; ++i) uncommitted.push_back(MakeEntry(i, 1, std::string(600, 'a')));
+  ASSERT_OK(log->Save(Views(uncommitted), HardState{.term = 1, .vote = 1, .commit = 1}, true));
+  ASSERT_OK(SaveRange(log.get(), 2, 3, 2, 3000));
+  ASSERT_OK(SaveRange(log.get(), 4, 6, 2, 10));
+  ASSERT_OK(log->SaveSnapshotRecord(MakeSnapshot(5, 2)));
+  log->ReleaseTo(5);
+  EXPECT_THAT(log->Purge(2), base::IsOkAndHolds(SizeIs(1)));
+  log.reset();
+  ASSERT_OK_AND_ASSIGN(const auto opened, OpenNewest(files_, dir_, kSmall));
+  EXPECT_THAT(opened.recovered.entries, SizeIs(1));
+}
+
 TEST_F(LogTest, OneProcessAtATime) {
   auto log = Create();
   EXPECT_THAT(Open(),

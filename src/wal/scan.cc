@@ -263,8 +263,14 @@ absl::StatusOr<SnapshotScan> ValidSnapshotRecords(base::Files& files, const std:
     }
     previous = *ends;
   }
-  std::erase_if(scan.snapshots, [&scan](const SnapshotRecord& snapshot) {
-    return snapshot.index > scan.state.commit || snapshot.index < scan.first_segment.index;
+  // After a new leader has overwritten entries, a segment may begin below the one before it.
+  uint64_t lowest_start = scan.first_segment.index;
+  for (const SegmentName& name : names) {
+    if (name.sequence > scan.first_segment.sequence)
+      lowest_start = std::min(lowest_start, name.index);
+  }
+  std::erase_if(scan.snapshots, [&scan, lowest_start](const SnapshotRecord& snapshot) {
+    return snapshot.index > scan.state.commit || snapshot.index < lowest_start;
   });
   // Earlier releases could record a member's own snapshot after a newer one that it had received.
   std::stable_sort(scan.snapshots.begin(), scan.snapshots.end(),
