@@ -32,6 +32,7 @@ def test_a_lease_lives_as_promised_by_a_leader_whose_peer_port_refuses(kind, new
     lead(cluster, old)
     old.ok("/v3/lease/grant", {"ID": 7, "TTL": ttl})
     old.put("lock", "mine", lease=7)
+    assert "kvs" in other.get("lock")  # so it has applied the put, and a serializable read that misses the key means the end of the lease
     promised = time.monotonic() + ttl
     assert renew(old, 7) == ttl
 
