@@ -32,6 +32,13 @@ bool IsShortCall(const rpc::MethodInfo& method) {
   return method.kind == rpc::MethodKind::kUnary && method.path.starts_with("/etcdserverpb.");
 }
 
+// A member that is stuck on its disk still hears heartbeats, but its watchers get no events. They
+// are better off at another member, if there is one.
+bool FollowsALeader(const member::Member& member) {
+  if (member.leader() == raft::kNoNode) return false;
+  return !member.status().stuck_on_disk || member.membership()->Voters().size() == 1;
+}
+
 }  // namespace
 
 Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_metrics,
@@ -56,7 +63,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   for (size_t i = 0; i < loops.size(); ++i) {
     leader_monitors_.push_back(std::make_unique<LeaderMonitor>(
         loops.at(i), member.options().tick * member.options().election_ticks,
-        [&member] { return member.leader() != raft::kNoNode; }));
+        [&member] { return FollowsALeader(member); }));
   }
   rpc::ServerOptions grpc_options;
   // A length on the wire has 32 bits.
@@ -131,7 +138,7 @@ absl::Status Api::OnStart(rpc::Call& call) {
   if (!base::IsUtf8(call.Metadata("client-api-version")))
     return member::InvalidClientApiVersionError();
   const bool requires_leader = call.Metadata("hasleader") == "true";
-  if (requires_leader && member_.leader() == raft::kNoNode) return member::NoLeaderError();
+  if (requires_leader && !FollowsALeader(member_)) return member::NoLeaderError();
   if (member_.is_learner() && !ServedByLearners(call.method().path))
     return member::NotSupportedForLearnerError();
   // Other streams end by themselves, and a snapshot that has begun needs no leader.

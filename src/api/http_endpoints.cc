@@ -56,6 +56,9 @@ absl::Status ProbeStore(const Context& context) {
 // Runs `then` on the exchange's loop with the outcome of a linearizable probe.
 void ProbeLinearizable(const Context& context, const std::shared_ptr<net::HttpExchange>& exchange,
                        std::function<void(const absl::Status&)> then) {
+  // A lone member still serves reads then.
+  if (context.member.status().stuck_on_disk)
+    return then(absl::UnavailableError("a disk of this member does not respond"));
   if (context.member.ReadNow()) return then(ProbeStore(context));
   // Moved on, never copied: the exchange must end on its loop's thread. A plain capture of a const
   // reference is const, and would be copied.

@@ -54,13 +54,27 @@ void ApplyLoop::PushSnapshot(raft::Index index, raft::Term term, std::string pat
 void ApplyLoop::ApplyBatch(const std::vector<raft::Entry>& entries) {
   if (parts_.status.failed) return;
   CHECK_OP(entries.front().index, ==, parts_.status.applied_index + 1);
+  const raft::Entry* last_applied = nullptr;
   for (const raft::Entry& entry : entries) {
-    if (const absl::Status applied = Apply(entry); !applied.ok()) {
+    absl::Status applied = parts_.state.IsDbBehind() ? WaitForDb(last_applied) : absl::OkStatus();
+    if (applied.ok()) applied = Apply(entry);
+    if (!applied.ok()) {
       parts_.on_fatal(applied);
       break;
     }
+    last_applied = &entry;
   }
   FinishBatch(entries.back().index, entries.back().term);
+}
+
+// The disk may hang, and a proposal that was taken from the waiters cannot time out. So the batch
+// ends here, and the next entry's proposal is taken only afterwards.
+absl::Status ApplyLoop::WaitForDb(const raft::Entry* last_applied) {
+  if (last_applied != nullptr) FinishBatch(last_applied->index, last_applied->term);
+  waits_for_db_ = true;
+  absl::Status committed = parts_.state.WaitForDb();
+  waits_for_db_ = false;
+  return committed;
 }
 
 absl::Status ApplyLoop::Apply(const raft::Entry& entry) {

@@ -53,6 +53,8 @@ class ApplyLoop {
   // --- any thread ---
   // More than backlog_bytes_max of entries are queued: no further ones should enter the log.
   bool backlogged() const { return queued_bytes_.load() > parts_.backlog_bytes_max; }
+  // Nothing is applied until the db has committed.
+  bool waits_for_db() const { return waits_for_db_.load(); }
   // `sink` outlives the executor's last task.
   void set_response_sink(ResponseSink& sink) { sink_.store(&sink); }
 
@@ -63,12 +65,14 @@ class ApplyLoop {
   };
 
   void ApplyBatch(const std::vector<raft::Entry>& entries);
+  absl::Status WaitForDb(const raft::Entry* last_applied);
   absl::Status Apply(const raft::Entry& entry);
   void Install(raft::Index index, raft::Term term, const std::string& path);
   void FinishBatch(raft::Index index, raft::Term term);
 
   const Parts parts_;
   std::atomic<uint64_t> queued_bytes_{0};
+  std::atomic<bool> waits_for_db_{false};
   std::atomic<ResponseSink*> sink_{nullptr};
   // Of the present batch.
   std::vector<Response> responses_;

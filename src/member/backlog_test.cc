@@ -21,9 +21,9 @@ class ScriptedLeader final : public peer::Transport {
   void Send(std::vector<raft::Message> messages) override {
     const std::lock_guard lock(mutex_);
     for (const raft::Message& message : messages) {
-      if (message.type == raft::MessageType::kAppResp && !message.reject)
-        acknowledged_ = std::max(acknowledged_, message.index);
-      if (message.type == raft::MessageType::kHeartbeatResp) ++heartbeats_;
+      if (message.type != raft::MessageType::kAppResp) continue;
+      if (message.reject) ++rejections_;
+      if (!message.reject) acknowledged_ = std::max(acknowledged_, message.index);
     }
     responded_.notify_all();
   }
@@ -46,18 +46,21 @@ class ScriptedLeader final : public peer::Transport {
       append.entries.push_back({.term = 2, .index = index, .data = raft::Buffer::Copy(data)});
     }
     host_->OnMessage(std::move(append));
-    // The second heartbeat is handled in a later round than the append.
-    AwaitHeartbeat(from);
-    return AwaitHeartbeat(from);
+    return AwaitWrites(from);
   }
 
  private:
-  raft::Index AwaitHeartbeat(raft::NodeId from) {
-    host_->OnMessage(
-        {.type = raft::MessageType::kHeartbeat, .to = follower_, .from = from, .term = 2});
+  // Unlike a heartbeat's response, a rejection waits for the writes before it.
+  raft::Index AwaitWrites(raft::NodeId from) {
+    host_->OnMessage({.type = raft::MessageType::kApp,
+                      .to = follower_,
+                      .from = from,
+                      .term = 2,
+                      .log_term = 2,
+                      .index = 1'000'000});
     std::unique_lock lock(mutex_);
-    responded_.wait(lock, [this] { return heartbeats_ > 0; });
-    --heartbeats_;
+    responded_.wait(lock, [this] { return rejections_ > 0; });
+    --rejections_;
     return acknowledged_;
   }
 
@@ -66,7 +69,7 @@ class ScriptedLeader final : public peer::Transport {
   std::mutex mutex_;
   std::condition_variable responded_;
   raft::Index acknowledged_ = 0;  // guarded by mutex_
-  int heartbeats_ = 0;            // guarded by mutex_
+  int rejections_ = 0;            // guarded by mutex_
 };
 
 class StallingObserver final : public MemberObserver {

@@ -143,13 +143,11 @@ TEST_F(ClusterTest, R31_ALeaderThatStoodStillRevokesNothing) {
   }
   // It goes on where it was: the lease has long ended by its own clock. That it was replaced, it
   // hears before it has proposed the revocation.
-  EXPECT_TRUE(old.member->stalled());
   EXPECT_TRUE(old.member->is_leader());
   old.runtime->RunOnce();
   EXPECT_EQ(old.member->lessor().stats().expired, 0u);  // one stall is forgiven
   clock_.now += std::chrono::milliseconds(1100);
   old.runtime->RunOnce();
-  EXPECT_FALSE(old.member->stalled());
   EXPECT_GT(old.member->lessor().stats().expired, 0u);
   old.stopped = false;
   network_.Hold(old.member->id(), false);

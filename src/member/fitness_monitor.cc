@@ -22,6 +22,10 @@ Fitness FitnessMonitor::Assess(base::Duration now, base::Duration wal_wait,
   if (now - wal_wait - last_sync_ > kSlowSyncMemory) slow_syncs_ = 0;
   const std::vector<Alarm> alarms =
       parts_.state.alarms().List(static_cast<int>(AlarmType::kCorrupt));
+  const base::Duration db_wait = DbWait(now);
+  const base::Duration timeout = parts_.options.request_timeout();
+  stuck_on_disk_ = wal_wait > timeout || (db_wait > timeout && parts_.apply.waits_for_db());
+
   const uint64_t committed = parts_.status.committed_index;
   return FitnessOf(
       {.verified = parts_.trust.verified(),
@@ -30,7 +34,7 @@ Fitness FitnessMonitor::Assess(base::Duration now, base::Duration wal_wait,
        .backlogged = parts_.apply.backlogged(),
        .slow_syncs = slow_syncs_,
        .wal_wait = wal_wait,
-       .db_wait = std::max(DbWait(now), snap_file_wait)},
+       .db_wait = std::max(db_wait, snap_file_wait)},
       parts_.options.election_timeout());
 }
 

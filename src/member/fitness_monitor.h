@@ -29,11 +29,14 @@ class FitnessMonitor {
   void OnWalSync(base::Duration took, base::Duration now);
   // Once a tick. The waits are those of the running WAL write and .snap file; zero without one.
   Fitness Assess(base::Duration now, base::Duration wal_wait, base::Duration snap_file_wait);
+  // As of the last Assess. See MemberStatus.
+  bool stuck_on_disk() const { return stuck_on_disk_; }
 
  private:
   base::Duration DbWait(base::Duration now);
 
   const Parts parts_;
+  bool stuck_on_disk_ = false;
   int slow_syncs_ = 0;
   base::Duration last_sync_{};
   uint64_t durable_index_ = 0;

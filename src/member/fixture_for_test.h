@@ -41,6 +41,10 @@ class RecordingObserver final : public MemberObserver {
   void OnFatal(const absl::Status& status) override { fatal = status; }
   void OnSnapshotSaved(uint64_t index) override { snapshots.push_back(index); }
   void OnCompactionFinished(int64_t, base::Duration) override { ++compactions_finished; }
+  void OnCommit(const Commit&) override {
+    if (on_commit) on_commit();
+  }
+  std::function<void()> on_commit;
   absl::Status fatal;
   std::vector<uint64_t> snapshots;
   int compactions_finished = 0;

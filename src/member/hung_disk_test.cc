@@ -5,6 +5,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "member/cluster_for_test.h"
 #include "member/errors.h"
@@ -194,6 +195,40 @@ TEST(LoneMemberTest, ALogThatCannotBeTruncatedTakesNoProposals) {
   EXPECT_EQ(t.member->status().fitness, Fitness::kDbHangs);
   t.runtime->housekeeping().set_busy(false);
   EXPECT_OK(t.Put("afterwards", "v").status);
+}
+
+TEST(LoneMemberTest, WhileApplyingWaitsForTheDbEachCallHasEndedOrCanTimeOut) {
+  TestMember t;
+  t.options.pending_bytes_max = 64 << 10;
+  ASSERT_OK(t.StartReady());
+  pb::PutRequest put;
+  put.set_key("k");
+  put.set_value(std::string(40 << 10, 'v'));
+  std::vector<std::shared_ptr<std::optional<ApplyResult>>> results(6);
+  for (auto& result : results) result = t.Propose(RequestKind::kPut, put.SerializeAsString());
+
+  int waits = 0;
+  t.observer.on_commit = [&] {
+    if (!t.runtime->apply().running()) return;
+    ++waits;
+    const auto open = std::ranges::count_if(results, [](const auto& r) { return !r->has_value(); });
+    EXPECT_EQ(t.member->pending_proposals(), static_cast<size_t>(open));
+  };
+  EXPECT_OK(t.Until([&] { return results.back()->has_value(); }));
+  t.observer.on_commit = nullptr;
+  EXPECT_GT(waits, 0);
+}
+
+TEST(LoneMemberTest, ItIsStuckOnceAWriteHasOutlastedTheRequestTimeout) {
+  TestMember t;
+  ASSERT_OK(t.StartReady());
+  t.runtime->wal().set_busy(true);
+  const base::Duration begun = t.clock.now;
+  t.Propose(RequestKind::kDeleteRange, "\x0a\x01k");
+  ASSERT_OK(t.Until([&] { return t.member->status().stuck_on_disk.load(); }));
+  EXPECT_GT(t.clock.now - begun, t.options.request_timeout());
+  t.runtime->wal().set_busy(false);
+  EXPECT_OK(t.Until([&] { return !t.member->status().stuck_on_disk; }));
 }
 
 TEST_F(HungDiskTest, ACompactionEndsByTheRequestTimeoutWhileTheDbHangs) {

@@ -131,7 +131,6 @@ class Member final : private peer::Host {
   uint64_t committed_index() const { return status_.committed_index; }
   uint64_t applied_index() const { return status_.applied_index; }
   uint64_t wal_bytes() const { return status_.wal_bytes; }
-  bool stalled() const { return IsStalled(status_, options_.clock->Monotonic(), options_.tick); }
   size_t pending_proposals() const { return waiters_.proposals(); }
   // Negative when there is no quota.
   int64_t quota_bytes() const { return state_->quota().bytes(); }

@@ -335,5 +335,36 @@ TEST(MemberThreadsTest, CallersThatRunConsensusThemselvesLoseNothing) {
   ASSERT_OK(t.member->Stop());
 }
 
+TEST(MemberThreadsTest, AWriteDoesNotWaitForABusyCallerThatOwesTheSync) {
+  TestMember t;
+  t.threads = true;
+  t.options.clock = &base::SystemClock();
+  t.options.tick = std::chrono::milliseconds(20);
+  t.options.election_ticks = 3000;  // no request times out
+  ASSERT_OK(t.Start());
+  std::promise<void> ready;
+  t.member->WhenReady([&ready] { ready.set_value(); });
+  ready.get_future().wait();
+
+  pb::PutRequest put;
+  put.set_key("k");
+  for (int quiet = 0; quiet < 5 && !HasFailure();) {
+    const auto done = std::make_shared<std::promise<absl::Status>>();
+    std::future<absl::Status> result = done->get_future();
+    auto proposal = std::make_unique<CallbackProposal>(
+        [done](const ApplyResult& applied) { done->set_value(applied.status); });
+    const auto stay_busy = [&result] {
+      EXPECT_EQ(result.wait_for(std::chrono::minutes(1)), std::future_status::ready);
+    };
+    bool owed =
+        t.member->ProposeQuietly(RequestKind::kPut, put.SerializeAsString(), std::move(proposal));
+    quiet += owed ? 1 : 0;
+    while (owed) owed = t.member->RunAndSyncIfIdle(stay_busy);
+    EXPECT_OK(result.get());
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));  // lets the executors go idle
+  }
+  ASSERT_OK(t.member->Stop());
+}
+
 }  // namespace
 }  // namespace member

@@ -188,8 +188,13 @@ void RaftInbox::Wake() {
 }
 
 void RaftInbox::PostWrite(base::Executor::Task write, bool is_short) {
-  if (!is_short || !t_runs_wal) return wal_.Post(std::move(write));
+  write_left_to_poster_ = is_short && t_runs_wal;
+  if (!write_left_to_poster_) return wal_.Post(std::move(write));
   std::ignore = wal_.PostQuietly(std::move(write));  // RunAndSyncIfIdle makes the call
+}
+
+void RaftInbox::HurryWrite() {
+  if (std::exchange(write_left_to_poster_, false)) wal_.Post([] {});
 }
 
 base::Executor::Task RaftInbox::WithRound(base::Executor::Task task) {

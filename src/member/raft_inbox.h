@@ -63,6 +63,8 @@ class RaftInbox {
   // --- the raft loop ---
   // Posts to the WAL's executor. A short write is left to this round's thread, if that may hang.
   void PostWrite(base::Executor::Task write, bool is_short);
+  // Wakes the WAL's thread for a write that was so left: an I/O thread may be busy for seconds.
+  void HurryWrite();
   // Moves the proposals that have come into `proposals`, which must be empty.
   void TakeProposals(std::vector<ProposalPtr>* proposals);
   // Until the next TakeProposals, a proposal leads to no round.
@@ -85,6 +87,7 @@ class RaftInbox {
   const MemberStatus& status_;
   RaftLoop* loop_ = nullptr;
   base::IdGenerator ids_;
+  bool write_left_to_poster_ = false;  // raft loop
   // Posted, and not yet taken by the loop.
   std::atomic<uint64_t> proposal_bytes_{0};
   std::atomic<uint64_t> message_bytes_{0};

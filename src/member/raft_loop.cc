@@ -36,7 +36,6 @@ RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
                 .apply = parts_.apply,
                 .trust = parts_.trust,
                 .status = parts_.status}) {
-  parts_.status.last_tick = Now();
   PublishStatus();
   AssessFitness(Now());
 }
@@ -96,9 +95,9 @@ void RaftLoop::Step(raft::Message message, base::Duration arrived) {
   StepNode(std::move(message));
 }
 
-// Entries stay in memory until they are applied, and then until a snapshot covers them.
+// Entries stay in memory until they are written and applied, and then until a snapshot covers them.
 bool RaftLoop::IsMemoryFull() const {
-  return parts_.apply.backlogged() || parts_.snapshotter.IsLogFull();
+  return parts_.writer.full() || parts_.apply.backlogged() || parts_.snapshotter.IsLogFull();
 }
 
 // With entries, or with a response that has to wait for the WAL.
@@ -147,8 +146,8 @@ void RaftLoop::OnConfChangeApplied(const AppliedConfChange& applied) {
 void RaftLoop::Tick() {
   const MemberOptions& options = parts_.options;
   for (base::Duration now = Now(); !failed() && next_tick_ <= now; now = Now()) {
-    parts_.status.last_tick = now;
     AssessFitness(now);
+    if (parts_.writer.writing()) parts_.inbox.HurryWrite();
     // An election does not time out while this member is still writing its vote.
     if (node_->lead() != raft::kNoNode || !parts_.writer.writing()) node_->Tick();
     CampaignIfAlone();
@@ -171,6 +170,7 @@ void RaftLoop::AssessFitness(base::Duration now) {
   const Fitness fitness =
       fitness_.Assess(now, parts_.writer.Wait(now), parts_.snapshotter.DiskWait(now));
   parts_.status.fitness = fitness;
+  parts_.status.stuck_on_disk = fitness_.stuck_on_disk();
   const MemberOptions& options = parts_.options;
   int delay_ticks = fitness == Fitness::kFit ? 0 : options.election_ticks;
   // The voters may need as long to write their votes as this candidate did.

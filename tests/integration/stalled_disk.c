@@ -1,6 +1,7 @@
 // Preloaded into a server under test: a sync of its log stands still for as long as the file exists
 // that ENGRAM_STALL_FILE names, and says so by writing into that file. ENGRAM_STALL_PATH names
-// a part of the path of another file to stall instead.
+// a part of the path of another file to stall instead. With ENGRAM_STALL_MS, each sync stands
+// still for that long.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <limits.h>
@@ -24,7 +25,9 @@ int fdatasync(int fd) {
   if (note >= 0) {
     dprintf(note, "stalled\n");
     close(note);
-    while (access(stall, F_OK) == 0) usleep(1000);
+    const char* ms = getenv("ENGRAM_STALL_MS");
+    if (ms != NULL) usleep((useconds_t)atoi(ms) * 1000);
+    while (ms == NULL && access(stall, F_OK) == 0) usleep(1000);
   }
   return (int)syscall(SYS_fdatasync, fd);
 }

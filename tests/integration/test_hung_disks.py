@@ -5,6 +5,7 @@ import http.client
 
 import pytest
 from engram_testing import b64, wait_for
+from server_testing import Stream, http_get
 
 TIMED_OUT = "etcdserver: request timed out"
 
@@ -31,9 +32,12 @@ def test_a_lone_member_ends_its_calls_while_its_wal_hangs(cluster):
         assert put(node, "behind", "v") == TIMED_OUT
         assert first.result() == TIMED_OUT
     assert node.ok("/v3/lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
+    assert "a disk of this member does not respond" in http_get(node.client_port, "/readyz")[1]
+    assert [http_get(node.client_port, path)[0] for path in ("/health", "/livez")] == [503, 200]
 
     node.stall_file.unlink()
     node.put("afterwards", "v")
+    wait_for("readiness", lambda: http_get(node.client_port, "/readyz")[0] == 200)
     assert "kvs" not in node.get("behind")
 
 
@@ -50,7 +54,7 @@ def test_a_leader_whose_wal_hangs_hands_over_and_brings_back_no_old_write(cluste
         read = pool.submit(hung.call, "/v3/kv/range", {"key": b64("k")})
         assert hung.ok("/v3/lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
         assert own.result().startswith(TIMED_OUT)
-        assert read.result()[1]["message"] == TIMED_OUT
+        assert read.result()[1]["message"] in (TIMED_OUT, "etcdserver: leader changed")
 
     hung.stall_file.unlink()
     wait_for("a write through the old leader", lambda: hung.try_put("afterwards", "v"))
@@ -75,6 +79,52 @@ def test_large_ranges_pass_calls_that_wait_for_a_hung_db(cluster):
             assert len(node.ok("/v3/kv/range", {"key": b64("k"), "range_end": b64("l")})["kvs"]) == 2000
         node.stall_file.unlink()
         assert [connection.getresponse().status for connection in waiting] == [200] * 4
+
+
+@pytest.mark.slow
+def test_a_watch_that_requires_a_leader_leaves_a_follower_whose_wal_hangs(cluster):
+    leader, hung = start_three(cluster)
+    requires_leader = {"Grpc-Metadata-hasleader": "true"}
+    with Stream(hung, "/v3/watch", {"create_request": {"key": b64("k")}}, requires_leader, half_close=True) as watch:
+        assert watch.next()["result"]["created"]
+        hung.stall_file.touch()
+        leader.put("k", "v")
+        assert watch.next()["error"]["message"] == "etcdserver: no leader"
+
+    hung.stall_file.unlink()
+    wait_for("calls to be taken again", lambda: hung.http("POST", "/v3/kv/range", '{"key": "aw=="}', requires_leader)[0] == 200)
+
+
+@pytest.mark.slow
+def test_a_lone_member_ends_its_calls_while_its_db_hangs(cluster):
+    node = cluster.add_node("m1").allow_stalls()
+    node.env["ENGRAM_STALL_PATH"] = "/snap/db"
+    cluster.start_new()
+    node.stall_file.touch()
+    errors = (put(node, f"k{i}", "v" * (1 << 20)) for i in range(100))
+    assert next(filter(None, errors)) == TIMED_OUT
+    wait_for("the readiness check to fail", lambda: http_get(node.client_port, "/readyz")[0] == 503)
+
+    node.stall_file.unlink()
+    wait_for("a write", lambda: node.try_put("afterwards", "v"))
+
+
+@pytest.mark.slow
+def test_writes_go_on_while_every_sync_takes_three_seconds(cluster):
+    for name in ("m1", "m2", "m3"):
+        cluster.add_node(name).allow_stalls().env["ENGRAM_STALL_MS"] = "3000"
+    old = cluster.start_new().leader()
+    for node in cluster.nodes:
+        node.stall_file.touch()
+
+    def write_through(node):
+        for i in range(4):
+            wait_for("a write", lambda i=i: node.try_put(f"{node.name}/{i}", "v"))
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(write_through, cluster.nodes))
+        old.kill()
+        list(pool.map(write_through, cluster.running()))
 
 
 @pytest.mark.slow

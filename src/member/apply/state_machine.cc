@@ -162,7 +162,7 @@ lease::LessorOptions LessorOptionsOf(const MemberOptions& options) {
 StateMachine::StateMachine(const MemberOptions& options, mvcc::Backend& backend,
                            ApplyObserver& observer)
     : version_(options.version),
-      inline_pending_bytes_max_(std::min(kInlinePendingBytesMax, options.pending_bytes_max / 2)),
+      pending_bytes_max_(options.pending_bytes_max),
       clock_(*options.clock),
       observer_(observer),
       backend_(backend),
@@ -255,11 +255,17 @@ absl::StatusOr<ApplyResult> StateMachine::ApplyNormal(const raft::Entry& entry,
   return result;
 }
 
+absl::Status StateMachine::WaitForDb() {
+  RETURN_IF_ERROR(backend_.BeginEntry());
+  backend_.EndEntry(0, 0);
+  return absl::OkStatus();
+}
+
 bool StateMachine::MayApplyInline(const std::vector<raft::Entry>& entries) const {
   // An entry waits for the db's commit once too much is pending, and the disk may hang.
   uint64_t bytes = backend_.sizes().pending_bytes;
   for (const raft::Entry& entry : entries) bytes += entry.data.size();
-  if (bytes > inline_pending_bytes_max_) return false;
+  if (bytes > std::min(kInlinePendingBytesMax, pending_bytes_max_ / 2)) return false;
   return std::all_of(entries.begin(), entries.end(), [this](const raft::Entry& entry) {
     RequestView request;
     return DecodeRequest(entry.data.view(), &request) &&

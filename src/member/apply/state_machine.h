@@ -66,6 +66,11 @@ class StateMachine {
   // Replaces the whole state by the db file that was received for the raft snapshot at `index`.
   absl::Status InstallSnapshot(const std::string& db_path, uint64_t index);
 
+  // So much waits for the db's commit that the next entry would wait for it too.
+  bool IsDbBehind() const { return backend_.sizes().pending_bytes >= pending_bytes_max_; }
+  // Blocks until that is over. An error is fatal.
+  absl::Status WaitForDb();
+
   // Whether the raft loop may apply `entries` itself: they cannot delay a tick. Any thread.
   bool MayApplyInline(const std::vector<raft::Entry>& entries) const;
 
@@ -89,7 +94,7 @@ class StateMachine {
                                absl::StatusCode code = absl::StatusCode::kDataLoss);
 
   const std::string version_;
-  const uint64_t inline_pending_bytes_max_;
+  const uint64_t pending_bytes_max_;
   const base::Clock& clock_;
   ApplyObserver& observer_;
   mvcc::Backend& backend_;
