@@ -66,10 +66,17 @@ struct LoggedPuts {
   bool from_the_beginning = true;
 };
 
+// Whether the db got contents with this snapshot that the entries up to `last` did not write: it
+// was received, or restored. A restore records one of term 1, behind the entries that add the
+// members.
+bool BringsOtherContents(const wal::SnapshotRecord& snapshot, const wal::EntryView& last) {
+  return snapshot.index > last.index || snapshot.term > last.term || snapshot.term == 1;
+}
+
 absl::StatusOr<LoggedPuts> PutsInWal(base::Files& files, const std::string& dir) {
   ASSIGN_OR_RETURN(const std::vector<wal::SegmentName> names, wal::ListSegments(files, dir));
   LoggedPuts logged;
-  uint64_t last_index = 0;
+  wal::EntryView last;  // without its data
   for (const wal::SegmentName& name : names) {
     const std::string path = base::JoinPath(dir, wal::FormatSegmentName(name));
     ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
@@ -82,17 +89,17 @@ absl::StatusOr<LoggedPuts> PutsInWal(base::Files& files, const std::string& dir)
       const auto type = static_cast<wal::RecordType>(record.type);
       if (wal::SnapshotRecord snapshot; type == wal::RecordType::kSnapshot &&
                                         wal::DecodeSnapshot(record.data, &snapshot) &&
-                                        snapshot.index > last_index) {
-        logged = {.puts = {}, .from_the_beginning = false};  // received, or restored
+                                        BringsOtherContents(snapshot, last)) {
+        logged = {.puts = {}, .from_the_beginning = false};
       }
       wal::EntryView entry;
       if (type != wal::RecordType::kEntry || !wal::DecodeEntry(record.data, &entry)) continue;
-      if (entry.index > last_index + 1) logged = {.puts = {}, .from_the_beginning = false};
-      last_index = entry.index;
+      if (entry.index > last.index + 1) logged = {.puts = {}, .from_the_beginning = false};
+      last = {.term = entry.term, .index = entry.index};
       AddPuts(entry, &logged.puts);
     }
   }
-  if (last_index == 0) logged.from_the_beginning = false;
+  if (last.index == 0) logged.from_the_beginning = false;
   return logged;
 }
 

@@ -19,7 +19,7 @@ def save(node, path):
 
 def restore(node, snapshot):
     run("engramutl", "snapshot", "restore", snapshot, f"--data-dir={node.data_dir}", f"--name={node.name}", f"--initial-cluster={node.cluster}",
-        f"--initial-advertise-peer-urls={node.peer_url}")
+        f"--initial-advertise-peer-urls={node.peer_url}", "--initial-cluster-token=test")
 
 
 def reports_missing(node):

@@ -1,6 +1,7 @@
 """A member whose db may be wrong gives it to nobody, and makes no healthy member exit."""
 import pytest
 from engram_testing import b64, wait_for
+from test_data_directory import restore, save
 
 AT_START = "--feature-gates=InitialCorruptCheck=true"
 SHORT_LOG = ["--snapshot-count=10", "--snapshot-catchup-entries=5"]
@@ -94,3 +95,24 @@ def test_a_periodic_check_does_not_outvote_a_member_with_a_copy(cluster):
 
     nodes["corrupt"].await_ready()
     assert wait_for("an alarm", alarms) == [{"alarm": "CORRUPT"}]
+
+
+def test_a_restored_member_that_nobody_can_confirm_serves(cluster, tmp_path):
+    first, second, behind = cluster.start_new(3, args=SHORT_LOG).nodes
+    first.put("restored", "v")
+    cluster.check_equal()
+    snapshot = save(first, tmp_path / "snapshot.db")
+    for node in cluster.nodes:
+        node.wipe()
+        restore(node, snapshot)
+    first.start(wait=False)
+    second.start()
+    for i in range(40):
+        wait_for("a write", lambda i=i: first.try_put("k", str(i)))
+    cluster.kill_all()
+
+    # Its WAL begins with entry 1, and has no put of the restored key.
+    first.args = [*SHORT_LOG, AT_START]
+    first.start(wait=False)
+    behind.start(wait=False)
+    assert first.await_ready().get("restored")["count"] == "1"
