@@ -1,6 +1,7 @@
 #include "repair/caller.h"
 
 #include <algorithm>
+#include <set>
 
 #include "base/go_text.h"
 #include "base/status.h"
@@ -18,16 +19,7 @@ bool NamesAnyHost(const x509::Certificate& certificate, const std::vector<std::s
   });
 }
 
-absl::Status CheckSourceAddress(const net::ConnectionInfo& caller, const cluster::Member& claimed) {
-  if (AddressesOfUrls(claimed.peer_urls).contains(caller.remote_ip)) return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kUnauthenticated,
-                          "{} is not an address of the member's peer URLs; connect from one, or "
-                          "use a peer certificate for its host",
-                          caller.remote_ip);
-}
-
-}  // namespace
-
+// The address of a Unix socket is "".
 std::set<std::string> AddressesOfUrls(const std::vector<std::string>& urls) {
   std::set<std::string> addresses;
   for (const std::string& text : urls) {
@@ -38,14 +30,25 @@ std::set<std::string> AddressesOfUrls(const std::vector<std::string>& urls) {
   return addresses;
 }
 
+absl::Status CheckSourceAddress(const net::ConnectionInfo& caller, const cluster::Member& claimed) {
+  if (AddressesOfUrls(claimed.peer_urls).contains(caller.remote_ip)) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kUnauthenticated,
+                          "{} is not an address of the member's peer URLs; connect from one, or "
+                          "use a peer certificate for its host",
+                          caller.remote_ip);
+}
+
+}  // namespace
+
 absl::Status CheckCaller(const net::ConnectionInfo& caller, const cluster::Member& claimed,
                          const OwnIdentity& own, const auth::Policy& policy) {
   if (caller.certificate == nullptr) {
     if (!policy.enabled) return CheckSourceAddress(caller, claimed);
-    return absl::UnauthenticatedError("with auth enabled, repair needs peer certificates");
+    return absl::UnauthenticatedError("with auth enabled, a source address is no proof");
   }
 
-  ASSIGN_OR_RETURN(const x509::Certificates own_chain, x509::ReadCertificates(own.cert_file));
+  ASSIGN_OR_RETURN(const x509::Certificates own_chain,
+                   x509::ReadCertificates(own.client.tls.cert_file));
   const std::string& name = caller.common_name;
   const bool named_as_member =
       !name.empty() && (name == claimed.name || name == x509::CommonName(own_chain.front()));

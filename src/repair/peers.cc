@@ -8,8 +8,8 @@
 #include "base/status.h"
 #include "base/urls.h"
 #include "member/peer_responses.h"
-#include "repair/caller.h"
 #include "repair/service.h"
+#include "repair/voucher.h"
 
 namespace repair {
 namespace {
@@ -40,25 +40,10 @@ absl::Status DbDownload::SaveTo(base::File& file) {
 
 absl::StatusOr<Peers::Response> Peers::Get(const std::vector<std::string>& urls,
                                            std::string_view path) const {
-  ASSIGN_OR_RETURN(Response response, GetWith(client_, urls, path));
-  if (response.head.status != 403 || !client_.local_address.empty()) return response;
-  // A peer may know this member only by its address, and the kernel may have chosen another one.
-  net::HttpClientOptions client = client_;
-  for (const std::string& address : AddressesOfUrls(own_urls_)) {
-    client.local_address = address;
-    absl::StatusOr<Response> bound = GetWith(client, urls, path);
-    if (bound.ok() && bound->head.status != 403) return bound;
-  }
-  return response;
-}
-
-absl::StatusOr<Peers::Response> Peers::GetWith(const net::HttpClientOptions& client,
-                                               const std::vector<std::string>& urls,
-                                               std::string_view path) const {
   absl::Status failure = absl::UnavailableError("it has no peer URL");
   for (const std::string& text : urls) {
     ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
-    auto connected = net::HttpClient::Connect(url, client, interrupt_);
+    auto connected = net::HttpClient::Connect(url, client_, interrupt_);
     if (!connected.ok()) {
       failure = connected.status();
       continue;
@@ -68,7 +53,8 @@ absl::StatusOr<Peers::Response> Peers::GetWith(const net::HttpClientOptions& cli
     RETURN_IF_ERROR(response.connection->SendRequest(
         {.target = std::string(path),
          .headers = {{"X-Etcd-Cluster-ID", base::IdToHex(own_.cluster_id)},
-                     {"X-Server-From", base::IdToHex(own_.node_id)}}}));
+                     {"X-Server-From", base::IdToHex(own_.node_id)},
+                     {std::string(kTokenHeader), token_}}}));
     ASSIGN_OR_RETURN(response.head, response.connection->ReadHead());
     return response;
   }

@@ -34,12 +34,9 @@ struct DbDownload {
 class Peers {
  public:
   // `interrupt` outlives this object and its downloads.
-  Peers(const wal::Metadata& own, std::vector<std::string> own_urls, net::HttpClientOptions client,
+  Peers(const wal::Metadata& own, std::string token, net::HttpClientOptions client,
         const net::Interrupt& interrupt)
-      : own_(own),
-        own_urls_(std::move(own_urls)),
-        client_(std::move(client)),
-        interrupt_(interrupt) {}
+      : own_(own), token_(std::move(token)), client_(std::move(client)), interrupt_(interrupt) {}
 
   // The other members, according to the first of `urls` that belongs to this cluster.
   absl::StatusOr<std::vector<cluster::Member>> Find(const std::set<std::string>& urls) const;
@@ -55,15 +52,12 @@ class Peers {
     std::unique_ptr<net::HttpClient> connection;
   };
   absl::StatusOr<Response> Get(const std::vector<std::string>& urls, std::string_view path) const;
-  absl::StatusOr<Response> GetWith(const net::HttpClientOptions& client,
-                                   const std::vector<std::string>& urls,
-                                   std::string_view path) const;
   absl::StatusOr<std::vector<cluster::Member>> MembersAt(const std::string& url) const;
   absl::StatusOr<DbDownload> OpenAtIndex(const cluster::Member& peer, std::string_view path,
                                          uint64_t index_min) const;
 
   const wal::Metadata own_;
-  const std::vector<std::string> own_urls_;
+  const std::string token_;
   const net::HttpClientOptions client_;
   const net::Interrupt& interrupt_;
 };

@@ -64,7 +64,7 @@ class Repair {
         // A start removes leftover files of this prefix.
         download_path_(base::JoinPath(paths_.snap_dir, "tmp-repair")),
         log_(std::move(log)),
-        peers_(log_.identity(), member.peer_urls, options.peer_client, interrupt),
+        peers_(log_.identity(), options.token, options.peer_client, interrupt),
         urls_(log_.peer_urls()) {
     for (const auto& entry : member.initial_cluster)
       urls_.insert(entry.second.begin(), entry.second.end());

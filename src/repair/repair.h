@@ -3,6 +3,7 @@
 #pragma once
 
 #include <chrono>
+#include <string>
 
 #include "absl/status/status.h"
 #include "base/clock.h"
@@ -13,6 +14,7 @@ namespace repair {
 
 struct Options {
   net::HttpClientOptions peer_client;
+  std::string token;  // of the Voucher on this member's peer port
   // No new attempt begins after this time.
   base::Duration patience = std::chrono::seconds(30);
 };

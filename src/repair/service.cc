@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "net/loop.h"
 #include "repair/fingerprints.h"
+#include "repair/voucher.h"
 
 namespace repair {
 namespace {
@@ -102,8 +103,11 @@ void Service::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
   OnWorker(
       worker_, exchange,
       [this, caller = exchange->connection(), claimed = *found,
+       token = std::string(exchange->header(kTokenHeader)),
        policy = member_.auth().policy()]() -> absl::StatusOr<bool> {
-        const absl::Status known = CheckCaller(caller, claimed, own_, *policy);
+        absl::Status known = CheckCaller(caller, claimed, own_, *policy);
+        if (!known.ok() && !token.empty())
+          known = CheckToken(token, claimed.peer_urls, own_.client, stopping_);
         if (known.ok()) return true;
         LOG_WARN("refused a repair request", {"remote-peer-id", base::IdToHex(claimed.id)},
                  {"remote-addr", caller.remote_address}, {"common-name", caller.common_name},

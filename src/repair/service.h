@@ -24,7 +24,10 @@ class Service final : public net::HttpHandler {
       : member_(member), own_(std::move(own)), next_(next) {}
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override;
   // Before the member and the loops stop.
-  void Stop() { worker_.Stop(); }
+  void Stop() {
+    stopping_.Set();
+    worker_.Stop();
+  }
 
  private:
   void SendState(const std::shared_ptr<net::HttpExchange>& exchange);
@@ -32,6 +35,7 @@ class Service final : public net::HttpHandler {
   member::Member& member_;
   const OwnIdentity own_;
   net::HttpHandler& next_;
+  net::Interrupt stopping_;
   api::TaskLane worker_{/*threads=*/1, /*queue_max=*/16};
 };
 

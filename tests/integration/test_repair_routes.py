@@ -1,10 +1,11 @@
-"""The repair routes serve a member, known by its certificate or else by its registered address, and nobody else."""
+"""The repair routes serve a member, known by its certificate, its address or a call back, and nobody else."""
 import contextlib
 import http.client
 import ssl
 
 import pytest
 from auth_testing import FAST, enable_auth
+from engram_testing import wait_for
 from harness.certificates import LOOPBACK, Pki, extended_usage, names
 from harness.cluster import Node
 from harness.programs import release_program
@@ -70,6 +71,30 @@ def test_without_verified_certificates_the_address_decides(scheme, cluster):
     assert statuses(donor, ids, "127.0.0.2", context) == {200}
     assert '"remote-addr":"127.0.0.2:' in next(line for line in donor.output().splitlines() if "sending the db" in line)
     assert_repairs(victim)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_with_auth_only_the_process_at_the_members_url_is_served(scheme, cluster):
+    flags, context = (["--peer-auto-tls"], holding()) if scheme == "https" else ([], None)
+    donor, victim, third = cluster.start_new(3, scheme=scheme, args=[*FAST, *flags]).nodes
+    ids = ids_of(victim)
+    enable_auth(donor)
+    wait_for("auth on every member", lambda: all(node.call("/v3/kv/range", {"key": "aw==", "serializable": True})[0] != 200 for node in cluster.nodes))
+    made_up = [{}, {"X-Engram-Repair-Token": "0" * 32}, {"X-Engram-Repair-Token": "short"}]
+    for token in made_up:
+        assert statuses(donor, {**ids, **token}, context=context) == {403}
+
+    # Without the third member the repair cannot end, so the victim is there to be asked.
+    third.stop()
+    victim.stop()
+    victim.db.write_bytes(b"garbage" * 4096)
+    victim.args.append("--engram-auto-repair")
+    victim.start(wait=False)
+    wait_for("the repair to begin", lambda: victim.says("cannot replace the db yet"))
+    assert statuses(donor, {**ids, **made_up[1]}, context=context) == {403}
+    victim.kill()
+    third.start()
+    assert victim.start().says(REPLACED)
 
 
 def test_a_client_of_the_same_ca_is_no_member(cluster, tmp_path):

@@ -27,6 +27,7 @@
 #include "peer_options.h"
 #include "repair/repair.h"
 #include "repair/service.h"
+#include "repair/voucher.h"
 #include "server_options.h"
 #include "wal/scan.h"
 
@@ -76,6 +77,17 @@ absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min) 
   return absl::OkStatus();
 }
 
+absl::Status RepairDb(const Config& config, const TlsServers& tls,
+                      const member::MemberOptions& member, const net::Interrupt& interrupt) {
+  repair::Voucher voucher;
+  net::LoopPool loop(1, "peer");
+  net::Server server(loop);
+  RETURN_IF_ERROR(
+      ListenForPeers(server, config, tls, ConnectionQuotas(PlanForThisHost()), voucher));
+  return repair::ReplaceDb(
+      member, {.peer_client = PeerClientOptions(config), .token = voucher.token()}, interrupt);
+}
+
 }  // namespace
 
 struct Server::Parts {
@@ -120,8 +132,8 @@ absl::Status Server::Start() {
 
   LOG_WARN("this member's data is wrong; fetching the db from a peer", {"error", started});
   Stop();
-  const absl::Status replaced = repair::ReplaceDb(
-      *parts_->member_options, {.peer_client = PeerClientOptions(config_)}, interrupted_);
+  const absl::Status replaced =
+      RepairDb(config_, parts_->tls, *parts_->member_options, interrupted_);
   if (!replaced.ok()) {
     return base::MakeStatus(started.code(),
                             "automatic repair failed: {}. It was needed because: {}",
@@ -210,7 +222,7 @@ absl::Status Server::StartOnce() {
   p.repair_service = std::make_unique<repair::Service>(
       *p.member,
       repair::OwnIdentity{.peer_urls = p.member_options->peer_urls,
-                          .cert_file = PeerClientOptions(config_).tls.cert_file},
+                          .client = PeerClientOptions(config_)},
       p.api->peer_http());
   p.peer_door.Open(*p.repair_service);
   p.corruption_checker = std::make_unique<api::CorruptionChecker>(*p.member, std::move(checks));
