@@ -116,6 +116,12 @@ class Depot::Impl {
     return absl::OkStatus();
   }
 
+  // What only failing stores wait for may take half of the disk space that the next snapshot
+  // leaves.
+  void GiveWay(bool all) {
+    while (const std::shared_ptr<Item> dropped = DropSpare(all)) Release(*dropped);
+  }
+
   absl::Status Note(const std::vector<ledger::Fact>& facts) {
     RETURN_IF_ERROR(log_.Append(facts));
     absl::Status first_failure;
@@ -336,13 +342,40 @@ class Depot::Impl {
       if (oldest == nullptr || item->number < oldest->number) oldest = item;
     }
     if (oldest == nullptr || !CanMakeRoom(bytes)) return nullptr;
-    oldest->leaving = true;
-    for (const auto& worker : workers_) {
-      if (std::erase(worker->queue, oldest) == 0) continue;
-      MarkLost(*worker, *oldest, "it was down or slow until the spool was full");
-    }
-    if (oldest->object.kind != catalog::Kind::kSegment) RememberDropped(oldest);
+    Drop(oldest);
     return oldest;
+  }
+
+  // The same for the oldest item that only failing stores wait for, if the disk is short.
+  std::shared_ptr<Item> DropSpare(bool all) {
+    const std::lock_guard lock(mutex_);
+    std::vector<std::string> working;
+    for (const auto& worker : workers_) {
+      if (worker->error.empty()) working.push_back(worker->store.name);
+    }
+    if (working.empty() || working.size() == workers_.size()) return nullptr;
+    const uint64_t free = files_.FreeBytes(options_.spool_dir).value_or(UINT64_MAX);
+    if (!all && free >= snapshot_work_bytes_ + spool_bytes_) return nullptr;
+
+    std::shared_ptr<Item> oldest;
+    for (const auto& entry : items_) {
+      const std::shared_ptr<Item>& item = entry.second;
+      const auto has = [&](const std::string& store) { return item->confirmed.contains(store); };
+      if (item->leaving || !std::ranges::all_of(working, has)) continue;
+      if (oldest == nullptr || item->number < oldest->number) oldest = item;
+    }
+    if (oldest != nullptr) Drop(oldest);
+    return oldest;
+  }
+
+  // With mutex_ held.
+  void Drop(const std::shared_ptr<Item>& item) {
+    item->leaving = true;
+    for (const auto& worker : workers_) {
+      if (std::erase(worker->queue, item) == 0) continue;
+      MarkLost(*worker, *item, "it was down or slow until the spool was full");
+    }
+    if (item->object.kind != catalog::Kind::kSegment) RememberDropped(item);
   }
 
   // With mutex_ held.
@@ -396,7 +429,10 @@ class Depot::Impl {
     item->path = path;
     item->submitted = clock_.Monotonic();
     item->number = ++submitted_;
-    if (item->object.kind == catalog::Kind::kFull) newest_snapshot_ = item->object.name;
+    if (item->object.kind == catalog::Kind::kFull) {
+      newest_snapshot_ = item->object.name;
+      snapshot_work_bytes_ = item->object.plain_bytes + item->object.stored_bytes;
+    }
     items_[item->object.name] = item;
     for (const auto& worker : workers_) worker->queue.push_back(item);
     changed_.notify_all();
@@ -444,8 +480,10 @@ class Depot::Impl {
     }
     if (Report(worker, uploaded.status.ok() ? Record(worker, *item) : uploaded.status)) {
       Done(worker, item);
+      GiveWay(/*all=*/false);
       return true;
     }
+    GiveWay(/*all=*/false);
     // What fails for a reason of its own must not hold up what stands behind it.
     const std::lock_guard lock(mutex_);
     if (std::erase(worker.queue, item) > 0) worker.queue.push_back(item);
@@ -596,6 +634,7 @@ class Depot::Impl {
   std::deque<std::shared_ptr<Item>> dropped_;           // that somebody may wait for
   uint64_t submitted_ = 0;
   std::string newest_snapshot_;
+  uint64_t snapshot_work_bytes_ = 0;  // of the disk, while it was taken
   absl::Status diverged_;
   uint64_t spool_bytes_ = 0;
   ledger::Watched watched_;
@@ -615,6 +654,7 @@ absl::StatusOr<std::unique_ptr<Depot>> Depot::Open(base::Files& files, base::Clo
   return std::unique_ptr<Depot>(new Depot(std::move(impl)));
 }
 
+void Depot::MakeRoom() { impl_->GiveWay(/*all=*/true); }
 void Depot::Step() { impl_->Step(); }
 std::string Depot::NewPath(const std::string& object_name) const {
   return impl_->NewPath(object_name);

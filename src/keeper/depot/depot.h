@@ -73,6 +73,10 @@ class Depot {
   // the caller's.
   absl::Status Submit(catalog::Object object, const std::string& path);
 
+  // For a snapshot that did not fit on the disk: drops all that only failing stores wait for. Short
+  // of that, such objects are dropped once they take half of the space that a snapshot leaves.
+  void MakeRoom();
+
   // Notes facts of objects in the log and ships it to the stores that are up.
   absl::Status Note(const std::vector<ledger::Fact>& facts);
 

@@ -125,6 +125,18 @@ TEST_F(DepotTest, BringsEveryObjectToEveryStore) {
   EXPECT_THAT(*files_.List("/state/spool"), IsEmpty());
 }
 
+TEST_F(DepotTest, WhatOnlyADeadStoreWaitsForGivesWayOnASmallDisk) {
+  b_->SetDown(true);
+  ASSERT_OK(Open());
+  for (int n = 1; n <= 3; ++n) ASSERT_OK(Submit(n));
+  for (int n = 1; n <= 3; ++n) ASSERT_OK(depot_->WaitStored(Name(n), 1, kLong));
+  EXPECT_GT(depot_->spool_bytes(), 0u);
+  files_.SetCapacity(0);
+  WaitEmpty();
+  EXPECT_EQ(Load(a_).objects.size(), 3u);
+  EXPECT_TRUE(depot_->states()[1].lacks_snapshot);
+}
+
 TEST_F(DepotTest, ReplacesACopyThatWasDamagedWhileTheObjectWasSpooled) {
   b_->SetDown(true);
   ASSERT_OK(Open());

@@ -12,6 +12,7 @@
 
 #include "base/mutex.h"
 #include "base/status.h"
+#include "repository/reserving_files.h"
 
 namespace repository {
 namespace {
@@ -29,6 +30,11 @@ absl::Status InheritOwner(const std::string& path) {
   // Where root may not change owners (NFS with root_squash, FAT), the file system decides them.
   if (done || error == EPERM || error == ENOENT) return absl::OkStatus();
   return base::MakeStatus(absl::StatusCode::kInternal, "chown {}: {}", path, std::strerror(error));
+}
+
+ReservingFiles& TheReservingFiles() {
+  static auto* const files = new ReservingFiles(base::PosixFiles(), ReserveOfDisk);
+  return *files;
 }
 
 class OwnerInheritingFiles final : public base::Files {
@@ -76,7 +82,7 @@ class OwnerInheritingFiles final : public base::Files {
            !path.starts_with(private_prefix_) && !base::Exists(real_, path);
   }
 
-  base::Files& real_ = base::PosixFiles();
+  base::Files& real_ = TheReservingFiles();
   base::Mutex mutex_;
   std::vector<std::string> prefixes_ ABSL_GUARDED_BY(mutex_);
   std::string private_prefix_ ABSL_GUARDED_BY(mutex_);
@@ -90,7 +96,7 @@ OwnerInheritingFiles& TheSharedFiles() {
 }  // namespace
 
 base::Files& SharedFiles() {
-  if (::geteuid() != 0) return base::PosixFiles();
+  if (::geteuid() != 0) return TheReservingFiles();
   return TheSharedFiles();
 }
 
@@ -101,6 +107,14 @@ void ShareFolders(const std::string& state_dir, const std::vector<std::string>& 
   for (std::string& prefix : prefixes) {
     if (!prefix.ends_with('/')) prefix += '/';
   }
+  // Not the state directory's logs: without them no upload ends, and the spool is never cleared.
+  std::vector<std::string> guarded = prefixes;
+  if (!state_dir.empty()) {
+    guarded.pop_back();
+    for (const char* part : {"clusters/", "scratch/", "rewrap/"})
+      guarded.push_back(prefixes.back() + part);
+  }
+  TheReservingFiles().Guard(std::move(guarded));
   TheSharedFiles().Share(std::move(prefixes), base::JoinPath(state_dir, "scratch") + "/");
 }
 
