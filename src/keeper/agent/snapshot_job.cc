@@ -139,6 +139,7 @@ absl::StatusOr<BackupResult> SnapshotJob::TakeLocked(const SnapshotProgress& pro
     const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
     auto taken = TakeOn(*timeline, timeline->BeginSnapshot(), progress);
     timeline->EndSnapshot(taken.ok() && taken->has_value());
+    if (absl::IsResourceExhausted(taken.status())) timeline->writer()->depot->MakeRoom();
     RETURN_IF_ERROR(taken.status());
     if (std::optional<BackupResult>& result = *taken; result.has_value()) return *std::move(result);
   }
