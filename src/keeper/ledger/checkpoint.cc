@@ -29,12 +29,12 @@ nlohmann::json TimelineLine(const Catalog& known, const catalog::Timeline& timel
   return line;
 }
 
-nlohmann::json LogLine(const Catalog& known, const StoredLog& log) {
-  const auto before = known.checkpoint.logs.find(log.place.Folder());
-  return {{"folder", log.place.Folder()},
-          {"seq", log.end.seq},
-          {"sha256", log.end.sha256},
-          {"decided_seq", log.end.decided_seq},
+nlohmann::json LogLine(const Catalog& known, const std::string& folder, const Position& end) {
+  const auto before = known.checkpoint.logs.find(folder);
+  return {{"folder", folder},
+          {"seq", end.seq},
+          {"sha256", end.sha256},
+          {"decided_seq", end.decided_seq},
           {"parent_seq", before == known.checkpoint.logs.end() ? 0 : before->second.end.seq}};
 }
 
@@ -95,6 +95,10 @@ void ReadCheckpointLine(Fields& line, Catalog* state) {
   const auto header = [](Fields& in, Catalog* to) {
     to->checkpoint.parent = in.Text("parent");
     to->store_ids = in.TextsByName("ids");
+    in.Objects("retired", [&](Fields& log) {
+      ReadLogLine(log, to);
+      to->checkpoint.retired.push_back(log.Text("folder"));
+    });
   };
   const bool known = read("object", object) || read("checkpoint", header) ||
                      read("timeline", ReadTimelineLine) || read("log", ReadLogLine) ||
@@ -113,8 +117,14 @@ absl::StatusOr<std::string> EncodeCheckpoint(const std::string& name, const Cata
     line[kind] = std::move(value);
     writer.Add(line);
   };
-  add("checkpoint", {{"parent", known.checkpoint.name}, {"ids", known.store_ids}});
-  for (const StoredLog& log : known.stored_logs) add("log", LogLine(known, log));
+  nlohmann::json header = {{"parent", known.checkpoint.name}, {"ids", known.store_ids}};
+  for (const std::string& folder : known.checkpoint.retired) {
+    const Position& end = known.checkpoint.logs.at(folder).end;
+    header["retired"].push_back(LogLine(known, folder, end));
+  }
+  add("checkpoint", std::move(header));
+  for (const StoredLog& log : known.stored_logs)
+    add("log", LogLine(known, log.place.Folder(), log.end));
   for (const catalog::Timeline& timeline : known.inventory.timelines) {
     add("timeline", TimelineLine(known, timeline));
   }

@@ -21,6 +21,9 @@ namespace ledger {
 namespace {
 
 constexpr uint64_t kCheckpointRecordsMin = 1024;
+constexpr base::Duration kRetiredAfter = std::chrono::hours(1);
+constexpr size_t kRetiredAtOnceMin = 4;
+constexpr size_t kRetiredRememberedMax = 1000;
 
 absl::Status CheckSeesAll(const Catalog& known) {
   if (!known.unreadable.empty()) {
@@ -31,6 +34,43 @@ absl::Status CheckSeesAll(const Catalog& known) {
   if (known.findings.empty()) return absl::OkStatus();
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                           "a log is damaged: {}; see `verify`", known.findings.front());
+}
+
+std::set<std::string> LogsToRetire(const Compaction& compaction, const Catalog& known,
+                                   size_t count_min) {
+  std::set<std::string> folders;
+  for (const StoredLog& log : known.stored_logs) {
+    const auto at = known.last_signed.find(log.place.writer);
+    if (!log.alone || at == known.last_signed.end()) continue;
+    if (compaction.clock.Wall() - at->second > kRetiredAfter) folders.insert(log.place.Folder());
+  }
+  const auto keeps_no_versions = [&](const ReadableStore& store) {
+    const auto described = store.store->Describe(compaction.deadline());
+    return described.ok() && described->versioning == false;
+  };
+  if (folders.size() < count_min || !std::ranges::all_of(compaction.stores, keeps_no_versions))
+    return {};
+  return folders;
+}
+
+// Only a log that the parent covers whole is retired, so that the loss of one checkpoint loses
+// nothing.
+void RetireLogs(const Compaction& compaction, Catalog* known) {
+  const std::set<std::string> folders = LogsToRetire(compaction, *known, 1);
+  Checkpoint& parent = known->checkpoint;
+  // The deletion of the oldest ones is complete once no store has any of them.
+  if (known->retired_objects.empty() && parent.retired.size() > kRetiredRememberedMax) {
+    parent.retired.erase(parent.retired.begin(), parent.retired.end() - kRetiredRememberedMax);
+  }
+  std::erase_if(known->stored_logs, [&](const StoredLog& log) {
+    const std::string folder = log.place.Folder();
+    std::erase(parent.retired, folder);
+    const auto covered = parent.logs.find(folder);
+    const bool retires = folders.contains(folder) && covered != parent.logs.end() &&
+                         covered->second.end.seq == log.end.seq;
+    if (retires) parent.retired.push_back(folder);
+    return retires;
+  });
 }
 
 // Takes out of a catalog what a checkpoint need not have.
@@ -175,6 +215,11 @@ absl::StatusOr<uint64_t> CollectIn(const Compaction& compaction, size_t number,
   }
 
   std::vector<std::string> old;
+  if (const auto retired = known.retired_objects.find(store.name);
+      retired != known.retired_objects.end()) {
+    // Heads first: an earlier release then has a finding, and does not act on part of a log.
+    old.assign(retired->second.rbegin(), retired->second.rend());
+  }
   int current = 0;
   const Checkpoint& newest = known.checkpoint;
   RETURN_IF_ERROR(ListAll(*store.store, CheckpointsFolder(known.inventory.cluster),
@@ -211,6 +256,10 @@ bool CheckpointIsDue(const Catalog& known) {
          std::max<uint64_t>(kCheckpointRecordsMin, known.checkpoint.objects / 4);
 }
 
+bool RetirementIsDue(const Compaction& compaction, const Catalog& known) {
+  return !LogsToRetire(compaction, known, kRetiredAtOnceMin).empty();
+}
+
 absl::StatusOr<std::string> WriteCheckpoint(const Compaction& compaction, Catalog known,
                                             const std::string& writer,
                                             const vault::SigningKey& key) {
@@ -223,6 +272,7 @@ absl::StatusOr<std::string> WriteCheckpoint(const Compaction& compaction, Catalo
   }
   known.trusted.push_back(key.verifying_key());
   RETURN_IF_ERROR(Shrinker(compaction, known).Run());
+  RetireLogs(compaction, &known);
 
   std::string name = CheckpointName(cluster, GenerationOf(known.checkpoint.name).value_or(0) + 1,
                                     writer, compaction.clock.Wall());

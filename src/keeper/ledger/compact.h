@@ -25,6 +25,10 @@ struct Compaction {
 
 // Whether enough was read after the checkpoint that a new one pays.
 bool CheckpointIsDue(const Catalog& known);
+// Whether enough logs are to be retired: those of writers that were silent for an hour, and of whom
+// nothing else is left. That takes two checkpoints. None is retired where a store keeps versions,
+// because there a deleted head shows that somebody deleted backups.
+bool RetirementIsDue(const Compaction& compaction, const Catalog& known);
 
 // Writes a checkpoint into every store, reads it back and returns its name, which the caller notes
 // with Announcement. It leaves out pruned objects that no store lists, and has blocks in the place
@@ -39,8 +43,9 @@ Fact Announcement(const std::string& checkpoint);
 // The last record of a log that may go, in the stores and the state directory; 0: none may.
 uint64_t CollectableSeq(const Catalog& known, const Place& log);
 
-// Deletes older checkpoints, and the chunks of these writers that may go, after both checkpoints
-// were read back from that store. Returns how many objects. Errors as of WriteCheckpoint.
+// Deletes older checkpoints, retired logs, and the chunks of these writers that may go, after both
+// checkpoints were read back from that store. Returns how many objects. Errors as of
+// WriteCheckpoint.
 absl::StatusOr<uint64_t> Collect(const Compaction& compaction, const Catalog& known,
                                  const std::set<std::string>& writers);
 

@@ -105,6 +105,7 @@ class Loader {
     for (const auto& [folder, log] : logs_) TrustKeysOf(log);
     const std::vector<std::string> unusable = RestoreCheckpoint();
     ExpectLogs();
+    SetRetiredLogsAside();
 
     keys_of_logs_ = trust_.keys().size();
     for (FoundLog* log : InOrder()) Read(*log);
@@ -165,6 +166,7 @@ class Loader {
       store.listing.Add(object);
       if (GenerationOf(object.name).has_value()) checkpoints_.insert(object.name);
       if (!place.has_value()) return;
+      if (inhabited_.empty() || *inhabited_.rbegin() != folder) inhabited_.insert(folder);
       if (object.name.starts_with(decisions)) {
         decisions_[{folder, number}].push_back(object.name);
       }
@@ -262,7 +264,10 @@ class Loader {
 
   // A log that no store lists is asked for by name where manifests or the checkpoint speak of it.
   void ExpectLogs() {
+    const std::set<std::string> retired(catalog_.checkpoint.retired.begin(),
+                                        catalog_.checkpoint.retired.end());
     for (const auto& [folder, covered] : catalog_.checkpoint.logs) {
+      if (retired.contains(folder)) continue;
       for (size_t store = 0; store < stores_.size(); ++store) {
         if (stores_[store].listing.Has(catalog_.checkpoint.name))
           with_manifests_.emplace(folder, store);
@@ -278,6 +283,28 @@ class Loader {
     for (const auto& [folder, store] : with_manifests_) {
       const std::optional<Place> place = Place::OfName(folder + "/");
       if (place.has_value() && unlisted.contains(folder)) CopyOf(*place, store);
+    }
+  }
+
+  // A retired log counts again once its writer has added to it.
+  void SetRetiredLogsAside() {
+    for (const std::string& folder : catalog_.checkpoint.retired) {
+      const auto log = logs_.find(folder);
+      if (log == logs_.end() || inhabited_.contains(folder)) continue;
+      const uint64_t end = catalog_.checkpoint.logs.at(folder).end.seq;
+      const auto old = [&](const std::string& name) {
+        const std::optional<SeqRange> range = ChunkRange(name);
+        return range.has_value() ? range->last <= end : name == HeadName(log->second.place);
+      };
+      const auto unchanged = [&](const FoundCopy& copy) {
+        return std::ranges::all_of(copy.objects, old);
+      };
+      if (!std::ranges::all_of(log->second.copies, unchanged)) continue;
+      for (const FoundCopy& copy : log->second.copies) {
+        catalog_.retired_objects[stores_[copy.store].name].insert(copy.objects.begin(),
+                                                                  copy.objects.end());
+      }
+      logs_.erase(log);
     }
   }
 
@@ -390,6 +417,7 @@ class Loader {
     StoredLog stored{.place = log.place,
                      .floor = options_.thorough && !fell_back_ ? CollectableSeq(catalog_, log.place)
                                                                : covered.end.seq};
+    stored.alone = !inhabited_.contains(folder);
     std::optional<Time> last_record;
     std::vector<LogCopy> copies = ReadLog(log.place, sources,
                                           {.trusted = trust_.keys(),
@@ -520,6 +548,7 @@ class Loader {
       decisions_;                                            // by folder and store
   std::set<std::pair<std::string, size_t>> with_manifests_;  // folder and store
   std::set<std::string> checkpoints_;                        // that are listed
+  std::set<std::string> inhabited_;                          // folders with more than a log
   std::set<std::string> announced_checkpoints_;
   bool fell_back_ = false;  // to an older checkpoint, whose parent may be gone by right
   std::map<catalog::Timeline, Beginning> checkpointed_;

@@ -52,6 +52,7 @@ struct StoredLog {
   uint64_t floor = 0;                     // see ReadOptions
   Position end;
   std::vector<SeqRange> decisions;  // among the records after the checkpoint
+  bool alone = false;               // no store lists anything else in its writer's folder
 };
 
 // What a checkpoint covers. Chunks go only once its parent covers them too, so that the loss of one
@@ -64,6 +65,9 @@ struct Checkpoint {
     uint64_t parent_seq = 0;
   };
   std::map<std::string, Covered> logs;  // by folder
+  // The folders among them whose logs are deleted and not missed, the oldest first. Their positions
+  // are kept for a writer that comes back.
+  std::vector<std::string> retired;
   size_t objects = 0;
 };
 
@@ -92,7 +96,9 @@ struct Catalog {
   Checkpoint checkpoint;           // that the load began with
   uint64_t since_checkpoint = 0;   // records and manifests that were read after it
   std::set<std::string> unlogged;  // roll-ups that only their manifests state
-  std::set<std::string> revived;   // objects that a record prunes, and that stay for a pin
+  // By store: what it still has of retired logs, which are not among `stored_logs`.
+  std::map<std::string, std::set<std::string>> retired_objects;
+  std::set<std::string> revived;  // objects that a record prunes, and that stay for a pin
 
   Beginning BeginningOf(const catalog::Timeline& timeline) const {
     const auto found = beginnings.find(timeline);

@@ -39,6 +39,8 @@ struct Covers {
     }
     const std::optional<Place> place = Place::OfName(name);
     if (!place.has_value() || !name.starts_with(LogFolder(*place))) return false;
+    const auto retired = [&](const auto& of_store) { return of_store.second.contains(name); };
+    if (std::ranges::any_of(e.known.retired_objects, retired)) return true;
     const std::optional<SeqRange> range = ChunkRange(name);
     return range.has_value() && range->last <= CollectableSeq(e.known, *place);
   }

@@ -99,7 +99,8 @@ absl::Status Housekeeper::Pass() {
   status.Update(RollUp(*log, &known));
   if (cancelled_) return status;
   status.Update(WriteMissingManifests(*log, known));
-  if (!ledger::CheckpointIsDue(known)) return status;
+  if (!ledger::CheckpointIsDue(known) && !ledger::RetirementIsDue(Compaction(), known))
+    return status;
   const absl::StatusOr<std::string> checkpoint =
       ledger::WriteCheckpoint(Compaction(), std::move(known), own.writer, log->key());
   status.Update(checkpoint.ok() ? NoteIn(own.timeline, {ledger::Announcement(*checkpoint)})

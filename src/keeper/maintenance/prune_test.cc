@@ -1,4 +1,5 @@
 // Pruning beside pins and on full stores.
+#include "ledger/removal.h"
 #include "maintenance/test_world.h"
 
 namespace maintenance {
@@ -124,6 +125,65 @@ TEST_F(PruneTest, AFullStoreThatLacksTheNewestSnapshotKeepsItsOwnNewest) {
   ASSERT_NO_FATAL_FAILURE(TakeSnapshots(1));
   ASSERT_OK(PruneTo({}));
   EXPECT_THAT(Objects("b", "/fulls/"), testing::ElementsAre(testing::Key(NameOfSnapshot(7))));
+}
+
+TEST_F(PruneTest, TheLogsOfWritersThatAreGoneAreRetiredAndMayComeBack) {
+  ASSERT_NO_FATAL_FAILURE(TakeSnapshots(1));
+  const std::string first_writer = place_.writer;
+  const Bytes first_state = Save().state;
+  for (int run = 1; run < 8; ++run) {
+    NewDisk({});
+    place_.writer = fmt::format("{:016x}", run);
+    ASSERT_NO_FATAL_FAILURE(TakeSnapshots(1));
+  }
+  ASSERT_OK(PruneTo({}));
+  clock_.Advance(std::chrono::hours(2));
+  const Saved saved = Save();
+
+  // Killed at each change of the store in turn.
+  for (int64_t changes = 0;; ++changes) {
+    SCOPED_TRACE(changes);
+    Load(saved);
+    changes_left_ = changes;
+    ASSERT_OK_AND_ASSIGN(auto repository, Open());
+    const bool whole = CheckpointIfDue(repository).ok();
+    changes_left_ = INT64_MAX;
+    EXPECT_THAT(Open()->catalog().findings, testing::IsEmpty());
+    EXPECT_EQ(Restorable(), std::set<int64_t>{9});
+    if (whole || HasFailure()) break;
+  }
+  EXPECT_EQ(Objects("a", "head.json").size(), 1u);
+  EXPECT_THAT(Complaints(), testing::IsEmpty());
+
+  NewDisk(first_state);
+  place_.writer = first_writer;
+  ASSERT_NO_FATAL_FAILURE(TakeSnapshots(1));
+  ASSERT_OK(Checkpoint());
+  EXPECT_THAT(Complaints(), testing::IsEmpty());
+  EXPECT_EQ(Restorable(), (std::set<int64_t>{9, 10}));
+}
+
+TEST_F(PruneTest, NothingIsRemovedWithEvidenceThatDoesNotCoverIt) {
+  ASSERT_NO_FATAL_FAILURE(TakeSnapshots(3));
+  ASSERT_NO_FATAL_FAILURE(PinAsAnotherKeeper(2));
+  ASSERT_OK_AND_ASSIGN(const auto repository, Open());
+  const auto& objects = repository.inventory().objects;
+  const std::vector<const catalog::Object*> newest = {&objects[2]}, none;
+  const std::string chunk = Objects("a", "/log/").begin()->first;
+  const Bytes before = Objects();
+  const auto refused = [&](const std::string& name, const ledger::Evidence& evidence) {
+    return absl::IsInternal(ledger::Remove(*stores_["a"], name, evidence, Soon()));
+  };
+  namespace evidence = ledger::evidence;
+  EXPECT_TRUE(refused(objects[0].name, evidence::Expired{objects[0], newest})) << "pinned";
+  EXPECT_TRUE(refused(objects[1].name, evidence::Expired{objects[1], none}));
+  EXPECT_TRUE(refused(objects[2].name, evidence::Expired{objects[2], newest}));
+  EXPECT_TRUE(refused(objects[2].name, evidence::Expired{objects[1], newest}));
+  EXPECT_TRUE(refused(objects[1].name, evidence::Moved{objects[1], objects[1].name}));
+  EXPECT_TRUE(refused(objects[1].name, evidence::NeverRecorded{repository.catalog()}));
+  EXPECT_TRUE(refused(chunk, evidence::Checkpointed{repository.catalog()}));
+  EXPECT_TRUE(refused(chunk, evidence::InOtherChunks{{}}));
+  EXPECT_EQ(Objects(), before);
 }
 
 }  // namespace

@@ -135,4 +135,16 @@ absl::StatusOr<std::string> CheckpointNow(repository::Repository& repository) {
   return name;
 }
 
+absl::Status CheckpointIfDue(repository::Repository& repository) {
+  const ledger::Compaction reading{repository.env().clock, repository.readable(),
+                                   repository.readable(), repository.Deadlines()};
+  for (int round = 0; round < 2; ++round) {
+    const ledger::Catalog& known = repository.catalog();
+    if (!ledger::CheckpointIsDue(known) && !ledger::RetirementIsDue(reading, known)) break;
+    RETURN_IF_ERROR(CheckpointNow(repository).status());
+    RETURN_IF_ERROR(repository.Reload());
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace maintenance

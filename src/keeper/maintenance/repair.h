@@ -34,5 +34,8 @@ absl::StatusOr<uint64_t> RestoreSidecars(const repository::Repository& repositor
 // Writes a checkpoint, removes what it and its parent make redundant, and returns its name. Errors:
 // those of ledger::WriteCheckpoint.
 absl::StatusOr<std::string> CheckpointNow(repository::Repository& repository);
+// The same, if a daemon would write one, and again for logs that are to be retired. For stores that
+// have no daemon. The repository was opened without `mark_missing`.
+absl::Status CheckpointIfDue(repository::Repository& repository);
 
 }  // namespace maintenance

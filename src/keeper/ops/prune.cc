@@ -6,6 +6,7 @@
 
 #include "base/status.h"
 #include "maintenance/prune.h"
+#include "maintenance/repair.h"
 #include "ops/backups.h"
 #include "ops/status.h"
 #include "text/escape.h"
@@ -24,8 +25,14 @@ absl::Status ExecutePruning(const Context& context, const Backups& backups,
         fmt::format("store {} did not delete its copies: {}", store, base::Message(why)));
   }
   if (!pruned.withheld.empty()) return Failure(kDamaged, pruned.withheld);
-  if (pruned.refused.empty()) return absl::OkStatus();
-  return Failure(kUnreachable, "some copies were not deleted; the next run tries again");
+  if (!pruned.refused.empty())
+    return Failure(kUnreachable, "some copies were not deleted; the next run tries again");
+
+  absl::StatusOr<Backups> left = backups.Read();
+  const absl::Status shortened = left.ok() ? maintenance::CheckpointIfDue(*left) : left.status();
+  if (!shortened.ok())
+    context.messages.Warn(fmt::format("the logs are not shortened: {}", base::Message(shortened)));
+  return absl::OkStatus();
 }
 
 }  // namespace

@@ -14,8 +14,9 @@ namespace repository {
 // the folder of one cluster.
 absl::StatusOr<std::vector<std::string>> ClustersIn(Environment env, const config::Store& store);
 
-// The heads of a cluster's logs that delete markers hide. The keeper never deletes a head, so
-// somebody else deleted backups. Empty for a folder, and where versions cannot be listed.
+// The heads of a cluster's logs that delete markers hide. The keeper never deletes a head where
+// versions are kept, so somebody else deleted backups. Empty for a folder, and where versions
+// cannot be listed.
 absl::StatusOr<std::vector<std::string>> HiddenLogHeads(Environment env, const config::Store& store,
                                                         const std::string& cluster);
 

@@ -96,6 +96,16 @@ class Walk {
   FirstObjects found_;
 };
 
+// Removes a tree below `root` as far as it has no files; whether all of it went.
+bool RemoveEmptyFolders(base::Files& files, const std::string& path, const std::string& root) {
+  const auto names = files.List(path);
+  if (!names.ok() || path.size() <= root.size()) return false;
+  const auto goes = [&](const std::string& name) {
+    return RemoveEmptyFolders(files, base::JoinPath(path, name), root);
+  };
+  return std::ranges::all_of(*names, goes) && files.Remove(path).ok();
+}
+
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<FileStore>> FileStore::Open(base::Files& files,
@@ -293,7 +303,13 @@ absl::Status FileStore::Delete(std::string_view name, const Deadline& deadline) 
   RETURN_IF_ERROR(Explain(info.status()));
   const absl::Status removed = files_.Remove(path);
   if (!absl::IsNotFound(removed)) RETURN_IF_ERROR(Explain(removed));
-  return Explain(files_.SyncDirectory(base::DirName(path)));
+  const absl::Status synced = files_.SyncDirectory(base::DirName(path));
+  if (!absl::IsNotFound(synced)) RETURN_IF_ERROR(Explain(synced));
+  // Each listing would visit the folders of writers that are gone. A Put makes them again.
+  const std::string folder = base::DirName(path);
+  if (base::BaseName(folder) == "log" && files_.Remove(folder).ok())
+    RemoveEmptyFolders(files_, base::DirName(folder), options_.root);
+  return absl::OkStatus();
 }
 
 absl::StatusOr<Description> FileStore::Describe(const Deadline& deadline) {
