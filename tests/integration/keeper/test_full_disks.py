@@ -1,0 +1,99 @@
+"""Stores and state directories on small disks, and writers that are gone."""
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import rig
+from engram_testing import wait_for
+from harness.programs import release_program
+from rig import OK, spawn
+from test_backup_loss import KEEP_ONE, shift_clock
+
+MIB = 1 << 20
+
+
+@pytest.fixture
+def small_disk(tmp_path, cleanup):
+    """Makes a tmpfs of so many MiB, in a mount namespace of the test's own."""
+    def make(mib):
+        point = tmp_path / "small-disk"
+        point.mkdir()
+        if not shutil.which("unshare"):
+            pytest.skip("no unshare")
+        script = f'mount -t tmpfs -o size={mib}m,mode=700 none "$0" && echo ready && exec cat'
+        flags = ["--mount"] if os.geteuid() == 0 else ["--map-root-user", "--mount"]
+        holder = cleanup.enter_context(spawn(["unshare", *flags, "sh", "-c", script, str(point)], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        if holder.stdout.readline() != b"ready\n":
+            pytest.skip("no mount namespace can be made")
+        return Path(f"/proc/{holder.pid}/root{point}")
+    return make
+
+
+def fill_cluster(member):
+    """About 1 MiB that does not compress below half."""
+    for i in range(4):
+        member.put(f"/big/{i}", os.urandom(MIB // 8).hex())
+
+
+def test_a_full_store_leaves_free_space_and_is_pruned(new_keeper, member, small_disk):
+    disk = small_disk(4)
+    keeper = new_keeper([member], segment=0, cluster_more=KEEP_ONE)
+    keeper.configure(stores=[{"name": "small", "type": "file", "path": str(disk)}])
+    fill_cluster(member)
+    for i in range(4):
+        member.put("/a", str(i))
+        keeper.ok("backup")
+    with open(disk / "other", "wb") as other:
+        other.write(bytes(shutil.disk_usage(disk).free - 700 * 1024))
+    assert "no space left" in keeper.run("backup", "--timeout", "5s").err
+    assert shutil.disk_usage(disk).free >= 400 * 1024
+
+    with pytest.raises(OSError), open(disk / "rest", "wb", buffering=0) as rest:
+        while True:
+            rest.write(bytes(4096))
+    assert len(keeper.json("prune", "--yes")) >= 2
+    keeper.ok("backup")
+    keeper.ok("verify", "--all")
+
+
+@pytest.mark.slow
+def test_a_dead_store_neither_fills_the_state_disk_nor_starves_the_other(new_keeper, member, small_disk):
+    disk = small_disk(8)
+    keeper = new_keeper([member], segment=0, stores=2)
+    keeper.configure(state_dir=disk / "state")
+    keeper.store(1).rmdir()
+    fill_cluster(member)
+    keeper.start(wait=False)
+
+    def stored():
+        assert keeper.daemon.poll() is None, keeper.log()
+        return keeper.objects(kind="fulls")
+    wait_for("the first snapshot", stored, seconds=120)
+    while sum(path.stat().st_size for path in stored()) < 10 * MIB:
+        count = len(stored())
+        keeper.run("backup", "--timeout", "1s")  # fails for the dead store
+        wait_for("another snapshot in the good store", lambda count=count: len(stored()) > count)
+        assert shutil.disk_usage(disk).free >= 400 * 1024
+
+
+def test_runs_with_new_state_directories_leave_no_logs_behind(new_keeper, member, monkeypatch):
+    keeper = new_keeper([member], segment=0, cluster_more=KEEP_ONE)
+    for i in range(8):
+        shutil.rmtree(keeper.state_dir, ignore_errors=True)
+        member.put("/a", str(i))
+        revision = keeper.json("backup")["revision"]
+    shutil.rmtree(keeper.state_dir)
+    shift_clock(keeper, 2 * 3600)
+    pruned = keeper.run("prune", "--yes")
+    assert pruned.code == OK and not pruned.err, pruned
+
+    # That of the snapshot that is kept, and that of the prune.
+    assert len(list(keeper.store().glob("prod/*-*/*"))) == 2
+    keeper.ok("verify", "--all", "--deep")
+    assert keeper.restore("latest", "restored")[1]["revision"] == revision
+
+    monkeypatch.setattr(rig, "KEEPER", release_program("e091f35", "engram-keeper"))
+    for command in (["verify", "--all", "--deep"], ["backup"], ["repair"], ["verify", "--all", "--deep"]):
+        keeper.ok(*command)
