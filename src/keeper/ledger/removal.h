@@ -14,6 +14,11 @@
 #include "stores/store.h"
 
 namespace ledger {
+
+// Copies of the audit log lie in "<cluster>=audit/": beside the cluster's folder, in which `verify`
+// would report what no log records. No cluster's name has a '='.
+inline constexpr std::string_view kAuditFolderEnding = "=audit/";
+
 namespace evidence {
 
 // Retention lets `object` go, with its sidecars and the copies under its former names.
@@ -47,11 +52,18 @@ struct Rewritten {
 struct NeverRecorded {
   const Catalog& known;
 };
+// A copy of the audit log. A longer one of the same writer was read back from the same store, or
+// its last entry is from before the oldest snapshot.
+struct AuditCopy {
+  std::string_view read_back;
+  std::string_view kept_from;  // as base::CompactUtc writes it
+};
 
 }  // namespace evidence
 
 using Evidence = std::variant<evidence::Expired, evidence::Moved, evidence::InOtherChunks,
-                              evidence::Checkpointed, evidence::Rewritten, evidence::NeverRecorded>;
+                              evidence::Checkpointed, evidence::Rewritten, evidence::NeverRecorded,
+                              evidence::AuditCopy>;
 
 // Internal, with nothing deleted, where the evidence does not cover the name.
 absl::Status Remove(stores::Store& store, const std::string& name, const Evidence& evidence,

@@ -4,8 +4,19 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
+#include "ops/error.h"
 
 namespace ops {
+namespace {
+
+nlohmann::json AuditEntryJson(const repository::AuditEntry& entry) {
+  return {{"at", base::Rfc3339(entry.at)},
+          {"who", entry.who},
+          {"command", entry.command},
+          {"outcome", entry.outcome}};
+}
+
+}  // namespace
 
 absl::StatusOr<AuditResult> Audit(repository::Environment env, const config::Config& config) {
   AuditResult result;
@@ -15,11 +26,28 @@ absl::StatusOr<AuditResult> Audit(repository::Environment env, const config::Con
 
 nlohmann::json ToJson(const AuditResult& result) {
   nlohmann::json out = nlohmann::json::array();
-  for (const repository::AuditEntry& entry : result.entries) {
-    out.push_back({{"at", base::Rfc3339(entry.at)},
-                   {"who", entry.who},
-                   {"command", entry.command},
-                   {"outcome", entry.outcome}});
+  for (const repository::AuditEntry& entry : result.entries) out.push_back(AuditEntryJson(entry));
+  return out;
+}
+
+absl::StatusOr<StoredAuditResult> StoredAudit(const Context& context) {
+  auto stored = repository::ReadAuditCopies(
+      repository::Repository::Of(context.env, context.config, context.cluster),
+      context.trust_any_signer);
+  if (!stored.ok()) return WithExit(kKey, stored.status());
+  StoredAuditResult result{.entries = std::move(stored->entries)};
+  for (const absl::Status& failure : stored->failures) {
+    if (!result.outcome.ok()) context.messages.Warn(std::string(base::Message(failure)));
+    result.outcome.Update(failure);
+  }
+  return result;
+}
+
+nlohmann::json ToJson(const StoredAuditResult& result) {
+  nlohmann::json out = nlohmann::json::array();
+  for (const repository::StoredAuditEntry& stored : result.entries) {
+    out.push_back(AuditEntryJson(stored.entry));
+    out.back().update({{"host", stored.host}, {"writer", stored.writer}});
   }
   return out;
 }

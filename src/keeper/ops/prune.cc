@@ -9,6 +9,7 @@
 #include "maintenance/repair.h"
 #include "ops/backups.h"
 #include "ops/status.h"
+#include "repository/audit_copies.h"
 #include "text/escape.h"
 
 namespace ops {
@@ -29,9 +30,13 @@ absl::Status ExecutePruning(const Context& context, const Backups& backups,
     return Failure(kUnreachable, "some copies were not deleted; the next run tries again");
 
   absl::StatusOr<Backups> left = backups.Read();
-  const absl::Status shortened = left.ok() ? maintenance::CheckpointIfDue(*left) : left.status();
-  if (!shortened.ok())
-    context.messages.Warn(fmt::format("the logs are not shortened: {}", base::Message(shortened)));
+  absl::Status tidied = left.status();
+  if (left.ok()) {
+    tidied = maintenance::CheckpointIfDue(*left);
+    tidied.Update(repository::ExpireAuditCopies(*left));
+  }
+  if (!tidied.ok())
+    context.messages.Warn(fmt::format("the logs are not shortened: {}", base::Message(tidied)));
   return absl::OkStatus();
 }
 

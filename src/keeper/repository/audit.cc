@@ -82,38 +82,60 @@ absl::Status Audit(Environment env, const config::Config& config, const std::str
   return file->Sync();
 }
 
-absl::StatusOr<std::vector<AuditEntry>> ReadAudit(Environment env, const config::Config& config) {
+absl::StatusOr<AuditLog> ReadAuditLog(Environment env, const config::Config& config) {
   const std::string path = PathOf(config);
-  std::vector<AuditEntry> entries;
-  if (!base::Exists(env.files, path)) return entries;
+  AuditLog log;
+  if (!base::Exists(env.files, path)) return log;
   ASSIGN_OR_RETURN(const std::string text, base::ReadFile(env.files, path));
   std::string previous(ledger::kNoPrevious);
-  for (size_t at = 0; at < text.size();) {
-    const size_t end = text.find('\n', at);
-    if (end == std::string::npos) break;  // cut short by a crash; the next entry removes it
-    const std::string_view line(text.data() + at, end - at + 1);
-    if (end + 1 == text.size() && !json::accept(line)) break;  // torn by one
-    at = end + 1;
-    const json parsed = json::parse(line, nullptr, /*allow_exceptions=*/false);
-    const auto field = [&](const char* name) -> std::string {
-      return parsed.is_object() && parsed.contains(name) && parsed[name].is_string()
-                 ? parsed[name].get<std::string>()
-                 : std::string();
-    };
-    const auto moment = base::ParseRfc3339(field("at"));
-    if (!moment.has_value() || field("previous") != previous) {
-      return base::MakeStatus(absl::StatusCode::kDataLoss,
-                              "{}: line {} does not follow the one before: it or that one was "
-                              "changed, or one between was taken out",
-                              path, entries.size() + 1);
+  std::string_view rest = std::string_view(text).substr(0, WholeBytes(text));
+  for (size_t number = 1; !rest.empty(); ++number) {
+    const std::string_view line = rest.substr(0, rest.find('\n') + 1);
+    rest.remove_prefix(line.size());
+    const json fields = ParseFlatJson(line);
+    std::optional<AuditEntry> entry = AuditEntryOf(fields);
+    if (!entry.has_value() || TextField(fields, "previous") != previous) {
+      log.chain.Update(base::MakeStatus(absl::StatusCode::kDataLoss,
+                                        "{}: line {} does not follow the one before: it or that "
+                                        "one was changed, or one between was taken out",
+                                        path, number));
     }
     previous = DigestOf(line);
-    entries.push_back({.at = *moment,
-                       .who = field("who"),
-                       .command = field("command"),
-                       .outcome = field("outcome")});
+    if (!entry.has_value()) continue;
+    entry->sha256 = previous;
+    log.entries.push_back(*std::move(entry));
   }
-  return entries;
+  return log;
+}
+
+absl::StatusOr<std::vector<AuditEntry>> ReadAudit(Environment env, const config::Config& config) {
+  ASSIGN_OR_RETURN(AuditLog log, ReadAuditLog(env, config));
+  RETURN_IF_ERROR(log.chain);
+  return std::move(log.entries);
+}
+
+uint64_t AuditLogBytes(Environment env, const config::Config& config) {
+  return env.files.Stat(PathOf(config)).value_or(base::FileInfo()).size_bytes;
+}
+
+json ParseFlatJson(std::string_view line) {
+  const auto flat = [](int depth, json::parse_event_t, json&) { return depth <= 1; };
+  json fields = json::parse(line, flat, /*allow_exceptions=*/false);
+  return fields.is_object() ? fields : json::object();
+}
+
+std::string TextField(const json& fields, const char* name) {
+  const auto found = fields.find(name);
+  return found != fields.end() && found->is_string() ? found->get<std::string>() : "";
+}
+
+std::optional<AuditEntry> AuditEntryOf(const json& fields) {
+  const std::optional<base::Duration> at = base::ParseRfc3339(TextField(fields, "at"));
+  if (!at.has_value()) return std::nullopt;
+  return AuditEntry{.at = *at,
+                    .who = TextField(fields, "who"),
+                    .command = TextField(fields, "command"),
+                    .outcome = TextField(fields, "outcome")};
 }
 
 }  // namespace repository

@@ -3,7 +3,10 @@
 // Thread-safe, and safe beside other processes on the state directory.
 #pragma once
 
+#include <nlohmann/json_fwd.hpp>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -19,6 +22,7 @@ struct AuditEntry {
   std::string who;      // the user's name and number
   std::string command;  // as it was asked for; secrets are never part of a command line
   std::string outcome;  // empty: asked for; else how it ended
+  std::string sha256;   // of its line in the state directory
 };
 
 // Durable on return.
@@ -28,5 +32,19 @@ absl::Status Audit(Environment env, const config::Config& config, const std::str
 // All entries, oldest first; none when there is no file. DataLoss names the first line that does
 // not follow the one before.
 absl::StatusOr<std::vector<AuditEntry>> ReadAudit(Environment env, const config::Config& config);
+
+struct AuditLog {
+  std::vector<AuditEntry> entries;  // every line that can be read, oldest first
+  absl::Status chain;               // the error of ReadAudit
+};
+absl::StatusOr<AuditLog> ReadAuditLog(Environment env, const config::Config& config);
+
+// Changes whenever an entry is added.
+uint64_t AuditLogBytes(Environment env, const config::Config& config);
+
+// For the log and its copies. A line that is no JSON object has no fields.
+nlohmann::json ParseFlatJson(std::string_view line);
+std::string TextField(const nlohmann::json& fields, const char* name);
+std::optional<AuditEntry> AuditEntryOf(const nlohmann::json& fields);
 
 }  // namespace repository

@@ -33,9 +33,9 @@ struct Repository::Connections {
 };
 
 Repository Repository::Of(Environment env, const config::Config& config,
-                          const config::Cluster& cluster) {
+                          const config::Cluster& cluster, const OpenOptions& options) {
   return Repository(std::make_shared<const Source>(
-      Source{env, config, cluster, std::make_shared<Connections>(), {}, {}, {}, {}}));
+      Source{env, config, cluster, std::make_shared<Connections>(), options, {}, {}, {}}));
 }
 
 absl::StatusOr<Repository> Repository::Open(Environment env, const config::Config& config,

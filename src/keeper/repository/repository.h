@@ -50,9 +50,9 @@ class Repository {
                                          const OpenOptions& options = {});
 
   // The same without any I/O, and so without stores, keys and catalog: for Read() and the other
-  // methods up to OpenLog(). The daemon has one for each cluster.
+  // methods up to OpenLog(), and Deadlines(). The daemon has one for each cluster.
   static Repository Of(Environment env, const config::Config& config,
-                       const config::Cluster& cluster);
+                       const config::Cluster& cluster, const OpenOptions& options = {});
   // As Open(). The result shares this repository's connections.
   absl::StatusOr<Repository> Read(const OpenOptions& options = {}) const;
   // All stores of the cluster, with connections of their own.

@@ -1,7 +1,7 @@
 // The real file system for a process that may run as root beside a daemon of another user: what
 // root creates in a shared folder gets the owner of the folder that holds it, so that the daemon
-// can go on reading and changing it. In those folders it leaves a
-// reserve of disk space; see reserving_files.h. Thread-safe.
+// can go on reading and changing it. In those folders it leaves a reserve of disk space; see
+// reserving_files.h. Thread-safe.
 #pragma once
 
 #include <string>

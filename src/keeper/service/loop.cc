@@ -22,6 +22,7 @@
 #include "net/loop.h"
 #include "net/server.h"
 #include "ops/error.h"
+#include "service/audit_job.h"
 #include "service/deletion_alarm.h"
 #include "service/index_job.h"
 
@@ -123,6 +124,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
                           fmt::format("{}: {}", cluster.name, base::Message(created.status())));
     }
     (*created)->AddJob(alarm.SaveJob());
+    (*created)->AddJob(AuditJob(env, config, cluster, stopping));
     if (auto job = IndexJob(env, config, cluster, stopping)) {
       (*created)->AddJob(*std::move(job));
     }

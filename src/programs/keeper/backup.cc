@@ -71,7 +71,7 @@ int RunBackup(const Invocation& invocation) {
     return SnapshotText(result->taken) +
            (result->restorable ? StoredText(*session.cluster, result->taken.object) : "");
   });
-  return Fail(result->outcome);
+  return EndAndCopyAudit(session, Fail(result->outcome));
 }
 
 }  // namespace

@@ -90,6 +90,9 @@ ops::PointRequest PointOfFlags(const engramctl::FlagSet& flags, std::string_view
 
 // Records the exit status in the audit log, if Open recorded the command.
 void AuditEnd(int code);
+// For a command that has written to the stores: if it succeeded, ends its audit entry and copies
+// the audit log to them. Returns `code`.
+int EndAndCopyAudit(const Session& session, int code);
 
 // For a command that only has subcommands: prints help, or rejects an unknown one.
 int RunGroup(const Invocation& invocation);

@@ -69,7 +69,8 @@ int RunPrune(const Invocation& invocation) {
                                      .clock_is_right = session.flags().Bool("clock-is-right")});
   if (!result.ok()) return Fail(result.status());
   Print(session, ops::ToJson(*result), [&] { return PruneText(*result); });
-  return Fail(result->outcome);
+  const int code = Fail(result->outcome);
+  return session.flags().Bool("yes") ? EndAndCopyAudit(session, code) : code;
 }
 
 }  // namespace

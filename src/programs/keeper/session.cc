@@ -123,7 +123,7 @@ void AuditBegin(const Invocation& invocation, const Session& session) {
 }  // namespace
 
 void AuditEnd(int code) {
-  const std::optional<Audited>& current = CurrentCommand();
+  const std::optional<Audited> current = std::exchange(CurrentCommand(), std::nullopt);
   if (!current.has_value()) return;
   const absl::Status written = repository::Audit(current->env, current->config, current->command,
                                                  fmt::format("exit status {}", code));

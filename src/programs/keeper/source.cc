@@ -39,8 +39,9 @@ constexpr FlagSpec kAccessFlags[] = {
 };
 
 constexpr std::string_view kReadingCommands[] = {
-    "list",   "describe", "windows",   "verify",        "history",        "get",      "diff",
-    "export", "sandbox",  "drill run", "drill history", "bundle extract", "undelete", "changes"};
+    "list",          "describe",       "windows",  "verify",  "history",
+    "get",           "diff",           "export",   "sandbox", "drill run",
+    "drill history", "bundle extract", "undelete", "changes", "audit"};
 // These read backups, too, and look at the live cluster.
 constexpr std::string_view kComparingCommands[] = {"status", "restore", "plan", "apply", "ui"};
 

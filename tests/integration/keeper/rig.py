@@ -516,8 +516,9 @@ class Keeper:
     # what lies in the stores
 
     def objects(self, number=0, kind=""):
-        """Paths in a store, oldest name first. kind: fulls, archive, log."""
-        return sorted(p for p in self.store(number).rglob("*") if p.is_file() and ".incoming" not in p.parts and (not kind or kind in p.parts))
+        """Paths in a store, oldest name first. kind: fulls, archive, log; prod=audit, which is otherwise left out."""
+        return sorted(p for p in self.store(number).rglob("*") if p.is_file() and ".incoming" not in p.parts
+                      and (kind in p.parts if kind else "prod=audit" not in p.parts))
 
     def leaves_nothing_readable(self):
         left = list((self.state_dir / "scratch").iterdir())

@@ -1,0 +1,36 @@
+// Copies of the audit log in a cluster's stores, which outlast the host and show what its own log
+// no longer does. Format: docs/keeper/formats.md. Blocking; any thread, also beside other
+// processes.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "repository/audit.h"
+#include "repository/repository.h"
+
+namespace repository {
+
+// Stores the entries that a store lacks, and deletes the copies that those replace. Each store is
+// tried; the error is that of the first that failed.
+absl::Status CopyAudit(const Repository& repository);
+
+// Deletes the copies, of any writer, whose entries are all older than the oldest snapshot in the
+// loaded catalog. Without a snapshot, or with a finding, it deletes nothing.
+absl::Status ExpireAuditCopies(const Repository& loaded);
+
+struct StoredAuditEntry {
+  std::string writer;
+  std::string host;
+  AuditEntry entry;
+};
+struct StoredAudit {
+  std::vector<StoredAuditEntry> entries;  // oldest first
+  // For each store that cannot be listed, and each copy that no store has readable.
+  std::vector<absl::Status> failures;
+};
+absl::StatusOr<StoredAudit> ReadAuditCopies(const Repository& repository, bool trust_any_signer);
+
+}  // namespace repository

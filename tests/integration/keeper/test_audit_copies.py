@@ -1,0 +1,135 @@
+"""The audit log outlives its host in the stores."""
+import base64
+import hashlib
+import json
+import os
+import shutil
+import subprocess
+import time
+
+import rig
+from harness.programs import release_program
+from rig import DAMAGED, KEY, OK, wait_for
+
+ONE_SNAPSHOT = "retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}"
+
+
+def copies(keeper, store=0):
+    return keeper.objects(store, "prod=audit")
+
+
+def stored(keeper):
+    return [{name: entry[name] for name in ("at", "who", "command", "outcome")} for entry in keeper.json("audit", "--stored")]
+
+
+def add_entries(keeper, count, command, at="2024-01-01T00:00:{:02}.{:09}Z"):
+    """Writes lines as any release does, without a process for each."""
+    log = keeper.state_dir / "audit.jsonl"
+    lines = log.read_bytes().splitlines(keepends=True)
+    for number in range(count):
+        entry = {"at": at.format(number // 100, number), "who": "a", "command": command, "outcome": "", "previous": hashlib.sha256(lines[-1]).hexdigest()}
+        lines.append(json.dumps(entry).encode() + b"\n")
+    log.write_bytes(b"".join(lines))
+
+
+def test_a_new_machine_reads_it_from_either_store(member, new_keeper, tmp_path):
+    keeper = new_keeper([member], stores=2)
+    member.put("/needle", "1")
+    keeper.ok("backup")
+    keeper.ok("get", "/needle")
+    keeper.ok("backup")
+    local = keeper.json("audit")
+    assert stored(keeper) == local and len(local) == 6
+    shutil.rmtree(keeper.state_dir)
+
+    keeper.env = {**os.environ, "TMPDIR": str(tmp_path)}
+    for store in (0, 1):
+        [copy] = copies(keeper, store)
+        sealed = base64.b64decode(json.loads(copy.read_text().splitlines()[0])["entries"])
+        assert sealed.startswith(b"age-encryption.org/v1\n")
+        bare = ["audit", "--store", str(keeper.store(store))]
+        read = keeper.plain(*bare, "--identity", str(keeper.recovery), "--trusted-signer", keeper.signer)
+        assert read.code == OK and "get /needle" in read.out, read
+    assert keeper.plain(*bare, "--trusted-signer", keeper.signer).code == KEY
+    assert keeper.plain(*bare, "--identity", str(keeper.recovery)).code == KEY
+    packed = subprocess.run([rig.tool("age"), "-d", "-i", keeper.recovery], input=sealed, capture_output=True, check=True).stdout
+    assert b"get /needle" in subprocess.run([rig.tool("zstd"), "-d"], input=packed, capture_output=True, check=True).stdout
+
+    for store, code in ((0, OK), (1, DAMAGED)):
+        [copy] = copies(keeper, store)
+        copy.write_bytes(copy.read_bytes().replace(b'"encrypted":true', b'"encrypted":false'))
+        assert keeper.run("audit", "--stored").code == code
+
+
+def test_the_daemon_copies_it(keeper):
+    keeper.start()
+    keeper.ok("verify")
+    wait_for("the copy", lambda: "verify" in keeper.run("audit", "--stored").out, seconds=120)
+
+
+def test_what_a_host_erases_stays_in_the_store(keeper):
+    keeper.ok("backup")
+    keeper.run("get", "/erased")
+    keeper.ok("backup")
+    log = keeper.state_dir / "audit.jsonl"
+    lines = log.read_text().splitlines(keepends=True)
+    for left in (lines[:2] + lines[4:], lines[:2], []):
+        log.write_text("".join(left))
+        keeper.ok("backup")
+        assert sum("/erased" in entry["command"] for entry in stored(keeper)) == 2
+
+
+def test_a_key_that_an_earlier_release_recorded_is_not_copied(keeper):
+    keeper.ok("backup")
+    secret = keeper.recovery.read_text().split()[-1]
+    add_entries(keeper, 1, f"get --identity {secret}")
+    keeper.ok("backup")
+    shown = keeper.ok("audit", "--stored").out
+    assert "REDACTED" in shown and secret[20:] not in shown
+
+
+def test_copies_follow_new_keys(keeper):
+    keeper.ok("backup")
+    keeper.configure(recipients=keeper.recipients[1:], identity=keeper.recovery)
+    keeper.ok("backup")
+    assert len(copies(keeper)) == 1 and len(stored(keeper)) == 4
+    keeper.configure(identity=keeper.folder / "identity")
+    keeper.fails(KEY, "audit", "--stored")
+
+
+def test_copies_older_than_every_snapshot_expire_and_stay_away(member, keeper):
+    keeper.ok("backup")
+    add_entries(keeper, 248, "long ago")
+    keeper.ok("backup")
+    assert len(copies(keeper)) == 3
+    keeper.configure(cluster_more=ONE_SNAPSHOT)
+    keeper.ok("prune", "--yes")
+    keeper.ok("backup")
+    assert len(copies(keeper)) == 1 and len(stored(keeper)) == 56
+
+    # So do those of a writer that is gone.
+    [gone] = copies(keeper)
+    shutil.rmtree(keeper.state_dir)
+    second = int(time.time())
+    wait_for("the next second", lambda: time.time() >= second + 1)
+    for value in "123":
+        member.put("/a", value)
+        keeper.ok("backup")
+    keeper.ok("prune", "--yes")
+    assert not gone.exists() and len(copies(keeper)) == 1
+
+
+def test_the_last_release_ignores_the_copies(keeper, monkeypatch, tmp_path):
+    keeper.ok("backup")
+    keeper.ok("backup")
+    before = {path: path.read_bytes() for path in copies(keeper)}
+    monkeypatch.setattr(rig, "KEEPER", release_program("e091f35", "engram-keeper"))
+    keeper.configure(cluster_more=ONE_SNAPSHOT)
+    for command in (["backup"], ["prune", "--yes"], ["repair"], ["audit"]):
+        assert "=audit" not in keeper.ok(*command).err
+    verified = keeper.json("verify", "--all", "--deep")
+    assert verified["ok"] and not verified["strangers"]
+    keeper.env = {**os.environ, "TMPDIR": str(tmp_path)}
+    bare = keeper.plain("status", "--store", str(keeper.store()), "--trusted-signer", keeper.signer, "-o", "json")
+    assert [status["cluster"] for status in bare.json] == ["prod"], bare
+    assert before and {path: path.read_bytes() for path in copies(keeper)} == before
