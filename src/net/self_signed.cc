@@ -113,22 +113,16 @@ bool IsOursAndEnding(const std::string& cert_file, base::Duration now) {
              std::chrono::duration_cast<std::chrono::seconds>(now + kRenewalLead).count();
 }
 
-}  // namespace
-
-absl::StatusOr<CertificatePair> EnsureSelfSigned(const SelfSignedOptions& options,
-                                                 base::Duration now) {
-  base::Files& files = base::PosixFiles();
-  const CertificatePair pair = {base::JoinPath(options.directory, "cert.pem"),
-                                base::JoinPath(options.directory, "key.pem")};
-  const bool exists = base::Exists(files, pair.cert_file) && base::Exists(files, pair.key_file);
-  if (exists && !IsOursAndEnding(pair.cert_file, now)) return pair;
+// The key comes first, and a renewal keeps it, so that a crash never leaves half of a pair.
+absl::Status Issue(const SelfSignedOptions& options, const CertificatePair& pair, bool has_key,
+                   base::Duration now) {
   if (options.validity_years < 1) {
     return absl::InvalidArgumentError(
         "selfSignedCertValidity is invalid,it should be greater than 0");
   }
-  // The key comes first, and a renewal keeps it, so that a crash never leaves half of a pair.
+  base::Files& files = base::PosixFiles();
   ERR_clear_error();
-  if (!exists) {
+  if (!has_key) {
     RETURN_IF_ERROR(base::MakeDirectories(files, options.directory, 0700));
     RETURN_IF_ERROR(WriteNewKey(pair.key_file));
   }
@@ -141,8 +135,28 @@ absl::StatusOr<CertificatePair> EnsureSelfSigned(const SelfSignedOptions& option
       PEM_write_bio_X509(pem.get(), certificate.get()) != 1) {
     return SelfSigningError();
   }
-  RETURN_IF_ERROR(base::WriteFileAtomically(files, pair.cert_file, Contents(pem.get()), 0600));
-  if (exists) LOG_INFO("renewed the self-signed certificate", {"path", pair.cert_file});
+  return base::WriteFileAtomically(files, pair.cert_file, Contents(pem.get()), 0600);
+}
+
+}  // namespace
+
+absl::StatusOr<CertificatePair> EnsureSelfSigned(const SelfSignedOptions& options,
+                                                 base::Duration now) {
+  base::Files& files = base::PosixFiles();
+  const CertificatePair pair = {base::JoinPath(options.directory, "cert.pem"),
+                                base::JoinPath(options.directory, "key.pem")};
+  const bool exists = base::Exists(files, pair.cert_file) && base::Exists(files, pair.key_file);
+  if (exists && !IsOursAndEnding(pair.cert_file, now)) return pair;
+
+  const absl::Status issued = Issue(options, pair, /*has_key=*/exists, now);
+  if (!exists) {
+    RETURN_IF_ERROR(issued);
+  } else if (issued.ok()) {
+    LOG_INFO("renewed the self-signed certificate", {"path", pair.cert_file});
+  } else {
+    // A full disk must not stop a start: the old certificate still encrypts.
+    LOG_WARN("failed to renew the self-signed certificate", {"error", issued});
+  }
   return pair;
 }
 

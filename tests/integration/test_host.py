@@ -197,8 +197,26 @@ def test_a_self_signed_certificate_is_renewed_and_a_foreign_one_is_not(cluster, 
 
     node.stop()
     install(own, -5)
+    obstacle = folder / "cert.pem.tmp"  # so that nothing can be written, as on a full disk
+    obstacle.mkdir()
+    assert node.start().says("failed to renew the self-signed certificate")
+    node.stop()
+    obstacle.rmdir()
     assert node.start().says("renewed the self-signed certificate")
     openssl("x509", "-in", folder / "cert.pem", "-checkend", 300 * 86400)
+
+
+def test_members_reconnect_while_their_ca_file_is_unusable(new_cluster, tmp_path):
+    pki = Pki(tmp_path)
+    ca = pki.authority("ca")
+    flags = pki.flags([pki.issue("peer", ca, LOOPBACK)], [ca], "peer-")
+    nodes = new_cluster(proxied=True).start_new(2, scheme="https", args=flags).nodes
+    Path(flags[2].split("=")[1]).write_text("")
+    for node in nodes:
+        node.proxy.close()
+        node.proxy.open()
+    wait_for("the warnings", lambda: all(node.says("failed to reload the CA file") for node in nodes))
+    wait_for("a write", lambda: nodes[0].try_put("k", "v"))
 
 
 @pytest.mark.parametrize("kind", ["8 GiB", "/dev/zero"])

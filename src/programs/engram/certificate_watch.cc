@@ -55,8 +55,7 @@ class WatchedFile {
     checked_at_ = now;
     if (file_.self_signed.has_value()) {
       const absl::Status renewed = net::EnsureSelfSigned(*file_.self_signed, now).status();
-      if (!renewed.ok())
-        LOG_WARN("failed to renew the self-signed certificate", {"error", renewed});
+      if (!renewed.ok()) LOG_WARN("failed to create a self-signed certificate", {"error", renewed});
     }
 
     stamp_ = net::StampOf(file_.path);
