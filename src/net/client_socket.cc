@@ -9,8 +9,12 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <map>
 #include <memory>
+#include <utility>
 
+#include "base/log.h"
+#include "base/mutex.h"
 #include "base/status.h"
 #include "net/openssl_ptr.h"
 #include "net/tls.h"
@@ -97,6 +101,33 @@ absl::StatusOr<ClientContext> NewClientContext(const TlsClientOptions& options) 
   if (!options.skip_verify) SSL_CTX_set_cert_verify_callback(context, VerifyServer, nullptr);
   return owned;
 }
+
+// As on a listener, a CA file that has become unusable leaves its previous contents in force.
+class KnownRoots {
+ public:
+  absl::StatusOr<x509::Roots> Read(const std::string& ca_file) {
+    absl::StatusOr<x509::Roots> read = x509::ReadRoots(ca_file);
+    const base::MutexLock lock(mutex_);
+    if (read.ok()) {
+      by_file_[ca_file] = {.roots = *read};
+      return read;
+    }
+    const auto known = by_file_.find(ca_file);
+    if (known == by_file_.end()) return read;
+    if (!std::exchange(known->second.outdated, true))
+      LOG_WARN("failed to reload the CA file; keeping the previous one", {"error", read.status()});
+    return known->second.roots;
+  }
+
+ private:
+  struct Known {
+    x509::Roots roots;
+    bool outdated = false;
+  };
+
+  base::Mutex mutex_;
+  std::map<std::string, Known> by_file_ ABSL_GUARDED_BY(mutex_);
+};
 
 // kNothing if waiting does not help.
 Await AwaitOf(int ssl_error) {
@@ -196,7 +227,8 @@ absl::Status ClientSocket::BeginTls(const TlsClientOptions& options, const std::
   const absl::StatusOr<ClientContext> context = NewClientContext(options);
   if (!context.ok()) return Fail("tls", base::Message(context.status()));
   if (!options.skip_verify) {
-    absl::StatusOr<x509::Roots> roots = x509::ReadRoots(options.trusted_ca_file);
+    static auto* const known_roots = new KnownRoots;
+    absl::StatusOr<x509::Roots> roots = known_roots->Read(options.trusted_ca_file);
     if (!roots.ok()) return Fail("tls", base::Message(roots.status()));
     roots_ = *std::move(roots);
     if (!options.trusted_ca_file.empty()) AddChainCandidates(context->get(), *roots_);
