@@ -159,3 +159,14 @@ def join_scenario(resolver):
 
 def test_a_joining_member_resolves_peer_urls():
     private_dns.run(join_scenario)
+
+
+def test_a_leftover_url_of_v2_discovery_stops_only_a_first_start():
+    with cluster() as made:
+        flags = ["--discovery=http://127.0.0.1:1/token", "--discovery-proxy=http://127.0.0.1:1"]
+        node = Discovering(made, "a", *flags)
+        assert "v2 discovery is not supported" in node.refusal()
+        node.args = []
+        node.start().put("k", "v")
+        node.args = flags
+        assert node.restart().says("flag has no effect") and node.get("k")["count"] == "1"

@@ -92,6 +92,8 @@ struct Config {
   std::string discovery_cacert;
   std::string discovery_user;
   std::string discovery_password;
+  std::string discovery_v2_url;
+  std::string discovery_v2_proxy;
   std::string discovery_fallback = "exit";
   std::string discovery_srv;
   std::string discovery_srv_name;

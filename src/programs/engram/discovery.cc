@@ -287,7 +287,12 @@ absl::Status DiscoverByService(const net::Interrupt& interrupted, Config* config
 absl::Status DiscoverCluster(const net::Interrupt& interrupted, Config* config) {
   if (!config->discovery_endpoints.empty()) return DiscoverByService(interrupted, config);
   if (!config->discovery_srv.empty()) return DiscoverBySrv(interrupted, config);
-  return absl::OkStatus();
+  if (config->discovery_v2_url.empty() || config->IsGiven("initial-cluster"))
+    return absl::OkStatus();
+  // Otherwise each member would found a cluster of its own.
+  return DiscoveryRefused(
+      "v2 discovery is not supported: replace --discovery with --discovery-endpoints and "
+      "--discovery-token, or with --initial-cluster");
 }
 
 }  // namespace engram

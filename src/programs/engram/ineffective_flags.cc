@@ -11,6 +11,7 @@ namespace {
 
 using NameAndReason = std::pair<std::string_view, std::string_view>;
 
+constexpr std::string_view kNoV2Discovery = "v2 discovery is not supported";
 constexpr std::string_view kNoTracing = "traces are not exported";
 constexpr std::string_view kNoGatewayConnection = "the JSON gateway makes no TLS connection";
 
@@ -19,8 +20,10 @@ constexpr NameAndReason kIneffectiveFlags[] = {
     {"backend-bbolt-freelist-type", "there is one kind of free list"},
     {"client-cert-file", kNoGatewayConnection},
     {"client-key-file", kNoGatewayConnection},
+    {"discovery", kNoV2Discovery},
     {"discovery-fallback", "a member whose discovery fails always exits"},
     {"discovery-keepalive-", "each discovery request has a connection of its own"},
+    {"discovery-proxy", kNoV2Discovery},
     {"distributed-tracing-", kNoTracing},
     {"enable-distributed-tracing", kNoTracing},
     {"enable-pprof", "there are no Go profiles"},
