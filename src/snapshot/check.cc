@@ -27,6 +27,7 @@ struct DbFacts {
   bool readable = false;
   uint64_t consistent_index = 0;
   uint64_t term = 0;
+  bool has_records = false;
   std::map<uint64_t, cluster::Member> members;
   std::map<uint64_t, bool> removed;
 };
@@ -92,6 +93,9 @@ class Checker {
       Find(db_path, "the database is missing");
     }
     if (base::Exists(files_, snap_dir)) RETURN_IF_ERROR(CheckMarkers(snap_dir));
+    // The server leaves it; see member/lost_log.h.
+    if (const std::string lost = base::JoinPath(dir, "member/log-lost"); base::Exists(files_, lost))
+      Find(lost, "this member has lost part of its log, and does not start");
     return CheckLog(wal_dir, db_path, snap_dir);
   }
 
@@ -126,6 +130,7 @@ class Checker {
     if (wrong > kRecordFindingsMax) {
       Find(path, fmt::format("and {} more records that do not fit", wrong - kRecordFindingsMax));
     }
+    db_.has_records = records > 0;
     Tell(fmt::format("{}: {} pages, {} records up to revision {}", path, pages, records, latest));
   }
 
@@ -253,6 +258,9 @@ class Checker {
     if (db_.term > report.state.term) {
       Find(db_path, fmt::format("term {} is above the log's term {}", db_.term, report.state.term));
     }
+    // Entries of term 1 only add members, and the log of a restore begins with a snapshot.
+    if (db_.term == 1 && db_.has_records && start.index == 0)
+      Find(db_path, "it is a restored snapshot, and the WAL is not the one restored with it");
     if (!report.metadata.has_value() || db_.members.empty()) return;
     const uint64_t own = report.metadata->node_id;
     if (!db_.members.contains(own) && !db_.removed.contains(own)) {

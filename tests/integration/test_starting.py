@@ -12,6 +12,7 @@ import pytest
 from engram_testing import ENGRAM, ROOT, wait_for
 from harness.programs import debian_packages, server_program
 from raw_grpc import varint
+from test_data_directory import restore, save
 
 ENGRAMUTL = Path(ENGRAM).with_name("engramutl")
 
@@ -143,6 +144,21 @@ def test_a_follower_that_was_rolled_back_ends_and_stays_down(cluster, tmp_path):
     assert follower.says("replace the member")
     assert not follower.says("storage error")
     assert "Remove the member and add it again" in refusal(follower)
+    assert "has lost part of its log" in check(follower).stdout
+
+
+def test_a_restored_db_beside_the_old_log_is_a_finding(member, tmp_path):
+    fill(member, 3)
+    snapshot = save(member, tmp_path / "snapshot.db")
+    member.stop()
+    old = Path(member.data_dir).rename(tmp_path / "old")
+    restore(member, snapshot)
+    assert check(member).returncode == 0
+    shutil.rmtree(Path(member.data_dir, "member/wal"))
+    (old / "member/wal").rename(Path(member.data_dir, "member/wal"))
+
+    assert "it is a restored snapshot" in refusal(member)
+    assert "is a restored snapshot" in check(member).stdout
 
 
 def test_the_members_that_a_restore_by_etcd_3_4_leaves_in_the_db_are_named(cluster, tmp_path):
