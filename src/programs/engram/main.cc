@@ -212,7 +212,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
     waiter.join();
     const int code = Fail(start);
     // The reason stays the last line, which is what a pod's status and `tail` show.
-    if (base::LogEnabled(base::LogLevel::kInfo)) base::SetLogLevel(base::LogLevel::kWarn);
+    if (base::LogEnabled(base::LogLevel::kWarn)) base::SetLogLevel(base::LogLevel::kError);
     server.Stop();
     return code;
   }
