@@ -1,9 +1,11 @@
 """Fulls alone, holes, leases, the bumped revision, suspicion."""
+import contextlib
 import http.server
 import threading
 import time
 
 from rig import ALL, DAMAGED, HOLE, OK, UNPROVEN, UNREACHABLE, UNSAFE, FastLoad, Load, b64, check_restored, compare, rig, rng, scenario, wait_for
+from storage import Proxy
 
 
 @scenario(quick=("etcd",))
@@ -11,11 +13,11 @@ def fulls_alone_restore_any_revision_of_their_windows(kind):
     """No archive at all: three fulls, each of which holds every revision since the compaction before it."""
     with rig(kind, segment=0) as r:
         load = Load(r.member, "load", compactions=False)
-        for part in range(1, 4):
-            load.until(part * 120)
+        for _ in range(3):
+            load.until(load.done + 120)
             full = r.keeper.json("backup")
             r.client.compact(full["revision"] - 20)  # overlaps the next full
-        load.finish()
+        load.until(0, records=15).finish()
         r.keeper.ok("backup")  # whatever the load's pace was, what it recorded lies in a full
         windows = r.keeper.living()["windows"]
         assert len(windows) == 1 and not r.keeper.living()["holes"], windows
@@ -71,7 +73,7 @@ def a_full_that_overlaps_closes_a_hole_of_the_archive(kind):
         r.keeper.start()
         r.keeper.archived(r.client.put("/a", "1"))
         r.keeper.kill()
-        load = Load(r.member, "unseen", compactions=False).until(150).finish()
+        load = Load(r.member, "unseen", compactions=False).until(150, records=2).finish()
         newest = r.client.revision()
         r.keeper.ok("backup")
         r.client.compact(newest - 5)
@@ -89,34 +91,36 @@ def a_full_that_overlaps_closes_a_hole_of_the_archive(kind):
 
 @scenario()
 def leases_survive_a_replay_and_shift_no_revision(kind):
+    ttl = 12  # seconds: the steps within the life of a lease take one or two
     with rig(kind) as r:
-        long, expiring = r.client.grant(5000, 0x1111), r.client.grant(2, 0x2222)
+        long, expiring = r.client.grant(5000, 0x1111), r.client.grant(ttl, 0x2222)
         r.client.put("/long", "l", long)
         r.client.put("/short", "s", expiring)
         r.keeper.start()  # the full holds both
-        fresh = r.client.grant(6, 0x3333)
-        r.client.put("/fresh", "f", fresh)
         wait_for("the lease to expire", lambda: "/short" not in r.client.state()[1])
+        fresh = r.client.grant(ttl, 0x3333)
+        r.client.put("/fresh", "f", fresh)
         r.client.put("/last", "x")
         revision, state = r.client.state()
         r.keeper.archived(revision)
+        r.keeper.stop()  # before it sees the fresh lease expire
         folder, report = r.keeper.restore("latest", "restored", "--no-bump")
         assert report["revision"] == revision, report
-        member = r.on(folder)
         started = time.monotonic()
-        client = member.client()
+        client = r.on(folder).client()
         now, restored = client.state()
         assert now == revision, f"an expired lease shifted the revision: {revision} became {now}"
         compare(state, restored, "leased keys")
         assert restored["/long"][4] == long and restored["/fresh"][4] == fresh
-        for lease, granted in ((long, 5000), (fresh, 6)):
+        for lease, granted in ((long, 5000), (fresh, ttl)):
             answer = client.call("/v3/lease/timetolive", {"ID": str(lease), "keys": True})
             assert int(answer["grantedTTL"]) == granted and len(answer["keys"]) == 1, answer
-        wait_for("the key of a lease to expire in the restored cluster", lambda: "/fresh" not in client.state()[1], seconds=30)
+            assert int(answer["TTL"]) <= granted + 1, answer  # a new leader adds its election timeout
+        wait_for("the key of a lease to expire in the restored cluster", lambda: "/fresh" not in client.state()[1], seconds=ttl + 20)
         took = time.monotonic() - started
-        assert 4 < took < 16, f"a lease of 6 s expired after {took:.1f} s"
+        assert took >= ttl, f"a lease of {ttl} s expired after {took:.1f} s"
         assert "/long" in client.state()[1]
-        return f"a lease of 6 s expired {took:.1f} s after the start"
+        return f"a lease of {ttl} s expired {took:.1f} s after the start"
 
 
 @scenario(quick=("engram", "etcd"))
@@ -169,7 +173,7 @@ def an_emptied_cluster_is_suspect_and_nothing_is_pruned(kind):
         r.keeper.configure(cluster_more=r.keeper.cluster_more.replace("keep_proven: 1", "keep_proven: 1, every: 1m"))
         r.keeper.start()
         wait_for("retention to be stopped", lambda: r.keeper.metric("retention_ok") == 0)
-        assert "suspect" in r.keeper.json("status")[0]["retention"]["stopped"]
+        assert "suspect" in wait_for("`status` to say why", lambda: r.keeper.json("status")[0]["retention"]["stopped"])
         assert r.keeper.metric("pruned_objects_total") == 0
         r.keeper.stop()
         assert set(before) <= set(r.keeper.objects(kind="fulls"))
@@ -245,6 +249,7 @@ class FakeMetrics:
 
     def __init__(self):
         self.fsync, self.looks, self.count, self.sum = 0.008, 0, 1000, 8.0
+        self.then = None  # what `fsync` becomes after the next look, which the keeper takes for the usual
         page = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -252,6 +257,7 @@ class FakeMetrics:
                 page.looks += 1
                 page.count += 50
                 page.sum += 50 * page.fsync
+                page.fsync, page.then = page.then or page.fsync, None
                 body = "".join(f"etcd_disk_{name}_duration_seconds_{what} {value}\n" for name in ("wal_fsync", "backend_commit")
                                for what, value in (("sum", page.sum), ("count", page.count))).encode()
                 self.send_response(200)
@@ -272,12 +278,12 @@ class FakeMetrics:
 
 
 def begin_slow_full(r, metrics, more=""):
-    """A daemon whose first full takes seconds, and looks at the metrics meanwhile."""
+    """A daemon whose first full takes seconds, and whose member suffers from the second look at the metrics on."""
     for i in range(40):
         r.client.put(f"/big/{i}", "x" * 100_000)
     r.keeper.configure(cluster_more=f"snapshot_bandwidth: 1MiB/s\nmetrics_endpoints: [\"{metrics.url}\"]\n{more}")
+    metrics.then = 0.040
     r.keeper.start(wait=False)
-    wait_for("a look at the metrics", lambda: metrics.looks >= 1)
 
 
 @scenario(quick=("etcd",))
@@ -286,7 +292,6 @@ def a_full_pauses_while_its_member_suffers(kind):
     try:
         with rig(kind, segment=0) as r:
             begin_slow_full(r, metrics)
-            metrics.fsync = 0.040
             wait_for("the pause", lambda: r.keeper.metric("source_paused") == 1)
             assert r.keeper.metric("last_full_revision") == 0, "it did not wait"
             before = metrics.looks
@@ -298,6 +303,7 @@ def a_full_pauses_while_its_member_suffers(kind):
             assert r.keeper.metric("source_paused_seconds_total") >= 2
             log = r.keeper.log()
             assert log.count("snapshot paused: the source member is overloaded") == 1 and "8.0 ms before" in log and "snapshot resumed" in log, log
+            r.keeper.stored()
             full = r.keeper.json("list")[0]
             assert full["strain"].startswith("paused ") and "fsync 40.0 ms, 8.0 ms before" in full["strain"], full
             r.keeper.stop()
@@ -313,13 +319,25 @@ def incoming(r):
     return list(r.keeper.state_dir.rglob("snapshot.db.part"))
 
 
-def begin_endless_full(r):
-    """Minutes, if nothing cuts it short."""
-    for i in range(200):
+def await_incoming(r):
+    wait_for("a full on its way", lambda: any(p.stat().st_size > 0 for p in incoming(r)))
+
+
+def begin_endless_full(r, megabytes=20):
+    """A minute for every 4 MB, if nothing cuts it short."""
+    for i in range(10 * megabytes):
         r.client.put(f"/big/{i}", "x" * 100_000)
     r.keeper.configure(cluster_more="snapshot_bandwidth: 64KiB/s\npause_max: never\n")
     r.keeper.start(wait=False)
-    wait_for("a full on its way", lambda: any(p.stat().st_size > 0 for p in incoming(r)))
+    await_incoming(r)
+
+
+@contextlib.contextmanager
+def slow_link(r):
+    """Keeps a full slow whatever the keeper does: it drops its own limit when a member takes a second to answer."""
+    with contextlib.closing(Proxy(r.member.client_port, rate=128 << 10)) as link:
+        r.keeper.configure(endpoints=[f"http://127.0.0.1:{link.port}"])
+        yield link
 
 
 @scenario(kinds=("etcd",), quick=("etcd",))
@@ -333,7 +351,7 @@ def a_slow_full_does_not_freeze_an_etcd_that_defragments(kind):
 
 @scenario(kinds=("engram",), quick=("engram",))
 def heads_are_signed_during_a_long_full(kind):
-    with rig(kind, segment=0) as r:
+    with rig(kind, segment=0) as r, slow_link(r):
         begin_endless_full(r)
         seen = set()
 
@@ -366,18 +384,25 @@ def a_full_that_the_archive_waits_for_yields_to_nobody(kind):
 
 @scenario(quick=("engram",))
 def a_full_yields_to_who_writes_and_ends_when_the_daemon_does(kind):
-    with rig(kind, segment=0) as r:
-        begin_endless_full(r)
+    with rig(kind, segment=0) as r, slow_link(r) as link:
+        begin_endless_full(r, megabytes=4)
         r.keeper.stop()
         assert "snapshot taken" not in r.keeper.log() and not incoming(r)
         r.keeper.configure(cluster_more="")
+        slow, link.rate = link.rate, None
         out = r.keeper.ok("backup").out
         assert "yielding" not in out, out
         load = FastLoad(r.member, "yields", rate=200, records=1)
         try:
             load.until(20)
-            out = r.keeper.ok("backup").out
-            assert "yielding to writers" in out, out
+            # The full lasts until there were many writes: a writer may stand still for the moment in which the keeper first looks.
+            link.rate = slow
+            backup = r.keeper.begin("backup")
+            await_incoming(r)
+            load.until(load.done + 600)
+            link.rate = None
+            out, _ = backup.communicate(timeout=120)
+            assert backup.returncode == OK and "yielding to writers" in out, out
         finally:
             load.finish()
 
@@ -388,17 +413,14 @@ def a_member_that_does_not_recover_is_told_and_tried_again(kind):
     try:
         with rig(kind, segment=0) as r:
             begin_slow_full(r, metrics, "pause_max: 2s")
-            metrics.fsync = 0.040
             wait_for("giving up", lambda: "did not recover" in r.keeper.log())
             assert r.keeper.metric("guarded") == 0 and not r.keeper.objects(kind="fulls")
             metrics.fsync = 0.008
             wait_for("the next attempt", r.keeper.guards, seconds=60)
             r.keeper.stop()
             # By hand it is one clear line, and another exit status.
+            metrics.then = 1.0
             process = r.keeper.begin("backup")
-            seen = metrics.looks
-            wait_for("a look at the metrics", lambda: metrics.looks > seen)
-            metrics.fsync = 1.0
             out, _ = process.communicate(timeout=60)
             assert process.returncode == UNREACHABLE and "did not recover in" in out and len(out.strip().splitlines()) <= 2, out
     finally:

@@ -9,7 +9,7 @@ from rig import SHIFTED_CLOCK, UNREACHABLE, UNSAFE, Load, check_restored, last_c
 from storage import Versitygw
 
 HOUR, DAY = 3600, 86400
-BACK = 4  # seconds
+BACK = 10  # seconds
 # What is older than a day goes: by a clock that is two days ahead, everything.
 RETENTION = "retention: {window: 24h, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1, every: 1m}"
 
@@ -29,7 +29,8 @@ class Clock:
 
 
 def moment(seconds):
-    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)) + f"{seconds % 1:.3f}"[1:] + "Z"
+    whole, micro = divmod(int(seconds * 1e6), 10**6)
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(whole)) + f".{micro:06}Z"
 
 
 def checks(keeper):
@@ -47,8 +48,7 @@ def goes_on(r, load, ahead, fulls=1):
         wait_for("a full by the schedule", lambda: keeper.metric("last_full_revision") > full)
     assert 0 <= keeper.metric("rpo_seconds") < 30, keeper.metrics()
     assert keeper.metric("guarded") == 1, keeper.log()[-1000:]
-    wait_for("a head by the clock as it is", lambda: "rpo_seconds" in keeper.json("status")[0])
-    status = keeper.json("status")[0]
+    status, = wait_for("a head by the clock as it is", lambda: [s for s in keeper.json("status") if "rpo_seconds" in s])
     assert 0 <= status["rpo_seconds"] < 120 and status["window_seconds"] >= 0, status
     told = [risk for risk in status["risks"] if "clock" in risk]
     assert bool(told) == bool(ahead), status
@@ -63,7 +63,7 @@ def a_clock_that_is_set_while_it_works_costs_nothing(kind):
     with rig(kind, segment=0.2, full="10s", cluster_more=RETENTION, policy_more=", roll_ups: [1s, 2s], parts_stay: 0s") as r:
         clock = Clock(r)
         r.keeper.start()
-        load = Load(r.member, "load", compactions=False, records=300).until(60)
+        load = Load(r.member, "load", compactions=False, records=300, pause=0.05).until(60, records=5)
         goes_on(r, load, 0)
         kept = {o["name"] for o in r.keeper.json("list")}
         for shift in (-HOUR, 2 * DAY):
@@ -108,22 +108,34 @@ def a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
     with rig(kind, segment=0.2) as r:
         clock = Clock(r)
         r.keeper.start()
-        load = Load(r.member, "load", compactions=False, records=60)
-        began = time.time()
-        wait_for("the load to have run for a while", lambda: time.time() > began + 1.5 * BACK)
-        set_at = time.time()
+        load = Load(r.member, "load", compactions=False, records=60, pause=0.02).until(20, records=3)
+        archived = []  # (revision, a real time by which the keeper had it)
+
+        def run_past(end):
+            """Until the archive has a change that was sent after that real time."""
+            def over():
+                archived.append((r.keeper.metric("archived_revision"), time.time()))
+                time.sleep(0.1)
+                return time.time() > end
+            wait_for("the time to pass", over)
+            r.keeper.archived(load.until(load.done + 20).newest())
+
+        # The clock shows the time before `seen` twice, and that after `set_at` once.
+        seen = time.time() + 1.2 * BACK
+        run_past(seen)
         clock.set(-BACK)
-        wait_for("the clock to show it all again", lambda: time.time() > set_at + 2 * BACK)
+        set_at = time.time()
+        run_past(set_at + 1.3 * BACK)
         load.finish()
         last = last_change(r, load)
         r.keeper.stop()
         r.keeper.env = None
-        # What was there by the real time, as the clients know it: sent before it, and answered so long before it that the archive had it.
+        # What was there by the real time, as the clients know it: sent before it, and reported as archived before it.
         surely = lambda at: max((a[0] for a in load.acked if a[1] <= at), default=0)
-        possibly = lambda at: max((a[0] for a in load.acked if a[2] <= at - 1), default=0)
+        possibly = lambda at: max((revision for revision, by in archived if by <= at), default=0)
         random = rng("moments")
-        moments = [(random.uniform(set_at - 0.6 * BACK, set_at - 0.1 * BACK), True) for _ in range(4)]
-        moments += [(random.uniform(set_at + 0.1 * BACK, set_at + 0.9 * BACK), False) for _ in range(2)]
+        moments = [(random.uniform(seen - 0.2 * BACK, seen), True) for _ in range(4)]
+        moments += [(random.uniform(set_at + 0.001, set_at + 0.3 * BACK), False) for _ in range(2)]
         for at, twice in moments:
             told = f"{moment(at)}, {at - set_at:.3f} s after it was set"
             folder, report = r.keeper.restore(moment(at), f"at-{at}", "--no-bump")
@@ -134,7 +146,7 @@ def a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
                 assert report["possibly"] > report["revision"], (told, report)
             if report["revision"] in load.records:
                 check_restored(r, load, report["revision"], folder)
-        at = set_at - 0.5 * BACK
+        at = seen - 0.1 * BACK
         text = r.keeper.ok("restore", "--to", moment(at), "--data-dir", str(r.folder / "text"), "--no-bump").out
         assert "error bar: up to rev " in text and "twice" in text, text
         for revision in [*random.sample(sorted(n for n in load.records if n < last), 2), last]:

@@ -86,6 +86,20 @@ def calls_of(trace):
     return sorted({(call, number) for (_, call), most in counts.items() for number in range(1, most + 1)})
 
 
+def kill_at_some(calls, killed_at):
+    """Tries every call with --all, and otherwise random ones until five runs were killed: a run need not come as far as the one that was
+    traced. `killed_at(call, number)` returns the exit status. (runs that were killed, runs)"""
+    killed = tried = 0
+    for call, number in calls if ALL else rng("moments").sample(calls, 20):
+        code = killed_at(call, number)
+        assert code in (0, -signal.SIGKILL), (call, number, code)
+        killed, tried = killed + (code != 0), tried + 1
+        if killed == 5 and not ALL:
+            break
+    assert killed >= 5, f"only {killed} of {tried} runs were killed"
+    return killed, tried
+
+
 @scenario(quick=("engram",))
 def a_backup_is_killed_at_each_of_its_changes(kind):
     """Each write, sync, rename and removal of a whole `backup` in turn is its last. Afterwards what was there is there, nothing half is taken for a
@@ -97,28 +111,28 @@ def a_backup_is_killed_at_each_of_its_changes(kind):
         assert ended(straced(r.keeper, ["backup"], trace), trace) == 0, trace.read_text()[-2000:]
         calls = calls_of(trace)
         assert {"rename", "fsync"} & {call for call, _ in calls} and len(calls) > 20, calls
-        chosen = calls if ALL else sorted(rng("moments").sample(calls, 5))
-        killed = 0
-        for call, number in chosen:
+
+        def killed_at(call, number):
             revision = r.client.put("/tick", f"{call} {number}")
             code = ended(straced(r.keeper, ["backup"], trace, kill_at(call, number)), trace)
-            assert code in (0, -signal.SIGKILL), (call, number, code)
-            killed += code != 0
             listed = {o["last_revision"] for o in r.keeper.json("list")}
             assert known <= listed, f"killed at {call} {number}, a backup is gone: {known - listed}"
             verified = r.keeper.json("verify", "--all", "--deep")
             assert verified["ok"], (call, number, verified)
             known.add(r.keeper.json("backup")["revision"])
             assert revision in known
+            return code
+
+        killed, tried = kill_at_some(calls, killed_at)
         # Threads share the work differently each time, and not each comes as far as in the run that was traced.
-        assert killed >= len(chosen) * 0.6, f"only {killed} of {len(chosen)} runs were killed"
+        assert killed >= tried * 0.6 or not ALL, f"only {killed} of {tried} runs were killed"
         verified = r.keeper.json("verify", "--all", "--deep")
         assert verified["ok"] and not verified["strangers"], verified
         left = [p for p in r.keeper.state_dir.rglob("*") if p.is_file() and ("spool" in p.parts or "scratch" in p.parts)]
         assert not left, left
         folder, _ = r.keeper.restore("latest", "after")
         compare(r.client.state()[1], r.on(folder).client().state()[1], "after the kills")
-        return f"{killed} kills at {len(chosen)} of {len(calls)} changes"
+        return f"{killed} kills at {tried} of {len(calls)} changes"
 
 
 def lived(r, load, segments, trace, inject=()):
@@ -143,18 +157,13 @@ def a_daemon_is_killed_at_its_changes(kind):
     """The same of `run`: the archive, the spool, the stores and the log, each from the start of the daemon to its end."""
     most = 25  # times that a thread does the same
     with rig(kind, stores=2, segment=0.1) as r:
-        load = Load(r.member, "load", threads=1, records=100, compactions=False).until(100)
+        load = Load(r.member, "load", threads=1, records=100, compactions=False, pause=0.005).until(100)
         trace = r.folder / "strace"
         assert lived(r, load, most, trace) == 0
         calls = [(call, number) for call, number in calls_of(trace) if number <= most]
-        chosen = calls if ALL else rng("moments").sample(calls, 5)
-        killed = 0
-        for call, number in chosen:
-            code = lived(r, load, number, trace, kill_at(call, number))
-            assert code in (0, -signal.SIGKILL), (call, number, code)
-            killed += code != 0
+        killed, tried = kill_at_some(calls, lambda call, number: lived(r, load, number, trace, kill_at(call, number)))
         # What it does only once it did, as making folders, does not come again.
-        assert killed >= len(chosen) / 2, f"only {killed} of {len(chosen)} daemons were killed"
+        assert killed >= tried / 2 or not ALL, f"only {killed} of {tried} daemons were killed"
         r.keeper.start()
         load.until(load.done + 50).finish()
         last = last_change(r, load)
@@ -165,4 +174,4 @@ def a_daemon_is_killed_at_its_changes(kind):
         for store in ("store0", "store1"):
             folder, _ = r.keeper.restore(last, f"from-{store}", "--from", store, "--no-bump")
             check_restored(r, load, last, folder)
-        return f"{killed} kills at {len(chosen)} of {len(calls)} changes"
+        return f"{killed} kills at {tried} of {len(calls)} changes"

@@ -13,6 +13,7 @@ def a_deleted_key_is_found_and_shown(kind):
         lease = r.client.grant(5000)
         created = r.client.put(key, "first")
         changed = r.client.put(key, "second", lease)
+        r.keeper.archived(changed)  # a keeper that lags would see the deletion at the same time
         load = Load(r.member, "noise", compactions=False).until(80).finish()
         deleted = r.client.delete(key)
         again = r.client.put("/registry/configmaps/shop/other", "o")

@@ -217,11 +217,13 @@ def revision_of(answer):
 
 class Load:
     """Threads that change keys in every way, and one that writes down what the cluster holds at many revisions. `acked` has (revision, sent,
-    answered) of every change, by the wall clock."""
+    answered) of every change, by the wall clock. `pause`: seconds that each thread rests after a change, for a load that runs as long as
+    something else takes."""
 
     apart = 40  # revisions between two states that are written down, at most
 
-    def __init__(self, member, name, threads=2, compactions=True, records=40):
+    def __init__(self, member, name, threads=2, compactions=True, records=40, pause=0):
+        self.pause = pause
         self.member, self.name, self.records_wanted, self.compactions = member, name, records, compactions
         self.acked, self.records, self.hashes = [], {}, {}
         self.failures = []
@@ -265,7 +267,7 @@ class Load:
                                                           {"request_put": {"key": b64("/nested/" + str(r.randrange(9))), "value": b64(value())}}]}}
                     revision = revision_of(client.call("/v3/kv/txn", {"success": [*operations.values(), nested]}))
                 elif kind < 0.95:
-                    mine.append(client.grant(r.randrange(300, 9000)))
+                    mine.append(client.grant(r.randrange(3600, 9000)))
                     revision = client.put(f"/leased/{r.randrange(30)}", value(), mine[-1])
                 elif kind < 0.98 and len(mine) > 3:
                     revision = revision_of(client.call("/v3/lease/revoke", {"ID": str(mine.pop(r.randrange(len(mine))))}))
@@ -280,6 +282,8 @@ class Load:
             with self.lock:
                 self.acked.append((revision, sent, time.time()))
                 self.done += 1
+            if self.pause:
+                time.sleep(self.pause)
 
     def record(self, client, r):
         last = 1  # what newest() says before the first change
@@ -307,8 +311,10 @@ class Load:
         with self.lock:
             return max((a[0] for a in self.acked[-8:]), default=1)
 
-    def until(self, changes):
-        wait_for(f"{changes} changes", lambda: self.done >= changes or self.failures, seconds=120)
+    def until(self, changes, records=0):
+        """How many states are written down in so many changes is up to the scheduler: who needs some asks for them."""
+        wait_for(f"{changes} changes and {records} states", lambda: (self.done >= changes and len(self.records) >= records) or self.failures,
+                 seconds=120)
         if self.failures:
             raise self.failures[0]
         return self
@@ -497,10 +503,12 @@ class Keeper:
 
     def archived(self, revision):
         """Waits until everything up to `revision` is archived and in every store."""
-        def there():
-            metrics = self.metrics() or {}
-            return metrics.get("engram_keeper_archived_revision", 0) >= revision and metrics.get("engram_keeper_spool_bytes") == 0
-        wait_for(f"revision {revision} to be archived", there)
+        wait_for(f"revision {revision} to be archived", lambda: (self.metric("archived_revision") or 0) >= revision)
+        self.stored()  # one page of metrics may show the spool from before that segment
+
+    def stored(self):
+        """Waits until every store has what the daemon has taken. `guards` says only that it is in the spool."""
+        wait_for("the spool to be empty", lambda: self.metric("spool_bytes") == 0)
 
     def kill(self, sig=signal.SIGKILL):
         if self.daemon is None:

@@ -25,14 +25,26 @@ def chunks(keeper, store=0):
     return [p for p in keeper.objects(store, kind="log") if p.name != "head.json"]
 
 
+def archive_objects(keeper, below=None):
+    """Segments and roll-ups. `below`: the timeline or writer whose objects are meant."""
+    return [o for o in keeper.json("list", "--all") if o["kind"] in ("segment", "roll-up") and not o["pruned"]
+            and (below is None or f"/{below}/" in o["name"])]
+
+
+def can_be_rolled_up(objects):
+    """Whether two that no container holds share a span of the longer kind. One that is alone in its span stays so, also a segment that reached
+    the store after the container of that span was made."""
+    spans = collections.Counter(calendar.timegm(time.strptime(o["last_seen"][:19], "%Y-%m-%dT%H:%M:%S")) // LONG
+                                for o in objects if not o["container"] and o["level"] < 2)
+    return any(count > 1 for count in spans.values())
+
+
 def settled(keeper, stores=1):
-    """Nothing more will be rolled up: in no span of the longer kind is more than one object, and no store has anything beside these."""
+    """Nothing more will be rolled up, and no store has anything beside the outermost objects."""
     def done():
         assert keeper.daemon is None or keeper.daemon.poll() is None, keeper.log()[-1500:]
-        objects = [o for o in keeper.json("list", "--all") if o["kind"] in ("segment", "roll-up") and not o["pruned"]]
-        outermost = [o for o in objects if not o["container"]]
-        spans = collections.Counter(calendar.timegm(time.strptime(o["last_seen"][:19], "%Y-%m-%dT%H:%M:%S")) // LONG for o in outermost)
-        return (any(o["level"] for o in outermost) and max(spans.values()) == 1 and
+        outermost = [o for o in archive_objects(keeper) if not o["container"]]
+        return (any(o["level"] for o in outermost) and not can_be_rolled_up(outermost) and
                 all(len(keeper.objects(i, kind="archive")) == len(outermost) for i in range(stores)))
     wait_for("segments to be rolled up", done, seconds=60)
 
@@ -43,7 +55,7 @@ def segments_of(keeper):
 
 def load_until_rolled_up(r, changes):
     """A load that has made so many changes at least, and ended once a container holds some of them: a span with a single segment is not rolled up."""
-    load = Load(r.member, "load", compactions=False).until(changes)
+    load = Load(r.member, "load", compactions=False).until(changes, records=1)
     wait_for("a held segment", lambda: load.failures or [s for s in segments_of(r.keeper) if s["held_in"]])
     return load.finish()
 
@@ -88,6 +100,7 @@ def a_segment_is_read_out_of_a_container_by_hand(kind):
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
         r.keeper.start()
         load_until_rolled_up(r, 100)
+        r.keeper.stop()  # it would move the container into a larger one, and merge the chunks, while they are read
         segment = [s for s in segments_of(r.keeper) if s["held_in"]][-1]
         where = segment["held_in"]["store0"]
         container = r.keeper.store() / where["container"]
@@ -380,6 +393,14 @@ def loose_of(keeper, timeline=None, writer=None):
     return [p for p in archive(keeper)["live"] if {timeline, writer} & set(p.relative_to(keeper.store()).parts)]
 
 
+def all_rolled_up(keeper, below):
+    """The archive of a timeline or a writer, once nothing more of it will be rolled up and what containers hold has gone from beside them."""
+    objects = archive_objects(keeper, below)
+    held = [o for o in objects if o["container"]]
+    done = held and not can_be_rolled_up(objects) and not any((keeper.store() / o["name"]).exists() for o in held)
+    return objects if done else None
+
+
 @scenario()
 def what_an_ended_timeline_left_is_rolled_up(kind):
     with rig(kind, segment=0.1, policy_more=", roll_ups: none") as r:
@@ -401,7 +422,7 @@ def what_an_ended_timeline_left_is_rolled_up(kind):
         r.keeper.configure(policy_more=SHORT + ", adopt_after: 4s")
         r.keeper.start()
         wait_for("another timeline", lambda: r.keeper.living()["timeline"] != old)
-        wait_for("the old segments to be rolled up", lambda: len(loose_of(r.keeper, timeline=old)) <= 1, seconds=60)
+        wait_for("the old segments to be rolled up", lambda: all_rolled_up(r.keeper, old))
         r.keeper.archived(r.member.client().put("/after", "1"))
         r.keeper.stop()
         told = r.keeper.json("verify", "--all", "--deep")
@@ -417,7 +438,16 @@ def what_a_lost_keeper_left_is_rolled_up_by_one_that_lives(kind):
         r.keeper.start()
         load = Load(r.member, "load", compactions=False).until(200 if not ALL else 1000)
         wait_for("a held segment", lambda: load.failures or [s for s in segments_of(r.keeper) if s["held_in"]])
-        r.keeper.kill()
+
+        def killed_with_work_left():
+            r.keeper.kill()
+            if can_be_rolled_up(archive_objects(r.keeper)):
+                return True
+            r.keeper.start()  # the kill fell into a pause of the writes
+            for _ in range(3):
+                r.keeper.archived(load.until(load.done + 10).newest())
+            return False
+        wait_for("a keeper that leaves segments to roll up", killed_with_work_left)
         lost = next(p.relative_to(r.keeper.store()).parts[2] for p in r.keeper.objects(kind="fulls"))
         left = len(loose_of(r.keeper, writer=lost))
         r.keeper.state_dir.rename(r.folder / "lost")
@@ -425,15 +455,15 @@ def what_a_lost_keeper_left_is_rolled_up_by_one_that_lives(kind):
         r.keeper.start()
         load.finish()
         last = last_change(r, load)
-        def done():
-            # What is alone in its longer span stays so.
-            return len(loose_of(r.keeper, writer=lost)) <= 1 and [
-                s for s in segments_of(r.keeper) if f"/{lost}/" in s["name"] and any(f"/{lost}/" not in h["container"] for h in s["held_in"].values())]
-        wait_for("the lost keeper's segments to be rolled up", done, seconds=90)
+        objects = wait_for("the lost keeper's segments to be rolled up", lambda: all_rolled_up(r.keeper, lost), seconds=90)
+        assert any(f"/{lost}/" not in o["container"] for o in objects if o["container"]), objects
         r.keeper.stop()
         told = r.keeper.json("verify", "--all", "--deep")
-        # The kill may fall between an upload and its record, and the state directory that knew of that upload is lost.
-        assert told["ok"] and len(told["strangers"]) <= 1 and all(f"/{lost}/" in name for name in told["strangers"]), told
+        # The kill may fall between an upload and its record, and the state directory that knew of that upload is lost. One segment and one
+        # container, with its index, may be on their way at a time.
+        assert told["ok"] and all(f"/{lost}/" in name for name in told["strangers"]), told
+        unrecorded = collections.Counter("/live/" in name for name in told["strangers"] if "/archive/" in name)
+        assert max(unrecorded.values(), default=0) <= 1 and len(told["strangers"]) <= unrecorded[True] + 2 * unrecorded[False], told
         living = r.keeper.living()
         assert len(living["windows"]) == 1 and not living["holes"], living
         restore_some(r, load, "at", 3)

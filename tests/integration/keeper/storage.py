@@ -86,8 +86,8 @@ class Proxy:
                     self.over.wait()
                     return
                 sink.sendall(data)
-                if self.rate:
-                    self.over.wait(len(data) / self.rate)
+                if rate := self.rate:
+                    self.over.wait(len(data) / rate)
         except OSError:
             pass
         finally:
@@ -118,7 +118,7 @@ def r66_a_store_that_misses_a_point_is_told(kind):
         r.keeper.ok("backup")
         block(r.keeper.store(1))
         r.client.put("/b", "2")
-        missed = r.keeper.fails(UNREACHABLE, "backup", "--timeout", "1s")
+        missed = r.keeper.fails(UNREACHABLE, "backup", "--timeout", "30s")
         assert "store1" in missed.err, missed
         status = r.keeper.json("status")[0]
         assert not status["protected"] and status["risks"], status
@@ -220,11 +220,11 @@ def damage(r, how, path, others):
 def r67_damaged_objects_are_named_and_the_other_copy_serves(kind):
     """Each of six kinds of damage, on a full and on a segment, in the first of two stores."""
     with rig(kind, stores=2) as r:
+        Load(r.member, "before", compactions=False).until(80).finish()
+        r.keeper.start()  # no change comes during its full, so a restore needs every segment
         load = Load(r.member, "load", compactions=False)
-        r.keeper.start()
-        for part in range(1, 5):
-            load.until(part * 80)
-            r.keeper.archived(load.newest())
+        for _ in range(4):
+            r.keeper.archived(load.until(load.done + 80).newest())
         load.finish()
         last = r.client.put("/last", "1")
         load.records[last] = r.client.state()[1]
@@ -352,6 +352,7 @@ def retention_runs_by_the_daemons_own_schedule(kind):
         for number in range(2):
             names = {str(p.relative_to(r.keeper.store(number))) for p in r.keeper.objects(number)}
             assert not names & would, names & would
+        wait_for("`status` to know of the run", lambda: "last" in r.keeper.json("status")[0]["retention"])
         after = r.keeper.json("status")[0]["retention"]
         assert after["last"] < after["next"] and after["deleted_objects"] >= len(would) and not after["stopped"], after
         assert "ago, next in" in r.keeper.ok("status").out
@@ -487,7 +488,7 @@ def a_store_that_is_full_gets_its_copies_once_there_is_room(kind):
         try:
             r.keeper.configure(stores=[r.keeper.stores[0], {"name": "small", "type": "file", "path": str(disk.folder)}])
             incompressible(r, 2)
-            refused = r.keeper.run("backup", "--timeout", "3s")
+            refused = r.keeper.run("backup", "--timeout", "10s")
             assert refused.code == UNREACHABLE and "small" in refused.err and "no space left" in refused.err, refused
             full = r.keeper.json("list")[0]
             assert full["stores"] == ["store0"], full

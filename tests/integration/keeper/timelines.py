@@ -122,12 +122,12 @@ def r59_two_keepers_on_one_store(kind):
 def a_lost_state_directory_is_another_writer(kind):
     with rig(kind) as r:
         r.keeper.start()
-        load = Load(r.member, "one").until(100).finish()
+        load = Load(r.member, "one").until(100, records=1).finish()
         r.keeper.archived(r.client.put("/a", "1"))
         r.keeper.kill()
         r.keeper.state_dir.rename(r.folder / "lost")
         r.keeper.start()
-        more = Load(r.member, "two").until(100).finish()
+        more = Load(r.member, "two").until(100, records=1).finish()
         last = r.client.put("/b", "2")
         r.keeper.archived(last)
         assert len(timelines(r.keeper)) == 1, "nothing happened to the cluster: its timeline goes on"
@@ -189,7 +189,7 @@ def r64_backups_at_once_are_each_whole(kind):
         load = Load(r.member, "load", compactions=False)
         begun = [r.keeper.begin("backup") for _ in range(3)]
         ends = [(p.communicate(timeout=120)[0], p.returncode) for p in begun]
-        load.until(100).finish()
+        load.until(100, records=1).finish()
         last = r.client.put("/last", "x")
         r.keeper.archived(last)
         failed = [(out, code) for out, code in ends if code != OK]
