@@ -1,6 +1,6 @@
 """Auth: tokens, certificates, bad input, data directories and clusters. Where a test takes `kind`, etcd has to pass it too.
 
-test_auth_routes.py has the rights that each route needs. ENGRAM_SEED repeats a run.
+test_auth_routes.py has the rights that each route needs. ENGRAM_TEST_SEED repeats a run.
 """
 import base64
 import concurrent.futures
@@ -28,9 +28,8 @@ INVALID, DENIED, OLD = "invalid auth token", "permission denied", "revision of a
 
 
 def seeded():
-    seed = int(os.environ.get("ENGRAM_SEED", random.randrange(2**32)))
-    print("seed", seed)
-    return random.Random(seed)
+    print(f"ENGRAM_TEST_SEED={rig.SEED}")
+    return random.Random(rig.SEED)
 
 
 def openssl(folder, *args):

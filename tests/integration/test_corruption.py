@@ -178,9 +178,7 @@ def test_an_emptied_store_raises_no_alarm_while_a_peer_still_compacts():
 
 
 @pytest.mark.parametrize("steps", [150, pytest.param(2000, marks=slow)])
-def test_a_healthy_mixed_cluster_raises_no_alarm(steps):
-    seed = random.randrange(2**32)
-    print(f"seed {seed}")
+def test_a_healthy_mixed_cluster_raises_no_alarm(steps, seed):
     draw = random.Random(seed)
     args = ["--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true", "--compact-hash-check-time=20ms", "--corrupt-check-time=20ms"]
     with cluster() as c:

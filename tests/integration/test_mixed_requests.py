@@ -1,6 +1,6 @@
 """One entry has one effect on Engram and etcd members: random, extreme and malformed requests, and changes of auth.
 
-ENGRAM_SEED repeats a run; ENGRAM_REQUESTS makes it longer.
+ENGRAM_TEST_SEED repeats a run; ENGRAM_REQUESTS makes it longer.
 """
 import os
 import random
@@ -102,10 +102,8 @@ def state(node):
 
 
 @pytest.mark.parametrize("part", ["etcd", "etcd-kubeadm"])
-def test_random_and_malformed_requests_have_one_effect_on_all_members(part):
-    seed = int(os.environ.get("ENGRAM_SEED", random.randrange(2**32)))
+def test_random_and_malformed_requests_have_one_effect_on_all_members(part, seed):
     count = int(os.environ.get("ENGRAM_REQUESTS", 1000))
-    print(f"ENGRAM_SEED={seed}")
     requests = Requests(seed)
     with cluster() as c:
         c.start_new(3, programs=[ENGRAM, ENGRAM, rig.program(part, "etcd")], args=["--election-timeout=3000"])

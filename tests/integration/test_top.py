@@ -62,9 +62,7 @@ def fill(server, rng):
 
 
 @pytest.mark.parametrize("kind", ["engram", "etcd"])
-def test_a_member_and_its_snapshot_match_the_model(kind, tmp_path):
-    seed = random.randrange(1 << 32)
-    print("seed", seed)
+def test_a_member_and_its_snapshot_match_the_model(kind, tmp_path, seed):
     temporary = tmp_path / "temporary"
     temporary.mkdir()
     with running(tmp_path / "data", program=server_program(kind), args=["--unsafe-no-fsync"]) as server:
