@@ -175,7 +175,14 @@ class Cluster(contextlib.AbstractContextManager):
         """All members come to hold the same."""
         serving = serving or self.running()
         wait_for("equal revisions", lambda: len({n.get("nosuch", serializable=True)["header"]["revision"] for n in serving}) == 1)
-        hashes = {n.name: n.ok("/v3/maintenance/hashkv", {"revision": 0})["hash"] for n in serving}
+
+        def hashes_at_one_compaction():
+            # A compaction changes the hash but not the revision, so a member may still have to apply one.
+            replies = {n.name: n.ok("/v3/maintenance/hashkv", {"revision": 0}) for n in serving}
+            compactions = {max(0, int(reply.get("compact_revision", 0))) for reply in replies.values()}
+            hashes = {name: reply["hash"] for name, reply in replies.items()}
+            return hashes if len(compactions) == 1 or len(set(hashes.values())) == 1 else None
+        hashes = wait_for("equal compactions", hashes_at_one_compaction)
         assert len(set(hashes.values())) == 1, hashes
         everything = [n.everything(serializable=True).get("kvs", []) for n in serving]
         assert all(kvs == everything[0] for kvs in everything), everything

@@ -10,7 +10,10 @@ from raw_grpc import DATA, END_HEADERS, END_STREAM, HEADERS, exchange, field, fr
 def mixed(cluster):
     """The first member is Engram."""
     etcd = rig.program("etcd-kubeadm", "etcd")
-    return cluster.start_new(3, programs=[ENGRAM, etcd, etcd], args=[*FAST, "--election-timeout=3000"])
+    ours = cluster.start_new(3, programs=[ENGRAM, etcd, etcd], args=[*FAST, "--election-timeout=3000"]).nodes[0]
+    # It is agreed on through the log, some time after the members serve.
+    wait_for("the cluster version", lambda: b'"etcdcluster":"3.6.0"' in ours.http("GET", "/version")[2])
+    return cluster
 
 
 def put(key, **more):
@@ -94,7 +97,7 @@ def test_a_learner_stays_one_when_its_url_changes(mixed):
 def test_a_cluster_moves_node_by_node(cluster):
     """With kube-apiserver's kinds of requests through every member, at every step."""
     etcd = rig.program("etcd-kubeadm", "etcd")
-    cluster.start_new(3, programs=[etcd] * 3, args=["--snapshot-count=10", "--snapshot-catchup-entries=5"])
+    cluster.start_new(3, programs=[etcd] * 3, args=["--snapshot-count=10", "--snapshot-catchup-entries=5", "--election-timeout=3000"])
     cluster.nodes[0].ok("/v3/lease/grant", {"ID": 7, "TTL": 3600})
 
     def work(nodes):

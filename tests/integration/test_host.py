@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 
 import pytest
-from engram_testing import BIN, ENGRAM, free_port, wait_for
+from engram_testing import BIN, ENGRAM, free_port, read_each, wait_for
 from harness.certificates import LOOPBACK, Pki, der, oid, openssl, sequence
 from server_testing import http_get
 
@@ -31,7 +31,7 @@ def metric(port, series):
 
 
 def logged(node, message):
-    return [line for line in map(json.loads, node.output().splitlines()) if line["msg"].startswith(message)]
+    return [line for line in map(json.loads, node.output().split("\n")[:-1]) if line["msg"].startswith(message)]
 
 
 def connect(cleanup, port, count):
@@ -69,7 +69,7 @@ def test_clients_cannot_take_the_descriptors_of_storage_peers_and_probes(cluster
 
 
 def thread_names(node):
-    return [path.read_text().strip() for path in Path(f"/proc/{node.process.pid}/task").glob("*/comm")]
+    return list(read_each(f"/proc/{node.process.pid}/task", lambda task: (task / "comm").read_text().strip()).values())
 
 
 @pytest.mark.parametrize(("prefix", "cpus", "threads"), [

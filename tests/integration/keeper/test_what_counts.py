@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 from engram_testing import b64, wait_for
 from rig import UNPROVEN, Client, Member
-from storage import block, unblock
+from storage import Proxy, block, unblock
 
 
 def client_of(node):
@@ -80,18 +80,18 @@ def test_a_restore_to_a_time_has_the_user_that_was_deleted_later(member, new_kee
     assert restored.start().client().call("/v3/auth/user/list")["users"] == ["alice"]
 
 
-def test_a_snapshot_that_a_compaction_overtakes_is_stored_unproven(member, new_keeper):
-    keeper, client = new_keeper([member], segment=0, cluster_more="hashkv_by_rpc: true\nsnapshot_bandwidth: 1MiB/s"), client_of(member)
+def test_a_snapshot_that_a_compaction_overtakes_is_stored_unproven(member, new_keeper, cleanup):
+    keeper, client = new_keeper([member], segment=0, cluster_more="hashkv_by_rpc: true"), client_of(member)
+    link = Proxy(member.client_port, rate=64 << 10)  # a minute for the download
+    cleanup.callback(link.close)
+    keeper.configure(endpoints=[f"http://127.0.0.1:{link.port}"])
     for i in range(4):
         client.call("/v3/kv/put", {"key": b64(f"/large/{i}"), "value": b64("v" * 1_000_000)})
     backup = keeper.begin("backup")
     wait_for("the download", lambda: any(path.stat().st_size for path in keeper.state_dir.rglob("snapshot.db.part")))
-    backup.send_signal(signal.SIGSTOP)
-    try:
-        client.put("/later", "1")
-        client.compact(client.put("/later", "2"))
-    finally:
-        backup.send_signal(signal.SIGCONT)
+    client.put("/later", "1")
+    client.compact(client.put("/later", "2"))
+    link.rate = None
     out = backup.communicate(timeout=120)[0]
     assert backup.returncode == 0 and "not proven yet" in out, out
     assert len(keeper.ok("export").out.splitlines()) == 4
