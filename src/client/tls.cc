@@ -4,15 +4,19 @@
 #include <grpcpp/security/tls_certificate_verifier.h>
 #include <grpcpp/security/tls_credentials_options.h>
 #include <openssl/bio.h>
+#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/x509.h>
+#include <sys/stat.h>
 
+#include <atomic>
 #include <utility>
 #include <vector>
 
 #include "base/input_file.h"
 #include "base/status.h"
+#include "client/renewal.h"
 #include "x509/verify.h"
 
 namespace client {
@@ -22,6 +26,10 @@ namespace grpc_tls = grpc::experimental;
 
 // Longer than the pause between two attempts to connect.
 constexpr base::Duration kHandshakeGapMax = std::chrono::seconds(5);
+
+constexpr unsigned kRereadSeconds = 2;
+
+std::atomic<bool> follows_renewals{false};
 
 template <typename T, void (*kFree)(T*)>
 struct Freer {
@@ -86,6 +94,19 @@ absl::StatusOr<std::string> ReadKeyOf(const std::string& certificate_pem,
   return TextOf(pem);
 }
 
+// A pipe can be read only once, and gRPC knows fewer forms of a key than ReadKeyOf.
+bool GrpcCanReread(const TlsOptions& tls) {
+  for (const std::string* path : {&tls.cert_file, &tls.key_file, &tls.ca_file}) {
+    struct stat info {};
+    if (::stat(path->c_str(), &info) != 0 || !S_ISREG(info.st_mode)) return false;
+  }
+  const std::string pem = base::ReadInputFile(tls.key_file, x509::kPemFileBytesMax).value_or("");
+  const auto no_password = [](char*, int, int, void*) { return -1; };
+  const Key key(PEM_read_bio_PrivateKey(BioOf(pem).get(), nullptr, no_password, nullptr));
+  ERR_clear_error();
+  return key != nullptr;
+}
+
 // A root that has signed nothing, since gRPC verifies nothing itself. Without one it would parse
 // all of the system's roots, which takes longer than a whole command otherwise does.
 // Empty if OpenSSL fails.
@@ -140,6 +161,8 @@ class ServerVerifier final : public grpc_tls::ExternalCertificateVerifier {
 
 }  // namespace
 
+void FollowRenewedCertificates() { follows_renewals = true; }
+
 absl::StatusOr<TlsMaterial> ReadTls(const TlsOptions& tls) {
   TlsMaterial material;
   if (!tls.ca_file.empty()) {
@@ -166,6 +189,7 @@ absl::StatusOr<TlsMaterial> ReadTls(const TlsOptions& tls) {
   ASSIGN_OR_RETURN(material.certificate,
                    base::ReadInputFile(tls.cert_file, x509::kPemFileBytesMax));
   ASSIGN_OR_RETURN(material.key, ReadKeyOf(material.certificate, tls.key_file));
+  if (follows_renewals && GrpcCanReread(tls)) material.followed = tls;
   return material;
 }
 
@@ -195,6 +219,14 @@ std::shared_ptr<grpc::ChannelCredentials> TlsCredentials(const TlsMaterial& mate
   options.set_check_call_host(false);
   options.set_certificate_verifier(grpc_tls::ExternalCertificateVerifier::Create<ServerVerifier>(
       material.roots, std::move(host), std::move(handshakes)));
+
+  if (const std::optional<TlsOptions>& files = material.followed; files.has_value()) {
+    options.set_certificate_provider(std::make_shared<grpc_tls::FileWatcherCertificateProvider>(
+        files->key_file, files->cert_file, files->ca_file, kRereadSeconds));
+    options.watch_root_certs();
+    options.watch_identity_key_cert_pairs();
+    return grpc_tls::TlsCredentials(options);
+  }
 
   std::vector<grpc_tls::IdentityKeyCertPair> pairs;
   if (!material.certificate.empty()) pairs.push_back({material.key, material.certificate});

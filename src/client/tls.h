@@ -5,6 +5,7 @@
 #include <grpcpp/security/credentials.h>
 
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
@@ -19,8 +20,9 @@ namespace client {
 struct TlsMaterial {
   std::string certificate;  // PEM; empty if there is none
   std::string key;
-  std::string authorities;  // PEM of the CA file, if one is named
-  x509::Roots roots;        // null with skip_verify
+  std::string authorities;             // PEM of the CA file, if one is named
+  std::optional<TlsOptions> followed;  // the files, if gRPC is to reread them
+  x509::Roots roots;                   // null with skip_verify
 };
 absl::StatusOr<TlsMaterial> ReadTls(const TlsOptions& tls);
 

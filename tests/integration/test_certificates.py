@@ -156,6 +156,33 @@ def test_the_client_says_what_is_wrong_and_honours_the_variables_for_system_root
         assert ctl(node, *identity(pki, own), "--command-timeout=60s", "put", "k", "v", env=variables).stdout == "OK\n"
 
 
+def test_a_running_watch_reconnects_with_a_renewed_certificate(pki, cluster, tmp_path):
+    root = pki.authority("root")
+    old, new = (pki.issue("client", None, key=pki.key(label=label)) for label in ("old", "new"))
+    own = pki.issue("member", root, LOOPBACK)
+    node = secure_client_port(cluster.add_node("m1", args=pki.flags([own], [old])))
+    cluster.start_new()
+    cert_file, key_file, events = pki.file(old), tmp_path / "client.key", tmp_path / "events"
+    key_file.write_text(old.key.path.read_text())
+    flags = [f"--cacert={pki.file(root)}", f"--cert={cert_file}", f"--key={key_file}", "--command-timeout=60s"]
+
+    def is_watched(value):
+        assert ctl(node, *flags, "put", "k", value).stdout == "OK\n"
+        return wait_for(f"the event {value}", lambda: value in events.read_text())
+
+    command = [f"{BIN}/engramctl", f"--endpoints=https://{node.endpoint}", *flags, "watch", "k", "--rev=1"]
+    with events.open("w") as out, subprocess.Popen(command, stdout=out) as watch:
+        try:
+            assert is_watched("before")
+            cert_file.write_text(new.pem)
+            key_file.write_text(new.key.path.read_text())
+            node.args.append(f"--trusted-ca-file={pki.file(new)}")
+            node.restart()
+            assert is_watched("after")
+        finally:
+            watch.kill()
+
+
 @pytest.mark.parametrize("kind", KINDS)
 def test_own_keys_and_file_layouts_that_a_server_takes(kind, pki, cluster):
     root = pki.authority("root")

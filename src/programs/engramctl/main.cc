@@ -6,11 +6,13 @@
 
 #include "base/standard_streams.h"
 #include "build_info/build_info.h"
+#include "client/renewal.h"
 #include "commands.h"
 
 int main(int argc, char** argv) {
   if (!base::OpenStandardStreams()) return 1;
   if (build_info::PrintVersionIfRequested("engramctl", argc, argv)) return 0;
+  client::FollowRenewedCertificates();  // watch, lock and make-mirror outlive certificates
   std::string_view program = argc > 0 ? argv[0] : "engramctl";
   program = program.substr(program.rfind('/') + 1);
   const std::vector<std::string> arguments(argv + (argc > 0 ? 1 : 0), argv + argc);
