@@ -126,8 +126,10 @@ void CorruptionChecker::Run() {
   base::Duration store_due = NextCheckAt(clock_.Monotonic(), options_.period);
   base::Duration compactions_due = NextCheckAt(clock_.Monotonic(), options_.compaction_period);
   const bool watches = options_.auto_repair || member_.options().confirms_db_copies;
-  const base::Duration watch_period = watches ? kWatchPeriod : base::Duration{};
   while (true) {
+    CheckRestoredPeers();
+    const base::Duration watch_period =
+        watches || !unchecked_restored_peers_.empty() ? kWatchPeriod : base::Duration{};
     const base::Duration due =
         std::min({store_due, compactions_due, NextCheckAt(clock_.Monotonic(), watch_period)});
     if (due == base::Duration::max() || stop_.WaitFor(due - clock_.Monotonic())) return;
@@ -202,6 +204,31 @@ void CorruptionChecker::CheckOwnAlarm() {
   } else if (!status.ok() && !stop_.is_set()) {
     LOG_WARN("failed to check this member's CORRUPT alarm", {"error", status});
   }
+}
+
+// Raft cannot tell that members began with different data. But a member that was restored from the
+// same snapshot has had its revision from the beginning, however far behind it is.
+void CorruptionChecker::CheckRestoredPeers() {
+  const int64_t revision = member_.trust().restore_point().revision;
+  const auto view = member_.membership();
+  std::erase_if(unchecked_restored_peers_, [&](uint64_t id) {
+    const cluster::Member* const peer = view->Find(id);
+    if (peer == nullptr || HasAlarm(id)) return true;
+    const auto is_up = [id](const peer::PeerFacts& facts) {
+      return facts.id == id && facts.active;
+    };
+    if (std::ranges::none_of(member_.peers(), is_up)) return false;
+
+    const absl::Status status = Await(AskPeer(*peer, revision), PeerHash()).hash.status();
+    // To refuse a revision takes no time; to hash a large db may take longer than the timeout.
+    if (status != mvcc::FutureRevisionError())
+      return status.ok() || status == mvcc::CompactedError() || absl::IsDeadlineExceeded(status);
+    LOG_ERROR("a member lacks data that this member was restored with; raising the CORRUPT alarm",
+              {"member-id", base::IdToHex(id)}, {"restored-revision", revision},
+              {"hint", "stop all members, and restore each from the same snapshot file"});
+    SetAlarm(id, /*raised=*/true);
+    return false;  // until the alarm shows
+  });
 }
 
 absl::Status CorruptionChecker::CheckAgainstWal(bool disputed) {

@@ -1,6 +1,7 @@
 // Compares this member's HashKV with its peers', Engram or etcd: once before it serves clients and,
 // while it leads, periodically and after compactions, where a difference raises the CORRUPT alarm.
 // A db that no majority has confirmed, a received one for example, is compared until one does.
+// After a restore, it checks once that each peer has the restored revision.
 // hash_comparison.h decides; this class hashes, waits for peers and logs, on a thread of its own.
 #pragma once
 
@@ -67,6 +68,7 @@ class CorruptionChecker {
   absl::Status CheckAgainstWal(bool disputed);
   void ConfirmDb();
   void CheckOwnAlarm();
+  void CheckRestoredPeers();
   void CheckWholeStore();
   void CheckCompactions();
 
@@ -93,6 +95,7 @@ class CorruptionChecker {
   std::promise<absl::Status> start_result_;
   int64_t checked_compaction_ = 0;  // the newest on which all members agreed
   bool own_alarm_checked_ = false;
+  std::vector<uint64_t> unchecked_restored_peers_ = member_.trust().restore_point().peers;
   base::Duration confirm_due_{};
   base::Duration confirm_pause_{};  // doubles with each attempt that fails
   std::thread thread_;

@@ -2,7 +2,10 @@
 #pragma once
 
 #include <atomic>
+#include <cstdint>
 #include <map>
+#include <utility>
+#include <vector>
 
 #include "base/clock.h"
 #include "base/mutex.h"
@@ -18,6 +21,12 @@ struct DbStanding {
   raft::NodeId copy_of = raft::kNoNode;
 
   bool settled() const { return !unconfirmed && copy_of == raft::kNoNode; }
+};
+
+// What a member began with that starts for the first time after a restore.
+struct RestorePoint {
+  int64_t revision = 0;
+  std::vector<raft::NodeId> peers;  // those that were to be restored from the same snapshot
 };
 
 class DbTrust {
@@ -38,8 +47,13 @@ class DbTrust {
   // Whether that has happened within the last request timeout.
   bool IsAwaitedBy(raft::NodeId id) const;
 
+  // Set before the member runs. It has no peers after any other start.
+  void set_restore_point(RestorePoint point) { restore_point_ = std::move(point); }
+  const RestorePoint& restore_point() const { return restore_point_; }
+
  private:
   const MemberOptions& options_;
+  RestorePoint restore_point_;
   std::atomic<bool> verified_;
   mutable base::Mutex mutex_;
   DbStanding standing_ ABSL_GUARDED_BY(mutex_);

@@ -80,6 +80,12 @@ absl::Status Member::Open() {
       found.is_founding);
   hub_ = std::make_unique<mvcc::WatchHub>(store(), mvcc::WatchHubOptions{});
   LOG_INFO("kvstore restored", {"current-rev", store().current_revision()});
+  // Only a restore leaves data in a db from before the first leader's term.
+  if (backend_->term() == 1 && store().current_revision() > 1) {
+    std::vector<raft::NodeId> others = membership()->Voters();
+    std::erase(others, id_);
+    trust_.set_restore_point({.revision = store().current_revision(), .peers = std::move(others)});
+  }
 
   ASSIGN_OR_RETURN(std::unique_ptr<raft::RawNode> node, OpenRaft(found));
   ConnectLoops(std::move(node));

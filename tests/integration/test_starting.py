@@ -251,3 +251,29 @@ def test_the_damage_sweep_at_many_offsets():
     sweep = subprocess.run([program, "--gtest_also_run_disabled_tests", "--gtest_filter=DamageSweepTest.DISABLED_*"],
                            capture_output=True, text=True, check=False)
     assert "[  PASSED  ] 1 test" in sweep.stdout, sweep.stdout[-5000:]
+
+
+@pytest.mark.parametrize("odd_one", ["older", pytest.param("empty", marks=pytest.mark.slow)])
+def test_a_member_that_was_not_restored_like_the_others_gets_an_alarm(odd_one, member, cluster, tmp_path):
+    fill(member, 1)
+    older = save(member, tmp_path / "older.db")
+    fill(member, 2)
+    newer = save(member, tmp_path / "newer.db")
+    first, second, odd = (cluster.add_node(name) for name in ("m1", "m2", "m3"))
+    for node in cluster.nodes:
+        node.cluster = cluster.names()
+    for node in (first, second):
+        restore(node, newer)
+    if odd_one == "older":
+        restore(odd, older)
+
+    def alarms():
+        return first.call("/v3/maintenance/alarm", {"action": "GET"})[1].get("alarms")
+
+    first.start(wait=False)
+    second.start()
+    assert count_keys(first.await_ready()) == 2 and not alarms()
+    odd_id = odd.start().status()["header"]["member_id"]
+    assert wait_for("the alarm", alarms) == [{"memberID": odd_id, "alarm": "CORRUPT"}]
+    assert not odd.try_put("k", "v")
+    assert any(node.says("restore each from the same snapshot") for node in (first, second))
