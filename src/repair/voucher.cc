@@ -53,7 +53,7 @@ absl::Status CheckToken(std::string_view token, const std::vector<std::string>& 
   std::string failures;
   for (const std::string& url : urls) {
     const absl::Status vouched = AskToVouch(url, token, client, interrupt);
-    if (vouched.ok()) return vouched;
+    if (vouched.ok()) return absl::OkStatus();
     failures += fmt::format("; {}: {}", url, base::Message(vouched));
   }
   return base::MakeStatus(absl::StatusCode::kUnauthenticated,
