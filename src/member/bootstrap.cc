@@ -166,6 +166,12 @@ absl::Status JudgeRestart(const MemberOptions& options, StoredLog& stored,
                      b->entries.back().term == 1;
     const cluster::Member* self = stored.db.membership.Find(b->member_id);
     if (self == nullptr || stored.db.membership.members.size() == 1) return absl::OkStatus();
+    // A restore forgets votes and entries, like a wipe, and may give the member its old id.
+    if (b->start_term == 1 && b->entries.empty() && self->client_urls.empty()) {
+      b->is_founding = true;
+      RETURN_IF_ERROR(CheckNotRestoredAlone(options, stored.db.membership, b->member_id,
+                                            b->cluster_id, transport));
+    }
     return CheckNotRunningElsewhere(options, *self, b->cluster_id, transport);
   }
 

@@ -228,4 +228,25 @@ absl::Status CheckNotRunningElsewhere(const MemberOptions& options, const cluste
   return absl::OkStatus();
 }
 
+absl::Status CheckNotRestoredAlone(const MemberOptions& options,
+                                   const cluster::Membership::View& members, uint64_t member_id,
+                                   uint64_t cluster_id, peer::Transport& transport) {
+  for (const auto& [id, other] : members.members) {
+    if (id == member_id) continue;
+    for (const std::string& url : other.peer_urls) {
+      const auto remote = AskMembers(transport, url, kBootstrapCheckTimeout);
+      if (!remote.ok() || remote->cluster_id != cluster_id) continue;
+      if (!HasServed(remote->members, member_id)) continue;
+      return CannotJoin(
+          fmt::format("{} was restored, but the member at {} was not restored with it, and knows "
+                      "member {} from "
+                      "before: stop and restore every member, or remove this one and add it again "
+                      "with an empty "
+                      "data directory",
+                      options.data_dir, url, base::IdToHex(member_id)));
+    }
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace member

@@ -39,4 +39,10 @@ absl::Status CheckNotBootstrapped(const MemberOptions& options, uint64_t member_
 absl::Status CheckNotRunningElsewhere(const MemberOptions& options, const cluster::Member& self,
                                       uint64_t cluster_id, peer::Transport& transport);
 
+// For a restored member that has not run since. FailedPrecondition if one of `members` belongs to
+// the same cluster and knows that it has run: that one was not restored with it.
+absl::Status CheckNotRestoredAlone(const MemberOptions& options,
+                                   const cluster::Membership::View& members, uint64_t member_id,
+                                   uint64_t cluster_id, peer::Transport& transport);
+
 }  // namespace member

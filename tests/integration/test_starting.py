@@ -277,3 +277,24 @@ def test_a_member_that_was_not_restored_like_the_others_gets_an_alarm(odd_one, m
     assert wait_for("the alarm", alarms) == [{"memberID": odd_id, "alarm": "CORRUPT"}]
     assert not odd.try_put("k", "v")
     assert any(node.says("restore each from the same snapshot") for node in (first, second))
+
+
+def test_one_restored_member_does_not_return_to_its_running_cluster(cluster, tmp_path):
+    victim, *others = cluster.start_new(3).nodes
+    fill(victim, 3)
+    snapshot = save(victim, tmp_path / "snapshot.db")
+    cluster.check_equal()
+    victim.wipe()
+    restore(victim, snapshot)
+    assert "was not restored with it" in refusal(victim)
+
+    # It finds nobody at its start, and then a leader that does not know what it had acknowledged.
+    for node in others:
+        node.stop()
+    victim.start(wait=False)
+    wait_for("the start", lambda: victim.says("restarting local member"))
+    for node in others:
+        node.start(wait=False)
+    wait_for("the restored member to end", lambda: victim.died() or victim.says("ready to serve client requests"))
+    assert victim.says("replace the member")
+    assert count_keys(others[0].await_ready()) == 3
