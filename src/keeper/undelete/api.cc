@@ -62,6 +62,7 @@ class HttpApi final : public Api {
                                        "the API server at {} rejects the kubeconfig's credentials",
                                        config_.server));
       }
+      if (status >= 500 && request.may_be_unavailable) return std::move(attempt.response);
       const std::string trouble = TroubleOf(attempt);
       const std::optional<Steady::time_point> last_served = Record(attempt, trouble.empty());
       if (trouble.empty()) return std::move(attempt.response);
@@ -153,6 +154,8 @@ class HttpApi final : public Api {
                               .skip_verify = config_.skip_tls_verify,
                               .ca_setting = "the kubeconfig's certificate-authority"}};
     if (!config_.proxy_url.empty()) sent.proxy = config_.proxy_url;
+    // Go leaves the name to a SOCKS proxy, which may be the only one that knows it.
+    if (config_.proxy_url.starts_with("socks5://")) sent.proxy->insert(6, "h");
     sent.headers.insert(sent.headers.end(),
                         {"Accept: application/json", "User-Agent: engram-keeper"});
     if (!credentials.authorization.empty()) {

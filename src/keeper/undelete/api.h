@@ -17,6 +17,7 @@ struct Request {
   std::string path;  // percent-encoded, with its query
   std::string content_type;
   std::string body;
+  bool may_be_unavailable = false;  // a server error is its response, and no outage
 };
 
 struct Response {

@@ -28,6 +28,10 @@ std::vector<std::string> PluginEnvironment(const ExecPlugin& plugin, const Kubec
                                   {"insecure-skip-tls-verify", config.skip_tls_verify},
                                   {"certificate-authority-data", absl::Base64Escape(config.ca_pem)},
                                   {"proxy-url", config.proxy_url}};
+    if (!config.exec_config.empty()) {
+      request["spec"]["cluster"]["config"] =
+          Json::parse(config.exec_config, nullptr, /*allow_exceptions=*/false);
+    }
   }
   std::vector<std::string> variables = plugin.environment;
   variables.push_back("KUBERNETES_EXEC_INFO=" +

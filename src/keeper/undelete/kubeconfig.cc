@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "absl/strings/ascii.h"
@@ -27,6 +28,45 @@ const std::vector<yaml::Value>& ItemsOf(const yaml::Value& map, std::string_view
 bool IsTrue(const yaml::Value& map, std::string_view key) {
   const std::string text = absl::AsciiStrToLower(base::ToAbsl(map.TextOf(key)));
   return text == "true" || text == "yes" || text == "on";
+}
+
+nlohmann::json JsonOfYaml(const yaml::Value& value) {
+  if (value.is_null()) return nullptr;
+  if (value.is_scalar()) {
+    nlohmann::json typed = nlohmann::json::parse(value.text, nullptr, /*allow_exceptions=*/false);
+    if (!value.quoted && (typed.is_number() || typed.is_boolean())) return typed;
+    return value.text;
+  }
+  nlohmann::json json = value.is_map() ? nlohmann::json::object() : nlohmann::json::array();
+  for (size_t i = 0; i < value.items.size(); ++i) {
+    (value.is_map() ? json[value.keys[i]] : json[i]) = JsonOfYaml(value.items[i]);
+  }
+  return json;
+}
+
+// PowerShell redirects output as UTF-16, with a byte order mark. Other text is returned as it is.
+std::string FromUtf16(std::string_view text) {
+  const bool big = text.starts_with("\xfe\xff");
+  if ((!big && !text.starts_with("\xff\xfe")) || text.size() % 2 != 0) return std::string(text);
+  const auto unit = [&](size_t i) {
+    const uint32_t first = static_cast<uint8_t>(text[i]),
+                   second = static_cast<uint8_t>(text[i + 1]);
+    return big ? first << 8 | second : second << 8 | first;
+  };
+  std::string out;
+  for (size_t i = 2; i < text.size(); i += 2) {
+    uint32_t point = unit(i);
+    // A lone surrogate comes out as bytes that the parser refuses.
+    if (point >> 10 == 0x36 && i + 2 < text.size() && unit(i + 2) >> 10 == 0x37) {
+      i += 2;
+      point = 0x10000 + ((point & 0x3ff) << 10 | (unit(i) & 0x3ff));
+    }
+    constexpr uint32_t kLeadBits[] = {0, 0xc0, 0xe0, 0xf0};
+    int more = point < 0x80 ? 0 : point < 0x800 ? 1 : point < 0x10000 ? 2 : 3;
+    out += static_cast<char>(kLeadBits[more] | point >> (6 * more));
+    while (more-- > 0) out += static_cast<char>(0x80 | (point >> (6 * more) & 0x3f));
+  }
+  return out;
 }
 
 // The `section` of the entry `name` in the list `<section>s`.
@@ -57,6 +97,13 @@ class KubeconfigReader {
     config->server = std::move(server);
     config->tls_server_name = cluster.TextOf("tls-server-name");
     config->proxy_url = cluster.TextOf("proxy-url");
+    for (const yaml::Value& entry : ItemsOf(cluster, "extensions")) {
+      const yaml::Value* extension = entry.Find("extension");
+      if (entry.TextOf("name") != "client.authentication.k8s.io/exec" || extension == nullptr)
+        continue;
+      config->exec_config =
+          JsonOfYaml(*extension).dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+    }
     config->skip_tls_verify = IsTrue(cluster, "insecure-skip-tls-verify");
     ASSIGN_OR_RETURN(config->ca_pem, Pem(cluster, "certificate-authority"));
     return absl::OkStatus();
@@ -70,7 +117,10 @@ class KubeconfigReader {
       return KubeconfigFault(user, "`client-certificate` and `client-key` go together");
     }
     ASSIGN_OR_RETURN(credentials.authorization, Authorization(user));
-    if (const yaml::Value* exec = user.Find("exec"); exec != nullptr && !exec->is_null()) {
+    // As for kubectl, the plugin is the last resort.
+    const bool has_own = !credentials.authorization.empty() || !credentials.key_pem.empty();
+    if (const yaml::Value* exec = user.Find("exec");
+        exec != nullptr && !exec->is_null() && !has_own) {
       ASSIGN_OR_RETURN(config->exec, Plugin(*exec));
     }
 
@@ -114,7 +164,9 @@ class KubeconfigReader {
   absl::StatusOr<std::string> Authorization(const yaml::Value& user) const {
     std::string token(user.TextOf("token"));
     if (!user.TextOf("tokenFile").empty()) {
-      ASSIGN_OR_RETURN(token, File(user, "tokenFile"));
+      const absl::StatusOr<std::string> file = File(user, "tokenFile");
+      if (token.empty()) RETURN_IF_ERROR(file.status());
+      if (file.ok() && !absl::StripAsciiWhitespace(*file).empty()) token = *file;
     }
     const yaml::Value* provider = user.Find("auth-provider");
     if (token.empty() && provider != nullptr && !provider->is_null()) {
@@ -163,7 +215,7 @@ absl::StatusOr<std::string> BearerHeader(std::string_view token) {
 }
 
 absl::StatusOr<Kubeconfig> ParseKubeconfig(const KubeconfigSource& source, ReadNamedFile read) {
-  const auto documents = yaml::Parse(source.text, {.bytes_max = kKubeconfigBytesMax});
+  const auto documents = yaml::Parse(FromUtf16(source.text), {.bytes_max = kKubeconfigBytesMax});
   if (!documents.ok()) {
     return absl::InvalidArgumentError(fmt::format("line {}", base::Message(documents.status())));
   }

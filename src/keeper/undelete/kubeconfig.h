@@ -34,6 +34,7 @@ struct Kubeconfig {
   std::string ca_pem;  // empty: the system's
   std::string tls_server_name;
   std::string proxy_url;
+  std::string exec_config;  // JSON for the exec plugin, from the cluster's extensions; may be empty
   bool skip_tls_verify = false;
   Credentials credentials;
   std::optional<ExecPlugin> exec;

@@ -6,7 +6,9 @@
 
 #include <algorithm>
 #include <map>
+#include <optional>
 #include <set>
+#include <span>
 #include <sstream>
 
 #include "base/status.h"
@@ -123,6 +125,7 @@ class Builder final : public YAML::EventHandler {
     YAML::anchor_t anchor = YAML::NullAnchor;
     bool awaits_value = false;  // a map whose key has come
     std::set<std::string, std::less<>> keys;
+    std::optional<size_t> merge;  // the index of the key <<
   };
 
   void Fail(int line, std::string_view what) {
@@ -149,7 +152,27 @@ class Builder final : public YAML::EventHandler {
     if (!fault_.ok()) return;
     Level level = std::move(open_.back());
     open_.pop_back();
+    if (level.merge.has_value()) Merge(&level);
     Add(std::move(level.value), level.anchor);
+  }
+
+  // Replaces the key << by the entries of its map or maps. The map's own win, then earlier ones.
+  void Merge(Level* level) {
+    Value& map = level->value;
+    const auto at = static_cast<std::ptrdiff_t>(*level->merge);
+    Value merged = std::move(map.items[*level->merge]);
+    map.items.erase(map.items.begin() + at);
+    map.keys.erase(map.keys.begin() + at);
+    map.key_lines.erase(map.key_lines.begin() + at);
+    for (Value& source : merged.is_sequence() ? std::span(merged.items) : std::span(&merged, 1)) {
+      if (!source.is_map()) return Fail(merged.line, "`<<` takes a map or a list of maps");
+      for (size_t i = 0; i < source.keys.size(); ++i) {
+        if (!level->keys.insert(source.keys[i]).second) continue;
+        map.keys.push_back(source.keys[i]);
+        map.key_lines.push_back(source.key_lines[i]);
+        map.items.push_back(std::move(source.items[i]));
+      }
+    }
   }
 
   void Add(Value value, YAML::anchor_t anchor) {
@@ -171,6 +194,7 @@ class Builder final : public YAML::EventHandler {
     if (!level->keys.insert(key.text).second) {
       return Fail(key.line, fmt::format("the key `{}` stands here twice", key.text));
     }
+    if (key.text == "<<" && !key.quoted) level->merge = level->value.keys.size();
     level->value.keys.push_back(key.text);
     level->value.key_lines.push_back(key.line);
     level->awaits_value = true;

@@ -44,8 +44,8 @@ struct Limits {
   int depth_max = 64;
 };
 
-// The documents of `text`, without empty ones. The first fault ends it: InvalidArgument with
-// "LINE: what is wrong".
+// The documents of `text`, without empty ones, and with merge keys (<<) resolved. The first fault
+// ends it: InvalidArgument with "LINE: what is wrong".
 absl::StatusOr<std::vector<Value>> Parse(std::string_view text, const Limits& limits = {});
 
 }  // namespace yaml
