@@ -22,7 +22,15 @@ constexpr size_t kScopesMax = 100;
 constexpr size_t kHeadsNamed = 3;
 constexpr size_t kTerminatingMax = 10'000;
 constexpr size_t kLeasedMax = 1'000'000;
+constexpr uint64_t kFollowedMax = 2'000;
 constexpr const char* kPlainKeys = "*";
+
+// The same in every build, because it is saved. Never 0, and below 2^63.
+uint64_t FollowedHash(std::string_view key) {
+  uint64_t hash = 0xcbf29ce484222325;
+  for (const char c : key) hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3;
+  return (hash >> 1) | 1;
+}
 
 std::string NamespaceKey(const std::string& name) {
   return kube::EtcdKey({.resource = "namespaces", .name = name});
@@ -42,7 +50,9 @@ nlohmann::json AlarmJson(const MassDeletion& alarm) {
           {"ended", alarm.ended.count()},
           {"objects", alarm.objects},
           {"scopes", alarm.scopes},
-          {"heads", alarm.heads}};
+          {"heads", alarm.heads},
+          {"followed", alarm.followed},
+          {"missing", alarm.missing}};
 }
 
 template <typename T>
@@ -70,6 +80,14 @@ bool ReadAlarm(nlohmann::json& saved, MassDeletion* alarm) {
       !ReadCount(saved["objects"], &alarm->objects) ||
       !ReadCounts(saved["scopes"], &alarm->scopes) || !ReadCounts(saved["heads"], &alarm->heads)) {
     return false;
+  }
+  // Earlier releases saved neither.
+  if (saved["missing"].is_array() && ReadCount(saved["followed"], &alarm->followed)) {
+    for (const nlohmann::json& value : saved["missing"]) {
+      uint64_t hash = 0;
+      if (!ReadCount(value, &hash)) return false;
+      alarm->missing.insert(hash);
+    }
   }
   alarm->timeline = saved["timeline"].get<std::string>();
   alarm->began = catalog::Time(began);
@@ -210,6 +228,13 @@ void DeletionWatch::OnPut(const Event& event) {
     leased_.insert(hash);
   }
 
+  if (event.kv.version == 1) {
+    const uint64_t key_hash = FollowedHash(event.kv.key);
+    for (MassDeletion& alarm : alarms_) {
+      if (alarm.missing.erase(key_hash) > 0) unsaved_ = true;
+    }
+  }
+
   if (!subject.object.has_value() || !(subject.object->IsNamespace() || subject.object->IsCrd())) {
     return;
   }
@@ -225,6 +250,7 @@ void DeletionWatch::OnDelete(const Event& event) {
   if (subject.churn == Churn::kHeartbeat) return;
   if (leased_.erase(std::hash<std::string_view>()(event.kv.key)) > 0) return;
   Deletion deletion{.revision = event.revision, .time = event.time, .scope = kPlainKeys};
+  if (subject.churn == Churn::kNone) deletion.key_hash = FollowedHash(event.kv.key);
   if (!subject.object.has_value()) return Count(std::move(deletion));
 
   const kube::ObjectKey& object = *subject.object;
@@ -286,6 +312,10 @@ void DeletionWatch::AddToAlarm(Deletion* deletion) {
   deletion->in_alarm = true;
   unsaved_ = true;
   ++alarm.objects;
+  if (deletion->key_hash != 0 && alarm.followed < kFollowedMax &&
+      alarm.missing.insert(deletion->key_hash).second) {
+    ++alarm.followed;
+  }
   alarm.ended = std::max(alarm.ended, deletion->time);
   alarm.revisions.last = std::max(alarm.revisions.last, deletion->revision);
 

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <unordered_set>
@@ -38,6 +39,12 @@ struct MassDeletion {
   // The namespaces and CRDs that were deleted themselves, by key: the revision at which they were
   // first seen terminating; 0: never.
   std::map<std::string, int64_t> heads;
+  // Of the first objects that no controller makes: how many, and the hashes of the keys of those
+  // that have not been created again.
+  uint64_t followed = 0;
+  std::set<uint64_t> missing;
+
+  bool IsUndone() const { return followed > 0 && missing.empty(); }
 };
 
 // "214 objects were deleted at 2026-08-10 02:14:05Z, with namespace/shop". Not escaped.
@@ -75,6 +82,7 @@ class DeletionWatch {
     bool of_head = false;  // its scope is being deleted as a whole, since `head_revision`
     int64_t head_revision = 0;
     bool in_alarm = false;
+    uint64_t key_hash = 0;  // 0: its return is not followed
   };
 
   void OnPut(const Event& event) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

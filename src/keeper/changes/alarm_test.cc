@@ -70,6 +70,19 @@ TEST_F(AlarmTest, ANamespaceCountsWithItsPodsAndStragglers) {
               ElementsAre("engram-keeper undelete prod namespace/shop --config '/a b'"));
 }
 
+TEST_F(AlarmTest, IsUndoneOnceEveryObjectIsBack) {
+  const auto create = [&](int number) {
+    history_.Put(fmt::format("/registry/secrets/shop/s{}", number),
+                 samples::Stored("v1", "Secret"));
+  };
+  DeleteMany("/registry/secrets/shop/s", 30);
+  for (int i = 1; i < 30; ++i) create(i);
+  EXPECT_FALSE(Alarms().at(0).IsUndone());
+  Restart();
+  create(0);
+  EXPECT_TRUE(Alarms().at(0).IsUndone());
+}
+
 TEST_F(AlarmTest, WhatWasDeletedBeforeItsNamespaceOrCrdIsUndoneToo) {
   for (const auto& [contents, head] :
        {std::pair("/registry/secrets/shop/s", "/registry/namespaces/shop"),

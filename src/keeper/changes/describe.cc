@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "kube/helm.h"
 #include "text/escape.h"
 #include "text/format.h"
 
@@ -32,6 +33,11 @@ std::string_view PrefixOf(const Entry& burst) {
   return key.substr(0, key.find('/', 1));
 }
 
+kube::Release ReleaseOfEntry(const Entry& entry) {
+  const kube::ObjectKey key = kube::ParseKey(entry.key).value_or(kube::ObjectKey());
+  return kube::ParseReleaseRecord(key).value_or(kube::ReleaseRecord()).release;
+}
+
 }  // namespace
 
 std::string CommandLine(const CommandTarget& target, std::string_view verb,
@@ -57,6 +63,10 @@ std::string WhatOf(const Entry& entry) {
     return fmt::format("{} objects in namespace {}{}", count, first->ns, TypesText(entry));
   }
 
+  if (entry.of_release) {
+    const kube::Release release = ReleaseOfEntry(entry);
+    return fmt::format("Helm release {} -n {}", release.name, release.ns);
+  }
   std::string what = NameOf(entry.key);
   if (entry.member_count > 0) {
     const std::optional<kube::ObjectKey> head = kube::ParseKey(entry.key);
@@ -105,13 +115,23 @@ std::string UndoCommand(const CommandTarget& target, const Entry& entry) {
     if (!first.has_value()) return ExportCommand(target, before, PrefixOf(entry));
     return UndeleteRangeCommand(target, {entry.first_revision, entry.last_revision}, first->ns);
   }
+  if (entry.of_release) {
+    const kube::Release release = ReleaseOfEntry(entry);
+    return CommandLine(target, "undelete",
+                       fmt::format("--release {} -n {} --revert --at {}{}",
+                                   text::ShellQuote(release.name), text::ShellQuote(release.ns),
+                                   before, entry.action == Action::kChanged ? " --prune" : ""));
+  }
   if (entry.action == Action::kDeleted) {
     return UndeleteCommand(target, entry.key, entry.began_earlier ? 0 : before);
   }
   const std::optional<kube::ObjectKey> object = kube::ParseKey(entry.key);
   if (!object.has_value()) return ExportCommand(target, before, entry.key);
+  // Its controller never replaces a pod that the change has kept from getting ready.
+  const bool leaves_pods = object->Is("apps", "statefulsets");
   return CommandLine(target, "undelete",
-                     fmt::format("{} --revert --at {}", kube::ShellName(*object), before));
+                     fmt::format("{} --revert --at {}{}", kube::ShellName(*object), before,
+                                 leaves_pods ? " --prune" : ""));
 }
 
 }  // namespace changes

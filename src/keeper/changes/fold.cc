@@ -1,11 +1,14 @@
 #include "changes/fold.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <chrono>
 
 #include "base/status.h"
 #include "kube/decrypter.h"
 #include "kube/diff.h"
+#include "kube/helm.h"
 #include "kube/object.h"
 #include "kube/secrets.h"
 
@@ -101,6 +104,10 @@ Folder::Version Folder::VersionOf(const Subject& subject, const mvcc::KeyValue& 
     if (decrypted.ok()) plain = *decrypted;
   }
   version.traits = TraitsOf(*subject.object, plain);
+  if (kube::ParseReleaseRecord(*subject.object).has_value()) {
+    const auto record = kube::Decode(plain, {.metadata_only = true});
+    if (record.ok()) version.release_status = kube::ReleaseStatus(*subject.object, record->json);
+  }
 
   const bool listed = options_.all || subject.churn == Churn::kNone || version.traits.standalone;
   if (listed && !options_.deletions_only &&
@@ -177,6 +184,8 @@ void Folder::AddPut(const Event& event, const Subject& subject,
     }
   } else if (routine) {
     ++result_.hidden.controlled;
+  } else if (AddReleaseChange(event, subject, version, previous)) {
+    // It is listed or counted.
   } else if (created) {
     AddCreation(event, subject);
   } else if (previous.has_value() && previous->traits.content == version.traits.content) {
@@ -186,6 +195,33 @@ void Folder::AddPut(const Event& event, const Subject& subject,
   }
   if (!subject.object.has_value()) return NotePlainPut(event, subject);
   Remember(event.kv.key, std::move(version));
+}
+
+// False if the event is nothing that Helm does to its records.
+bool Folder::AddReleaseChange(const Event& event, const Subject& subject, const Version& version,
+                              const std::optional<Version>& previous) {
+  const std::string& status = version.release_status;
+  if (status.empty()) return false;
+  const bool pending = status.starts_with("pending-");
+  const bool is_new = !previous.has_value() || previous->release_status != status;
+  const bool begins = event.kv.version == 1 ? pending : is_new && status == "uninstalling";
+  if (!begins) {
+    const bool routine = previous.has_value() && (is_new || pending);
+    if (routine) ++result_.hidden.status;
+    return routine;
+  }
+  const Action action = !pending                      ? Action::kDeleted
+                        : status == "pending-install" ? Action::kCreated
+                                                      : Action::kChanged;
+  Entry entry = EntryOf(action, {std::string(event.kv.key), event.revision, event.time});
+  entry.of_release = true;
+  if (action == Action::kChanged) {
+    entry.detail =
+        fmt::format("{}, revision {}", status == "pending-rollback" ? "rollback" : "upgrade",
+                    kube::ParseReleaseRecord(*subject.object)->number);
+  }
+  Keep({std::move(entry)});
+  return true;
 }
 
 // A burst of deletions of plain keys is undone from the revision before its first one, so it cannot

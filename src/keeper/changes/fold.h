@@ -3,7 +3,8 @@
 //
 // Routine activity is counted, not listed. A namespace or CRD that is deleted takes its contents
 // into one entry. So does a burst of creations or deletions in one namespace, and a series of
-// changes to one object. An update whose previous version is unknown is listed, never hidden.
+// changes to one object. What Helm does to a release gets an entry, besides those of its objects.
+// An update whose previous version is unknown is listed, never hidden.
 #pragma once
 
 #include <cstdint>
@@ -51,6 +52,7 @@ struct Entry {
   std::string detail;          // kChanged: "image api:1.41 -> api:1.42"; may be empty
   bool began_earlier = false;  // kDeleted: it was already terminating before the first event
   bool terminating = false;    // kDeleted: the head still existed at the last event
+  bool of_release = false;     // `key` is the record with which Helm began to change a release
 
   uint64_t member_count = 0;  // without the head
   std::vector<Member> members;
@@ -113,6 +115,7 @@ class Folder {
     Value value;
     bool deletion_listed = false;
     absl::Status decrypted;
+    std::string release_status;  // of Helm's records
   };
   struct Group {
     Entry entry;
@@ -128,6 +131,8 @@ class Folder {
   void AddPut(const Event& event, const Subject& subject, const std::optional<Version>& previous);
   void AddTombstone(const Event& event, const Subject& subject,
                     const std::optional<Version>& previous);
+  bool AddReleaseChange(const Event& event, const Subject& subject, const Version& version,
+                        const std::optional<Version>& previous);
   void NotePlainPut(const Event& event, const Subject& subject);
   void AddChange(const Event& event, const Value& before, const Value& after);
   void AddCreation(const Event& event, const Subject& subject);

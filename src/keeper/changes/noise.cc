@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/wire.h"
+#include "kube/metadata.h"
 #include "kube/object.h"
 
 namespace changes {
@@ -67,7 +68,7 @@ constexpr std::string_view kProtobufMagic("k8s\0", 4);
 constexpr uint32_t kRawField = 2;
 constexpr uint32_t kMetadataField = 1, kStatusField = 3;
 constexpr uint32_t kResourceVersionField = 6, kGenerationField = 7, kDeletionTimestampField = 9,
-                   kOwnerReferencesField = 13, kManagedFieldsField = 17;
+                   kAnnotationsField = 12, kOwnerReferencesField = 13, kManagedFieldsField = 17;
 constexpr uint32_t kControllerField = 6;
 
 bool Listed(std::span<const std::string_view> list, std::string_view name) {
@@ -90,12 +91,19 @@ bool IsController(std::string_view owner_reference) {
   return false;
 }
 
+// The key is the first field of a map's entry.
+bool IsControllersEntry(std::string_view annotation) {
+  base::wire::Reader reader(annotation);
+  return reader.Next() && kube::IsControllerAnnotation(reader.bytes());
+}
+
 bool AddMetadata(std::string_view metadata, Traits* traits) {
   base::wire::Reader reader(metadata);
   while (reader.Next()) {
     const uint32_t field = reader.field();
     if (field == kResourceVersionField || field == kGenerationField) continue;
     if (field == kManagedFieldsField) continue;
+    if (field == kAnnotationsField && IsControllersEntry(reader.bytes())) continue;
     if (field == kDeletionTimestampField) traits->terminating = true;
     if (field == kOwnerReferencesField && IsController(reader.bytes())) traits->standalone = false;
     MixField(reader, &traits->content);
@@ -137,6 +145,12 @@ std::optional<Traits> JsonTraits(std::string_view plain) {
        {"status", "metadata.managedFields", "metadata.resourceVersion", "metadata.generation"}) {
     kube::EraseAt(json, path);
   }
+  nlohmann::json annotations;
+  for (const auto& annotation : kube::At(json, "metadata.annotations").items()) {
+    if (!kube::IsControllerAnnotation(annotation.key()))
+      annotations[annotation.key()] = annotation.value();
+  }
+  kube::MemberAt(json, {"metadata", "annotations"}) = std::move(annotations);
   traits.content = HashBytes(json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace));
   return traits;
 }

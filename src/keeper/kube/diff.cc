@@ -8,6 +8,7 @@
 #include <string_view>
 #include <utility>
 
+#include "kube/metadata.h"
 #include "kube/object.h"
 #include "kube/yaml_text.h"
 #include "text/escape.h"
@@ -173,6 +174,12 @@ std::string EditScript(const std::vector<std::string>& before,
 
 bool FieldChange::InStatus() const { return path == "status" || path.starts_with("status."); }
 
+bool FieldChange::IsRoutine() const {
+  constexpr std::string_view kAnnotations = "metadata.annotations.";
+  return InStatus() || (path.starts_with(kAnnotations) &&
+                        IsControllerAnnotation(std::string_view(path).substr(kAnnotations.size())));
+}
+
 std::vector<FieldChange> Compare(const nlohmann::json& before, const nlohmann::json& after) {
   std::vector<FieldChange> changes;
   CompareAt("", &before, &after, &changes);
@@ -183,7 +190,7 @@ std::string Summary(const std::vector<FieldChange>& changes) {
   constexpr size_t kNamedMax = 2;
   std::vector<const FieldChange*> telling;
   for (const FieldChange& change : changes) {
-    if (!change.InStatus() && !change.path.ends_with("/last-applied-configuration")) {
+    if (!change.IsRoutine() && !change.path.ends_with("/last-applied-configuration")) {
       telling.push_back(&change);
     }
   }

@@ -17,13 +17,15 @@ struct FieldChange {
   std::optional<std::string> after;
 
   bool InStatus() const;
+  // The status, or an annotation with which Kubernetes keeps track of its work.
+  bool IsRoutine() const;
 };
 
 // The fields that differ, without resourceVersion, generation and managedFields.
 std::vector<FieldChange> Compare(const nlohmann::json& before, const nlohmann::json& after);
 
-// One short, escaped line: "image api:1.41 -> api:1.42, replicas 2 -> 3 (and 4 more)". Changes of
-// the status and of last-applied-configuration are named only if there are no others.
+// One short, escaped line: "image api:1.41 -> api:1.42, replicas 2 -> 3 (and 4 more)". Routine
+// changes and those of last-applied-configuration are named only if there are no others.
 std::string Summary(const std::vector<FieldChange>& changes);
 
 // The hunks ("@@ -1,4 +1,4 @@" and their lines) of a unified diff of the two as YAML, without

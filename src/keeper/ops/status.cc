@@ -37,6 +37,7 @@ std::vector<StatusResult::MassDeletion> RecentMassDeletions(const Context& conte
   }
   std::vector<StatusResult::MassDeletion> out;
   for (changes::MassDeletion& alarm : *alarms) {
+    if (alarm.IsUndone()) continue;
     changes::CommandTarget target{context.cluster.name, context.source_flags};
     if (status.stores.timeline.has_value() && status.stores.timeline->Name() != alarm.timeline) {
       target.flags.insert(target.flags.end(), {"--timeline", alarm.timeline});

@@ -38,7 +38,10 @@ std::string ChangesText(const history::ChangesResult& result) {
   for (const changes::Entry& entry : folded.entries) {
     out += line(TimeText(entry.first_time), changes::ActionName(entry.action),
                 changes::WhatOf(entry) + (entry.detail.empty() ? "" : ": " + entry.detail));
-    if (entry.action != changes::Action::kDeleted) continue;
+    // Deletions, and upgrades that went wrong, are what people look for.
+    const bool upgrade = entry.action == changes::Action::kChanged &&
+                         (entry.of_release || entry.detail.find("image ") != std::string::npos);
+    if (entry.action != changes::Action::kDeleted && !upgrade) continue;
     const std::string command = changes::UndoCommand(result.target, entry);
     out +=
         line("", "", (command.starts_with("engram-keeper export") ? "show: " : "undo: ") + command);
