@@ -8,11 +8,14 @@
 
 #include "base/check.h"
 #include "text/escape.h"
+#include "undelete/catch_up.h"
 #include "undelete/describe.h"
 #include "undelete/exec_plugin.h"
 #include "undelete/kubeconfig.h"
 #include "undelete/plan.h"
-#include "undelete/rules.h"
+#include "undelete/relocate.h"
+#include "undelete/revert.h"
+#include "undelete/surplus.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string_view input(reinterpret_cast<const char*>(data), size);
@@ -33,12 +36,19 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     versions[*key].value = line.substr(line.find(' ') + 1);
     if (selection.roots.empty()) selection.roots.push_back(*key);
   }
-  const undelete::Plan plan = undelete::MakePlan(
-      versions, selection,
-      [](const kube::ObjectKey&, const undelete::Version& version,
-         const kube::DecodeOptions& options) { return kube::Decode(version.value, options); });
+  const undelete::Reader read = [](const kube::ObjectKey&, const undelete::Version& version,
+                                   const kube::DecodeOptions& options) {
+    return kube::Decode(version.value, options);
+  };
+  selection.revert = size % 2 == 0;
+  undelete::Plan plan = undelete::MakePlan(versions, selection, read);
+  undelete::Histories later;
+  for (const auto& [key, version] : versions) later[key] = {{version.value, 1}, {.removed = 2}};
+  undelete::CatchUp(later, read, &plan);
+  undelete::AddSurplus({{}, versions, selection.roots}, selection, read, &plan);
   for (const undelete::Step& step : plan.steps)
-    undelete::RevertedObject(step.key, step.original, step.object);
+    undelete::RevertedObject(step.key, step.object, step.original);
+  undelete::MoveIntoNamespace("copy", &plan).IgnoreError();
   const std::string shown = undelete::Describe(undelete::Preview(plan), {});
   CHECK(text::EscapeLines(shown) == shown);
   return 0;

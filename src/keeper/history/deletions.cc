@@ -22,6 +22,7 @@
 #include "mvcc/key_value.h"
 #include "text/escape.h"
 #include "text/format.h"
+#include "undelete/revert.h"
 #include "undelete/rules.h"
 
 namespace history {
@@ -34,6 +35,21 @@ constexpr int kStepsBackMax = 20;
 // How long before a namespace or CRD the deletion of its contents may be the same mistake.
 constexpr auto kLeadTime = std::chrono::minutes(5);
 constexpr const char* kDefaultSince = "1h ago";
+
+// Events, leases and pods are most of a cluster, and matter only in the namespace concerned.
+std::optional<kube::ObjectKey> RelevantObject(const ObjectReader& reader,
+                                              const ObjectFilter& filter,
+                                              std::string_view etcd_key) {
+  std::optional<kube::ObjectKey> key = reader.ParseKey(etcd_key);
+  if (!key.has_value()) return key;
+  const bool whole_namespace =
+      filter.resource.has_value() && filter.resource->plural == "namespaces";
+  const std::string& ns = whole_namespace ? filter.name : filter.ns;
+  const bool asked_for = filter.resource.has_value() && filter.Matches(*key);
+  const bool heartbeat = key->Is("", "events") || key->Is("coordination.k8s.io", "leases");
+  const bool elsewhere = (heartbeat || (key->Is("", "pods") && !ns.empty())) && key->ns != ns;
+  return elsewhere && !asked_for ? std::nullopt : key;
+}
 
 class DeletionFinder {
  public:
@@ -55,9 +71,8 @@ class DeletionFinder {
       at = point.revision;
     }
     ASSIGN_OR_RETURN(filter_, reader_.Resolve(request_.query, timeline_));
-    const bool by_name = !filter_.name.empty();
-    found_.selection = {
-        .selector = filter_.selector, .by_name = by_name, .revert = request_.revert};
+    RETURN_IF_ERROR(SetSelection());
+    const bool by_name = found_.selection.by_name;
 
     if (!request_.since.empty() || (!by_name && at == 0)) {
       RETURN_IF_ERROR(FindInRange());
@@ -67,6 +82,7 @@ class DeletionFinder {
       RETURN_IF_ERROR(LoadState(at));
       SelectRoots([](const undelete::Version&) { return true; });
     }
+    if (!request_.release.empty()) RETURN_IF_ERROR(CheckReleaseIsKnown());
     return std::move(found_);
   }
 
@@ -81,39 +97,53 @@ class DeletionFinder {
                       .flag = flag});
   }
 
-  // Events, leases and pods are most of a cluster, and matter only in the namespace concerned.
-  std::optional<kube::ObjectKey> RelevantObject(std::string_view etcd_key) const {
-    std::optional<kube::ObjectKey> key = reader_.ParseKey(etcd_key);
-    if (!key.has_value()) return key;
-    const bool whole_namespace =
-        filter_.resource.has_value() && filter_.resource->plural == "namespaces";
-    const std::string& ns = whole_namespace ? filter_.name : filter_.ns;
-    const bool asked_for = filter_.resource.has_value() && filter_.Matches(*key);
-    const bool heartbeat = key->Is("", "events") || key->Is("coordination.k8s.io", "leases");
-    const bool elsewhere = (heartbeat || (key->Is("", "pods") && !ns.empty())) && key->ns != ns;
-    return elsewhere && !asked_for ? std::nullopt : key;
+  absl::Status SetSelection() {
+    undelete::Selection& selection = found_.selection;
+    selection = {.selector = filter_.selector,
+                 .by_name = !filter_.name.empty(),
+                 .revert = request_.revert,
+                 .prune = request_.prune};
+    if (!request_.release.empty()) {
+      if (filter_.ns.empty())
+        filter_.ns = request_.query.ns.empty() ? "default" : request_.query.ns;
+      selection.release = {filter_.ns, request_.release};
+    }
+    for (const std::string& typed : request_.excluded) {
+      const absl::StatusOr<ObjectFilter> one = reader_.Resolve({.name = typed}, timeline_);
+      RETURN_IF_ERROR(base::Annotate(one.status(), "--exclude"));
+      if (!one->resource.has_value()) return Failure(kUsage, "--exclude: give TYPE or TYPE/NAME");
+      selection.excluded.push_back({one->resource->group, one->resource->plural, "", one->name});
+    }
+    return absl::OkStatus();
   }
 
   absl::Status LoadState(int64_t revision) {
     ASSIGN_OR_RETURN(const catalog::RestorePoint point,
                      FindPoint(context_, backups_, revision, timeline_));
-    ASSIGN_OR_RETURN(const OpenedPoint opened, OpenPoint(context_, backups_, point));
-    ASSIGN_OR_RETURN(auto state, opened.db.State([&](std::string_view key) {
-      return RelevantObject(key).has_value();
-    }));
-    found_.versions.clear();
-    for (auto& [key, entry] : state) {
-      found_.versions[reader_.ParseKey(key).value_or(kube::ObjectKey())] = {
-          .value = std::move(entry.value), .revision = entry.mod_revision};
-    }
+    ASSIGN_OR_RETURN(found_.versions, LoadVersions(context_, backups_, point, reader_, filter_));
+    found_.loaded_revision = found_.selection.revision = revision;
     result_->first_revision = result_->last_revision = revision;
     return absl::OkStatus();
+  }
+
+  // Or --prune would take all of it for added.
+  absl::Status CheckReleaseIsKnown() const {
+    const kube::Release& release = found_.selection.release;
+    for (const auto& [key, version] : found_.versions) {
+      const auto record = kube::ParseReleaseRecord(key);
+      if (record.has_value() && record->release == release) return absl::OkStatus();
+    }
+    return Failure(kUsage,
+                   text::Escape(fmt::format(
+                       "namespace {} had no Helm release {} at revision {}: check the name, "
+                       "--namespace and --at",
+                       release.ns, release.name, found_.loaded_revision)));
   }
 
   void SelectRoots(absl::FunctionRef<bool(const undelete::Version&)> wanted) {
     found_.selection.roots.clear();
     for (const auto& [key, version] : found_.versions) {
-      if (filter_.Matches(key) && wanted(version)) found_.selection.roots.push_back(key);
+      if (found_.InScope(key) && wanted(version)) found_.selection.roots.push_back(key);
     }
   }
 
@@ -321,22 +351,14 @@ class DeletionFinder {
     return revision;
   }
 
-  // What the user can set of a version; null if it cannot be read.
-  nlohmann::json SettingsOf(const kube::ObjectKey& key, const restore::Change& change) const {
+  // Null if it cannot be read.
+  nlohmann::json ObjectOf(const kube::ObjectKey& key, const restore::Change& change) const {
     if (change.deleted || !change.value.has_value()) return nullptr;
     auto object = read_(key, {*change.value, change.revision}, {});
-    if (!object.ok()) return nullptr;
-    for (const char* path : {"status", "metadata.finalizers", "metadata.generation",
-                             "metadata.managedFields", "metadata.resourceVersion"}) {
-      kube::EraseAt(object->json, path);
-    }
-    nlohmann::json& annotations = object->json["metadata"]["annotations"];
-    if (!annotations.is_object()) annotations = nlohmann::json::object();
-    annotations.erase("deployment.kubernetes.io/revision");
-    return std::move(object->json);
+    return object.ok() ? std::move(object->json) : nlohmann::json();
   }
 
-  // The state before the newest change that was not just one of the status.
+  // The state before the newest change that a revert would not keep anyway.
   absl::Status FindRevertTarget(const kube::ObjectKey& key,
                                 const std::vector<restore::Change>& changes) {
     const std::string name = text::Escape(kube::DisplayName(key));
@@ -345,14 +367,15 @@ class DeletionFinder {
     RETURN_IF_ERROR(base::Annotate(current.status(), name));
     found_.newest_metadata = kube::At(current->json, "metadata");
 
-    // The newest states, and the revisions with which they began.
+    // The newest states: the first version of each, and its revision.
     std::vector<std::pair<nlohmann::json, int64_t>> states;
     for (size_t i = changes.size(); i-- > 0 && states.size() < 3;) {
-      nlohmann::json settings = SettingsOf(key, changes[i]);
-      if (settings.is_null()) break;
-      if (states.empty() || states.back().first != settings)
-        states.emplace_back(std::move(settings), 0);
-      states.back().second = changes[i].revision;
+      nlohmann::json object = ObjectOf(key, changes[i]);
+      if (object.is_null()) break;
+      if (states.empty() || !undelete::HaveSameSettings(key, object, states.back().first)) {
+        states.emplace_back();
+      }
+      states.back() = {std::move(object), changes[i].revision};
     }
     if (const restore::Change* deletion = NewestDeletion(key, changes);
         states.size() < 2 && deletion != nullptr) {
@@ -367,7 +390,7 @@ class DeletionFinder {
                                  name));
     }
     // Or running the command twice would bring the mistake back.
-    if (states.size() == 3 && states[0].first == states[2].first) {
+    if (states.size() == 3 && undelete::HaveSameSettings(key, states[2].first, current->json)) {
       context_.messages.Note(
           fmt::format("the last change of {} undid the one before it, so it is kept; "
                       "--at {} reverts it all the same",
@@ -455,7 +478,7 @@ class DeletionFinder {
             if (view.revision < piece.first || view.revision > piece.last) return absl::OkStatus();
             for (const events::EventView& event : view.events) {
               ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(event.key_value));
-              const std::optional<kube::ObjectKey> key = RelevantObject(kv.key);
+              const std::optional<kube::ObjectKey> key = RelevantObject(reader_, filter_, kv.key);
               if (key.has_value() && event.tombstone) {
                 tracker.Remove(*key, view.revision);
                 if (undelete::HoldsData(*key) && filter_.Matches(*key))
@@ -467,6 +490,7 @@ class DeletionFinder {
           }).status());
     }
     found_.versions = std::move(tracker).Finish();
+    found_.selection.revision = 0;
     SelectRoots([&](const undelete::Version& version) {
       return std::max(version.deletion_began, version.removed) >= range.first;
     });
@@ -523,13 +547,34 @@ class DeletionFinder {
   ObjectReader& reader_;
   const undelete::Reader read_;
   UndeleteResult* const result_;
-  catalog::Timeline timeline_;
-  ObjectFilter filter_;
   std::map<kube::ObjectKey, std::vector<int64_t>> removals_;  // of objects with data, in a range
   Deletions found_;
+  catalog::Timeline& timeline_ = found_.timeline;
+  ObjectFilter& filter_ = found_.filter;
 };
 
 }  // namespace
+
+bool Deletions::InScope(const kube::ObjectKey& key) const {
+  if (selection.release.name.empty()) return filter.Matches(key);
+  return filter.Matches({key.group, key.resource, filter.ns, key.name});
+}
+
+absl::StatusOr<undelete::Versions> LoadVersions(const Context& context, const Backups& backups,
+                                                const catalog::RestorePoint& point,
+                                                const ObjectReader& reader,
+                                                const ObjectFilter& filter) {
+  ASSIGN_OR_RETURN(const OpenedPoint opened, OpenPoint(context, backups, point));
+  ASSIGN_OR_RETURN(auto state, opened.db.State([&](std::string_view key) {
+    return RelevantObject(reader, filter, key).has_value();
+  }));
+  undelete::Versions versions;
+  for (auto& [key, entry] : state) {
+    versions[reader.ParseKey(key).value_or(kube::ObjectKey())] = {.value = std::move(entry.value),
+                                                                  .revision = entry.mod_revision};
+  }
+  return versions;
+}
 
 undelete::Reader VersionReader(ObjectReader& reader) {
   return [&reader](const kube::ObjectKey& key, const undelete::Version& version,

@@ -197,8 +197,11 @@ void DescribeVersions(const Context& context, ObjectReader& reader, const Histor
       entry.summary = "(cannot be read)";
     } else if (created || !before.is_null()) {
       reader.Conceal(before, *current);
-      if (!created && !change.deleted)
-        entry.summary = kube::Summary(kube::Compare(before, *current));
+      if (!created && !change.deleted) {
+        const std::vector<kube::FieldChange> fields = kube::Compare(before, *current);
+        entry.summary = kube::Summary(fields);
+        entry.routine = std::ranges::all_of(fields, &kube::FieldChange::IsRoutine);
+      }
       if (!created && kube::At(before, "metadata.deletionTimestamp").is_null() &&
           !kube::At(*current, "metadata.deletionTimestamp").is_null()) {
         entry.summary = "deletion began";
@@ -232,6 +235,25 @@ void NoteEndOfBackups(const Context& context, const catalog::Inventory& inventor
   context.messages.Note(EndOfChangesText(windows.back().last_revision, windows.back().to));
 }
 
+// Where to find what is missing at `point`; empty if the backups know of no deletion before.
+std::string DeletionHint(const Context& context, const Backups& backups, const FoundPoint& point,
+                         const std::string& etcd_key,
+                         const std::optional<kube::ObjectKey>& object) {
+  // The hint is not worth reading old snapshots, or failing for.
+  auto histories = LoadHistories(context, backups,
+                                 {.timeline = point.timeline,
+                                  .keys = {etcd_key},
+                                  .last_revision = point.revision(),
+                                  .snapshots_from = point.revision()});
+  if (!histories.ok() || (*histories)[etcd_key].empty()) return "";
+  const restore::Change& last = (*histories)[etcd_key].back();
+  if (!last.deleted) return "";
+  return fmt::format(
+      ": it was deleted at {}; --at {} shows it{}", text::TimeText(last.seen.to), last.revision - 1,
+      object.has_value() ? fmt::format(", and `undelete {}` restores it", kube::ShellName(*object))
+                         : "");
+}
+
 void AddObjectName(const kube::ObjectKey& key, nlohmann::json& json) {
   json["object"] = kube::TypeAndName(key);
   json["namespace"] = key.ns;
@@ -260,14 +282,16 @@ absl::StatusOr<GetResult> Get(const Context& context, const Backups& backups,
       ObjectNamed(reader, {request.name, request.ns}, point.timeline, {&point.opened}));
   if (key.has_value()) {
     result.key = reader.EtcdKey(*key);
+    result.object_key = key;
     ASSIGN_OR_RETURN(const KeyEntries stored, entries_of(result.key));
     ASSIGN_OR_RETURN(result.object, ShownIn(reader, stored, *key));
   }
   if (result.object.is_null()) {
     return Failure(
-        kUsage, fmt::format("{} was not there at revision {}",
-                            text::Escape(key.has_value() ? kube::DisplayName(*key) : request.name),
-                            result.revision));
+        kUsage,
+        fmt::format("{} was not there at revision {}{}",
+                    text::Escape(key.has_value() ? kube::DisplayName(*key) : request.name),
+                    result.revision, DeletionHint(context, backups, point, result.key, key)));
   }
   nlohmann::json none;
   reader.Conceal(result.object, none);
@@ -301,7 +325,7 @@ absl::Status ExportKeys(const Context& context, const Backups& backups, const Po
 
 absl::Status ExportObjects(const Context& context, const Backups& backups,
                            const ExportRequest& request,
-                           absl::FunctionRef<void(nlohmann::json)> each) {
+                           absl::FunctionRef<void(const kube::ObjectKey&, nlohmann::json)> each) {
   ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
   ASSIGN_OR_RETURN(const FoundPoint point, FindAndOpen(context, backups, request.point));
   ASSIGN_OR_RETURN(const ObjectFilter filter,
@@ -311,14 +335,14 @@ absl::Status ExportObjects(const Context& context, const Backups& backups,
   ReadFailures failures(context);
   bool any = false;
   for (const auto& [etcd_key, entry] : state) {
-    auto object = reader.Show(reader.ParseKey(etcd_key).value_or(kube::ObjectKey()), entry.value,
-                              entry.mod_revision);
+    const kube::ObjectKey key = reader.ParseKey(etcd_key).value_or(kube::ObjectKey());
+    auto object = reader.Show(key, entry.value, entry.mod_revision);
     if (!object.ok()) {
       failures.Add(object.status());
     } else if (filter.selector.Matches(*object)) {
       nlohmann::json none;
       reader.Conceal(*object, none);
-      each(*std::move(object));
+      each(key, *std::move(object));
       any = true;
     }
   }
@@ -431,7 +455,7 @@ const char* ChangeName(const restore::Change& change) {
 
 nlohmann::json ToJson(const HistoryResult& result) {
   nlohmann::json json = nlohmann::json::array();
-  for (const auto& [change, summary, diff, in_snapshot_only] : result.entries) {
+  for (const auto& [change, summary, diff, routine, in_snapshot_only] : result.entries) {
     json.push_back({{"revision", change.revision},
                     {"not_before", base::Rfc3339(change.seen.from)},
                     {"not_after", base::Rfc3339(change.seen.to)},
@@ -440,6 +464,7 @@ nlohmann::json ToJson(const HistoryResult& result) {
                     {"lease", change.lease}});
     if (result.object.has_value()) json.back()["summary"] = summary;
     if (!diff.empty()) json.back()["diff"] = diff;
+    if (routine) json.back()["routine"] = true;
   }
   return json;
 }

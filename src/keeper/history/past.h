@@ -30,6 +30,7 @@ struct GetResult {
   std::string key;
   restore::Entry entry;   // of an etcd key
   nlohmann::json object;  // null for an etcd key
+  std::optional<kube::ObjectKey> object_key;
 };
 // Fails with kUsage if it did not exist.
 absl::StatusOr<GetResult> Get(const Context& context, const Backups& backups,
@@ -50,7 +51,7 @@ struct ExportRequest {
 // the call then fails.
 absl::Status ExportObjects(const Context& context, const Backups& backups,
                            const ExportRequest& request,
-                           absl::FunctionRef<void(nlohmann::json)> each);
+                           absl::FunctionRef<void(const kube::ObjectKey&, nlohmann::json)> each);
 
 struct DiffRequest {
   PointRequest from;
@@ -94,6 +95,7 @@ struct HistoryEntry {
   // For objects. Both are empty where the version before is not in the backups.
   std::string summary;
   std::string diff;
+  bool routine = false;           // it changes only the status and the like
   bool in_snapshot_only = false;  // so it may be much older than `change.seen.to`
 };
 struct HistoryResult {

@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "history/deletions.h"
+#include "history/undelete_plan.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "undelete/execute.h"
@@ -20,15 +21,29 @@ namespace {
 
 constexpr base::Duration kArchiveWaitMax = std::chrono::seconds(10);
 
+bool IsNamespaceName(const std::string& name) {
+  return name.size() <= 63 && !name.starts_with('-') && !name.ends_with('-') &&
+         name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-") == std::string::npos;
+}
+
 absl::Status CheckUndeleteRequest(const UndeleteRequest& request) {
   const ObjectQuery& query = request.query;
   const bool named = query.name.find('/') != std::string::npos;
-  const bool described = !query.name.empty() || !query.selector.empty() || !query.ns.empty();
+  const bool described = !query.name.empty() || !query.selector.empty() || !query.ns.empty() ||
+                         !request.release.empty();
   const char* fault = nullptr;
   if (request.apply && request.kubeconfig.empty()) fault = "--yes needs --kubeconfig FILE";
   if (!request.at.empty() && !request.since.empty()) fault = "give --at or --since, not both";
   if (request.since.empty() && !request.until.empty()) fault = "--until needs --since";
   if (request.revert && !named && request.at.empty()) fault = "--revert needs TYPE/NAME or --at";
+  if (request.prune && !request.revert) fault = "--prune needs --revert";
+  if (request.replace && !request.revert) fault = "--replace needs --revert";
+  if (!request.into_namespace.empty()) {
+    if (request.prune) fault = "give --prune or --into-namespace, not both";
+    if (!IsNamespaceName(request.into_namespace)) {
+      fault = "--into-namespace: use up to 63 lower-case letters, digits and inner dashes";
+    }
+  }
   if (request.wait.count() < 0 || request.retry_for.count() < 0)
     fault = "a duration cannot be negative";
   if (!described && request.since.empty()) {
@@ -54,6 +69,14 @@ absl::StatusOr<undelete::Kubeconfig> LoadKubeconfig(const UndeleteRequest& reque
   return config;
 }
 
+// Whether the user may not even read what is to be restored.
+bool IsLockedOut(const undelete::Plan& plan, undelete::Api& api) {
+  const auto last = std::ranges::find(plan.steps.rbegin(), plan.steps.rend(),
+                                      undelete::Step::Role::kSelected, &undelete::Step::role);
+  return last != plan.steps.rend() &&
+         absl::IsFailedPrecondition(undelete::LiveObject(api, *last).status());
+}
+
 absl::Status CheckSameCluster(const Context& context, const UndeleteRequest& request,
                               const undelete::Plan& plan, undelete::Api& api,
                               const std::string& server) {
@@ -61,6 +84,13 @@ absl::Status CheckSameCluster(const Context& context, const UndeleteRequest& req
   if (!uid.ok() && !absl::IsFailedPrecondition(uid.status())) return uid.status();
   if (uid.ok() && !uid->empty() && *uid == plan.cluster_uid) return absl::OkStatus();
 
+  if (!uid.ok() && !request.allow_other_cluster && IsLockedOut(plan, api)) {
+    return Failure(kUnsafe,
+                   text::Escape(fmt::format(
+                       "the kubeconfig's user has no access to {}: {}. If its role or binding was "
+                       "deleted, use a user of system:masters, such as kubeadm's super-admin.conf",
+                       server, base::Message(uid.status()))));
+  }
   const std::string why =
       !uid.ok()
           ? fmt::format("its namespace kube-system cannot be read: {}", base::Message(uid.status()))
@@ -128,8 +158,8 @@ absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, const Backup
   ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
   ASSIGN_OR_RETURN(const Deletions deletions,
                    FindDeletions(context, backups, request, reader, &result));
-  const undelete::Plan plan =
-      undelete::MakePlan(deletions.versions, deletions.selection, VersionReader(reader));
+  ASSIGN_OR_RETURN(const undelete::Plan plan,
+                   PlanUndelete(context, backups, request, deletions, reader));
   if (!kubeconfig.has_value()) {
     result.report = undelete::Preview(plan);
     result.outcome = OutcomeOf(result.report, /*applied=*/false);
@@ -142,11 +172,18 @@ absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, const Backup
                    undelete::ConnectApi(*std::move(kubeconfig),
                                         {.retry_for = request.retry_for, .on_retry = note}));
   RETURN_IF_ERROR(CheckSameCluster(context, request, plan, *api, result.server));
-  RETURN_IF_ERROR(CheckBackupsHaveMistake(deletions, plan, *api, result.first_revision));
+  if (request.into_namespace.empty()) {
+    RETURN_IF_ERROR(CheckBackupsHaveMistake(deletions, plan, *api, result.first_revision));
+  }
 
   result.applied = request.apply;
-  result.report = undelete::Execute(
-      plan, *api, {.dry_run = !request.apply, .wait = request.wait, .on_note = note});
+  result.report = undelete::Execute(plan, *api,
+                                    {.dry_run = !request.apply,
+                                     .replace = request.replace,
+                                     .unstick = request.unstick,
+                                     .wait = request.wait,
+                                     .retry_for = request.retry_for,
+                                     .on_note = note});
   result.outcome = OutcomeOf(result.report, result.applied);
   return result;
 }

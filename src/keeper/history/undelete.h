@@ -6,6 +6,7 @@
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "history/objects.h"
@@ -22,7 +23,13 @@ struct UndeleteRequest {
   std::string since;
   std::string until;
   std::string timeline;
+  std::string release;                // only the objects of this Helm release
+  std::vector<std::string> excluded;  // each TYPE or TYPE/NAME
+  std::string into_namespace;
   bool revert = false;
+  bool prune = false;
+  bool replace = false;
+  bool unstick = false;
   ObjectOptions options;
 
   std::string kubeconfig;  // empty: the plan is made from the backups alone

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 #include <thread>
 #include <utility>
 #include <vector>
@@ -12,6 +13,7 @@
 #include "absl/strings/str_replace.h"
 #include "base/status.h"
 #include "kube/secrets.h"
+#include "undelete/rules.h"
 
 namespace undelete {
 namespace {
@@ -19,14 +21,25 @@ namespace {
 constexpr auto kPollPause = std::chrono::milliseconds(100);
 constexpr auto kEstablishTimeout = std::chrono::seconds(60);
 
-std::string PathSegment(std::string_view text) {
-  std::string segment = "/";
+std::string PercentEncoded(std::string_view text) {
+  std::string encoded;
   for (const char c : text) {
     const auto byte = static_cast<unsigned char>(c);
     const bool plain = absl::ascii_isalnum(byte) || c == '-' || c == '.' || c == '_';
-    segment += plain ? std::string(1, c) : fmt::format("%{:02X}", byte);
+    encoded += plain ? std::string(1, c) : fmt::format("%{:02X}", byte);
   }
-  return segment;
+  return encoded;
+}
+
+std::string PathSegment(std::string_view text) { return "/" + PercentEncoded(text); }
+
+// As Go writes it. Controllers compare the data of ControllerRevisions byte by byte.
+std::string GoJson(const Json& object) {
+  return absl::StrReplaceAll(object.dump(), {{"<", "\\u003c"},
+                                             {">", "\\u003e"},
+                                             {"&", "\\u0026"},
+                                             {"\xe2\x80\xa8", "\\u2028"},
+                                             {"\xe2\x80\xa9", "\\u2029"}});
 }
 
 std::string VersionPath(const std::string& version) {
@@ -74,13 +87,35 @@ absl::StatusOr<bool> Cluster::Serves(const Target& target) {
   });
 }
 
+void Cluster::NoteCrd(const Json& crd) {
+  CustomVersions versions{.convertible = kube::At(crd, "spec.conversion.strategy") != "Webhook"};
+  for (const Json& version : kube::ListAt(crd, "spec.versions")) {
+    if (kube::At(version, "served") != true) continue;
+    versions.served.push_back(kube::TextAt(crd, "spec.group") + "/" +
+                              kube::TextAt(version, "name"));
+  }
+  const base::MutexLock lock(mutex_);
+  custom_[kube::TextAt(crd, "metadata.name")] = std::move(versions);
+}
+
+Cluster::CustomVersions Cluster::VersionsOfCustom(const kube::ObjectKey& key) {
+  const base::MutexLock lock(mutex_);
+  const auto found = custom_.find(key.resource + "." + key.group);
+  return found == custom_.end() ? CustomVersions() : found->second;
+}
+
 absl::StatusOr<Target> Cluster::Served(const Target& target) {
   const std::string& stored = target.api_version;
+  if (CrdOf(target.key).has_value()) {
+    const std::vector<std::string> served = VersionsOfCustom(target.key).served;
+    if (served.empty() || std::ranges::count(served, stored) > 0) return target;
+    return Target{target.key, served.back()};
+  }
   const bool stable =
       stored.find("alpha") == std::string::npos && stored.find("beta") == std::string::npos;
-  if (stable || target.key.group.empty() || CrdOf(target.key).has_value()) return target;
+  if (stable || target.key.group.empty()) return target;
 
-  const std::lock_guard lock(mutex_);
+  const base::MutexLock lock(mutex_);
   std::string& served = served_[stored + " " + target.key.resource];
   if (!served.empty()) return Target{target.key, served};
   ASSIGN_OR_RETURN(const Response group,
@@ -107,85 +142,126 @@ absl::StatusOr<Json> Cluster::Get(const Target& target) {
   return std::move(response.body);
 }
 
-std::chrono::steady_clock::time_point Cluster::BeginWaiting(const Target& target,
-                                                            const Json& live) {
-  constexpr size_t kNamedMax = 3;
-  const std::lock_guard lock(mutex_);
-  if (awaited_.insert(target.key).second && awaited_.size() <= kNamedMax && options_.on_note) {
-    options_.on_note(fmt::format("{} is still terminating (since {}); {}",
-                                 kube::DisplayName(target.key),
-                                 kube::TextAt(live, "metadata.deletionTimestamp"),
-                                 options_.dry_run ? "--yes waits until it is gone" : "waiting"));
-  }
-  if (!wait_until_.has_value()) wait_until_ = std::chrono::steady_clock::now() + options_.wait;
-  return *wait_until_;
+absl::StatusOr<std::vector<Json>> Cluster::List(const Target& collection) {
+  std::vector<Json> objects;
+  std::string next;
+  do {
+    ASSIGN_OR_RETURN(Response page,
+                     api_.Call({.path = CollectionPath(collection) +
+                                        "?limit=200&continue=" + PercentEncoded(next),
+                                .may_be_unavailable = true}));
+    if (page.status == 404) break;
+    if (!page.ok()) return Refusal(page);
+    for (const Json& object : kube::ListAt(page.body, "items")) objects.push_back(object);
+    next = kube::TextAt(page.body, "metadata.continue");
+  } while (!next.empty());
+  return objects;
 }
 
-absl::StatusOr<Json> Cluster::GetSettled(const Target& target) {
+absl::StatusOr<std::vector<Target>> Cluster::CollectionsIn(const std::string& ns) {
+  ASSIGN_OR_RETURN(const Response groups, api_.Call({.path = "/apis"}));
+  if (!groups.ok()) return Refusal(groups);
+  std::vector<std::pair<std::string, std::string>> versions = {{"", "v1"}};
+  for (const Json& group : kube::ListAt(groups.body, "groups")) {
+    for (const Json& version : kube::ListAt(group, "versions")) {
+      versions.emplace_back(kube::TextAt(group, "name"), kube::TextAt(version, "groupVersion"));
+    }
+  }
+  std::set<kube::ObjectKey> seen;
+  std::vector<Target> collections;
+  for (const auto& [group, version] : versions) {
+    ASSIGN_OR_RETURN(const Response response,
+                     api_.Call({.path = VersionPath(version), .may_be_unavailable = true}));
+    for (const Json& resource : kube::ListAt(response.body, "resources")) {
+      const kube::ObjectKey key{group, kube::TextAt(resource, "name"), ns, ""};
+      const Json& verbs = kube::ListAt(resource, "verbs");
+      if (kube::At(resource, "namespaced") == true && key.resource != "events" &&
+          std::count(verbs.begin(), verbs.end(), Json("list")) > 0 &&
+          std::count(verbs.begin(), verbs.end(), Json("delete")) > 0 && seen.insert(key).second) {
+        collections.push_back({key, version});
+      }
+    }
+  }
+  return collections;
+}
+
+absl::StatusOr<bool> Cluster::HasAdmission() {
+  ASSIGN_OR_RETURN(const Response response, api_.Call({.path = VersionPath(kAdmissionVersion)}));
+  return response.ok() && kube::At(response.body, "kind") == "APIResourceList";
+}
+
+absl::StatusOr<Json> Cluster::Await(const Target& target, Deadline deadline,
+                                    absl::FunctionRef<bool(const Json&)> done) {
   while (true) {
     ASSIGN_OR_RETURN(Json live, Get(target));
-    if (!IsTerminating(live)) return live;
-    const auto deadline = BeginWaiting(target, live);
-    if (options_.dry_run) return Json();
-    if (std::chrono::steady_clock::now() >= deadline) {
-      return absl::DeadlineExceededError(
-          "still terminating: `kubectl describe` shows the finalizers that hold it; run again when "
-          "it is gone, or raise --wait");
-    }
-    std::this_thread::sleep_for(2 * kPollPause);
+    if (done(live) || std::chrono::steady_clock::now() >= deadline) return live;
+    std::this_thread::sleep_for(kPollPause);
   }
 }
 
 absl::Status Cluster::AwaitEstablished(const Target& crd) {
-  const auto deadline = std::chrono::steady_clock::now() + kEstablishTimeout;
-  while (std::chrono::steady_clock::now() < deadline) {
-    ASSIGN_OR_RETURN(const Json live, Get(crd));
-    for (const Json& condition : kube::ListAt(live, "status.conditions")) {
-      const std::string type = kube::TextAt(condition, "type");
-      const std::string status = kube::TextAt(condition, "status");
-      if (type == "Established" && status == "True") return absl::OkStatus();
-      if (type == "NamesAccepted" && status == "False") {
-        return absl::FailedPreconditionError(kube::TextAt(condition, "message"));
-      }
-    }
-    std::this_thread::sleep_for(kPollPause);
-  }
-  return absl::DeadlineExceededError("not established within a minute");
+  std::string conflict;
+  ASSIGN_OR_RETURN(const Json live, Await(crd, After(kEstablishTimeout), [&](const Json& now) {
+                     for (const Json& condition : kube::ListAt(now, "status.conditions")) {
+                       if (kube::At(condition, "type") == "NamesAccepted" &&
+                           kube::At(condition, "status") == "False") {
+                         conflict = kube::TextAt(condition, "message");
+                       }
+                     }
+                     return HasCondition(now, "Established") || !conflict.empty();
+                   }));
+  if (HasCondition(live, "Established")) return absl::OkStatus();
+  return conflict.empty() ? absl::DeadlineExceededError("not established within a minute")
+                          : absl::FailedPreconditionError(conflict);
 }
 
 absl::StatusOr<Response> Cluster::Write(const char* method, const Target& target, Json object,
-                                        bool protobuf) {
+                                        const WriteOptions& options) {
   ASSIGN_OR_RETURN(const Target served, Served(target));
   const bool creates = std::string_view(method) == "POST";
   Request request{.method = method,
-                  .path = creates ? CollectionPath(served) + "?fieldManager=" + kCreatingManager
-                                  : ObjectPath(served)};
+                  .path = (creates ? CollectionPath(served) : ObjectPath(served)) +
+                          "?fieldManager=" + PercentEncoded(options.manager) +
+                          (options.dry_run ? "&dryRun=All" : "")};
   if (served.api_version != target.api_version) {
+    if (!VersionsOfCustom(target.key).convertible) {
+      return absl::FailedPreconditionError(
+          fmt::format("it is stored as {}, which only its CRD's webhook can convert: set `served: "
+                      "true` for that version",
+                      target.api_version));
+    }
     // Field numbers mean nothing in another version. Names mostly do, and the server is told to
     // refuse those that it does not know rather than drop them.
-    if (protobuf) {
+    if (options.protobuf) {
       return absl::FailedPreconditionError(
           fmt::format("the API server does not serve {}", target.api_version));
     }
     object["apiVersion"] = served.api_version;
-    request.path += creates ? "&fieldValidation=Strict" : "?fieldValidation=Strict";
+    request.path += "&fieldValidation=Strict";
   }
-  if (protobuf) {
+  if (options.protobuf) {
     request.content_type = "application/vnd.kubernetes.protobuf";
     ASSIGN_OR_RETURN(request.body, kube::EncodeProtobuf(object));
   } else {
     request.content_type = "application/json";
-    request.body = object.dump();
+    request.body = GoJson(object);
   }
-  return api_.Call(request);
+  ASSIGN_OR_RETURN(Response response, api_.Call(request));
+  if (creates && response.status == 404 && !response.body.contains("details")) {
+    response.body["message"] = fmt::format("the API server does not serve {} in {}",
+                                           target.key.resource, served.api_version);
+  }
+  return response;
 }
 
-absl::StatusOr<Response> Cluster::Create(const Target& target, const Json& object, bool protobuf) {
-  return Write("POST", target, object, protobuf);
+absl::StatusOr<Response> Cluster::Create(const Target& target, const Json& object,
+                                         const WriteOptions& options) {
+  return Write("POST", target, object, options);
 }
 
-absl::StatusOr<Response> Cluster::Replace(const Target& target, const Json& object, bool protobuf) {
-  return Write("PUT", target, object, protobuf);
+absl::StatusOr<Response> Cluster::Update(const Target& target, const Json& object,
+                                         const WriteOptions& options) {
+  return Write("PUT", target, object, options);
 }
 
 absl::StatusOr<Response> Cluster::Patch(const Target& target, const Json& live, Json patch,
@@ -193,9 +269,34 @@ absl::StatusOr<Response> Cluster::Patch(const Target& target, const Json& live, 
   ASSIGN_OR_RETURN(const Target served, Served(target));
   patch["metadata"]["resourceVersion"] = kube::TextAt(live, "metadata.resourceVersion");
   return api_.Call({.method = "PATCH",
-                    .path = ObjectPath(served) + subresource,
+                    .path = ObjectPath(served) + subresource + "?fieldManager=" + kOurManager,
                     .content_type = "application/merge-patch+json",
                     .body = patch.dump()});
+}
+
+absl::StatusOr<Response> Cluster::DeleteObject(const Target& target, const std::string& uid,
+                                               const DeleteOptions& options) {
+  ASSIGN_OR_RETURN(const Target served, Served(target));
+  Json body = {{"apiVersion", "v1"},
+               {"kind", "DeleteOptions"},
+               {"preconditions", {{"uid", uid}}},
+               {"propagationPolicy", options.orphan ? "Orphan" : "Background"}};
+  if (options.at_once) body["gracePeriodSeconds"] = 0;
+  if (options.dry_run) body["dryRun"] = Json::array({"All"});
+  return api_.Call({.method = "DELETE",
+                    .path = ObjectPath(served),
+                    .content_type = "application/json",
+                    .body = body.dump()});
+}
+
+absl::StatusOr<Response> Cluster::Finalize(Json name_space) {
+  const Target target{{.resource = "namespaces", .name = kube::TextAt(name_space, "metadata.name")},
+                      "v1"};
+  name_space["spec"] = {{"finalizers", Json::array()}};
+  return api_.Call({.method = "PUT",
+                    .path = ObjectPath(target) + "/finalize",
+                    .content_type = "application/json",
+                    .body = name_space.dump()});
 }
 
 }  // namespace undelete

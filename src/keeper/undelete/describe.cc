@@ -22,9 +22,29 @@ struct Verb {
   const char* done;
 };
 constexpr Verb kVerbs[] = {
+    {Action::kRetain, "retain", "retained"}, {Action::kRelease, "release", "released"},
     {Action::kCreate, "create", "created"},  {Action::kRebind, "rebind", "rebound"},
-    {Action::kRevert, "revert", "reverted"}, {Action::kKeep, "keep", "kept"},
+    {Action::kRevert, "revert", "reverted"}, {Action::kReplace, "replace", "replaced"},
+    {Action::kPrune, "prune", "pruned"},     {Action::kKeep, "keep", "kept"},
     {Action::kSkip, "skip", "skipped"},      {Action::kFail, "ERROR", "FAILED"}};
+
+// How many objects with the fate of `item` are named.
+size_t NamedMax(const Item& item) {
+  switch (item.action) {
+    case Action::kCreate:
+    case Action::kRebind:
+    case Action::kKeep:
+      return kNamedObjectsMax;
+    case Action::kSkip:
+      return item.notable ? SIZE_MAX : kNamedObjectsMax;
+    case Action::kFail:
+      // An outage is one fault, however many objects it stops.
+      return item.consequence || item.error == absl::StatusCode::kUnavailable ? kNamedObjectsMax
+                                                                              : kNamedFailuresMax;
+    default:  // it changes what is live
+      return SIZE_MAX;
+  }
+}
 
 // "1 Namespace, 31 Secrets", in the order of the plan.
 std::string CountsOf(const std::vector<const Item*>& items) {
@@ -50,21 +70,19 @@ std::string ReportLine(const char* verb, const std::string& text) {
 std::string Describe(const Report& report, const DescribeOptions& options) {
   std::string out;
   for (const Verb& verb : kVerbs) {
-    std::map<std::string, std::vector<const Item*>> by_detail;
+    // Causes come before their consequences.
+    std::map<std::pair<bool, std::string>, std::vector<const Item*>> by_reason;
     for (const Item& item : report.items) {
-      if (item.action == verb.action) by_detail[item.detail].push_back(&item);
+      if (item.action == verb.action) by_reason[{item.consequence, item.detail}].push_back(&item);
     }
     const char* word = options.applied ? verb.done : verb.planned;
-    for (const auto& [detail, items] : by_detail) {
+    for (const auto& [reason, items] : by_reason) {
+      const std::string& detail = reason.second;
       const std::string why = verb.action == Action::kKeep     ? ": already there"
                               : detail.empty()                 ? ""
                               : verb.action == Action::kRebind ? " " + detail
                                                                : ": " + detail;
-      // An outage is one fault, however many objects it stops.
-      const bool refused =
-          verb.action == Action::kFail && items[0]->error != absl::StatusCode::kUnavailable;
-      const size_t named_max = refused ? kNamedFailuresMax : kNamedObjectsMax;
-      if (items.size() > named_max && !options.each_object && verb.action != Action::kRevert) {
+      if (items.size() > NamedMax(*items[0]) && !options.each_object) {
         out += ReportLine(word, CountsOf(items) + why);
         continue;
       }

@@ -1,20 +1,38 @@
 #include "undelete/follow_up.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 
 #include "kube/diff.h"
+#include "kube/metadata.h"
 #include "undelete/cluster.h"
 #include "undelete/execute.h"
+#include "undelete/rules.h"
 
 namespace undelete {
 namespace {
 
-bool HasApplier(const Json& managers) {
-  return std::any_of(managers.begin(), managers.end(), [](const Json& entry) {
-    return kube::At(entry, "operation") == "Apply" && kube::TextAt(entry, "subresource").empty();
-  });
+bool IsOurEntry(const Json& entry) { return kube::At(entry, "manager") == kOurManager; }
+
+// Without the entries for the status, which is not restored with the rest.
+Json ManagersOfSettings(const Step& step) {
+  Json managers = Json::array();
+  for (const Json& entry : kube::ListAt(step.original, "metadata.managedFields")) {
+    if (!entry.is_object() || kube::At(entry, "subresource") == "status" || IsOurEntry(entry))
+      continue;
+    managers.push_back(entry);
+  }
+  return managers;
+}
+
+bool IsSameManager(const Json& a, const Json& b) {
+  const auto same = [&](const char* field) {
+    return kube::TextAt(a, field) == kube::TextAt(b, field);
+  };
+  return same("manager") && same("operation") && same("subresource") &&
+         (kube::At(a, "operation") == "Apply" || same("apiVersion"));
 }
 
 // What a user may have set on a service account.
@@ -37,24 +55,56 @@ bool IsPending(const Step& step, const Json& live) {
   return annotations.contains(kPendingAnnotation) && annotations[kPendingAnnotation] == step.uid;
 }
 
-bool HasCustomStatus(const Step& step) { return !kube::At(step.object, "status").empty(); }
+bool IsHeld(const Step& step) {
+  return step.key.group == "batch" && !step.status.is_null() &&
+         kube::At(step.object, "spec.suspend") != true;
+}
+
+bool HasItsRevision(const Step& step, const Json& live) {
+  return kube::At(live, "status.currentRevision") == kube::At(step.status, "currentRevision") ||
+         kube::NumberAt(live, "status.updatedReplicas") >= kube::NumberAt(live, "spec.replicas");
+}
+
+bool LacksStatus(const Step& step, const Json& live) {
+  if (step.status.is_null()) return false;
+  const Json& status = kube::At(live, "status");
+  if (IsJob(step.key)) {
+    return kube::NumberAt(status, "succeeded") + kube::NumberAt(status, "failed") == 0;
+  }
+  if (step.key.Is("apps", "statefulsets")) {
+    return kube::NumberAt(status, "observedGeneration") == 0 || !HasItsRevision(step, live);
+  }
+  if (step.key.Is("batch", "cronjobs")) return kube::ListAt(status, "active").empty();
+  if (!CrdOf(step.key).has_value()) return true;
+  // A CRD's defaults may have filled the status. What a controller has written is newer than ours.
+  const Json& managers = kube::ListAt(live, "metadata.managedFields");
+  if (status.empty() || managers.empty()) return status.empty();
+  return status != step.status &&
+         std::none_of(managers.begin(), managers.end(),
+                      [](const Json& entry) { return kube::At(entry, "subresource") == "status"; });
+}
+
+std::string CreatingManager(const Step& step) {
+  const Json managers = ManagersOfSettings(step);
+  const bool sole = managers.size() == 1 && kube::At(managers[0], "operation") == "Update" &&
+                    kube::TextAt(managers[0], "subresource").empty();
+  const std::string name = sole ? kube::TextAt(managers[0], "manager") : "";
+  return name.empty() ? kOurManager : name;
+}
 
 Json OriginalManagers(const Step& step, const Json& live) {
-  const Json& original = kube::ListAt(step.original, "metadata.managedFields");
   const Json& current = kube::ListAt(live, "metadata.managedFields");
-  const auto is_ours = [](const Json& entry) {
-    return kube::At(entry, "manager") == kCreatingManager;
-  };
-  if (!HasApplier(original) || HasApplier(current) ||
-      std::none_of(current.begin(), current.end(), is_ours)) {
-    return nullptr;
-  }
-  Json managers = Json::array();
-  for (const Json& entry : original) {
-    if (kube::At(entry, "subresource") != "status" && !is_ours(entry)) managers.push_back(entry);
-  }
+  Json managers = ManagersOfSettings(step);
+  if (managers.empty() || std::none_of(current.begin(), current.end(), IsOurEntry)) return nullptr;
   for (const Json& entry : current) {
-    if (!is_ours(entry)) managers.push_back(entry);
+    if (IsOurEntry(entry)) continue;
+    const auto known = std::find_if(managers.begin(), managers.end(),
+                                    [&](const Json& other) { return IsSameManager(entry, other); });
+    if (known == managers.end()) {
+      managers.push_back(entry);
+    } else if (kube::At(entry, "fieldsV1").is_object()) {
+      (*known)["fieldsV1"].merge_patch(entry["fieldsV1"]);
+    }
   }
   return managers;
 }
@@ -91,6 +141,25 @@ std::string DropTakenAddresses(const Response& refusal, Json& service) {
     drop(spec, "healthCheckNodePort", "health check port");
   }
   return dropped;
+}
+
+std::string NewAddresses(const Json& wanted, const Json& service) {
+  std::vector<std::string> found;
+  const auto compare = [&](const Json& before, const Json& after, const char* path,
+                           const char* name) {
+    const Json& value = kube::At(after, path);
+    if (value.is_null() || value == kube::At(before, path)) return;
+    found.push_back(
+        fmt::format("{} {}", name, value.is_string() ? value.get<std::string>() : value.dump()));
+  };
+  compare(wanted, service, "spec.clusterIP", "cluster IP");
+  const Json& old_ports = kube::ListAt(wanted, "spec.ports");
+  const Json& new_ports = kube::ListAt(service, "spec.ports");
+  for (size_t i = 0; i < std::min(old_ports.size(), new_ports.size()); ++i) {
+    compare(old_ports[i], new_ports[i], "nodePort", "node port");
+  }
+  compare(wanted, service, "spec.healthCheckNodePort", "health check port");
+  return fmt::format("{}", fmt::join(found, ", "));
 }
 
 std::string FirstDifference(const Step& step, const Json& live) {

@@ -11,11 +11,17 @@ namespace undelete {
 
 // Whether `live` carries kPendingAnnotation for this step.
 bool IsPending(const Step& step, const Json& live);
-// Whether the step has a status that may need a request of its own.
-bool HasCustomStatus(const Step& step);
+// Whether it is created suspended, because its controller must not act before it has its status.
+bool IsHeld(const Step& step);
+// Whether a StatefulSet has the current revision that it had, or has no use for that any more.
+bool HasItsRevision(const Step& step, const Json& live);
+// Whether `live` still has to be given the step's status.
+bool LacksStatus(const Step& step, const Json& live);
 
-// Creation makes us the manager of every field, which would make the next server-side apply fail
-// with conflicts. Returns the managedFields that undo this; null if they are not needed.
+// A write makes its author the manager of the fields, so that the next server-side apply would fail
+// with conflicts. Returns the field manager to create the object as: its own, if it had just one.
+std::string CreatingManager(const Step& step);
+// The managedFields that hand our fields back to their managers; null if they are not needed.
 Json OriginalManagers(const Step& step, const Json& live);
 
 // A controller creates the default service account of a new namespace at once. While nobody has
@@ -25,6 +31,9 @@ Json DefaultAccountPatch(const Step& step, const Json& live);
 // Removes from `service` the cluster IPs or ports that `refusal` says are taken, and names them:
 // "cluster IP 10.0.0.7". Empty if it was refused for another reason.
 std::string DropTakenAddresses(const Response& refusal, Json& service);
+
+// "cluster IP 10.0.0.9, node port 30001": those that `service` has and `wanted` has not.
+std::string NewAddresses(const Json& wanted, const Json& service);
 
 // The path of a field outside metadata and status in which `live` lacks the step's value; empty if
 // there is none.

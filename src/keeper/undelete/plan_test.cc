@@ -1,7 +1,12 @@
 #include "undelete/plan.h"
 
 #include "base/testing.h"
+#include "undelete/catch_up.h"
+#include "undelete/describe.h"
+#include "undelete/relocate.h"
+#include "undelete/revert.h"
 #include "undelete/rules.h"
+#include "undelete/surplus.h"
 
 namespace undelete {
 namespace {
@@ -65,7 +70,105 @@ TEST_F(Planning, OrdersByKindThenOwnerButDataBeforeItsOwner) {
       Order(PlanFor("namespaces/a")),
       ElementsAre("apiextensions.k8s.io/customresourcedefinitions/dbs.x.io", "namespaces/a",
                   "persistentvolumes/v", "persistentvolumeclaims/a/c", "secrets/a/2", "secrets/a/1",
-                  "x.io/dbs/a/db", "statefulsets/a/s", "resourcequotas/a/q"));
+                  "resourcequotas/a/q", "x.io/dbs/a/db", "statefulsets/a/s"));
+}
+
+TEST_F(Planning, SaysWhereOtherVersionsCannotComeBack) {
+  Add("statefulsets/a/s", R"({"status":{"currentRevision":"old","updateRevision":"new"},"spec":{
+      "replicas":2,"updateStrategy":{"type":"RollingUpdate","rollingUpdate":{"partition":2}}}})");
+  Add("pods/a/s-0", R"({"metadata":{"name":"s-0","labels":{"controller-revision-hash":"old"}}})",
+      "statefulsets/a/s");
+  Selection selection{.roots = {KeyAt("statefulsets/a/s")}, .by_name = true};
+  const auto warnings = [&] { return Preview(MakePlan(versions_, selection, ReadPlain)).warnings; };
+  EXPECT_THAT(warnings(), ElementsAre(testing::HasSubstr("lacked a pod below its partition")));
+  selection.excluded = {{.resource = "pods"}};
+  EXPECT_THAT(warnings(), ElementsAre(testing::HasSubstr("they are excluded")));
+}
+
+TEST_F(Planning, PrunesNothingThatTakesStorageAlong) {
+  Add("configmaps/a/old");
+  const Versions then = versions_;
+  Add("configmaps/a/new");
+  Add("x.io/dbs/a/db");
+  Add("statefulsets/a/s", "{}", "x.io/dbs/a/db");
+  Add("persistentvolumeclaims/a/c", "{}", "statefulsets/a/s");
+  Comparison states{.then = then, .now = versions_};
+  for (const auto& [key, version] : versions_) states.in_scope.push_back(key);
+  Plan plan;
+  AddSurplus(states, {.revert = true, .prune = true}, ReadPlain, &plan);
+  std::map<std::string, bool> pruned;
+  for (const Surplus& surplus : plan.surplus) pruned[surplus.uid] = surplus.prune;
+  EXPECT_THAT(pruned, ElementsAre(testing::Pair("configmaps/a/new", true),
+                                  testing::Pair("x.io/dbs/a/db", false)));
+}
+
+TEST(Reverting, KeepsTheReplicasOfAnAutoscalerButNotOfAPerson) {
+  Json live = Json::parse(R"({"spec":{"replicas":6,"image":"bad"},"metadata":{"managedFields":[
+      {"subresource":"scale","fieldsV1":{"f:spec":{"f:replicas":{}}}}]}})");
+  const Json backup = Json::parse(R"({"spec":{"replicas":2,"image":"good"}})");
+  for (const auto& [manager, replicas] : {std::pair("keda", 6), std::pair("kubectl", 2)}) {
+    live["metadata"]["managedFields"][0]["manager"] = manager;
+    EXPECT_EQ(RevertedObject(KeyAt("deployments/a/d"), backup, live)["spec"],
+              Json({{"replicas", replicas}, {"image", "good"}}));
+  }
+}
+
+// The JSON library throws where a value has another type than is assumed.
+TEST_F(Planning, NoShapeOfAnObjectBreaksIt) {
+  const Json whole =
+      Json::parse(R"({"apiVersion":"v1","kind":"Any","type":"kubernetes.io/service-account-token",
+    "metadata":{"uid":"self","generation":2,"finalizers":["f"],"labels":{"status":"deployed"},
+      "annotations":{"kubernetes.io/service-account.uid":"owner","meta.helm.sh/release-namespace":"a"},
+      "ownerReferences":[{"uid":"owner","controller":true}],
+      "managedFields":[{"manager":"kubelet","fieldsV1":{"f:spec":{"f:ports":{"k:{\"nodePort\":1}":{".":{}}}}}}]},
+    "subjects":[{"namespace":"a"}],
+    "spec":{"replicas":1,"completions":2,"volumeName":"v","ports":[{"nodePort":1}],"hard":{"pods":"1"},
+      "template":{"spec":{"containers":[{"image":"i"}]}}},
+    "status":{"succeeded":1,"used":{"pods":"2"},"active":[{"name":"x"}],"currentRevision":"r"}})");
+  std::set<std::string> places;
+  const Json leaves = whole.flatten();
+  for (const auto& leaf : leaves.items()) {
+    for (Json::json_pointer at(leaf.key()); !at.empty(); at.pop_back())
+      places.insert(at.to_string());
+  }
+  const std::vector<std::string> paths = {"pods/a/x",
+                                          "jobs/a/x",
+                                          "cronjobs/a/x",
+                                          "statefulsets/a/x",
+                                          "replicasets/a/x",
+                                          "services/specs/a/x",
+                                          "secrets/a/sh.helm.release.v1.x.v1",
+                                          "rolebindings/a/x",
+                                          "resourcequotas/a/x",
+                                          "persistentvolumeclaims/a/x",
+                                          "persistentvolumes/v",
+                                          "x.io/dbs/a/x"};
+  Selection selection{.revert = true};
+  for (const std::string& path : paths) selection.roots.push_back(KeyAt(path));
+  versions_[KeyAt("daemonsets/a/owner")].value = Stored("owner");
+  selection.roots.push_back(KeyAt("daemonsets/a/owner"));
+
+  for (const std::string& place : places) {
+    for (const Json& other : {Json("text"), Json::array({-1}), Json({{"a", nullptr}})}) {
+      SCOPED_TRACE(place + " = " + other.dump());
+      Json odd = whole;
+      odd[Json::json_pointer(place)] = other;
+      Histories later;
+      for (const std::string& path : paths) {
+        versions_[KeyAt(path)].value = odd.dump();
+        later[KeyAt(path)] = {{odd.dump(), 1}};
+      }
+      Plan plan = MakePlan(versions_, selection, ReadPlain);
+      CatchUp(later, ReadPlain, &plan);
+      AddSurplus({{}, versions_, selection.roots}, selection, ReadPlain, &plan);
+      for (const Step& step : plan.steps) {
+        RevertedObject(step.key, whole, odd);
+        RevertedObject(step.key, odd, whole);
+      }
+      MoveIntoNamespace("copy", &plan).IgnoreError();
+      EXPECT_NE(Describe(Preview(plan), {}), "");
+    }
+  }
 }
 
 TEST_F(Planning, OwnerCyclesAndLongChainsEnd) {
@@ -75,14 +178,15 @@ TEST_F(Planning, OwnerCyclesAndLongChainsEnd) {
   EXPECT_EQ(PlanFor("configmaps/a/0").steps.size(), 300U);
 }
 
-TEST_F(Planning, KeepsRolloutHistoryAndSkipsWhatControllersMake) {
+TEST_F(Planning, RestoresReplicaSetsFirstAndSkipsWhatControllersMake) {
   Add("deployments/a/d");
   Add("replicasets/a/old", R"({"spec":{"replicas":0}})", "deployments/a/d");
   Add("replicasets/a/new", R"({"spec":{"replicas":2}})", "deployments/a/d");
   Add("pods/a/p", "{}", "replicasets/a/new");
   const Plan plan = PlanFor("deployments/a/d");
-  EXPECT_THAT(Order(plan), ElementsAre("deployments/a/d", "replicasets/a/old"));
-  EXPECT_EQ(plan.left_out.items.size(), 2U);
+  EXPECT_THAT(Order(plan),
+              ElementsAre("replicasets/a/new", "replicasets/a/old", "deployments/a/d"));
+  EXPECT_EQ(plan.left_out.items.size(), 1U);
   // Trimmed by its controller.
   EXPECT_THAT(Order(PlanFor("replicasets/a/old", /*by_name=*/false)), ElementsAre());
 }

@@ -1,8 +1,9 @@
 #include "undelete/rules.h"
 
 #include <algorithm>
-#include <initializer_list>
 #include <string_view>
+
+#include "kube/metadata.h"
 
 namespace undelete {
 namespace {
@@ -29,20 +30,22 @@ constexpr std::pair<std::string_view, int> kRanks[] = {
     {"limitranges", 8},
     {"networkpolicies", 8},
     {"services", 9},
-    {"deployments", 10},
-    {"statefulsets", 10},
-    {"daemonsets", 10},
-    {"replicasets", 10},
-    {"replicationcontrollers", 10},
-    {"cronjobs", 10},
-    {"jobs", 10},
-    {"pods", 10},
-    // These refuse requests until their controller or server is running.
-    {"resourcequotas", 12},
-    {"apiservices", 12},
-    {"mutatingwebhookconfigurations", 12},
-    {"validatingwebhookconfigurations", 12}};
-constexpr int kOtherRank = 11;
+    // It counts what exists by then, and must be in force before the first pod starts.
+    {"resourcequotas", 10},
+    {"controllerrevisions", 12},
+    {"replicasets", 12},
+    {"jobs", 12},
+    {"deployments", 13},
+    {"statefulsets", 13},
+    {"daemonsets", 13},
+    {"replicationcontrollers", 13},
+    {"cronjobs", 13},
+    // These refuse requests until their server is running.
+    {"apiservices", kLastRank},
+    {"mutatingwebhookconfigurations", kLastRank},
+    {"validatingwebhookconfigurations", kLastRank}};
+constexpr int kPodRank = 11;
+constexpr int kOtherRank = 14;
 
 constexpr std::string_view kClusterMade[] = {"events",
                                              "nodes",
@@ -58,7 +61,23 @@ constexpr std::string_view kClusterMade[] = {"events",
 
 bool IsBuiltin(const kube::ObjectKey& key) { return !CrdOf(key).has_value(); }
 
-// Labels and annotations have dots in their names, which a path cannot hold.
+// The API server adds the keys of these lists to the selector, and refuses a pod that has both.
+void DropMergedLabelKeys(Json& json) {
+  if (!json.is_structured()) return;
+  for (Json& child : json) DropMergedLabelKeys(child);
+  for (const char* list : {"matchLabelKeys", "mismatchLabelKeys"}) {
+    for (const Json& key : Json(kube::ListAt(json, list))) {
+      Json terms = Json::array();
+      for (const Json& term : kube::ListAt(json, "labelSelector.matchExpressions")) {
+        if (kube::At(term, "key") != key) terms.push_back(term);
+      }
+      kube::MemberAt(json, {"labelSelector", "matchExpressions"}) = std::move(terms);
+    }
+  }
+}
+
+}  // namespace
+
 void EraseNames(Json& object, std::initializer_list<const char*> path,
                 std::initializer_list<const char*> names) {
   Json* map = &object;
@@ -70,25 +89,9 @@ void EraseNames(Json& object, std::initializer_list<const char*> path,
   for (const char* name : names) map->erase(name);
 }
 
-// The Deployment creates its current ReplicaSet again; the others are its rollout history.
-bool IsRolloutHistory(const Json& replica_set) {
-  return kube::At(replica_set, "spec.replicas") == 0;
-}
-
-// Gives `to` the value that `from` has in a section, or none.
-void CopyMember(const Json& from, const char* section, const char* member, Json& to) {
-  const Json& value = kube::At(kube::At(from, section), member);
-  if (value.is_null()) {
-    EraseNames(to, {section}, {member});
-  } else if (kube::At(to, section).is_object()) {
-    to[section][member] = value;
-  }
-}
-
-}  // namespace
-
 int RankOf(const kube::ObjectKey& key) {
   if (!IsBuiltin(key)) return kOtherRank;
+  if (IsPod(key)) return kPodRank;
   for (const auto& [plural, rank] : kRanks) {
     if (plural == key.resource) return rank;
   }
@@ -98,6 +101,21 @@ int RankOf(const kube::ObjectKey& key) {
 bool HoldsData(const kube::ObjectKey& key) {
   return IsVolume(key) || IsClaim(key) || key.Is("", "secrets") || key.Is("", "configmaps") ||
          key.Is("", "services") || key.IsNamespace() || key.IsCrd();
+}
+
+bool PrecedesOwner(const kube::ObjectKey& key, const Json& object) {
+  const Json& controller = ControllerOf(object);
+  return HoldsData(key) || IsQuota(key) || key.Is("", "limitranges") ||
+         key.Is("apps", "replicasets") || key.Is("apps", "controllerrevisions") ||
+         (IsPod(key) && !controller.is_null()) ||
+         (IsJob(key) && kube::At(controller, "kind") == "CronJob");
+}
+
+bool HasCondition(const Json& object, const char* type) {
+  const Json& conditions = kube::ListAt(object, "status.conditions");
+  return std::any_of(conditions.begin(), conditions.end(), [&](const Json& condition) {
+    return kube::At(condition, "type") == type && kube::At(condition, "status") == "True";
+  });
 }
 
 const Json& ControllerOf(const Json& object) {
@@ -115,7 +133,6 @@ bool IsMadeByCluster(const kube::ObjectKey& key, const Json& object) {
   if (resource == "configmaps") return key.name == "kube-root-ca.crt";
 
   const std::string controller = kube::TextAt(ControllerOf(object), "kind");
-  if (resource == "replicasets") return controller == "Deployment" && !IsRolloutHistory(object);
   if (resource == "pods" || resource == "controllerrevisions" || resource == "endpointslices") {
     return !controller.empty();
   }
@@ -128,14 +145,9 @@ bool HasFinished(const kube::ObjectKey& key, const Json& object) {
     const std::string phase = kube::TextAt(object, "status.phase");
     return phase == "Succeeded" || phase == "Failed";
   }
-  if (!key.Is("batch", "jobs")) return false;
-  const Json& conditions = kube::ListAt(object, "status.conditions");
-  return std::any_of(conditions.begin(), conditions.end(), [](const Json& condition) {
-    const std::string type = kube::TextAt(condition, "type");
-    return kube::At(condition, "status") == "True" &&
-           (type == "Complete" || type == "Failed" || type == "SuccessCriteriaMet" ||
-            type == "FailureTarget");
-  });
+  return IsJob(key) &&
+         (HasCondition(object, "Complete") || HasCondition(object, "SuccessCriteriaMet") ||
+          HasCondition(object, "Failed") || HasCondition(object, "FailureTarget"));
 }
 
 void DropServerFields(const kube::ObjectKey& key, Json& object) {
@@ -158,6 +170,7 @@ void PrepareForCreation(const kube::ObjectKey& key, Json& object) {
     EraseNames(object, {"spec", "template", "metadata", "labels"}, labels);
   } else if (key.Is("", "pods")) {
     EraseNames(object, {"spec"}, {"nodeName", "ephemeralContainers", "priority"});
+    DropMergedLabelKeys(object);
   } else if (IsClaim(key)) {
     // With it, the volume controller takes a claim whose UID its volume does not name for lost.
     EraseNames(object, {"metadata", "annotations"}, {"pv.kubernetes.io/bind-completed"});
@@ -173,30 +186,9 @@ void UnbindClaim(Json& claim) {
              {"pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node"});
 }
 
-Json RevertedObject(const kube::ObjectKey& key, Json backup, const Json& live) {
-  DropServerFields(key, backup);
-  for (const char* member : {"uid", "resourceVersion", "generation", "creationTimestamp",
-                             "ownerReferences", "finalizers"}) {
-    CopyMember(live, "metadata", member, backup);
-  }
-  backup.erase("status");
-  if (live.contains("status")) backup["status"] = live["status"];
-
-  // Assigned by the cluster, and immutable.
-  if (key.Is("", "services") && kube::At(backup, "spec.type") != "ExternalName") {
-    for (const char* member : {"clusterIP", "clusterIPs"}) CopyMember(live, "spec", member, backup);
-  }
-  if (key.Is("", "pods")) CopyMember(live, "spec", "nodeName", backup);
-  if (IsClaim(key)) CopyMember(live, "spec", "volumeName", backup);
-  if (IsVolume(key)) CopyMember(live, "spec", "claimRef", backup);
-
-  constexpr const char* kRolloutNumber = "deployment.kubernetes.io/revision";
-  if (const Json& now = kube::At(live, "metadata.annotations"); now.contains(kRolloutNumber)) {
-    Json& annotations = backup["metadata"]["annotations"];
-    if (!annotations.is_object()) annotations = Json::object();
-    annotations[kRolloutNumber] = now[kRolloutNumber];
-  }
-  return backup;
+void DropToken(Json& secret) {
+  EraseNames(secret, {"metadata", "annotations"}, {kAccountUidAnnotation});
+  kube::EraseAt(secret, "data.token");
 }
 
 }  // namespace undelete

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "kube/helm.h"
+
 namespace undelete {
 
 bool IsTerminating(const Json& object) {
@@ -10,7 +12,8 @@ bool IsTerminating(const Json& object) {
 
 bool IsTerminating(const Reader& read, const kube::ObjectKey& key, const Version& version) {
   const auto object = read(key, version, {.metadata_only = true});
-  return object.ok() && IsTerminating(object->json);
+  return object.ok() &&
+         (IsTerminating(object->json) || kube::ReleaseStatus(key, object->json) == "uninstalling");
 }
 
 std::optional<kube::ObjectKey> NamespaceOf(const kube::ObjectKey& key) {
@@ -35,13 +38,21 @@ bool DeletionTracker::IsBeingDeleted(const std::optional<kube::ObjectKey>& key) 
   return found != current_.end() && found->second.deletion_began != 0;
 }
 
+bool DeletionTracker::UninstallWasAbandoned(const kube::ObjectKey& key,
+                                            const Version& version) const {
+  if (!kube::ParseReleaseRecord(key).has_value()) return false;
+  const auto record = read_(key, version, {.metadata_only = true});
+  return record.ok() && !IsTerminating(record->json) &&
+         !kube::ReleaseStatus(key, record->json).starts_with("uninstall");
+}
+
 void DeletionTracker::Put(const kube::ObjectKey& key, std::string_view value, int64_t revision) {
   Version version{.value = std::string(value), .revision = revision};
   const auto known = current_.find(key);
   if (known == current_.end()) {
     current_.emplace(key, std::move(version));
   } else if (known->second.deletion_began != 0) {
-    return;
+    if (UninstallWasAbandoned(key, version)) known->second = std::move(version);
   } else if (IsTerminating(read_, key, version)) {
     known->second.deletion_began = revision;
   } else if (!IsBeingDeleted(NamespaceOf(key)) && !IsBeingDeleted(CrdOf(key))) {

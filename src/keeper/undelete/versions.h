@@ -32,7 +32,8 @@ using Reader = std::function<absl::StatusOr<kube::Object>(const kube::ObjectKey&
 
 // Whether it has a deletionTimestamp.
 bool IsTerminating(const Json& object);
-// The same for a stored value; false if that cannot be read.
+// The same for a stored value; false if that cannot be read. The record of a Helm release also
+// counts while the release is being uninstalled.
 bool IsTerminating(const Reader& read, const kube::ObjectKey& key, const Version& version);
 
 // The namespace and the CRD whose deletion takes an object with it.
@@ -41,7 +42,7 @@ std::optional<kube::ObjectKey> CrdOf(const kube::ObjectKey& key);
 
 // Follows changes from a known state, and keeps of each object the last version from before its
 // newest deletion began. A deletion begins when the object, its namespace or its CRD gets a
-// deletionTimestamp, or else when the object is removed.
+// deletionTimestamp, when Helm begins to uninstall it, or else when the object is removed.
 class DeletionTracker {
  public:
   DeletionTracker(Versions state, Reader read);
@@ -54,6 +55,7 @@ class DeletionTracker {
   Versions Finish() &&;
 
  private:
+  bool UninstallWasAbandoned(const kube::ObjectKey& key, const Version& version) const;
   bool IsBeingDeleted(const std::optional<kube::ObjectKey>& key) const;
 
   Versions current_;  // deletion_began is set on those that are terminating

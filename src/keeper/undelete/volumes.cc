@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "kube/metadata.h"
+
 namespace undelete {
 namespace {
 
@@ -27,13 +29,15 @@ VolumeDecision DecideMissingVolume(const VolumeFacts& facts) {
   const bool used = ClaimUses(facts.live_claim, facts.step);
   const bool never_released =
       used && kube::At(facts.live_claim, "metadata.uid") == kube::At(volume, "spec.claimRef.uid");
-  const bool safe = IsRetained(volume) || ClaimOfVolume(volume).name.empty() || never_released;
+  const bool safe =
+      IsRetained(volume) || ClaimOfVolume(volume).name.empty() || never_released || facts.retained;
   if (safe || facts.step.named) {
     return {.action = Action::kCreate,
             .warning = safe ? ""
                             : fmt::format("{} has the reclaim policy {}: check that its storage "
                                           "still exists",
                                           name, policy),
+            .hold = !IsRetained(volume) && (facts.retained || IsTerminating(facts.live_claim)),
             .claim_ref = ClaimRefFor(facts)};
   }
   if (used) {
@@ -55,6 +59,21 @@ VolumeDecision DecideMissingVolume(const VolumeFacts& facts) {
 }
 
 }  // namespace
+
+void HoldVolume(const std::string& policy, Json& volume) {
+  kube::MemberAt(volume, {"spec", "persistentVolumeReclaimPolicy"}) = "Retain";
+  kube::MemberAt(volume, {"metadata", "annotations", kPolicyAnnotation}) = policy;
+}
+
+bool IsSafelyBound(const Json& volume, const Json& claim) {
+  // Provisioners go by the phase alone.
+  const std::string phase = kube::TextAt(volume, "status.phase");
+  if (phase == "Released" || phase == "Failed" || IsTerminating(volume)) return false;
+  return ClaimOfVolume(volume).name.empty() ||
+         (!claim.is_null() && !IsTerminating(claim) &&
+          kube::At(claim, "metadata.uid") == kube::At(volume, "spec.claimRef.uid") &&
+          kube::At(claim, "spec.volumeName") == kube::At(volume, "metadata.name"));
+}
 
 VolumeDecision DecideVolume(const VolumeFacts& facts) {
   if (facts.live.is_null()) return DecideMissingVolume(facts);

@@ -13,6 +13,7 @@
 #include "object_flags.h"
 #include "text/escape.h"
 #include "text/times.h"
+#include "undelete/rules.h"
 
 namespace keeper {
 namespace {
@@ -24,13 +25,18 @@ constexpr FlagSpec kAllNamespacesFlag = {.name = "all-namespaces",
                                          .help = "all Kubernetes objects instead of etcd keys",
                                          .shorthand = 'A'};
 
-constexpr FlagSpec kGetFlags[] = {kPastAtFlag,           kTimelineFlag,   kObjectNamespaceFlag,
-                                  kObjectEncryptionFlag, kEtcdPrefixFlag, kShowSecretsFlag,
-                                  kShowManagedFieldsFlag};
-constexpr FlagSpec kExportFlags[] = {kPastAtFlag,           kTimelineFlag,      kKeyPrefixFlag,
-                                     kObjectNamespaceFlag,  kAllNamespacesFlag, kObjectSelectorFlag,
-                                     kObjectEncryptionFlag, kEtcdPrefixFlag,    kShowSecretsFlag,
-                                     kShowManagedFieldsFlag};
+constexpr FlagSpec kForApplyFlag = {
+    .name = "for-apply",
+    .type = FlagType::kBool,
+    .help = "without the resourceVersion, UIDs and status, for kubectl apply"};
+
+constexpr FlagSpec kGetFlags[] = {kForApplyFlag,        kPastAtFlag,           kTimelineFlag,
+                                  kObjectNamespaceFlag, kObjectEncryptionFlag, kEtcdPrefixFlag,
+                                  kShowSecretsFlag,     kShowManagedFieldsFlag};
+constexpr FlagSpec kExportFlags[] = {kForApplyFlag,       kPastAtFlag,           kTimelineFlag,
+                                     kKeyPrefixFlag,      kObjectNamespaceFlag,  kAllNamespacesFlag,
+                                     kObjectSelectorFlag, kObjectEncryptionFlag, kEtcdPrefixFlag,
+                                     kShowSecretsFlag,    kShowManagedFieldsFlag};
 constexpr FlagSpec kDiffFlags[] = {kTimelineFlag,      kKeyPrefixFlag,      kObjectNamespaceFlag,
                                    kAllNamespacesFlag, kObjectSelectorFlag, kObjectEncryptionFlag,
                                    kEtcdPrefixFlag,    kShowSecretsFlag};
@@ -68,6 +74,12 @@ std::string NamespaceOnCommandLine(const engramctl::FlagSet& flags) {
   return flags.Changed("namespace") ? flags.String("namespace") : "";
 }
 
+// An owner that has another UID by now would have the garbage collector delete the object.
+void PrepareForApply(const kube::ObjectKey& key, nlohmann::json& object) {
+  undelete::PrepareForCreation(key, object);
+  for (const char* path : {"status", "metadata.ownerReferences"}) kube::EraseAt(object, path);
+}
+
 int RunGet(const Invocation& invocation) {
   Session session;
   if (const int opened = OpenForCluster(invocation, &session, /*words=*/1); opened != kOk)
@@ -75,7 +87,7 @@ int RunGet(const Invocation& invocation) {
   const ops::Context context = session.context();
   const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
-  const auto result =
+  auto result =
       history::Get(context, *backups,
                    {.point = {session.flags().String("at"), session.flags().String("timeline")},
                     .name = session.words[0],
@@ -83,6 +95,13 @@ int RunGet(const Invocation& invocation) {
                     .options = ObjectOptionsOf(session.flags())});
   if (!result.ok()) return Fail(result.status());
 
+  if (result->object_key.has_value() && session.flags().Bool(kForApplyFlag.name)) {
+    PrepareForApply(*result->object_key, result->object);
+  } else if (result->object_key.has_value() && !session.terminal &&
+             session.output == Output::kTable) {
+    context.messages.Note(
+        "kubectl apply refuses its old resourceVersion; --for-apply leaves that out");
+  }
   if (!result->object.is_null() && session.output != Output::kJson) {
     Emit(kube::ToYaml(result->object));
     return kOk;
@@ -117,7 +136,8 @@ int RunExport(const Invocation& invocation) {
   nlohmann::json items = nlohmann::json::array();
   const absl::Status outcome = history::ExportObjects(
       context, *backups, {point, query->value_or(history::ObjectQuery()), ObjectOptionsOf(flags)},
-      [&](nlohmann::json object) {
+      [&](const kube::ObjectKey& key, nlohmann::json object) {
+        if (flags.Bool(kForApplyFlag.name)) PrepareForApply(key, object);
         if (session.output == Output::kJson) {
           items.push_back(std::move(object));
         } else {
@@ -201,7 +221,7 @@ std::string ObjectHistoryText(const Session& session, const history::HistoryResu
                               const kube::ObjectKey& key) {
   std::string out;
   std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "WHAT"}};
-  for (const auto& [change, summary, diff, in_snapshot_only] : result.entries) {
+  for (const auto& [change, summary, diff, routine, in_snapshot_only] : result.entries) {
     const std::string time = (in_snapshot_only ? "before " : "") + TimeText(change.seen.to);
     rows.push_back({std::to_string(change.revision), time, history::ChangeName(change), summary});
     out += fmt::format("revision {}, {}: {}\n{}\n", change.revision, time,

@@ -21,9 +21,23 @@ constexpr FlagSpec kUndeleteFlags[] = {
      .help = "restore the state at this revision or time, not that before the newest deletion"},
     {.name = "since", .help = "restore what was deleted from this revision or time on"},
     {.name = "until", .help = "with --since: up to this revision or time"},
+    {.name = "release", .help = "only the objects of this Helm release, also cluster-wide ones"},
+    {.name = "exclude",
+     .type = FlagType::kStringList,
+     .help = "leave out TYPE or TYPE/NAME; may be repeated"},
+    {.name = "into-namespace", .help = "make a copy in this namespace, with new, empty volumes"},
     {.name = "revert",
      .type = FlagType::kBool,
      .help = "overwrite the object if it exists; without --at, undo its last change"},
+    {.name = "prune",
+     .type = FlagType::kBool,
+     .help = "with --revert: delete what was added since"},
+    {.name = "replace",
+     .type = FlagType::kBool,
+     .help = "with --revert: delete and create again what is immutable"},
+    {.name = "unstick",
+     .type = FlagType::kBool,
+     .help = "remove the finalizers of what is terminating, keeping the data of volumes"},
     {.name = "kubeconfig",
      .help = "the cluster to restore to; without it the plan is made from the backups alone"},
     {.name = "context", .help = "the kubeconfig's context, if not its current one"},
@@ -39,7 +53,7 @@ constexpr FlagSpec kUndeleteFlags[] = {
     {.name = "retry-for",
      .type = FlagType::kDuration,
      .default_value = "1m",
-     .help = "how long to retry while the API server throttles or is down"},
+     .help = "how long to retry while the API server throttles, or it or a webhook is down"},
     kTimelineFlag,
     kObjectEncryptionFlag,
     kEtcdPrefixFlag,
@@ -58,8 +72,8 @@ std::string UndeleteText(const history::UndeleteResult& result, bool each_object
   out += undelete::Describe(result.report, {.applied = result.applied, .each_object = each_object});
 
   const bool any_write = std::ranges::any_of(result.report.items, [](const undelete::Item& item) {
-    return item.action == undelete::Action::kCreate || item.action == undelete::Action::kRebind ||
-           item.action == undelete::Action::kRevert;
+    return item.action != undelete::Action::kKeep && item.action != undelete::Action::kSkip &&
+           item.action != undelete::Action::kFail;
   });
   if (!any_write) return out + (result.outcome.ok() ? "There is nothing to restore.\n" : "");
   if (result.applied) return out;
@@ -87,7 +101,13 @@ int RunUndelete(const Invocation& invocation) {
                          .since = flags.String("since"),
                          .until = flags.String("until"),
                          .timeline = flags.String("timeline"),
+                         .release = flags.String("release"),
+                         .excluded = flags.List("exclude"),
+                         .into_namespace = flags.String("into-namespace"),
                          .revert = flags.Bool("revert"),
+                         .prune = flags.Bool("prune"),
+                         .replace = flags.Bool("replace"),
+                         .unstick = flags.Bool("unstick"),
                          .options = ObjectOptionsOf(flags),
                          .kubeconfig = flags.String("kubeconfig"),
                          .kube_context = flags.String("context"),

@@ -16,7 +16,7 @@ function filterForm({cluster, parameters}) {
   };
   return h('form.card.stack', {onsubmit: submit},
     h('.row.fields', input('From', 'since', '15m'), input('To', 'until', 'now'), input('Namespace', 'namespace', 'all'), input('Kind', 'kind', 'all'),
-      h('button.primary', 'Show')),
+      input('Timeline', 'timeline', 'newest'), h('button.primary', 'Show')),
     h('.row.spread', h('.row', check('Only deletions', 'deleted'), check('Every update, unfolded', 'all')),
       h('.row.small', h('span.muted', 'Last'), Object.entries(RANGES).map(([since, text]) => h('a', {href: link(cluster, 'changes', {...parameters, since, until: ''})}, text)))));
 }
@@ -36,7 +36,7 @@ function entryItem({cluster, api}, timeline, entry) {
     h('.stack',
       h('p.what', objectLink(entry.key, entry.what)),
       entry.detail && h('p.muted', h('code', entry.detail)),
-      deleted && command(entry.undo),
+      deleted ? command(entry.undo) : entry.undo && entry.object && h('details', h('summary', 'Revert'), command(entry.undo)),
       deleted && entry.namespace !== undefined && lazy('Undelete plan', async () => undeletePlan(await api('undelete', {...undeleteParameters(entry), timeline}))),
       entry.members && h('details', h('summary', entry.members.length < entry.count ? `The first ${entry.members.length} of them` : `All ${entry.count} of them`),
         h('ul.members', entry.members.map((member) => h('li', objectLink(member.key, member.name)))))));

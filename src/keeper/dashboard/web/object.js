@@ -20,14 +20,15 @@ export async function objectPage({root, cluster, api, parameters: {key, timeline
   await show(list, async () => {
     const {result: history, warnings: texts} = await api('history', {key, timeline, limit});
     fill(title, headline(null, history.name, history.object ? 'History, newest first. The data of Secrets is hidden.' : 'History, newest first. Values of plain keys are not shown.'));
-    const item = (version, i) => h('li',
+    const opened = history.versions.filter((version) => version.diff && !version.routine).slice(-OPEN_DIFFS);
+    const item = (version) => h('li',
       h('time', {datetime: version.not_after}, version.in_snapshot_only && 'before ', timeText(parseTime(version.not_after))),
       badge(TONES[version.change], version.change),
       h('.stack',
         h('p', version.summary && [h('span.what', version.summary), ' '],
           h('span.small.muted', `revision ${version.revision}`, version.change !== 'deleted' && `, ${sizeText(version.bytes)}`)),
-        version.diff && h('details', {open: i < OPEN_DIFFS}, h('summary', 'Diff'), diffView(version.diff)),
-        version.undo && (version.change === 'deleted' ? command(version.undo) : h('details', h('summary', 'Revert to the version before'), command(version.undo))),
+        version.diff && h('details', {open: opened.includes(version)}, h('summary', 'Diff'), diffView(version.diff)),
+        version.undo && !version.routine && (version.change === 'deleted' ? command(version.undo) : h('details', h('summary', 'Revert to the version before'), command(version.undo))),
         version.change === 'deleted' && history.object && lazy('Undelete plan', async () =>
           undeletePlan(await api('undelete', {object: history.object, namespace: history.namespace, at: version.revision, timeline})))));
     return [warnings(texts), history.versions.length > 0 && h('ol.entries', history.versions.reverse().map(item)),
