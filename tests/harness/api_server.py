@@ -12,7 +12,7 @@ from harness.programs import kubernetes
 class ApiServer(contextlib.AbstractContextManager):
     def __init__(self, folder, endpoints, flags=()):
         self.folder, self.bin, self.processes = folder, kubernetes() / "bin", []
-        port = free_port()
+        self.port = port = free_port()
         folder.mkdir(exist_ok=True)
         subprocess.run(["openssl", "genrsa", "-out", folder / "sa.key", "2048"], check=True, capture_output=True)
         (folder / "tokens.csv").write_text("admin-token,admin,admin,system:masters\n")
@@ -43,10 +43,11 @@ class ApiServer(contextlib.AbstractContextManager):
         assert process.poll() is None, (self.folder / "kube-apiserver.log").read_text()[-2000:]
         return self
 
-    def start_controllers(self):
+    def start_controllers(self, *flags):
         self.launch("kube-controller-manager", [
             f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0", f"--service-account-private-key-file={self.folder}/sa.key",
-            f"--root-ca-file={self.folder}/certs/apiserver.crt", "--kube-api-qps=500", "--kube-api-burst=1000", f"--flex-volume-plugin-dir={self.folder}/flex"])
+            f"--root-ca-file={self.folder}/certs/apiserver.crt", "--kube-api-qps=500", "--kube-api-burst=1000", f"--flex-volume-plugin-dir={self.folder}/flex",
+            *flags])
         return self
 
     def run(self, *arguments, stdin=None):

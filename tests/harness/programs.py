@@ -55,3 +55,11 @@ def debian_packages(*packages):
             for package in Path(downloads).iterdir():
                 subprocess.run(["dpkg", "-x", package, out], check=True)
     return once(CACHE / f"debian-{'+'.join(packages)}", unpack)
+
+
+def helm(version="4.2.0"):
+    """The path of Helm."""
+    def install(out):
+        subprocess.run([rig.tool("micromamba"), "create", "--quiet", "--yes", "--prefix", out, "--channel", "conda-forge", f"kubernetes-helm={version}"],
+                       check=True, stdout=subprocess.DEVNULL)
+    return once(CACHE / f"helm-{version}", install) / "bin/helm"

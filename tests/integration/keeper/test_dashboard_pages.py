@@ -106,11 +106,13 @@ def walk(page, fleet, look, clusters):
 
 
 def look_into_changes(page, look):
+    assert page.get_by_label("Timeline").is_editable()
     page.get_by_text("Undelete plan").first.click()
     page.locator("details").get_by_text("6 Secrets").wait_for()
     settled(page, f"{look}-undelete")
     text = follow(page, page.get_by_role("link", name="deployment/api -n pay").first, f"{look}-history")
     assert re.search(r"^\+ .*image: api:1\.\d+", text, re.M)
+    assert all("image: api:" in diff for diff in page.locator("details[open]").all_inner_texts())
     page.go_back()
     text = follow(page, page.get_by_role("link", name="<img src=x"), f"{look}-hostile")
     assert "<script>alert(1)</script>" in text and "\u202e" not in text and "\x1b" not in text

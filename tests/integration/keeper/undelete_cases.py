@@ -1,0 +1,513 @@
+"""Cases from reports of people who restore Kubernetes objects. Each gets a Space; test_undelete_cases.py runs them."""
+import json
+import shlex
+import ssl
+import subprocess
+import threading
+
+from kube_plane import NODES, eventually, image_of, serve, template
+from rig import UNREACHABLE, UNSAFE, USAGE, b64
+
+CASES, SLOW_CASES = {}, {}
+ONE_AT_A_TIME = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
+INDEX = "batch.kubernetes.io/job-completion-index"
+
+
+def case(function):
+    CASES[function.__name__] = function
+    return function
+
+
+def slow_case(function):
+    """One that takes long, or in which undelete or `changes` goes by a time limit."""
+    SLOW_CASES[function.__name__] = function
+    return function
+
+
+def delete_and_undelete_namespace(space):
+    space.delete("Namespace", space.name)
+    return space.undelete(f"namespace/{space.name}")
+
+
+def undelete_write_by_write(space, *words):
+    """Each run gets one write through and never hears of it: the API server is gone from then on."""
+    lock, writes = threading.Lock(), []
+
+    def forward(request, body):
+        with lock:
+            if writes:
+                return None
+            response = space.api.raw(request.command, request.path, body, request.headers.get("Content-Type", "application/json"))
+            if request.command != "GET" and response[0] < 300:
+                writes.append(request.path)
+                return None
+            return response
+
+    space.plane.archive()
+    with serve(forward) as port:
+        kubeconfig = space.kubeconfig({"server": f"http://127.0.0.1:{port}"}, {})
+        for runs in range(60):
+            writes.clear()
+            run = space.keeper.run("undelete", *words, "--kubeconfig", kubeconfig, "--yes", "--retry-for", "0s", seconds=600)
+            if not writes:
+                assert run.code == 0 and runs > 3, run
+                return
+            assert run.code == UNREACHABLE and "is unreachable" in run.out + run.err, run
+    raise AssertionError(f"it keeps writing {writes}")
+
+
+# What was running.
+
+@case
+def a_paused_deployment_runs_its_newest_image(space):
+    for image in ("web:1", "web:2"):
+        space.workload("Deployment", "web", image)
+        space.workload("Deployment", "bare", "bare:1", replicas=1, revisionHistoryLimit=0)
+        space.check_pods({image: 3, "bare:1": 1})
+    for name in ("web", "bare"):
+        space.patch("Deployment", name, {"spec": {"paused": True}})
+    delete_and_undelete_namespace(space)
+    space.check_pods({"web:2": 3, "bare:1": 1})
+    space.kubectl("rollout", "resume", "deployment/web")
+    space.kubectl("rollout", "undo", "deployment/web")
+    space.check_pods({"web:1": 3, "bare:1": 1})
+
+
+@case
+def a_partition_holds(space):
+    def by_name():
+        return {pod["metadata"]["name"]: image_of(pod) for pod in space.pods()}
+
+    for image, running in (("db:1", {"db:1": 3}), ("db:2", {"db:1": 2, "db:2": 1})):
+        space.workload("StatefulSet", "db", image, updateStrategy={"rollingUpdate": {"partition": 2}})
+        space.check_pods(running)
+    space.delete("StatefulSet", "db")
+    space.await_collected()
+    space.undelete("sts/db", "-n", space.name)
+    space.check_pods(running)
+    space.delete("Pod", "db-0")
+    eventually("the pods", by_name, {"db-0": "db:1", "db-1": "db:1", "db-2": "db:2"})
+    space.kubectl("rollout", "undo", "sts/db")
+    space.check_pods({"db:1": 3})
+
+
+@slow_case
+def rollouts_that_are_stuck_stay_stuck_and_can_be_undone(space):
+    kinds = {"Deployment": {"strategy": ONE_AT_A_TIME}, "StatefulSet": {"podManagementPolicy": "Parallel"}, "DaemonSet": {}}
+    good = {"deployment:1": 3, "statefulset:1": 3, "daemonset:1": len(NODES)}
+    stuck = {"deployment:1": 3, "statefulset:1": 2, "daemonset:1": len(NODES) - 1} | {f"{kind.lower()}:broken": 1 for kind in kinds}
+    for tag, running in (("1", good), ("broken", stuck)):
+        for kind, spec in kinds.items():
+            space.workload(kind, kind.lower(), f"{kind.lower()}:{tag}", **spec)
+        space.check_pods(running)
+    delete_and_undelete_namespace(space)
+    space.check_pods(stuck)
+    space.kubectl("rollout", "undo", *(f"{kind}/{kind.lower()}" for kind in kinds))
+    space.check_pods(good)
+
+
+@case
+def a_job_that_finished_and_expired_later_is_skipped(space):
+    space.create("Job", "migrate", spec={"ttlSecondsAfterFinished": 0, "template": template("migrate", "migrate:1", restartPolicy="Never")})
+    space.check_pods({"migrate:1": 1})
+    before = space.plane.revision()
+    space.finish(space.pods()[0])
+    eventually("the Job to expire", lambda: not space.get("Job", "migrate"))
+    assert "job/migrate" in space.undelete("-n", space.name, "--at", str(before)).out.split("finished later")[0].splitlines()[-1]
+    assert not space.list("Job")
+
+
+def half_done_job(space):
+    space.create("Job", "work", spec={"completions": 3, "parallelism": 3, "completionMode": "Indexed",
+                                      "template": template("work", "work:1", restartPolicy="Never")})
+    space.check_pods({"work:1": 3}, "work")
+    space.finish(next(pod for pod in space.pods("work") if pod["metadata"]["annotations"][INDEX] == "1"))
+    eventually("the completion", lambda: space.get("Job", "work")["status"].get("completedIndexes"), "1")
+
+
+def check_job_goes_on(space):
+    space.check_pods({"work:1": 2}, "work")
+    for pod in space.pods("work"):
+        space.finish(pod)
+    eventually("the Job to complete", lambda: space.get("Job", "work")["status"].get("completionTime"))
+    assert [pod["metadata"].get("annotations", {}).get(INDEX) for pod in space.started().values()].count("1") == 1
+
+
+@case
+def a_job_keeps_its_completions(space):
+    half_done_job(space)
+    assert "keeps its 1 completion" in delete_and_undelete_namespace(space).out
+    check_job_goes_on(space)
+
+
+def chart(space, image, *more):
+    spec = {"replicas": 2, "strategy": ONE_AT_A_TIME, "selector": {"matchLabels": {"app": "web"}}, "template": template("web", image)}
+    return [space.manifest("Deployment", "web", spec=spec), space.manifest("ConfigMap", "settings", data={"image": image}),
+            space.manifest("ClusterRole", space.name), *more]
+
+
+@case
+def helm_upgrades_after_an_uninstall_is_undone(space):
+    space.release(*chart(space, "web:1"))
+    space.release(*chart(space, "web:2"))
+    space.check_pods({"web:2": 2})
+    since = space.plane.revision()
+    space.helm("uninstall", space.name)
+    space.await_collected()
+    space.undelete(*space.undo_words(since, "Helm release"))
+    space.check_pods({"web:2": 2})
+    assert space.release_history() == ["superseded", "deployed"] and space.get("ClusterRole", space.name)
+    space.release(*chart(space, "web:3"))
+    space.check_pods({"web:3": 2})
+
+
+@slow_case
+def the_command_for_the_deletions_of_an_uninstall_undoes_it_too(space):
+    for image in ("web:1", "web:2", "web:3"):
+        space.release(*chart(space, image))
+    space.check_pods({"web:3": 2})
+    since = space.plane.revision()
+    space.helm("uninstall", space.name)
+    space.await_collected()
+    space.undelete(*space.undo_words(since, "objects in namespace"))
+    space.check_pods({"web:3": 2})
+    assert space.release_history() == ["superseded", "superseded", "deployed"] and space.get("ClusterRole", space.name)
+
+
+@case
+def a_status_with_a_default_is_restored(space):
+    space.define_widgets(status={"default": {"phase": "New"}})
+    space.create("Widget", "w", spec={"size": 1})
+    status = space.patch("Widget", "w/status", {"status": {"phase": "Ready", "id": 7}})["status"]
+    space.delete("Widget", "w")
+    space.undelete(f"{space.crd}/w", "-n", space.name)
+    assert space.get("Widget", "w")["status"] == status
+
+
+@slow_case
+def a_quota_is_in_force_before_the_first_pod(space):
+    space.create("ResourceQuota", "two", spec={"hard": {"pods": "2"}})
+    eventually("the quota", lambda: space.get("ResourceQuota", "two")["status"].get("used"))
+    space.workload("Deployment", "web", "web:1", replicas=6)
+    for i in range(60):
+        space.create("Ingress", f"i{i}", spec={"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}})
+    space.check_pods({"web:1": 2})
+    delete_and_undelete_namespace(space)
+    space.check_pods({"web:1": 2})
+    assert len(space.list("Ingress")) == 60
+
+
+@case
+def a_token_comes_back_with_its_account(space):
+    def token():
+        return (space.get("Secret", "token") or {}).get("data", {}).get("token")
+
+    space.create("ServiceAccount", "robot")
+    space.create("Secret", "token", metadata={"annotations": {"kubernetes.io/service-account.name": "robot"}}, type="kubernetes.io/service-account-token")
+    old = eventually("the token", token)
+    space.delete("ServiceAccount", "robot")
+    eventually("the Secret to go", lambda: not token())
+    assert "gets a new token" in space.undelete("sa/robot", "-n", space.name).out
+    assert eventually("the new token", token) != old
+
+
+# --revert
+
+@case
+def a_revert_keeps_what_an_autoscaler_decided(space):
+    for image in ("web:1", "web:2"):
+        space.workload("Deployment", "web", image, replicas=2)
+        space.check_pods({image: 2})
+    space.patch("Deployment", "web/scale", {"spec": {"replicas": 6}}, manager="some-autoscaler")
+    space.check_pods({"web:2": 6})
+    space.undelete("deploy/web", "-n", space.name, "--revert")
+    space.check_pods({"web:1": 6})
+
+
+@case
+def a_server_side_apply_works_after_a_revert(space):
+    space.workload("Deployment", "web", "web:1", replicas=1)
+    space.check_pods({"web:1": 1})
+    since = space.plane.revision()
+    space.patch("Deployment", "web", {"spec": {"replicas": 2, "template": template("web", "web:bad")}})
+    space.check_pods({"web:bad": 2})
+    words = space.undo_words(since, "image web:1 -> web:bad")
+    assert "revision" not in space.keeper.ok("changes", "--since", str(since + 1), "-n", space.name).out
+    versions = space.keeper.json("history", "deploy/web", "-n", space.name)[1:]
+    assert ["image" in version["summary"] for version in versions if not version.get("routine")] == [True] and len(versions) > 1
+    space.undelete(*words)
+    space.check_pods({"web:1": 1})
+    space.workload("Deployment", "web", "web:2", replicas=3)
+    space.check_pods({"web:2": 3})
+
+
+@case
+def a_bad_helm_upgrade_is_reverted_and_pruned(space):
+    space.release(*chart(space, "web:1"))
+    space.check_pods({"web:1": 2})
+    words = ["-n", space.name, "--at", str(space.plane.revision()), "--revert"]
+    space.release(*chart(space, "web:broken", space.manifest("ConfigMap", "added"), claim_manifest(space, "scratch")))
+    space.check_pods({"web:1": 2, "web:broken": 1})
+
+    assert f"configmap/added -n {space.name}: added since; --prune deletes it" in space.undelete(*words).out
+    assert space.get("ConfigMap", "added") and space.release_history().count("deployed") == 1
+    assert "prune    configmap/added" in space.undelete(*words, "--prune", yes=False).out and space.get("ConfigMap", "added")
+    assert "never pruned" in space.undelete(*words, "--prune").out
+    assert not space.get("ConfigMap", "added") and "deletionTimestamp" not in space.get("PersistentVolumeClaim", "scratch")["metadata"]
+    assert space.release_history() == ["deployed"] and space.get("ConfigMap", "settings")["data"] == {"image": "web:1"}
+    space.check_pods({"web:1": 2})
+    space.release(*chart(space, "web:2"))
+    space.check_pods({"web:2": 2})
+
+
+@case
+def an_immutable_secret_needs_replace(space):
+    space.create("Secret", "key", immutable=True, data={"a": b64("original")})
+    before = str(space.plane.revision())
+    space.delete("Secret", "key")
+    namesake = space.create("Secret", "key", immutable=True, data={"a": b64("namesake")})
+    assert f"--revert and --at {before}" in space.undelete("secret/key", "-n", space.name, "--at", before).out
+    words = ["secret/key", "-n", space.name, "--at", before, "--revert"]
+    for yes in (False, True):
+        assert "needs --replace" in space.undelete(*words, yes=yes, code=USAGE).out
+    plan = space.undelete(*words, "--replace", yes=False).out
+    assert "replace  secret/key" in plan and b64("original") not in plan and space.get("Secret", "key") == namesake
+    space.undelete(*words, "--replace")
+    assert space.get("Secret", "key")["data"] == {"a": b64("original")}
+
+
+# Stuck.
+
+def claim_manifest(space, name, **spec):
+    return space.manifest("PersistentVolumeClaim", name, spec={"accessModes": ["ReadWriteOnce"], "storageClassName": "none",
+                                                               "resources": {"requests": {"storage": "1Gi"}}, **spec})
+
+
+def volume_in_use(space):
+    """It has the namespace's name and the policy Delete."""
+    space.create("PersistentVolume", space.name, metadata={"annotations": {"pv.kubernetes.io/provisioned-by": "disks.example.com"}}, spec={
+        "accessModes": ["ReadWriteOnce"], "storageClassName": "none", "capacity": {"storage": "1Gi"}, "persistentVolumeReclaimPolicy": "Delete",
+        "claimRef": {"namespace": space.name, "name": "data"}, "csi": {"driver": "disks.example.com", "volumeHandle": space.name}})
+    space.create("PersistentVolumeClaim", "data", spec=claim_manifest(space, "data", volumeName=space.name)["spec"])
+    check_bound(space)
+    space.create("Pod", "db", spec=template("db", "db:1", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])["spec"])
+    space.check_pods({"db:1": 1})
+
+
+def check_bound(space):
+    def state():
+        volume, claim = space.get("PersistentVolume", space.name), space.get("PersistentVolumeClaim", "data")
+        return (volume["status"]["phase"], claim["status"]["phase"], volume["spec"]["persistentVolumeReclaimPolicy"],
+                volume["spec"]["claimRef"].get("uid") == claim["metadata"]["uid"], "deletionTimestamp" in volume["metadata"] | claim["metadata"])
+    eventually("the binding", state, ("Bound", "Bound", "Delete", True, False))
+    assert space.name not in space.plane.nodes.reclaimed
+
+
+@case
+def a_terminating_volume_becomes_a_normal_one(space):
+    volume_in_use(space)
+    space.delete("PersistentVolume", space.name, wait=False)
+    assert "Do not delete that claim, or the data is deleted too; --unstick" in space.undelete(f"pv/{space.name}", code=USAGE).out
+    plan = space.undelete(f"pv/{space.name}", "--unstick", yes=False).out
+    assert "retain   persistentvolume" in plan and "release  persistentvolume" in plan
+    assert space.get("PersistentVolume", space.name)["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+    space.undelete(f"pv/{space.name}", "--unstick")
+    check_bound(space)
+
+
+@slow_case
+def a_terminating_claim_and_volume_survive_an_outage_after_each_write(space):
+    volume_in_use(space)
+    space.delete("PersistentVolume", space.name, wait=False)
+    space.delete("PersistentVolumeClaim", "data", wait=False)
+    undelete_write_by_write(space, "pvc/data", "-n", space.name, "--unstick")
+    check_bound(space)
+
+
+@slow_case
+def a_terminating_namespace_is_explained_and_let_go(space):
+    volume_in_use(space)
+    space.patch("PersistentVolumeClaim", "data", {"metadata": {"finalizers": ["kubernetes.io/pvc-protection", "example.com/hold"]}})
+    space.create("ConfigMap", "held", metadata={"finalizers": ["example.com/cleanup"]}, data={"a": "1"})
+    space.delete("Namespace", space.name, wait=False)
+    eventually("the namespace controller", lambda: "deletionTimestamp" in space.get("ConfigMap", "held")["metadata"])
+    out = space.undelete(f"namespace/{space.name}", "--wait", "1s", code=UNREACHABLE).out
+    assert f"configmap/held -n {space.name} (finalizer example.com/cleanup)" in out and out.index("held by") < out.index(": needs ")
+    assert "release  configmap/held" in space.undelete(f"namespace/{space.name}", "--unstick", yes=False).out
+    space.undelete(f"namespace/{space.name}", "--unstick")
+    check_bound(space)
+    space.check_pods({"db:1": 1})
+    assert "deletionTimestamp" not in space.get("ConfigMap", "held")["metadata"]
+
+
+def add_webhook(space, resources, client):
+    space.create("ValidatingWebhookConfiguration", space.name, webhooks=[{
+        "name": "guard.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "clientConfig": client, "timeoutSeconds": 30,
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": space.name}},
+        "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": resources}]}])
+    eventually("the webhook to be asked", lambda: is_guarded(space))
+
+
+def is_guarded(space):
+    return space.api.call("POST", space.path("Secret") + "?dryRun=All", space.manifest("Secret", "probe"), allowed=(400, 403, 500)) is None
+
+
+def webhook_certificate(space):
+    """A server's TLS context, and its caBundle."""
+    key, certificate = space.folder / "hook.key", space.folder / "hook.pem"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key, "-out", certificate,
+                    "-subj", "/CN=hook", "-addext", f"subjectAltName=DNS:hook.{space.name}.svc,IP:127.0.0.1"], check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    return context, b64(certificate.read_text())
+
+
+def review(body, allowed):
+    response = {"uid": json.loads(body)["request"]["uid"], "allowed": allowed, "status": {"message": "not on Fridays"}}
+    return 200, json.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}).encode()
+
+
+@slow_case
+def a_webhook_that_starts_late_is_waited_for(space):
+    context, bundle = webhook_certificate(space)
+    space.create("Secret", "guarded")
+    space.create("Service", "hook", spec={"type": "ExternalName", "externalName": "localhost"})
+    space.workload("Deployment", "hook", "hook:1", replicas=1)
+    space.check_pods({"hook:1": 1})
+    deleted = threading.Event()
+
+    # It responds once its restored pod runs, which is after the Secret's turn.
+    with serve(lambda _, body: review(body, True) if deleted.is_set() and len(space.started()) > 1 else None, context) as port:
+        add_webhook(space, ["secrets"], {"service": {"namespace": space.name, "name": "hook", "port": port}, "caBundle": bundle})
+        space.delete("Namespace", space.name)
+        deleted.set()
+        assert "retrying" in space.undelete(f"namespace/{space.name}").err
+    assert space.get("Secret", "guarded")
+
+
+@slow_case
+def a_webhook_that_guards_its_own_namespace_is_named(space):
+    space.create("Secret", "guarded")
+    # Headless, so that the API server has no address to dial.
+    space.create("Service", "hook", spec={"clusterIP": "None", "selector": {"app": "hook"}, "ports": [{"port": 443}]})
+    space.workload("Deployment", "hook", "hook:1", replicas=1)
+    space.check_pods({"hook:1": 1})
+    add_webhook(space, ["secrets", "services", "pods"], {"service": {"namespace": space.name, "name": "hook"}})
+    space.delete("Namespace", space.name)
+    for yes in (False, True):
+        out = space.undelete(f"namespace/{space.name}", yes=yes, code=USAGE).out
+        assert f"validatingwebhookconfiguration/{space.name}: is in the way" in out and out.count("kubectl delete") == 1
+    space.kubectl(*shlex.split(out.split("`")[1])[1:])
+    eventually("the API server to forget the webhook", lambda: not is_guarded(space))
+    space.undelete(f"namespace/{space.name}")
+    space.check_pods({"hook:1": 1})
+    assert space.get("Secret", "guarded")
+
+
+@slow_case
+def the_plan_has_what_admission_will_refuse(space):
+    context, bundle = webhook_certificate(space)
+    for kind in ("Secret", "ConfigMap"):
+        space.create(kind, "a")
+    before = str(space.plane.revision())
+    for kind in ("Secret", "ConfigMap"):
+        space.delete(kind, "a")
+    with serve(lambda _, body: review(body, False), context) as port:
+        add_webhook(space, ["secrets"], {"url": f"https://127.0.0.1:{port}/", "caBundle": bundle})
+        for yes in (False, True):
+            assert not space.get("ConfigMap", "a")
+            out = space.undelete("-n", space.name, "--at", before, yes=yes, code=USAGE).out
+            assert 'webhook "guard.example.com" denied the request: not on Fridays' in out
+    assert space.get("ConfigMap", "a")
+
+
+@slow_case
+def a_resource_in_a_version_that_is_not_served_is_restored(space):
+    space.versions["Widget"] += "alpha1"
+    space.define_widgets(versions=("v1alpha1", "v1"))
+    space.create("Widget", "w", spec={"size": 1})
+    space.delete("Widget", "w")
+    old, new = space.get("CustomResourceDefinition", space.crd)["spec"]["versions"]
+    space.patch("CustomResourceDefinition", space.crd, {"spec": {"versions": [old | {"served": False, "storage": False}, new | {"storage": True}]}})
+    eventually("the old version to go", lambda: not space.api.call("GET", space.path("Widget"), allowed=(404,)))
+    space.versions["Widget"] = space.versions["Widget"].removesuffix("alpha1")
+    space.undelete(f"{space.crd}/w", "-n", space.name)
+    assert space.get("Widget", "w")["spec"] == {"size": 1}
+
+
+@slow_case
+def workloads_survive_an_outage_after_each_write(space):
+    half_done_job(space)
+    for image, running in (("db:1", {"db:1": 2}), ("db:2", {"db:1": 1, "db:2": 1})):
+        space.workload("StatefulSet", "db", image, replicas=2, updateStrategy={"rollingUpdate": {"partition": 1}})
+        space.check_pods(running, "db")
+    space.delete("Namespace", space.name)
+    undelete_write_by_write(space, f"namespace/{space.name}")
+    space.check_pods(running, "db")
+    check_job_goes_on(space)
+    space.workload("StatefulSet", "db", "db:3", replicas=2, updateStrategy={"rollingUpdate": {"partition": 0}})
+    space.check_pods({"db:3": 2})
+
+
+# Choosing.
+
+@slow_case
+def a_copy_in_another_namespace_leaves_out_what_is_excluded(space):
+    volume_in_use(space)
+    space.create("Service", "web", spec={"type": "NodePort", "ports": [{"port": 80}]})
+    for name in ("web", "mailer"):
+        space.workload("Deployment", name, f"{name}:1", replicas=1)
+    space.create("Secret", "key")
+    space.check_pods({"db:1": 1, "web:1": 1, "mailer:1": 1})
+    original, copy = space.name, space.name + "-copy"
+    out = space.undelete(f"namespace/{original}", "--at", str(space.plane.revision()), "--into-namespace", copy,
+                         "--exclude", "deploy/mailer", "--exclude", "secrets").out
+    assert "asks for a new, empty volume" in out and "excluded" in out
+    check_bound(space)
+    space.check_pods({"db:1": 1, "web:1": 1, "mailer:1": 1})
+    space.name = copy
+    space.check_pods({"db:1": 1, "web:1": 1})
+    assert not space.list("Secret") and space.get("Service", "web") and "volumeName" not in space.get("PersistentVolumeClaim", "data")["spec"]
+    for words, message in ((["--into-namespace", "No"], "lower-case"), (["--into-namespace", original], "leave the flag out"),
+                           (["--exclude", "nonsense"], "--exclude"), (["--prune"], "--prune needs --revert"), (["--replace"], "--replace needs --revert")):
+        assert message in space.keeper.fails(USAGE, "undelete", f"namespace/{original}", "--at", str(space.plane.archive()), *words).err
+
+
+# Messages.
+
+@slow_case
+def an_administrator_who_is_locked_out_is_told_so(space):
+    space.create("ClusterRoleBinding", space.name, subjects=[{"kind": "User", "name": space.name}],
+                 roleRef={"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"})
+    space.delete("ClusterRoleBinding", space.name)
+    server = space.plane.server
+    eventually("the lockout", lambda: server.run("auth", "can-i", "get", "ns", "--as", space.name).stdout.strip(), "no")
+    kubeconfig = space.kubeconfig({"server": f"https://127.0.0.1:{server.port}", "certificate-authority": str(server.folder / "certs/apiserver.crt")},
+                                  {"token": "admin-token", "as": space.name})
+    error = space.undelete(f"clusterrolebinding/{space.name}", kubeconfig=kubeconfig, code=UNSAFE).err
+    assert "super-admin.conf" in error and "--allow-other-cluster" not in error
+
+
+@slow_case
+def a_service_that_lost_its_port_names_the_new_one(space):
+    spec = space.create("Service", "web", spec={"type": "NodePort", "ports": [{"port": 80}]})["spec"]
+    space.delete("Service", "web")
+    # The port is released a moment after the deletion.
+    eventually("the port", lambda: space.api.call("POST", space.path("Service"), allowed=(422,),
+                                                  body=space.manifest("Service", "squatter", spec={"type": "NodePort", "ports": spec["ports"]})))
+    out = space.undelete("svc/web", "-n", space.name).out
+    for service in (spec, space.get("Service", "web")["spec"]):
+        assert f"node port {service['ports'][0]['nodePort']}" in out
+
+
+@case
+def get_leads_to_what_was_deleted_and_can_be_applied(space):
+    space.apply("ConfigMap", "a", data={"v": "1"})
+    space.delete("ConfigMap", "a")
+    hint = space.keeper.fails(USAGE, "get", "cm/a", "-n", space.name, "--at", str(space.plane.archive())).err
+    assert f"`undelete configmap/a -n {space.name}` restores it" in hint
+    words = ["get", "cm/a", "-n", space.name, "--at", hint.split("--at ")[1].split()[0]]
+    assert "--for-apply" in space.keeper.ok(*words).err
+    space.create("ConfigMap", "a", data={"v": "2"})
+    space.kubectl("apply", "--validate=false", "-f", "-", stdin=space.keeper.ok(*words, "--for-apply").out)
+    assert space.get("ConfigMap", "a")["data"] == {"v": "1"}
