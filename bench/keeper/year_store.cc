@@ -98,7 +98,11 @@ class Filler final : public repository::Backends {
 
  private:
   repository::Environment env() {
-    return {base::PosixFiles(), clock_, base::SystemRandom(), this, /*threads=*/false};
+    return {.files = base::PosixFiles(),
+            .clock = clock_,
+            .random = base::SystemRandom(),
+            .backends = this,
+            .threads = false};
   }
 
   absl::StatusOr<std::unique_ptr<agent::ClusterAgent>> Start(

@@ -83,7 +83,10 @@ class World : public testing::Test, public repository::Backends {
   }
   capture::Network& network() override { std::abort(); }
 
-  repository::Environment env() { return {*files_, clock_, random_, this, /*threads=*/false}; }
+  repository::Environment env() {
+    return {
+        .files = *files_, .clock = clock_, .random = random_, .backends = this, .threads = false};
+  }
   config::Cluster& cluster() { return config_.clusters[0]; }
   stores::Deadline Soon() const { return stores::Deadline::In(clock_, std::chrono::hours(1)); }
 
