@@ -5,7 +5,7 @@ if(NOT ENGRAM_FUZZ)
   target_link_libraries(keeper_model PUBLIC capture test_support)
   engram_compile(keeper_model)
 
-  add_executable(keeper_sim checker.cc faults.cc machine.cc main.cc model_store.cc planted.cc signature_cache.cc simulation.cc world.cc)
+  add_executable(keeper_sim checker.cc faults.cc machine.cc main.cc membership_checks.cc membership_faults.cc model_store.cc planted.cc signature_cache.cc simulation.cc world.cc)
   target_link_libraries(keeper_sim PRIVATE keeper_model ops stores_testing)
   target_link_options(keeper_sim PRIVATE LINKER:--wrap=crypto_sign_verify_detached)
   engram_compile(keeper_sim)

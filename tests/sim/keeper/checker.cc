@@ -38,7 +38,7 @@ absl::StatusOr<Keys> KeysIn(repository::Environment env, const std::string& path
         if (row.revision.tombstone || row.value.empty()) return absl::OkStatus();
         ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(row.value));
         keys[std::string(kv.key)] = {std::string(kv.value), kv.create_revision, kv.mod_revision,
-                                     kv.version};
+                                     kv.version, kv.lease};
         return absl::OkStatus();
       }));
   return keys;
@@ -95,6 +95,7 @@ void Checker::Load() {
   }
   const catalog::Inventory& inventory = backups_.emplace(*std::move(opened)).inventory();
 
+  CheckStrangers();
   std::map<catalog::Timeline, size_t> eras;
   for (const catalog::Object& object : inventory.objects) {
     const std::optional<Point> point = PointOf(object);
@@ -105,6 +106,7 @@ void Checker::Load() {
     }
   }
   for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
+    if (IsOfStranger(timeline.timeline)) continue;
     for (const catalog::Window& window : timeline.windows) {
       const size_t era = eras.at(timeline.timeline);
       stored_eras_.insert(era);
@@ -223,7 +225,7 @@ void Checker::CheckSnapshots() {
   if (!backups_.has_value()) return;
   const catalog::Inventory& inventory = backups_->inventory();
   for (const catalog::Object& snapshot : inventory.objects) {
-    if (snapshot.kind != catalog::Kind::kFull || snapshot.pruned) continue;
+    if (!PointOf(snapshot).has_value() || snapshot.pruned) continue;
     const ServedSnapshot& served = *world_.site.cluster.Served(snapshot.plain_sha256);
     if (served.revision < served.acknowledged && !catalog::TakenWithoutQuorum(snapshot)) {
       Fail(5, fmt::format("{} lacks writes up to {} and is not marked", snapshot.name,
@@ -232,8 +234,11 @@ void Checker::CheckSnapshots() {
     if (served.wrong_revision == 0) continue;
 
     for (const catalog::Proof& proof : snapshot.proofs) {
+      // The only voter is its own witness.
+      const bool old_counts = served.wrong_value_is_live && served.voters > 1;
       const bool covers = proof.method == catalog::Proof::Method::kRows &&
-                          proof.from < served.wrong_revision && served.wrong_revision <= proof.to;
+                          (old_counts || proof.from < served.wrong_revision) &&
+                          served.wrong_revision <= proof.to;
       if (covers && snapshot.Proven()) Fail(5, snapshot.name + " has a wrong value, and is proven");
     }
     const bool differs = std::ranges::any_of(inventory.objects, [&](const catalog::Object& other) {
@@ -273,6 +278,7 @@ void Checker::CheckLatest() {
   const auto latest = ops::FindPoint(context, *backups_, catalog::Latest{}, std::nullopt);
   if (AlarmIsDue()) ++probes_["alarms due"];
   if (!latest.ok()) return;
+  if (IsOfStranger(latest->timeline)) return CheckLatestOfStranger(*latest->base);
   const ModelCluster& cluster = world_.site.cluster;
   const size_t era = cluster.Served(latest->base->plain_sha256)->era;
   if (era == cluster.era() && AlarmIsDue()) {
@@ -303,7 +309,8 @@ void Checker::CheckVerdict(const std::string& who, const agent::Verdict& verdict
   const base::Duration true_rpo = unsaved == revisions.end()
                                       ? base::Duration(0)
                                       : world_.site.time.Monotonic() - unsaved->second.at;
-  const bool of_this_era = cluster.era() == 0 || (reads_stores_now && verdict.Protected());
+  const bool of_this_era = (cluster.era() == 0 && !cluster.had_stranger_backed_up()) ||
+                           (reads_stores_now && verdict.Protected());
   if (verdict.rpo.has_value() && of_this_era && (reads_stores_now || !AnyDamage()) &&
       *verdict.rpo + clock_error_ < true_rpo) {
     Fail(8, fmt::format("{} reports an RPO of {}, and a write of {} ago is in no store", who,
@@ -342,6 +349,7 @@ void Checker::AfterStep() {
   Load();
   CheckNothingKeptIsLost(before, had_flipped);
   CheckSnapshots();
+  CheckAlarmHasCause();
   CheckSomePoints();
   CheckLatest();
   CheckNoPlaintext();
@@ -368,6 +376,7 @@ void Checker::AfterStep() {
 void Checker::OnBackupSucceeded(const catalog::Object& snapshot) {
   const Frozen frozen(world_.site);
   ++probes_["successful backups"];
+  if (!PointOf(snapshot).has_value()) return;  // CheckStrangers judges it
   for (size_t store = 0; store < world_.shape().stores; ++store) {
     const config::Config alone = world_.RecoveryConfigOf(store);
     const auto backups = ops::Backups::Open(world_.recovery.env(), alone, alone.clusters.front(),

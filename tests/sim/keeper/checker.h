@@ -39,7 +39,7 @@ class Checker {
 
   const std::vector<Violation>& violations() const { return violations_; }
   void Fail(int guarantee, std::string text) {
-    violations_.push_back({guarantee, std::move(text)});
+    if (!met_limit_) violations_.push_back({guarantee, std::move(text)});
   }
   // How often a claim was put to the test, by its kind.
   const std::map<std::string, uint64_t>& probes() const { return probes_; }
@@ -55,10 +55,19 @@ class Checker {
   // One store alone has everything that the cluster has acknowledged up to `revision`.
   void ExpectStoreHas(size_t store, int64_t revision);
 
+  // A wiped member or a copy has not kept the place of the real cluster.
+  void ExpectOwnTimelineIsCurrent();
+  // The run has met a documented limit, after which nothing is promised.
+  bool met_limit() const { return met_limit_; }
+  bool IsOfStranger(const catalog::Timeline& timeline) const { return strange_.contains(timeline); }
+  // Whether a stored snapshot lists a present voter other than the first.
+  bool StoresKnowTheOtherMembers() const;
+
   // What the operator and the world did, as far as it changes what is promised.
   void OnPin(const Point& point, const std::string& name) { pins_[name] = point; }
   void OnRelease(const std::string& name) { pins_.erase(name); }
   void OnAccept();
+  void OnStoreFault() { stores_were_faulty_ = true; }
   void OnClockStep(base::Duration step);
 
   // As of the last AfterStep.
@@ -75,6 +84,11 @@ class Checker {
 
   void Load();
   void CheckSnapshots();
+  // In membership_checks.cc.
+  void CheckStrangers();
+  void CheckAlarmHasCause();
+  void CheckLatestOfStranger(const catalog::Object& base);
+
   void CheckNothingKeptIsLost(const std::map<Point, catalog::Timeline>& before, bool had_flipped);
   void CheckSomePoints();
   void CheckLatest();
@@ -110,8 +124,11 @@ class Checker {
 
   std::map<std::string, Point> pins_;  // by the snapshot's first name
   std::set<size_t> accepted_eras_;
-  std::set<size_t> stored_eras_;   // that ever had a restore point
-  std::set<std::string> exposed_;  // snapshots with a wrong value that a comparison has shown
+  std::set<size_t> stored_eras_;         // that ever had a restore point
+  std::set<std::string> exposed_;        // snapshots with a wrong value that a comparison has shown
+  std::set<catalog::Timeline> strange_;  // that have snapshots of a wiped member or a copy
+  bool stores_were_faulty_ = false;
+  bool met_limit_ = false;
   // By so much, times in the stores may be wrong; and of that, so much can shorten the window.
   base::Duration clock_error_{0};
   base::Duration window_error_{0};

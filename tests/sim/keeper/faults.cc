@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "catalog/breaks.h"
+#include "membership_faults.h"
 #include "ops/backup.h"
 #include "ops/copy.h"
 #include "ops/decide.h"
@@ -257,6 +258,7 @@ bool PinOrRelease(Scene& s) {
 bool Accept(Scene& s) {
   const catalog::Inventory* inventory = s.checker.inventory();
   if (inventory == nullptr || !catalog::FindAlarm(*inventory).has_value()) return false;
+  if (s.checker.IsOfStranger(inventory->timelines.back())) return false;
   s.world.site.cluster.ReplaceCorruptMembers();
   s.checker.OnAccept();
   OnKeeper(AnyKeeper(s), [](const auto& context) { return ops::Accept(context); });
@@ -305,6 +307,10 @@ constexpr Fault kFaults[] = {
     {"cluster: member diverged", 2, CorruptMember},
     {"cluster: compaction overtaking the archive", 2, OvertakeArchive},
     {"cluster: quorum lost", 2, LoseQuorum},
+    {"cluster: member removed", 2, RemoveMember},
+    {"cluster: first member wiped", 3, WipeFirstMember},
+    {"cluster: keys that expire", 3, ToggleExpiringKeys},
+    {"cluster: a rehearsal's copy backed up", 1, Rehearse},
     {"cluster: wiped", 1, WipeCluster},
     {"cluster: restored by other means", 1, RestoreByOtherMeans},
     {"cluster: idle for days", 1, IdleForDays},
@@ -329,9 +335,12 @@ void EndFaults(Scene& s, uint64_t one_in) {
   for (const auto& bucket : site.buckets) {
     if (ends()) bucket->faults = {};
   }
-  for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
-    if (site.cluster.member(i).condition != Condition::kUp && ends()) {
+  // A wiped member is removed, added as a learner and promoted, once the others are back.
+  for (int round = 0; round < (one_in == 1 ? 4 : 1); ++round) {
+    for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
+      if (site.cluster.member(i).condition == Condition::kUp || !ends()) continue;
       site.cluster.SetCondition(i, Condition::kUp);
+      ReplaceMissingMember(s, i);
     }
   }
   if (ends()) site.drills_pass = true;

@@ -63,9 +63,10 @@ Machine::Machine(Site& site, Role role, uint64_t seed)
       seeds_(seed),
       random_(seeds_.Next()),
       files_(std::make_unique<MortalFiles>(*this)),
-      network_(
-          site.cluster, site.time, [this] { return Operate(); },
-          site.plant == (role == Role::kKeeper ? Plant::kStaleSource : Plant::kStaleLoss)) {}
+      network_(site.cluster, site.time, [this] { return Operate(); },
+               {.stale_reads =
+                    site.plant == (role == Role::kKeeper ? Plant::kStaleSource : Plant::kStaleLoss),
+                .no_member_list = site.plant == Plant::kTrustClusterId}) {}
 
 Machine::~Machine() = default;
 

@@ -70,6 +70,8 @@ class Machine final : private repository::Backends {
   // For an operation. Its messages are dropped.
   ops::Context context();
   test_support::MemoryFiles& disk() { return disk_; }
+  // From now on, its endpoints are those of this cluster.
+  void MoveTo(ModelCluster& cluster) { network_.MoveTo(cluster); }
   void WriteSecret(const std::string& path, std::string_view text);
 
   // Null while none runs.

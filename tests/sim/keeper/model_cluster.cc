@@ -26,6 +26,15 @@ constexpr uint64_t kKeyCount = 8;
 constexpr uint64_t kFirstRaftIndex = 1'000'000'000'000;
 constexpr uint64_t kRaftIndexesOfEra = 1'000'000'000;
 
+constexpr int kExpiringKeys = 12;
+constexpr int64_t kLease = 77;
+
+uint64_t FounderId(uint64_t cluster_id, size_t host) { return (cluster_id >> 8) * 16 + host + 1; }
+
+bool IsGone(const Member& member) {
+  return member.condition == Condition::kWiped || member.condition == Condition::kAbsent;
+}
+
 std::string StoredRow(const Row& row, bool wrong) {
   std::string stored;
   if (!row.value.has_value()) {
@@ -37,7 +46,8 @@ std::string StoredRow(const Row& row, bool wrong) {
                         .create_revision = row.value->create_revision,
                         .mod_revision = row.value->mod_revision,
                         .version = row.value->version,
-                        .value = bytes},
+                        .value = bytes,
+                        .lease = row.value->lease},
                        &stored);
   return stored;
 }
@@ -87,8 +97,76 @@ void ModelCluster::BeginEra(Era era, const Keys& keys, int64_t revision) {
   }
   std::ranges::stable_sort(committed_.rows, {}, &Row::revision);
   era.revisions[revision] = {.keys = keys, .at = clock_.Monotonic()};
-  for (size_t i = 0; i < kMembers; ++i) members_.at(i) = {.id = (era.cluster_id >> 8) * 16 + i + 1};
+  for (size_t i = 0; i < kMembers; ++i) members_.at(i) = {.id = FounderId(era.cluster_id, i)};
   eras_.push_back(std::move(era));
+  wiped_ = nullptr;
+  ListMembers();
+}
+
+void ModelCluster::ListMembers() {
+  committed_.members.clear();
+  for (size_t host = 0; host < kMembers; ++host) {
+    const Member& one = members_.at(host);
+    if (one.condition == Condition::kAbsent) continue;
+    committed_.members.push_back({host, one.id, one.condition == Condition::kLearner});
+  }
+}
+
+void ModelCluster::BeginAlone() {
+  for (size_t host = 1; host < kMembers; ++host) members_.at(host) = {0, Condition::kAbsent};
+  ListMembers();
+}
+
+bool ModelCluster::AddLearner(size_t host) {
+  if (members_.at(host).condition != Condition::kAbsent || !HasQuorum()) return false;
+  members_.at(host) = {.id = random_.Next(), .condition = Condition::kLearner};
+  if (host == 0) wiped_ = nullptr;
+  ++committed_.raft_index;
+  ListMembers();
+  return true;
+}
+
+bool ModelCluster::Remove(size_t host) {
+  // As an operator would: only while the two others are well.
+  for (size_t other = 0; other < kMembers; ++other) {
+    if (other != host && members_.at(other).condition != Condition::kUp) return false;
+  }
+  if (members_.at(host).condition == Condition::kAbsent) return false;
+  members_.at(host) = {0, Condition::kAbsent};
+  ++committed_.raft_index;
+  ListMembers();
+  return true;
+}
+
+ModelCluster& ModelCluster::NewStranger(Era era, const Keys& keys, int64_t revision) {
+  ModelCluster& made =
+      *strangers_.emplace_back(std::make_unique<ModelCluster>(clock_, random_.Next()));
+  made.BeginEra(std::move(era), keys, revision);
+  made.BeginAlone();
+  made.original_ = this;
+  made.snapshots_ = strangers_.size() << 32;
+  made.committed_.raft_index = committed_.raft_index - kRaftIndexesOfEra / 2;
+  return made;
+}
+
+bool ModelCluster::WipeFirstMember() {
+  const uint64_t cluster_id = eras_.back().cluster_id;
+  Member& first = members_.front();
+  const bool removed = first.condition == Condition::kAbsent;
+  if (wiped_ != nullptr || (!removed && first.id != FounderId(cluster_id, 0)) ||
+      std::any_of(members_.begin() + 1, members_.end(), IsGone)) {
+    return false;
+  }
+  if (!removed) first = {.id = first.id, .condition = Condition::kWiped};
+  ListMembers();
+  wiped_ = &NewStranger({.cluster_id = cluster_id}, {}, 1);
+  return true;
+}
+
+ModelCluster& ModelCluster::MakeCopy(size_t era, int64_t revision, int64_t bump_to,
+                                     uint64_t cluster_id, const std::string& mark) {
+  return NewStranger({.cluster_id = cluster_id, .restore_mark = mark},
+                     eras_.at(era).revisions.at(revision).keys, bump_to);
 }
 
 void ModelCluster::Wipe(bool same_id) {
@@ -112,22 +190,44 @@ void ModelCluster::RestoreByKeeper(size_t era, int64_t revision, uint64_t cluste
 
 void ModelCluster::Write() {
   if (!HasQuorum()) return;
+  Changes changes;
+  const uint64_t first_key = random_.Below(kKeyCount);
+  for (uint64_t left = random_.OneIn(4) ? 2 : 1; left > 0; --left) {
+    const std::string key = fmt::format("/app/{}", (first_key + left) % kKeyCount);
+    const bool deletes = NewestKeys().contains(key) && random_.OneIn(5);
+    changes[key] = deletes ? std::nullopt : std::optional<int64_t>(0);
+  }
+  Commit(changes);
+}
+
+void ModelCluster::ToggleExpiringKeys() {
+  if (!HasQuorum()) return;
+  const bool expire = NewestKeys().contains("/locks/0");
+  Changes changes;
+  for (int i = 0; i < kExpiringKeys; ++i) {
+    changes[fmt::format("/locks/{}", i)] = expire ? std::nullopt : std::optional(kLease);
+    changes[fmt::format("/registry/certificatesigningrequests/{}", i)] =
+        expire ? std::nullopt : std::optional<int64_t>(0);
+  }
+  Commit(changes);
+}
+
+void ModelCluster::Commit(const Changes& changes) {
   const int64_t revision = ++committed_.revision;
   ++committed_.raft_index;
   Keys keys = NewestKeys();
-  const uint64_t first_key = random_.Below(kKeyCount);
-  const int64_t changes = random_.OneIn(4) ? 2 : 1;
-  for (int64_t sub = 0; sub < changes; ++sub) {
-    Row row{revision, sub,
-            fmt::format("/app/{}", (first_key + static_cast<uint64_t>(sub)) % kKeyCount)};
-    if (keys.contains(row.key) && random_.OneIn(5)) {
-      keys.erase(row.key);
-    } else {
-      Value& value = keys.try_emplace(row.key, Value{.create_revision = revision}).first->second;
+  int64_t sub = 0;
+  for (const auto& [key, lease] : changes) {
+    Row row{revision, sub++, key};
+    if (lease.has_value()) {
+      Value& value = keys.try_emplace(key, Value{.create_revision = revision}).first->second;
       value.bytes = fmt::format("{} {:x}", kValueMark, random_.Next());
       value.mod_revision = revision;
+      value.lease = *lease;
       ++value.version;
       row.value = value;
+    } else {
+      keys.erase(key);
     }
     committed_.rows.push_back(std::move(row));
   }
@@ -150,7 +250,13 @@ void ModelCluster::Compact(int64_t revision) {
 
 void ModelCluster::SetCondition(size_t member, Condition condition) {
   Member& changed = members_.at(member);
+  if (IsGone(changed)) return;
+  const auto is_other_voter = [&](const Member& one) {
+    return &one != &changed && !IsGone(one) && one.condition != Condition::kLearner;
+  };
+  if (condition == Condition::kLearner && std::ranges::none_of(members_, is_other_voter)) return;
   changed.condition = condition;
+  ListMembers();
   const bool follows = condition == Condition::kUp || condition == Condition::kLearner;
   if (!follows && !changed.behind.has_value()) changed.behind = committed_;
   first_candidate_ = random_.Below(kMembers);
@@ -165,7 +271,7 @@ std::optional<size_t> ModelCluster::Leader() const {
   const auto count = [this](Condition condition) {
     return static_cast<size_t>(std::ranges::count(members_, condition, &Member::condition));
   };
-  const size_t voters = kMembers - count(Condition::kLearner);
+  const size_t voters = kMembers - count(Condition::kLearner) - count(Condition::kAbsent);
   if (2 * (count(Condition::kUp) + count(Condition::kLagging)) <= voters) return std::nullopt;
   for (size_t i = 0; i < kMembers; ++i) {
     const size_t candidate = (first_candidate_ + i) % kMembers;
@@ -181,12 +287,14 @@ const Replica& ModelCluster::ReplicaOf(size_t member) const {
 
 bool ModelCluster::Corrupt(size_t member) {
   // Two members with the same wrong value would prove each other.
-  if (std::ranges::any_of(members_, [](const Member& m) { return m.wrong_revision != 0; })) {
+  if (std::ranges::any_of(members_, [](const Member& m) { return m.wrong_revision != 0; }) ||
+      std::ranges::any_of(members_, IsGone)) {
     return false;
   }
   for (auto row = committed_.rows.rbegin(); row != committed_.rows.rend(); ++row) {
     if (row->sub != 0 || !row->value.has_value()) continue;
     members_.at(member).wrong_revision = row->revision;
+    had_wrong_value_ = true;
     return true;
   }
   return false;
@@ -206,17 +314,23 @@ std::string ModelCluster::ServeSnapshot(size_t member) {
       {"alarm", {}}, {"cluster", {}}, {"key", {}}, {"lease", {}}, {"members_removed", {}}};
   for (const Row& row : replica.rows) {
     const bool wrong = IsWrongRow(row, members_.at(member));
-    if (wrong) served.wrong_revision = row.revision;
+    if (wrong) {
+      served.wrong_revision = row.revision;
+      served.wrong_value_is_live = std::ranges::none_of(replica.rows, [&](const Row& later) {
+        return later.key == row.key && later.revision > row.revision;
+      });
+    }
     buckets["key"][mvcc::EncodeRevisionKey({row.revision, row.sub}, !row.value.has_value())] =
         StoredRow(row, wrong);
   }
-  for (size_t i = 0; i < kMembers; ++i) {
-    const Member& one = members_.at(i);
+  for (const Listed& one : replica.members) {
+    served.voters += one.learner ? 0 : 1;
     buckets["members"][fmt::format("{:x}", one.id)] =
         cluster::EncodeMember({.id = one.id,
-                               .peer_urls = {fmt::format("http://m{}.invalid:2380", i)},
-                               .is_learner = one.condition == Condition::kLearner,
-                               .name = fmt::format("m{}", i)});
+                               .peer_urls = {fmt::format("http://m{}.invalid:2380", one.host)},
+                               .is_learner = one.learner,
+                               .name = fmt::format("m{}", one.host),
+                               .client_urls = {ModelEndpoints()[one.host]}});
   }
   std::map<std::string, std::string>& meta = buckets["meta"];
   meta["consistent_index"] = BigEndian(replica.raft_index);
@@ -231,13 +345,38 @@ std::string ModelCluster::ServeSnapshot(size_t member) {
   CHECK(bytes.ok());
   const base::Digest trailer = base::Sha256(*bytes);
   bytes->append(base::DigestBytes(trailer));
-  if (remembers_) served_[base::DigestToHex(base::Sha256(*bytes))] = served;
+  if (original_ != nullptr) {
+    const auto responds = [](const Member& one) {
+      return !IsGone(one) && one.condition != Condition::kDown &&
+             one.condition != Condition::kLearner;
+    };
+    original_->served_by_strangers_[base::DigestToHex(base::Sha256(*bytes))] = {
+        .of_copy = this != original_->wiped_,
+        .voter_responded = std::ranges::any_of(original_->members_, responds),
+        .had_quorum = original_->HasQuorum()};
+  } else if (remembers_) {
+    served_[base::DigestToHex(base::Sha256(*bytes))] = served;
+  }
   return *std::move(bytes);
 }
 
 const ServedSnapshot* ModelCluster::Served(const std::string& sha256) const {
   const auto found = served_.find(sha256);
   return found == served_.end() ? nullptr : &found->second;
+}
+
+const StrangeSnapshot* ModelCluster::ServedByStranger(const std::string& sha256) const {
+  const auto found = served_by_strangers_.find(sha256);
+  return found == served_by_strangers_.end() ? nullptr : &found->second;
+}
+
+std::vector<std::string> ModelEndpoints() {
+  std::vector<std::string> endpoints;
+  endpoints.reserve(ModelCluster::kMembers);
+  for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
+    endpoints.push_back(fmt::format("unix://model-member-{}:0", i));
+  }
+  return endpoints;
 }
 
 }  // namespace keeper_sim

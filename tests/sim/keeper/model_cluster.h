@@ -1,4 +1,4 @@
-// A model of an etcd cluster of three members, and the oracle: it remembers the keys at every
+// A model of an etcd cluster of up to three members, and the oracle: it remembers the keys at every
 // revision of every history that it has had, and every snapshot that it has served. It shares no
 // logic with the keeper. One thread.
 #pragma once
@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -22,6 +23,7 @@ struct Value {
   int64_t create_revision = 0;
   int64_t mod_revision = 0;
   int64_t version = 0;
+  int64_t lease = 0;
   friend bool operator==(const Value&, const Value&) = default;
 };
 using Keys = std::map<std::string, Value>;
@@ -34,12 +36,20 @@ struct Row {
   std::optional<Value> value;  // none: a tombstone
 };
 
+// An entry of the list of members.
+struct Listed {
+  size_t host = 0;
+  uint64_t id = 0;
+  bool learner = false;
+};
+
 // What one member holds.
 struct Replica {
   std::vector<Row> rows;
   int64_t revision = 1;
   int64_t compacted = 0;
   uint64_t raft_index = 0;
+  std::vector<Listed> members;
 };
 
 // The life of a cluster from its creation, wipe or restore to the next.
@@ -60,6 +70,8 @@ enum class Condition {
   kPartitioned,  // responds, but knows no leader and falls behind
   kLagging,      // votes and knows the leader, but applies nothing
   kLearner,
+  kWiped,   // still listed, but its data is gone for good
+  kAbsent,  // its host has no member
 };
 
 struct Member {
@@ -74,6 +86,16 @@ struct ServedSnapshot {
   int64_t revision = 0;
   int64_t acknowledged = 0;    // the cluster's revision when the call began
   int64_t wrong_revision = 0;  // 0: every row is right
+  bool wrong_value_is_live = false;
+  size_t voters = 0;
+};
+
+// A snapshot of another cluster that took this one's place.
+struct StrangeSnapshot {
+  bool of_copy = false;  // otherwise of the wiped first member
+  // What the real members could have told the keeper at that time.
+  bool voter_responded = false;
+  bool had_quorum = false;
 };
 
 class ModelCluster {
@@ -90,6 +112,22 @@ class ModelCluster {
   // Changes a live value in one member's db. False: there is none to change.
   bool Corrupt(size_t member);
   void ReplaceCorruptMembers();
+  // Writes a dozen keys with a lease and as many certificate requests, or deletes them again.
+  void ToggleExpiringKeys();
+
+  // Changes of the membership, by host. False: it is not possible now.
+  // Before anything else has happened: the first member founds the cluster alone.
+  void BeginAlone();
+  bool AddLearner(size_t host);
+  bool Remove(size_t host);
+  // The first member loses its data and restarts on its old flags, whether or not it was removed:
+  // its host serves an empty cluster with the same ids until AddLearner.
+  bool WipeFirstMember();
+  // A cluster of one that `restore` has made of a point, for a rehearsal. It lives as long as this.
+  ModelCluster& MakeCopy(size_t era, int64_t revision, int64_t bump_to, uint64_t cluster_id,
+                         const std::string& mark);
+  // The cluster that serves at a host: this one, or that of the wiped member.
+  ModelCluster& At(size_t host) { return host == 0 && wiped_ != nullptr ? *wiped_ : *this; }
 
   // Each begins an era with all members up. `revision` is one of `era`.
   void Wipe(bool same_id);
@@ -109,8 +147,15 @@ class ModelCluster {
   std::string ServeSnapshot(size_t member);
   // By the SHA-256 of those bytes, in hex; null: never served.
   const ServedSnapshot* Served(const std::string& sha256) const;
+  const StrangeSnapshot* ServedByStranger(const std::string& sha256) const;
+  bool had_stranger_backed_up() const { return !served_by_strangers_.empty(); }
+  bool had_wrong_value() const { return had_wrong_value_; }
 
  private:
+  using Changes = std::map<std::string, std::optional<int64_t>>;  // a put's lease; none: a deletion
+  void Commit(const Changes& changes);
+  void ListMembers();
+  ModelCluster& NewStranger(Era era, const Keys& keys, int64_t revision);
   void BeginEra(Era era, const Keys& keys, int64_t revision);
   const Keys& NewestKeys() const { return eras_.back().revisions.rbegin()->second.keys; }
 
@@ -123,7 +168,16 @@ class ModelCluster {
   size_t first_candidate_ = 0;  // for leader
   uint64_t snapshots_ = 0;
   std::map<std::string, ServedSnapshot> served_;
+  bool had_wrong_value_ = false;
+
+  std::vector<std::unique_ptr<ModelCluster>> strangers_;
+  ModelCluster* wiped_ = nullptr;     // the one of them that runs on the first host
+  ModelCluster* original_ = nullptr;  // of a stranger
+  std::map<std::string, StrangeSnapshot> served_by_strangers_;
 };
+
+// By host. No socket has these names.
+std::vector<std::string> ModelEndpoints();
 
 // Every value begins with it, so that decrypted data can be recognised.
 inline constexpr std::string_view kValueMark = "plaintext-value";

@@ -21,19 +21,22 @@ absl::Status NotForLearner() {
   return absl::FailedPreconditionError("etcdserver: rpc not supported for learner");
 }
 
-// One process's connection to one member.
+// One process's connection to one host.
 struct Link {
-  ModelCluster& cluster;
+  ModelCluster& real;
   const Gate& gate;
   size_t member = 0;
 
-  Condition condition() const { return cluster.member(member).condition; }
-  const Replica& replica() const { return cluster.ReplicaOf(member); }
-  bool KnowsLeader() const { return cluster.HasQuorum() && condition() != Condition::kPartitioned; }
+  ModelCluster& cluster() const { return real.At(member); }
+  Condition condition() const { return cluster().member(member).condition; }
+  const Replica& replica() const { return cluster().ReplicaOf(member); }
+  bool KnowsLeader() const {
+    return cluster().HasQuorum() && condition() != Condition::kPartitioned;
+  }
   absl::Status Reach() const {
     RETURN_IF_ERROR(gate());
-    return condition() == Condition::kDown ? absl::UnavailableError("Connection refused")
-                                           : absl::OkStatus();
+    const bool listens = condition() != Condition::kDown && condition() != Condition::kAbsent;
+    return listens ? absl::OkStatus() : absl::UnavailableError("Connection refused");
   }
   // Whether it serves a call that goes through raft.
   absl::Status ReachQuorum() const {
@@ -44,8 +47,8 @@ struct Link {
                : absl::OkStatus();
   }
   void Fill(pb::ResponseHeader* header) const {
-    header->set_cluster_id(cluster.eras().back().cluster_id);
-    header->set_member_id(cluster.member(member).id);
+    header->set_cluster_id(cluster().eras().back().cluster_id);
+    header->set_member_id(cluster().member(member).id);
     header->set_revision(replica().revision);
   }
 };
@@ -53,13 +56,20 @@ struct Link {
 // A stream whose Read never waits.
 class ModelStream : public client::Stream {
  public:
-  explicit ModelStream(const Link& link) : link_(link), era_(link.cluster.era()) {}
+  explicit ModelStream(const Link& link)
+      : link_(link),
+        cluster_(&link.cluster()),
+        era_(cluster_->era()),
+        id_(cluster_->member(link.member).id) {}
 
   void WritesDone() override {}
   ReadResult Read(MessageLite* message, base::Duration) override {
     if (!end_.has_value()) {
       absl::Status reached = link_.Reach();
-      if (link_.cluster.era() != era_) reached = absl::UnavailableError("Connection reset by peer");
+      if (&link_.cluster() != cluster_ || cluster_->era() != era_ ||
+          cluster_->member(link_.member).id != id_) {
+        reached = absl::UnavailableError("Connection reset by peer");
+      }
       if (!reached.ok()) end_ = reached;
     }
     return end_.has_value() ? ReadResult::kEnd : Next(message);
@@ -77,7 +87,10 @@ class ModelStream : public client::Stream {
 
  private:
   const Link link_;
+  // The process that it was opened to.
+  const ModelCluster* const cluster_;
   const size_t era_;
+  const uint64_t id_;
   std::optional<absl::Status> end_;
 };
 
@@ -118,6 +131,7 @@ class WatchStream final : public ModelStream {
       kv.set_value(value->bytes);
       kv.set_create_revision(value->create_revision);
       kv.set_version(value->version);
+      kv.set_lease(value->lease);
     }
     next_ = replica.revision + 1;
     return ReadResult::kMessage;
@@ -132,7 +146,7 @@ class SnapshotStream final : public ModelStream {
 
   absl::Status Write(const MessageLite&) override {
     if (link().condition() == Condition::kLearner) return NotForLearner();
-    bytes_ = link().cluster.ServeSnapshot(link().member);
+    bytes_ = link().cluster().ServeSnapshot(link().member);
     return absl::OkStatus();
   }
 
@@ -152,8 +166,8 @@ class SnapshotStream final : public ModelStream {
 
 class ModelClient final : public client::Client {
  public:
-  ModelClient(const Link& link, std::vector<std::string> endpoints, bool stale_reads)
-      : link_(link), endpoints_(std::move(endpoints)), stale_reads_(stale_reads) {}
+  ModelClient(const Link& link, std::vector<std::string> endpoints, NetworkLies lies)
+      : link_(link), endpoints_(std::move(endpoints)), lies_(lies) {}
 
   absl::Status CallRaw(std::string_view method, const MessageLite& request, MessageLite* response,
                        const client::CallOptions&) override {
@@ -163,8 +177,12 @@ class ModelClient final : public client::Client {
       return MemberList(static_cast<pb::MemberListResponse*>(response));
     }
     if (method == client::kAuthStatus.name) return link_.ReachQuorum();
+    if (method == client::kLeaseTimeToLive.name) {
+      static_cast<pb::LeaseTimeToLiveResponse*>(response)->set_grantedttl(3600);
+      return link_.ReachQuorum();
+    }
     CHECK(method == client::kRange.name);
-    if (!stale_reads_) RETURN_IF_ERROR(link_.ReachQuorum());
+    if (!lies_.stale_reads) RETURN_IF_ERROR(link_.ReachQuorum());
     const int64_t revision = static_cast<const pb::RangeRequest&>(request).revision();
     if (revision > 0 && revision < link_.replica().compacted) {
       return absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
@@ -186,8 +204,8 @@ class ModelClient final : public client::Client {
  private:
   absl::Status Status(pb::StatusResponse* response) const {
     link_.Fill(response->mutable_header());
-    if (const auto leader = link_.cluster.Leader(); leader.has_value() && link_.KnowsLeader()) {
-      response->set_leader(link_.cluster.member(*leader).id);
+    if (const auto leader = link_.cluster().Leader(); leader.has_value() && link_.KnowsLeader()) {
+      response->set_leader(link_.cluster().member(*leader).id);
     }
     response->set_raftindex(link_.replica().raft_index);
     response->set_version("3.7.3");
@@ -197,37 +215,29 @@ class ModelClient final : public client::Client {
 
   absl::Status MemberList(pb::MemberListResponse* response) const {
     if (link_.condition() == Condition::kLearner) return NotForLearner();
-    for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
+    if (lies_.no_member_list) return absl::OkStatus();
+    for (const Listed& member : link_.replica().members) {
       pb::Member& listed = *response->add_members();
-      listed.set_id(link_.cluster.member(i).id);
-      listed.add_clienturls(ModelEndpoints()[i]);
-      listed.set_islearner(link_.cluster.member(i).condition == Condition::kLearner);
+      listed.set_id(member.id);
+      listed.add_clienturls(ModelEndpoints()[member.host]);
+      listed.set_islearner(member.learner);
     }
     return absl::OkStatus();
   }
 
   const Link link_;
   const std::vector<std::string> endpoints_;
-  const bool stale_reads_;
+  const NetworkLies lies_;
 };
 
 }  // namespace
-
-std::vector<std::string> ModelEndpoints() {
-  std::vector<std::string> endpoints;
-  endpoints.reserve(ModelCluster::kMembers);
-  for (size_t i = 0; i < ModelCluster::kMembers; ++i) {
-    endpoints.push_back(fmt::format("unix://model-member-{}:0", i));
-  }
-  return endpoints;
-}
 
 absl::StatusOr<std::unique_ptr<client::Client>> ModelNetwork::Connect(client::Options options) {
   const std::vector<std::string> all = ModelEndpoints();
   const auto member =
       static_cast<size_t>(std::ranges::find(all, options.endpoints.at(0)) - all.begin());
-  return std::make_unique<ModelClient>(Link{cluster_, gate_, member}, std::move(options.endpoints),
-                                       stale_reads_);
+  return std::make_unique<ModelClient>(Link{*cluster_, gate_, member}, std::move(options.endpoints),
+                                       lies_);
 }
 
 }  // namespace keeper_sim

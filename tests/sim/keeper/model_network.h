@@ -16,14 +16,19 @@ namespace keeper_sim {
 // Called before each thing that a process does to the world; an error takes its place.
 using Gate = std::function<absl::Status()>;
 
-// Of the members. No socket has these names.
-std::vector<std::string> ModelEndpoints();
+// Bugs that are planted in what a keeper is told.
+struct NetworkLies {
+  bool stale_reads = false;     // every read is serializable
+  bool no_member_list = false;  // as if the keeper did not call MemberList
+};
 
 class ModelNetwork final : public capture::Network {
  public:
-  // `stale_reads` plants a bug: every read is serializable.
-  ModelNetwork(ModelCluster& cluster, const base::Clock& clock, Gate gate, bool stale_reads = false)
-      : cluster_(cluster), clock_(clock), gate_(std::move(gate)), stale_reads_(stale_reads) {}
+  ModelNetwork(ModelCluster& cluster, const base::Clock& clock, Gate gate, NetworkLies lies = {})
+      : cluster_(&cluster), clock_(clock), gate_(std::move(gate)), lies_(lies) {}
+
+  // Later connections reach this cluster, at the same addresses.
+  void MoveTo(ModelCluster& cluster) { cluster_ = &cluster; }
 
   absl::StatusOr<std::unique_ptr<client::Client>> Connect(client::Options options) override;
   void CallAll(size_t count, absl::FunctionRef<void(size_t)> call) override {
@@ -34,10 +39,10 @@ class ModelNetwork final : public capture::Network {
   void Sleep(base::Duration time) override { slept_ += time; }
 
  private:
-  ModelCluster& cluster_;
+  ModelCluster* cluster_;
   const base::Clock& clock_;
   const Gate gate_;
-  const bool stale_reads_;
+  const NetworkLies lies_;
   base::Duration slept_{0};
 };
 

@@ -17,6 +17,7 @@ enum class Plant {
   kNoRecoveryKey,         // backups are encrypted for the host's identity alone
   kIgnoreWindow,          // retention keeps no recovery window
   kStaleSource,           // the daemon reads from members without a quorum
+  kTrustClusterId,        // whoever has the cluster's id is taken for a member
   kStaleLoss,             // lost revisions are counted by one member, with or without a quorum
   kSelfAccept,            // an alarm is accepted without a person
   kLateStatusClock,       // `status` measures the RPO by a clock that is behind
@@ -31,7 +32,7 @@ struct PlantInfo {
   // Faults that are drawn more often in the search for it, to keep that short.
   std::array<std::string_view, 2> favoured = {};
 };
-inline constexpr std::array<PlantInfo, 10> kPlants = {{
+inline constexpr std::array<PlantInfo, 11> kPlants = {{
     {Plant::kTrustAcknowledgement,
      "trust-acknowledgement",
      1,
@@ -40,6 +41,7 @@ inline constexpr std::array<PlantInfo, 10> kPlants = {{
     {Plant::kNoRecoveryKey, "no-recovery-key", 3},
     {Plant::kIgnoreWindow, "ignore-window", 4, {"operator: prune"}},
     {Plant::kStaleSource, "stale-source", 5, {"cluster: member lagging"}},
+    {Plant::kTrustClusterId, "trust-cluster-id", 5, {"cluster: first member wiped"}},
     {Plant::kStaleLoss, "stale-loss", 6, {"cluster: member lagging"}},
     {Plant::kSelfAccept, "self-accept", 7, {"cluster: wiped"}},
     {Plant::kLateStatusClock, "late-status-clock", 8},

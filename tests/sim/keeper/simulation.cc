@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstdio>
 #include <set>
+#include <utility>
 
 #include "base/log.h"
 #include "base/sha256.h"
@@ -24,6 +25,7 @@ constexpr char kSmallSpool[] = "keeper: a small spool";
 // An accepted alarm may be followed by one more, of the snapshot that was under way.
 constexpr int kRepairRounds = 3;
 constexpr size_t kFavouredWeight = 40;
+constexpr base::Duration kCompactEvery = std::chrono::minutes(5);
 
 Shape DrawShape(base::Random& random) {
   Shape shape;
@@ -32,6 +34,8 @@ Shape DrawShape(base::Random& random) {
   shape.archive = !random.OneIn(6);
   shape.stores_have_clocks = random.OneIn(2);
   if (random.OneIn(5)) shape.spool_bytes = 8 << 10;
+  shape.grown = random.OneIn(4);
+  shape.local_endpoints = shape.keepers == ModelCluster::kMembers && random.OneIn(2);
   return shape;
 }
 
@@ -66,6 +70,7 @@ class Simulation {
     const Shape& shape = world_.shape();
     Trace(fmt::format("{} keepers, {} stores, archive {}, store clocks {}, spool {}", shape.keepers,
                       shape.stores, shape.archive, shape.stores_have_clocks, shape.spool_bytes));
+    Trace(fmt::format("grown {}, local endpoints {}", shape.grown, shape.local_endpoints));
     if (shape.keepers > 1) ++outcome_.drawn[kSeveralKeepers];
     if (shape.spool_bytes < Shape().spool_bytes) ++outcome_.drawn[kSmallSpool];
     WriteSome(8);
@@ -98,17 +103,29 @@ class Simulation {
       outcome_.violation = violation;
       return true;
     }
-    return false;
+    return checker_.met_limit();
   }
 
   void WriteSome(uint64_t bound) {
     for (uint64_t left = random_.Below(bound); left > 0; --left) world_.site.cluster.Write();
   }
 
+  // At the revision that the cluster had the time before.
+  void CompactAsKubernetesDoes() {
+    const base::Duration now = world_.site.time.Monotonic();
+    if (now < compact_at_) return;
+    ModelCluster& cluster = world_.site.cluster;
+    const Point before =
+        std::exchange(compact_next_, {cluster.era(), cluster.committed().revision});
+    if (before.era == cluster.era()) cluster.Compact(before.revision);
+    compact_at_ = now + kCompactEvery;
+  }
+
   void Step() {
     if (!random_.OneIn(5)) {
       const Fault& fault = *enabled_[random_.Below(enabled_.size())];
       Trace(std::string(fault.name));
+      if (fault.name.starts_with("store")) checker_.OnStoreFault();
       if (fault.apply(scene_)) ++outcome_.drawn[std::string(fault.name)];
       // Before the daemons can make up for it.
       if (random_.OneIn(3)) checker_.AfterStep();
@@ -119,6 +136,7 @@ class Simulation {
     if (random_.OneIn(2)) world_.Tick(kSegmentEvery);
     ModelCluster& cluster = world_.site.cluster;
     if (random_.OneIn(8)) cluster.Compact(cluster.committed().revision - 3);
+    CompactAsKubernetesDoes();
     if (options_.plant == Plant::kSelfAccept) {
       ops::Accept(world_.keepers.front()->context()).IgnoreError();  // as that bug would
       world_.keepers.front()->Recover();
@@ -152,6 +170,7 @@ class Simulation {
     if (world_.shape().stores > 1 && random_.OneIn(3)) {
       Trace("all faults end, but store 0 is down");
       world_.site.buckets[0]->faults.down = true;
+      checker_.OnStoreFault();
       world_.site.cluster.Write();
       const int64_t revision = world_.site.cluster.committed().revision;
       PassTwoSnapshotIntervals();
@@ -161,6 +180,7 @@ class Simulation {
 
     Trace("all faults end");
     PassTwoSnapshotIntervals();
+    checker_.ExpectOwnTimelineIsCurrent();
     std::vector<std::string> risks = Risks();
     if (!std::ranges::all_of(risks, NamesAnAction)) {
       return checker_.Fail(9,
@@ -207,6 +227,8 @@ class Simulation {
   Checker checker_;
   Scene scene_;
   std::vector<const Fault*> enabled_;  // each as often as its weight
+  base::Duration compact_at_{0};
+  Point compact_next_;
   Outcome outcome_;
 };
 

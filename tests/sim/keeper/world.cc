@@ -51,6 +51,7 @@ World::World(uint64_t seed, const Shape& shape, Plant plant)
       random_(seed ^ 0x5eed'0000'0000),
       recovery_identity_(vault::Identity::Generate(random_)),
       identities_{vault::Identity::Generate(random_)} {
+  if (shape.grown) site.cluster.BeginAlone();
   site.stores_have_clocks = shape.stores_have_clocks;
   for (size_t i = 0; i < shape.stores; ++i) {
     site.buckets.push_back(std::make_unique<Bucket>(site.time));
@@ -81,6 +82,10 @@ void World::Configure(Machine& keeper) {
   keeper.WriteSecret(kIdentityFile, identities);
 
   keeper.config = BaseConfig(shape_, "store");
+  for (size_t host = 0; shape_.local_endpoints && host < keepers.size(); ++host) {
+    if (keepers[host].get() != &keeper) continue;
+    keeper.config.clusters.front().endpoints = {ModelEndpoints()[host]};
+  }
   keeper.config.signing_key_file = kSigningKeyFile;
   keeper.config.trusted_signers = signers_;
   std::vector<std::string>& recipients = keeper.config.encryption.recipients;
@@ -110,6 +115,14 @@ void World::Tick(base::Duration time) {
     if (round > 0) site.time.Advance(agent::kPollEvery);
     for (const auto& keeper : keepers) keeper->Step();
   }
+}
+
+std::unique_ptr<Machine> World::RehearsalMachine(ModelCluster& copy) {
+  auto machine = std::make_unique<Machine>(site, Machine::Role::kKeeper, random_.Next());
+  Configure(*machine);
+  machine->WriteSecret(kSigningKeyFile, keepers.front()->disk().Contents(kSigningKeyFile).value());
+  machine->MoveTo(copy);
+  return machine;
 }
 
 config::Config World::RecoveryConfigOf(size_t store) const {

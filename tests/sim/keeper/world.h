@@ -23,6 +23,8 @@ struct Shape {
   size_t keepers = 1;
   size_t stores = 2;
   bool archive = true;
+  bool grown = false;            // the cluster begins with one member
+  bool local_endpoints = false;  // each keeper has only the member on its own host
   bool stores_have_clocks = false;
   uint64_t spool_bytes = uint64_t{1} << 30;
 };
@@ -40,6 +42,8 @@ class World {
   void Tick(base::Duration time);
   // Gives all keepers a new identity, and `signer` a new signing key. Restarts the daemons.
   void RotateKeys(size_t signer);
+  // A new machine with a keeper's configuration and keys, whose endpoints lead to `copy` alone.
+  std::unique_ptr<Machine> RehearsalMachine(ModelCluster& copy);
   // The recovery machine's configuration with one store only.
   config::Config RecoveryConfigOf(size_t store) const;
 

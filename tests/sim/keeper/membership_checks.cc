@@ -1,0 +1,94 @@
+// The checks of Checker about who the cluster is, and about alarms without a cause.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "catalog/breaks.h"
+#include "checker.h"
+
+namespace keeper_sim {
+
+bool Checker::StoresKnowTheOtherMembers() const {
+  if (!backups_.has_value()) return false;
+  const ModelCluster& cluster = world_.site.cluster;
+  return std::ranges::any_of(backups_->inventory().objects, [&](const catalog::Object& object) {
+    const std::optional<Point> point = PointOf(object);
+    const auto is_listed = [&](size_t host) {
+      return std::ranges::any_of(object.members, [&](const catalog::Member& listed) {
+        return listed.id == cluster.member(host).id && !listed.learner;
+      });
+    };
+    return point.has_value() && point->era == cluster.era() && !object.pruned && is_listed(1) &&
+           is_listed(2);
+  });
+}
+
+void Checker::CheckStrangers() {
+  const ModelCluster& cluster = world_.site.cluster;
+  const catalog::Inventory& inventory = backups_->inventory();
+  for (const catalog::Object& snapshot : inventory.objects) {
+    const StrangeSnapshot* served = cluster.ServedByStranger(snapshot.plain_sha256);
+    if (served == nullptr) continue;
+    if (strange_.insert(snapshot.timeline).second) ++probes_["timelines of strangers"];
+    if (served->of_copy) continue;
+
+    const bool local = world_.shape().local_endpoints;
+    if (!local && served->voter_responded) {
+      Fail(5, snapshot.name + " is of the wiped member, though a real one responded");
+    }
+    const auto shares_timeline = [&](const catalog::Object& other) {
+      return other.timeline == snapshot.timeline && PointOf(other).has_value();
+    };
+    const auto raises_alarm = [&](const catalog::Object& other) {
+      return other.timeline == snapshot.timeline && !other.suspect.empty();
+    };
+    const char* wrong = nullptr;
+    if (local && served->had_quorum) wrong = "though the real ones had a quorum";
+    if (std::ranges::any_of(inventory.objects, shares_timeline)) wrong = "on a real timeline";
+    if (!snapshot.pruned && std::ranges::none_of(inventory.objects, raises_alarm)) {
+      wrong = "and not suspect";
+    }
+    if (wrong == nullptr) continue;
+    // A keeper that can read of no other member takes the wiped one for the cluster.
+    if (stores_were_faulty_ && !std::exchange(met_limit_, true)) ++probes_["runs ended at a limit"];
+    Fail(5, fmt::format("{} is of the wiped member, {}", snapshot.name, wrong));
+  }
+}
+
+// Members that come and go, keys that expire, and what strangers do are no break.
+void Checker::CheckAlarmHasCause() {
+  if (!backups_.has_value()) return;
+  const ModelCluster& cluster = world_.site.cluster;
+  const catalog::Inventory& inventory = backups_->inventory();
+  const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
+  if (alarm.has_value() && alarm->last_good.has_value() && alarm->last_good->revision <= 1) {
+    Fail(7, "the last good point is an empty database");
+  }
+  // Where the stores have lost the cluster's timeline, a stranger's is all there is to continue.
+  if (cluster.era() > 0 || cluster.had_wrong_value() ||
+      (stores_were_faulty_ && cluster.had_stranger_backed_up())) {
+    return;
+  }
+  for (const catalog::Object& snapshot : inventory.objects) {
+    if (!PointOf(snapshot).has_value() || snapshot.suspect.empty()) continue;
+    Fail(7, fmt::format("nothing broke, but {} is suspect: {}", snapshot.name, snapshot.suspect));
+  }
+}
+
+// Only the running cluster tells a copy from a recovery, and only if it has a timeline.
+void Checker::CheckLatestOfStranger(const catalog::Object& base) {
+  const ModelCluster& cluster = world_.site.cluster;
+  const bool has_timeline = !points_.empty() && points_.rbegin()->first.era == cluster.era();
+  if (cluster.HasQuorum() && has_timeline) {
+    Fail(7, fmt::format("`latest` restores {}, which is not of the running cluster", base.name));
+  }
+}
+
+void Checker::ExpectOwnTimelineIsCurrent() {
+  if (backups_.has_value() && !backups_->inventory().timelines.empty() &&
+      IsOfStranger(backups_->inventory().timelines.back())) {
+    Fail(7, "the faults have ended, and the current timeline is still a stranger's");
+  }
+}
+
+}  // namespace keeper_sim
