@@ -216,8 +216,14 @@ std::string JudgeBreak(const Break& history_break, uint64_t cluster_id, std::str
 }
 
 bool IsUnaccepted(const Inventory& inventory, const Timeline& timeline) {
-  return std::ranges::all_of(SnapshotsOf(inventory, timeline), [](const Object* snapshot) {
-    return !snapshot->suspect.empty() && !IsDistrusted(*snapshot);
+  const std::vector<const Object*> snapshots = SnapshotsOf(inventory, timeline);
+  // Only the first snapshot after a break is marked. Those that follow it vouch for nothing.
+  const auto broken = std::ranges::find_if(snapshots, [](const Object* snapshot) {
+    return !snapshot->suspect.empty() && !IsDistrusted(*snapshot) && !IsDisputed(*snapshot);
+  });
+  return std::ranges::none_of(snapshots, [&](const Object* snapshot) {
+    return (snapshot->suspect.empty() || IsDistrusted(*snapshot)) &&
+           (broken == snapshots.end() || snapshot->last_revision < (*broken)->last_revision);
   });
 }
 

@@ -47,6 +47,13 @@ TEST(Accept, EndsTheAlarmOfADisputeButTrustsNeitherSide) {
   EXPECT_EQ(WhySuspect(inventory, kFirst, 30), "");
 }
 
+TEST(IsUnaccepted, HoldsHoweverManySnapshotsFollowTheBreak) {
+  const Inventory broken = Of({Doubted(Full(1, 10, 100)), Full(1, 10, 50), Full(1, 20, 200)});
+  EXPECT_TRUE(IsUnaccepted(broken, kFirst));
+  EXPECT_FALSE(IsUnaccepted(AfterAccepting(broken), kFirst));
+  EXPECT_FALSE(IsUnaccepted(Of({Full(1, 10, 100), Doubted(Full(1, 20, 200))}), kFirst));
+}
+
 TEST(FindAlarm, IsSilentWithoutBackupsAndWithGoodOnes) {
   EXPECT_FALSE(FindAlarm({}).has_value());
   EXPECT_FALSE(FindAlarm(Of({})).has_value());

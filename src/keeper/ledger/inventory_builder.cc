@@ -1,10 +1,12 @@
 #include "ledger/inventory_builder.h"
 
 #include <algorithm>
+#include <set>
 #include <tuple>
 #include <utility>
 
 #include "base/status.h"
+#include "catalog/breaks.h"
 
 namespace ledger {
 
@@ -387,11 +389,14 @@ void InventoryBuilder::JudgeBlindStart(const catalog::Timeline& timeline) {
   if (first == nullptr || first->pruned || !first->suspect.empty()) return;
   if (decisions_.contains({first, Matter::kSuspicion})) return;  // it was accepted
 
+  // A wrong clock may date these earlier, but the keeper has seen its cluster go on beside them.
+  const std::set<std::string> outlived = catalog::OutlivedBy(inventory_, timeline);
   for (const catalog::Object& earlier : inventory_.objects) {
     const bool has_data =
         earlier.kind == catalog::Kind::kFull || earlier.kind == catalog::Kind::kSegment;
     if (!has_data || earlier.pruned || earlier.timeline == timeline) continue;
     if (earlier.last_seen.to >= first->last_seen.from) continue;
+    if (outlived.contains(earlier.timeline.Name())) continue;
     if (earlier.timeline.cluster_id != timeline.cluster_id ||
         earlier.last_revision > first->last_revision ||
         (first->raft_index != 0 && earlier.raft_index > first->raft_index)) {

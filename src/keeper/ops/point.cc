@@ -74,13 +74,13 @@ absl::Status RefuseLatestOfCopy(const Context& context, const catalog::Inventory
   const std::vector<catalog::Timeline>& timelines = inventory.timelines;
   if (timelines.size() < 2 || context.cluster.endpoints.empty()) return absl::OkStatus();
   for (const restore::LiveMember& live : LiveMembers(context)) {
+    if (!live.has_quorum || timelines.back().cluster_id == live.cluster_id) continue;
+    // A wiped member's timeline has the same cluster id, and may lie in between.
     const auto own = std::find_if(timelines.rbegin(), timelines.rend(), [&](const auto& timeline) {
-      return timeline.cluster_id == live.cluster_id;
+      return timeline.cluster_id == live.cluster_id &&
+             live.revision >= agent::MarkOf(inventory, timeline).revision;
     });
-    if (!live.has_quorum || own == timelines.rbegin() || own == timelines.rend() ||
-        live.revision < agent::MarkOf(inventory, *own).revision) {
-      continue;
-    }
+    if (own == timelines.rend()) continue;
     return Failure(
         kUnproven,
         fmt::format("refusing `latest`: the newest timeline is of another cluster than the running "
