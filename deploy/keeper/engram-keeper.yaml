@@ -1,6 +1,7 @@
 # The backup daemon as a static pod on a control plane node. It needs no API server, so it also runs when there is none. Load the image
 # (docs/install.md), write /etc/engram-keeper/keeper.yaml (kubeadm.yaml in this folder fits the mounts below), create /backup/etcd, and copy this
 # file to /etc/kubernetes/manifests/engram-keeper.yaml. It may run on several nodes: each writes under an id of its own.
+# `engram-keeper init --static-pod` does all this, with the mounts that the node needs.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -49,6 +50,7 @@ spec:
         - {name: state, mountPath: /var/lib/engram-keeper}
         - {name: backup, mountPath: /backup/etcd}
         - {name: kubernetes, mountPath: /etc/kubernetes, readOnly: true}
+        - {name: kms, mountPath: /var/run/kmsplugin, readOnly: true}
         - {name: scratch, mountPath: /tmp}
   volumes:
     - name: config
@@ -60,5 +62,8 @@ spec:
       hostPath: {path: /backup/etcd, type: Directory}
     - name: kubernetes
       hostPath: {path: /etc/kubernetes, type: Directory}
+    # The folder with the socket of a KMS plugin, as the encryption configuration names it. Bundles and drills call the plugin.
+    - name: kms
+      hostPath: {path: /var/run/kmsplugin, type: DirectoryOrCreate}
     - name: scratch
       emptyDir: {sizeLimit: 4Gi}

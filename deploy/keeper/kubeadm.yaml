@@ -2,6 +2,7 @@
 #   engram-keeper keys generate --identity /etc/engram-keeper/identity --signing /etc/engram-keeper/sign
 #   engram-keeper keys generate --identity recovery-identity
 # and put the two public keys that they print below. Keep recovery-identity offline, away from this host.
+# On further nodes, use the same file and the same two key files. `engram-keeper init` does all this (docs/keeper/nodes.md).
 stores:
   - {name: disk, type: file, path: /backup/etcd} # must exist; add a store on another machine (see fleet.yaml)
 encryption:
@@ -22,4 +23,5 @@ clusters:
       paths: [/etc/kubernetes/pki, /etc/kubernetes/manifests] # add the encryption configuration, if there is one
       every: 1h
     retention: {window: 7d, hourly: 24, daily: 30, weekly: 8, monthly: 12, keep_proven: 3}
+    verify: {every: 7d}
     drill: {every: 1d}

@@ -9,6 +9,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "vault/age.h"
+#include "vault/join_token.h"
 #include "vault/seal.h"
 #include "vault/signing.h"
 #include "vault/test_age.h"
@@ -94,6 +95,9 @@ void ReadKeys(std::string_view text) {
   }
   const auto recipient = vault::Recipient::Parse(text);
   if (recipient.ok()) CHECK(recipient->ToString() == text);
+  const auto shared = vault::ParseJoinSecret(text);
+  if (shared.ok()) CHECK(vault::ParseJoinSecret(vault::JoinSecret(*shared).view()).ok());
+  CHECK(!vault::OpenJoinToken(std::string(vault::kJoinTokenPrefix).append(text), "node").ok());
 }
 
 void ReadSigningKey(std::string_view text) {

@@ -10,6 +10,7 @@
 #include "agent/retention_job.h"
 #include "agent/rollup_job.h"
 #include "agent/snapshot_job.h"
+#include "agent/verify_job.h"
 #include "base/status.h"
 #include "repository/guard_names.h"
 
@@ -131,6 +132,12 @@ class ClusterAgent::Impl {
     scheduler.Add({.step = [this] { return heartbeat_.Step(); }, .first_after = kPollEvery});
     scheduler.Add({.step = [this] { return std::max(roll_ups_.Step(), housekeeping_pause_min_); },
                    .first_after = roll_ups_.every()});
+    if (context.cluster.verify.value_or(config::Verify()).every > base::Duration(0)) {
+      VerifyJob* const job = &verify_.emplace(context);
+      scheduler.Add({.step = [job] { return job->Step(); },
+                     .first_after = std::chrono::seconds(1),
+                     .low_priority = true});
+    }
     if (context.cluster.retention.every > base::Duration(0)) {
       scheduler.Add(
           {.step = [this] { return retention_.Step(); }, .first_after = std::chrono::seconds(1)});
@@ -156,6 +163,7 @@ class ClusterAgent::Impl {
   RollUpJob roll_ups_;
   const base::Duration housekeeping_pause_min_;
   std::optional<DrillJob> drills_;
+  std::optional<VerifyJob> verify_;
   JobError attach_error_;
 };
 

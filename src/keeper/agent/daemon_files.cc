@@ -11,6 +11,7 @@ namespace {
 
 constexpr std::string_view kProblemsFile = "problems.json";
 constexpr std::string_view kDrillFile = "drill.json";
+constexpr std::string_view kVerifyFile = "verify.json";
 
 std::string BesideState(const std::string& state_dir, const std::string& cluster,
                         std::string_view name) {
@@ -81,6 +82,45 @@ DrillRecord LoadDrillRecord(repository::Environment env, const std::string& stat
                    .passed = saved.value("passed", nlohmann::json()) == true};
   }
   return record;
+}
+
+absl::Status SaveVerifyRecord(repository::Environment env, const std::string& state_dir,
+                              const std::string& cluster, const VerifyRecord& record) {
+  nlohmann::json out = nlohmann::json::object();
+  for (const auto& [store, pass] : record) {
+    nlohmann::json& entry = out[store];
+    entry["incomplete"] = pass.incomplete;
+    if (pass.counted_from.has_value()) entry["counted_from"] = pass.counted_from->count();
+    if (pass.began.has_value()) entry["began"] = pass.began->count();
+    if (pass.after.has_value()) entry["after"] = *pass.after;
+  }
+  return SaveJsonFile(env, BesideState(state_dir, cluster, kVerifyFile), out);
+}
+
+VerifyRecord LoadVerifyRecord(repository::Environment env, const std::string& state_dir,
+                              const std::string& cluster) {
+  const nlohmann::json saved = LoadJsonFile(env, BesideState(state_dir, cluster, kVerifyFile));
+  VerifyRecord record;
+  for (const auto& item : saved.items()) {
+    const nlohmann::json& entry = item.value();
+    if (!entry.is_object()) continue;
+    VerifyPass& pass = record[item.key()];
+    pass = {.counted_from = NanosecondsIn(entry, "counted_from"),
+            .began = NanosecondsIn(entry, "began"),
+            .incomplete = entry.value("incomplete", nlohmann::json()) == true};
+    const nlohmann::json after = entry.value("after", nlohmann::json());
+    if (after.is_string()) pass.after = after.get<std::string>();
+  }
+  return record;
+}
+
+Schedules LoadSchedules(repository::Environment env, const std::string& state_dir,
+                        const std::string& cluster) {
+  Schedules schedules{.drill = LoadDrillRecord(env, state_dir, cluster).counted_from};
+  for (const auto& [store, pass] : LoadVerifyRecord(env, state_dir, cluster)) {
+    if (pass.counted_from.has_value()) schedules.verify[store] = *pass.counted_from;
+  }
+  return schedules;
 }
 
 }  // namespace agent

@@ -2,6 +2,7 @@
 // A file that is missing or damaged reads as empty. Blocking; any thread, one writer a file.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -29,5 +30,23 @@ absl::Status SaveDrillRecord(repository::Environment env, const std::string& sta
                              const std::string& cluster, const DrillRecord& record);
 DrillRecord LoadDrillRecord(repository::Environment env, const std::string& state_dir,
                             const std::string& cluster);
+
+// How far the daemon has read back one store.
+struct VerifyPass {
+  // When the last complete pass ended; before that, when the schedule began.
+  std::optional<catalog::Time> counted_from;
+  std::optional<catalog::Time> began;  // the last pass
+  std::optional<std::string> after;    // the last name that it read; none: it has ended
+  bool incomplete = false;             // it could not read some object
+};
+using VerifyRecord = std::map<std::string, VerifyPass>;  // by store
+absl::Status SaveVerifyRecord(repository::Environment env, const std::string& state_dir,
+                              const std::string& cluster, const VerifyRecord& record);
+VerifyRecord LoadVerifyRecord(repository::Environment env, const std::string& state_dir,
+                              const std::string& cluster);
+
+// From the two records above.
+Schedules LoadSchedules(repository::Environment env, const std::string& state_dir,
+                        const std::string& cluster);
 
 }  // namespace agent

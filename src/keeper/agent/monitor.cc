@@ -115,9 +115,12 @@ base::Duration Monitor::Step() {
   absl::StatusOr<capture::HistoryMark> cluster =
       AskCluster(context_.env, context_.cluster, tracker_.expected(), &opened_);
   call_at_ = clock.Monotonic() + kAskClusterEvery;
+  Schedules schedules =
+      LoadSchedules(context_.env, context_.config.state_dir, context_.cluster.name);
 
   const base::MutexLock lock(mutex_);
   evidence_.cluster = std::move(cluster);
+  evidence_.schedules = std::move(schedules);
   if (!read) return kStepEvery;
   if (stores.ok()) {
     stores_lost_data_ = before.state.uncovered_for.has_value() && LacksNewestData(*stores);

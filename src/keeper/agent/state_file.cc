@@ -134,7 +134,8 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
     };
     state.clock = {.looked = nanoseconds("looked"),
                    .ahead = nanoseconds("ahead"),
-                   .set_at = nanoseconds("set_at")};
+                   .set_at = nanoseconds("set_at"),
+                   .while_away = clock.value("while_away", json()) == true};
   }
   if (has("auth_version", &json::is_string)) state.auth_version = parsed["auth_version"];
   state.history_break = ParseBreak(parsed.value("break", json()));
@@ -178,7 +179,8 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
       {"clock",
        {{"looked", state.clock.looked.count()},
         {"ahead", state.clock.ahead.count()},
-        {"set_at", state.clock.set_at.count()}}}};
+        {"set_at", state.clock.set_at.count()},
+        {"while_away", state.clock.while_away}}}};
   return base::WriteFileAtomically(
       files, path, out.dump(-1, ' ', true, json::error_handler_t::replace) + "\n", 0600);
 }

@@ -26,6 +26,10 @@ constexpr base::Duration kSegmentUnderWay = std::chrono::minutes(1);
 
 constexpr base::Duration kUploadAllowance = std::chrono::seconds(10);
 
+// A scheduled check may be late by one interval, within these bounds.
+constexpr base::Duration kOverdueGraceMin = std::chrono::hours(1);
+constexpr base::Duration kOverdueGraceMax = std::chrono::hours(24);
+
 std::string WholeSeconds(base::Duration span) {
   return config::DurationText(std::chrono::floor<std::chrono::seconds>(span));
 }
@@ -79,6 +83,10 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
   for (const catalog::Object& o : known.inventory.objects) {
     // Of a roll-up it matters where its parts are.
     if (o.pruned || o.kind == catalog::Kind::kRollUp) continue;
+    if (o.kind == catalog::Kind::kFull) {
+      summary->oldest_snapshot_at =
+          std::min(summary->oldest_snapshot_at.value_or(o.last_seen.to), o.last_seen.to);
+    }
     if (o.kind == catalog::Kind::kFull && o.Proven() && catalog::Usable(o) &&
         catalog::WhySuspect(alarm, o).empty() &&
         (proven == nullptr || proven->timeline != o.timeline ||
@@ -239,6 +247,38 @@ void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
   }
 }
 
+// Requires `evidence.stores`. Without the section `verify`, nothing is overdue.
+void JudgeSchedules(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now,
+                    Verdict* verdict) {
+  if (!cluster.verify.has_value()) return;
+  const auto past = [&](std::optional<catalog::Time> time) {
+    return time.has_value() && !IsInFuture(*time, now) ? time : std::nullopt;
+  };
+  // A check that never ran has been due since there is something to check.
+  const auto overdue = [&](std::optional<catalog::Time> last, base::Duration every) {
+    if (!last.has_value()) last = evidence.stores->oldest_snapshot_at;
+    const base::Duration grace = std::clamp(every, kOverdueGraceMin, kOverdueGraceMax);
+    return every > base::Duration(0) && last.has_value() && now - *last > every + grace;
+  };
+
+  std::optional<catalog::Time> drilled = past(evidence.schedules.drill);
+  if (verdict->drill.has_value()) drilled = std::max(drilled, past(verdict->drill->began));
+  if (overdue(drilled, cluster.drill.every)) {
+    verdict->risks.push_back(fmt::format(
+        "the drill that is scheduled every {} is overdue: run `engram-keeper drill run {}`",
+        config::DurationText(cluster.drill.every), cluster.name));
+  }
+  for (const std::string& store : cluster.stores) {
+    const auto found = evidence.schedules.verify.find(store);
+    const bool known = found != evidence.schedules.verify.end();
+    if (!overdue(known ? past(found->second) : std::nullopt, cluster.verify->every)) continue;
+    verdict->risks.push_back(
+        fmt::format("the verification of store {} that is scheduled every {} is overdue: see the "
+                    "daemon's log, or raise verify.bandwidth",
+                    store, config::DurationText(cluster.verify->every)));
+  }
+}
+
 }  // namespace
 
 base::Duration RpoLimit(const config::Policy& policy) {
@@ -317,7 +357,10 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
     risks.push_back(fmt::format(
         "the last drill failed: run `engram-keeper drill run {}` to see why", cluster.name));
   }
-  if (std::string text = maintenance::ClockText(evidence.clock, cluster.retention); !text.empty()) {
+  if (evidence.stores.ok()) JudgeSchedules(cluster, evidence, now, &verdict);
+  // An outage only makes retention wait.
+  if (std::string text = maintenance::ClockText(evidence.clock, cluster.retention);
+      !text.empty() && !evidence.clock.while_away) {
     risks.push_back(std::move(text));
   }
   risks.insert(risks.end(), evidence.daemon_problems.begin(), evidence.daemon_problems.end());

@@ -4,10 +4,12 @@
 // Protected means that there is no risk: the stores can restore a time that is recent enough for
 // the policy, with one store and one identity; every store answers and has its copies, the newest
 // snapshot is intact and not suspect, the cluster has a quorum and continues the history that was
-// backed up, and the last drill did not fail. What is not known is a risk.
+// backed up, and the last drill did not fail. No scheduled drill or verification is overdue. What
+// is not known is a risk.
 #pragma once
 
 #include <cstddef>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -46,6 +48,7 @@ struct StoreSummary {
   Sufficiency sufficiency;
   std::optional<catalog::Object> newest_snapshot;
 
+  std::optional<catalog::Time> oldest_snapshot_at;  // of any timeline
   std::optional<catalog::Object> newest_proven;
   std::string alarm;  // empty: there is none
   std::optional<catalog::GoodPoint> last_good;
@@ -62,6 +65,12 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
                        const std::vector<std::string>& unopened, catalog::Time now,
                        const std::vector<std::string>& recipients = {});
 
+// When the daemon last completed each of its checks, or began to schedule it.
+struct Schedules {
+  std::optional<catalog::Time> drill;
+  std::map<std::string, catalog::Time> verify;  // by store
+};
+
 struct Evidence {
   absl::StatusOr<StoreSummary> stores = absl::UnavailableError("not read yet");
   // How long reading them took. What was written meanwhile could not be seen, and is not late.
@@ -73,6 +82,7 @@ struct Evidence {
   std::optional<base::Duration> daemon_rpo;
   std::vector<std::string> daemon_problems;
   std::optional<DrillResult> scheduled_drill;  // which may have failed before it had a report
+  Schedules schedules;
   maintenance::ClockState clock;
 };
 

@@ -162,6 +162,40 @@ TEST_F(VerdictTest, AFailedDrillDatedInTheFutureIsSupersededByItsWritersNextOne)
   EXPECT_THAT(Judged().risks, IsEmpty());
 }
 
+class SchedulesTest : public VerdictTest {
+ protected:
+  static constexpr int64_t kDay = 86400;
+  SchedulesTest() {
+    cluster_.drill.every = At(7 * kDay);
+    now_ = At(1000 + 9 * kDay);
+    known_.inventory.objects.push_back(catalog::Full(1, 200, 990 + 9 * kDay));
+  }
+};
+
+TEST_F(SchedulesTest, NothingIsOverdueWithoutTheVerifySection) {
+  EXPECT_THAT(Judged().risks, IsEmpty());
+}
+
+TEST_F(SchedulesTest, AnOverdueDrillIsARiskWhateverIsDatedInTheFuture) {
+  cluster_.verify.emplace();
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("drill that is scheduled every")));
+  AddDrill(100 * kDay, "passed");
+  evidence_.schedules.drill = At(100 * kDay);
+  EXPECT_FALSE(Judged().Protected());
+  AddDrill(2 * kDay, "passed");
+  EXPECT_THAT(Judged().risks, IsEmpty());
+}
+
+TEST_F(SchedulesTest, AnOverdueVerificationIsARisk) {
+  cluster_.verify = config::DefaultVerify();
+  evidence_.schedules = {.drill = now_, .verify = {{"disk", At(kDay / 2)}}};
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("verification of store disk")));
+  evidence_.schedules.verify["disk"] = At(100 * kDay);
+  EXPECT_FALSE(Judged().Protected());
+  evidence_.schedules.verify["disk"] = At(2 * kDay);
+  EXPECT_THAT(Judged().risks, IsEmpty());
+}
+
 // A second keeper has archived revisions 201 to 210.
 class TwoKeepersTest : public VerdictTest {
  protected:

@@ -199,7 +199,23 @@ void ReadDrill(Fields* cluster_fields, const Surroundings& surroundings, Cluster
   }
 }
 
+void ReadVerify(Fields* cluster_fields, Cluster* cluster) {
+  // A store's deadline for an object assumes a quarter of this.
+  constexpr uint64_t kBandwidthMin = 1'000'000;
+  const yaml::Value* value = cluster_fields->Get("verify");
+  if (value == nullptr) return;
+  Fields fields(&cluster_fields->faults(), value, cluster_fields->PathOf("verify"), value->line);
+  Verify& verify = cluster->verify.emplace(DefaultVerify());
+  fields.Time("every", {.min = seconds(10), .max = kTenYears, .word_for_none = "never"},
+              &verify.every);
+  if (fields.Rate("bandwidth", &verify.bandwidth) && verify.bandwidth < kBandwidthMin) {
+    fields.Fault("bandwidth", "must be at least 1MB/s");
+  }
+}
+
 }  // namespace
+
+Verify DefaultVerify() { return {.every = hours(24 * 7), .bandwidth = uint64_t{8} << 20}; }
 
 Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
   Cluster cluster;
@@ -216,6 +232,7 @@ Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
   ReadBundle(fields, &cluster);
   cluster.retention = ReadRetention(fields, cluster.policy);
   ReadDrill(fields, surroundings, &cluster);
+  ReadVerify(fields, &cluster);
   fields->Flag("hashkv_by_rpc", &cluster.hashkv_by_rpc);
   cluster.lease_ttl_default = hours(1);
   fields->Time("lease_ttl_default", {.min = seconds(1), .max = kTenYears},

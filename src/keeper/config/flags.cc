@@ -43,6 +43,19 @@ std::string SettingLine(std::string_view indent, std::string_view key, std::stri
   return text.empty() ? "" : fmt::format("{}{}: {}\n", indent, key, base::JsonString(text));
 }
 
+std::string FirstChecksText(const Cluster& cluster) {
+  std::string text;
+  if (cluster.verify.has_value()) {
+    text += fmt::format("    verify: {{every: {}}}  # read back and repair all that is kept\n",
+                        DurationText(cluster.verify->every));
+  }
+  const Drill& drill = cluster.drill;
+  if (drill.every == Duration(0)) return text;
+  return text + "    drill:  # a test restore\n      every: " + DurationText(drill.every) + "\n" +
+         SettingLine("      ", "server", drill.server) +
+         SettingLine("      ", "kube_apiserver", drill.kube_apiserver);
+}
+
 std::string FirstClusterText(const Cluster& cluster) {
   std::string text = SettingLine("  - ", "name", cluster.name);
   text += "    endpoints:\n" + ListLines("      ", cluster.endpoints);
@@ -64,7 +77,7 @@ std::string FirstClusterText(const Cluster& cluster) {
       "    policy: {}  # a snapshot every {}{}\n", policy.like, DurationText(policy.full_every),
       policy.archive() ? ", changes every " + DurationText(policy.segment_every) : "");
   const Retention& keep = cluster.retention;
-  return text +
+  return text + FirstChecksText(cluster) +
          fmt::format(
              "    # Every revision of the window is kept, then one snapshot for this many "
              "hours, days, weeks and months.\n"
@@ -159,14 +172,16 @@ std::string FirstConfigText(const Config& config) {
   std::string text =
       "# Written by `engram-keeper init`. After a change, run `engram-keeper check`.\n";
   text += SettingLine("", "state_dir", config.state_dir);
-  text += "encryption:\n  recipients:  # this host's key, and the recovery key\n" +
+  text += SettingLine("", "listen", config.listen);
+  text += "encryption:\n  recipients:  # the keepers' key, and the recovery key\n" +
           ListLines("    ", config.encryption.recipients);
   text += SettingLine("  ", "identity_file", config.encryption.identity_file);
   text += SettingLine("", "signing_key_file", config.signing_key_file);
   if (!config.trusted_signers.empty()) {
     text += "trusted_signers:\n" + ListLines("  ", config.trusted_signers);
   }
-  text += "stores:\n" + StoreText(config.stores.front());
+  text += "stores:\n";
+  for (const Store& store : config.stores) text += StoreText(store);
   return text + "clusters:\n" + FirstClusterText(config.clusters.front());
 }
 

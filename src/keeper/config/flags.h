@@ -37,7 +37,7 @@ struct ClusterFlags {
 absl::StatusOr<Cluster> ClusterOf(const ClusterFlags& flags, const Store& store);
 
 // The file that `init` writes: short, with comments, and with the retention spelled out. Requires
-// one store and one cluster; `recipients` are the host's key and the recovery key.
+// one cluster; `recipients` are the keepers' key and the recovery key.
 std::string FirstConfigText(const Config& config);
 
 }  // namespace config

@@ -11,11 +11,28 @@
 
 namespace config {
 
+// A file or folder of the host, and where a container sees it.
+struct Mount {
+  std::string host;
+  std::string container;
+};
+
+// Whether `path` is `folder` or below it.
+bool IsInside(std::string_view path, std::string_view folder);
+
 // Paths are those of the host, not of the API server's container.
 struct ControlPlane {
   std::vector<std::string> endpoints;
   Tls tls;
   std::vector<std::string> paths;  // of the files that a new host would need
+  std::vector<Mount> mounts;       // the API server's
+  std::string encryption_config;   // may be empty
+  Mount service_account_key;       // the private one; may be empty
+
+  // Set by FindControlPlane.
+  std::string folder;             // ROOT/etc/kubernetes
+  std::vector<Mount> kms_mounts;  // those of `mounts` that hold the sockets of KMS plugins
+  std::string etcd_image;         // of this host's member; may be empty
 };
 
 // From the static pod of kube-apiserver: `paths` are all that its flags name, but for its logs.

@@ -31,7 +31,11 @@ void ClockWatch::GoOn(const ClockState& remembered) {
   before_ = now;
   if (state_.looked > catalog::Time(0)) {
     const base::Duration away = now.wall - state_.looked;
-    if (away > kAwayMax || away < -kStepMin) SetByLocked(away, now.wall);
+    const bool never_seen_set = state_.while_away || state_.ahead == base::Duration(0);
+    if (away > kAwayMax || away < -kStepMin) {
+      SetByLocked(away, now.wall);
+      state_.while_away = never_seen_set && away > kAwayMax;
+    }
   }
   state_.looked = now.wall;
 }
@@ -56,6 +60,7 @@ void ClockWatch::SetByLocked(base::Duration step, catalog::Time wall) {
   ++steps_;
   state_.ahead += step;
   state_.set_at = wall;
+  state_.while_away = false;
   if (std::chrono::abs(state_.ahead) < kStepMin) return ConfirmLocked("it was set back to rights");
   LOG_WARN(step > base::Duration(0)
                ? "this machine's clock is ahead of what it was: it was set, or nothing ran"

@@ -26,6 +26,8 @@ struct ClockState {
   // every time that it showed before. 0: it is believed.
   base::Duration ahead{0};
   catalog::Time set_at{0};  // when it was last set, by the clock as it is since; 0: never
+  // All of `ahead` passed while no keeper ran, as when the host was off.
+  bool while_away = false;
 };
 
 class ClockWatch {

@@ -70,6 +70,15 @@ void CheckRetention(const config::Cluster& cluster, CheckResult& checks) {
                  "`retention: {every: 1h}` to the cluster");
 }
 
+void CheckSelfChecks(const config::Cluster& cluster, CheckResult& checks) {
+  if (cluster.verify.has_value()) return;
+  checks.Warning(
+      "cluster " + cluster.name,
+      fmt::format("the daemon does not read old backups back: add `verify: {{every: "
+                  "7d}}`{} to the cluster; what is overdue is then a risk",
+                  cluster.drill.every > base::Duration(0) ? "" : " and `drill: {every: 7d}`"));
+}
+
 void CheckMembers(repository::Environment env, const config::Cluster& cluster,
                   CheckResult& checks) {
   const std::string what = "cluster " + cluster.name;
@@ -164,6 +173,10 @@ void CheckResult::Status(const std::string& what, const absl::Status& status,
   status.ok() ? Ok(what, text) : Failed(what, base::Message(status));
 }
 
+void CheckResult::Append(const CheckResult& more) {
+  lines_.insert(lines_.end(), more.lines_.begin(), more.lines_.end());
+}
+
 absl::Status CheckResult::outcome() const {
   for (const Line& line : lines_) {
     if (line.result == "FAILED") return Failure(kUnreachable, "a check failed: " + line.what);
@@ -183,6 +196,7 @@ CheckResult Check(repository::Environment env, const config::Config& config,
   for (const config::Cluster* cluster : request.clusters) {
     CheckClock(SavedState(env, config, *cluster).clock, *cluster, checks);
     CheckRetention(*cluster, checks);
+    CheckSelfChecks(*cluster, checks);
     CheckMembers(env, *cluster, checks);
     for (const repository::OpenedStore& store :
          repository::Repository::Of(env, config, *cluster).Connect()) {

@@ -26,6 +26,8 @@ class CheckResult {
   // Ok with `text`, or Failed with the message of `status`.
   void Status(const std::string& what, const absl::Status& status, std::string_view text);
 
+  void Append(const CheckResult& more);
+
   const std::vector<Line>& lines() const { return lines_; }
   // kUnreachable if a check failed.
   absl::Status outcome() const;

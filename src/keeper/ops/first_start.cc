@@ -28,11 +28,11 @@ absl::StatusOr<KeyFile> EnsureKey(repository::Environment env, const std::string
   return key;
 }
 
-absl::StatusOr<KeyFile> EnsureIdentity(repository::Environment env, const std::string& path) {
+absl::StatusOr<KeyFile> EnsureIdentity(repository::Environment env, const std::string& path,
+                                       const vault::Identity& identity) {
   return EnsureKey(
       env, path,
       [&] {
-        const vault::Identity identity = vault::Identity::Generate(env.random);
         return vault::Secret(fmt::format("# public key: {}\n{}\n", identity.recipient().ToString(),
                                          identity.ToSecret().view()));
       },
@@ -42,9 +42,10 @@ absl::StatusOr<KeyFile> EnsureIdentity(repository::Environment env, const std::s
       });
 }
 
-absl::StatusOr<KeyFile> EnsureSigningKey(repository::Environment env, const std::string& path) {
+absl::StatusOr<KeyFile> EnsureSigningKey(repository::Environment env, const std::string& path,
+                                         const vault::SigningKey& signing) {
   return EnsureKey(
-      env, path, [&] { return vault::SigningKey::Generate(env.random).ToSecret(); },
+      env, path, [&] { return signing.ToSecret(); },
       [](std::string_view text) -> absl::StatusOr<std::string> {
         ASSIGN_OR_RETURN(const vault::SigningKey key, vault::SigningKey::Parse(text));
         return key.verifying_key().ToString();
@@ -55,7 +56,9 @@ absl::StatusOr<KeyFile> EnsureSigningKey(repository::Environment env, const std:
 
 absl::Status WriteNewFile(repository::Environment env, const std::string& path,
                           std::string_view text) {
-  const std::string partial = fmt::format("{}.{:016x}.tmp", path, env.random.Next());
+  // The kubelet starts every manifest whose name does not begin with a dot.
+  const std::string partial = base::JoinPath(
+      base::DirName(path), fmt::format(".{}.{:016x}.tmp", base::BaseName(path), env.random.Next()));
   ASSIGN_OR_RETURN(const auto file,
                    env.files.Open(partial, {.write = true, .create = true, .exclusive = true}));
   absl::Status status = file->Append(text);
@@ -66,12 +69,28 @@ absl::Status WriteNewFile(repository::Environment env, const std::string& path,
   return status;
 }
 
-absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::string& dir) {
+absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::string& dir,
+                                     const KeySources& sources) {
   RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, dir, 0700));
   FirstKeys keys;
-  ASSIGN_OR_RETURN(keys.identity, EnsureIdentity(env, base::JoinPath(dir, "identity")));
-  ASSIGN_OR_RETURN(keys.recovery, EnsureIdentity(env, base::JoinPath(dir, "recovery-identity")));
-  ASSIGN_OR_RETURN(keys.signing, EnsureSigningKey(env, base::JoinPath(dir, "signing.key")));
+  const vault::SharedKeys wanted = sources.shared.value_or(vault::SharedKeys{
+      vault::Identity::Generate(env.random), vault::SigningKey::Generate(env.random)});
+  ASSIGN_OR_RETURN(keys.identity,
+                   EnsureIdentity(env, base::JoinPath(dir, "identity"), wanted.identity));
+  if (sources.recovery) {
+    ASSIGN_OR_RETURN(keys.recovery, EnsureIdentity(env, base::JoinPath(dir, "recovery-identity"),
+                                                   vault::Identity::Generate(env.random)));
+  }
+  ASSIGN_OR_RETURN(keys.signing,
+                   EnsureSigningKey(env, base::JoinPath(dir, "signing.key"), wanted.signing));
+  if (sources.shared.has_value() &&
+      (keys.identity.public_key != wanted.identity.recipient().ToString() ||
+       keys.signing.public_key != wanted.signing.verifying_key().ToString())) {
+    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                            "{} holds other keys than --join: move it away, and keep it if any "
+                            "backup was made with them",
+                            dir);
+  }
   return keys;
 }
 

@@ -1,6 +1,7 @@
 // The steps of `init` that touch the disk or the cluster. Blocking; any thread.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -9,6 +10,7 @@
 #include "absl/status/statusor.h"
 #include "config/config.h"
 #include "repository/setup.h"
+#include "vault/join_token.h"
 
 namespace ops {
 
@@ -23,11 +25,17 @@ struct KeyFile {
 };
 struct FirstKeys {
   KeyFile identity;  // stays on the host, for restores and drills
-  KeyFile recovery;  // goes into the safe
+  KeyFile recovery;  // goes into the safe; its path is empty if none was wanted
   KeyFile signing;
 };
-// Makes the keys that `dir` lacks and reads all three back. A file that is there is used as it is.
-absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::string& dir);
+struct KeySources {
+  bool recovery = true;                     // whether a recovery identity is wanted
+  std::optional<vault::SharedKeys> shared;  // none: they are generated
+};
+// Makes the keys that `dir` lacks and reads them back. A file that is there is used as it is; it is
+// an error if it differs from a shared key.
+absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::string& dir,
+                                     const KeySources& sources = {});
 
 // A client URL of each voting member, if all of them answer there with the cluster's certificates;
 // else the cluster's endpoints as they are.

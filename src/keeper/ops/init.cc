@@ -3,69 +3,88 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <chrono>
+#include <cstdlib>
 #include <nlohmann/json.hpp>
 
 #include "base/status.h"
-#include "config/kubeadm.h"
+#include "config/deployment.h"
 #include "config/load.h"
+#include "ledger/store_id.h"
 #include "ops/error.h"
+#include "ops/first_config.h"
 #include "ops/host.h"
+#include "ops/join.h"
 #include "repository/store_contents.h"
 
 namespace ops {
 namespace {
 
-// The cluster as the request has it, or else as the API server of this host reaches it.
-absl::StatusOr<config::Cluster> FirstCluster(repository::Environment env,
-                                             const InitRequest& request,
-                                             const config::Store& store) {
-  config::ClusterFlags access = request.cluster;
-  if (access.user.find(':') != std::string::npos) {
-    return absl::InvalidArgumentError("--user takes a name; the password goes in --password-file");
-  }
-  if (!access.endpoints.empty() && !request.host_root.has_value())
-    return config::ClusterOf(access, store);
+constexpr char kDefaultImage[] = "localhost/engram/etcd:3.7.3-engram." ENGRAM_VERSION;
+constexpr base::Duration kStoreIdTimeout = std::chrono::minutes(1);
 
-  const std::string root = AbsolutePath(request.host_root.value_or("/"));
-  const auto plane = config::FindControlPlane(env.files, root == "/" ? "" : root);
-  if (!plane.ok())
-    return base::Annotate(plane.status(), "give --endpoints, or run as root on a kubeadm host");
-  const bool discover = access.endpoints.empty();
-  if (discover) access.endpoints = plane->endpoints;
-  if (access.tls.ca_file.empty()) access.tls.ca_file = plane->tls.ca_file;
-  if (access.tls.cert_file.empty() && access.tls.key_file.empty()) {
-    access.tls.cert_file = plane->tls.cert_file;
-    access.tls.key_file = plane->tls.key_file;
-  }
-  ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(access, store));
-  if (discover) cluster.endpoints = MemberEndpoints(env, cluster);
-  cluster.bundle.paths = plane->paths;
-  return cluster;
+// Empty if `init` writes none.
+std::string DaemonPath(Daemon daemon, const std::string& root) {
+  if (daemon == Daemon::kByHand) return "";
+  return root + (daemon == Daemon::kStaticPod
+                     ? "/etc/kubernetes/manifests/engram-keeper.yaml"
+                     : "/etc/systemd/system/engram-keeper.service.d/init.conf");
 }
 
-// Everything but the keys.
-absl::StatusOr<config::Config> FirstConfig(repository::Environment env, const InitRequest& request,
-                                           const std::string& dir) {
-  if (request.store.location.empty()) {
-    return absl::InvalidArgumentError("init: give --store, a directory or s3://BUCKET/PREFIX");
+// Completes `first` with the keys.
+absl::StatusOr<FirstKeys> AddKeys(repository::Environment env, const InitRequest& request,
+                                  const std::string& dir, FirstConfig* first) {
+  KeySources sources{.recovery = request.recipients.empty()};
+  if (!request.join.empty()) {
+    const auto shared = KeysToJoin(env, request.join, *first);
+    if (!shared.ok()) return base::Annotate(shared.status(), "--join");
+    sources.shared = *shared;
   }
-  config::Config first{.state_dir = AbsolutePath(request.state_dir)};
-  if (first.state_dir.empty()) {
-    first.state_dir =
-        dir == kDefaultConfigDir ? "/var/lib/engram-keeper" : base::JoinPath(dir, "state");
+  ASSIGN_OR_RETURN(FirstKeys keys, EnsureKeys(env, dir, sources));
+  std::vector<std::string> recipients = {keys.identity.public_key};
+  if (sources.recovery) recipients.push_back(keys.recovery.public_key);
+  for (const std::string& given : request.recipients) {
+    if (std::ranges::count(recipients, given) == 0) recipients.push_back(given);
   }
-  const auto signers = ParseSigners(request.trusted_signers);
-  if (!signers.ok()) return base::Annotate(signers.status(), "--trusted-signer");
-  first.trusted_signers = *signers;
-  ASSIGN_OR_RETURN(const config::Store store, ParseStore(env, request.store));
-  if (!store.path.empty() && (dir + "/").starts_with(store.path + "/")) {
-    return absl::InvalidArgumentError(
-        "--dir is inside the store, so the keys would be stored with the backups: choose another");
+  first->config.encryption = {.recipients = recipients, .identity_file = keys.identity.path};
+  first->config.signing_key_file = keys.signing.path;
+  return keys;
+}
+
+// A daemon that the kubelet or systemd starts has neither this shell's variables nor its home.
+absl::Status AddS3Credentials(base::Files& files, Daemon daemon, const std::string& dir,
+                              config::Store* store, CheckResult& checks) {
+  if (store->type != config::Store::Type::kS3) return absl::OkStatus();
+  const config::Secret::Source source = store->credentials.source;
+  if (store->role != config::Store::Role::kNone) return absl::OkStatus();
+  if (store->credentials.given() && source != config::Secret::Source::kEnvironment) {
+    return absl::OkStatus();
   }
-  ASSIGN_OR_RETURN(const config::Cluster cluster, FirstCluster(env, request, store));
-  first.stores = {store};
-  first.clusters = {cluster};
-  return first;
+  const auto variable = [](const char* name) {
+    const char* value = std::getenv(name);
+    return std::string_view(value == nullptr ? "" : value);
+  };
+  const std::string_view id = variable("AWS_ACCESS_KEY_ID"),
+                         key = variable("AWS_SECRET_ACCESS_KEY");
+  const bool lasting = !store->credentials.given() && store->profile.empty() && !id.empty() &&
+                       !key.empty() && variable("AWS_SESSION_TOKEN").empty();
+  const std::string what = "store " + store->name;
+  constexpr std::string_view kLack =
+      "its credentials come from this shell's environment or home, which the daemon's unit or pod "
+      "does not have: put aws_access_key_id and aws_secret_access_key into a file, and";
+  if (daemon == Daemon::kByHand) {
+    checks.Warning(what, fmt::format("{} add `credentials_file: FILE` to the store", kLack));
+  } else if (!lasting) {
+    checks.Failed(what, fmt::format("{} give --store-option credentials_file=FILE", kLack));
+  } else {
+    const std::string path = base::JoinPath(dir, "s3-credentials");
+    const vault::Secret text(
+        fmt::format("aws_access_key_id = {}\naws_secret_access_key = {}\n", id, key));
+    RETURN_IF_ERROR(base::WriteFileAtomically(files, path, text.view(), 0600));
+    store->credentials = {.source = config::Secret::Source::kFile, .where = path};
+    checks.Ok(what, "the credentials of this shell are saved for the daemon in " + path);
+  }
+  return absl::OkStatus();
 }
 
 // Only its last component: a missing parent may be a disk that is not mounted.
@@ -76,52 +95,136 @@ absl::Status MakeStoreDirectory(base::Files& files, const config::Store& store) 
   return files.SyncDirectory(base::DirName(store.path));
 }
 
-// Another cluster's backups under the same name would look like a break in this one's history.
-void CheckStoreIsUnused(repository::Environment env, const config::Store& store,
-                        const std::string& name, CheckResult& checks) {
-  const auto clusters = repository::ClustersIn(env, store);
-  if (!clusters.ok()) return checks.Failed("store " + store.name, base::Message(clusters.status()));
-  if (std::ranges::count(*clusters, name) == 0) return;
-  checks.Warning(
-      "store " + store.name,
-      fmt::format(
-          "it holds backups of `{}` already. If they are this cluster's, "
-          "trusted_signers must have their public signing key; if not, change the cluster's "
-          "name before the first backup",
-          name));
+// Whether a keeper has written to the store under the cluster's name, or has been set up for it.
+absl::StatusOr<bool> StoreIsInUse(repository::Environment env, const config::Config& config,
+                                  const repository::OpenedStore& store) {
+  RETURN_IF_ERROR(store.status);
+  const std::string& name = config.clusters.front().name;
+  ASSIGN_OR_RETURN(const auto clusters, repository::ClustersIn(env, *config.FindStore(store.name)));
+  return std::ranges::count(clusters, name) > 0 ||
+         ledger::ReadStoreId(*store.store, name, stores::Deadline::In(env.clock, kStoreIdTimeout))
+             .ok();
+}
+
+void CheckOtherKeepers(repository::Environment env, const InitRequest& request,
+                       const config::Config& config, InitResult* result) {
+  const config::Cluster& cluster = config.clusters.front();
+  bool any_in_use = false;
+  for (const repository::OpenedStore& store : repository::OpenStores(env, config, cluster)) {
+    const std::string what = "store " + store.name;
+    const absl::StatusOr<bool> in_use = StoreIsInUse(env, config, store);
+    if (!in_use.ok()) return result->checks.Failed(what, base::Message(in_use.status()));
+    any_in_use = any_in_use || *in_use;
+    if (!*in_use || !request.join.empty()) continue;
+    result->stores_in_use = request.trusted_signers.empty();
+    result->checks.Warning(
+        what, fmt::format("it is in use for `{}` already. If that is this cluster, its keepers "
+                          "need a recipient in common and each other's signers, which --join "
+                          "gives them; if not, choose another --name",
+                          cluster.name));
+  }
+  if (request.join.empty() || any_in_use) return;
+  result->checks.Warning(
+      "stores", "no other keeper uses any of them; if one is meant to be shared, mount it");
+}
+
+void CheckDrillPrograms(const FirstConfig& first, CheckResult& checks) {
+  const config::Drill& drill = first.config.clusters.front().drill;
+  if (drill.every == base::Duration(0)) {
+    checks.Warning("drills", "none is scheduled, because neither engram nor etcd is on PATH");
+  } else if (first.plane.has_value() && drill.kube_apiserver.empty()) {
+    checks.Warning("drills",
+                   "they leave out the API server, because kube-apiserver is neither running nor "
+                   "on PATH: set drill.kube_apiserver");
+  }
+}
+
+// Gives each store its id, by which the next `init` sees that it is in use.
+void ClaimStores(repository::Environment env, const config::Config& config, CheckResult& checks) {
+  const config::Cluster& cluster = config.clusters.front();
+  for (const repository::OpenedStore& store : repository::OpenStores(env, config, cluster)) {
+    absl::Status claimed = store.status;
+    if (claimed.ok()) {
+      claimed = ledger::EnsureStoreId(*store.store, cluster.name, std::to_string(env.random.Next()),
+                                      stores::Deadline::In(env.clock, kStoreIdTimeout))
+                    .status();
+    }
+    if (!claimed.ok()) checks.Warning("store " + store.name, base::Message(claimed));
+  }
+}
+
+absl::Status CopyApiServer(base::Files& files, const FirstConfig& first) {
+  if (first.api_server_to_copy.empty()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const std::string program, base::ReadFile(files, first.api_server_to_copy));
+  return base::WriteFileAtomically(files, first.config.clusters.front().drill.kube_apiserver,
+                                   program, 0700);
+}
+
+absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& request,
+                             const FirstConfig& first, const config::Config& config,
+                             InitResult* result) {
+  if (request.daemon == Daemon::kByHand || result->stores_in_use) return absl::OkStatus();
+  result->daemon_path = DaemonPath(request.daemon, first.root);
+  if (request.daemon == Daemon::kUnit) {
+    RETURN_IF_ERROR(
+        base::MakeDirectoriesDurably(env.files, base::DirName(result->daemon_path), 0755));
+    const std::string program = FindProgram("engram-keeper");
+    return WriteNewFile(env, result->daemon_path,
+                        config::UnitDropInText(config, result->config_path,
+                                               program.empty() ? "engram-keeper" : program));
+  }
+  const std::string& member = first.plane->etcd_image;
+  result->image = !request.image.empty()                       ? request.image
+                  : member.find("engram") != std::string::npos ? member
+                                                               : kDefaultImage;
+  return WriteNewFile(
+      env, result->daemon_path,
+      config::StaticPodText(config, result->config_path, result->image, *first.plane));
 }
 
 }  // namespace
 
 absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& request) {
   const std::string dir = AbsolutePath(request.dir);
-  const std::string path = base::JoinPath(dir, "keeper.yaml");
+  InitResult result{.config_path = base::JoinPath(dir, "keeper.yaml")};
+  const std::string& path = result.config_path;
   if (base::Exists(env.files, path)) {
     return Failure(kUnsafe, fmt::format("{} exists already: edit it, or give another --dir", path));
   }
-  auto first = FirstConfig(env, request, dir);
+  if (!request.join.empty() && request.recipients.empty()) {
+    return Failure(kUsage, "--join needs --recipient: run the whole command that `init` printed");
+  }
+  auto first = MakeFirstConfig(env, request, dir);
   if (!first.ok()) return WithExit(kUsage, first.status());
-  const auto keys = EnsureKeys(env, dir);
+  if (const std::string file = DaemonPath(request.daemon, first->root);
+      !file.empty() && base::Exists(env.files, file)) {
+    return Failure(kUnsafe, fmt::format("{} exists already: remove it first", file));
+  }
+  const auto keys = AddKeys(env, request, dir, &*first);
   if (!keys.ok()) return WithExit(kKey, keys.status());
-  first->encryption = {.recipients = {keys->identity.public_key, keys->recovery.public_key},
-                       .identity_file = keys->identity.path};
-  first->signing_key_file = keys->signing.path;
+  result.keys = *keys;
+  CheckResult own_checks;
+  for (size_t i = 0; i < request.stores.size(); ++i) {
+    config::Store& store = first->config.stores[i];
+    RETURN_IF_ERROR(
+        WithExit(kKey, AddS3Credentials(env.files, request.daemon, dir, &store, own_checks)));
+    result.stores.push_back(
+        store.path.empty() ? request.stores[i].location + " at " + store.endpoint : store.path);
+  }
+  CheckDrillPrograms(*first, own_checks);
 
   // What is checked is the text that will be written.
-  const std::string yaml = config::FirstConfigText(*first);
+  const std::string yaml = config::FirstConfigText(first->config);
   const auto loaded = config::Parse(yaml, path);
   if (!loaded.ok()) return WithExit(kUsage, loaded.status());
-  const config::Store& store = loaded->config.stores.front();
-  const config::Cluster& cluster = loaded->config.clusters.front();
-  RETURN_IF_ERROR(WithExit(kUnreachable, MakeStoreDirectory(env.files, store)));
-  InitResult result{
-      .checks =
-          Check(env, loaded->config, {.clusters = {&cluster}, .config_warnings = loaded->warnings}),
-      .config_path = path,
-      .keys = *keys,
-      .store = store.path.empty() ? fmt::format("{} at {}", request.store.location, store.endpoint)
-                                  : store.path};
-  if (result.checks.outcome().ok()) CheckStoreIsUnused(env, store, cluster.name, result.checks);
+  const config::Config& config = loaded->config;
+  for (const config::Store& store : config.stores) {
+    RETURN_IF_ERROR(WithExit(kUnreachable, MakeStoreDirectory(env.files, store)));
+  }
+  result.checks = Check(
+      env, config, {.clusters = {&config.clusters.front()}, .config_warnings = loaded->warnings});
+  result.checks.Append(own_checks);
+  if (result.checks.outcome().ok()) CheckOtherKeepers(env, request, config, &result);
   if (!result.checks.outcome().ok()) {
     result.outcome = Failure(
         kUnreachable,
@@ -130,16 +233,31 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
     return result;
   }
 
+  // Until keeper.yaml exists, `init` can be repeated.
+  RETURN_IF_ERROR(WithExit(kUsage, CopyApiServer(env.files, *first)));
+  const auto join = WriteJoinCommand(env, request, *first, dir);
+  if (!join.ok()) return WithExit(kUsage, join.status());
+  result.join = *join;
   RETURN_IF_ERROR(WithExit(kUsage, WriteNewFile(env, path, yaml)));
+  ClaimStores(env, config, result.checks);
+  RETURN_IF_ERROR(WithExit(
+      kUsage, base::Annotate(WriteDaemonFile(env, request, *first, config, &result),
+                             fmt::format("remove {}, fix this and run init again", path))));
   return result;
 }
 
 nlohmann::json ToJson(const InitResult& result) {
-  if (!result.outcome.ok()) return {{"checks", ToJson(result.checks)}};
-  return {
-      {"checks", ToJson(result.checks)},         {"config", result.config_path},
-      {"identity", result.keys.identity.path},   {"recovery_identity", result.keys.recovery.path},
-      {"signing_key", result.keys.signing.path}, {"signer", result.keys.signing.public_key}};
+  nlohmann::json out = {{"checks", ToJson(result.checks)}};
+  if (!result.outcome.ok()) return out;
+  out.update({{"config", result.config_path},
+              {"identity", result.keys.identity.path},
+              {"recovery_identity", result.keys.recovery.path},
+              {"signing_key", result.keys.signing.path},
+              {"signer", result.keys.signing.public_key},
+              {"join_command", result.join.text},
+              {"join_secret", result.join.secret_path},
+              {"daemon_file", result.daemon_path}});
+  return out;
 }
 
 }  // namespace ops

@@ -1,4 +1,4 @@
-// `init`: keys, and a configuration file that has passed the checks.
+// `init`: keys, a configuration file that has passed the checks, and what runs the daemon.
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
@@ -17,21 +17,38 @@ namespace ops {
 
 inline constexpr std::string_view kDefaultConfigDir = "/etc/engram-keeper";
 
+enum class Daemon { kByHand, kStaticPod, kUnit };
+
 struct InitRequest {
   std::string dir;
   std::string state_dir;  // empty: DIR/state, or /var/lib/engram-keeper for the default DIR
-  StoreLocation store;
+  std::string listen;     // empty: the default
+  std::vector<StoreLocation> stores;
   config::ClusterFlags cluster;
   std::vector<std::string> trusted_signers;
+  std::vector<std::string> recipients;  // for recovery; empty: a recovery identity is made
+  std::string join;                     // a token or a file with another keeper's keys, or empty
   // The directory that contains a kubeadm host's /etc/kubernetes. Not set: "/", which is read only
   // if `cluster` has no endpoints, because they may be those of another cluster than this host's.
   std::optional<std::string> host_root;
+  Daemon daemon = Daemon::kByHand;
+  std::string image;  // of the static pod; empty: that of this host's Engram member, or the default
+};
+
+struct JoinCommand {
+  std::string text;
+  std::string path;         // where it is saved
+  std::string secret_path;  // a file that must first be copied to the node; usually empty
 };
 struct InitResult {
   CheckResult checks;
   std::string config_path;
   FirstKeys keys;
-  std::string store;     // its location, for people
+  std::vector<std::string> stores;  // their locations, for people
+  JoinCommand join;
+  bool stores_in_use = false;  // by a keeper whose keys this one neither shares nor trusts
+  std::string daemon_path;     // of the static pod or drop-in, if one was written
+  std::string image;           // of that static pod
   absl::Status outcome;  // kUnreachable if a check failed; the keys stay, the file is not written
 };
 // Fails with kUnsafe if the file exists.

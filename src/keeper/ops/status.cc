@@ -94,6 +94,7 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
       .cluster = agent::AskCluster(context.env, cluster, expected, &opened),
       .daemon_problems = agent::LoadProblems(context.env, state_dir, cluster.name),
       .scheduled_drill = agent::LoadDrillRecord(context.env, state_dir, cluster.name).last,
+      .schedules = agent::LoadSchedules(context.env, state_dir, cluster.name),
       .clock = saved.clock};
 
   StatusResult result{.cluster = cluster.name,

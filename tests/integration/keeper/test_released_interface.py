@@ -136,6 +136,7 @@ def test_json_fields_exit_statuses_and_metrics(golden):  # noqa: F811
     run("prune", "prune", "--clock-is-right")
     run("import", "import", str(ROOT / "tests/data/bolt/etcd-3.7-snapshot.db"))
     (folder / "store1" / newest).unlink()
+    observed["status"] |= fields_of(keeper.run("status", "-o", "json").json)  # with a risk
     run("verify of a missing copy", "verify")
     run("copy", "copy")
     keeper.configure(recipients=[*keeper.recipients, keeper.plain("keys", "generate", "--identity", str(folder / "third")).out.split()[-1]])

@@ -1,4 +1,5 @@
 """A keeper on each node: one store and one identity are enough, however many keepers write."""
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -91,6 +92,19 @@ def test_a_snapshot_of_the_wrong_size_does_not_protect(r: Rig, keep_bytes: int) 
     snapshot.chmod(0o600)
     snapshot.write_bytes(snapshot.read_bytes()[:keep_bytes])
     assert "the newest snapshot is damaged" in risks(r.keeper)
+
+
+def test_a_host_that_was_off_for_two_hours_is_protected_again(r: Rig) -> None:
+    keeper = r.keeper
+    keeper.start().stop()
+    path = keeper.state_dir / "clusters/prod/state.json"
+    state = json.loads(path.read_text())
+    state["clock"]["looked"] -= 2 * 3600 * 10**9
+    path.write_text(json.dumps(state))
+    keeper.start()
+    wait_for("the outage to be seen", lambda: keeper.metric("clock_ahead_seconds") > 7000)
+    wait_for("the metric", lambda: keeper.metric("protected") == 1)
+    wait_for("`status`", lambda: not risks(keeper))
 
 
 def test_a_pasted_private_key_is_neither_printed_nor_recorded(r: Rig) -> None:

@@ -1,0 +1,157 @@
+#include "config/deployment.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <string_view>
+
+#include "base/files.h"
+#include "base/log.h"
+
+namespace config {
+namespace {
+
+// A JSON string is a YAML string.
+constexpr std::string_view kPodText = R"(# Written by `engram-keeper init`.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: engram-keeper
+  namespace: kube-system
+  labels:
+    component: engram-keeper
+    tier: control-plane
+spec:
+  hostNetwork: true
+  priorityClassName: system-node-critical
+  automountServiceAccountToken: false
+  securityContext:
+    seccompProfile:
+      type: RuntimeDefault
+  containers:
+    - name: engram-keeper
+      image: {image}
+      imagePullPolicy: IfNotPresent
+      command:
+        - engram-keeper
+        - {config}
+        - run
+      securityContext:
+        runAsUser: 0
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities:
+          drop: [ALL]
+          add: [DAC_OVERRIDE]
+      resources:
+        requests:
+          cpu: 50m
+          memory: 128Mi
+        # A drill runs a whole server in this container: allow the size of the database and 2 GiB more.
+        limits:
+          memory: 4Gi
+      livenessProbe:
+        httpGet: {{host: {host}, path: /healthz, port: {port}, scheme: HTTP}}
+        periodSeconds: 10
+        timeoutSeconds: 15
+        failureThreshold: 6
+      volumeMounts:
+        - {{name: scratch, mountPath: /tmp}}
+{mounts}  volumes:
+    - name: scratch
+      emptyDir: {{sizeLimit: 4Gi}}
+{volumes})";
+
+struct PodVolume {
+  Mount mount;
+  bool writable = false;
+  const char* type = "Directory";
+};
+
+// The files that the daemon reads, beside its own folder.
+std::vector<std::string> FilesNamedBy(const Config& config) {
+  std::vector<std::string> paths;
+  for (const Store& store : config.stores) {
+    paths.insert(paths.end(), {store.ca_file, store.prune_credentials_file});
+    if (store.credentials.source == Secret::Source::kFile) paths.push_back(store.credentials.where);
+  }
+  for (const Cluster& cluster : config.clusters) {
+    paths.insert(paths.end(), cluster.bundle.paths.begin(), cluster.bundle.paths.end());
+    paths.insert(paths.end(), {cluster.tls.ca_file, cluster.tls.cert_file, cluster.tls.key_file});
+    if (cluster.user.has_value()) paths.push_back(cluster.user->password.where);
+  }
+  std::erase(paths, "");
+  return paths;
+}
+
+std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
+                                  const ControlPlane& plane) {
+  const auto same = [](const std::string& one) { return Mount{.host = one, .container = one}; };
+  std::vector<PodVolume> volumes = {{same(base::DirName(path))},
+                                    {same(config.state_dir), true, "DirectoryOrCreate"},
+                                    {same(plane.folder)}};
+  // Not DirectoryOrCreate: that would hide a disk that is not mounted.
+  for (const Store& store : config.stores) {
+    if (!store.path.empty()) volumes.push_back({same(store.path), true});
+  }
+  for (const std::string& file : FilesNamedBy(config)) {
+    const auto holds = [&](const PodVolume& one) { return IsInside(file, one.mount.container); };
+    if (std::ranges::any_of(volumes, holds)) continue;
+    // Only a mounted folder shows a file that was replaced, but /etc would hide the image's.
+    const std::string folder = base::DirName(file);
+    volumes.push_back(folder.rfind('/') == 0 ? PodVolume{same(file), false, "File"}
+                                             : PodVolume{same(folder)});
+  }
+  // Without a type: a plugin that has not started yet must not keep backups from starting.
+  for (const Mount& socket : plane.kms_mounts) volumes.push_back({socket, false, ""});
+  return volumes;
+}
+
+// One word of a unit file's setting.
+std::string UnitWord(std::string_view text, bool in_command) {
+  std::string word = "\"";
+  for (const char c : text) {
+    if (c == '"' || c == '\\') word += '\\';
+    if (c == '%' || (c == '$' && in_command)) word += c;
+    word += c == '\n' ? std::string("\\n") : std::string(1, c);
+  }
+  return word + "\"";
+}
+
+}  // namespace
+
+std::string StaticPodText(const Config& config, const std::string& path, const std::string& image,
+                          const ControlPlane& plane) {
+  std::string mounts, volumes;
+  size_t number = 0;
+  for (const PodVolume& volume : PodVolumes(config, path, plane)) {
+    mounts += fmt::format("        - {{name: host-{}, mountPath: {}, readOnly: {}}}\n", ++number,
+                          base::JsonString(volume.mount.container), !volume.writable);
+    volumes += fmt::format("    - name: host-{}\n      hostPath: {{path: {}, type: \"{}\"}}\n",
+                           number, base::JsonString(volume.mount.host), volume.type);
+  }
+  const size_t colon = config.listen.rfind(':');
+  std::string host = config.listen.substr(0, colon);
+  if (host.starts_with('[')) host = host.substr(1, host.size() - 2);
+  if (host == "0.0.0.0" || host == "::") host = "127.0.0.1";
+  return fmt::format(kPodText, fmt::arg("image", base::JsonString(image)),
+                     fmt::arg("config", base::JsonString("--config=" + path)),
+                     fmt::arg("host", base::JsonString(host)),
+                     fmt::arg("port", config.listen.substr(colon + 1)), fmt::arg("mounts", mounts),
+                     fmt::arg("volumes", volumes));
+}
+
+std::string UnitDropInText(const Config& config, const std::string& path,
+                           const std::string& program) {
+  std::string text = fmt::format(
+      "# Written by `engram-keeper init`.\n[Service]\nExecStart=\nExecStart={} --config {} run\n"
+      "ReadWritePaths={}\n",
+      UnitWord(program, true), UnitWord(path, true), UnitWord(config.state_dir, false));
+  // With "-", a store that is missing does not stop the others.
+  for (const Store& store : config.stores) {
+    if (!store.path.empty()) text += "ReadWritePaths=" + UnitWord("-" + store.path, false) + "\n";
+  }
+  return text;
+}
+
+}  // namespace config

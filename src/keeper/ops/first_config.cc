@@ -1,0 +1,163 @@
+#include "ops/first_config.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <chrono>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+#include <system_error>
+
+#include "base/status.h"
+#include "config/keys.h"
+#include "ops/first_start.h"
+#include "ops/host.h"
+
+namespace ops {
+namespace {
+
+constexpr base::Duration kFirstDrillEvery = std::chrono::hours(24 * 7);
+
+// The cluster as the request has it, or else as the API server of this host reaches it.
+absl::StatusOr<config::Cluster> FirstCluster(repository::Environment env,
+                                             const InitRequest& request, FirstConfig* first) {
+  const config::Store& store = first->config.stores.front();
+  config::ClusterFlags access = request.cluster;
+  if (access.user.find(':') != std::string::npos) {
+    return absl::InvalidArgumentError("--user takes a name; the password goes in --password-file");
+  }
+  const bool discover = access.endpoints.empty();
+  if (!discover && !request.host_root.has_value() && request.daemon != Daemon::kStaticPod) {
+    return config::ClusterOf(access, store);
+  }
+
+  const auto plane = config::FindControlPlane(env.files, first->root);
+  if (!plane.ok() && !discover && request.daemon == Daemon::kUnit) {
+    return config::ClusterOf(access, store);  // --host-root is for the unit
+  }
+  if (!plane.ok()) {
+    return base::Annotate(plane.status(),
+                          request.daemon == Daemon::kStaticPod
+                              ? "--static-pod needs root on a kubeadm host"
+                              : "give --endpoints, or run as root on a kubeadm host");
+  }
+  first->plane = *plane;
+  if (discover) access.endpoints = plane->endpoints;
+  if (access.tls.ca_file.empty()) access.tls.ca_file = plane->tls.ca_file;
+  if (access.tls.cert_file.empty() && access.tls.key_file.empty()) {
+    access.tls.cert_file = plane->tls.cert_file;
+    access.tls.key_file = plane->tls.key_file;
+  }
+  ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(access, store));
+  if (discover) cluster.endpoints = MemberEndpoints(env, cluster);
+  cluster.bundle.paths = plane->paths;
+  return cluster;
+}
+
+absl::StatusOr<std::vector<config::Store>> FirstStores(repository::Environment env,
+                                                       const InitRequest& request,
+                                                       const std::string& dir) {
+  if (request.stores.empty()) {
+    return absl::InvalidArgumentError("init: give --store, a directory or s3://BUCKET/PREFIX");
+  }
+  std::vector<config::Store> all;
+  for (const StoreLocation& location : request.stores) {
+    ASSIGN_OR_RETURN(config::Store store, ParseStore(env, location));
+    if (!store.path.empty() && config::IsInside(dir, store.path)) {
+      return absl::InvalidArgumentError(
+          "--dir is inside the store, so the keys would be stored with the backups: choose "
+          "another");
+    }
+    store.name = config::NumberedStoreName(all.size());
+    all.push_back(std::move(store));
+  }
+  return all;
+}
+
+// Any process can call itself kube-apiserver, and a drill gives that program every Secret. So it
+// must also be this user's, and have the host's service account key in its own file system.
+bool IsHostsApiServer(const std::string& process, const config::ControlPlane& plane) {
+  std::ifstream status(process + "/status");
+  bool named = false, own = false;
+  for (std::string line; std::getline(status, line);) {
+    named = named || line == "Name:\tkube-apiserver";
+    own = own || line.starts_with(fmt::format("Uid:\t{0}\t{0}\t", ::geteuid()));
+  }
+  std::error_code error;
+  return named && own &&
+         std::filesystem::equivalent(process + "/root" + plane.service_account_key.container,
+                                     plane.service_account_key.host, error);
+}
+
+// kubeadm installs no kube-apiserver on the host, but runs one in a container. Empty: none runs.
+std::string RunningApiServer(base::Files& files, const FirstConfig& first) {
+  const std::string proc = first.root + "/proc";
+  for (const std::string& name : files.List(proc).value_or(std::vector<std::string>())) {
+    const std::string process = base::JoinPath(proc, name);
+    if (IsHostsApiServer(process, *first.plane)) return process + "/exe";
+  }
+  return "";
+}
+
+void ScheduleChecks(base::Files& files, const InitRequest& request, FirstConfig* first) {
+  config::Cluster& cluster = first->config.clusters.front();
+  cluster.verify = config::DefaultVerify();
+  const bool in_pod = request.daemon == Daemon::kStaticPod;  // whose image has `engram`
+  if (!in_pod) cluster.drill.server = FindProgram("engram");
+  if (cluster.drill.server.empty()) cluster.drill.server = FindProgram("etcd");
+  if (cluster.drill.server.empty()) return;
+  cluster.drill.every = kFirstDrillEvery;
+  if (!first->plane.has_value()) return;
+
+  const std::string installed = FindProgram("kube-apiserver");
+  cluster.drill.kube_apiserver = installed;
+  if (!installed.empty() && !in_pod) return;
+  first->api_server_to_copy = installed.empty() ? RunningApiServer(files, *first) : installed;
+  if (first->api_server_to_copy.empty()) return;
+  cluster.drill.kube_apiserver = base::JoinPath(first->config.state_dir, "kube-apiserver");
+}
+
+}  // namespace
+
+std::string FindProgram(const std::string& name) {
+  const char* variable = std::getenv("PATH");
+  std::error_code error;
+  const std::filesystem::path own = std::filesystem::read_symlink("/proc/self/exe", error);
+  std::istringstream folders(
+      fmt::format("{}:{}", variable == nullptr ? "" : variable, own.parent_path().string()));
+  for (std::string folder; std::getline(folders, folder, ':');) {
+    std::string path = base::JoinPath(folder, name);
+    if (folder.starts_with('/') && ::access(path.c_str(), X_OK) == 0) return path;
+  }
+  return "";
+}
+
+absl::StatusOr<FirstConfig> MakeFirstConfig(repository::Environment env, const InitRequest& request,
+                                            const std::string& dir) {
+  FirstConfig first{.config = {.state_dir = AbsolutePath(request.state_dir),
+                               .listen = request.listen,
+                               .encryption = {.recipients = request.recipients}},
+                    .root = AbsolutePath(request.host_root.value_or("/"))};
+  if (first.root == "/") first.root.clear();
+  if (first.config.state_dir.empty()) {
+    first.config.state_dir =
+        dir == kDefaultConfigDir ? "/var/lib/engram-keeper" : base::JoinPath(dir, "state");
+  }
+  for (const std::string& recipient : request.recipients) {
+    const std::string fault = config::RecipientFault(recipient);
+    if (!fault.empty()) return absl::InvalidArgumentError("--recipient: " + fault);
+  }
+  const auto signers = ParseSigners(request.trusted_signers);
+  if (!signers.ok()) return base::Annotate(signers.status(), "--trusted-signer");
+  first.config.trusted_signers = *signers;
+  ASSIGN_OR_RETURN(first.config.stores, FirstStores(env, request, dir));
+  ASSIGN_OR_RETURN(const config::Cluster cluster, FirstCluster(env, request, &first));
+  first.config.clusters = {cluster};
+  ScheduleChecks(env.files, request, &first);
+  return first;
+}
+
+}  // namespace ops
