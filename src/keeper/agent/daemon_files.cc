@@ -1,10 +1,12 @@
 #include "agent/daemon_files.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 #include <string_view>
 
 #include "agent/state_file.h"
 #include "base/files.h"
+#include "base/status.h"
 
 namespace agent {
 namespace {
@@ -12,6 +14,7 @@ namespace {
 constexpr std::string_view kProblemsFile = "problems.json";
 constexpr std::string_view kDrillFile = "drill.json";
 constexpr std::string_view kVerifyFile = "verify.json";
+constexpr std::string_view kVerifiedByHandFile = "verified.json";
 
 std::string BesideState(const std::string& state_dir, const std::string& cluster,
                         std::string_view name) {
@@ -114,11 +117,28 @@ VerifyRecord LoadVerifyRecord(repository::Environment env, const std::string& st
   return record;
 }
 
+absl::Status SaveVerifiedByHand(repository::Environment env, const std::string& state_dir,
+                                const std::string& cluster,
+                                const std::vector<std::string>& stores) {
+  nlohmann::json out = nlohmann::json::object();
+  for (const std::string& store : stores) out[store] = env.clock.Wall().count();
+  const std::string path = BesideState(state_dir, cluster, kVerifiedByHandFile);
+  RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, base::DirName(path), 0700));
+  return SaveJsonFile(env, path, out);
+}
+
 Schedules LoadSchedules(repository::Environment env, const std::string& state_dir,
                         const std::string& cluster) {
   Schedules schedules{.drill = LoadDrillRecord(env, state_dir, cluster).counted_from};
   for (const auto& [store, pass] : LoadVerifyRecord(env, state_dir, cluster)) {
     if (pass.counted_from.has_value()) schedules.verify[store] = *pass.counted_from;
+  }
+  const nlohmann::json by_hand =
+      LoadJsonFile(env, BesideState(state_dir, cluster, kVerifiedByHandFile));
+  for (const auto& item : by_hand.items()) {
+    const std::optional<catalog::Time> at = NanosecondsIn(by_hand, item.key().c_str());
+    if (!at.has_value() || *at > env.clock.Wall()) continue;
+    schedules.verify[item.key()] = std::max(schedules.verify[item.key()], *at);
   }
   return schedules;
 }

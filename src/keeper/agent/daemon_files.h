@@ -45,7 +45,11 @@ absl::Status SaveVerifyRecord(repository::Environment env, const std::string& st
 VerifyRecord LoadVerifyRecord(repository::Environment env, const std::string& state_dir,
                               const std::string& cluster);
 
-// From the two records above.
+// Notes that `verify --all` has just read back these stores.
+absl::Status SaveVerifiedByHand(repository::Environment env, const std::string& state_dir,
+                                const std::string& cluster, const std::vector<std::string>& stores);
+
+// From the three records above.
 Schedules LoadSchedules(repository::Environment env, const std::string& state_dir,
                         const std::string& cluster);
 

@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "catalog/bundles.h"
 #include "catalog/coverage.h"
+#include "catalog/expected_copies.h"
 #include "catalog/rollup.h"
 #include "catalog/windows.h"
 #include "config/units.h"
@@ -79,6 +80,7 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
                       const std::optional<catalog::Alarm>& alarm, catalog::Time now,
                       StoreSummary* summary) {
   const catalog::Containers containers(known.inventory);
+  const catalog::ExpectedCopies expected(known.inventory, known.own_writer);
   const catalog::Object* proven = nullptr;
   for (const catalog::Object& o : known.inventory.objects) {
     // Of a roll-up it matters where its parts are.
@@ -102,7 +104,7 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
       continue;
     }
     for (const std::string& store : cluster.stores) {
-      if (!o.stores.contains(store)) ++summary->copies_missing;
+      if (!o.stores.contains(store) && expected.In(store, o)) ++summary->copies_missing;
     }
   }
   if (proven != nullptr) summary->newest_proven = *proven;
@@ -274,7 +276,7 @@ void JudgeSchedules(const config::Cluster& cluster, const Evidence& evidence, ca
     if (!overdue(known ? past(found->second) : std::nullopt, cluster.verify->every)) continue;
     verdict->risks.push_back(
         fmt::format("the verification of store {} that is scheduled every {} is overdue: see the "
-                    "daemon's log, or raise verify.bandwidth",
+                    "daemon's log, or run `engram-keeper verify --all`",
                     store, config::DurationText(cluster.verify->every)));
   }
 }

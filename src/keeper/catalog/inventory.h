@@ -177,7 +177,8 @@ struct Object {
   Shared<std::set<std::string>> damaged;  // where it was found damaged or missing since
   std::optional<Time> rewrapped;  // when the log last gave it other bytes under another name
   std::optional<Time> reread;     // when its stored bytes were last read back and right
-  bool pruned = false;            // removed on purpose; listed until the next checkpoint
+  bool pruned = false;            // removed on purpose; listed until a checkpoint forgets it
+  Time pruned_at{0};              // 0: unknown
 
   std::vector<Member> members;  // kFull
   // kFull: the names of timelines that began later than its own, on another cluster, while its own

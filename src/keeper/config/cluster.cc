@@ -5,6 +5,7 @@
 #include "base/status.h"
 #include "base/urls.h"
 #include "config/addresses.h"
+#include "config/flags.h"
 #include "config/sections.h"
 
 namespace config {

@@ -132,9 +132,6 @@ struct Verify {
   friend bool operator==(const Verify&, const Verify&) = default;
 };
 
-// What holds where the section `verify` says nothing.
-Verify DefaultVerify();
-
 struct Cluster {
   std::string name;
   std::vector<std::string> endpoints;  // "https://10.0.0.1:2379", all of one scheme

@@ -86,6 +86,7 @@ void CopyState(const catalog::Object& from, catalog::Object* to) {
   to->damaged = from.damaged;
   to->reread = from.reread;
   to->pruned = from.pruned;
+  to->pruned_at = from.pruned_at;
   to->held = from.held;
   for (auto& [store, extent] : to->held)
     extent.offset += to->container_offset - from.container_offset;

@@ -24,6 +24,7 @@ constexpr uint64_t kCheckpointRecordsMin = 1024;
 constexpr base::Duration kRetiredAfter = std::chrono::hours(1);
 constexpr size_t kRetiredAtOnceMin = 4;
 constexpr size_t kRetiredRememberedMax = 1000;
+constexpr base::Duration kOtherKeepersPruneWithin = std::chrono::hours(24 * 7);
 
 absl::Status CheckSeesAll(const Catalog& known) {
   if (!known.unreadable.empty()) {
@@ -87,7 +88,7 @@ class Shrinker {
     }
     std::map<std::string_view, std::vector<const catalog::Object*>> segments;  // by roll-up
     for (catalog::Object& object : inventory_.objects) {
-      if (object.pruned && !IsListed(object)) Forget(object);
+      if (object.pruned && !IsListed(object) && !AwaitsOtherKeeper(object)) Forget(object);
       if (IsDescribedEverywhere(object)) object.has_manifest = true;
       if (MayFold(object)) segments[*object.container].push_back(&object);
     }
@@ -109,6 +110,13 @@ class Shrinker {
       });
     };
     return listed(object.name) || std::ranges::any_of(object.former_names, listed);
+  }
+
+  // Another keeper deletes it from its own disk only while the catalog calls it pruned.
+  bool AwaitsOtherKeeper(const catalog::Object& object) const {
+    const auto is_own = [&](const std::string& store) { return listings_.contains(store); };
+    return !std::all_of(object.stores.begin(), object.stores.end(), is_own) &&
+           std::chrono::abs(compaction_.clock.Wall() - object.pruned_at) < kOtherKeepersPruneWithin;
   }
 
   bool IsDescribedEverywhere(const catalog::Object& object) const {

@@ -268,11 +268,13 @@ struct FactApplier {
   absl::Status operator()(const Pruned& f) const {
     return Change(f.name, [&](catalog::Object& o) {
       o.pruned = true;
+      o.pruned_at = at;
       std::set<std::string> gone = {o.name};
       ForListed(o, 0, [&](catalog::Object& part, uint64_t) {
         if (!gone.contains(part.container)) return false;
         if (part.kind == catalog::Kind::kRollUp) gone.insert(part.name);
         part.pruned = true;
+        part.pruned_at = at;
         return true;
       });
     });

@@ -45,6 +45,7 @@ nlohmann::json ObjectStateJson(const catalog::Object& o) {
   if (!o.damaged.empty()) out["damaged"] = *o.damaged;
   if (o.pinned) out["pinned"] = true;
   if (o.pruned) out["pruned"] = true;
+  if (o.pruned && o.pruned_at != Time(0)) out["pruned_at"] = base::Rfc3339(o.pruned_at);
   if (o.rewrapped.has_value()) out["rewrapped"] = base::Rfc3339(*o.rewrapped);
   if (o.reread.has_value()) out["reread"] = base::Rfc3339(*o.reread);
   return out;
@@ -69,6 +70,7 @@ catalog::Object ReadObjectState(Fields& in) {
   o.damaged = in.SetOfTexts("damaged", false);
   o.pinned = in.Flag("pinned", false);
   o.pruned = in.Flag("pruned", false);
+  if (in.Has("pruned_at")) o.pruned_at = in.Moment("pruned_at");
   if (in.Has("rewrapped")) o.rewrapped = in.Moment("rewrapped");
   if (in.Has("reread")) o.reread = in.Moment("reread");
   return o;

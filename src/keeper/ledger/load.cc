@@ -42,6 +42,12 @@ std::string NameOfFinding(const std::string& cluster, const std::string& finding
   return FindingsFolder(cluster) + base::DigestToHex(base::Sha256(finding));
 }
 
+// Requires a name from CheckpointName: GENERATION-WRITER-TIME, the first two of 16 digits each.
+std::string WriterOfCheckpoint(const std::string& name) {
+  const std::string file = base::BaseName(name);
+  return file.substr(std::min<size_t>(file.size(), 17), 16);
+}
+
 // The key that the first record of a chunk names, unchecked.
 std::optional<vault::VerifyingKey> KeyNamedByOpening(const Place& place, std::string_view bytes) {
   const auto record = DecodeLine(bytes.substr(0, bytes.find('\n')), place.Folder());
@@ -98,6 +104,7 @@ class Loader {
       : clock_(clock), cluster_(cluster), options_(options), trust_(trust), gatherer_(cluster) {
     for (const ReadableStore& store : stores) stores_.push_back({store.name, store.store.get()});
     catalog_.inventory.cluster = cluster;
+    catalog_.own_writer = options.own_writer;
   }
 
   absl::StatusOr<Catalog> Run() {
@@ -221,7 +228,10 @@ class Loader {
   }
 
   void Restore(Catalog state) {
-    const Renaming renaming = MatchStores(state.store_ids, catalog_.store_ids);
+    Renaming renaming =
+        MatchStores(state.store_ids, catalog_.store_ids, IsOwnCheckpoint(state.checkpoint.name));
+    for (const auto& [name, id] : catalog_.store_ids) renaming["#" + id] = name;
+    checkpoint_store_ids_ = state.store_ids;
     for (catalog::Object& object : state.inventory.objects) RenameStores(renaming, &object);
     gatherer_.builder().Restore(std::move(state.inventory), state.decisions);
     catalog_.checkpoint = std::move(state.checkpoint);
@@ -243,12 +253,31 @@ class Loader {
     if (options_.thorough && is_newest && !used.parent.empty()) expected.insert(used.parent);
     for (ListedStore& store : stores_) {
       std::set<std::string> names = expected;
+      if (!WasGivenCheckpoint(store)) {
+        std::erase_if(names, [&](const std::string& name) { return name <= used.name; });
+      } else if (!store.listing.Has(used.parent) && checkpoints_.contains(used.parent) &&
+                 WriterOfCheckpoint(used.parent) != WriterOfCheckpoint(used.name)) {
+        names.erase(used.parent);  // its writer may have other stores
+      }
       if (options_.thorough && store.listing.Has(used.name)) names.insert(used.name);
       for (const std::string& name : names) {
         const absl::Status read = GetCheckpoint(store, name).status();
         if (!read.ok() && store.failure.ok()) Finding(store, name, read);
       }
     }
+  }
+
+  bool IsOwnCheckpoint(const std::string& name) const {
+    return WriterOfCheckpoint(name) == options_.own_writer;
+  }
+
+  // False for a store that the keeper which wrote the checkpoint in use does not have.
+  bool WasGivenCheckpoint(const ListedStore& store) const {
+    const auto own = catalog_.store_ids.find(store.name);
+    return own == catalog_.store_ids.end() || checkpoint_store_ids_.empty() ||
+           IsOwnCheckpoint(catalog_.checkpoint.name) ||
+           std::ranges::any_of(checkpoint_store_ids_,
+                               [&](const auto& theirs) { return theirs.second == own->second; });
   }
 
   void CheckStoreIds() {
@@ -388,7 +417,8 @@ class Loader {
     }
     ++catalog_.since_checkpoint;
     if (IsDecision(record)) AddToRuns(record.seq, &log.decisions);
-    RenameStores(MatchStores(record.store_ids, catalog_.store_ids), &record.fact);
+    const bool own = place.writer == options_.own_writer;
+    RenameStores(MatchStores(record.store_ids, catalog_.store_ids, own), &record.fact);
 
     const auto* note = std::get_if<Annotated>(&record.fact);
     if (note != nullptr && note->name == ReportedFindingName(cluster_)) {
@@ -550,6 +580,7 @@ class Loader {
   std::set<std::string> checkpoints_;                        // that are listed
   std::set<std::string> inhabited_;                          // folders with more than a log
   std::set<std::string> announced_checkpoints_;
+  StoreIds checkpoint_store_ids_;
   bool fell_back_ = false;  // to an older checkpoint, whose parent may be gone by right
   std::map<catalog::Timeline, Beginning> checkpointed_;
   Gatherer gatherer_;

@@ -43,6 +43,7 @@ struct LoadOptions {
   std::vector<vault::VerifyingKey> revoked;  // never trusted
   // Also checks the redundant copies that a load does not need: each damaged one is a finding.
   bool thorough = false;
+  std::string own_writer;  // of this host's state directory; empty: it has none
 };
 
 // What the stores have of one log.
@@ -90,6 +91,7 @@ struct Catalog {
   std::set<std::string> acknowledgements;  // for IsAcknowledged
 
   std::vector<vault::VerifyingKey> trusted;  // with those that trust_any_signer added
+  std::string own_writer;                    // as in LoadOptions
   StoreIds store_ids;                        // of the stores that were read
   std::map<catalog::Timeline, Beginning> beginnings;
   std::vector<Decision> decisions;

@@ -25,6 +25,7 @@ catalog::Object WithoutState(catalog::Object object) {
   object.parts.clear();
   object.container.clear();
   object.pinned = object.pruned = false;
+  object.pruned_at = Time(0);
   object.rewrapped.reset();
   object.reread.reset();
   return object;

@@ -51,11 +51,15 @@ absl::StatusOr<std::string> EnsureStoreId(stores::Store& store, const std::strin
   return id;
 }
 
-Renaming MatchStores(const StoreIds& writer, const StoreIds& reader) {
+Renaming MatchStores(const StoreIds& writer, const StoreIds& reader, bool is_writer) {
   Renaming renaming;
   for (const auto& theirs : writer) {
     const auto same = [&](const auto& own) { return own.second == theirs.second; };
-    if (std::count_if(reader.begin(), reader.end(), same) != 1) continue;
+    const auto matches = std::count_if(reader.begin(), reader.end(), same);
+    if (matches == 0 && !is_writer && reader.contains(theirs.first)) {
+      renaming[theirs.first] = "#" + theirs.second;
+    }
+    if (matches != 1) continue;
     const std::string& name = std::find_if(reader.begin(), reader.end(), same)->first;
     if (name != theirs.first) renaming[theirs.first] = name;
   }

@@ -22,6 +22,10 @@ using StoreIds = std::map<std::string, std::string>;  // by the stores' names
 
 // From a writer's names to the reader's, for the stores that both have. Copies of one store share
 // its id: such a store keeps its name.
-Renaming MatchStores(const StoreIds& writer, const StoreIds& reader);
+//
+// A store with the name of one of the reader's and another id keeps it only if the reader
+// `is_writer`: it was emptied, and has lost the objects. Otherwise it is taken for another host's
+// disk and becomes "#ID", a name that checkpoints pass on.
+Renaming MatchStores(const StoreIds& writer, const StoreIds& reader, bool is_writer);
 
 }  // namespace ledger

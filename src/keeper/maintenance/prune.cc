@@ -10,6 +10,7 @@
 
 #include "base/status.h"
 #include "catalog/damage.h"
+#include "catalog/expected_copies.h"
 #include "catalog/pins.h"
 #include "catalog/replacements.h"
 #include "catalog/rollup.h"
@@ -75,12 +76,13 @@ Names NamesOf(const catalog::Deletion& deletion) {
 class ReplacementReader {
  public:
   ReplacementReader(base::Clock& clock, const std::vector<repository::OpenedStore>& stores,
-                    const catalog::Inventory& inventory, const catalog::RetentionPlan& plan)
+                    const ledger::Catalog& known, const catalog::RetentionPlan& plan)
       : clock_(clock),
         stores_(stores),
-        inventory_(inventory),
-        replacements_(inventory, plan),
-        containers_(inventory) {}
+        inventory_(known.inventory),
+        replacements_(inventory_, plan),
+        containers_(inventory_),
+        expected_(inventory_, known.own_writer) {}
 
   // What replaces `object` in the store, once it was read back there: its new name unless it
   // `goes`.
@@ -121,20 +123,23 @@ class ReplacementReader {
   const std::map<catalog::Timeline, std::vector<ledger::Fact>>& damage() const { return damage_; }
 
  private:
-  // A full store gets what replaces an object only after something was deleted. Until then its own
-  // newest snapshot replaces the older objects. Null: that does not apply.
+  // A full store gets what replaces an object only after something was deleted, and this host's
+  // disk never gets it from another keeper. There the store's own newest snapshot replaces the
+  // older objects. Null: that does not apply.
   const catalog::Object* StandIn(const repository::OpenedStore& store,
                                  const catalog::Object& object,
                                  const std::vector<const catalog::Object*>& needed) {
     uint64_t waiting_bytes = 0;
+    bool expected = true;
     for (const catalog::Object* one : needed) {
-      if (!one->stores.contains(store.name) && !one->damaged.contains(store.name))
-        waiting_bytes += one->stored_bytes;
+      if (one->stores.contains(store.name) || one->damaged.contains(store.name)) continue;
+      waiting_bytes += one->stored_bytes;
+      expected = expected && expected_.In(store.name, *one);
     }
     if (waiting_bytes == 0 || object.kind == catalog::Kind::kBundle) return nullptr;
     const auto [room, first] = room_.try_emplace(store.name);
     if (first) room->second = RoomIn(*store.store);
-    if (room->second >= waiting_bytes + kLogRoomBytes) return nullptr;
+    if (expected && room->second >= waiting_bytes + kLogRoomBytes) return nullptr;
 
     const auto order = [&](const catalog::Object& o) {
       return std::tuple(std::ranges::find(inventory_.timelines, o.timeline), o.last_revision,
@@ -179,6 +184,7 @@ class ReplacementReader {
   const catalog::Inventory& inventory_;
   const catalog::Replacements replacements_;
   const catalog::Containers containers_;
+  const catalog::ExpectedCopies expected_;
   std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_;
   std::map<std::string, uint64_t> room_;  // free bytes, by store
   std::map<catalog::Timeline, std::vector<ledger::Fact>> damage_;
@@ -452,8 +458,7 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
 
 absl::StatusOr<PruneResult> Prune(const repository::Repository& repository,
                                   const catalog::RetentionPlan& plan, const Noting& note) {
-  ReplacementReader reader(repository.env().clock, repository.stores(), repository.inventory(),
-                           plan);
+  ReplacementReader reader(repository.env().clock, repository.stores(), repository.catalog(), plan);
   Pruner pruner(repository, note, reader);
   for (const repository::OpenedStore& store : repository.stores()) pruner.Open(store.name);
   RETURN_IF_ERROR(pruner.Run(plan));

@@ -12,6 +12,7 @@
 #include <system_error>
 
 #include "base/status.h"
+#include "config/flags.h"
 #include "config/keys.h"
 #include "ops/first_start.h"
 #include "ops/host.h"

@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "agent/daemon_files.h"
 #include "base/status.h"
 #include "ledger/findings.h"
 #include "maintenance/verify.h"
@@ -30,6 +31,16 @@ void RecordVerified(const Context& context, const std::vector<ledger::ReadableSt
           : absl::PermissionDeniedError("that requires the signing key and the daemon's user");
   if (!noted.ok())
     context.messages.Warn(fmt::format("the result is not recorded: {}", base::Message(noted)));
+}
+
+// Without a daemon, this is what keeps a scheduled verification from being overdue.
+void CountAsScheduledPass(const Context& context) {
+  const config::Cluster& cluster = context.cluster;
+  if (!cluster.verify.has_value() || !repository::MayRecord(context.env, context.config)) return;
+  const absl::Status saved = agent::SaveVerifiedByHand(context.env, context.config.state_dir,
+                                                       cluster.name, cluster.stores);
+  if (!saved.ok())
+    context.messages.Warn(fmt::format("the pass is not recorded: {}", base::Message(saved)));
 }
 
 // The findings, and the bad copies that `copy` cannot repair.
@@ -193,6 +204,7 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
     }
   }
   result.outcome = OutcomeOfVerify(result);
+  if (request.percent == 100 && result.outcome.ok()) CountAsScheduledPass(context);
   return result;
 }
 

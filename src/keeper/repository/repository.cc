@@ -14,6 +14,15 @@
 #include "repository/notes.h"
 
 namespace repository {
+namespace {
+
+// Empty where the state directory has none: a reader must not make one.
+std::string ExistingWriterId(base::Files& files, const std::string& state_dir) {
+  const std::string id = base::ReadFile(files, base::JoinPath(state_dir, "writer")).value_or("");
+  return id.substr(0, id.find('\n'));
+}
+
+}  // namespace
 
 // Buckets stay open. A directory is opened at each reading: its disk may have been unmounted.
 struct Repository::Connections {
@@ -93,7 +102,8 @@ absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
                            .files = only_shown || options.stores_alone ? nullptr : &env.files,
                            .logs_dir = LogsDir(config),
                            .revoked = keys.revoked,
-                           .thorough = options.thorough};
+                           .thorough = options.thorough,
+                           .own_writer = ExistingWriterId(env.files, config.state_dir)};
   ASSIGN_OR_RETURN(
       ledger::Catalog loaded,
       ledger::LoadCatalog(env.clock, readable,

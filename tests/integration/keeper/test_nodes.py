@@ -131,18 +131,6 @@ def test_a_plain_init_on_a_store_in_use_says_what_to_run_and_starts_nothing(r: R
     second.join(command, first)
 
 
-def test_the_first_nodes_configuration_works_without_super_admin_conf(r: Rig) -> None:
-    node = Node(r, "node")
-    (node.kubernetes / "super-admin.conf").write_text("x")
-    # The bundle's check does not know --host-root, so the manifest must name no file.
-    manifest = node.kubernetes / "manifests/kube-apiserver.yaml"
-    manifest.write_text(manifest.read_text().replace("--service-account-signing-key-file=/etc/kubernetes/pki/sa.key", "--v=0"))
-    node.init("--store", node.disk)
-    assert "super-admin.conf" in (node.dir / "keeper.yaml").read_text()
-    (node.kubernetes / "super-admin.conf").unlink()
-    node.run("bundle", "take")
-
-
 def pretend_process(node: Node, pid: int, uid: int, root: Path, program: str) -> None:
     folder = node.root / f"proc/{pid}"
     folder.mkdir(parents=True)

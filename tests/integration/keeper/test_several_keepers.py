@@ -84,6 +84,33 @@ def test_the_daemon_takes_a_snapshot_for_new_recipients(r: Rig) -> None:
     assert restore(r, keeper.store(), "--identity", other.recovery).code == 0
 
 
+def test_a_disk_on_each_host_beside_a_shared_store(r: Rig) -> None:
+    one, two = r.keeper, second_keeper(r, stores=2)
+    (one.folder / "store1").mkdir()
+    one.configure(stores=[*one.stores, {"name": "store1", "type": "file", "path": str(one.folder / "store1")}])
+    two.configure(recipients=[two.recipients[0], one.recipients[1]])
+    for turn, keeper in enumerate((one, two, one)):
+        r.client.put("/a", str(turn))
+        for each in (one, two):
+            each.ok("backup")
+        for each in (one, two):
+            each.ok("status", "--check")
+            each.ok("verify", "--all")
+        if turn == 0:
+            continue
+        keeper.ok("repair")  # copies everything to its disk, and writes a checkpoint
+    for each in (one, two):
+        each.ok("status", "--check")
+        each.ok("verify", "--all")
+    for store in (one.store(0), one.store(1), two.store(1)):
+        run = restore(r, store, "--identity", one.recovery)
+        assert run.code == 0, run
+
+    newest = two.objects(1, "fulls")[-1]
+    newest.unlink()
+    assert "1 copy missing" in risks(two) and not risks(one)
+
+
 @pytest.mark.parametrize("keep_bytes", [0, 100])
 def test_a_snapshot_of_the_wrong_size_does_not_protect(r: Rig, keep_bytes: int) -> None:
     r.keeper.ok("backup")

@@ -1,0 +1,26 @@
+#include "catalog/expected_copies.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace catalog {
+
+ExpectedCopies::ExpectedCopies(const Inventory& inventory, std::string own_writer)
+    : own_writer_(std::move(own_writer)) {
+  for (const Object& object : inventory.objects) {
+    if (*object.writer == own_writer_) continue;
+    std::map<std::string, Time>& newest = newest_[*object.writer];
+    for (const std::string& store : object.stores) {
+      newest[store] = std::max(newest[store], object.last_seen.to);
+    }
+  }
+}
+
+bool ExpectedCopies::In(const std::string& store, const Object& object) const {
+  if (*object.writer == own_writer_ || object.damaged.contains(store)) return true;
+  const std::map<std::string, Time>& newest = newest_.at(*object.writer);
+  const auto found = newest.find(store);
+  return found != newest.end() && found->second >= object.last_seen.to;
+}
+
+}  // namespace catalog

@@ -1,0 +1,26 @@
+// In which of a keeper's stores an object belongs. Its own objects belong in all of them. Another
+// keeper may have other stores, such as its own disk, and records do not list them: its object
+// belongs where a later one of that keeper is. Immutable; thread-safe.
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "catalog/inventory.h"
+
+namespace catalog {
+
+class ExpectedCopies {
+ public:
+  // `own_writer` is empty on a host that has never written.
+  ExpectedCopies(const Inventory& inventory, std::string own_writer);
+
+  // Requires an object of the inventory.
+  bool In(const std::string& store, const Object& object) const;
+
+ private:
+  const std::string own_writer_;
+  std::map<std::string, std::map<std::string, Time>> newest_;  // by writer, then store
+};
+
+}  // namespace catalog
