@@ -13,6 +13,7 @@
 #include "catalog/windows.h"
 #include "mvcc/key_value.h"
 #include "ops/point.h"
+#include "ops/prune.h"
 #include "ops/restore.h"
 #include "ops/status.h"
 #include "restore/build.h"
@@ -300,7 +301,7 @@ void Checker::CheckLatest() {
 
 // A daemon's verdict may follow the stores and the cluster late (docs/keeper/README.md), so only
 // its RPO is held to the truth at once, and that only while no store has lost anything.
-void Checker::CheckVerdict(const std::string& who, const agent::Verdict& verdict,
+void Checker::CheckVerdict(const std::string& who, size_t keeper, const agent::Verdict& verdict,
                            bool reads_stores_now) {
   const ModelCluster& cluster = world_.site.cluster;
   const std::map<int64_t, Era::Revision>& revisions = cluster.eras().back().revisions;
@@ -328,8 +329,62 @@ void Checker::CheckVerdict(const std::string& who, const agent::Verdict& verdict
   refute(8, newest == 0, "nothing of this cluster can be restored");
   refute(8, true_rpo > allowed + clock_error_, "the RPO is beyond the policy");
   refute(8, !cluster.HasQuorum(), "the cluster has no quorum");
-  refute(8, std::ranges::any_of(world_.site.buckets, [](const auto& b) { return b->faults.down; }),
-         "a store is down");
+  const std::vector<size_t> stores = world_.StoresOf(keeper);
+  const auto is_down = [&](size_t store) { return world_.site.buckets[store]->faults.down; };
+  refute(8, std::ranges::any_of(stores, is_down), "a store is down");
+  // A segment may be on its way from one store to the others for a minute.
+  ExpectOneStoreIsEnough(stores[random_.Below(stores.size())],
+                         allowed + clock_error_ + std::chrono::minutes(1));
+}
+
+void Checker::ExpectOneStoreIsEnough(size_t store, base::Duration age) {
+  ++probes_["restores from one store"];
+  const ModelCluster& cluster = world_.site.cluster;
+  Point wanted{cluster.era(), 0};
+  for (const auto& [revision, then] : cluster.eras().back().revisions) {
+    if (then.at + age < world_.site.time.Monotonic()) wanted.revision = revision;
+  }
+  const config::Config alone = world_.RecoveryConfigOf(store);
+  const auto open = [&](bool mark_missing) {
+    return ops::Backups::Open(world_.recovery.env(), alone, alone.clusters.front(),
+                              {.trust_any_signer = true, .mark_missing = mark_missing});
+  };
+  // As a person would: `windows`, and then `restore`.
+  const auto restore_newest = [&]() -> absl::Status {
+    ASSIGN_OR_RETURN(const ops::Backups shown, open(true));
+    std::map<Point, catalog::Timeline> ends;
+    for (const catalog::Object& snapshot : shown.inventory().objects) {
+      const std::optional<Point> point = PointOf(snapshot);
+      if (!point.has_value() || snapshot.pruned) continue;
+      const auto windows = catalog::FindWindows(shown.inventory(), snapshot.timeline).windows;
+      if (!windows.empty()) ends[{point->era, windows.back().last_revision}] = snapshot.timeline;
+    }
+    if (ends.empty() || ends.rbegin()->first < wanted) {
+      return absl::NotFoundError("it ends before " + Text(wanted));
+    }
+    ASSIGN_OR_RETURN(const ops::Backups backups, open(false));
+    return Restore(backups, ends.rbegin()->second, ends.rbegin()->first.revision).status();
+  };
+  if (const absl::Status status = restore_newest(); !status.ok() && !AnyFlipped()) {
+    Fail(3, fmt::format("`status` says protected, but store {} alone is not enough: {}", store,
+                        base::Message(status)));
+  }
+}
+
+void Checker::ExpectPruneFreesEachDisk() {
+  for (size_t keeper = 0; keeper < world_.keepers.size() && !AnyFlipped(); ++keeper) {
+    const auto pruned = ops::Prune(world_.keepers[keeper]->context(), {.execute = true, .clock_is_right = true});
+    const absl::Status outcome = pruned.ok() ? pruned->outcome : pruned.status();
+    AfterStep();
+    if (!backups_.has_value()) return;
+    ++probes_["prunes of a keeper's own disk"];
+    const Bucket& disk = *world_.site.buckets[world_.StoresOf(keeper).back()];
+    for (const catalog::Object& object : backups_->inventory().objects) {
+      if (object.kind != catalog::Kind::kFull || !object.pruned || !disk.Has(object.name)) continue;
+      return Fail(9, fmt::format("`prune` leaves {} on the disk of keeper {}: {}", object.name,
+                                 keeper, base::Message(outcome)));
+    }
+  }
 }
 
 void Checker::CheckNoPlaintext() {
@@ -354,30 +409,32 @@ void Checker::AfterStep() {
   CheckLatest();
   CheckNoPlaintext();
 
-  Machine& asked = *world_.keepers[random_.Below(world_.keepers.size())];
+  const size_t asked_host = random_.Below(world_.keepers.size());
+  Machine& asked = *world_.keepers[asked_host];
   const base::Duration late =
       world_.site.plant == Plant::kLateStatusClock ? std::chrono::seconds(45) : base::Duration(0);
   asked.clock.shift -= late;
   if (const auto status = ops::Status(asked.context()); status.ok()) {
     LOG_DEBUG("status", {"risks", status->verdict.risks});
-    CheckVerdict("`status`", status->verdict, /*reads_stores_now=*/true);
+    CheckVerdict("`status`", asked_host, status->verdict, /*reads_stores_now=*/true);
   }
   asked.clock.shift += late;
-  for (const auto& keeper : world_.keepers) {
+  for (size_t host = 0; host < world_.keepers.size(); ++host) {
+    Machine* const keeper = world_.keepers[host].get();
     if (keeper->daemon() == nullptr) continue;
     const agent::Verdict verdict = keeper->daemon()->report().verdict;
-    CheckVerdict("a daemon", verdict, /*reads_stores_now=*/false);
+    CheckVerdict("a daemon", host, verdict, /*reads_stores_now=*/false);
     if (keeper->drill_passed() == false && verdict.Protected()) {
       Fail(8, "a daemon says protected, but its last drill failed");
     }
   }
 }
 
-void Checker::OnBackupSucceeded(const catalog::Object& snapshot) {
+void Checker::OnBackupSucceeded(size_t keeper, const catalog::Object& snapshot) {
   const Frozen frozen(world_.site);
   ++probes_["successful backups"];
   if (!PointOf(snapshot).has_value()) return;  // CheckStrangers judges it
-  for (size_t store = 0; store < world_.shape().stores; ++store) {
+  for (const size_t store : world_.StoresOf(keeper)) {
     const config::Config alone = world_.RecoveryConfigOf(store);
     const auto backups = ops::Backups::Open(world_.recovery.env(), alone, alone.clusters.front(),
                                             {.trust_any_signer = true});

@@ -47,13 +47,15 @@ class Checker {
   void AfterStep();
   void RestoreEveryPoint();
   // `backup` has exited 0.
-  void OnBackupSucceeded(const catalog::Object& snapshot);
+  void OnBackupSucceeded(size_t keeper, const catalog::Object& snapshot);
   // Calls `damage`, which flips or removes that object, between two checks.
   void AroundDamage(size_t store, const std::string& name, absl::FunctionRef<void()> damage);
   // A store was emptied.
   void OnLoss();
   // One store alone has everything that the cluster has acknowledged up to `revision`.
   void ExpectStoreHas(size_t store, int64_t revision);
+  // While all is well, `prune` on a keeper leaves no pruned snapshot on its own disk.
+  void ExpectPruneFreesEachDisk();
 
   // A wiped member or a copy has not kept the place of the real cluster.
   void ExpectOwnTimelineIsCurrent();
@@ -92,7 +94,10 @@ class Checker {
   void CheckNothingKeptIsLost(const std::map<Point, catalog::Timeline>& before, bool had_flipped);
   void CheckSomePoints();
   void CheckLatest();
-  void CheckVerdict(const std::string& who, const agent::Verdict& verdict, bool reads_stores_now);
+  void CheckVerdict(const std::string& who, size_t keeper, const agent::Verdict& verdict,
+                    bool reads_stores_now);
+  // On a new machine, it restores every write that is older than `age`.
+  void ExpectOneStoreIsEnough(size_t store, base::Duration age);
   void CheckNoPlaintext();
 
   // Restores a point from the recovery machine and compares it with the model, which is a violation

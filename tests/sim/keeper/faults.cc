@@ -51,9 +51,15 @@ bool EmptyStore(Scene& s) {
   return true;
 }
 
+bool LimitStore(Scene& s) {
+  Bucket& bucket = *s.world.site.buckets[AnyStore(s)];
+  bucket.faults.capacity_bytes = bucket.UsedBytes() + s.random.Below(4096);
+  return true;
+}
+
 bool SwapStores(Scene& s) {
   auto& buckets = s.world.site.buckets;
-  if (buckets.size() < 2) return false;
+  if (buckets.size() < 2 || s.world.shape().own_disks) return false;
   buckets[0]->SwapWith(*buckets[1]);
   return true;
 }
@@ -97,6 +103,12 @@ bool LoseState(Scene& s) {
 
 bool FillState(Scene& s) {
   AnyKeeper(s).disk().SetCapacity(0);
+  return true;
+}
+
+bool LeaveLittleRoom(Scene& s) {
+  test_support::MemoryFiles& disk = AnyKeeper(s).disk();
+  disk.SetCapacity(disk.used_bytes() + (uint64_t{256} << s.random.Below(10)));
   return true;
 }
 
@@ -187,19 +199,26 @@ bool OnKeeper(Machine& keeper, Operation operation) {
   if constexpr (requires { result->outcome; }) {
     if (result.ok()) status = result->outcome;
   }
+  if constexpr (requires { result->failed.front().store; }) {
+    for (size_t i = 0; result.ok() && i < result->failed.size(); ++i) {
+      const repository::BadCopy& copy = result->failed[i];
+      LOG_DEBUG("not copied", {"object", copy.name}, {"store", copy.store}, {"why", copy.why});
+    }
+  }
   LOG_DEBUG("operation ended", {"status", status});
   return !keeper.Recover() && result.ok();
 }
 
 bool Backup(Scene& s) {
   // With a daemon the command only sends it a request, over a real socket.
-  Machine& keeper = AnyKeeper(s);
+  const size_t host = AnyKeeperIndex(s);
+  Machine& keeper = *s.world.keepers[host];
   const bool had_daemon = keeper.daemon() != nullptr;
   keeper.StopDaemon();
   const auto result = ops::Backup(keeper.context(), {});
   LOG_DEBUG("backup ended", {"status", result.ok() ? result->outcome : result.status()});
   if (!keeper.Recover() && result.ok() && result->outcome.ok()) {
-    s.checker.OnBackupSucceeded(result->taken.object);
+    s.checker.OnBackupSucceeded(host, result->taken.object);
   }
   if (had_daemon) keeper.StartDaemon();
   return true;
@@ -286,6 +305,7 @@ constexpr Fault kFaults[] = {
     {"store: down", 3, FailStore<&StoreFaults::down>},
     {"store: slow", 1, FailStore<&StoreFaults::slow>},
     {"store: full", 2, FailStore<&StoreFaults::full>},
+    {"store: nearly full", 2, LimitStore},
     {"store: listing late", 2, FailStore<&StoreFaults::late>},
     {"store: acknowledging without storing", 2, FailStore<&StoreFaults::lying>},
     {"store: emptied", 1, EmptyStore},
@@ -296,6 +316,7 @@ constexpr Fault kFaults[] = {
     {"keeper: stopped", 2, StopKeeper},
     {"keeper: state directory lost", 1, LoseState},
     {"keeper: state directory full", 2, FillState},
+    {"keeper: state directory nearly full", 1, LeaveLittleRoom},
     {"keeper: state directory rolled back", 2, RollBackState},
     {"keeper: keys rotated", 1, RotateKeys},
     {"keeper: clock stepped", 1, StepClock},
@@ -353,16 +374,17 @@ void EndFaults(Scene& s, uint64_t one_in) {
 }
 
 void RepairByHand(Scene& s) {
-  Machine& keeper = *s.world.keepers.front();
   s.world.site.cluster.ReplaceCorruptMembers();
   s.checker.OnAccept();
-  OnKeeper(keeper, [](const auto& context) { return ops::Accept(context); });
-  OnKeeper(keeper, [](const auto& context) { return ops::Copy(context, {.check = true}); });
-  OnKeeper(keeper, [](const auto& context) { return ops::Repair(context); });
-  OnKeeper(keeper, [](const auto& context) {
-    return ops::Verify(context, {.percent = 100, .acknowledge = true});
-  });
-  if (keeper.daemon() != nullptr) keeper.daemon()->RequestSnapshot("the operator ran `backup`");
+  for (Machine* keeper : s.world.KeepersToAsk()) {
+    OnKeeper(*keeper, [](const auto& context) { return ops::Accept(context); });
+    OnKeeper(*keeper, [](const auto& context) { return ops::Copy(context, {.check = true}); });
+    OnKeeper(*keeper, [](const auto& context) { return ops::Repair(context); });
+    OnKeeper(*keeper, [](const auto& context) {
+      return ops::Verify(context, {.percent = 100, .acknowledge = true});
+    });
+    if (keeper->daemon() != nullptr) keeper->daemon()->RequestSnapshot("the operator ran `backup`");
+  }
 }
 
 }  // namespace keeper_sim

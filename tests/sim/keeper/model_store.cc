@@ -55,6 +55,12 @@ std::vector<stores::ObjectInfo> Bucket::List() const {
 
 bool Bucket::Has(const std::string& name) const { return objects_->Stat(name, Soon()).ok(); }
 
+uint64_t Bucket::UsedBytes() const {
+  uint64_t used = 0;
+  for (const stores::ObjectInfo& object : List()) used += object.bytes;
+  return used;
+}
+
 absl::Status BucketView::Reach() {
   RETURN_IF_ERROR(options_.gate());
   if (faults().down) return absl::UnavailableError("the store is down");
@@ -64,9 +70,13 @@ absl::Status BucketView::Reach() {
   return absl::OkStatus();
 }
 
-absl::Status BucketView::Store(std::string_view name, const std::function<absl::Status()>& write) {
+absl::Status BucketView::Store(std::string_view name, uint64_t bytes,
+                               const std::function<absl::Status()>& write) {
   RETURN_IF_ERROR(Reach());
-  if (faults().full) return absl::ResourceExhaustedError("the store is full");
+  const std::optional<uint64_t> capacity = faults().capacity_bytes;
+  if (faults().full || (capacity.has_value() && bucket_.UsedBytes() + bytes > *capacity)) {
+    return absl::ResourceExhaustedError("the store is full");
+  }
   if (faults().lying) return absl::OkStatus();
   const std::string key(name);
   const bool is_new = !bucket_.Has(key);
@@ -79,12 +89,14 @@ absl::Status BucketView::Store(std::string_view name, const std::function<absl::
 
 absl::Status BucketView::Put(std::string_view name, const stores::Content& content,
                              const stores::Deadline& deadline) {
-  return Store(name, [&] { return bucket_.objects_->Put(name, content, deadline); });
+  return Store(name, content.bytes(),
+               [&] { return bucket_.objects_->Put(name, content, deadline); });
 }
 
 absl::Status BucketView::Replace(std::string_view name, std::string_view bytes,
                                  const stores::Deadline& deadline) {
-  return Store(name, [&] { return bucket_.objects_->Replace(name, bytes, deadline); });
+  return Store(name, bytes.size(),
+               [&] { return bucket_.objects_->Replace(name, bytes, deadline); });
 }
 
 absl::Status BucketView::Get(std::string_view name, uint64_t offset, uint64_t length,
@@ -138,6 +150,9 @@ absl::StatusOr<stores::Description> BucketView::Describe(const stores::Deadline&
   ASSIGN_OR_RETURN(stores::Description description, bucket_.objects_->Describe(deadline));
   if (options_.own_clock != nullptr) {
     description.clock_skew = bucket_.time_.Wall() - options_.own_clock->Wall();
+  }
+  if (const std::optional<uint64_t> capacity = faults().capacity_bytes; capacity.has_value()) {
+    description.free_bytes = *capacity - std::min(*capacity, bucket_.UsedBytes());
   }
   return description;
 }

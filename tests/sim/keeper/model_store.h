@@ -6,6 +6,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -21,8 +22,9 @@ struct StoreFaults {
   bool down = false;
   bool slow = false;  // calls take time, and some run into their deadline
   bool full = false;
-  bool late = false;   // listings lack the last half minute's changes
-  bool lying = false;  // writes are acknowledged and dropped
+  std::optional<uint64_t> capacity_bytes;  // deleting makes room
+  bool late = false;                       // listings lack the last half minute's changes
+  bool lying = false;                      // writes are acknowledged and dropped
 };
 
 class Bucket {
@@ -40,6 +42,7 @@ class Bucket {
   // The truth, whatever the faults.
   std::vector<stores::ObjectInfo> List() const;
   bool Has(const std::string& name) const;
+  uint64_t UsedBytes() const;
   // Whether it still holds an object with a flipped bit.
   bool has_flipped() const { return !flipped_.empty(); }
   // Whether it ever lost or changed anything.
@@ -92,7 +95,8 @@ class BucketView final : public stores::Store {
  private:
   StoreFaults faults() const { return options_.sees_faults ? bucket_.faults : StoreFaults(); }
   absl::Status Reach();
-  absl::Status Store(std::string_view name, const std::function<absl::Status()>& write);
+  absl::Status Store(std::string_view name, uint64_t bytes,
+                     const std::function<absl::Status()>& write);
 
   Bucket& bucket_;
   const Options options_;

@@ -21,6 +21,9 @@ namespace {
 using std::chrono::seconds;
 
 constexpr char kSeveralKeepers[] = "keeper: two or three at once";
+constexpr char kOwnDisks[] = "keeper: a disk of its own beside a shared store";
+constexpr char kOwnIdentities[] = "keeper: an identity of its own";
+constexpr char kVerifies[] = "keeper: scheduled verification";
 constexpr char kSmallSpool[] = "keeper: a small spool";
 // An accepted alarm may be followed by one more, of the snapshot that was under way.
 constexpr int kRepairRounds = 3;
@@ -36,6 +39,10 @@ Shape DrawShape(base::Random& random) {
   if (random.OneIn(5)) shape.spool_bytes = 8 << 10;
   shape.grown = random.OneIn(4);
   shape.local_endpoints = shape.keepers == ModelCluster::kMembers && random.OneIn(2);
+  shape.own_disks = shape.keepers > 1 && random.OneIn(2);
+  if (shape.own_disks) shape.stores = 1 + shape.keepers;
+  shape.own_identities = shape.keepers > 1 && random.OneIn(3);
+  shape.verifies = random.OneIn(3);
   return shape;
 }
 
@@ -70,7 +77,12 @@ class Simulation {
     const Shape& shape = world_.shape();
     Trace(fmt::format("{} keepers, {} stores, archive {}, store clocks {}, spool {}", shape.keepers,
                       shape.stores, shape.archive, shape.stores_have_clocks, shape.spool_bytes));
-    Trace(fmt::format("grown {}, local endpoints {}", shape.grown, shape.local_endpoints));
+    Trace(fmt::format("grown {}, local endpoints {}, own disks {}, own identities {}, verifies {}",
+                      shape.grown, shape.local_endpoints, shape.own_disks, shape.own_identities,
+                      shape.verifies));
+    if (shape.own_disks) ++outcome_.drawn[kOwnDisks];
+    if (shape.own_identities) ++outcome_.drawn[kOwnIdentities];
+    if (shape.verifies) ++outcome_.drawn[kVerifies];
     if (shape.keepers > 1) ++outcome_.drawn[kSeveralKeepers];
     if (shape.spool_bytes < Shape().spool_bytes) ++outcome_.drawn[kSmallSpool];
     WriteSome(8);
@@ -160,9 +172,16 @@ class Simulation {
   }
 
   std::vector<std::string> Risks() {
-    const auto status = ops::Status(world_.keepers.front()->context());
-    return status.ok() ? status->verdict.risks
-                       : std::vector{std::string(base::Message(status.status()))};
+    std::vector<std::string> risks;
+    for (Machine* keeper : world_.KeepersToAsk()) {
+      const auto status = ops::Status(keeper->context());
+      if (!status.ok()) {
+        risks.emplace_back(base::Message(status.status()));
+        continue;
+      }
+      risks.insert(risks.end(), status->verdict.risks.begin(), status->verdict.risks.end());
+    }
+    return risks;
   }
 
   void ExpectRecovery() {
@@ -202,6 +221,8 @@ class Simulation {
           9, fmt::format("the advice of `status` does not help: {}", fmt::join(risks, "; ")));
     }
 
+    if (risks.empty() && world_.shape().own_disks) checker_.ExpectPruneFreesEachDisk();
+
     std::set<catalog::Timeline> timelines;
     for (const auto& keeper : world_.keepers) {
       if (keeper->daemon() == nullptr) return checker_.Fail(9, "a daemon does not start");
@@ -239,7 +260,8 @@ Outcome RunSeed(uint64_t seed, const RunOptions& options) {
 }
 
 std::vector<std::string> FaultNames() {
-  std::vector<std::string> names = {kSeveralKeepers, kSmallSpool};
+  std::vector<std::string> names = {kSeveralKeepers, kOwnDisks, kOwnIdentities, kVerifies,
+                                    kSmallSpool};
   for (const Fault& fault : AllFaults()) names.emplace_back(fault.name);
   std::ranges::sort(names);
   return names;

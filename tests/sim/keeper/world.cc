@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <limits>
+#include <numeric>
 #include <utility>
 
 namespace keeper_sim {
@@ -16,7 +17,8 @@ constexpr char kSigningKeyFile[] = "/simulated-machine/signing-key";
 // Jobs wait for each other for a poll or two.
 constexpr int kRoundsOfTick = 3;
 
-config::Config BaseConfig(const Shape& shape, std::string_view store_prefix) {
+config::Config BaseConfig(const Shape& shape, std::string_view store_prefix,
+                          const std::vector<size_t>& buckets) {
   config::Config config{.state_dir = kStateDir, .spool_bytes_max = shape.spool_bytes};
   config.encryption.identity_file = kIdentityFile;
   config::Cluster& cluster = config.clusters.emplace_back();
@@ -34,12 +36,19 @@ config::Config BaseConfig(const Shape& shape, std::string_view store_prefix) {
   cluster.lease_ttl_default = minutes(1);
   cluster.suspect_share = 0.5;
   cluster.snapshot_bandwidth = 0;
-  for (size_t i = 0; i < shape.stores; ++i) {
-    config.stores.push_back(
-        {.name = fmt::format("{}{}", store_prefix, i), .path = std::to_string(i)});
+  if (shape.verifies) cluster.verify = {.every = minutes(6), .bandwidth = uint64_t{1} << 30};
+  for (const size_t bucket : buckets) {
+    config.stores.push_back({.name = fmt::format("{}{}", store_prefix, config.stores.size()),
+                             .path = std::to_string(bucket)});
     cluster.stores.push_back(config.stores.back().name);
   }
   return config;
+}
+
+std::vector<size_t> AllBuckets(const Shape& shape) {
+  std::vector<size_t> all(shape.stores);
+  std::iota(all.begin(), all.end(), size_t{0});
+  return all;
 }
 
 }  // namespace
@@ -50,14 +59,15 @@ World::World(uint64_t seed, const Shape& shape, Plant plant)
       shape_(shape),
       random_(seed ^ 0x5eed'0000'0000),
       recovery_identity_(vault::Identity::Generate(random_)),
-      identities_{vault::Identity::Generate(random_)} {
+      identities_(shape.keepers) {
+  NewIdentities();
   if (shape.grown) site.cluster.BeginAlone();
   site.stores_have_clocks = shape.stores_have_clocks;
   for (size_t i = 0; i < shape.stores; ++i) {
     site.buckets.push_back(std::make_unique<Bucket>(site.time));
   }
   // It does not even know what the keepers call the stores.
-  recovery.config = BaseConfig(shape, "found");
+  recovery.config = BaseConfig(shape, "found", AllBuckets(shape));
   if (plant == Plant::kStaleLoss) recovery.config.clusters.front().endpoints.resize(1);
   recovery.WriteSecret(kIdentityFile, recovery_identity_.ToSecret().view());
 
@@ -65,7 +75,26 @@ World::World(uint64_t seed, const Shape& shape, Plant plant)
     keepers.push_back(std::make_unique<Machine>(site, Machine::Role::kKeeper, random_.Next()));
     NewSigningKey(*keepers.back());
   }
-  for (const auto& keeper : keepers) Configure(*keeper);
+  for (size_t host = 0; host < keepers.size(); ++host) Configure(*keepers[host], host);
+}
+
+std::vector<size_t> World::StoresOf(size_t keeper) const {
+  return shape_.own_disks ? std::vector<size_t>{0, 1 + keeper} : AllBuckets(shape_);
+}
+
+std::vector<Machine*> World::KeepersToAsk() const {
+  std::vector<Machine*> asked;
+  for (const auto& keeper : keepers) {
+    if (asked.empty() || shape_.own_disks) asked.push_back(keeper.get());
+  }
+  return asked;
+}
+
+void World::NewIdentities() {
+  const vault::Identity shared = vault::Identity::Generate(random_);
+  for (std::vector<vault::Identity>& own : identities_) {
+    own.push_back(shape_.own_identities ? vault::Identity::Generate(random_) : shared);
+  }
 }
 
 void World::NewSigningKey(Machine& keeper) {
@@ -74,22 +103,19 @@ void World::NewSigningKey(Machine& keeper) {
   signers_.push_back(key.verifying_key().ToString());
 }
 
-void World::Configure(Machine& keeper) {
+void World::Configure(Machine& keeper, size_t host) {
   std::string identities;
-  for (const vault::Identity& identity : identities_) {
+  for (const vault::Identity& identity : identities_[host]) {
     identities.append(identity.ToSecret().view()).append("\n");
   }
   keeper.WriteSecret(kIdentityFile, identities);
 
-  keeper.config = BaseConfig(shape_, "store");
-  for (size_t host = 0; shape_.local_endpoints && host < keepers.size(); ++host) {
-    if (keepers[host].get() != &keeper) continue;
-    keeper.config.clusters.front().endpoints = {ModelEndpoints()[host]};
-  }
+  keeper.config = BaseConfig(shape_, "store", StoresOf(host));
+  if (shape_.local_endpoints) keeper.config.clusters.front().endpoints = {ModelEndpoints()[host]};
   keeper.config.signing_key_file = kSigningKeyFile;
   keeper.config.trusted_signers = signers_;
   std::vector<std::string>& recipients = keeper.config.encryption.recipients;
-  recipients.push_back(identities_.back().recipient().ToString());
+  recipients.push_back(identities_[host].back().recipient().ToString());
   if (site.plant != Plant::kNoRecoveryKey) {
     recipients.push_back(recovery_identity_.recipient().ToString());
   }
@@ -103,9 +129,9 @@ void World::RotateKeys(size_t signer) {
     keeper->disk().SetCapacity(std::numeric_limits<uint64_t>::max());
     keeper->StopDaemon();
   }
-  identities_.push_back(vault::Identity::Generate(random_));
+  NewIdentities();
   NewSigningKey(*keepers.at(signer));
-  for (const auto& keeper : keepers) Configure(*keeper);
+  for (size_t host = 0; host < keepers.size(); ++host) Configure(*keepers[host], host);
   for (Machine* keeper : running) keeper->StartDaemon();
 }
 
@@ -119,7 +145,7 @@ void World::Tick(base::Duration time) {
 
 std::unique_ptr<Machine> World::RehearsalMachine(ModelCluster& copy) {
   auto machine = std::make_unique<Machine>(site, Machine::Role::kKeeper, random_.Next());
-  Configure(*machine);
+  Configure(*machine, 0);
   machine->WriteSecret(kSigningKeyFile, keepers.front()->disk().Contents(kSigningKeyFile).value());
   machine->MoveTo(copy);
   return machine;

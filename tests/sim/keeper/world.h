@@ -25,6 +25,9 @@ struct Shape {
   bool archive = true;
   bool grown = false;            // the cluster begins with one member
   bool local_endpoints = false;  // each keeper has only the member on its own host
+  bool own_disks = false;        // store 0 is shared, and each keeper has one more to itself
+  bool own_identities = false;   // the keepers have only the recovery recipient in common
+  bool verifies = false;         // the daemons read back what is kept
   bool stores_have_clocks = false;
   uint64_t spool_bytes = uint64_t{1} << 30;
 };
@@ -38,6 +41,10 @@ class World {
   Machine recovery;
 
   const Shape& shape() const { return shape_; }
+  // The indexes of its buckets.
+  std::vector<size_t> StoresOf(size_t keeper) const;
+  // Those that between them have every store.
+  std::vector<Machine*> KeepersToAsk() const;
   // Lets `time` pass, and then runs the daemons until they have done what that made due.
   void Tick(base::Duration time);
   // Gives all keepers a new identity, and `signer` a new signing key. Restarts the daemons.
@@ -48,13 +55,14 @@ class World {
   config::Config RecoveryConfigOf(size_t store) const;
 
  private:
-  void Configure(Machine& keeper);
+  void Configure(Machine& keeper, size_t host);
+  void NewIdentities();
   void NewSigningKey(Machine& keeper);
 
   const Shape shape_;
   base::SeededRandom random_;
   const vault::Identity recovery_identity_;
-  std::vector<vault::Identity> identities_;  // of the keepers; the last is the recipient
+  std::vector<std::vector<vault::Identity>> identities_;  // by keeper; the last is the recipient
   std::vector<std::string> signers_;
 };
 
