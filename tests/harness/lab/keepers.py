@@ -1,36 +1,35 @@
-"""A keeper on each node of the lab, set up as the manual says: `init` on the first, whose folder the others get."""
+"""A keeper on each node of the lab, set up as docs/keeper/nodes.md says: `init` on the first, and the command that it prints on the others."""
 import json
 import shlex
 
-from engram_testing import ROOT, wait_for
+from engram_testing import wait_for
 
 from harness.lab.cluster import PATIENCE_SECONDS
 
 SHARED_STORE = "/mnt/backups"
+OWN_STORE = "/var/lib/etcd-backups"
 MANIFEST = "/etc/kubernetes/manifests/engram-keeper.yaml"
 
 
 class Keepers:
-    """`identity` and `signer` are what `init` says to keep offline."""
+    """`identity` and `signer` are what `init` says to keep offline. With `own_disks`, each node also has the store OWN_STORE."""
 
-    def __init__(self, lab):
+    def __init__(self, lab, own_disks=False):
         self.lab = lab
-        first = lab.nodes[0]
-        made = json.loads(first.sh(f"engram-keeper init --store {SHARED_STORE} -o json"))
-        self.signer = made["signer"]
+        first, *others = lab.nodes
+        stores = f"--store {SHARED_STORE}" + (f" --store {OWN_STORE}" if own_disks else "")
+        made = json.loads(first.sh(f"engram-keeper init {stores} --static-pod -o json"))
+        self.signer, self.join_command = made["signer"], made["join_command"]
         self.identity = first.sh(f"cat {made['recovery_identity']} && rm {made['recovery_identity']}")
         self.laptop = lab.new_host()
         self.laptop.write("/root/recovery-identity", self.identity)
         self.laptop.sh("chmod 600 recovery-identity")
-        for node in lab.nodes:
+        for node in others:
             self.add(node)
 
     def add(self, node):
-        """Copies the configuration and the keys from another node, and starts the static pod."""
-        source = next(other for other in self.lab.nodes if other.path("/etc/engram-keeper").exists())
-        if node is not source:
-            node.sh(f"ssh {source.name} tar -cC /etc engram-keeper | tar -xC /etc")
-        node.write(MANIFEST, (ROOT / "deploy/keeper/engram-keeper.yaml").read_text().replace("/backup/etcd", SHARED_STORE))
+        """Gives a further node its keeper."""
+        node.sh(self.join_command)
 
     @staticmethod
     def status(node):
@@ -46,12 +45,18 @@ class Keepers:
                 raise AssertionError(f"{error}: {self.status(node)['risks']}") from None
         return self
 
-    def from_the_safe(self, command):
+    def from_the_safe(self, command, store=SHARED_STORE):
         """Runs a command on a host that has nothing but one store and what was kept offline."""
-        return self.laptop.run(f"engram-keeper {command} --store {SHARED_STORE} --identity recovery-identity --trusted-signer {shlex.quote(self.signer)}")
+        return self.laptop.run(f"engram-keeper {command} --store {store} --identity recovery-identity --trusted-signer {shlex.quote(self.signer)}")
 
-    def restorable_keys(self, prefix):
+    def fetch_disk(self, node):
+        """Copies a node's own store to that host, and returns its path there. tar exits with 1 if a file changes meanwhile."""
+        copy = f"/root/disk-of-{node.name}"
+        self.laptop.sh(f"rm -rf {copy}; mkdir {copy}; ssh {node.name} 'tar -cC {OWN_STORE} . || [ $? = 1 ]' | tar -xC {copy}")
+        return copy
+
+    def restorable_keys(self, prefix, store=SHARED_STORE):
         """The keys of the newest restore point."""
-        done = self.from_the_safe(f"export --at latest --prefix {prefix}")
+        done = self.from_the_safe(f"export --at latest --prefix {prefix}", store)
         assert done.returncode == 0, done.stderr
         return {json.loads(line)["key"] for line in done.stdout.splitlines()}
