@@ -2,6 +2,7 @@
 
 #include "base/testing.h"
 #include "catalog/test_inventory.h"
+#include "config/flags.h"
 
 namespace agent {
 namespace {

@@ -14,6 +14,7 @@ namespace ledger {
 namespace {
 
 constexpr size_t kIdDigits = 16;
+constexpr size_t kLocationDigits = 8;
 constexpr size_t kIdFileBytesMax = 4096;
 constexpr std::string_view kIdField = R"("id":")";
 
@@ -36,12 +37,15 @@ absl::StatusOr<std::string> ReadStoreId(stores::Store& store, const std::string&
 }
 
 absl::StatusOr<std::string> EnsureStoreId(stores::Store& store, const std::string& cluster,
-                                          const std::string& seed,
-                                          const stores::Deadline& deadline) {
+                                          const std::string& seed, const stores::Deadline& deadline,
+                                          bool fresh) {
   absl::StatusOr<std::string> found = ReadStoreId(store, cluster, deadline);
   if (!absl::IsNotFound(found.status()) && !absl::IsDataLoss(found.status())) return found;
 
   std::string id = base::DigestToHex(base::Sha256(seed)).substr(0, kIdDigits);
+  if (const std::string location = store.Location(); !location.empty() && !fresh) {
+    id.replace(0, kLocationDigits, base::DigestToHex(base::Sha256(location)), 0, kLocationDigits);
+  }
   const std::string name = StoreIdName(cluster), bytes = IdFile(id);
   const absl::Status put = absl::IsNotFound(found.status())
                                ? store.Put(name, stores::BytesContent(bytes), deadline)
@@ -56,7 +60,9 @@ Renaming MatchStores(const StoreIds& writer, const StoreIds& reader, bool is_wri
   for (const auto& theirs : writer) {
     const auto same = [&](const auto& own) { return own.second == theirs.second; };
     const auto matches = std::count_if(reader.begin(), reader.end(), same);
-    if (matches == 0 && !is_writer && reader.contains(theirs.first)) {
+    const auto namesake = reader.find(theirs.first);
+    if (matches == 0 && !is_writer && namesake != reader.end() &&
+        !namesake->second.starts_with(theirs.second.substr(0, kLocationDigits))) {
       renaming[theirs.first] = "#" + theirs.second;
     }
     if (matches != 1) continue;

@@ -13,10 +13,12 @@ namespace ledger {
 // 16 hex digits. NotFound; DataLoss when the object is damaged.
 absl::StatusOr<std::string> ReadStoreId(stores::Store& store, const std::string& cluster,
                                         const stores::Deadline& deadline);
-// The same, but a store without an intact id gets one that is derived from `seed`.
+// The same, but a store without an intact id gets one that is derived from `seed`. Its first half
+// stands for the store's location, so that an emptied store is recognized, unless it is `fresh`:
+// nothing that was there before is missed.
 absl::StatusOr<std::string> EnsureStoreId(stores::Store& store, const std::string& cluster,
-                                          const std::string& seed,
-                                          const stores::Deadline& deadline);
+                                          const std::string& seed, const stores::Deadline& deadline,
+                                          bool fresh = false);
 
 using StoreIds = std::map<std::string, std::string>;  // by the stores' names
 
@@ -24,8 +26,8 @@ using StoreIds = std::map<std::string, std::string>;  // by the stores' names
 // its id: such a store keeps its name.
 //
 // A store with the name of one of the reader's and another id keeps it only if the reader
-// `is_writer`: it was emptied, and has lost the objects. Otherwise it is taken for another host's
-// disk and becomes "#ID", a name that checkpoints pass on.
+// `is_writer` or both ids are of one location: it was emptied, and has lost the objects. Otherwise
+// it is taken for another host's disk and becomes "#ID", a name that checkpoints pass on.
 Renaming MatchStores(const StoreIds& writer, const StoreIds& reader, bool is_writer);
 
 }  // namespace ledger

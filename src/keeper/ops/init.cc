@@ -139,14 +139,16 @@ void CheckDrillPrograms(const FirstConfig& first, CheckResult& checks) {
   }
 }
 
-// Gives each store its id, by which the next `init` sees that it is in use.
-void ClaimStores(repository::Environment env, const config::Config& config, CheckResult& checks) {
+// Gives each store its id, by which the next `init` sees that it is in use. A node that `joins`
+// may have the name of one that it replaces, and does not miss what that had on its disk.
+void ClaimStores(repository::Environment env, const config::Config& config, bool joins,
+                 CheckResult& checks) {
   const config::Cluster& cluster = config.clusters.front();
   for (const repository::OpenedStore& store : repository::OpenStores(env, config, cluster)) {
     absl::Status claimed = store.status;
     if (claimed.ok()) {
       claimed = ledger::EnsureStoreId(*store.store, cluster.name, std::to_string(env.random.Next()),
-                                      stores::Deadline::In(env.clock, kStoreIdTimeout))
+                                      stores::Deadline::In(env.clock, kStoreIdTimeout), joins)
                     .status();
     }
     if (!claimed.ok()) checks.Warning("store " + store.name, base::Message(claimed));
@@ -239,7 +241,7 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
   if (!join.ok()) return WithExit(kUsage, join.status());
   result.join = *join;
   RETURN_IF_ERROR(WithExit(kUsage, WriteNewFile(env, path, yaml)));
-  ClaimStores(env, config, result.checks);
+  ClaimStores(env, config, !request.join.empty(), result.checks);
   RETURN_IF_ERROR(WithExit(
       kUsage, base::Annotate(WriteDaemonFile(env, request, *first, config, &result),
                              fmt::format("remove {}, fix this and run init again", path))));

@@ -56,6 +56,10 @@ class LateStore final : public stores::Store {
     ASSIGN_OR_RETURN(const auto store, Opened());
     return store->Describe(deadline);
   }
+  std::string Location() override {
+    const auto store = Opened();
+    return store.ok() ? (*store)->Location() : "";
+  }
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than,
                                  const stores::Deadline& deadline) override {
     ASSIGN_OR_RETURN(const auto store, Opened());

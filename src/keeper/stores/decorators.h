@@ -33,6 +33,7 @@ class Decorator : public Store {
   absl::Status Delete(std::string_view name, const Deadline& deadline) override;
   absl::StatusOr<Description> Describe(const Deadline& deadline) override;
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
+  std::string Location() override { return inner_->Location(); }
 
  protected:
   Store& inner() { return *inner_; }

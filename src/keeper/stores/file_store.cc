@@ -1,5 +1,7 @@
 #include "stores/file_store.h"
 
+#include <sys/utsname.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -334,6 +336,11 @@ absl::StatusOr<Description> FileStore::Describe(const Deadline& deadline) {
     }
   }
   return description;
+}
+
+std::string FileStore::Location() {
+  utsname host{};
+  return ::uname(&host) == 0 ? fmt::format("{}:{}", host.nodename, options_.root) : "";
 }
 
 absl::StatusOr<uint64_t> FileStore::Sweep(base::Duration older_than, const Deadline& deadline) {

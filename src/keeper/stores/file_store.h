@@ -46,6 +46,7 @@ class FileStore final : public Store {
                                                const Deadline& deadline) override;
   absl::Status Delete(std::string_view name, const Deadline& deadline) override;
   absl::StatusOr<Description> Describe(const Deadline& deadline) override;
+  std::string Location() override;
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
 
  private:

@@ -293,8 +293,10 @@ absl::StatusOr<std::optional<bool>> S3Store::AskBucket(
   return std::optional<bool>(value);
 }
 
+std::string S3Store::Location() { return fmt::format("{}/{}", client_->where(), key_prefix_); }
+
 absl::StatusOr<Description> S3Store::Describe(const Deadline& deadline) {
-  Description description{.where = fmt::format("{}/{}", client_->where(), key_prefix_)};
+  Description description{.where = Location()};
   ListRequest any;
   any.limit = 1;
   RETURN_IF_ERROR(List(any, deadline).status());

@@ -62,6 +62,7 @@ class S3Store final : public Store {
                                                const Deadline& deadline) override;
   absl::Status Delete(std::string_view name, const Deadline& deadline) override;
   absl::StatusOr<Description> Describe(const Deadline& deadline) override;
+  std::string Location() override;
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
 
   // Stores a few bytes in one request and by a multipart upload, under a key that no listing shows,

@@ -94,6 +94,10 @@ class Store {
   // What the store is and can do, found out by asking it; fails when it cannot be used at all.
   virtual absl::StatusOr<Description> Describe(const Deadline& deadline) = 0;
 
+  // The same text for the same bucket, or directory of one host, whatever it holds; empty: unknown.
+  // Makes no request.
+  virtual std::string Location() { return ""; }
+
   // Removes what interrupted Puts older than `older_than` left behind; returns how many. Objects
   // are never touched. Repeating is safe.
   virtual absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) = 0;

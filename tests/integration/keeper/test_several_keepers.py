@@ -1,12 +1,13 @@
 """A keeper on each node: one store and one identity are enough, however many keepers write."""
 import json
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from engram_testing import wait_for
-from rig import KEY, UNPROVEN, USAGE, Keeper, Rig, compare, rig
+from rig import DAMAGED, KEY, UNPROVEN, USAGE, Keeper, Rig, compare, rig
 
 
 @pytest.fixture
@@ -109,6 +110,23 @@ def test_a_disk_on_each_host_beside_a_shared_store(r: Rig) -> None:
     newest = two.objects(1, "fulls")[-1]
     newest.unlink()
     assert "1 copy missing" in risks(two) and not risks(one)
+
+
+def test_an_emptied_store_is_a_loss_also_after_its_writer_is_gone(r: Rig) -> None:
+    """As under a CronJob, whose every run has a new state directory."""
+    keeper = r.keeper
+    second = keeper.folder / "store1"
+    second.mkdir()
+    keeper.configure(stores=[*keeper.stores, {"name": "store1", "type": "file", "path": str(second)}])
+    keeper.ok("backup")
+    shutil.rmtree(keeper.state_dir)
+    shutil.rmtree(second / "prod")
+    r.client.put("/a", "later")
+    keeper.ok("backup")
+    assert "1 copy missing" in risks(keeper)
+    assert keeper.run("verify", "--all").code == DAMAGED
+    keeper.ok("copy")
+    assert not risks(keeper) and len(keeper.objects(1, "fulls")) == 2
 
 
 @pytest.mark.parametrize("keep_bytes", [0, 100])
