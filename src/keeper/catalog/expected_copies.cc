@@ -11,6 +11,8 @@ ExpectedCopies::ExpectedCopies(const Inventory& inventory, std::string own_write
     if (*object.writer == own_writer_) continue;
     std::map<std::string, Time>& newest = newest_[*object.writer];
     for (const std::string& store : object.stores) {
+      // This keeper rolls up for one that is gone, into its own stores.
+      if (object.held.contains(store)) continue;
       newest[store] = std::max(newest[store], object.last_seen.to);
     }
   }

@@ -123,6 +123,9 @@ class Depot::Impl {
   }
 
   absl::Status Note(const std::vector<ledger::Fact>& facts) {
+    for (const auto& worker : workers_) {
+      log_.IdentifyIfNamed(facts, worker->store.name, *worker->store.store, Soon());
+    }
     RETURN_IF_ERROR(log_.Append(facts));
     absl::Status first_failure;
     bool shipped = false;

@@ -143,10 +143,11 @@ class LogWriter {
   // Appends one record for each fact, dated `not_before` at the earliest; durable on return.
   // InvalidArgument for a fact that no reader could read: it is not written.
   absl::Status Append(const std::vector<Fact>& facts, Time not_before = Time(0));
-  // Learns the id of a store, which gets one if it has none. Records that name the store carry it
-  // from then on. Ship does this too.
-  absl::Status Identify(const std::string& name, stores::Store& store,
-                        const stores::Deadline& deadline);
+  // Learns the id of a store that `facts` name, which gets one if it has none. Records carry it
+  // from then on; Ship does this too. Call it before Append: a reader on another host takes a name
+  // without an id for its own store. A store that fails goes by its name, and fails again in Ship.
+  void IdentifyIfNamed(const std::vector<Fact>& facts, const std::string& name,
+                       stores::Store& store, const stores::Deadline& deadline);
   // Sends nothing. The newest record that `store` has; it notices a loss or divergence as Ship
   // does.
   absl::StatusOr<uint64_t> Shipped(const std::string& name, stores::Store& store,

@@ -371,9 +371,10 @@ absl::StatusOr<std::string> LogWriter::ChunkFrom(SeqRange* range) {
   return state_->ChunkBytes(*range);
 }
 
-absl::Status LogWriter::Identify(const std::string& name, stores::Store& store,
-                                 const stores::Deadline& deadline) {
-  return state_->Identify(name, store, deadline);
+void LogWriter::IdentifyIfNamed(const std::vector<Fact>& facts, const std::string& name,
+                                stores::Store& store, const stores::Deadline& deadline) {
+  const auto names_it = [&](const Fact& fact) { return StoresIn(fact).contains(name); };
+  if (std::ranges::any_of(facts, names_it)) state_->Identify(name, store, deadline).IgnoreError();
 }
 
 absl::StatusOr<uint64_t> LogWriter::Shipped(const std::string& name, stores::Store& store,

@@ -220,6 +220,9 @@ absl::Status Housekeeper::RollUpOthers(const ledger::LogWriter& log, ledger::Cat
 absl::Status Housekeeper::NoteIn(const catalog::Timeline& timeline,
                                  const std::vector<ledger::Fact>& facts) {
   ASSIGN_OR_RETURN(const std::shared_ptr<ledger::LogWriter> log, open_log_(timeline));
+  for (const depot::RollUpStore& store : stores_) {
+    log->IdentifyIfNamed(facts, store.name, *store.store, Soon());
+  }
   RETURN_IF_ERROR(log->Append(facts));
   for (const depot::RollUpStore& store : stores_) {
     RETURN_IF_ERROR(log->SignHead(store.name, *store.store, {}, Soon()));

@@ -50,13 +50,8 @@ absl::Status NoteFacts(Environment env, const config::Config& config,
         log->Append({OpeningOf(cluster, timeline, keys.signing, "facts were stated by hand")}));
   }
   for (const ledger::ReadableStore& store : stores) {
-    const auto names = [&](const auto& fact) {
-      return ledger::StoresIn(fact).contains(store.name);
-    };
-    if (std::none_of(facts.begin(), facts.end(), names)) continue;
-    // A store that fails is known by its name alone, and fails again below.
-    log->Identify(store.name, *store.store, stores::Deadline::In(env.clock, kIdentifyTimeout))
-        .IgnoreError();
+    log->IdentifyIfNamed(facts, store.name, *store.store,
+                         stores::Deadline::In(env.clock, kIdentifyTimeout));
   }
   RETURN_IF_ERROR(log->Append(facts, not_before));
   absl::Status failure;
