@@ -22,6 +22,11 @@ constexpr base::Duration kLookAtFilesEvery = std::chrono::seconds(5);
 constexpr int kLookAtFilesFactor = 500;
 constexpr size_t kLackBytesMax = 512;
 
+absl::StatusOr<bundle::Taken> TakeHostFiles(const Context& context, bundle::Sink sink) {
+  return context.env.host != nullptr ? context.env.host->TakeFiles(sink)
+                                     : bundle::Take(context.cluster.bundle.paths, sink);
+}
+
 // What an incomplete bundle lacks; empty: nothing.
 std::string LackOf(const bundle::Taken& taken, const bundle::Report& report) {
   std::string lack;
@@ -55,7 +60,7 @@ bool BundleJob::FilesHaveNews() {
   if (std::exchange(looked_for_, in_use) == in_use && began < look_at_) return false;
 
   std::string tar;
-  const auto taken = bundle::Take(context_.cluster.bundle.paths, [&](std::string_view bytes) {
+  const auto taken = TakeHostFiles(context_, [&](std::string_view bytes) {
     tar += bytes;
     return absl::OkStatus();
   });
@@ -89,7 +94,7 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
   catalog::Object& object = result.object;
   object.kind = catalog::Kind::kBundle;
   object.timeline = timeline->id();
-  object.host = restore::HostName();
+  object.host = env.host != nullptr ? env.host->host_name() : restore::HostName();
   object.writer = writers_.writer_id();
   object.keeper_version = ENGRAM_VERSION;
   object.first_seen = object.last_seen = {now, now};
@@ -102,7 +107,7 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
       tar += bytes;
       return sink.Write(bytes);
     };
-    ASSIGN_OR_RETURN(result.taken, bundle::Take(context_.cluster.bundle.paths, write));
+    ASSIGN_OR_RETURN(result.taken, TakeHostFiles(context_, write));
     return absl::OkStatus();
   };
   const auto seal_and_submit = [&]() -> absl::Status {

@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/random.h"
+#include "bundle/take.h"
 #include "capture/cluster.h"
 #include "config/config.h"
 #include "ledger/load.h"
@@ -27,12 +28,22 @@ class Backends {
   virtual capture::Network& network() = 0;
 };
 
+// A host other than this one, for bundles: the simulator's.
+class BundleHost {
+ public:
+  virtual ~BundleHost() = default;
+  virtual std::string host_name() const = 0;
+  // As bundle::Take.
+  virtual absl::StatusOr<bundle::Taken> TakeFiles(bundle::Sink sink) = 0;
+};
+
 // The world outside. The references outlive whatever is given them.
 struct Environment {
   base::Files& files;
   base::Clock& clock;
   base::Random& random;  // thread-safe
   Backends* backends = nullptr;
+  BundleHost* host = nullptr;
   // False: no thread outlives a call and nothing waits in real time; whoever owns background work
   // steps it.
   bool threads = true;

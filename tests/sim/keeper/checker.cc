@@ -332,6 +332,8 @@ void Checker::CheckVerdict(const std::string& who, size_t keeper, const agent::V
   const std::vector<size_t> stores = world_.StoresOf(keeper);
   const auto is_down = [&](size_t store) { return world_.site.buckets[store]->faults.down; };
   refute(8, std::ranges::any_of(stores, is_down), "a store is down");
+  if (!world_.shape().wide) return;
+  ExpectNewestSnapshotDecrypts(who);
   // A segment may be on its way from one store to the others for a minute.
   ExpectOneStoreIsEnough(stores[random_.Below(stores.size())],
                          allowed + clock_error_ + std::chrono::minutes(1));
@@ -344,7 +346,8 @@ void Checker::ExpectOneStoreIsEnough(size_t store, base::Duration age) {
   for (const auto& [revision, then] : cluster.eras().back().revisions) {
     if (then.at + age < world_.site.time.Monotonic()) wanted.revision = revision;
   }
-  const config::Config alone = world_.RecoveryConfigOf(store);
+  config::Config alone = world_.RecoveryConfigOf(store);
+  alone.encryption.more_identity_files.clear();
   const auto open = [&](bool mark_missing) {
     return ops::Backups::Open(world_.recovery.env(), alone, alone.clusters.front(),
                               {.trust_any_signer = true, .mark_missing = mark_missing});
@@ -362,8 +365,20 @@ void Checker::ExpectOneStoreIsEnough(size_t store, base::Duration age) {
     if (ends.empty() || ends.rbegin()->first < wanted) {
       return absl::NotFoundError("it ends before " + Text(wanted));
     }
-    ASSIGN_OR_RETURN(const ops::Backups backups, open(false));
-    return Restore(backups, ends.rbegin()->second, ends.rbegin()->first.revision).status();
+    const auto& [end, timeline] = *ends.rbegin();
+    // Keepers without a common recipient close their segments at different revisions.
+    const int64_t oldest =
+        world_.shape().own_recovery ? std::max<int64_t>(1, wanted.revision) : end.revision;
+    absl::Status restored;
+    for (const std::string& identity : world_.RecoveryIdentityFiles()) {
+      alone.encryption.identity_file = identity;
+      ASSIGN_OR_RETURN(const ops::Backups backups, open(false));
+      for (int64_t revision = end.revision; revision >= oldest; --revision) {
+        restored = Restore(backups, timeline, revision).status();
+        if (restored.ok()) return restored;
+      }
+    }
+    return restored;
   };
   if (const absl::Status status = restore_newest(); !status.ok() && !AnyFlipped()) {
     Fail(3, fmt::format("`status` says protected, but store {} alone is not enough: {}", store,
@@ -373,7 +388,8 @@ void Checker::ExpectOneStoreIsEnough(size_t store, base::Duration age) {
 
 void Checker::ExpectPruneFreesEachDisk() {
   for (size_t keeper = 0; keeper < world_.keepers.size() && !AnyFlipped(); ++keeper) {
-    const auto pruned = ops::Prune(world_.keepers[keeper]->context(), {.execute = true, .clock_is_right = true});
+    const auto pruned =
+        ops::Prune(world_.keepers[keeper]->context(), {.execute = true, .clock_is_right = true});
     const absl::Status outcome = pruned.ok() ? pruned->outcome : pruned.status();
     AfterStep();
     if (!backups_.has_value()) return;
@@ -404,6 +420,7 @@ void Checker::AfterStep() {
   Load();
   CheckNothingKeptIsLost(before, had_flipped);
   CheckSnapshots();
+  CheckKeysAreKept();
   CheckAlarmHasCause();
   CheckSomePoints();
   CheckLatest();
@@ -441,7 +458,10 @@ void Checker::OnBackupSucceeded(size_t keeper, const catalog::Object& snapshot) 
     const absl::Status status =
         backups.ok() ? Restore(*backups, snapshot.timeline, snapshot.last_revision).status()
                      : backups.status();
-    if (status.ok()) continue;
+    if (status.ok()) {
+      ExpectKeyIsStored(*backups, snapshot);
+      continue;
+    }
     Fail(1, fmt::format("`backup` succeeded, but store {} alone cannot restore {}: {}", store,
                         snapshot.name, base::Message(status)));
   }
@@ -502,6 +522,7 @@ void Checker::OnLoss() {
   restored_.clear();
   pins_.clear();
   exposed_.clear();
+  bundled_keys_.clear();
   Load();
 }
 
@@ -515,8 +536,15 @@ void Checker::OnAccept() {
 
 void Checker::OnClockStep(base::Duration step) {
   clock_error_ += std::chrono::abs(step);
-  // A store's clock stops retention by a clock that is ahead; nothing corrects what was dated
-  // early.
+  // Dates before those of earlier backups are seen to be wrong, and one long jump is no time.
+  if (world_.shape().wide && step < -std::chrono::hours(24) &&
+      !std::exchange(clock_was_far_behind_, true) && clock_error_ == -step && !points_.empty() &&
+      !AnyDamage()) {
+    ++probes_["clocks far behind"];
+    return;
+  }
+  // A store's clock stops retention by a clock that is ahead; nothing corrects a smaller error of a
+  // clock that is behind.
   if (step < base::Duration(0) || !world_.shape().stores_have_clocks) {
     window_error_ += std::chrono::abs(step);
   }

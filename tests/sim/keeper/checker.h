@@ -90,6 +90,12 @@ class Checker {
   void CheckStrangers();
   void CheckAlarmHasCause();
   void CheckLatestOfStranger(const catalog::Object& base);
+  // In bundle_checks.cc. Keys go by their names; a point without a Secret needs "".
+  std::string KeyAt(const Point& point) const;
+  std::set<std::string> KeysInBundles(const ops::Backups& backups);
+  void CheckKeysAreKept();
+  void ExpectKeyIsStored(const ops::Backups& alone, const catalog::Object& snapshot);
+  void ExpectNewestSnapshotDecrypts(const std::string& who);
 
   void CheckNothingKeptIsLost(const std::map<Point, catalog::Timeline>& before, bool had_flipped);
   void CheckSomePoints();
@@ -132,6 +138,9 @@ class Checker {
   std::set<size_t> stored_eras_;         // that ever had a restore point
   std::set<std::string> exposed_;        // snapshots with a wrong value that a comparison has shown
   std::set<catalog::Timeline> strange_;  // that have snapshots of a wiped member or a copy
+  std::map<std::string, std::set<std::string>> bundle_keys_;  // by the SHA-256 of what was read
+  std::set<std::string> bundled_keys_;  // as of the last AfterStep; none after damage
+  bool clock_was_far_behind_ = false;
   bool stores_were_faulty_ = false;
   bool met_limit_ = false;
   // By so much, times in the stores may be wrong; and of that, so much can shorten the window.

@@ -160,6 +160,12 @@ bool OvertakeArchive(Scene& s) {
   return true;
 }
 
+bool RotateEncryptionKey(Scene& s) {
+  if (!s.world.site.cluster.HasQuorum()) return false;
+  s.world.site.cluster.RotateEncryptionKey();
+  return true;
+}
+
 bool LoseQuorum(Scene& s) {
   ModelCluster& cluster = s.world.site.cluster;
   const size_t survivor = AnyMember(s);
@@ -223,6 +229,9 @@ bool Backup(Scene& s) {
   if (had_daemon) keeper.StartDaemon();
   return true;
 }
+
+// The new key may be in use for this one snapshot only.
+bool RotateAndBackUp(Scene& s) { return RotateEncryptionKey(s) && Backup(s); }
 
 bool Prune(Scene& s) {
   OnKeeper(AnyKeeper(s),
@@ -305,7 +314,7 @@ constexpr Fault kFaults[] = {
     {"store: down", 3, FailStore<&StoreFaults::down>},
     {"store: slow", 1, FailStore<&StoreFaults::slow>},
     {"store: full", 2, FailStore<&StoreFaults::full>},
-    {"store: nearly full", 2, LimitStore},
+    {"store: nearly full", 2, LimitStore, In::kWide},
     {"store: listing late", 2, FailStore<&StoreFaults::late>},
     {"store: acknowledging without storing", 2, FailStore<&StoreFaults::lying>},
     {"store: emptied", 1, EmptyStore},
@@ -316,7 +325,7 @@ constexpr Fault kFaults[] = {
     {"keeper: stopped", 2, StopKeeper},
     {"keeper: state directory lost", 1, LoseState},
     {"keeper: state directory full", 2, FillState},
-    {"keeper: state directory nearly full", 1, LeaveLittleRoom},
+    {"keeper: state directory nearly full", 1, LeaveLittleRoom, In::kWide},
     {"keeper: state directory rolled back", 2, RollBackState},
     {"keeper: keys rotated", 1, RotateKeys},
     {"keeper: clock stepped", 1, StepClock},
@@ -328,14 +337,16 @@ constexpr Fault kFaults[] = {
     {"cluster: member diverged", 2, CorruptMember},
     {"cluster: compaction overtaking the archive", 2, OvertakeArchive},
     {"cluster: quorum lost", 2, LoseQuorum},
-    {"cluster: member removed", 2, RemoveMember},
-    {"cluster: first member wiped", 3, WipeFirstMember},
-    {"cluster: keys that expire", 3, ToggleExpiringKeys},
-    {"cluster: a rehearsal's copy backed up", 1, Rehearse},
+    {"cluster: member removed", 2, RemoveMember, In::kWide},
+    {"cluster: first member wiped", 3, WipeFirstMember, In::kWide},
+    {"cluster: keys that expire", 3, ToggleExpiringKeys, In::kWide},
+    {"cluster: a rehearsal's copy backed up", 1, Rehearse, In::kWide},
     {"cluster: wiped", 1, WipeCluster},
     {"cluster: restored by other means", 1, RestoreByOtherMeans},
     {"cluster: idle for days", 1, IdleForDays},
     {"operator: backup", 3, Backup},
+    {"operator: encryption key rotated", 4, RotateEncryptionKey, In::kWithBundles},
+    {"operator: encryption key rotated, and backup", 4, RotateAndBackUp, In::kWithBundles},
     {"operator: prune", 3, Prune},
     {"operator: copy", 2, Copy},
     {"operator: repair", 2, Repair},
@@ -374,6 +385,7 @@ void EndFaults(Scene& s, uint64_t one_in) {
 }
 
 void RepairByHand(Scene& s) {
+  s.world.ShareRecoveryRecipient();
   s.world.site.cluster.ReplaceCorruptMembers();
   s.checker.OnAccept();
   for (Machine* keeper : s.world.KeepersToAsk()) {
@@ -383,7 +395,11 @@ void RepairByHand(Scene& s) {
     OnKeeper(*keeper, [](const auto& context) {
       return ops::Verify(context, {.percent = 100, .acknowledge = true});
     });
-    if (keeper->daemon() != nullptr) keeper->daemon()->RequestSnapshot("the operator ran `backup`");
+    if (keeper->daemon() == nullptr) continue;
+    keeper->daemon()->RequestSnapshot("the operator ran `backup`");
+    if (!s.world.shape().bundles) continue;
+    const absl::Status bundled = keeper->daemon()->TakeBundle().status();
+    LOG_DEBUG("bundle taken", {"status", bundled});
   }
 }
 

@@ -20,11 +20,15 @@ struct Scene {
   std::map<size_t, Machine::State> old_states;  // by keeper: a copy from an earlier step
 };
 
+// The worlds that have a fault.
+enum class In { kAll, kWide, kWithBundles };
+
 struct Fault {
   std::string_view name;
   int weight;
   // False: it does not apply to this world as it is, and nothing happened.
   bool (*apply)(Scene& scene);
+  In in = In::kAll;
 };
 std::span<const Fault> AllFaults();
 

@@ -1,5 +1,7 @@
 #include "machine.h"
 
+#include <fmt/format.h>
+
 #include <utility>
 
 #include "base/check.h"
@@ -71,7 +73,25 @@ Machine::Machine(Site& site, Role role, uint64_t seed)
 Machine::~Machine() = default;
 
 repository::Environment Machine::env() {
-  return {.files = *files_, .clock = clock, .random = random_, .backends = this, .threads = false};
+  return {.files = *files_,
+          .clock = clock,
+          .random = random_,
+          .backends = this,
+          .host = this,
+          .threads = false};
+}
+
+absl::StatusOr<bundle::Taken> Machine::TakeFiles(bundle::Sink sink) {
+  RETURN_IF_ERROR(Operate());
+  const std::string text = fmt::format(
+      "# {}\nkind: EncryptionConfiguration\nresources:\n- providers:\n  - aescbc:\n      keys:\n"
+      "      - {{name: {}, secret: MDEyMzQ1Njc4OWFiY2RlZg==}}\n",
+      kValueMark, cluster_->encryption_key());
+  bundle::TarWriter tar(sink);
+  RETURN_IF_ERROR(
+      tar.Add({.path = config.clusters.front().bundle.paths.at(0).substr(1), .mode = 0600}, text));
+  RETURN_IF_ERROR(tar.Finish());
+  return bundle::Taken{.entries = 1, .files = 1, .bytes = text.size()};
 }
 
 ops::Context Machine::context() {
@@ -102,6 +122,7 @@ absl::StatusOr<std::shared_ptr<stores::Store>> Machine::OpenStore(const config::
           .gate = [this] { return Operate(); },
           .may_take_time =
               [this] { return std::this_thread::get_id() == thread_ && !site_.checking; },
+          .location = store.path,
           .sees_faults = role_ == Role::kKeeper,
           .own_clock = site_.stores_have_clocks ? &clock : nullptr});
 

@@ -52,7 +52,7 @@ class ShiftedClock final : public base::Clock {
 // No real file system has it, should anything look there.
 inline constexpr char kStateDir[] = "/simulated-machine/state";
 
-class Machine final : private repository::Backends {
+class Machine final : private repository::Backends, private repository::BundleHost {
  public:
   enum class Role {
     kKeeper,
@@ -64,6 +64,7 @@ class Machine final : private repository::Backends {
 
   // Changed only while no daemon runs.
   config::Config config;
+  std::string name;
   ShiftedClock clock;
 
   repository::Environment env();
@@ -71,7 +72,10 @@ class Machine final : private repository::Backends {
   ops::Context context();
   test_support::MemoryFiles& disk() { return disk_; }
   // From now on, its endpoints are those of this cluster.
-  void MoveTo(ModelCluster& cluster) { network_.MoveTo(cluster); }
+  void MoveTo(ModelCluster& cluster) {
+    cluster_ = &cluster;
+    network_.MoveTo(cluster);
+  }
   void WriteSecret(const std::string& path, std::string_view text);
 
   // Null while none runs.
@@ -106,7 +110,12 @@ class Machine final : private repository::Backends {
   absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(const config::Store& store) override;
   capture::Network& network() override { return network_; }
 
+  // repository::BundleHost. Its one file is the encryption configuration of its cluster.
+  std::string host_name() const override { return name; }
+  absl::StatusOr<bundle::Taken> TakeFiles(bundle::Sink sink) override;
+
   Site& site_;
+  const ModelCluster* cluster_ = &site_.cluster;
   const Role role_;
   const std::thread::id thread_ = std::this_thread::get_id();
   base::SeededRandom seeds_;

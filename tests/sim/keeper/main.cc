@@ -67,6 +67,8 @@ bool ParseFlags(const std::vector<std::string_view>& words, Flags* flags) {
       flags->seeds = kAllSeeds;
     } else if (flag == "--plant" && i + 1 < words.size()) {
       flags->plant = words[++i];
+    } else if (flag == "--wide") {
+      flags->run.wide = true;
     } else if (flag == "--thorough") {
       flags->run.thorough = true;
     } else if (flag == "--twice") {
@@ -109,7 +111,7 @@ bool RunSeeds(const Flags& flags) {
 
   bool all_drawn = true;
   fmt::print("drawn:\n");
-  for (const std::string& name : FaultNames()) {
+  for (const std::string& name : FaultNames(flags.run.wide)) {
     fmt::print("{:9} {}\n", total.drawn[name], name);
     all_drawn = all_drawn && total.drawn[name] > 0;
   }
@@ -125,6 +127,7 @@ bool RunSeeds(const Flags& flags) {
 bool Catch(const PlantInfo& plant, const Flags& flags) {
   RunOptions clean = flags.run;
   clean.looking_for = &plant;
+  clean.wide = clean.wide || plant.plant == Plant::kTrustClusterId;
   RunOptions planted = clean;
   planted.plant = plant.plant;
   for (uint64_t seed = flags.first; seed < flags.first + kSeedsForPlant; ++seed) {
@@ -145,9 +148,10 @@ int Main(const std::vector<std::string_view>& words) {
   };
   if (!ParseFlags(words, &flags) ||
       (!flags.plant.empty() && std::ranges::none_of(kPlants, is_meant))) {
-    fmt::print(stderr,
-               "usage: keeper_sim [--seed FIRST] [--seeds COUNT | --all] [--jobs N] [--steps N]\n"
-               "                  [--thorough] [--twice] [--verbose] [--plant NAME|all]\n");
+    fmt::print(
+        stderr,
+        "usage: keeper_sim [--seed FIRST] [--seeds COUNT | --all] [--jobs N] [--steps N]\n"
+        "                  [--wide] [--thorough] [--twice] [--verbose] [--plant NAME|all]\n");
     return 2;
   }
   base::SetLogLevel(flags.run.verbose ? base::LogLevel::kDebug : base::LogLevel::kPanic);

@@ -29,6 +29,9 @@ constexpr uint64_t kRaftIndexesOfEra = 1'000'000'000;
 constexpr int kExpiringKeys = 12;
 constexpr int64_t kLease = 77;
 
+constexpr char kSecret[] = "/registry/secrets/default/one";
+constexpr std::string_view kEncrypted = "k8s:enc:aescbc:v1:";
+
 uint64_t FounderId(uint64_t cluster_id, size_t host) { return (cluster_id >> 8) * 16 + host + 1; }
 
 bool IsGone(const Member& member) {
@@ -212,6 +215,15 @@ void ModelCluster::ToggleExpiringKeys() {
   Commit(changes);
 }
 
+void ModelCluster::RotateEncryptionKey() {
+  if (HasQuorum()) Commit({{kSecret, 0}});
+}
+
+std::string ModelCluster::encryption_key() const {
+  const std::string key = EncryptionKeyOf(NewestKeys());
+  return key.empty() ? "unused" : key;
+}
+
 void ModelCluster::Commit(const Changes& changes) {
   const int64_t revision = ++committed_.revision;
   ++committed_.raft_index;
@@ -222,6 +234,8 @@ void ModelCluster::Commit(const Changes& changes) {
     if (lease.has_value()) {
       Value& value = keys.try_emplace(key, Value{.create_revision = revision}).first->second;
       value.bytes = fmt::format("{} {:x}", kValueMark, random_.Next());
+      if (key == kSecret)
+        value.bytes.insert(0, fmt::format("{}key-{}-{}:", kEncrypted, era(), revision));
       value.mod_revision = revision;
       value.lease = *lease;
       ++value.version;
@@ -368,6 +382,13 @@ const ServedSnapshot* ModelCluster::Served(const std::string& sha256) const {
 const StrangeSnapshot* ModelCluster::ServedByStranger(const std::string& sha256) const {
   const auto found = served_by_strangers_.find(sha256);
   return found == served_by_strangers_.end() ? nullptr : &found->second;
+}
+
+std::string EncryptionKeyOf(const Keys& keys) {
+  const auto secret = keys.find(kSecret);
+  if (secret == keys.end()) return "";
+  const std::string rest = secret->second.bytes.substr(kEncrypted.size());
+  return rest.substr(0, rest.find(':'));
 }
 
 std::vector<std::string> ModelEndpoints() {

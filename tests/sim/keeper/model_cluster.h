@@ -114,6 +114,10 @@ class ModelCluster {
   void ReplaceCorruptMembers();
   // Writes a dozen keys with a lease and as many certificate requests, or deletes them again.
   void ToggleExpiringKeys();
+  // Writes the Secret under a new encryption key. The hosts then have only that key.
+  void RotateEncryptionKey();
+  // The name of the key that the hosts have. After a restore, it is that of the restored Secret.
+  std::string encryption_key() const;
 
   // Changes of the membership, by host. False: it is not possible now.
   // Before anything else has happened: the first member founds the cluster alone.
@@ -175,6 +179,9 @@ class ModelCluster {
   ModelCluster* original_ = nullptr;  // of a stranger
   std::map<std::string, StrangeSnapshot> served_by_strangers_;
 };
+
+// The name of the key that encrypts the Secret among `keys`; empty: there is none.
+std::string EncryptionKeyOf(const Keys& keys);
 
 // By host. No socket has these names.
 std::vector<std::string> ModelEndpoints();

@@ -72,6 +72,7 @@ class BucketView final : public stores::Store {
   struct Options {
     Gate gate;
     std::function<bool()> may_take_time;  // whether a slow store may move the clock in this call
+    std::string location;
     bool sees_faults = true;
     const base::Clock* own_clock = nullptr;  // if set, the store reports its skew against it
   };
@@ -89,6 +90,7 @@ class BucketView final : public stores::Store {
                                                        const stores::Deadline& deadline) override;
   absl::Status Delete(std::string_view name, const stores::Deadline& deadline) override;
   absl::StatusOr<stores::Description> Describe(const stores::Deadline& deadline) override;
+  std::string Location() override { return options_.location; }
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than,
                                  const stores::Deadline& deadline) override;
 

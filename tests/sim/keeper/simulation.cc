@@ -23,6 +23,7 @@ using std::chrono::seconds;
 constexpr char kSeveralKeepers[] = "keeper: two or three at once";
 constexpr char kOwnDisks[] = "keeper: a disk of its own beside a shared store";
 constexpr char kOwnIdentities[] = "keeper: an identity of its own";
+constexpr char kOwnRecovery[] = "keeper: a recovery identity of its own";
 constexpr char kVerifies[] = "keeper: scheduled verification";
 constexpr char kSmallSpool[] = "keeper: a small spool";
 // An accepted alarm may be followed by one more, of the snapshot that was under way.
@@ -30,19 +31,23 @@ constexpr int kRepairRounds = 3;
 constexpr size_t kFavouredWeight = 40;
 constexpr base::Duration kCompactEvery = std::chrono::minutes(5);
 
-Shape DrawShape(base::Random& random) {
-  Shape shape;
+Shape DrawShape(uint64_t seed, bool wide, base::Random& random) {
+  Shape shape{.wide = wide};
   shape.keepers = random.OneIn(3) ? 2 + random.Below(2) : 1;
   shape.stores = random.OneIn(3) ? 1 : 2;
   shape.archive = !random.OneIn(6);
   shape.stores_have_clocks = random.OneIn(2);
   if (random.OneIn(5)) shape.spool_bytes = 8 << 10;
+  if (!wide) return shape;
+
   shape.grown = random.OneIn(4);
   shape.local_endpoints = shape.keepers == ModelCluster::kMembers && random.OneIn(2);
   shape.own_disks = shape.keepers > 1 && random.OneIn(2);
   if (shape.own_disks) shape.stores = 1 + shape.keepers;
   shape.own_identities = shape.keepers > 1 && random.OneIn(3);
   shape.verifies = random.OneIn(3);
+  shape.own_recovery = shape.own_identities && seed % 2 == 1;
+  shape.bundles = seed % 3 == 0;
   return shape;
 }
 
@@ -57,12 +62,14 @@ class Simulation {
   Simulation(uint64_t seed, const RunOptions& options)
       : options_(options),
         random_(seed),
-        world_(seed, DrawShape(random_), options.plant),
+        world_(seed, DrawShape(seed, options.wide, random_), options.plant),
         checker_(world_, seed + 1, options.thorough),
         scene_{world_, checker_, random_} {
     // Each seed has only some kinds of faults, so that none is always masked by another.
     const uint64_t share = 1 + random_.Below(3);
     for (const Fault& fault : AllFaults()) {
+      if (fault.in == In::kWide && !options.wide) continue;
+      if (fault.in == In::kWithBundles && !world_.shape().bundles) continue;
       const bool always = fault.name.starts_with("operator");
       if (options.looking_for != nullptr &&
           std::ranges::count(options.looking_for->favoured, fault.name) > 0) {
@@ -80,6 +87,8 @@ class Simulation {
     Trace(fmt::format("grown {}, local endpoints {}, own disks {}, own identities {}, verifies {}",
                       shape.grown, shape.local_endpoints, shape.own_disks, shape.own_identities,
                       shape.verifies));
+    Trace(fmt::format("own recovery {}, bundles {}", shape.own_recovery, shape.bundles));
+    if (shape.own_recovery) ++outcome_.drawn[kOwnRecovery];
     if (shape.own_disks) ++outcome_.drawn[kOwnDisks];
     if (shape.own_identities) ++outcome_.drawn[kOwnIdentities];
     if (shape.verifies) ++outcome_.drawn[kVerifies];
@@ -148,7 +157,7 @@ class Simulation {
     if (random_.OneIn(2)) world_.Tick(kSegmentEvery);
     ModelCluster& cluster = world_.site.cluster;
     if (random_.OneIn(8)) cluster.Compact(cluster.committed().revision - 3);
-    CompactAsKubernetesDoes();
+    if (options_.wide) CompactAsKubernetesDoes();
     if (options_.plant == Plant::kSelfAccept) {
       ops::Accept(world_.keepers.front()->context()).IgnoreError();  // as that bug would
       world_.keepers.front()->Recover();
@@ -259,10 +268,12 @@ Outcome RunSeed(uint64_t seed, const RunOptions& options) {
   return Simulation(seed, options).Run();
 }
 
-std::vector<std::string> FaultNames() {
-  std::vector<std::string> names = {kSeveralKeepers, kOwnDisks, kOwnIdentities, kVerifies,
-                                    kSmallSpool};
-  for (const Fault& fault : AllFaults()) names.emplace_back(fault.name);
+std::vector<std::string> FaultNames(bool wide) {
+  std::vector<std::string> names = {kSeveralKeepers, kSmallSpool};
+  if (wide) names.insert(names.end(), {kOwnDisks, kOwnIdentities, kOwnRecovery, kVerifies});
+  for (const Fault& fault : AllFaults()) {
+    if (wide || fault.in == In::kAll) names.emplace_back(fault.name);
+  }
   std::ranges::sort(names);
   return names;
 }

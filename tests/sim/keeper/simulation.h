@@ -15,6 +15,7 @@ namespace keeper_sim {
 
 struct RunOptions {
   int steps = 24;
+  bool wide = false;      // see Shape
   bool thorough = false;  // see Checker
   bool verbose = false;   // prints each step
   Plant plant = Plant::kNone;
@@ -32,6 +33,6 @@ struct Outcome {
 Outcome RunSeed(uint64_t seed, const RunOptions& options);
 
 // Every name that Outcome::drawn can have.
-std::vector<std::string> FaultNames();
+std::vector<std::string> FaultNames(bool wide);
 
 }  // namespace keeper_sim

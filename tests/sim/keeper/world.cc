@@ -36,6 +36,8 @@ config::Config BaseConfig(const Shape& shape, std::string_view store_prefix,
   cluster.lease_ttl_default = minutes(1);
   cluster.suspect_share = 0.5;
   cluster.snapshot_bandwidth = 0;
+  if (shape.bundles)
+    cluster.bundle = {.paths = {"/simulated-machine/enc.yaml"}, .every = minutes(4)};
   if (shape.verifies) cluster.verify = {.every = minutes(6), .bandwidth = uint64_t{1} << 30};
   for (const size_t bucket : buckets) {
     config.stores.push_back({.name = fmt::format("{}{}", store_prefix, config.stores.size()),
@@ -58,10 +60,15 @@ World::World(uint64_t seed, const Shape& shape, Plant plant)
       recovery(site, Machine::Role::kRecovery, ~seed),
       shape_(shape),
       random_(seed ^ 0x5eed'0000'0000),
-      recovery_identity_(vault::Identity::Generate(random_)),
+      recovery_is_shared_(!shape.own_recovery),
       identities_(shape.keepers) {
+  recovery_identities_.reserve(shape.keepers);
+  for (size_t i = 0; i < (shape.own_recovery ? shape.keepers : 1); ++i) {
+    recovery_identities_.push_back(vault::Identity::Generate(random_));
+  }
   NewIdentities();
   if (shape.grown) site.cluster.BeginAlone();
+  if (shape.bundles) site.cluster.RotateEncryptionKey();
   site.stores_have_clocks = shape.stores_have_clocks;
   for (size_t i = 0; i < shape.stores; ++i) {
     site.buckets.push_back(std::make_unique<Bucket>(site.time));
@@ -69,7 +76,12 @@ World::World(uint64_t seed, const Shape& shape, Plant plant)
   // It does not even know what the keepers call the stores.
   recovery.config = BaseConfig(shape, "found", AllBuckets(shape));
   if (plant == Plant::kStaleLoss) recovery.config.clusters.front().endpoints.resize(1);
-  recovery.WriteSecret(kIdentityFile, recovery_identity_.ToSecret().view());
+  const std::vector<std::string> files = RecoveryIdentityFiles();
+  for (size_t i = 0; i < files.size(); ++i) {
+    recovery.WriteSecret(files[i], recovery_identities_[i].ToSecret().view());
+  }
+  recovery.config.encryption.identity_file = files.front();
+  recovery.config.encryption.more_identity_files.assign(files.begin() + 1, files.end());
 
   for (size_t i = 0; i < shape.keepers; ++i) {
     keepers.push_back(std::make_unique<Machine>(site, Machine::Role::kKeeper, random_.Next()));
@@ -110,6 +122,7 @@ void World::Configure(Machine& keeper, size_t host) {
   }
   keeper.WriteSecret(kIdentityFile, identities);
 
+  keeper.name = fmt::format("host{}", host);
   keeper.config = BaseConfig(shape_, "store", StoresOf(host));
   if (shape_.local_endpoints) keeper.config.clusters.front().endpoints = {ModelEndpoints()[host]};
   keeper.config.signing_key_file = kSigningKeyFile;
@@ -117,20 +130,37 @@ void World::Configure(Machine& keeper, size_t host) {
   std::vector<std::string>& recipients = keeper.config.encryption.recipients;
   recipients.push_back(identities_[host].back().recipient().ToString());
   if (site.plant != Plant::kNoRecoveryKey) {
-    recipients.push_back(recovery_identity_.recipient().ToString());
+    recipients.push_back(
+        recovery_identities_[recovery_is_shared_ ? 0 : host].recipient().ToString());
   }
   if (site.plant == Plant::kIgnoreWindow) keeper.config.clusters.front().retention.window = {};
 }
 
 void World::RotateKeys(size_t signer) {
+  Reconfigure([&] {
+    NewIdentities();
+    NewSigningKey(*keepers.at(signer));
+  });
+}
+
+void World::ShareRecoveryRecipient() {
+  if (!recovery_is_shared_) Reconfigure([&] { recovery_is_shared_ = true; });
+}
+
+std::vector<std::string> World::RecoveryIdentityFiles() const {
+  std::vector<std::string> files(recovery_identities_.size());
+  for (size_t i = 0; i < files.size(); ++i) files[i] = fmt::format("{}-{}", kIdentityFile, i);
+  return files;
+}
+
+void World::Reconfigure(absl::FunctionRef<void()> change) {
   std::vector<Machine*> running;
   for (const auto& keeper : keepers) {
     if (keeper->daemon() != nullptr) running.push_back(keeper.get());
     keeper->disk().SetCapacity(std::numeric_limits<uint64_t>::max());
     keeper->StopDaemon();
   }
-  NewIdentities();
-  NewSigningKey(*keepers.at(signer));
+  change();
   for (size_t host = 0; host < keepers.size(); ++host) Configure(*keepers[host], host);
   for (Machine* keeper : running) keeper->StartDaemon();
 }

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "base/random.h"
 #include "machine.h"
 #include "vault/age_keys.h"
@@ -20,6 +21,8 @@ inline constexpr base::Duration kSnapshotEvery = std::chrono::minutes(2);
 inline constexpr base::Duration kWindow = std::chrono::minutes(5);
 
 struct Shape {
+  // Only then do members change and keepers differ. Seeds that once found a fault are not wide.
+  bool wide = false;
   size_t keepers = 1;
   size_t stores = 2;
   bool archive = true;
@@ -27,6 +30,8 @@ struct Shape {
   bool local_endpoints = false;  // each keeper has only the member on its own host
   bool own_disks = false;        // store 0 is shared, and each keeper has one more to itself
   bool own_identities = false;   // the keepers have only the recovery recipient in common
+  bool own_recovery = false;     // nor that, until the operator corrects it
+  bool bundles = false;          // a Secret is encrypted, and the keepers take bundles
   bool verifies = false;         // the daemons read back what is kept
   bool stores_have_clocks = false;
   uint64_t spool_bytes = uint64_t{1} << 30;
@@ -51,17 +56,23 @@ class World {
   void RotateKeys(size_t signer);
   // A new machine with a keeper's configuration and keys, whose endpoints lead to `copy` alone.
   std::unique_ptr<Machine> RehearsalMachine(ModelCluster& copy);
+  // Gives all keepers the first one's recovery recipient, if they lack it. Restarts the daemons.
+  void ShareRecoveryRecipient();
+  // Each has one recovery identity. The recovery machine's configuration has them all.
+  std::vector<std::string> RecoveryIdentityFiles() const;
   // The recovery machine's configuration with one store only.
   config::Config RecoveryConfigOf(size_t store) const;
 
  private:
   void Configure(Machine& keeper, size_t host);
+  void Reconfigure(absl::FunctionRef<void()> change);
   void NewIdentities();
   void NewSigningKey(Machine& keeper);
 
   const Shape shape_;
   base::SeededRandom random_;
-  const vault::Identity recovery_identity_;
+  std::vector<vault::Identity> recovery_identities_;  // one, or one for each keeper
+  bool recovery_is_shared_;
   std::vector<std::vector<vault::Identity>> identities_;  // by keeper; the last is the recipient
   std::vector<std::string> signers_;
 };
