@@ -84,6 +84,17 @@ TEST_F(FitnessTest, ALeaderOfLastResortStaysUntilAnotherIsVerified) {
   EXPECT_EQ(&Leader(), &verified);
 }
 
+TEST_F(FitnessTest, AFitMemberThatCannotWinDoesNotKeepTheOthersFromCampaigning) {
+  for (auto& node : nodes_) node->options.pre_vote = false;
+  Start();
+  Node& behind = Follower();
+  behind.Kill(nullptr);
+  PutMany(Leader(), 1);
+  for (auto& node : nodes_) RestartUnverified(*node);
+  behind.member->trust().MarkVerified();
+  EXPECT_TRUE(Until([&] { return behind.member->leader() != raft::kNoNode; }));
+}
+
 TEST_F(FitnessTest, AnUnverifiedLeaderSendsNoDb) {
   Start();
   Node& behind = Follower();

@@ -172,7 +172,11 @@ void RaftLoop::AssessFitness(base::Duration now) {
   parts_.status.fitness = fitness;
   parts_.status.stuck_on_disk = fitness_.stuck_on_disk();
   const MemberOptions& options = parts_.options;
-  int delay_ticks = fitness == Fitness::kFit ? 0 : options.election_ticks;
+  // Without pre-vote, a fit member whose log is too short raises the term again and again, and each
+  // time this member's timeout begins anew.
+  if (node_->lead() != raft::kNoNode) last_led_term_ = node_->term();
+  const bool others_have_failed = node_->term() > last_led_term_ + 1;
+  int delay_ticks = fitness == Fitness::kFit || others_have_failed ? 0 : options.election_ticks;
   // The voters may need as long to write their votes as this candidate did.
   if (node_->role() == raft::Role::kCandidate) {
     const base::Duration wait = std::min(parts_.writer.last_wait(), options.request_timeout());
