@@ -81,6 +81,20 @@ int64_t RevisionToAsk(int64_t hash_revision, int64_t compact_revision) {
   return hash_revision == compact_revision ? 0 : hash_revision;
 }
 
+void ExaminePeerBehind(member::Member& member, const PeerHash& current, int64_t* last_revision,
+                       PeerHash* peer) {
+  if (!current.hash.ok()) return;
+  const mvcc::HashKv& theirs = *current.hash;
+  peer->stalled = std::exchange(*last_revision, theirs.current_revision) == theirs.current_revision;
+  peer->standing = current.standing;
+  peer->awaits_db = member.trust().IsAwaitedBy(peer->id);
+  // It may wait for a snapshot, which no member sends until this evidence has broken their tie.
+  const absl::StatusOr<mvcc::HashKv> own = member.store().HashByRevision(theirs.hash_revision);
+  peer->differs_earlier = own.ok() && own->has_keys && own->hash_revision == theirs.hash_revision &&
+                          own->compact_revision == theirs.compact_revision &&
+                          own->hash != theirs.hash;
+}
+
 absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, uint64_t cluster_id,
                                          int64_t revision, const net::HttpClientOptions& client,
                                          base::Duration timeout, const net::Interrupt& interrupt) {
@@ -423,19 +437,8 @@ void CorruptionChecker::ExaminePeersBehind(HashRound* round,
     const cluster::Member* const member = view->Find(peer.id);
     if (member == nullptr || Compare(*round, peer) != PeerAgreement::kBehind) continue;
     // Only a successful response has the peer's revision.
-    const PeerHash current = Await(AskPeer(*member, 0), PeerHash());
-    if (!current.hash.ok()) continue;
-    const mvcc::HashKv& theirs = *current.hash;
-    peer.stalled =
-        std::exchange((*revisions)[peer.id], theirs.current_revision) == theirs.current_revision;
-    peer.standing = current.standing;
-    peer.awaits_db = member_.trust().IsAwaitedBy(peer.id);
-    if (!peer.awaits_db) continue;
-    // A snapshot would overwrite the only other copy of these revisions.
-    const absl::StatusOr<mvcc::HashKv> own = member_.store().HashByRevision(theirs.hash_revision);
-    peer.differs_earlier =
-        own.ok() && own->has_keys && own->hash_revision == theirs.hash_revision &&
-        own->compact_revision == theirs.compact_revision && own->hash != theirs.hash;
+    ExaminePeerBehind(member_, Await(AskPeer(*member, 0), PeerHash()), &(*revisions)[peer.id],
+                      &peer);
   }
 }
 

@@ -26,6 +26,11 @@ namespace api {
 // The revision at which a peer's hash is comparable with one that has these revisions.
 int64_t RevisionToAsk(int64_t hash_revision, int64_t compact_revision);
 
+// Fills in what PeerHash says of a peer that is behind. `current` is its hash at its own revision.
+// `last_revision` is that revision at the last call, and is updated.
+void ExaminePeerBehind(member::Member& member, const PeerHash& current, int64_t* last_revision,
+                       PeerHash* peer);
+
 // The hash of the peer at the first of `urls` that responds; see ParsePeerHash. Blocks: for a
 // repair, before there is a member.
 absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, uint64_t cluster_id,
@@ -78,8 +83,7 @@ class CorruptionChecker {
   PendingHash AskPeer(const cluster::Member& peer, int64_t revision);
   template <typename Result>
   Result Await(std::future<Result> result, Result if_stopped);
-  // Fills in what PeerHash says of peers that are behind. `revisions` are the peers' at the last
-  // call, by id, and are updated.
+  // See ExaminePeerBehind. `revisions` are by id.
   void ExaminePeersBehind(HashRound* round, std::map<uint64_t, int64_t>* revisions);
   absl::Status ReadLinearizably();
   // Raises the alarms that `round` calls for; false if it calls for none.
