@@ -23,7 +23,7 @@ constexpr int64_t kUnknownLease = 1'000'000;
 bool Clients::Serves(const Machine& machine) {
   Process* const process = machine.process();
   if (process == nullptr || process->paused() || process->member().is_learner()) return false;
-  if (machine.counts_as_failed()) return false;
+  if (machine.may_be_wrong()) return false;
   // A server listens only once it is ready. Founders are tried earlier, which asks more of them.
   return !machine.joins() || process->member().ready();
 }
@@ -47,10 +47,33 @@ void Clients::MakeCalls() {
   }
 }
 
+void Clients::HoldLocks() {
+  // A call may let time pass, in which machines are added.
+  for (size_t number = 0; number < cluster_.machines().size(); ++number) {
+    Machine& via = *cluster_.machines()[number];
+    const std::shared_ptr<Lock> lock = locks_[number];
+    if (lock != nullptr && lock->renewing) {
+      world_.Note(Count::kLocksGivenUp);
+      lock->given_up = true;
+      locks_[number] = nullptr;
+    } else if (!Serves(via)) {
+      continue;
+    } else if (lock != nullptr && oracle_.model().leases().contains(lock->lease)) {
+      lock->renewing = true;
+      Renew(via, lock->lease, lock);
+    } else if (world_.OneIn(2)) {
+      const int64_t lease = next_lock_lease_--;
+      locks_[number] = std::make_shared<Lock>();
+      locks_[number]->lease = lease;
+      Write(via, {.kind = OpKind::kGrant, .lease = lease, .ttl = kShortTtl});
+    }
+  }
+}
+
 void Clients::PollWatches() {
   for (const auto& machine : cluster_.machines()) {
     Process* const process = machine->process();
-    if (process != nullptr && !process->paused() && !machine->counts_as_failed())
+    if (process != nullptr && !process->paused() && !machine->may_be_wrong())
       process->watch().Poll();
   }
 }
@@ -96,7 +119,7 @@ Op Clients::DrawOp() {
     } else if (world_.OneIn(3)) {
       op.lease = kUnknownLease + 1;
     }
-  } else if (dice < 96) {
+  } else if (dice < 96 || !compactions) {
     op = {.kind = OpKind::kRevoke, .lease = DrawLease()};
   } else {
     const int64_t from = std::max<int64_t>(model.compacted(), 0);
@@ -211,18 +234,22 @@ void Clients::Read(Machine& via) {
   if (member.ReadQuietly(done)) via.process()->RunInline();
 }
 
-void Clients::Renew(Machine& via, int64_t lease) {
+void Clients::Renew(Machine& via, int64_t lease, const std::shared_ptr<Lock>& lock) {
   member::Member& member = via.process()->member();
   const LeaseChecker::Request request = oracle_.leases().Begin(lease, oracle_.floor());
   if (member.lessor().is_primary()) oracle_.leases().OnRenewalArrived(lease, member.term());
-  member.leases().Renew(lease, nullptr,
-                        [this, call = Begin(via), request](const absl::StatusOr<int64_t>& ttl) {
-                          if (End(call, ttl.status()) == nullptr) return;
-                          if (!ttl.ok()) return CheckFailure(call, ttl.status());
-                          if (*ttl == 0) return oracle_.leases().OnMissing(request);
-                          world_.Note(Count::kRenewals);
-                          oracle_.leases().OnRenewed(request, *ttl);
-                        });
+  member::CancelFlag cancelled;
+  if (lock != nullptr) cancelled = member::CancelFlag(lock, &lock->given_up);
+  member.leases().Renew(
+      lease, std::move(cancelled),
+      [this, call = Begin(via), request, lock](const absl::StatusOr<int64_t>& ttl) {
+        if (End(call, ttl.status()) == nullptr) return;
+        if (!ttl.ok()) return CheckFailure(call, ttl.status());
+        if (*ttl == 0) return oracle_.leases().OnMissing(request);
+        world_.Note(Count::kRenewals);
+        if (lock != nullptr) lock->renewing = false;
+        oracle_.leases().OnRenewed(request, *ttl);
+      });
 }
 
 void Clients::TimeToLive(Machine& via, int64_t lease) {

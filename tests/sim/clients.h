@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 
@@ -20,6 +21,9 @@ class Clients {
 
   // Makes a few calls through one member, if there is one to take them.
   void MakeCalls();
+  // Each machine has a client that holds a lock through it. It renews a short lease that others
+  // leave alone, and gives up if the last renewal has not succeeded by now.
+  void HoldLocks();
   void PollWatches();
   void Write(Machine& via, const Op& op);
   void Read(Machine& via);
@@ -30,6 +34,7 @@ class Clients {
 
   bool short_leases = true;
   bool auth_changes = false;
+  bool compactions = true;
   // The cluster is healthy: any call that fails is a violation.
   bool must_succeed = false;
 
@@ -42,6 +47,12 @@ class Clients {
     bool has_timeout = true;  // a physical compaction has none, as docs/status.md says
   };
 
+  struct Lock {
+    int64_t lease = 0;
+    bool renewing = false;
+    std::atomic<bool> given_up{false};
+  };
+
   Op DrawOp();
   std::string DrawKey();
   int64_t DrawLease();
@@ -52,7 +63,7 @@ class Clients {
   void CheckFailure(const Call& call, const absl::Status& status);
   void OnWriteResult(const Call& call, uint64_t number, const member::ApplyResult& result);
   void CancelLater(const Call& call, uint64_t number, std::shared_ptr<std::atomic<bool>> cancelled);
-  void Renew(Machine& via, int64_t lease);
+  void Renew(Machine& via, int64_t lease, const std::shared_ptr<Lock>& lock = nullptr);
   void TimeToLive(Machine& via, int64_t lease);
   bool alone() const { return cluster_.machines().size() == 1; }
 
@@ -61,6 +72,8 @@ class Clients {
   Oracle& oracle_;
   uint64_t values_ = 0;
   int64_t next_lease_ = 1;
+  int64_t next_lock_lease_ = -1;                   // DrawLease prefers the highest ids
+  std::map<size_t, std::shared_ptr<Lock>> locks_;  // by machine
 };
 
 }  // namespace sim

@@ -59,6 +59,7 @@ member::MemberOptions Cluster::OptionsFor(const Machine& machine) const {
   options.peer_urls = {machine.url()};
   options.client_urls = {fmt::format("http://127.0.0.1:{}", 3000 + machine.number())};
   options.join_existing = machine.joins() || machine.rejoins;
+  options.quota_bytes = machine.quota_bytes;
   options.force_new_cluster = machine.forces_new_cluster;
   for (const auto& other : machines_) {
     if (other.get() == &machine || (options.join_existing ? IsMember(*other) : !other->joins()))

@@ -18,6 +18,7 @@ namespace sim {
   X(kDenied, "requests denied by auth") \
   X(kReads, "linearizable reads") \
   X(kRenewals, "lease renewals") \
+  X(kLocksGivenUp, "locks whose holder got no renewal in time") \
   X(kForwardedCalls, "lease calls forwarded to the leader") \
   X(kExpiries, "expired leases") \
   X(kLeaseCheckpoints, "lease checkpoints") \
@@ -51,12 +52,17 @@ namespace sim {
   X(kTransfers, "leadership transfers") \
   X(kSlowDiskTransfers, "transfers because of a slow disk") \
   X(kHungDiskTransfers, "transfers because of a hung disk") \
+  X(kSlowElections, "elections while all disks are slow") \
   X(kPassedOn, "proposals passed on by a former leader") \
   X(kMembersAdded, "members added") \
   X(kMembersPromoted, "learners promoted") \
   X(kMembersRemoved, "members removed") \
   X(kWipes, "wiped data directories") \
   X(kRollbacks, "rolled-back data directories") \
+  X(kChangedValues, "values changed in a db") \
+  X(kRefusedDbs, "dbs refused by the check at start") \
+  X(kStartChecks, "dbs accepted by the check at start") \
+  X(kExceededQuotas, "quotas exceeded by other members' writes") \
   X(kReplacements, "replaced members") \
   X(kForcedClusters, "starts with --force-new-cluster") \
   X(kChangesBehindApply, "membership changes behind a stalled apply loop") \

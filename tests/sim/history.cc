@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <memory>
 #include <string>
+#include <utility>
 
 namespace sim {
 namespace {
@@ -15,7 +16,7 @@ member::ProposalPtr Unheeded() {
 
 }  // namespace
 
-void History::Run() {
+void History::Run(uint64_t number) {
   if (!Await("the founders to serve", [this] { return AllServe(); })) return;
   Machine& founder = *cluster_.machines().front();
   if (cluster_.founders() == 1) WriteLongPrologue();
@@ -29,11 +30,15 @@ void History::Run() {
     earlier = victim->CopyDisk();
   }
   world_.RunFor(world_.Between({}, seconds(1)));
-  const uint64_t dice = world_.Below(4);
-  if (dice == 0) {
+  const uint64_t kind = number % 7;
+  if (kind == 0) {
     ForceNewCluster(cluster_.Any());
-  } else if (dice == 1) {
+  } else if (kind == 1) {
     RollBack(*victim, earlier);
+  } else if (kind == 2) {
+    ExceedQuota(*victim);
+  } else if (kind < 5) {
+    ChangeValueInOutage();
   } else {
     Wipe(*victim);
   }
@@ -96,6 +101,63 @@ void History::RollBack(Machine& victim, const DiskImage& image) {
     return;
   }
   victim.retired() ? Remove(victim) : victim.Readmit();
+}
+
+// After the outage one member is far behind, so the other two have only each other to compare with.
+// Their tie is broken by the WAL, or by the third member's older revision. A compaction would take
+// that evidence away, and neither would serve: a listed limit.
+void History::ChangeValueInOutage() {
+  const Op put{.kind = OpKind::kPut, .key = "kept", .value = "a value that stays"};
+  clients_.compactions = false;
+  const auto is_written = [&] { return cluster_.oracle().model().keys().contains(put.key); };
+  if (!Await("a write", is_written,
+             [&](member::Member&) { clients_.Write(*cluster_.Leader(), put); })) {
+    return;
+  }
+  world_.RunFor(seconds(2));
+  Machine& behind = cluster_.Any();
+  TakeDown(behind);
+  world_.RunFor(seconds(3));
+
+  // The member that stops last has the longest log, if it leads.
+  Machine* changed = cluster_.Leader();
+  if (changed == nullptr) return world_.Fail("the leader is deposed without a fault");
+  Machine* healthy = cluster_.machines()[3 - behind.number() - changed->number()].get();
+  if (world_.OneIn(3)) std::swap(changed, healthy);
+  for (Machine* machine : {healthy, changed}) {
+    machine->Stop();
+    machine->StartIn(seconds(1000));
+    world_.RunFor(milliseconds(300));
+  }
+  world_.Note(Count::kChangedValues);
+  changed->ChangeValue(put.value);
+
+  cluster_.options().checks_db_at_start = true;
+  for (const auto& machine : cluster_.machines()) machine->StartIn(world_.Between({}, seconds(2)));
+  if (!Await("a changed db to be refused",
+             [&] { return changed->retired() || !changed->may_be_wrong(); })) {
+    return;
+  }
+  if (changed->retired()) Remove(*changed);
+  clients_.compactions = true;
+}
+
+// The simulated clients ask for no room, so only the writes of other members can raise the alarm.
+void History::ExceedQuota(Machine& victim) {
+  const Model& model = cluster_.oracle().model();
+  victim.quota_bytes = 1;
+  victim.Stop();
+  if (!Await("a member to raise NOSPACE", [&] { return model.no_space().contains(victim.id()); }))
+    return;
+  world_.Note(Count::kExceededQuotas);
+  world_.RunFor(seconds(2));
+
+  victim.quota_bytes = 0;
+  victim.Stop();
+  const Op disarm{.kind = OpKind::kAlarm, .alarm_of = victim.id()};
+  Await(
+      "NOSPACE to be lifted", [&] { return model.no_space().empty() && AllServe(); },
+      [&](member::Member&) { clients_.Write(*cluster_.Leader(), disarm); });
 }
 
 // Only what the survivor has is kept, so the others are lost while it has all.

@@ -1,8 +1,9 @@
 // What a cluster has been through before the random faults begin: it grows from one member, loses a
-// data directory or its quorum, and the operator repairs that.
+// data directory, a byte of a db or its quorum, or exceeds a quota, and the operator repairs that.
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <string_view>
 
@@ -16,14 +17,17 @@ class History {
   History(Cluster& cluster, Clients& clients)
       : cluster_(cluster), world_(cluster.world()), clients_(clients) {}
 
-  // Ends with three voters, unless the world has failed.
-  void Run();
+  // Ends with three voters, unless the world has failed. `number` selects what goes wrong, so that
+  // any few hundred seeds have every kind.
+  void Run(uint64_t number);
 
  private:
   void WriteLongPrologue();
   void GrowTo(size_t voters);
   void Wipe(Machine& victim);
   void RollBack(Machine& victim, const DiskImage& image);
+  void ChangeValueInOutage();
+  void ExceedQuota(Machine& victim);
   void ForceNewCluster(Machine& survivor);
   // Kills it, and waits until the others have a leader that has written since.
   void TakeDown(Machine& victim);

@@ -1,6 +1,7 @@
 #include "sim/machine.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/status.h"
 #include "member/lost_log.h"
@@ -184,7 +185,7 @@ void Machine::Heal() {
   armed_ = power_goes_at_once_ = full_ = false;
   disk_.FailAt(0, absl::OkStatus());
   disk_.SetCapacity(~uint64_t{0});
-  wal_sync_delay = {};
+  wal_sync_delay = wal_latency = {};
   downtime_max = milliseconds(1);
   if (start_at_ != kNever) StartIn({});
   if (process() != nullptr) {
@@ -216,6 +217,33 @@ void Machine::ReplaceDisk(const DiskImage& image, bool unnoticed) {
   StartIn(world_.Between({}, milliseconds(200)));
 }
 
+void Machine::ChangeValue(const std::string& value) {
+  world_.Trace("{}: a byte of its db changes", name_);
+  std::string db = CopyDisk()[kDbPath];
+  // Free pages hold earlier copies.
+  for (size_t at = db.find(value); at != std::string::npos; at = db.find(value, at)) {
+    db[at] ^= 1;
+    db_changed_ = true;
+  }
+  if (!db_changed_) return world_.Fail("the db of {} lacks the value to be changed", name_);
+  disk_.Put(kDbPath, db);
+}
+
+void Machine::OnDbAccepted() {
+  world_.Note(Count::kStartChecks);
+  world_.Trace("{}: passes its check", name_);
+  // A snapshot may have replaced the db.
+  if (std::exchange(db_changed_, false)) Verify(/*thorough=*/true);
+}
+
+void Machine::OnDbRefused(std::string_view witness) {
+  world_.Trace("{}: its db is contradicted by {}", name_, witness);
+  if (!may_be_wrong())
+    return world_.Fail("{} has the right data, and exits on the word of {}", name_, witness);
+  world_.Note(Count::kRefusedDbs);
+  Retire();
+}
+
 void Machine::Readmit() {
   lost_data_ = counts_as_failed_ = false;
   Verify(/*thorough=*/true);
@@ -229,7 +257,7 @@ void Machine::Retire() {
 // --- checks ---
 
 void Machine::Verify(bool thorough) {
-  if (counts_as_failed_) return;
+  if (may_be_wrong()) return;
   member::Member& member = process_->member();
   const raft::Index index = member.backend().consistent_index();
   if (!cluster_.oracle().Seek(replay_, index))

@@ -6,6 +6,7 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <string_view>
 
 #include "sim/oracle.h"
 #include "sim/process.h"
@@ -46,6 +47,9 @@ class Machine final : public Actor {
   void Heal();
   void StartIn(Duration delay) { start_at_ = world_.now() + delay; }
   Duration wal_sync_delay{};
+  // About so long passes before each write of the WAL. Unlike delayed syncs, which nest on the
+  // stack, those of several machines can overlap in any way.
+  Duration wal_latency{};
   Duration downtime_max = seconds(3);
 
   // --- lost data, and the operator ---
@@ -59,7 +63,14 @@ class Machine final : public Actor {
   bool retired() const { return retired_; }
   // No client uses it, and the oracle does not hear of it.
   bool counts_as_failed() const { return counts_as_failed_; }
-  bool rejoins = false;  // a founder that is started with `existing`
+  // Changes one byte of `value` in the db of this machine, which must be down. No client uses it
+  // until its check at start accepts the db, and it is retired if that refuses.
+  void ChangeValue(const std::string& value);
+  void OnDbAccepted();
+  void OnDbRefused(std::string_view witness);
+  bool may_be_wrong() const { return counts_as_failed_ || db_changed_; }
+  int64_t quota_bytes = 0;  // from its next start on
+  bool rejoins = false;     // a founder that is started with `existing`
   bool forces_new_cluster = false;
 
   // Compares the member with the model at its index; `thorough`: history and records too.
@@ -117,6 +128,7 @@ class Machine final : public Actor {
 
   bool lost_data_ = false;
   bool counts_as_failed_ = false;
+  bool db_changed_ = false;
   bool retired_ = false;
 
   bool armed_ = false;

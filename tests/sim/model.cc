@@ -98,6 +98,9 @@ bool Model::ChangeAuth(AuthChange change) {
 }
 
 Answer Model::Apply(const Op& op) {
+  const bool needs_room =
+      op.kind == OpKind::kPut || op.kind == OpKind::kTwins || op.kind == OpKind::kGrant;
+  if (needs_room && !no_space_.empty()) return Now(absl::StatusCode::kResourceExhausted);
   if (auth_.enabled && !op.as_root && (op.kind == OpKind::kPut || !KeysOf(op.lease).empty()))
     return Now(absl::StatusCode::kPermissionDenied);
 
@@ -139,6 +142,10 @@ Answer Model::Apply(const Op& op) {
       break;
     case OpKind::kAuth:
       if (!ChangeAuth(op.auth)) return Now(absl::StatusCode::kFailedPrecondition);
+      break;
+    case OpKind::kAlarm:
+      no_space_.erase(op.alarm_of);
+      if (op.raised) no_space_.insert(op.alarm_of);
       break;
   }
   answer.revision = End();

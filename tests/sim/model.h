@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -13,10 +14,10 @@
 
 namespace sim {
 
-enum class OpKind { kPut, kDelete, kTwins, kGrant, kRevoke, kExpire, kCompact, kAuth };
+enum class OpKind { kPut, kDelete, kTwins, kGrant, kRevoke, kExpire, kCompact, kAuth, kAlarm };
 enum class AuthChange { kAddRoot, kGrantRoot, kEnable, kDisable, kAddGuest, kDeleteGuest };
 
-// A request of a client, or (kExpire) what the member asks of itself.
+// A request of a client, or (kExpire, kAlarm) what the member asks of itself.
 struct Op {
   OpKind kind = OpKind::kPut;
   std::string key;
@@ -31,6 +32,8 @@ struct Op {
   int64_t revision = 0;  // of a compaction
   bool physical = false;
   AuthChange auth = AuthChange::kAddRoot;
+  uint64_t alarm_of = 0;  // the member whose NOSPACE alarm is raised or lifted
+  bool raised = false;
   bool as_root = true;  // else as a user without roles
 };
 
@@ -83,6 +86,7 @@ class Model {
   const std::map<int64_t, int64_t>& leases() const { return leases_; }  // id -> TTL
   std::vector<std::string> KeysOf(int64_t lease) const;                 // sorted
   const AuthState& auth() const { return auth_; }
+  const std::set<uint64_t>& no_space() const { return no_space_; }  // the members with that alarm
   const std::vector<Change>& changes() const { return changes_; }
   // At a revision that is not compacted.
   Keys At(int64_t revision) const;
@@ -111,6 +115,7 @@ class Model {
   std::vector<Change> changes_;  // all there ever were
   std::map<int64_t, int64_t> leases_;
   AuthState auth_;
+  std::set<uint64_t> no_space_;
 };
 
 }  // namespace sim

@@ -9,10 +9,10 @@
 namespace sim {
 namespace {
 
-bool IsResultOfEntry(absl::StatusCode code) {
-  return code == absl::StatusCode::kOk || code == absl::StatusCode::kNotFound ||
-         code == absl::StatusCode::kFailedPrecondition || code == absl::StatusCode::kOutOfRange ||
-         code == absl::StatusCode::kPermissionDenied;
+bool IsResultOfEntry(const absl::Status& status) {
+  return status.ok() || absl::IsNotFound(status) || absl::IsFailedPrecondition(status) ||
+         absl::IsOutOfRange(status) || absl::IsPermissionDenied(status) ||
+         status == member::NoSpaceError();
 }
 
 // After these errors a client may send its request again without fear.
@@ -64,6 +64,10 @@ void Oracle::Append(const raft::Entry& entry) {
       leases_.OnExpired(expiry->lease, entry.index, entry.term);
     log_.back().op = expiry;
   }
+  if (const std::optional<Op> alarm = AlarmOf(entry); alarm.has_value()) {
+    model_.Apply(*alarm);
+    log_.back().op = alarm;
+  }
   if (IsLeaseCheckpoint(entry)) world_.Note(Count::kLeaseCheckpoints);
 }
 
@@ -108,7 +112,7 @@ bool Oracle::OnResult(uint64_t number, const member::ApplyResult& result) {
   if (std::exchange(request.completed, true)) world_.Fail("request {} is completed twice", number);
   world_.Mix(number << 8 | static_cast<uint64_t>(result.status.code()));
   if (PromisesNoEffect(result.status)) Forbid(number, "it was refused");
-  if (!IsResultOfEntry(result.status.code())) return false;
+  if (!IsResultOfEntry(result.status)) return false;
 
   request.has_result = true;
   world_.Note(Count::kResponses);

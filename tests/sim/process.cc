@@ -35,16 +35,13 @@ absl::Status Process::Start(member::MemberOptions options) {
   options.clock = &machine_.clock();
   options.random = &world_.random();
   options.runtime = &runtime_;
-  // The corruption check at start takes a while, and finds nothing.
+  options.confirms_db_copies = options.checks_db_at_start;
   options.checks_db_at_start = options.checks_db_at_start && machine_.run() > 1;
-  if (options.checks_db_at_start) {
-    world_.After(world_.Between({}, seconds(4)), [&machine = machine_, run = machine_.run()] {
-      if (Process* same = machine.process(run)) same->member().trust().MarkVerified();
-    });
-  }
   ASSIGN_OR_RETURN(member_, member::Member::Start(std::move(options), *this, *this));
   watch_ = std::make_unique<Watch>(world_, cluster_.oracle().model(), member_->watch_hub(),
                                    machine_.watch_revision);
+  if (member_->options().checks_db_at_start)
+    start_check_ = std::make_unique<StartCheck>(cluster_, machine_, *member_);
   return absl::OkStatus();
 }
 
@@ -99,6 +96,8 @@ void Process::Run() {
   // Now and then a thread has to wait long for a processor.
   const Duration latency_max = world_.OneIn(50) ? milliseconds(30) : milliseconds(1);
   next.latency = world_.Between(microseconds(10), latency_max);
+  if (const Duration usual = machine_.wal_latency; lane == Lane::kWal && usual > Duration::zero())
+    next.latency = world_.Between(usual * 5 / 6, usual * 7 / 6);
 
   if (lane == Lane::kBackend) {
     const Duration wait = member_->backend().RunOnce();
@@ -116,6 +115,7 @@ void Process::Run() {
 void Process::MarkStalledLanesBusy() {
   for (const Lane lane : {Lane::kApply, Lane::kWal})
     executor(lane).set_busy(world_.now() < schedule(lane).stalled_until);
+  if (machine_.wal_latency > Duration::zero()) executor(Lane::kWal).set_busy(true);
 }
 
 void Process::RunInline(bool may_sync) {

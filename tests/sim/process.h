@@ -15,6 +15,7 @@
 #include "member/runtime_for_test.h"
 #include "peer/transport.h"
 #include "sim/sim_files.h"
+#include "sim/start_check.h"
 #include "sim/streams.h"
 #include "sim/watch.h"
 #include "sim/world.h"
@@ -137,6 +138,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   uint64_t role_changes_ = 0;
   std::unique_ptr<member::Member> member_;
   std::unique_ptr<Watch> watch_;
+  std::unique_ptr<StartCheck> start_check_;
 };
 
 }  // namespace sim

@@ -96,6 +96,13 @@ EncodedRequest EncodeOp(const Op& op) {
       compact.set_physical(op.physical);
       return {RequestKind::kCompaction, compact.SerializeAsString()};
     }
+    case OpKind::kAlarm: {
+      pb::AlarmRequest alarm;
+      alarm.set_action(op.raised ? pb::AlarmRequest::ACTIVATE : pb::AlarmRequest::DEACTIVATE);
+      alarm.set_memberid(op.alarm_of);
+      alarm.set_alarm(pb::NOSPACE);
+      return {RequestKind::kAlarm, alarm.SerializeAsString()};
+    }
   }
   return {};
 }
@@ -128,6 +135,14 @@ std::optional<Op> ExpiryOf(const raft::Entry& entry) {
   return Op{.kind = OpKind::kExpire,
             .lease = static_cast<int64_t>(member::VarintField(request->message, 1)),
             .as_root = request->username == "root"};
+}
+
+std::optional<Op> AlarmOf(const raft::Entry& entry) {
+  const auto request = RequestIn(entry);
+  if (!request.has_value() || request->kind != RequestKind::kAlarm) return std::nullopt;
+  return Op{.kind = OpKind::kAlarm,
+            .alarm_of = member::VarintField(request->message, 2),
+            .raised = member::VarintField(request->message, 1) == pb::AlarmRequest::ACTIVATE};
 }
 
 bool IsLeaseCheckpoint(const raft::Entry& entry) {

@@ -23,6 +23,8 @@ EncodedRequest Encode(const Op& op, uint64_t number);
 uint64_t RequestNumberOf(const raft::Entry& entry);
 // If such an entry revokes a lease: the operation.
 std::optional<Op> ExpiryOf(const raft::Entry& entry);
+// The same for an alarm.
+std::optional<Op> AlarmOf(const raft::Entry& entry);
 bool IsLeaseCheckpoint(const raft::Entry& entry);
 
 Answer DecodeAnswer(OpKind kind, const member::ApplyResult& result);

@@ -47,6 +47,10 @@ void Scenario::Run() {
     RunSlowLeader();
   } else if (seed_ % 20 == 11 || seed_ % 20 == 12) {
     RunHungLeader();
+  } else if (seed_ % 40 == 7 || seed_ % 40 == 18) {
+    RunSlowDisks();
+  } else if (seed_ % 40 == 6 || seed_ % 40 == 27) {
+    RunRefusingLeaders();
   } else {
     if (seed_ % 12 == 1 || seed_ % 24 == 4) RunHistory();
     RunFaults();
@@ -61,7 +65,7 @@ void Scenario::RunHistory() {
     cluster_.options().snapshot_count = defaults.snapshot_count;
     cluster_.options().log_bytes_max = defaults.log_bytes_max;
   }
-  History(cluster_, *clients_).Run();
+  History(cluster_, *clients_).Run(seed_ / 12);
 }
 
 void Scenario::RunFaults() {
@@ -79,6 +83,7 @@ void Scenario::RunFaults() {
   };
   const Duration pause_max = world_.Between(milliseconds(400), milliseconds(2000));
   Repeat(&faulty_, pause_max, [this] { nemesis_->Strike(); });
+  Repeat(&faulty_, milliseconds(600), [this] { clients_->HoldLocks(); });
   world_.RunFor(kFaultyTime);
   faulty_ = false;
   world_.RunFor(seconds(2));  // for faults that come in two steps
@@ -113,15 +118,20 @@ void Scenario::RunSlowLeader() {
   world_.RunFor(seconds(1));
 }
 
-// The only fault is that one of the leader's disks hangs for good. The others must carry on.
-void Scenario::RunHungLeader() {
+bool Scenario::AwaitAllReady() {
   const auto all_ready = [this] {
     return cluster_.Leader() != nullptr &&
            std::ranges::all_of(cluster_.machines(), [](const auto& machine) {
              return machine->process() != nullptr && machine->process()->member().ready();
            });
   };
-  if (!world_.RunUntil(all_ready, seconds(20))) return world_.Fail("the members are not ready");
+  if (!world_.RunUntil(all_ready, seconds(20))) world_.Fail("the members are not ready");
+  return !world_.failed();
+}
+
+// The only fault is that one of the leader's disks hangs for good. The others must carry on.
+void Scenario::RunHungLeader() {
+  if (!AwaitAllReady()) return;
   Machine* const hung = cluster_.Leader();
   constexpr Lane kDisks[] = {Lane::kWal, Lane::kBackend, Lane::kHousekeeping};
   const Lane disk = kDisks[world_.Below(3)];
@@ -136,6 +146,49 @@ void Scenario::RunHungLeader() {
   world_.RunFor(seconds(8));
   if (cluster_.oracle().last_index() < index + 10 || cluster_.oracle().term() != term)
     world_.Fail("a follower with a hung disk disturbs the others");
+}
+
+// Every sync outlasts the election timeout, so each member looks hung most of the time. The
+// leadership must not go round in circles, and a lost leader must be replaced.
+void Scenario::RunSlowDisks() {
+  cluster_.options().pre_vote = true;  // or all would campaign while the first writes its vote
+  if (!AwaitAllReady()) return;
+  for (const auto& machine : cluster_.machines()) machine->wal_latency = seconds(3);
+  const auto goes_on = [this](Duration timeout) {
+    const raft::Index index = cluster_.oracle().last_index();
+    return world_.RunUntil(
+        [&] { return cluster_.Leader() != nullptr && cluster_.oracle().last_index() > index; },
+        timeout);
+  };
+  for (const Duration end = world_.now() + seconds(25); world_.now() < end;) {
+    if (!goes_on(seconds(12))) return world_.Fail("nothing is committed while all disks are slow");
+  }
+
+  Machine* const leader = cluster_.Leader();
+  if (leader == nullptr) return world_.Fail("the leader is deposed while all disks are slow");
+  leader->Crash(/*power_cut=*/world_.OneIn(2));
+  leader->StartIn(seconds(1000));
+  if (!goes_on(seconds(45))) return world_.Fail("no leader is elected while all disks are slow");
+  world_.Note(Count::kSlowElections);
+}
+
+// The only fault is that the peer port of one leader after the other refuses connections. It is
+// replaced at once, and does not know that while its clients go on renewing their locks.
+void Scenario::RunRefusingLeaders() {
+  Repeat(&faulty_, milliseconds(200), [this] { clients_->HoldLocks(); });
+  for (int round = 0; round < 3 && AwaitAllReady(); ++round) {
+    world_.RunFor(world_.Between(seconds(1), seconds(2)));
+    const Machine* const leader = cluster_.Leader();
+    if (leader == nullptr) continue;
+    world_.Note(Count::kRefusingPorts);
+    cluster_.network().ReportDown(*leader);
+    for (const auto& other : cluster_.machines()) {
+      cluster_.network().Cut(*leader, *other, seconds(4));
+      cluster_.network().Cut(*other, *leader, seconds(4));
+    }
+    world_.RunFor(seconds(4));
+  }
+  faulty_ = false;
 }
 
 bool Scenario::RunWithDiskFailure(uint64_t n, bool once, bool power_cut) {
@@ -226,6 +279,7 @@ std::string Scenario::Unsettled() {
     if (process == nullptr) return name + " does not run";
     member::Member& member = process->member();
     if (!member.ready() || member.leader() != leader->id()) return name + " is not ready";
+    if (!member.trust().verified()) return name + " does not pass its check";
     if (member.term() != oracle.term() || member.status().applied_term != oracle.term() ||
         member.applied_index() != oracle.last_index()) {
       return name + " is behind";

@@ -36,6 +36,9 @@ class Scenario {
   void RunFaults();
   void RunSlowLeader();
   void RunHungLeader();
+  void RunSlowDisks();
+  void RunRefusingLeaders();
+  bool AwaitAllReady();
   void Finish();
   bool Settle();
   // Empty once the cluster is whole and idle.

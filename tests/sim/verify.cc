@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <set>
 
 #include "auth/policy.h"
 #include "base/status.h"
@@ -68,6 +69,9 @@ absl::Status CompareState(member::Member& member, const Model& model) {
                                Describe(model.keys())));
   }
   if (AuthOf(member) != model.auth()) return Differs("users or the state of auth differ");
+  std::set<uint64_t> alarmed;
+  for (const member::Alarm& alarm : member.alarms().List(0)) alarmed.insert(alarm.member_id);
+  if (alarmed != model.no_space()) return Differs("the alarms differ");
   std::map<int64_t, int64_t> leases;
   for (const auto& lease : member.lessor().Leases()) leases[lease.id] = lease.granted_ttl_seconds;
   if (leases != model.leases()) {
