@@ -13,7 +13,10 @@
 #include "base/time_text.h"
 #include "changes/describe.h"
 #include "config/units.h"
+#include "dashboard/jobs.h"
+#include "dashboard/members.h"
 #include "dashboard/overview.h"
+#include "dashboard/search.h"
 #include "history/activity.h"
 #include "history/changes.h"
 #include "history/objects.h"
@@ -81,6 +84,24 @@ absl::StatusOr<Json> GetStatus(const Call& call) {
 absl::StatusOr<Json> GetOverview(const Call& call) {
   return OverviewJson(call.Target(), call.context.cluster, call.backups.inventory(),
                       ops::Status(call.context, call.backups, call.catalog_age));
+}
+
+absl::StatusOr<Json> GetMembers(const Call& call) { return AskMembers(call.context, call.backups); }
+
+absl::StatusOr<Json> GetJobs(const Call& call) {
+  const ops::Context& context = call.context;
+  const std::string& state_dir = context.config.state_dir;
+  return JobsJson(context.cluster, call.backups.inventory(),
+                  ops::Status(context, call.backups, call.catalog_age),
+                  agent::LoadVerifyRecord(context.env, state_dir, context.cluster.name),
+                  agent::LoadProblems(context.env, state_dir, context.cluster.name));
+}
+
+absl::StatusOr<Json> GetSearch(const Call& call) {
+  return Search(call.context, call.backups,
+                {.text = call.Text("text"),
+                 .since = call.Point("since", "24h"),
+                 .timeline = call.Text("timeline")});
 }
 
 absl::StatusOr<Json> GetBackups(const Call& call) { return ToJson(ops::List(call.backups, {})); }
@@ -217,6 +238,8 @@ struct Route {
 constexpr Route kRoutes[] = {
     {"status", GetStatus},
     {"overview", GetOverview},
+    {"members", GetMembers},
+    {"jobs", GetJobs},
     {"backups", GetBackups},
     {"windows", GetWindows},
     {"drills", GetDrills},
@@ -226,6 +249,7 @@ constexpr Route kRoutes[] = {
     {"activity", GetActivity, "", true},
     {"sizes", GetSizes, "", true},
     {"changes", GetChanges, "since until timeline namespace kind deleted all limit", true},
+    {"search", GetSearch, "text since timeline", true},
     {"history", GetHistory, "key timeline limit", true},
     {"undelete", GetUndelete, "object namespace at since until timeline", true},
 };

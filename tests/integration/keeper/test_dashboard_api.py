@@ -72,7 +72,7 @@ def test_other_hosts_origins_and_methods_are_refused(fleet):
 @pytest.mark.parametrize(("path", "status"), [
     ("none/status", 404), ("prod/none", 404), ("prod/changes?namespce=pay", 400), ("prod/changes?since=soon", 400), ("prod/changes?limit=-1", 400),
     ("prod/changes?kind=%zz", 400), ("prod/changes?all=maybe", 400), ("prod/point?at=999999999", 404), ("prod/history", 400), ("prod/undelete", 400),
-    ("prod/drill?report=../../identity", 404)])
+    ("prod/search?text=+", 400), ("prod/search?text=a&since=soon", 400), ("prod/drill?report=../../identity", 404)])
 def test_a_bad_request_gets_one_message(fleet, path, status):
     got, _, body = request(fleet.url, f"/api/v1/clusters/{path}", fleet.token)
     assert got == status and list(json.loads(body)) == ["error"], body

@@ -91,6 +91,7 @@ def walk(page, fleet, look, clusters):
     for cluster in clusters:
         text = follow(page, page.locator("h2").get_by_role("link", name=cluster), f"{look}-{cluster}-timeline")
         assert f"{cluster} is {'at risk' if cluster == 'at-risk' else 'protected'}" in text and "deployments" in text
+        assert "Leader" in page.get_by_role("group", name="Members").inner_text() and "Snapshot" in page.get_by_role("group", name="Jobs").inner_text()
         assert page.locator(".lane .gap").count() == (cluster == "with-gap")
         page.locator(".chart.short").first.click(position={"x": 120, "y": 50})
         page.get_by_text(f"engram-keeper restore {cluster}").wait_for()
@@ -100,6 +101,7 @@ def walk(page, fleet, look, clusters):
         assert ("namespace/shop and 42 objects" in text) == (cluster == "healthy")
         if cluster == "healthy":
             look_into_changes(page, look)
+            look_into_backups_and_search(page, look)
         text = follow(page, tab(page, "Drills"), f"{look}-{cluster}-drills")
         assert ("failed" in page.locator("h1").inner_text()) == (cluster == "at-risk") and "Report of" in text
         follow(page, tab(page, "Fleet"), f"{look}-fleet")
@@ -117,6 +119,15 @@ def look_into_changes(page, look):
     text = follow(page, page.get_by_role("link", name="<img src=x"), f"{look}-hostile")
     assert "<script>alert(1)</script>" in text and "\u202e" not in text and "\x1b" not in text
     assert page.locator("main img, main script").count() == 0
+
+
+def look_into_backups_and_search(page, look):
+    follow(page, tab(page, "Backups"), f"{look}-backups")
+    assert "engram-keeper restore healthy" in follow(page, page.get_by_role("group", name="Snapshots").get_by_role("link").first, f"{look}-snapshot")
+    follow(page, tab(page, "Search"), f"{look}-search")
+    page.get_by_label("Name").fill("web shop")
+    assert "Deleted" in follow(page, page.get_by_role("button", name="Search"), f"{look}-matches")
+    assert "engram-keeper undelete" in follow(page, page.get_by_role("link", name="deployment/web -n shop"), f"{look}-found")
 
 
 def use_the_keyboard(page, fleet, problems):

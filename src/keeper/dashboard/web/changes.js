@@ -1,22 +1,17 @@
 // What changed between two times, and how to undo it.
-import {badge, command, field, fill, h, headline, lazy, link, show, warnings} from './dom.js';
+import {badge, command, field, fill, h, headline, lazy, link, show, submitTo, warnings} from './dom.js';
 import {countText, parseTime, plural, timeText} from './format.js';
 import {TONES, undeletePlan} from './object.js';
+import {timelinePicker} from './timeline-picker.js';
 
 const RANGES = {'15m': '15 minutes', '1h': 'hour', '6h': '6 hours', '24h': '24 hours'};
 
-function filterForm({cluster, parameters}) {
+function filterForm({cluster, parameters}, timelines) {
   const input = (label, name, placeholder) => field(label, {name, placeholder, value: parameters[name] ?? ''});
   const check = (label, name) => h('label.check', h('input', {type: 'checkbox', name, value: 'true', checked: parameters[name] === 'true'}), label);
-  const submit = (event) => {
-    event.preventDefault();
-    const target = link(cluster, 'changes', Object.fromEntries(new FormData(event.target)));
-    if (target === location.hash) dispatchEvent(new Event('hashchange'));
-    else location.hash = target;
-  };
-  return h('form.card.stack', {onsubmit: submit},
+  return h('form.card.stack', {onsubmit: submitTo(cluster, 'changes')},
     h('.row.fields', input('From', 'since', '15m'), input('To', 'until', 'now'), input('Namespace', 'namespace', 'all'), input('Kind', 'kind', 'all'),
-      input('Timeline', 'timeline', 'newest'), h('button.primary', 'Show')),
+      timelinePicker(timelines, parameters.timeline, 'The newest'), h('button.primary', 'Show')),
     h('.row.spread', h('.row', check('Only deletions', 'deleted'), check('Every update, unfolded', 'all')),
       h('.row.small', h('span.muted', 'Last'), Object.entries(RANGES).map(([since, text]) => h('a', {href: link(cluster, 'changes', {...parameters, since, until: ''})}, text)))));
 }
@@ -44,10 +39,11 @@ function entryItem({cluster, api}, timeline, entry) {
 
 export async function changesPage(page) {
   const {root, cluster, api, parameters} = page;
+  const {result: timelines} = await api('windows');
   const list = h('section.card.stack', {'aria-label': 'Changes'});
   const since = parameters.since || '15m';
   const range = RANGES[since] && !parameters.until ? `In the last ${RANGES[since]}` : `From ${since} to ${parameters.until || 'now'}`;
-  fill(root, headline(null, `Changes in ${cluster}`, `${range}, newest first.`), filterForm(page), list);
+  fill(root, headline(null, `Changes in ${cluster}`, `${range}, newest first.`), filterForm(page, timelines), list);
 
   await show(list, async () => {
     const {result, warnings: texts, notes} = await api('changes', {...parameters, since});

@@ -1,10 +1,12 @@
-// One cluster: its verdict, the timeline, the plan for a chosen time, and its size.
+// One cluster: its verdict, members and jobs, the timeline, the plan for a chosen time, and its size.
 import {pause} from './api.js';
 import {chart, colour} from './charts.js';
 import {badge, choice, command, facts, failure, field, fill, h, headline, link, loading, show, table, warnings} from './dom.js';
 import {alarmsAndRisks, overviewFacts} from './fleet.js';
 import {MINUTE, countText, isoTime, parseTime, plural, sizeText, timeText} from './format.js';
+import {showJobs, showMembers} from './cards.js';
 import {Timeline} from './timeline.js';
+import {timelinePicker} from './timeline-picker.js';
 
 const SERIES_MAX = 6;
 const WINDOWS_MAX = 100;
@@ -58,11 +60,13 @@ async function showTimeline(page, card, planCard) {
   const {result: data} = await page.api('timeline');
   const plan = h('.stack');
   const input = field('Time or revision', {name: 'at', required: true, placeholder: '2026-08-10T02:14:05Z, 10m ago, latest, or a revision'});
+  const picker = timelinePicker(data.timelines, page.parameters.timeline, 'The one of that time');
   const choose = (at) => {
+    const point = {at, timeline: picker ? picker.lastChild.value : ''};
     input.lastChild.value = at;
-    history.replaceState(null, '', link(page.cluster, '', {at}));
+    history.replaceState(null, '', link(page.cluster, '', point));
     timeline.setPicked(at.endsWith('Z') ? parseTime(at) : NaN);
-    show(plan, async () => planContent(page.cluster, await page.api('point', {at})));
+    show(plan, async () => planContent(page.cluster, await page.api('point', point)));
   };
   const timeline = new Timeline(card, data, page.signal, (time) => choose(isoTime(time)));
   const progress = h('.stack', loading());
@@ -70,7 +74,7 @@ async function showTimeline(page, card, planCard) {
   fill(planCard, h('h2', 'Restore plan'), h('form', {onsubmit: (event) => {
     event.preventDefault();
     choose(input.lastChild.value.trim());
-  }}, h('.row.fields', input, h('button.primary', 'Show the plan'))), plan);
+  }}, h('.row.fields', input, picker, h('button.primary', 'Show the plan'))), plan);
   if (page.parameters.at) choose(page.parameters.at);
   await untilIndexed(page, 'activity', progress, (activity) => timeline.setMinutes(activity.minutes));
 }
@@ -119,8 +123,12 @@ async function showSizes(page, card) {
 export async function clusterPage(page) {
   const {root, cluster, api} = page;
   const summary = h('.stack');
-  const [timelineCard, planCard, sizeCard] = [loading(), null, null].map((content) => h('section.card.stack', content));
-  fill(root, summary, timelineCard, planCard, sizeCard);
+  const [membersCard, jobsCard, timelineCard, planCard, sizeCard] = [null, null, loading(), null, null].map((content) => h('section.card.stack', content));
+  // Whoever comes with a restore point wants its plan first.
+  const [state, past] = [[membersCard, jobsCard], [timelineCard, planCard]];
+  fill(root, summary, page.parameters.at ? [past, state] : [state, past], sizeCard);
+  showMembers(page, membersCard);
+  showJobs(page, jobsCard);
   show(summary, async () => {
     const {result: overview} = await api('overview');
     const good = overview.status.protected;

@@ -32,6 +32,14 @@ export function link(cluster, page = '', parameters = {}) {
   return `#/${encodeURIComponent(cluster)}/${page}${query && '?' + query}`;
 }
 
+// Handles a form's submission: shows `page` with the fields as its parameters.
+export const submitTo = (cluster, page) => (event) => {
+  event.preventDefault();
+  const target = link(cluster, page, Object.fromEntries(new FormData(event.target)));
+  if (target === location.hash) dispatchEvent(new Event('hashchange'));
+  else location.hash = target;
+};
+
 export function command(text) {
   const code = h('code', text.split(/( )/).map((word) => (word === ' ' ? word : h('span', word))));  // lines break between words
   const copy = h('button', {type: 'button', 'aria-label': 'Copy the command', onclick: async () => {

@@ -45,7 +45,7 @@ function cardContent(cluster, {overview, error}) {
   const state = error ? badge('bad', 'Unknown') : overview.status.protected ? badge('good', '✓ Protected') : badge('bad', '! At risk');
   return [
     h('.row.spread', h('.row', h('h2', h('a', {href: link(cluster)}, cluster)), state),
-      h('.row.small', h('a', {href: link(cluster)}, 'Timeline'), h('a', {href: link(cluster, 'changes')}, 'Changes'))),
+      h('.row.small', h('a', {href: link(cluster)}, 'Overview'), h('a', {href: link(cluster, 'changes')}, 'Changes'))),
     error ? notice('bad', h('p', sentence(error.message))) : [alarmsAndRisks(cluster, overview), overviewFacts(overview), dayStrip(overview.days)],
   ];
 }

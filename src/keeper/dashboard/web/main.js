@@ -1,16 +1,20 @@
 // Chooses the page from the address: #/ or #/CLUSTER/PAGE?PARAMETERS.
 import {get} from './api.js';
+import {backupsPage} from './backups.js';
 import {changesPage} from './changes.js';
 import {clusterPage} from './cluster.js';
 import {failure, fill, h, link, loading} from './dom.js';
 import {drillsPage} from './drills.js';
 import {fleetPage} from './fleet.js';
 import {objectPage} from './object.js';
+import {searchPage} from './search.js';
 
 const PAGES = new Map([
-  ['', {title: 'Timeline', render: clusterPage}],
+  ['', {title: 'Overview', render: clusterPage}],
+  ['backups', {title: 'Backups', render: backupsPage}],
   ['changes', {title: 'Changes', render: changesPage}],
   ['object', {title: 'History', render: objectPage, tab: 'changes'}],
+  ['search', {title: 'Search', render: searchPage}],
   ['drills', {title: 'Drills', render: drillsPage}],
 ]);
 

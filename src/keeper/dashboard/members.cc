@@ -1,0 +1,176 @@
+#include "dashboard/members.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <chrono>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <tuple>
+#include <utility>
+
+#include "agent/history.h"
+#include "base/status.h"
+#include "capture/membership.h"
+#include "client/methods.h"
+#include "ops/status.h"
+#include "proto/rpc.pb.h"
+
+namespace dashboard {
+namespace {
+
+constexpr base::Duration kMembersTimeout = std::chrono::seconds(3);
+
+// The response of the member itself, or else whatever is at one of its URLs. Null: it was not
+// called.
+const capture::MemberState* StateOf(uint64_t cluster_id, const catalog::Member& member,
+                                    const std::vector<capture::MemberState>& states) {
+  const capture::MemberState* best = nullptr;
+  int best_rank = 0;
+  for (const capture::MemberState& state : states) {
+    int rank = std::ranges::count(member.client_urls, state.endpoint) > 0 ? 1 : 0;
+    if (state.status.ok() && state.cluster_id == cluster_id && state.member_id == member.id) {
+      rank = state.quorum.ok() ? 3 : 2;
+    }
+    if (rank > best_rank) std::tie(best, best_rank) = std::pair(&state, rank);
+  }
+  return best;
+}
+
+// Empty if the member is healthy.
+std::string ProblemOf(const capture::MemberState& state) {
+  if (!state.errors.empty()) return fmt::format("{}", fmt::join(state.errors, "; "));
+  // A learner serves no linearizable read.
+  if (state.is_learner) return state.leader == 0 ? "it knows no leader" : "";
+  return std::string(base::Message(state.quorum));
+}
+
+nlohmann::json MemberJson(uint64_t cluster_id, const catalog::Member& member,
+                          const capture::MemberState* state) {
+  nlohmann::json out = {{"id", fmt::format("{:x}", member.id)},
+                        {"name", member.name},
+                        {"client_urls", member.client_urls},
+                        {"role", member.learner ? "learner" : "voter"},
+                        {"health", "unknown"}};
+  if (state == nullptr) return out;
+  if (!state->status.ok()) {
+    out.update({{"health", "unreachable"}, {"problem", base::Message(state->status)}});
+    return out;
+  }
+  if (state->cluster_id != cluster_id || state->member_id != member.id) {
+    out.update({{"health", "unreachable"}, {"problem", "another member responds at its URL"}});
+    return out;
+  }
+  const std::string problem = ProblemOf(*state);
+  out.update({{"health", problem.empty() ? "healthy" : "unhealthy"},
+              {"version", state->version},
+              {"db_bytes", state->db_bytes},
+              {"revision", state->revision}});
+  if (!problem.empty()) out["problem"] = problem;
+  // A member that is cut off, or that was wiped, may take itself for the leader.
+  if (state->quorum.ok()) out["role"] = state->Leads() ? "leader" : "follower";
+  return out;
+}
+
+// Without endpoints, or if no client can be made, there is no response.
+struct Responses {
+  std::unique_ptr<capture::Cluster> cluster;
+  std::vector<capture::MemberState> states;
+};
+Responses CallMembers(const ops::Context& context, const config::Cluster& cluster,
+                      const capture::HistoryMark& known) {
+  if (cluster.endpoints.empty()) return {};
+  auto opened = repository::OpenCluster(context.env, cluster);
+  if (!opened.ok()) {
+    context.messages.Warn(
+        fmt::format("cannot call the members: {}", base::Message(opened.status())));
+    return {};
+  }
+  (*opened)->Expect(known);
+  std::vector<capture::MemberState> states = (*opened)->SurveyQuorum(kMembersTimeout);
+  return {*std::move(opened), std::move(states)};
+}
+
+absl::Status ReadNames(capture::Cluster& cluster, const std::string& endpoint,
+                       std::vector<catalog::Member>* members) {
+  ASSIGN_OR_RETURN(const auto client, cluster.ClientOf(endpoint, kMembersTimeout));
+  ASSIGN_OR_RETURN(const auto list, client->Call(client::kMemberList, {},
+                                                 {.timeout = kMembersTimeout, .fail_fast = true}));
+  for (const etcdserverpb::Member& named : list.members()) {
+    const auto member = std::ranges::find(*members, named.id(), &catalog::Member::id);
+    if (member != members->end()) member->name = named.name();
+  }
+  return absl::OkStatus();
+}
+
+void AddRecordedNames(const catalog::Inventory& inventory, std::vector<catalog::Member>* members) {
+  for (const catalog::Object& object : inventory.objects) {
+    for (const catalog::Member& named : object.members) {
+      const auto member = std::ranges::find(*members, named.id, &catalog::Member::id);
+      if (member != members->end() && !named.name.empty()) member->name = named.name;
+    }
+  }
+}
+
+// The client URLs of the members that have not been called, learners too.
+std::vector<std::string> UrlsLeft(const config::Cluster& cluster, capture::HistoryMark mark,
+                                  const std::vector<capture::MemberState>& states) {
+  for (catalog::Member& member : mark.members) member.learner = false;
+  const bool tls = !cluster.tls.ca_file.empty() || !cluster.tls.cert_file.empty() ||
+                   std::ranges::any_of(cluster.endpoints, [](const std::string& endpoint) {
+                     return endpoint.starts_with("https:") || endpoint.starts_with("unixs:");
+                   });
+  return capture::UrlsOfOtherVoters(mark, states, tls);
+}
+
+}  // namespace
+
+nlohmann::json MembersJson(uint64_t cluster_id, std::vector<catalog::Member> listed,
+                           const std::vector<capture::MemberState>& states) {
+  std::ranges::stable_sort(listed, {}, &catalog::Member::name);
+  nlohmann::json out = nlohmann::json::array();
+  for (const catalog::Member& member : listed) {
+    out.push_back(MemberJson(cluster_id, member, StateOf(cluster_id, member, states)));
+  }
+  return out;
+}
+
+nlohmann::json AskMembers(const ops::Context& context, const ops::Backups& backups) {
+  const agent::StateFile saved = ops::SavedState(context.env, context.config, context.cluster);
+  const capture::HistoryMark known = agent::ExpectedMark(
+      backups.inventory(),
+      saved.timeline != catalog::Timeline() ? std::optional(saved) : std::nullopt);
+  Responses responses = CallMembers(context, context.cluster, known);
+
+  capture::HistoryMark mark = known;
+  const auto source = std::ranges::find_if(responses.states, [](const capture::MemberState& state) {
+    return state.quorum.ok() && !state.members.empty();
+  });
+  const bool confirmed = source != responses.states.end();
+  if (confirmed) mark = capture::MarkOf(*source);
+  AddRecordedNames(backups.inventory(), &mark.members);
+  if (confirmed) {
+    const absl::Status named = ReadNames(*responses.cluster, source->endpoint, &mark.members);
+    if (!named.ok()) {
+      context.messages.Warn(
+          fmt::format("cannot read the members' names: {}", base::Message(named)));
+    }
+  }
+
+  const std::vector<std::string> left = UrlsLeft(context.cluster, mark, responses.states);
+  if (responses.cluster != nullptr && !left.empty()) {
+    config::Cluster all = context.cluster;
+    all.endpoints = left;
+    for (const capture::MemberState& state : responses.states) {
+      all.endpoints.push_back(state.endpoint);
+    }
+    responses = CallMembers(context, all, known);
+  }
+  return {{"confirmed", confirmed},
+          {"members", MembersJson(mark.cluster_id, std::move(mark.members), responses.states)}};
+}
+
+}  // namespace dashboard

@@ -1,0 +1,51 @@
+// The two cards that an operator looks for first: the members, and the keeper's jobs.
+import {pause} from './api.js';
+import {badge, failure, fill, h, loading, sentence, table, warnings} from './dom.js';
+import {agoText, countText, parseTime, roughText, sizeText, timeText} from './format.js';
+
+const REFRESH_EVERY = 10e3;
+const RESPONSE_WITHIN = 30e3;
+const HEALTH = {healthy: ['good', '✓ Healthy'], unhealthy: ['bad', '! Unhealthy'], unreachable: ['bad', '! Unreachable'], unknown: ['plain', 'Unknown']};
+const RESULTS = {ok: ['good', '✓ OK'], failed: ['bad', '! Failed'], overdue: ['warn', 'Overdue'], running: ['plain', 'Running'], never: ['warn', 'Not yet'], off: ['plain', 'Off']};
+
+const capitalised = (word) => word[0].toUpperCase() + word.slice(1);
+
+// Fills `card` anew until the page is left. An old "healthy" must not stay up while the keeper hangs.
+async function keepCurrent({signal, api}, card, title, resource, content) {
+  const put = (...body) => fill(card, h('h2', title), body);
+  put(loading());
+  while (!signal.aborted) {
+    const overdue = setTimeout(() => put(failure(new Error(`the keeper has not responded for ${RESPONSE_WITHIN / 1000} s`))), RESPONSE_WITHIN);
+    put(await api(resource).then(({result, warnings: texts}) => [warnings(texts), content(result)], failure));
+    clearTimeout(overdue);
+    await pause(REFRESH_EVERY, signal);
+  }
+}
+
+function membersContent({confirmed, members}) {
+  if (members.length === 0) return h('p.muted', 'No member responds, and the backups record none.');
+  const called = members.some((member) => member.health !== 'unknown');
+  return [
+    table('Members', ['Member', 'Health', 'Role', 'Size.number', 'Revision.number', 'Version', 'Note.wide'], members.map((member) => [
+      h('span.what', {title: `ID ${member.id}`}, member.name || member.id), badge(...HEALTH[member.health]),
+      member.role === 'leader' ? h('span.what', 'Leader') : capitalised(member.role),
+      member.db_bytes === undefined ? '–' : sizeText(member.db_bytes), member.revision === undefined ? '–' : countText(member.revision), member.version ?? '–',
+      member.problem ? sentence(member.problem) : h('span.muted', member.client_urls.join(', '))])),
+    !confirmed && h('p.small.muted', called ? 'No quorum confirms this list. It is the one that the backups record.'
+      : 'This is the list that the backups record. The members were not called.'),
+  ];
+}
+
+function jobsContent({now, jobs}) {
+  const next = (job) => {
+    const wait = parseTime(job.next) - parseTime(now);
+    return !job.next ? '–' : wait > 0 ? `in ${roughText(wait)}` : 'due';
+  };
+  return table('Jobs', ['Job', 'Result', 'Last', 'Next', 'Note.wide'], jobs.map((job) => [
+    h('span.what', capitalised(job.name)), badge(...RESULTS[job.result]),
+    job.last ? h('time', {datetime: job.last, title: timeText(parseTime(job.last))}, agoText(parseTime(job.last), parseTime(now))) : '–',
+    next(job), job.note && sentence(job.note)]));
+}
+
+export const showMembers = (page, card) => keepCurrent(page, card, 'Members', 'members', membersContent);
+export const showJobs = (page, card) => keepCurrent(page, card, 'Jobs', 'jobs', jobsContent);
