@@ -9,6 +9,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "catalog/schedule.h"
+#include "ledger/copies.h"
 #include "maintenance/repair.h"
 #include "maintenance/scratch.h"
 #include "maintenance/verify.h"
@@ -52,14 +53,10 @@ std::vector<const catalog::Object*> FilesAfter(const catalog::Inventory& invento
   return files;
 }
 
-// Not repository::CheckCopy, which cannot be interrupted.
+// Not ledger::CheckCopy, which cannot be interrupted.
 absl::Status ReadFileBack(const Context& context, stores::Store& store,
                           const catalog::Object& object) {
-  base::Digest digest;
-  if (!base::ParseDigest(object.stored_sha256, &digest)) {
-    return absl::DataLossError("it has no recorded checksum");
-  }
-  return stores::VerifyObject(store, object.name, object.stored_bytes, digest,
+  return ledger::VerifyExtent(store, object, {.name = object.name},
                               stores::Deadline::ForBytes(context.env.clock, object.stored_bytes,
                                                          &context.scheduler.stopping()));
 }
@@ -205,7 +202,7 @@ absl::StatusOr<bool> VerifyJob::ReadBack(repository::Repository& repository,
       done = read;
       break;
     }
-    if (repository::IsDamage(read) || object->damaged.contains(store.name)) {
+    if (ledger::IsDamage(read) || object->damaged.contains(store.name)) {
       damaged.insert(object->name);
     } else if (!read.ok() && !std::exchange(pass->incomplete, true)) {
       LOG_WARN("cannot read back an object", {"object", object->name}, {"store", store.name},

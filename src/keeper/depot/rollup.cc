@@ -14,21 +14,13 @@
 #include "base/log.h"
 #include "base/sha256.h"
 #include "base/status.h"
+#include "ledger/copies.h"
 #include "ledger/names.h"
 #include "ledger/removal.h"
 #include "ledger/sidecars.h"
-#include "stores/object_source.h"
-#include "vault/stream.h"
 
 namespace depot {
 namespace {
-
-constexpr size_t kPieceBytes = size_t{4} << 20;
-
-// Whether an error is of what a store holds rather than of the store.
-bool OfTheObject(const absl::Status& status) {
-  return absl::IsDataLoss(status) || absl::IsNotFound(status) || absl::IsOutOfRange(status);
-}
 
 // The bytes of a container, as a file that is open.
 struct Assembled {
@@ -116,12 +108,6 @@ class Worker {
   stores::Deadline Soon(uint64_t bytes = 0) const {
     return stores::Deadline::ForBytes(clock_, bytes, options_.cancelled);
   }
-  const RollUpStore* Find(const std::string& name) const {
-    const auto at = std::find_if(stores_.begin(), stores_.end(),
-                                 [&](const RollUpStore& store) { return store.name == name; });
-    return at == stores_.end() ? nullptr : &*at;
-  }
-
   // Does a step that returns whether it was one; whether the pass is to end.
   template <typename F>
   absl::StatusOr<bool> Paced(F step) {
@@ -211,7 +197,7 @@ class Worker {
       const catalog::Object& container = *by_name_.at(name);
       absl::Status read = ReadBack(store, container);
       if (read.ok()) read = sidecars_.EnsureNested(container, {store.name, store.store});
-      if (OfTheObject(read)) {
+      if (ledger::IsDamage(read)) {
         failure_ = base::MakeStatus(absl::StatusCode::kDataLoss,
                                     "store {}: roll-up {} is damaged, so its parts stay ({}); "
                                     "run `repair`",
@@ -268,7 +254,7 @@ class Worker {
       did = true;
       const absl::Status read =
           there ? ReadBack(store, container) : absl::NotFoundError("not there yet");
-      if (!read.ok() && !OfTheObject(read)) return In(store, read);
+      if (!read.ok() && !ledger::IsDamage(read)) return In(store, read);
       if (read.ok()) {
         RETURN_IF_ERROR(In(store, sidecars_.EnsureNested(container, {store.name, store.store})));
         facts.emplace_back(ledger::Reread{.name = container.name, .store = store.name});
@@ -387,11 +373,7 @@ class Worker {
                             Soon(made.bytes));
   }
   absl::Status ReadBack(const RollUpStore& store, const catalog::Object& container) {
-    base::Digest digest;
-    if (!base::ParseDigest(container.stored_sha256, &digest)) {
-      return absl::DataLossError("it has no recorded checksum");
-    }
-    return stores::VerifyObject(*store.store, container.name, container.stored_bytes, digest,
+    return ledger::VerifyExtent(*store.store, container, {.name = container.name},
                                 Soon(container.stored_bytes));
   }
 
@@ -402,52 +384,27 @@ class Worker {
                                             {.write = true, .create = true, .truncate = true}));
     for (const catalog::Object* part : parts) {
       const absl::Status fetched = Fetch(*part, *made.file, made.bytes);
-      if (OfTheObject(fetched)) continue;
+      if (ledger::IsDamage(fetched)) continue;
       RETURN_IF_ERROR(fetched);
       made.parts.push_back(part);
       made.bytes += part->stored_bytes;
     }
-    ASSIGN_OR_RETURN(made.sha256, DigestOf(*made.file, made.bytes));
+    ASSIGN_OR_RETURN(made.sha256, ledger::DigestOfFile(*made.file, made.bytes));
     return made;
-  }
-
-  static absl::StatusOr<base::Digest> DigestOf(const base::File& file, uint64_t bytes) {
-    base::Sha256Stream hash;
-    std::string piece(std::min<uint64_t>(kPieceBytes, bytes), '\0');
-    vault::FileSource source(file, 0, bytes);
-    while (true) {
-      ASSIGN_OR_RETURN(const size_t n, source.Read(piece.data(), piece.size()));
-      if (n == 0) return hash.Finish();
-      hash.Update(std::string_view(piece).substr(0, n));
-    }
   }
 
   // The stored bytes of an object into the file, from the first store that has them right.
   absl::Status Fetch(const catalog::Object& object, base::File& file, uint64_t at) {
     absl::Status failure = base::MakeStatus(absl::StatusCode::kNotFound,
                                             "{}: no store has an intact copy", object.name);
-    for (const std::string& name : object.stores) {
-      const RollUpStore* store = Find(name);
-      if (store == nullptr) continue;
-      absl::Status fetched = FetchFrom(*store, object, file, at);
+    for (const ledger::ReadableStore& store : readable_) {
+      if (!object.stores.contains(store.name)) continue;
+      absl::Status fetched =
+          ledger::Download(store, object, file, at, [&] { return Soon(object.stored_bytes); });
       if (fetched.ok()) return fetched;
-      if (!OfTheObject(fetched)) failure = In(*store, fetched);
+      if (!ledger::IsDamage(fetched)) failure = base::Annotate(fetched, "store " + store.name);
     }
     return failure;
-  }
-
-  absl::Status FetchFrom(const RollUpStore& store, const catalog::Object& object, base::File& file,
-                         uint64_t at) {
-    const catalog::Extent extent = object.In(store.name);
-    stores::ObjectSource source(*store.store, extent.name, object.stored_bytes,
-                                Soon(object.stored_bytes), kPieceBytes, extent.offset);
-    vault::FileSink to_file(file, at);
-    vault::HashingSink hashing(to_file);
-    RETURN_IF_ERROR(vault::Copy(source, hashing).status());
-    RETURN_IF_ERROR(hashing.Finish());
-    if (base::DigestToHex(hashing.digest()) == object.stored_sha256) return absl::OkStatus();
-    return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: its checksum does not match",
-                            object.name);
   }
 
   base::Files& files_;

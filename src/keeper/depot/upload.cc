@@ -4,22 +4,12 @@
 
 #include "base/sha256.h"
 #include "base/status.h"
+#include "ledger/copies.h"
 #include "ledger/removal.h"
 #include "ledger/sidecars.h"
-#include "vault/stream.h"
 
 namespace depot {
 namespace {
-
-absl::Status CheckSpooled(const stores::Content& content, const std::string& path) {
-  stores::ContentSource source(content);
-  vault::HashingSource hashing(source);
-  vault::NullSink nowhere;
-  if (const absl::Status read = vault::Copy(hashing, nowhere).status(); !read.ok())
-    return base::Annotate(read, path);
-  if (hashing.digest() == content.sha256()) return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: its checksum does not match", path);
-}
 
 // AlreadyExists if the copy has to stay.
 absl::Status ReplaceDamagedCopy(stores::Store& store, const catalog::Object& object,
@@ -42,20 +32,21 @@ UploadResult Upload(base::Files& files, const std::string& path, const catalog::
                     stores::Store& store, const vault::VerifyingKey& signer,
                     absl::FunctionRef<stores::Deadline(uint64_t bytes)> deadline) {
   using Obstacle = UploadResult::Obstacle;
-  base::Digest digest;
-  if (!base::ParseDigest(object.stored_sha256, &digest)) {
-    return {absl::DataLossError(path + ": it has no recorded checksum"), Obstacle::kDamagedInSpool};
-  }
+  const absl::StatusOr<base::Digest> digest = ledger::StoredDigest(object);
+  if (!digest.ok()) return {base::Annotate(digest.status(), path), Obstacle::kDamagedInSpool};
   const auto file = files.Open(path, {});
   if (absl::IsNotFound(file.status())) return {file.status(), Obstacle::kDamagedInSpool};
   if (!file.ok()) return {file.status()};
-  const stores::FileContent content(**file, object.stored_bytes, digest);
+  const stores::FileContent content(**file, object.stored_bytes, *digest);
 
   absl::Status put = store.Put(object.name, content, deadline(object.stored_bytes));
   if (absl::IsDataLoss(put) || absl::IsAlreadyExists(put)) {
-    const absl::Status spooled = CheckSpooled(content, path);
-    if (absl::IsDataLoss(spooled)) return {spooled, Obstacle::kDamagedInSpool};
-    if (!spooled.ok()) return {spooled};
+    absl::StatusOr<base::Digest> spooled = ledger::DigestOfFile(**file, object.stored_bytes);
+    if (spooled.ok() && *spooled != *digest)
+      spooled = absl::DataLossError("its checksum does not match");
+    const absl::Status read = base::Annotate(spooled.status(), path);
+    if (!read.ok())
+      return {read, absl::IsDataLoss(read) ? Obstacle::kDamagedInSpool : Obstacle::kNone};
   }
   if (absl::IsAlreadyExists(put)) {
     put = ReplaceDamagedCopy(store, object, content, signer, deadline(object.stored_bytes));

@@ -10,19 +10,15 @@
 
 #include "absl/status/status.h"
 #include "base/clock.h"
+#include "ledger/copies.h"
 #include "ledger/load.h"
 #include "ledger/log.h"
 
 namespace ledger {
 
 struct LogRepair {
-  uint64_t written = 0;  // chunks, heads, checkpoints and ids
-  struct Failure {
-    std::string name;  // of the log's folder
-    std::string store;
-    absl::Status why;
-  };
-  std::vector<Failure> failed;
+  uint64_t written = 0;         // chunks, heads, checkpoints and ids
+  std::vector<BadCopy> failed;  // a log by its folder
 };
 
 // The log in this host's state directory; null where it is another host's, or does not continue

@@ -13,10 +13,6 @@
 namespace ledger {
 namespace {
 
-bool IsLostOrDamaged(const absl::Status& status) {
-  return absl::IsNotFound(status) || absl::IsDataLoss(status) || absl::IsOutOfRange(status);
-}
-
 absl::StatusOr<std::string> GetSidecar(stores::Store& store, const std::string& name,
                                        size_t bytes_max, const stores::Deadline& deadline) {
   absl::StatusOr<std::string> bytes = stores::GetBytes(store, name, bytes_max, deadline);
@@ -203,7 +199,7 @@ absl::StatusOr<Manifest> SidecarWriter::ManifestFor(const catalog::Object& objec
     vault::StringSink sink(&range, bytes);
     const absl::Status got =
         store.store->Get(extent.name, extent.offset + offset, bytes, sink, deadline_());
-    if (!got.ok() && !IsLostOrDamaged(got)) return got;
+    if (!got.ok() && !IsDamage(got)) return got;
     return range;
   };
   ASSIGN_OR_RETURN(std::vector<catalog::Object> blocks, MakeBlocks(object.name, segments, read));
@@ -240,7 +236,7 @@ absl::Status SidecarWriter::Ensure(const catalog::Object& object, const Readable
   // The manifest is what a restore needs, so it is written also where the index cannot be.
   absl::Status indexed = NeedsIndex(object) ? EnsureIndex(object, store) : absl::OkStatus();
   absl::Status described = ReadManifest(*store.store, object, trusted_, deadline_()).status();
-  if (IsLostOrDamaged(described)) {
+  if (IsDamage(described)) {
     ASSIGN_OR_RETURN(const Manifest made, ManifestFor(object, store));
     RETURN_IF_ERROR(
         PutOver(*store.store, ManifestName(object.name), EncodeManifest(made, key_), deadline_()));
@@ -253,7 +249,7 @@ absl::Status SidecarWriter::Ensure(const catalog::Object& object, const Readable
 
 absl::Status SidecarWriter::EnsureIndex(const catalog::Object& object, const ReadableStore& store) {
   absl::Status indexed = ReadIndex(*store.store, object.name, trusted_, deadline_()).status();
-  if (!IsLostOrDamaged(indexed)) return indexed;
+  if (!IsDamage(indexed)) return indexed;
   ASSIGN_OR_RETURN(const std::vector<catalog::Object> segments, IndexFor(object));
   ASSIGN_OR_RETURN(const std::string bytes, EncodeIndex(object.name, segments, key_));
   RETURN_IF_ERROR(PutOver(*store.store, IndexName(object.name), bytes, deadline_()));
@@ -270,7 +266,7 @@ absl::Status SidecarWriter::EnsureNested(const catalog::Object& roll_up,
 }
 
 absl::Status SidecarWriter::EnsureAllIn(const ReadableStore& store, bool check,
-                                        std::vector<Failure>* failed) {
+                                        std::vector<BadCopy>* failed) {
   Listing listing;
   RETURN_IF_ERROR(ListAll(*store.store, known_.inventory.cluster + "/", deadline_,
                           [&](const stores::ObjectInfo& object) { listing.Add(object); }));
@@ -289,8 +285,8 @@ absl::Status SidecarWriter::EnsureAllIn(const ReadableStore& store, bool check,
   return absl::OkStatus();
 }
 
-std::vector<SidecarWriter::Failure> SidecarWriter::EnsureAll(bool check) {
-  std::vector<Failure> failed;
+std::vector<BadCopy> SidecarWriter::EnsureAll(bool check) {
+  std::vector<BadCopy> failed;
   for (const ReadableStore& store : stores_) {
     absl::Status status = EnsureAllIn(store, check, &failed);
     if (!status.ok())

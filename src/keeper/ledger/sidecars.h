@@ -12,6 +12,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "ledger/copies.h"
 #include "ledger/load.h"
 #include "ledger/manifest.h"
 
@@ -71,21 +72,16 @@ class SidecarWriter {
   // The same for a roll-up and all the roll-ups in it.
   absl::Status EnsureNested(const catalog::Object& roll_up, const ReadableStore& store);
 
-  struct Failure {
-    std::string name;
-    std::string store;
-    absl::Status why;
-  };
   // Ensure for every object that a store lists: with `check` all of them, else those whose sidecars
   // it does not list.
-  std::vector<Failure> EnsureAll(bool check);
+  std::vector<BadCopy> EnsureAll(bool check);
 
   uint64_t written() const { return written_; }
 
  private:
   const std::vector<const catalog::Object*>& PartsOf(const catalog::Object& roll_up) const;
   bool NeedsIndex(const catalog::Object& object) const;
-  absl::Status EnsureAllIn(const ReadableStore& store, bool check, std::vector<Failure>* failed);
+  absl::Status EnsureAllIn(const ReadableStore& store, bool check, std::vector<BadCopy>* failed);
   absl::StatusOr<Manifest> ManifestFor(const catalog::Object& object, const ReadableStore& store);
   absl::StatusOr<std::vector<catalog::Object>> IndexFor(const catalog::Object& roll_up);
   absl::Status EnsureIndex(const catalog::Object& object, const ReadableStore& store);

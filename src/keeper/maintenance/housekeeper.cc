@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/status.h"
+#include "ledger/copies.h"
 #include "ledger/sidecars.h"
 #include "maintenance/collect.h"
 #include "repository/notes.h"
@@ -142,7 +143,7 @@ absl::Status Housekeeper::RollUp(ledger::LogWriter& log, ledger::Catalog* known)
 absl::Status Housekeeper::WriteMissingManifests(const ledger::LogWriter& log,
                                                 const ledger::Catalog& known) {
   ledger::SidecarWriter writer(known, readable_, log.key(), Compaction().deadline);
-  const std::vector<ledger::SidecarWriter::Failure> failed = writer.EnsureAll(/*check=*/false);
+  const std::vector<ledger::BadCopy> failed = writer.EnsureAll(/*check=*/false);
   if (failed.empty()) return absl::OkStatus();
   return base::Annotate(failed[0].why, failed[0].name + " in store " + failed[0].store);
 }

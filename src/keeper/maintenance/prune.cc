@@ -14,6 +14,7 @@
 #include "catalog/pins.h"
 #include "catalog/replacements.h"
 #include "catalog/rollup.h"
+#include "ledger/copies.h"
 #include "ledger/names.h"
 #include "ledger/removal.h"
 #include "repository/heal.h"
@@ -27,15 +28,9 @@ constexpr uint64_t kLogRoomBytes = uint64_t{1} << 20;
 
 using Objects = std::vector<const catalog::Object*>;
 
-// A store that may be deleted from.
-struct Emptied {
-  std::string name;
-  std::shared_ptr<stores::Store> store;
-};
-
 // What a store still has of objects that are gone, and whose it is. Manifests come first.
 struct Leftovers {
-  Emptied in;
+  ledger::ReadableStore in;
   std::vector<std::pair<std::string, const catalog::Object*>> names;
 };
 
@@ -113,9 +108,8 @@ class ReplacementReader {
     if (object.stores.empty()) return holders;  // RecheckDamage has read every copy
     for (const repository::OpenedStore& store : stores_) {
       if (store.store == nullptr || object.stores.contains(store.name)) continue;
-      const absl::Status copy =
-          repository::CheckCopy(clock_, {store.name, store.store}, object, false);
-      if (!repository::IsDamage(copy)) holders.insert(store.name);
+      const absl::Status copy = ledger::CheckCopy(clock_, {store.name, store.store}, object, false);
+      if (!ledger::IsDamage(copy)) holders.insert(store.name);
     }
     return holders;
   }
@@ -169,8 +163,8 @@ class ReplacementReader {
     const bool held = container != nullptr && container != &object;
     if (held && ReadBack(store, *container).ok()) return absl::OkStatus();
 
-    absl::Status read = repository::CheckCopy(clock_, store, object, true);
-    if (repository::IsDamage(read) && object.stores.contains(store.name) &&
+    absl::Status read = ledger::CheckCopy(clock_, store, object, true);
+    if (ledger::IsDamage(read) && object.stores.contains(store.name) &&
         object.kind != catalog::Kind::kRollUp) {
       damage_[object.timeline].emplace_back(
           ledger::Damaged{object.name, store.name, std::string(base::Message(read))});
@@ -364,12 +358,12 @@ class Pruner {
   // A store that refuses is left alone for the rest of this run.
   void Refused(const std::string& store, const absl::Status& why) {
     result_.refused.emplace_back(store, why);
-    std::erase_if(stores_, [&](const Emptied& s) { return s.name == store; });
+    std::erase_if(stores_, [&](const ledger::ReadableStore& s) { return s.name == store; });
   }
 
   void DeleteEverywhere(const std::string& name, const ledger::Evidence& evidence) {
-    const std::vector<Emptied> stores = stores_;
-    for (const Emptied& store : stores) {
+    const std::vector<ledger::ReadableStore> stores = stores_;
+    for (const ledger::ReadableStore& store : stores) {
       const absl::Status deleted = ledger::Remove(*store.store, name, evidence, Soon());
       if (!deleted.ok()) Refused(store.name, deleted);
     }
@@ -380,7 +374,7 @@ class Pruner {
     const std::map<std::string, const catalog::Object*> gone = Gone(inventory_);
     std::vector<Leftovers> all;
     if (gone.empty()) return all;
-    for (const Emptied& store : std::vector(stores_)) {
+    for (const ledger::ReadableStore& store : std::vector(stores_)) {
       Leftovers left{store};
       const absl::Status listed = ledger::ListAll(
           *store.store, inventory_.cluster + "/", [this] { return Soon(); },
@@ -415,7 +409,7 @@ class Pruner {
   const catalog::Inventory& inventory_;
   const Noting& note_;
   ReplacementReader& reader_;
-  std::vector<Emptied> stores_;
+  std::vector<ledger::ReadableStore> stores_;
   std::map<std::string, Objects> read_back_;  // by deletion
   PruneResult result_;
 };

@@ -72,9 +72,8 @@ absl::StatusOr<Restored> RestoreCopies(repository::Repository& repository, bool 
                   .bytes = objects.bytes,
                   .log_objects = logs.written,
                   .failed = std::move(objects.failed)};
-  for (const ledger::LogRepair::Failure& failure : logs.failed) {
-    result.failed.push_back({failure.name, failure.store, failure.why});
-  }
+  result.failed.insert(result.failed.end(), logs.failed.begin(), logs.failed.end());
+
   RETURN_IF_ERROR(repository.Reload());
   if (!config.signing_key_file.empty()) {
     ASSIGN_OR_RETURN(result.sidecars, RestoreSidecars(repository, check, &result.failed));
@@ -101,9 +100,7 @@ absl::StatusOr<uint64_t> RestoreSidecars(const repository::Repository& repositor
   ledger::SidecarWriter writer(
       repository.catalog(), stores, keys.signing, repository.Deadlines(),
       [&](const catalog::Object& block) { return ScanAnyCopy(repository, block); });
-  for (ledger::SidecarWriter::Failure& failure : writer.EnsureAll(check)) {
-    failed->push_back({std::move(failure.name), std::move(failure.store), std::move(failure.why)});
-  }
+  for (ledger::BadCopy& bad : writer.EnsureAll(check)) failed->push_back(std::move(bad));
   return writer.written();
 }
 

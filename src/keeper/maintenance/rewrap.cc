@@ -14,10 +14,10 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "catalog/rollup.h"
+#include "ledger/copies.h"
 #include "ledger/log.h"
 #include "ledger/removal.h"
 #include "ledger/sidecars.h"
-#include "repository/heal.h"
 #include "stores/object_source.h"
 #include "vault/age.h"
 #include "vault/stream.h"
@@ -257,13 +257,8 @@ class Rewrapper {
     catalog::Object container = catalog::ContainerOf(roll_up, world_.writer);
     // Beyond it may lie some of a segment that could not be read.
     RETURN_IF_ERROR(file.Truncate(container.stored_bytes));
-    vault::FileSource source(file, 0, container.stored_bytes);
-    vault::HashingSource hashing(source);
-    std::string piece(kRewrapPieceBytes, '\0');
-    while (!hashing.digest().has_value()) {
-      RETURN_IF_ERROR(hashing.Read(piece.data(), piece.size()).status());
-    }
-    container.stored_sha256 = container.plain_sha256 = base::DigestToHex(*hashing.digest());
+    ASSIGN_OR_RETURN(const base::Digest digest, ledger::DigestOfFile(file, container.stored_bytes));
+    container.stored_sha256 = container.plain_sha256 = base::DigestToHex(digest);
     container.name = catalog::RewrappedName(container, container.stored_sha256);
     Made made;
     made.objects = std::move(objects);
@@ -308,10 +303,7 @@ class Rewrapper {
   absl::StatusOr<ledger::Rewrapped> WrapFrom(const ledger::ReadableStore& from,
                                              const catalog::Object& object, base::File& file,
                                              uint64_t at) {
-    base::Digest digest;
-    if (!base::ParseDigest(object.stored_sha256, &digest)) {
-      return absl::DataLossError("it has no recorded checksum");
-    }
+    ASSIGN_OR_RETURN(const base::Digest digest, ledger::StoredDigest(object));
     const stores::Deadline deadline = In(object.stored_bytes);
     const catalog::Extent extent = object.In(from.name);
     RETURN_IF_ERROR(file.Truncate(at));
@@ -331,7 +323,7 @@ class Rewrapper {
         vault::RewrapStream(world_.identities, world_.recipients, world_.random, in, out);
     if (absl::IsPermissionDenied(copied)) {
       // A header in which a bit fell looks like one that was made for others.
-      RETURN_IF_ERROR(repository::CheckCopy(world_.clock, from, object, true));
+      RETURN_IF_ERROR(ledger::CheckCopy(world_.clock, from, object, true));
     }
     RETURN_IF_ERROR(copied);
     if (in.digest() != digest) {

@@ -10,6 +10,7 @@
 
 #include "base/status.h"
 #include "events/segment.h"
+#include "ledger/copies.h"
 #include "ledger/names.h"
 #include "ledger/sidecars.h"
 #include "repository/heal.h"
@@ -64,7 +65,7 @@ void LookAgain(base::Clock& clock, const std::vector<ledger::ReadableStore>& sto
         [&](const ledger::ReadableStore& candidate) { return candidate.name == bad.store; });
     const bool moved = object->second->held.contains(bad.store) || object->second->name != bad.name;
     return store != stores.end() && moved &&
-           repository::CheckCopy(clock, *store, *object->second, true).ok();
+           ledger::CheckCopy(clock, *store, *object->second, true).ok();
   });
   std::erase_if(result->strangers, [&](const std::string& stranger) {
     const std::string name = stranger.substr(0, stranger.find(" in store "));
@@ -90,7 +91,7 @@ void StateDamage(base::Clock& clock, const ledger::Catalog& known,
   for (const catalog::Object& part : known.inventory.objects) {
     const bool held = part.kind == catalog::Kind::kSegment && part.stores.contains(store.name) &&
                       part.In(store.name).name == object.name;
-    if (held && repository::IsDamage(repository::CheckCopy(clock, store, part, true))) state(part);
+    if (held && ledger::IsDamage(ledger::CheckCopy(clock, store, part, true))) state(part);
   }
 }
 
@@ -98,7 +99,7 @@ void StateAllDamage(base::Clock& clock, const ledger::Catalog& known,
                     const std::vector<ledger::ReadableStore>& stores, VerifyResult* result) {
   std::map<std::pair<std::string, std::string>, const absl::Status*> bad;
   for (const repository::BadCopy& copy : result->bad) {
-    if (repository::IsDamage(copy.why)) bad[{copy.name, copy.store}] = &copy.why;
+    if (ledger::IsDamage(copy.why)) bad[{copy.name, copy.store}] = &copy.why;
   }
   if (bad.empty()) return;
   for (const ledger::ReadableStore& store : stores) {
@@ -212,7 +213,7 @@ VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Cata
       // What lies in a container is looked at with it; opening it is another matter.
       if (object.held.contains(store.name) && !options.deep) continue;
       ++result.objects;
-      absl::Status status = repository::CheckCopy(clock, store, object, false);
+      absl::Status status = ledger::CheckCopy(clock, store, object, false);
       const bool chosen =
           again || &object == newest_full || static_cast<int>(random.Below(100)) < options.percent;
       if (status.ok() && chosen) {
@@ -220,7 +221,7 @@ VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Cata
         const bool open = options.deep && object.kind != catalog::Kind::kDrill &&
                           object.kind != catalog::Kind::kRollUp;
         status = open ? OpenDeep(clock, store, object, identities)
-                      : repository::CheckCopy(clock, store, object, true);
+                      : ledger::CheckCopy(clock, store, object, true);
         ++result.read_back;
         result.bytes_read += object.stored_bytes;
       }

@@ -6,18 +6,18 @@
 #include <nlohmann/json.hpp>
 
 #include "base/status.h"
+#include "ledger/copies.h"
 #include "ledger/findings.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
 #include "ops/copy.h"
-#include "repository/heal.h"
 
 namespace ops {
 namespace {
 
 absl::Status OutcomeOfRepair(const RepairResult& result) {
   const std::vector<repository::BadCopy>& failed = result.restored.failed;
-  const auto lost = [](const repository::BadCopy& copy) { return repository::IsDamage(copy.why); };
+  const auto lost = [](const repository::BadCopy& copy) { return ledger::IsDamage(copy.why); };
   if (!result.log_findings.empty() || std::ranges::any_of(failed, lost)) {
     return Failure(kDamaged,
                    "some damage has no intact copy to be repaired from: `verify --all "
@@ -46,7 +46,7 @@ absl::StatusOr<RepairResult> Repair(const Context& context) {
                    maintenance::RestoreCopies(backups, /*check=*/true, folder->path()));
   std::erase_if(result.restored.failed, [&](const repository::BadCopy& copy) {
     const std::string loss = ledger::LostCopyFinding(copy.store, copy.name);
-    return repository::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss);
+    return ledger::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss);
   });
   result.log_findings = backups.catalog().findings;
   result.outcome = OutcomeOfRepair(result);

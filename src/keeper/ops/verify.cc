@@ -9,12 +9,12 @@
 
 #include "agent/daemon_files.h"
 #include "base/status.h"
+#include "ledger/copies.h"
 #include "ledger/findings.h"
 #include "maintenance/verify.h"
 #include "ops/backups.h"
 #include "ops/copy.h"
 #include "ops/put_back.h"
-#include "repository/heal.h"
 #include "repository/notes.h"
 #include "stores/s3_errors.h"
 
@@ -48,7 +48,7 @@ std::vector<std::string> Irreparable(const Backups& backups,
                                      const maintenance::VerifyResult& found) {
   std::map<std::string, std::set<std::string>> bad_in;
   for (const repository::BadCopy& copy : found.bad) {
-    if (repository::IsDamage(copy.why)) bad_in[copy.name].insert(copy.store);
+    if (ledger::IsDamage(copy.why)) bad_in[copy.name].insert(copy.store);
   }
   std::vector<std::string> lost = backups.catalog().findings;
   const std::vector<std::string>& own = backups.cluster().stores;
@@ -98,7 +98,7 @@ absl::Status RepairDamagedLogs(const Context& context, Backups* backups) {
   ASSIGN_OR_RETURN(
       const ledger::LogRepair repair,
       repository::RepairLogs(context.env, context.config, backups->readable(), backups->catalog()));
-  for (const ledger::LogRepair::Failure& failure : repair.failed) {
+  for (const ledger::BadCopy& failure : repair.failed) {
     context.messages.Warn(fmt::format("{} in store {} is not repaired: {}", failure.name,
                                       failure.store, base::Message(failure.why)));
   }
@@ -197,7 +197,7 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
   result.acknowledged = backups.catalog().acknowledged;
   for (const repository::BadCopy& copy : found.bad) {
     const std::string loss = ledger::LostCopyFinding(copy.store, copy.name);
-    if (repository::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss)) {
+    if (ledger::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss)) {
       result.acknowledged.push_back(loss);
     } else {
       result.bad.push_back(copy);

@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "events/segment.h"
+#include "ledger/copies.h"
 #include "vault/seal.h"
 #include "vault/split.h"
 #include "vault/stream.h"
@@ -51,9 +52,8 @@ absl::StatusOr<std::string> ReadBlock(stores::Store& store, const catalog::Objec
                                       const stores::Deadline& deadline) {
   std::string bytes;
   vault::StringSink sink(&bytes, block.stored_bytes);
-  RETURN_IF_ERROR(store.Get(extent.name, extent.offset, block.stored_bytes, sink, deadline));
-  if (base::DigestToHex(base::Sha256(bytes)) == block.stored_sha256) return bytes;
-  return absl::DataLossError("its checksum does not match");
+  RETURN_IF_ERROR(ledger::ReadExtent(store, block, extent, sink, deadline));
+  return bytes;
 }
 
 absl::StatusOr<std::string> JoinBlock(const catalog::Object& block, std::string_view bytes,

@@ -9,7 +9,6 @@
 #include "base/status.h"
 #include "ledger/sidecars.h"
 #include "repository/blocks.h"
-#include "repository/heal.h"
 #include "stores/object_source.h"
 #include "vault/seal.h"
 
@@ -23,7 +22,7 @@ constexpr size_t kPieceBytes = size_t{4} << 20;
 absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog::Object& object,
                                 const catalog::Extent& extent, vault::Sink& to, bool* wrong_key) {
   const stores::Deadline deadline = stores::Deadline::ForBytes(clock_, object.stored_bytes);
-  RETURN_IF_ERROR(CheckExtent(clock_, from, object, extent, false));
+  RETURN_IF_ERROR(ledger::CheckExtent(clock_, from, object, extent, false));
   if (object.IsBlock()) {
     ASSIGN_OR_RETURN(const std::string bytes, ReadBlock(*from.store, object, extent, deadline));
     const absl::StatusOr<std::string> joined = JoinBlock(object, bytes, identities_);
@@ -46,7 +45,7 @@ absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog
   const auto opening = vault::OpeningSource::Open(options, identities_, source);
   if (absl::IsPermissionDenied(opening.status())) {
     // A header in which a bit fell looks like one that was made for others.
-    RETURN_IF_ERROR(CheckExtent(clock_, from, object, extent, true));
+    RETURN_IF_ERROR(ledger::CheckExtent(clock_, from, object, extent, true));
     *wrong_key = true;
   }
   RETURN_IF_ERROR(opening.status());
@@ -64,7 +63,7 @@ Fetcher::Attempt Fetcher::FetchAsStated(
       .bad_copies = {}};
   for (const ledger::ReadableStore& store : stores_) {
     if (!object.stores.contains(store.name) && !object.damaged.contains(store.name)) continue;
-    const std::vector<catalog::Extent> extents = ExtentsOf(object, store.name);
+    const std::vector<catalog::Extent> extents = ledger::ExtentsOf(object, store.name);
     auto sink = make();
     if (!sink.ok()) return {.status = sink.status(), .missing = false, .bad_copies = {}};
     bool wrong_key = false;
@@ -80,7 +79,7 @@ Fetcher::Attempt Fetcher::FetchAsStated(
     // A wrong key is wrong for every copy.
     if (status.ok() || wrong_key) return attempt;
     attempt.bad_copies.push_back({object.name, store.name, status});
-    for (size_t i = 1; i < extents.size() && IsDamage(status); ++i) {
+    for (size_t i = 1; i < extents.size() && ledger::IsDamage(status); ++i) {
       sink = make();
       if (!sink.ok()) return {.status = sink.status(), .missing = false, .bad_copies = {}};
       if (!FetchFrom(store, object, extents[i], **sink, &wrong_key).ok()) continue;

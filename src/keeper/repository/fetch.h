@@ -16,18 +16,13 @@
 #include "base/files.h"
 #include "base/status.h"
 #include "catalog/inventory.h"
-#include "ledger/load.h"
+#include "ledger/copies.h"
 #include "vault/age_keys.h"
 #include "vault/stream.h"
 
 namespace repository {
 
-// What was wrong with a copy.
-struct BadCopy {
-  std::string name;   // of the object
-  std::string store;  // of the configuration
-  absl::Status why;
-};
+using ledger::BadCopy;
 
 // A sink that owns the file it writes.
 class OwnFileSink final : public vault::Sink {

@@ -21,63 +21,7 @@ stores::Deadline DeadlineFor(base::Clock& clock, const catalog::Object& object) 
   return stores::Deadline::ForBytes(clock, object.stored_bytes);
 }
 
-absl::Status DownloadExtent(base::Clock& clock, const ledger::ReadableStore& from,
-                            const catalog::Object& object, const catalog::Extent& extent,
-                            base::File& file, uint64_t at) {
-  if (object.IsBlock() && extent.name == object.name) {
-    return absl::NotFoundError("the store does not have its roll-up");
-  }
-  vault::FileSink to_file(file, at);
-  vault::HashingSink hashing(to_file);
-  RETURN_IF_ERROR(from.store->Get(extent.name, extent.offset, object.stored_bytes, hashing,
-                                  DeadlineFor(clock, object)));
-  RETURN_IF_ERROR(hashing.Finish());
-  if (base::DigestToHex(hashing.digest()) == object.stored_sha256) return absl::OkStatus();
-  return absl::DataLossError("its checksum does not match");
-}
-
-// The stored bytes of an object into an open file, checked.
-absl::Status Download(base::Clock& clock, const ledger::ReadableStore& from,
-                      const catalog::Object& object, base::File& file, uint64_t at) {
-  absl::Status first_failure;
-  for (const catalog::Extent& extent : ExtentsOf(object, from.name)) {
-    absl::Status got = DownloadExtent(clock, from, object, extent, file, at);
-    if (got.ok()) return got;
-    first_failure.Update(got);
-  }
-  return first_failure;
-}
-
-absl::Status Upload(base::Files& files, base::Clock& clock, const ledger::ReadableStore& to,
-                    const catalog::Object& object, const std::string& path, bool replaces) {
-  ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
-  base::Digest digest;
-  if (!base::ParseDigest(object.stored_sha256, &digest)) {
-    return absl::DataLossError("it has no recorded checksum");
-  }
-  const stores::FileContent content(*file, object.stored_bytes, digest);
-  const stores::Deadline deadline = DeadlineFor(clock, object);
-  return replaces ? ledger::Remove(*to.store, object.name, ledger::evidence::Rewritten{content},
-                                   deadline)
-                  : to.store->Put(object.name, content, deadline);
-}
-
 }  // namespace
-
-absl::Status CheckCopy(base::Clock& clock, const ledger::ReadableStore& store,
-                       const catalog::Object& object, bool read_back) {
-  return CheckExtent(clock, store, object, object.In(store.name), read_back);
-}
-
-std::vector<catalog::Extent> ExtentsOf(const catalog::Object& object, const std::string& store) {
-  std::vector<catalog::Extent> extents = {object.In(store)};
-  if (!object.held.contains(store)) return extents;
-  if (!object.container.empty() && object.container != extents[0].name) {
-    extents.push_back({.name = object.container, .offset = object.container_offset});
-  }
-  if (!object.IsBlock()) extents.push_back({.name = object.name, .offset = 0});
-  return extents;
-}
 
 std::vector<std::string> DamagedNames(base::Clock& clock, const ledger::Catalog& known,
                                       const std::vector<ledger::ReadableStore>& stores,
@@ -90,13 +34,10 @@ std::vector<std::string> DamagedNames(base::Clock& clock, const ledger::Catalog&
   if (!status.ok() || !object.IsBlock()) return {object.name};
   std::vector<std::string> names;
   for (const catalog::Object& segment : opened.inventory.objects) {
-    if (IsDamage(CheckCopy(clock, store, segment, true))) names.push_back(segment.name);
+    if (ledger::IsDamage(ledger::CheckCopy(clock, store, segment, true)))
+      names.push_back(segment.name);
   }
   return names;
-}
-
-bool IsDamage(const absl::Status& status) {
-  return absl::IsNotFound(status) || absl::IsDataLoss(status) || absl::IsOutOfRange(status);
 }
 
 void RecheckDamage(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
@@ -115,42 +56,15 @@ void RecheckDamage(base::Clock& clock, const std::vector<ledger::ReadableStore>&
             [&](const stores::ObjectInfo& info) { listed->insert(info.name); })
             .IgnoreError();
       }
-      for (const catalog::Extent& extent : ExtentsOf(object, store.name)) {
+      for (const catalog::Extent& extent : ledger::ExtentsOf(object, store.name)) {
         if (!listed->contains(extent.name)) continue;
-        if (!CheckExtent(clock, store, object, extent, true).ok()) continue;
+        if (!ledger::CheckExtent(clock, store, object, extent, true).ok()) continue;
         object.stores.insert(store.name);
         object.damaged.erase(store.name);
         break;
       }
     }
   }
-}
-
-absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
-                         const catalog::Object& object, const catalog::Extent& extent,
-                         bool read_back) {
-  const bool held = extent.name != object.name;  // in a container
-  if (object.IsBlock() && !held) return absl::NotFoundError("the store does not have its roll-up");
-  ASSIGN_OR_RETURN(const uint64_t bytes,
-                   store.store->Stat(extent.name, DeadlineFor(clock, object)));
-  if (held && bytes < extent.offset + object.stored_bytes) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss, "{} ends at {}, before the end of it",
-                            extent.name, bytes);
-  }
-  if (!held && bytes != object.stored_bytes) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss, "it has {} bytes and should have {}",
-                            bytes, object.stored_bytes);
-  }
-  if (!read_back) return absl::OkStatus();
-  base::Digest digest;
-  if (!base::ParseDigest(object.stored_sha256, &digest)) {
-    return absl::DataLossError("it has no recorded checksum");
-  }
-  const stores::Deadline deadline = DeadlineFor(clock, object);
-  return held ? stores::VerifyRange(*store.store, extent.name, extent.offset, object.stored_bytes,
-                                    digest, deadline)
-              : stores::VerifyObject(*store.store, object.name, object.stored_bytes, digest,
-                                     deadline);
 }
 
 namespace {
@@ -208,9 +122,10 @@ class Healer {
       if (IsHeld(object, store.name)) continue;
       const bool doubtful = doubtful_.contains({object.name, store.name});
       const bool stated = object.stores.contains(store.name);
-      const absl::Status copy = CheckCopy(clock_, store, object, check_ || doubtful || !stated);
+      const absl::Status copy =
+          ledger::CheckCopy(clock_, store, object, check_ || doubtful || !stated);
       // A store that cannot be asked is neither.
-      const bool lacks = IsDamage(copy);
+      const bool lacks = ledger::IsDamage(copy);
       if (copy.ok()) whole.push_back(&store);
       if (copy.ok()) NoteWhole(object, store);
       // A run that was interrupted, or a person, put it there.
@@ -227,7 +142,7 @@ class Healer {
                      files_.Open(path_, {.write = true, .create = true, .truncate = true}));
     std::string from;
     const absl::Status got = Get(object, whole, *file, &from);
-    for (const ledger::ReadableStore* store : lacking) Bring(object, *store, got, from);
+    for (const ledger::ReadableStore* store : lacking) Bring(object, *store, got, *file, from);
     return absl::OkStatus();
   }
 
@@ -236,7 +151,7 @@ class Healer {
                    std::string* from) {
     absl::Status got = absl::DataLossError("no store has an intact copy");
     for (const ledger::ReadableStore* source : whole) {
-      got = Download(clock_, *source, object, file, 0);
+      got = Read(*source, object, file, 0);
       *from = source->name;
       if (got.ok()) return got;
     }
@@ -249,7 +164,7 @@ class Healer {
       end += part->stored_bytes;
       got = absl::DataLossError("no store has an intact copy");
       for (const ledger::ReadableStore& store : stores_) {
-        if (!got.ok()) got = Download(clock_, store, *part, file, part->container_offset);
+        if (!got.ok()) got = Read(store, *part, file, part->container_offset);
       }
       if (!got.ok()) return base::Annotate(got, "its part " + part->name);
     }
@@ -258,11 +173,26 @@ class Healer {
                : absl::DataLossError("no store has an intact copy of it, or of all its parts");
   }
 
+  absl::Status Read(const ledger::ReadableStore& from, const catalog::Object& object,
+                    base::File& file, uint64_t at) {
+    return ledger::Download(from, object, file, at, [&] { return DeadlineFor(clock_, object); });
+  }
+
+  absl::Status Write(const ledger::ReadableStore& to, const catalog::Object& object,
+                     const base::File& file, bool replaces) {
+    ASSIGN_OR_RETURN(const base::Digest digest, ledger::StoredDigest(object));
+    const stores::FileContent content(file, object.stored_bytes, digest);
+    const stores::Deadline deadline = DeadlineFor(clock_, object);
+    RETURN_IF_ERROR(replaces ? ledger::Remove(*to.store, object.name,
+                                              ledger::evidence::Rewritten{content}, deadline)
+                             : to.store->Put(object.name, content, deadline));
+    return ledger::CheckCopy(clock_, to, object, true);
+  }
+
   void Bring(const catalog::Object& object, const ledger::ReadableStore& store,
-             const absl::Status& got, const std::string& from) {
+             const absl::Status& got, const base::File& file, const std::string& from) {
     const bool replaces = object.stores.contains(store.name) || object.damaged.contains(store.name);
-    absl::Status put = got.ok() ? Upload(files_, clock_, store, object, path_, replaces) : got;
-    if (put.ok()) put = CheckCopy(clock_, store, object, true);
+    const absl::Status put = got.ok() ? Write(store, object, file, replaces) : got;
     if (!put.ok()) {
       result_.failed.push_back({object.name, store.name, put});
       return;

@@ -31,28 +31,12 @@ absl::StatusOr<HealResult> Heal(base::Files& files, base::Clock& clock,
                                 const std::vector<ledger::ReadableStore>& stores, bool check,
                                 const std::string& scratch_dir);
 
-// Whether a store has an object whole: present, of its length, and, when read back, with its
-// digest.
-absl::Status CheckCopy(base::Clock& clock, const ledger::ReadableStore& store,
-                       const catalog::Object& object, bool read_back);
-
-// Where a store may have an object: first where the logs say, then where it was before it was
-// rolled up, since those copies stay for a while.
-std::vector<catalog::Extent> ExtentsOf(const catalog::Object& object, const std::string& store);
-// CheckCopy for one of them.
-absl::Status CheckExtent(base::Clock& clock, const ledger::ReadableStore& store,
-                         const catalog::Object& object, const catalog::Extent& extent,
-                         bool read_back);
-
 // What to record of an object whose copy in `store` is damaged: itself, or of a block only the
 // segments that do not read back.
 std::vector<std::string> DamagedNames(base::Clock& clock, const ledger::Catalog& known,
                                       const std::vector<ledger::ReadableStore>& stores,
                                       const ledger::ReadableStore& store,
                                       const catalog::Object& object);
-
-// Whether an error of these is about the copy, not about reaching its store.
-bool IsDamage(const absl::Status& status);
 
 // Reads back the objects of which no intact copy is known, and clears the mark of those that are
 // whole: somebody may have put the file back, or mounted the disk again.

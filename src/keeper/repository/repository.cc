@@ -161,7 +161,7 @@ absl::Status Repository::Put(catalog::Object object, const stores::Content& cont
   for (const ledger::ReadableStore& store : readable()) {
     absl::Status put = store.store->Put(object.name, content,
                                         stores::Deadline::ForBytes(env().clock, content.bytes()));
-    if (put.ok()) put = CheckCopy(env().clock, store, object, /*read_back=*/false);
+    if (put.ok()) put = ledger::CheckCopy(env().clock, store, object, /*read_back=*/false);
     if (put.ok()) put = ledger::PutSidecars(*store.store, object.name, sidecars, Deadlines()());
     if (put.ok()) object.stores.insert(store.name);
     failure.Update(base::Annotate(put, "store " + store.name));
@@ -176,7 +176,7 @@ absl::Status Repository::RecordDamage(const std::vector<BadCopy>& copies) const 
   if (!MayRecord(env(), config())) return absl::OkStatus();
   std::map<std::string, std::map<std::string, std::string>> damage;  // by object, then by store
   for (const BadCopy& copy : copies) {
-    if (IsDamage(copy.why)) damage[copy.name][copy.store] = base::Message(copy.why);
+    if (ledger::IsDamage(copy.why)) damage[copy.name][copy.store] = base::Message(copy.why);
   }
   if (damage.empty()) return absl::OkStatus();
 
@@ -189,7 +189,8 @@ absl::Status Repository::RecordDamage(const std::vector<BadCopy>& copies) const 
     for (const ledger::ReadableStore& store : readable()) {
       const auto what = found->second.find(store.name);
       if (what == found->second.end() || !object.stores.contains(store.name)) continue;
-      if (!IsDamage(CheckCopy(env().clock, store, object, /*read_back=*/true))) continue;
+      if (!ledger::IsDamage(ledger::CheckCopy(env().clock, store, object, /*read_back=*/true)))
+        continue;
       for (std::string& name : DamagedNames(env().clock, now, readable(), store, object)) {
         facts[object.timeline].emplace_back(
             ledger::Damaged{std::move(name), store.name, what->second});

@@ -13,8 +13,8 @@
 #include "base/status.h"
 #include "catalog/plan.h"
 #include "events/segment.h"
+#include "ledger/copies.h"
 #include "mvcc/key_value.h"
-#include "repository/heal.h"
 #include "text/format.h"
 
 namespace restore {
@@ -60,7 +60,7 @@ class Builder {
 
  private:
   absl::Status Fetched(const catalog::Object& object, absl::Status status) {
-    if (repository::IsDamage(status) || absl::IsUnavailable(status) ||
+    if (ledger::IsDamage(status) || absl::IsUnavailable(status) ||
         absl::IsDeadlineExceeded(status)) {
       unreadable_ = &object;
     }

@@ -1,0 +1,53 @@
+// A store's copy of a data object: finding it, checking it and reading its stored bytes. Blocking;
+// any thread.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "base/files.h"
+#include "base/sha256.h"
+#include "ledger/load.h"
+#include "vault/stream.h"
+
+namespace ledger {
+
+// What was wrong with a copy.
+struct BadCopy {
+  std::string name;   // of the object
+  std::string store;  // of the configuration
+  absl::Status why;
+};
+
+// Whether an error is about the copy, not about reaching its store.
+bool IsDamage(const absl::Status& status);
+
+absl::StatusOr<base::Digest> StoredDigest(const catalog::Object& object);
+// Of the first `bytes`. DataLoss if the file is shorter.
+absl::StatusOr<base::Digest> DigestOfFile(const base::File& file, uint64_t bytes);
+
+// Where a store may have an object: first where the logs say, then where it was before it was
+// rolled up, since those copies stay for a while.
+std::vector<catalog::Extent> ExtentsOf(const catalog::Object& object, const std::string& store);
+
+// Whether the bytes at `extent` have the object's length and digest.
+absl::Status VerifyExtent(stores::Store& store, const catalog::Object& object,
+                          const catalog::Extent& extent, const stores::Deadline& deadline);
+// Whether the copy is present and long enough, and with `read_back` also VerifyExtent.
+absl::Status CheckExtent(base::Clock& clock, const ReadableStore& store,
+                         const catalog::Object& object, const catalog::Extent& extent,
+                         bool read_back);
+// CheckExtent where the logs have the object.
+absl::Status CheckCopy(base::Clock& clock, const ReadableStore& store,
+                       const catalog::Object& object, bool read_back);
+
+// Writes the stored bytes to the sink and finishes it. DataLoss unless they have the digest.
+absl::Status ReadExtent(stores::Store& store, const catalog::Object& object,
+                        const catalog::Extent& extent, vault::Sink& sink,
+                        const stores::Deadline& deadline);
+// The same into a file from `at` on, from the first of ExtentsOf that is intact.
+absl::Status Download(const ReadableStore& from, const catalog::Object& object, base::File& file,
+                      uint64_t at, const NextDeadline& deadline);
+
+}  // namespace ledger
