@@ -70,7 +70,7 @@ bool LossIsAcknowledged(const ledger::Catalog& known, const catalog::Containers&
   for (const std::string& store : object.damaged) {
     for (const std::string& name :
          {object.name, *object.In(store).name, containers.OutermostOf(object)}) {
-      if (ledger::IsAcknowledged(known, ledger::LostCopyFinding(store, name))) return true;
+      if (ledger::IsAcknowledged(known, ledger::Finding::LostCopy(store, name))) return true;
     }
   }
   return false;

@@ -99,7 +99,7 @@ class RollUpTest : public testing::Test {
     ASSIGN_OR_RETURN(
         ledger::Catalog catalog,
         ledger::LoadCatalog(*clock_, from, "prod", {.trusted = {key_.verifying_key()}}));
-    if (!catalog.findings.empty()) return absl::DataLossError(catalog.findings.front());
+    if (!catalog.findings.empty()) return absl::DataLossError(catalog.findings.front().Text());
     if (!catalog.unreadable.empty()) return catalog.unreadable.front().second;
     return catalog;
   }

@@ -34,7 +34,7 @@ absl::Status CheckSeesAll(const Catalog& known) {
   }
   if (known.findings.empty()) return absl::OkStatus();
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                          "a log is damaged: {}; see `verify`", known.findings.front());
+                          "a log is damaged: {}; see `verify`", known.findings.front().Text());
 }
 
 std::set<std::string> LogsToRetire(const Compaction& compaction, const Catalog& known,

@@ -128,7 +128,7 @@ std::vector<catalog::Object*> Gatherer::Incomplete() {
   return containers;
 }
 
-void Gatherer::Finish(bool after_checkpoint, std::vector<std::string>* findings) {
+void Gatherer::Finish(bool after_checkpoint, std::vector<Finding>* findings) {
   std::vector<Waiting> all = std::move(recovered_);
   std::move(waiting_.begin(), waiting_.end(), std::back_inserter(all));
   std::stable_sort(all.begin(), all.end(), [](const Waiting& a, const Waiting& b) {
@@ -147,7 +147,7 @@ void Gatherer::Finish(bool after_checkpoint, std::vector<std::string>* findings)
     const absl::Status applied = builder_.Apply(std::move(record), place->timeline, place->writer);
     if (applied.ok() || excused || seq == 0) continue;
     findings->push_back(
-        fmt::format("{}: record {}: {}", place->Folder(), seq, base::Message(applied)));
+        {.what = fmt::format("{}: record {}: {}", place->Folder(), seq, base::Message(applied))});
   }
 }
 

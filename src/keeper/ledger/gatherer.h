@@ -21,6 +21,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/flat_hash_set.h"
 #include "base/bytes.h"
+#include "ledger/findings.h"
 #include "ledger/inventory_builder.h"
 #include "ledger/log.h"
 
@@ -47,7 +48,7 @@ class Gatherer {
 
   // Takes what waited. What could not be applied is said in `findings`, unless the object may be
   // gone by right: `after_checkpoint`, any may be.
-  void Finish(bool after_checkpoint, std::vector<std::string>* findings);
+  void Finish(bool after_checkpoint, std::vector<Finding>* findings);
 
   InventoryBuilder& builder() { return builder_; }
 

@@ -38,10 +38,6 @@ struct FoundLog {
 constexpr int kBeginningChunksMax = 8;
 constexpr int kLoadAttemptsMax = 3;
 
-std::string NameOfFinding(const std::string& cluster, const std::string& finding) {
-  return FindingsFolder(cluster) + base::DigestToHex(base::Sha256(finding));
-}
-
 // Requires a name from CheckpointName: GENERATION-WRITER-TIME, the first two of 16 digits each.
 std::string WriterOfCheckpoint(const std::string& name) {
   const std::string file = base::BaseName(name);
@@ -220,7 +216,7 @@ class Loader {
           fell_back_ = !unusable.empty();
           return unusable;
         }
-        if (store.failure.ok()) Finding(store, *name, state.status());
+        if (store.failure.ok()) Report(store, *name, state.status());
       }
       unusable.push_back(*name);
     }
@@ -262,7 +258,7 @@ class Loader {
       if (options_.thorough && store.listing.Has(used.name)) names.insert(used.name);
       for (const std::string& name : names) {
         const absl::Status read = GetCheckpoint(store, name).status();
-        if (!read.ok() && store.failure.ok()) Finding(store, name, read);
+        if (!read.ok() && store.failure.ok()) Report(store, name, read);
       }
     }
   }
@@ -286,8 +282,8 @@ class Loader {
       if (!store.listing.Has(StoreIdName(cluster_)) && store.described.empty()) continue;
       const absl::Status read = ReadStoreId(*store.store, cluster_, Soon()).status();
       if (read.ok()) continue;  // it was not listed yet
-      Finding(store, StoreIdName(cluster_),
-              absl::IsNotFound(read) ? absl::NotFoundError("the store's id is missing") : read);
+      Report(store, StoreIdName(cluster_),
+             absl::IsNotFound(read) ? absl::NotFoundError("the store's id is missing") : read);
     }
   }
 
@@ -422,7 +418,7 @@ class Loader {
 
     const auto* note = std::get_if<Annotated>(&record.fact);
     if (note != nullptr && note->name == ReportedFindingName(cluster_)) {
-      catalog_.findings.push_back(note->note);
+      catalog_.findings.push_back({.what = note->note});
     } else if (note != nullptr && note->name.starts_with(FindingsFolder(cluster_))) {
       catalog_.acknowledgements.insert(note->name);
     } else if (note != nullptr && GenerationOf(note->name).has_value()) {
@@ -469,7 +465,8 @@ class Loader {
       LogCopy& copy = copies[i];
       store.failure = copy.failure;
       if (!copy.failure.ok()) continue;
-      for (const std::string& finding : copy.findings) Finding(store, finding);
+      for (const std::string& what : copy.findings)
+        catalog_.findings.push_back({.store = store.name, .what = what});
       catalog_.untrusted_signer |= copy.untrusted;
       if (copy.head.has_value()) {
         gatherer_.Saw(log.place, copy.head->watched);
@@ -534,11 +531,9 @@ class Loader {
     catalog_.warnings.insert(catalog_.warnings.begin(), trust_.warnings().begin(),
                              trust_.warnings().end());
     for (const StoredLog& log : catalog_.stored_logs) SayWhoIsBehind(log);
-    std::erase_if(catalog_.findings, [&](const std::string& finding) {
-      if (!IsAcknowledged(catalog_, finding)) return false;
-      catalog_.acknowledged.push_back(finding);
-      return true;
-    });
+    // Only now are all acknowledgements known.
+    for (Finding& finding : std::exchange(catalog_.findings, {}))
+      AddFinding(std::move(finding), &catalog_);
     return std::move(catalog_);
   }
 
@@ -558,13 +553,10 @@ class Loader {
     }
   }
 
-  void Finding(const ListedStore& from, const std::string& text) {
-    catalog_.findings.push_back(fmt::format("store {}: {}", from.name, text));
-  }
-  void Finding(const ListedStore& from, const std::string& name, const absl::Status& why) {
-    std::string text = fmt::format("store {}: {}: {}", from.name, name, base::Message(why));
-    if (std::ranges::count(catalog_.findings, text) == 0)
-      catalog_.findings.push_back(std::move(text));
+  void Report(const ListedStore& from, const std::string& name, const absl::Status& why) {
+    const Finding finding{.store = from.name,
+                          .what = fmt::format("{}: {}", name, base::Message(why))};
+    if (std::ranges::count(catalog_.findings, finding) == 0) catalog_.findings.push_back(finding);
   }
 
   base::Clock& clock_;
@@ -588,18 +580,6 @@ class Loader {
 };
 
 }  // namespace
-
-Fact Acknowledgement(const std::string& cluster, const std::string& finding) {
-  return Annotated{.name = NameOfFinding(cluster, finding), .note = finding};
-}
-
-bool IsAcknowledged(const Catalog& catalog, const std::string& finding) {
-  const auto has = [&](const std::string& text) {
-    return catalog.acknowledgements.contains(NameOfFinding(catalog.inventory.cluster, text));
-  };
-  const std::optional<std::string> by_id = WithStoreId(catalog.store_ids, finding);
-  return has(finding) || (by_id.has_value() && has(*by_id));
-}
 
 absl::StatusOr<Catalog> LoadCatalog(base::Clock& clock, const std::vector<ReadableStore>& stores,
                                     const std::string& cluster, const LoadOptions& options) {

@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "catalog/inventory.h"
+#include "ledger/findings.h"
 #include "ledger/log.h"
 #include "ledger/log_reader.h"
 #include "ledger/store_id.h"
@@ -80,13 +81,12 @@ struct Catalog {
   // When each writer last signed anything, in whichever timeline: a keeper that lives signs the
   // head of its log every minute.
   std::map<std::string, Time> last_signed;
-  // What is wrong, a line each, with the store's name before it.
-  std::vector<std::string> findings;
+  std::vector<Finding> findings;
   bool untrusted_signer = false;  // some of them are about a key that is not trusted
   // Stores that could not be read, and why.
   std::vector<std::pair<std::string, absl::Status>> unreadable;
-  std::vector<std::string> acknowledged;  // findings that a person accepted; not among `findings`
-  std::vector<std::string> warnings;      // a line each; no damage
+  std::vector<Finding> acknowledged;  // findings that a person accepted; not among `findings`
+  std::vector<std::string> warnings;  // a line each; no damage
   std::vector<StoredLog> stored_logs;
   std::set<std::string> acknowledgements;  // for IsAcknowledged
 
@@ -107,10 +107,6 @@ struct Catalog {
     return found == beginnings.end() ? Beginning() : found->second;
   }
 };
-
-// The fact by which a person accepts a finding, so that deletion resumes.
-Fact Acknowledgement(const std::string& cluster, const std::string& finding);
-bool IsAcknowledged(const Catalog& catalog, const std::string& finding);
 
 // Facts are gathered as they are read, each log once however many stores have it: a record is kept
 // only while it speaks of an object that a log states which is read later. Unavailable when no

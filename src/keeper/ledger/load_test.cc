@@ -115,7 +115,7 @@ TEST_F(LoadTest, ALogMaySpeakOfObjectsOfOneThatIsReadLater) {
   Write(b, {Of(1, 2, OpeningOf()), Of(2, 3, Stored{Segment(b, 20)}), Of(3, 4, Copied{name, "s3"}),
             Of(4, 9, Pinned{name, true})});
   ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
-  EXPECT_THAT(known.findings,
+  EXPECT_THAT(TextsOf(known.findings),
               ElementsAre(HasSubstr(a.Folder() + ": record 5: a record speaks of nothing")));
   EXPECT_EQ(known.logs, 2u);
   ASSERT_EQ(known.inventory.objects.size(), 1u);
@@ -144,7 +144,7 @@ TEST_F(LoadTest, TimelinesAreInTheOrderOfTheirBeginningsWhateverStoreTellsOfThem
   files_.Put(path, bytes);
   ASSERT_OK_AND_ASSIGN(const Catalog edited, Load());
   EXPECT_THAT(edited.inventory.timelines, ElementsAre(old.timeline, young.timeline));
-  EXPECT_THAT(edited.findings, Contains(HasSubstr("store offsite: " + old.Folder())));
+  EXPECT_THAT(TextsOf(edited.findings), Contains(HasSubstr("store offsite: " + old.Folder())));
 }
 
 TEST_F(LoadTest, WhatOneStoreLacksAnotherHas) {
@@ -159,7 +159,7 @@ TEST_F(LoadTest, WhatOneStoreLacksAnotherHas) {
   files_.Put("/offsite/" + place.Folder() + "/log/0000000000000001-0000000000000003.jsonl", "x\n");
   ASSERT_OK_AND_ASSIGN(known, Load());
   EXPECT_EQ(known.inventory.objects.size(), 1u);
-  EXPECT_THAT(known.findings, Contains(HasSubstr("store offsite: ")));
+  EXPECT_THAT(TextsOf(known.findings), Contains(HasSubstr("store offsite: ")));
 }
 
 // A state directory that was put back from a copy: one store had seen more by then, another has
@@ -176,8 +176,9 @@ TEST_F(LoadTest, WhereCopiesDifferAllSignedRecordsCountAndItIsSaid) {
   EXPECT_EQ(known.inventory.objects[2].name, Segment(place, 20).name);
   EXPECT_EQ(known.inventory.objects[0].name, Segment(place, 30).name);
   EXPECT_EQ(known.inventory.objects[1].name, Segment(place, 31).name);
-  EXPECT_THAT(known.findings, Contains(AllOf(HasSubstr("store disk: "), HasSubstr("differs"),
-                                             HasSubstr("in record 2"))));
+  EXPECT_THAT(
+      TextsOf(known.findings),
+      Contains(AllOf(HasSubstr("store disk: "), HasSubstr("differs"), HasSubstr("in record 2"))));
 }
 
 TEST_F(LoadTest, TheLatestPinCountsWhateverTheWritersAreCalled) {

@@ -122,8 +122,9 @@ class Recovery {
           continue;
         }
         // The record may be a pin.
-        known_.findings.push_back(fmt::format(
-            "{}: it is needed and intact in no store: `repair` rebuilds it", IndexName(roll_up)));
+        known_.findings.push_back(
+            {.what = IndexName(roll_up) +
+                     ": it is needed and intact in no store: `repair` rebuilds it"});
         break;
       }
     }

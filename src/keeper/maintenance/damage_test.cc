@@ -124,8 +124,9 @@ class DamageTest : public World {
   }
   absl::Status Acknowledge() {
     ASSIGN_OR_RETURN(const repository::Repository repository, Open({.thorough = true}));
-    for (const std::string& finding : repository.catalog().findings) {
-      RETURN_IF_ERROR(Note(ledger::Acknowledgement("prod", finding)));
+    for (const ledger::Finding& finding : repository.catalog().findings) {
+      for (const ledger::Fact& fact : ledger::Acknowledgement(repository.catalog(), finding))
+        RETURN_IF_ERROR(Note(fact));
     }
     return absl::OkStatus();
   }

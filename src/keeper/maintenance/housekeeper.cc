@@ -202,7 +202,7 @@ absl::Status Housekeeper::RollUpOthers(const ledger::LogWriter& log, ledger::Cat
     }
     if (!known->findings.empty()) {
       return base::MakeStatus(absl::StatusCode::kFailedPrecondition, "a log is damaged: {}",
-                              known->findings.front());
+                              known->findings.front().Text());
     }
     const depot::Noting note = [&, of = timeline](const std::vector<ledger::Fact>& facts) {
       noted = true;

@@ -17,7 +17,6 @@
 #include "ledger/copies.h"
 #include "ledger/names.h"
 #include "ledger/removal.h"
-#include "repository/heal.h"
 
 namespace maintenance {
 namespace {
@@ -429,7 +428,7 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
     return {.stopped = "store " + store + " cannot be read: " + std::string(base::Message(why))};
   }
   if (!known.findings.empty())
-    return {.stopped = "a log is damaged: " + known.findings[0] + "; see `verify`"};
+    return {.stopped = "a log is damaged: " + known.findings[0].Text() + "; see `verify`"};
   if (std::string objection = ClockObjection(clocks); !objection.empty()) {
     return {.stopped = std::move(objection)};
   }

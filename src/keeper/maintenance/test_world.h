@@ -216,9 +216,10 @@ class World : public testing::Test, public repository::Backends {
     if (!repository.ok()) return {repository.status().ToString()};
     const VerifyResult result = Verify(clock_, random_, repository->catalog(),
                                        repository->readable(), {}, {.percent = 100}, nullptr);
-    std::vector<std::string> lines = repository->catalog().findings;
+    std::vector<std::string> lines = ledger::TextsOf(repository->catalog().findings);
     for (const repository::BadCopy& bad : result.bad) lines.push_back(bad.name);
-    for (const std::string& stranger : result.strangers) lines.push_back("unknown: " + stranger);
+    for (const Stranger& one : result.strangers)
+      lines.push_back("unknown: " + one.name + " in store " + one.store);
     for (const auto& [timeline, facts] : result.facts) EXPECT_OK(repository->Note(timeline, facts));
     return lines;
   }

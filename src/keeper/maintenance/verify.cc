@@ -67,9 +67,8 @@ void LookAgain(base::Clock& clock, const std::vector<ledger::ReadableStore>& sto
     return store != stores.end() && moved &&
            ledger::CheckCopy(clock, *store, *object->second, true).ok();
   });
-  std::erase_if(result->strangers, [&](const std::string& stranger) {
-    const std::string name = stranger.substr(0, stranger.find(" in store "));
-    return by_name.contains(ledger::ObjectOfSidecar(name).value_or(name));
+  std::erase_if(result->strangers, [&](const Stranger& stranger) {
+    return by_name.contains(ledger::ObjectOfSidecar(stranger.name).value_or(stranger.name));
   });
 }
 
@@ -243,7 +242,7 @@ VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Cata
           if (described.has_value()) sidecars.insert(object.name);
           if (!ledger::IsLedgerName(catalog.inventory.cluster, object.name) &&
               !stated.contains(described.value_or(object.name))) {
-            result.strangers.push_back(fmt::format("{} in store {}", object.name, store.name));
+            result.strangers.push_back({object.name, store.name});
           }
         });
     if (!listed.ok()) result.bad.push_back({catalog.inventory.cluster + "/", store.name, listed});

@@ -27,13 +27,18 @@ struct VerifyOptions {
   repository::Reload reload;
 };
 
+struct Stranger {
+  std::string name;
+  std::string store;
+};
+
 struct VerifyResult {
   uint64_t objects = 0;    // copies looked at
   uint64_t read_back = 0;  // of them
   uint64_t bytes_read = 0;
   std::vector<repository::BadCopy> bad;  // missing, of another length, damaged
   // Objects in the store that no log speaks of: nothing that is restored, but not ours.
-  std::vector<std::string> strangers;
+  std::vector<Stranger> strangers;
   // Stores from which nothing can be restored though nothing in them is damaged, a line each.
   std::vector<std::string> empty;
   // What the logs should say of damage that is new, and of damage that is gone; by timeline.

@@ -30,9 +30,9 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
     messages.Warn(fmt::format("store {}: {}", store, base::Message(why)));
   }
   // One unknown signing key makes a finding of every chunk of a log.
-  const std::vector<std::string>& findings = backups.catalog().findings;
+  const std::vector<ledger::Finding>& findings = backups.catalog().findings;
   const size_t shown = std::min(findings.size(), kFindingsShownMax);
-  for (size_t i = 0; i < shown; ++i) messages.Warn(findings[i]);
+  for (size_t i = 0; i < shown; ++i) messages.Warn(findings[i].Text());
   if (shown < findings.size()) {
     messages.Warn(fmt::format("`engram-keeper verify` lists all {} findings", findings.size()));
   }
@@ -61,10 +61,12 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
   if (backups.catalog().logs == 0 || purpose == Purpose::kVerify) FindHiddenLogs(context, &backups);
   if (purpose == Purpose::kInspect || purpose == Purpose::kVerify) {
     for (const auto& [timeline, name] : ForgottenObjects(context, backups)) {
-      backups.catalog().findings.push_back(
-          fmt::format("this host stored {}, which is gone with the end of its log: the store was "
-                      "put back from a copy; run `engram-keeper backup`",
-                      name));
+      ledger::AddFinding(
+          {.what = fmt::format(
+               "this host stored {}, which is gone with the end of its log: the store was "
+               "put back from a copy; run `engram-keeper backup`",
+               name)},
+          &backups.catalog());
     }
   }
   WarnOfStoreProblems(context, backups);
@@ -83,12 +85,9 @@ void FindHiddenLogs(const Context& context, Backups* backups) {
                                         base::Message(hidden.status())));
       continue;
     }
-    // Acknowledgements refer to this text, so it must not change.
     for (const std::string& head : *hidden) {
-      backups->catalog().findings.push_back(
-          fmt::format("{}: {} is hidden by a delete marker, so backups were deleted; "
-                      "--include-deleted reads them",
-                      store.name, head));
+      ledger::AddFinding({ledger::Finding::Kind::kHiddenHead, store.name, head},
+                         &backups->catalog());
     }
   }
 }

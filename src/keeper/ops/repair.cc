@@ -45,10 +45,10 @@ absl::StatusOr<RepairResult> Repair(const Context& context) {
   ASSIGN_OR_RETURN(result.restored,
                    maintenance::RestoreCopies(backups, /*check=*/true, folder->path()));
   std::erase_if(result.restored.failed, [&](const repository::BadCopy& copy) {
-    const std::string loss = ledger::LostCopyFinding(copy.store, copy.name);
+    const auto loss = ledger::Finding::LostCopy(copy.store, copy.name);
     return ledger::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss);
   });
-  result.log_findings = backups.catalog().findings;
+  result.log_findings = ledger::TextsOf(backups.catalog().findings);
   result.outcome = OutcomeOfRepair(result);
   if (!result.outcome.ok()) return result;
   if (backups.inventory().objects.empty()) {

@@ -44,20 +44,20 @@ void CountAsScheduledPass(const Context& context) {
 }
 
 // The findings, and the bad copies that `copy` cannot repair.
-std::vector<std::string> Irreparable(const Backups& backups,
-                                     const maintenance::VerifyResult& found) {
+std::vector<ledger::Finding> Irreparable(const Backups& backups,
+                                         const maintenance::VerifyResult& found) {
   std::map<std::string, std::set<std::string>> bad_in;
   for (const repository::BadCopy& copy : found.bad) {
     if (ledger::IsDamage(copy.why)) bad_in[copy.name].insert(copy.store);
   }
-  std::vector<std::string> lost = backups.catalog().findings;
+  std::vector<ledger::Finding> lost = backups.catalog().findings;
   const std::vector<std::string>& own = backups.cluster().stores;
   const auto is_own = [&](const std::string& store) { return std::ranges::count(own, store) > 0; };
   for (const catalog::Object& object : backups.inventory().objects) {
     // `status` counts an object as lost that only stores outside the configuration have.
     if (object.Available() && std::none_of(object.stores.begin(), object.stores.end(), is_own)) {
-      std::string line = ledger::LostCopyFinding(own.front(), object.name);
-      if (!ledger::IsAcknowledged(backups.catalog(), line)) lost.push_back(std::move(line));
+      auto loss = ledger::Finding::LostCopy(own.front(), object.name);
+      if (!ledger::IsAcknowledged(backups.catalog(), loss)) lost.push_back(std::move(loss));
       continue;
     }
     const auto bad = bad_in.find(object.name);
@@ -66,26 +66,16 @@ std::vector<std::string> Irreparable(const Backups& backups,
       continue;
     }
     for (const std::string& store : bad->second) {
-      std::string line = ledger::LostCopyFinding(store, object.name);
-      if (!ledger::IsAcknowledged(backups.catalog(), line)) lost.push_back(std::move(line));
+      auto loss = ledger::Finding::LostCopy(store, object.name);
+      if (!ledger::IsAcknowledged(backups.catalog(), loss)) lost.push_back(std::move(loss));
     }
   }
   return lost;
 }
 
-// The loader has done this for its own findings; those of FindHiddenLogs come later.
-void SetAsideAcknowledged(ledger::Catalog* known) {
-  std::erase_if(known->findings, [&](const std::string& finding) {
-    if (!ledger::IsAcknowledged(*known, finding)) return false;
-    known->acknowledged.push_back(finding);
-    return true;
-  });
-}
-
 absl::Status ReloadFindings(const Context& context, Backups* backups) {
   RETURN_IF_ERROR(backups->Reload());
   FindHiddenLogs(context, backups);
-  SetAsideAcknowledged(&backups->catalog());
   return absl::OkStatus();
 }
 
@@ -109,11 +99,9 @@ absl::Status AcknowledgeLosses(const Context& context, const maintenance::Verify
                                Backups* backups) {
   const std::vector<catalog::Timeline>& timelines = backups->inventory().timelines;
   std::vector<ledger::Fact> facts;
-  for (const std::string& line : Irreparable(*backups, found)) {
-    facts.push_back(ledger::Acknowledgement(context.cluster.name, line));
-    if (const auto by_id = ledger::WithStoreId(backups->catalog().store_ids, line)) {
-      facts.push_back(ledger::Acknowledgement(context.cluster.name, *by_id));
-    }
+  for (const ledger::Finding& finding : Irreparable(*backups, found)) {
+    for (ledger::Fact& fact : ledger::Acknowledgement(backups->catalog(), finding))
+      facts.push_back(std::move(fact));
   }
   if (facts.empty()) return absl::OkStatus();
   if (timelines.empty())
@@ -161,7 +149,6 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
   if (request.percent < 0 || request.percent > 100)
     return Failure(kUsage, "--percent must be between 0 and 100");
   ASSIGN_OR_RETURN(Backups backups, OpenBackups(context, Purpose::kVerify));
-  SetAsideAcknowledged(&backups.catalog());
   VerifyResult result{.unreachable = UnreachableStores(backups)};
   if (request.acknowledge) {
     if (!result.unreachable.empty()) {
@@ -191,14 +178,15 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
   result.copies = found.objects;
   result.read_back = found.read_back;
   result.bytes_read = found.bytes_read;
-  result.log_findings = backups.catalog().findings;
-  result.unrecorded = found.strangers;
+  result.log_findings = ledger::TextsOf(backups.catalog().findings);
+  for (const maintenance::Stranger& one : found.strangers)
+    result.unrecorded.push_back(fmt::format("{} in store {}", one.name, one.store));
   result.empty = found.empty;
-  result.acknowledged = backups.catalog().acknowledged;
+  result.acknowledged = ledger::TextsOf(backups.catalog().acknowledged);
   for (const repository::BadCopy& copy : found.bad) {
-    const std::string loss = ledger::LostCopyFinding(copy.store, copy.name);
+    const auto loss = ledger::Finding::LostCopy(copy.store, copy.name);
     if (ledger::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss)) {
-      result.acknowledged.push_back(loss);
+      result.acknowledged.push_back(loss.Text());
     } else {
       result.bad.push_back(copy);
     }
