@@ -225,6 +225,17 @@ TEST_F(BundleTest, TakesAPathOnceHoweverOftenItIsListed) {
   EXPECT_EQ(taken.entries, 8u);
 }
 
+TEST_F(BundleTest, ManifestsThatARecoveryHoldsAreTakenToo) {
+  const std::string manifests = source_.path() + "/manifests";
+  Put(manifests + "/etcd.yaml", "runs");
+  Taken taken;
+  Tar({manifests}, &taken);
+  EXPECT_TRUE(taken.missing.empty());
+  Put(manifests + ".stopped/kube-apiserver.yaml", "waits");
+  Tar({manifests}, &taken);
+  EXPECT_EQ(taken.files, 2u);
+}
+
 TEST_F(BundleTest, BoundsWhatItTakes) {
   const auto ignore = [](std::string_view) { return absl::OkStatus(); };
   EXPECT_THAT(Take({source_.path()}, ignore, {.bytes_max = 1000}),

@@ -129,6 +129,12 @@ void CheckApiServer(const StaticPod& pod, const Contents& contents, const CheckO
   if (report->kubernetes_version.empty()) report->kubernetes_version = VersionOf(pod.image);
   CheckServers(pod, options, report);
   CheckFiles(pod, contents, Level::kFailed, report);
+  if (contents.At("/etc/kubernetes/kubelet.conf") != nullptr &&
+      contents.At("/var/lib/kubelet/config.yaml") == nullptr) {
+    Add(report, Level::kWarning, "etc/kubernetes/kubelet.conf",
+        "a new host could not start its kubelet: add config.yaml, kubeadm-flags.env and "
+        "pki/kubelet-client-current.pem of /var/lib/kubelet to bundle.paths");
+  }
   if (!options.value_prefixes.empty() && pod.Flag("encryption-provider-config").empty()) {
     Add(report, Level::kWarning, pod.path.substr(1),
         "has no --encryption-provider-config, although values in etcd are encrypted");

@@ -15,6 +15,7 @@
 
 #include "base/status.h"
 #include "bundle/descriptor.h"
+#include "bundle/static_pods.h"
 
 namespace bundle {
 namespace {
@@ -78,7 +79,11 @@ class Walk {
     RETURN_IF_ERROR(Follow(path, 0));
     if (reached_ + taken_.missing.size() == before)
       taken_.missing.push_back({path, "has no files"});
-    return absl::OkStatus();
+    // During a recovery, some of the manifests wait there.
+    const std::string held = path + std::string(kStoppedSuffix);
+    std::error_code error;
+    const bool holds_any = path.ends_with("/manifests") && !std::filesystem::is_empty(held, error);
+    return holds_any && !error ? Follow(held, 0) : absl::OkStatus();
   }
   absl::StatusOr<Taken> Finish() {
     RETURN_IF_ERROR(writer_.Finish());

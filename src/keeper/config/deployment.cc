@@ -97,10 +97,11 @@ std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
   for (const std::string& file : FilesNamedBy(config)) {
     const auto holds = [&](const PodVolume& one) { return IsInside(file, one.mount.container); };
     if (std::ranges::any_of(volumes, holds)) continue;
-    // Only a mounted folder shows a file that was replaced, but /etc would hide the image's.
+    // Only a mounted folder shows a file that was replaced, but /etc would hide the image's, and
+    // the kubelet's folder has the volumes of all pods.
     const std::string folder = base::DirName(file);
-    volumes.push_back(folder.rfind('/') == 0 ? PodVolume{same(file), false, "File"}
-                                             : PodVolume{same(folder)});
+    const bool alone = folder.rfind('/') == 0 || folder == plane.kubelet_folder;
+    volumes.push_back(alone ? PodVolume{same(file), false, "File"} : PodVolume{same(folder)});
   }
   // Without a type: a plugin that has not started yet must not keep backups from starting.
   for (const Mount& socket : plane.kms_mounts) volumes.push_back({socket, false, ""});

@@ -158,6 +158,13 @@ absl::StatusOr<ControlPlane> FindControlPlane(base::Files& files, const std::str
     if (absl::IsNotFound(file.status()) || (file.ok() && file->is_directory)) continue;
     if (std::none_of(paths.begin(), paths.end(), holds)) paths.push_back(path);
   }
+  // Not all of its pki: the kubelet leaves expired certificates there, and makes the others itself.
+  plane->kubelet_folder = root + "/var/lib/kubelet";
+  for (const char* name : {"config.yaml", "instance-config.yaml", "kubeadm-flags.env",
+                           "pki/kubelet-client-current.pem"}) {
+    std::string path = base::JoinPath(plane->kubelet_folder, name);
+    if (base::Exists(files, path)) paths.push_back(std::move(path));
+  }
   plane->paths = std::move(paths);
   return plane;
 }

@@ -31,6 +31,7 @@ struct ControlPlane {
 
   // Set by FindControlPlane.
   std::string folder;             // ROOT/etc/kubernetes
+  std::string kubelet_folder;     // ROOT/var/lib/kubelet
   std::vector<Mount> kms_mounts;  // those of `mounts` that hold the sockets of KMS plugins
   std::string etcd_image;         // of this host's member; may be empty
 };
@@ -40,8 +41,8 @@ struct ControlPlane {
 absl::StatusOr<ControlPlane> ParseApiServerPod(std::string_view text);
 
 // The same from ROOT/etc/kubernetes/manifests, with `root` ("" or a folder) before each path.
-// `paths` are then what a bundle should hold: the PKI, the manifests, the kubeconfig files, and the
-// other named files that exist. NotFound on other hosts.
+// `paths` are then what a bundle should hold: the PKI, the manifests, the kubeconfig files, the
+// other named files that exist, and the kubelet's. NotFound on other hosts.
 absl::StatusOr<ControlPlane> FindControlPlane(base::Files& files, const std::string& root);
 
 }  // namespace config

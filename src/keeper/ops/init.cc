@@ -202,6 +202,12 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
       !file.empty() && base::Exists(env.files, file)) {
     return Failure(kUnsafe, fmt::format("{} exists already: remove it first", file));
   }
+  // With these, `recover` sets up the keeper of a new host. They name keys, and hold none.
+  if (first->plane.has_value()) {
+    std::vector<std::string>& bundled = first->config.clusters.front().bundle.paths;
+    bundled.push_back(path);
+    if (request.daemon == Daemon::kUnit) bundled.push_back(DaemonPath(request.daemon, first->root));
+  }
   const auto keys = AddKeys(env, request, dir, &*first);
   if (!keys.ok()) return WithExit(kKey, keys.status());
   result.keys = *keys;
