@@ -102,7 +102,9 @@ bool PrepareChild(const ProcessOptions& options, pid_t parent) {
   if (options.own_group && ::setpgid(0, 0) != 0) return false;
   if (options.output_fd >= 0 && ::dup2(options.output_fd, STDOUT_FILENO) < 0) return false;
   if (options.error_fd >= 0 && ::dup2(options.error_fd, STDERR_FILENO) < 0) return false;
-  if (!options.inherit_input) {
+  if (options.input_fd >= 0) {
+    if (::dup2(options.input_fd, STDIN_FILENO) < 0) return false;
+  } else if (!options.inherit_input) {
     ::close(STDIN_FILENO);
     if (::open("/dev/null", O_RDONLY) != STDIN_FILENO) return false;
   }

@@ -22,6 +22,7 @@ struct ProcessOptions {
   std::string hidden_prefix;
   std::string working_dir;     // empty: ours
   bool inherit_input = false;  // else it reads /dev/null
+  int input_fd = -1;           // in place of either
   int output_fd = -1;          // -1: ours
   int error_fd = -1;
   // In a process group of its own, so that signals also reach what it starts.

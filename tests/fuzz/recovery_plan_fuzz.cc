@@ -1,9 +1,12 @@
-// Arbitrary bytes as the plan that `apply` reads, and as the value of --members.
+// Arbitrary bytes as the plan that `apply` reads, as the value of --members, and as what a host
+// tells `recover`.
 #include <cstddef>
 #include <cstdint>
 #include <string_view>
 
 #include "base/check.h"
+#include "recover/journal.h"
+#include "recover/scripts.h"
 #include "restore/members.h"
 #include "restore/recovery.h"
 
@@ -13,5 +16,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     CHECK(restore::PlanMembers(*members, {}, {}, {}).ok());
   }
   if (const auto plan = restore::ParsePlan(input); plan.ok()) CHECK(!plan->members.empty());
+  if (const auto journal = recover::ParseJournal(input); journal.ok()) {
+    CHECK(!journal->seats.empty());
+  }
+  recover::Host host;
+  recover::ParseFacts(input, &host).IgnoreError();
   return 0;
 }

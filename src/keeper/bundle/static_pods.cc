@@ -41,6 +41,7 @@ void ReadCommandLine(const yaml::Value& container, StaticPod* pod) {
       const bool known =
           std::count(std::begin(kControlPlanePrograms), std::end(kControlPlanePrograms), name) > 0;
       if (known && pod->program.empty()) pod->program = name;
+      pod->is_keeper = pod->is_keeper || (i == 0 && name == "engram-keeper");
     } else if (const size_t equals = word.find('='); equals != std::string::npos) {
       pod->flags.emplace_back(word.substr(2, equals - 2), word.substr(equals + 1));
     } else if (i + 1 < words.size() && !words[i + 1].starts_with("--")) {

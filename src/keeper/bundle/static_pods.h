@@ -19,6 +19,7 @@ struct StaticPod {
   std::string run_as;                                      // "uid" or "uid:gid"; empty: not stated
   std::vector<std::pair<std::string, std::string>> flags;  // names without dashes, in order
   std::map<std::string, std::string> mounts;               // host paths by container path
+  bool is_keeper = false;
 
   bool IsEtcd() const { return program == "etcd" || program == "engram"; }
   bool IsKubernetes() const { return program.starts_with("kube-"); }

@@ -1,2 +1,1 @@
-engram_library(drill DEPS base net rpc client yaml bundle catalog capture restore EXTERNAL engram_proto nlohmann_json::nlohmann_json OpenSSL::Crypto TEST_DEPS test_support)
-target_link_libraries(drill PRIVATE web)
+engram_library(drill DEPS base web net rpc client yaml bundle catalog capture restore EXTERNAL engram_proto nlohmann_json::nlohmann_json OpenSSL::Crypto TEST_DEPS test_support)

@@ -22,6 +22,7 @@ using nlohmann::json;
 constexpr base::Duration kApiPoll = std::chrono::milliseconds(200);
 constexpr int kInformerSeconds = 5;  // a watch that is too old is told so at once
 constexpr long kGone = 410;
+constexpr char kDefinitionsPath[] = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 std::string PemOf(EVP_PKEY* key, bool secret) {
   BIO* bio = BIO_new(BIO_s_mem());
@@ -45,17 +46,6 @@ absl::Status WriteServiceAccountKeys(base::Files& files, const std::string& secr
   if (secret.empty() || open.empty()) return absl::InternalError("cannot generate an RSA key");
   RETURN_IF_ERROR(base::WriteFileAtomically(files, secret_path, secret, 0600));
   return base::WriteFileAtomically(files, public_path, open, 0600);
-}
-
-// The lines of a /readyz that failed that name what is not ready.
-std::string FailedChecks(std::string_view body) {
-  std::string failed;
-  while (!body.empty()) {
-    const std::string_view line = body.substr(0, body.find('\n'));
-    body.remove_prefix(std::min(body.size(), line.size() + 1));
-    if (line.starts_with("[-]")) failed += fmt::format("{}{}", failed.empty() ? "" : ", ", line);
-  }
-  return failed;
 }
 
 // Sends all connections to webhooks, aggregated APIs and nodes to a socket that does not exist.
@@ -102,7 +92,75 @@ ListedKind KindOfDefinition(const json& definition) {
   return kind;
 }
 
+// Names of the resources of a group version that can be listed.
+absl::StatusOr<std::vector<std::string>> ListableOf(const KubeApi& api, const std::string& prefix) {
+  ASSIGN_OR_RETURN(const json list, api.Get(prefix));
+  std::vector<std::string> names;
+  for (const json& resource : list.value("resources", json::array())) {
+    const std::string name = resource.value("name", "");
+    const json verbs = resource.value("verbs", json::array());
+    const bool can_list = std::find(verbs.begin(), verbs.end(), "list") != verbs.end();
+    if (can_list && name.find('/') == std::string::npos) names.push_back(name);
+  }
+  return names;
+}
+
+// Every kind that is stored in etcd. What cannot be looked into goes to `out`.
+absl::StatusOr<std::vector<ListedKind>> StoredKinds(const KubeApi& api, bool custom_only,
+                                                    KubeObjects* out) {
+  // Where these two cannot be listed, that is reported with the other kinds below.
+  const auto list = [&](const char* path) { return api.List(path).value_or(std::vector<json>()); };
+  std::set<std::string> aggregated;
+  for (const json& service : list("/apis/apiregistration.k8s.io/v1/apiservices")) {
+    const json spec = service.value("spec", json::object());
+    if (!spec.value("service", json()).is_object()) continue;
+    aggregated.insert(spec.value("group", "") + "/" + spec.value("version", ""));
+  }
+  out->skipped.assign(aggregated.begin(), aggregated.end());
+
+  std::vector<ListedKind> kinds;
+  std::set<std::string> custom;  // "widgets.example.com"
+  for (const json& definition : list(kDefinitionsPath)) {
+    custom.insert(definition.value("metadata", json::object()).value("name", ""));
+    if (ListedKind kind = KindOfDefinition(definition); !kind.path.empty()) kinds.push_back(kind);
+  }
+
+  if (custom_only) {
+    kinds.push_back({kDefinitionsPath, "customresourcedefinitions"});
+    return kinds;
+  }
+
+  std::map<std::string, std::string> groups = {{"", "/api/v1"}};
+  ASSIGN_OR_RETURN(const json discovery, api.Get("/apis"));
+  for (const json& group : discovery.value("groups", json::array())) {
+    const std::string preferred =
+        group.value("preferredVersion", json::object()).value("groupVersion", "");
+    if (!aggregated.contains(preferred)) groups[group.value("name", "")] = "/apis/" + preferred;
+  }
+  for (const auto& [group, path] : groups) {
+    const auto names = ListableOf(api, path);
+    if (!names.ok()) {
+      out->failures.push_back(fmt::format("{}: {}", path, base::Message(names.status())));
+      continue;
+    }
+    for (const std::string& name : *names) {
+      if (!custom.contains(name + "." + group)) kinds.push_back({path + "/" + name, name});
+    }
+  }
+  return kinds;
+}
+
 }  // namespace
+
+std::string FailedChecks(std::string_view body) {
+  std::string failed;
+  while (!body.empty()) {
+    const std::string_view line = body.substr(0, body.find('\n'));
+    body.remove_prefix(std::min(body.size(), line.size() + 1));
+    if (line.starts_with("[-]")) failed += fmt::format("{}{}", failed.empty() ? "" : ", ", line);
+  }
+  return failed;
+}
 
 struct KubeApiserver::Impl {
   base::Files& files;
@@ -111,60 +169,6 @@ struct KubeApiserver::Impl {
   std::unique_ptr<Child> child;
   KubeApi api;
   std::string version;
-
-  // Names of the resources of a group version that can be listed.
-  absl::StatusOr<std::vector<std::string>> ListableOf(const std::string& prefix) const {
-    ASSIGN_OR_RETURN(const json list, api.Get(prefix));
-    std::vector<std::string> names;
-    for (const json& resource : list.value("resources", json::array())) {
-      const std::string name = resource.value("name", "");
-      const json verbs = resource.value("verbs", json::array());
-      const bool can_list = std::find(verbs.begin(), verbs.end(), "list") != verbs.end();
-      if (can_list && name.find('/') == std::string::npos) names.push_back(name);
-    }
-    return names;
-  }
-
-  // Every kind that is stored in etcd. What cannot be looked into goes to `out`.
-  absl::StatusOr<std::vector<ListedKind>> Kinds(KubeObjects* out) const {
-    // Where these two cannot be listed, that is reported with the other kinds below.
-    const auto list = [&](const char* path) {
-      return api.List(path).value_or(std::vector<json>());
-    };
-    std::set<std::string> aggregated;
-    for (const json& service : list("/apis/apiregistration.k8s.io/v1/apiservices")) {
-      const json spec = service.value("spec", json::object());
-      if (!spec.value("service", json()).is_object()) continue;
-      aggregated.insert(spec.value("group", "") + "/" + spec.value("version", ""));
-    }
-    out->skipped.assign(aggregated.begin(), aggregated.end());
-
-    std::vector<ListedKind> kinds;
-    std::set<std::string> custom;  // "widgets.example.com"
-    for (const json& definition : list("/apis/apiextensions.k8s.io/v1/customresourcedefinitions")) {
-      custom.insert(definition.value("metadata", json::object()).value("name", ""));
-      if (ListedKind kind = KindOfDefinition(definition); !kind.path.empty()) kinds.push_back(kind);
-    }
-
-    std::map<std::string, std::string> groups = {{"", "/api/v1"}};
-    ASSIGN_OR_RETURN(const json discovery, api.Get("/apis"));
-    for (const json& group : discovery.value("groups", json::array())) {
-      const std::string preferred =
-          group.value("preferredVersion", json::object()).value("groupVersion", "");
-      if (!aggregated.contains(preferred)) groups[group.value("name", "")] = "/apis/" + preferred;
-    }
-    for (const auto& [group, path] : groups) {
-      const auto names = ListableOf(path);
-      if (!names.ok()) {
-        out->failures.push_back(fmt::format("{}: {}", path, base::Message(names.status())));
-        continue;
-      }
-      for (const std::string& name : *names) {
-        if (!custom.contains(name + "." + group)) kinds.push_back({path + "/" + name, name});
-      }
-    }
-    return kinds;
-  }
 };
 
 KubeApiserver::KubeApiserver(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
@@ -239,10 +243,14 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
 }
 
 absl::StatusOr<KubeObjects> KubeApiserver::ListEverything() {
+  return ListObjects(impl_->api, /*custom_only=*/false);
+}
+
+absl::StatusOr<KubeObjects> ListObjects(const KubeApi& api, bool custom_only) {
   KubeObjects out;
-  ASSIGN_OR_RETURN(const std::vector<ListedKind> kinds, impl_->Kinds(&out));
+  ASSIGN_OR_RETURN(const std::vector<ListedKind> kinds, StoredKinds(api, custom_only, &out));
   for (const auto& [path, name, needs_webhook] : kinds) {
-    const auto count = impl_->api.Count(path);
+    const auto count = api.Count(path);
     if (!count.ok() && needs_webhook) {
       out.skipped.push_back(name);
       continue;

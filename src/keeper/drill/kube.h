@@ -34,6 +34,12 @@ struct KubeObjects {
   std::vector<std::string> skipped;
 };
 
+// Lists every kind of every API group page by page, or only custom resources and their definitions.
+absl::StatusOr<KubeObjects> ListObjects(const KubeApi& api, bool custom_only);
+
+// The lines of a /readyz that failed that name what is not ready.
+std::string FailedChecks(std::string_view body);
+
 class KubeApiserver {
  public:
   // Starts it and waits until /readyz says ok. Unavailable, with its last words, when it ends

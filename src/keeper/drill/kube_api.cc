@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include "base/status.h"
-#include "web/client.h"
 
 namespace drill {
 namespace {
@@ -12,7 +11,7 @@ using nlohmann::json;
 
 constexpr size_t kAnswerBytesMax = size_t{256} << 20;
 constexpr int kPageObjects = 500;
-constexpr long kOk = 200, kCreated = 201, kConflict = 409;
+constexpr long kOk = 200, kCreated = 201, kNotFound = 404, kConflict = 409;
 
 // What the API says is wrong.
 absl::Status Refusal(const KubeApi::Answer& answer) {
@@ -26,14 +25,20 @@ absl::Status Refusal(const KubeApi::Answer& answer) {
 
 absl::StatusOr<KubeApi::Answer> KubeApi::Ask(const std::string& path,
                                              const std::string& body) const {
-  web::Request request{.method = body.empty() ? "GET" : "POST",
+  return Send(body.empty() ? "GET" : "POST", path, body);
+}
+
+absl::StatusOr<KubeApi::Answer> KubeApi::Send(const char* method, const std::string& path,
+                                              const std::string& body,
+                                              const char* content_type) const {
+  web::Request request{.method = method,
                        .url = url_ + path,
-                       .headers = {fmt::format("Authorization: Bearer {}", token_)},
                        .body = body,
                        .body_bytes_max = kAnswerBytesMax,
-                       .tls = {.skip_verify = true}};
-  if (!body.empty()) request.headers.emplace_back("Content-Type: application/json");
-  absl::StatusOr<web::Response> answer = web::Client().Send(request);
+                       .tls = tls_};
+  if (!token_.empty()) request.headers.push_back("Authorization: Bearer " + token_);
+  if (!body.empty()) request.headers.push_back(fmt::format("Content-Type: {}", content_type));
+  absl::StatusOr<web::Response> answer = client_->Send(request);
   if (answer.ok()) return Answer{answer->status, std::move(answer->body)};
   return base::MakeStatus(absl::StatusCode::kUnavailable, "{} {}: {}", request.method, path,
                           base::Message(answer.status()));
@@ -53,6 +58,18 @@ absl::Status KubeApi::Create(const std::string& path, const json& object) const 
   ASSIGN_OR_RETURN(const Answer answer, Ask(path, object.dump()));
   if (answer.status == kCreated || answer.status == kConflict) return absl::OkStatus();
   return Refusal(answer);
+}
+
+absl::Status KubeApi::Patch(const std::string& path, const json& patch) const {
+  ASSIGN_OR_RETURN(const Answer answer,
+                   Send("PATCH", path, patch.dump(), "application/merge-patch+json"));
+  return answer.status == kOk ? absl::OkStatus() : Refusal(answer);
+}
+
+absl::Status KubeApi::Erase(const std::string& path) const {
+  ASSIGN_OR_RETURN(const Answer answer, Send("DELETE", path, ""));
+  return answer.status / 100 == 2 || answer.status == kNotFound ? absl::OkStatus()
+                                                                : Refusal(answer);
 }
 
 template <typename Use>

@@ -1,6 +1,7 @@
-// Requests to a kube-apiserver that was started for a drill, on loopback. Blocking; any thread.
+// Requests to a kube-apiserver: a drill's, or that of a recovered cluster. Blocking; any thread.
 #pragma once
 
+#include <memory>
 #include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
@@ -8,6 +9,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/files.h"
+#include "web/client.h"
 
 namespace drill {
 
@@ -20,7 +22,8 @@ class KubeApi {
 
   // `url`: "https://127.0.0.1:6443", whose certificate is not verified: the server made it for
   // itself a moment ago. `token` is sent with each request.
-  KubeApi(std::string url, std::string token) : url_(std::move(url)), token_(std::move(token)) {}
+  KubeApi(std::string url, std::string token, web::Tls tls = {.skip_verify = true})
+      : url_(std::move(url)), token_(std::move(token)), tls_(std::move(tls)) {}
 
   // GET, or POST where there is a body, whatever the answer; Unavailable when there is none.
   absl::StatusOr<Answer> Ask(const std::string& path, const std::string& body = "") const;
@@ -28,6 +31,9 @@ class KubeApi {
   absl::StatusOr<nlohmann::json> Get(const std::string& path) const;
   // POST of a new object, which may be there already. Errors as Get's.
   absl::Status Create(const std::string& path, const nlohmann::json& object) const;
+  // PATCH, as a JSON merge patch, and DELETE of an object that may be gone. Errors as Get's.
+  absl::Status Patch(const std::string& path, const nlohmann::json& patch) const;
+  absl::Status Erase(const std::string& path) const;
   // All objects of one kind, page by page. Errors as Get's.
   absl::StatusOr<std::vector<nlohmann::json>> List(const std::string& path) const;
   // How many there are. Errors as Get's.
@@ -37,11 +43,15 @@ class KubeApi {
   absl::Status WriteKubeconfig(base::Files& files, const std::string& path) const;
 
  private:
+  absl::StatusOr<Answer> Send(const char* method, const std::string& path, const std::string& body,
+                              const char* content_type = "application/json") const;
   template <typename Use>
   absl::Status ForEachPage(const std::string& path, Use use) const;
 
   const std::string url_;
-  const std::string token_;
+  const std::string token_;  // may be empty
+  const web::Tls tls_;
+  const std::shared_ptr<web::Client> client_ = std::make_shared<web::Client>();
 };
 
 }  // namespace drill

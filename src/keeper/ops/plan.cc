@@ -6,7 +6,9 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "agent/history.h"
 #include "base/status.h"
+#include "capture/membership.h"
 #include "catalog/breaks.h"
 #include "catalog/timetable.h"
 #include "maintenance/scratch.h"
@@ -17,14 +19,15 @@
 #include "ops/remains.h"
 #include "ops/survey.h"
 #include "restore/database.h"
+#include "restore/host_bundles.h"
 #include "restore/members.h"
 
 namespace ops {
 namespace {
 
-restore::Access RunbookAccess(const Context& context) {
+recover::Access RunbookAccess(const Context& context) {
   const config::Cluster& cluster = context.cluster;
-  restore::Access access{.keeper_flags = context.source_flags,
+  recover::Access access{.keeper_flags = context.source_flags,
                          .has_endpoints = !cluster.endpoints.empty(),
                          .ca_file = cluster.tls.ca_file,
                          .cert_file = cluster.tls.cert_file,
@@ -39,13 +42,59 @@ restore::Access RunbookAccess(const Context& context) {
   return access;
 }
 
+// Names the directory stores, unless a bucket has the snapshot: a directory may be one host's disk.
+recover::Access RunbookAccess(const Context& context, const catalog::RestorePoint& point) {
+  recover::Access access = RunbookAccess(context);
+  for (const std::string& name : *point.base->stores) {
+    const config::Store* store = context.config.FindStore(name);
+    if (store == nullptr || store->path.empty()) return RunbookAccess(context);
+    access.folders.push_back(store->path);
+  }
+  return access;
+}
+
+// Empty unless they have distinct names.
+std::vector<cluster::Member> VotersListedBy(const capture::MemberState& state) {
+  std::vector<cluster::Member> members;
+  for (const catalog::Member& one : state.members) {
+    members.push_back({one.id, one.peer_urls, one.learner, one.name, one.client_urls});
+  }
+  return restore::VotersOf(members).value_or(std::vector<cluster::Member>());
+}
+
+// Empty if no member is known to have failed.
+absl::StatusOr<std::vector<recover::RunbookStep>> ReplacementSteps(
+    const Context& context, const absl::StatusOr<Backups>& backups,
+    const capture::MemberState& best, const restore::HostFlags& host_flags) {
+  std::map<std::string, uint64_t> failed;
+  for (const catalog::Member& member : FailedMembers(context, best))
+    failed[member.name] = member.id;
+  const std::vector<cluster::Member> voters = VotersListedBy(best);
+  // The cluster has a quorum, so of that many some are only out of this host's reach.
+  if (failed.empty() || 2 * failed.size() >= voters.size()) {
+    return std::vector<recover::RunbookStep>();
+  }
+
+  restore::RecoveryPlan plan{
+      .agreement = {.cluster = context.cluster.name,
+                    .token = restore::NewToken(context.env.clock, context.env.random)}};
+  if (backups.ok()) {
+    RecordingFetcher fetcher(context, *backups);
+    const catalog::Object no_values;
+    plan.bundles = restore::ReadHostBundles(fetcher, backups->inventory(), {.base = &no_values});
+  }
+  ASSIGN_OR_RETURN(plan.members, restore::PlanMembers(voters, plan.bundles,
+                                                      context.cluster.endpoints, host_flags));
+  return recover::MakeRunbook(plan, RunbookAccess(context), failed);
+}
+
 ClusterAlive AliveCluster(const Context& context, const Survey& survey) {
   std::vector<std::string> endpoints;
   endpoints.reserve(survey.answering.size());
   for (const capture::MemberState& member : survey.answering) endpoints.push_back(member.endpoint);
   return {.answering = endpoints.size(),
           .endpoints = context.cluster.endpoints.size(),
-          .ctl_command = restore::EtcdctlCommand(endpoints, RunbookAccess(context))};
+          .ctl_command = recover::EtcdctlCommand(endpoints, RunbookAccess(context))};
 }
 
 // For a cluster that was wiped or replaced while no keeper was running.
@@ -185,13 +234,22 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
     if (!parsed.ok()) return base::Annotate(parsed.status(), "--members");
     members = *std::move(parsed);
   }
-  const Survey survey = SurveyCluster(context);
+  Survey survey = SurveyCluster(context);
   WarnOfSilent(context, survey);
   if (!survey.has_quorum && !survey.refusing.empty()) return Failure(kUnsafe, RefusingText(survey));
 
   // Replacing a member needs no backups. After a break in history, FindPoint says what to do.
   const bool latest = request.point.at == "latest" && request.point.timeline.empty();
   absl::StatusOr<Backups> backups = OpenBackups(context);
+  const capture::HistoryMark known = backups.ok()
+                                         ? agent::ExpectedMark(backups->inventory(), std::nullopt)
+                                         : capture::HistoryMark();
+  const auto best = survey.answering.empty() ? std::nullopt : BestMember(context, known);
+  // A first member that was wiped leads a cluster of its own.
+  if (best.has_value() && !best->quorum.ok() && best->leader == 0) {
+    survey.has_quorum = false;
+    survey.confirmed.reset();
+  }
   if (survey.has_quorum && latest && !(backups.ok() && catalog::FindAlarm(backups->inventory()))) {
     if (backups.ok()) {
       WarnOfAnotherHistory(context, backups->inventory(), survey);
@@ -199,18 +257,27 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
       context.messages.Warn(
           fmt::format("the backups cannot be read: {}", base::Message(backups.status())));
     }
-    return PlanResult(AliveCluster(context, survey));
+    ClusterAlive alive = AliveCluster(context, survey);
+    if (best.has_value() && best->quorum.ok()) {
+      ASSIGN_OR_RETURN(alive.steps, ReplacementSteps(context, backups, *best, request.host));
+    }
+    return PlanResult(alive);
   }
   RETURN_IF_ERROR(backups.status());
 
   if (latest && !survey.has_quorum) SaveSurvivor(context, request, survey, &*backups);
   ASSIGN_OR_RETURN(const catalog::RestorePoint point, FindPoint(context, *backups, request.point));
+  // The members may have changed since the point's snapshot.
+  if (members.empty() && best.has_value() && best->cluster_id == known.cluster_id &&
+      best->revision >= point.base->last_revision) {
+    members = VotersListedBy(*best);
+  }
   const auto plan =
       MakeRecoveryPlan(context, *backups, point, survey, std::move(members), request.host);
   if (!plan.ok()) return RestoreFailure(plan.status());
   TellAgeOfNewestHead(context, *backups);
   PlanResult result = Recovery{.plan = *plan,
-                               .steps = restore::MakeRunbook(*plan, RunbookAccess(context)),
+                               .steps = recover::MakeRunbook(*plan, RunbookAccess(context, point)),
                                .file = request.out_file};
 
   if (!request.out_file.empty()) {
@@ -224,24 +291,32 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
 
 nlohmann::json ToJson(const PlanResult& result) {
   if (const auto* alive = std::get_if<ClusterAlive>(&result)) {
-    return {{"alive", true}, {"answering", alive->answering}, {"endpoints", alive->endpoints}};
+    return {{"alive", true},
+            {"answering", alive->answering},
+            {"endpoints", alive->endpoints},
+            {"steps", recover::RunbookJson(alive->steps)}};
   }
   const Recovery& recovery = std::get<Recovery>(result);
   nlohmann::json out = restore::PlanJson(recovery.plan);
-  out["steps"] = restore::RunbookJson(recovery.steps);
+  out["steps"] = recover::RunbookJson(recovery.steps);
   if (!recovery.file.empty()) out["file"] = recovery.file;
   return out;
 }
 
 std::string ToText(const PlanResult& result) {
   if (const auto* recovery = std::get_if<Recovery>(&result)) {
-    return restore::RunbookText(recovery->plan, recovery->steps);
+    return recover::RunbookText(recovery->plan, recovery->steps);
   }
   const ClusterAlive& alive = std::get<ClusterAlive>(result);
+  if (!alive.steps.empty()) {
+    return "# The cluster is alive. Do not restore: these steps replace the members that "
+           "failed.\n" +
+           recover::StepsText(alive.steps);
+  }
   return fmt::format(
       "The cluster is alive: {1} of {2} endpoints respond and there is a leader. Do not "
       "restore.\nTo roll it back anyway, give --to a revision or a time.\n"
-      "If a member has failed, replace it:\n"
+      "If a member has failed, `engram-keeper recover` replaces it. By hand:\n"
       "  1. {0} member list -w table        # shows its ID, NAME and PEER-URL\n"
       "  2. {0} member remove ID\n"
       "  3. {0} member add NAME --peer-urls PEER-URL --learner\n"

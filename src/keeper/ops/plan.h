@@ -10,8 +10,8 @@
 #include "absl/status/statusor.h"
 #include "ops/context.h"
 #include "ops/point.h"
+#include "recover/runbook.h"
 #include "restore/recovery.h"
-#include "restore/runbook.h"
 
 namespace ops {
 
@@ -29,11 +29,12 @@ struct PlanRequest {
 struct ClusterAlive {
   size_t answering = 0;
   size_t endpoints = 0;
-  std::string ctl_command;  // "etcdctl --endpoints ..." for the members that respond
+  std::string ctl_command;                  // etcdctl for the members that respond
+  std::vector<recover::RunbookStep> steps;  // that replace the members which have failed
 };
 struct Recovery {
   restore::RecoveryPlan plan;
-  std::vector<restore::RunbookStep> steps;
+  std::vector<recover::RunbookStep> steps;
   std::string file;  // PlanRequest::out_file
 };
 using PlanResult = std::variant<ClusterAlive, Recovery>;

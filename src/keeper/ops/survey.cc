@@ -8,7 +8,9 @@
 
 #include "base/status.h"
 #include "base/urls.h"
+#include "capture/membership.h"
 #include "net/http_client.h"
+#include "proto/rpc.pb.h"
 
 namespace ops {
 namespace {
@@ -99,6 +101,62 @@ Survey SurveyCluster(const Context& context) {
 
 std::vector<restore::LiveMember> LiveMembers(const Context& context) {
   return AskMembers(context, kQuickConnectTimeout).Live();
+}
+
+std::optional<capture::MemberState> BestMember(const Context& context,
+                                               const capture::HistoryMark& known) {
+  if (UsesRealNetwork(context) && !AnyoneListens(context.cluster.endpoints, kSurveyTimeout))
+    return {};
+  const auto cluster = repository::OpenCluster(context.env, context.cluster);
+  if (!cluster.ok()) return {};
+  (*cluster)->Expect(known);
+  std::optional<capture::MemberState> best;
+  const auto rank = [](const capture::MemberState& m) {
+    return std::pair(m.quorum.ok(), m.raft_index);
+  };
+  for (const capture::MemberState& member : (*cluster)->SurveyQuorum(kSurveyTimeout)) {
+    if (!member.status.ok() || member.members.empty()) continue;
+    if (!known.members.empty() && !capture::HasMajorityOf(known.members, member.members)) continue;
+    if (!best.has_value() || rank(member) > rank(*best)) best = member;
+  }
+  if (!best.has_value()) return {};
+
+  // A survey leaves out names and peer URLs.
+  const auto asked = (*cluster)->ClientOf(best->endpoint, kSurveyTimeout);
+  if (!asked.ok()) return {};
+  const auto list =
+      (*asked)->Call(client::kMemberList, {}, {.timeout = kSurveyTimeout, .fail_fast = true});
+  if (!list.ok()) return {};
+  best->members.clear();
+  for (const etcdserverpb::Member& one : list->members()) {
+    best->members.push_back({.id = one.id(),
+                             .name = one.name(),
+                             .peer_urls = {one.peerurls().begin(), one.peerurls().end()},
+                             .client_urls = {one.clienturls().begin(), one.clienturls().end()},
+                             .learner = one.islearner()});
+  }
+  return best;
+}
+
+std::vector<catalog::Member> FailedMembers(const Context& context,
+                                           const capture::MemberState& best) {
+  std::vector<catalog::Member> failed;
+  for (const catalog::Member& member : best.members) {
+    if (member.learner || member.id == best.member_id) continue;
+    // Only an endpoint of the configuration is known to be reachable from here.
+    const auto url = std::ranges::find_first_of(member.client_urls, context.cluster.endpoints);
+    const auto sharing =
+        std::ranges::count(best.members, member.client_urls, &catalog::Member::client_urls);
+    if (url == member.client_urls.end() || sharing > 1) continue;
+    config::Cluster alone = context.cluster;
+    alone.endpoints = {*url};
+    const Context at{context.env, context.config, alone, context.messages};
+    const std::optional<capture::MemberState> own = BestMember(at, {});
+    if (!own || !own->quorum.ok() || !capture::HasMajorityOf(best.members, own->members)) {
+      failed.push_back(member);
+    }
+  }
+  return failed;
 }
 
 void WarnOfSilent(const Context& context, const Survey& survey) {

@@ -14,7 +14,6 @@
 #include "restore/host_bundles.h"
 #include "restore/loss.h"
 #include "restore/members.h"
-#include "restore/runbook.h"
 #include "support/memory_files.h"
 
 namespace restore {
@@ -118,13 +117,6 @@ TEST(ParsePlan, ReadsAPlanOfTheFirstRelease) {
   EXPECT_EQ(plan.members[1].data_dir, "/var/lib/etcd");
   EXPECT_THAT(ParsePlan(R"({"timeline": 5})"),
               base::StatusIs(absl::StatusCode::kInvalidArgument, testing::HasSubstr("timeline")));
-}
-
-TEST(Runbook, ANameCannotBecomeACommand) {
-  const RecoveryPlan plan{.members = {{.name = "m\nreboot", .peer_urls = {"https://a:2380"}}},
-                          .undecryptable = {"key\nreboot"}};
-  EXPECT_THAT(RunbookText(plan, MakeRunbook(plan, {})),
-              testing::Not(testing::HasSubstr("\nreboot")));
 }
 
 // The disk fails at each change in turn, and then loses what was not synced.

@@ -1,9 +1,11 @@
 #include "restore/restore.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 
+#include "base/check.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/breaks.h"
@@ -151,6 +153,33 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
   report.bad_copies = fetcher.bad_copies();
   report.took = clock.Monotonic() - began;
   return report;
+}
+
+absl::StatusOr<NewClusterIds> MakeMember(base::Files& files, base::Clock& clock,
+                                         const NewCluster& cluster, size_t index,
+                                         const std::string& data_dir) {
+  ASSIGN_OR_RETURN(const DbFacts facts, ReadDbFacts(files, clock, cluster.db_path));
+  CHECK(cluster.bump_to > facts.last_row_revision);
+  const cluster::Member& member = cluster.members[index];
+  snapshot::RestoreOptions options{
+      .snapshot_path = cluster.db_path,
+      .name = member.name,
+      .data_dir = data_dir,
+      .initial_cluster = InitialCluster(cluster.members),
+      .initial_advertise_peer_urls = fmt::format("{}", fmt::join(member.peer_urls, ",")),
+      .initial_cluster_token = cluster.token,
+      .skip_hash_check = true,
+      .bump_revision = static_cast<uint64_t>(cluster.bump_to - facts.last_row_revision),
+      .mark_compacted = true};
+  ASSIGN_OR_RETURN(const snapshot::RestorePlan identity, snapshot::PlanRestore(files, options));
+  RETURN_IF_ERROR(snapshot::WriteRestoreMark(
+      files, clock, cluster.db_path, catalog::RestoreMark(identity.cluster_id, cluster.replaces)));
+  snapshot::RestoreObserver quiet;
+  RETURN_IF_ERROR(snapshot::Restore(files, clock, std::move(options), quiet).status());
+
+  NewClusterIds ids{.cluster_id = identity.cluster_id};
+  for (const auto& [id, one] : identity.members) ids.member_ids.push_back(id);
+  return ids;
 }
 
 std::string NewToken(base::Clock& clock, base::Random& random) {

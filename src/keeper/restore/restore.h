@@ -82,6 +82,23 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
                            repository::Fetcher& fetcher, const Plan& plan, Options options,
                            const BuildObserver& observer);
 
+// All members of a new cluster from one db file, for hosts that cannot read the stores.
+struct NewCluster {
+  std::string db_path;  // a private file, which gets the restore's mark
+  std::vector<cluster::Member> members;
+  std::string token;
+  int64_t bump_to = 0;
+  catalog::Timeline replaces;
+};
+struct NewClusterIds {
+  uint64_t cluster_id = 0;
+  std::vector<uint64_t> member_ids;
+};
+// Makes the data directory `data_dir`, which must not exist, of the member at `index`.
+absl::StatusOr<NewClusterIds> MakeMember(base::Files& files, base::Clock& clock,
+                                         const NewCluster& cluster, size_t index,
+                                         const std::string& data_dir);
+
 // A cluster token that was never used.
 std::string NewToken(base::Clock& clock, base::Random& random);
 

@@ -25,6 +25,7 @@
 #include "service/audit_job.h"
 #include "service/deletion_alarm.h"
 #include "service/index_job.h"
+#include "service/recovery_job.h"
 
 namespace service {
 namespace {
@@ -128,6 +129,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
     if (auto job = IndexJob(env, config, cluster, stopping)) {
       (*created)->AddJob(*std::move(job));
     }
+    (*created)->AddJob(RecoveryJob(env, config, cluster));
     agents.push_back(*std::move(created));
   }
 

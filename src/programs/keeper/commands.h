@@ -144,6 +144,7 @@ Command CheckCommand();
 Command RestoreCommand();
 Command DrillCommand();
 Command BundleCommand();
+Command RecoverCommand();
 Command PlanCommand();
 Command ApplyCommand();
 Command SandboxCommand();

@@ -77,6 +77,7 @@ Command RootCommand() {
               RestoreCommand(),
               DrillCommand(),
               BundleCommand(),
+              RecoverCommand(),
               PlanCommand(),
               ApplyCommand(),
               SandboxCommand(),

@@ -8,7 +8,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
-#include "restore/runbook.h"
+#include "recover/runbook.h"
 #include "restoring.h"
 #include "text/escape.h"
 
@@ -77,7 +77,7 @@ std::string NextStepsText(const Invocation& invocation, const Session& session,
   for (const cluster::Member& old : report.recorded) {
     if (old.peer_urls == member.peer_urls) member.client_urls = old.client_urls;
   }
-  const restore::HostCommands start = restore::StartOf(member);
+  const recover::HostCommands start = recover::StartOf(member);
   std::string out;
   for (const std::string& note : start.notes) out += fmt::format("           {}\n", note);
   for (const std::string& command : start.commands)
@@ -97,7 +97,7 @@ std::string NextStepsText(const Invocation& invocation, const Session& session,
     out += fmt::format(
         "           Only members with the same data form a cluster. Restore the others with:\n"
         "             {}\n",
-        restore::ShellCommand(same));
+        recover::ShellCommand(same));
   } else if (report.recorded.size() > 1) {
     std::vector<std::string> command = session.context().source_flags;
     command.insert(command.begin(), {"engram-keeper", "plan", session.cluster->name});
@@ -108,7 +108,7 @@ std::string NextStepsText(const Invocation& invocation, const Session& session,
     out += fmt::format(
         "           This is a cluster of one; the old one had {} members. To restore all of them:\n"
         "             {}\n",
-        report.recorded.size(), restore::ShellCommand(command));
+        report.recorded.size(), recover::ShellCommand(command));
   }
   return out;
 }

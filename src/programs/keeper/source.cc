@@ -43,7 +43,8 @@ constexpr std::string_view kReadingCommands[] = {
     "get",           "diff",           "export",   "sandbox", "drill run",
     "drill history", "bundle extract", "undelete", "changes", "audit"};
 // These read backups, too, and look at the live cluster.
-constexpr std::string_view kComparingCommands[] = {"status", "restore", "plan", "apply", "ui"};
+constexpr std::string_view kComparingCommands[] = {"status", "restore", "recover",
+                                                   "plan",   "apply",   "ui"};
 
 void AddFlagsBelow(Command* command, const std::string& path) {
   for (Command& below : command->commands) {

@@ -1,0 +1,260 @@
+#include "ops/recover.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <thread>
+
+#include "base/status.h"
+#include "maintenance/scratch.h"
+#include "ops/backups.h"
+#include "ops/recover_stores.h"
+#include "recover/checks.h"
+#include "recover/scripts.h"
+#include "repository/recoveries.h"
+#include "repository/store_setup.h"
+#include "restore/members.h"
+#include "restore/owner.h"
+#include "text/format.h"
+
+namespace ops {
+namespace {
+
+// For an election, or for a member that is starting.
+constexpr base::Duration kSettleWithin = std::chrono::seconds(20);
+constexpr size_t kRecoveriesShown = 100;
+
+absl::Status RecoveryFailure(const absl::Status& status) {
+  if (absl::IsAlreadyExists(status) || absl::IsResourceExhausted(status)) {
+    return WithExit(kUnsafe, status);
+  }
+  return absl::IsFailedPrecondition(status) ? WithExit(kUnreachable, status) : status;
+}
+
+absl::StatusOr<recover::FleetOptions> FleetOptionsOf(const Context& context,
+                                                     const RecoverRequest& request) {
+  recover::FleetOptions options{.ssh = request.ssh,
+                                .run_id = fmt::format("{:016x}", context.env.random.Next()),
+                                .tls = context.cluster.tls,
+                                .timeout = request.timeout};
+  if (context.cluster.user.has_value()) {
+    ASSIGN_OR_RETURN(const vault::Secret password,
+                     repository::ReadSecretOf(context.env, context.cluster.user->password));
+    options.user = context.cluster.user->name;
+    options.password = password.view();
+  }
+  return options;
+}
+
+class RecoveryRun {
+ public:
+  RecoveryRun(const Context& context, const RecoverRequest& request, recover::FleetOptions options,
+              std::string by, absl::StatusOr<Backups> backups)
+      : context_(context),
+        request_(request),
+        clock_(context.env.clock),
+        by_(std::move(by)),
+        backups_(std::move(backups)),
+        fleet_(context.env.files, context.env.clock, std::move(options)) {}
+
+  absl::StatusOr<RecoverResult> Run(catalog::Time began) {
+    auto known = KnownOf(context_, backups_.ok() ? &*backups_ : nullptr);
+    if (!known.ok()) return backups_.ok() ? known.status() : backups_.status();
+    if (!backups_.ok()) {
+      context_.messages.Warn(
+          fmt::format("the backups cannot be read: {}", base::Message(backups_.status())));
+    }
+    seen_.known = *std::move(known);
+    RETURN_IF_ERROR(request_.check_only ? Check(began) : Recover(began));
+    return std::move(result_);
+  }
+
+ private:
+  absl::Status Check(catalog::Time began) {
+    RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
+    const recover::Roster roster = recover::RosterOf(seen_, request_.placement);
+    RETURN_IF_ERROR(roster.fault);
+    recover::Report& report = result_.report.emplace(recover::Report{
+        .cluster = context_.cluster.name,
+        .by = by_,
+        .journal = {.token = restore::NewToken(clock_, context_.env.random), .began = began},
+        .members = recover::MembersAsFound(seen_, roster)});
+    recover::CheckCluster(fleet_, report.members, roster.cluster_id, OnCheck());
+    report.rto = clock_.Wall() - began;
+    Record(report);
+    return absl::OkStatus();
+  }
+
+  absl::StatusOr<recover::Plan> Decide(catalog::Time began) {
+    recover::Request request{.placement = request_.placement,
+                             .now = began,
+                             .token = restore::NewToken(clock_, context_.env.random),
+                             .keys = NewKeeperKeys(context_, backups_.ok() ? &*backups_ : nullptr)};
+    if (const std::optional<PointRequest>& point = request_.point) {
+      request.to = point->at + (point->timeline.empty() ? "" : " of " + point->timeline);
+    }
+    const base::Duration end = clock_.Monotonic() + std::min(kSettleWithin, request_.timeout);
+    for (bool first = true;; first = false) {
+      RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
+      request.may_wait = first || clock_.Monotonic() < end;
+      absl::StatusOr<recover::Plan> plan = recover::Decide(seen_, request);
+      if (!absl::IsAborted(plan.status())) return plan;
+      if (first) context_.messages.Note("some members run without a quorum; looking again");
+      std::this_thread::sleep_for(std::chrono::seconds(1));
+    }
+  }
+
+  absl::Status Recover(catalog::Time began) {
+    // A mistyped time costs no login.
+    if (request_.point) RETURN_IF_ERROR(ParseTarget(context_, *request_.point).status());
+    auto decided = Decide(began);
+    if (!decided.ok()) return RecoveryFailure(decided.status());
+    recover::Plan& plan = result_.plan = *std::move(decided);
+    if (plan.journal.action == recover::Action::kNothing) return absl::OkStatus();
+
+    std::optional<RecoveryPoint> point;
+    if (plan.members.front().treatment == recover::Treatment::kRestore) {
+      RETURN_IF_ERROR(backups_.status());
+      point.emplace(context_, *backups_, seen_);
+      RETURN_IF_ERROR(point->Choose(request_.point.value_or(PointRequest()), &plan));
+    }
+    RETURN_IF_ERROR(
+        RecoveryFailure(recover::Preflight(fleet_, plan, point ? point->db_bytes() : 0)));
+    for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
+    if (!request_.confirm(recover::PlanText(plan, context_.cluster.name))) {
+      result_.outcome = Failure(kUnsafe, "nothing was changed: answer yes, or add --yes");
+      return absl::OkStatus();
+    }
+
+    const auto executed = recover::Execute(
+        fleet_, seen_, point ? point->Reader() : recover::StoreReader(), request_.progress, &plan);
+    if (!executed.ok()) {
+      return Failure(ExitOf(RecoveryFailure(executed.status())),
+                     fmt::format("{}. No data was deleted; the same command goes on from here",
+                                 base::Message(executed.status())));
+    }
+    return Conclude(*executed);
+  }
+
+  // After a failed check the recovery stays open, so that the same --to restores nothing again.
+  absl::Status Conclude(const recover::Executed& executed) {
+    recover::Plan& plan = result_.plan;
+    recover::Report& report = result_.report.emplace(
+        recover::Report{.cluster = context_.cluster.name,
+                        .by = by_,
+                        .journal = plan.journal,
+                        .members = plan.members,
+                        .steps = executed.steps,
+                        .waited_for_services = executed.waited_for_services});
+    request_.progress(fmt::format("[{0}/{0}] Check the cluster", plan.steps.size() + 1));
+    recover::CheckCluster(fleet_, plan.members, plan.journal.cluster_id, OnCheck());
+    report.rto = clock_.Wall() - plan.journal.began;
+    recover::CheckKeepers(fleet_, plan.members, context_.cluster.name, executed.keepers, OnCheck());
+    FindNewSigners();
+    Record(report);
+    if (!report.Passed()) return absl::OkStatus();
+    result_.outcome = RecoveryFailure(recover::Finish(fleet_, &plan));
+    return absl::OkStatus();
+  }
+
+  recover::OnCheck OnCheck() {
+    return [this](const drill::Phase& check) {
+      result_.report->checks.push_back(check);
+      request_.progress(fmt::format("      {:6} {}: {} ({})", check.passed ? "ok" : "FAILED",
+                                    check.name, check.text, text::SpanText(check.took)));
+      if (check.passed || !result_.outcome.ok()) return;
+      result_.outcome = Failure(kUnproven, fmt::format("{}: {}", check.name, check.text));
+    };
+  }
+
+  void FindNewSigners() {
+    if (!backups_.ok()) return;
+    std::vector<std::string> known;
+    for (const vault::VerifyingKey& key : backups_->keys().trusted) known.push_back(key.ToString());
+    for (const recover::Member& member : result_.plan.members) {
+      const std::string signer = recover::SignerOf(member.files, member.setup);
+      if (signer.empty() || std::ranges::count(known, signer) > 0) continue;
+      known.push_back(signer);
+      result_.new_signers.push_back(signer);
+    }
+  }
+
+  // By this machine if it can sign, else by a keeper.
+  void Record(const recover::Report& report) const {
+    const std::string name = recover::ReportName(report);
+    const nlohmann::json json = recover::ReportJson(report);
+    absl::Status recorded = repository::RecordRecovery(
+        Backups::Of(context_.env, context_.config, context_.cluster), name, json);
+    for (const recover::Member& member : report.members) {
+      const auto config = recover::KeeperConfigOf(member.files, member.setup);
+      if (recorded.ok() || !config.has_value()) continue;
+      const std::string inbox = repository::RecoveryInbox(config->state_dir, context_.cluster.name);
+      recorded =
+          fleet_.remote(member.destination)
+              .Run(recover::HandOverScript(base::JoinPath(inbox, name)),
+                   {.input = json.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace)})
+              .status();
+    }
+    if (recorded.ok()) return;
+    context_.messages.Warn(fmt::format("the report is not recorded: {}", base::Message(recorded)));
+  }
+
+  const Context& context_;
+  const RecoverRequest& request_;
+  base::Clock& clock_;
+  const std::string by_;
+  absl::StatusOr<Backups> backups_;
+  recover::Fleet fleet_;
+  recover::Observations seen_;
+  RecoverResult result_;
+};
+
+}  // namespace
+
+absl::StatusOr<RecoverResult> Recover(const Context& context, const RecoverRequest& request) {
+  if (context.trust_any_signer) {
+    return Failure(kUsage,
+                   "recover installs bundles as root, so it needs --trusted-signer in place of "
+                   "--trust-any-signer");
+  }
+  const catalog::Time began = context.env.clock.Wall();
+  ASSIGN_OR_RETURN(const auto scratch,
+                   maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
+  ASSIGN_OR_RETURN(recover::FleetOptions options, FleetOptionsOf(context, request));
+  const std::string by = fmt::format("{}@{}", restore::OwnerName(::geteuid()), restore::HostName());
+  options.scratch_dir = scratch->path();
+  if (!request.check_only) {
+    options.holder = fmt::format("{} (process {}) at {}", by, ::getpid(), text::TimeText(began));
+  }
+  return RecoveryRun(context, request, std::move(options), by, OpenBackups(context)).Run(began);
+}
+
+nlohmann::json ToJson(const RecoverResult& result) {
+  if (result.report.has_value()) {
+    nlohmann::json out = recover::ReportJson(*result.report);
+    out["new_signers"] = result.new_signers;
+    return out;
+  }
+  const recover::Journal& journal = result.plan.journal;
+  nlohmann::json out = {{"action", recover::ActionName(journal.action)},
+                        {"members", recover::MembersJson(result.plan.members)},
+                        {"steps", nlohmann::json::array()}};
+  for (const recover::Step& step : result.plan.steps) {
+    out["steps"].push_back({{"name", recover::StepTitle(step.kind)}});
+  }
+  if (journal.revision > 0) out.update({{"revision", journal.revision}, {"lost", journal.lost}});
+  return out;
+}
+
+absl::StatusOr<nlohmann::json> RecoveryHistory(const Context& context) {
+  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kInspect));
+  const repository::Recoveries found = repository::ReadRecoveries(backups, kRecoveriesShown);
+  for (const absl::Status& failure : found.failures) {
+    context.messages.Warn(std::string(base::Message(failure)));
+  }
+  return nlohmann::json(found.reports);
+}
+
+}  // namespace ops

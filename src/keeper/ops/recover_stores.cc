@@ -1,0 +1,268 @@
+#include "ops/recover_stores.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <variant>
+
+#include "agent/history.h"
+#include "base/status.h"
+#include "base/time_text.h"
+#include "catalog/breaks.h"
+#include "catalog/bundles.h"
+#include "catalog/timetable.h"
+#include "catalog/windows.h"
+#include "ops/import.h"
+#include "ops/remains.h"
+#include "ops/survey.h"
+#include "repository/store_setup.h"
+#include "restore/host_bundles.h"
+#include "stores/s3_credentials.h"
+
+namespace ops {
+namespace {
+
+constexpr size_t kBundledHostsMax = 32;
+constexpr size_t kBundlesTriedMax = 4;
+
+// The newest timeline that is not suspect.
+catalog::Timeline TrustedTimeline(const catalog::Inventory& inventory) {
+  const std::vector<catalog::Timeline> all = catalog::TimelinesOf(inventory);
+  const auto found = std::find_if(all.rbegin(), all.rend(), [&](const catalog::Timeline& one) {
+    return !catalog::IsUnaccepted(inventory, one);
+  });
+  return found != all.rend() ? *found : all.back();
+}
+
+// Whether all timelines after that one are of wiped members that founded empty clusters.
+bool OnlyWipedOnesFollow(const catalog::Inventory& inventory, const recover::Known& known) {
+  const std::vector<catalog::Timeline> all = catalog::TimelinesOf(inventory);
+  const auto trusted = std::ranges::find(all, TrustedTimeline(inventory));
+  return trusted + 1 != all.end() &&
+         std::all_of(trusted + 1, all.end(), [&](const catalog::Timeline& timeline) {
+           const catalog::Object* snapshot = catalog::NewestSnapshot(inventory, timeline);
+           return snapshot == nullptr || (snapshot->last_revision < known.revision &&
+                                          (2 * snapshot->key_count < known.keys ||
+                                           2 * snapshot->members.size() <= known.members.size()));
+         });
+}
+
+absl::StatusOr<recover::FileSet> FetchBundleFiles(repository::Fetcher& fetcher,
+                                                  const catalog::Object& object) {
+  ASSIGN_OR_RETURN(const std::string tar, fetcher.FetchBytes(object));
+  return recover::FilesOfTar(tar);
+}
+
+// A bundle that an earlier release took while the control plane was stopped lacks manifests.
+std::vector<recover::Bundle> NewestBundles(const Context& context, const Backups& backups) {
+  RecordingFetcher fetcher(context, backups);
+  std::vector<recover::Bundle> bundles;
+  for (const catalog::HostBundles& host : restore::HostsNewestFirst(backups.inventory())) {
+    std::vector<const catalog::Object*> objects = catalog::BundlesToTry(host, {});
+    objects.resize(std::min(objects.size(), kBundlesTriedMax));
+    std::optional<recover::Bundle> best;
+    for (const catalog::Object* object : objects) {
+      const auto files = FetchBundleFiles(fetcher, *object);
+      if (!files.ok()) {
+        context.messages.Warn(
+            fmt::format("cannot read bundle {}: {}", object->name, base::Message(files.status())));
+        if (absl::IsPermissionDenied(files.status())) break;
+        continue;
+      }
+      recover::Setup setup = recover::SetupOf(*files);
+      if (setup.service == recover::Service::kUnknown) continue;
+      const bool has_api_server = setup.api_server.has_value();
+      if (!best || has_api_server) best = {object->name, *object->host, *files, std::move(setup)};
+      if (has_api_server) break;
+    }
+    if (best) bundles.push_back(*std::move(best));
+    if (bundles.size() == kBundledHostsMax) break;
+  }
+  return bundles;
+}
+
+std::string BucketCredentials(const Context& context, const config::Store& store) {
+  if (store.credentials.given()) {
+    const auto text = repository::ReadSecretOf(context.env, store.credentials);
+    return text.ok() ? std::string(text->view()) + "\n" : "";
+  }
+  const std::string id = stores::EnvironmentVariable("AWS_ACCESS_KEY_ID");
+  if (id.empty() || !stores::EnvironmentVariable("AWS_SESSION_TOKEN").empty()) return "";
+  return fmt::format("aws_access_key_id = {}\naws_secret_access_key = {}\n", id,
+                     stores::EnvironmentVariable("AWS_SECRET_ACCESS_KEY"));
+}
+
+}  // namespace
+
+absl::StatusOr<recover::Known> KnownOf(const Context& context, const Backups* backups) {
+  recover::Known known;
+  if (backups != nullptr && !catalog::TimelinesOf(backups->inventory()).empty()) {
+    const catalog::Inventory& inventory = backups->inventory();
+    const catalog::Timeline timeline = TrustedTimeline(inventory);
+    const capture::HistoryMark mark = agent::MarkOf(inventory, timeline);
+    known = {.timeline = timeline.Name(),
+             .cluster_id = timeline.cluster_id,
+             .revision = mark.revision,
+             .members = mark.members,
+             .bundles = NewestBundles(context, *backups)};
+    for (const catalog::Timeline& one : inventory.timelines)
+      known.cluster_ids.insert(one.cluster_id);
+    for (const catalog::Object& object : inventory.objects) {
+      if (object.timeline != timeline || object.last_revision != mark.revision) continue;
+      const catalog::Time seen = catalog::SeenOf(object).to;
+      known.changed = known.changed == catalog::Time(0) ? seen : std::min(known.changed, seen);
+    }
+    if (const catalog::Object* snapshot = catalog::NewestSnapshot(inventory, timeline)) {
+      known.snapshot_revision = snapshot->last_revision;
+      known.keys = snapshot->key_count;
+      known.snapshot_time = snapshot->first_seen.from;
+    }
+  }
+  if (!known.members.empty()) return known;
+
+  if (const std::optional<capture::MemberState> live = BestMember(context, {})) {
+    if (known.cluster_id == 0) known.cluster_id = live->cluster_id;
+    known.members = live->members;
+    return known;
+  }
+  return Failure(kGap,
+                 "no trusted backup lists the members, and no endpoint does: check --store "
+                 "and --trusted-signer, or use `plan --members`");
+}
+
+recover::KeeperKeys NewKeeperKeys(const Context& context, const Backups* backups) {
+  const vault::Identity identity = vault::Identity::Generate(context.env.random);
+  const std::string recipient = identity.recipient().ToString();
+  recover::KeeperKeys keys{
+      .identity = fmt::format("# public key: {}\n{}\n", recipient, identity.ToSecret().view()),
+      .recipient = recipient,
+      .signing_key =
+          std::string(vault::SigningKey::Generate(context.env.random).ToSecret().view())};
+  if (backups == nullptr) return keys;
+  for (const vault::VerifyingKey& key : backups->keys().trusted) {
+    keys.trusted_signers.push_back(key.ToString());
+  }
+  for (const config::Store& store : context.config.stores) {
+    if (store.type != config::Store::Type::kS3 || !keys.bucket.empty()) continue;
+    keys.bucket = store.bucket;
+    keys.bucket_credentials = BucketCredentials(context, store);
+  }
+  return keys;
+}
+
+absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
+  recover::Journal& journal = plan->journal;
+  const catalog::Inventory& inventory = backups_.inventory();
+  rolls_back_ = journal.action == recover::Action::kRollBack;
+  if (journal.to.empty() && backups_.catalog().untrusted_signer) {
+    return Failure(kKey,
+                   "the stores have logs of a signer that is not trusted, which may be newer: add "
+                   "its --trusted-signer, or --to latest to do without them");
+  }
+  if (!journal.point.empty()) request = {.at = journal.point, .timeline = journal.timeline};
+  ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context_, request));
+  const auto* const time = std::get_if<catalog::Time>(&target);
+  if (time != nullptr) request.at = base::Rfc3339(*time);
+  if (time == nullptr && request.timeline.empty() && !inventory.timelines.empty() &&
+      OnlyWipedOnesFollow(inventory, seen_.known)) {
+    request.timeline = seen_.known.timeline;
+    context_.messages.Note(fmt::format(
+        "using timeline {}: the later ones are of members that were wiped", request.timeline));
+  }
+  request_ = request;
+
+  ASSIGN_OR_RETURN(const recover::StoredPoint stored, Find());
+  journal.point = request.at;
+  journal.timeline = point_->timeline.Name();
+  request_.timeline = journal.timeline;
+  journal.revision = stored.revision;
+  journal.seen = stored.seen;
+  journal.source = "the backups";
+  journal.lost = stored.lost;
+  AddKeys(plan);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<recover::StoredPoint> RecoveryPoint::Find() {
+  const catalog::Inventory& inventory = backups_.inventory();
+  ASSIGN_OR_RETURN(point_, FindPoint(context_, backups_, request_));
+  std::vector<restore::LiveMember> live;
+  for (const auto& [destination, host] : seen_.hosts) {
+    if (!host.response.has_value()) continue;
+    live.push_back({.cluster_id = host.response->cluster_id,
+                    .revision = host.response->revision,
+                    .has_quorum = host.response->quorum && rolls_back_,
+                    .raft_index = host.response->raft_index});
+  }
+  ASSIGN_OR_RETURN(const int64_t above_own, SafeRevisionAboveOwnBackups(context_, backups_));
+  recover::StoredPoint stored{
+      .revision = point_->revision,
+      .seen = point_->seen.to,
+      .lost = restore::CountLoss(inventory, *point_, live).Text(),
+      .safe_revision =
+          std::max(above_own, restore::SafeRevision(inventory, context_.env.clock.Wall(), live)),
+      .newest_revision = agent::MarkOf(inventory, TrustedTimeline(inventory)).revision,
+      .replaces = catalog::TimelinesOf(inventory).back()};
+  const catalog::Timetable times(inventory, point_->timeline);
+  if (rolls_back_) {
+    stored.lost += ", and what is written until the members stop";
+  } else if (times.newest_revision() == stored.revision) {
+    stored.seen = std::max(stored.seen, times.end().value_or(stored.seen));
+    if (OnlyWipedOnesFollow(inventory, seen_.known)) {
+      stored.lost = fmt::format(
+          "what was written after {}, and all that the wiped members have written since",
+          base::Rfc3339(stored.seen));
+    }
+  }
+  return stored;
+}
+
+// A key that was in use at the restore point may have been retired since.
+void RecoveryPoint::AddKeys(recover::Plan* plan) const {
+  catalog::KeyNames needed = *point_->base->encryptions;
+  const auto replayed_to = point_->segments.empty() ? std::nullopt : std::optional(point_->seen.to);
+  RecordingFetcher fetcher(context_, backups_);
+  std::vector<recover::FileSet> bundles;
+  for (const catalog::HostBundles& host : restore::HostsNewestFirst(backups_.inventory())) {
+    const catalog::Object& object =
+        *catalog::BundlesToTry(host, *point_->base->encryptions, replayed_to).front();
+    // The plan warns of any key that is then lacking.
+    auto files = FetchBundleFiles(fetcher, object);
+    if (!files.ok()) continue;
+    if (rolls_back_ && bundles.empty()) {
+      needed.insert(object.encryptions->begin(), object.encryptions->end());
+    }
+    bundles.push_back(*std::move(files));
+    if (bundles.size() == kBundlesTriedMax) break;
+  }
+  needed.erase(std::string(catalog::kNoEncryption));
+  recover::AddDecryptionKeys(needed, bundles, plan);
+}
+
+uint64_t RecoveryPoint::db_bytes() const {
+  uint64_t bytes = point_->base->plain_bytes;
+  for (const catalog::Piece& piece : point_->segments) bytes += piece.segment->plain_bytes;
+  return bytes;
+}
+
+recover::StoreReader RecoveryPoint::Reader() {
+  const auto reload = [this]() -> absl::StatusOr<recover::StoredPoint> {
+    RETURN_IF_ERROR(backups_.Reload());
+    return Find();
+  };
+  const auto build = [this](const std::string& path) -> absl::Status {
+    RecordingFetcher fetcher(context_, backups_);
+    const auto built = restore::BuildDb(context_.env.files, context_.env.clock, fetcher,
+                                        PlanFor(context_, backups_, *point_).materials, path, {});
+    if (!built.ok()) {
+      return WithWhatRemains(built.status(), backups_.inventory(), fetcher.bad_copies());
+    }
+    for (const std::string& note : built->notes) context_.messages.Note(note);
+    if (built->proof.has_value()) return absl::OkStatus();
+    return absl::DataLossError("no proof: the log records no HashKV of " + built->base +
+                               "; `plan` and `apply --unproven` restore it anyway");
+  };
+  return {.reload = reload, .build = build};
+}
+
+}  // namespace ops

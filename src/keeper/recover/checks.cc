@@ -1,0 +1,359 @@
+#include "recover/checks.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <set>
+
+#include "base/status.h"
+#include "base/urls.h"
+#include "drill/kube.h"
+#include "drill/kube_api.h"
+#include "text/format.h"
+#include "undelete/kubeconfig.h"
+#include "web/client.h"
+
+namespace recover {
+namespace {
+
+using nlohmann::json;
+
+constexpr char kControlPlaneRole[] = "node-role.kubernetes.io/control-plane";
+
+struct ApiClient {
+  std::unique_ptr<Tunnel> tunnel;
+  drill::KubeApi api;
+};
+
+// The host's own API server, not the load balancer that the kubeconfig names.
+absl::StatusOr<ApiClient> ConnectApi(const Fleet& fleet, const Member& member) {
+  const ApiServer& server = *member.setup.api_server;
+  const auto read = [&](const std::string& path) -> absl::StatusOr<std::string> {
+    std::string content = ContentOf(member.files, path);
+    if (content.empty()) return absl::NotFoundError(path + " is missing");
+    return content;
+  };
+  ASSIGN_OR_RETURN(const std::string text, read(server.kubeconfig));
+  const auto admin =
+      undelete::ParseKubeconfig({.text = text, .folder = base::DirName(server.kubeconfig)}, read);
+  if (!admin.ok()) return base::Annotate(admin.status(), server.kubeconfig);
+  ASSIGN_OR_RETURN(auto tunnel,
+                   Tunnel::Open(fleet.remote(member.destination), server.address, server.port));
+  const std::string url = "https://" + tunnel->address();
+  const std::string& header = admin->credentials.authorization;
+  return ApiClient{std::move(tunnel),
+                   drill::KubeApi(url, header.substr(header.find(' ') + 1),
+                                  {.ca_pem = admin->ca_pem,
+                                   .cert_pem = admin->credentials.certificate_pem,
+                                   .key_pem = admin->credentials.key_pem,
+                                   .server_name = "kubernetes",
+                                   .skip_verify = admin->skip_tls_verify})};
+}
+
+absl::Status IsReady(const drill::KubeApi& api) {
+  const auto ready = api.Ask("/readyz");
+  if (!ready.ok()) {
+    return base::Annotate(ready.status(), "its API server does not respond");
+  }
+  if (ready->status == 200) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kUnavailable, "its API server is not ready: HTTP {} {}",
+                          ready->status, drill::FailedChecks(ready->body));
+}
+
+// Null where the object has no such field.
+json FieldOf(const json& object, const char* pointer) {
+  const json::json_pointer path(pointer);
+  return object.contains(path) ? object[path] : json();
+}
+
+std::string NameOfObject(const json& object) {
+  const json name = FieldOf(object, "/metadata/name");
+  return name.is_string() ? name.get<std::string>() : "";
+}
+
+using Renewals = std::map<std::string, json>;  // by the lease's name
+absl::StatusOr<Renewals> RenewalsIn(const drill::KubeApi& api, const std::string& ns) {
+  ASSIGN_OR_RETURN(const std::vector<json> leases,
+                   api.List("/apis/coordination.k8s.io/v1/namespaces/" + ns + "/leases"));
+  Renewals renewals;
+  for (const json& lease : leases)
+    renewals[NameOfObject(lease)] = FieldOf(lease, "/spec/renewTime");
+  return renewals;
+}
+
+// A restored lease looks as fresh as it was, so only a change shows that its holder lives.
+absl::Status HaveRenewed(const drill::KubeApi& api, const std::string& ns, Renewals before,
+                         const std::set<std::string>& holders, std::string_view advice) {
+  constexpr size_t kNamedMax = 10;
+  ASSIGN_OR_RETURN(Renewals now, RenewalsIn(api, ns));
+  std::vector<std::string> silent;
+  for (const std::string& name : holders) {
+    if (now[name].is_null() || now[name] == before[name]) silent.push_back(name);
+  }
+  if (silent.empty()) return absl::OkStatus();
+  const size_t count = silent.size();
+  silent.resize(std::min(count, kNamedMax));
+  return base::MakeStatus(absl::StatusCode::kUnavailable, "{} of {} renew no lease ({}): {}", count,
+                          holders.size(), fmt::join(silent, ", "), advice);
+}
+
+absl::Status CheckWrite(const drill::KubeApi& api, const std::string& name) {
+  const std::string path = "/api/v1/namespaces/kube-system/configmaps";
+  RETURN_IF_ERROR(api.Create(path, {{"metadata", {{"name", name}}}}));
+  RETURN_IF_ERROR(api.Get(path + "/" + name).status());
+  return api.Erase(path + "/" + name);
+}
+
+class Checker {
+ public:
+  Checker(const Fleet& fleet, const OnCheck& on_check) : fleet_(fleet), on_check_(on_check) {}
+
+  // `check` returns what it saw.
+  bool Run(const char* name, absl::FunctionRef<absl::StatusOr<std::string>()> check) const {
+    const base::Duration began = fleet_.clock().Monotonic();
+    const absl::StatusOr<std::string> seen = check();
+    on_check_({.name = name,
+               .took = fleet_.clock().Monotonic() - began,
+               .passed = seen.ok(),
+               .text = seen.ok() ? *seen : std::string(base::Message(seen.status()))});
+    return seen.ok();
+  }
+
+  bool OnEach(const char* name, const std::vector<const Member*>& members, const std::string& good,
+              const std::function<absl::Status(size_t)>& check) const {
+    return Run(name, [&]() -> absl::StatusOr<std::string> {
+      const std::vector<absl::Status> results = InParallel(members.size(), check);
+      std::vector<std::string> faults;
+      for (size_t i = 0; i < results.size(); ++i) {
+        if (results[i].ok()) continue;
+        faults.push_back(fmt::format("{}: {}", members[i]->seat.name, base::Message(results[i])));
+      }
+      if (faults.empty()) return good;
+      return absl::UnavailableError(fmt::format("{}", fmt::join(faults, "; ")));
+    });
+  }
+
+  void CheckKubernetes(const std::vector<const Member*>& servers) const {
+    std::vector<absl::StatusOr<ApiClient>> clients;
+    std::set<std::string> controllers;
+    for (const Member* member : servers) {
+      clients.push_back(ConnectApi(fleet_, *member));
+      controllers.insert(member->setup.controllers.begin(), member->setup.controllers.end());
+    }
+    if (!OnEach("API servers", servers, fmt::format("{} ready", servers.size()), [&](size_t i) {
+          if (!clients[i].ok()) return clients[i].status();
+          return fleet_.Await([&] { return IsReady(clients[i]->api); });
+        })) {
+      return;
+    }
+    const drill::KubeApi& api = clients.front()->api;
+    const auto leaders = RenewalsIn(api, "kube-system"), nodes = RenewalsIn(api, "kube-node-lease");
+
+    // Each API server has an encryption configuration of its own.
+    OnEach("Secrets", servers, "every API server decrypts them all",
+           [&](size_t i) { return clients[i]->api.Count("/api/v1/secrets").status(); });
+    Run("custom resources", [&] { return ListCustomResources(api); });
+    Run("write", [&]() -> absl::StatusOr<std::string> {
+      RETURN_IF_ERROR(CheckWrite(api, "engram-recover-" + fleet_.options().run_id));
+      return "a ConfigMap was created, read and deleted";
+    });
+    Run("controllers", [&]() -> absl::StatusOr<std::string> {
+      RETURN_IF_ERROR(leaders.status());
+      RETURN_IF_ERROR(fleet_.Await([&] {
+        return HaveRenewed(api, "kube-system", *leaders, controllers, "read their pods' logs");
+      }));
+      if (controllers.empty()) return "these hosts run none";
+      return fmt::format("{} renew their leases", fmt::join(controllers, " and "));
+    });
+    Run("nodes", [&]() -> absl::StatusOr<std::string> {
+      RETURN_IF_ERROR(nodes.status());
+      return CheckNodes(api, *nodes, servers);
+    });
+  }
+
+ private:
+  static absl::StatusOr<std::string> ListCustomResources(const drill::KubeApi& api) {
+    ASSIGN_OR_RETURN(const drill::KubeObjects found, drill::ListObjects(api, /*custom_only=*/true));
+    if (!found.failures.empty()) {
+      return absl::DataLossError(fmt::format("{}", fmt::join(found.failures, "; ")));
+    }
+    return fmt::format(
+        "{} of {} listed{}{}", text::Counted(found.objects - found.crds, "object"),
+        text::Counted(found.crds, "kind"),
+        found.skipped.empty() ? "" : "; not checked: ", fmt::join(found.skipped, ", "));
+  }
+
+  absl::StatusOr<std::string> CheckNodes(const drill::KubeApi& api, const Renewals& before,
+                                         const std::vector<const Member*>& servers) const {
+    ASSIGN_OR_RETURN(const std::vector<json> nodes, api.List("/api/v1/nodes"));
+    std::set<std::string> names;
+    for (const json& node : nodes) names.insert(NameOfObject(node));
+    for (const Member* member : servers) names.insert(member->node);
+    names.erase("");
+    RETURN_IF_ERROR(fleet_.Await([&] {
+      return HaveRenewed(api, "kube-node-lease", before, names,
+                         "check that their kubelets reach the control plane's endpoint, or delete "
+                         "the nodes that are gone");
+    }));
+    return fmt::format("{} renew their leases", names.size());
+  }
+
+  const Fleet& fleet_;
+  const OnCheck& on_check_;
+};
+
+// What kubeadm gives a control plane node, unless the old node says otherwise.
+json NodePatch(const json& old_node, const json& node) {
+  json labels = {{kControlPlaneRole, ""}}, annotations = json::object(), taints = json::array();
+  const auto is_automatic = [](const json& taint) {
+    const json key = FieldOf(taint, "/key");
+    return key.is_string() && key.get<std::string>().starts_with("node.kubernetes.io/");
+  };
+  if (old_node.is_null()) taints.push_back({{"key", kControlPlaneRole}, {"effect", "NoSchedule"}});
+  for (const json& taint : FieldOf(old_node, "/spec/taints")) {
+    if (!is_automatic(taint)) taints.push_back(taint);
+  }
+  for (const json& taint : FieldOf(node, "/spec/taints")) {
+    if (is_automatic(taint)) taints.push_back(taint);
+  }
+  const json own = FieldOf(node, "/metadata/labels");
+  const json old_labels = FieldOf(old_node, "/metadata/labels");
+  for (const auto& label : old_labels.items()) {
+    if (!own.contains(label.key())) labels[label.key()] = label.value();
+  }
+  const json old_annotations = FieldOf(old_node, "/metadata/annotations");
+  for (const auto& note : old_annotations.items()) {
+    if (note.key().starts_with("kubeadm.")) annotations[note.key()] = note.value();
+  }
+  return {{"metadata",
+           {{"labels", labels},
+            {"annotations", annotations},
+            {"resourceVersion", FieldOf(node, "/metadata/resourceVersion")}}},
+          {"spec", {{"taints", taints}}}};
+}
+
+absl::Status IsProtected(const Tunnel& tunnel, web::Client& client, const std::string& cluster) {
+  const auto page = client.Send({.url = "http://" + tunnel.address() + "/metrics"});
+  if (!page.ok()) return absl::UnavailableError("its keeper does not respond: read its log");
+  const std::string line = fmt::format("\nengram_keeper_protected{{cluster=\"{}\"}} 1\n", cluster);
+  if (page->body.find(line) != std::string::npos) return absl::OkStatus();
+  return absl::UnavailableError("not protected: `engram-keeper status` there says why");
+}
+
+}  // namespace
+
+absl::Status CheckMember(const Fleet& fleet, const Member& member, uint64_t cluster_id) {
+  const auto client = fleet.Connect(member.destination, member.setup, member.files);
+  const auto response = client.ok() ? client->Query() : client.status();
+  if (!response.ok()) {
+    return base::MakeStatus(absl::StatusCode::kUnavailable,
+                            "its member does not respond ({}): read its log",
+                            absl::StatusCodeToString(response.status().code()));
+  }
+  if (response->cluster_id != cluster_id) {
+    return absl::AlreadyExistsError(
+        fmt::format("its member belongs to another cluster, {:x}", response->cluster_id));
+  }
+  if (response->corrupt) return absl::AlreadyExistsError("its member has a CORRUPT alarm");
+  return response->quorum ? absl::OkStatus() : absl::UnavailableError("its member has no quorum");
+}
+
+absl::Status AwaitApiServer(const Fleet& fleet, const Member& member) {
+  if (!member.setup.api_server.has_value()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const ApiClient client, ConnectApi(fleet, member));
+  return fleet.Await([&] { return IsReady(client.api); });
+}
+
+absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member) {
+  if (!member.setup.api_server.has_value()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const ApiClient client, ConnectApi(fleet, member));
+  const auto path = [](const std::string& name) {
+    return "/api/v1/nodes/" + web::PercentEncode(name);
+  };
+  const auto replaced_by = [&](const std::string& name) {
+    return std::ranges::find_if(plan.members, [&](const Member& one) {
+      return one.node == name || std::ranges::count(one.seat.former_names, name) > 0;
+    });
+  };
+  std::vector<std::string> gone = member.seat.former_names;
+  for (const Seat& seat : plan.journal.retired) {
+    if (replaced_by(seat.name) == plan.members.end()) gone.push_back(seat.name);
+  }
+  std::erase_if(gone, [&](const std::string& name) {
+    return name.empty() || std::ranges::count(plan.members, name, &Member::node) > 0;
+  });
+
+  return fleet.Await([&]() -> absl::Status {
+    ASSIGN_OR_RETURN(const json node, client.api.Get(path(member.node)));
+    if (!FieldOf(node, "/metadata/labels").contains(kControlPlaneRole)) {
+      json old_node;
+      for (const std::string& name : member.seat.former_names) {
+        old_node = client.api.Get(path(name)).value_or(old_node);
+      }
+      RETURN_IF_ERROR(client.api.Patch(path(member.node), NodePatch(old_node, node)));
+    }
+    // A worker may have been given an old name since.
+    ASSIGN_OR_RETURN(const std::vector<json> nodes, client.api.List("/api/v1/nodes"));
+    for (const json& one : nodes) {
+      if (std::ranges::count(gone, NameOfObject(one)) == 0 ||
+          !FieldOf(one, "/metadata/labels").contains(kControlPlaneRole)) {
+        continue;
+      }
+      RETURN_IF_ERROR(client.api.Erase(path(NameOfObject(one))));
+    }
+    return absl::OkStatus();
+  });
+}
+
+void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
+                  const OnCheck& on_check) {
+  const Checker checker(fleet, on_check);
+  std::vector<const Member*> all, servers;
+  for (const Member& member : members) {
+    all.push_back(&member);
+    if (member.setup.api_server.has_value()) servers.push_back(&member);
+  }
+  const bool healthy =
+      checker.OnEach("members", all, fmt::format("{} healthy", all.size()), [&](size_t i) {
+        if (all[i]->setup.service == Service::kUnknown)
+          return absl::UnavailableError(all[i]->found);
+        return CheckMember(fleet, *all[i], cluster_id);
+      });
+  if (healthy && !servers.empty()) checker.CheckKubernetes(servers);
+}
+
+void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,
+                  const std::string& cluster, const absl::Status& started,
+                  const OnCheck& on_check) {
+  std::vector<const Member*> keepers;
+  for (const Member& member : members) {
+    if (member.setup.keeper != Service::kUnknown) keepers.push_back(&member);
+  }
+  const Checker checker(fleet, on_check);
+  if (keepers.empty()) return;
+  if (!started.ok()) {
+    checker.Run("keepers", [&]() -> absl::StatusOr<std::string> { return started; });
+    return;
+  }
+  checker.OnEach(
+      "keepers", keepers, fmt::format("{} protect the cluster", keepers.size()),
+      [&](size_t i) -> absl::Status {
+        const Member& member = *keepers[i];
+        const auto config = KeeperConfigOf(member.files, member.setup);
+        if (!config.has_value()) {
+          return absl::NotFoundError("cannot read " + member.setup.keeper_config);
+        }
+        ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl("http://" + config->listen));
+        const bool everywhere = url.host.empty() || url.host == "0.0.0.0" || url.host == "::";
+        ASSIGN_OR_RETURN(const auto tunnel,
+                         Tunnel::Open(fleet.remote(member.destination),
+                                      everywhere ? "127.0.0.1" : url.host, url.port));
+        web::Client client;
+        return fleet.Await([&] { return IsProtected(*tunnel, client, cluster); });
+      });
+}
+
+}  // namespace recover

@@ -1,0 +1,37 @@
+// Whether the members, Kubernetes and the keepers work, seen through their hosts; and the Node
+// objects of hosts that changed. Blocking; thread-safe.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "drill/report.h"
+#include "recover/fleet.h"
+#include "recover/plan.h"
+
+namespace recover {
+
+// One attempt: whether the member serves a linearizable read. AlreadyExists if it does so for
+// another cluster.
+absl::Status CheckMember(const Fleet& fleet, const Member& member, uint64_t cluster_id);
+
+// Until it is ready. OK if the host has none.
+absl::Status AwaitApiServer(const Fleet& fleet, const Member& member);
+
+// Gives the member's Node the labels and taints of the one that it replaces, and deletes the Nodes
+// of hosts that are gone.
+absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member);
+
+using OnCheck = std::function<void(const drill::Phase&)>;
+// The members; then, if they have API servers: ready, Secrets, custom resources, a write, and the
+// leases of the controllers and of the nodes. Each waits for at most the fleet's timeout.
+void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
+                  const OnCheck& on_check);
+
+// Until every keeper says that the cluster is protected. `started` is why one could not be.
+void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,
+                  const std::string& cluster, const absl::Status& started, const OnCheck& on_check);
+
+}  // namespace recover

@@ -1,0 +1,256 @@
+#include "recover/edit.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cctype>
+#include <charconv>
+#include <nlohmann/json.hpp>
+#include <sstream>
+#include <vector>
+
+#include "base/base64.h"
+#include "base/files.h"
+#include "base/status.h"
+#include "bundle/reissue.h"
+#include "kube/yaml_text.h"
+#include "yaml/yaml.h"
+
+namespace recover {
+namespace {
+
+using nlohmann::json;
+
+json JsonOfScalar(const yaml::Value& value) {
+  const std::string& text = value.text;
+  if (value.quoted) return text;
+  if (text == "true" || text == "false") return text == "true";
+  // Kubernetes reads a file mode such as 0644 as octal.
+  int64_t number = 0;
+  const char* const end = text.data() + text.size();
+  const auto read = std::from_chars(text.data(), end, number, text.starts_with('0') ? 8 : 10);
+  return read.ec == std::errc() && read.ptr == end ? json(number) : json(text);
+}
+
+json JsonOfYaml(const yaml::Value& value) {
+  if (value.is_null()) return nullptr;
+  if (value.is_scalar()) return JsonOfScalar(value);
+  json out = value.is_map() ? json::object() : json::array();
+  for (size_t i = 0; i < value.items.size(); ++i) {
+    if (value.is_map()) {
+      out[value.keys[i]] = JsonOfYaml(value.items[i]);
+    } else {
+      out.push_back(JsonOfYaml(value.items[i]));
+    }
+  }
+  return out;
+}
+
+// The list under a key; nullptr if there is none.
+json* ListAt(json& map, const char* key) {
+  return map.is_object() && map.contains(key) && map[key].is_array() ? &map[key] : nullptr;
+}
+
+void RemoveFlag(const std::string& flag, json* words) {
+  json kept = json::array();
+  for (size_t i = 0; i < words->size(); ++i) {
+    const json& word = (*words)[i];
+    if (word == flag) {
+      ++i;
+    } else if (!word.is_string() || !word.get<std::string>().starts_with(flag + "=")) {
+      kept.push_back(word);
+    }
+  }
+  *words = kept;
+}
+
+absl::StatusOr<std::string> ManifestWithFlags(const std::string& text,
+                                              const std::map<std::string, std::string>& flags) {
+  ASSIGN_OR_RETURN(json pod, ParseDocument(text));
+  json* const containers = ListAt(pod["spec"], "containers");
+  for (size_t i = 0; containers != nullptr && i < containers->size(); ++i) {
+    json* const command = ListAt((*containers)[i], "command");
+    json* const args = ListAt((*containers)[i], "args");
+    const auto is_server = [](const json& word) {
+      const std::string name = word.is_string() ? base::BaseName(word.get<std::string>()) : "";
+      return name == "etcd" || name == "engram";
+    };
+    if (command == nullptr || std::none_of(command->begin(), command->end(), is_server)) continue;
+    for (const auto& [name, value] : flags) {
+      RemoveFlag("--" + name, command);
+      if (args != nullptr) RemoveFlag("--" + name, args);
+      (args != nullptr ? args : command)->push_back(fmt::format("--{}={}", name, value));
+    }
+    return DocumentText(pod, text);
+  }
+  return absl::FailedPreconditionError("no container's command is etcd or engram");
+}
+
+std::string SettingsWithFlags(std::string text, const std::map<std::string, std::string>& flags) {
+  for (const auto& [name, value] : flags) {
+    std::string setting = "ETCD_" + name + "=";
+    for (char& c : setting) c = c == '-' ? '_' : static_cast<char>(std::toupper(c));
+    std::istringstream lines(std::exchange(text, ""));
+    for (std::string line; std::getline(lines, line);) {
+      if (!line.starts_with(setting)) text += line + "\n";
+    }
+    text += setting + '"';
+    for (const char c : value) {
+      if (std::string_view("\"\\`$").find(c) != std::string_view::npos) text += '\\';
+      text += c;
+    }
+    text += "\"\n";
+  }
+  return text;
+}
+
+bool IsPartOfAddress(char c) {
+  return std::isalnum(static_cast<unsigned char>(c)) != 0 || c == '.' || c == '-';
+}
+
+std::vector<std::string> AuthoritiesIn(const FileSet& files) {
+  std::vector<std::string> authorities;
+  for (const auto& [path, file] : files) {
+    if (!path.ends_with(".crt")) continue;
+    const std::string key = ContentOf(files, path.substr(0, path.size() - 3) + "key");
+    if (!key.empty()) authorities.push_back(ContentOf(files, path) + "\n" + key);
+  }
+  return authorities;
+}
+
+// The certificate may be the whole file, or be embedded in a kubeconfig.
+absl::StatusOr<std::string> WithNewCertificate(const std::string& text,
+                                               const bundle::Reissue& reissue) {
+  constexpr std::string_view kEmbedded = "client-certificate-data: ";
+  const size_t key = text.find(kEmbedded);
+  if (key == std::string::npos) return bundle::ReissueCertificate(text, reissue);
+  const size_t begin = key + kEmbedded.size();
+  const size_t end = std::min(text.find('\n', begin), text.size());
+  const auto pem = base::DecodeBase64(text.substr(begin, end - begin));
+  if (!pem.has_value()) return text;
+  ASSIGN_OR_RETURN(const std::string issued, bundle::ReissueCertificate(*pem, reissue));
+  return text.substr(0, begin) + base::EncodeBase64(issued) + text.substr(end);
+}
+
+bool MayNameAddresses(const std::string& path) {
+  return std::ranges::any_of(
+      std::initializer_list<std::string_view>{".yaml", ".yml", ".json", ".conf", ".env"},
+      [&](std::string_view ending) { return path.ends_with(ending); });
+}
+
+}  // namespace
+
+absl::StatusOr<json> ParseDocument(std::string_view text) {
+  ASSIGN_OR_RETURN(const std::vector<yaml::Value> documents, yaml::Parse(text));
+  if (documents.size() != 1 || !documents.front().is_map()) {
+    return absl::InvalidArgumentError("it is not one YAML map");
+  }
+  return JsonOfYaml(documents.front());
+}
+
+std::string DocumentText(const json& document, std::string_view like) {
+  if (!like.starts_with('{')) return kube::ToYaml(document);
+  return document.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
+}
+
+absl::StatusOr<std::string> WithFlags(const std::string& definition, Service service,
+                                      const std::map<std::string, std::string>& flags) {
+  if (service == Service::kUnit) return SettingsWithFlags(definition, flags);
+  return ManifestWithFlags(definition, flags);
+}
+
+std::string WithAddresses(std::string_view text, const Renames& addresses) {
+  std::string out;
+  for (size_t at = 0; at < text.size();) {
+    const auto begins_here = [&](const auto& address) {
+      const size_t end = at + address.first.size();
+      return end > at && text.substr(at).starts_with(address.first) &&
+             (at == 0 || !IsPartOfAddress(text[at - 1])) &&
+             (end == text.size() || !IsPartOfAddress(text[end]));
+    };
+    const auto found = std::ranges::find_if(addresses, begins_here);
+    if (found == addresses.end()) {
+      out += text[at++];
+    } else {
+      out += found->second;
+      at += found->first.size();
+    }
+  }
+  return out;
+}
+
+absl::StatusOr<FileSet> Readdress(FileSet files, const Move& move) {
+  const Setup setup = SetupOf(files);
+  Renames addresses = move.others;
+  addresses.erase(move.from_address);
+  bundle::Reissue reissue{.authorities = AuthoritiesIn(files), .now = move.now};
+  if (move.from_address != move.to_address) {
+    addresses[move.from_address] = reissue.names[move.from_address] = move.to_address;
+  }
+  if (move.from_name != move.to_name) {
+    reissue.names[move.from_name] = move.to_name;
+    reissue.names["system:node:" + move.from_name] = "system:node:" + move.to_name;
+  }
+  if (!reissue.names.empty()) {
+    // The kubelet signs its serving certificate itself, and makes a new one.
+    files.erase("/var/lib/kubelet/pki/kubelet.crt");
+    files.erase("/var/lib/kubelet/pki/kubelet.key");
+  }
+
+  for (auto& [path, file] : files) {
+    if (path == setup.keeper_config) continue;
+    const auto issued = WithNewCertificate(file.content, reissue);
+    if (!issued.ok()) return base::Annotate(issued.status(), path);
+    file.content = MayNameAddresses(path) ? WithAddresses(*issued, addresses) : *issued;
+    if (move.from_name == move.to_name) continue;
+    if (path == kKubeletFlags) {
+      file.content = WithAddresses(file.content, {{"--hostname-override=" + move.from_name,
+                                                   "--hostname-override=" + move.to_name}});
+    } else if (RunningPath(path) == setup.Definition()) {
+      // The server checks that --initial-cluster has its name, if it has no data.
+      const std::string urls = WithAddresses(
+          setup.member.peer_urls.empty() ? std::string() : setup.member.peer_urls.front(),
+          addresses);
+      const auto named = WithFlags(file.content, setup.service,
+                                   {{"name", move.to_name},
+                                    {"initial-cluster", move.to_name + "=" + urls},
+                                    {"initial-cluster-state", "existing"}});
+      if (!named.ok()) return base::Annotate(named.status(), path);
+      file.content = *named;
+    }
+  }
+  return files;
+}
+
+absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std::string& other) {
+  ASSIGN_OR_RETURN(json ours, ParseDocument(config));
+  ASSIGN_OR_RETURN(json theirs, ParseDocument(other));
+  json* const rules = ListAt(ours, "resources");
+  json* const more_rules = ListAt(theirs, "resources");
+  if (rules == nullptr || more_rules == nullptr) {
+    return absl::InvalidArgumentError("it is no encryption configuration");
+  }
+  for (json& more : *more_rules) {
+    if (ListAt(more, "providers") == nullptr) continue;
+    const auto rule = std::find_if(rules->begin(), rules->end(), [&](json& one) {
+      return ListAt(one, "providers") != nullptr && one["resources"] == more["resources"];
+    });
+    if (rule == rules->end()) {
+      rules->push_back(more);
+      continue;
+    }
+    json& providers = (*rule)["providers"];
+    for (const json& provider : more["providers"]) {
+      // The API server refuses two KMS providers of one name.
+      const json::json_pointer name("/kms/name");
+      const auto same = [&](const json& one) {
+        return one == provider ||
+               (one.contains(name) && provider.contains(name) && one[name] == provider[name]);
+      };
+      if (std::none_of(providers.begin(), providers.end(), same)) providers.push_back(provider);
+    }
+  }
+  return DocumentText(ours, config);
+}
+
+}  // namespace recover

@@ -1,0 +1,273 @@
+#include "recover/equip.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cctype>
+
+#include "base/files.h"
+#include "base/status.h"
+#include "base/urls.h"
+#include "bundle/check.h"
+#include "recover/edit.h"
+#include "restore/members.h"
+
+namespace recover {
+namespace {
+
+std::string NodeNameOf(const Host& host) {
+  std::string name = host.hostname;
+  for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  return name;
+}
+
+// A name is the operator's to point elsewhere, and every host has the loopback address.
+bool LacksAddress(const Host& host, const std::string& address) {
+  return base::IsIpLiteral(address) && address != "127.0.0.1" && address != "::1" &&
+         std::ranges::count(host.addresses, address) == 0;
+}
+
+// The one by which the operator named the host, else its first of the old one's family.
+std::string NewAddress(const Host& host, const std::string& destination, const std::string& old) {
+  const std::string named = destination.substr(destination.rfind('@') + 1);
+  const auto is_v6 = [](const std::string& one) { return one.find(':') != std::string::npos; };
+  std::string first;
+  for (const std::string& address : host.addresses) {
+    if (is_v6(address) != is_v6(old)) continue;
+    if (address == named) return address;
+    if (first.empty()) first = address;
+  }
+  return first;
+}
+
+// Certificates may be added to a CA's file while it is rotated.
+absl::Status CheckAuthority(const Host& host, const Setup& own, const Known& known) {
+  bool differs = false;
+  for (const Bundle& bundle : known.bundles) {
+    const std::string& path = bundle.setup.tls.ca_file;
+    const std::string theirs = ContentOf(bundle.files, path);
+    const std::string ours =
+        ContentOf(host.files, own.tls.ca_file.empty() ? path : own.tls.ca_file);
+    if (ours.empty() || theirs.empty()) continue;
+    if (ours.find(theirs) != std::string::npos || theirs.find(ours) != std::string::npos) {
+      return absl::OkStatus();
+    }
+    differs = true;
+  }
+  if (!differs) return absl::OkStatus();
+  return absl::AlreadyExistsError(
+      "the host has another CA than the backups: this store is of another cluster, or the host is");
+}
+
+bool HasPath(const FileSet& files, const std::string& path) {
+  const auto below = files.lower_bound(path + "/");
+  return files.contains(path) || (below != files.end() && below->first.starts_with(path + "/"));
+}
+
+Renames MovedAddresses(const std::vector<Member>& members) {
+  Renames moved;
+  for (const Member& member : members) {
+    for (const std::string& address : member.seat.former_addresses) {
+      moved[address] = HostOf(member.seat.peer_urls);
+    }
+  }
+  for (const Member& member : members) moved.erase(HostOf(member.seat.peer_urls));
+  return moved;
+}
+
+void Install(const Put& put, Member* member) {
+  member->files[put.path] = put.file;
+  member->install.push_back(put);
+}
+
+// A manifest that the operator deleted stays deleted, unless the host has lost its member's too.
+void InstallMissing(const FileSet& files, bool bare, Member* member) {
+  const Setup setup = SetupOf(files, member->seat.peer_urls);
+  const std::vector<std::string> held = setup.Manifests();
+  const std::string keeper_folder = base::DirName(setup.keeper_config);
+  const FileSet there = member->files;
+  for (const auto& [bundled, file] : files) {
+    const std::string path = RunningPath(bundled);
+    const bool is_manifest = base::BaseName(base::DirName(path)) == "manifests";
+    if (path == setup.Definition() && bare) {
+      Install({setup.service == Service::kUnit ? path : HeldPath(path), file, true}, member);
+    } else if (HasPath(there, path) || HasPath(there, HeldPath(path))) {
+      continue;
+    } else if (!is_manifest) {
+      if (base::DirName(path) != keeper_folder) Install({path, file}, member);
+    } else if (std::ranges::count(held, path) == 0) {
+      if (bare) Install({path, file}, member);
+    } else if (bare || path != setup.keeper_manifest) {
+      Install({HeldPath(path), file}, member);
+    }
+  }
+}
+
+// A host that still has its keeper's keys goes before a bundle, which has none.
+absl::Status InstallKeeper(const Observations& seen, const Request& request, const Bundle* bundle,
+                           Member* member, Plan* plan) {
+  const Setup& setup = member->setup;
+  if (member->files.contains(setup.keeper_config)) return absl::OkStatus();
+  const FileSet* source = nullptr;
+  if (bundle != nullptr && bundle->files.contains(setup.keeper_config)) source = &bundle->files;
+  for (const Member& other : plan->members) {
+    const FileSet& files = seen.hosts.at(other.destination).files;
+    const bool had_keeper = source != nullptr || setup.keeper != Service::kUnknown;
+    if (had_keeper && !SignerOf(files, setup).empty()) source = &files;
+  }
+  if (source == nullptr) {
+    if (setup.keeper == Service::kUnknown) return absl::OkStatus();
+    plan->warnings.push_back(
+        fmt::format("{}: no host and no bundle has {}, so its keeper is not started; set one up "
+                    "with `engram-keeper init`",
+                    member->seat.name, setup.keeper_config));
+    member->setup.keeper = Service::kUnknown;
+    return absl::OkStatus();
+  }
+  ASSIGN_OR_RETURN(const KeeperFiles made,
+                   KeeperFilesFrom(*source, setup, MovedAddresses(plan->members), request.keys));
+  for (const Put& put : made.install) Install(put, member);
+  for (const std::string& path : made.lacking) {
+    if (member->files.contains(path)) continue;
+    plan->warnings.push_back(fmt::format(
+        "{}: its keeper needs {}, which no bundle has: put it there", member->seat.name, path));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status EquipMember(const Observations& seen, const Request& request, Member* member,
+                         Plan* plan) {
+  const Host& host = seen.hosts.at(member->destination);
+  const Seat& seat = member->seat;
+  const bool bare = OwnSetup(host, seat).service == Service::kUnknown;
+  const bool untouched = member->treatment == Treatment::kKeep && !bare;
+  const Bundle* const bundle = BundleFor(seen.known, seat);
+  member->files = host.files;
+  // Another member's files are for a host that has none of its own.
+  if (bundle != nullptr && !untouched &&
+      (bare || SameUrls(bundle->setup.member.peer_urls, seat.peer_urls))) {
+    ASSIGN_OR_RETURN(
+        const FileSet files,
+        Readdress(bundle->files, {.from_name = bundle->setup.member.name,
+                                  .to_name = seat.name,
+                                  .from_address = HostOf(bundle->setup.member.peer_urls),
+                                  .to_address = HostOf(seat.peer_urls),
+                                  .others = MovedAddresses(plan->members),
+                                  .now = request.now}));
+    InstallMissing(files, bare, member);
+  }
+
+  Setup& setup = member->setup = SetupOf(member->files, seat.peer_urls);
+  if (setup.service == Service::kUnknown) {
+    return absl::UnimplementedError(
+        "neither its host nor a bundle has a static pod manifest or Engram's unit for it");
+  }
+  if (!setup.member.peer_urls.empty() && !SameUrls(setup.member.peer_urls, seat.peer_urls)) {
+    return absl::FailedPreconditionError(
+        fmt::format("no bundle has a manifest for its peer URL {}; put one on its host",
+                    seat.peer_urls.front()));
+  }
+  setup.member.peer_urls = seat.peer_urls;
+  if (setup.keeper == Service::kUnknown && host.keeper_unit) setup.keeper = Service::kUnit;
+  if (setup.kubelet) {
+    member->node = NodeNameOverride(member->files);
+    if (member->node.empty()) member->node = NodeNameOf(host);
+  }
+  if (untouched) return absl::OkStatus();
+
+  if (setup.kubelet && bare && !member->files.contains(kKubeletConfig)) {
+    return absl::FailedPreconditionError(
+        fmt::format("neither its host nor its bundle has {}; copy it from another node, with "
+                    "kubeadm-flags.env beside it",
+                    kKubeletConfig));
+  }
+  RETURN_IF_ERROR(InstallKeeper(seen, request, bundle, member, plan));
+  // A host that has its member's definition has the rest as well, also after a kill.
+  std::stable_partition(member->install.begin(), member->install.end(), [&](const Put& put) {
+    return RunningPath(put.path) != setup.Definition();
+  });
+  return absl::OkStatus();
+}
+
+std::vector<std::string> UndecryptableBy(const FileSet& files, const std::set<std::string>& keys) {
+  const auto tar = TarOf(files);
+  const auto lacks = tar.ok() ? bundle::Undecryptable(*tar, keys) : tar.status();
+  return lacks.ok() ? *lacks : std::vector{std::string(base::Message(lacks.status()))};
+}
+
+}  // namespace
+
+Setup OwnSetup(const Host& host, const Seat& seat) {
+  Setup own = SetupOf(host.files, seat.peer_urls);
+  const std::vector<std::string> packaged = {"http://127.0.0.1:2380"};
+  const bool as_installed = own.service == Service::kUnit && own.member.peer_urls == packaged &&
+                            seat.peer_urls != packaged && !host.has_data;
+  return as_installed ? Setup() : own;
+}
+
+absl::StatusOr<Seat> SeatOn(const Host& host, const Roster::Entry& entry, const Known& known) {
+  Seat seat = entry.seat;
+  const Setup own = OwnSetup(host, seat);
+  RETURN_IF_ERROR(CheckAuthority(host, own, known));
+  if (own.service != Service::kUnknown) {
+    if (own.member.peer_urls.empty() || SameUrls(own.member.peer_urls, seat.peer_urls)) return seat;
+    return absl::AlreadyExistsError(
+        fmt::format("the host is set up for another member ({} at {}): check --host and the store",
+                    own.member.name, own.member.peer_urls.front()));
+  }
+
+  const std::string old = HostOf(seat.peer_urls);
+  if (entry.named && LacksAddress(host, old)) {
+    const std::string address = NewAddress(host, entry.destination, old);
+    if (address.empty()) return absl::FailedPreconditionError("the host has no address for it");
+    for (std::string& url : seat.peer_urls) url = WithAddresses(url, {{old, address}});
+    seat.former_addresses.push_back(old);
+  }
+  // kubeadm names a member after its node, and the kubelet names the node after its host.
+  const Bundle* const bundle = BundleFor(known, seat);
+  const bool follows_host = bundle != nullptr && bundle->setup.kubelet &&
+                            NodeNameOverride(bundle->files).empty() &&
+                            restore::SameHost(bundle->host, bundle->setup.member.name);
+  if (follows_host && seat.name != NodeNameOf(host)) {
+    seat.former_names.push_back(std::exchange(seat.name, NodeNameOf(host)));
+  }
+  return seat;
+}
+
+absl::Status Equip(const Observations& seen, const Request& request, Plan* plan) {
+  for (Member& member : plan->members) {
+    RETURN_IF_ERROR(base::Annotate(EquipMember(seen, request, &member, plan), member.seat.name));
+  }
+  return absl::OkStatus();
+}
+
+void AddDecryptionKeys(const std::set<std::string>& prefixes, const std::vector<FileSet>& bundles,
+                       Plan* plan) {
+  for (Member& member : plan->members) {
+    if (!member.setup.api_server.has_value()) continue;
+    const std::string& path = member.setup.api_server->encryption_config;
+    std::vector<std::string> lacks = UndecryptableBy(member.files, prefixes);
+    for (const FileSet& bundle : bundles) {
+      const std::optional<ApiServer> old = SetupOf(bundle).api_server;
+      if (lacks.empty() || !old.has_value() || !member.files.contains(path)) continue;
+      const auto both =
+          WithProvidersOf(ContentOf(member.files, path), ContentOf(bundle, old->encryption_config));
+      if (!both.ok()) continue;  // the warning below says what is lacking
+      FileSet with = member.files;
+      with[path] = {.content = *both, .mode = with[path].mode & 0666, .uid = with[path].uid};
+      std::vector<std::string> still = UndecryptableBy(with, prefixes);
+      if (still.size() >= lacks.size()) continue;
+      lacks = std::move(still);
+      Install({path, with[path], /*replace=*/true}, &member);
+      plan->warnings.push_back(fmt::format(
+          "{}: {} gets earlier keys from a bundle, for decryption only", member.seat.name, path));
+    }
+    for (const std::string& what : lacks) {
+      plan->warnings.push_back(
+          fmt::format("{}: restored values cannot be decrypted: {}", member.seat.name, what));
+    }
+  }
+  plan->steps = StepsOf(*plan);
+}
+
+}  // namespace recover

@@ -1,0 +1,360 @@
+#include "recover/execute.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+
+#include "base/check.h"
+#include "base/mutex.h"
+#include "base/status.h"
+#include "proto/rpc.pb.h"
+#include "recover/checks.h"
+#include "recover/edit.h"
+#include "recover/scripts.h"
+#include "recover/stage.h"
+#include "restore/members.h"
+#include "text/format.h"
+
+namespace recover {
+namespace {
+
+constexpr client::CallOptions kMembershipCall{.timeout = std::chrono::seconds(15),
+                                              .fail_fast = true};
+// A server preallocates two WAL segments.
+constexpr uint64_t kWalBytes = uint64_t{128} << 20;
+
+// The first error, with its member's name.
+absl::Status OnMembers(const Plan& plan, const std::vector<size_t>& members,
+                       const std::function<absl::Status(const Member&)>& work) {
+  absl::Status first;
+  for (const absl::Status& status : InParallel(members.size(), [&](size_t i) {
+         const Member& member = plan.members[members[i]];
+         return base::Annotate(work(member), member.seat.name);
+       })) {
+    first.Update(status);
+  }
+  return first;
+}
+
+std::vector<size_t> AllMembers(const Plan& plan) {
+  std::vector<size_t> all;
+  for (size_t i = 0; i < plan.members.size(); ++i) all.push_back(i);
+  return all;
+}
+
+absl::Status WriteFiles(const Fleet& fleet, const Member& member, const std::vector<Put>& puts,
+                        const std::string& token) {
+  return fleet.remote(member.destination).Change(kRunInput, {.input = PutScript(puts, token)});
+}
+
+absl::Status RecordJournal(const Fleet& fleet, const Plan& plan) {
+  const Put journal{kJournalPath, {.content = JournalText(plan.journal)}, /*replace=*/true};
+  return OnMembers(plan, AllMembers(plan),
+                   [&](const Member& member) { return WriteFiles(fleet, member, {journal}, ""); });
+}
+
+bool IsSeated(const Plan& plan, const std::vector<std::string>& peer_urls) {
+  return std::ranges::any_of(
+      plan.members, [&](const Member& one) { return SameUrls(one.seat.peer_urls, peer_urls); });
+}
+
+// Each host is asked, since an old member may be cut off from some of them.
+absl::Status CheckGone(const Fleet& fleet, const Plan& plan) {
+  std::vector<std::string> urls;
+  for (const Seat& seat : plan.journal.retired) {
+    if (!IsSeated(plan, seat.peer_urls)) urls.push_back(seat.peer_urls.front());
+  }
+  if (urls.empty()) return absl::OkStatus();
+  return OnMembers(plan, AllMembers(plan), [&](const Member& member) -> absl::Status {
+    ASSIGN_OR_RETURN(const std::string open,
+                     fleet.remote(member.destination).Run(OpenPortsScript(urls)));
+    for (const std::string& url : urls) {
+      if (open.find(url + "\n") == std::string::npos) continue;
+      return base::MakeStatus(absl::StatusCode::kAlreadyExists,
+                              "it still reaches an old member at {}, which was declared gone "
+                              "(split-brain risk): stop that member first",
+                              url);
+    }
+    return absl::OkStatus();
+  });
+}
+
+class Executor {
+ public:
+  Executor(const Fleet& fleet, const Observations& seen, const StoreReader& stores,
+           const Progress& progress, Plan* plan)
+      : fleet_(fleet), seen_(seen), stores_(stores), progress_(progress), plan_(*plan) {}
+
+  absl::StatusOr<Executed> Run() {
+    RETURN_IF_ERROR(RecordJournal(fleet_, plan_));
+    for (size_t i = 0; i < plan_.steps.size(); ++i) {
+      const Step& step = plan_.steps[i];
+      const std::string title = StepTitle(step.kind);
+      Say(fmt::format("[{}/{}] {}", i + 1, plan_.steps.size() + 1, title));
+      began_ = fleet_.clock().Monotonic();
+      RETURN_IF_ERROR(base::Annotate(Do(step), fmt::format("step {}", i + 1)));
+      const base::Duration took = fleet_.clock().Monotonic() - began_;
+      executed_.steps.push_back({.name = title, .took = took});
+      if (step.kind == Step::Kind::kStop || step.kind == Step::Kind::kStart ||
+          step.kind == Step::Kind::kAwait || step.kind == Step::Kind::kStartApiServers) {
+        executed_.waited_for_services += took;
+      }
+    }
+    return executed_;
+  }
+
+ private:
+  void Say(const std::string& line) {
+    const base::MutexLock lock(mutex_);
+    progress_(line);
+  }
+  void Say(const Member& member, const std::string& what) {
+    Say(fmt::format("      {}: {} ({})", member.seat.name, what,
+                    text::SpanText(fleet_.clock().Monotonic() - began_)));
+  }
+
+  absl::Status Each(const Step& step, const char* done,
+                    const std::function<absl::Status(const Member&)>& work) {
+    return OnMembers(plan_, step.members, [&](const Member& member) {
+      RETURN_IF_ERROR(work(member));
+      Say(member, done);
+      return absl::OkStatus();
+    });
+  }
+  absl::Status Change(const Member& member, const std::string& script) const {
+    const base::Duration timeout = fleet_.options().timeout + Transfer().timeout;
+    return fleet_.remote(member.destination).Change(script, {.timeout = timeout});
+  }
+
+  absl::Status Do(const Step& step) {
+    const std::string& token = plan_.journal.token;
+    switch (step.kind) {
+      case Step::Kind::kStop:
+        return Each(step, "stopped", [&](const Member& member) {
+          return Change(member, StopScript(member.setup, fleet_.options().timeout));
+        });
+      case Step::Kind::kPutBackFiles:
+        return Each(step, "written", [&](const Member& member) {
+          return WriteFiles(fleet_, member, member.install, token);
+        });
+      case Step::Kind::kRestore:
+        return Restore();
+      case Step::Kind::kSwap:
+        RETURN_IF_ERROR(Commit());
+        return Each(step, "in place", [&](const Member& member) {
+          return Change(member, SwapScript(member.setup, token));
+        });
+      case Step::Kind::kStart:
+        return Each(step, "started", [&](const Member& member) {
+          return Change(member, StartMemberScript(member.setup));
+        });
+      case Step::Kind::kAwait:
+        return Each(step, "healthy", [&](const Member& member) { return AwaitMember(member); });
+      case Step::Kind::kRemove:
+        return fleet_.Await([&] { return RemoveLost(); });
+      case Step::Kind::kJoin:
+        return Each(step, "is a voter", [&](const Member& member) { return Join(member); });
+      case Step::Kind::kStartApiServers:
+        return Each(step, "ready", [&](const Member& member) {
+          RETURN_IF_ERROR(Change(member, StartApiServerScript(member.setup)));
+          return AwaitApiServer(fleet_, member);
+        });
+      case Step::Kind::kAdoptNodes:
+        return Each(step, "adopted",
+                    [&](const Member& member) { return AdoptNode(fleet_, plan_, member); });
+      case Step::Kind::kStartKeepers:
+        // Kubernetes comes first; the checks report this.
+        executed_.keepers =
+            Each(step, "started", [&](const Member& member) { return StartKeeper(member); });
+        return absl::OkStatus();
+    }
+    return absl::InternalError("unknown step");
+  }
+
+  absl::Status Restore() {
+    ASSIGN_OR_RETURN(staged_, Stage(fleet_, seen_, stores_, plan_,
+                                    [&](const std::string& line) { Say("      " + line); }));
+    return absl::OkStatus();
+  }
+
+  // From here on the recovery only goes forward.
+  absl::Status Commit() {
+    RETURN_IF_ERROR(CheckGone(fleet_, plan_));
+    Journal& journal = plan_.journal;
+    if (journal.phase == Journal::Phase::kCommitted) return absl::OkStatus();
+    CHECK(staged_.has_value());
+    journal.phase = Journal::Phase::kCommitted;
+    journal.written = fleet_.clock().Wall();
+    journal.cluster_id = staged_->ids.cluster_id;
+    journal.member_ids = staged_->ids.member_ids;
+    journal.revision = staged_->revision;
+    journal.seen = staged_->seen;
+    journal.source = staged_->source;
+    journal.lost = staged_->lost;
+    return RecordJournal(fleet_, plan_);
+  }
+
+  absl::StatusOr<MemberClient> Connect(const Member& member) const {
+    return fleet_.Connect(member.destination, member.setup, member.files);
+  }
+
+  absl::Status AwaitMember(const Member& member) const {
+    return fleet_.Await([&] { return CheckMember(fleet_, member, plan_.journal.cluster_id); });
+  }
+
+  // Calls `use` with a voter that stays, and with its list of members.
+  absl::Status WithVoter(
+      absl::FunctionRef<absl::Status(client::Client&, const std::vector<catalog::Member>&)> use) {
+    if (!voter_.has_value()) {
+      const Member* member = nullptr;
+      do {
+        member = &plan_.members[next_voter_++ % plan_.members.size()];
+      } while (member->treatment == Treatment::kReplace ||
+               member->treatment == Treatment::kPromote);
+      ASSIGN_OR_RETURN(voter_, Connect(*member));
+    }
+    const absl::StatusOr<Response> response = voter_->Query();
+    if (response.ok() && response->quorum) return use(voter_->client(), response->members);
+    voter_.reset();
+    return response.ok() ? absl::UnavailableError("the cluster has no quorum") : response.status();
+  }
+
+  absl::Status RemoveLost() {
+    return WithVoter([&](client::Client& voter, const std::vector<catalog::Member>& listed) {
+      for (const catalog::Member& one : listed) {
+        const auto is_replaced = [&](const Member& member) {
+          return member.treatment == Treatment::kReplace &&
+                 SameUrls(member.seat.peer_urls, one.peer_urls);
+        };
+        const auto is_retired = [&](const Seat& seat) {
+          return SameUrls(seat.peer_urls, one.peer_urls) && !IsSeated(plan_, one.peer_urls);
+        };
+        if (std::ranges::none_of(plan_.members, is_replaced) &&
+            std::ranges::none_of(plan_.journal.retired, is_retired)) {
+          continue;
+        }
+        etcdserverpb::MemberRemoveRequest request;
+        request.set_id(one.id);
+        RETURN_IF_ERROR(voter.Call(client::kMemberRemove, request, kMembershipCall).status());
+        Say(fmt::format("      {}: removed", one.name.empty() ? HostOf(one.peer_urls) : one.name));
+      }
+      return absl::OkStatus();
+    });
+  }
+
+  // Returns the new member's --initial-cluster.
+  absl::StatusOr<std::string> AddLearner(const Seat& seat) {
+    std::vector<cluster::Member> members;
+    RETURN_IF_ERROR(fleet_.Await([&] {
+      return WithVoter([&](client::Client& voter, const std::vector<catalog::Member>& listed) {
+        members = {{.peer_urls = seat.peer_urls, .name = seat.name}};
+        for (const catalog::Member& one : listed) {
+          if (SameUrls(one.peer_urls, seat.peer_urls)) continue;
+          members.push_back({.peer_urls = one.peer_urls,
+                             .name = one.name.empty() ? fmt::format("{:x}", one.id) : one.name});
+        }
+        if (members.size() == listed.size()) return absl::OkStatus();  // a response was lost
+        etcdserverpb::MemberAddRequest request;
+        for (const std::string& url : seat.peer_urls) request.add_peerurls(url);
+        request.set_islearner(true);
+        return voter.Call(client::kMemberAdd, request, kMembershipCall).status();
+      });
+    }));
+    return restore::InitialCluster(members);
+  }
+
+  absl::Status Promote(const Seat& seat) {
+    return WithVoter([&](client::Client& voter, const std::vector<catalog::Member>& listed) {
+      for (const catalog::Member& one : listed) {
+        if (!SameUrls(one.peer_urls, seat.peer_urls)) continue;
+        if (!one.learner) return absl::OkStatus();
+        etcdserverpb::MemberPromoteRequest request;
+        request.set_id(one.id);
+        return voter.Call(client::kMemberPromote, request, kMembershipCall).status();
+      }
+      return absl::AlreadyExistsError("somebody else has removed it from the cluster");
+    });
+  }
+
+  absl::Status Join(const Member& member) {
+    const Setup& setup = member.setup;
+    if (member.treatment == Treatment::kReplace) {
+      RETURN_IF_ERROR(Change(member, ClearScript(setup, plan_.journal.token)));
+      ASSIGN_OR_RETURN(const std::string initial_cluster, AddLearner(member.seat));
+      const std::string path = setup.Definition();
+      const std::string held = setup.service == Service::kUnit ? path : HeldPath(path);
+      const std::string& source = member.files.contains(path) ? path : held;
+      File definition = member.files.at(source);
+      ASSIGN_OR_RETURN(definition.content, WithFlags(ContentOf(member.files, source), setup.service,
+                                                     {{"name", member.seat.name},
+                                                      {"initial-cluster", initial_cluster},
+                                                      {"initial-cluster-state", "existing"}}));
+      definition.link.clear();
+      RETURN_IF_ERROR(WriteFiles(fleet_, member, {{held, definition, true}}, plan_.journal.token));
+      RETURN_IF_ERROR(Change(member, StartMemberScript(setup)));
+      Say(member, "added as a learner, and started");
+    }
+    const base::Duration started = fleet_.clock().Monotonic();
+    RETURN_IF_ERROR(fleet_.Await([&] { return Promote(member.seat); }));
+    RETURN_IF_ERROR(AwaitMember(member));
+    executed_.waited_for_services += fleet_.clock().Monotonic() - started;
+    return WithVoter([&](client::Client&, const std::vector<catalog::Member>& listed) {
+      plan_.journal.member_ids.clear();
+      for (const catalog::Member& one : listed) plan_.journal.member_ids.push_back(one.id);
+      return absl::OkStatus();
+    });
+  }
+
+  absl::Status StartKeeper(const Member& member) const {
+    const std::optional<config::Config> config = KeeperConfigOf(member.files, member.setup);
+    return Change(member, StartKeeperScript(member.setup, config.value_or(config::Config())));
+  }
+
+  const Fleet& fleet_;
+  const Observations& seen_;
+  const StoreReader& stores_;
+  const Progress& progress_;
+  Plan& plan_;
+  base::Mutex mutex_;        // of progress_
+  base::Duration began_{0};  // of the step
+  std::optional<Staged> staged_;
+  std::optional<MemberClient> voter_;
+  size_t next_voter_ = 0;
+  Executed executed_;
+};
+
+}  // namespace
+
+absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) {
+  for (const Member& member : plan.members) db_bytes = std::max(db_bytes, member.db_bytes);
+  for (const Member& member : plan.members) {
+    const bool gets_data =
+        member.treatment == Treatment::kRestore || member.treatment == Treatment::kReplace;
+    const uint64_t needed = db_bytes + (member.setup.member.wal_dir.empty() ? kWalBytes : 0);
+    if (!gets_data || member.free_bytes >= needed) continue;
+    return base::MakeStatus(absl::StatusCode::kResourceExhausted,
+                            "{}: the disk of {} has {} free, and needs {} beside the old data: "
+                            "make room",
+                            member.seat.name, member.setup.member.data_dir,
+                            text::SizeText(member.free_bytes), text::SizeText(needed));
+  }
+  return CheckGone(fleet, plan);
+}
+
+absl::StatusOr<Executed> Execute(const Fleet& fleet, const Observations& seen,
+                                 const StoreReader& stores, const Progress& progress, Plan* plan) {
+  return Executor(fleet, seen, stores, progress, plan).Run();
+}
+
+absl::Status Finish(const Fleet& fleet, Plan* plan) {
+  // Of a rollback that was given up.
+  RETURN_IF_ERROR(OnMembers(*plan, AllMembers(*plan), [&](const Member& member) {
+    return fleet.remote(member.destination).Change(DropStagedScript(member.setup));
+  }));
+  plan->journal.phase = Journal::Phase::kDone;
+  plan->journal.written = fleet.clock().Wall();
+  return RecordJournal(fleet, *plan);
+}
+
+}  // namespace recover

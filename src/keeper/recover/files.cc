@@ -1,0 +1,240 @@
+#include "recover/files.h"
+
+#include <algorithm>
+#include <filesystem>
+#include <sstream>
+
+#include "base/files.h"
+#include "base/split.h"
+#include "base/status.h"
+#include "base/urls.h"
+#include "bundle/static_pods.h"
+#include "bundle/tar.h"
+
+namespace recover {
+namespace {
+
+std::vector<std::string> ListOfUrls(const std::string& text) {
+  const std::vector<std::string_view> parts = base::SplitAtCommas(text);
+  return {parts.begin(), parts.end()};
+}
+
+// The unit's settings as the flags that they stand for.
+bundle::StaticPod PodOfUnit(const std::string& settings) {
+  constexpr std::string_view kPrefix = "ETCD_";
+  bundle::StaticPod pod{.path = kUnitSettings, .program = "engram", .run_as = "engram:engram"};
+  std::istringstream lines(settings);
+  for (std::string line; std::getline(lines, line);) {
+    const size_t equals = line.find('=');
+    if (!line.starts_with(kPrefix) || equals == std::string::npos) continue;
+    std::string name = line.substr(kPrefix.size(), equals - kPrefix.size());
+    for (char& c : name) c = c == '_' ? '-' : static_cast<char>(c | 0x20);
+    std::string value;
+    char quote = 0;
+    for (size_t i = equals + 1; i < line.size(); ++i) {
+      if (line[i] == '\\' && quote != '\'' && i + 1 < line.size()) {
+        value += line[++i];
+      } else if (i == equals + 1 && (line[i] == '"' || line[i] == '\'')) {
+        quote = line[i];
+      } else if (line[i] == quote) {
+        break;
+      } else {
+        value += line[i];
+      }
+    }
+    pod.flags.emplace_back(name, value);
+  }
+  return pod;
+}
+
+void TakeMember(const bundle::StaticPod& pod, Setup* setup) {
+  const auto path = [&](std::string_view flag) { return pod.HostPath(pod.Flag(flag)); };
+  setup->member = {.name = pod.Flag("name"),
+                   .peer_urls = ListOfUrls(pod.Flag("initial-advertise-peer-urls")),
+                   .client_urls = ListOfUrls(pod.Flag("advertise-client-urls")),
+                   .data_dir = path("data-dir"),
+                   .wal_dir = path("wal-dir"),
+                   .owner = pod.run_as};
+  setup->tls = {.ca_file = path("trusted-ca-file"),
+                .cert_file = path("cert-file"),
+                .key_file = path("key-file")};
+}
+
+void TakeApiServer(const bundle::StaticPod& pod, Setup* setup) {
+  const auto path = [&](std::string_view flag) { return pod.HostPath(pod.Flag(flag)); };
+  const std::string bound = pod.Flag("bind-address"), port = pod.Flag("secure-port");
+  const bool everywhere = bound.empty() || bound == "0.0.0.0" || bound == "::";
+  setup->api_server = {
+      .address = everywhere ? "127.0.0.1" : bound,
+      .port = port.empty() ? "6443" : port,
+      .etcd_ca_file = pod.Flag("etcd-cafile"),
+      .etcd_ca_file_on_host = path("etcd-cafile"),
+      .encryption_config = path("encryption-provider-config"),
+      .kubeconfig = base::JoinPath(base::DirName(base::DirName(pod.path)), "admin.conf")};
+  if (pod.Flag("etcd-certfile").empty()) return;
+  setup->tls = {.ca_file = path("etcd-cafile"),
+                .cert_file = path("etcd-certfile"),
+                .key_file = path("etcd-keyfile")};
+}
+
+void TakeNeighbours(const std::vector<bundle::StaticPod>& pods, Setup* setup) {
+  std::vector<std::string>& others = setup->member.other_manifests;
+  for (const bundle::StaticPod& pod : pods) {
+    const std::string path = RunningPath(pod.path);
+    if (pod.is_keeper) {
+      setup->keeper = Service::kStaticPod;
+      setup->keeper_manifest = path;
+      if (!pod.Flag("config").empty()) setup->keeper_config = pod.HostPath(pod.Flag("config"));
+    }
+    if (!pod.IsKubernetes() || std::ranges::count(others, path) > 0) continue;
+    others.push_back(path);
+    if (pod.program == "kube-apiserver") {
+      TakeApiServer(pod, setup);
+    } else if (pod.Flag("leader-elect") != "false") {
+      setup->controllers.insert(pod.program);
+    }
+  }
+}
+
+// What follows `begin` in `text`, up to one of `ends`.
+std::string TextAfter(const std::string& text, std::string_view begin, const char* ends) {
+  const size_t at = text.find(begin);
+  if (at == std::string::npos) return "";
+  const std::string rest = text.substr(at + begin.size());
+  return rest.substr(0, rest.find_first_of(ends));
+}
+
+}  // namespace
+
+absl::StatusOr<FileSet> FilesOfTar(std::string_view tar) {
+  FileSet files;
+  RETURN_IF_ERROR(bundle::ReadTar(tar, [&](const bundle::Entry& entry, std::string_view content) {
+    // As on a host, where these are the copies that a recovery keeps.
+    if (base::BaseName(entry.path).starts_with('.')) return absl::OkStatus();
+    files["/" + entry.path] = {.content = std::string(content),
+                               .link = entry.target,
+                               .folder = entry.type == bundle::Entry::Type::kFolder,
+                               .mode = entry.mode & 0777,
+                               .uid = entry.uid,
+                               .gid = entry.gid};
+    return absl::OkStatus();
+  }));
+  return files;
+}
+
+absl::StatusOr<std::string> TarOf(const FileSet& files) {
+  std::string tar;
+  const auto append = [&](std::string_view bytes) {
+    tar += bytes;
+    return absl::OkStatus();
+  };
+  bundle::TarWriter writer(append);
+  for (const auto& [path, file] : files) {
+    if (file.folder || path.empty() || !bundle::PathFault(path.substr(1)).empty()) continue;
+    const auto type = file.link.empty() ? bundle::Entry::Type::kFile : bundle::Entry::Type::kLink;
+    RETURN_IF_ERROR(writer.Add({.path = path.substr(1),
+                                .type = type,
+                                .mode = file.mode,
+                                .size = file.content.size(),
+                                .target = file.link},
+                               file.content));
+  }
+  RETURN_IF_ERROR(writer.Finish());
+  return tar;
+}
+
+std::string ContentOf(const FileSet& files, const std::string& path) {
+  constexpr int kLinksMax = 40;
+  std::string wanted = path;
+  int links = 0;
+  for (size_t end = wanted.find('/', 1); links < kLinksMax;) {
+    const std::string head = wanted.substr(0, end);
+    const auto found = files.find(head);
+    if (found != files.end() && !found->second.link.empty()) {
+      const auto target = std::filesystem::path(head).parent_path() / found->second.link;
+      wanted = target.lexically_normal().string() + wanted.substr(head.size());
+      end = wanted.find('/', 1);
+      ++links;
+    } else if (end == std::string::npos) {
+      return found == files.end() ? "" : found->second.content;
+    } else {
+      end = wanted.find('/', end + 1);
+    }
+  }
+  return "";
+}
+
+std::string HeldPath(const std::string& manifest) {
+  return base::JoinPath(base::DirName(manifest) + std::string(bundle::kStoppedSuffix),
+                        base::BaseName(manifest));
+}
+
+std::string RunningPath(const std::string& path) {
+  std::string folder = base::DirName(path);
+  if (!folder.ends_with(bundle::kStoppedSuffix)) return path;
+  folder.resize(folder.size() - bundle::kStoppedSuffix.size());
+  return base::JoinPath(folder, base::BaseName(path));
+}
+
+std::string Setup::Definition() const {
+  return service == Service::kUnit ? kUnitSettings : member.etcd_manifest;
+}
+
+std::vector<std::string> Setup::Manifests() const {
+  std::vector<std::string> all = member.other_manifests;
+  all.insert(all.end(), {keeper_manifest, member.etcd_manifest});
+  std::erase(all, "");
+  return all;
+}
+
+Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls) {
+  FileSet manifests;
+  for (const auto& [path, file] : files) {
+    if (base::BaseName(base::DirName(RunningPath(path))) != "manifests") continue;
+    manifests[path] = {.content = ContentOf(files, path)};
+  }
+  // A tar that was just written can be read.
+  const std::vector<bundle::StaticPod> pods = bundle::StaticPodsOf(TarOf(manifests).value_or(""))
+                                                  .value_or(std::vector<bundle::StaticPod>());
+
+  Setup setup;
+  for (const bundle::StaticPod& pod : pods) {
+    const bool settled = setup.service == Service::kStaticPod &&
+                         !SameUrls(ListOfUrls(pod.Flag("initial-advertise-peer-urls")), peer_urls);
+    if (!pod.IsEtcd() || settled) continue;
+    TakeMember(pod, &setup);
+    setup.service = Service::kStaticPod;
+    setup.member.etcd_manifest = RunningPath(pod.path);
+  }
+  if (setup.service == Service::kUnknown && files.contains(kUnitSettings)) {
+    TakeMember(PodOfUnit(ContentOf(files, kUnitSettings)), &setup);
+    setup.service = Service::kUnit;
+  }
+  if (!setup.member.data_dir.starts_with('/')) setup.service = Service::kUnknown;
+
+  if (files.contains(kKeeperDropIn)) {
+    setup.keeper = Service::kUnit;
+    const std::string named = TextAfter(ContentOf(files, kKeeperDropIn), "--config \"", "\"");
+    if (!named.empty()) setup.keeper_config = named;
+  }
+  TakeNeighbours(pods, &setup);
+  setup.kubelet = files.contains("/etc/kubernetes/kubelet.conf");
+  return setup;
+}
+
+std::string HostOf(const std::vector<std::string>& urls) {
+  const auto url = base::ParseUrl(urls.empty() ? "" : urls.front());
+  return url.ok() ? url->host : "";
+}
+
+bool SameUrls(std::vector<std::string> a, std::vector<std::string> b) {
+  std::ranges::sort(a);
+  std::ranges::sort(b);
+  return a == b;
+}
+
+std::string NodeNameOverride(const FileSet& files) {
+  return TextAfter(ContentOf(files, kKubeletFlags), "--hostname-override=", " \"\n");
+}
+
+}  // namespace recover

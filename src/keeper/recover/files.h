@@ -1,0 +1,89 @@
+// A host's configuration files in memory, as read from the host or from a bundle, and what they say
+// about how it runs its member. Pure functions, thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "config/config.h"
+#include "restore/recovery.h"
+
+namespace recover {
+
+inline constexpr char kUnitSettings[] = "/etc/engram/engram.env";
+inline constexpr char kKeeperDropIn[] = "/etc/systemd/system/engram-keeper.service.d/init.conf";
+inline constexpr char kKubeletConfig[] = "/var/lib/kubelet/config.yaml";
+inline constexpr char kKubeletFlags[] = "/var/lib/kubelet/kubeadm-flags.env";
+
+struct File {
+  std::string content;
+  std::string link;  // not empty: a symbolic link to this
+  bool folder = false;
+  uint32_t mode = 0600;
+  int64_t uid = 0;
+  int64_t gid = 0;
+};
+using FileSet = std::map<std::string, File>;  // by absolute path
+
+// A file to be written on a host. One that is replaced is kept beside it.
+struct Put {
+  std::string path;
+  File file;
+  bool replace = false;
+};
+
+absl::StatusOr<FileSet> FilesOfTar(std::string_view tar);
+absl::StatusOr<std::string> TarOf(const FileSet& files);
+// The content of a file, through links; empty if it is not there.
+std::string ContentOf(const FileSet& files, const std::string& path);
+
+// Where a static pod's manifest waits while the pod is stopped.
+std::string HeldPath(const std::string& manifest);
+// The reverse; other paths stay as they are.
+std::string RunningPath(const std::string& path);
+
+enum class Service { kUnknown, kStaticPod, kUnit };
+
+struct ApiServer {
+  std::string address;
+  std::string port;
+  std::string etcd_ca_file;  // as the process sees it
+  std::string etcd_ca_file_on_host;
+  std::string encryption_config;  // empty: none
+  std::string kubeconfig;         // an administrator's
+};
+
+// Paths are the host's.
+struct Setup {
+  Service service = Service::kUnknown;
+  restore::MemberPlan member;
+  config::Tls tls;  // with which a client reaches the member
+  std::optional<ApiServer> api_server;
+  std::set<std::string> controllers;  // "kube-controller-manager", "kube-scheduler"
+  bool kubelet = false;               // has the credentials of a node
+
+  Service keeper = Service::kUnknown;
+  std::string keeper_manifest;
+  std::string keeper_config = "/etc/engram-keeper/keeper.yaml";
+
+  // The manifest or the unit's settings.
+  std::string Definition() const;
+  // Of the member, the control plane and the keeper.
+  std::vector<std::string> Manifests() const;
+};
+// Of several members on the host, it describes the one with `peer_urls`.
+Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls = {});
+
+// The host of the first URL; empty if there is none.
+std::string HostOf(const std::vector<std::string>& urls);
+bool SameUrls(std::vector<std::string> a, std::vector<std::string> b);
+// The kubelet's --hostname-override; empty if it has none.
+std::string NodeNameOverride(const FileSet& files);
+
+}  // namespace recover

@@ -1,0 +1,190 @@
+#include "recover/fleet.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <atomic>
+#include <thread>
+
+#include "base/status.h"
+#include "base/urls.h"
+#include "proto/rpc.pb.h"
+#include "recover/equip.h"
+#include "recover/scripts.h"
+
+namespace recover {
+namespace {
+
+// The first call includes a login.
+constexpr client::CallOptions kMemberCall{.timeout = std::chrono::seconds(15), .fail_fast = true};
+constexpr client::CallOptions kQuorumRead{
+    .timeout = std::chrono::seconds(5), .require_leader = true, .fail_fast = true};
+constexpr base::Duration kAwaitEvery = std::chrono::milliseconds(700);
+constexpr size_t kHostsMax = 64;
+
+}  // namespace
+
+absl::StatusOr<std::vector<catalog::Member>> MemberClient::Members() const {
+  ASSIGN_OR_RETURN(const auto list, client_->Call(client::kMemberList,
+                                                  etcdserverpb::MemberListRequest(), kMemberCall));
+  std::vector<catalog::Member> members;
+  for (const etcdserverpb::Member& one : list.members()) {
+    members.push_back({.id = one.id(),
+                       .name = one.name(),
+                       .peer_urls = {one.peerurls().begin(), one.peerurls().end()},
+                       .learner = one.islearner()});
+  }
+  return members;
+}
+
+absl::StatusOr<Response> MemberClient::Query() const {
+  ASSIGN_OR_RETURN(const auto status,
+                   client_->Call(client::kStatus, etcdserverpb::StatusRequest(), kMemberCall));
+  Response response{.cluster_id = status.header().cluster_id(),
+                    .member_id = status.header().member_id(),
+                    .revision = status.header().revision(),
+                    .raft_index = status.raftindex(),
+                    .learner = status.islearner()};
+  response.corrupt = std::ranges::any_of(status.errors(), [&](const std::string& error) {
+    return error.starts_with(fmt::format("memberID:{} ", response.member_id)) &&
+           error.find("CORRUPT") != std::string::npos;
+  });
+  if (response.learner) return response;
+
+  etcdserverpb::RangeRequest all;
+  all.set_key(std::string(1, '\0'));
+  all.set_range_end(all.key());
+  all.set_count_only(true);
+  const auto read = client_->Call(client::kRange, all, kQuorumRead);
+  // Rights and alarms are checked once the quorum has confirmed the read.
+  response.quorum = read.ok() || absl::IsPermissionDenied(read.status()) ||
+                    absl::IsInvalidArgument(read.status());
+  if (read.ok()) {
+    response.revision = read->header().revision();
+    response.keys = static_cast<uint64_t>(read->count());
+  }
+  ASSIGN_OR_RETURN(response.members, Members());
+  return response;
+}
+
+absl::StatusOr<MemberClient> Fleet::Connect(const std::string& destination, const Setup& setup,
+                                            const FileSet& host_files) const {
+  const std::vector<std::string>& urls = setup.member.client_urls;
+  ASSIGN_OR_RETURN(const base::Url url,
+                   base::ParseUrl(urls.empty() ? "http://127.0.0.1:2379" : urls.front()));
+  ASSIGN_OR_RETURN(auto tunnel, Tunnel::Open(remote(destination), url.host, url.port));
+  client::Options options{.endpoints = {url.scheme + "://" + tunnel->address()},
+                          .user = options_.user,
+                          .password = options_.password,
+                          .dial_timeout = kMemberCall.timeout};
+  if (url.tls()) {
+    const config::Tls& given = options_.tls;
+    options.tls = {.cert_file = given.cert_file,
+                   .key_file = given.key_file,
+                   .ca_file = given.ca_file,
+                   .server_name = url.host};
+    for (const auto& [from, to] : {std::pair(&setup.tls.ca_file, &options.tls.ca_file),
+                                   std::pair(&setup.tls.cert_file, &options.tls.cert_file),
+                                   std::pair(&setup.tls.key_file, &options.tls.key_file)}) {
+      const std::string pem = ContentOf(host_files, *from);
+      if (pem.empty() || (!to->empty() && base::Exists(files_, *to))) continue;
+      static std::atomic<uint64_t> number = 0;
+      *to = base::JoinPath(options_.scratch_dir, fmt::format("{}.pem", ++number));
+      RETURN_IF_ERROR(base::WriteFileAtomically(files_, *to, pem, 0600));
+    }
+  }
+  ASSIGN_OR_RETURN(auto opened, client::Client::Open(std::move(options)));
+  return MemberClient(std::move(tunnel), std::move(opened));
+}
+
+absl::Status Fleet::Reach(const std::string& destination) {
+  if (const auto known = reached_.find(destination); known != reached_.end()) return known->second;
+  Remote& made = *(remotes_[destination] = std::make_unique<Remote>(options_.ssh, destination));
+  absl::Status status;
+  // ssh would take it for an option.
+  if (destination.empty() || destination.starts_with('-')) {
+    status = absl::InvalidArgumentError("this is no ssh destination");
+  } else if (!options_.holder.empty()) {
+    status = made.Lock(options_.run_id, options_.holder);
+  }
+  return reached_[destination] = status;
+}
+
+absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat& seat,
+                             Host* host) const {
+  ASSIGN_OR_RETURN(const std::string facts,
+                   from.Run(kRunInput, {.input = ReadHostScript(known.bundles)}));
+  RETURN_IF_ERROR(ParseFacts(facts, host));
+
+  // A member runs on for a while when its files are deleted.
+  FileSet files = host->files;
+  Setup setup = SetupOf(files, seat.peer_urls);
+  if (const Bundle* bundle = BundleFor(known, seat)) {
+    files.insert(bundle->files.begin(), bundle->files.end());
+    if (setup.service == Service::kUnknown) setup = bundle->setup;
+  }
+  if (setup.service == Service::kUnknown) return absl::OkStatus();
+  if (setup.member.peer_urls.empty()) setup.member.peer_urls = seat.peer_urls;
+  ASSIGN_OR_RETURN(const std::string state, from.Run(ReadMemberScript(setup)));
+  RETURN_IF_ERROR(ParseFacts(state, host));
+  if (!host->running) return absl::OkStatus();
+
+  // That it does not respond is the observation.
+  const auto member = Connect(from.destination(), setup, files);
+  const auto response = member.ok() ? member->Query() : member.status();
+  if (response.ok()) host->response = *response;
+  return absl::OkStatus();
+}
+
+absl::Status Fleet::Observe(const Placement& placement, Observations* seen) {
+  seen->hosts.clear();
+  while (true) {
+    std::vector<Roster::Entry> next = RosterOf(*seen, placement).entries;
+    // A named host may know members that the stores do not.
+    for (const auto& [name, destination] : placement.hosts) {
+      next.push_back({.seat = {.name = name}, .destination = destination, .named = true});
+    }
+    std::erase_if(next, [&](const auto& entry) { return seen->hosts.contains(entry.destination); });
+    if (seen->hosts.size() + next.size() > kHostsMax) {
+      return absl::InvalidArgumentError("there are more than 64 hosts");
+    }
+
+    // Locked one by one, in the order of the members, so that one of two people gets them all.
+    std::vector<std::pair<const Roster::Entry*, Host*>> reached;
+    for (const Roster::Entry& entry : next) {
+      const auto [host, is_new] = seen->hosts.try_emplace(entry.destination);
+      if (!is_new) continue;
+      const absl::Status status = host->second.reached = Reach(entry.destination);
+      if (absl::IsAlreadyExists(status)) return base::Annotate(status, entry.destination);
+      if (status.ok()) reached.emplace_back(&entry, &host->second);
+    }
+    if (next.empty()) return absl::OkStatus();
+    const std::vector<absl::Status> read = InParallel(reached.size(), [&](size_t i) {
+      const Roster::Entry& entry = *reached[i].first;
+      return ReadHost(remote(entry.destination), seen->known, entry.seat, reached[i].second);
+    });
+    for (size_t i = 0; i < read.size(); ++i) {
+      if (!read[i].ok()) *reached[i].second = {.reached = read[i]};
+    }
+  }
+}
+
+absl::Status Fleet::Await(absl::FunctionRef<absl::Status()> attempt) const {
+  const base::Duration end = clock_.Monotonic() + options_.timeout;
+  while (true) {
+    absl::Status status = attempt();
+    if (status.ok() || absl::IsAlreadyExists(status) || clock_.Monotonic() >= end) return status;
+    std::this_thread::sleep_for(kAwaitEvery);
+  }
+}
+
+std::vector<absl::Status> InParallel(size_t count,
+                                     const std::function<absl::Status(size_t)>& work) {
+  std::vector<absl::Status> results(count);
+  std::vector<std::thread> threads;
+  for (size_t i = 0; i < count; ++i) threads.emplace_back([&, i] { results[i] = work(i); });
+  for (std::thread& thread : threads) thread.join();
+  return results;
+}
+
+}  // namespace recover

@@ -1,0 +1,84 @@
+// The hosts of one run of `recover`, and the connections to them. Blocking. Observe() is
+// for one thread; the const methods are thread-safe.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "base/clock.h"
+#include "base/files.h"
+#include "client/client.h"
+#include "config/config.h"
+#include "recover/remote.h"
+#include "recover/roster.h"
+
+namespace recover {
+
+struct FleetOptions {
+  std::string ssh = kDefaultSsh;
+  std::string run_id;
+  std::string holder;       // who runs it, for others who try; empty: the hosts are not locked
+  std::string scratch_dir;  // private, for certificates and data
+  config::Tls tls;          // for the members; empty: each host's own
+  std::string user, password;
+  base::Duration timeout = std::chrono::minutes(5);  // of each wait
+};
+
+// A client of one member, through its host.
+class MemberClient {
+ public:
+  MemberClient(std::unique_ptr<Tunnel> tunnel, std::unique_ptr<client::Client> client)
+      : tunnel_(std::move(tunnel)), client_(std::move(client)) {}
+
+  client::Client& client() const { return *client_; }
+  absl::StatusOr<Response> Query() const;
+  absl::StatusOr<std::vector<catalog::Member>> Members() const;
+
+ private:
+  std::unique_ptr<Tunnel> tunnel_;
+  std::unique_ptr<client::Client> client_;
+};
+
+class Fleet {
+ public:
+  // The references outlive it.
+  Fleet(base::Files& files, base::Clock& clock, FleetOptions options)
+      : files_(files), clock_(clock), options_(std::move(options)) {}
+
+  // Replaces `seen->hosts` by the hosts of the placement and of every member that the evidence
+  // names. AlreadyExists if somebody else has the lock of one; a host's other errors are in it.
+  absl::Status Observe(const Placement& placement, Observations* seen);
+
+  // Of a destination that was observed.
+  const Remote& remote(const std::string& destination) const { return *remotes_.at(destination); }
+  absl::StatusOr<MemberClient> Connect(const std::string& destination, const Setup& setup,
+                                       const FileSet& host_files) const;
+
+  // Repeats `attempt` until it succeeds or returns AlreadyExists, for at most the timeout.
+  absl::Status Await(absl::FunctionRef<absl::Status()> attempt) const;
+
+  base::Files& files() const { return files_; }
+  base::Clock& clock() const { return clock_; }
+  const FleetOptions& options() const { return options_; }
+
+ private:
+  absl::Status Reach(const std::string& destination);
+  absl::Status ReadHost(const Remote& remote, const Known& known, const Seat& seat,
+                        Host* host) const;
+
+  base::Files& files_;
+  base::Clock& clock_;
+  const FleetOptions options_;
+  std::map<std::string, std::unique_ptr<Remote>> remotes_;
+  std::map<std::string, absl::Status> reached_;
+};
+
+// Calls `work` for each index below `count`, all at once.
+std::vector<absl::Status> InParallel(size_t count, const std::function<absl::Status(size_t)>& work);
+
+}  // namespace recover

@@ -1,0 +1,67 @@
+// What a recovery notes on each host, so that whoever runs the command again, from any machine,
+// finishes the same recovery (docs/decisions/0060). Plain values and pure functions, thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "catalog/inventory.h"
+
+namespace recover {
+
+inline constexpr char kJournalPath[] = "/var/lib/engram-recovery/journal.json";
+
+enum class Action {
+  kNothing,
+  kRepair,    // start, replace or remove members; the cluster keeps its data
+  kRestore,   // a new cluster with the newest data
+  kRollBack,  // a new cluster with the data of an earlier restore point
+};
+// "nothing", "repair", "restore", "rollback".
+const char* ActionName(Action action);
+
+// A member's place in the cluster, which outlasts its id and its host.
+struct Seat {
+  std::string name;
+  std::vector<std::string> peer_urls;
+  std::vector<std::string> former_names;
+  std::vector<std::string> former_addresses;
+};
+
+struct Journal {
+  enum class Phase {
+    kBegun,      // the old data is in place, so a restore can still begin anew
+    kCommitted,  // every old member was stopped, and every host had its restored member ready
+    kDone,
+  };
+  int64_t generation = 0;  // the highest one on any host counts
+  Phase phase = Phase::kBegun;
+  Action action = Action::kNothing;
+  std::string token;
+  catalog::Time began{0};    // of the first attempt
+  catalog::Time written{0};  // when the phase was entered
+  std::string replaces;      // the timeline that the stores had last
+
+  // Of the old cluster until a restore is committed, then of the new one.
+  uint64_t cluster_id = 0;
+  std::vector<uint64_t> member_ids;
+  std::vector<Seat> seats;           // as they will be
+  std::vector<Seat> retired;         // hosts that were declared gone
+  std::vector<std::string> joining;  // the names of members that are being replaced
+
+  std::string to;               // --to as it was typed
+  std::string point, timeline;  // the same without "ago"
+  int64_t revision = 0;
+  catalog::Time seen{0};  // the restored data has every write up to this time
+  std::string source;     // for people: the stores, or a member
+  std::string lost;       // for people
+};
+
+std::string JournalText(const Journal& journal);
+// InvalidArgument if it is none.
+absl::StatusOr<Journal> ParseJournal(std::string_view text);
+
+}  // namespace recover

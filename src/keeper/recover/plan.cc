@@ -1,0 +1,366 @@
+#include "recover/plan.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <initializer_list>
+
+#include "base/check.h"
+#include "base/status.h"
+#include "recover/equip.h"
+
+namespace recover {
+namespace {
+
+// For so long, the same --to means the same restore point, even if it is "10m ago".
+constexpr base::Duration kSameRequestWithin = std::chrono::hours(1);
+
+enum class State {
+  kHealthy,
+  kSurvivor,  // responds, and has no quorum
+  kLearner,
+  kStranger,  // responds for another cluster or history
+  kEmpty,
+  kStaged,
+  kStopped,  // has data, and nothing is trying to run it
+  kSilent,   // has data and runs, but does not respond
+  kFailing,  // has data, and does not stay up
+};
+
+const char* StateText(State state) {
+  constexpr const char* kTexts[] = {
+      "healthy",         "runs without a quorum",   "is a learner", "runs another cluster",
+      "has no data",     "has restored data ready", "is stopped",   "runs, but does not respond",
+      "does not stay up"};
+  return kTexts[static_cast<size_t>(state)];
+}
+
+bool IsMeantToRun(const Host& host, const Seat& seat) {
+  return host.supervised && host.files.contains(OwnSetup(host, seat).Definition());
+}
+
+class Planner {
+ public:
+  Planner(const Observations& seen, const Request& request)
+      : seen_(seen), request_(request), roster_(RosterOf(seen, request.placement)) {
+    if (roster_.journal && roster_.journal->phase != Journal::Phase::kDone) {
+      unfinished_ = &*roster_.journal;
+    }
+  }
+
+  absl::StatusOr<Plan> Run() {
+    RETURN_IF_ERROR(roster_.fault);
+    if (roster_.entries.empty()) return absl::InvalidArgumentError("no member is left");
+    plan_.journal.retired = roster_.retired;
+    for (const Roster::Entry& entry : roster_.entries) RETURN_IF_ERROR(AddMember(entry));
+    // Members that cannot be told from their files cannot be judged either.
+    RETURN_IF_ERROR(CheckSetups());
+    ASSIGN_OR_RETURN(const bool anew, NeedsNewCluster());
+    for (size_t i = 0; i < states_.size(); ++i) {
+      plan_.members[i].treatment = Treatment::kRestore;
+      if (anew) continue;
+      ASSIGN_OR_RETURN(plan_.members[i].treatment, RepairOf(i));
+    }
+    RETURN_IF_ERROR(Equip(seen_, request_, &plan_));
+    WriteJournal(anew);
+    plan_.steps = StepsOf(plan_);
+    return std::move(plan_);
+  }
+
+ private:
+  const Host& HostAt(size_t i) const { return seen_.hosts.at(plan_.members[i].destination); }
+  bool Committed() const {
+    return unfinished_ != nullptr && unfinished_->phase == Journal::Phase::kCommitted;
+  }
+  size_t Count(std::initializer_list<State> wanted) const {
+    return static_cast<size_t>(std::ranges::count_if(
+        states_, [&](State state) { return std::ranges::count(wanted, state) > 0; }));
+  }
+  bool IsMajority(std::initializer_list<State> wanted) const {
+    return 2 * Count(wanted) > roster_.member_ids.size();
+  }
+  bool HasQuorum() const { return IsMajority({State::kHealthy}); }
+  bool RollsBack() const { return !request_.to.empty() && request_.to != "latest"; }
+  bool RepeatsRequest() const {
+    return unfinished_ != nullptr && unfinished_->to == request_.to &&
+           (request_.now - unfinished_->written < kSameRequestWithin ||
+            (Committed() && !HasQuorum()));
+  }
+
+  State StateOf(const Host& host, const Seat& seat) const {
+    if (Committed() && host.staged == unfinished_->token) return State::kStaged;
+    if (host.response && !roster_.Counts(seen_.known, *host.response)) return State::kStranger;
+    // Its files may have been deleted under a member that still runs.
+    if (!host.has_data) return State::kEmpty;
+    if (host.response) {
+      if (host.response->learner) return State::kLearner;
+      return host.response->quorum ? State::kHealthy : State::kSurvivor;
+    }
+    // The old data of a host that a restore left out must never start again.
+    if (Committed()) return host.restored == unfinished_->token ? State::kStopped : State::kEmpty;
+    if (!host.running && !IsMeantToRun(host, seat)) return State::kStopped;
+    return host.running ? State::kSilent : State::kFailing;
+  }
+
+  absl::Status AddMember(const Roster::Entry& entry) {
+    const Host& host = seen_.hosts.at(entry.destination);
+    const std::string& name = entry.seat.name;
+    const std::string where = fmt::format("{} at {}", name, entry.destination);
+    if (!host.reached.ok()) {
+      return base::MakeStatus(absl::StatusCode::kUnavailable,
+                              "{}: {}. Make it reachable, or declare it gone: --host NAME=NEW-HOST "
+                              "moves a member, --gone NAME leaves it out",
+                              where, base::Message(host.reached));
+    }
+    const absl::StatusOr<Seat> seat = SeatOn(host, entry, seen_.known);
+    if (!seat.ok()) return base::Annotate(seat.status(), where);
+    for (const Member& other : plan_.members) {
+      if (other.destination == entry.destination || other.seat.name == seat->name) {
+        return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                                "{}: member {} has the same host or host name; give each its own "
+                                "with --host",
+                                where, other.seat.name);
+      }
+    }
+    if (seat->name != name || seat->peer_urls != entry.seat.peer_urls) {
+      plan_.journal.retired.push_back(entry.seat);
+    }
+    const State state = StateOf(host, *seat);
+    states_.push_back(state);
+    plan_.members.push_back({.seat = *seat,
+                             .destination = entry.destination,
+                             .found = StateText(state),
+                             .may_be_newest = host.db_bytes > 0 && state != State::kStranger &&
+                                              !(host.response && host.response->corrupt),
+                             .db_bytes = host.db_bytes,
+                             .free_bytes = host.free_bytes});
+    return absl::OkStatus();
+  }
+
+  absl::Status CheckSetups() const {
+    for (size_t i = 0; i < states_.size(); ++i) {
+      const Seat& seat = plan_.members[i].seat;
+      if (OwnSetup(HostAt(i), seat).service != Service::kUnknown) continue;
+      if (BundleFor(seen_.known, seat) != nullptr) continue;
+      return absl::UnimplementedError(fmt::format(
+          "{}: neither its host nor a bundle has a static pod manifest or Engram's unit for it",
+          seat.name));
+    }
+    return absl::OkStatus();
+  }
+
+  // A cluster that has a quorum and does not continue the backups may be somebody's own restore.
+  absl::Status CheckStranger(const Member& member, const Response& response) const {
+    const Known& known = seen_.known;
+    const bool minority = 2 * response.members.size() <= roster_.member_ids.size();
+    if (!minority && !known.cluster_ids.contains(response.cluster_id) &&
+        response.cluster_id != roster_.cluster_id) {
+      return base::MakeStatus(absl::StatusCode::kAlreadyExists,
+                              "{} runs cluster {:x}, of which this store has no backups: check the "
+                              "store, or stop that cluster first",
+                              member.seat.name, response.cluster_id);
+    }
+    const bool behind = response.revision < known.revision;
+    const bool wiped = minority ? behind || Count({State::kSurvivor}) > 0
+                                : behind && response.keys && 2 * *response.keys < known.keys;
+    if (wiped || !request_.to.empty()) return absl::OkStatus();
+    return base::MakeStatus(absl::StatusCode::kAlreadyExists,
+                            "{} runs a cluster at revision {} that does not continue the backups "
+                            "(revision {}): add --to latest to replace it with them",
+                            member.seat.name, response.revision, known.revision);
+  }
+
+  absl::StatusOr<bool> NeedsNewCluster() const {
+    for (size_t i = 0; i < states_.size() && !HasQuorum(); ++i) {
+      if (states_[i] != State::kStranger || !HostAt(i).response->quorum) continue;
+      RETURN_IF_ERROR(CheckStranger(plan_.members[i], *HostAt(i).response));
+    }
+    if (RollsBack() && !(Committed() && RepeatsRequest())) return true;
+    if (HasQuorum()) return false;
+    if (Committed()) {
+      return !IsMajority({State::kHealthy, State::kSurvivor, State::kStaged, State::kStopped});
+    }
+    if (!request_.to.empty()) return true;
+    if (unfinished_ != nullptr && unfinished_->action == Action::kRestore) return true;
+    if (IsMajority({State::kHealthy, State::kSurvivor, State::kSilent})) {
+      return absl::Status(
+          request_.may_wait ? absl::StatusCode::kAborted : absl::StatusCode::kAlreadyExists,
+          "a majority of the members runs on its data, but has no quorum: check the network and "
+          "the certificates between them, or add --to latest to restore anyway");
+    }
+    return !IsMajority({State::kHealthy, State::kSurvivor, State::kSilent, State::kStopped});
+  }
+
+  absl::StatusOr<Treatment> RepairOf(size_t i) const {
+    const std::string& name = plan_.members[i].seat.name;
+    const bool joining = roster_.entries[i].joining;
+    // A member that was removed may not have noticed.
+    if (joining && states_[i] != State::kHealthy && states_[i] != State::kLearner) {
+      return Treatment::kReplace;
+    }
+    // The kubelet has yet to stop it, for an attempt that was given up.
+    const bool stays = states_[i] == State::kHealthy || states_[i] == State::kSurvivor ||
+                       (states_[i] == State::kSilent && !HasQuorum());
+    const Setup own = OwnSetup(HostAt(i), plan_.members[i].seat);
+    if (stays && !HostAt(i).files.contains(own.Definition())) return Treatment::kStart;
+    switch (states_[i]) {
+      case State::kHealthy:
+        return Treatment::kKeep;
+      case State::kLearner:
+        return Treatment::kPromote;
+      case State::kStaged:
+        return Treatment::kSwap;
+      case State::kStopped: {
+        const bool fails = !HostAt(i).running && IsMeantToRun(HostAt(i), plan_.members[i].seat);
+        return fails && HasQuorum() ? Treatment::kReplace : Treatment::kStart;
+      }
+      case State::kSurvivor:
+        if (!HasQuorum()) return Treatment::kKeep;
+        return absl::Status(
+            request_.may_wait ? absl::StatusCode::kAborted : absl::StatusCode::kAlreadyExists,
+            name +
+                " runs on its data, but is cut off from the others: check the network between "
+                "them");
+      case State::kSilent:
+        if (!HasQuorum()) return Treatment::kKeep;
+        if (request_.may_wait) return absl::AbortedError(name + " runs, but does not respond");
+        return Treatment::kReplace;
+      default:
+        return Treatment::kReplace;
+    }
+  }
+
+  void WriteJournal(bool anew) {
+    Journal journal{.generation = roster_.generation + 1,
+                    .action = Action::kRepair,
+                    .token = request_.token,
+                    .began = request_.now,
+                    .written = request_.now,
+                    .replaces = seen_.known.timeline,
+                    .cluster_id = roster_.cluster_id};
+    if (anew) {
+      journal.action = RollsBack() ? Action::kRollBack : Action::kRestore;
+      journal.to = request_.to;
+      plan_.resumed = RollsBack() ? RepeatsRequest()
+                                  : unfinished_ != nullptr && unfinished_->action == journal.action;
+      if (plan_.resumed && RollsBack()) {
+        journal.point = unfinished_->point;
+        journal.timeline = unfinished_->timeline;
+      }
+    } else if (Committed()) {
+      journal = *unfinished_;
+      journal.generation = roster_.generation + 1;
+      plan_.resumed = true;
+    } else {
+      plan_.resumed = unfinished_ != nullptr && unfinished_->action == Action::kRepair;
+    }
+    if (plan_.resumed) journal.began = unfinished_->began;
+
+    journal.member_ids = roster_.member_ids;
+    journal.retired = plan_.journal.retired;
+    journal.seats.clear();
+    journal.joining.clear();
+    bool any_change = unfinished_ != nullptr || !journal.retired.empty();
+    for (const Member& member : plan_.members) {
+      journal.seats.push_back(member.seat);
+      any_change = any_change || member.treatment != Treatment::kKeep;
+      if (member.treatment == Treatment::kReplace || member.treatment == Treatment::kPromote) {
+        journal.joining.push_back(member.seat.name);
+      }
+    }
+    if (!any_change) journal.action = Action::kNothing;
+    plan_.journal = journal;
+  }
+
+  const Observations& seen_;
+  const Request& request_;
+  const Roster roster_;
+  const Journal* unfinished_ = nullptr;
+  std::vector<State> states_;  // of plan_.members
+  Plan plan_;
+};
+
+}  // namespace
+
+absl::StatusOr<Plan> Decide(const Observations& seen, const Request& request) {
+  return Planner(seen, request).Run();
+}
+
+std::vector<Member> MembersAsFound(const Observations& seen, const Roster& roster) {
+  std::vector<Member> members;
+  for (const Roster::Entry& entry : roster.entries) {
+    const Host& host = seen.hosts.at(entry.destination);
+    Member member{.seat = entry.seat,
+                  .destination = entry.destination,
+                  .found = std::string(base::Message(host.reached)),
+                  .setup = OwnSetup(host, entry.seat),
+                  .files = host.files};
+    if (host.reached.ok() && member.setup.service == Service::kUnknown) {
+      member.found = "has neither a static pod manifest nor Engram's unit";
+    }
+    members.push_back(std::move(member));
+  }
+  return members;
+}
+
+std::vector<Step> StepsOf(const Plan& plan) {
+  using enum Treatment;
+  using Kind = Step::Kind;
+  const Action action = plan.journal.action;
+  std::vector<Step> steps;
+  if (action == Action::kNothing) return steps;
+  const auto add_if = [&](Kind kind, auto applies) {
+    Step step{.kind = kind};
+    for (size_t i = 0; i < plan.members.size(); ++i) {
+      if (applies(plan.members[i])) step.members.push_back(i);
+    }
+    if (!step.members.empty()) steps.push_back(std::move(step));
+  };
+  const auto add = [&](Kind kind, std::initializer_list<Treatment> whom) {
+    add_if(kind, [&](const Member& one) { return std::ranges::count(whom, one.treatment) > 0; });
+  };
+  const auto count = [&](Treatment treatment) {
+    return static_cast<size_t>(std::ranges::count(plan.members, treatment, &Member::treatment));
+  };
+  CHECK(count(kRestore) == 0 || count(kRestore) == plan.members.size());
+
+  // A rollback prepares while the cluster serves. A restore needs the stopped members' last writes.
+  if (action == Action::kRollBack) add(Kind::kRestore, {kRestore});
+  add(Kind::kStop, {kRestore, kSwap, kReplace});
+  add_if(Kind::kPutBackFiles, [](const Member& one) { return !one.install.empty(); });
+  if (action != Action::kRollBack) add(Kind::kRestore, {kRestore});
+  add(Kind::kSwap, {kRestore, kSwap});
+  add(Kind::kStart, {kRestore, kSwap, kStart});
+  if (count(kRestore) + count(kSwap) + count(kStart) > 0) {
+    add(Kind::kAwait, {kRestore, kSwap, kStart, kKeep});
+  }
+  add(Kind::kRemove, {kReplace});
+  if (count(kReplace) == 0 && count(kRestore) == 0 && !plan.journal.retired.empty()) {
+    steps.push_back({.kind = Kind::kRemove});
+  }
+  // A cluster takes one learner at a time.
+  for (const Treatment treatment : {kPromote, kReplace}) {
+    for (size_t i = 0; i < plan.members.size(); ++i) {
+      if (plan.members[i].treatment == treatment) steps.push_back({Kind::kJoin, {i}});
+    }
+  }
+
+  // An attempt that was cut off may have left a healthy member's neighbours stopped.
+  const auto restarts = [&](const Member& one) {
+    const auto held = [&](const std::string& path) { return one.files.contains(HeldPath(path)); };
+    return one.treatment != kKeep || std::ranges::any_of(one.setup.Manifests(), held) ||
+           (plan.resumed && one.setup.keeper == Service::kUnit);
+  };
+  add_if(Kind::kStartApiServers, [&](const Member& one) {
+    return restarts(one) && !one.setup.member.other_manifests.empty();
+  });
+  add_if(Kind::kStartKeepers,
+         [&](const Member& one) { return restarts(one) && one.setup.keeper != Service::kUnknown; });
+  add_if(Kind::kAdoptNodes, [&](const Member& one) {
+    return !one.node.empty() && (!one.seat.former_names.empty() || !plan.journal.retired.empty());
+  });
+  return steps;
+}
+
+}  // namespace recover

@@ -1,0 +1,203 @@
+#include "recover/plan.h"
+
+#include <fmt/format.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <chrono>
+#include <string>
+#include <vector>
+
+#include "base/status.h"
+#include "recover/edit.h"
+#include "recover/runbook.h"
+
+namespace recover {
+namespace {
+
+using enum Treatment;
+using testing::ElementsAre;
+using testing::HasSubstr;
+
+constexpr char kManifest[] = "/etc/kubernetes/manifests/etcd.yaml";
+
+std::string AddressOf(uint64_t number) { return fmt::format("10.0.0.{}", number); }
+std::string PeerUrlOf(uint64_t number) { return fmt::format("https://{}:2380", AddressOf(number)); }
+
+FileSet FilesOfMember(uint64_t number) {
+  const std::string pod = fmt::format(
+      "kind: Pod\nspec:\n  containers:\n  - command:\n    - etcd\n    - --name=m{}\n"
+      "    - --data-dir=/var/lib/etcd\n    - --initial-advertise-peer-urls={}\n",
+      number, PeerUrlOf(number));
+  return {{kManifest, File{.content = pod}}};
+}
+
+// Three healthy members at revision 100, whose backups have revision 90.
+class DecideTest : public testing::Test {
+ protected:
+  DecideTest() {
+    seen_.known = {
+        .timeline = "t", .cluster_id = 7, .cluster_ids = {7}, .revision = 90, .keys = 50};
+    for (uint64_t i = 1; i <= 3; ++i) {
+      seen_.known.members.push_back(
+          {.id = i, .name = fmt::format("m{}", i), .peer_urls = {PeerUrlOf(i)}});
+      seen_.known.bundles.push_back(
+          {.files = FilesOfMember(i), .setup = SetupOf(FilesOfMember(i))});
+    }
+    for (uint64_t i = 1; i <= 3; ++i) {
+      host(i) = {.addresses = {AddressOf(i)},
+                 .files = FilesOfMember(i),
+                 .has_data = true,
+                 .running = true,
+                 .supervised = true,
+                 .response = Response{.cluster_id = 7,
+                                      .member_id = i,
+                                      .revision = 100,
+                                      .quorum = true,
+                                      .members = seen_.known.members}};
+    }
+  }
+
+  Host& host(uint64_t number) { return seen_.hosts[AddressOf(number)]; }
+  void Wipe(uint64_t number) { host(number) = {.addresses = {AddressOf(number)}}; }
+  void HoldManifest(uint64_t number) {
+    host(number).files = {{HeldPath(kManifest), FilesOfMember(number).at(kManifest)}};
+  }
+  void Stop(uint64_t number) {
+    HoldManifest(number);
+    host(number).running = false;
+    host(number).response.reset();
+  }
+  // As a first member does that starts without its data.
+  void FoundEmptyCluster() {
+    host(1).response = Response{.cluster_id = 7,
+                                .member_id = 1,
+                                .revision = 1,
+                                .quorum = true,
+                                .keys = 0,
+                                .members = {seen_.known.members.front()}};
+  }
+
+  std::vector<Treatment> Treatments() {
+    const absl::StatusOr<Plan> plan = Decide(seen_, request_);
+    EXPECT_TRUE(plan.ok()) << plan.status();
+    plan_ = plan.value_or(Plan());
+    std::vector<Treatment> all;
+    all.reserve(plan_.members.size());
+    for (const Member& member : plan_.members) all.push_back(member.treatment);
+    return all;
+  }
+  absl::StatusCode Refusal() { return Decide(seen_, request_).status().code(); }
+
+  Observations seen_;
+  Request request_{.now = std::chrono::hours(1000), .token = "new"};
+  Plan plan_;
+};
+
+TEST_F(DecideTest, AHealthyClusterIsLeftAlone) {
+  for (const char* to : {"", "latest"}) {
+    request_.to = to;
+    EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kKeep));
+    EXPECT_TRUE(plan_.steps.empty());
+  }
+}
+
+TEST_F(DecideTest, AWipedFirstMemberIsNotTakenForTheCluster) {
+  FoundEmptyCluster();
+  EXPECT_THAT(Treatments(), ElementsAre(kReplace, kKeep, kKeep));
+  Wipe(2);
+  host(3).response->quorum = false;
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+}
+
+TEST_F(DecideTest, AMajorityThatHasItsDataIsNeverRestoredUnasked) {
+  for (uint64_t i = 1; i <= 3; ++i) host(i).response->quorum = false;
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
+  Stop(1);
+  Stop(2);
+  EXPECT_THAT(Treatments(), ElementsAre(kStart, kStart, kKeep));
+}
+
+TEST_F(DecideTest, AMemberThatTheKubeletIsAboutToStopGetsItsManifestBack) {
+  HoldManifest(2);
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kStart, kKeep));
+}
+
+TEST_F(DecideTest, AHostThatCannotBeReachedMustBeDeclaredGone) {
+  host(3) = {.reached = absl::UnavailableError("no route")};
+  EXPECT_EQ(Refusal(), absl::StatusCode::kUnavailable);
+  request_.placement.gone = {"m3"};
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep));
+  ASSERT_EQ(plan_.steps.size(), 1u);
+  EXPECT_EQ(plan_.steps.front().kind, Step::Kind::kRemove);
+}
+
+TEST_F(DecideTest, AnotherClusterIsNotOverwritten) {
+  for (uint64_t i = 1; i <= 3; ++i) host(i).response->cluster_id = 8;
+  request_.to = "5";
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
+}
+
+TEST_F(DecideTest, AMemberThatJoinedAfterTheLastSnapshotIsRestoredToo) {
+  seen_.known.members.pop_back();
+  Wipe(1);
+  Wipe(2);
+  host(3).response->quorum = false;
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+}
+
+TEST_F(DecideTest, AfterTheCommitPointOldDataNeverStartsAgain) {
+  request_.to = "5";
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+  Journal journal = plan_.journal;
+  journal.phase = Journal::Phase::kCommitted;
+  journal.cluster_id = 9;
+  journal.member_ids = {4, 5, 6};
+  for (uint64_t i = 1; i <= 3; ++i) Stop(i);
+  const absl::StatusOr<Journal> stored = ParseJournal(JournalText(journal));
+  ASSERT_TRUE(stored.ok()) << stored.status();
+  host(2).journal = *stored;
+  host(1).restored = host(2).staged = "new";
+  request_.token = "newer";
+  for (const char* to : {"5", ""}) {
+    request_.to = to;
+    EXPECT_THAT(Treatments(), ElementsAre(kStart, kSwap, kReplace));
+    EXPECT_EQ(plan_.journal.token, "new");
+  }
+}
+
+TEST(WithAddresses, ReplacesWholeAddressesOnce) {
+  EXPECT_EQ(WithAddresses("a=10.0.0.1:2380,10.0.0.12,10.0.0.2",
+                          {{"10.0.0.1", "10.0.0.2"}, {"10.0.0.2", "10.0.0.3"}}),
+            "a=10.0.0.2:2380,10.0.0.12,10.0.0.3");
+}
+
+TEST(WithFlags, ANameStaysOneValue) {
+  const std::string name = "it's \"a\": $b #c";
+  const auto pod =
+      WithFlags(FilesOfMember(1).at(kManifest).content, Service::kStaticPod, {{"name", name}});
+  const auto unit = WithFlags("ETCD_NAME=a\nETCD_DATA_DIR=/d\n", Service::kUnit, {{"name", name}});
+  ASSERT_TRUE(pod.ok() && unit.ok());
+  EXPECT_EQ(SetupOf({{kManifest, File{.content = *pod}}}).member.name, name);
+  EXPECT_EQ(SetupOf({{kUnitSettings, File{.content = *unit}}}).member.name, name);
+}
+
+TEST(WithProvidersOf, TheWritingKeyStaysFirst) {
+  const auto config = [](const std::string& key) {
+    return R"({"resources": [{"resources": ["secrets"], "providers": [{"aescbc": ")" + key +
+           "\"}]}]}";
+  };
+  const std::string both = WithProvidersOf(config("young"), config("old")).value_or("");
+  EXPECT_THAT(both, HasSubstr("old"));
+  EXPECT_LT(both.find("young"), both.find("old"));
+}
+
+TEST(Runbook, ANameCannotBecomeACommand) {
+  const restore::RecoveryPlan plan{
+      .members = {{.name = "m\nreboot", .peer_urls = {"https://a:2380"}}},
+      .undecryptable = {"key\nreboot"}};
+  EXPECT_THAT(RunbookText(plan, MakeRunbook(plan, {})), testing::Not(HasSubstr("\nreboot")));
+}
+
+}  // namespace
+}  // namespace recover

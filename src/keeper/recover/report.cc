@@ -1,0 +1,84 @@
+#include "recover/report.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <nlohmann/json.hpp>
+
+#include "base/time_text.h"
+#include "text/escape.h"
+#include "text/format.h"
+
+namespace recover {
+namespace {
+
+double InSeconds(base::Duration span) { return std::chrono::duration<double>(span).count(); }
+
+nlohmann::json PhasesJson(const std::vector<drill::Phase>& phases) {
+  nlohmann::json out = nlohmann::json::array();
+  for (const drill::Phase& phase : phases) {
+    out.push_back({{"name", phase.name},
+                   {"seconds", InSeconds(phase.took)},
+                   {"passed", phase.passed},
+                   {"text", text::Escape(phase.text)}});
+  }
+  return out;
+}
+
+}  // namespace
+
+bool Report::Passed() const { return std::ranges::all_of(checks, &drill::Phase::passed); }
+
+std::optional<base::Duration> Report::Rpo() const {
+  if (journal.revision == 0) return std::nullopt;
+  // A cluster that is rolled back takes writes until it is stopped.
+  const catalog::Time until = journal.action == Action::kRollBack ? journal.written : journal.began;
+  return std::max(base::Duration(0), until - journal.seen);
+}
+
+nlohmann::json ReportJson(const Report& report) {
+  const Journal& journal = report.journal;
+  nlohmann::json out = {
+      {"cluster", report.cluster},
+      {"action", journal.action == Action::kNothing ? "check" : ActionName(journal.action)},
+      {"token", journal.token},
+      {"by", text::Escape(report.by)},
+      {"began", base::Rfc3339(journal.began)},
+      {"passed", report.Passed()},
+      {"rto_seconds", InSeconds(report.rto)},
+      {"kubelet_seconds", InSeconds(report.waited_for_services)},
+      {"members", MembersJson(report.members)},
+      {"steps", PhasesJson(report.steps)},
+      {"checks", PhasesJson(report.checks)}};
+  if (const auto rpo = report.Rpo()) {
+    out.update({{"revision", journal.revision},
+                {"source", text::Escape(journal.source)},
+                {"lost", journal.lost},
+                {"rpo_seconds", InSeconds(*rpo)}});
+  }
+  return out;
+}
+
+std::string ReportText(const Report& report) {
+  const Journal& journal = report.journal;
+  if (journal.action == Action::kNothing) return report.Passed() ? "Every check passed.\n" : "";
+  std::string out;
+  if (const auto rpo = report.Rpo()) {
+    out =
+        fmt::format("Restored revision {} of {}. Lost: {}.\nRPO at most {}. ", journal.revision,
+                    text::Escape(journal.source), text::Escape(journal.lost), text::SpanText(*rpo));
+  } else {
+    out = "Nothing was lost. ";
+  }
+  if (!report.Passed()) return out + "The members are in place, but a check failed.\n";
+  return out +
+         fmt::format("RTO {}, of which {} waiting for members and API servers to stop and start.\n",
+                     text::SpanText(report.rto), text::SpanText(report.waited_for_services));
+}
+
+std::string ReportName(const Report& report) {
+  return fmt::format("{}-{}.json", base::CompactUtc(report.journal.began), report.journal.token);
+}
+
+}  // namespace recover

@@ -1,0 +1,196 @@
+#include "recover/roster.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <chrono>
+#include <tuple>
+
+#include "base/status.h"
+
+namespace recover {
+namespace {
+
+// For the clocks of two machines, and for an archive that was behind.
+constexpr base::Duration kJournalSlack = std::chrono::minutes(10);
+
+std::vector<uint64_t> VoterIds(const std::vector<catalog::Member>& members) {
+  std::vector<uint64_t> ids;
+  for (const catalog::Member& member : members) {
+    if (!member.learner) ids.push_back(member.id);
+  }
+  return ids;
+}
+
+bool ListsMajority(const std::vector<catalog::Member>& members, const std::vector<uint64_t>& ids) {
+  const auto listed = std::ranges::count_if(
+      ids, [&](uint64_t id) { return std::ranges::count(members, id, &catalog::Member::id) > 0; });
+  return 2 * static_cast<size_t>(listed) > ids.size();
+}
+
+const Journal* NewestJournal(const Observations& seen) {
+  const Journal* newest = nullptr;
+  const auto rank = [](const Journal& one) { return std::tuple(one.generation, one.phase); };
+  for (const auto& [destination, host] : seen.hosts) {
+    if (host.journal && (newest == nullptr || rank(*host.journal) > rank(*newest))) {
+      newest = &*host.journal;
+    }
+  }
+  return newest;
+}
+
+// A journal may be years old, or be of a recovery that somebody undid by hand.
+bool IsNewerThanStores(const Journal& journal, const Observations& seen) {
+  const Known& known = seen.known;
+  if (journal.cluster_id == known.cluster_id) {
+    return journal.phase != Journal::Phase::kDone || journal.written > known.snapshot_time;
+  }
+  const Roster old{.cluster_id = known.cluster_id};
+  const bool old_cluster_lives = std::ranges::any_of(seen.hosts, [&](const auto& host) {
+    const std::optional<Response>& response = host.second.response;
+    return response && response->quorum && old.Counts(known, *response);
+  });
+  return journal.replaces == known.timeline && known.changed < journal.written + kJournalSlack &&
+         !old_cluster_lives;
+}
+
+// The list of the member that knows most, unless the newest snapshot has a newer one.
+const Response* BestResponse(const Observations& seen, const Roster& roster) {
+  const Response* best = nullptr;
+  const auto rank = [](const Response& one) { return std::tuple(one.quorum, one.raft_index); };
+  for (const auto& [destination, host] : seen.hosts) {
+    const std::optional<Response>& response = host.response;
+    if (!response || response->learner || !roster.Counts(seen.known, *response)) continue;
+    if (response->revision < seen.known.snapshot_revision) continue;
+    if (best == nullptr || rank(*response) > rank(*best)) best = &*response;
+  }
+  return best;
+}
+
+bool HasUrls(const std::vector<Seat>& seats, const std::vector<std::string>& peer_urls) {
+  return std::ranges::any_of(seats,
+                             [&](const Seat& seat) { return SameUrls(seat.peer_urls, peer_urls); });
+}
+
+// A member that has never started has no name yet.
+void AddVoters(const std::vector<catalog::Member>& members, const std::vector<Seat>& except,
+               std::vector<Seat>* seats) {
+  for (const catalog::Member& member : members) {
+    if (member.learner || member.peer_urls.empty()) continue;
+    if (HasUrls(*seats, member.peer_urls) || HasUrls(except, member.peer_urls)) continue;
+    seats->push_back({.name = member.name.empty() ? HostOf(member.peer_urls) : member.name,
+                      .peer_urls = member.peer_urls});
+  }
+}
+
+// Its present name goes before a name that another member had once.
+Roster::Entry* FindEntry(std::vector<Roster::Entry>& entries, const std::string& name) {
+  Roster::Entry* found = nullptr;
+  for (Roster::Entry& entry : entries) {
+    if (entry.seat.name == name) return &entry;
+    if (std::ranges::count(entry.seat.former_names, name) > 0) found = &entry;
+  }
+  return found;
+}
+
+absl::Status NoSuchMember(const Roster& roster, const char* flag, const std::string& name) {
+  std::vector<std::string> names;
+  for (const Roster::Entry& entry : roster.entries) names.push_back(entry.seat.name);
+  return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                          "{} {}: no such member; the backups and hosts know {}", flag, name,
+                          fmt::join(names, ", "));
+}
+
+void Place(const Known& known, const Journal* newest, const Placement& placement, Roster* roster) {
+  for (const auto& [name, destination] : placement.hosts) {
+    Roster::Entry* entry = FindEntry(roster->entries, name);
+    // One that was removed by hand comes back.
+    const auto removed = std::ranges::find(known.members, name, &catalog::Member::name);
+    if (entry == nullptr && removed != known.members.end() && !removed->peer_urls.empty()) {
+      entry = &roster->entries.emplace_back(
+          Roster::Entry{.seat = {.name = name, .peer_urls = removed->peer_urls}, .joining = true});
+    }
+    if (entry == nullptr) {
+      roster->fault.Update(NoSuchMember(*roster, "--host", name));
+      continue;
+    }
+    entry->destination = destination;
+    entry->named = true;
+  }
+  for (const std::string& name : placement.gone) {
+    if (const Roster::Entry* entry = FindEntry(roster->entries, name)) {
+      roster->retired.push_back(entry->seat);
+      roster->entries.erase(roster->entries.begin() + (entry - roster->entries.data()));
+    } else if (newest == nullptr || std::ranges::count(newest->retired, name, &Seat::name) == 0) {
+      roster->fault.Update(NoSuchMember(*roster, "--gone", name));
+    }
+  }
+}
+
+}  // namespace
+
+bool Roster::Counts(const Known& known, const std::vector<catalog::Member>& members) const {
+  return ListsMajority(members, member_ids) ||
+         (journal.has_value() && ListsMajority(members, journal->member_ids)) ||
+         (cluster_id == known.cluster_id && ListsMajority(members, VoterIds(known.members)));
+}
+
+bool Roster::Counts(const Known& known, const Response& response) const {
+  if (response.cluster_id != cluster_id) return false;
+  if (response.learner) return true;
+  return Counts(known, response.members) &&
+         !(response.quorum && response.revision < known.revision);
+}
+
+Roster RosterOf(const Observations& seen, const Placement& placement) {
+  const Journal* const newest = NewestJournal(seen);
+  Roster roster{.generation = newest == nullptr ? 0 : newest->generation,
+                .cluster_id = seen.known.cluster_id,
+                .member_ids = VoterIds(seen.known.members)};
+  if (newest != nullptr && IsNewerThanStores(*newest, seen)) {
+    roster.journal = *newest;
+    roster.cluster_id = newest->cluster_id;
+    roster.member_ids = newest->member_ids;
+  }
+  const Response* const best = BestResponse(seen, roster);
+  const bool unfinished = roster.journal && roster.journal->phase != Journal::Phase::kDone;
+
+  std::vector<Seat> seats;
+  if (unfinished || (roster.journal && best == nullptr)) seats = newest->seats;
+  if (unfinished) roster.retired = newest->retired;
+  if (best != nullptr) {
+    AddVoters(best->members, roster.retired, &seats);
+    roster.member_ids = VoterIds(best->members);
+  } else if (!roster.journal) {
+    AddVoters(seen.known.members, {}, &seats);
+  }
+  std::ranges::sort(seats, {}, &Seat::name);
+
+  for (Seat& seat : seats) {
+    for (size_t i = 0; newest != nullptr && i < newest->seats.size(); ++i) {
+      if (!SameUrls(newest->seats[i].peer_urls, seat.peer_urls)) continue;
+      seat.former_names = newest->seats[i].former_names;
+      seat.former_addresses = newest->seats[i].former_addresses;
+    }
+    roster.entries.push_back(
+        {.seat = seat,
+         .destination = HostOf(seat.peer_urls),
+         .joining = unfinished && std::ranges::count(newest->joining, seat.name) > 0});
+  }
+  Place(seen.known, newest, placement, &roster);
+  return roster;
+}
+
+const Bundle* BundleFor(const Known& known, const Seat& seat) {
+  const auto rank = [&](const Bundle& bundle) {
+    const restore::MemberPlan& member = bundle.setup.member;
+    return std::tuple(bundle.setup.service != Service::kUnknown,
+                      SameUrls(member.peer_urls, seat.peer_urls), member.name == seat.name,
+                      std::ranges::count(seat.former_names, member.name) > 0);
+  };
+  const auto best = std::ranges::max_element(known.bundles, {}, rank);
+  return best == known.bundles.end() || best->setup.service == Service::kUnknown ? nullptr : &*best;
+}
+
+}  // namespace recover

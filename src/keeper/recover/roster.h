@@ -1,0 +1,113 @@
+// What was observed of a cluster, and who its members are by that evidence. Plain values and pure
+// functions, thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "catalog/inventory.h"
+#include "recover/files.h"
+#include "recover/journal.h"
+
+namespace recover {
+
+struct Bundle {
+  std::string name;
+  std::string host;
+  FileSet files;
+  Setup setup;
+};
+
+// What the stores know of the newest history that is not suspect.
+struct Known {
+  std::string timeline;
+  uint64_t cluster_id = 0;
+  std::set<uint64_t> cluster_ids;  // of all timelines
+  int64_t revision = 0;
+  catalog::Time changed{0};  // when that revision was written
+  // Of the newest snapshot.
+  std::vector<catalog::Member> members;
+  int64_t snapshot_revision = 0;
+  uint64_t keys = 0;
+  catalog::Time snapshot_time{0};
+  std::vector<Bundle> bundles;  // one of each host, newest first
+};
+
+// What a member says of itself.
+struct Response {
+  uint64_t cluster_id = 0;
+  uint64_t member_id = 0;
+  int64_t revision = 0;
+  uint64_t raft_index = 0;
+  bool quorum = false;           // it served a linearizable read
+  std::optional<uint64_t> keys;  // counted by that read
+  bool learner = false;
+  bool corrupt = false;
+  std::vector<catalog::Member> members;  // a learner lists none
+};
+
+struct Host {
+  absl::Status reached;  // the rest is empty unless this is OK
+  std::string hostname;
+  std::vector<std::string> addresses;  // that of its default route first
+  FileSet files;
+  std::optional<Journal> journal;
+  bool keeper_unit = false;  // is enabled
+
+  // Of its member.
+  bool has_data = false;
+  bool running = false;
+  bool supervised = false;  // the kubelet or the unit is active
+  std::string restored;     // the token of the restore that made its data
+  std::string staged;       // the same of data that waits to be put in place
+  uint64_t db_bytes = 0;
+  uint64_t free_bytes = 0;
+  std::optional<Response> response;
+};
+
+struct Observations {
+  Known known;
+  std::map<std::string, Host> hosts;  // by ssh destination
+};
+
+// Where the operator says that members are.
+struct Placement {
+  std::map<std::string, std::string> hosts;  // destinations by member name
+  std::set<std::string> gone;
+};
+
+struct Roster {
+  struct Entry {
+    Seat seat;
+    std::string destination;
+    bool named = false;    // by Placement::hosts
+    bool joining = false;  // it is not a voter yet
+  };
+  std::vector<Entry> entries;
+  std::vector<Seat> retired;
+  std::optional<Journal> journal;  // if it is newer evidence than the stores
+  int64_t generation = 0;          // the highest of any journal
+  uint64_t cluster_id = 0;
+  std::vector<uint64_t> member_ids;  // of the voters
+  absl::Status fault;                // InvalidArgument for a name that no member has
+
+  // Whether a member belongs to this cluster and continues its history. An equal cluster id proves
+  // nothing: a first member that is wiped founds an empty cluster with the same id.
+  bool Counts(const Known& known, const Response& response) const;
+  // The same of a stopped member's list of members.
+  bool Counts(const Known& known, const std::vector<catalog::Member>& members) const;
+};
+
+// The members by the newest evidence: a member that responds, else a journal, else the stores. It
+// may name hosts that were not observed yet.
+Roster RosterOf(const Observations& seen, const Placement& placement);
+
+// The bundle of that member; else of another, from which its files can be derived; else nullptr.
+const Bundle* BundleFor(const Known& known, const Seat& seat);
+
+}  // namespace recover

@@ -1,0 +1,418 @@
+#include "recover/scripts.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+#include <set>
+#include <sstream>
+
+#include "base/base64.h"
+#include "base/files.h"
+#include "base/status.h"
+#include "base/urls.h"
+#include "recover/remote.h"
+#include "restore/destination.h"
+
+namespace recover {
+namespace {
+
+// Facts are "NAME\0VALUE\0", after this mark: a login script may print something first.
+constexpr std::string_view kFactsMark("engram-facts\0", 13);
+constexpr char kFactFunction[] = R"sh(fact() { printf '%s\0%s\0' "$1" "$2"; }
+printf 'engram-facts\0'
+)sh";
+
+constexpr char kReadHost[] = R"sh(fact hostname "$(uname -n)"
+if command -v ip >/dev/null; then
+  for device in $(ip -o route show default | sed -n 's/.* dev \([^ ]*\).*/\1/p') ''; do
+    for address in $(ip -o address show ${device:+dev "$device"} scope global | sed -n 's,.* inet6* \([^/ ]*\).*,\1,p'); do
+      fact address "$address"
+    done
+  done
+else
+  for address in $(hostname -I); do fact address "$address"; done
+fi
+if systemctl is-enabled engram-keeper >/dev/null 2>&1; then fact keeper_unit 1; fi
+for path do
+  [ -e "$path" ] || continue
+  set -- "$@" "$path"
+done
+shift "$given"
+[ $# = 0 ] || find -L "$@" -path /etc/kubernetes/tmp -prune -o -type f ! -name '.*' -exec sh -ec '
+  for file do
+    set -- $(stat -L -c "%a %u %g %s" "$file")
+    printf "file\\0%s\\0mode\\0%s\\0content\\0" "$file" "$1 $2 $3"
+    [ "$4" -gt 1048576 ] || base64 <"$file"
+    printf "\\0"
+  done' sh {} +
+fact end 1
+)sh";
+
+constexpr char kMemberFunctions[] = R"sh(db=$data/member/snap/db new=$data/.restoring
+listens() { grep -qs ":$1 [0-9A-F]*:0000 0A " /proc/net/tcp /proc/net/tcp6; }
+runs() { listens "$peer_port" || { [ -e "$db" ] && ! flock -ns 7 7<"$db"; }; }
+service() { systemctl "$@" 8>&-; }
+move() { if [ -e "$1" ]; then mkdir -p "${2%/*}"; mv -f "$1" "$2"; sync "${2%/*}"; fi; }
+aside() {
+  [ -e "$1" ] || return 0
+  mkdir -p "$2"
+  to=$2/${1##*/}
+  while [ -e "$to" ]; do to=$to.again; done
+  mv "$1" "$to"
+  sync "$2" "${1%/*}"
+}
+wal_aside() { for file in "$wal"/*.wal "$wal"/*.tmp "$wal"/*.broken; do aside "$file" "$old/wal"; done; }
+make_dirs() {
+  for dir in "$data" ${wal:+"$wal"}; do
+    mkdir -p "$dir"
+    chmod 700 "$dir"
+    [ -z "$owner" ] || chown "$owner" "$dir"
+  done
+}
+)sh";
+
+constexpr char kReadMember[] = R"sh(for file in "${wal:-$data/member/wal}"/*.wal; do
+  if [ -e "$file" ] && [ -e "$db" ]; then fact has_data 1; fi
+done
+if runs; then fact running 1; fi
+if systemctl is-active "$unit" >/dev/null 2>&1; then fact supervised 1; fi
+for file in "$data"/member/restored-*; do [ ! -e "$file" ] || fact restored "${file##*/member/restored-}"; done
+for file in "$new"/member/restored-*; do [ ! -e "$file" ] || fact staged "${file##*/member/restored-}"; done
+[ ! -e "$db" ] || fact db_bytes "$(stat -L -c %s "$db")"
+dir=$data
+while [ ! -d "$dir" ]; do dir=$(dirname "$dir"); done
+fact free_bytes "$(($(stat -f -c '%f * %S' "$dir")))"
+fact end 1
+)sh";
+
+constexpr char kPutFunctions[] =
+    R"sh(folder() { [ -e "$1" ] || { mkdir -p "$1"; chown "$3" "$1"; chmod "$2" "$1"; }; }
+link() { [ -e "$1" ] || [ -L "$1" ] || { mkdir -p "${1%/*}/"; ln -s -- "$2" "$1"; }; }
+put() {
+  [ "$2" = replace ] || [ ! -e "$1" ] || return 0
+  mkdir -p "${1%/*}/"
+  beside=${1%/*}/.${1##*/}
+  (umask 077; printf %s "$5" | base64 -d >"$beside.new")
+  chown "$4" "$beside.new"
+  chmod "$3" "$beside.new"
+  [ ! -e "$1" ] || [ -z "$old" ] || [ -e "$beside.$old" ] || cp -p "$1" "$beside.$old"
+  sync "$beside.new"
+  mv -f "$beside.new" "$1"
+  sync "${1%/*}/"
+}
+)sh";
+
+// Any process can have that name, but only this host's API server has this host's file.
+constexpr char kApiServerFunction[] = R"sh(api_servers() {
+  for name in $(grep -lx kube-apiserver /proc/[0-9]*/comm 2>/dev/null); do
+    process=${name%/comm}
+    if [ -O "$process" ] && [ "$process/root$api_ca" -ef "$api_ca_on_host" ]; then echo "${process#/proc/}"; fi
+  done
+}
+)sh";
+
+// The servers that have this member's db file or peer port open.
+constexpr char kMembersFunction[] = R"sh(members() {
+  sockets=$(grep -hs ":$peer_port [0-9A-F]*:0000 0A " /proc/net/tcp /proc/net/tcp6 | while read -r _ _ _ _ _ _ _ _ _ inode _; do echo "socket:[$inode]"; done)
+  for name in $(grep -lx -e etcd -e engram /proc/[0-9]*/comm 2>/dev/null); do
+    process=${name%/comm}
+    if [ -n "$(find -L "$process/fd" -maxdepth 1 -samefile "$db" 2>/dev/null)" ] ||
+      { [ ! -e "$db" ] && [ -n "$sockets" ] && ls -l "$process/fd" 2>/dev/null | grep -qF "$sockets"; }; then
+      echo "${process#/proc/}"
+    fi
+  done
+}
+)sh";
+
+// A kubelet stops no pod until it has reached an API server once, so one that started during the
+// outage needs help. It does not restart a pod whose manifest is gone.
+// Without its member an API server takes its whole grace period to end, and it has nothing to save.
+constexpr char kAwaitStopped[] = R"sh(began=$(date +%s) sent=
+end=$((began + seconds))
+while runs; do
+  now=$(date +%s) signal=
+  [ "$now" -lt "$end" ] || fail "its old member still runs after $seconds s (split-brain risk): stop it"
+  [ "$now" -lt $((began + 5)) ] || signal=TERM
+  [ "$now" -lt $((began + 35)) ] || signal=KILL
+  if [ "$signal" != "$sent" ]; then
+    for pid in $(members); do kill -s "$signal" "$pid" 2>/dev/null || true; done
+    sent=$signal
+  fi
+  sleep 0.3
+done
+while [ -n "$api_port" ] && { pids=$(api_servers); [ -n "$pids" ] || listens "$api_port"; }; do
+  [ "$(date +%s)" -lt "$end" ] || fail "its API server still runs after $seconds s: stop it"
+  [ -z "$pids" ] || kill -KILL $pids 2>/dev/null || true
+  sleep 0.3
+done
+)sh";
+
+// The old member goes first and the new one comes last, so no member ever meets the other's WAL.
+constexpr char kSwapMembers[] = R"sh([ ! -e "$data/$marker" ] || exit 0
+[ -e "$new/$marker" ] || fail "its restored member is gone from $new"
+! runs || fail "its old member runs again (split-brain risk)"
+aside "$data/member" "$old"
+if [ -n "$wal" ] && [ -d "$wal/.restoring" ]; then
+  for staged in "$wal"/.restoring/*.wal; do
+    [ ! -e "$staged" ] || { wal_aside; mv "$staged" "$wal/"; sync "$wal"; }
+  done
+  rmdir "$wal/.restoring"
+fi
+mv "$new/member" "$data/member"
+sync "$data"
+rmdir "$new"
+)sh";
+
+std::string HexPort(const std::string& port) {
+  int number = 0;
+  std::from_chars(port.data(), port.data() + port.size(), number);
+  return fmt::format("{:04X}", number);
+}
+
+std::string MemberPrologue(const Setup& setup, const std::string& token = "") {
+  const restore::MemberPlan& member = setup.member;
+  const auto peer = base::ParseUrl(member.peer_urls.empty() ? "" : member.peer_urls.front());
+  const ApiServer api = setup.api_server.value_or(ApiServer());
+  return fmt::format(
+      "data={} wal={} owner={} unit={} peer_port={} api_port={} api_ca={} api_ca_on_host={}\n"
+      "old=$data/{} marker=member/restored-{}\n{}",
+      Quote(member.data_dir),
+      Quote(member.wal_dir == member.data_dir + "/member/wal" ? "" : member.wal_dir),
+      Quote(member.owner), setup.service == Service::kUnit ? "engram" : "kubelet",
+      HexPort(peer.ok() ? peer->port : ""), api.port.empty() ? "" : HexPort(api.port),
+      Quote(api.etcd_ca_file), Quote(api.etcd_ca_file_on_host),
+      Quote(std::string(restore::kOldDataPrefix) + token), Quote(token), kMemberFunctions);
+}
+
+std::string Release(const std::string& manifest) {
+  return fmt::format("move {} {}\n", Quote(HeldPath(manifest)), Quote(manifest));
+}
+
+uint64_t NumberOfFact(std::string_view text) {
+  uint64_t number = 0;
+  std::from_chars(text.data(), text.data() + text.size(), number);
+  return number;
+}
+
+}  // namespace
+
+std::string ReadHostScript(const std::vector<Bundle>& bundles) {
+  std::set<std::string> paths = {"/etc/kubernetes", "/etc/engram",  "/etc/engram-keeper",
+                                 kKeeperDropIn,     kKubeletConfig, kKubeletFlags,
+                                 kJournalPath};
+  const auto add = [&](const std::string& path) {
+    const auto holds = [&](const std::string& one) { return path.starts_with(one + "/"); };
+    if (!path.empty() && std::ranges::none_of(paths, holds)) paths.insert(path);
+  };
+  for (const Bundle& bundle : bundles) {
+    for (const std::string& manifest : bundle.setup.Manifests()) add(HeldPath(manifest));
+    for (const auto& [path, file] : bundle.files) {
+      if (!file.folder) add(path);
+    }
+  }
+  std::string words;
+  for (const std::string& path : paths) words += " " + Quote(path);
+  return fmt::format("{{\nset --{}\ngiven=$#\n{}{}}}\n", words, kFactFunction, kReadHost);
+}
+
+std::string ReadMemberScript(const Setup& setup) {
+  return MemberPrologue(setup) + kFactFunction + kReadMember;
+}
+
+absl::Status ParseFacts(std::string_view output, Host* host) {
+  const size_t mark = output.find(kFactsMark);
+  std::istringstream facts(
+      std::string(mark == output.npos ? "" : output.substr(mark + kFactsMark.size())));
+  File* file = nullptr;
+  for (std::string name, value;
+       std::getline(facts, name, '\0') && std::getline(facts, value, '\0');) {
+    if (name == "hostname") host->hostname = value;
+    if (name == "address") host->addresses.push_back(value);
+    if (name == "keeper_unit") host->keeper_unit = true;
+    if (name == "has_data") host->has_data = true;
+    if (name == "running") host->running = true;
+    if (name == "supervised") host->supervised = true;
+    if (name == "restored") host->restored = value;
+    if (name == "staged") host->staged = value;
+    if (name == "db_bytes") host->db_bytes = NumberOfFact(value);
+    if (name == "free_bytes") host->free_bytes = NumberOfFact(value);
+    if (name == "file") file = &host->files[value];
+    if (name == "mode" && file != nullptr) {
+      std::istringstream(value) >> std::oct >> file->mode >> std::dec >> file->uid >> file->gid;
+    }
+    if (name == "content" && file != nullptr) {
+      std::optional<std::string> content = base::DecodeBase64(value);
+      if (!content.has_value()) break;
+      file->content = *std::move(content);
+    }
+    if (name != "end") continue;
+
+    const auto noted = host->files.extract(kJournalPath);
+    if (noted.empty()) return absl::OkStatus();
+    const absl::StatusOr<Journal> journal = ParseJournal(noted.mapped().content);
+    if (journal.ok()) host->journal = *journal;
+    return base::Annotate(journal.status(),
+                          fmt::format("remove {}, which is damaged", kJournalPath));
+  }
+  return absl::DataLossError("its response is cut short or garbled");
+}
+
+std::string OpenPortsScript(const std::vector<std::string>& urls) {
+  std::string script = R"sh(try() {
+  if command -v bash >/dev/null; then timeout 3 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$2" "$3"; else timeout 3 nc -z "$2" "$3"; fi &&
+    printf '%s\n' "$1"
+}
+)sh";
+  for (const std::string& text : urls) {
+    const auto url = base::ParseUrl(text);
+    if (!url.ok() || url->is_unix()) continue;
+    script += fmt::format("try {} {} {} &\n", Quote(text), Quote(url->host), Quote(url->port));
+  }
+  return script + "wait\n";
+}
+
+std::string ReadDbScript(const Setup& setup) {
+  return MemberPrologue(setup) + R"sh(! runs || fail "its old member runs again (split-brain risk)"
+[ ! -e "$db" ] || cat "$db"
+)sh";
+}
+
+std::string PutScript(const std::vector<Put>& puts, const std::string& token) {
+  std::string script = fmt::format(
+      "{{\nold={}\n{}", Quote(token.empty() ? "" : std::string(restore::kOldDataPrefix) + token),
+      kPutFunctions);
+  for (const auto& [path, file, replace] : puts) {
+    if (file.folder) {
+      script += fmt::format("folder {} {:o} {}:{}\n", Quote(path), file.mode, file.uid, file.gid);
+    } else if (!file.link.empty()) {
+      script += fmt::format("link {} {}\n", Quote(path), Quote(file.link));
+    } else {
+      script +=
+          fmt::format("put {} {} {:o} {}:{} '{}'\n", Quote(path), replace ? "replace" : "keep",
+                      file.mode, file.uid, file.gid, base::EncodeBase64(file.content));
+    }
+  }
+  return script + "}\n";
+}
+
+std::string StopScript(const Setup& setup, base::Duration timeout) {
+  std::string script = MemberPrologue(setup) + kApiServerFunction + kMembersFunction +
+                       fmt::format("seconds={}\n", timeout / std::chrono::seconds(1));
+  for (const std::string& manifest : setup.Manifests()) {
+    script += fmt::format("move {} {}\n", Quote(manifest), Quote(HeldPath(manifest)));
+  }
+  if (setup.service == Service::kUnit) {
+    script += "service disable --quiet engram\nservice stop engram\n";
+  }
+  return script + kAwaitStopped;
+}
+
+std::string UploadScript(const Setup& setup, const std::string& token, const Upload& upload) {
+  std::string script =
+      MemberPrologue(setup, token) + fmt::format("name={} bytes={} sum={}\n", Quote(upload.name),
+                                                 upload.bytes, Quote(upload.sha256));
+  if (upload.first) script += "make_dirs\nrm -rf \"$new\" ${wal:+\"$wal/.restoring\"}\n";
+  script += R"sh(umask 077
+file=$new/$name
+case $name in member/wal/*) [ -z "$wal" ] || file=$wal/.restoring/${name##*/} ;; esac
+mkdir -p "${file%/*}"
+if ! why=$(cat 2>&1 >"$file"); then
+  rm -rf "$new" ${wal:+"$wal/.restoring"}
+  fail "cannot write to $data: ${why##*: }"
+fi
+[ "$(sha256sum <"$file")" = "$sum  -" ] || fail "$file did not arrive whole"
+truncate -s "$bytes" "$file"
+sync "$file" "${file%/*}"
+)sh";
+  if (!upload.last) return script;
+  return script +
+         R"sh(: >"$new/marker"
+chown -R "${owner:-$(stat -L -c %u:%g "$data")}" "$new" ${wal:+"$wal/.restoring"}
+mv "$new/marker" "$new/$marker"
+sync "$new/member" "$new" "$data" ${wal:+"$wal"}
+)sh";
+}
+
+std::string SwapScript(const Setup& setup, const std::string& token) {
+  return MemberPrologue(setup, token) + kSwapMembers;
+}
+
+std::string DropStagedScript(const Setup& setup) {
+  return MemberPrologue(setup) + "rm -rf \"$new\" ${wal:+\"$wal/.restoring\"}\n";
+}
+
+std::string ClearScript(const Setup& setup, const std::string& token) {
+  return MemberPrologue(setup, token) + R"sh(! runs || fail "its old member runs again"
+aside "$data/member" "$old"
+[ -z "$wal" ] || wal_aside
+make_dirs
+)sh";
+}
+
+std::string StartMemberScript(const Setup& setup) {
+  std::string script = MemberPrologue(setup);
+  if (setup.service == Service::kUnit) {
+    return script +
+           "service enable --quiet engram\nservice reset-failed engram || true\n"
+           "service start --no-block engram\n";
+  }
+  // A restart ends the kubelet's back-off of up to five minutes, and registers a node that the
+  // restored data lacks.
+  return script + Release(setup.member.etcd_manifest) +
+         "service is-enabled kubelet >/dev/null || service enable --quiet kubelet\n"
+         "service restart kubelet\n";
+}
+
+std::string StartApiServerScript(const Setup& setup) {
+  std::string script = MemberPrologue(setup);
+  for (const std::string& manifest : setup.member.other_manifests) script += Release(manifest);
+  return script;
+}
+
+std::string StartKeeperScript(const Setup& setup, const config::Config& config) {
+  std::string script = MemberPrologue(setup) + kApiServerFunction;
+  // A keeper whose only store is a new empty folder would hide a disk that is not mounted.
+  std::string any_store = "false";
+  for (const config::Store& store : config.stores) {
+    any_store += store.path.empty() ? " || true" : " || [ -d " + Quote(store.path) + " ]";
+  }
+  for (const config::Store& store : config.stores) {
+    if (store.path.empty()) continue;
+    script += fmt::format(
+        "[ -d {0} ] || {{ {{ {1}; }} && mkdir -m 700 {0}; }} || fail mount the store {0}\n",
+        Quote(store.path), any_store);
+  }
+  for (const config::Cluster& cluster : config.clusters) {
+    if (base::DirName(cluster.drill.kube_apiserver) != config.state_dir) continue;
+    script += "copy=" + Quote(cluster.drill.kube_apiserver) + R"sh(
+tries=600
+while [ ! -e "$copy" ] && [ -n "$api_port" ] && [ $((tries -= 1)) -gt 0 ]; do
+  for pid in $(api_servers); do
+    mkdir -p -m 700 "${copy%/*}"
+    cp "/proc/$pid/exe" "$copy.new"
+    mv "$copy.new" "$copy"
+  done
+  sleep 0.3
+done
+)sh";
+  }
+  if (setup.keeper == Service::kStaticPod) return script + Release(setup.keeper_manifest);
+  return script +
+         "service daemon-reload\nservice enable --quiet engram-keeper\n"
+         "service restart engram-keeper\n";
+}
+
+std::string HandOverScript(const std::string& path) {
+  return "file=" + Quote(path) + R"sh(
+folder=${file%/*}
+owner=$(stat -L -c %u:%g "${folder%/*}")
+mkdir -p "$folder"
+cat >"$folder/.new"
+chown "$owner" "$folder" "$folder/.new"
+sync "$folder/.new"
+mv -f "$folder/.new" "$file"
+)sh";
+}
+
+}  // namespace recover

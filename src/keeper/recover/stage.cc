@@ -1,0 +1,181 @@
+#include "recover/stage.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <vector>
+
+#include "base/sha256.h"
+#include "base/status.h"
+#include "recover/scripts.h"
+#include "restore/database.h"
+#include "snapshot/replay.h"
+#include "text/format.h"
+
+namespace recover {
+namespace {
+
+constexpr base::Duration kCopyTimeout = std::chrono::hours(6);
+constexpr int64_t kSurvivorMargin = 1'000'000;
+constexpr size_t kCopyBlockBytes = size_t{1} << 20;
+
+// Returns its revision. Errors say why it is not used.
+absl::StatusOr<int64_t> CheckSurvivor(const Fleet& fleet, const Observations& seen,
+                                      const Plan& plan, const std::string& path) {
+  int64_t revision = 0;
+  {
+    ASSIGN_OR_RETURN(const auto db, snapshot::Replay::Open(fleet.files(), fleet.clock(), path));
+    RETURN_IF_ERROR(db->Finish());
+    revision = db->bounds().revision;
+  }
+  ASSIGN_OR_RETURN(const restore::DbFacts facts,
+                   restore::ReadDbFacts(fleet.files(), fleet.clock(), path));
+  std::vector<catalog::Member> listed;
+  for (const cluster::Member& one : facts.members) {
+    if (!one.is_learner) listed.push_back({.id = one.id, .peer_urls = one.peer_urls});
+  }
+  if (!RosterOf(seen, {}).Counts(seen.known, listed)) {
+    return absl::FailedPreconditionError("it is of another cluster");
+  }
+
+  // Members that nobody has stopped must not be able to form a quorum.
+  const auto is_known = [&](const catalog::Member& one) {
+    const auto is_it = [&](const Seat& seat) { return SameUrls(seat.peer_urls, one.peer_urls); };
+    return std::ranges::any_of(plan.journal.seats, is_it) ||
+           std::ranges::any_of(plan.journal.retired, is_it);
+  };
+  if (2 * static_cast<size_t>(std::ranges::count_if(listed, is_known)) < listed.size()) {
+    return absl::AlreadyExistsError(
+        "its data lists a majority of members that this plan does not know (split-brain risk)");
+  }
+  return revision;
+}
+
+// Leaves the newest at `path`, if it has at least the stores' revision: users and leases change
+// without one.
+absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Plan& plan,
+                          const std::string& path, const Progress& progress, Staged* staged) {
+  const std::string copy = path + ".copy";
+  bool taken = false;
+  for (const Member& member : plan.members) {
+    if (!member.may_be_newest) continue;
+    const std::string& name = member.seat.name;
+    const Transfer download{.output_file = copy, .timeout = kCopyTimeout};
+    RETURN_IF_ERROR(base::Annotate(
+        fleet.remote(member.destination).Run(ReadDbScript(member.setup), download).status(), name));
+    const absl::StatusOr<int64_t> revision = CheckSurvivor(fleet, seen, plan, copy);
+    if (absl::IsAlreadyExists(revision.status()) || absl::IsResourceExhausted(revision.status())) {
+      return base::Annotate(revision.status(), name);
+    }
+    if (!revision.ok()) {
+      progress(fmt::format("{}: its data is not used: {}", name, base::Message(revision.status())));
+      continue;
+    }
+    progress(fmt::format("{}: its data has revision {}", name, *revision));
+    if (*revision < staged->revision + (taken ? 1 : 0)) continue;
+    RETURN_IF_ERROR(fleet.files().Rename(copy, path));
+    taken = true;
+    staged->revision = *revision;
+    staged->source = "member " + name;
+    staged->lost = "nothing that this member had applied";
+  }
+  return base::RemoveTree(fleet.files(), copy);
+}
+
+// A WAL segment is mostly zeros, which are cut off here and added again on the host.
+absl::StatusOr<Upload> PrepareUpload(base::Files& files, const std::string& data_dir,
+                                     const std::string& name) {
+  ASSIGN_OR_RETURN(const auto file, files.Open(base::JoinPath(data_dir, name), {.write = true}));
+  Upload upload{.name = name};
+  ASSIGN_OR_RETURN(upload.bytes, file->Size());
+  const std::string zeros(kCopyBlockBytes, '\0');
+  std::string block = zeros;
+  base::Sha256Stream digest;
+  uint64_t end = 0;
+  for (uint64_t at = 0; at < upload.bytes; at += kCopyBlockBytes) {
+    ASSIGN_OR_RETURN(const size_t size, file->ReadAt(at, block.data(), block.size()));
+    if (block.compare(0, size, zeros, 0, size) == 0) continue;
+    for (; end < at; end += kCopyBlockBytes) digest.Update(zeros);
+    digest.Update(std::string_view(block).substr(0, size));
+    end = at + size;
+  }
+  RETURN_IF_ERROR(file->Truncate(end));
+  upload.sha256 = base::DigestToHex(digest.Finish());
+  return upload;
+}
+
+absl::Status UploadMember(const Fleet& fleet, const Member& member, const std::string& token,
+                          const std::string& data_dir) {
+  std::vector<std::string> names;
+  for (const char* folder : {"member/snap", "member/wal"}) {
+    ASSIGN_OR_RETURN(const auto inside, fleet.files().List(base::JoinPath(data_dir, folder)));
+    for (const std::string& name : inside) {
+      if (!name.ends_with(".tmp")) names.push_back(base::JoinPath(folder, name));
+    }
+  }
+  for (const std::string& name : names) {
+    ASSIGN_OR_RETURN(Upload upload, PrepareUpload(fleet.files(), data_dir, name));
+    upload.first = name == names.front();
+    upload.last = name == names.back();
+    RETURN_IF_ERROR(
+        fleet.remote(member.destination)
+            .Change(UploadScript(member.setup, token, upload),
+                    {.input_file = base::JoinPath(data_dir, name), .timeout = kCopyTimeout}));
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+absl::StatusOr<Staged> Stage(const Fleet& fleet, const Observations& seen,
+                             const StoreReader& stores, const Plan& plan,
+                             const Progress& progress) {
+  const Journal& journal = plan.journal;
+  ASSIGN_OR_RETURN(const StoredPoint stored, stores.reload());
+  int64_t explained = seen.known.revision;  // a survivor's keeper may store more as it stops
+  for (const auto& [destination, host] : seen.hosts) {
+    if (host.response.has_value()) explained = std::max(explained, host.response->revision);
+  }
+  if (2 * journal.retired.size() > journal.member_ids.size() &&
+      stored.newest_revision > explained) {
+    return base::MakeStatus(absl::StatusCode::kAlreadyExists,
+                            "the stores have gone from revision {} to {}, so the hosts that were "
+                            "declared gone may still run the cluster (split-brain risk)",
+                            seen.known.revision, stored.newest_revision);
+  }
+
+  Staged staged{.revision = stored.revision,
+                .seen = stored.seen,
+                .source = journal.source,
+                .lost = stored.lost};
+  restore::NewCluster cluster{.db_path = base::JoinPath(fleet.options().scratch_dir, "db"),
+                              .token = journal.token,
+                              .replaces = stored.replaces};
+  if (journal.action == Action::kRestore) {
+    RETURN_IF_ERROR(TakeSurvivor(fleet, seen, plan, cluster.db_path, progress, &staged));
+  }
+  if (!base::Exists(fleet.files(), cluster.db_path)) RETURN_IF_ERROR(stores.build(cluster.db_path));
+  cluster.bump_to = std::max(stored.safe_revision, staged.revision + kSurvivorMargin);
+  progress(fmt::format("restoring revision {} of {}", staged.revision, staged.source));
+
+  for (const Member& member : plan.members) {
+    cluster.members.push_back({.peer_urls = member.seat.peer_urls, .name = member.seat.name});
+  }
+  // One at a time, so that this machine needs room for two copies only.
+  const std::string data_dir = base::JoinPath(fleet.options().scratch_dir, "data");
+  for (size_t i = 0; i < plan.members.size(); ++i) {
+    const Member& member = plan.members[i];
+    const base::Duration began = fleet.clock().Monotonic();
+    ASSIGN_OR_RETURN(staged.ids,
+                     restore::MakeMember(fleet.files(), fleet.clock(), cluster, i, data_dir));
+    RETURN_IF_ERROR(
+        base::Annotate(UploadMember(fleet, member, journal.token, data_dir), member.seat.name));
+    RETURN_IF_ERROR(base::RemoveTree(fleet.files(), data_dir));
+    progress(fmt::format("{}: copied ({})", member.seat.name,
+                         text::SpanText(fleet.clock().Monotonic() - began)));
+  }
+  RETURN_IF_ERROR(fleet.files().Remove(cluster.db_path));
+  return staged;
+}
+
+}  // namespace recover

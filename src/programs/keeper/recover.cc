@@ -1,0 +1,158 @@
+// recover: brings a cluster back on its hosts, and checks it.
+#include "ops/recover.h"
+
+#include <fmt/format.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <iostream>
+
+#include "base/status.h"
+#include "base/time_text.h"
+#include "commands.h"
+#include "ops/plan.h"
+#include "text/escape.h"
+
+namespace keeper {
+namespace {
+
+constexpr FlagSpec kRecoverFlags[] = {
+    {.name = "to",
+     .help = "roll back to this revision or time; `latest` restores in case of doubt"},
+    kTimelineFlag,
+    {.name = "host",
+     .help = "NAME=SSH-DESTINATION: where a member is; a new host declares the old one gone "
+             "(repeatable)"},
+    {.name = "gone", .help = "go on without this member, whose host is gone for good (repeatable)"},
+    {.name = "ssh", .help = "the command that is given a destination and a command line to run"},
+    {.name = "yes", .type = FlagType::kBool, .help = "carry out the plan without asking"},
+    {.name = "check", .type = FlagType::kBool, .help = "only check the members and Kubernetes"},
+    {.name = "history", .type = FlagType::kBool, .help = "list past recoveries and checks"},
+    {.name = "timeout",
+     .type = FlagType::kDuration,
+     .default_value = "5m",
+     .help = "how long to wait for each thing that stops, starts or renews"},
+};
+
+absl::StatusOr<recover::Placement> PlacementOfFlags(const Invocation& invocation) {
+  recover::Placement placement;
+  for (const std::string& name : AllValues(invocation, "gone")) placement.gone.insert(name);
+  for (const std::string& pair : AllValues(invocation, "host")) {
+    const size_t equals = pair.find('=');
+    const std::string name = pair.substr(0, equals);
+    if (equals == 0 || equals == std::string::npos || equals + 1 == pair.size()) {
+      return absl::InvalidArgumentError(fmt::format("--host {}: give NAME=SSH-DESTINATION", pair));
+    }
+    if (placement.gone.contains(name) ||
+        !placement.hosts.emplace(name, pair.substr(equals + 1)).second) {
+      return absl::InvalidArgumentError(fmt::format("--host {}: that member is named twice", pair));
+    }
+  }
+  return placement;
+}
+
+// Standard output is left to the result if that is for a script.
+void Tell(const Session& session, const std::string& lines) {
+  std::FILE* const to = session.output == Output::kTable ? stdout : stderr;
+  fmt::print(to, "{}", lines);
+  (void)std::fflush(to);  // main() checks standard output
+}
+
+bool Confirm(const Session& session, const std::string& plan) {
+  Tell(session, plan + "\n");
+  if (session.flags().Bool("yes")) return true;
+  if (::isatty(STDIN_FILENO) != 1) return false;
+  Tell(session, "Go on? Type yes: ");
+  std::string answer;
+  return std::getline(std::cin, answer) && answer == "yes";
+}
+
+int PrintHistory(const Session& session) {
+  const auto reports = ops::RecoveryHistory(session.context());
+  if (!reports.ok()) return Fail(reports.status());
+  return Print(session, *reports, [&] {
+    std::vector<std::vector<std::string>> rows = {
+        {"BEGAN", "ACTION", "RESULT", "RTO", "RPO", "BY"}};
+    for (nlohmann::json report : *reports) {
+      const auto words = [&](const char* name) {
+        return report[name].is_string() ? report[name].get<std::string>() : "-";
+      };
+      const auto span = [&](const char* name) {
+        if (!report[name].is_number()) return std::string("-");
+        return SpanText(std::chrono::duration_cast<base::Duration>(
+            std::chrono::duration<double>(report[name].get<double>())));
+      };
+      rows.push_back({TimeText(base::ParseRfc3339(words("began")).value_or(base::Duration(0))),
+                      words("action"), report["passed"] == true ? "passed" : "FAILED",
+                      span("rto_seconds"), span("rpo_seconds"), words("by")});
+    }
+    return Table(rows);
+  });
+}
+
+int PrintStepsInstead(const Session& session, const absl::Status& why,
+                      const ops::PointRequest& point) {
+  const auto plan = ops::Plan(session.context(), {.point = point, .save_survivor = true});
+  if (plan.ok()) Print(session, ops::ToJson(*plan), [&] { return ops::ToText(*plan); });
+  return Fail(kUsage,
+              fmt::format("{}; nothing was changed: {}", base::Message(why),
+                          plan.ok() ? "follow the steps above" : base::Message(plan.status())));
+}
+
+std::string RecoverText(const Session& session, const ops::RecoverResult& result) {
+  if (!result.report.has_value()) {
+    return result.outcome.ok() ? recover::PlanText(result.plan, session.cluster->name) : "";
+  }
+  std::string out = "\n" + recover::ReportText(*result.report);
+  for (const std::string& signer : result.new_signers) {
+    out += fmt::format(
+        "\nThe keepers sign with a new key. Add it to the safe, and keep the old one:\n  {}\n",
+        signer);
+  }
+  return out;
+}
+
+int RunRecover(const Invocation& invocation) {
+  Session session;
+  if (const int opened = OpenForCluster(invocation, &session); opened != kOk) return opened;
+  const engramctl::FlagSet& flags = session.flags();
+  const bool has_point = Given(flags, "to") || Given(flags, "timeline");
+  if (has_point + flags.Bool("check") + flags.Bool("history") > 1) {
+    return Fail(kUsage, "recover: give only one of --to, --check and --history");
+  }
+  if (flags.Bool("history")) return PrintHistory(session);
+  const auto placement = PlacementOfFlags(invocation);
+  if (!placement.ok()) return Fail(placement.status());
+  ops::PointRequest point = PointOfFlags(flags, "to");
+  if (!Given(flags, "to")) point.at = "latest";
+
+  // A pager that was closed must not end a recovery halfway.
+  ::signal(SIGPIPE, SIG_IGN);
+  const auto result = ops::Recover(
+      session.context(),
+      {.point = has_point ? std::optional(point) : std::nullopt,
+       .placement = *placement,
+       .ssh = flags.String("ssh").empty() ? recover::kDefaultSsh : flags.String("ssh"),
+       .timeout = flags.Duration("timeout"),
+       .check_only = flags.Bool("check"),
+       .confirm = [&](const std::string& plan) { return Confirm(session, plan); },
+       .progress = [&](const std::string& line) { Tell(session, text::Escape(line) + "\n"); }});
+  if (absl::IsUnimplemented(result.status()))
+    return PrintStepsInstead(session, result.status(), point);
+  if (!result.ok()) return Fail(result.status());
+  Print(session, ops::ToJson(*result), [&] { return RecoverText(session, *result); });
+  return Fail(result->outcome);
+}
+
+}  // namespace
+
+Command RecoverCommand() {
+  return {.name = "recover",
+          .usage = "[cluster] [--to REVISION|TIME] [--host NAME=SSH-DESTINATION]... [--yes]",
+          .summary = "Replace or restore members over ssh, and check Kubernetes",
+          .flags = kRecoverFlags,
+          .run = RunRecover};
+}
+
+}  // namespace keeper

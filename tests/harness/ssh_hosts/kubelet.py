@@ -1,0 +1,53 @@
+"""Stands in for the kubelet and for systemd: runs the commands of the static pods, and Engram's unit, and restarts them when they end."""
+import contextlib
+import json
+import os
+import re
+import subprocess
+import time
+from pathlib import Path
+
+RESTART_SECONDS = 1
+UNIT = ("setpriv", "--reuid=999", "--regid=999", "--clear-groups", "sh", "-c", "set -a; . /etc/engram/engram.env; exec engram")
+
+
+def pods():
+    commands = set()
+    for manifest in Path("/etc/kubernetes/manifests").glob("[!.]*"):
+        with contextlib.suppress(FileNotFoundError):
+            text = manifest.read_text()  # JSON, or YAML in kubeadm's layout
+            commands.add(tuple(json.loads(text)["spec"]["containers"][0]["command"] if text.startswith("{") else re.findall(r"^    - (.*)", text, re.M)))
+    return commands
+
+
+def main():
+    Path("/run/kubelet.active").touch()
+    if Path("/etc/engram.enabled").exists():
+        Path("/run/engram.active").touch()
+    print("ready", flush=True)
+    running, started, wanted = {}, {}, set()
+    os.set_blocking(0, False)
+    while True:
+        with contextlib.suppress(BlockingIOError):
+            if not os.read(0, 1):
+                return  # the test has ended
+        if Path("/run/kubelet.active").exists():
+            wanted = pods()
+        commands = wanted | ({UNIT} if Path("/run/engram.active").exists() else set())
+        for command, process in list(running.items()):
+            if command not in commands and not Path("/run/deaf").exists():
+                process.terminate()
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(30)
+                process.kill()
+            if process.poll() is not None:
+                del running[command]
+        for command in commands - running.keys():
+            if time.monotonic() - started.get(command, -RESTART_SECONDS) >= RESTART_SECONDS:
+                started[command] = time.monotonic()
+                with open(f"/var/log/{command[0]}.log", "ab") as log:
+                    running[command] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        time.sleep(0.1)
+
+
+main()

@@ -1,0 +1,290 @@
+"""`engram-keeper recover` on hosts with real members. tests/lab has the same with Kubernetes."""
+import base64
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+
+import pytest
+from engram_testing import wait_for
+from harness.programs import release_program
+from harness.ssh_hosts import KEEPER, MANIFESTS, PKI, Plane, new_authority
+from rig import UNPROVEN, UNREACHABLE, UNSAFE, USAGE
+
+CHANGES = "*'flock 8'*"  # in each command that changes a host
+
+
+@pytest.fixture
+def new_plane(tmp_path, cleanup):
+    return lambda **options: cleanup.enter_context(Plane(tmp_path / "plane", **options))
+
+
+@pytest.fixture
+def plane(new_plane):
+    made = new_plane().create()
+    made.put("/backed-up")
+    made.back_up()
+    return made
+
+
+def check_whole(hosts, keys):
+    """One cluster of exactly these hosts, each of which has exactly these keys. Returns its id."""
+    clusters = set()
+    for host in hosts:
+        read = wait_for(f"{host.name} to serve", lambda host=host: host.ctl("get", "--prefix", "/"))
+        assert sorted(base64.b64decode(kv["key"]).decode() for kv in read["kvs"]) == sorted(keys)
+        members = wait_for("its members", lambda host=host: host.ctl("member", "list"))["members"]
+        assert sorted((member["peerURLs"], member.get("isLearner", False)) for member in members) == [([host.peer_url], False) for host in hosts]
+        assert not list(host.path(f"{MANIFESTS}.stopped").glob("[!.]*")) and not host.path(f"{host.data_dir}/.restoring").exists()
+        clusters.add(read["header"]["cluster_id"])
+    (cluster,) = clusters
+    return cluster
+
+
+def treatments(report):
+    return [member["treatment"] for member in report["members"]]
+
+
+def move(plane, old):
+    """A new host for the member of `old`, and the flag that says so."""
+    new = plane.new_host(old.name)
+    new.client_url, new.peer_url = (url.replace(old.address, new.address) for url in (old.client_url, old.peer_url))
+    plane.members[plane.members.index(old)] = new
+    return f"--host={old.name}={new.destination}"
+
+
+def test_bad_input_gets_one_line_and_changes_nothing(plane):
+    first, second, third = plane.members
+    processes = [host.member_process() for host in plane.members]
+    healthy = plane.run("--yes")
+    assert healthy.returncode == 0 and re.fullmatch(r"Cluster prod is healthy.*\n", healthy.stdout)
+    asked = plane.run("--to", 2)
+    assert asked.returncode == UNSAFE and "Restore point: revision 2 " in asked.stdout and "add --yes" in asked.stderr
+
+    assert "no such member" in plane.refusal(USAGE, "--host", f"m9={first.destination}")
+    assert "NAME=SSH-DESTINATION" in plane.refusal(USAGE, "--host", "m1")
+    assert "no ssh destination" in plane.refusal(UNREACHABLE, "--host", "m1=-oProxyCommand=true")
+    assert "--trusted-signer" in plane.refusal(USAGE, "--trust-any-signer")
+    assert "another member" in plane.refusal(UNSAFE, "--host", f"m1={second.destination}", "--host", f"m2={first.destination}")
+    with plane.hook(f'[ "$1" != {third.destination} ] || {{ echo "root@$1: Permission denied (publickey)." >&2; exit 255; }}'):
+        assert re.search(r"m3 at \S+: cannot be reached: .*Permission denied.*--gone", plane.refusal(UNREACHABLE, "--to", 2))
+        assert "split-brain" in plane.refusal(UNSAFE, "--to", 2, "--gone", "m3")
+    assert "split-brain" in plane.refusal(UNSAFE, "--to", 2, "--host", f"m3={plane.new_host().destination}")
+
+    authority = third.path(f"{PKI}/ca.crt").read_text()
+    new_authority(plane.folder / "other")
+    third.write(f"{PKI}/ca.crt", (plane.folder / "other/ca.crt").read_text())
+    assert "another cluster" in plane.refusal(UNSAFE, "--to", 2)
+    third.write(f"{PKI}/ca.crt", authority)
+
+    assert [host.member_process() for host in plane.members] == processes
+    assert not any(host.path("/var/lib/engram-recovery").exists() or host.old_data() for host in plane.hosts)
+    check_whole(plane.members, ["/backed-up"])
+
+
+@pytest.mark.parametrize("server", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
+def test_one_wiped_member_is_replaced_while_the_others_run_and_then_two_are_restored(new_plane, server):
+    plane = new_plane(server=server).create(names=("it's one", 'a "b"; $(touch hacked)', "m3"))
+    first, second, third = plane.members
+    plane.put("/backed-up")
+    plane.back_up()
+    cluster, processes = check_whole(plane.members, ["/backed-up"]), [host.member_process() for host in (second, third)]
+    first.wipe(first.data_dir).start()
+    wait_for("the first member to found an empty cluster", lambda: first.path(f"{first.data_dir}/member/wal").exists())
+    second.destination = "root@o'hara $(touch hacked)"
+    (plane.folder / "up" / second.destination).write_text(f"{second.pid}\n")
+
+    report = plane.recover("--host", f"{second.name}={second.destination}")
+    assert {member["name"]: member["treatment"] for member in report["members"]} == {first.name: "replace", second.name: "keep", third.name: "keep"}
+    assert check_whole(plane.members, ["/backed-up"]) == cluster and "rpo_seconds" not in report
+    assert [host.member_process() for host in (second, third)] == processes
+
+    # The stores know neither the new member nor this write.
+    newest = plane.put("/later")
+    wait_for("the survivor to apply it", lambda: (third.ctl("get", "/later") or {}).get("count"))
+    second.destination = second.address
+    first.wipe().start()
+    second.wipe(second.data_dir).start()
+    report = plane.recover()
+    assert (report["action"], report["revision"], report["source"]) == ("restore", newest, "member m3")
+    assert check_whole(plane.members, ["/backed-up", "/later"]) != cluster and third.old_data()
+    assert first.path(f"{KEEPER}/signing.key").read_bytes() == third.path(f"{KEEPER}/signing.key").read_bytes() and not report["new_signers"]
+    assert first.ctl("get", "/", f"--rev={newest}") is None, "clients must list again"
+    assert not list(plane.folder.rglob("hacked")) and not os.path.exists("hacked")
+
+
+@pytest.mark.slow
+def test_new_hosts_get_the_cluster_and_keepers_from_the_store_alone(new_plane):
+    plane = new_plane().create(keeper_pods=True)
+    plane.put("/backed-up")
+    plane.back_up()
+    flags = [move(plane, host.wipe()) for host in list(plane.members)]
+    assert "No route to host" in plane.refusal(UNREACHABLE)
+
+    report = plane.recover(*flags)
+    check_whole(plane.members, ["/backed-up"])
+    assert [check["name"] for check in report["checks"] if check["passed"]] == ["members", "keepers"]
+    (signer,) = report["new_signers"]
+    assert signer != plane.keys.signer and plane.recover(*flags)["action"] == "nothing"
+    wait_for("a keeper's verdict", lambda: plane.members[1].run("engram-keeper status --check").returncode == 0)
+
+    # Without the new signer, only the backups from before would be found.
+    plane.put("/later")
+    plane.back_up()
+    wait_for("the keeper to record the report", lambda: list(plane.folder.glob("store/prod=recoveries/*")))
+    for host in plane.members:
+        host.wipe(host.data_dir).start()
+    assert "--trusted-signer" in plane.run("--yes", *flags).stderr
+    plane.signers.append(signer)
+    (recorded,) = json.loads(plane.run("--history", "-o", "json").stdout)
+    assert (recorded["token"], recorded["rto_seconds"], recorded["rpo_seconds"]) == (report["token"], report["rto_seconds"], report["rpo_seconds"])
+    assert treatments(plane.recover()) == ["restore"] * 3
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.slow
+def test_a_rollback_survives_a_second_person_a_kill_at_each_step_and_a_host_that_goes_away(new_plane):
+    plane = new_plane().create(wal_dir="/var/lib/wal disk")
+    good = plane.put("/good")
+    plane.put("/mistake")
+    plane.back_up()
+    first, second, _ = plane.members
+
+    # The first person's command waits before it changes anything.
+    with plane.hook(f'case $2 in {CHANGES}) touch "$folder/waits"; while [ -e "$folder/hook" ]; do sleep 0.1; done; exit 255;; esac'):
+        waiting = plane.start_recover("--yes", "--to", good)
+        wait_for("the first command", (plane.folder / "waits").exists)
+        assert f"(process {waiting.pid})" in plane.refusal(UNSAFE, "--to", good)
+    waiting.communicate()
+
+    for title in ("Restore the members", "Stop the API", "Move the old data"):
+        with plane.start_recover("--yes", "--to", good) as process:
+            assert any(re.match(rf"\[.*\] {title}", line) for line in process.stdout), process.stderr.read()
+            process.kill()
+    with plane.hook(f"""case $1$2 in {second.destination}*'restored member is gone'*) kill -KILL {second.pid}; exit 255;; esac"""):
+        assert "m2: cannot be reached" in plane.refusal(UNREACHABLE, "--to", good)
+    second.stop()
+    second.start()
+    assert not any(host.member_process() for host in plane.members), "neither the old cluster nor half of the new one runs"
+    for title in ("Start the members", "Check the cluster"):
+        with plane.start_recover("--yes", "--to", good) as process:
+            assert any(re.match(rf"\[.*\] {title}", line) for line in process.stdout), process.stderr.read()
+            process.kill()
+
+    plane.put("/since")
+    assert plane.recover("--to", good)["revision"] == good
+    check_whole(plane.members, ["/good", "/since"])
+    assert all(len(host.old_data()) == 1 and list(host.path(host.data_dir).glob("before-*/wal/*.wal")) for host in plane.members)
+    assert plane.recover()["action"] == "nothing" and first.ctl("put", "/x", "x")
+
+
+@pytest.mark.slow
+def test_the_commands_that_plan_prints_replace_a_wiped_first_member(plane):
+    first, second, _ = plane.members
+    command = json.loads(first.path(f"{MANIFESTS}/etcd.yaml").read_text())["spec"]["containers"][0]["command"]
+    first.write(f"{MANIFESTS}/etcd.yaml", "kind: Pod\nspec:\n  containers:\n  - command:\n" + "".join(f"    - {word}\n" for word in command))
+    first.wipe(first.data_dir).start()
+    wait_for("the member to start without its data", first.path(f"{first.data_dir}/member/wal").exists)
+    blocks = second.sh("engram-keeper plan").split("\n## on ")[1:]
+    print(*blocks, sep="\n")
+    for block in blocks:
+        name, commands = block.split("\n", 1)
+        {"this host": second, first.name: first}[name].sh(f"set -e; export ETCDCTL_ENDPOINTS={second.client_url} ETCDCTL_CACERT={PKI}/ca.crt\n{commands}")
+    check_whole(plane.members, ["/backed-up"])
+
+
+def test_units_are_replaced_and_restored(new_plane):
+    plane = new_plane(units=True).create()
+    first, second, third = plane.members
+    plane.put("/backed-up")
+    plane.back_up()
+    third.wipe().start()
+    assert treatments(plane.recover()) == ["keep", "keep", "replace"]
+    first.wipe().start()
+    second.wipe()
+    assert treatments(plane.recover("--gone", "m2")) == ["restore", "restore"]
+    check_whole([first, third], ["/backed-up"])
+    assert {path.stat().st_uid for path in first.path(first.data_dir).rglob("*")} == {999} and third.path("/etc/engram.enabled").exists()
+
+
+@pytest.mark.slow
+def test_a_full_disk_and_a_member_that_does_not_stop_leave_the_old_data_in_place(plane):
+    first, second, third = plane.members
+    plane.put("/later")
+    third.wipe(MANIFESTS).wipe(third.data_dir).start().sh(f"mkdir {third.data_dir} && mount -t tmpfs -o size=1m tmpfs {third.data_dir}")
+    assert re.search(r"m3: the disk of /var/lib/etcd has 1.0 MiB free", plane.refusal(UNSAFE))
+    third.sh(f"mount -o remount,size=1g {third.data_dir}")
+    with plane.hook(f"""case $1$2 in {third.destination}*sha256sum*) set -- "$1" "mount -o remount,size=4k {third.data_dir}; $2";; esac"""):
+        assert "m3: cannot write to /var/lib/etcd: No space left on device" in plane.refusal(UNREACHABLE, "--to", 2)
+    assert first.ctl("get", "/later")["count"] == 1
+    third.sh(f"umount {third.data_dir}")
+
+    second.sh("touch /run/deaf")
+    assert "m2: its old member still runs" in plane.refusal(UNREACHABLE, "--to", 2, "--timeout", "3s")
+    assert not any(host.old_data() for host in plane.members)
+    # Without --to, the rollback that was given up is undone.
+    assert plane.recover()["action"] == "repair"
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+    # Given time, it ends a member that the kubelet does not stop.
+    with plane.hook(f"""case $1$2 in {first.destination}*'restored member is gone'*) exit 255;; esac"""):
+        plane.refusal(UNREACHABLE, "--to", 2)
+    assert not second.member_process()
+    plane.recover("--to", 2)
+    check_whole(plane.members, ["/backed-up"])
+
+
+@pytest.mark.slow
+def test_a_check_is_recorded_where_the_last_release_ignores_it(plane):
+    assert plane.run("--check").returncode == 0
+    plane.members[2].stop()
+    assert "m3: cannot be reached" in plane.refusal(UNPROVEN, "--check")
+    first = plane.members[0]
+    first.write(f"{MANIFESTS}/keeper.yaml", json.dumps({"kind": "Pod", "spec": {"containers": [{"command": ["engram-keeper", "run"]}]}}))
+    wait_for("both reports", lambda: len(list(plane.folder.glob("store/prod=recoveries/*.json"))) == 2)
+    assert sorted(re.findall(r" check +(\w+)", plane.run("--history").stdout)) == ["FAILED", "passed"]
+
+    source = [f"--store={plane.folder}/store", f"--identity={plane.keys.recovery}", f"--trusted-signer={plane.keys.signer}"]
+    first.stop()
+    verified = subprocess.run([release_program("e091f35", "engram-keeper"), "verify", "--all", *source], env={"TMPDIR": str(plane.folder)},
+                              capture_output=True, text=True)
+    assert verified.returncode == 0 and "recoveries" not in verified.stdout + verified.stderr, verified
+    report = next(plane.folder.glob("store/prod=recoveries/*.json"))
+    report.write_text(report.read_text().replace('"check"', '"other"'))
+    forged = plane.run("--history")
+    assert report.name in forged.stderr and "other" not in forged.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("disaster", ["one", "two", "rollback"])
+def test_a_kill_at_any_command_ends_the_same(plane, disaster):
+    """The command that was just sent goes on, as it does behind a real ssh."""
+    first, second, third = plane.members
+    keys = ["/backed-up"]
+    for survived in range(100):
+        keys.append(f"/{survived}")
+        good = plane.put(keys[-1])
+        if disaster == "rollback":
+            plane.put("/mistake")
+            plane.back_up()
+        wait_for("the last member to apply it", lambda: (third.ctl("get", keys[-1]) or {}).get("count"))
+        for host in {"one": [first], "two": [first, second], "rollback": []}[disaster]:
+            host.wipe().start()
+        words = ["--to", good] if disaster == "rollback" else []
+        (plane.folder / "count").write_text("")
+        with plane.hook(f"""case $2 in {CHANGES}) echo >>"$folder/count"; [ "$(wc -l <"$folder/count")" -le {survived} ] || kill -KILL $PPID;; esac"""):
+            status = plane.run("--yes", *words).returncode
+        assert status in (0, -signal.SIGKILL)
+        if status != 0:
+            plane.recover(*words)
+        check_whole(plane.members, keys)
+        assert disaster == "one" or third.old_data()
+        for folder in plane.folder.glob("disks/*/var/lib/etcd/before-*"):
+            shutil.rmtree(folder)
+        plane.back_up()
+        if status == 0:
+            assert survived > 8
+            return
+    pytest.fail("the recovery never ended")
