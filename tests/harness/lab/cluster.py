@@ -51,7 +51,10 @@ class Lab:
 
     def new_host(self):
         """A host with what a package manager and a registry would bring, and nothing of the cluster."""
-        host = self.network.add_host()
+        return self.install(self.network.add_host())
+
+    def install(self, host):
+        """Gives a host with an empty disk its packages and images."""
         host.sh(f"""ln -s {self.version}/bin /opt/kubernetes/bin
                     install -t /usr/local/bin /opt/lab/{{{",".join(PROGRAMS)}}}
                     until ctr version &>/dev/null; do sleep 0.2; done

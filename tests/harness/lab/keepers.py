@@ -14,11 +14,11 @@ MANIFEST = "/etc/kubernetes/manifests/engram-keeper.yaml"
 class Keepers:
     """`identity` and `signer` are what `init` says to keep offline. With `own_disks`, each node also has the store OWN_STORE."""
 
-    def __init__(self, lab, own_disks=False):
+    def __init__(self, lab, own_disks=False, policy="production"):
         self.lab = lab
         first, *others = lab.nodes
         stores = f"--store {SHARED_STORE}" + (f" --store {OWN_STORE}" if own_disks else "")
-        made = json.loads(first.sh(f"engram-keeper init {stores} --static-pod -o json"))
+        made = json.loads(first.sh(f"engram-keeper init {stores} --policy {policy} --static-pod -o json"))
         self.signer, self.join_command = made["signer"], made["join_command"]
         self.identity = first.sh(f"cat {made['recovery_identity']} && rm {made['recovery_identity']}")
         self.laptop = lab.new_host()
