@@ -91,8 +91,11 @@ def test_one_wiped_member_is_replaced_while_the_others_run_and_then_two_are_rest
     plane.put("/backed-up")
     plane.back_up()
     cluster, processes = check_whole(plane.members, ["/backed-up"]), [host.member_process() for host in (second, third)]
-    first.wipe(first.data_dir).start()
-    wait_for("the first member to found an empty cluster", lambda: first.path(f"{first.data_dir}/member/wal").exists())
+    if server == "etcd":  # which may rejoin under its old id, and then looks healthy
+        first.wipe().start()
+    else:
+        first.wipe(first.data_dir).start()
+        wait_for("the first member to found an empty cluster", first.path(f"{first.data_dir}/member/wal").exists)
     second.destination = "root@o'hara $(touch hacked)"
     (plane.folder / "up" / second.destination).write_text(f"{second.pid}\n")
 
