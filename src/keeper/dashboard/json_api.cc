@@ -26,6 +26,7 @@
 #include "ops/drill.h"
 #include "ops/list.h"
 #include "ops/point.h"
+#include "ops/recover.h"
 #include "ops/status.h"
 #include "restore/loss.h"
 #include "text/escape.h"
@@ -112,6 +113,11 @@ absl::StatusOr<Json> GetDrills(const Call& call) { return ToJson(ops::DrillHisto
 
 absl::StatusOr<Json> GetDrill(const Call& call) {
   return ops::DrillReport(call.context, call.backups, call.Text("report"));
+}
+
+absl::StatusOr<Json> GetRecoveries(const Call& call) {
+  return Json{{"reports", ops::RecoveryHistory(call.context, call.backups)},
+              {"commands", {{"check", changes::CommandLine(call.Target(), "recover", "--check")}}}};
 }
 
 absl::StatusOr<Json> GetTimeline(const Call& call) {
@@ -243,6 +249,7 @@ constexpr Route kRoutes[] = {
     {"backups", GetBackups},
     {"windows", GetWindows},
     {"drills", GetDrills},
+    {"recoveries", GetRecoveries},
     {"drill", GetDrill, "report"},
     {"timeline", GetTimeline},
     {"point", GetPoint, "at timeline"},

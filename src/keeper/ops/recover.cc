@@ -248,8 +248,7 @@ nlohmann::json ToJson(const RecoverResult& result) {
   return out;
 }
 
-absl::StatusOr<nlohmann::json> RecoveryHistory(const Context& context) {
-  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kInspect));
+nlohmann::json RecoveryHistory(const Context& context, const Backups& backups) {
   const repository::Recoveries found = repository::ReadRecoveries(backups, kRecoveriesShown);
   for (const absl::Status& failure : found.failures) {
     context.messages.Warn(std::string(base::Message(failure)));

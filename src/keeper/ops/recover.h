@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "ops/backups.h"
 #include "ops/context.h"
 #include "ops/point.h"
 #include "recover/execute.h"
@@ -39,6 +40,6 @@ absl::StatusOr<RecoverResult> Recover(const Context& context, const RecoverReque
 nlohmann::json ToJson(const RecoverResult& result);
 
 // The reports of recoveries and checks, newest first.
-absl::StatusOr<nlohmann::json> RecoveryHistory(const Context& context);
+nlohmann::json RecoveryHistory(const Context& context, const Backups& backups);
 
 }  // namespace ops

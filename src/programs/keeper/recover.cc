@@ -69,12 +69,14 @@ bool Confirm(const Session& session, const std::string& plan) {
 }
 
 int PrintHistory(const Session& session) {
-  const auto reports = ops::RecoveryHistory(session.context());
-  if (!reports.ok()) return Fail(reports.status());
-  return Print(session, *reports, [&] {
+  const ops::Context context = session.context();
+  const auto backups = ops::OpenBackups(context, ops::Purpose::kInspect);
+  if (!backups.ok()) return Fail(backups.status());
+  const nlohmann::json reports = ops::RecoveryHistory(context, *backups);
+  return Print(session, reports, [&] {
     std::vector<std::vector<std::string>> rows = {
         {"BEGAN", "ACTION", "RESULT", "RTO", "RPO", "BY"}};
-    for (nlohmann::json report : *reports) {
+    for (nlohmann::json report : reports) {
       const auto words = [&](const char* name) {
         return report[name].is_string() ? report[name].get<std::string>() : "-";
       };

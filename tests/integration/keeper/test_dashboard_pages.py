@@ -2,6 +2,7 @@
 
 With ENGRAM_SCREENSHOTS=FOLDER it also saves each page in light, dark and phone width."""
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -18,6 +19,13 @@ HOSTILE = "<img src=x onerror=alert(1)>\x1b\u202e'\"&"
 LOOKS = {"light": {"viewport": {"width": 1200, "height": 900}}, "dark": {"viewport": {"width": 1200, "height": 900}, "color_scheme": "dark"},
          "phone": {"viewport": {"width": 375, "height": 740}, "has_touch": True}}
 
+RECOVERY = {
+    "cluster": "healthy", "action": "restore", "token": "0123abcd", "by": "root@node2", "began": "2026-08-10T02:14:06Z", "passed": True,
+    "rto_seconds": 52.3, "kubelet_seconds": 41.0, "rpo_seconds": 0.8, "revision": 48211, "source": "store disk", "lost": "nothing that was archived",
+    "members": [{"name": name, "host": "root@10.0.0.1", "found": "it has no data", "treatment": "restore"} for name in ("node1", HOSTILE)],
+    "steps": [{"name": "Stop the members", "seconds": 12.4, "passed": True, "text": ""}],
+    "checks": [{"name": "API servers", "seconds": 0.4, "passed": True, "text": "3 of 3 are ready"}]}
+
 
 def make_fleet(fleet):
     fleet.generate(days=2, steps=240, changes_per_step=40, snapshots=6, drills=3, gap_in="with-gap")
@@ -31,7 +39,11 @@ def make_fleet(fleet):
     # The RPO that counts as protected follows the interval, and a busy machine needs some slack.
     fleet.stop()
     fleet.configure(segment=120)
+    report = fleet.state_dir / "healthy=recoveries/20260810T021406Z-0123abcd.json"
+    report.parent.mkdir()
+    report.write_text(json.dumps(RECOVERY))
     fleet.start()
+    wait_for("the daemon to record the recovery", lambda: not report.exists())
     wait_for("protection", lambda: [one["protected"] for one in fleet.json("status")] == [True, True, False], seconds=120)
 
 
@@ -104,6 +116,8 @@ def walk(page, fleet, look, clusters):
             look_into_backups_and_search(page, look)
         text = follow(page, tab(page, "Drills"), f"{look}-{cluster}-drills")
         assert ("failed" in page.locator("h1").inner_text()) == (cluster == "at-risk") and "Report of" in text
+        text = follow(page, tab(page, "Recoveries"), f"{look}-{cluster}-recoveries")
+        assert ("nothing that was archived" in text) == (cluster == "healthy") and f"engram-keeper recover {cluster} --check" in text
         follow(page, tab(page, "Fleet"), f"{look}-fleet")
 
 

@@ -3,15 +3,16 @@ import {chart, colour} from './charts.js';
 import {badge, command, facts, fill, h, headline, link, notice, show, table} from './dom.js';
 import {parseTime, spanText, timeText} from './format.js';
 
-const outcome = (passed) => (passed ? badge('good', '✓ Passed') : badge('bad', '! Failed'));
+export const outcome = (passed) => (passed ? badge('good', '✓ Passed') : badge('bad', '! Failed'));
+export const phasesTable = (label, column, phases) => table(label, [column, 'Result', 'Time.number', 'Details.wide'],
+  phases.map((phase) => [phase.name, outcome(phase.passed), spanText(phase.seconds), phase.text]));
 
 function reportContent({result: report}) {
   return [
     h('.row', h('h2', `Report of ${timeText(parseTime(report.began))}`), outcome(report.passed)),
     report.findings.length > 0 && notice('bad', h('p', `Findings: ${report.findings.join(', ')}`)),
     facts(['RTO', report.passed ? spanText(report.rto_seconds) : 'Unknown'], ['RPO', spanText(report.rpo_seconds)], ['Revision', report.revision]),
-    table('Phases', ['Phase', 'Result', 'Time.number', 'Details.wide'],
-      report.phases.map((phase) => [phase.name, outcome(phase.passed), spanText(phase.seconds), phase.text])),
+    phasesTable('Phases', 'Phase', report.phases),
   ];
 }
 

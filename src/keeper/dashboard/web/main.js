@@ -7,6 +7,7 @@ import {failure, fill, h, link, loading} from './dom.js';
 import {drillsPage} from './drills.js';
 import {fleetPage} from './fleet.js';
 import {objectPage} from './object.js';
+import {recoveriesPage} from './recoveries.js';
 import {searchPage} from './search.js';
 
 const PAGES = new Map([
@@ -16,6 +17,7 @@ const PAGES = new Map([
   ['object', {title: 'History', render: objectPage, tab: 'changes'}],
   ['search', {title: 'Search', render: searchPage}],
   ['drills', {title: 'Drills', render: drillsPage}],
+  ['recoveries', {title: 'Recoveries', render: recoveriesPage}],
 ]);
 
 const main = document.getElementById('page');
