@@ -320,6 +320,7 @@ void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64
       checker.OnEach("members", all, fmt::format("{} healthy", all.size()), [&](size_t i) {
         if (all[i]->setup.service == Service::kUnknown)
           return absl::UnavailableError(all[i]->found);
+        if (all[i]->differs) return absl::DataLossError("its data differs from another member's");
         return CheckMember(fleet, *all[i], cluster_id);
       });
   if (healthy && !servers.empty()) checker.CheckKubernetes(servers);

@@ -19,8 +19,38 @@ namespace {
 constexpr client::CallOptions kMemberCall{.timeout = std::chrono::seconds(15), .fail_fast = true};
 constexpr client::CallOptions kQuorumRead{
     .timeout = std::chrono::seconds(5), .require_leader = true, .fail_fast = true};
+constexpr client::CallOptions kHashCall{.timeout = std::chrono::minutes(1), .fail_fast = true};
 constexpr base::Duration kAwaitEvery = std::chrono::milliseconds(700);
 constexpr size_t kHostsMax = 64;
+
+using MemberClients = std::map<std::string, std::optional<MemberClient>>;  // by destination
+
+void CompareMembers(const Roster& roster, const MemberClients& clients, Observations* seen) {
+  std::vector<std::pair<const MemberClient*, Response*>> serving;
+  std::vector<int64_t> revisions;
+  for (const auto& [destination, client] : clients) {
+    std::optional<Response>& response = seen->hosts.at(destination).response;
+    if (!client || !response || !response->quorum || !roster.Counts(seen->known, *response))
+      continue;
+    // Two destinations may lead to one member.
+    const uint64_t id = response->member_id;
+    if (std::ranges::any_of(serving, [id](const auto& one) { return one.second->member_id == id; }))
+      continue;
+    serving.emplace_back(&*client, &*response);
+    revisions.push_back(response->revision);
+  }
+  if (serving.size() < 2) return;
+  // The median: a wrong member's own revision may be far ahead, or long compacted.
+  std::ranges::sort(revisions);
+  const int64_t revision = revisions[revisions.size() / 2];
+  std::vector<std::optional<Digest>> digests(serving.size());
+  InParallel(serving.size(), [&](size_t i) {
+    digests[i] = serving[i].first->DigestAt(revision);
+    return absl::OkStatus();
+  });
+  const std::vector<Agreement> agreements = CompareDigests(digests, roster.member_ids.size());
+  for (size_t i = 0; i < serving.size(); ++i) serving[i].second->agreement = agreements[i];
+}
 
 }  // namespace
 
@@ -67,6 +97,20 @@ absl::StatusOr<Response> MemberClient::Query() const {
   return response;
 }
 
+std::optional<Digest> MemberClient::DigestAt(int64_t revision) const {
+  etcdserverpb::RangeRequest any;
+  any.set_key("health");
+  const auto read = client_->Call(client::kRange, any, kQuorumRead);
+  if (!read.ok()) return std::nullopt;
+  if (read->header().revision() < revision) return Digest{.lacks_revision = true};
+  etcdserverpb::HashKVRequest request;
+  request.set_revision(revision);
+  const auto hashed = client_->Call(client::kHashKV, request, kHashCall);
+  if (!hashed.ok()) return std::nullopt;
+  return Digest{.compact_revision = std::max(int64_t{0}, hashed->compact_revision()),
+                .hash = hashed->hash()};
+}
+
 absl::StatusOr<MemberClient> Fleet::Connect(const std::string& destination, const Setup& setup,
                                             const FileSet& host_files) const {
   const std::vector<std::string>& urls = setup.member.client_urls;
@@ -110,8 +154,8 @@ absl::Status Fleet::Reach(const std::string& destination) {
   return reached_[destination] = status;
 }
 
-absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat& seat,
-                             Host* host) const {
+absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat& seat, Host* host,
+                             std::optional<MemberClient>* responding) const {
   ASSIGN_OR_RETURN(const std::string facts,
                    from.Run(kRunInput, {.input = ReadHostScript(known.bundles)}));
   RETURN_IF_ERROR(ParseFacts(facts, host));
@@ -130,14 +174,17 @@ absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat&
   if (!host->running) return absl::OkStatus();
 
   // That it does not respond is the observation.
-  const auto member = Connect(from.destination(), setup, files);
+  auto member = Connect(from.destination(), setup, files);
   const auto response = member.ok() ? member->Query() : member.status();
-  if (response.ok()) host->response = *response;
+  if (!response.ok()) return absl::OkStatus();
+  host->response = *response;
+  responding->emplace(*std::move(member));
   return absl::OkStatus();
 }
 
 absl::Status Fleet::Observe(const Placement& placement, Observations* seen) {
   seen->hosts.clear();
+  MemberClients clients;
   while (true) {
     std::vector<Roster::Entry> next = RosterOf(*seen, placement).entries;
     // A named host may know members that the stores do not.
@@ -157,11 +204,16 @@ absl::Status Fleet::Observe(const Placement& placement, Observations* seen) {
       const absl::Status status = host->second.reached = Reach(entry.destination);
       if (absl::IsAlreadyExists(status)) return base::Annotate(status, entry.destination);
       if (status.ok()) reached.emplace_back(&entry, &host->second);
+      clients.try_emplace(entry.destination);
     }
-    if (next.empty()) return absl::OkStatus();
+    if (next.empty()) {
+      CompareMembers(RosterOf(*seen, placement), clients, seen);
+      return absl::OkStatus();
+    }
     const std::vector<absl::Status> read = InParallel(reached.size(), [&](size_t i) {
       const Roster::Entry& entry = *reached[i].first;
-      return ReadHost(remote(entry.destination), seen->known, entry.seat, reached[i].second);
+      return ReadHost(remote(entry.destination), seen->known, entry.seat, reached[i].second,
+                      &clients.at(entry.destination));
     });
     for (size_t i = 0; i < read.size(); ++i) {
       if (!read[i].ok()) *reached[i].second = {.reached = read[i]};

@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -38,6 +39,8 @@ class MemberClient {
   client::Client& client() const { return *client_; }
   absl::StatusOr<Response> Query() const;
   absl::StatusOr<std::vector<catalog::Member>> Members() const;
+  // Nothing if the member has lost its quorum or compacted that revision, or refuses the caller.
+  std::optional<Digest> DigestAt(int64_t revision) const;
 
  private:
   std::unique_ptr<Tunnel> tunnel_;
@@ -68,8 +71,8 @@ class Fleet {
 
  private:
   absl::Status Reach(const std::string& destination);
-  absl::Status ReadHost(const Remote& remote, const Known& known, const Seat& seat,
-                        Host* host) const;
+  absl::Status ReadHost(const Remote& remote, const Known& known, const Seat& seat, Host* host,
+                        std::optional<MemberClient>* responding) const;
 
   base::Files& files_;
   base::Clock& clock_;

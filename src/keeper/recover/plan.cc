@@ -26,13 +26,15 @@ enum class State {
   kStopped,  // has data, and nothing is trying to run it
   kSilent,   // has data and runs, but does not respond
   kFailing,  // has data, and does not stay up
+  kOutvoted,
 };
 
 const char* StateText(State state) {
-  constexpr const char* kTexts[] = {
-      "healthy",         "runs without a quorum",   "is a learner", "runs another cluster",
-      "has no data",     "has restored data ready", "is stopped",   "runs, but does not respond",
-      "does not stay up"};
+  constexpr const char* kTexts[] = {"healthy",          "runs without a quorum",
+                                    "is a learner",     "runs another cluster",
+                                    "has no data",      "has restored data ready",
+                                    "is stopped",       "runs, but does not respond",
+                                    "does not stay up", "has other data than the majority"};
   return kTexts[static_cast<size_t>(state)];
 }
 
@@ -95,6 +97,7 @@ class Planner {
     if (!host.has_data) return State::kEmpty;
     if (host.response) {
       if (host.response->learner) return State::kLearner;
+      if (host.response->agreement == Agreement::kOutvoted) return State::kOutvoted;
       return host.response->quorum ? State::kHealthy : State::kSurvivor;
     }
     // The old data of a host that a restore left out must never start again.
@@ -132,6 +135,7 @@ class Planner {
                              .destination = entry.destination,
                              .found = StateText(state),
                              .may_be_newest = host.db_bytes > 0 && state != State::kStranger &&
+                                              state != State::kOutvoted &&
                                               !(host.response && host.response->corrupt),
                              .db_bytes = host.db_bytes,
                              .free_bytes = host.free_bytes});
@@ -177,6 +181,14 @@ class Planner {
       RETURN_IF_ERROR(CheckStranger(plan_.members[i], *HostAt(i).response));
     }
     if (RollsBack() && !(Committed() && RepeatsRequest())) return true;
+    for (size_t i = 0; i < states_.size(); ++i) {
+      if (states_[i] != State::kHealthy || HostAt(i).response->agreement != Agreement::kDisputed)
+        continue;
+      return absl::AlreadyExistsError(fmt::format(
+          "{} and another member hold different data, and no majority agrees: move the wrong one's "
+          "data aside, or roll back with --to TIME",
+          plan_.members[i].seat.name));
+    }
     if (HasQuorum()) return false;
     if (Committed()) {
       return !IsMajority({State::kHealthy, State::kSurvivor, State::kStaged, State::kStopped});
@@ -299,6 +311,7 @@ std::vector<Member> MembersAsFound(const Observations& seen, const Roster& roste
     if (host.reached.ok() && member.setup.service == Service::kUnknown) {
       member.found = "has neither a static pod manifest nor Engram's unit";
     }
+    member.differs = host.response && host.response->agreement != Agreement::kUndisputed;
     members.push_back(std::move(member));
   }
   return members;

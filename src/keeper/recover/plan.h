@@ -35,6 +35,7 @@ struct Member {
   FileSet files;               // as they will be
   std::vector<Put> install;    // the files that its host needs, in this order
   bool may_be_newest = false;  // it has data, which may be newer than the backups
+  bool differs = false;        // its data is not that of another member; set for a check only
   uint64_t db_bytes = 0;
   uint64_t free_bytes = 0;
 };

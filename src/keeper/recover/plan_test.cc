@@ -110,6 +110,28 @@ TEST_F(DecideTest, AWipedFirstMemberIsNotTakenForTheCluster) {
   EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
 }
 
+TEST_F(DecideTest, AMemberWithOtherDataIsReplacedOnlyIfAMajorityAgrees) {
+  host(1).response->agreement = Agreement::kOutvoted;
+  EXPECT_THAT(Treatments(), ElementsAre(kReplace, kKeep, kKeep));
+  Wipe(3);
+  host(1).response->agreement = host(2).response->agreement = Agreement::kDisputed;
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
+  request_.to = "80";
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+}
+
+TEST(CompareDigestsTest, OnlyAMajorityAtOneCompactionOutvotes) {
+  constexpr Agreement kFine = Agreement::kUndisputed, kOut = Agreement::kOutvoted,
+                      kOpen = Agreement::kDisputed;
+  const Digest right{.hash = 1}, wrong{.hash = 2}, behind{.lacks_revision = true};
+  const Digest compacted{.compact_revision = 5, .hash = 3};
+  EXPECT_THAT(CompareDigests({right, wrong, right}, 3), ElementsAre(kFine, kOut, kFine));
+  EXPECT_THAT(CompareDigests({behind, right, right}, 3), ElementsAre(kOut, kFine, kFine));
+  EXPECT_THAT(CompareDigests({right, right, compacted}, 3), ElementsAre(kFine, kFine, kFine));
+  EXPECT_THAT(CompareDigests({right, wrong, std::nullopt}, 3), ElementsAre(kOpen, kOpen, kFine));
+  EXPECT_THAT(CompareDigests({right, wrong, right}, 5), ElementsAre(kOpen, kOpen, kOpen));
+}
+
 TEST_F(DecideTest, AMajorityThatHasItsDataIsNeverRestoredUnasked) {
   for (uint64_t i = 1; i <= 3; ++i) host(i).response->quorum = false;
   EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);

@@ -11,6 +11,7 @@
 
 #include "absl/status/statusor.h"
 #include "catalog/inventory.h"
+#include "recover/compare.h"
 #include "recover/files.h"
 #include "recover/journal.h"
 
@@ -48,7 +49,8 @@ struct Response {
   std::optional<uint64_t> keys;  // counted by that read
   bool learner = false;
   bool corrupt = false;
-  std::vector<catalog::Member> members;  // a learner lists none
+  Agreement agreement = Agreement::kUndisputed;  // by the responses of the others
+  std::vector<catalog::Member> members;          // a learner lists none
 };
 
 struct Host {

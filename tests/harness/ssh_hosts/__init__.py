@@ -78,12 +78,12 @@ class Host:
         assert done.returncode == 0, done
         return done.stdout
 
-    def ctl(self, *words):
+    def ctl(self, *words, parse=json.loads):
         """What engramctl prints as JSON; None if it fails."""
         pki = self.plane.folder / "disks/client"
         done = subprocess.run([f"{BIN}/engramctl", f"--endpoints={self.client_url}", f"--cacert={pki}/ca.crt", f"--cert={pki}/server.crt",
                                f"--key={pki}/server.key", "--command-timeout=20s", "-w", "json", *words], capture_output=True, text=True)
-        return json.loads(done.stdout) if done.returncode == 0 else None
+        return parse(done.stdout) if done.returncode == 0 else None
 
     def member_process(self):
         """Its id inside the host; empty if there is none."""

@@ -91,7 +91,7 @@ def test_one_wiped_member_is_replaced_while_the_others_run_and_then_two_are_rest
     plane.put("/backed-up")
     plane.back_up()
     cluster, processes = check_whole(plane.members, ["/backed-up"]), [host.member_process() for host in (second, third)]
-    if server == "etcd":  # which may rejoin under its old id, and then looks healthy
+    if server == "etcd":  # which may rejoin under its old id and catch up by itself
         first.wipe().start()
     else:
         first.wipe(first.data_dir).start()
@@ -116,6 +116,26 @@ def test_one_wiped_member_is_replaced_while_the_others_run_and_then_two_are_rest
     assert first.path(f"{KEEPER}/signing.key").read_bytes() == third.path(f"{KEEPER}/signing.key").read_bytes() and not report["new_signers"]
     assert first.ctl("get", "/", f"--rev={newest}") is None, "clients must list again"
     assert not list(plane.folder.rglob("hacked")) and not os.path.exists("hacked")
+
+
+@pytest.mark.parametrize("server", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
+def test_a_member_that_serves_other_data_is_replaced(new_plane, server):
+    plane = new_plane(server=server).create()
+    wrong = plane.members[2]
+    plane.put("/the-right-key")
+    plane.back_up()
+    wait_for("the member to apply the put", lambda: wrong.ctl("get", "/the-right-key"))
+    assert wrong.ctl("defrag", parse=str) is not None  # which commits the db
+    wrong.stop()
+    db = wrong.path(f"{wrong.data_dir}/member/snap/db")
+    db.write_bytes(db.read_bytes().replace(b"/the-right-key", b"/the-wrong-key"))
+    wrong.start()
+    wait_for("it to serve the changed key", lambda: (wrong.ctl("get", "/the-wrong-key") or {}).get("count"))
+
+    checked = plane.run("--check")
+    assert checked.returncode == UNPROVEN and "m3: its data differs" in checked.stdout + checked.stderr
+    assert treatments(plane.recover()) == ["keep", "keep", "replace"]
+    check_whole(plane.members, ["/the-right-key"])
 
 
 @pytest.mark.slow
