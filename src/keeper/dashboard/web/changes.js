@@ -2,7 +2,7 @@
 import {badge, command, field, fill, h, headline, lazy, link, show, submitTo, warnings} from './dom.js';
 import {countText, parseTime, plural, timeText} from './format.js';
 import {TONES, undeletePlan} from './object.js';
-import {timelinePicker} from './timeline-picker.js';
+import {timelineField} from './timeline-picker.js';
 
 const RANGES = {'15m': '15 minutes', '1h': 'hour', '6h': '6 hours', '24h': '24 hours'};
 
@@ -11,7 +11,7 @@ function filterForm({cluster, parameters}, timelines) {
   const check = (label, name) => h('label.check', h('input', {type: 'checkbox', name, value: 'true', checked: parameters[name] === 'true'}), label);
   return h('form.card.stack', {onsubmit: submitTo(cluster, 'changes')},
     h('.row.fields', input('From', 'since', '15m'), input('To', 'until', 'now'), input('Namespace', 'namespace', 'all'), input('Kind', 'kind', 'all'),
-      timelinePicker(timelines, parameters.timeline, 'The newest'), h('button.primary', 'Show')),
+      timelineField(timelines, parameters.timeline, 'The newest'), h('button.primary', 'Show')),
     h('.row.spread', h('.row', check('Only deletions', 'deleted'), check('Every update, unfolded', 'all')),
       h('.row.small', h('span.muted', 'Last'), Object.entries(RANGES).map(([since, text]) => h('a', {href: link(cluster, 'changes', {...parameters, since, until: ''})}, text)))));
 }

@@ -8,9 +8,12 @@ function label({timeline, living, windows}) {
   return living ? `Current, since ${day(windows[0].from)}` : `${day(windows[0].from)} to ${day(windows.at(-1).to)}`;
 }
 
-// A field `timeline` of a form; nothing if there is no choice. `timelines` are those of the resource `windows`.
-export function timelinePicker(timelines, chosen, automatic) {
+// A field `timeline` of a form. `timelines` are those of the resource `windows`.
+export function timelineField(timelines, chosen, automatic) {
   const option = (value, text) => h('option', {value, title: value, selected: value === (chosen ?? '')}, text);
-  return timelines.length > 1 && h('label.field.broad', 'Timeline',
+  return h('label.field.broad', 'Timeline',
     h('select', {name: 'timeline'}, option('', automatic), [...timelines].reverse().map((one) => option(one.timeline, label(one)))));
 }
+
+// The same, but nothing if there is no choice.
+export const timelinePicker = (timelines, ...rest) => timelines.length > 1 && timelineField(timelines, ...rest);
