@@ -144,14 +144,16 @@ void SaveSurvivor(const Context& context, const PlanRequest& request, const Surv
   if (!reloaded.ok()) context.messages.Warn(std::string(base::Message(reloaded)));
 }
 
-absl::StatusOr<std::vector<cluster::Member>> RecordedMembers(const Context& context,
-                                                             repository::Fetcher& fetcher,
-                                                             const restore::Plan& plan) {
+// Builds the db even if `listed` names the members: damage must show before anybody stops them.
+absl::StatusOr<std::vector<cluster::Member>> MembersOfPlan(
+    const Context& context, repository::Fetcher& fetcher, const restore::Plan& plan,
+    const std::vector<cluster::Member>& listed) {
   const repository::Environment& env = context.env;
   ASSIGN_OR_RETURN(const auto folder,
                    maintenance::ScratchFolder::Make(env, context.config.state_dir));
   const std::string db = base::JoinPath(folder->path(), "db");
   RETURN_IF_ERROR(restore::BuildDb(env.files, env.clock, fetcher, plan.materials, db, {}).status());
+  if (!listed.empty()) return listed;
   ASSIGN_OR_RETURN(restore::DbFacts facts, restore::ReadDbFacts(env.files, env.clock, db));
   auto voters = restore::VotersOf(facts.members);
   if (!voters.ok()) {
@@ -186,18 +188,16 @@ std::vector<std::string> CheckDecryption(Messages& messages,
   return lacks;
 }
 
-// Empty `members`: those recorded in the backup.
-absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(const Context& context,
-                                                       const Backups& backups,
-                                                       const catalog::RestorePoint& point,
-                                                       const Survey& survey,
-                                                       std::vector<cluster::Member> members,
-                                                       const restore::HostFlags& host_flags) {
+// Empty `members`: those that a member has `listed`, or else those recorded in the backup.
+absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
+    const Context& context, const Backups& backups, const catalog::RestorePoint& point,
+    const Survey& survey, std::vector<cluster::Member> members,
+    const std::vector<cluster::Member>& listed, const restore::HostFlags& host_flags) {
   const catalog::Inventory& inventory = backups.inventory();
   const restore::Plan materials = PlanFor(context, backups, point);
   RecordingFetcher fetcher(context, backups);
   if (members.empty()) {
-    auto recorded = RecordedMembers(context, fetcher, materials);
+    auto recorded = MembersOfPlan(context, fetcher, materials, listed);
     if (!recorded.ok()) return WithWhatRemains(recorded.status(), inventory, fetcher.bad_copies());
     members = *std::move(recorded);
   }
@@ -268,12 +268,13 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   if (latest && !survey.has_quorum) SaveSurvivor(context, request, survey, &*backups);
   ASSIGN_OR_RETURN(const catalog::RestorePoint point, FindPoint(context, *backups, request.point));
   // The members may have changed since the point's snapshot.
-  if (members.empty() && best.has_value() && best->cluster_id == known.cluster_id &&
+  std::vector<cluster::Member> listed;
+  if (best.has_value() && best->cluster_id == known.cluster_id &&
       best->revision >= point.base->last_revision) {
-    members = VotersListedBy(*best);
+    listed = VotersListedBy(*best);
   }
   const auto plan =
-      MakeRecoveryPlan(context, *backups, point, survey, std::move(members), request.host);
+      MakeRecoveryPlan(context, *backups, point, survey, std::move(members), listed, request.host);
   if (!plan.ok()) return RestoreFailure(plan.status());
   TellAgeOfNewestHead(context, *backups);
   PlanResult result = Recovery{.plan = *plan,
