@@ -39,11 +39,11 @@ function membersContent({confirmed, members}) {
 function jobsContent({now, jobs}) {
   const next = (job) => {
     const wait = parseTime(job.next) - parseTime(now);
-    return !job.next ? '–' : wait > 0 ? `in ${roughText(wait)}` : 'due';
+    return !job.next ? '' : wait > 0 ? `in ${roughText(wait)}` : 'due';
   };
   return table('Jobs', ['Job', 'Result', 'Last', 'Next', 'Note.wide'], jobs.map((job) => [
     h('span.what', capitalised(job.name)), badge(...RESULTS[job.result]),
-    job.last ? h('time', {datetime: job.last, title: timeText(parseTime(job.last))}, agoText(parseTime(job.last), parseTime(now))) : '–',
+    job.last ? h('time', {datetime: job.last, title: timeText(parseTime(job.last))}, agoText(parseTime(job.last), parseTime(now))) : '',
     next(job), job.note && sentence(job.note)]));
 }
 
