@@ -124,9 +124,10 @@ TEST_F(VerdictTest, ALostSegmentIsARiskUntilItOrItsRollUpIsAcknowledged) {
   lost.damaged = {"disk"};
   lost.held["disk"] = {.name = std::string("roll-up")};
   EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no intact copy")));
-  const ledger::Fact fact =
-      ledger::Acknowledgement(known_.inventory.cluster, "store disk: roll-up is lost");
-  known_.acknowledgements.insert(std::get<ledger::Annotated>(fact).name);
+  for (const ledger::Fact& fact :
+       ledger::Acknowledgement(known_, ledger::Finding::LostCopy("disk", "roll-up"))) {
+    known_.acknowledgements.insert(std::get<ledger::Annotated>(fact).name);
+  }
   EXPECT_THAT(Judged().risks, IsEmpty());
 }
 
