@@ -116,9 +116,7 @@ Fields::~Fields() {
     const std::string& key = map_->keys[i];
     if (asked_.contains(key)) continue;
     std::string text = fmt::format("unknown key `{}`{}", key.substr(0, 80), where);
-    if (key == "<<") {
-      text += "; merge keys are not supported, so write the settings out";
-    } else if (const std::string near = Nearest(key, asked_); !near.empty()) {
+    if (const std::string near = Nearest(key, asked_); !near.empty()) {
       text += fmt::format("; did you mean `{}`?", near);
     }
     faults_->Add(map_->key_lines[i], text);

@@ -156,7 +156,7 @@ TEST(Config, NamesUnknownKeysAndWhatWasMeant) {
   EXPECT_EQ(FaultWith("listen:", "lisen:"),
             "k.yaml:2: unknown key `lisen`; did you mean `listen`?");
   EXPECT_THAT(FaultWith("listen:", "quorum:"), "k.yaml:2: unknown key `quorum`");
-  EXPECT_THAT(FaultWith("policy:", "<<: {a: b}\n    policy:"), HasSubstr("merge keys"));
+  EXPECT_THAT(FaultWith("policy:", "<<: {a: b}\n    policy:"), HasSubstr("unknown key `a`"));
 }
 
 TEST(Config, ListsEveryFaultByLine) {
