@@ -155,7 +155,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
   std::vector<std::thread> threads;
   threads.reserve(agents.size());
   for (const auto& one : agents) threads.emplace_back([&one] { one->Run(); });
-  const absl::Status ended = AwaitEnd(signals, agents);
+  absl::Status ended = AwaitEnd(signals, agents);
   stopping = true;
   for (const auto& one : agents) one->Stop();
   if (api.ok()) api->reset();
