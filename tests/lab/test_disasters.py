@@ -106,7 +106,8 @@ def first_member_is_wiped(site):
     first, *others = site.lab.nodes
     running = [member_process(node) for node in others]
     site.wipe(data_of=[first])
-    await_empty_cluster(first)
+    # It may never serve: Engram stops once the leader's heartbeat shows that its log is lost.
+    wait_for("the first member to start without its data", first.path("/var/lib/etcd/member/wal").exists, seconds=300)
     assert treatments(site.recover("the first member is wiped")) == {first.name: "replace", **{node.name: "keep" for node in others}}
     assert [member_process(node) for node in others] == running
 
