@@ -1,24 +1,13 @@
-"""A cluster of real processes whose peer connections can be cut, and the faults to run on it."""
-import contextlib
+"""The faults that long runs draw for a cluster of real processes."""
 import json
 import os
-import random
-import re
-import shutil
-import signal
-import socket
-import threading
 import time
 from pathlib import Path
 
-from engram_testing import free_port, scratch, wait_for
-from server_testing import Cluster, Node, server_program
+from engram_testing import wait_for
 
-
-def seeded_random():
-    seed = int(os.environ.get("ENGRAM_TEST_SEED", random.randrange(1 << 32)))
-    print(f"ENGRAM_TEST_SEED={seed}")
-    return random.Random(seed)
+# What hangs: the WAL, the db, or all of the data directory.
+DISKS = [".wal", "/snap/db", "/member/"]
 
 
 def minutes(variable):
@@ -26,78 +15,25 @@ def minutes(variable):
     return time.monotonic() + 60 * float(os.environ.get(variable, "0"))
 
 
-class PeerProxy:
-    """Forwards connections to a member's peer port, and holds back their bytes while either end is in `isolated`, a set of hex member ids."""
-
-    def __init__(self, node, isolated):
-        self.node, self.isolated = node, isolated
-        self.listener = socket.create_server(("127.0.0.1", free_port()))
-        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def close(self):
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
-
-    def accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                threading.Thread(target=self.forward, args=(self.listener.accept()[0],), daemon=True).start()
-
-    def forward(self, client):
-        with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self.node.peer_port)) as server:
-            for end in (client, server):
-                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            head = client.recv(65536, socket.MSG_PEEK).decode("latin-1")
-            ends = {self.node.hex_id, *re.findall(r"(?i)x-server-from: (\w+)", head)}
-            back = threading.Thread(target=self.copy, args=(server, client, ends), daemon=True)
-            back.start()
-            self.copy(client, server, ends)
-            back.join()
-
-    def copy(self, source, sink, ends):
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                while ends & self.isolated:
-                    time.sleep(0.02)
-                sink.sendall(data)
-        for end in (source, sink):
-            with contextlib.suppress(OSError):
-                end.shutdown(socket.SHUT_RDWR)
+def is_etcd(node):
+    return Path(node.program).name == "etcd"
 
 
-class ProxiedNode(Node):
-    hex_id = None
+class Faults:
+    """Starts members of these programs in a `proxied` cluster. Each fault takes a member, and has been undone when it returns."""
 
-    @property
-    def peer_url(self):
-        return self.proxy.url
-
-    def command(self):
-        return [*super().command(), f"--listen-peer-urls=http://127.0.0.1:{self.peer_port}"]
-
-    def await_ready(self):
-        super().await_ready()
-        self.id = self.status()["header"]["member_id"]
-        self.hex_id = f"{int(self.id):x}"
-        return self
-
-
-class FaultyCluster(Cluster):
-    """Each fault takes a member, and has been undone when it returns."""
-
-    def __init__(self, folder, rng):
-        super().__init__(folder)
-        self.rng, self.isolated = rng, set()
-
-    def add_node(self, name, **more):
-        node = ProxiedNode(self.folder, name, **more)
-        node.proxy = PeerProxy(node, self.isolated)
-        self.nodes.append(node)
-        return node
+    def __init__(self, cluster, programs, args, rng):
+        self.cluster, self.rng = cluster, rng
+        for number, program in enumerate(programs, 1):
+            node = cluster.add_node(f"m{number}", program=program, args=["--strict-reconfig-check=false", *args]).allow_stalls()
+            node.env["ENGRAM_STALL_PATH"] = rng.choice(DISKS)
+        cluster.start_new()
 
     def any_member(self):
-        return self.leader() if self.rng.random() < 0.5 else self.rng.choice(self.nodes)
+        return self.cluster.leader() if self.rng.random() < 0.5 else self.rng.choice(self.cluster.nodes)
+
+    def other_than(self, node):
+        return self.rng.choice([other for other in self.cluster.nodes if other is not node])
 
     def outage(self):
         time.sleep(self.rng.uniform(0.1, 2.5))
@@ -108,55 +44,49 @@ class FaultyCluster(Cluster):
         node.start(wait=False).await_ready()
 
     def pause(self, node):
-        node.process.send_signal(signal.SIGSTOP)
+        node.pause()
         self.outage()
-        node.process.send_signal(signal.SIGCONT)
+        node.resume()
 
     def partition(self, node):
-        self.isolated.add(node.hex_id)
+        self.cluster.isolate(node)
         self.outage()
-        self.isolated.clear()
+        self.cluster.heal()
+
+    def hang_disk(self, node):
+        """Returns False if the member synced nothing meanwhile. etcd's syncs cannot be stalled, so an Engram member takes its place."""
+        if is_etcd(node):
+            node = self.rng.choice([other for other in self.cluster.nodes if not is_etcd(other)])
+        node.stall_file.touch()
+        time.sleep(self.rng.uniform(0.5, 8))
+        hung = node.stall_file.read_text() != ""
+        crashes = self.rng.random() < 0.25
+        if crashes:
+            node.kill()
+        node.stall_file.unlink()
+        if crashes:
+            node.start(wait=False).await_ready()
+        return hung
 
     def move_leader(self, node):
-        leader = self.leader()
-        target = node if node is not leader else self.rng.choice([other for other in self.nodes if other is not leader])
-        wait_for("the leader to move", lambda: self.leader().call("/v3/maintenance/transfer-leadership", {"targetID": target.id})[0] == 200)
+        target = node if node is not self.cluster.leader() else self.other_than(node)
+        wait_for("the leader to move", lambda: self.cluster.leader().call("/v3/maintenance/transfer-leadership", {"targetID": target.id})[0] == 200)
 
     def replace(self, node):
-        via = self.rng.choice([other for other in self.nodes if other is not node])
+        nodes, via = self.cluster.nodes, self.other_than(node)
 
-        def ids():
-            listed = self.try_call(via, "/v3/cluster/member/list", {"linearizable": True})
-            return listed and {member["ID"] for member in listed["members"]}
+        def members(member):
+            listed = self.cluster.try_call(member, "/v3/cluster/member/list", {"linearizable": True})
+            return listed["members"] if listed else []
 
         def change(path, request, count):
             # A call that times out may have taken effect. etcd has no timeout of its own for a change whose proposal is lost.
-            via.http("POST", path, json.dumps(request), {"Grpc-Timeout": "10S"} if Path(via.program).name == "etcd" else {})
-            return len(ids() or ()) == count
+            via.http("POST", path, json.dumps(request), {"Grpc-Timeout": "10S"} if is_etcd(via) else {})
+            return len(members(via)) == count
 
-        wait_for("the removal", lambda: change("/v3/cluster/member/remove", {"ID": node.id}, len(self.nodes) - 1))
-        node.kill()
-        shutil.rmtree(node.data_dir)
-        wait_for("the addition", lambda: change("/v3/cluster/member/add", {"peerURLs": [node.peer_url]}, len(self.nodes)))
-        for other in self.nodes:
-            if other is not node:
-                wait_for("every member to know it", lambda other=other: self.try_call(other, "/v3/cluster/member/list", {"linearizable": True}))
+        wait_for("the removal", lambda: change("/v3/cluster/member/remove", {"ID": node.id}, len(nodes) - 1))
+        node.wipe()
+        wait_for("the addition", lambda: change("/v3/cluster/member/add", {"peerURLs": [node.peer_url]}, len(nodes)))
+        wait_for("every member to know it", lambda: all(members(other) for other in nodes if other is not node))
         node.state = "existing"
         node.start(wait=False).await_ready()
-
-
-@contextlib.contextmanager
-def faulty_cluster(kinds, rng, args=()):
-    programs = [server_program(kind) for kind in kinds]
-    with scratch() as folder:
-        made = FaultyCluster(folder, rng)
-        try:
-            yield made.start_new(len(kinds), programs=programs, args=["--strict-reconfig-check=false", *args])
-        except AssertionError as error:
-            tails = "".join(f"\n--- {node.name}, {node.program}, exit status {node.process.poll()}: {node.output()[-1500:]}" for node in made.nodes)
-            raise AssertionError(f"{error}{tails}") from error
-        finally:
-            made.isolated.clear()
-            for node in made.nodes:
-                node.kill()
-                node.proxy.close()

@@ -2,16 +2,18 @@
 import collections
 import json
 import os
+import random
 import shutil
 import subprocess
 import time
 
 import pytest
 import rig
-from faults import faulty_cluster, minutes, seeded_random
+from faults import Faults, minutes
+from harness.programs import server_program
 
 pytestmark = pytest.mark.slow
-FAULTS = ["kill", "pause", "partition", "move_leader", "replace"]
+FAULTS = ["kill", "pause", "partition", "hang_disk", "move_leader", "replace"]
 VALIDATIONS = {"Linearization validation passes", "Watch validation passes", "Serializable validation passes"}
 # The checker reads every WAL from its first entry.
 WHOLE_LOG = ["--max-wals=0", "--snapshot-count=1000000"]
@@ -29,8 +31,10 @@ def check_history(environment, folder):
     assert {record["message"] for record in reached} >= VALIDATIONS
 
 
-def run_round(kinds, rng, counts, folder):
-    with faulty_cluster(kinds, rng, WHOLE_LOG) as c, (folder / "traffic.log").open("w") as log:
+def run_round(c, kinds, rng, counts):
+    folder = c.folder
+    with c, (folder / "traffic.log").open("w") as log:
+        faults = Faults(c, [server_program(kind) for kind in kinds], WHOLE_LOG, rng)
         environment = {**os.environ, "ETCD_ROBUSTNESS_ENDPOINTS": ",".join(node.endpoint for node in c.nodes),
                        "ETCD_ROBUSTNESS_DATA_PATHS": ",".join(node.data_dir for node in c.nodes), "ETCD_ROBUSTNESS_REPORT_PATH": str(folder / "report")}
         # It ends by copying the data directories, and writes no report if a fault changes one meanwhile. The checker reads the real ones.
@@ -42,9 +46,9 @@ def run_round(kinds, rng, counts, folder):
             rig.wait_for("the first write", lambda: c.nodes[0].status()["header"]["revision"] != "1")
             while traffic.poll() is None:
                 fault = min(rng.sample(FAULTS, len(FAULTS)), key=counts.__getitem__)
-                getattr(c, fault)(c.any_member())
+                had_effect = getattr(faults, fault)(faults.any_member()) is not False
                 assert not any(node.died() for node in c.nodes), f"a member ended by itself before or during a {fault}"
-                counts[fault] += 1
+                counts[fault] += had_effect
                 time.sleep(rng.uniform(0.3, 1.5))
         finally:
             traffic.kill()
@@ -57,12 +61,12 @@ def run_round(kinds, rng, counts, folder):
 
 
 @pytest.mark.parametrize("mixed", [False, True], ids=["pure", "mixed"])
-def test_histories_are_valid_under_faults(mixed, tmp_path):
-    rng, counts, end = seeded_random(), collections.Counter(), minutes("ENGRAM_ROBUSTNESS_MINUTES")
-    while len(counts) <= len(FAULTS) or time.monotonic() < end:
-        folder = tmp_path / f"round-{counts['rounds']}"
-        folder.mkdir()
-        run_round(["engram", rng.choice(["engram", "etcd"]), "etcd"] if mixed else ["engram"] * 3, rng, counts, folder)
-        shutil.rmtree(folder)
+def test_histories_are_valid_under_faults(mixed, new_cluster, seed):
+    rng, counts, end = random.Random(seed), collections.Counter(), minutes("ENGRAM_ROBUSTNESS_MINUTES")
+    while not all(counts[fault] for fault in FAULTS) or time.monotonic() < end:
+        c = new_cluster(proxied=True)
+        run_round(c, ["engram", rng.choice(["engram", "etcd"]), "etcd"] if mixed else ["engram"] * 3, rng, counts)
+        c.nodes.clear()  # the report of a failure shows the logs of its own round only
+        shutil.rmtree(c.folder)
         counts["rounds"] += 1
     print(dict(counts))

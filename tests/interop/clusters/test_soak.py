@@ -1,6 +1,7 @@
 """Three members under writes, watches, compactions and random kills, for ENGRAM_SOAK_MINUTES and at least ten kills."""
 import contextlib
 import http.client
+import random
 import re
 import statistics
 import threading
@@ -9,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from engram_testing import b64, wait_for
-from faults import minutes, seeded_random
-from server_testing import Stream, cluster
+from faults import minutes
+from server_testing import Stream
 
 pytestmark = pytest.mark.slow
 KEYS = 2000
@@ -52,20 +53,20 @@ def anonymous_mib(node):
     return int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) / 1024
 
 
-def test_memory_stays_flat_and_no_watch_is_stuck():
-    rng, done, end, memory = seeded_random(), threading.Event(), minutes("ENGRAM_SOAK_MINUTES"), []
-    with cluster() as c, contextlib.ExitStack() as stack:
+def test_memory_stays_flat_and_no_watch_is_stuck(cluster, seed):
+    rng, done, end, memory = random.Random(seed), threading.Event(), minutes("ENGRAM_SOAK_MINUTES"), []
+    with contextlib.ExitStack() as stack:
         stack.callback(done.set)
         # One member is never killed, or its memory would say nothing.
-        survivor, *others = c.start_new(3, args=["--snapshot-count=2000", "--snapshot-catchup-entries=200"]).nodes
-        watchers = [Watcher(node, done) for node in c.nodes]
-        for thread in [*watchers, *(threading.Thread(target=write, args=(node, done), daemon=True) for node in c.nodes)]:
+        survivor, *others = cluster.start_new(3, args=["--snapshot-count=2000", "--snapshot-catchup-entries=200"]).nodes
+        watchers = [Watcher(node, done) for node in cluster.nodes]
+        for thread in [*watchers, *(threading.Thread(target=write, args=(node, done), daemon=True) for node in cluster.nodes)]:
             thread.start()
 
         while len(memory) < 10 or time.monotonic() < end:
             victim = rng.choice(others)
             if rng.random() < 0.5:
-                c.leader().call("/v3/maintenance/transfer-leadership", {"targetID": victim.status()["header"]["member_id"]})
+                cluster.leader().call("/v3/maintenance/transfer-leadership", {"targetID": victim.status()["header"]["member_id"]})
             time.sleep(rng.uniform(0.5, 3))
             victim.kill()
             time.sleep(rng.uniform(0, 3))
@@ -79,7 +80,7 @@ def test_memory_stays_flat_and_no_watch_is_stuck():
 
         done.set()
         wait_for("the last write", lambda: survivor.try_put("last", "v"))
-        c.check_equal()
+        cluster.check_equal()
         assert not survivor.died()
 
     fifth = len(memory) // 5
