@@ -11,6 +11,7 @@ from harness.api_server import ApiServer
 from harness.cluster import Cluster
 from harness.lab.cluster import Lab
 from harness.lab.hosts import Network
+from harness.programs import server_program
 
 
 @pytest.fixture
@@ -49,9 +50,17 @@ def cluster(new_cluster):
 
 
 @pytest.fixture
-def member(new_cluster):
+def new_member(new_cluster):
+    """Starts clusters of one member, with a `program`, `args` and an `env`."""
+    def make(program=None, **options):
+        return new_cluster().start_new(1, programs=[program], **options).nodes[0]
+    return make
+
+
+@pytest.fixture
+def member(new_member):
     """A running Engram cluster of one member."""
-    return new_cluster().start_new(1).nodes[0]
+    return new_member()
 
 
 @pytest.fixture
@@ -89,6 +98,17 @@ def new_keeper(tmp_path, cleanup):
 def keeper(new_keeper, member):
     """A configured keeper of `member`. start() runs its daemon."""
     return new_keeper([member])
+
+
+@pytest.fixture
+def kept_etcd(new_cluster, new_keeper):
+    """Starts a proxied cluster of etcd members, the leader first, and makes a keeper that has them as endpoints in that order. Returns both."""
+    def make(size, **options):
+        made = new_cluster(proxied=True).start_new(size, programs=[server_program("etcd")] * size)
+        leader = made.leader()
+        made.nodes.sort(key=lambda node: node is not leader)
+        return made, new_keeper(made.nodes, **options)
+    return make
 
 
 @pytest.fixture

@@ -1,13 +1,11 @@
-"""Helpers of the pytest tests of the server: clusters, streams, and etcd as the reference."""
+"""Helpers of the pytest tests of the server: streams, and etcd as the reference."""
 import contextlib
 import http.client
 import json
 
-from harness.cluster import Cluster, Node
-from harness.cluster import temporary_cluster as cluster
 from harness.programs import server_program
 
-__all__ = ["Cluster", "Node", "Stream", "cluster", "http_get", "server_program"]
+__all__ = ["Stream", "http_get", "server_program"]
 
 
 def http_get(port, path):

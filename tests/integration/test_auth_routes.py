@@ -4,7 +4,7 @@ import re
 
 import pytest
 from auth_testing import FAST, Caller, enable_auth, log_in, span
-from engram_testing import ROOT, b64, running
+from engram_testing import ROOT, b64
 from server_testing import Stream, server_program
 
 DENIED, EMPTY, INVALID = "permission denied", "user name is empty", "invalid auth token"
@@ -85,32 +85,32 @@ def outcome(caller, route, request):
 
 
 @pytest.mark.parametrize("kind", ["engram", "etcd"])
-def test_r40_r41_each_route_lets_in_only_who_may(kind, tmp_path):
-    with running(tmp_path / "data", program=server_program(kind), args=[*FAST, "--unsafe-no-fsync"]) as server:
-        enable_auth(server)
-        root = log_in(server, "root")
-        root.add_user("bob", ("READWRITE", "bob"))
-        for permission in (("READ", "read-only"), ("WRITE", "write-only"), ("READ", "z", "\0")):
-            root.grant("alice", *permission)
-        for lease, key in ((ALICES_LEASE, "a/leased"), (ROOTS_LEASE, "secret"), (EMPTY_LEASE, None)):
-            root.ok("lease/grant", {"ID": lease, "TTL": 3600})
-            if key:
-                root.ok("kv/put", {"key": b64(key), "lease": lease})
-        callers = [Caller(server), Caller(server, "forged.1"), log_in(server, "bob"), log_in(server, "alice"), root]
-        for path in ("/health", "/livez", "/readyz", "/metrics", "/version", "/debug/vars"):
-            assert server.http("GET", path)[0] == 200, path
+def test_r40_r41_each_route_lets_in_only_who_may(kind, new_member):
+    server = new_member(program=server_program(kind), args=[*FAST, "--unsafe-no-fsync"])
+    enable_auth(server)
+    root = log_in(server, "root")
+    root.add_user("bob", ("READWRITE", "bob"))
+    for permission in (("READ", "read-only"), ("WRITE", "write-only"), ("READ", "z", "\0")):
+        root.grant("alice", *permission)
+    for lease, key in ((ALICES_LEASE, "a/leased"), (ROOTS_LEASE, "secret"), (EMPTY_LEASE, None)):
+        root.ok("lease/grant", {"ID": lease, "TTL": 3600})
+        if key:
+            root.ok("kv/put", {"key": b64(key), "lease": lease})
+    callers = [Caller(server), Caller(server, "forged.1"), log_in(server, "bob"), log_in(server, "alice"), root]
+    for path in ("/health", "/livez", "/readyz", "/metrics", "/version", "/debug/vars"):
+        assert server.http("GET", path)[0] == 200, path
 
-        wrong = []
-        for route, request, let_in, *error in TABLE:
-            if request.get("peerURLs") == "OWN":
-                request = {**request, "peerURLs": [f"http://127.0.0.1:{server.peer_port}"]}
-            for name, caller in zip(CALLERS, callers, strict=True):
-                expected = "".join(error) if name in let_in else {"nobody": EMPTY, "forger": INVALID}.get(name, DENIED)
-                if kind == "etcd" and route == "election/observe" and expected:
-                    expected = "empty"  # docs/differences.md
-                if (got := outcome(caller, route, request)) != expected:
-                    wrong.append(f"{name} {route} {request}: {got!r}, not {expected!r}")
-        assert not wrong, "\n".join(wrong)
+    wrong = []
+    for route, request, let_in, *error in TABLE:
+        if request.get("peerURLs") == "OWN":
+            request = {**request, "peerURLs": [f"http://127.0.0.1:{server.peer_port}"]}
+        for name, caller in zip(CALLERS, callers, strict=True):
+            expected = "".join(error) if name in let_in else {"nobody": EMPTY, "forger": INVALID}.get(name, DENIED)
+            if kind == "etcd" and route == "election/observe" and expected:
+                expected = "empty"  # docs/differences.md
+            if (got := outcome(caller, route, request)) != expected:
+                wrong.append(f"{name} {route} {request}: {got!r}, not {expected!r}")
+    assert not wrong, "\n".join(wrong)
 
 
 def test_the_table_has_every_route():

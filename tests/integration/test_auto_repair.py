@@ -10,7 +10,7 @@ import pytest
 import rig
 from auth_testing import FAST, enable_auth, log_in
 from engram_testing import b64, running, wait_for
-from server_testing import cluster, server_program
+from server_testing import server_program
 from test_cluster_faults import restore, save_snapshot
 from test_corruption import alarms, assert_does_not_serve, change_a_value, db_of, member_id, wait_as_leader
 
@@ -56,113 +56,108 @@ def load_on(node):
         writer.result()
 
 
-def test_every_kind_of_wrong_db_is_replaced_under_load(tmp_path):
-    with cluster() as c:
-        victim, other, _ = start_three(c, args=["--snapshot-count=10", "--election-timeout=3000"])
-        wait_as_leader(c, other, "another leader")
-        own_id = member_id(victim)
-        older = save_snapshot(other, tmp_path / "older.db")
-        for i in range(30):
-            other.put("later", str(i))
-        with running(tmp_path / "foreign") as stranger:
-            stranger.put("k3", "foreign")
-            foreign = save_snapshot(stranger, tmp_path / "foreign.db")
-        c.check_equal()
+def test_every_kind_of_wrong_db_is_replaced_under_load(tmp_path, cluster):
+    victim, other, _ = start_three(cluster, args=["--snapshot-count=10", "--election-timeout=3000"])
+    wait_as_leader(cluster, other, "another leader")
+    own_id = member_id(victim)
+    older = save_snapshot(other, tmp_path / "older.db")
+    for i in range(30):
+        other.put("later", str(i))
+    with running(tmp_path / "foreign") as stranger:
+        stranger.put("k3", "foreign")
+        foreign = save_snapshot(stranger, tmp_path / "foreign.db")
+    cluster.check_equal()
 
-        db = db_of(victim)
-        swaps = {
-            "a newer snapshot": lambda: other.put("later", "more") and save_snapshot(other, db),
-            "a restored snapshot": lambda: shutil.copy(restore(older, victim, tmp_path / "restored"), db),
-            "another cluster's": lambda: shutil.copy(foreign, db),
-            "a changed value": lambda: change_a_value(victim),
-            "overwritten pages": lambda: db.write_bytes(db.read_bytes()[:8192] + b"\xff" * (db.stat().st_size - 8192)),
-            "a truncated file": lambda: db.write_bytes(db.read_bytes()[:9000]),
-            "no file": db.unlink,
-        }
-        with load_on(other):
+    db = db_of(victim)
+    swaps = {
+        "a newer snapshot": lambda: other.put("later", "more") and save_snapshot(other, db),
+        "a restored snapshot": lambda: shutil.copy(restore(older, victim, tmp_path / "restored"), db),
+        "another cluster's": lambda: shutil.copy(foreign, db),
+        "a changed value": lambda: change_a_value(victim),
+        "overwritten pages": lambda: db.write_bytes(db.read_bytes()[:8192] + b"\xff" * (db.stat().st_size - 8192)),
+        "a truncated file": lambda: db.write_bytes(db.read_bytes()[:9000]),
+        "no file": db.unlink,
+    }
+    with load_on(other):
+        victim.stop()
+        shutil.copy(older, db)
+        assert victim.start().says("completing it from the WAL")
+        for what, swap in swaps.items():
+            print(what)
             victim.stop()
-            shutil.copy(older, db)
-            assert victim.start().says("completing it from the WAL")
-            for what, swap in swaps.items():
-                print(what)
-                victim.stop()
-                swap()
-                assert_repairs_itself(victim)
-                assert member_id(victim) == own_id
-        c.check_equal()
+            swap()
+            assert_repairs_itself(victim)
+            assert member_id(victim) == own_id
+    cluster.check_equal()
 
-        victim.restart()
-        assert not victim.says(REPLACED)
+    victim.restart()
+    assert not victim.says(REPLACED)
 
 
-def test_an_idle_member_keeps_the_old_file_and_etcd_opens_the_result():
-    with cluster() as c:
-        victim, other, _ = start_three(c)
-        change_a_value(victim)
-        assert_repairs_itself(victim)
-        assert b"precious-X" in Path(victim.data_dir, "member/replaced.db").read_bytes()
+def test_an_idle_member_keeps_the_old_file_and_etcd_opens_the_result(cluster):
+    victim, other, _ = start_three(cluster)
+    change_a_value(victim)
+    assert_repairs_itself(victim)
+    assert b"precious-X" in Path(victim.data_dir, "member/replaced.db").read_bytes()
 
-        victim.stop()
-        other.put("meanwhile", "v")
-        db_of(victim).write_bytes(b"garbage" * 4096)
-        assert_repairs_itself(victim)
-        victim.stop()
-        victim.program, victim.args = server_program("etcd"), []
-        victim.start()
-        other.put("after", "v")
-        c.check_equal()
-
-
-def test_a_repair_that_was_cut_short_does_not_cost_the_old_file():
-    with cluster() as c:
-        victim, _, _ = start_three(c, args=["--snapshot-count=5"])
-        wait_for("a raft snapshot", lambda: victim.says("saved snapshot to disk"))
-        victim.stop()
-        # What a crash leaves after the old file was moved aside.
-        kept = db_of(victim).rename(Path(victim.data_dir, "member/replaced.db"))
-        old = kept.read_bytes()
-        assert_repairs_itself(victim)
-        assert kept.read_bytes() == old
-        assert list(kept.parent.glob("replaced*")) == [kept]
+    victim.stop()
+    other.put("meanwhile", "v")
+    db_of(victim).write_bytes(b"garbage" * 4096)
+    assert_repairs_itself(victim)
+    victim.stop()
+    victim.program, victim.args = server_program("etcd"), []
+    victim.start()
+    other.put("after", "v")
+    cluster.check_equal()
 
 
-def test_a_member_that_an_alarm_names_exits_and_clears_it_after_the_repair():
-    with cluster() as c:
-        victim, other, third = start_three(c, args=["--corrupt-check-time=200ms", *REPAIR])
-        wait_as_leader(c, other, "another leader")
-        data = db_of(victim)
-        wait_for("a commit", lambda: b"precious-9" in data.read_bytes())
-        with data.open("r+b") as file:
-            changed = file.read().replace(b"precious-3", b"precious-X")
-            file.seek(0)
-            file.write(changed)
-        wait_for("the member to exit", victim.died)
-        assert victim.says("the next start replaces this member's db") and alarms(other)
+def test_a_repair_that_was_cut_short_does_not_cost_the_old_file(cluster):
+    victim, _, _ = start_three(cluster, args=["--snapshot-count=5"])
+    wait_for("a raft snapshot", lambda: victim.says("saved snapshot to disk"))
+    victim.stop()
+    # What a crash leaves after the old file was moved aside.
+    kept = db_of(victim).rename(Path(victim.data_dir, "member/replaced.db"))
+    old = kept.read_bytes()
+    assert_repairs_itself(victim)
+    assert kept.read_bytes() == old
+    assert list(kept.parent.glob("replaced*")) == [kept]
 
-        victim.start()
-        assert victim.says(REPLACED)
-        wait_for("the alarm to be cleared", lambda: alarms(other) == [])
-        third.put("after", "v")
-        c.check_equal()
+
+def test_a_member_that_an_alarm_names_exits_and_clears_it_after_the_repair(cluster):
+    victim, other, third = start_three(cluster, args=["--corrupt-check-time=200ms", *REPAIR])
+    wait_as_leader(cluster, other, "another leader")
+    data = db_of(victim)
+    wait_for("a commit", lambda: b"precious-9" in data.read_bytes())
+    with data.open("r+b") as file:
+        changed = file.read().replace(b"precious-3", b"precious-X")
+        file.seek(0)
+        file.write(changed)
+    wait_for("the member to exit", victim.died)
+    assert victim.says("the next start replaces this member's db") and alarms(other)
+
+    victim.start()
+    assert victim.says(REPLACED)
+    wait_for("the alarm to be cleared", lambda: alarms(other) == [])
+    third.put("after", "v")
+    cluster.check_equal()
 
 
 @pytest.mark.parametrize("wal", ["damaged", "an old copy"])
-def test_a_member_whose_wal_may_be_wrong_does_not_rejoin(wal, tmp_path):
-    with cluster() as c:
-        victim, other, _ = start_three(c)
-        victim.stop()
-        segment = next(Path(victim.data_dir, "member/wal").glob("*.wal"))
-        contents = segment.read_bytes()
-        victim.start()
-        other.put("later", "v")
-        c.check_equal()
-        victim.stop()
+def test_a_member_whose_wal_may_be_wrong_does_not_rejoin(wal, cluster):
+    victim, other, _ = start_three(cluster)
+    victim.stop()
+    segment = next(Path(victim.data_dir, "member/wal").glob("*.wal"))
+    contents = segment.read_bytes()
+    victim.start()
+    other.put("later", "v")
+    cluster.check_equal()
+    victim.stop()
 
-        segment.write_bytes(contents.replace(b"precious-3", b"precious-X") if wal == "damaged" else contents)
-        db = db_of(victim).read_bytes()
-        assert_does_not_serve(victim.start(wait=False), "it needs an intact WAL" if wal == "damaged" else "the WAL may be an old copy")
-        assert db_of(victim).read_bytes() == db
-        assert not list(db_of(victim).parent.glob("tmp*"))
+    segment.write_bytes(contents.replace(b"precious-3", b"precious-X") if wal == "damaged" else contents)
+    db = db_of(victim).read_bytes()
+    assert_does_not_serve(victim.start(wait=False), "it needs an intact WAL" if wal == "damaged" else "the WAL may be an old copy")
+    assert db_of(victim).read_bytes() == db
+    assert not list(db_of(victim).parent.glob("tmp*"))
 
 
 @pytest.mark.parametrize(("third_is", "objection"), [
@@ -171,60 +166,57 @@ def test_a_member_whose_wal_may_be_wrong_does_not_rejoin(wal, tmp_path):
     pytest.param("holding another value", "its HashKV differs", marks=slow),
     pytest.param("etcd", "it is etcd", marks=slow),
 ])
-def test_no_db_is_installed_without_a_majority(third_is, objection):
-    with cluster() as c:
-        victim, other, third = start_three(c, ("engram", "engram", "etcd" if third_is == "etcd" else "engram"))
-        other.ok("/v3/lease/grant", {"ID": 78, "TTL": 1000})
-        other.put("last", "v")
-        c.check_equal()
-        if third_is != "etcd":
-            third.stop()
-        if third_is == "holding another value":
-            change_a_value(third)
-        if third_is == "holding another lease":
-            granted = bytes([8, 78, 16, 0xE8, 7])
-            assert granted in db_of(third).read_bytes()
-            db_of(third).write_bytes(db_of(third).read_bytes().replace(granted, bytes([8, 78, 16, 0xE9, 7])))
-        if third_is.startswith("holding"):
-            third.start()
+def test_no_db_is_installed_without_a_majority(third_is, objection, cluster):
+    victim, other, third = start_three(cluster, ("engram", "engram", "etcd" if third_is == "etcd" else "engram"))
+    other.ok("/v3/lease/grant", {"ID": 78, "TTL": 1000})
+    other.put("last", "v")
+    cluster.check_equal()
+    if third_is != "etcd":
+        third.stop()
+    if third_is == "holding another value":
+        change_a_value(third)
+    if third_is == "holding another lease":
+        granted = bytes([8, 78, 16, 0xE8, 7])
+        assert granted in db_of(third).read_bytes()
+        db_of(third).write_bytes(db_of(third).read_bytes().replace(granted, bytes([8, 78, 16, 0xE9, 7])))
+    if third_is.startswith("holding"):
+        third.start()
 
-        victim.stop()
-        db_of(victim).write_bytes(b"garbage" * 4096)
-        victim.start(wait=False)
-        wait_for("a refusal", lambda: victim.says("only 1 of 3 voters confirm it"))
-        assert victim.says(objection)
-        victim.stop()
-        assert not victim.says("serving client traffic")
-        assert db_of(victim).read_bytes() == b"garbage" * 4096
-
-
-def test_the_db_is_sent_only_to_members_and_under_auth_only_with_a_certificate():
-    with cluster() as c:
-        node, peer = c.start_new(2, args=FAST).nodes
-        header = peer.status()["header"]
-
-        def status_for(cluster_id, sender):
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.peer_port, timeout=60)) as connection:
-                connection.request("GET", "/engram/repair/db", headers={"X-Etcd-Cluster-ID": f"{int(cluster_id):x}", "X-Server-From": f"{int(sender):x}"})
-                return connection.getresponse().status
-
-        assert status_for(1, header["member_id"]) == 412
-        assert status_for(header["cluster_id"], 1) == 403
-        assert status_for(header["cluster_id"], member_id(node)) == 403
-        assert status_for(header["cluster_id"], header["member_id"]) == 200
-        enable_auth(node)
-        assert status_for(header["cluster_id"], header["member_id"]) == 403
+    victim.stop()
+    db_of(victim).write_bytes(b"garbage" * 4096)
+    victim.start(wait=False)
+    wait_for("a refusal", lambda: victim.says("only 1 of 3 voters confirm it"))
+    assert victim.says(objection)
+    victim.stop()
+    assert not victim.says("serving client traffic")
+    assert db_of(victim).read_bytes() == b"garbage" * 4096
 
 
-def test_users_and_roles_are_repaired_over_mutual_tls(tmp_path):
+def test_the_db_is_sent_only_to_members_and_under_auth_only_with_a_certificate(cluster):
+    node, peer = cluster.start_new(2, args=FAST).nodes
+    header = peer.status()["header"]
+
+    def status_for(cluster_id, sender):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.peer_port, timeout=60)) as connection:
+            connection.request("GET", "/engram/repair/db", headers={"X-Etcd-Cluster-ID": f"{int(cluster_id):x}", "X-Server-From": f"{int(sender):x}"})
+            return connection.getresponse().status
+
+    assert status_for(1, header["member_id"]) == 412
+    assert status_for(header["cluster_id"], 1) == 403
+    assert status_for(header["cluster_id"], member_id(node)) == 403
+    assert status_for(header["cluster_id"], header["member_id"]) == 200
+    enable_auth(node)
+    assert status_for(header["cluster_id"], header["member_id"]) == 403
+
+
+def test_users_and_roles_are_repaired_over_mutual_tls(tmp_path, cluster):
     tls = rig.Tls(tmp_path / "tls")
     peer_tls = [f"--peer-cert-file={tls.file('server.pem')}", f"--peer-key-file={tls.file('server.key')}", f"--peer-trusted-ca-file={tls.ca}"]
-    with cluster() as c:
-        victim = c.start_new(3, scheme="https", args=[*FAST, *REPAIR, *peer_tls, "--peer-client-cert-auth"]).nodes[0]
-        enable_auth(victim)
-        victim.stop()
-        db_of(victim).write_bytes(b"garbage" * 4096)
-        assert victim.start().says(REPLACED)
-        alice = log_in(victim, "alice")
-        assert alice.error("kv/put", {"key": b64("a/1")}) == ""
-        assert alice.error("kv/put", {"key": b64("b/1")}) == "permission denied"
+    victim = cluster.start_new(3, scheme="https", args=[*FAST, *REPAIR, *peer_tls, "--peer-client-cert-auth"]).nodes[0]
+    enable_auth(victim)
+    victim.stop()
+    db_of(victim).write_bytes(b"garbage" * 4096)
+    assert victim.start().says(REPLACED)
+    alice = log_in(victim, "alice")
+    assert alice.error("kv/put", {"key": b64("a/1")}) == ""
+    assert alice.error("kv/put", {"key": b64("b/1")}) == "permission denied"

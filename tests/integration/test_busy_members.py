@@ -6,7 +6,6 @@ import time
 import pytest
 from engram_testing import ROOT, b64, wait_for
 from raw_grpc import field, stream_responses, successes
-from server_testing import cluster
 
 # Long enough that an overloaded machine causes no election of its own.
 ELECTION_SECONDS = 3
@@ -19,9 +18,9 @@ def fill(node, keys):
 
 
 @pytest.mark.slow
-def test_the_term_stays_under_long_transactions():
-    with cluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
-        leader = c.start_new(3, args=STEADY).leader()
+def test_the_term_stays_under_long_transactions(cluster):
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        leader = cluster.start_new(3, args=STEADY).leader()
         fill(leader, 20000)
         term = leader.status()["raftTerm"]
         ranges = [{"request_range": {"key": b64("k"), "range_end": b64("l"), "sort_target": "VALUE", "sort_order": "DESCEND", "limit": 1}}] * 127
@@ -34,38 +33,37 @@ def test_the_term_stays_under_long_transactions():
 
         # With a put, the ranges go through the log.
         list(pool.map(repeat, [ranges, [*ranges, {"request_put": {"key": b64("written")}}]] * 2))
-        assert [node.status()["raftTerm"] for node in c.nodes] == [term] * 3
+        assert [node.status()["raftTerm"] for node in cluster.nodes] == [term] * 3
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("serializable", [0, 1])
-def test_the_term_stays_while_requests_fill_every_event_loop(serializable):
+def test_the_term_stays_while_requests_fill_every_event_loop(serializable, cluster):
     connections, calls = 8, 1500
-    with cluster() as c, concurrent.futures.ThreadPoolExecutor(connections) as pool:
-        leader = c.start_new(3).leader()
+    with concurrent.futures.ThreadPoolExecutor(connections) as pool:
+        leader = cluster.start_new(3).leader()
         fill(leader, 100000)
         term = leader.status()["raftTerm"]
         count_old_keys = field(1, b"k") + field(2, b"l") + field(4, 400) + field(7, serializable) + field(9, 1)
         assert sum(pool.map(lambda _: successes(leader, "KV/Range", count_old_keys, calls), range(connections))) > 0
-        assert [node.status()["raftTerm"] for node in c.nodes] == [term] * 3
+        assert [node.status()["raftTerm"] for node in cluster.nodes] == [term] * 3
 
 
-def test_a_burst_of_renewals_through_a_follower_is_answered_in_order():
-    with cluster() as c:
-        leader, follower = c.start_new(3, args=STEADY).leader(), c.followers()[0]
-        for lease in range(1, 8):
-            leader.ok("/v3/lease/grant", {"ID": lease, "TTL": 600})
-        leases = [1 + i % 7 for i in range(2000)]
-        responses = stream_responses(follower, "Lease/LeaseKeepAlive", [field(1, lease) for lease in leases])
-        assert [response[-5:] for response in responses] == [field(2, lease) + field(3, 600) for lease in leases]
+def test_a_burst_of_renewals_through_a_follower_is_answered_in_order(cluster):
+    leader, follower = cluster.start_new(3, args=STEADY).leader(), cluster.followers()[0]
+    for lease in range(1, 8):
+        leader.ok("/v3/lease/grant", {"ID": lease, "TTL": 600})
+    leases = [1 + i % 7 for i in range(2000)]
+    responses = stream_responses(follower, "Lease/LeaseKeepAlive", [field(1, lease) for lease in leases])
+    assert [response[-5:] for response in responses] == [field(2, lease) + field(3, 600) for lease in leases]
 
 
-def test_a_lease_survives_a_follower_that_is_busy_and_whose_disk_stands_still(tmp_path):
-    with cluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
+def test_a_lease_survives_a_follower_that_is_busy_and_whose_disk_stands_still(tmp_path, cluster):
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
         for name in ("m1", "m2", "m3"):
             preload = {"LD_PRELOAD": str(ROOT / "build/release/bin/libengram_stalled_disk.so"), "ENGRAM_STALL_FILE": str(tmp_path / name)}
-            c.add_node(name, args=STEADY, env={**os.environ, **preload})
-        leader, follower = c.start_new(0).leader(), c.followers()[0]
+            cluster.add_node(name, args=STEADY, env={**os.environ, **preload})
+        leader, follower = cluster.start_new(0).leader(), cluster.followers()[0]
         lease = follower.ok("/v3/lease/grant", {"TTL": 5})["ID"]
 
         stall = tmp_path / follower.name

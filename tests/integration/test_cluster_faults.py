@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from engram_testing import pause, BIN, ROOT, Server, b64, free_port, running, wait_for
-from server_testing import cluster, http_get
+from server_testing import http_get
 
 # Long enough that an overloaded machine causes no election of its own.
 STEADY = ["--election-timeout=3000"]
@@ -40,45 +40,43 @@ def leave_alone(c):
     return last
 
 
-def test_two_of_three_new_members_start_again():
-    with cluster() as c:
-        first, second = c.add_node("m1"), c.add_node("m2")
-        members = f"{c.names()},absent=http://127.0.0.1:{free_port()}"
+def test_two_of_three_new_members_start_again(cluster):
+    first, second = cluster.add_node("m1"), cluster.add_node("m2")
+    members = f"{cluster.names()},absent=http://127.0.0.1:{free_port()}"
 
-        def start_both():
-            for node in (first, second):
-                node.cluster = members
-                node.start(wait=False)
-            for node in (first, second):
-                node.await_ready()
-
-        start_both()
-        wait_for("the provisional cluster version", lambda: '"etcdcluster":"3.0.0"' in http_get(first.client_port, "/version")[1])
-        first.put("k", "v")
+    def start_both():
         for node in (first, second):
-            node.stop()
-        start_both()
-        assert second.get("k")["kvs"][0]["value"] == b64("v")
+            node.cluster = members
+            node.start(wait=False)
+        for node in (first, second):
+            node.await_ready()
+
+    start_both()
+    wait_for("the provisional cluster version", lambda: '"etcdcluster":"3.0.0"' in http_get(first.client_port, "/version")[1])
+    first.put("k", "v")
+    for node in (first, second):
+        node.stop()
+    start_both()
+    assert second.get("k")["kvs"][0]["value"] == b64("v")
 
 
-def test_a_put_that_its_client_gave_up_is_not_applied_when_a_leader_returns():
+def test_a_put_that_its_client_gave_up_is_not_applied_when_a_leader_returns(cluster):
     puts = 'grpc_server_{}_total{{(?=\\S*grpc_method="Put")'
-    with cluster() as c:
-        last = leave_alone(c.start_new(3, args=STEADY))
-        with contextlib.closing(begin_call(last, "/v3/kv/put", {"key": b64("abandoned")})):
-            wait_for("the put to arrive", lambda: metric(last, puts.format("started")) == 1)
-        wait_for("the put to be cancelled", lambda: metric(last, puts.format("handled")) == 1)
-        c.nodes[1].start()
-        wait_for("a write", lambda: last.try_put("later", "v"))
-        assert "kvs" not in last.get("abandoned")
+    last = leave_alone(cluster.start_new(3, args=STEADY))
+    with contextlib.closing(begin_call(last, "/v3/kv/put", {"key": b64("abandoned")})):
+        wait_for("the put to arrive", lambda: metric(last, puts.format("started")) == 1)
+    wait_for("the put to be cancelled", lambda: metric(last, puts.format("handled")) == 1)
+    cluster.nodes[1].start()
+    wait_for("a write", lambda: last.try_put("later", "v"))
+    assert "kvs" not in last.get("abandoned")
 
 
-def test_keep_alives_without_a_leader_hold_up_nothing_else():
-    with cluster() as c, contextlib.ExitStack() as stack:
-        c.start_new(3, args=STEADY)
-        lease = c.nodes[0].ok("/v3/lease/grant", {"TTL": 600})["ID"]
-        c.nodes[0].put("k", "v")
-        last = leave_alone(c)
+def test_keep_alives_without_a_leader_hold_up_nothing_else(cluster):
+    with contextlib.ExitStack() as stack:
+        cluster.start_new(3, args=STEADY)
+        lease = cluster.nodes[0].ok("/v3/lease/grant", {"TTL": 600})["ID"]
+        cluster.nodes[0].put("k", "v")
+        last = leave_alone(cluster)
         for _ in range(20):
             stack.enter_context(contextlib.closing(begin_call(last, "/v3/lease/keepalive", {"ID": lease})))
         keep_alives = 'grpc_server_{}_total{{(?=\\S*grpc_method="LeaseKeepAlive")'
@@ -101,64 +99,62 @@ def restore(snapshot, node, data_dir):
 
 
 @pytest.mark.parametrize("origin", ["new", "restored"])
-def test_a_swapped_db_file_is_completed_from_the_log_or_refused(origin, tmp_path):
-    with cluster() as c:
-        c.start_new(3)
-        victim, other, _ = c.nodes
-        other.put("k", "oldest")
-        if origin == "restored":
-            oldest = save_snapshot(other, tmp_path / "oldest.db")
-            c.kill_all()
-            for node in c.nodes:
-                shutil.rmtree(node.data_dir)
-                restore(oldest, node, node.data_dir)
-                node.start(wait=False)
-            for node in c.nodes:
-                node.await_ready()
-            wait_for("a raft snapshot", lambda: victim.says("saved snapshot to disk"))
-        other.put("k", "old")
-        raw = save_snapshot(other, tmp_path / "raw.db")
-        other.put("k", "new")
-        with running(tmp_path / "foreign") as stranger:
-            stranger.put("k", "foreign")
-            foreign = save_snapshot(stranger, tmp_path / "foreign.db")
-        c.check_equal()
-        victim.stop()
+def test_a_swapped_db_file_is_completed_from_the_log_or_refused(origin, tmp_path, cluster):
+    cluster.start_new(3)
+    victim, other, _ = cluster.nodes
+    other.put("k", "oldest")
+    if origin == "restored":
+        oldest = save_snapshot(other, tmp_path / "oldest.db")
+        cluster.kill_all()
+        for node in cluster.nodes:
+            shutil.rmtree(node.data_dir)
+            restore(oldest, node, node.data_dir)
+            node.start(wait=False)
+        for node in cluster.nodes:
+            node.await_ready()
+        wait_for("a raft snapshot", lambda: victim.says("saved snapshot to disk"))
+    other.put("k", "old")
+    raw = save_snapshot(other, tmp_path / "raw.db")
+    other.put("k", "new")
+    with running(tmp_path / "foreign") as stranger:
+        stranger.put("k", "foreign")
+        foreign = save_snapshot(stranger, tmp_path / "foreign.db")
+    cluster.check_equal()
+    victim.stop()
 
-        db = Path(victim.data_dir) / "member/snap/db"
-        for wrong in (restore(raw, victim, tmp_path / "restored"), foreign):
-            shutil.copy(wrong, db)
-            victim.start(wait=False)
-            wait_for("the start to end", lambda: victim.died() or victim.says("ready to serve client requests"))
-            assert victim.process.returncode == 1 and victim.says("Put back this member's own db file"), wrong
-        shutil.copy(raw, db)
-        victim.start()
-        assert victim.get("k")["kvs"][0]["value"] == b64("new")
-        c.check_equal(c.nodes)
+    db = Path(victim.data_dir) / "member/snap/db"
+    for wrong in (restore(raw, victim, tmp_path / "restored"), foreign):
+        shutil.copy(wrong, db)
+        victim.start(wait=False)
+        wait_for("the start to end", lambda: victim.died() or victim.says("ready to serve client requests"))
+        assert victim.process.returncode == 1 and victim.says("Put back this member's own db file"), wrong
+    shutil.copy(raw, db)
+    victim.start()
+    assert victim.get("k")["kvs"][0]["value"] == b64("new")
+    cluster.check_equal(cluster.nodes)
 
 
-def test_a_copy_of_a_data_directory_starts_only_once_the_original_has_stopped():
-    with cluster() as c:
-        original = c.start_new(3).followers()[0]
-        original.stop()
-        copy = c.add_node("copy")
-        copy.cluster = original.cluster
-        shutil.copytree(original.data_dir, copy.data_dir)
-        original.start()
+def test_a_copy_of_a_data_directory_starts_only_once_the_original_has_stopped(cluster):
+    original = cluster.start_new(3).followers()[0]
+    original.stop()
+    copy = cluster.add_node("copy")
+    copy.cluster = original.cluster
+    shutil.copytree(original.data_dir, copy.data_dir)
+    original.start()
 
-        assert copy.start(wait=False).process.wait(timeout=30) == 1
-        assert copy.says(f"is already running at {original.peer_url}")
-        original.stop()
-        shutil.rmtree(copy.data_dir)
-        shutil.copytree(original.data_dir, copy.data_dir)
-        copy.start().put("k", "v")
+    assert copy.start(wait=False).process.wait(timeout=30) == 1
+    assert copy.says(f"is already running at {original.peer_url}")
+    original.stop()
+    shutil.rmtree(copy.data_dir)
+    shutil.copytree(original.data_dir, copy.data_dir)
+    copy.start().put("k", "v")
 
 
 @pytest.mark.parametrize("change", ["transfer", "stop", "remove", "remove itself"])
-def test_a_planned_change_of_the_leader_fails_no_call(change):
-    with cluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
-        c.start_new(3, args=STEADY)
-        leader, followers = c.leader(), c.followers()
+def test_a_planned_change_of_the_leader_fails_no_call(change, cluster):
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        cluster.start_new(3, args=STEADY)
+        leader, followers = cluster.leader(), cluster.followers()
         leader_id = leader.status()["header"]["member_id"]
         done = threading.Event()
 
@@ -199,50 +195,48 @@ def test_a_planned_change_of_the_leader_fails_no_call(change):
         assert sum(writer.result() for writer in writers) + 1 == int(followers[0].get("k")["header"]["revision"])
 
 
-def test_a_leader_that_stops_passes_over_a_follower_that_stands_still():
-    with cluster() as c:
-        c.start_new(3, args=STEADY)
-        leader, followers = c.leader(), c.followers()
-        # The one that has been connected longest.
-        followers[1].restart()
-        pause(followers[0].process)
-        try:
-            leader.put("k", "v")
-            leader.stop()
-        finally:
-            followers[0].process.send_signal(signal.SIGCONT)
-        successor = f'{int(followers[1].status()["header"]["member_id"]):x}'
-        assert leader.says(f'"transferee-member-id":"{successor}"') and leader.says("leadership transfer finished")
-        assert leader.output().count("leadership transfer starting") == 1
-
-
-def test_a_leader_that_stops_tries_the_next_follower_if_the_first_does_not_take_over():
-    with cluster() as c:
-        c.start_new(3, args=STEADY)
-        leader, followers = c.leader(), c.followers()
-        followers[1].restart()
-        c.check_equal()
-        # Nothing is written, so its log stays as long as any.
-        pause(followers[0].process)
+def test_a_leader_that_stops_passes_over_a_follower_that_stands_still(cluster):
+    cluster.start_new(3, args=STEADY)
+    leader, followers = cluster.leader(), cluster.followers()
+    # The one that has been connected longest.
+    followers[1].restart()
+    pause(followers[0].process)
+    try:
+        leader.put("k", "v")
         leader.stop()
-        assert leader.says("leadership transfer finished")
-        status = followers[1].status()
-        assert status["leader"] == status["header"]["member_id"]
+    finally:
+        followers[0].process.send_signal(signal.SIGCONT)
+    successor = f'{int(followers[1].status()["header"]["member_id"]):x}'
+    assert leader.says(f'"transferee-member-id":"{successor}"') and leader.says("leadership transfer finished")
+    assert leader.output().count("leadership transfer starting") == 1
 
 
-def test_sigterm_lets_a_slow_put_finish(tmp_path):
+def test_a_leader_that_stops_tries_the_next_follower_if_the_first_does_not_take_over(cluster):
+    cluster.start_new(3, args=STEADY)
+    leader, followers = cluster.leader(), cluster.followers()
+    followers[1].restart()
+    cluster.check_equal()
+    # Nothing is written, so its log stays as long as any.
+    pause(followers[0].process)
+    leader.stop()
+    assert leader.says("leadership transfer finished")
+    status = followers[1].status()
+    assert status["leader"] == status["header"]["member_id"]
+
+
+def test_sigterm_lets_a_slow_put_finish(tmp_path, new_member):
     stall = tmp_path / "stall"
     preload = {"LD_PRELOAD": str(ROOT / "build/release/bin/libengram_stalled_disk.so"), "ENGRAM_STALL_FILE": str(stall)}
-    with running(tmp_path / "d", args=STEADY, env={**os.environ, **preload}) as server:
-        stall.touch()
-        with contextlib.closing(begin_call(server, "/v3/kv/put", {"key": b64("k")})) as put:
-            wait_for("the sync to stall", stall.read_text)
-            server.process.terminate()
-            wait_for("the stop", lambda: server.says("closing etcd server"))
-            time.sleep(1)  # longer than streams get
-            stall.unlink()
-            assert put.getresponse().status == 200
-        assert server.process.wait(timeout=30) == -signal.SIGTERM
+    server = new_member(args=STEADY, env={**os.environ, **preload})
+    stall.touch()
+    with contextlib.closing(begin_call(server, "/v3/kv/put", {"key": b64("k")})) as put:
+        wait_for("the sync to stall", stall.read_text)
+        server.process.terminate()
+        wait_for("the stop", lambda: server.says("closing etcd server"))
+        time.sleep(1)  # longer than streams get
+        stall.unlink()
+        assert put.getresponse().status == 200
+    assert server.process.wait(timeout=30) == -signal.SIGTERM
 
 
 def test_sigterm_ends_a_member_that_waits_for_its_data_directory(tmp_path):
@@ -257,38 +251,37 @@ def test_sigterm_ends_a_member_that_waits_for_its_data_directory(tmp_path):
         first.put("k", "v")
 
 
-def test_followers_notice_a_crashed_leader_by_its_closed_port():
-    with cluster() as c:
-        c.start_new(3, args=STEADY)
-        leader, followers = c.leader(), c.followers()
-        leader_id = f'{int(leader.status()["header"]["member_id"]):x}'
-        established = re.compile(rf'established TCP streaming.*stream-reader-type.*"remote-peer-id":"{leader_id}"')
-        wait_for("the streams", lambda: all(len(established.findall(node.output())) >= 2 for node in followers))
-        leader.kill()
-        wait_for("a write", lambda: followers[0].try_put("k", "v"))
-        assert any(node.says("starting an election early") for node in followers)
+def test_followers_notice_a_crashed_leader_by_its_closed_port(cluster):
+    cluster.start_new(3, args=STEADY)
+    leader, followers = cluster.leader(), cluster.followers()
+    leader_id = f'{int(leader.status()["header"]["member_id"]):x}'
+    established = re.compile(rf'established TCP streaming.*stream-reader-type.*"remote-peer-id":"{leader_id}"')
+    wait_for("the streams", lambda: all(len(established.findall(node.output())) >= 2 for node in followers))
+    leader.kill()
+    wait_for("a write", lambda: followers[0].try_put("k", "v"))
+    assert any(node.says("starting an election early") for node in followers)
 
 
 @pytest.mark.parametrize("writes", [[], [{"request_put": {"key": b64("other")}}]], ids=["read-only", "writing"])
-def test_a_txn_whose_response_is_too_large_is_refused_without_building_it(writes, tmp_path):
-    with running(tmp_path / "data") as server:
-        def peak_kib():
-            return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1])
+def test_a_txn_whose_response_is_too_large_is_refused_without_building_it(writes, new_member):
+    server = new_member()
+    def peak_kib():
+        return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1])
 
-        for i in range(20):
-            server.put(f"k{i}", "x" * 1_000_000)
-        before = peak_kib()
-        status, body = server.call("/v3/kv/txn", {"success": writes + [{"request_range": {"key": b64("k"), "range_end": b64("l")}}] * 127})
-        assert status != 200 and "exceed 2 GiB" in body["message"], body
-        assert peak_kib() - before < 256 << 10
-        assert ("kvs" in server.get("other")) == bool(writes)
+    for i in range(20):
+        server.put(f"k{i}", "x" * 1_000_000)
+    before = peak_kib()
+    status, body = server.call("/v3/kv/txn", {"success": writes + [{"request_range": {"key": b64("k"), "range_end": b64("l")}}] * 127})
+    assert status != 200 and "exceed 2 GiB" in body["message"], body
+    assert peak_kib() - before < 256 << 10
+    assert ("kvs" in server.get("other")) == bool(writes)
 
 
-def test_a_long_read_only_txn_gives_its_whole_response(tmp_path):
-    with running(tmp_path / "data") as server:
-        values = [b64(str(i) * 300_000) for i in range(2)]
-        for i, value in enumerate(values):
-            server.ok("/v3/kv/put", {"key": b64(f"k{i}"), "value": value})
-        descending = {"request_range": {"key": b64("k"), "range_end": b64("l"), "sort_order": "DESCEND"}}
-        responses = server.ok("/v3/kv/txn", {"success": [descending] * 3})["responses"]
-        assert [[kv["value"] for kv in r["response_range"]["kvs"]] for r in responses] == [values[::-1]] * 3
+def test_a_long_read_only_txn_gives_its_whole_response(new_member):
+    server = new_member()
+    values = [b64(str(i) * 300_000) for i in range(2)]
+    for i, value in enumerate(values):
+        server.ok("/v3/kv/put", {"key": b64(f"k{i}"), "value": value})
+    descending = {"request_range": {"key": b64("k"), "range_end": b64("l"), "sort_order": "DESCEND"}}
+    responses = server.ok("/v3/kv/txn", {"success": [descending] * 3})["responses"]
+    assert [[kv["value"] for kv in r["response_range"]["kvs"]] for r in responses] == [values[::-1]] * 3

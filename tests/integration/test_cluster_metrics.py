@@ -5,7 +5,6 @@ import time
 
 import pytest
 from engram_testing import pause, ROOT, wait_for
-from server_testing import cluster
 
 HEALTHY = [
     "etcd_server_has_leader", "etcd_server_leader_changes_seen_total", "etcd_server_quota_backend_bytes",
@@ -32,52 +31,50 @@ def hex_id(node):
     return f"{int(node.status()['header']['member_id']):x}"
 
 
-def test_no_metric_of_the_mixin_is_missing_or_stuck():
-    with cluster() as made:
-        made.start_new(3, args=["--metrics=extensive", "--snapshot-count=10", "--snapshot-catchup-entries=1"])
-        leader = made.leader()
-        behind = made.followers()[0]
-        to, sender = f'To="{hex_id(behind)}"', f'From="{hex_id(behind)}"'
-        leader.put("k", "v")
-        await_above_zero(leader, *HEALTHY)
-        await_above_zero(behind, "etcd_network_peer_round_trip_time_seconds_count", label=f'To="{hex_id(leader)}"')
-        assert len(series(leader, "etcd_network_peer_sent_failures_total")) == 2
-        for page in ["deploy/alerts/engram.rules.yaml", "docs/operations.md"]:
-            for name in re.findall(r"\betcd_network_peer_[a-z_]+", (ROOT / page).read_text()):
-                assert series(leader, name) or series(leader, name + "_bucket"), f"{page}: the server has no metric {name}"
+def test_no_metric_of_the_mixin_is_missing_or_stuck(cluster):
+    cluster.start_new(3, args=["--metrics=extensive", "--snapshot-count=10", "--snapshot-catchup-entries=1"])
+    leader = cluster.leader()
+    behind = cluster.followers()[0]
+    to, sender = f'To="{hex_id(behind)}"', f'From="{hex_id(behind)}"'
+    leader.put("k", "v")
+    await_above_zero(leader, *HEALTHY)
+    await_above_zero(behind, "etcd_network_peer_round_trip_time_seconds_count", label=f'To="{hex_id(leader)}"')
+    assert len(series(leader, "etcd_network_peer_sent_failures_total")) == 2
+    for page in ["deploy/alerts/engram.rules.yaml", "docs/operations.md"]:
+        for name in re.findall(r"\betcd_network_peer_[a-z_]+", (ROOT / page).read_text()):
+            assert series(leader, name) or series(leader, name + "_bucket"), f"{page}: the server has no metric {name}"
 
-        behind.kill()
-        await_above_zero(leader, "etcd_network_peer_sent_failures_total", label=to)
-        await_above_zero(leader, "etcd_network_peer_received_failures_total", label=sender)
-        await_above_zero(leader, "etcd_network_disconnected_peers_total")
+    behind.kill()
+    await_above_zero(leader, "etcd_network_peer_sent_failures_total", label=to)
+    await_above_zero(leader, "etcd_network_peer_received_failures_total", label=sender)
+    await_above_zero(leader, "etcd_network_disconnected_peers_total")
 
-        for i in range(60):
-            wait_for("a write", lambda n=i: leader.try_put(f"k{n}", "v"))
-        behind.start()
-        await_above_zero(behind, "etcd_network_snapshot_receive_success", "etcd_network_snapshot_receive_total_duration_seconds_count",
-                         "etcd_snap_db_save_total_duration_seconds_count", "etcd_snap_db_fsync_duration_seconds_count")
-        for node in (leader, behind):
-            await_above_zero(node, "etcd_snap_fsync_duration_seconds_sum", "etcd_debugging_snap_save_total_duration_seconds_sum",
-                             "etcd_debugging_snap_save_marshalling_duration_seconds_count")
-        wait_for("a snapshot to count as sent", lambda: any(sum(series(node, "etcd_network_snapshot_send_success", to)) for node in made.nodes))
-        assert series(behind, "etcd_network_snapshot_receive_inflights_total") == [0]
+    for i in range(60):
+        wait_for("a write", lambda n=i: leader.try_put(f"k{n}", "v"))
+    behind.start()
+    await_above_zero(behind, "etcd_network_snapshot_receive_success", "etcd_network_snapshot_receive_total_duration_seconds_count",
+                     "etcd_snap_db_save_total_duration_seconds_count", "etcd_snap_db_fsync_duration_seconds_count")
+    for node in (leader, behind):
+        await_above_zero(node, "etcd_snap_fsync_duration_seconds_sum", "etcd_debugging_snap_save_total_duration_seconds_sum",
+                         "etcd_debugging_snap_save_marshalling_duration_seconds_count")
+    wait_for("a snapshot to count as sent", lambda: any(sum(series(node, "etcd_network_snapshot_send_success", to)) for node in cluster.nodes))
+    assert series(behind, "etcd_network_snapshot_receive_inflights_total") == [0]
 
-        leader = made.leader()
-        for follower in made.followers():
-            pause(follower.process)
-        threading.Thread(target=leader.try_put, args=("k", "lost"), daemon=True).start()
-        await_above_zero(leader, "etcd_server_proposals_pending", "etcd_server_proposals_failed_total")
-        wait_for("the leader to step down", lambda: series(leader, "etcd_server_has_leader") == [0])
+    leader = cluster.leader()
+    for follower in cluster.followers():
+        pause(follower.process)
+    threading.Thread(target=leader.try_put, args=("k", "lost"), daemon=True).start()
+    await_above_zero(leader, "etcd_server_proposals_pending", "etcd_server_proposals_failed_total")
+    wait_for("the leader to step down", lambda: series(leader, "etcd_server_has_leader") == [0])
 
 
 @pytest.mark.slow
-def test_a_silent_peer_is_kept_for_the_read_timeout():
-    with cluster() as made:
-        patient, usual, silent = (made.add_node(name, args=args) for name, args in (("a", ["--raft-read-timeout=10m"]), ("b", []), ("c", [])))
-        made.start_new(0)
-        sender = f'From="{hex_id(silent)}"'
-        wait_for("all streams", lambda: all(node.output().count("stream-reader-type") >= 4 for node in (patient, usual)))
-        pause(silent.process)
-        await_above_zero(usual, "etcd_network_peer_received_failures_total", label=sender)
-        time.sleep(2)
-        assert series(patient, "etcd_network_peer_received_failures_total", sender) == [0]
+def test_a_silent_peer_is_kept_for_the_read_timeout(cluster):
+    patient, usual, silent = (cluster.add_node(name, args=args) for name, args in (("a", ["--raft-read-timeout=10m"]), ("b", []), ("c", [])))
+    cluster.start_new(0)
+    sender = f'From="{hex_id(silent)}"'
+    wait_for("all streams", lambda: all(node.output().count("stream-reader-type") >= 4 for node in (patient, usual)))
+    pause(silent.process)
+    await_above_zero(usual, "etcd_network_peer_received_failures_total", label=sender)
+    time.sleep(2)
+    assert series(patient, "etcd_network_peer_received_failures_total", sender) == [0]

@@ -3,7 +3,6 @@ import json
 import subprocess
 
 from engram_testing import BIN, wait_for
-from server_testing import cluster
 
 
 def ctl(nodes, *words):
@@ -13,15 +12,14 @@ def ctl(nodes, *words):
     return json.loads(run.stdout)
 
 
-def test_puts_spread_over_the_voters_and_pass_over_a_learner():
-    with cluster() as c:
-        voters = list(c.start_new(2).nodes)
-        learner = c.join("learner", learner=True).await_ready()
-        served_by = set()
+def test_puts_spread_over_the_voters_and_pass_over_a_learner(cluster):
+    voters = list(cluster.start_new(2).nodes)
+    learner = cluster.join("learner", learner=True).await_ready()
+    served_by = set()
 
-        def both_have_served():
-            served_by.add(ctl([learner, *voters], "put", "k", "v")["header"]["member_id"])
-            return len(served_by) == len(voters)
+    def both_have_served():
+        served_by.add(ctl([learner, *voters], "put", "k", "v")["header"]["member_id"])
+        return len(served_by) == len(voters)
 
-        wait_for("each voter to serve a put", both_have_served)
-        assert ctl([learner, *voters], "lease", "grant", "60")["TTL"] == 60
+    wait_for("each voter to serve a put", both_have_served)
+    assert ctl([learner, *voters], "lease", "grant", "60")["TTL"] == 60

@@ -92,12 +92,12 @@ def test_migration_example_runs_against_etcd(etcd_bin, tmp_path):
     assert (tmp_path / "before-the-move.db").exists()
 
 
-def test_keeper_user_example_runs_against_etcd(etcd_bin, tmp_path):
+def test_keeper_user_example_runs_against_etcd(etcd_bin, tmp_path, new_member):
     (script,) = blocks("docs/keeper/rights.md", "sh etcd")
     (tmp_path / "password").write_text("secret\n")
-    with running(tmp_path / "data", program=f"{etcd_bin}/etcd") as server:
-        run_shell(script, tmp_path, PATH=f"{etcd_bin}:{os.environ['PATH']}", ETCDCTL_ENDPOINTS=server.endpoint, PASSWORD_FILE=tmp_path / "password")
-        assert server.ok("/v3/auth/user/get", {"name": "keeper"})["roles"] == ["root"]
+    server = new_member(program=f"{etcd_bin}/etcd")
+    run_shell(script, tmp_path, PATH=f"{etcd_bin}:{os.environ['PATH']}", ETCDCTL_ENDPOINTS=server.endpoint, PASSWORD_FILE=tmp_path / "password")
+    assert server.ok("/v3/auth/user/get", {"name": "keeper"})["roles"] == ["root"]
 
 
 def test_store_format_examples_open_the_golden_store(tmp_path):

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from engram_testing import Server, free_port, running, wait_for
-from server_testing import cluster, http_get, server_program
+from server_testing import http_get, server_program
 
 # Name: (common name, subject alternative names).
 CERTIFICATES = {
@@ -56,10 +56,9 @@ def is_accepted(pki, port, name):
     ("--peer-cert-allowed-cn=other,member", {"member"}),
     ("--peer-cert-allowed-hostname=stranger.example", {"stranger"}),
 ])
-def test_certificates_that_the_peer_port_accepts(kind, flag, accepted, pki):
-    with cluster() as c:
-        node = c.start_new(1, programs=[server_program(kind)], scheme="https", args=[*tls_flags(pki, "peer-"), flag]).nodes[0]
-        assert {name for name in (*CERTIFICATES, "self-signed") if is_accepted(pki, node.peer_port, name)} == accepted
+def test_certificates_that_the_peer_port_accepts(kind, flag, accepted, pki, cluster):
+    node = cluster.start_new(1, programs=[server_program(kind)], scheme="https", args=[*tls_flags(pki, "peer-"), flag]).nodes[0]
+    assert {name for name in (*CERTIFICATES, "self-signed") if is_accepted(pki, node.peer_port, name)} == accepted
 
 
 def test_certificates_that_the_client_port_accepts(pki, tmp_path):
@@ -70,12 +69,12 @@ def test_certificates_that_the_client_port_accepts(pki, tmp_path):
 
 
 @contextlib.contextmanager
-def called_by_a_member(kind, scheme, args):
+def called_by_a_member(cluster, kind, scheme, args):
     """A listening socket that a member takes for its one peer."""
-    with cluster() as c, socket.create_server(("127.0.0.1", 0)) as listener:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(90)
-        node = c.add_node("m1", program=server_program(kind), scheme=scheme, args=args)
-        node.cluster = f"{c.names()},m2={scheme}://127.0.0.1:{listener.getsockname()[1]}"
+        node = cluster.add_node("m1", program=server_program(kind), scheme=scheme, args=args)
+        node.cluster = f"{cluster.names()},m2={scheme}://127.0.0.1:{listener.getsockname()[1]}"
         node.start(wait=False)
         yield listener
 
@@ -89,10 +88,10 @@ def called_by_a_member(kind, scheme, args):
     ("--peer-client-cert-auth", "elsewhere", False),
     ("--peer-auto-tls", "self-signed", False),  # ignored beside certificate files
 ])
-def test_certificates_that_a_member_accepts_from_the_peers_it_calls(kind, flag, peer, accepted, pki):
+def test_certificates_that_a_member_accepts_from_the_peers_it_calls(kind, flag, peer, accepted, pki, cluster):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pki / f"{peer}.crt", pki / f"{peer}.key")
-    with called_by_a_member(kind, "https", [*tls_flags(pki, "peer-"), flag]) as listener:
+    with called_by_a_member(cluster, kind, "https", [*tls_flags(pki, "peer-"), flag]) as listener:
         def handshake():
             with listener.accept()[0] as connection:
                 connection.settimeout(90)
@@ -106,8 +105,8 @@ def test_certificates_that_a_member_accepts_from_the_peers_it_calls(kind, flag, 
         assert wait_for("a handshake", handshake) == ("accepted" if accepted else "refused")
 
 
-def test_peer_connections_come_from_the_local_address():
-    with called_by_a_member("engram", "http", ["--peer-local-addr=127.0.0.7"]) as listener:
+def test_peer_connections_come_from_the_local_address(cluster):
+    with called_by_a_member(cluster, "engram", "http", ["--peer-local-addr=127.0.0.7"]) as listener:
         for _ in range(3):
             connection, (source, _) = listener.accept()
             connection.close()
@@ -123,22 +122,21 @@ def test_an_unusable_local_address_is_refused(address, reason, tmp_path):
         server.kill()
 
 
-def test_the_metrics_port_responds_after_a_restart_without_a_quorum():
-    with cluster() as c:
-        member, other = c.start_new(2).nodes
-        c.kill_all()
-        port = free_port()
-        member.args.append(f"--listen-metrics-urls=http://127.0.0.1:{port}")
-        member.start(wait=False)
-        assert wait_for("the metrics port", lambda: http_get(port, "/livez")) == (200, "ok\n")
-        assert "etcd_server_has_leader 0\n" in http_get(port, "/metrics")[1]
-        assert http_get(port, "/health?serializable=true")[0] == 200
-        assert http_get(port, "/health")[0] == 503
-        assert http_get(port, "/readyz?exclude=linearizable_read")[0] == 503
+def test_the_metrics_port_responds_after_a_restart_without_a_quorum(cluster):
+    member, other = cluster.start_new(2).nodes
+    cluster.kill_all()
+    port = free_port()
+    member.args.append(f"--listen-metrics-urls=http://127.0.0.1:{port}")
+    member.start(wait=False)
+    assert wait_for("the metrics port", lambda: http_get(port, "/livez")) == (200, "ok\n")
+    assert "etcd_server_has_leader 0\n" in http_get(port, "/metrics")[1]
+    assert http_get(port, "/health?serializable=true")[0] == 200
+    assert http_get(port, "/health")[0] == 503
+    assert http_get(port, "/readyz?exclude=linearizable_read")[0] == 503
 
-        other.start(wait=False)
-        member.await_ready()
-        wait_for("readiness", lambda: http_get(port, "/readyz") == (200, "ok\n"))
+    other.start(wait=False)
+    member.await_ready()
+    wait_for("readiness", lambda: http_get(port, "/readyz") == (200, "ok\n"))
 
 
 def test_each_flag_without_effect_is_logged_once(tmp_path):

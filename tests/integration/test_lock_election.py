@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from engram_testing import BIN, b64, running, wait_for
-from server_testing import Stream, cluster, server_program
+from server_testing import Stream, server_program
 
 
 @pytest.fixture(params=["engram", "etcd"])
@@ -137,19 +137,18 @@ def test_waiters_hold_no_threads_and_leave_no_watchers(tmp_path):
         wait_for("no watchers", lambda: b"\netcd_debugging_mvcc_watcher_total 0\n" in server.http("GET", "/metrics")[2])
 
 
-def test_a_lock_is_shared_between_members_and_with_client_side_locks():
-    with cluster() as made:
-        one, two, three = made.start_new(3, programs=[None, None, server_program("etcd")]).nodes
-        with subprocess.Popen([f"{BIN}/engramctl", f"--endpoints={one.endpoint}", "lock", "--ttl=600", "l"], stdout=subprocess.PIPE) as holder:
-            try:
-                assert holder.stdout.readline().startswith(b"l/")
-                waiters = [enqueue(node, "/v3/lock/lock", "l", lease) for lease, node in enumerate((two, three, one), 1)]
-            finally:
-                holder.terminate()
-        for waiter in waiters:
-            key = waiter.result()["key"]
-            assert one.ok("/v3/election/leader", {"name": b64("l")})["kv"]["key"] == key
-            one.ok("/v3/lock/unlock", {"key": key})
+def test_a_lock_is_shared_between_members_and_with_client_side_locks(cluster):
+    one, two, three = cluster.start_new(3, programs=[None, None, server_program("etcd")]).nodes
+    with subprocess.Popen([f"{BIN}/engramctl", f"--endpoints={one.endpoint}", "lock", "--ttl=600", "l"], stdout=subprocess.PIPE) as holder:
+        try:
+            assert holder.stdout.readline().startswith(b"l/")
+            waiters = [enqueue(node, "/v3/lock/lock", "l", lease) for lease, node in enumerate((two, three, one), 1)]
+        finally:
+            holder.terminate()
+    for waiter in waiters:
+        key = waiter.result()["key"]
+        assert one.ok("/v3/election/leader", {"name": b64("l")})["kv"]["key"] == key
+        one.ok("/v3/lock/unlock", {"key": key})
 
 
 def test_a_member_stops_cleanly_under_waiters_and_observers(tmp_path):

@@ -9,7 +9,7 @@ import pytest
 import rig
 from engram_testing import ENGRAM, b64, wait_for
 from raw_grpc import field, successes
-from server_testing import cluster, server_program
+from server_testing import server_program
 
 KEYS = [b"a", b"b", b"c", b"d", b"\xff"]
 EXTREMES = [-(2**63), -2, -1, 0, 1, 2**31, 2**32, 2**32 + 1, 2**63 - 1]
@@ -102,25 +102,24 @@ def state(node):
 
 
 @pytest.mark.parametrize("part", ["etcd", "etcd-kubeadm"])
-def test_random_and_malformed_requests_have_one_effect_on_all_members(part, seed):
+def test_random_and_malformed_requests_have_one_effect_on_all_members(part, seed, cluster):
     count = int(os.environ.get("ENGRAM_REQUESTS", 1000))
     requests = Requests(seed)
-    with cluster() as c:
-        c.start_new(3, programs=[ENGRAM, ENGRAM, rig.program(part, "etcd")], args=["--election-timeout=3000"])
-        accepted = 0
-        for number in range(1, count + 1):
-            node = requests.random.choices(c.nodes, [2, 2, 1])[0]
-            requests.for_etcd = node is c.nodes[2]
-            requests.for_etcd36 = requests.for_etcd and part == "etcd-kubeadm"
-            method, message = requests.next()
-            print(number, node.name, method, message.hex())
-            accepted += successes(node, method, message)
-            assert not any(member.died() for member in c.nodes), f"a member ended by request {number}"
-            requests.revision = int(node.get("barrier", serializable=True)["header"]["revision"])
-            if number % 50 == 0:
-                node.put("barrier", str(number))  # etcd cannot hash the revision that it has just compacted
-                wait_for(f"equal members after request {number}", lambda: state(c.nodes[0]) == state(c.nodes[1]) == state(c.nodes[2]), 30)
-        assert count * 0.3 < accepted < count * 0.9
+    cluster.start_new(3, programs=[ENGRAM, ENGRAM, rig.program(part, "etcd")], args=["--election-timeout=3000"])
+    accepted = 0
+    for number in range(1, count + 1):
+        node = requests.random.choices(cluster.nodes, [2, 2, 1])[0]
+        requests.for_etcd = node is cluster.nodes[2]
+        requests.for_etcd36 = requests.for_etcd and part == "etcd-kubeadm"
+        method, message = requests.next()
+        print(number, node.name, method, message.hex())
+        accepted += successes(node, method, message)
+        assert not any(member.died() for member in cluster.nodes), f"a member ended by request {number}"
+        requests.revision = int(node.get("barrier", serializable=True)["header"]["revision"])
+        if number % 50 == 0:
+            node.put("barrier", str(number))  # etcd cannot hash the revision that it has just compacted
+            wait_for(f"equal members after request {number}", lambda: state(cluster.nodes[0]) == state(cluster.nodes[1]) == state(cluster.nodes[2]), 30)
+    assert count * 0.3 < accepted < count * 0.9
 
 
 def auth_state(node):
@@ -129,7 +128,7 @@ def auth_state(node):
     return users, roles, node.ok("/v3/auth/status")["authRevision"]
 
 
-def test_engram_members_store_users_and_roles_as_etcd_does():
+def test_engram_members_store_users_and_roles_as_etcd_does(cluster):
     def permission(key, end="", kind="READ"):
         return {"name": "reader", "perm": {"key": b64(key), "range_end": b64(end), "permType": kind}}
 
@@ -146,22 +145,21 @@ def test_engram_members_store_users_and_roles_as_etcd_does():
                 *(("role/grant", permission(*p)) for p in (("m",), ("a", "c"), ("a", "\0"), ("a", "c", "WRITE"), ("a", "\0", "WRITE"), ("q",))),
                 ("role/revoke", {"role": "reader", "key": b64("q")})]
     etcd = server_program("etcd")
-    with cluster() as c:
-        c.start_new(3, programs=[etcd, ENGRAM, ENGRAM], args=["--bcrypt-cost=4"])
-        reference, ours, _ = c.nodes
-        for calls, succeed in ((refused, False), (accepted, True), (refused, False)):
-            for path, request in calls:
-                assert (reference.call(f"/v3/auth/{path}", request)[0] == 200) == succeed, (path, request)
-        ours.put("still", "alive")
-        c.check_equal(c.nodes)
+    cluster.start_new(3, programs=[etcd, ENGRAM, ENGRAM], args=["--bcrypt-cost=4"])
+    reference, ours, _ = cluster.nodes
+    for calls, succeed in ((refused, False), (accepted, True), (refused, False)):
+        for path, request in calls:
+            assert (reference.call(f"/v3/auth/{path}", request)[0] == 200) == succeed, (path, request)
+    ours.put("still", "alive")
+    cluster.check_equal(cluster.nodes)
 
-        # etcd on what Engram has stored.
-        ours.stop()
-        ours.program = etcd
-        ours.start()
-        assert auth_state(ours) == auth_state(reference)
-        c.nodes[2].stop()
-        wait_for("a leader", lambda: ours.try_put("k", "v"))
-        ours.ok("/v3/auth/user/grant", {"user": "root", "role": "root"})
-        ours.ok("/v3/auth/enable")
-        assert ours.ok("/v3/auth/authenticate", {"name": "root", "password": "second"})["token"]
+    # etcd on what Engram has stored.
+    ours.stop()
+    ours.program = etcd
+    ours.start()
+    assert auth_state(ours) == auth_state(reference)
+    cluster.nodes[2].stop()
+    wait_for("a leader", lambda: ours.try_put("k", "v"))
+    ours.ok("/v3/auth/user/grant", {"user": "root", "role": "root"})
+    ours.ok("/v3/auth/enable")
+    assert ours.ok("/v3/auth/authenticate", {"name": "root", "password": "second"})["token"]

@@ -4,7 +4,7 @@ import struct
 
 import pytest
 from engram_testing import b64, running, wait_for
-from server_testing import Stream, cluster, http_get, server_program
+from server_testing import Stream, http_get, server_program
 
 HAS_LEADER = {"Grpc-Metadata-hasleader": "true"}
 NO_LEADER = {"error": {"code": 14, "message": "etcdserver: no leader"}}
@@ -12,48 +12,47 @@ WATCH_K = {"create_request": {"key": b64("k")}}
 
 
 @pytest.mark.parametrize(("kind", "role"), [("engram", "leader"), ("engram", "follower"), pytest.param("etcd", "follower", marks=pytest.mark.slow)])
-def test_streams_that_require_a_leader_end_on_a_member_that_is_cut_off(kind, role):
-    with cluster() as c:
-        c.start_new(3, programs=[server_program(kind)] * 3)
-        member = c.leader() if role == "leader" else c.followers()[0]
-        others = [node for node in c.nodes if node is not member]
-        lease = member.ok("/v3/lease/grant", {"TTL": 600})["ID"]
-        streams = [Stream(member, "/v3/watch", WATCH_K, HAS_LEADER, half_close=True)]
-        if kind == "engram":  # etcd's gateway does not respond while the request is open
-            streams.append(Stream(member, "/v3/lease/keepalive", {"ID": lease}, HAS_LEADER))
-        with Stream(member, "/v3/watch", WATCH_K, half_close=True) as plain:
-            for stream in (*streams, plain):
-                assert "result" in stream.next()
+def test_streams_that_require_a_leader_end_on_a_member_that_is_cut_off(kind, role, cluster):
+    cluster.start_new(3, programs=[server_program(kind)] * 3)
+    member = cluster.leader() if role == "leader" else cluster.followers()[0]
+    others = [node for node in cluster.nodes if node is not member]
+    lease = member.ok("/v3/lease/grant", {"TTL": 600})["ID"]
+    streams = [Stream(member, "/v3/watch", WATCH_K, HAS_LEADER, half_close=True)]
+    if kind == "engram":  # etcd's gateway does not respond while the request is open
+        streams.append(Stream(member, "/v3/lease/keepalive", {"ID": lease}, HAS_LEADER))
+    with Stream(member, "/v3/watch", WATCH_K, half_close=True) as plain:
+        for stream in (*streams, plain):
+            assert "result" in stream.next()
 
-            for node in others:
-                node.kill()
-            for stream in streams:
-                with stream:
-                    assert stream.next() == NO_LEADER
-                    assert stream.next() is None
-            wait_for("the ended watcher to be removed", lambda: "etcd_debugging_mvcc_watcher_total 1\n" in http_get(member.client_port, "/metrics")[1])
+        for node in others:
+            node.kill()
+        for stream in streams:
+            with stream:
+                assert stream.next() == NO_LEADER
+                assert stream.next() is None
+        wait_for("the ended watcher to be removed", lambda: "etcd_debugging_mvcc_watcher_total 1\n" in http_get(member.client_port, "/metrics")[1])
 
-            others[0].start()
-            wait_for("a write", lambda: member.try_put("k", "v"))
-            assert plain.next()["result"]["events"][0]["kv"]["value"] == b64("v")
+        others[0].start()
+        wait_for("a write", lambda: member.try_put("k", "v"))
+        assert plain.next()["result"]["events"][0]["kv"]["value"] == b64("v")
 
 
 @pytest.mark.parametrize("kind", ["engram", "etcd"])
-def test_an_event_has_no_previous_value_that_is_compacted(kind, tmp_path):
-    with running(tmp_path / "data", program=server_program(kind)) as server:
-        def watch(**more):
-            stream = Stream(server, "/v3/watch", {"create_request": {"key": b64("k"), "prev_kv": True, **more}}, half_close=True)
-            assert stream.next()["result"]["created"]
-            return stream
+def test_an_event_has_no_previous_value_that_is_compacted(kind, new_member):
+    server = new_member(program=server_program(kind))
+    def watch(**more):
+        stream = Stream(server, "/v3/watch", {"create_request": {"key": b64("k"), "prev_kv": True, **more}}, half_close=True)
+        assert stream.next()["result"]["created"]
+        return stream
 
-        with watch():
-            server.put("k", "1")
-            revision = server.put("k", "2")["header"]["revision"]
-            server.ok("/v3/kv/compaction", {"revision": revision})
-            server.put("k", "3")
-            with watch(start_revision=revision) as stream:
-                events = stream.next()["result"]["events"]
-        assert [(e["kv"]["value"], e.get("prev_kv", {}).get("value")) for e in events] == [(b64("2"), None), (b64("3"), b64("2"))]
+    with watch():
+        server.put("k", "1")
+        revision = server.put("k", "2")["header"]["revision"]
+        server.ok("/v3/kv/compaction", {"revision": revision})
+        server.put("k", "3")
+        with watch(start_revision=revision) as stream:
+            events = stream.next()["result"]["events"]
+    assert [(e["kv"]["value"], e.get("prev_kv", {}).get("value")) for e in events] == [(b64("2"), None), (b64("3"), b64("2"))]
 
 
 def frame(kind, flags, stream, payload):

@@ -118,7 +118,7 @@ def test_the_write_rate_names_the_writer_and_keys_are_escaped(tmp_path):
 
 
 @pytest.mark.slow
-def test_values_do_not_become_resident(tmp_path):
+def test_values_do_not_become_resident(tmp_path, new_member):
     def peak_mib(server, name):
         assert ctl(f"--endpoints={server.endpoint}", "snapshot", "save", tmp_path / name).returncode == 0
         # A small parent, since a child's peak starts at the size of its parent.
@@ -126,11 +126,11 @@ def test_values_do_not_become_resident(tmp_path):
         done = subprocess.run([sys.executable, "-c", peak, f"{BIN}/engramctl", "top", "--file", tmp_path / name], capture_output=True, check=True, timeout=200)
         return int(done.stdout.split()[-1]) / 1024
 
-    with running(tmp_path / "data", args=["--unsafe-no-fsync"]) as server:
-        empty = peak_mib(server, "empty.db")
-        for number in range(100):  # 100 MB
-            server.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/{number}/{i}"), "value": b64("x" * 50_000)}} for i in range(20)]})
-        assert peak_mib(server, "full.db") - empty < 50
+    server = new_member(args=["--unsafe-no-fsync"])
+    empty = peak_mib(server, "empty.db")
+    for number in range(100):  # 100 MB
+        server.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/{number}/{i}"), "value": b64("x" * 50_000)}} for i in range(20)]})
+    assert peak_mib(server, "full.db") - empty < 50
 
 
 @pytest.mark.parametrize("args", [["a", "b"], ["--depth=0"], ["--separator="], ["--sort-by=x"], ["--sample=-1s"], ["--file=x", "--sort-by=rate"]])

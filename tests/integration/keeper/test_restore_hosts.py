@@ -8,8 +8,7 @@ import shutil
 import subprocess
 
 import pytest
-from members import cluster as running_cluster
-from rig import DAMAGED, ENGRAM, KEEPER, UNPROVEN, UNSAFE, USAGE, Member, b64, rig, spawn, wait_for
+from rig import DAMAGED, ENGRAM, KEEPER, UNPROVEN, UNSAFE, USAGE, Member, b64, revision_of, rig, spawn, wait_for
 
 NOBODY = 23456
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act for another user")
@@ -72,15 +71,15 @@ def test_the_printed_command_starts_the_member_of_the_backup(kind):
         assert not (r.folder / "other").exists()
 
 
-def test_the_plan_that_restore_suggests_is_for_the_same_revision_and_warns_of_the_data_directory():
-    with running_cluster(2, segment=0) as c:
-        good = c.peers[0].client().put("/a", "good")
-        c.peers[0].client().put("/a", "mistake")
-        c.keeper.ok("backup")
-        printed = c.keeper.ok("restore", "--to", str(good), "--data-dir", str(c.folder / "one")).out
-        [command] = re.findall(r"^ +engram-keeper (plan .*)$", printed, re.M)
-        runbook = c.keeper.plain(*shlex.split(command))
-        assert f"to revision {good} " in runbook.out and runbook.out.count("# Check that --data-dir") == 2, runbook
+def test_the_plan_that_restore_suggests_is_for_the_same_revision_and_warns_of_the_data_directory(kept_etcd):
+    cluster, keeper = kept_etcd(2, segment=0)
+    good = revision_of(cluster.nodes[0].put("/a", "good"))
+    cluster.nodes[0].put("/a", "mistake")
+    keeper.ok("backup")
+    printed = keeper.ok("restore", "--to", str(good), "--data-dir", str(cluster.folder / "one")).out
+    [command] = re.findall(r"^ +engram-keeper (plan .*)$", printed, re.M)
+    runbook = keeper.plain(*shlex.split(command))
+    assert f"to revision {good} " in runbook.out and runbook.out.count("# Check that --data-dir") == 2, runbook
 
 
 def test_members_with_different_data_never_form_one_cluster(r):

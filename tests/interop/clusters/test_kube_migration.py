@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import rig
 from engram_testing import ROOT, wait_for
-from server_testing import cluster, server_program
+from server_testing import server_program
 
 sys.path.append(str(ROOT / "tests/interop/kube"))
 import cluster as kube  # noqa: E402
@@ -41,15 +41,15 @@ def hashes_are_equal(nodes):
     return len({node.ok("/v3/maintenance/hashkv", {"revision": revision})["hash"] for node in nodes}) == 1
 
 
-def test_members_change_from_etcd_to_engram_and_back(monkeypatch):
+def test_members_change_from_etcd_to_engram_and_back(cluster, monkeypatch):
     monkeypatch.setenv("KUBE_WATCHCACHE_CONSISTENCY_CHECKER", "true")
     programs = Path(os.environ.get("ENGRAM_KUBE_APISERVER") or rig.program("kube", "kube-apiserver")).parent
     etcd, engram = server_program("etcd"), server_program("engram")
     done, written, seen = threading.Event(), [], []
     between_writes = threading.Lock()
-    with concurrent.futures.ThreadPoolExecutor(2) as pool, cluster() as c, kube.Cluster(etcd, [], keep=False) as plane:
-        c.start_new(3, programs=[etcd] * 3)
-        plane.server.url = ",".join(f"http://{node.endpoint}" for node in c.nodes)
+    with concurrent.futures.ThreadPoolExecutor(2) as pool, kube.Cluster(etcd, [], keep=False) as plane:
+        cluster.start_new(3, programs=[etcd] * 3)
+        plane.server.url = ",".join(f"http://{node.endpoint}" for node in cluster.nodes)
         plane.start_api_server(programs, [])
         api = kube.Api(plane.api_port)
         wait_for("the default namespace", lambda: api.request("GET", "/api/v1/namespaces/default")[0] == 200)
@@ -58,18 +58,18 @@ def test_members_change_from_etcd_to_engram_and_back(monkeypatch):
 
         try:
             for program in (engram, etcd):
-                for node in c.nodes:
-                    print(f"at map-{len(written)}: stopping {node.name} ({Path(node.program).name}); the leader is {c.leader().name}")
-                    if node.program == etcd and node is c.leader():
+                for node in cluster.nodes:
+                    print(f"at map-{len(written)}: stopping {node.name} ({Path(node.program).name}); the leader is {cluster.leader().name}")
+                    if node.program == etcd and node is cluster.leader():
                         # An etcd leader drops the proposals that reach it while it hands over, whoever sends them.
-                        successor = next(other for other in c.nodes if other is not node)
+                        successor = next(other for other in cluster.nodes if other is not node)
                         with between_writes:
                             node.ok("/v3/maintenance/transfer-leadership", {"targetID": successor.status()["header"]["member_id"]})
                     node.program = program
                     node.restart()
                     count = len(written)
                     wait_for("more writes", lambda count=count: len(written) > count + 50 or writer.done())
-                    assert hashes_are_equal(c.nodes)
+                    assert hashes_are_equal(cluster.nodes)
         finally:
             done.set()
         writer.result()
