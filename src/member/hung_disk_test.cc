@@ -57,6 +57,31 @@ TEST_F(HungDiskTest, NothingIsAcknowledgedWithoutAQuorumOfDisks) {
   EXPECT_EQ(Count(leader, "behind it"), 0);
 }
 
+TEST_F(HungDiskTest, AQuorumThatNeedsAHungWalConfirmsNoRead) {
+  Start();
+  for (const bool leader_hangs : {false, true}) {
+    SCOPED_TRACE(leader_hangs);
+    Node& hung = leader_hangs ? Leader() : Follower();
+    Node& healthy = leader_hangs ? Follower() : Leader();
+    for (auto& node : nodes_) {
+      if (node.get() != &hung && node.get() != &healthy) network_.Part({node->member->id()});
+    }
+    HangWal(hung, true);
+    for (int second = 0; second < 12; ++second) {
+      BeginPut(healthy, "k");
+      RunFor(1);
+    }
+    EXPECT_EQ(healthy.member->leader(), raft::kNoNode);
+    EXPECT_FALSE(Await(BeginRead(healthy)).status.ok());
+
+    HangWal(hung, false);
+    network_.Part({});
+    RunFor(5);
+    Put(healthy, "afterwards");
+    ExpectEqual();
+  }
+}
+
 TEST_F(HungDiskTest, ALeaderHandsOverAndNoWriteOfTheOthersFails) {
   Start();
   Node& hung = Leader();
@@ -142,7 +167,8 @@ TEST_F(HungDiskTest, AFollowerIsNotFilledWithSnapshots) {
   PutMany(Leader(), 1);
   RunFor(1);
   network_.Part({hung.member->id()});
-  PutMany(Leader(), 100);
+  PutMany(Leader(), 40);
+  ASSERT_FALSE(hung.member->status().stuck_on_disk);  // then it would not ask for one
   network_.host(*Leader().member).OnUnreachable(hung.member->id());
   network_.Part({});
   RunFor(10);

@@ -100,6 +100,13 @@ bool RaftLoop::IsMemoryFull() const {
   return parts_.writer.full() || parts_.apply.backlogged() || parts_.snapshotter.IsLogFull();
 }
 
+// Such a member can store no entry. A quorum that counted it would confirm reads, and so pass the
+// health checks of the others, while every write fails.
+bool RaftLoop::IsOutOfQuorum() const {
+  return fitness_.stuck_on_disk() &&
+         (parts_.status.fitness == Fitness::kWalHangs || IsMemoryFull());
+}
+
 // With entries, or with a response that has to wait for the WAL.
 bool RaftLoop::MayAddToWrites(const raft::Message& message) const {
   return message.type == raft::MessageType::kApp || message.type == raft::MessageType::kVote ||
@@ -234,9 +241,10 @@ void RaftLoop::Dispatch(raft::Ready ready) {
     if (message.to == raft::kApplyThread) applied = std::move(message.responses);
     if (message.type == raft::MessageType::kVote) votes.push_back(message);
   }
-  std::erase_if(ready.messages, [](const raft::Message& message) {
+  std::erase_if(ready.messages, [silent = IsOutOfQuorum()](const raft::Message& message) {
     return message.to == raft::kAppendThread || message.to == raft::kApplyThread ||
-           message.type == raft::MessageType::kVote;
+           message.type == raft::MessageType::kVote ||
+           (silent && message.type != raft::MessageType::kSnap);  // Send reports that one as failed
   });
   Send(std::move(ready.messages));
 

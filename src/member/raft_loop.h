@@ -103,6 +103,7 @@ class RaftLoop {
   void StepOwn(raft::Message response);
   void TakeProposals();
   bool IsMemoryFull() const;
+  bool IsOutOfQuorum() const;
   bool MayAddToWrites(const raft::Message& message) const;
   void HandOverCommitted(std::vector<raft::Entry> entries);
   void OnLeaderChange(raft::NodeId leader);
