@@ -103,6 +103,7 @@ struct Lessor::Impl {
 
   mutable std::mutex mutex;  // leaf; guards what follows
   bool primary = false;
+  bool all_held = false;
   absl::flat_hash_map<int64_t, std::unique_ptr<Lease>> leases;
   absl::flat_hash_map<std::string, int64_t, base::StringHash, std::equal_to<>> lease_of;
   absl::flat_hash_map<int64_t, int> holds;  // by lease id; never 0
@@ -122,7 +123,7 @@ struct Lessor::Impl {
     ScheduleCheckpoint(lease, now);
   }
   bool IsExpired(const Lease& lease, base::Duration now) const {
-    return lease.handed_out() || (lease.deadline <= now && !holds.contains(lease.id));
+    return lease.handed_out() || (lease.deadline <= now && !all_held && !holds.contains(lease.id));
   }
   void ScheduleCheckpoint(Lease* lease, base::Duration now) {
     lease->checkpoint_at = {};
@@ -376,6 +377,21 @@ void Lessor::Release(int64_t id) {
   // Also if the renewal has failed: that was not the client's fault, and it needs time to retry.
   Lease* const lease = impl_->Find(id);
   if (impl_->primary && lease != nullptr) lease->RestartTtl(now);
+}
+
+void Lessor::HoldAll() {
+  std::lock_guard lock(impl_->mutex);
+  impl_->all_held = true;
+}
+
+void Lessor::ReleaseAll(base::Duration extend) {
+  const base::Duration from = impl_->clock.Monotonic() + extend;
+  std::lock_guard lock(impl_->mutex);
+  impl_->all_held = false;
+  for (const auto& [id, lease] : impl_->leases) {
+    lease->deadline =
+        std::max(lease->deadline, from + std::chrono::seconds(lease->effective_ttl_seconds()));
+  }
 }
 
 // --- primary ---

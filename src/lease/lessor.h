@@ -126,6 +126,10 @@ class Lessor final : public mvcc::LeaseHooks {
   // release, if it has expired already.
   [[nodiscard]] bool Hold(int64_t id);
   void Release(int64_t id);
+  // For a member that may lead before clients can reach it. No lease expires until ReleaseAll,
+  // which gives each at least its full (or checkpointed) TTL plus `extend`.
+  void HoldAll();
+  void ReleaseAll(base::Duration extend);
 
   // --- the member's leader duties; any thread ---
   // Every lease gets its full (or checkpointed) TTL plus `extend`.

@@ -170,6 +170,20 @@ TEST_F(LessorTest, ALeaseIsPostponedOnceBetweenRenewals) {
   EXPECT_THAT(lessor.TakeExpired(500), ElementsAre(2));
 }
 
+TEST_F(LessorTest, LeasesThatAreAllHeldGetTheirWholeTtlAfterwards) {
+  ASSERT_OK(lessor.Grant(1, 10));
+  lessor.HoldAll();
+  lessor.Promote({});
+  clock.now += seconds(20);
+  EXPECT_THAT(lessor.TakeExpired(500), IsEmpty());
+  clock.now += seconds(9);
+  lessor.ReleaseAll(seconds(1));
+  clock.now += seconds(10);
+  EXPECT_THAT(lessor.TakeExpired(500), IsEmpty());
+  clock.now += seconds(1);
+  EXPECT_THAT(lessor.TakeExpired(500), ElementsAre(1));
+}
+
 TEST(Lessor, ACheckpointOnItsWayToTheLogHasToBeCleared) {
   ManualClock clock;
   Lessor lessor(nullptr, clock, {.checkpoints = true});

@@ -74,6 +74,42 @@ def test_a_renewal_that_is_sent_while_the_member_stands_still_counts(member):
         assert b'"TTL":"3"' in client.makefile("rb").read()
 
 
+def test_a_lease_does_not_run_out_during_the_defragmentation_at_start(cluster):
+    ttl = 3
+    node = cluster.add_node("m1").allow_stalls()
+    node.env["ENGRAM_STALL_PATH"] = "/db.tmp"
+    cluster.start_new()
+    for _ in range(8):
+        revision = node.put("large", "v" * 1_000_000)["header"]["revision"]
+    node.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+    granted = time.monotonic()
+    node.ok("/v3/lease/grant", {"ID": 7, "TTL": ttl})
+    node.stop()
+    in_time = time.monotonic() < granted + ttl
+
+    node.args.append("--bootstrap-defrag-threshold-megabytes=1")
+    node.stall_file.touch()
+    node.start(wait=False)
+    wait_for("the defragmentation to stall", node.stall_file.read_text)
+    time.sleep(ttl + 2.5)
+    released = time.monotonic()
+    node.stall_file.unlink()
+    assert renew(node.await_ready(), 7) == ttl or not in_time or time.monotonic() > released + ttl
+    wait_for("the lease to end", lambda: "leases" not in node.ok("/v3/lease/leases"))
+
+
+@pytest.mark.slow
+def test_a_lease_does_not_run_out_while_the_check_at_start_waits_for_a_silent_host(cluster):
+    *survivors, silent = cluster.start_new(3, args=["--feature-gates=InitialCorruptCheck=true"]).nodes
+    silent.ok("/v3/lease/grant", {"ID": 7, "TTL": 4})
+    silent.pause()
+    for node in survivors:
+        node.kill()
+    for node in survivors:
+        node.start(wait=False)
+    assert renew(survivors[0].await_ready(), 7) == 4
+
+
 def test_leases_that_end_together_all_go_while_writes_pass(member):
     for _ in range(12):
         assert successes(member, "Lease/LeaseGrant", field(1, 2), 1000) == 1000

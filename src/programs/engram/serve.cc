@@ -203,6 +203,8 @@ absl::Status Server::StartOnce() {
   p.member_options->checks_db_at_start = checks.at_start;
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
   RETURN_IF_ERROR(OpenMember());
+  // It may lead from now on, but takes no renewal until it has been defragmented and checked.
+  p.member->lessor().HoldAll();
   ASSIGN_OR_RETURN(p.data_watch,
                    WatchDataFiles(member::PathsOf(*p.member_options), p.metrics, fatal_));
   p.api = std::make_unique<api::Api>(*p.member, *p.loops, *p.server_metrics, p.metrics,
@@ -234,6 +236,7 @@ absl::Status Server::StartOnce() {
   p.api->MarkStarted();
   p.client_server = std::make_unique<net::Server>(*p.loops);
   RETURN_IF_ERROR(ListenForClients(*p.client_server, config_, p.tls, quotas, *p.api));
+  p.member->lessor().ReleaseAll(p.member_options->election_timeout());
   LOG_INFO("ready to serve client requests");
   NotifyReady();
   return absl::OkStatus();
