@@ -72,15 +72,16 @@ void AddLogged(const Logged& logged, std::string_view request, AuditFields* fiel
   }
 }
 
-// Whether a call that ends so has had no effect. After a timeout, say, that is unknown.
-bool IsRefusal(absl::StatusCode code) {
+// Anybody can cause refusals, so they are warnings, which the log samples. After a timeout, say,
+// the call may have had its effect.
+base::LogLevel AuditLevel(absl::StatusCode code) {
   using Code = absl::StatusCode;
-  return code == Code::kPermissionDenied || code == Code::kUnauthenticated ||
-         code == Code::kInvalidArgument || code == Code::kFailedPrecondition ||
-         code == Code::kNotFound || code == Code::kOutOfRange;
+  const bool refused = code == Code::kPermissionDenied || code == Code::kUnauthenticated ||
+                       code == Code::kInvalidArgument || code == Code::kFailedPrecondition ||
+                       code == Code::kNotFound || code == Code::kOutOfRange;
+  return refused ? base::LogLevel::kWarn : base::LogLevel::kInfo;
 }
 
-// Anybody can cause refusals, so they are warnings, which the log samples.
 void WriteAuditLine(base::LogLevel level, std::string_view action, AuditFields fields,
                     const std::string& result) {
   if (!base::LogEnabled(level)) return;
@@ -105,8 +106,7 @@ AuditFields CallerOf(const Context& context, const rpc::Call& call) {
 // `action` is a literal.
 void LogAtEnd(rpc::Call& call, std::string_view action, AuditFields fields) {
   call.SetEndCallback([action, kept = std::move(fields)](absl::StatusCode code) mutable {
-    WriteAuditLine(IsRefusal(code) ? base::LogLevel::kWarn : base::LogLevel::kInfo, action,
-                   std::move(kept), absl::StatusCodeToString(code));
+    WriteAuditLine(AuditLevel(code), action, std::move(kept), absl::StatusCodeToString(code));
   });
 }
 
@@ -243,6 +243,18 @@ void AuditTxn(const Context& context, rpc::Call& call, const member::TxnView& tx
   fields.emplace_back("keys", keys);
   fields.emplace_back("range-ends", ends);
   LogAtEnd(call, "delete range in a txn", std::move(fields));
+}
+
+void AuditPeerPromotion(const net::HttpExchange& exchange, uint64_t id,
+                        const absl::Status& result) {
+  const net::ConnectionInfo& connection = exchange.connection();
+  AuditFields fields = {{"method", Clipped(exchange.path())},
+                        {"remote", connection.remote_address}};
+  if (connection.verified_client_certificate)
+    fields.emplace_back("certificate", Clipped(connection.common_name));
+  fields.emplace_back("member-id", base::IdToHex(id));
+  WriteAuditLine(AuditLevel(result.code()), "promote member for a peer", std::move(fields),
+                 absl::StatusCodeToString(result.code()));
 }
 
 }  // namespace api

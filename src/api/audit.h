@@ -13,6 +13,7 @@
 #include "api/context.h"
 #include "base/mutex.h"
 #include "member/views.h"
+#include "net/http.h"
 #include "rpc/call.h"
 #include "rpc/server.h"
 
@@ -49,5 +50,8 @@ class Auditor {
 
 // Audits `txn` if it has a range deletion. Its handler calls this, so that it is decoded only once.
 void AuditTxn(const Context& context, rpc::Call& call, const member::TxnView& txn);
+
+// Audits a promotion that came through the peer port, which shows only who passed it on.
+void AuditPeerPromotion(const net::HttpExchange& exchange, uint64_t id, const absl::Status& result);
 
 }  // namespace api

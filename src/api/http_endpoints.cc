@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "api/access.h"
+#include "api/audit.h"
 #include "api/downgrade.h"
 #include "base/bytes.h"
 #include "base/log.h"
@@ -360,6 +361,7 @@ class PeerPromotion final : public member::Proposal {
     net::Loop& loop = exchange_->loop();
     context_.answers.Deliver(loop, [&context = context_, exchange = std::move(exchange_), id = id_,
                                     status = result.status] {
+      AuditPeerPromotion(*exchange, id, status);
       if (status.ok()) return PeerMembers(context, *exchange);
       if (status == member::MemberNotFoundError()) {
         exchange->Respond(404, kTextPlain, "membership: ID not found\n");

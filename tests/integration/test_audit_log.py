@@ -1,4 +1,6 @@
 """The log says who took a snapshot, deleted a range, compacted, or changed alarms, members or auth."""
+import contextlib
+import http.client
 import json
 import subprocess
 
@@ -71,6 +73,20 @@ def test_a_certificate_is_named_although_auth_is_off(cluster, tmp_path):
     record, = records(member, 1)
     assert (record["certificate"], record["key"]) == ("night-shift", "/registry/")
     assert "user" not in record
+
+
+def test_a_promotion_through_the_peer_port_names_its_caller(cluster):
+    leader, = cluster.start_new(1).nodes
+    learner = cluster.join("m2", learner=True).await_ready()
+
+    def promoted():
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", leader.peer_port, timeout=120)) as peer:
+            peer.request("POST", f"/members/promote/{learner.id}")
+            return peer.getresponse().status in (200, 412) and not learner.status().get("isLearner")
+    wait_for("the promotion", promoted)
+    record = wait_for("its record", lambda: [found for found in records(leader, 1) if found["msg"] != "add member" and found["level"] == "info"])[0]
+    assert (record["msg"], record["member-id"]) == ("promote member for a peer", learner.hex_id)
+    assert record["remote"].startswith("127.0.0.1:")
 
 
 def test_range_deletions_are_not_sampled(member):
