@@ -1,7 +1,5 @@
 #include "undelete/catch_up.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 
 #include "kube/metadata.h"
@@ -12,7 +10,6 @@ namespace undelete {
 namespace {
 
 bool RunsToAnEnd(const Step& step) {
-  if (step.revert && step.named) return false;
   return IsJob(step.key) || (IsPod(step.key) && step.workloads.empty());
 }
 
@@ -107,15 +104,13 @@ void CatchUp(const Histories& histories, const Reader& read, Plan* plan) {
   std::vector<Step> remaining;
   for (Step& step : plan->steps) {
     if (MayBeReclaimed(step)) step.retained = follower.WasRetained(step);
-    const int64_t finished = RunsToAnEnd(step) ? follower.FollowRun(step) : 0;
-    if (finished == 0) {
+    if (RunsToAnEnd(step)) step.finished = follower.FollowRun(step);
+    // The settings of one that is still there can be reverted.
+    if (step.finished == 0 || (step.revert && step.named)) {
       remaining.push_back(std::move(step));
-      continue;
+    } else {
+      plan->left_out.items.push_back(FinishedItem(step));
     }
-    plan->left_out.items.push_back(
-        {.key = step.key,
-         .action = Action::kSkip,
-         .detail = fmt::format("finished later (revision {}), and would run again", finished)});
   }
   plan->steps = std::move(remaining);
 }

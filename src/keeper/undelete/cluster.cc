@@ -14,6 +14,7 @@
 #include "base/status.h"
 #include "kube/secrets.h"
 #include "undelete/rules.h"
+#include "web/client.h"
 
 namespace undelete {
 namespace {
@@ -21,17 +22,7 @@ namespace {
 constexpr auto kPollPause = std::chrono::milliseconds(100);
 constexpr auto kEstablishTimeout = std::chrono::seconds(60);
 
-std::string PercentEncoded(std::string_view text) {
-  std::string encoded;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    const bool plain = absl::ascii_isalnum(byte) || c == '-' || c == '.' || c == '_';
-    encoded += plain ? std::string(1, c) : fmt::format("%{:02X}", byte);
-  }
-  return encoded;
-}
-
-std::string PathSegment(std::string_view text) { return "/" + PercentEncoded(text); }
+std::string PathSegment(std::string_view text) { return "/" + web::PercentEncode(text); }
 
 // As Go writes it. Controllers compare the data of ControllerRevisions byte by byte.
 std::string GoJson(const Json& object) {
@@ -77,6 +68,12 @@ absl::Status Refusal(const Response& response, const Json& sent) {
   if (reason.size() > kReasonBytesMax) reason = reason.substr(0, kReasonBytesMax) + "...";
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition, "refused (HTTP {}): {}",
                           response.status, reason);
+}
+
+bool IsDenial(std::string_view refusal) {
+  const size_t user = refusal.find("is forbidden: User \"");
+  return user != std::string_view::npos &&
+         refusal.find("\" cannot ", user) != std::string_view::npos;
 }
 
 absl::StatusOr<bool> Cluster::Serves(const Target& target) {
@@ -148,7 +145,7 @@ absl::StatusOr<std::vector<Json>> Cluster::List(const Target& collection) {
   do {
     ASSIGN_OR_RETURN(Response page,
                      api_.Call({.path = CollectionPath(collection) +
-                                        "?limit=200&continue=" + PercentEncoded(next),
+                                        "?limit=200&continue=" + web::PercentEncode(next),
                                 .may_be_unavailable = true}));
     if (page.status == 404) break;
     if (!page.ok()) return Refusal(page);
@@ -221,7 +218,7 @@ absl::StatusOr<Response> Cluster::Write(const char* method, const Target& target
   const bool creates = std::string_view(method) == "POST";
   Request request{.method = method,
                   .path = (creates ? CollectionPath(served) : ObjectPath(served)) +
-                          "?fieldManager=" + PercentEncoded(options.manager) +
+                          "?fieldManager=" + web::PercentEncode(options.manager) +
                           (options.dry_run ? "&dryRun=All" : "")};
   if (served.api_version != target.api_version) {
     if (!VersionsOfCustom(target.key).convertible) {
@@ -280,7 +277,9 @@ absl::StatusOr<Response> Cluster::DeleteObject(const Target& target, const std::
   Json body = {{"apiVersion", "v1"},
                {"kind", "DeleteOptions"},
                {"preconditions", {{"uid", uid}}},
-               {"propagationPolicy", options.orphan ? "Orphan" : "Background"}};
+               {"propagationPolicy", options.orphan       ? "Orphan"
+                                     : options.foreground ? "Foreground"
+                                                          : "Background"}};
   if (options.at_once) body["gracePeriodSeconds"] = 0;
   if (options.dry_run) body["dryRun"] = Json::array({"All"});
   return api_.Call({.method = "DELETE",

@@ -4,6 +4,7 @@
 #include <chrono>
 #include <map>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
@@ -33,6 +34,8 @@ struct Target {
 // FailedPrecondition with the server's reason, from which the data of `sent`, if that is a Secret,
 // is removed.
 absl::Status Refusal(const Response& response, const Json& sent = nullptr);
+// Whether the user lacks the right to make such a request, whatever it contains.
+bool IsDenial(std::string_view refusal);
 // Whether somebody else has changed or deleted the object since it was read.
 inline bool IsStale(const Response& response) {
   return response.status == 409 || response.status == 404;
@@ -45,8 +48,9 @@ struct WriteOptions {
 };
 
 struct DeleteOptions {
-  bool orphan = false;   // its dependents stay
-  bool at_once = false;  // a pod's node is not waited for
+  bool orphan = false;      // its dependents stay
+  bool foreground = false;  // or else go before it does
+  bool at_once = false;     // a pod's node is not waited for
   bool dry_run = false;
 };
 

@@ -84,6 +84,7 @@ void Execution::RestoreAll() {
   Deadline deadline;
   for (bool first = true;; first = false) {
     ForEachStep(restore);
+    if (RevisitPartsOfVacated()) ForEachStep(restore);
     // Now that all owners and claims exist.
     if (!options_.dry_run) ForEachStep(restore);
 
@@ -137,15 +138,22 @@ absl::Status Execution::Restore(const Step& step, StepState& state) {
   }
 
   Json object = step.object;
-  return UntilDone([&]() -> absl::StatusOr<bool> {
+  absl::Status restored = UntilDone([&]() -> absl::StatusOr<bool> {
     if (std::exchange(known_missing, false)) return Attempt(step, Json(), object, state);
     const absl::StatusOr<Json> live = Settled(Target::Of(step));
     // Whoever may write to a namespace need not be allowed to read it, or the CRDs.
     const bool hidden = absl::IsFailedPrecondition(live.status()) && !WasTerminating(step.key);
     if (hidden && step.role == Step::Role::kPrerequisite) return true;
     RETURN_IF_ERROR(live.status());
+    if (kube::At(*live, "metadata.uid") != step.uid) RETURN_IF_ERROR(CheckFormerPods(step, state));
     return Attempt(step, *live, object, state);
   });
+  // The roles `admin` and `edit` do not cover ControllerRevisions.
+  if (!step.dispensable || state.fresh || !IsDenial(base::Message(restored))) return restored;
+  state.item = {.key = step.key,
+                .action = Action::kSkip,
+                .detail = "the user may not restore it, so `kubectl rollout undo` will lack it"};
+  return absl::OkStatus();
 }
 
 absl::StatusOr<bool> Execution::Attempt(const Step& step, const Json& live, Json& object,
@@ -192,6 +200,18 @@ absl::Status Execution::NoteExisting(const Step& step, const Json& live, StepSta
   const base::MutexLock lock(mutex_);
   live_uids_[step.key] = uid;
   return absl::OkStatus();
+}
+
+bool Execution::MayNotCheck(const Response& response) {
+  // A proxy that lets only reads through does not respond with a Status.
+  const bool denied = kube::At(response.body, "kind") == "Status"
+                          ? IsDenial(kube::TextAt(response.body, "message"))
+                          : response.status == 403 || response.status == 405;
+  if (!options_.dry_run || !denied) return false;
+  Warn(
+      "the plan was not checked by the API server where the kubeconfig's user may not write; "
+      "--yes needs that right");
+  return true;
 }
 
 std::string Execution::LiveUid(const kube::ObjectKey& key) {

@@ -85,6 +85,10 @@ absl::Status Execution::AwaitControllerCache(const Step& step) {
 }
 
 absl::StatusOr<bool> Execution::Create(const Step& step, Json& object, StepState& state) {
+  if (step.finished != 0) {
+    state.item = FinishedItem(step);
+    return true;
+  }
   ASSIGN_OR_RETURN(std::string why, WhyNotNeeded(step));
   if (!why.empty()) {
     state.item = {.key = step.key, .action = Action::kSkip, .detail = std::move(why)};
@@ -154,7 +158,7 @@ absl::StatusOr<bool> Execution::CheckCreation(const Step& step, const Json& sent
   ASSIGN_OR_RETURN(
       const Response response,
       cluster_.Create(Target::Of(step), sent, {.protobuf = step.protobuf, .dry_run = true}));
-  if (response.ok()) return true;
+  if (response.ok() || MayNotCheck(response)) return true;
   const std::string message = kube::TextAt(response.body, "message");
   state.unchecked =
       WillBeServed(message) || message.find("does not support dry run") != std::string::npos;
@@ -282,7 +286,10 @@ absl::StatusOr<bool> Execution::RestoreStatus(const Step& step, Json& live, Step
   if (response.status == 409) return false;
   if (!response.ok()) {
     const absl::Status refusal = Refusal(response);
-    if (!CrdOf(step.key).has_value() || IsPassingRefusal(base::Message(refusal))) {
+    // The roles `admin` and `edit` do not cover a status, and a CronJob must not stay suspended.
+    const bool optional = CrdOf(step.key).has_value() ||
+                          (step.key.Is("batch", "cronjobs") && IsDenial(base::Message(refusal)));
+    if (!optional || IsPassingRefusal(base::Message(refusal))) {
       return base::Annotate(refusal, IsHeld(step) ? "created, but suspended until it has its status"
                                                   : "created, but without its status");
     }

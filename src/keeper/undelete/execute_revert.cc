@@ -1,6 +1,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/status.h"
 #include "kube/diff.h"
@@ -45,6 +46,15 @@ bool TakesPodsAlong(const Step& step, const Json& live) {
                                                          kube::At(step.object, "spec.selector"));
 }
 
+bool IsHeadless(const Json& service) { return kube::At(service, "spec.clusterIP") == "None"; }
+
+// No update can do that, and the API server may hang up on one instead of refusing it.
+bool ChangesHeadlessness(const Step& step, const Json& live) {
+  return step.key.Is("", "services") && IsHeadless(live) != IsHeadless(step.object) &&
+         kube::At(live, "spec.type") != "ExternalName" &&
+         kube::At(step.object, "spec.type") != "ExternalName";
+}
+
 }  // namespace
 
 absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const Json& object,
@@ -61,6 +71,14 @@ absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const
         "{} keeps what an autoscaler or a controller has set since: {}", name, kept.summary));
   }
 
+  if (MustRollBack(step, live)) {
+    kube::EraseAt(reverted, "spec.paused");
+    state.warnings.insert(fmt::format(
+        "{} is not paused again, or the undone version would keep running: use `kubectl rollout "
+        "pause` once it has rolled back",
+        name));
+  }
+
   ASSIGN_OR_RETURN(const Json shown, Shown(step, reverted));
   const Difference difference = DifferenceOf(live, shown);
   if (difference.summary.empty()) {
@@ -71,16 +89,20 @@ absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const
                 .action = Action::kRevert,
                 .detail = difference.summary,
                 .diff = difference.diff};
-  if (!step.revert_caveat.empty() &&
-      kube::At(live, "spec.template") != kube::At(shown, "spec.template")) {
+  if (!step.revert_caveat.empty() && kube::At(live, "spec") != kube::At(shown, "spec")) {
     state.warnings.insert(step.revert_caveat);
   }
   if (options_.dry_run && !has_admission_) return true;
+  if (has_admission_ && ChangesHeadlessness(step, live)) {
+    return Replace(step, live, absl::FailedPreconditionError("its cluster IP cannot be changed"),
+                   object, state);
+  }
 
   ASSIGN_OR_RETURN(Response response,
                    cluster_.Update(Target::Of(step), reverted,
                                    {.protobuf = step.protobuf, .dry_run = options_.dry_run}));
   if (IsStale(response)) return false;
+  if (MayNotCheck(response)) return true;
   if (response.status == 422 && has_admission_) {
     return Replace(step, live, Refusal(response, reverted), object, state);
   }
@@ -93,13 +115,19 @@ absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const
 absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
                                         const absl::Status& refusal, const Json& object,
                                         StepState& state) {
+  if (step.finished != 0) {
+    state.item = FinishedItem(step);
+    return true;
+  }
   Json probe = object;
   // The live Service has them.
-  if (step.key.Is("", "services")) EraseNames(probe, {"spec"}, {"clusterIP", "clusterIPs"});
+  if (step.key.Is("", "services") && !IsHeadless(probe)) {
+    EraseNames(probe, {"spec"}, {"clusterIP", "clusterIPs"});
+  }
   ASSIGN_OR_RETURN(
       const Response creation,
       cluster_.Create(Target::Of(step), probe, {.protobuf = step.protobuf, .dry_run = true}));
-  if (!creation.ok() && creation.status != 409) return refusal;
+  if (!creation.ok() && creation.status != 409 && !MayNotCheck(creation)) return refusal;
 
   const bool orphan = !TakesPodsAlong(step, live);
   const bool owns_claims =
@@ -114,6 +142,15 @@ absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
   }
 
   state.item.action = Action::kReplace;
+  if (!orphan) state.item.detail += "; its pods are deleted with it";
+  state.warnings.insert(step.caveats.begin(), step.caveats.end());
+  for (const Json& finalizer : kube::ListAt(live, "metadata.finalizers")) {
+    if (!finalizer.is_string()) continue;
+    state.warnings.insert(
+        fmt::format("{} has the finalizer {}: when it is replaced, its controller may delete what "
+                    "it stands for",
+                    kube::DisplayName(step.key), finalizer.get<std::string>()));
+  }
   if (!options_.dry_run) {
     Note(
         fmt::format("deleting {} to replace it; if this run is interrupted, repeat it with --at {}",
@@ -121,12 +158,44 @@ absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
   }
   const bool has_dependents =
       IsWorkload(step.key) || step.has_dependents || CrdOf(step.key).has_value();
-  ASSIGN_OR_RETURN(
-      const Response deletion,
-      cluster_.DeleteObject(Target::Of(step), kube::TextAt(live, "metadata.uid"),
-                            {.orphan = orphan && has_dependents, .dry_run = options_.dry_run}));
-  if (!deletion.ok() && !IsStale(deletion)) return Refusal(deletion);
-  return options_.dry_run;
+  ASSIGN_OR_RETURN(const Response deletion,
+                   cluster_.DeleteObject(Target::Of(step), kube::TextAt(live, "metadata.uid"),
+                                         {.orphan = orphan && has_dependents,
+                                          // Its own parts may have the same names.
+                                          .foreground = !step.parts.empty(),
+                                          .dry_run = options_.dry_run}));
+  if (IsStale(deletion)) return false;
+  if (!deletion.ok() && !MayNotCheck(deletion)) return Refusal(deletion);
+  if (step.parts.empty()) return options_.dry_run;
+  if (!options_.dry_run) {
+    // Or --unstick would let it go before the garbage collector has seen to its pods.
+    const Deadline deadline = After(std::min<base::Duration>(options_.wait, kControllerWait));
+    const auto is_gone = [](const Json& now) { return !IsTerminating(now); };
+    RETURN_IF_ERROR(cluster_.Await(Target::Of(step), deadline, is_gone).status());
+    RETURN_IF_ERROR(Settled(Target::Of(step)).status());
+  }
+  const base::MutexLock lock(mutex_);
+  live_uids_.erase(step.key);
+  state.vacated = true;
+  return true;
+}
+
+// They were left to the workload that was there.
+bool Execution::RevisitPartsOfVacated() {
+  const base::MutexLock lock(mutex_);
+  bool any = false;
+  for (size_t i = 0; i < states_.size(); ++i) {
+    if (!std::exchange(states_[i].vacated, false)) continue;
+    any = true;
+    states_[i].fresh = options_.dry_run;
+    states_[i].revisit = !options_.dry_run;
+    for (size_t part = 0; part < states_.size(); ++part) {
+      if (std::ranges::count(plan_.steps[part].workloads, plan_.steps[i].key) == 0) continue;
+      states_[part].revisit = true;
+      live_uids_.erase(plan_.steps[part].key);
+    }
+  }
+  return any;
 }
 
 // Somebody may have created a namesake, such as a Secret with a new password.
@@ -193,7 +262,7 @@ absl::StatusOr<bool> Execution::PruneOne(const Surplus& surplus) {
   }
   ASSIGN_OR_RETURN(const Response response,
                    cluster_.DeleteObject(target, surplus.uid, {.dry_run = options_.dry_run}));
-  if (!response.ok() && !IsStale(response)) return Refusal(response);
+  if (!response.ok() && !IsStale(response) && !MayNotCheck(response)) return Refusal(response);
   return true;
 }
 

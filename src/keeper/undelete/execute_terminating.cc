@@ -26,11 +26,16 @@ bool IsOverduePod(const kube::ObjectKey& key, const Json& live) {
          *due + kOverdueAfter < std::chrono::system_clock::now().time_since_epoch();
 }
 
-// Without the one by which the garbage collector spares dependents.
+// By these the garbage collector spares dependents, and the API server empties a CRD.
+bool MustStay(const Json& finalizer) {
+  return finalizer == "orphan" || finalizer == "customresourcecleanup.apiextensions.k8s.io";
+}
+
+// Without those that must stay.
 std::vector<std::string> FinalizersOf(const Json& live) {
   std::vector<std::string> names;
   for (const Json& name : kube::ListAt(live, "metadata.finalizers")) {
-    if (name.is_string() && name != "orphan") names.push_back(name.get<std::string>());
+    if (name.is_string() && !MustStay(name)) names.push_back(name.get<std::string>());
   }
   return names;
 }
@@ -70,6 +75,30 @@ absl::StatusOr<Json> Execution::Settled(const Target& target) {
     }
   }
   return live;
+}
+
+// A StatefulSet needs the names of its pods, and a new Job does not adopt those of the old one.
+absl::Status Execution::CheckFormerPods(const Step& step, StepState& state) {
+  const StepState* space = StateOf(NamespaceOf(step.key), step);
+  if (space != nullptr && space->fresh) return absl::OkStatus();
+  for (const kube::ObjectKey& key : step.former_pods) {
+    const absl::StatusOr<Json> pod = cluster_.Get({key, "v1"});
+    // Whoever may not read pods can still restore their workload.
+    if (IsDenial(base::Message(pod.status()))) break;
+    RETURN_IF_ERROR(pod.status());
+    if (IsJob(step.key)) {
+      if (pod->is_null() || IsTerminating(*pod) || !ControllerOf(*pod).is_null()) continue;
+      state.warnings.insert(fmt::format("{} outlived {}, which does its work again",
+                                        kube::DisplayName(key), kube::DisplayName(step.key)));
+    } else if (IsTerminating(*pod) && may_release_) {
+      RETURN_IF_ERROR(Settled({key, "v1"}).status());
+    } else if (IsTerminating(*pod)) {
+      state.warnings.insert(fmt::format(
+          "{} is still terminating{}, and {} lacks that pod until it is gone; --unstick lets it go",
+          kube::DisplayName(key), WhatHolds({key, "v1"}, *pod), kube::DisplayName(step.key)));
+    }
+  }
+  return absl::OkStatus();
 }
 
 // A volume goes only after its claim, and then with its data.
@@ -128,6 +157,8 @@ absl::StatusOr<std::vector<Execution::Holder>> Execution::ContentsOf(const Targe
       if (kube::At(version, "served") != true) continue;
       collections = {Target{{.group = group, .resource = kube::TextAt(live, "spec.names.plural")},
                             group + "/" + kube::TextAt(version, "name")}};
+      // Any other needs the conversion webhook.
+      if (kube::At(version, "storage") == true) break;
     }
   }
   std::vector<Holder> contents;
@@ -159,8 +190,10 @@ std::string Execution::WhatHolds(const Target& target, const Json& live) {
   }
   for (const Json& condition : kube::ListAt(live, "status.conditions")) {
     const std::string type = kube::TextAt(condition, "type");
-    if (target.key.IsNamespace() && kube::At(condition, "status") == "True" &&
-        !(named && type.ends_with("Remaining"))) {
+    const bool telling = target.key.IsNamespace()
+                             ? !(named && type.ends_with("Remaining"))
+                             : target.key.IsCrd() && !named && type == "Terminating";
+    if (telling && kube::At(condition, "status") == "True") {
       holds.push_back(fmt::format("\"{}\"", kube::TextAt(condition, "message")));
     }
   }
@@ -169,19 +202,17 @@ std::string Execution::WhatHolds(const Target& target, const Json& live) {
       holds.push_back("finalizer " + name.get<std::string>());
     }
   }
-  if (std::string own = HoldOf(target.key, live); !own.empty() && !(named && target.key.IsCrd())) {
-    holds.push_back(std::move(own));
-  }
+  if (std::string own = HoldOf(target.key, live); !own.empty()) holds.push_back(std::move(own));
   return holds.empty() ? "" : fmt::format(", held by {}", fmt::join(holds, ", "));
 }
 
 // One sweep; the caller repeats it until the object is gone.
 absl::Status Execution::Release(const Target& target, const Json& live) {
   ASSIGN_OR_RETURN(std::vector<Holder> holders, ContentsOf(target, live));
-  // A dry run also says what happens once the namespace is empty.
-  const bool emptied = target.key.IsNamespace() && (holders.empty() || options_.dry_run);
   const bool container = target.key.IsNamespace() || target.key.IsCrd();
-  if (!container || emptied) holders.push_back({target, live});
+  // A dry run also says what happens once it is empty.
+  const bool emptied = holders.empty() || options_.dry_run;
+  if (emptied) holders.push_back({target, live});
   // Also those of claims that the plan does not have: letting a pod go frees its claim.
   for (const Holder& holder : holders) {
     if (IsVolume(holder.target.key)) RETURN_IF_ERROR(Retain(holder.target.key.name));
@@ -205,13 +236,19 @@ absl::Status Execution::Release(const Target& target, const Json& live) {
         base::Annotate(ReleaseOne(holder, owns && !target.key.IsNamespace() && !IsPod(key)),
                        "cannot release " + kube::DisplayName(key)));
   }
-  return emptied ? ReleaseEmptyNamespace(target, live) : absl::OkStatus();
+  return emptied && target.key.IsNamespace() ? ReleaseEmptyNamespace(target, live)
+                                             : absl::OkStatus();
 }
 
 // With `orphan`, its dependents stay. A conflict is left to the next sweep.
 absl::Status Execution::ReleaseOne(const Holder& holder, bool orphan) {
   const kube::ObjectKey& key = holder.target.key;
-  const std::string hold = HoldOf(key, holder.live);
+  std::string hold = HoldOf(key, holder.live);
+  if (const std::string node = kube::TextAt(holder.live, "spec.nodeName");
+      options_.dry_run && hold.empty() && IsPod(key) && IsTerminating(holder.live) &&
+      !node.empty()) {
+    hold = fmt::format("node {}, if that does not end it in time", node);
+  }
   if (hold.empty() || !(options_.dry_run || IsTerminating(holder.live))) return absl::OkStatus();
   AddItem({.key = key, .action = Action::kRelease, .detail = "goes without waiting for " + hold});
   if (options_.dry_run) return absl::OkStatus();
@@ -229,7 +266,7 @@ absl::Status Execution::ReleaseOne(const Holder& holder, bool orphan) {
   if (FinalizersOf(live).empty()) return absl::OkStatus();
   Json remaining = Json::array();
   for (const Json& name : kube::ListAt(live, "metadata.finalizers")) {
-    if (name == "orphan") remaining.push_back(name);
+    if (MustStay(name)) remaining.push_back(name);
   }
   ASSIGN_OR_RETURN(
       const Response response,

@@ -98,8 +98,14 @@ void Execution::SecureVolumes() {
   std::atomic<bool> any_terminating = false;
   ForEachStep([&](const Step& step, StepState&) {
     // A read that fails is repeated, and reported, when its object is restored.
-    if (!any_terminating && IsTerminating(cluster_.Get(Target::Of(step)).value_or(Json()))) {
-      any_terminating = true;
+    const auto look_at = [&](const Target& target) {
+      if (!any_terminating && IsTerminating(cluster_.Get(target).value_or(Json()))) {
+        any_terminating = true;
+      }
+    };
+    look_at(Target::Of(step));
+    for (const kube::ObjectKey& pod : step.former_pods) {
+      if (!IsJob(step.key)) look_at({pod, "v1"});
     }
     return absl::OkStatus();
   });

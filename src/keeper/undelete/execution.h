@@ -38,6 +38,7 @@ struct StepState {
   bool fresh = false;        // it did not exist, so nothing that it contains does
   bool replaced = false;     // it exists with another UID than it had
   bool revisit = false;      // it needs another pass
+  bool vacated = false;      // it has been deleted to be replaced, and its parts come first
   bool unchecked = false;    // the dry run could not ask the API server about it
   bool data_lost = false;    // of a volume
   bool retained = false;     // of a volume: it has been given the policy Retain
@@ -75,6 +76,8 @@ class Execution {
   // Fails if the step of `key` has failed.
   absl::Status Require(const std::optional<kube::ObjectKey>& key, const Step& step,
                        StepState& state) const;
+  // Whether a dry run was refused because the user may only read. The report then says so.
+  bool MayNotCheck(const Response& response);
   std::string LiveUid(const kube::ObjectKey& key);
   void Note(const std::string& line);
   void Warn(std::string warning);
@@ -103,6 +106,8 @@ class Execution {
                               StepState& state);
   absl::StatusOr<bool> Replace(const Step& step, const Json& live, const absl::Status& refusal,
                                const Json& object, StepState& state);
+  // Between passes. Returns whether another one is needed.
+  bool RevisitPartsOfVacated();
   void WarnIfDifferent(const Step& step, const Json& live, StepState& state) const;
   void Prune();
   absl::StatusOr<bool> PruneOne(const Surplus& surplus);
@@ -120,6 +125,7 @@ class Execution {
   // execute_terminating.cc: objects that are still being deleted.
   // The object once it is not terminating, or null. In a dry run a terminating one counts as gone.
   absl::StatusOr<Json> Settled(const Target& target);
+  absl::Status CheckFormerPods(const Step& step, StepState& state);
   absl::Status CheckCanGo(const Target& target, const Json& live);
   Deadline BeginWaiting(const Target& target, const Json& live);
   absl::StatusOr<std::vector<Holder>> ContentsOf(const Target& target, const Json& live);

@@ -369,11 +369,31 @@ class Planner {
         if (step.awaits_pods) step.rank = kLastRank;
       }
       AddPods(step, with_pods);
+      WarnOfExcludedRevisions(step);
       if (IsJob(key) && !step.revert && HasAllCompletions(step.original, step.status)) {
         Skip(step, kFinished);
         steps_.erase(key);
       }
     }
+    for (auto& [key, step] : steps_) {
+      if (PartDepth(key) != 1 || !step.parts.empty()) continue;
+      const Step* workload = step.named ? nullptr : ControllerStep(step);
+      step.dispensable = workload != nullptr && IsWorkload(workload->key) &&
+                         (step.workloads.empty() || RunsItsTemplate(*workload));
+    }
+  }
+
+  void WarnOfExcludedRevisions(Step& workload) {
+    const auto is_excluded = [&](const kube::ObjectKey& key) {
+      return PartDepth(key) == 1 && selection_.Excludes(key);
+    };
+    if (std::ranges::none_of(dependents_[workload.key], is_excluded)) return;
+    // It may name one of them.
+    if (workload.key.Is("apps", "statefulsets")) workload.status = nullptr;
+    workload.caveats.push_back(fmt::format(
+        "{} is restored without its excluded revisions: it makes pods from its newest template "
+        "only, and none while it is paused",
+        kube::DisplayName(workload.key)));
   }
 
   void AddPods(Step& workload, bool wanted) {
@@ -383,6 +403,9 @@ class Planner {
       } else if (wanted && WasRunning(pod, workload)) {
         AddPart(std::move(pod), workload);
       } else {
+        if (IsJob(workload.key) || workload.key.Is("apps", "statefulsets")) {
+          if (!HasFinished(pod.key, pod.original)) workload.former_pods.push_back(pod.key);
+        }
         Skip(pod, HasFinished(pod.key, pod.original) ? kFinished : kMadeAgain);
       }
     }
@@ -528,6 +551,13 @@ Report Preview(const Plan& plan) {
   }
   for (const Surplus& surplus : plan.surplus) report.items.push_back(ItemOf(surplus));
   return report;
+}
+
+Item FinishedItem(const Step& step) {
+  return {
+      .key = step.key,
+      .action = Action::kSkip,
+      .detail = fmt::format("finished later (revision {}), and would run again", step.finished)};
 }
 
 Item ItemOf(const Surplus& surplus) {

@@ -79,6 +79,7 @@ struct Step {
   std::string uid;        // the one that it had
   int64_t written = 0;    // the revision at which this version was written
   int64_t at = 0;         // an --at that selects it
+  int64_t finished = 0;   // the later revision at which this Job or pod did; it is not created
   Json original;          // as it was stored
   Json object;            // to be created; its owner references still have the old UIDs
   Json status;            // to be written after its creation; null: none
@@ -91,11 +92,13 @@ struct Step {
   // what runs. They are created first, and only while none of their `workloads` exists.
   std::vector<kube::ObjectKey> parts;
   std::vector<kube::ObjectKey> workloads;
-  bool awaits_pods = false;            // those of its parts that were ready must be so again
-  std::set<std::string> pod_versions;  // see VersionOfPod: what it ran, or was about to
+  bool awaits_pods = false;                  // those of its parts that were ready must be so again
+  bool dispensable = false;                  // of a part: its workload runs the same without it
+  std::vector<kube::ObjectKey> former_pods;  // of a StatefulSet or Job; they are not restored
+  std::set<std::string> pod_versions;        // see VersionOfPod: what it ran, or was about to
 
   std::vector<std::string> caveats;  // warnings for the case that it is created
-  std::string revert_caveat;         // one for the case that its pod template is overwritten
+  std::string revert_caveat;         // one for the case that its spec is overwritten
 };
 
 // An object that the reverted state did not have.
@@ -122,6 +125,8 @@ Plan MakePlan(const Versions& versions, const Selection& selection, const Reader
 // What the plan does if everything that it selects is missing.
 Report Preview(const Plan& plan);
 Item ItemOf(const Surplus& surplus);
+// The item of a step that is `finished`.
+Item FinishedItem(const Step& step);
 
 // The claim that a volume names; its name is empty if there is none.
 kube::ObjectKey ClaimOfVolume(const Json& volume);

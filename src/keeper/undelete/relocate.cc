@@ -88,6 +88,7 @@ absl::Status MoveIntoNamespace(const std::string& target, Plan* plan) {
     move(copy.key);
     for (kube::ObjectKey& key : copy.parts) move(key);
     for (kube::ObjectKey& key : copy.workloads) move(key);
+    for (kube::ObjectKey& key : copy.former_pods) move(key);
     if (const std::string volume = kube::TextAt(copy.object, "spec.volumeName");
         IsClaim(copy.key) && !volume.empty()) {
       copy.caveats.push_back(fmt::format(

@@ -42,6 +42,13 @@ std::string TemplateImages(const Json& workload) {
   return ImagesIn(kube::At(workload, "spec.template.spec"), workload);
 }
 
+// Without the label by which a Deployment tells its ReplicaSets apart.
+Json PodTemplateOf(const Json& workload) {
+  Json pod = kube::At(workload, "spec.template");
+  EraseNames(pod, {"metadata", "labels"}, {"pod-template-hash"});
+  return pod;
+}
+
 // The version that the controller would give a new pod, as far as it had worked that out.
 std::string NewestVersion(const Step& workload, const Family& family) {
   if (IsStatefulSet(workload)) return kube::TextAt(workload.original, "status.updateRevision");
@@ -187,16 +194,32 @@ void PlanWorkload(const Family& family, bool with_pods, Step* workload) {
 
 void PlanDeployment(const std::vector<const Json*>& replica_sets, Step* deployment) {
   std::map<std::string, int64_t> running;
-  size_t active = 0;
+  bool outdated = false;
   for (const Json* set : replica_sets) {
     const int64_t replicas = kube::NumberAt(*set, "spec.replicas");
     if (replicas == 0) continue;
     running[TemplateImages(*set)] += replicas;
-    ++active;
+    outdated = outdated || PodTemplateOf(*set) != PodTemplateOf(deployment->original);
   }
-  if (active > 1 || (active == 1 && !running.contains(TemplateImages(deployment->original)))) {
-    deployment->revert_caveat = BetweenVersions(*deployment, running);
+  if (outdated) deployment->revert_caveat = BetweenVersions(*deployment, running);
+}
+
+bool RunsItsTemplate(const Step& workload) {
+  return kube::At(workload.object, "spec.paused") != true && workload.revert_caveat.empty() &&
+         workload.status.is_null() && std::ranges::none_of(workload.parts, IsPod);
+}
+
+bool MustRollBack(const Step& deployment, const Json& live) {
+  const Json& backup = deployment.original;
+  if (!deployment.key.Is("apps", "deployments") || kube::At(backup, "spec.paused") != true ||
+      !deployment.revert_caveat.empty()) {
+    return false;
   }
+  const char* rollouts = "deployment.kubernetes.io/revision";
+  const bool rolled = kube::At(live, "metadata.uid") != deployment.uid ||
+                      kube::AnnotationOf(live, rollouts) != kube::AnnotationOf(backup, rollouts);
+  return rolled &&
+         (kube::At(live, "spec.paused") != true || PodTemplateOf(live) != PodTemplateOf(backup));
 }
 
 Json JobProgress(const Json& job, const std::vector<const Json*>& pods) {

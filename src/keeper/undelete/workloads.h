@@ -31,6 +31,10 @@ bool LacksPods(const Step& workload, const Family& family);
 // Sets the status, the caveats and the like. `with_pods`: its pods are among its parts.
 void PlanWorkload(const Family& family, bool with_pods, Step* workload);
 void PlanDeployment(const std::vector<const Json*>& replica_sets, Step* deployment);
+// Whether the planned workload gets the pods that it had from its template alone.
+bool RunsItsTemplate(const Step& workload);
+// Whether it was a paused Deployment of one version, and `live` has rolled out another since.
+bool MustRollBack(const Step& deployment, const Json& live);
 
 // The part of a Job's status that says which work is done; null if none is. The controller counts a
 // pod a moment after it has ended, so `pods` may add to it.

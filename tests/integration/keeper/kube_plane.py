@@ -25,8 +25,10 @@ VERSIONS = {
     "networking.k8s.io/v1": "Ingress",
     "rbac.authorization.k8s.io/v1": "ClusterRole ClusterRoleBinding",
     "apiextensions.k8s.io/v1": "CustomResourceDefinition",
+    "apiregistration.k8s.io/v1": "APIService",
     "admissionregistration.k8s.io/v1": "ValidatingWebhookConfiguration"}
-CLUSTER_WIDE = {"Namespace", "Node", "PersistentVolume", "ClusterRole", "ClusterRoleBinding", "CustomResourceDefinition", "ValidatingWebhookConfiguration"}
+CLUSTER_WIDE = {"Namespace", "Node", "PersistentVolume", "ClusterRole", "ClusterRoleBinding", "CustomResourceDefinition", "ValidatingWebhookConfiguration",
+                "APIService"}
 
 
 def eventually(what, read, wanted=True):
@@ -102,6 +104,7 @@ class Nodes:
         self.reclaimed = set()  # the volumes whose data a provisioner would have deleted
         self.scarce = {}  # by the owner's UID, that of the pod that may start
         self.newest = {}  # pods, by UID
+        self.lost = set()  # the UIDs of pods whose node does not respond
         self.kubelets = [ThreadPoolExecutor(1) for _ in range(8)]
         for name in NODES:
             api.call("POST", "/api/v1/nodes", {"metadata": {"name": name}})
@@ -124,7 +127,7 @@ class Nodes:
     def queue_pod(self, pod):
         def run():
             try:
-                if self.newest[uid] is pod:
+                if self.newest[uid] is pod and uid not in self.lost:
                     self.run_pod(pod)
             except Exception as error:  # reported by Space.check_pods
                 self.failure = repr(error)
@@ -285,6 +288,10 @@ class Space:
 
     def finish(self, pod):
         self.patch("Pod", pod["metadata"]["name"] + "/status", {"status": {"phase": "Succeeded"}})
+
+    def lose_node_of(self, name):
+        """No kubelet ends this pod."""
+        self.plane.nodes.lost.add(self.get("Pod", name)["metadata"]["uid"])
 
     def started(self):
         return dict(self.plane.nodes.started[self.name])

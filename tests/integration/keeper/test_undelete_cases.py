@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from kube_plane import Plane, Space
-from undelete_cases import CASES, SLOW_CASES
+from undelete_cases import CASES, SLOW_CASES, a_namespace_is_let_go_while_an_api_group_is_down
 from undelete_draws import draw
 
 THREADS = 13
@@ -46,6 +46,12 @@ def test_cases_and_fixed_draws(plane, subtests):
 @pytest.mark.slow
 def test_slow_cases(plane, subtests):
     run_side_by_side(plane, subtests, SLOW_CASES)
+
+
+@pytest.mark.slow
+def test_an_api_group_that_is_down(plane):
+    """It keeps every namespace from being deleted, so it has a control plane of its own."""
+    a_namespace_is_let_go_while_an_api_group_is_down(Space(plane, "metrics"))
 
 
 @pytest.mark.slow

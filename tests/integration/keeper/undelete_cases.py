@@ -73,14 +73,26 @@ def a_paused_deployment_runs_its_newest_image(space):
     space.check_pods({"web:1": 3, "bare:1": 1})
 
 
+def paused_deployment(space):
+    space.workload("Deployment", "web", "web:1")
+    space.check_pods({"web:1": 3}, "web")
+    space.patch("Deployment", "web", {"spec": {"paused": True}})
+
+
+def partitioned_set(space):
+    """Returns what it runs."""
+    for image, running in (("db:1", {"db:1": 3}), ("db:2", {"db:1": 2, "db:2": 1})):
+        space.workload("StatefulSet", "db", image, updateStrategy={"rollingUpdate": {"partition": 2}})
+        space.check_pods(running, "db")
+    return running
+
+
 @case
 def a_partition_holds(space):
     def by_name():
         return {pod["metadata"]["name"]: image_of(pod) for pod in space.pods()}
 
-    for image, running in (("db:1", {"db:1": 3}), ("db:2", {"db:1": 2, "db:2": 1})):
-        space.workload("StatefulSet", "db", image, updateStrategy={"rollingUpdate": {"partition": 2}})
-        space.check_pods(running)
+    running = partitioned_set(space)
     space.delete("StatefulSet", "db")
     space.await_collected()
     space.undelete("sts/db", "-n", space.name)
@@ -115,6 +127,37 @@ def a_job_that_finished_and_expired_later_is_skipped(space):
     eventually("the Job to expire", lambda: not space.get("Job", "migrate"))
     assert "job/migrate" in space.undelete("-n", space.name, "--at", str(before)).out.split("finished later")[0].splitlines()[-1]
     assert not space.list("Job")
+
+
+@slow_case
+def a_revert_does_not_run_a_finished_job_again(space):
+    space.create("Job", "migrate", spec={"ttlSecondsAfterFinished": 0, "template": template("migrate", "migrate:1", restartPolicy="Never")})
+    space.check_pods({"migrate:1": 1})
+    words = ["job/migrate", "-n", space.name, "--at", str(space.plane.revision()), "--revert", "--replace"]
+    space.finish(space.pods()[0])
+    eventually("the Job to expire", lambda: not space.get("Job", "migrate"))
+    assert "finished later" in space.undelete(*words).out and not space.list("Job")
+    uid = space.create("Job", "migrate", spec={"template": template("migrate", "migrate:2", restartPolicy="Never")})["metadata"]["uid"]
+    assert "finished later" in space.undelete(*words).out and space.get("Job", "migrate")["metadata"]["uid"] == uid
+
+
+@slow_case
+def a_pod_that_outlived_its_job_is_named(space):
+    space.create("Job", "migrate", spec={"template": template("migrate", "migrate:1", restartPolicy="Never")})
+    space.check_pods({"migrate:1": 1})
+    space.delete("Job", "migrate", policy="Orphan")
+    assert f"pod/{space.pods()[0]['metadata']['name']} -n {space.name} outlived" in space.undelete("job/migrate", "-n", space.name, yes=False).out
+
+
+@slow_case
+def workloads_without_their_revisions_get_a_warning(space):
+    paused_deployment(space)
+    running = partitioned_set(space)
+    space.delete("Namespace", space.name)
+    out = space.undelete(f"namespace/{space.name}", "--exclude", "replicasets", "--exclude", "controllerrevisions").out
+    for name in ("deployment/web", "statefulset/db"):
+        assert f"{name} -n {space.name} is restored without" in out
+    space.check_pods(running)
 
 
 def half_done_job(space):
@@ -276,6 +319,112 @@ def an_immutable_secret_needs_replace(space):
     assert space.get("Secret", "key")["data"] == {"a": b64("original")}
 
 
+@case
+def a_revert_to_a_paused_deployment_rolls_back(space):
+    paused_deployment(space)
+    words = ["deploy/web", "-n", space.name, "--at", str(space.plane.revision()), "--revert"]
+    space.patch("Deployment", "web", {"spec": {"paused": False, "template": template("web", "web:bad")}})
+    space.check_pods({"web:bad": 3})
+    assert "kubectl rollout pause" in space.undelete(*words).out
+    space.check_pods({"web:1": 3})
+    space.kubectl("rollout", "pause", "deployment/web")
+    assert "nothing to restore" in space.undelete(*words).out
+
+
+@slow_case
+def a_revert_says_that_it_cannot_take_back_a_rollout_that_was_let_go(space):
+    paused_deployment(space)
+    space.patch("Deployment", "web", {"spec": {"template": {"metadata": {"annotations": {"held": "back"}}}}})
+    partitioned_set(space)
+    before = str(space.plane.revision())
+    space.patch("Deployment", "web", {"spec": {"paused": False}})
+    space.patch("StatefulSet", "db", {"spec": {"updateStrategy": {"rollingUpdate": {"partition": 0}}}})
+    space.check_pods({"db:2": 3}, "db")
+    out = space.undelete("-n", space.name, "--at", before, "--revert").out
+    for name in ("deployment/web", "statefulset/db"):
+        assert f"{name} -n {space.name} was between versions" in out
+    assert space.get("Deployment", "web")["spec"]["paused"]
+
+
+def replace(space, *words):
+    """Returns the plan."""
+    words = [*words, "-n", space.name, "--revert"]
+    assert "needs --replace" in space.undelete(*words, yes=False, code=USAGE).out
+    plan = space.undelete(*words, "--replace", yes=False).out
+    space.undelete(*words, "--replace")
+    return plan
+
+
+@slow_case
+def replaced_workloads_run_what_they_ran(space):
+    paused_deployment(space)
+    running = partitioned_set(space) | {"web:1": 3}
+    before = str(space.plane.revision())
+    for kind, name in (("Deployment", "web"), ("StatefulSet", "db")):
+        space.delete(kind, name)
+        space.await_collected(name)
+        space.create(kind, name, spec={"replicas": 3, "selector": {"matchLabels": {"app": f"new-{name}"}}, "template": template(f"new-{name}", "bad:1")})
+    space.check_pods({"bad:1": 6})
+    assert "its pods are deleted with it" in replace(space, "deploy/web", "--at", before)
+    replace(space, "--at", before)
+    space.check_pods(running)
+    assert not any("engram-keeper/undelete-pending" in one["metadata"].get("annotations", {})
+                   for kind in ("Pod", "ReplicaSet", "ControllerRevision", "StatefulSet") for one in space.list(kind))
+    space.kubectl("rollout", "undo", "sts/db")
+    space.check_pods({"db:1": 3, "web:1": 3})
+
+
+@slow_case
+def a_replaced_set_with_the_same_selector_keeps_its_pods(space):
+    space.workload("StatefulSet", "db", "db:1", replicas=2)
+    space.check_pods({"db:1": 2})
+    before, pods = str(space.plane.revision()), space.started()
+    space.delete("StatefulSet", "db", policy="Orphan")
+    space.workload("StatefulSet", "db", "db:1", replicas=2, podManagementPolicy="Parallel")
+    replace(space, "sts/db", "--at", before)
+    restored = space.get("StatefulSet", "db")
+    assert restored["spec"]["podManagementPolicy"] == "OrderedReady"
+    eventually("the adoption", lambda: {pod["metadata"]["uid"]: [owner["uid"] for owner in pod["metadata"].get("ownerReferences", [])] for pod in space.pods()},
+               {uid: [restored["metadata"]["uid"]] for uid in pods})
+
+
+@slow_case
+def immutable_objects_of_other_kinds_are_replaced_but_no_claim(space):
+    def create_all(tag):
+        role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": f"role-{tag}"}
+        pod = template("bare", f"bare:{tag}", restartPolicy="Never" if tag == "old" else "Always")
+        space.create("ConfigMap", "a", immutable=True, data={"tag": tag})
+        space.create("Service", "a", spec={"ports": [{"port": 80}], "clusterIP": "None" if tag == "old" else ""})
+        space.create("Job", "a", spec={"template": template("job", f"job:{tag}", restartPolicy="Never")})
+        space.create("Pod", "a", **pod)
+        space.create("ClusterRoleBinding", space.name, roleRef=role)
+        space.create("PersistentVolumeClaim", "a", spec=claim_manifest(space, "a", storageClassName=tag)["spec"])
+        space.check_pods({f"job:{tag}": 1, f"bare:{tag}": 1})
+
+    create_all("old")
+    before = str(space.plane.revision())
+    for kind in ("ConfigMap", "Service", "Job", "Pod", "PersistentVolumeClaim"):
+        space.delete(kind, "a")
+    space.delete("ClusterRoleBinding", space.name)
+    create_all("new")
+    claim = space.get("PersistentVolumeClaim", "a")["metadata"]["uid"]
+    assert "never replaced" in space.undelete("pvc/a", "-n", space.name, "--at", before, "--revert", "--replace", code=USAGE).out
+    plan = replace(space, "--at", before, "--exclude", "pvc")
+    assert all(f"replace  {kind}/a " in plan for kind in ("configmap", "service", "job", "pod")) and "it runs from the start" in plan
+    space.undelete(f"clusterrolebinding/{space.name}", "--at", before, "--revert", "--replace")
+    space.check_pods({"job:old": 1, "bare:old": 1})
+    assert space.get("ConfigMap", "a")["data"] == {"tag": "old"} and space.get("Service", "a")["spec"]["clusterIP"] == "None"
+    assert space.get("ClusterRoleBinding", space.name)["roleRef"]["name"] == "role-old"
+    assert space.get("PersistentVolumeClaim", "a")["metadata"]["uid"] == claim
+
+
+@slow_case
+def the_plan_names_the_cleanup_that_a_replacement_sets_off(space):
+    space.create("ConfigMap", "a", metadata={"finalizers": ["example.com/cleanup"]}, data={"v": "1"})
+    space.patch("ConfigMap", "a", {"immutable": True, "data": {"v": "2"}})
+    assert "finalizer example.com/cleanup" in space.undelete("cm/a", "-n", space.name, "--revert", "--replace", yes=False).out
+
+
 # Stuck.
 
 def claim_manifest(space, name, **spec):
@@ -338,6 +487,71 @@ def a_terminating_namespace_is_explained_and_let_go(space):
     check_bound(space)
     space.check_pods({"db:1": 1})
     assert "deletionTimestamp" not in space.get("ConfigMap", "held")["metadata"]
+
+
+@slow_case
+def a_terminating_crd_is_explained_and_let_go(space):
+    space.define_widgets()
+    space.patch("CustomResourceDefinition", space.crd, {"metadata": {"finalizers": ["example.com/definition"]}})
+    space.create("Widget", "free", spec={"size": 1})
+    uid = space.create("Widget", "held", metadata={"finalizers": ["example.com/cleanup"]}, spec={"size": 2})["metadata"]["uid"]
+    owner = {"apiVersion": space.versions["Widget"], "kind": "Widget", "name": "held", "uid": uid}
+    owned = space.create("ConfigMap", "owned", metadata={"ownerReferences": [owner]})["metadata"]["uid"]
+    space.delete("CustomResourceDefinition", space.crd, wait=False)
+    eventually("the CRD's controller", lambda: "deletionTimestamp" in space.get("Widget", "held")["metadata"])
+    assert "(finalizer example.com/cleanup)" in space.undelete(f"crd/{space.crd}", "--wait", "1s", code=UNREACHABLE).out
+    plan = space.undelete(f"crd/{space.crd}", "--unstick", yes=False).out
+    assert "for finalizer example.com/cleanup" in plan and "for finalizer example.com/definition" in plan
+    space.undelete(f"crd/{space.crd}", "--unstick")
+    widgets = {one["metadata"]["name"]: one for one in space.list("Widget") if "deletionTimestamp" not in one["metadata"]}
+    assert {name: one["spec"]["size"] for name, one in widgets.items()} == {"free": 1, "held": 2}
+    metadata = space.get("ConfigMap", "owned")["metadata"]
+    assert metadata["uid"] == owned and [one["uid"] for one in metadata["ownerReferences"]] == [widgets["held"]["metadata"]["uid"]]
+
+
+@slow_case
+def a_namespace_with_a_pod_on_a_lost_node_is_let_go(space):
+    volume_in_use(space)
+    space.lose_node_of("db")
+    space.delete("Namespace", space.name, wait=False)
+    eventually("the namespace controller", lambda: "deletionTimestamp" in space.get("Pod", "db")["metadata"])
+    assert f"release  pod/db -n {space.name}: goes without waiting for node {NODES[0]}" in space.undelete(f"namespace/{space.name}", "--unstick", yes=False).out
+    assert "released pod/db" in space.undelete(f"namespace/{space.name}", "--unstick").out
+    check_bound(space)
+    space.check_pods({"db:1": 1})
+
+
+@slow_case
+def a_pod_on_a_lost_node_that_blocks_its_set_is_named_and_let_go(space):
+    space.workload("StatefulSet", "db", "db:1", replicas=2)
+    space.check_pods({"db:1": 2})
+    space.lose_node_of("db-0")
+    space.delete("StatefulSet", "db")
+    eventually("the garbage collector", lambda: not space.pods())
+    assert f"pod/db-0 -n {space.name} is still terminating" in space.undelete("sts/db", "-n", space.name).out
+    assert "deletionTimestamp" in space.get("Pod", "db-0")["metadata"]
+    assert "released pod/db-0" in space.undelete("sts/db", "-n", space.name, "--unstick").out
+    space.check_pods({"db:1": 2})
+
+
+def a_namespace_is_let_go_while_an_api_group_is_down(space):
+    def is_blocked():
+        return any(one["type"] == "NamespaceDeletionDiscoveryFailure" and one["status"] == "True"
+                   for one in space.get("Namespace", space.name)["status"].get("conditions", []))
+
+    volume_in_use(space)
+    # Its Service does not exist, so the API server has no address to dial.
+    space.create("APIService", "v1.down.example.com", spec={"group": "down.example.com", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 100,
+                                                            "service": {"namespace": space.name, "name": "missing"}})
+    eventually("the group to be down", lambda: space.api.raw("GET", "/apis/down.example.com/v1", None, "application/json")[0], 503)
+    space.patch("PersistentVolumeClaim", "data", {"metadata": {"finalizers": ["kubernetes.io/pvc-protection", "example.com/hold"]}})
+    space.delete("Namespace", space.name, wait=False)
+    eventually("the namespace controller", is_blocked)
+    assert "down.example.com/v1" in space.undelete(f"namespace/{space.name}", "--wait", "1s", code=UNREACHABLE).out
+    for yes in (False, True):
+        assert "goes without waiting for the API groups that are down" in space.undelete(f"namespace/{space.name}", "--unstick", yes=yes).out
+    check_bound(space)
+    space.check_pods({"db:1": 1})
 
 
 def add_webhook(space, resources, client):
@@ -473,17 +687,81 @@ def a_copy_in_another_namespace_leaves_out_what_is_excluded(space):
         assert message in space.keeper.fails(USAGE, "undelete", f"namespace/{original}", "--at", str(space.plane.archive()), *words).err
 
 
+# Rights.
+
+def bind_user(space, role):
+    """The user has the namespace's name."""
+    # A controller gathers the rules of these roles, and those of `view` into `edit`.
+    verbs = {"view": {"get"}, "edit": {"get", "create"}}.get(role, set())
+    eventually("the role's rules", lambda: verbs <= {verb for rule in space.get("ClusterRole", role).get("rules") or []
+                                                     if "statefulsets" in rule.get("resources", []) for verb in rule["verbs"]})
+    space.create("ClusterRoleBinding", space.name, subjects=[{"kind": "User", "name": space.name}],
+                 roleRef={"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role})
+
+
+def user_kubeconfig(space, may_read="yes"):
+    server = space.plane.server
+    eventually("the user's rights", lambda: server.run("auth", "can-i", "get", "ns", "--as", space.name).stdout.strip(), may_read)
+    return space.kubeconfig({"server": f"https://127.0.0.1:{server.port}", "certificate-authority": str(server.folder / "certs/apiserver.crt")},
+                            {"token": "admin-token", "as": space.name})
+
+
+@case
+def a_user_who_may_only_read_gets_a_plan(space):
+    bind_user(space, "view")
+    for name in ("deleted", "changed"):
+        space.create("ConfigMap", name, data={"v": "1"})
+    words = ["configmaps", "-n", space.name, "--at", str(space.plane.revision()), "--revert", "--prune"]
+    space.delete("ConfigMap", "deleted")
+    space.patch("ConfigMap", "changed", {"data": {"v": "2"}})
+    space.create("ConfigMap", "added")
+    kubeconfig = user_kubeconfig(space)
+    plan = space.undelete(*words, kubeconfig=kubeconfig, yes=False).out
+    assert all(line in plan for line in ("create   configmap/deleted", "revert   configmap/changed", "prune    configmap/added"))
+    assert plan.count("the plan was not checked") == 1
+    assert "cannot create resource" in space.undelete(*words, kubeconfig=kubeconfig, code=USAGE).out
+
+
+@slow_case
+def a_user_with_the_role_edit_restores_workloads(space):
+    bind_user(space, "edit")
+    space.workload("StatefulSet", "web", "web:1", replicas=1)
+    running = partitioned_set(space)
+    space.check_pods(running | {"web:1": 1})
+    for name in ("web", "db"):
+        space.delete("StatefulSet", name)
+    space.await_collected()
+    kubeconfig = user_kubeconfig(space)
+    assert "may not restore it" in space.undelete("sts/web", "-n", space.name, kubeconfig=kubeconfig).out
+    # Without its revisions, this one would run something else.
+    assert "needs controllerrevision/db-" in space.undelete("sts/db", "-n", space.name, kubeconfig=kubeconfig, code=USAGE).out
+    space.undelete("sts/db", "-n", space.name)
+    space.check_pods(running | {"web:1": 1})
+
+
+@slow_case
+def a_user_with_the_role_edit_restores_a_running_cron_job(space):
+    bind_user(space, "edit")
+    job = {"template": template("work", "work:1", restartPolicy="Never")}
+    uid = space.create("CronJob", "work", spec={"schedule": "0 0 30 2 *", "jobTemplate": {"spec": job}})["metadata"]["uid"]
+    owner = {"apiVersion": "batch/v1", "kind": "CronJob", "name": "work", "uid": uid, "controller": True}
+    uid = space.create("Job", "work", metadata={"ownerReferences": [owner]}, spec=job)["metadata"]["uid"]
+    space.check_pods({"work:1": 1})
+    active = {"apiVersion": "batch/v1", "kind": "Job", "namespace": space.name, "name": "work", "uid": uid}
+    space.patch("CronJob", "work/status", {"status": {"active": [active]}})
+    space.delete("CronJob", "work")
+    space.await_collected()
+    assert "without its status" in space.undelete("cronjob/work", "-n", space.name, kubeconfig=user_kubeconfig(space)).out
+    assert not space.get("CronJob", "work")["spec"]["suspend"]
+
+
 # Messages.
 
 @slow_case
 def an_administrator_who_is_locked_out_is_told_so(space):
-    space.create("ClusterRoleBinding", space.name, subjects=[{"kind": "User", "name": space.name}],
-                 roleRef={"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"})
+    bind_user(space, "cluster-admin")
     space.delete("ClusterRoleBinding", space.name)
-    server = space.plane.server
-    eventually("the lockout", lambda: server.run("auth", "can-i", "get", "ns", "--as", space.name).stdout.strip(), "no")
-    kubeconfig = space.kubeconfig({"server": f"https://127.0.0.1:{server.port}", "certificate-authority": str(server.folder / "certs/apiserver.crt")},
-                                  {"token": "admin-token", "as": space.name})
+    kubeconfig = user_kubeconfig(space, may_read="no")
     error = space.undelete(f"clusterrolebinding/{space.name}", kubeconfig=kubeconfig, code=UNSAFE).err
     assert "super-admin.conf" in error and "--allow-other-cluster" not in error
 
