@@ -143,11 +143,16 @@ std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
 
 // Another keeper may have begun a timeline that no store shows yet, and a cluster may come back
 // with the same id and revision. So the number is made of all that tells two histories apart. It is
-// not random, so that keepers which see a new history at the same time agree at once.
-int64_t NumberOfNewTimeline(const HistoryEvidence& evidence) {
+// not random, so that keepers which see a new history at the same time agree at once. After a
+// restore the new id tells it apart, while the revision and raft index differ from call to call.
+int64_t NumberOfNewTimeline(const HistoryEvidence& evidence,
+                            const std::vector<catalog::Timeline>& known) {
   constexpr uint64_t kAboveRevisions = uint64_t{1} << 62;
+  const capture::HistoryMark& now = evidence.now;
+  const bool new_id = !known.empty() && std::ranges::count(known, now.cluster_id,
+                                                           &catalog::Timeline::cluster_id) == 0;
   const base::Digest digest =
-      base::Sha256(fmt::format("{} {} {}", evidence.now.revision, evidence.now.raft_index,
+      base::Sha256(fmt::format("{} {} {}", new_id ? 0 : now.revision, new_id ? 0 : now.raft_index,
                                std::chrono::floor<std::chrono::minutes>(evidence.at).count()));
   const uint64_t bits = base::LoadBe64(base::DigestBytes(digest).data());
   return static_cast<int64_t>(kAboveRevisions + bits % (kAboveRevisions / 2));
@@ -247,7 +252,8 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
                               &choice.state.mark);
     choice.state.history_break = BreakAfter(stored, evidence, known);
   }
-  choice.state.timeline = {.cluster_id = now.cluster_id, .number = NumberOfNewTimeline(evidence)};
+  choice.state.timeline = {.cluster_id = now.cluster_id,
+                           .number = NumberOfNewTimeline(evidence, known)};
   while (is_known(choice.state.timeline) || (!known.empty() && taken(choice.state.timeline))) {
     ++choice.state.timeline.number;
   }

@@ -59,6 +59,16 @@ TEST(ChooseTimeline, KeepersThatCannotSeeEachOtherGiveTwoHistoriesTwoNames) {
   EXPECT_TRUE(catalog::Timeline::Parse(name(8, 600)).has_value());
 }
 
+TEST(ChooseTimeline, KeepersThatSeeARestoredClusterAMomentApartGiveItOneName) {
+  const auto name = [](int64_t revision, uint64_t raft_index, int64_t second) {
+    const HistoryEvidence evidence{.now = {kFirst.cluster_id + 1, revision, raft_index},
+                                   .at = std::chrono::seconds(second)};
+    return Chosen(BackedUpTo200(), evidence)->state.timeline.Name();
+  };
+  EXPECT_EQ(name(1000, 5, 600), name(1007, 14, 601));
+  EXPECT_NE(name(1000, 5, 600), name(1000, 5, 660)) << "the same restore may be repeated";
+}
+
 TEST(ChooseTimeline, JoinsNoTimelineThatBeganAheadOfTheCluster) {
   catalog::Inventory stored;
   stored.timelines.push_back(kSecond);
