@@ -169,9 +169,17 @@ struct FactApplier {
       });
     });
   }
+  // One keeper may heal what another found damaged. Between logs the later record counts.
+  bool IsLatestOn(const catalog::Object& object, const std::string& store) const {
+    InventoryBuilder::Decided& last = builder.conditions_[{&object, store}];
+    if (last.writer != writer && at < last.at) return false;
+    last = {.at = at, .writer = std::string(writer)};
+    return true;
+  }
   absl::Status operator()(const Damaged& f) const {
     return ChangeCopy(f.name, [&](catalog::Object& o) {
       const auto damage = [&](catalog::Object& it) {
+        if (!IsLatestOn(it, f.store)) return;
         Erase(f.store, &it.stores);
         Insert(f.store, &it.damaged);
       };
@@ -182,6 +190,7 @@ struct FactApplier {
   absl::Status operator()(const Healed& f) const {
     return ChangeCopy(f.name, [&](catalog::Object& o) {
       const auto heal = [&](catalog::Object& it) {
+        if (!IsLatestOn(it, f.store)) return;
         Erase(f.store, &it.damaged);
         Insert(f.store, &it.stores);
       };

@@ -74,6 +74,8 @@ class InventoryBuilder {
     std::string writer;
   };
   std::map<std::pair<const catalog::Object*, Matter>, Decided> decisions_;  // that count
+  // Who last found a copy damaged or healed it, by object and store.
+  std::map<std::pair<const catalog::Object*, std::string>, Decided> conditions_;
   catalog::SharedPool<std::string> texts_;
   catalog::SharedPool<std::vector<std::string>> lists_;
   catalog::SharedPool<std::set<std::string>> sets_;
