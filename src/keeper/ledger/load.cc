@@ -229,11 +229,29 @@ class Loader {
     for (const auto& [name, id] : catalog_.store_ids) renaming["#" + id] = name;
     checkpoint_store_ids_ = state.store_ids;
     for (catalog::Object& object : state.inventory.objects) RenameStores(renaming, &object);
+    NoteWritersElsewhere(state.inventory);
     gatherer_.builder().Restore(std::move(state.inventory), state.decisions);
     catalog_.checkpoint = std::move(state.checkpoint);
     catalog_.acknowledgements = std::move(state.acknowledgements);
     catalog_.beginnings = state.beginnings;
     checkpointed_ = std::move(state.beginnings);
+  }
+
+  // A host's disk gets checkpoints, which cover all logs, but not the logs of other hosts.
+  void NoteWritersElsewhere(const catalog::Inventory& checkpointed) {
+    if (checkpoint_store_ids_.empty()) return;
+    for (const ListedStore& store : stores_) {
+      if (!catalog_.store_ids.contains(store.name)) continue;
+      std::map<std::string_view, bool> writes_here;
+      for (const catalog::Object& o : checkpointed.objects) {
+        // A roll-up may have been made by another keeper, in its own stores.
+        writes_here[*o.writer] |= o.damaged.contains(store.name) ||
+                                  (o.stores.contains(store.name) && !o.held.contains(store.name));
+      }
+      for (const auto& [writer, here] : writes_here) {
+        if (!here) writers_elsewhere_.emplace(writer, store.name);
+      }
+    }
   }
 
   // The log says which checkpoints were written, so the removal of the newest one shows.
@@ -294,8 +312,10 @@ class Loader {
     for (const auto& [folder, covered] : catalog_.checkpoint.logs) {
       if (retired.contains(folder)) continue;
       for (size_t store = 0; store < stores_.size(); ++store) {
-        if (stores_[store].listing.Has(catalog_.checkpoint.name))
+        if (stores_[store].listing.Has(catalog_.checkpoint.name) &&
+            !writers_elsewhere_.contains({base::BaseName(folder), stores_[store].name})) {
           with_manifests_.emplace(folder, store);
+        }
       }
     }
     std::set<std::string> unlisted;
@@ -500,10 +520,14 @@ class Loader {
           listings, [&](const auto& store) { return store.second->Has(o.In(store.first).name); });
     });
     if (!options_.mark_missing) return;
+    catalog_.undelivered = UndeliveredObjects(names, options_.own_writer, catalog_.inventory);
     // Only then does it show which objects are left in no store of this reader.
     MarkMissing();
     ExpectInOwnStores(names, &catalog_.inventory);
     MarkMissing();
+    for (const catalog::Object& object : catalog_.inventory.objects) {
+      if (!object.stores.empty()) catalog_.undelivered.erase(object.name);  // it has just arrived
+    }
   }
 
   void MarkMissing() {
@@ -573,6 +597,7 @@ class Loader {
   std::set<std::string> inhabited_;                          // folders with more than a log
   std::set<std::string> announced_checkpoints_;
   StoreIds checkpoint_store_ids_;
+  std::set<std::pair<std::string, std::string>> writers_elsewhere_;  // writer, and store it lacks
   bool fell_back_ = false;  // to an older checkpoint, whose parent may be gone by right
   std::map<catalog::Timeline, Beginning> checkpointed_;
   Gatherer gatherer_;

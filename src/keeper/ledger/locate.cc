@@ -1,6 +1,8 @@
 #include "ledger/locate.h"
 
 #include <algorithm>
+#include <utility>
+#include <vector>
 
 namespace ledger {
 namespace {
@@ -73,6 +75,29 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
     }
   }
   if (!successors.empty()) ExpectInSuccessors(names, successors, inventory);
+}
+
+std::set<std::string> UndeliveredObjects(const std::set<std::string>& names,
+                                         const std::string& own_writer,
+                                         const catalog::Inventory& inventory) {
+  const auto own = [&](const std::string& store) { return names.contains(store); };
+  std::map<std::pair<std::string_view, catalog::Kind>, catalog::Time> newest_delivered;
+  std::vector<const catalog::Object*> elsewhere;
+  for (const catalog::Object& o : inventory.objects) {
+    if (*o.writer == own_writer) continue;
+    if (std::any_of(o.stores.begin(), o.stores.end(), own) ||
+        std::any_of(o.damaged.begin(), o.damaged.end(), own)) {
+      catalog::Time& newest = newest_delivered[{*o.writer, o.kind}];
+      newest = std::max(newest, o.last_seen.to);
+    } else if (o.Available()) {
+      elsewhere.push_back(&o);
+    }
+  }
+  std::set<std::string> undelivered;
+  for (const catalog::Object* o : elsewhere) {
+    if (o->last_seen.to > newest_delivered[{*o->writer, o->kind}]) undelivered.insert(o->name);
+  }
+  return undelivered;
 }
 
 void ExpectInOwnStores(const std::set<std::string>& names, catalog::Inventory* inventory) {

@@ -40,6 +40,12 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
                         const std::map<std::string, const Listing*>& listings,
                         catalog::Inventory* inventory);
 
+// The objects of other writers than `own_writer` that no record places in one of `names`, nor a
+// later one of the same writer and kind. A log may reach a shared store before such an object does.
+std::set<std::string> UndeliveredObjects(const std::set<std::string>& names,
+                                         const std::string& own_writer,
+                                         const catalog::Inventory& inventory);
+
 // A copy in a store that is not among `names` restores nothing for this reader, and that may well
 // be one of its own stores under another name, which has lost the object. So an object without any
 // other copy is expected in each of `names`, for MarkMissingCopies to look for it.

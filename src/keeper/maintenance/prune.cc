@@ -184,11 +184,13 @@ class ReplacementReader {
 };
 
 // Why nothing may go; empty: the newest snapshot has an intact copy, or there is none.
-std::string NewestSnapshotIsLost(const catalog::Inventory& inventory) {
+std::string NewestSnapshotIsLost(const ledger::Catalog& known) {
+  const catalog::Inventory& inventory = known.inventory;
   const catalog::Object* newest = nullptr;
   for (const catalog::Object& object : inventory.objects) {
     if (object.kind != catalog::Kind::kFull || object.pruned) continue;
     if (object.timeline != inventory.timelines.back()) continue;
+    if (known.undelivered.contains(object.name)) continue;
     if (newest == nullptr || std::pair(newest->last_revision, newest->last_seen.to) <=
                                  std::pair(object.last_revision, object.last_seen.to)) {
       newest = &object;
@@ -434,7 +436,7 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
   }
   if (!clock_is_right && clock.ahead > base::Duration(0))
     return {.stopped = ClockText(clock, retention)};
-  if (std::string lost = NewestSnapshotIsLost(known.inventory); !lost.empty()) {
+  if (std::string lost = NewestSnapshotIsLost(known); !lost.empty()) {
     return {.stopped = std::move(lost)};
   }
   const catalog::RetentionPolicy policy{.window = retention.window,
