@@ -19,6 +19,24 @@ constexpr base::Duration kQuietAfter = std::chrono::seconds(5);
 
 }  // namespace
 
+SnapshotMarks MarksOfSnapshots(const catalog::Inventory& stored,
+                               const catalog::Timeline& timeline) {
+  SnapshotMarks marks;
+  for (const catalog::Object& o : stored.objects) {
+    if (o.kind != catalog::Kind::kFull || o.timeline != timeline) continue;
+    if (!o.suspect.empty() || stored.decided.contains(o.FirstName())) {
+      marks[o.FirstName()] = o.suspect;
+    }
+  }
+  return marks;
+}
+
+std::string FollowsSuspectText(const catalog::Object& suspect) {
+  constexpr std::string_view kFollows = "it follows a suspect snapshot: ";
+  return suspect.suspect.starts_with(kFollows) ? suspect.suspect
+                                               : std::string(kFollows) + suspect.suspect;
+}
+
 ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& cluster,
                                std::shared_ptr<TimelineWriter> writer, StateFile state)
     : clock_(clock),
@@ -88,6 +106,16 @@ std::set<std::string> ActiveTimeline::outlived() const {
 void ActiveTimeline::OnStoredSnapshot(const catalog::Object& snapshot) {
   const base::MutexLock lock(mutex_);
   newest_stored_ = snapshot;
+}
+
+void ActiveTimeline::OnStoredMarks(SnapshotMarks marks) {
+  const base::MutexLock lock(mutex_);
+  stored_marks_ = std::move(marks);
+}
+
+SnapshotMarks ActiveTimeline::stored_marks() const {
+  const base::MutexLock lock(mutex_);
+  return stored_marks_;
 }
 
 void ActiveTimeline::OnDistrusted(const catalog::Object& snapshot) {
@@ -211,14 +239,12 @@ std::optional<catalog::Object> ActiveTimeline::BeginSnapshot() {
 }
 
 std::string ActiveTimeline::UnstoredSuspicion() const {
-  constexpr std::string_view kFollows = "it follows a suspect snapshot: ";
   const std::optional<catalog::Object> last = state().last_full;
   if (!last.has_value() || last->suspect.empty() || catalog::IsDistrusted(*last) ||
       writer_->depot->WaitStored(last->name, 1, base::Duration(0)).ok()) {
     return "";
   }
-  return last->suspect.starts_with(kFollows) ? last->suspect
-                                             : std::string(kFollows) + last->suspect;
+  return FollowsSuspectText(*last);
 }
 
 void ActiveTimeline::EndSnapshot(bool taken) {

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -22,6 +23,14 @@
 #include "config/config.h"
 
 namespace agent {
+
+// Why each snapshot of a timeline is suspect, by its first name, if it is or a person has decided
+// anything about it.
+using SnapshotMarks = std::map<std::string, std::string>;
+SnapshotMarks MarksOfSnapshots(const catalog::Inventory& stored, const catalog::Timeline& timeline);
+
+// The mark of a snapshot that carries on the alarm of `suspect`.
+std::string FollowsSuspectText(const catalog::Object& suspect);
 
 class ActiveTimeline {
  public:
@@ -43,6 +52,8 @@ class ActiveTimeline {
   std::set<std::string> outlived() const;
   // The newest snapshot of it in the stores, by any keeper.
   void OnStoredSnapshot(const catalog::Object& snapshot);
+  void OnStoredMarks(SnapshotMarks marks);
+  SnapshotMarks stored_marks() const;
   // A person has accepted a dispute that this snapshot was part of.
   void OnDistrusted(const catalog::Object& snapshot);
 
@@ -95,6 +106,7 @@ class ActiveTimeline {
   StoredCoverage coverage_ ABSL_GUARDED_BY(mutex_);  // by the steady clock
   SnapshotTriggers triggers_ ABSL_GUARDED_BY(mutex_);
   std::optional<catalog::Object> newest_stored_ ABSL_GUARDED_BY(mutex_);
+  SnapshotMarks stored_marks_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> outlived_ ABSL_GUARDED_BY(mutex_);
   capture::RowDigests archive_rows_ ABSL_GUARDED_BY(mutex_);
   uint64_t archive_member_ ABSL_GUARDED_BY(mutex_) = 0;  // that sent them

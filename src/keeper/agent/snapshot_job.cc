@@ -48,7 +48,8 @@ SnapshotJob::SnapshotJob(const Context& context, TimelineTracker& tracker, Timel
       writers_(writers),
       kubernetes_version_(std::move(kubernetes_version)),
       error_(context),
-      throttle_(context) {}
+      throttle_(context),
+      relay_(context, tracker) {}
 
 base::Duration SnapshotJob::Step() {
   const base::Clock& clock = context_.env.clock;
@@ -175,6 +176,7 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
                {"error", called});
     }
   }
+  relay_.Consult(timeline, previous, &object);
   if (object.suspect.empty()) object.suspect = timeline.UnstoredSuspicion();
 
   RETURN_IF_ERROR(Submit(timeline, full, object));

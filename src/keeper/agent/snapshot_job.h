@@ -10,6 +10,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "agent/alarm_relay.h"
 #include "agent/context.h"
 #include "agent/results.h"
 #include "agent/source_throttle.h"
@@ -80,6 +81,7 @@ class SnapshotJob {
 
   base::Mutex taking_mutex_;  // held while one is taken; before the tracker's
   SourceThrottle throttle_;
+  AlarmRelay relay_;
   std::optional<NoRoom> no_room_;  // under taking_mutex_
   mutable base::Mutex mutex_;
   std::set<std::string> encryptions_ ABSL_GUARDED_BY(mutex_);

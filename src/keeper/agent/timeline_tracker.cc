@@ -183,6 +183,7 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
   }
   if (timeline == nullptr) return;
   timeline->Outlive(catalog::OutlivedBy(stored, timeline->id()), /*recorded=*/true);
+  timeline->OnStoredMarks(MarksOfSnapshots(stored, timeline->id()));
   if (const catalog::Object* newest = catalog::NewestSnapshot(stored, timeline->id())) {
     timeline->OnStoredSnapshot(*newest);
   }
