@@ -133,7 +133,7 @@ class ClusterAgent::Impl {
     scheduler.Add({.step = [this] { return std::max(roll_ups_.Step(), housekeeping_pause_min_); },
                    .first_after = roll_ups_.every()});
     if (context.cluster.verify.value_or(config::Verify()).every > base::Duration(0)) {
-      VerifyJob* const job = &verify_.emplace(context);
+      VerifyJob* const job = &verify_.emplace(context, monitor);
       scheduler.Add({.step = [job] { return job->Step(); },
                      .first_after = std::chrono::seconds(1),
                      .low_priority = true});

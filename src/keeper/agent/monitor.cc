@@ -19,15 +19,6 @@ constexpr base::Duration kAskClusterTimeout = std::chrono::seconds(3);
 // A store's listing may lag behind its uploads.
 constexpr base::Duration kListedWithin = std::chrono::seconds(15);
 
-// Reading every log is dear in a large or remote store, so the pause follows what it took: half a
-// percent of the time while all is well, five while a change is awaited.
-base::Duration PauseAfterReading(base::Duration took, bool settled) {
-  using std::chrono::minutes;
-  using std::chrono::seconds;
-  return settled ? std::clamp<base::Duration>(200 * took, seconds(10), minutes(15))
-                 : std::clamp<base::Duration>(20 * took, seconds(2), minutes(5));
-}
-
 std::vector<std::string> ProblemsOf(const AgentState& state) {
   std::vector<std::string> problems;
   if (!state.error.empty()) problems.push_back("the daemon reports: " + state.error);
@@ -47,26 +38,38 @@ bool HasSeenLastSnapshot(const absl::StatusOr<StoreSummary>& stores, const Agent
 // Whether the stores cannot restore the newest revision that they were given.
 bool LacksNewestData(const StoreSummary& stores) {
   return !stores.newest_snapshot.has_value() || !catalog::Usable(*stores.newest_snapshot) ||
-         stores.mark.revision > stores.restorable_revision;
+         stores.delivered_revision > stores.restorable_revision;
 }
 
 // Nothing after a lost segment can be restored until there is a snapshot past it. One that was lost
 // in the spool has no record: the stores merely end before `due_revision`.
-void RequestSnapshotPastLoss(const catalog::Inventory& stored, const StoreSummary& summary,
+void RequestSnapshotPastLoss(const ledger::Catalog& known, const StoreSummary& summary,
                              int64_t due_revision, ActiveTimeline& timeline) {
   const std::optional<catalog::Object> last = timeline.state().last_full;
   if (summary.timeline != timeline.id() || !last.has_value()) return;
   const int64_t covered = std::max(last->last_revision, summary.restorable_revision);
   const auto is_lost = [&](const catalog::Object& o) {
     return o.kind == catalog::Kind::kSegment && o.timeline == timeline.id() && !o.pruned &&
-           o.stores.empty() && !o.damaged.empty() && o.last_revision > covered;
+           o.stores.empty() && !o.damaged.empty() && o.last_revision > covered &&
+           !known.undelivered.contains(o.name);
   };
-  if (covered < due_revision || std::ranges::any_of(stored.objects, is_lost)) {
+  if (covered < due_revision || std::ranges::any_of(known.inventory.objects, is_lost)) {
     timeline.RequestSnapshot("a segment is lost");
   }
 }
 
 }  // namespace
+
+// Reading every log is dear in a large or remote store, so the pause follows what it took: half a
+// percent of the time while all is well, five while a change is awaited. After an event the pauses
+// begin short and double.
+base::Duration PauseAfterReading(base::Duration took, bool settled, base::Duration since_event) {
+  using std::chrono::minutes;
+  using std::chrono::seconds;
+  const base::Duration pause = std::min((settled ? 200 : 20) * took, std::max(took, since_event));
+  return settled ? std::clamp<base::Duration>(pause, seconds(10), minutes(15))
+                 : std::clamp<base::Duration>(pause, seconds(2), minutes(5));
+}
 
 absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 const config::Cluster& cluster,
@@ -99,11 +102,12 @@ base::Duration Monitor::Step() {
   const AgentReport before = report();
   PublishProblems(ProblemsOf(before.state));
   NoteDelivered(before.state);
+  NoteEvent(before);
 
-  // A snapshot that is not suspect changes no verdict that says protected.
   const base::Duration now = clock.Monotonic();
-  const base::Duration pause = PauseAfterReading(read_took_, before.verdict.Protected());
-  const bool read = !read_at_.has_value() || now - *read_at_ >= pause;
+  const bool read = !read_at_.has_value() ||
+                    now - *read_at_ >= PauseAfterReading(read_took_, before.verdict.Protected(),
+                                                         *read_at_ - event_at_);
   if (!read && now < call_at_) return kStepEvery;
   absl::StatusOr<StoreSummary> stores;
   if (read) {
@@ -115,8 +119,10 @@ base::Duration Monitor::Step() {
   absl::StatusOr<capture::HistoryMark> cluster =
       AskCluster(context_.env, context_.cluster, tracker_.expected(), &opened_);
   call_at_ = clock.Monotonic() + kAskClusterEvery;
-  Schedules schedules =
-      LoadSchedules(context_.env, context_.config.state_dir, context_.cluster.name);
+  Schedules schedules;
+  if (context_.cluster.verify.has_value()) {
+    schedules = LoadSchedules(context_.env, context_.config.state_dir, context_.cluster.name);
+  }
 
   const base::MutexLock lock(mutex_);
   evidence_.cluster = std::move(cluster);
@@ -142,7 +148,7 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
                                    env.clock.Wall(), context_.config.encryption.recipients);
   if (timeline != nullptr) {
     RequestSufficientSnapshot(summary, *timeline);
-    RequestSnapshotPastLoss(known.inventory, summary, due_revision, *timeline);
+    RequestSnapshotPastLoss(known, summary, due_revision, *timeline);
   }
   return summary;
 }
@@ -158,6 +164,16 @@ void Monitor::RequestSufficientSnapshot(const StoreSummary& summary, ActiveTimel
   if (last.has_value() && now - *last < context_.cluster.policy.full_every) return;
   last = now;
   timeline.RequestSnapshot("one store and one identity are not enough for a restore");
+}
+
+// A snapshot that is not suspect changes no verdict that says protected.
+void Monitor::NoteEvent(const AgentReport& now) {
+  const AgentReport last = std::exchange(last_report_, now);
+  const bool news_of_risk =
+      last.verdict.Protected() || last.state.last_full_name != now.state.last_full_name;
+  if (last.state.timeline != now.state.timeline || (!now.verdict.Protected() && news_of_risk)) {
+    event_at_ = context_.env.clock.Monotonic();
+  }
 }
 
 void Monitor::NoteDelivered(const AgentState& state) {
@@ -206,6 +222,11 @@ AgentReport Monitor::report() {
   }
   out.verdict = Judge(context_.cluster, evidence, context_.env.clock.Wall());
   return out;
+}
+
+bool Monitor::SeesDamagedCopies() {
+  const base::MutexLock lock(mutex_);
+  return evidence_.stores.ok() && evidence_.stores->copies_damaged > 0;
 }
 
 void Monitor::OnDrill(const DrillResult& result) {

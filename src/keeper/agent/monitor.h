@@ -27,6 +27,10 @@ absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 std::unique_ptr<capture::Cluster>* opened);
 std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedStore>& stores);
 
+// How long the stores are left alone after a reading that ended `since_event` after the last new
+// timeline, new risk, or snapshot during a risk. `settled`: the cluster is protected.
+base::Duration PauseAfterReading(base::Duration took, bool settled, base::Duration since_event);
+
 struct AgentReport {
   AgentState state;
   Verdict verdict;
@@ -45,11 +49,14 @@ class Monitor {
 
   // Waits for neither the stores nor the cluster.
   AgentReport report();
+  // Whether a copy is damaged or missing that another store has.
+  bool SeesDamagedCopies();
   void OnDrill(const DrillResult& result);
 
  private:
   absl::StatusOr<StoreSummary> ReadStores();
   void RequestSufficientSnapshot(const StoreSummary& summary, ActiveTimeline& timeline);
+  void NoteEvent(const AgentReport& now);
   void NoteDelivered(const AgentState& state);
   int64_t TakeDueRevision(const catalog::Timeline& timeline);
   void PublishProblems(const std::vector<std::string>& problems);
@@ -62,6 +69,8 @@ class Monitor {
   std::optional<base::Duration> read_at_;
   base::Duration read_took_{0};
   base::Duration call_at_{0};
+  AgentReport last_report_;
+  base::Duration event_at_{0};
   std::optional<base::Duration> sufficient_snapshot_requested_at_;
   std::unique_ptr<capture::Cluster> opened_;
   std::optional<std::vector<std::string>> published_;  // none: the file is an earlier process's

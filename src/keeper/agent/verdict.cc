@@ -85,6 +85,7 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
   for (const catalog::Object& o : known.inventory.objects) {
     // Of a roll-up it matters where its parts are.
     if (o.pruned || o.kind == catalog::Kind::kRollUp) continue;
+    if (known.undelivered.contains(o.name)) continue;
     if (o.kind == catalog::Kind::kFull) {
       summary->oldest_snapshot_at =
           std::min(summary->oldest_snapshot_at.value_or(o.last_seen.to), o.last_seen.to);
@@ -105,9 +106,25 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
     }
     for (const std::string& store : cluster.stores) {
       if (!o.stores.contains(store) && expected.In(store, o)) ++summary->copies_missing;
+      summary->copies_damaged += o.damaged.contains(store);
     }
   }
   if (proven != nullptr) summary->newest_proven = *proven;
+}
+
+void SummarizeDelivered(const ledger::Catalog& known, const catalog::Timeline& timeline,
+                        StoreSummary* summary) {
+  const auto order = [](const catalog::Object* o) {
+    return std::pair(o->last_revision, o->last_seen.to);
+  };
+  const catalog::Object* newest = nullptr;
+  for (const catalog::Object& o : known.inventory.objects) {
+    if (o.timeline != timeline || known.undelivered.contains(o.name)) continue;
+    summary->delivered_revision = std::max(summary->delivered_revision, o.last_revision);
+    if (o.kind != catalog::Kind::kFull || o.pruned) continue;
+    if (newest == nullptr || order(newest) <= order(&o)) newest = &o;
+  }
+  if (newest != nullptr) summary->newest_snapshot = *newest;
 }
 
 std::optional<catalog::Time> CompleteUntil(const catalog::Inventory& inventory,
@@ -186,6 +203,7 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
   }
   const base::Duration limit = RpoLimitFor(cluster.policy, evidence);
   if (verdict->rpo.has_value() && *verdict->rpo > limit + evidence.stores_read_in) {
+    verdict->restore_point_overdue = true;
     verdict->risks.push_back(fmt::format(
         "the newest restore point is {} old, and the policy allows {}: is the daemon running?",
         WholeSeconds(*verdict->rpo), WholeSeconds(limit)));
@@ -249,23 +267,23 @@ void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
   }
 }
 
-// Requires `evidence.stores`. Without the section `verify`, nothing is overdue.
+// Requires `evidence.stores`. Without the section `verify`, what is overdue is no risk.
 void JudgeSchedules(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now,
                     Verdict* verdict) {
-  if (!cluster.verify.has_value()) return;
   const auto past = [&](std::optional<catalog::Time> time) {
     return time.has_value() && !IsInFuture(*time, now) ? time : std::nullopt;
   };
   // A check that never ran has been due since there is something to check.
   const auto overdue = [&](std::optional<catalog::Time> last, base::Duration every) {
     if (!last.has_value()) last = evidence.stores->oldest_snapshot_at;
-    const base::Duration grace = std::clamp(every, kOverdueGraceMin, kOverdueGraceMax);
-    return every > base::Duration(0) && last.has_value() && now - *last > every + grace;
+    return last.has_value() && IsOverdue(*last, every, now);
   };
 
   std::optional<catalog::Time> drilled = past(evidence.schedules.drill);
   if (verdict->drill.has_value()) drilled = std::max(drilled, past(verdict->drill->began));
-  if (overdue(drilled, cluster.drill.every)) {
+  verdict->drill_overdue = overdue(drilled, cluster.drill.every);
+  if (!cluster.verify.has_value()) return;
+  if (verdict->drill_overdue) {
     verdict->risks.push_back(fmt::format(
         "the drill that is scheduled every {} is overdue: run `engram-keeper drill run {}`",
         config::DurationText(cluster.drill.every), cluster.name));
@@ -274,6 +292,7 @@ void JudgeSchedules(const config::Cluster& cluster, const Evidence& evidence, ca
     const auto found = evidence.schedules.verify.find(store);
     const bool known = found != evidence.schedules.verify.end();
     if (!overdue(known ? past(found->second) : std::nullopt, cluster.verify->every)) continue;
+    verdict->verification_overdue = true;
     verdict->risks.push_back(
         fmt::format("the verification of store {} that is scheduled every {} is overdue: see the "
                     "daemon's log, or run `engram-keeper verify --all`",
@@ -282,6 +301,12 @@ void JudgeSchedules(const config::Cluster& cluster, const Evidence& evidence, ca
 }
 
 }  // namespace
+
+bool IsOverdue(catalog::Time last, base::Duration every, catalog::Time now) {
+  // A date in the future says nothing of when it ran.
+  const base::Duration grace = std::clamp(every, kOverdueGraceMin, kOverdueGraceMax);
+  return every > base::Duration(0) && (now - last > every + grace || IsInFuture(last, now));
+}
 
 base::Duration RpoLimit(const config::Policy& policy) {
   return 2 * (policy.archive() ? policy.segment_every : policy.full_every) + kUploadAllowance;
@@ -299,9 +324,7 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     if (!timeline.living) continue;
     summary.timeline = timeline.timeline;
     summary.mark = MarkOf(inventory, timeline.timeline);
-    if (const catalog::Object* newest = catalog::NewestSnapshot(inventory, timeline.timeline)) {
-      summary.newest_snapshot = *newest;
-    }
+    SummarizeDelivered(known, timeline.timeline, &summary);
     if (timeline.windows.empty()) continue;
     summary.restorable_until = timeline.windows.back().to;
     summary.complete_until = CompleteUntil(inventory, timeline.timeline, timeline.windows.back());

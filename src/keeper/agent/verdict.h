@@ -41,6 +41,7 @@ struct StoreSummary {
   capture::HistoryMark mark;
   std::optional<catalog::Time> restorable_until;  // none: nothing can be restored
   int64_t restorable_revision = 0;                // the newest one
+  int64_t delivered_revision = 0;                 // the newest one that the stores were given
   // The last time at which the cluster is known to have had no later revision. A revision may reach
   // the archive long after the next one was written, so this may be before `restorable_until`.
   std::optional<catalog::Time> complete_until;
@@ -55,6 +56,7 @@ struct StoreSummary {
   std::optional<DrillResult> drill;
   size_t holes = 0;
   size_t copies_missing = 0;  // of objects that another store has
+  size_t copies_damaged = 0;  // of those, the ones that were there
   size_t objects_lost = 0;    // without any intact copy, and not acknowledged
   size_t findings = 0;
   std::vector<std::string> bundle_risks;
@@ -93,9 +95,16 @@ struct Verdict {
   bool suspect = false;  // the history broke, or a snapshot is suspect
   bool quorum = false;
   std::optional<DrillResult> drill;  // the last one
+  // The last two are risks only with the section `verify`.
+  bool restore_point_overdue = false;
+  bool drill_overdue = false;
+  bool verification_overdue = false;
   bool Protected() const { return risks.empty(); }
 };
 Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now);
+
+// Whether a job that last ran then is late by one interval, but at least an hour and at most a day.
+bool IsOverdue(catalog::Time last, base::Duration every, catalog::Time now);
 
 // The largest RPO that counts as protected: two intervals of the policy (a segment's, or without an
 // archive a snapshot's), and some seconds for the upload.

@@ -22,6 +22,10 @@ namespace {
 // The schedule is by the wall clock, which may be set.
 constexpr base::Duration kVerifyPollEvery = std::chrono::seconds(1);
 constexpr base::Duration kVerifyRetryAfter = std::chrono::minutes(5);
+// An incomplete pass is repeated after this, and then after pauses that grow by the factor.
+constexpr base::Duration kRepeatPassAfter = std::chrono::seconds(10);
+constexpr int kRepeatPassFactor = 4;
+constexpr base::Duration kRepairRecordedEvery = std::chrono::hours(1);
 // Then the position is saved, and the catalog is loaded again.
 constexpr base::Duration kVerifyBatchFor = std::chrono::minutes(10);
 // A smaller object counts as this, which bounds the rate of requests.
@@ -118,25 +122,37 @@ absl::Status RepairCopies(repository::Repository& repository, const ledger::Read
 
 }  // namespace
 
-VerifyJob::VerifyJob(const Context& context)
+VerifyJob::VerifyJob(const Context& context, Monitor& monitor)
     : context_(context),
+      monitor_(monitor),
       throttled_(WithBandwidth(context.config, context.cluster.verify->bandwidth)),
       record_(LoadVerifyRecord(context.env, context.config.state_dir, context.cluster.name)) {}
 
-bool VerifyJob::IsDue(const VerifyPass& pass) const {
+bool VerifyJob::IsDue(const std::string& store) {
+  const VerifyPass& pass = record_[store];
+  if (pass.incomplete && repetitions_[store].at <= context_.env.clock.Monotonic()) return true;
   const catalog::Time now = context_.env.clock.Wall();
   return pass.after.has_value() ||
          catalog::NextDue(now, pass.began, context_.cluster.verify->every) <= now;
 }
 
 base::Duration VerifyJob::Step() {
-  const auto due = [&](const std::string& store) { return IsDue(record_[store]); };
+  if (context_.env.clock.Monotonic() >= repair_at_ && monitor_.SeesDamagedCopies()) {
+    const absl::Status repaired = RepairRecordedDamage();
+    if (!repaired.ok() && !context_.scheduler.stopping()) {
+      LOG_WARN("cannot repair damaged copies", {"cluster", context_.cluster.name},
+               {"error", repaired});
+    }
+    repair_at_ = context_.env.clock.Monotonic() + kRepairRecordedEvery;
+  }
+
+  const auto due = [&](const std::string& store) { return IsDue(store); };
   if (std::ranges::none_of(context_.cluster.stores, due)) return kVerifyPollEvery;
   const catalog::Time now = context_.env.clock.Wall();
   for (const std::string& store : context_.cluster.stores) {
     VerifyPass& pass = record_[store];
     if (!pass.counted_from.has_value() || *pass.counted_from > now) pass.counted_from = now;
-    if (pass.after.has_value() || !IsDue(pass)) continue;
+    if (pass.after.has_value() || !IsDue(store)) continue;
     pass = {.counted_from = pass.counted_from, .began = now, .after = ""};
   }
   Save();
@@ -150,6 +166,26 @@ base::Duration VerifyJob::Step() {
   }
   return advanced.ok() ? kVerifyPollEvery
                        : std::min(kVerifyRetryAfter, context_.cluster.verify->every);
+}
+
+// Whoever found the damage may lack the store with the intact copy, such as this host's disk.
+absl::Status VerifyJob::RepairRecordedDamage() {
+  ASSIGN_OR_RETURN(auto repository,
+                   repository::Repository::Open(context_.env, throttled_,
+                                                *throttled_.FindCluster(context_.cluster.name),
+                                                {.cancelled = &context_.scheduler.stopping()}));
+  const std::vector<std::string>& own = context_.cluster.stores;
+  for (const ledger::ReadableStore& store : repository.readable()) {
+    std::set<std::string> names;
+    for (const catalog::Object& object : repository.inventory().objects) {
+      const auto has = [&](const std::string& other) { return object.stores.contains(other); };
+      if (!object.pruned && object.damaged.contains(store.name) && std::ranges::any_of(own, has)) {
+        names.insert(*object.In(store.name).name);
+      }
+    }
+    if (!names.empty()) RETURN_IF_ERROR(RepairCopies(repository, store, names));
+  }
+  return absl::OkStatus();
 }
 
 absl::Status VerifyJob::Advance() {
@@ -177,7 +213,14 @@ absl::Status VerifyJob::Advance() {
   for (const std::string& store : ended) {
     VerifyPass& pass = record_[store];
     pass.after.reset();
-    if (pass.incomplete) continue;
+    if (pass.incomplete) {
+      Repetition& next = repetitions_[store];
+      next.pause = std::min(std::max(kRepeatPassAfter, kRepeatPassFactor * next.pause),
+                            cluster.verify->every);
+      next.at = context_.env.clock.Monotonic() + next.pause;
+      continue;
+    }
+    repetitions_.erase(store);
     pass.counted_from = context_.env.clock.Wall();
     LOG_INFO("read back all that a store keeps", {"cluster", cluster.name}, {"store", store});
   }

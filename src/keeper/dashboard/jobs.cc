@@ -4,7 +4,6 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <chrono>
 #include <nlohmann/json.hpp>
 #include <optional>
 
@@ -16,11 +15,6 @@
 namespace dashboard {
 namespace {
 
-// A job may be late by one interval, within these bounds. The stores hear of an idle cluster only
-// by heartbeats.
-constexpr base::Duration kLateMin = 3 * agent::kHeartbeatEvery;
-constexpr base::Duration kLateMax = std::chrono::hours(24);
-
 struct JobState {
   std::string name;
   base::Duration every{0};  // 0: it is not scheduled
@@ -29,18 +23,19 @@ struct JobState {
   std::string note;
   bool continuous = false;  // it has no next run
   bool running = false;
+  std::optional<bool> overdue;  // where the verdict has judged that
 };
 
 nlohmann::json JobJson(const JobState& job, catalog::Time now) {
   const bool scheduled = job.every > base::Duration(0);
   const auto result = [&] {
     if (!job.failure.empty()) return "failed";
+    if (job.overdue.value_or(job.last.has_value() && agent::IsOverdue(*job.last, job.every, now))) {
+      return "overdue";
+    }
     if (job.running) return "running";
     if (!job.last.has_value()) return scheduled ? "never" : "off";
-    const base::Duration allowed = job.every + std::clamp(job.every, kLateMin, kLateMax);
-    // A date in the future says nothing of when it ran.
-    const bool late = now - *job.last > allowed || *job.last - now > kLateMin;
-    return scheduled && late ? "overdue" : "ok";
+    return "ok";
   };
   nlohmann::json out = {{"name", job.name},
                         {"result", result()},
@@ -51,8 +46,10 @@ nlohmann::json JobJson(const JobState& job, catalog::Time now) {
   return out;
 }
 
-JobState SnapshotState(const config::Cluster& cluster, const agent::StoreSummary& stores) {
+JobState SnapshotState(const config::Cluster& cluster, const ops::StatusResult& status) {
+  const agent::StoreSummary& stores = status.stores;
   JobState job{.name = "snapshot", .every = cluster.policy.full_every};
+  if (!cluster.policy.archive()) job.overdue = status.verdict.restore_point_overdue;
   if (!stores.newest_snapshot.has_value()) return job;
   const catalog::Object& newest = *stores.newest_snapshot;
   job.last = newest.last_seen.to;
@@ -68,6 +65,7 @@ JobState ArchiveState(const config::Cluster& cluster, const ops::StatusResult& s
   JobState job{.name = "archive", .every = cluster.policy.segment_every, .continuous = true};
   if (!cluster.policy.archive() || !status.verdict.rpo.has_value()) return job;
   job.last = status.now - *status.verdict.rpo;
+  job.overdue = status.verdict.restore_point_overdue;
   job.note = fmt::format("stored up to revision {}", status.stores.restorable_revision);
   return job;
 }
@@ -84,22 +82,28 @@ JobState BundleState(const config::Cluster& cluster, const catalog::Inventory& i
   return job;
 }
 
-// A pass counts once it has ended in every store.
-JobState VerificationState(const config::Cluster& cluster, const agent::StoreSummary& stores,
+// A pass counts once it has ended in every store, the daemon's or that of `verify --all`.
+JobState VerificationState(const config::Cluster& cluster, const ops::StatusResult& status,
                            const agent::VerifyRecord& verified) {
   JobState job{.name = "verification", .every = cluster.verify.value_or(config::Verify()).every};
+  job.overdue = status.verdict.verification_overdue;
+  const agent::StoreSummary& stores = status.stores;
   size_t ended = 0;
   for (const std::string& store : cluster.stores) {
     const auto found = verified.find(store);
-    if (found == verified.end() || !found->second.began.has_value()) continue;
-    const agent::VerifyPass& pass = found->second;
-    if (pass.incomplete) job.failure = fmt::format("it could not read all of store {}", store);
-    if (pass.after.has_value()) {
+    const agent::VerifyPass pass = found == verified.end() ? agent::VerifyPass() : found->second;
+    const auto counted = status.schedules.verify.find(store);
+    if (counted == status.schedules.verify.end()) continue;
+    const bool by_hand = counted->second > std::max(pass.counted_from, pass.began);
+    if (!by_hand && !pass.began.has_value()) continue;
+    if (pass.incomplete && !by_hand)
+      job.failure = fmt::format("it could not read all of store {}", store);
+    if (pass.after.has_value() && pass.began.has_value()) {
       job.running = true;
       job.note = fmt::format("reading store {} since {}", store, text::TimeText(*pass.began));
     }
-    if (pass.after.has_value() || !pass.counted_from.has_value()) continue;
-    job.last = std::min(job.last.value_or(*pass.counted_from), *pass.counted_from);
+    if (pass.after.has_value() && !by_hand) continue;
+    job.last = std::min(job.last.value_or(counted->second), counted->second);
     ++ended;
   }
   if (ended < cluster.stores.size()) job.last.reset();
@@ -111,7 +115,7 @@ JobState VerificationState(const config::Cluster& cluster, const agent::StoreSum
 }
 
 JobState DrillState(const config::Cluster& cluster, const agent::Verdict& verdict) {
-  JobState job{.name = "drill", .every = cluster.drill.every};
+  JobState job{.name = "drill", .every = cluster.drill.every, .overdue = verdict.drill_overdue};
   if (!verdict.drill.has_value()) return job;
   job.last = verdict.drill->began;
   if (!verdict.drill->passed) job.failure = "a real restore may fail too";
@@ -140,9 +144,9 @@ nlohmann::json JobsJson(const config::Cluster& cluster, const catalog::Inventory
     const std::string problems = fmt::format("{}", fmt::join(daemon_problems, "; "));
     jobs.push_back(JobJson({.name = "daemon", .failure = problems}, status.now));
   }
-  for (const JobState& job : {SnapshotState(cluster, status.stores), ArchiveState(cluster, status),
+  for (const JobState& job : {SnapshotState(cluster, status), ArchiveState(cluster, status),
                               BundleState(cluster, inventory, status.stores),
-                              VerificationState(cluster, status.stores, verified),
+                              VerificationState(cluster, status, verified),
                               DrillState(cluster, status.verdict), RetentionState(status)}) {
     jobs.push_back(JobJson(job, status.now));
   }

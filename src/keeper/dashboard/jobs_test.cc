@@ -1,5 +1,6 @@
 #include "dashboard/jobs.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "base/testing.h"
@@ -26,24 +27,43 @@ class JobsTest : public testing::Test {
   std::vector<std::string> problems_;
 };
 
-TEST_F(JobsTest, AnOldSuccessIsOverdueOnlyIfTheJobIsScheduled) {
+TEST_F(JobsTest, ADrillIsOverdueExactlyWhenThatIsARisk) {
   EXPECT_EQ(ResultOf("drill"), "off");
-  status_.verdict.drill = {.began = status_.now - hours(3), .passed = true};
-  EXPECT_EQ(ResultOf("drill"), "ok");
-  cluster_.drill.every = hours(2);
-  EXPECT_EQ(ResultOf("drill"), "ok");
-  cluster_.drill.every = hours(1);
-  EXPECT_EQ(ResultOf("drill"), "overdue");
-  status_.verdict.drill = {.began = status_.now + hours(3), .passed = true};
-  EXPECT_EQ(ResultOf("drill"), "overdue");
-  status_.verdict.drill = {.began = status_.now, .passed = false};
-  EXPECT_EQ(ResultOf("drill"), "failed");
+  cluster_.verify = config::Verify();
+  cluster_.drill.every = std::chrono::minutes(10);
+  const auto result_after = [&](base::Duration age, bool passed = true) {
+    const agent::StoreSummary stores{
+        .oldest_snapshot_at = status_.now - hours(100),
+        .drill = agent::DrillResult{.began = status_.now - age, .passed = passed}};
+    status_.verdict = agent::Judge(cluster_, {.stores = stores}, status_.now);
+    const bool risk = std::ranges::any_of(status_.verdict.risks, [](const std::string& one) {
+      return one.find("overdue") != std::string::npos;
+    });
+    EXPECT_EQ(risk, ResultOf("drill") == "overdue");
+    return ResultOf("drill");
+  };
+  EXPECT_EQ(result_after(hours(1)), "ok");
+  EXPECT_EQ(result_after(hours(2)), "overdue");
+  EXPECT_EQ(result_after(-hours(3)), "overdue");
+  EXPECT_EQ(result_after(hours(0), /*passed=*/false), "failed");
+}
+
+TEST_F(JobsTest, VerifyAllCountsAsAPass) {
+  cluster_.verify = {.every = hours(24)};
+  status_.verdict.verification_overdue = true;
+  EXPECT_EQ(ResultOf("verification"), "overdue");
+  status_.verdict.verification_overdue = false;
+  const catalog::Time long_ago = status_.now - hours(100);
+  verified_["a"] = {.counted_from = long_ago, .began = long_ago, .incomplete = true};
+  status_.schedules.verify = {{"a", status_.now}, {"b", status_.now}};
+  EXPECT_EQ(ResultOf("verification"), "ok");
 }
 
 TEST_F(JobsTest, VerificationCountsOnceEveryStoreWasRead) {
   cluster_.verify = {.every = hours(24)};
   verified_["a"] = {.counted_from = status_.now, .began = status_.now};
   verified_["b"] = {.counted_from = status_.now};
+  status_.schedules.verify = {{"a", status_.now}, {"b", status_.now}};
   EXPECT_EQ(ResultOf("verification"), "never");
   verified_["b"].began = status_.now;
   EXPECT_EQ(ResultOf("verification"), "ok");

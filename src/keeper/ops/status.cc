@@ -101,6 +101,7 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
                       .store_names = cluster.stores,
                       .stores = *evidence.stores,
                       .verdict = agent::Judge(cluster, evidence, now),
+                      .schedules = evidence.schedules,
                       .retention_every = cluster.retention.every,
                       .retention = saved.retention,
                       .now = now};

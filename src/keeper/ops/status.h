@@ -21,6 +21,7 @@ struct StatusResult {
   std::vector<std::string> store_names;
   agent::StoreSummary stores;
   agent::Verdict verdict;
+  agent::Schedules schedules;
   base::Duration retention_every{0};  // 0: only `prune` deletes
   agent::RetentionRun retention;
   catalog::Time now{0};
