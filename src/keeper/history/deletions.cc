@@ -102,7 +102,8 @@ class DeletionFinder {
     selection = {.selector = filter_.selector,
                  .by_name = !filter_.name.empty(),
                  .revert = request_.revert,
-                 .prune = request_.prune};
+                 .prune = request_.prune,
+                 .replace = request_.replace};
     if (!request_.release.empty()) {
       if (filter_.ns.empty())
         filter_.ns = request_.query.ns.empty() ? "default" : request_.query.ns;

@@ -55,6 +55,54 @@ bool ChangesHeadlessness(const Step& step, const Json& live) {
          kube::At(step.object, "spec.type") != "ExternalName";
 }
 
+// Takes away what holds a rollout back, and returns the warning that says so.
+std::string LetRollBack(const kube::ObjectKey& key, Json& workload) {
+  if (key.Is("apps", "deployments")) {
+    kube::EraseAt(workload, "spec.paused");
+    return fmt::format(
+        "{} is not paused again, or the undone version would keep running: use `kubectl rollout "
+        "pause` once it has rolled back",
+        kube::DisplayName(key));
+  }
+  kube::MemberAt(workload, {"spec", "updateStrategy", "rollingUpdate", "partition"}) = 0;
+  return fmt::format(
+      "{} is left without its partition, or the undone version would keep running below it: set "
+      "it again once all pods have rolled back",
+      kube::DisplayName(key));
+}
+
+bool ScalingDeletesClaims(const Json& live, const Json& reverted) {
+  return kube::At(reverted, "spec.persistentVolumeClaimRetentionPolicy.whenScaled") == "Delete" &&
+         !kube::ListAt(reverted, "spec.volumeClaimTemplates").empty() &&
+         kube::NumberAt(reverted, "spec.replicas") < kube::NumberAt(live, "spec.replicas");
+}
+
+// What else happens when `live` is deleted.
+std::vector<std::string> EffectsOfReplacing(const Step& step, const Json& live, bool orphan) {
+  const std::string name = kube::DisplayName(step.key);
+  std::vector<std::string> effects;
+  for (const Json& finalizer : kube::ListAt(live, "metadata.finalizers")) {
+    if (!finalizer.is_string()) continue;
+    effects.push_back(
+        fmt::format("{} has the finalizer {}: when it is replaced, its controller may delete what "
+                    "it stands for",
+                    name, finalizer.get<std::string>()));
+  }
+  for (const kube::ObjectKey& key : step.live_dependents) {
+    effects.push_back(fmt::format(
+        "{} {} when {} is replaced", kube::DisplayName(key),
+        orphan ? "is left without an owner, unless a controller adopts it," : "is deleted too",
+        name));
+  }
+  if (orphan && MustRollBack(step, live)) {
+    effects.push_back(fmt::format(
+        "{} adopts the pods that run, so the pods below its partition may keep the undone version: "
+        "set the partition to 0 until they have rolled back",
+        name));
+  }
+  return effects;
+}
+
 }  // namespace
 
 absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const Json& object,
@@ -71,12 +119,14 @@ absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const
         "{} keeps what an autoscaler or a controller has set since: {}", name, kept.summary));
   }
 
-  if (MustRollBack(step, live)) {
-    kube::EraseAt(reverted, "spec.paused");
-    state.warnings.insert(fmt::format(
-        "{} is not paused again, or the undone version would keep running: use `kubectl rollout "
-        "pause` once it has rolled back",
-        name));
+  const std::string rollback = MustRollBack(step, live) ? LetRollBack(step.key, reverted) : "";
+  if (!rollback.empty()) state.warnings.insert(rollback);
+  if (ScalingDeletesClaims(live, reverted)) {
+    state.warnings.insert(
+        fmt::format("{} is scaled down, and its policy `whenScaled: Delete` deletes the claims of "
+                    "the pods that "
+                    "go, with their data",
+                    name));
   }
 
   ASSIGN_OR_RETURN(const Json shown, Shown(step, reverted));
@@ -104,6 +154,7 @@ absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const
   if (IsStale(response)) return false;
   if (MayNotCheck(response)) return true;
   if (response.status == 422 && has_admission_) {
+    state.warnings.erase(rollback);
     return Replace(step, live, Refusal(response, reverted), object, state);
   }
   if (!response.ok()) return Refusal(response, reverted);
@@ -127,10 +178,15 @@ absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
   ASSIGN_OR_RETURN(
       const Response creation,
       cluster_.Create(Target::Of(step), probe, {.protobuf = step.protobuf, .dry_run = true}));
-  if (!creation.ok() && creation.status != 409 && !MayNotCheck(creation)) return refusal;
+  if (!creation.ok() && creation.status != 409 && !MayNotCheck(creation)) {
+    if (creation.status == 422) return refusal;
+    return base::MakeStatus(refusal.code(), "{}; and a replacement would be {}",
+                            base::Message(refusal), base::Message(Refusal(creation, probe)));
+  }
 
   const bool orphan = !TakesPodsAlong(step, live);
   const bool owns_claims =
+      step.owns_storage ||
       kube::At(live, "spec.persistentVolumeClaimRetentionPolicy.whenDeleted") == "Delete";
   if (GuardsStorage(step.key) || (owns_claims && !orphan)) {
     return base::Annotate(refusal, "immutable, and never replaced because data may go with it");
@@ -144,20 +200,15 @@ absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
   state.item.action = Action::kReplace;
   if (!orphan) state.item.detail += "; its pods are deleted with it";
   state.warnings.insert(step.caveats.begin(), step.caveats.end());
-  for (const Json& finalizer : kube::ListAt(live, "metadata.finalizers")) {
-    if (!finalizer.is_string()) continue;
-    state.warnings.insert(
-        fmt::format("{} has the finalizer {}: when it is replaced, its controller may delete what "
-                    "it stands for",
-                    kube::DisplayName(step.key), finalizer.get<std::string>()));
-  }
+  for (const std::string& effect : EffectsOfReplacing(step, live, orphan))
+    state.warnings.insert(effect);
   if (!options_.dry_run) {
     Note(
         fmt::format("deleting {} to replace it; if this run is interrupted, repeat it with --at {}",
                     kube::DisplayName(step.key), step.at));
   }
-  const bool has_dependents =
-      IsWorkload(step.key) || step.has_dependents || CrdOf(step.key).has_value();
+  const bool has_dependents = IsWorkload(step.key) || step.has_dependents ||
+                              !step.live_dependents.empty() || CrdOf(step.key).has_value();
   ASSIGN_OR_RETURN(const Response deletion,
                    cluster_.DeleteObject(Target::Of(step), kube::TextAt(live, "metadata.uid"),
                                          {.orphan = orphan && has_dependents,
@@ -223,7 +274,8 @@ void Execution::WarnIfDifferent(const Step& step, const Json& live, StepState& s
 void Execution::Prune() {
   // What failed to be reverted may still use what was added for it.
   const bool complete =
-      std::ranges::all_of(states_, [](const StepState& state) { return state.failure.ok(); });
+      std::ranges::all_of(states_, [](const StepState& state) { return state.failure.ok(); }) &&
+      std::ranges::count(plan_.left_out.items, Action::kFail, &Item::action) == 0;
   for (const Surplus& surplus : plan_.surplus) {
     Item item = ItemOf(surplus);
     if (surplus.prune && !complete && !options_.dry_run) {

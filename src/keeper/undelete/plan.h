@@ -26,6 +26,7 @@ struct Selection {
   bool by_name = false;  // the user named the root, rather than describing a set
   bool revert = false;   // roots that exist are overwritten
   bool prune = false;    // and what was added since is deleted
+  bool replace = false;  // and what is immutable is deleted and created again
   int64_t revision = 0;  // of the state; 0 if each object has its own
 
   // By selector and release. An object that cannot be read matches if it might.
@@ -96,6 +97,10 @@ struct Step {
   bool dispensable = false;                  // of a part: its workload runs the same without it
   std::vector<kube::ObjectKey> former_pods;  // of a StatefulSet or Job; they are not restored
   std::set<std::string> pod_versions;        // see VersionOfPod: what it ran, or was about to
+
+  // What the object that may be replaced owns today, besides what its controller makes again.
+  std::vector<kube::ObjectKey> live_dependents;
+  bool owns_storage = false;
 
   std::vector<std::string> caveats;  // warnings for the case that it is created
   std::string revert_caveat;         // one for the case that its spec is overwritten

@@ -31,28 +31,78 @@ bool WasAddedByUser(const kube::ObjectKey& key, const Json& object) {
          !(key.Is("", "serviceaccounts") && key.name == "default");
 }
 
-// The UIDs of the objects whose deletion the garbage collector would carry on to storage.
-std::set<std::string> OwnersOfStorage(const Versions& now, const Reader& read) {
-  std::multimap<std::string, std::string> owners;
-  std::vector<std::string> pending;
-  for (const auto& [key, version] : now) {
-    const auto object = read(key, version, {.metadata_only = true});
+// What the garbage collector would delete with an object.
+class Ownership {
+ public:
+  struct Dependent {
+    kube::ObjectKey key;
+    std::string uid;
+    bool made_by_cluster = false;
+
+    bool IsStorage() const { return GuardsStorage(key) && !made_by_cluster; }
+  };
+
+  Ownership(const Versions& now, const Reader& read) {
+    for (const auto& [key, version] : now) {
+      const auto object = read(key, version, {.metadata_only = true});
+      if (!object.ok()) continue;
+      const Json& json = object->json;
+      for (const Json& owner : kube::ListAt(json, "metadata.ownerReferences")) {
+        by_owner_.emplace(
+            kube::TextAt(owner, "uid"),
+            Dependent{key, kube::TextAt(json, "metadata.uid"), IsMadeByCluster(key, json)});
+      }
+    }
+  }
+
+  std::vector<Dependent> DirectlyOf(const std::string& uid) const {
+    std::vector<Dependent> found;
+    const auto range = by_owner_.equal_range(uid);
+    for (auto one = range.first; one != range.second; ++one) found.push_back(one->second);
+    return found;
+  }
+
+  std::vector<Dependent> AllOf(const std::string& uid) const {
+    std::vector<Dependent> found = DirectlyOf(uid);
+    std::set<std::string> seen = {uid};
+    for (size_t i = 0; i < found.size(); ++i) {
+      if (!seen.insert(found[i].uid).second) continue;
+      const std::vector<Dependent> more = DirectlyOf(found[i].uid);
+      found.insert(found.end(), more.begin(), more.end());
+    }
+    return found;
+  }
+
+ private:
+  std::multimap<std::string, Dependent> by_owner_;
+};
+
+// Empty if it may be.
+std::string WhyNotPruned(const Surplus& surplus, const Ownership& ownership, const Versions& then) {
+  const std::vector<Ownership::Dependent> dependents = ownership.AllOf(surplus.uid);
+  if (GuardsStorage(surplus.key) ||
+      std::ranges::any_of(dependents, &Ownership::Dependent::IsStorage)) {
+    return "data may go with it";
+  }
+  for (const Ownership::Dependent& dependent : dependents) {
+    if (then.contains(dependent.key)) return kube::DisplayName(dependent.key) + " would go with it";
+  }
+  return "";
+}
+
+void AddLiveDependents(const Versions& now, const Reader& read, Plan* plan) {
+  const Ownership ownership(now, read);
+  for (Step& step : plan->steps) {
+    if (!step.revert || !now.contains(step.key)) continue;
+    const auto object = read(step.key, now.at(step.key), {.metadata_only = true});
     if (!object.ok()) continue;
     const std::string uid = kube::TextAt(object->json, "metadata.uid");
-    if (GuardsStorage(key) && !IsMadeByCluster(key, object->json)) pending.push_back(uid);
-    for (const Json& owner : kube::ListAt(object->json, "metadata.ownerReferences")) {
-      owners.emplace(uid, kube::TextAt(owner, "uid"));
+    step.owns_storage = std::ranges::any_of(ownership.AllOf(uid), &Ownership::Dependent::IsStorage);
+    for (const Ownership::Dependent& dependent : ownership.DirectlyOf(uid)) {
+      const bool part = IsWorkload(step.key) && IsWorkload(dependent.key);
+      if (!dependent.made_by_cluster && !part) step.live_dependents.push_back(dependent.key);
     }
   }
-  std::set<std::string> found;
-  while (!pending.empty()) {
-    const auto range = owners.equal_range(pending.back());
-    pending.pop_back();
-    for (auto owner = range.first; owner != range.second; ++owner) {
-      if (found.insert(owner->second).second) pending.push_back(owner->second);
-    }
-  }
-  return found;
 }
 
 void AddAddedObjects(const Comparison& states, const Selection& selection, const Reader& read,
@@ -73,11 +123,12 @@ void AddAddedObjects(const Comparison& states, const Selection& selection, const
   }
   if (plan->surplus.empty()) return;
 
-  const std::set<std::string> owners = OwnersOfStorage(states.now, read);
+  const Ownership ownership(states.now, read);
   for (Surplus& surplus : plan->surplus) {
-    if (!GuardsStorage(surplus.key) && !owners.contains(surplus.uid)) continue;
+    const std::string why = WhyNotPruned(surplus, ownership, states.then);
+    if (why.empty()) continue;
     surplus.prune = false;
-    surplus.detail = "added since, but never pruned, because data may go with it";
+    surplus.detail = "added since, but never pruned, because " + why;
   }
   std::ranges::stable_sort(plan->surplus, std::greater(),
                            [](const Surplus& surplus) { return RankOf(surplus.key); });
@@ -132,13 +183,15 @@ void AddStrayPods(const Versions& now, const Selection& selection, const Reader&
 }  // namespace
 
 bool MayHaveSurplus(const Plan& plan, const Selection& selection) {
-  return selection.revert && (!selection.by_name || std::ranges::any_of(plan.steps, RevertsPods));
+  return selection.revert &&
+         (!selection.by_name || selection.replace || std::ranges::any_of(plan.steps, RevertsPods));
 }
 
 void AddSurplus(const Comparison& states, const Selection& selection, const Reader& read,
                 Plan* plan) {
   if (!selection.by_name) AddAddedObjects(states, selection, read, plan);
   KeepSupersededRecords(plan);
+  if (selection.replace) AddLiveDependents(states.now, read, plan);
   AddStrayPods(states.now, selection, read, plan);
 }
 

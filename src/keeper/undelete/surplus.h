@@ -1,5 +1,5 @@
 // Finds what a revert leaves behind: objects that were added since, and pods that their controller
-// does not replace. Pure functions, thread-safe.
+// does not replace; and what goes with an object that it deletes. Pure functions, thread-safe.
 #pragma once
 
 #include <vector>

@@ -67,11 +67,27 @@ std::string BetweenVersions(const Step& workload, const std::map<std::string, in
       kube::DisplayName(workload.key), fmt::join(counts, ", "));
 }
 
+int64_t PartitionOf(const Json& set) {
+  return kube::NumberAt(set, "spec.updateStrategy.rollingUpdate.partition");
+}
+
+bool HasRolledBelowPartition(const Json& backup, const Json& live) {
+  if (PartitionOf(backup) == 0) return false;
+  const std::string then = kube::TextAt(backup, "status.currentRevision");
+  const std::string now = kube::TextAt(live, "status.currentRevision");
+  if (!then.empty() && !now.empty() && now != then &&
+      now != kube::TextAt(backup, "status.updateRevision")) {
+    return true;
+  }
+  return PartitionOf(live) < PartitionOf(backup) &&
+         (PodTemplateOf(live) != PodTemplateOf(backup) ||
+          kube::NumberAt(live, "status.updatedReplicas") < kube::NumberAt(live, "status.replicas"));
+}
+
 // The controller makes these from the revision that its status names, which is written too late.
 bool LacksPodBelowPartition(const Step& set, const Family& family) {
   const int64_t held =
-      std::min(kube::NumberAt(set.original, "spec.updateStrategy.rollingUpdate.partition"),
-               kube::NumberAt(set.original, "spec.replicas"));
+      std::min(PartitionOf(set.original), kube::NumberAt(set.original, "spec.replicas"));
   std::set<std::string> names;
   for (const Json* pod : family.pods) names.insert(kube::TextAt(*pod, "metadata.name"));
   const int64_t start = kube::NumberAt(set.original, "spec.ordinals.start");
@@ -177,9 +193,7 @@ void PlanWorkload(const Family& family, bool with_pods, Step* workload) {
                     name, TemplateImages(object)));
   }
   const bool rolls = kube::At(object, "spec.updateStrategy.type") == "RollingUpdate";
-  if (mixed && (rolls || !(IsStatefulSet(*workload) || IsDaemonSet(*workload)))) {
-    workload->revert_caveat = BetweenVersions(*workload, running);
-  }
+  if (mixed) workload->revert_caveat = BetweenVersions(*workload, running);
   // Its controller replaces all old pods at once that are not available.
   workload->awaits_pods = mixed && with_pods && rolls && IsDaemonSet(*workload);
 
@@ -209,14 +223,14 @@ bool RunsItsTemplate(const Step& workload) {
          workload.status.is_null() && std::ranges::none_of(workload.parts, IsPod);
 }
 
-bool MustRollBack(const Step& deployment, const Json& live) {
-  const Json& backup = deployment.original;
-  if (!deployment.key.Is("apps", "deployments") || kube::At(backup, "spec.paused") != true ||
-      !deployment.revert_caveat.empty()) {
+bool MustRollBack(const Step& workload, const Json& live) {
+  const Json& backup = workload.original;
+  if (!workload.revert_caveat.empty()) return false;
+  if (IsStatefulSet(workload)) return HasRolledBelowPartition(backup, live);
+  if (!workload.key.Is("apps", "deployments") || kube::At(backup, "spec.paused") != true)
     return false;
-  }
   const char* rollouts = "deployment.kubernetes.io/revision";
-  const bool rolled = kube::At(live, "metadata.uid") != deployment.uid ||
+  const bool rolled = kube::At(live, "metadata.uid") != workload.uid ||
                       kube::AnnotationOf(live, rollouts) != kube::AnnotationOf(backup, rollouts);
   return rolled &&
          (kube::At(live, "spec.paused") != true || PodTemplateOf(live) != PodTemplateOf(backup));

@@ -33,8 +33,9 @@ void PlanWorkload(const Family& family, bool with_pods, Step* workload);
 void PlanDeployment(const std::vector<const Json*>& replica_sets, Step* deployment);
 // Whether the planned workload gets the pods that it had from its template alone.
 bool RunsItsTemplate(const Step& workload);
-// Whether it was a paused Deployment of one version, and `live` has rolled out another since.
-bool MustRollBack(const Step& deployment, const Json& live);
+// Whether it ran one version, `live` has rolled out another since, and its pause or partition would
+// keep that running.
+bool MustRollBack(const Step& workload, const Json& live);
 
 // The part of a Job's status that says which work is done; null if none is. The controller counts a
 // pod a moment after it has ended, so `pods` may add to it.

@@ -190,6 +190,12 @@ class Plane(contextlib.ExitStack):
         with contextlib.closing(client.connection):
             return client.revision()
 
+    def put(self, key, value):
+        """Behind the API server's back."""
+        client = Client(self.member.endpoint)
+        with contextlib.closing(client.connection):
+            client.put(key, value)
+
     def archive(self):
         """Waits until the backups have the present, and returns its revision."""
         revision = self.revision()

@@ -425,6 +425,131 @@ def the_plan_names_the_cleanup_that_a_replacement_sets_off(space):
     assert "finalizer example.com/cleanup" in space.undelete("cm/a", "-n", space.name, "--revert", "--replace", yes=False).out
 
 
+def owned_by(owner):
+    """The metadata of a dependent."""
+    return {"ownerReferences": [{"apiVersion": owner["apiVersion"], "kind": owner["kind"], **{key: owner["metadata"][key] for key in ("name", "uid")}}]}
+
+
+@case
+def an_added_object_that_adopted_an_older_one_is_not_pruned(space):
+    uid = space.create("Secret", "key", data={"a": b64("original")})["metadata"]["uid"]
+    words = ["-n", space.name, "--at", str(space.plane.revision()), "--revert", "--prune"]
+    adopter = space.create("ConfigMap", "adopter")
+    space.patch("Secret", "key", {"metadata": owned_by(adopter), "data": {"a": b64("bad")}})
+    space.create("Secret", "made", metadata=owned_by(space.create("ConfigMap", "maker")))
+    out = space.undelete(*words).out
+    eventually("the garbage collector", lambda: not space.get("Secret", "made"))
+    secret = space.get("Secret", "key")
+    assert secret and secret["metadata"]["uid"] == uid and secret["data"] == {"a": b64("original")}
+    assert space.get("ConfigMap", "adopter") and f"secret/key -n {space.name} would go with it" in out
+
+
+@slow_case
+def nothing_is_pruned_while_an_object_of_the_backup_cannot_be_read(space):
+    # The API server never reads this key, since no CRD defines it.
+    space.plane.put(f"/registry/{space.name}.example.com/widgets/{space.name}/w", "k8s:enc:aescbc:v1:lost:0123456789abcdef")
+    words = ["-n", space.name, "--at", str(space.plane.revision()), "--revert", "--prune"]
+    space.create("ConfigMap", "added")
+    space.plane.archive()
+    run = space.keeper.run("undelete", *words, "--kubeconfig", space.plane.server.kubeconfig, "--yes", seconds=600)
+    assert run.code != 0 and space.get("ConfigMap", "added") and "not pruned while other objects fail" in run.out, run
+    space.undelete("configmaps", *words)
+    assert not space.get("ConfigMap", "added")
+
+
+def set_with_idle_partition(space):
+    """Returns the words of a revert to it."""
+    space.workload("StatefulSet", "db", "db:1", updateStrategy={"rollingUpdate": {"partition": 2}})
+    space.check_pods({"db:1": 3})
+    eventually("the status", lambda: space.get("StatefulSet", "db")["status"].get("readyReplicas"), 3)
+    return ["sts/db", "-n", space.name, "--at", str(space.plane.revision()), "--revert"]
+
+
+@slow_case
+def a_revert_to_a_partition_rolls_back_the_pods_below_it(space):
+    words = set_with_idle_partition(space)
+    space.workload("StatefulSet", "db", "db:bad", updateStrategy={"rollingUpdate": {"partition": 0}})
+    space.check_pods({"db:bad": 3})
+    out = space.undelete(*words).out
+    space.check_pods({"db:1": 3})
+    assert "is left without its partition" in out
+    eventually("the status", lambda: (status := space.get("StatefulSet", "db")["status"])["currentRevision"] == status["updateRevision"])
+    space.undelete(*words)
+    assert space.get("StatefulSet", "db")["spec"]["updateStrategy"]["rollingUpdate"]["partition"] == 2
+    space.check_pods({"db:1": 3})
+
+
+@slow_case
+def a_replaced_set_says_that_its_partition_keeps_the_undone_version(space):
+    words = set_with_idle_partition(space)
+    space.delete("StatefulSet", "db")
+    space.await_collected()
+    space.workload("StatefulSet", "db", "db:bad", podManagementPolicy="Parallel")
+    space.check_pods({"db:bad": 3})
+    out = space.undelete(*words, "--replace").out
+    space.check_pods({"db:1": 1, "db:bad": 2})
+    assert "pods below its partition may keep the undone version" in out and "is left without" not in out
+
+
+@slow_case
+def a_revert_says_that_a_set_without_rollouts_was_between_versions(space):
+    for image in ("db:1", "db:2"):
+        space.workload("StatefulSet", "db", image, replicas=2, updateStrategy={"type": "OnDelete"})
+        space.check_pods({"db:1": 2})
+    before = str(space.plane.revision())
+    space.workload("StatefulSet", "db", "db:bad", replicas=2, updateStrategy={"type": "OnDelete"})
+    eventually("the controller", lambda: space.get("StatefulSet", "db")["status"]["observedGeneration"], 3)
+    space.delete("Pod", "db-0")
+    space.check_pods({"db:1": 1, "db:bad": 1})
+    out = space.undelete("sts/db", "-n", space.name, "--at", before, "--revert", "--prune").out
+    space.check_pods({"db:1": 1, "db:2": 1})
+    assert "was between versions (pods: 2 of db:1)" in out
+
+
+@slow_case
+def a_revert_that_scales_a_set_down_says_that_claims_go(space):
+    spec = {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}, "volumeClaimTemplates": [claim_manifest(space, "data")]}
+    for replicas in (1, 2):
+        space.workload("StatefulSet", "db", "db:1", replicas=replicas, **spec)
+        space.check_pods({"db:1": replicas})
+    plan = space.undelete("sts/db", "-n", space.name, "--revert", yes=False).out
+    space.undelete("sts/db", "-n", space.name, "--revert")
+    eventually("the claim to go", lambda: not space.get("PersistentVolumeClaim", "data-db-1"))
+    assert "deletes the claims" in plan
+
+
+@slow_case
+def a_job_that_owns_a_claim_is_not_replaced(space):
+    space.create("Job", "work", spec={"template": template("work", "work:1", restartPolicy="Never")})
+    before = str(space.plane.revision())
+    space.delete("Job", "work")
+    job = space.create("Job", "work", spec={"template": template("work", "work:2", restartPolicy="Never")})
+    space.create("PersistentVolumeClaim", "results", metadata=owned_by(job), spec=claim_manifest(space, "results")["spec"])
+    assert "never replaced" in space.undelete("job/work", "-n", space.name, "--at", before, "--revert", "--replace", code=USAGE).out
+    assert space.get("Job", "work")["metadata"]["uid"] == job["metadata"]["uid"]
+
+
+@slow_case
+def the_plan_says_that_dependents_lose_a_replaced_owner(space):
+    owner = space.create("ConfigMap", "owner", data={"v": "1"})
+    uid = space.create("Secret", "owned", metadata=owned_by(owner))["metadata"]["uid"]
+    before = str(space.plane.revision())
+    space.patch("ConfigMap", "owner", {"immutable": True, "data": {"v": "2"}})
+    out = space.undelete("cm/owner", "-n", space.name, "--at", before, "--revert", "--replace").out
+    metadata = space.get("Secret", "owned")["metadata"]
+    assert metadata["uid"] == uid and "ownerReferences" not in metadata and "is left without an owner" in out
+
+
+@slow_case
+def a_full_quota_that_prevents_a_replacement_is_named(space):
+    space.create("Secret", "key", data={"a": b64("original")})
+    space.create("ResourceQuota", "limit", spec={"hard": {"count/secrets": "1"}})
+    eventually("the quota", lambda: space.get("ResourceQuota", "limit")["status"].get("used"), {"count/secrets": "1"})
+    space.patch("Secret", "key", {"immutable": True, "data": {"a": b64("bad")}})
+    out = space.undelete("secret/key", "-n", space.name, "--revert", "--replace", code=USAGE).out
+    assert "exceeded quota" in out and space.get("Secret", "key")["data"] == {"a": b64("bad")}
+
+
 # Stuck.
 
 def claim_manifest(space, name, **spec):

@@ -259,8 +259,10 @@ def check_mistake_is_undone(space, r, mistake, parts):
     earlier = space.started()
     out = space.undelete(*words).out
     # A revert cannot put pods back between two versions, and must say so.
-    if "was between versions" in out:
-        assert "upgrade" in mistake and victim.is_between_versions, out
+    warned = "was between versions" in out
+    assert not warned or ("upgrade" in mistake and victim.is_between_versions), out
+    # With OnDelete, the upgrade has not touched them.
+    if warned and victim.spec.get("updateStrategy") != {"type": "OnDelete"}:
         space.check_pods(parts[1].pods, parts[1].name)
     else:
         space.check_pods(pods)
