@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "base/links.h"
 #include "base/status.h"
 #include "mvcc/bolt_backend.h"
 
@@ -176,7 +177,9 @@ absl::Status BoltBackend::SwapFiles() {
   Retired retired;
   absl::StatusOr<std::unique_ptr<base::File>> old_file =
       options_.files->Open(options_.path, {.write = true});
-  if (old_file.ok()) retired.file = *std::move(old_file);  // else it is freed at once
+  // Else it is freed at once, or stays whole under the name that the user gave it.
+  if (old_file.ok() && !base::HasAnotherName(*options_.files, options_.path))
+    retired.file = *std::move(old_file);
   RETURN_IF_ERROR(options_.files->Rename(job.path, options_.path));
   RETURN_IF_ERROR(options_.files->SyncDirectory(base::DirName(options_.path)));
   job.path.clear();
