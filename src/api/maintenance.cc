@@ -58,28 +58,24 @@ void Status(const Context& context, rpc::CallPtr call, std::string_view) {
   call->Respond(std::move(message));
 }
 
+// No thread waits for the end, so a shutdown does not either.
 void Defragment(const Context& context, rpc::CallPtr call, std::string_view) {
-  OnHelper(
-      context.disk_helpers, std::move(call),
-      [&context] {
-        const base::Duration begun = context.clock.Monotonic();
-        const mvcc::BackendSizes before = context.member.backend().sizes();
-        LOG_INFO("starting defragment");
-        absl::Status status = context.member.backend().Defragment();
-        if (status.ok()) {
-          const mvcc::BackendSizes after = context.member.backend().sizes();
-          LOG_INFO("finished defragment", {"size-before-bytes", before.file_bytes},
-                   {"size-after-bytes", after.file_bytes},
-                   {"took", base::DurationText(context.clock.Monotonic() - begun)});
-        } else {
-          LOG_WARN("failed to defragment", {"error", status});
-        }
-        return status;
-      },
-      [](const rpc::CallPtr& done, const absl::Status& status) {
-        if (!status.ok()) return done->Finish(status);
-        done->Respond(rpc::Message());
-      });
+  LOG_INFO("starting defragment");
+  mvcc::Backend& backend = context.member.backend();
+  net::Loop& loop = call->loop();
+  auto respond = [&context, &backend, begun = context.clock.Monotonic(),
+                  size_before = backend.sizes().file_bytes,
+                  caller = std::move(call)](const absl::Status& status) {
+    if (!status.ok()) {
+      LOG_WARN("failed to defragment", {"error", status});
+      return caller->Finish(status);
+    }
+    LOG_INFO("finished defragment", {"size-before-bytes", size_before},
+             {"size-after-bytes", backend.sizes().file_bytes},
+             {"took", base::DurationText(context.clock.Monotonic() - begun)});
+    caller->Respond(rpc::Message());
+  };
+  backend.StartDefragment(context.answers.On<absl::Status>(loop, std::move(respond)));
 }
 
 void Hash(const Context& context, rpc::CallPtr call, std::string_view) {

@@ -63,11 +63,26 @@ bool IsUnfinishedDiscovery(const Config& config, const std::string& wal_dir) {
   return !wal::HasState(base::PosixFiles(), wal_dir).value_or(true);
 }
 
-absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min) {
+absl::Status AwaitUnlessInterrupted(std::future<absl::Status> result,
+                                    const net::Interrupt& interrupt) {
+  while (result.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
+    if (interrupt.is_set()) return absl::CancelledError("interrupted");
+  }
+  return result.get();
+}
+
+absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min,
+                               const net::Interrupt& interrupt) {
   const mvcc::BackendSizes sizes = backend.sizes();
   if (sizes.file_bytes - sizes.in_use_bytes >= free_bytes_min) {
-    absl::Status done = backend.Defragment();
-    if (!absl::IsResourceExhausted(done) || !backend.fatal_status().ok()) return done;
+    std::promise<absl::Status> promise;
+    std::future<absl::Status> result = promise.get_future();
+    backend.StartDefragment(
+        [set = std::move(promise)](const absl::Status& status) mutable { set.set_value(status); });
+    absl::Status done = AwaitUnlessInterrupted(std::move(result), interrupt);
+    // There is no room for the copy, or the leader's snapshot has replaced the db.
+    const bool harmless = absl::IsResourceExhausted(done) || absl::IsAborted(done);
+    if (!harmless || !backend.fatal_status().ok()) return done;
     LOG_WARN("starting without defragmentation", {"error", done});
     return absl::OkStatus();
   }
@@ -203,7 +218,7 @@ absl::Status Server::StartOnce() {
   p.member_options->checks_db_at_start = checks.at_start;
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
   RETURN_IF_ERROR(OpenMember());
-  // It may lead from now on, but takes no renewal until it has been defragmented and checked.
+  // It may lead from now on, but serves no client until it has been defragmented and checked.
   p.member->lessor().HoldAll();
   ASSIGN_OR_RETURN(p.data_watch,
                    WatchDataFiles(member::PathsOf(*p.member_options), p.metrics, fatal_));
@@ -216,23 +231,20 @@ absl::Status Server::StartOnce() {
     RETURN_IF_ERROR(ListenForMetrics(*p.metrics_server, config_, p.tls, quotas, *p.api));
   }
 
-  if (config_.bootstrap_defrag_threshold_mb > 0)
-    RETURN_IF_ERROR(
-        DefragmentAtStart(p.member->backend(), config_.bootstrap_defrag_threshold_mb << 20));
-
-  // The others are needed to get ready.
+  // The others are needed to get ready, and forward renewals if this member leads before that.
   p.repair_service = std::make_unique<repair::Service>(
       *p.member,
       repair::OwnIdentity{.peer_urls = p.member_options->peer_urls,
                           .client = PeerClientOptions(config_)},
       p.api->peer_http());
   p.peer_door.Open(*p.repair_service);
+
+  if (config_.bootstrap_defrag_threshold_mb > 0)
+    RETURN_IF_ERROR(DefragmentAtStart(p.member->backend(),
+                                      config_.bootstrap_defrag_threshold_mb << 20, interrupted_));
+
   p.corruption_checker = std::make_unique<api::CorruptionChecker>(*p.member, std::move(checks));
-  std::future<absl::Status> checked = p.corruption_checker->StartResult();
-  while (checked.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
-    if (interrupted_.is_set()) return absl::CancelledError("interrupted");
-  }
-  RETURN_IF_ERROR(checked.get());
+  RETURN_IF_ERROR(AwaitUnlessInterrupted(p.corruption_checker->StartResult(), interrupted_));
   p.api->MarkStarted();
   p.client_server = std::make_unique<net::Server>(*p.loops);
   RETURN_IF_ERROR(ListenForClients(*p.client_server, config_, p.tls, quotas, *p.api));
