@@ -74,6 +74,7 @@ class RecoveryRun {
  private:
   absl::Status Check(catalog::Time began) {
     RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
+    fleet_.CompareMembers(request_.placement, &seen_);
     const recover::Roster roster = recover::RosterOf(seen_, request_.placement);
     RETURN_IF_ERROR(roster.fault);
     recover::Report& report = result_.report.emplace(recover::Report{
@@ -99,11 +100,13 @@ class RecoveryRun {
     for (bool first = true;; first = false) {
       RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
       request.may_wait = first || clock_.Monotonic() < end;
-      absl::StatusOr<recover::Plan> plan = recover::Decide(seen_, request);
-      if (!absl::IsAborted(plan.status())) return plan;
+      if (!absl::IsAborted(recover::Decide(seen_, request).status())) break;
       if (first) context_.messages.Note("some members run without a quorum; looking again");
       std::this_thread::sleep_for(std::chrono::seconds(1));
     }
+    fleet_.CompareMembers(request_.placement, &seen_);
+    request.may_wait = false;
+    return recover::Decide(seen_, request);
   }
 
   absl::Status Recover(catalog::Time began) {

@@ -12,6 +12,7 @@
 #include "base/urls.h"
 #include "drill/kube.h"
 #include "drill/kube_api.h"
+#include "kube/object.h"
 #include "text/format.h"
 #include "undelete/kubeconfig.h"
 #include "web/client.h"
@@ -19,6 +20,8 @@
 namespace recover {
 namespace {
 
+using kube::At;
+using kube::TextAt;
 using nlohmann::json;
 
 constexpr char kControlPlaneRole[] = "node-role.kubernetes.io/control-plane";
@@ -63,24 +66,13 @@ absl::Status IsReady(const drill::KubeApi& api) {
                           ready->status, drill::FailedChecks(ready->body));
 }
 
-// Null where the object has no such field.
-json FieldOf(const json& object, const char* pointer) {
-  const json::json_pointer path(pointer);
-  return object.contains(path) ? object[path] : json();
-}
-
-std::string NameOfObject(const json& object) {
-  const json name = FieldOf(object, "/metadata/name");
-  return name.is_string() ? name.get<std::string>() : "";
-}
-
 using Renewals = std::map<std::string, json>;  // by the lease's name
 absl::StatusOr<Renewals> RenewalsIn(const drill::KubeApi& api, const std::string& ns) {
   ASSIGN_OR_RETURN(const std::vector<json> leases,
                    api.List("/apis/coordination.k8s.io/v1/namespaces/" + ns + "/leases"));
   Renewals renewals;
   for (const json& lease : leases)
-    renewals[NameOfObject(lease)] = FieldOf(lease, "/spec/renewTime");
+    renewals[TextAt(lease, "metadata.name")] = At(lease, "spec.renewTime");
   return renewals;
 }
 
@@ -190,7 +182,7 @@ class Checker {
                                          const std::vector<const Member*>& servers) const {
     ASSIGN_OR_RETURN(const std::vector<json> nodes, api.List("/api/v1/nodes"));
     std::set<std::string> names;
-    for (const json& node : nodes) names.insert(NameOfObject(node));
+    for (const json& node : nodes) names.insert(TextAt(node, "metadata.name"));
     for (const Member* member : servers) names.insert(member->node);
     names.erase("");
     RETURN_IF_ERROR(fleet_.Await([&] {
@@ -209,29 +201,28 @@ class Checker {
 json NodePatch(const json& old_node, const json& node) {
   json labels = {{kControlPlaneRole, ""}}, annotations = json::object(), taints = json::array();
   const auto is_automatic = [](const json& taint) {
-    const json key = FieldOf(taint, "/key");
-    return key.is_string() && key.get<std::string>().starts_with("node.kubernetes.io/");
+    return TextAt(taint, "key").starts_with("node.kubernetes.io/");
   };
   if (old_node.is_null()) taints.push_back({{"key", kControlPlaneRole}, {"effect", "NoSchedule"}});
-  for (const json& taint : FieldOf(old_node, "/spec/taints")) {
+  for (const json& taint : At(old_node, "spec.taints")) {
     if (!is_automatic(taint)) taints.push_back(taint);
   }
-  for (const json& taint : FieldOf(node, "/spec/taints")) {
+  for (const json& taint : At(node, "spec.taints")) {
     if (is_automatic(taint)) taints.push_back(taint);
   }
-  const json own = FieldOf(node, "/metadata/labels");
-  const json old_labels = FieldOf(old_node, "/metadata/labels");
+  const json& own = At(node, "metadata.labels");
+  const json& old_labels = At(old_node, "metadata.labels");
   for (const auto& label : old_labels.items()) {
     if (!own.contains(label.key())) labels[label.key()] = label.value();
   }
-  const json old_annotations = FieldOf(old_node, "/metadata/annotations");
+  const json& old_annotations = At(old_node, "metadata.annotations");
   for (const auto& note : old_annotations.items()) {
     if (note.key().starts_with("kubeadm.")) annotations[note.key()] = note.value();
   }
   return {{"metadata",
            {{"labels", labels},
             {"annotations", annotations},
-            {"resourceVersion", FieldOf(node, "/metadata/resourceVersion")}}},
+            {"resourceVersion", At(node, "metadata.resourceVersion")}}},
           {"spec", {{"taints", taints}}}};
 }
 
@@ -288,7 +279,7 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
 
   return fleet.Await([&]() -> absl::Status {
     ASSIGN_OR_RETURN(const json node, client.api.Get(path(member.node)));
-    if (!FieldOf(node, "/metadata/labels").contains(kControlPlaneRole)) {
+    if (!At(node, "metadata.labels").contains(kControlPlaneRole)) {
       json old_node;
       for (const std::string& name : member.seat.former_names) {
         old_node = client.api.Get(path(name)).value_or(old_node);
@@ -298,11 +289,12 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
     // A worker may have been given an old name since.
     ASSIGN_OR_RETURN(const std::vector<json> nodes, client.api.List("/api/v1/nodes"));
     for (const json& one : nodes) {
-      if (std::ranges::count(gone, NameOfObject(one)) == 0 ||
-          !FieldOf(one, "/metadata/labels").contains(kControlPlaneRole)) {
+      const std::string name = TextAt(one, "metadata.name");
+      if (std::ranges::count(gone, name) == 0 ||
+          !At(one, "metadata.labels").contains(kControlPlaneRole)) {
         continue;
       }
-      RETURN_IF_ERROR(client.api.Erase(path(NameOfObject(one))));
+      RETURN_IF_ERROR(client.api.Erase(path(name)));
     }
     return absl::OkStatus();
   });

@@ -3,23 +3,17 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cctype>
 
 #include "base/files.h"
 #include "base/status.h"
 #include "base/urls.h"
 #include "bundle/check.h"
+#include "config/units.h"
 #include "recover/edit.h"
 #include "restore/members.h"
 
 namespace recover {
 namespace {
-
-std::string NodeNameOf(const Host& host) {
-  std::string name = host.hostname;
-  for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-  return name;
-}
 
 // A name is the operator's to point elsewhere, and every host has the loopback address.
 bool LacksAddress(const Host& host, const std::string& address) {
@@ -171,7 +165,7 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
   if (setup.keeper == Service::kUnknown && host.keeper_unit) setup.keeper = Service::kUnit;
   if (setup.kubelet) {
     member->node = NodeNameOverride(member->files);
-    if (member->node.empty()) member->node = NodeNameOf(host);
+    if (member->node.empty()) member->node = config::LowerCase(host.hostname);
   }
   if (untouched) return absl::OkStatus();
 
@@ -228,9 +222,9 @@ absl::StatusOr<Seat> SeatOn(const Host& host, const Roster::Entry& entry, const 
   const bool follows_host = bundle != nullptr && bundle->setup.kubelet &&
                             NodeNameOverride(bundle->files).empty() &&
                             restore::SameHost(bundle->host, bundle->setup.member.name);
-  if (follows_host && seat.name != NodeNameOf(host)) {
-    seat.former_names.push_back(std::exchange(seat.name, NodeNameOf(host)));
-  }
+  const std::string node = config::LowerCase(host.hostname);
+  if (follows_host && seat.name != node)
+    seat.former_names.push_back(std::exchange(seat.name, node));
   return seat;
 }
 

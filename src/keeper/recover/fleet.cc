@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <atomic>
 #include <thread>
+#include <utility>
 
 #include "base/status.h"
 #include "base/urls.h"
@@ -22,35 +23,6 @@ constexpr client::CallOptions kQuorumRead{
 constexpr client::CallOptions kHashCall{.timeout = std::chrono::minutes(1), .fail_fast = true};
 constexpr base::Duration kAwaitEvery = std::chrono::milliseconds(700);
 constexpr size_t kHostsMax = 64;
-
-using MemberClients = std::map<std::string, std::optional<MemberClient>>;  // by destination
-
-void CompareMembers(const Roster& roster, const MemberClients& clients, Observations* seen) {
-  std::vector<std::pair<const MemberClient*, Response*>> serving;
-  std::vector<int64_t> revisions;
-  for (const auto& [destination, client] : clients) {
-    std::optional<Response>& response = seen->hosts.at(destination).response;
-    if (!client || !response || !response->quorum || !roster.Counts(seen->known, *response))
-      continue;
-    // Two destinations may lead to one member.
-    const uint64_t id = response->member_id;
-    if (std::ranges::any_of(serving, [id](const auto& one) { return one.second->member_id == id; }))
-      continue;
-    serving.emplace_back(&*client, &*response);
-    revisions.push_back(response->revision);
-  }
-  if (serving.size() < 2) return;
-  // The median: a wrong member's own revision may be far ahead, or long compacted.
-  std::ranges::sort(revisions);
-  const int64_t revision = revisions[revisions.size() / 2];
-  std::vector<std::optional<Digest>> digests(serving.size());
-  InParallel(serving.size(), [&](size_t i) {
-    digests[i] = serving[i].first->DigestAt(revision);
-    return absl::OkStatus();
-  });
-  const std::vector<Agreement> agreements = CompareDigests(digests, roster.member_ids.size());
-  for (size_t i = 0; i < serving.size(); ++i) serving[i].second->agreement = agreements[i];
-}
 
 }  // namespace
 
@@ -184,7 +156,7 @@ absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat&
 
 absl::Status Fleet::Observe(const Placement& placement, Observations* seen) {
   seen->hosts.clear();
-  MemberClients clients;
+  responding_.clear();
   while (true) {
     std::vector<Roster::Entry> next = RosterOf(*seen, placement).entries;
     // A named host may know members that the stores do not.
@@ -204,21 +176,47 @@ absl::Status Fleet::Observe(const Placement& placement, Observations* seen) {
       const absl::Status status = host->second.reached = Reach(entry.destination);
       if (absl::IsAlreadyExists(status)) return base::Annotate(status, entry.destination);
       if (status.ok()) reached.emplace_back(&entry, &host->second);
-      clients.try_emplace(entry.destination);
+      responding_.try_emplace(entry.destination);
     }
-    if (next.empty()) {
-      CompareMembers(RosterOf(*seen, placement), clients, seen);
-      return absl::OkStatus();
-    }
+    if (next.empty()) return absl::OkStatus();
     const std::vector<absl::Status> read = InParallel(reached.size(), [&](size_t i) {
       const Roster::Entry& entry = *reached[i].first;
       return ReadHost(remote(entry.destination), seen->known, entry.seat, reached[i].second,
-                      &clients.at(entry.destination));
+                      &responding_.at(entry.destination));
     });
     for (size_t i = 0; i < read.size(); ++i) {
       if (!read[i].ok()) *reached[i].second = {.reached = read[i]};
     }
   }
+}
+
+void Fleet::CompareMembers(const Placement& placement, Observations* seen) {
+  const Roster roster = RosterOf(*seen, placement);
+  const auto clients = std::exchange(responding_, {});
+  std::vector<std::pair<const MemberClient*, Response*>> serving;
+  std::vector<int64_t> revisions;
+  for (const auto& [destination, client] : clients) {
+    std::optional<Response>& response = seen->hosts.at(destination).response;
+    if (!client || !response || !response->quorum || !roster.Counts(seen->known, *response))
+      continue;
+    // Two destinations may lead to one member.
+    const uint64_t id = response->member_id;
+    if (std::ranges::any_of(serving, [id](const auto& one) { return one.second->member_id == id; }))
+      continue;
+    serving.emplace_back(&*client, &*response);
+    revisions.push_back(response->revision);
+  }
+  if (serving.size() < 2) return;
+  // The median: a wrong member's own revision may be far ahead, or long compacted.
+  std::ranges::sort(revisions);
+  const int64_t revision = revisions[revisions.size() / 2];
+  std::vector<std::optional<Digest>> digests(serving.size());
+  InParallel(serving.size(), [&](size_t i) {
+    digests[i] = serving[i].first->DigestAt(revision);
+    return absl::OkStatus();
+  });
+  const std::vector<Agreement> agreements = CompareDigests(digests, roster.member_ids.size());
+  for (size_t i = 0; i < serving.size(); ++i) serving[i].second->agreement = agreements[i];
 }
 
 absl::Status Fleet::Await(absl::FunctionRef<absl::Status()> attempt) const {

@@ -1,5 +1,5 @@
-// The hosts of one run of `recover`, and the connections to them. Blocking. Observe() is
-// for one thread; the const methods are thread-safe.
+// The hosts of one run of `recover`, and the connections to them. Blocking. The const methods
+// are thread-safe; the others are for one thread.
 #pragma once
 
 #include <functional>
@@ -56,6 +56,9 @@ class Fleet {
   // Replaces `seen->hosts` by the hosts of the placement and of every member that the evidence
   // names. AlreadyExists if somebody else has the lock of one; a host's other errors are in it.
   absl::Status Observe(const Placement& placement, Observations* seen);
+  // Follows Observe(), and notes whether the members that responded hold the same data. Each of
+  // them reads its whole db.
+  void CompareMembers(const Placement& placement, Observations* seen);
 
   // Of a destination that was observed.
   const Remote& remote(const std::string& destination) const { return *remotes_.at(destination); }
@@ -79,6 +82,7 @@ class Fleet {
   const FleetOptions options_;
   std::map<std::string, std::unique_ptr<Remote>> remotes_;
   std::map<std::string, absl::Status> reached_;
+  std::map<std::string, std::optional<MemberClient>> responding_;  // by destination
 };
 
 // Calls `work` for each index below `count`, all at once.

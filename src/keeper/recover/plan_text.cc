@@ -9,6 +9,7 @@
 #include "restore/destination.h"
 #include "text/escape.h"
 #include "text/format.h"
+#include "text/table.h"
 
 namespace recover {
 namespace {
@@ -37,25 +38,17 @@ std::string Headline(const Plan& plan, const std::string& cluster) {
                      journal.action == Action::kRestore ? "has lost its quorum" : "is rolled back");
 }
 
-std::vector<std::string> MemberLines(const std::vector<Member>& members) {
+std::string MemberTable(const std::vector<Member>& members) {
   std::vector<std::vector<std::string>> rows = {{"MEMBER", "HOST", "PEER URL", "FOUND", "PLAN"}};
   for (const Member& member : members) {
     std::string planned = TreatmentName(member.treatment);
     const auto files =
         std::ranges::count(member.install, false, [](const Put& put) { return put.file.folder; });
     if (files > 0) planned += ", write " + text::Counted(static_cast<uint64_t>(files), "file");
-    rows.push_back({text::Escape(member.seat.name), text::Escape(member.destination),
-                    member.seat.peer_urls.front(), member.found, planned});
+    rows.push_back({member.seat.name, member.destination, member.seat.peer_urls.front(),
+                    member.found, planned});
   }
-  std::vector<std::string> lines(rows.size());
-  for (size_t column = 0; column < rows.front().size(); ++column) {
-    size_t width = 0;
-    for (const auto& row : rows) width = std::max(width, row[column].size() + 2);
-    if (column + 1 == rows.front().size()) width = 0;
-    for (size_t i = 0; i < rows.size(); ++i)
-      lines[i] += fmt::format("{:{}}", rows[i][column], width);
-  }
-  return lines;
+  return text::Table(rows);
 }
 
 }  // namespace
@@ -77,11 +70,9 @@ std::string StepTitle(Step::Kind kind) {
 
 std::string PlanText(const Plan& plan, const std::string& cluster) {
   const Journal& journal = plan.journal;
-  std::vector<std::string> lines = {Headline(plan, cluster)};
-  if (journal.action == Action::kNothing) return text::Escape(lines.front()) + "\n";
-  lines.emplace_back();
-  std::ranges::copy(MemberLines(plan.members), std::back_inserter(lines));
-  lines.emplace_back();
+  std::string out = text::Escape(Headline(plan, cluster)) + "\n";
+  if (journal.action == Action::kNothing) return out;
+  std::vector<std::string> lines;
   for (const Seat& seat : journal.retired) {
     lines.push_back(fmt::format("Declared gone: {} at {}. Never start it on its old data again.",
                                 seat.name, HostOf(seat.peer_urls)));
@@ -108,7 +99,7 @@ std::string PlanText(const Plan& plan, const std::string& cluster) {
                                 names.empty() ? "" : ": ", fmt::join(names, ", ")));
   }
   lines.push_back(fmt::format("{:2}. Check the cluster", plan.steps.size() + 1));
-  std::string out;
+  out += "\n" + MemberTable(plan.members) + "\n";
   for (const std::string& line : lines) out += text::Escape(line) + "\n";
   return out;
 }

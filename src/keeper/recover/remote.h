@@ -18,7 +18,8 @@ namespace recover {
 inline constexpr char kDefaultSsh[] =
     "ssh -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=5 -o ServerAliveCountMax=4";
 
-// One word of any POSIX shell that stands for exactly `text`.
+// One word of any POSIX shell that stands for exactly `text`. text::ShellQuote is for people: it
+// writes a line feed in a form that dash does not read.
 std::string Quote(std::string_view text);
 
 struct Transfer {

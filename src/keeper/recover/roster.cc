@@ -8,6 +8,7 @@
 #include <tuple>
 
 #include "base/status.h"
+#include "capture/membership.h"
 
 namespace recover {
 namespace {
@@ -23,10 +24,10 @@ std::vector<uint64_t> VoterIds(const std::vector<catalog::Member>& members) {
   return ids;
 }
 
-bool ListsMajority(const std::vector<catalog::Member>& members, const std::vector<uint64_t>& ids) {
-  const auto listed = std::ranges::count_if(
-      ids, [&](uint64_t id) { return std::ranges::count(members, id, &catalog::Member::id) > 0; });
-  return 2 * static_cast<size_t>(listed) > ids.size();
+std::vector<catalog::Member> VotersWithIds(const std::vector<uint64_t>& ids) {
+  std::vector<catalog::Member> voters;
+  for (const uint64_t id : ids) voters.push_back({.id = id});
+  return voters;
 }
 
 const Journal* NewestJournal(const Observations& seen) {
@@ -131,9 +132,10 @@ void Place(const Known& known, const Journal* newest, const Placement& placement
 }  // namespace
 
 bool Roster::Counts(const Known& known, const std::vector<catalog::Member>& members) const {
-  return ListsMajority(members, member_ids) ||
-         (journal.has_value() && ListsMajority(members, journal->member_ids)) ||
-         (cluster_id == known.cluster_id && ListsMajority(members, VoterIds(known.members)));
+  using capture::HasMajorityOf;
+  return HasMajorityOf(VotersWithIds(member_ids), members) ||
+         (journal.has_value() && HasMajorityOf(VotersWithIds(journal->member_ids), members)) ||
+         (cluster_id == known.cluster_id && HasMajorityOf(known.members, members));
 }
 
 bool Roster::Counts(const Known& known, const Response& response) const {

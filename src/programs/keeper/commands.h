@@ -20,6 +20,7 @@
 #include "repository/setup.h"
 #include "repository/shared_files.h"
 #include "text/format.h"
+#include "text/table.h"
 
 namespace keeper {
 
@@ -32,6 +33,7 @@ using text::Counted;
 using text::CountText;
 using text::SizeText;
 using text::SpanText;
+using text::Table;
 using text::TimeText;
 
 // Flags that several commands have.
@@ -110,9 +112,6 @@ void Emit(std::string_view text);
 // Prints the JSON, the same as YAML, or `table`, as --output says. Returns 0.
 int Print(const Session& session, const nlohmann::json& json,
           const std::function<std::string()>& table);
-
-// Columns two blanks apart. Control characters are escaped.
-std::string Table(const std::vector<std::vector<std::string>>& raw_rows);
 
 // A progress bar on a terminal, nothing elsewhere.
 class Progress {
