@@ -14,6 +14,7 @@ import pytest
 from engram_testing import wait_for
 from harness.lab.cluster import ETCDCTL, Lab
 from harness.lab.keepers import SHARED_STORE, Keepers
+from rig import UNPROVEN
 from traffic import NAMESPACE, Traffic
 
 pytestmark = pytest.mark.slow
@@ -42,6 +43,7 @@ class Site:
         print(f"{title}: RTO {report['rto_seconds']:.0f} s, the kubelets' part {report['kubelet_seconds']:.0f} s, "
               f"the whole command {time.monotonic() - began:.0f} s")
         assert [check["name"] for check in report["checks"] if check["passed"]] == CHECKS
+        assert report["checks"][CHECKS.index("nodes")]["text"].endswith("down before the recovery: dead")
         self.signers += report["new_signers"]
         if keep_only is not None:
             self.traffic.acknowledged[:] = keep_only
@@ -163,12 +165,13 @@ def all_hosts_are_new(site):
     report = site.recover("all hosts are new", *flags, keep_only=acknowledged)
     assert len(report["new_signers"]) == 1
     nodes = new[0].sh("kubectl get nodes -o name").split(), new[0].sh("kubectl get nodes -o name -l node-role.kubernetes.io/control-plane").split()
-    assert nodes == (sorted(f"node/{host.name}" for host in new),) * 2
+    names = sorted(f"node/{host.name}" for host in new)
+    assert nodes == (["node/dead", *names], names)
     assert "kube-apiserver ready" in new[0].sh("engram-keeper drill run")
 
 
 def a_mistake_is_rolled_back(site, kill_at=()):
-    """With `kill_at`, the command is first killed during each of these steps."""
+    """With `kill_at`, the command is first killed at each of these steps, or at the next one if an earlier run's script has done it."""
     nodes, laptop = site.lab.nodes, site.keepers.laptop
     acknowledged = old_writes(site)
     time.sleep(2)
@@ -176,11 +179,11 @@ def a_mistake_is_rolled_back(site, kill_at=()):
     time.sleep(2)
     nodes[0].sh(f"kubectl delete widget one; kubectl -n {NAMESPACE} create configmap mistake")
     version, old = site.version(), [old_data(node) for node in nodes]
-    for title in kill_at:
+    for index, title in enumerate(kill_at):
         with subprocess.Popen(laptop.command("sh", "-c", f"echo $$; exec {site.command('--yes', '--to', before)} 2>&1"), stdin=subprocess.DEVNULL,
                               stdout=subprocess.PIPE, text=True) as process:
             pid, said = int(process.stdout.readline()), ""
-            while not re.search(rf"^\[.*\] {title}", said, re.M):
+            while not re.search(rf"^\[.*\] ({'|'.join(kill_at[index:])})", said, re.M):
                 said += process.stdout.readline() or pytest.fail(f"no step {title}: {said}")
             laptop.sh(f"kill -KILL {pid}")
     site.recover("a rollback" + (", killed at each step" if kill_at else ""), "--to", before, keep_only=acknowledged)
@@ -202,11 +205,22 @@ def add_a_custom_resource(lab):
     lab.eventually(node, "kubectl apply -f widgets.json && kubectl apply -f widget.json")
 
 
+def add_a_dead_worker(lab):
+    """No recovery may wait for it, but a check does."""
+    node = lab.nodes[0]
+    status = {"conditions": [{"type": "Ready", "status": "Unknown", "lastTransitionTime": "2020-01-01T00:00:00Z"}]}
+    node.write("/root/worker.json", json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "dead"}, "status": status}))
+    node.sh("kubectl create -f worker.json")
+    checked = node.run("engram-keeper recover --check --timeout 3s")
+    assert checked.returncode == UNPROVEN and re.search(r"renew no lease \(dead\b", checked.stdout), checked
+
+
 def test_each_disaster_takes_one_command(lab, tmp_path, cleanup):
     keepers = Keepers(lab, policy="critical").await_protected()
     add_a_custom_resource(lab)
     site = Site(lab, keepers, cleanup.enter_context(Traffic(lab, tmp_path)))
     assert "Every check passed" in lab.nodes[1].sh("engram-keeper recover --check")
+    add_a_dead_worker(lab)
     for disaster in (first_member_is_wiped, one_node_is_wiped, two_are_wiped, all_are_wiped, a_mistake_is_rolled_back,
                      a_rollback_is_killed_at_each_step, all_hosts_are_new):
         for _ in range(int(os.environ.get("ENGRAM_LAB_ROUNDS", "1"))):

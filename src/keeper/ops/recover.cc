@@ -82,7 +82,7 @@ class RecoveryRun {
         .by = by_,
         .journal = {.token = restore::NewToken(clock_, context_.env.random), .began = began},
         .members = recover::MembersAsFound(seen_, roster)});
-    recover::CheckCluster(fleet_, report.members, roster.cluster_id, OnCheck());
+    recover::CheckCluster(fleet_, report.members, roster.cluster_id, catalog::Time(0), OnCheck());
     report.rto = clock_.Wall() - began;
     Record(report);
     return absl::OkStatus();
@@ -101,7 +101,8 @@ class RecoveryRun {
       RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
       request.may_wait = first || clock_.Monotonic() < end;
       if (!absl::IsAborted(recover::Decide(seen_, request).status())) break;
-      if (first) context_.messages.Note("some members run without a quorum; looking again");
+      if (first)
+        context_.messages.Note("some members may be starting or electing a leader; looking again");
       std::this_thread::sleep_for(std::chrono::seconds(1));
     }
     fleet_.CompareMembers(request_.placement, &seen_);
@@ -152,7 +153,8 @@ class RecoveryRun {
                         .steps = executed.steps,
                         .waited_for_services = executed.waited_for_services});
     request_.progress(fmt::format("[{0}/{0}] Check the cluster", plan.steps.size() + 1));
-    recover::CheckCluster(fleet_, plan.members, plan.journal.cluster_id, OnCheck());
+    recover::CheckCluster(fleet_, plan.members, plan.journal.cluster_id, plan.journal.began,
+                          OnCheck());
     report.rto = clock_.Wall() - plan.journal.began;
     recover::CheckKeepers(fleet_, plan.members, context_.cluster.name, executed.keepers, OnCheck());
     FindNewSigners();

@@ -1,6 +1,7 @@
 #include "ops/recover_stores.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <variant>
@@ -57,16 +58,20 @@ absl::StatusOr<recover::FileSet> FetchBundleFiles(repository::Fetcher& fetcher,
 std::vector<recover::Bundle> NewestBundles(const Context& context, const Backups& backups) {
   RecordingFetcher fetcher(context, backups);
   std::vector<recover::Bundle> bundles;
+  std::vector<std::string> closed;  // hosts
   for (const catalog::HostBundles& host : restore::HostsNewestFirst(backups.inventory())) {
     std::vector<const catalog::Object*> objects = catalog::BundlesToTry(host, {});
     objects.resize(std::min(objects.size(), kBundlesTriedMax));
     std::optional<recover::Bundle> best;
     for (const catalog::Object* object : objects) {
       const auto files = FetchBundleFiles(fetcher, *object);
+      if (absl::IsPermissionDenied(files.status())) {
+        if (!best) closed.push_back(*object->host);
+        break;
+      }
       if (!files.ok()) {
         context.messages.Warn(
             fmt::format("cannot read bundle {}: {}", object->name, base::Message(files.status())));
-        if (absl::IsPermissionDenied(files.status())) break;
         continue;
       }
       recover::Setup setup = recover::SetupOf(*files);
@@ -77,6 +82,12 @@ std::vector<recover::Bundle> NewestBundles(const Context& context, const Backups
     }
     if (best) bundles.push_back(*std::move(best));
     if (bundles.size() == kBundledHostsMax) break;
+  }
+  if (!closed.empty()) {
+    context.messages.Warn(
+        fmt::format("no identity opens the bundles of {}: if their files are needed, give the "
+                    "recovery identity",
+                    fmt::join(closed, ", ")));
   }
   return bundles;
 }
@@ -207,7 +218,7 @@ absl::StatusOr<recover::StoredPoint> RecoveryPoint::Find() {
   if (rolls_back_) {
     stored.lost += ", and what is written until the members stop";
   } else if (times.newest_revision() == stored.revision) {
-    stored.seen = std::max(stored.seen, times.end().value_or(stored.seen));
+    stored.seen = restore::LastConfirmed(inventory, point_->timeline).value_or(stored.seen);
     if (OnlyWipedOnesFollow(inventory, seen_.known)) {
       stored.lost = fmt::format(
           "what was written after {}, and all that the wiped members have written since",

@@ -9,6 +9,7 @@
 #include <set>
 
 #include "base/status.h"
+#include "base/time_text.h"
 #include "base/urls.h"
 #include "drill/kube.h"
 #include "drill/kube_api.h"
@@ -76,20 +77,35 @@ absl::StatusOr<Renewals> RenewalsIn(const drill::KubeApi& api, const std::string
   return renewals;
 }
 
+std::string SomeOf(const std::set<std::string>& names) {
+  constexpr size_t kNamedMax = 10;
+  std::vector<std::string> some(names.begin(), names.end());
+  if (some.size() > kNamedMax) {
+    some.resize(kNamedMax);
+    some.push_back(fmt::format("and {} more", names.size() - kNamedMax));
+  }
+  return fmt::format("{}", fmt::join(some, ", "));
+}
+
+// The node controller sets the condition to Unknown when a kubelet has fallen silent.
+bool WasDownBefore(const json& node, catalog::Time time) {
+  return std::ranges::any_of(kube::ListAt(node, "status.conditions"), [&](const json& condition) {
+    return TextAt(condition, "type") == "Ready" && TextAt(condition, "status") == "Unknown" &&
+           base::ParseRfc3339(TextAt(condition, "lastTransitionTime")).value_or(time) < time;
+  });
+}
+
 // A restored lease looks as fresh as it was, so only a change shows that its holder lives.
 absl::Status HaveRenewed(const drill::KubeApi& api, const std::string& ns, Renewals before,
                          const std::set<std::string>& holders, std::string_view advice) {
-  constexpr size_t kNamedMax = 10;
   ASSIGN_OR_RETURN(Renewals now, RenewalsIn(api, ns));
-  std::vector<std::string> silent;
+  std::set<std::string> silent;
   for (const std::string& name : holders) {
-    if (now[name].is_null() || now[name] == before[name]) silent.push_back(name);
+    if (now[name].is_null() || now[name] == before[name]) silent.insert(name);
   }
   if (silent.empty()) return absl::OkStatus();
-  const size_t count = silent.size();
-  silent.resize(std::min(count, kNamedMax));
-  return base::MakeStatus(absl::StatusCode::kUnavailable, "{} of {} renew no lease ({}): {}", count,
-                          holders.size(), fmt::join(silent, ", "), advice);
+  return base::MakeStatus(absl::StatusCode::kUnavailable, "{} of {} renew no lease ({}): {}",
+                          silent.size(), holders.size(), SomeOf(silent), advice);
 }
 
 absl::Status CheckWrite(const drill::KubeApi& api, const std::string& name) {
@@ -128,7 +144,7 @@ class Checker {
     });
   }
 
-  void CheckKubernetes(const std::vector<const Member*>& servers) const {
+  void CheckKubernetes(const std::vector<const Member*>& servers, catalog::Time began) const {
     std::vector<absl::StatusOr<ApiClient>> clients;
     std::set<std::string> controllers;
     for (const Member* member : servers) {
@@ -162,7 +178,7 @@ class Checker {
     });
     Run("nodes", [&]() -> absl::StatusOr<std::string> {
       RETURN_IF_ERROR(nodes.status());
-      return CheckNodes(api, *nodes, servers);
+      return CheckNodes(api, *nodes, servers, began);
     });
   }
 
@@ -179,18 +195,26 @@ class Checker {
   }
 
   absl::StatusOr<std::string> CheckNodes(const drill::KubeApi& api, const Renewals& before,
-                                         const std::vector<const Member*>& servers) const {
+                                         const std::vector<const Member*>& servers,
+                                         catalog::Time began) const {
     ASSIGN_OR_RETURN(const std::vector<json> nodes, api.List("/api/v1/nodes"));
-    std::set<std::string> names;
-    for (const json& node : nodes) names.insert(TextAt(node, "metadata.name"));
-    for (const Member* member : servers) names.insert(member->node);
+    std::set<std::string> names, down;
+    for (const json& node : nodes) {
+      (WasDownBefore(node, began) ? down : names).insert(TextAt(node, "metadata.name"));
+    }
+    for (const Member* member : servers) {
+      names.insert(member->node);
+      down.erase(member->node);
+    }
     names.erase("");
     RETURN_IF_ERROR(fleet_.Await([&] {
       return HaveRenewed(api, "kube-node-lease", before, names,
                          "check that their kubelets reach the control plane's endpoint, or delete "
                          "the nodes that are gone");
     }));
-    return fmt::format("{} renew their leases", names.size());
+    const std::string seen = fmt::format("{} renew their leases", names.size());
+    if (down.empty()) return seen;
+    return fmt::format("{}; not checked, because down before the recovery: {}", seen, SomeOf(down));
   }
 
   const Fleet& fleet_;
@@ -236,9 +260,10 @@ absl::Status IsProtected(const Tunnel& tunnel, web::Client& client, const std::s
 
 }  // namespace
 
-absl::Status CheckMember(const Fleet& fleet, const Member& member, uint64_t cluster_id) {
+absl::StatusOr<Response> CheckMember(const Fleet& fleet, const Member& member,
+                                     uint64_t cluster_id) {
   const auto client = fleet.Connect(member.destination, member.setup, member.files);
-  const auto response = client.ok() ? client->Query() : client.status();
+  auto response = client.ok() ? client->Query() : client.status();
   if (!response.ok()) {
     return base::MakeStatus(absl::StatusCode::kUnavailable,
                             "its member does not respond ({}): read its log",
@@ -248,8 +273,8 @@ absl::Status CheckMember(const Fleet& fleet, const Member& member, uint64_t clus
     return absl::AlreadyExistsError(
         fmt::format("its member belongs to another cluster, {:x}", response->cluster_id));
   }
-  if (response->corrupt) return absl::AlreadyExistsError("its member has a CORRUPT alarm");
-  return response->quorum ? absl::OkStatus() : absl::UnavailableError("its member has no quorum");
+  if (!response->quorum) return absl::UnavailableError("its member has no quorum");
+  return response;
 }
 
 absl::Status AwaitApiServer(const Fleet& fleet, const Member& member) {
@@ -301,7 +326,7 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
 }
 
 void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
-                  const OnCheck& on_check) {
+                  catalog::Time began, const OnCheck& on_check) {
   const Checker checker(fleet, on_check);
   std::vector<const Member*> all, servers;
   for (const Member& member : members) {
@@ -313,9 +338,11 @@ void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64
         if (all[i]->setup.service == Service::kUnknown)
           return absl::UnavailableError(all[i]->found);
         if (all[i]->differs) return absl::DataLossError("its data differs from another member's");
-        return CheckMember(fleet, *all[i], cluster_id);
+        const absl::StatusOr<Response> response = CheckMember(fleet, *all[i], cluster_id);
+        if (!response.ok() || response->alarm.empty()) return response.status();
+        return absl::UnavailableError(AlarmText(response->alarm));
       });
-  if (healthy && !servers.empty()) checker.CheckKubernetes(servers);
+  if (healthy && !servers.empty()) checker.CheckKubernetes(servers, began);
 }
 
 void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,

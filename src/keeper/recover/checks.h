@@ -15,7 +15,7 @@ namespace recover {
 
 // One attempt: whether the member serves a linearizable read. AlreadyExists if it does so for
 // another cluster.
-absl::Status CheckMember(const Fleet& fleet, const Member& member, uint64_t cluster_id);
+absl::StatusOr<Response> CheckMember(const Fleet& fleet, const Member& member, uint64_t cluster_id);
 
 // Until it is ready. OK if the host has none.
 absl::Status AwaitApiServer(const Fleet& fleet, const Member& member);
@@ -27,8 +27,9 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
 using OnCheck = std::function<void(const drill::Phase&)>;
 // The members; then, if they have API servers: ready, Secrets, custom resources, a write, and the
 // leases of the controllers and of the nodes. Each waits for at most the fleet's timeout.
+// Workers that Kubernetes had given up before `began` are not waited for.
 void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
-                  const OnCheck& on_check);
+                  catalog::Time began, const OnCheck& on_check);
 
 // Until every keeper says that the cluster is protected. `started` is why one could not be.
 void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,

@@ -101,6 +101,11 @@ class Executor {
         executed_.waited_for_services += took;
       }
     }
+    // Checks that fail or are given up must not make a loss in a month a part of this recovery.
+    if (executed_.keepers.ok()) {
+      plan_.journal.closes = fleet_.clock().Wall() + kSameRequestWithin;
+      RETURN_IF_ERROR(RecordJournal(fleet_, plan_));
+    }
     return executed_;
   }
 
@@ -152,7 +157,8 @@ class Executor {
       case Step::Kind::kAwait:
         return Each(step, "healthy", [&](const Member& member) { return AwaitMember(member); });
       case Step::Kind::kRemove:
-        return fleet_.Await([&] { return RemoveLost(); });
+        RETURN_IF_ERROR(fleet_.Await([&] { return RemoveLost(); }));
+        return fleet_.Await([&] { return DisarmAlarmsOfRemoved(); });
       case Step::Kind::kJoin:
         return Each(step, "is a voter", [&](const Member& member) { return Join(member); });
       case Step::Kind::kStartApiServers:
@@ -200,7 +206,8 @@ class Executor {
   }
 
   absl::Status AwaitMember(const Member& member) const {
-    return fleet_.Await([&] { return CheckMember(fleet_, member, plan_.journal.cluster_id); });
+    return fleet_.Await(
+        [&] { return CheckMember(fleet_, member, plan_.journal.cluster_id).status(); });
   }
 
   // Calls `use` with a voter that stays, and with its list of members.
@@ -238,6 +245,24 @@ class Executor {
         request.set_id(one.id);
         RETURN_IF_ERROR(voter.Call(client::kMemberRemove, request, kMembershipCall).status());
         Say(fmt::format("      {}: removed", one.name.empty() ? HostOf(one.peer_urls) : one.name));
+      }
+      return absl::OkStatus();
+    });
+  }
+
+  // An alarm outlasts the member that it names, and the cluster would go on refusing writes.
+  absl::Status DisarmAlarmsOfRemoved() {
+    return WithVoter([&](client::Client& voter, const std::vector<catalog::Member>& listed) {
+      etcdserverpb::AlarmRequest request;
+      ASSIGN_OR_RETURN(const auto raised, voter.Call(client::kAlarm, request, kMembershipCall));
+      for (const etcdserverpb::AlarmMember& alarm : raised.alarms()) {
+        const uint64_t id = alarm.memberid();
+        if (id == 0 || std::ranges::count(listed, id, &catalog::Member::id) > 0) continue;
+        request.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
+        request.set_memberid(id);
+        request.set_alarm(alarm.alarm());
+        RETURN_IF_ERROR(voter.Call(client::kAlarm, request, kMembershipCall).status());
+        Say(fmt::format("      the alarm of member {:x} is disarmed", id));
       }
       return absl::OkStatus();
     });

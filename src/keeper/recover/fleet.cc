@@ -51,6 +51,11 @@ absl::StatusOr<Response> MemberClient::Query() const {
     return error.starts_with(fmt::format("memberID:{} ", response.member_id)) &&
            error.find("CORRUPT") != std::string::npos;
   });
+  for (const std::string& error : status.errors()) {
+    for (const std::string alarm : {"NOSPACE", "CORRUPT"}) {
+      if (error.find("alarm:" + alarm) != std::string::npos) response.alarm = alarm;
+    }
+  }
   if (response.learner) return response;
 
   etcdserverpb::RangeRequest all;
@@ -131,6 +136,10 @@ absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat&
   ASSIGN_OR_RETURN(const std::string facts,
                    from.Run(kRunInput, {.input = ReadHostScript(known.bundles)}));
   RETURN_IF_ERROR(ParseFacts(facts, host));
+  if (std::optional<Journal>& journal = host->journal;
+      journal && journal->closes != catalog::Time(0) && journal->closes < clock_.Wall()) {
+    journal->phase = Journal::Phase::kDone;
+  }
 
   // A member runs on for a while when its files are deleted.
   FileSet files = host->files;

@@ -33,6 +33,7 @@ void JournalFields(J& journal, Field field) {
   field("token", journal.token);
   field("began", journal.began);
   field("written", journal.written);
+  field("closes", journal.closes);
   field("replaces", journal.replaces);
   field("cluster_id", journal.cluster_id);
   field("member_ids", journal.member_ids);

@@ -2,6 +2,7 @@
 // finishes the same recovery (docs/decisions/0060). Plain values and pure functions, thread-safe.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -13,6 +14,9 @@
 namespace recover {
 
 inline constexpr char kJournalPath[] = "/var/lib/engram-recovery/journal.json";
+
+// For so long, the same --to means the same restore point, even if it is "10m ago".
+inline constexpr base::Duration kSameRequestWithin = std::chrono::hours(1);
 
 enum class Action {
   kNothing,
@@ -43,6 +47,7 @@ struct Journal {
   std::string token;
   catalog::Time began{0};    // of the first attempt
   catalog::Time written{0};  // when the phase was entered
+  catalog::Time closes{0};   // not 0: only the checks are left, and from then on it is done
   std::string replaces;      // the timeline that the stores had last
 
   // Of the old cluster until a restore is committed, then of the new one.

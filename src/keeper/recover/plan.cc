@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <chrono>
 #include <initializer_list>
 
 #include "base/check.h"
@@ -12,9 +11,6 @@
 
 namespace recover {
 namespace {
-
-// For so long, the same --to means the same restore point, even if it is "10m ago".
-constexpr base::Duration kSameRequestWithin = std::chrono::hours(1);
 
 enum class State {
   kHealthy,
@@ -66,6 +62,12 @@ class Planner {
     }
     RETURN_IF_ERROR(Equip(seen_, request_, &plan_));
     WriteJournal(anew);
+    for (size_t i = 0; i < states_.size() && plan_.journal.action == Action::kNothing; ++i) {
+      const std::optional<Response>& response = HostAt(i).response;
+      if (response && !response->alarm.empty()) {
+        return absl::AlreadyExistsError("no member is lost, but " + AlarmText(response->alarm));
+      }
+    }
     plan_.steps = StepsOf(plan_);
     return std::move(plan_);
   }
@@ -111,10 +113,12 @@ class Planner {
     const std::string& name = entry.seat.name;
     const std::string where = fmt::format("{} at {}", name, entry.destination);
     if (!host.reached.ok()) {
-      return base::MakeStatus(absl::StatusCode::kUnavailable,
-                              "{}: {}. Make it reachable, or declare it gone: --host NAME=NEW-HOST "
-                              "moves a member, --gone NAME leaves it out",
-                              where, base::Message(host.reached));
+      return base::MakeStatus(absl::StatusCode::kUnavailable, "{}: {}{}", where,
+                              base::Message(host.reached),
+                              absl::IsUnavailable(host.reached)
+                                  ? ". Make it reachable, or declare it gone: --host NAME=NEW-HOST "
+                                    "moves a member, --gone NAME leaves it out"
+                                  : "");
     }
     const absl::StatusOr<Seat> seat = SeatOn(host, entry, seen_.known);
     if (!seat.ok()) return base::Annotate(seat.status(), where);
@@ -201,7 +205,17 @@ class Planner {
           "a majority of the members runs on its data, but has no quorum: check the network and "
           "the certificates between them, or add --to latest to restore anyway");
     }
-    return !IsMajority({State::kHealthy, State::kSurvivor, State::kSilent, State::kStopped});
+    if (IsMajority({State::kHealthy, State::kSurvivor, State::kSilent, State::kStopped}))
+      return false;
+    // After a power cut the kubelets take a while, and a restore would lose what is only in a WAL.
+    if (request_.may_wait &&
+        IsMajority({State::kSurvivor, State::kSilent, State::kStopped, State::kFailing})) {
+      return absl::AbortedError("members may be starting");
+    }
+    if (Count({State::kEmpty, State::kStranger}) > 0 || !plan_.journal.retired.empty()) return true;
+    return absl::AlreadyExistsError(
+        "every member has its data, but too few stay up: read their logs, check the kubelet and "
+        "the container runtime, or add --to latest to restore anyway");
   }
 
   absl::StatusOr<Treatment> RepairOf(size_t i) const {
@@ -263,6 +277,7 @@ class Planner {
     } else if (Committed()) {
       journal = *unfinished_;
       journal.generation = roster_.generation + 1;
+      journal.closes = {};
       plan_.resumed = true;
     } else {
       plan_.resumed = unfinished_ != nullptr && unfinished_->action == Action::kRepair;

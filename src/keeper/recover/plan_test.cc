@@ -140,6 +140,30 @@ TEST_F(DecideTest, AMajorityThatHasItsDataIsNeverRestoredUnasked) {
   EXPECT_THAT(Treatments(), ElementsAre(kStart, kStart, kKeep));
 }
 
+TEST_F(DecideTest, MembersThatAreNotUpYetAreWaitedForAndRestoredOnlyIfDataIsLost) {
+  for (uint64_t i = 1; i <= 3; ++i) {
+    host(i).running = false;
+    host(i).response.reset();
+  }
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
+  request_.to = "latest";
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+  request_.to = "";
+  Wipe(3);
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+  request_.may_wait = true;
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAborted);
+  Wipe(2);
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+}
+
+TEST_F(DecideTest, AClusterWithAnAlarmIsNotCalledHealthy) {
+  host(1).response->alarm = "NOSPACE";
+  EXPECT_THAT(Decide(seen_, request_).status().message(), HasSubstr("refuses writes"));
+  Wipe(3);
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+}
+
 TEST_F(DecideTest, AMemberThatTheKubeletIsAboutToStopGetsItsManifestBack) {
   HoldManifest(2);
   EXPECT_THAT(Treatments(), ElementsAre(kKeep, kStart, kKeep));

@@ -104,13 +104,14 @@ absl::Status NoSuchMember(const Roster& roster, const char* flag, const std::str
 }
 
 void Place(const Known& known, const Journal* newest, const Placement& placement, Roster* roster) {
+  // One that was declared gone, or removed by hand, comes back.
+  std::vector<Seat> former = newest == nullptr ? std::vector<Seat>() : newest->retired;
+  AddVoters(known.members, {}, &former);
   for (const auto& [name, destination] : placement.hosts) {
     Roster::Entry* entry = FindEntry(roster->entries, name);
-    // One that was removed by hand comes back.
-    const auto removed = std::ranges::find(known.members, name, &catalog::Member::name);
-    if (entry == nullptr && removed != known.members.end() && !removed->peer_urls.empty()) {
-      entry = &roster->entries.emplace_back(
-          Roster::Entry{.seat = {.name = name, .peer_urls = removed->peer_urls}, .joining = true});
+    const auto removed = std::ranges::find(former, name, &Seat::name);
+    if (entry == nullptr && removed != former.end()) {
+      entry = &roster->entries.emplace_back(Roster::Entry{.seat = *removed, .joining = true});
     }
     if (entry == nullptr) {
       roster->fault.Update(NoSuchMember(*roster, "--host", name));
@@ -143,6 +144,13 @@ bool Roster::Counts(const Known& known, const Response& response) const {
   if (response.learner) return true;
   return Counts(known, response.members) &&
          !(response.quorum && response.revision < known.revision);
+}
+
+std::string AlarmText(const std::string& alarm) {
+  return fmt::format(
+      "the cluster refuses writes under a {} alarm: {}, then run `etcdctl alarm disarm`", alarm,
+      alarm == "NOSPACE" ? "compact and defragment it, or raise its quota"
+                         : "replace the member that `etcdctl alarm list` names");
 }
 
 Roster RosterOf(const Observations& seen, const Placement& placement) {

@@ -48,7 +48,8 @@ struct Response {
   bool quorum = false;           // it served a linearizable read
   std::optional<uint64_t> keys;  // counted by that read
   bool learner = false;
-  bool corrupt = false;
+  bool corrupt = false;  // a CORRUPT alarm names it
+  std::string alarm;     // "NOSPACE" or "CORRUPT", of any member: the cluster refuses writes
   Agreement agreement = Agreement::kUndisputed;  // by the responses of the others
   std::vector<catalog::Member> members;          // a learner lists none
 };
@@ -104,6 +105,9 @@ struct Roster {
   // The same of a stopped member's list of members.
   bool Counts(const Known& known, const std::vector<catalog::Member>& members) const;
 };
+
+// What is wrong, and what to do, in a cluster that has this alarm.
+std::string AlarmText(const std::string& alarm);
 
 // The members by the newest evidence: a member that responds, else a journal, else the stores. It
 // may name hosts that were not observed yet.

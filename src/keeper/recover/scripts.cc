@@ -17,13 +17,15 @@
 namespace recover {
 namespace {
 
-// Facts are "NAME\0VALUE\0", after this mark: a login script may print something first.
+// Facts are "NAME\0VALUE\0", after this mark.
 constexpr std::string_view kFactsMark("engram-facts\0", 13);
 constexpr char kFactFunction[] = R"sh(fact() { printf '%s\0%s\0' "$1" "$2"; }
 printf 'engram-facts\0'
 )sh";
 
-constexpr char kReadHost[] = R"sh(fact hostname "$(uname -n)"
+constexpr char kReadHost[] =
+    R"sh(command -v bash >/dev/null || command -v nc >/dev/null || fail "it has neither bash nor nc"
+fact hostname "$(uname -n)"
 if command -v ip >/dev/null; then
   for device in $(ip -o route show default | sed -n 's/.* dev \([^ ]*\).*/\1/p') ''; do
     for address in $(ip -o address show ${device:+dev "$device"} scope global | sed -n 's,.* inet6* \([^/ ]*\).*,\1,p'); do
@@ -222,6 +224,10 @@ std::string ReadMemberScript(const Setup& setup) {
 
 absl::Status ParseFacts(std::string_view output, Host* host) {
   const size_t mark = output.find(kFactsMark);
+  if (mark != 0 && mark != output.npos) {
+    return absl::FailedPreconditionError(
+        "its login scripts print text, which garbles connections through ssh: silence them");
+  }
   std::istringstream facts(
       std::string(mark == output.npos ? "" : output.substr(mark + kFactsMark.size())));
   File* file = nullptr;

@@ -5,7 +5,9 @@
 #include <algorithm>
 #include <chrono>
 #include <map>
+#include <utility>
 
+#include "catalog/breaks.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 
@@ -68,6 +70,7 @@ int64_t FirstRevision(const catalog::Inventory& inventory, const catalog::Timeli
 std::string Loss::Text() const {
   std::string count = fmt::format("{} revision{}", revisions, revisions == 1 ? "" : "s");
   if (exact) return count;
+  if (earlier_timeline) return "at least " + count;
   const std::string since =
       known_until ? "since " + catalog::TimeText(*known_until) : std::string("since the backup");
   return revisions > 0
@@ -75,6 +78,12 @@ std::string Loss::Text() const {
                    "at least {}; without a quorum, it is not known what else was written {}", count,
                    since)
              : fmt::format("unknown; without a quorum, it is not known what was written {}", since);
+}
+
+std::optional<catalog::Time> LastConfirmed(catalog::Inventory inventory,
+                                           const catalog::Timeline& timeline) {
+  std::erase_if(inventory.objects, catalog::TakenWithoutQuorum);
+  return catalog::Timetable(inventory, timeline).end();
 }
 
 Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint& point,
@@ -92,8 +101,8 @@ Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint&
     last = timeline;
     newest = std::max(from, times.newest_revision());
     loss.revisions += newest - from;
-    loss.known_until = times.end();
   }
+  loss.known_until = LastConfirmed(inventory, last);
 
   // A cluster that was wiped may have its old id and revision again, but began a new raft log.
   uint64_t raft_index = 0;
@@ -114,7 +123,7 @@ Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint&
   }
   loss.revisions += ahead;
   // What a later timeline wrote before the keeper first saw it is not counted.
-  if (last != point.timeline) loss.exact = false;
+  if (last != point.timeline) loss.earlier_timeline = std::exchange(loss.exact, false);
   return loss;
 }
 

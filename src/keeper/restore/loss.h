@@ -24,13 +24,19 @@ struct Loss {
   int64_t revisions = 0;
   // Only a quorum can tell that nothing else came. Otherwise `revisions` is a lower bound.
   bool exact = false;
-  std::optional<catalog::Time> known_until;  // the last time at which the keeper saw the cluster
+  bool earlier_timeline = false;  // that, and not a lack of quorum, keeps it from being exact
+  std::optional<catalog::Time> known_until;  // LastConfirmed of the last timeline
 
   // "3 revisions", "at least 3 revisions; ..." or "unknown; ...".
   std::string Text() const;
 };
 Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint& point,
                const std::vector<LiveMember>& live);
+
+// The last time that a quorum confirmed what the timeline has. A survivor's snapshot may be taken
+// long after the other members went on without it.
+std::optional<catalog::Time> LastConfirmed(catalog::Inventory inventory,
+                                           const catalog::Timeline& timeline);
 
 // Whether a member of the cluster that was backed up last has revisions that cannot be restored.
 bool IsAheadOfBackups(const catalog::Inventory& inventory, const LiveMember& member);

@@ -55,7 +55,7 @@ TEST(CountLoss, CountsSurvivorsAndLaterTimelinesAndOnlyAQuorumIsExact) {
   EXPECT_THAT(lost({{1, 5, false}, {1, 5, true, 9}}), testing::StartsWith("unknown"))
       << "wiped, and written to";
   AddSnapshot(inventory, kNewTimeline, 2'000'040, 20);
-  EXPECT_THAT(lost({{2, 2'000'042, true}}), testing::StartsWith("at least 42 revisions"));
+  EXPECT_EQ(lost({{2, 2'000'042, true}}), "at least 42 revisions");
 
   const catalog::Timeline hashed{.cluster_id = 3, .number = int64_t{1} << 62};
   AddSnapshot(inventory, hashed, 30, 30);

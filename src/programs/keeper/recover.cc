@@ -123,6 +123,9 @@ int RunRecover(const Invocation& invocation) {
   if (has_point + flags.Bool("check") + flags.Bool("history") > 1) {
     return Fail(kUsage, "recover: give only one of --to, --check and --history");
   }
+  if (flags.Duration("timeout") < std::chrono::seconds(1)) {
+    return Fail(kUsage, "recover: give a --timeout of at least 1s");
+  }
   if (flags.Bool("history")) return PrintHistory(session);
   const auto placement = PlacementOfFlags(invocation);
   if (!placement.ok()) return Fail(placement.status());

@@ -84,8 +84,8 @@ class Network(contextlib.AbstractContextManager):
     def in_hub(self, *command):
         subprocess.run(["nsenter", f"--target={self.pid}", "--net", "--mount", *command], check=True)
 
-    def ip(self, *arguments):
-        subprocess.run(["nsenter", f"--target={self.pid}", "--net", "ip", *map(str, arguments)], check=True)
+    def ip(self, *arguments, **options):
+        subprocess.run(["nsenter", f"--target={self.pid}", "--net", "ip", *map(str, arguments)], check=True, **options)
 
     def add_kubernetes(self, version):
         """Hosts that start from now on have its programs in /opt/kubernetes/VERSION/bin."""
@@ -126,7 +126,7 @@ class Host:
 
     @property
     def link(self):
-        # The kernel removes the link of an earlier boot in its own time.
+        # The kernel may still be removing the link of an earlier boot.
         return f"{self.name}-{self.boots}"
 
     def start(self):
@@ -144,6 +144,9 @@ class Host:
         """A power cut."""
         os.kill(self.pid, signal.SIGKILL)
         self.reap()
+        # Sockets that have not closed keep its network alive for minutes, which would refuse connections to the next boot's address.
+        with contextlib.suppress(subprocess.CalledProcessError):  # the kernel was faster
+            self.network.ip("link", "delete", self.link, stderr=subprocess.DEVNULL)
 
     def reap(self):
         if self.process:

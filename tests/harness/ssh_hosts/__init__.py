@@ -85,6 +85,14 @@ class Host:
                                f"--key={pki}/server.key", "--command-timeout=20s", "-w", "json", *words], capture_output=True, text=True)
         return parse(done.stdout) if done.returncode == 0 else None
 
+    def raise_alarm(self, alarm):
+        """In the name of this host's member."""
+        pki = self.plane.folder / "disks/client"
+        member = wait_for("its status", lambda: self.ctl("endpoint", "status"))[0]["Status"]["header"]["member_id"]
+        command = ["curl", "-fsS", "--noproxy", "*", "--cacert", pki / "ca.crt", "--cert", pki / "server.crt", "--key", pki / "server.key",
+                   "-d", json.dumps({"action": "ACTIVATE", "memberID": str(member), "alarm": alarm}), f"{self.client_url}/v3/maintenance/alarm"]
+        wait_for("the alarm", lambda: subprocess.run(command, capture_output=True).returncode == 0)
+
     def member_process(self):
         """Its id inside the host; empty if there is none."""
         return self.run("grep -lx -e etcd -e engram /proc/[0-9]*/comm").stdout

@@ -6,11 +6,13 @@ import re
 import shutil
 import signal
 import subprocess
+import time
+from datetime import datetime
 
 import pytest
 from engram_testing import wait_for
 from harness.programs import release_program
-from harness.ssh_hosts import KEEPER, MANIFESTS, PKI, Plane, new_authority
+from harness.ssh_hosts import KEEPER, MANIFESTS, PKI, Plane, new_authority, pod
 from rig import UNPROVEN, UNREACHABLE, UNSAFE, USAGE
 
 CHANGES = "*'flock 8'*"  # in each command that changes a host
@@ -66,11 +68,14 @@ def test_bad_input_gets_one_line_and_changes_nothing(plane):
     assert "no such member" in plane.refusal(USAGE, "--host", f"m9={first.destination}")
     assert "NAME=SSH-DESTINATION" in plane.refusal(USAGE, "--host", "m1")
     assert "no ssh destination" in plane.refusal(UNREACHABLE, "--host", "m1=-oProxyCommand=true")
+    assert "at least 1s" in plane.refusal(USAGE, "--to", 2, "--timeout", "0s")
     assert "--trusted-signer" in plane.refusal(USAGE, "--trust-any-signer")
     assert "another member" in plane.refusal(UNSAFE, "--host", f"m1={second.destination}", "--host", f"m2={first.destination}")
     with plane.hook(f'[ "$1" != {third.destination} ] || {{ echo "root@$1: Permission denied (publickey)." >&2; exit 255; }}'):
         assert re.search(r"m3 at \S+: cannot be reached: .*Permission denied.*--gone", plane.refusal(UNREACHABLE, "--to", 2))
         assert "split-brain" in plane.refusal(UNSAFE, "--to", 2, "--gone", "m3")
+    with plane.hook(f'[ "$1" != {third.destination} ] || echo Welcome'):
+        assert re.search(r"m3 at \S+: its login scripts print text.*silence them$", plane.refusal(UNREACHABLE))
     assert "split-brain" in plane.refusal(UNSAFE, "--to", 2, "--host", f"m3={plane.new_host().destination}")
 
     authority = third.path(f"{PKI}/ca.crt").read_text()
@@ -110,7 +115,10 @@ def test_one_wiped_member_is_replaced_while_the_others_run_and_then_two_are_rest
     second.destination = second.address
     first.wipe().start()
     second.wipe(second.data_dir).start()
+    lost_at = time.time()
+    third.sh("engram-keeper backup")  # without a quorum, which says nothing of what the others had
     report = plane.recover()
+    assert datetime.fromisoformat(report["began"]).timestamp() - report["rpo_seconds"] <= lost_at
     assert (report["action"], report["revision"], report["source"]) == ("restore", newest, "member m3")
     assert check_whole(plane.members, ["/backed-up", "/later"]) != cluster and third.old_data()
     assert first.path(f"{KEEPER}/signing.key").read_bytes() == third.path(f"{KEEPER}/signing.key").read_bytes() and not report["new_signers"]
@@ -134,8 +142,30 @@ def test_a_member_that_serves_other_data_is_replaced(new_plane, server):
 
     checked = plane.run("--check")
     assert checked.returncode == UNPROVEN and "m3: its data differs" in checked.stdout + checked.stderr
+    wrong.raise_alarm("CORRUPT")
     assert treatments(plane.recover()) == ["keep", "keep", "replace"]
-    check_whole(plane.members, ["/the-right-key"])
+    plane.put("/writes-work")
+    check_whole(plane.members, ["/the-right-key", "/writes-work"])
+
+    plane.members[0].raise_alarm("NOSPACE")
+    assert "refuses writes under a NOSPACE alarm" in plane.refusal(UNSAFE)
+    assert "refuses writes under a NOSPACE alarm" in plane.refusal(UNPROVEN, "--check")
+
+
+@pytest.mark.slow
+def test_a_recovery_whose_check_failed_is_not_taken_up_again_much_later(plane):
+    first = plane.members[0]
+    first.write(f"{MANIFESTS}/keeper.yaml", pod("engram-keeper", "--help"))
+    assert "keepers: m1" in plane.refusal(UNPROVEN, "--to", 2, "--timeout", "20s")
+    first.path(f"{MANIFESTS}/keeper.yaml").unlink()
+    assert "Finishing the rollback" in plane.run().stdout
+    for host in plane.members:
+        journal = host.path("/var/lib/engram-recovery/journal.json")
+        assert json.loads(journal.read_text())["closes"] > 0
+        journal.write_text(json.dumps({**json.loads(journal.read_text()), "closes": 1}))
+    plane.members[2].wipe().start()
+    report = plane.recover()
+    assert report["action"] == "repair" and "lost" not in report
 
 
 @pytest.mark.slow
@@ -229,6 +259,8 @@ def test_units_are_replaced_and_restored(new_plane):
     second.wipe()
     assert treatments(plane.recover("--gone", "m2")) == ["restore", "restore"]
     check_whole([first, third], ["/backed-up"])
+    assert treatments(plane.recover("--host", f"m2={second.start().destination}")) == ["keep", "keep", "replace"]
+    check_whole(plane.members, ["/backed-up"])
     assert {path.stat().st_uid for path in first.path(first.data_dir).rglob("*")} == {999} and third.path("/etc/engram.enabled").exists()
 
 
