@@ -22,10 +22,35 @@ bool IsInForce(const Json& quota) {
   return kube::At(quota, "spec.hard").empty() || !kube::At(quota, "status.hard").empty();
 }
 
+// Helm trims old records, and two records of a release must not both be `deployed`.
+absl::StatusOr<std::string> WhyOutdated(Cluster& cluster, const Step& record) {
+  Target collection = Target::Of(record);
+  collection.key.name.clear();
+  const absl::StatusOr<std::vector<Json>> others = cluster.List(collection);
+  // Whoever may not list them can still restore the release.
+  if (IsDenial(base::Message(others.status()))) return "";
+  RETURN_IF_ERROR(others.status());
+  for (const Json& other : *others) {
+    kube::ObjectKey key = record.key;
+    key.name = kube::TextAt(other, "metadata.name");
+    if (key != record.key && kube::ReleaseStatus(key, other) == "deployed" &&
+        !IsTerminating(other) &&
+        kube::ReleaseOf(key, other) == kube::ReleaseOf(record.key, record.original)) {
+      return "Helm has deployed another revision of the release since";
+    }
+  }
+  return "";
+}
+
 }  // namespace
 
 // Empty if it is.
 absl::StatusOr<std::string> Execution::WhyNotNeeded(const Step& step) {
+  if (!step.revert && has_admission_ &&
+      kube::ReleaseStatus(step.key, step.original) == "deployed") {
+    const StepState* space = StateOf(NamespaceOf(step.key), step);
+    if (space == nullptr || !space->fresh) return WhyOutdated(cluster_, step);
+  }
   for (const kube::ObjectKey& key : step.workloads) {
     const StepState* state = StateOf(key, step);
     if (state != nullptr && state->fresh) continue;
@@ -40,6 +65,39 @@ absl::StatusOr<std::string> Execution::WhyNotNeeded(const Step& step) {
   // Whoever may not read nodes finds out when the pod does not start.
   const absl::StatusOr<Json> live = cluster_.Get({{.resource = "nodes", .name = node}, "v1"});
   return live.ok() && live->is_null() ? "its node is gone" : "";
+}
+
+// The plan goes by the backups, but the account may have stayed, or been created again since. The
+// token controller deletes a Secret that does not fit its account.
+absl::StatusOr<bool> Execution::FitTokenToAccount(const Step& step, Json& secret,
+                                                  StepState& state) {
+  const std::string uid = kube::AnnotationOf(step.original, kAccountUidAnnotation);
+  const kube::ObjectKey key{"", "serviceaccounts", step.key.ns,
+                            kube::AnnotationOf(secret, "kubernetes.io/service-account.name")};
+  if (!step.key.Is("", "secrets") || uid.empty() || key.name.empty() || !has_admission_ ||
+      kube::At(secret, "type") != "kubernetes.io/service-account-token") {
+    return false;
+  }
+  const StepState* planned = StateOf(key, step);
+  if (planned == nullptr || !planned->fresh) {
+    const absl::StatusOr<Json> account = cluster_.Get({key, "v1"});
+    // Whoever may not read accounts can still restore Secrets.
+    if (IsDenial(base::Message(account.status()))) return false;
+    RETURN_IF_ERROR(account.status());
+    if (account->is_null()) {
+      state.item.consequence = planned != nullptr && !planned->failure.ok();
+      return absl::FailedPreconditionError(fmt::format(
+          "needs {}, which does not exist: undelete that first", kube::DisplayName(key)));
+    }
+    if (kube::At(*account, "metadata.uid") == uid) {
+      secret = step.original;
+      PrepareForCreation(step.key, secret);
+      return true;
+    }
+  }
+  DropToken(secret);
+  state.warnings.insert(NewTokenWarning(step.key));
+  return false;
 }
 
 absl::Status Execution::AwaitPods(const Step& step) {
@@ -106,9 +164,14 @@ absl::StatusOr<bool> Execution::Create(const Step& step, Json& object, StepState
     const StepState* volume = StateOf(key, step);
     if (volume != nullptr && volume->data_lost) UnbindClaim(object);
   }
+  ASSIGN_OR_RETURN(const bool keeps_token, FitTokenToAccount(step, object, state));
 
   ASSIGN_OR_RETURN(const Owners owners, CurrentOwners(step, state));
   Json sent = object;
+  // In a dry run, the pods of what it replaces are still there.
+  if (!options_.dry_run || state.item.action != Action::kReplace) {
+    RETURN_IF_ERROR(LetAdoptedPodsRollBack(step, sent, state));
+  }
   kube::EraseAt(sent, "metadata.ownerReferences");
   if (!owners.references.empty()) sent["metadata"]["ownerReferences"] = owners.references;
   if (!owners.complete || !step.status.is_null()) {
@@ -133,6 +196,7 @@ absl::StatusOr<bool> Execution::Create(const Step& step, Json& object, StepState
     state.item = {.key = step.key, .action = Action::kCreate};
   state.fresh = state.replaced = true;
   state.warnings.insert(step.caveats.begin(), step.caveats.end());
+  if (keeps_token) state.warnings.erase(NewTokenWarning(step.key));
   if (!state.lost_address.empty()) {
     const std::string now = NewAddresses(step.object, created);
     state.warnings.insert(fmt::format("{}: its {} is not available any more, so it {}",

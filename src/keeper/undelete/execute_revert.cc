@@ -94,12 +94,6 @@ std::vector<std::string> EffectsOfReplacing(const Step& step, const Json& live, 
         orphan ? "is left without an owner, unless a controller adopts it," : "is deleted too",
         name));
   }
-  if (orphan && MustRollBack(step, live)) {
-    effects.push_back(fmt::format(
-        "{} adopts the pods that run, so the pods below its partition may keep the undone version: "
-        "set the partition to 0 until they have rolled back",
-        name));
-  }
   return effects;
 }
 
@@ -148,9 +142,19 @@ absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const
                    object, state);
   }
 
-  ASSIGN_OR_RETURN(Response response,
-                   cluster_.Update(Target::Of(step), reverted,
-                                   {.protobuf = step.protobuf, .dry_run = options_.dry_run}));
+  const auto update = [&] {
+    return cluster_.Update(Target::Of(step), reverted,
+                           {.protobuf = step.protobuf, .dry_run = options_.dry_run});
+  };
+  ASSIGN_OR_RETURN(Response response, update());
+  // It gave up its addresses when it became an ExternalName.
+  while (step.key.Is("", "services") && kube::At(live, "spec.type") == "ExternalName") {
+    const std::string taken = DropTakenAddresses(response, reverted);
+    if (taken.empty()) break;
+    state.warnings.insert(
+        fmt::format("{}: its {} is not available any more, so it gets another", name, taken));
+    ASSIGN_OR_RETURN(response, update());
+  }
   if (IsStale(response)) return false;
   if (MayNotCheck(response)) return true;
   if (response.status == 422 && has_admission_) {
@@ -202,6 +206,9 @@ absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
   state.warnings.insert(step.caveats.begin(), step.caveats.end());
   for (const std::string& effect : EffectsOfReplacing(step, live, orphan))
     state.warnings.insert(effect);
+  if (Json planned = object; orphan) {
+    RETURN_IF_ERROR(LetAdoptedPodsRollBack(step, planned, state));
+  }
   if (!options_.dry_run) {
     Note(
         fmt::format("deleting {} to replace it; if this run is interrupted, repeat it with --at {}",
@@ -229,6 +236,28 @@ absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
   live_uids_.erase(step.key);
   state.vacated = true;
   return true;
+}
+
+// It goes by the pods, since an interrupted run may have deleted the set that they had.
+absl::Status Execution::LetAdoptedPodsRollBack(const Step& step, Json& set, StepState& state) {
+  if (!step.revert || !step.key.Is("apps", "statefulsets")) return absl::OkStatus();
+  const int64_t start = kube::NumberAt(set, "spec.ordinals.start");
+  const int64_t held = std::min(kube::NumberAt(set, "spec.updateStrategy.rollingUpdate.partition"),
+                                kube::NumberAt(set, "spec.replicas"));
+  for (int64_t i = 0; i < held; ++i) {
+    const kube::ObjectKey key{"", "pods", step.key.ns,
+                              fmt::format("{}-{}", step.key.name, start + i)};
+    ASSIGN_OR_RETURN(const Json pod, cluster_.Get({key, "v1"}));
+    if (pod.is_null() || IsTerminating(pod) ||
+        step.pod_versions.contains(VersionOfPod(pod, step.original))) {
+      continue;
+    }
+    // Without its partition, one that was between versions would run only the newer one.
+    state.warnings.insert(step.revert_caveat.empty() ? LetRollBack(step.key, set)
+                                                     : step.revert_caveat);
+    break;
+  }
+  return absl::OkStatus();
 }
 
 // They were left to the workload that was there.

@@ -87,6 +87,8 @@ class Execution {
   // execute_create.cc: creation, and what cannot be part of it.
   absl::StatusOr<bool> Create(const Step& step, Json& object, StepState& state);
   absl::StatusOr<std::string> WhyNotNeeded(const Step& step);
+  // Returns whether the Secret gets its old token back.
+  absl::StatusOr<bool> FitTokenToAccount(const Step& step, Json& secret, StepState& state);
   absl::Status AwaitPods(const Step& step);
   absl::Status AwaitControllerCache(const Step& step);
   absl::StatusOr<bool> CheckCreation(const Step& step, const Json& sent, Json& object,
@@ -106,6 +108,8 @@ class Execution {
                               StepState& state);
   absl::StatusOr<bool> Replace(const Step& step, const Json& live, const absl::Status& refusal,
                                const Json& object, StepState& state);
+  // For a reverted StatefulSet that is created anew, and adopts the pods that run.
+  absl::Status LetAdoptedPodsRollBack(const Step& step, Json& set, StepState& state);
   // Between passes. Returns whether another one is needed.
   bool RevisitPartsOfVacated();
   void WarnIfDifferent(const Step& step, const Json& live, StepState& state) const;

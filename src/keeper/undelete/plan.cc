@@ -451,9 +451,7 @@ class Planner {
     const auto owner = by_uid_.find(uid);
     if (uid.empty() || (owner != by_uid_.end() && !selected_.contains(owner->second))) return;
     DropToken(secret.object);
-    secret.caveats.push_back(fmt::format(
-        "{} gets a new token: the old one was valid only for the deleted service account",
-        kube::DisplayName(secret.key)));
+    secret.caveats.push_back(NewTokenWarning(secret.key));
   }
 
   // Without a conversion webhook, all versions of a custom resource have the same fields.

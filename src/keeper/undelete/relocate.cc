@@ -4,6 +4,7 @@
 
 #include <set>
 
+#include "absl/strings/escaping.h"
 #include "base/status.h"
 #include "kube/metadata.h"
 #include "text/escape.h"
@@ -41,8 +42,9 @@ void Rewrite(const kube::ObjectKey& key, const std::string& source, const std::s
     object["metadata"]["annotations"][kube::kReleaseNamespaceAnnotation] = target;
   }
   if (key.Is("", "services")) DropAddresses(object);
-  if (key.Is("", "secrets") && !kube::AnnotationOf(object, kAccountUidAnnotation).empty()) {
+  if (key.Is("", "secrets") && kube::At(object, "type") == "kubernetes.io/service-account-token") {
     DropToken(object);
+    kube::MemberAt(object, {"data", "namespace"}) = absl::Base64Escape(target);
   }
   if (IsClaim(key)) UnbindClaim(object);
   if (key.resource == "rolebindings" && !kube::ListAt(object, "subjects").empty()) {

@@ -106,8 +106,8 @@ bool HoldsData(const kube::ObjectKey& key) {
 bool PrecedesOwner(const kube::ObjectKey& key, const Json& object) {
   const Json& controller = ControllerOf(object);
   return HoldsData(key) || IsQuota(key) || key.Is("", "limitranges") ||
-         key.Is("apps", "replicasets") || key.Is("apps", "controllerrevisions") ||
-         (IsPod(key) && !controller.is_null()) ||
+         key.Is("", "serviceaccounts") || key.Is("apps", "replicasets") ||
+         key.Is("apps", "controllerrevisions") || (IsPod(key) && !controller.is_null()) ||
          (IsJob(key) && kube::At(controller, "kind") == "CronJob");
 }
 
@@ -189,6 +189,11 @@ void UnbindClaim(Json& claim) {
 void DropToken(Json& secret) {
   EraseNames(secret, {"metadata", "annotations"}, {kAccountUidAnnotation});
   kube::EraseAt(secret, "data.token");
+}
+
+std::string NewTokenWarning(const kube::ObjectKey& secret) {
+  return kube::DisplayName(secret) +
+         " gets a new token: the old one was valid only for the deleted service account";
 }
 
 }  // namespace undelete

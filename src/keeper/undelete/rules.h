@@ -54,5 +54,6 @@ void UnbindClaim(Json& claim);
 inline constexpr const char* kAccountUidAnnotation = "kubernetes.io/service-account.uid";
 // Makes a Secret ask for a new token.
 void DropToken(Json& secret);
+std::string NewTokenWarning(const kube::ObjectKey& secret);
 
 }  // namespace undelete

@@ -105,12 +105,24 @@ void AddLiveDependents(const Versions& now, const Reader& read, Plan* plan) {
   }
 }
 
+// Whether a Job or pod runs under the name of an older one, as a Helm hook does at each upgrade.
+bool IsLaterRun(const kube::ObjectKey& key, const Comparison& states, const Reader& read) {
+  if (!IsJob(key) && !IsPod(key)) return false;
+  const auto then = read(key, states.then.at(key), {.metadata_only = true});
+  const auto now = read(key, states.now.at(key), {});
+  return then.ok() && now.ok() && !HasFinished(key, now->json) &&
+         kube::At(then->json, "metadata.uid") != kube::At(now->json, "metadata.uid");
+}
+
 void AddAddedObjects(const Comparison& states, const Selection& selection, const Reader& read,
                      Plan* plan) {
+  std::set<kube::ObjectKey> planned;
+  for (const Step& step : plan->steps) planned.insert(step.key);
   for (const kube::ObjectKey& key : states.in_scope) {
     const Version& version = states.now.at(key);
-    if (states.then.contains(key) || selection.Excludes(key) ||
-        !selection.Matches(key, version, read)) {
+    const bool added =
+        !states.then.contains(key) || (!planned.contains(key) && IsLaterRun(key, states, read));
+    if (!added || selection.Excludes(key) || !selection.Matches(key, version, read)) {
       continue;
     }
     const auto object = read(key, version, {.metadata_only = true});

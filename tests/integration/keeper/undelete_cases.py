@@ -240,18 +240,63 @@ def a_quota_is_in_force_before_the_first_pod(space):
     assert len(space.list("Ingress")) == 60
 
 
+def token_data(space):
+    return (space.get("Secret", "token") or {}).get("data", {})
+
+
+def account_with_token(space, **fields):
+    """Returns the token."""
+    space.create("ServiceAccount", "robot", **fields)
+    space.create("Secret", "token", metadata={"annotations": {"kubernetes.io/service-account.name": "robot"}}, type="kubernetes.io/service-account-token")
+    return eventually("the token", lambda: token_data(space).get("token"))
+
+
 @case
 def a_token_comes_back_with_its_account(space):
-    def token():
-        return (space.get("Secret", "token") or {}).get("data", {}).get("token")
-
-    space.create("ServiceAccount", "robot")
-    space.create("Secret", "token", metadata={"annotations": {"kubernetes.io/service-account.name": "robot"}}, type="kubernetes.io/service-account-token")
-    old = eventually("the token", token)
+    old = account_with_token(space)
     space.delete("ServiceAccount", "robot")
-    eventually("the Secret to go", lambda: not token())
+    eventually("the Secret to go", lambda: not token_data(space))
     assert "gets a new token" in space.undelete("sa/robot", "-n", space.name).out
-    assert eventually("the new token", token) != old
+    assert eventually("the new token", lambda: token_data(space).get("token")) != old
+
+
+@slow_case
+def a_token_fits_the_account_that_exists(space):
+    old = account_with_token(space)
+    before = str(space.plane.revision())
+    space.delete("Secret", "token")
+    assert "gets a new token" not in space.undelete("-n", space.name, "--at", before).out
+    assert token_data(space)["token"] == old
+
+    space.delete("Secret", "token")
+    space.delete("ServiceAccount", "robot")
+    assert "needs serviceaccount/robot" in space.undelete("secret/token", "-n", space.name, code=USAGE).out
+    space.create("ServiceAccount", "robot")
+    assert "gets a new token" in space.undelete("secret/token", "-n", space.name).out
+    assert eventually("the new token", lambda: token_data(space).get("token")) != old
+
+
+@slow_case
+def the_token_of_an_operators_account_is_copied(space):
+    space.define_widgets()
+    old = account_with_token(space, metadata=owned_by(space.create("Widget", "w")))
+    space.undelete(f"namespace/{space.name}", "--at", str(space.plane.revision()), "--into-namespace", space.name + "-copy")
+    space.name += "-copy"
+    assert eventually("the new token", lambda: token_data(space).get("token")) != old
+    assert token_data(space)["namespace"] == b64(space.name)
+    assert space.get("ServiceAccount", "robot")["metadata"]["ownerReferences"][0]["uid"] == space.get("Widget", "w")["metadata"]["uid"]
+
+
+@slow_case
+def a_record_that_helm_has_trimmed_is_not_deployed_again(space):
+    space.release(space.manifest("ConfigMap", "a", data={"v": "1"}))
+    before = str(space.plane.revision())
+    for value in "23":
+        space.release(space.manifest("ConfigMap", "a", data={"v": value}), flags=["--history-max", "2"])
+    assert "Helm has deployed another revision" in space.undelete("-n", space.name, "--at", before).out
+    assert space.release_history() == ["superseded", "deployed"]
+    space.undelete("-n", space.name, "--at", before, "--revert", "--prune")
+    assert space.release_history() == ["deployed"] and space.get("ConfigMap", "a")["data"] == {"v": "1"}
 
 
 # --revert
@@ -480,15 +525,64 @@ def a_revert_to_a_partition_rolls_back_the_pods_below_it(space):
 
 
 @slow_case
-def a_replaced_set_says_that_its_partition_keeps_the_undone_version(space):
+def a_replaced_set_rolls_back_the_pods_below_its_partition(space):
     words = set_with_idle_partition(space)
     space.delete("StatefulSet", "db")
     space.await_collected()
     space.workload("StatefulSet", "db", "db:bad", podManagementPolicy="Parallel")
     space.check_pods({"db:bad": 3})
-    out = space.undelete(*words, "--replace").out
-    space.check_pods({"db:1": 1, "db:bad": 2})
-    assert "pods below its partition may keep the undone version" in out and "is left without" not in out
+    for yes in (False, True):
+        assert "is left without its partition" in space.undelete(*words, "--replace", yes=yes).out
+    space.check_pods({"db:1": 3})
+
+
+@slow_case
+def a_reverted_set_rolls_back_the_orphans_below_its_partition(space):
+    """An interrupted replacement leaves the same."""
+    words = set_with_idle_partition(space)
+    space.delete("StatefulSet", "db", policy="Orphan")
+    assert "is left without" not in space.undelete(*words).out
+    assert space.get("StatefulSet", "db")["spec"]["updateStrategy"]["rollingUpdate"]["partition"] == 2
+    space.workload("StatefulSet", "db", "db:bad", updateStrategy={"rollingUpdate": {"partition": 0}})
+    space.check_pods({"db:bad": 3})
+    space.delete("StatefulSet", "db", policy="Orphan")
+    for yes in (False, True):
+        assert "is left without its partition" in space.undelete(*words, yes=yes).out
+    space.check_pods({"db:1": 3})
+
+
+@slow_case
+def a_hook_that_runs_under_the_name_of_a_finished_one_is_pruned(space):
+    def run_hook(image):
+        space.create("Job", "hook", spec={"template": template("hook", image, restartPolicy="Never")})
+        space.check_pods({image: 1})
+
+    run_hook("migrate:1")
+    space.finish(space.pods()[0])
+    eventually("the Job to finish", lambda: space.get("Job", "hook")["status"].get("completionTime"))
+    words = ["-n", space.name, "--at", str(space.plane.revision()), "--revert"]
+    space.delete("Job", "hook")
+    run_hook("migrate:bad")
+    assert f"job/hook -n {space.name}: added since; --prune deletes it" in space.undelete(*words).out
+    assert space.get("Job", "hook")
+    space.undelete(*words, "--prune")
+    space.check_pods({})
+
+
+@slow_case
+def a_service_that_became_an_external_name_gets_its_address_back(space):
+    # Kubernetes assigns the lowest addresses of the range last, so no other case takes this one.
+    spec = {"clusterIP": "10.96.0.7", "ports": [{"port": 80}]}
+    space.create("Service", "web", spec=spec)
+    words = ["svc/web", "-n", space.name, "--at", str(space.plane.revision()), "--revert"]
+    mistake = {"spec": {"type": "ExternalName", "externalName": "web.example.com"}}
+    space.patch("Service", "web", mistake)
+    space.undelete(*words)
+    assert space.get("Service", "web")["spec"]["clusterIP"] == spec["clusterIP"]
+    space.patch("Service", "web", mistake)
+    eventually("the address", lambda: space.api.call("POST", space.path("Service"), space.manifest("Service", "squatter", spec=spec), allowed=(422,)))
+    assert "its cluster IP 10.96.0.7 is not available any more" in space.undelete(*words).out
+    assert space.get("Service", "web")["spec"]["type"] == "ClusterIP"
 
 
 @slow_case
