@@ -16,6 +16,8 @@ constexpr std::string_view kTextPlain = "text/plain; charset=utf-8";
 constexpr std::string_view kStreamPath = "/raft/stream/";
 constexpr size_t kMessageBytesMax = 64 << 20;
 constexpr size_t kAnswerBytesMax = 16 << 20;
+// The response to a call may list all keys of a lease.
+constexpr size_t kCallResponseBytesMax = 512 << 20;
 constexpr size_t kReceiversMax = 4;
 // Senders that are no members, as far as this one knows: more than any cluster has, and few enough
 // for what each costs.
@@ -190,7 +192,7 @@ void HttpTransport::StartCall(Call call) {
                 .request = RequestOf(call.request),
                 .idempotent = call.request.idempotent,
                 .timeout = call.timeout,
-                .body_bytes_max = kAnswerBytesMax,
+                .body_bytes_max = kCallResponseBytesMax,
                 .done = std::move(done)});
 }
 

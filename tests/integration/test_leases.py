@@ -5,7 +5,7 @@ import socket
 import time
 
 import pytest
-from engram_testing import ENGRAM, wait_for
+from engram_testing import ENGRAM, b64, wait_for
 from harness.programs import server_program
 from raw_grpc import field, successes
 
@@ -108,6 +108,18 @@ def test_a_lease_does_not_run_out_while_the_check_at_start_waits_for_a_silent_ho
     for node in survivors:
         node.start(wait=False)
     assert renew(survivors[0].await_ready(), 7) == 4
+
+
+@pytest.mark.slow
+def test_a_follower_lists_more_than_16_mib_of_a_leases_keys(cluster):
+    follower, = cluster.start_new(2).followers()
+    wait_for("the lease", lambda: follower.call("/v3/lease/grant", {"ID": 7, "TTL": 6000})[0] in (200, 400))
+    keys = {b64(f"{i:02}" + "k" * (1 << 20)) for i in range(17)}
+    for key in keys:
+        wait_for("a write", lambda key=key: cluster.try_call(follower, "/v3/kv/put", {"key": key, "lease": 7}))
+
+    listed = wait_for("the keys", lambda: cluster.try_call(cluster.followers()[0], "/v3/lease/timetolive", {"ID": 7, "keys": True}))
+    assert not keys.symmetric_difference(listed["keys"])
 
 
 def test_leases_that_end_together_all_go_while_writes_pass(member):
