@@ -191,15 +191,16 @@ class HttpTransportTest : public ::testing::Test {
   }
   // Sends a message until it arrives: a full pipeline drops it, and so does a stream that breaks.
   static bool SendUntilThere(Endpoint& from, Endpoint& to, raft::MessageType type,
-                             raft::Index index, const std::vector<raft::Entry>& entries = {}) {
+                             raft::Index index, const std::vector<raft::Entry>& entries = {},
+                             base::Duration resend = kResend) {
     const auto arrived = [&] {
       return std::any_of(to.host.messages.begin(), to.host.messages.end(), [&](const auto& m) {
         return m.from == from.id() && m.type == type && m.index == index;
       });
     };
-    for (base::Duration waited{}; waited < kPatience; waited += kResend) {
+    for (base::Duration waited{}; waited < kPatience; waited += resend) {
       from.Send(to.id(), type, index, entries);
-      if (to.host.WaitFor(arrived, kResend)) return true;
+      if (to.host.WaitFor(arrived, resend)) return true;
     }
     return false;
   }
@@ -406,6 +407,18 @@ TEST_F(HttpTransportTest, LargeEntriesPassWhole) {
   ASSERT_TRUE(SendUntilThere(one, two, raft::MessageType::kApp, 1,
                              {{.term = 2, .index = 2, .data = raft::Buffer::Copy(large)}}));
   two.host.Note([&] { EXPECT_EQ(two.host.messages[0].entries[0].data.view(), large); });
+}
+
+TEST_F(HttpTransportTest, AnEntryLargerThanTheQueueOfItsStreamPasses) {
+  Endpoint one(1);
+  Endpoint two(2);
+  two.host.always_more_work = true;
+  Connect(one, two);
+  while (!two.host.WaitFor([&] { return two.host.woken; }, std::chrono::milliseconds(10)))
+    one.Send(2, raft::MessageType::kAppResp, 0);  // until the stream is there
+
+  const raft::Entry entry{.data = raft::Buffer::Own(std::string(129 << 20, 'x'))};
+  EXPECT_TRUE(SendUntilThere(one, two, raft::MessageType::kProp, 1, {entry}, kPatience / 3));
 }
 
 TEST_F(HttpTransportTest, ASnapshotCarriesItsDatabase) {

@@ -8,6 +8,7 @@ namespace peer {
 namespace {
 
 constexpr size_t kQueueMessagesMax = 4096;
+// The last message may exceed it. An entry that never fitted would hold up all behind it for good.
 constexpr uint64_t kQueueBytesMax = 128 << 20;
 // Bytes handed to the connection and not sent; beyond, messages wait in the queue.
 constexpr size_t kUnsentBytesMax = 4 << 20;
@@ -44,8 +45,7 @@ void OutgoingStream::Start(absl::AnyInvocable<void(bool)> on_end) {
 bool OutgoingStream::Push(raft::Message message) {
   const uint64_t bytes = BytesOf(message);
   const std::lock_guard lock(mutex_);
-  if (closed_ || queue_.size() >= kQueueMessagesMax || queue_bytes_ + bytes > kQueueBytesMax)
-    return false;
+  if (closed_ || queue_.size() >= kQueueMessagesMax || queue_bytes_ >= kQueueBytesMax) return false;
   queue_.push_back(std::move(message));
   queue_bytes_ += bytes;
   return true;

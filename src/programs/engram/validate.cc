@@ -206,6 +206,12 @@ absl::Status Validate(const Config& c) {
   }
   if (c.max_learners < 0)
     return Invalid(fmt::format("--max-learners must not be negative (set to {})", c.max_learners));
+  constexpr uint64_t kAdvisedRequestBytes = 10 << 20;  // as etcd
+  if (c.max_request_bytes > kAdvisedRequestBytes) {
+    LOG_WARN("exceeded recommended request limit; large writes can cause elections",
+             {"max-request-bytes", c.max_request_bytes},
+             {"recommended-request-bytes", kAdvisedRequestBytes});
+  }
   if (c.max_watchers == 0) return Invalid("--engram-max-watchers must be at least 1");
   for (const auto& [flag, bytes] : {std::pair{"proposal-queue", c.max_proposal_queue_bytes},
                                     {"pending", c.max_pending_bytes},
