@@ -160,8 +160,11 @@ void Scenario::RunSlowDisks() {
         [&] { return cluster_.Leader() != nullptr && cluster_.oracle().last_index() > index; },
         timeout);
   };
+  // Six writes of up to 3.5 s in a row. The proposer ends one. A follower whose log is full drops
+  // the entry until it has ended one and recorded a snapshot, and its rejection waits for the next.
+  // Then it ends another, and writes the entry.
   for (const Duration end = world_.now() + seconds(25); world_.now() < end;) {
-    if (!goes_on(seconds(12))) return world_.Fail("nothing is committed while all disks are slow");
+    if (!goes_on(seconds(21))) return world_.Fail("nothing is committed while all disks are slow");
   }
 
   Machine* const leader = cluster_.Leader();
