@@ -37,18 +37,42 @@ std::set<std::string> RecipientsIn(const catalog::Parts& parts) {
   return recipients;
 }
 
+// The last time at which the cluster is known to have had nothing after `revision`.
+catalog::Time NewestUntil(const catalog::Parts& parts, int64_t revision, catalog::Time not_after) {
+  catalog::Time until{0};
+  const auto consider = [&](catalog::Time time) {
+    if (time <= not_after) until = std::max(until, time);
+  };
+  for (const catalog::Object* full : parts.fulls) {
+    if (full->last_revision <= revision) consider(full->last_seen.from);
+  }
+  for (const catalog::Object* segment : parts.segments) {
+    if (segment->first_revision <= revision + 1) consider(segment->first_seen.from);
+    if (segment->last_revision <= revision + 1) consider(segment->last_seen.from);
+  }
+  return until;
+}
+
 }  // namespace
 
 Sufficiency CheckSufficiency(const catalog::Parts& parts, const SufficiencyQuery& query) {
   const int64_t newest = catalog::NewestRestorable(parts);
   const auto lags = [&](int64_t reached) {
     if (reached >= newest) return false;
-    const auto overdue = [&](const catalog::Object* o) {
-      return o->last_revision > reached && o->last_revision <= newest &&
-             std::chrono::abs(query.now - o->last_seen.to) > query.lag_max;
+    const auto is_ahead = [&](const catalog::Object* o) {
+      return o->last_revision > reached && o->last_revision <= newest;
     };
-    return reached == 0 || std::ranges::any_of(parts.fulls, overdue) ||
-           std::ranges::any_of(parts.segments, overdue);
+    const auto overdue = [&](const catalog::Object* o) {
+      return is_ahead(o) && std::chrono::abs(query.now - o->last_seen.to) > query.lag_max;
+    };
+    if (reached == 0 || std::ranges::any_of(parts.fulls, overdue) ||
+        std::ranges::any_of(parts.segments, overdue)) {
+      return true;
+    }
+    // A keeper that has just caught up stores old revisions in new objects. A snapshot that is
+    // ahead of every archive does not tell how long the cluster was idle; the next segment will.
+    return (parts.segments.empty() || std::ranges::any_of(parts.segments, is_ahead)) &&
+           query.now - NewestUntil(parts, reached, query.now + query.lag_max) > query.lag_max;
   };
 
   Sufficiency result;

@@ -233,5 +233,17 @@ TEST_F(TwoKeepersTest, AnotherKeepersRecipientsDoNotProtectForLong) {
   EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no recipient of this keeper")));
 }
 
+TEST_F(TwoKeepersTest, AStoreLagsByTheAgeOfItsRevisionsNotOfTheObjectsThatHaveThem) {
+  cluster_.stores = {"disk", "shared"};
+  Snapshot().stores = {"disk", "shared"};
+  Theirs().stores = {"shared"};
+  known_.own_writer = "w1";
+  WaitUntil(1200);
+  Theirs().first_seen = Theirs().last_seen = catalog::SeenAt(1199);  // idle until then
+  EXPECT_THAT(Judged().risks, IsEmpty());
+  Theirs().first_seen.from = Theirs().last_seen.from = At(1000);  // that keeper was away
+  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("missing in store disk")));
+}
+
 }  // namespace
 }  // namespace agent
