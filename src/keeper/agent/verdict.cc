@@ -80,7 +80,7 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
                       const std::optional<catalog::Alarm>& alarm, catalog::Time now,
                       StoreSummary* summary) {
   const catalog::Containers containers(known.inventory);
-  const catalog::ExpectedCopies expected(known.inventory, known.own_writer);
+  const catalog::ExpectedCopies expected(known.inventory, known.own_writer, now);
   const catalog::Object* proven = nullptr;
   for (const catalog::Object& o : known.inventory.objects) {
     // Of a roll-up it matters where its parts are.

@@ -5,6 +5,7 @@
 
 #include <map>
 #include <string>
+#include <utility>
 
 #include "catalog/inventory.h"
 
@@ -13,14 +14,19 @@ namespace catalog {
 class ExpectedCopies {
  public:
   // `own_writer` is empty on a host that has never written.
-  ExpectedCopies(const Inventory& inventory, std::string own_writer);
+  ExpectedCopies(const Inventory& inventory, std::string own_writer, Time now);
 
   // Requires an object of the inventory.
   bool In(const std::string& store, const Object& object) const;
 
  private:
+  // A date in the future is not later than those that follow it, so each kind is compared apart.
+  using Series = std::pair<std::string, bool>;
+  Series SeriesOf(const Object& object) const;
+
   const std::string own_writer_;
-  std::map<std::string, std::map<std::string, Time>> newest_;  // by writer, then store
+  const Time now_;
+  std::map<Series, std::map<std::string, Time>> newest_;  // then by store
 };
 
 }  // namespace catalog

@@ -76,7 +76,7 @@ class ReplacementReader {
         inventory_(known.inventory),
         replacements_(inventory_, plan),
         containers_(inventory_),
-        expected_(inventory_, known.own_writer) {}
+        expected_(inventory_, known.own_writer, clock.Wall()) {}
 
   // What replaces `object` in the store, once it was read back there: its new name unless it
   // `goes`.
