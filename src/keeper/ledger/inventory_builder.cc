@@ -402,11 +402,15 @@ void InventoryBuilder::JudgeBlindStart(const catalog::Timeline& timeline) {
 
   // A wrong clock may date these earlier, but the keeper has seen its cluster go on beside them.
   const std::set<std::string> outlived = catalog::OutlivedBy(inventory_, timeline);
+  // Nor is a timeline that began later an earlier backup, however its objects are dated.
+  const std::set<catalog::Timeline> not_earlier(std::ranges::find(inventory_.timelines, timeline),
+                                                inventory_.timelines.end());
   for (const catalog::Object& earlier : inventory_.objects) {
     const bool has_data =
         earlier.kind == catalog::Kind::kFull || earlier.kind == catalog::Kind::kSegment;
     if (!has_data || earlier.pruned || earlier.timeline == timeline) continue;
     if (earlier.last_seen.to >= first->last_seen.from) continue;
+    if (not_earlier.contains(earlier.timeline)) continue;
     if (outlived.contains(earlier.timeline.Name())) continue;
     if (earlier.timeline.cluster_id != timeline.cluster_id ||
         earlier.last_revision > first->last_revision ||

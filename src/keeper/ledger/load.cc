@@ -74,16 +74,18 @@ std::map<catalog::Timeline, Time> Order(const std::map<catalog::Timeline, Beginn
   return began;
 }
 
-void SortByTimeline(Catalog* known) {
-  std::map<catalog::Timeline, Time> began = Order(known->beginnings);
-  std::vector<catalog::Timeline>& timelines = known->inventory.timelines;
-  for (const catalog::Timeline& timeline : timelines) began.emplace(timeline, Time::max());
-  std::stable_sort(timelines.begin(), timelines.end(),
+void SortByBeginning(const std::map<catalog::Timeline, Beginning>& beginnings,
+                     std::vector<catalog::Timeline>* timelines) {
+  std::map<catalog::Timeline, Time> began = Order(beginnings);
+  for (const catalog::Timeline& timeline : *timelines) began.emplace(timeline, Time::max());
+  std::stable_sort(timelines->begin(), timelines->end(),
                    [&](const auto& a, const auto& b) { return began.at(a) < began.at(b); });
-  catalog::PutOutlivedTimelinesFirst(&known->inventory);
+}
 
+void SortByTimeline(Catalog* known) {
   std::map<catalog::Timeline, size_t> rank;
-  for (const catalog::Timeline& timeline : timelines) rank.emplace(timeline, rank.size());
+  for (const catalog::Timeline& timeline : known->inventory.timelines)
+    rank.emplace(timeline, rank.size());
   const auto before = [&](const catalog::Object& a, const catalog::Object& b) {
     return a.timeline != b.timeline && rank[a.timeline] < rank[b.timeline];
   };
@@ -513,7 +515,9 @@ class Loader {
       builder.mutable_inventory().starts[timeline] = beginning.start;
     }
     catalog_.decisions = builder.Decisions();
+    SortByBeginning(catalog_.beginnings, &builder.mutable_inventory().timelines);
     catalog_.inventory = builder.Take();
+    catalog::PutOutlivedTimelinesFirst(&catalog_.inventory);
     SortByTimeline(&catalog_);
     catalog_.revived = catalog::RevivePinned(&catalog_.inventory, [&](const catalog::Object& o) {
       return std::ranges::any_of(
