@@ -51,6 +51,7 @@ class Retainer {
   void KeepUnstoredAndDamaged();
   void KeepEvidence(const Branch& branch);
   void KeepDrills();
+  bool WindowHasUnrecordedKeys() const;
   void KeepBundles(const HostBundles& host, const Dating& date_of);
   void KeepBundlesWhole(const HostBundles& host);
   bool InWindow(const Branch& branch, const Object& full) const;
@@ -263,6 +264,17 @@ void Retainer::KeepDrills() {
   if (newest_drill != nullptr) Keep(newest_drill, "the newest drill");
 }
 
+// A snapshot records the keys of its live values only. Below the first snapshot of a restored
+// cluster, revisions may need a key that the hosts had dropped long before the window.
+bool Retainer::WindowHasUnrecordedKeys() const {
+  return std::ranges::any_of(branches_, [&](const Branch& branch) {
+    if (&branch == &branches_.front() || branch.must_restore.empty()) return false;
+    return std::ranges::all_of(branch.parts.fulls, [&](const Object* full) {
+      return full->last_revision > branch.must_restore.front().first;
+    });
+  });
+}
+
 void Retainer::KeepBundles(const HostBundles& host, const Dating& date_of) {
   const auto keep_for = [&](const KeyNames& keys, Time at, std::string_view why) {
     for (const Object* bundle : BundlesFor(host, keys, at, date_of)) Keep(bundle, why);
@@ -278,6 +290,14 @@ void Retainer::KeepBundles(const HostBundles& host, const Dating& date_of) {
         point.kind == Kind::kFull || (point.kind == Kind::kSegment && point.pinned);
     if (!restores || !IsKept(&point)) continue;
     keep_for(*point.encryptions, date_of(point), "belongs to a point that is kept");
+  }
+  if (!WindowHasUnrecordedKeys()) return;
+  KeyNames known;
+  for (const Object* bundle : host.all) {
+    known.insert(bundle->encryptions.begin(), bundle->encryptions.end());
+  }
+  for (const std::string& key : known) {
+    keep_for({key}, Time::max(), "has a key that the restored cluster may have used");
   }
 }
 
