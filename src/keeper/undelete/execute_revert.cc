@@ -208,6 +208,7 @@ absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
     state.warnings.insert(effect);
   if (Json planned = object; orphan) {
     RETURN_IF_ERROR(LetAdoptedPodsRollBack(step, planned, state));
+    RETURN_IF_ERROR(WarnOfAdoptedVersions(step, planned, live, state));
   }
   if (!options_.dry_run) {
     Note(
@@ -222,8 +223,9 @@ absl::StatusOr<bool> Execution::Replace(const Step& step, const Json& live,
                                           // Its own parts may have the same names.
                                           .foreground = !step.parts.empty(),
                                           .dry_run = options_.dry_run}));
-  if (IsStale(deletion)) return false;
-  if (!deletion.ok() && !MayNotCheck(deletion)) return Refusal(deletion);
+  if (deletion.status == 409) return false;
+  // 404 may follow a response that was lost. Either way it is gone, and its parts are needed.
+  if (!deletion.ok() && deletion.status != 404 && !MayNotCheck(deletion)) return Refusal(deletion);
   if (step.parts.empty()) return options_.dry_run;
   if (!options_.dry_run) {
     // Or --unstick would let it go before the garbage collector has seen to its pods.

@@ -152,33 +152,38 @@ absl::Status Execution::SecureVolume(const Step& step, StepState& state) {
 absl::Status Execution::Retain(const std::string& volume) {
   if (volume.empty()) return absl::OkStatus();
   const Target target{{.resource = "persistentvolumes", .name = volume}, "v1"};
+  // It outlasts an attempt, since a write whose response is lost looks like a conflict.
+  Json before;
   const absl::Status retained = UntilDone([&]() -> absl::StatusOr<bool> {
     ASSIGN_OR_RETURN(const Json live, cluster_.Get(target));
+    if (live.is_null()) before = nullptr;
     if (IsRetained(live)) return true;
-    if (!options_.dry_run) {
-      Json patch;
-      HoldVolume(PolicyOf(live), patch);
-      ASSIGN_OR_RETURN(const Response response, cluster_.Patch(target, live, std::move(patch)));
-      if (IsStale(response)) return false;
-      if (!response.ok()) return Refusal(response);
-      if (!IsRetained(response.body)) return absl::FailedPreconditionError("admission undoes that");
-    }
-    const std::string name = kube::DisplayName(target.key);
-    const std::string phase = kube::TextAt(live, "status.phase");
-    if (phase == "Released" || phase == "Failed") {
-      Warn(fmt::format("{} was released with the policy {}: its data may be deleted already", name,
-                       PolicyOf(live)));
-    }
-    AddItem({.key = target.key,
-             .action = Action::kRetain,
-             .detail =
-                 index_.contains(target.key)
-                     ? fmt::format("policy Retain until it is bound again, then {}", PolicyOf(live))
-                     : fmt::format("policy Retain instead of {}", PolicyOf(live))});
+    before = live;
+    if (options_.dry_run) return true;
+    Json patch;
+    HoldVolume(PolicyOf(live), patch);
+    ASSIGN_OR_RETURN(const Response response, cluster_.Patch(target, live, std::move(patch)));
+    if (IsStale(response)) return false;
+    if (!response.ok()) return Refusal(response);
+    if (!IsRetained(response.body)) return absl::FailedPreconditionError("admission undoes that");
     return true;
   });
-  return base::Annotate(
-      retained, fmt::format("cannot set the policy Retain on {}", kube::DisplayName(target.key)));
+  const std::string name = kube::DisplayName(target.key);
+  if (!retained.ok()) return base::Annotate(retained, "cannot set the policy Retain on " + name);
+  if (before.is_null()) return absl::OkStatus();
+
+  const std::string policy = PolicyOf(before);
+  const std::string phase = kube::TextAt(before, "status.phase");
+  if (phase == "Released" || phase == "Failed") {
+    Warn(fmt::format("{} was released with the policy {}: its data may be deleted already", name,
+                     policy));
+  }
+  AddItem({.key = target.key,
+           .action = Action::kRetain,
+           .detail = index_.contains(target.key)
+                         ? "policy Retain until it is bound again, then " + policy
+                         : "policy Retain instead of " + policy});
+  return absl::OkStatus();
 }
 
 absl::Status Execution::RestorePolicy(const Step& step, StepState& state) {

@@ -84,7 +84,7 @@ class Execution {
   void AddItem(Item item);
   Report MakeReport();
 
-  // execute_create.cc: creation, and what cannot be part of it.
+  // execute_create.cc: creation.
   absl::StatusOr<bool> Create(const Step& step, Json& object, StepState& state);
   absl::StatusOr<std::string> WhyNotNeeded(const Step& step);
   // Returns whether the Secret gets its old token back.
@@ -96,12 +96,19 @@ class Execution {
   absl::StatusOr<bool> Refused(const Step& step, const Response& response, Json& object,
                                StepState& state);
   absl::StatusOr<Owners> CurrentOwners(const Step& step, StepState& state);
+
+  // execute_follow_up.cc: what cannot be part of a creation.
   Owners AdoptedOwners(const Json& live);
   absl::StatusOr<bool> FollowUp(const Step& step, Json live, StepState& state);
   absl::StatusOr<bool> RestoreStatus(const Step& step, Json& live, StepState& state);
   absl::StatusOr<bool> Link(const Step& step, Json& live, StepState& state);
   // Updates `live`.
   absl::StatusOr<bool> Patched(const Step& step, Json& live, Json patch);
+
+  // execute_orphans.cc: what a new workload finds running. `replaced` is null, or the live object
+  // whose dependents are about to be orphans.
+  absl::Status WarnOfAdoptedVersions(const Step& step, const Json& workload, const Json& replaced,
+                                     StepState& state);
 
   // execute_revert.cc: overwriting, replacing and pruning.
   absl::StatusOr<bool> Revert(const Step& step, const Json& live, const Json& object,

@@ -92,6 +92,21 @@ std::string CreatingManager(const Step& step) {
   return name.empty() ? kOurManager : name;
 }
 
+bool IsAsCreated(const Step& step, const Json& sent, const Json& live) {
+  if (live.is_null() || IsTerminating(live)) return false;
+  for (const char* path : {"metadata.labels", "metadata.annotations"}) {
+    for (const auto& entry : kube::At(sent, path).items()) {
+      const Json& values = kube::At(live, path);
+      if (!values.contains(entry.key()) || values[entry.key()] != entry.value()) return false;
+    }
+  }
+  const Json& managers = kube::ListAt(live, "metadata.managedFields");
+  const std::string ours = CreatingManager(step);
+  const auto is_ours = [&](const Json& entry) { return kube::At(entry, "manager") == ours; };
+  return (managers.empty() || std::any_of(managers.begin(), managers.end(), is_ours)) &&
+         FirstDifference({.object = sent}, live).empty();
+}
+
 Json OriginalManagers(const Step& step, const Json& live) {
   const Json& current = kube::ListAt(live, "metadata.managedFields");
   Json managers = ManagersOfSettings(step);

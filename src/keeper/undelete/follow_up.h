@@ -21,6 +21,8 @@ bool LacksStatus(const Step& step, const Json& live);
 // A write makes its author the manager of the fields, so that the next server-side apply would fail
 // with conflicts. Returns the field manager to create the object as: its own, if it had just one.
 std::string CreatingManager(const Step& step);
+// Whether `live`, which may be null, is what the creation of `sent` would have left.
+bool IsAsCreated(const Step& step, const Json& sent, const Json& live);
 // The managedFields that hand our fields back to their managers; null if they are not needed.
 Json OriginalManagers(const Step& step, const Json& live);
 

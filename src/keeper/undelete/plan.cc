@@ -431,10 +431,21 @@ class Planner {
   // What depends on the other steps.
   void Adjust(Step& step) {
     if (step.key.Is("batch", "cronjobs")) KeepActiveJobs(step);
+    if (IsClaim(step.key)) WarnOfExcludedVolume(step);
     if (kube::At(step.object, "type") == "kubernetes.io/service-account-token") RenewToken(step);
     if (const auto crd = CrdOf(step.key); crd.has_value() && steps_.contains(*crd)) {
       UseServedVersion(steps_.at(*crd).original, step.object);
     }
+  }
+
+  void WarnOfExcludedVolume(Step& claim) const {
+    const kube::ObjectKey volume{.resource = "persistentvolumes",
+                                 .name = kube::TextAt(claim.object, "spec.volumeName")};
+    if (volume.name.empty() || !selection_.Excludes(volume)) return;
+    claim.caveats.push_back(
+        fmt::format("{} stays Pending while {}, which is excluded, is missing or reserved for the "
+                    "deleted claim: a run without that --exclude binds them",
+                    kube::DisplayName(claim.key), kube::DisplayName(volume)));
   }
 
   // The controller applies the concurrency policy only to the Jobs that the status lists.

@@ -93,9 +93,9 @@ absl::Status MoveIntoNamespace(const std::string& target, Plan* plan) {
     for (kube::ObjectKey& key : copy.former_pods) move(key);
     if (const std::string volume = kube::TextAt(copy.object, "spec.volumeName");
         IsClaim(copy.key) && !volume.empty()) {
-      copy.caveats.push_back(fmt::format(
+      copy.caveats = {fmt::format(
           "{} asks for a new, empty volume: persistentvolume/{} stays with namespace {}",
-          kube::DisplayName(copy.key), volume, source));
+          kube::DisplayName(copy.key), volume, source)};
     }
     if (copy.key.Is("networking.k8s.io", "ingresses")) {
       copy.caveats.push_back(

@@ -9,6 +9,7 @@ import pytest
 from kube_plane import Plane, Space
 from undelete_cases import CASES, SLOW_CASES, a_namespace_is_let_go_while_an_api_group_is_down
 from undelete_draws import draw
+from undelete_leftovers import LEFTOVER_CASES
 
 THREADS = 13
 
@@ -45,7 +46,7 @@ def test_cases_and_fixed_draws(plane, subtests):
 
 @pytest.mark.slow
 def test_slow_cases(plane, subtests):
-    run_side_by_side(plane, subtests, SLOW_CASES)
+    run_side_by_side(plane, subtests, SLOW_CASES | LEFTOVER_CASES)
 
 
 @pytest.mark.slow
