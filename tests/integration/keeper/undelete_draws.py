@@ -226,7 +226,8 @@ def make_mistake(space, r, mistake, victim):
         line = ["Helm release"]
     else:
         space.delete(victim.kind, victim.name, policy=r.choice(["Background", "Background", "Foreground"]) if victim.kind != "Widget" else "Background")
-        line = [f"/{victim.name} "]
+        # A Widget's Deployment has its name, and a line of its own.
+        line = [f"{space.crd if victim.kind == 'Widget' else ''}/{victim.name} "]
     space.await_collected(victim.name)
     return line
 
