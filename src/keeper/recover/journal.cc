@@ -113,6 +113,7 @@ absl::StatusOr<Journal> ParseJournal(std::string_view text) {
   Journal journal;
   std::string fault;
   JournalFields(journal, [&](const char* name, auto& value) {
+    if (name == std::string_view("closes") && !stored.contains(name)) return;  // optional
     if (fault.empty() && !(stored.contains(name) && Load(stored[name], &value))) fault = name;
   });
   if (fault.empty() && journal.phase > Journal::Phase::kDone) fault = "phase";

@@ -202,6 +202,9 @@ TEST_F(DecideTest, AfterTheCommitPointOldDataNeverStartsAgain) {
   for (uint64_t i = 1; i <= 3; ++i) Stop(i);
   const absl::StatusOr<Journal> stored = ParseJournal(JournalText(journal));
   ASSERT_TRUE(stored.ok()) << stored.status();
+  std::string older = JournalText(journal);
+  older.replace(older.find("closes"), 6, "absent");
+  EXPECT_TRUE(ParseJournal(older).ok());
   host(2).journal = *stored;
   host(1).restored = host(2).staged = "new";
   request_.token = "newer";
