@@ -88,7 +88,11 @@ void Timetable::Settle() {
     if (differ) not_there_.back().by = look.seen.to;
     if (differ && look.seen.from - there->time > kClocksApart) {
       set_back.push_back(look);
-    } else {
+      continue;
+    }
+    // A look may have begun by the right clock and ended by one that was ahead for a while.
+    const auto next = std::lower_bound(there_.begin(), there_.end(), look.there + 1, below);
+    if (next == there_.end() || look.seen.to - next->time <= kClocksApart) {
       end_ = std::max(end_.value_or(look.seen.to), look.seen.to);
     }
   }

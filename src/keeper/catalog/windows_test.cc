@@ -243,6 +243,18 @@ TEST(Timetable, AClockThatWasAheadForAWhileDoesNotBlurWhatCameAfter) {
   EXPECT_LE(windows[0].from, windows[0].to);
 }
 
+TEST(Timetable, AClockThatJumpedAheadWithinALookDoesNotMoveTheEnd) {
+  Object snapshot = Full(1, 50, 6'100);
+  snapshot.first_seen.to = snapshot.last_seen.to = At(6'100 + 86'400);
+  Object segment = Segment(41, 60, 6'100 + 86'400, 6'600 + 86'400);
+  segment.first_seen.from = At(6'000);
+  for (const Object& straddling : {snapshot, segment}) {
+    const Inventory inventory = Of({Full(1, 40, 6'000), straddling, Full(1, 80, 7'000)});
+    EXPECT_EQ(Timetable(inventory, kFirst).end(), At(7'000)) << straddling.name;
+    EXPECT_EQ(Only(inventory).windows.back().to, At(7'000)) << straddling.name;
+  }
+}
+
 TEST(Timetable, NeverContradictsWhatHappened) {
   const uint64_t first = FirstSeed(1);
   for (uint64_t seed = first; seed < first + SeedCount(600); ++seed) {
