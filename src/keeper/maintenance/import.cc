@@ -160,9 +160,11 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
     RETURN_IF_ERROR(store.status);
     stores.push_back({store.name, store.store});
   }
-  ASSIGN_OR_RETURN(const auto log, ledger::LogWriter::Open(env.files, env.clock,
-                                                           base::JoinPath(scratch->path(), "logs"),
-                                                           place, keys.signing));
+  config::Config of_writer = config;
+  of_writer.state_dir = scratch->path();
+  ASSIGN_OR_RETURN(
+      const auto log,
+      repository::Repository::Of(env, of_writer, cluster).OpenLog(place, keys.signing));
   RETURN_IF_ERROR(log->Append(
       {repository::OpeningOf({.name = place.cluster}, place.timeline, keys.signing, "imported")}));
   ASSIGN_OR_RETURN(const auto depot,
