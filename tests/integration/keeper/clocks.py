@@ -103,6 +103,22 @@ def a_clock_that_is_set_while_it_works_costs_nothing(kind):
         return f"{len(segments)} segments, {len(kept)} kept, {len(would)} would have gone"
 
 
+@scenario(kinds=("engram",))
+def a_segment_that_spans_a_jump_ahead_hides_no_rpo(kind):
+    with rig(kind, segment=0.2) as r:
+        clock = Clock(r)
+        load = Load(r.member, "load", compactions=False, records=10, pause=0.05)
+        # The second run's first revision came after a right time, and before a wrong one.
+        for shift in (0, 2 * DAY, 0):
+            clock.set(shift)
+            r.keeper.start()
+            r.keeper.archived(load.until(load.done + 10).newest())
+            r.keeper.stop()
+        load.finish()
+        status, = r.keeper.json("status")
+        assert "rpo_seconds" in status and status["rpo_seconds"] < HOUR, status
+
+
 @scenario()
 def a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
     with rig(kind, segment=0.2) as r:
