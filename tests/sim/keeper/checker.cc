@@ -58,6 +58,14 @@ int64_t NewestOf(const std::map<Point, catalog::Timeline>& points, size_t era) {
   return std::prev(after)->first.revision;
 }
 
+absl::StatusOr<ops::StatusResult> StatusOn(Machine& keeper, Plant plant) {
+  const ops::Context context = keeper.context();
+  if (plant != Plant::kIgnoreRecipients) return ops::Status(context);
+  ASSIGN_OR_RETURN(ops::Backups backups, ops::OpenBackups(context, ops::Purpose::kInspect));
+  Blind(plant, &backups.catalog().inventory);
+  return ops::Status(context, backups, base::Duration(0));
+}
+
 }  // namespace
 
 class Checker::Frozen {
@@ -235,7 +243,14 @@ void Checker::CheckSnapshots() {
     if (served.wrong_revision == 0) continue;
 
     for (const catalog::Proof& proof : snapshot.proofs) {
-      // The only voter is its own witness.
+      // The only voter is its own witness, which shows nothing if it was wrong then too.
+      const auto witness = ops::FindObject(inventory, proof.against);
+      const ServedSnapshot* earlier =
+          witness.ok() ? world_.site.cluster.Served((*witness)->plain_sha256) : nullptr;
+      if (served.voters == 1 && proof.against != "archive" &&
+          (earlier == nullptr || earlier->wrong_revision == served.wrong_revision)) {
+        continue;
+      }
       const bool old_counts = served.wrong_value_is_live && served.voters > 1;
       const bool covers = proof.method == catalog::Proof::Method::kRows &&
                           (old_counts || proof.from < served.wrong_revision) &&
@@ -366,13 +381,18 @@ void Checker::ExpectOneStoreIsEnough(size_t store, base::Duration age) {
       return absl::NotFoundError("it ends before " + Text(wanted));
     }
     const auto& [end, timeline] = *ends.rbegin();
-    // Keepers without a common recipient close their segments at different revisions.
-    const int64_t oldest =
-        world_.shape().own_recovery ? std::max<int64_t>(1, wanted.revision) : end.revision;
+    // Keepers without a common recipient close their segments at different revisions. That may
+    // matter only if `status` has judged other objects than this store has.
+    const bool may_lag = world_.shape().own_recovery &&
+                         (world_.shape().stores > 1 || world_.site.buckets[store]->faults.late);
+    const int64_t oldest = may_lag ? std::max<int64_t>(1, wanted.revision) : end.revision;
     absl::Status restored;
     for (const std::string& identity : world_.RecoveryIdentityFiles()) {
       alone.encryption.identity_file = identity;
-      ASSIGN_OR_RETURN(const ops::Backups backups, open(false));
+      ASSIGN_OR_RETURN(ops::Backups backups, open(false));
+      if (world_.site.plant == Plant::kIgnoreRecipients) {
+        Blind(world_.site.plant, &backups.catalog().inventory);
+      }
       for (int64_t revision = end.revision; revision >= oldest; --revision) {
         restored = Restore(backups, timeline, revision).status();
         if (restored.ok()) return restored;
@@ -431,7 +451,7 @@ void Checker::AfterStep() {
   const base::Duration late =
       world_.site.plant == Plant::kLateStatusClock ? std::chrono::seconds(45) : base::Duration(0);
   asked.clock.shift -= late;
-  if (const auto status = ops::Status(asked.context()); status.ok()) {
+  if (const auto status = StatusOn(asked, world_.site.plant); status.ok()) {
     LOG_DEBUG("status", {"risks", status->verdict.risks});
     CheckVerdict("`status`", asked_host, status->verdict, /*reads_stores_now=*/true);
   }
@@ -519,6 +539,13 @@ void Checker::AroundDamage(size_t store, const std::string& name,
 // Decisions are records in the log, and may have gone with it.
 void Checker::OnLoss() {
   const Frozen frozen(world_.site);
+  // An alarm is kept only in the stores.
+  const auto is_empty = [](const auto& bucket) { return bucket->List().empty(); };
+  if (world_.shape().wide && backups_.has_value() &&
+      catalog::FindAlarm(backups_->inventory()).has_value() &&
+      std::ranges::all_of(world_.site.buckets, is_empty) && !std::exchange(met_limit_, true)) {
+    ++probes_["runs ended at a limit"];
+  }
   restored_.clear();
   pins_.clear();
   exposed_.clear();

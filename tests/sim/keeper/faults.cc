@@ -4,10 +4,13 @@
 #include <iterator>
 #include <limits>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/log.h"
+#include "base/status.h"
 #include "catalog/breaks.h"
+#include "maintenance/prune.h"
 #include "membership_faults.h"
 #include "ops/backup.h"
 #include "ops/copy.h"
@@ -16,6 +19,7 @@
 #include "ops/point.h"
 #include "ops/prune.h"
 #include "ops/repair.h"
+#include "ops/status.h"
 #include "ops/verify.h"
 
 namespace keeper_sim {
@@ -130,8 +134,13 @@ bool StepClock(Scene& s) {
                                                     hours(48)};
   Machine& keeper = AnyKeeper(s);
   if (keeper.clock.shift != base::Duration(0)) return false;
-  const base::Duration step = AnyOf(s, kSteps);
-  keeper.clock.shift = s.random.OneIn(2) ? step : -step;
+  if (s.world.shape().one_clock_step) {
+    if (s.checker.points().empty() || std::exchange(s.clock_was_stepped, true)) return false;
+    keeper.clock.shift = -kSteps.back();
+  } else {
+    const base::Duration step = AnyOf(s, kSteps);
+    keeper.clock.shift = s.random.OneIn(2) ? step : -step;
+  }
   LOG_DEBUG("clock stepped", {"by", base::DurationText(keeper.clock.shift)});
   s.checker.OnClockStep(keeper.clock.shift);
   return true;
@@ -233,7 +242,26 @@ bool Backup(Scene& s) {
 // The new key may be in use for this one snapshot only.
 bool RotateAndBackUp(Scene& s) { return RotateEncryptionKey(s) && Backup(s); }
 
+// `prune`, by a plan that has the bug.
+absl::StatusOr<maintenance::PruneResult> PruneBelievingDates(const ops::Context& context) {
+  ASSIGN_OR_RETURN(ops::Backups backups, ops::OpenBackups(context, ops::Purpose::kPrune));
+  Blind(Plant::kBelieveDates, &backups.catalog().inventory);
+  const catalog::RetentionPlan plan = maintenance::PlanPruning(
+      context.env.clock.Wall(), maintenance::AskClocks(context.env, backups.stores()),
+      ops::SavedState(context.env, context.config, context.cluster).clock,
+      context.cluster.retention, backups.stores(), backups.catalog(),
+      /*clock_is_right=*/true);
+  if (!plan.stopped.empty()) return absl::FailedPreconditionError(plan.stopped);
+  return maintenance::Prune(backups, plan, [&](const auto& timeline, const auto& facts) {
+    return backups.Note(timeline, facts);
+  });
+}
+
 bool Prune(Scene& s) {
+  if (s.world.site.plant == Plant::kBelieveDates) {
+    OnKeeper(AnyKeeper(s), PruneBelievingDates);
+    return true;
+  }
   OnKeeper(AnyKeeper(s),
            [](const auto& context) { return ops::Prune(context, {.execute = true}); });
   return true;

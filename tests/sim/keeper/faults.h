@@ -18,6 +18,7 @@ struct Scene {
   Checker& checker;
   base::Random& random;
   std::map<size_t, Machine::State> old_states;  // by keeper: a copy from an earlier step
+  bool clock_was_stepped = false;
 };
 
 // The worlds that have a fault.

@@ -83,10 +83,15 @@ repository::Environment Machine::env() {
 
 absl::StatusOr<bundle::Taken> Machine::TakeFiles(bundle::Sink sink) {
   RETURN_IF_ERROR(Operate());
+  const base::Duration now = clock.Monotonic();
+  if (site_.plant != Plant::kScheduledBundles || now >= key_read_until_) {
+    key_read_ = cluster_->encryption_key();
+    key_read_until_ = now + config.clusters.front().bundle.every;
+  }
   const std::string text = fmt::format(
       "# {}\nkind: EncryptionConfiguration\nresources:\n- providers:\n  - aescbc:\n      keys:\n"
       "      - {{name: {}, secret: MDEyMzQ1Njc4OWFiY2RlZg==}}\n",
-      kValueMark, cluster_->encryption_key());
+      kValueMark, key_read_);
   bundle::TarWriter tar(sink);
   RETURN_IF_ERROR(
       tar.Add({.path = config.clusters.front().bundle.paths.at(0).substr(1), .mode = 0600}, text));

@@ -127,6 +127,10 @@ class Machine final : private repository::Backends, private repository::BundleHo
   std::map<std::string, std::shared_ptr<stores::Store>> stores_;  // by path
   std::unique_ptr<ops::Messages> messages_;
 
+  // For Plant::kScheduledBundles.
+  std::string key_read_;
+  base::Duration key_read_until_{0};
+
   uint64_t operations_left_ = 0;  // 0: it will not die
   bool power_cut_ = false;
   std::atomic<bool> dead_ = false;

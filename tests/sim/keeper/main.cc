@@ -127,7 +127,7 @@ bool RunSeeds(const Flags& flags) {
 bool Catch(const PlantInfo& plant, const Flags& flags) {
   RunOptions clean = flags.run;
   clean.looking_for = &plant;
-  clean.wide = clean.wide || plant.plant == Plant::kTrustClusterId;
+  clean.wide = clean.wide || plant.wide;
   RunOptions planted = clean;
   planted.plant = plant.plant;
   for (uint64_t seed = flags.first; seed < flags.first + kSeedsForPlant; ++seed) {

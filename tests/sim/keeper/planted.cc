@@ -1,9 +1,13 @@
 #include "planted.h"
 
+#include <algorithm>
+#include <set>
+#include <string>
 #include <utility>
 #include <vector>
 
 #include "base/status.h"
+#include "catalog/timetable.h"
 #include "stores/decorators.h"
 #include "stores/testing/memory_store.h"
 
@@ -46,7 +50,40 @@ class GiveUp final : public stores::Decorator {
   absl::Status failure_;
 };
 
+void ShareRecipients(catalog::Inventory* inventory) {
+  std::set<std::string> all;
+  for (const catalog::Object& object : inventory->objects) {
+    all.insert(object.recipients.begin(), object.recipients.end());
+  }
+  for (catalog::Object& object : inventory->objects) {
+    if (!object.recipients.empty()) object.recipients = std::vector(all.begin(), all.end());
+  }
+}
+
+// No revision is then younger than a later one is said to be.
+void BelieveDates(catalog::Inventory* inventory) {
+  for (const catalog::Timeline& timeline : inventory->timelines) {
+    const catalog::Timetable times(*inventory, timeline);
+    const auto backdate = [&](int64_t revision, catalog::Seen* seen) {
+      for (int64_t later = revision + 1; later <= times.newest_revision(); ++later) {
+        seen->to = std::min(seen->to, times.Of(later).to);
+      }
+      seen->from = std::min(seen->from, seen->to);
+    };
+    for (catalog::Object& object : inventory->objects) {
+      if (object.timeline != timeline || object.last_revision == 0) continue;
+      backdate(object.last_revision, &object.first_seen);
+      backdate(object.last_revision, &object.last_seen);
+    }
+  }
+}
+
 }  // namespace
+
+void Blind(Plant plant, catalog::Inventory* inventory) {
+  if (plant == Plant::kIgnoreRecipients) ShareRecipients(inventory);
+  if (plant == Plant::kBelieveDates) BelieveDates(inventory);
+}
 
 std::unique_ptr<stores::Store> WithWriteCache(std::unique_ptr<stores::Store> store,
                                               const base::Clock& clock) {

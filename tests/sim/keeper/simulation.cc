@@ -31,7 +31,8 @@ constexpr int kRepairRounds = 3;
 constexpr size_t kFavouredWeight = 40;
 constexpr base::Duration kCompactEvery = std::chrono::minutes(5);
 
-Shape DrawShape(uint64_t seed, bool wide, base::Random& random) {
+Shape DrawShape(uint64_t seed, const RunOptions& options, base::Random& random) {
+  const bool wide = options.wide;
   Shape shape{.wide = wide};
   shape.keepers = random.OneIn(3) ? 2 + random.Below(2) : 1;
   shape.stores = random.OneIn(3) ? 1 : 2;
@@ -48,6 +49,17 @@ Shape DrawShape(uint64_t seed, bool wide, base::Random& random) {
   shape.verifies = random.OneIn(3);
   shape.own_recovery = shape.own_identities && seed % 2 == 1;
   shape.bundles = seed % 3 == 0;
+
+  // Few seeds have a world in which these bugs can show.
+  const Plant sought = options.looking_for != nullptr ? options.looking_for->plant : Plant::kNone;
+  if (sought == Plant::kScheduledBundles) shape.bundles = true;
+  if (sought == Plant::kBelieveDates) shape.one_clock_step = true;
+  if (sought == Plant::kIgnoreRecipients) {
+    shape.keepers = std::max<size_t>(2, shape.keepers);
+    shape.stores = 1;
+    shape.own_disks = false;
+    shape.own_identities = shape.own_recovery = true;
+  }
   return shape;
 }
 
@@ -62,7 +74,7 @@ class Simulation {
   Simulation(uint64_t seed, const RunOptions& options)
       : options_(options),
         random_(seed),
-        world_(seed, DrawShape(seed, options.wide, random_), options.plant),
+        world_(seed, DrawShape(seed, options, random_), options.plant),
         checker_(world_, seed + 1, options.thorough),
         scene_{world_, checker_, random_} {
     // Each seed has only some kinds of faults, so that none is always masked by another.

@@ -33,6 +33,7 @@ struct Shape {
   bool own_recovery = false;     // nor that, until the operator corrects it
   bool bundles = false;          // a Secret is encrypted, and the keepers take bundles
   bool verifies = false;         // the daemons read back what is kept
+  bool one_clock_step = false;   // two days back; after any other, the window is not promised
   bool stores_have_clocks = false;
   uint64_t spool_bytes = uint64_t{1} << 30;
 };
