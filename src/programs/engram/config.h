@@ -141,6 +141,7 @@ struct Config {
   bool quota_counts_live_pages = false;
   bool auto_disarm_no_space = false;
   bool auto_repair = false;
+  bool autopilot = false;
   // Limits that etcd does not have.
   uint64_t max_connections = 0;
   uint64_t max_watchers = 5'000'000;

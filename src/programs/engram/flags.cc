@@ -436,6 +436,9 @@ std::vector<Flag> MakeFlags() {
        "Clear the NOSPACE alarm automatically once there is space again."},
       {"engram-auto-repair", FlagType::kBool, Bool(M(auto_repair)), "", kUnsafe,
        "Compare the db with the peers' at each start, and replace it with theirs if it is wrong."},
+      {"engram-autopilot", FlagType::kBool, Bool(M(autopilot)), "", kUnsafe,
+       "Handle incidents without an operator. Also turns on the corruption checks and the three "
+       "flags above, unless they are given."},
   };
   f.insert(f.end(), std::make_move_iterator(rest.begin()), std::make_move_iterator(rest.end()));
   for (const std::string_view name :

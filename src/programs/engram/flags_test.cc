@@ -26,6 +26,25 @@ absl::Status Validity(const std::vector<std::string>& args) {
   return DeriveDefaults(&config);
 }
 
+TEST(Autopilot, TurnsOnWhatIsNotGiven) {
+  const auto settings = [](const std::vector<std::string>& args,
+                           const std::vector<std::string>& environment) {
+    Config c;
+    EXPECT_EQ(Parse(args, &c).exit_code, -1);
+    EXPECT_OK(ApplyEnvironment(environment, &c));
+    EXPECT_OK(DeriveDefaults(&c));
+    const auto gates = ResolveFeatureGates(c.feature_gates).value();
+    return std::vector<bool>{c.quota_counts_live_pages, c.auto_disarm_no_space, c.auto_repair,
+                             IsEnabled(gates, "InitialCorruptCheck"),
+                             IsEnabled(gates, "CompactHashCheck")};
+  };
+  EXPECT_THAT(settings({}, {}), testing::Each(false));
+  EXPECT_THAT(settings({"--engram-autopilot"}, {}), testing::Each(true));
+  EXPECT_THAT(settings({"--feature-gates=CompactHashCheck=false", "--engram-auto-repair=false"},
+                       {"ETCD_ENGRAM_AUTOPILOT=true", "ETCD_ENGRAM_AUTO_DISARM_NOSPACE=false"}),
+              testing::ElementsAre(true, false, false, true, false));
+}
+
 TEST(Arguments, TakeOneOrTwoDashesAndTheLastWins) {
   Config config;
   EXPECT_EQ(Parse({"-name", "a", "--name=b", "--pre-vote=false", "--force-new-cluster"}, &config)

@@ -143,6 +143,13 @@ absl::Status ValidateLogging(const Config& c) {
 }
 
 absl::Status DeriveDefaults(Config* c) {
+  if (c->autopilot) {
+    if (!c->IsGiven("engram-quota-counts-live-pages")) c->quota_counts_live_pages = true;
+    if (!c->IsGiven("engram-auto-disarm-nospace")) c->auto_disarm_no_space = true;
+    if (!c->IsGiven("engram-auto-repair")) c->auto_repair = true;
+    // The last setting of a gate counts.
+    c->feature_gates.insert(0, "InitialCorruptCheck=true,CompactHashCheck=true,");
+  }
   const bool default_cluster = !c->IsGiven("initial-cluster");
   if (!c->discovery_srv.empty() || !c->discovery_endpoints.empty()) {
     if (default_cluster) c->initial_cluster.clear();
