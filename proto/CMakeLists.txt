@@ -1,7 +1,7 @@
 # The interface definitions of the client API, wire-identical to etcd 3.7, and of what the keeper speaks besides.
 #   engram_proto        messages, include as "proto/rpc.pb.h"
 #   engram_proto_grpc   and the grpc++ stubs, for clients: "proto/rpc.grpc.pb.h"
-set(PROTOS kv auth rpc internal lock election health keeper kms)
+set(PROTOS kv auth rpc internal lock election health keeper kms engram)
 set(GRPC_PROTOS rpc lock election health)
 set(gen ${CMAKE_CURRENT_BINARY_DIR}/gen)
 file(MAKE_DIRECTORY ${gen}/proto)

@@ -117,3 +117,35 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: its data files were deleted or moved; save a snapshot before it stops"
+      - alert: EngramDiskLow
+        expr: engram_disk_free_bytes{job="engram"} < 1073741824
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B are free on the disk of the {{ $labels.disk }}; free or enlarge it"
+      - alert: EngramWatchersCompacted
+        expr: increase(engram_watchers_compacted_total{job="engram"}[1h]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} cancelled watchers that needed compacted revisions; their clients have to list again"
+      - alert: EngramGrowthRefused
+        expr: engram_autopilot_refused_prefixes{job="engram"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses growth of a prefix, which its log names; stop the writer and delete its keys"
+      - alert: EngramStoreNearlyFull
+        expr: engram_autopilot_data_ratio{job="engram"} > 0.95
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: live keys fill the quota or the disk; delete some, or raise the limit"
+      - alert: EngramCompactsEarly
+        expr: increase(engram_autopilot_actions_total{job="engram", action="compact"}[1h]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps compacting early; its log names the prefix that is rewritten"
+      - alert: EngramAutopilotFails
+        expr: increase(engram_autopilot_failures_total{job="engram"}[1h]) > 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: autopilot keeps failing to {{ $labels.action }}; see its log"

@@ -1,1 +1,1 @@
-engram_library(api DEPS base net rpc mvcc lease auth cluster peer member EXTERNAL engram_proto)
+engram_library(api DEPS base net rpc mvcc lease auth cluster peer member space EXTERNAL engram_proto)

@@ -10,9 +10,11 @@
 #include "api/kv.h"
 #include "api/lease.h"
 #include "api/maintenance.h"
+#include "api/space.h"
 #include "base/log.h"
 #include "base/utf8.h"
 #include "member/errors.h"
+#include "space/admission.h"
 
 namespace api {
 namespace {
@@ -105,6 +107,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   RegisterMaintenance(*grpc_, *context_);
   RegisterHealth(*grpc_, *context_);
   RegisterDowngrade(*grpc_, *context_);
+  RegisterSpace(*grpc_, *context_);
   RegisterLock(*grpc_);
   RegisterElection(*grpc_);
   gate_ = std::make_unique<Gate>(*context_, *grpc_);
@@ -118,7 +121,11 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
           .health = [this](bool success) { server_metrics_.OnHealth(success); },
           .check = [this](std::string_view type, std::string_view name,
                           bool success) { server_metrics_.OnCheck(type, name, success); }},
-      [&metrics] { return metrics.Scrape(); });
+      [&metrics, admission = options_.admission] {
+        std::string text = metrics.Scrape();
+        if (admission != nullptr) text += admission->MetricsText();
+        return text;
+      });
   metrics_http_ = std::make_unique<MetricsHttp>(*client_http_);
   peer_http_ = std::make_unique<PeerHttp>(*context_, raft);
 }

@@ -27,6 +27,10 @@
 #include "rpc/message.h"
 #include "rpc/server.h"
 
+namespace space {
+class Admission;
+}
+
 namespace api {
 
 struct ApiOptions {
@@ -47,6 +51,7 @@ struct ApiOptions {
   uint64_t answer_bytes_max = 128 << 20;
   int helpers = 2;
   auth::Options auth;
+  space::Admission* admission = nullptr;  // borrowed; null without autopilot
 };
 
 using TaskLane = base::TaskQueue;

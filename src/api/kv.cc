@@ -8,6 +8,7 @@
 #include "api/audit.h"
 #include "api/beside_etcd36.h"
 #include "api/long_range.h"
+#include "api/space.h"
 #include "api/validate.h"
 #include "api/write.h"
 #include "base/limit.h"
@@ -107,6 +108,7 @@ void Put(const Context& context, rpc::CallPtr call, std::string_view request) {
   // Room is looked at before the arguments, as etcd does.
   if (!CheckRoom(context, call, cost)) return;
   if (absl::Status status = ValidatePut(put); !status.ok()) return call->Finish(status);
+  if (!PassesAutopilot(context, call, put, request, Put)) return;
   ProposeFor(context, std::move(call), member::RequestKind::kPut, request);
 }
 
@@ -170,6 +172,7 @@ void Txn(const Context& context, rpc::CallPtr call, std::string_view request) {
     return call->Finish(status);
   }
   if (!member::IsReadOnly(txn)) {
+    if (!PassesAutopilot(context, call, txn, request, Txn)) return;
     AuditTxn(context, *call, txn);
     if (MayDifferOnEtcd36(context, *call, txn)) return ProposeBesideEtcd36(context, call, request);
     return ProposeFor(context, std::move(call), member::RequestKind::kTxn, request);

@@ -338,6 +338,9 @@ struct ServerMetrics::Impl {
     raise("etcd_debugging_mvcc_events_total", "Total number of events sent by this member.",
           watches.delivered);
     set("engram_watch_lag_revisions", "Revisions the slowest watcher is behind.", watches.max_lag);
+    raise("engram_watchers_compacted_total",
+          "Watchers that were cancelled because they needed a compacted revision.",
+          watch->compacted_watchers());
     set("etcd_disk_wal_write_bytes_total", "Bytes written to the WAL.", member->wal_bytes());
     set("engram_network_waiting_output_bytes", "Bytes of responses that clients have not read yet.",
         net::WaitingOutput::All());

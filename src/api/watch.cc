@@ -71,6 +71,7 @@ class WatchLoop {
   }
   uint64_t drains() const { return drains_; }
   std::atomic<uint64_t> streams{0};
+  std::atomic<uint64_t> compacted_watchers{0};
 
  private:
   const Context& context_;
@@ -176,6 +177,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
   }
 
   void OnCompacted(mvcc::Watcher& watcher, int64_t compact_revision) override {
+    ++loop_.compacted_watchers;
     // The revision of this header is 0: clients take it as no statement about progress.
     rpc::Message message = context_.WithHeader(0);
     wire::AppendNonZero(message.bytes(), kWatchId, static_cast<uint64_t>(watcher.id));
@@ -385,6 +387,12 @@ WatchService::WatchService(rpc::Server& server, const Context& context) {
 }
 
 WatchService::~WatchService() = default;
+
+uint64_t WatchService::compacted_watchers() const {
+  uint64_t total = 0;
+  for (const auto& loop : loops_) total += loop->compacted_watchers.load(std::memory_order_relaxed);
+  return total;
+}
 
 uint64_t WatchService::streams() const {
   uint64_t total = 0;

@@ -20,6 +20,8 @@ class WatchService {
   // The loops must have stopped serving calls.
   ~WatchService();
   uint64_t streams() const;
+  // Watchers that were cancelled because they needed a compacted revision.
+  uint64_t compacted_watchers() const;
 
  private:
   std::atomic<uint64_t> watchers_{0};  // as ApiOptions::max_watchers counts them

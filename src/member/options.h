@@ -13,6 +13,10 @@
 #include "base/files.h"
 #include "base/random.h"
 
+namespace mvcc {
+class UsageMeter;
+}
+
 namespace member {
 
 class Runtime;
@@ -80,6 +84,8 @@ struct MemberOptions {
   base::Duration auth_token_ttl = std::chrono::minutes(5);  // of simple tokens, from the last use
 
   std::string version = "3.7.3";  // the etcd version this member stands for
+
+  mvcc::UsageMeter* usage_meter = nullptr;  // if given, the store keeps it up to date
 
   base::Files* files = nullptr;
   base::Clock* clock = nullptr;

@@ -7,6 +7,7 @@
 #include "base/crc32c.h"
 #include "base/status.h"
 #include "mvcc/rw_lock.h"
+#include "mvcc/usage_meter.h"
 
 namespace mvcc {
 namespace {
@@ -230,6 +231,10 @@ absl::StatusOr<bool> CompactionJob::StepFile() {
       hash_ = base::Crc32c(
           base::Crc32c(hash_, RevisionKeyBytes(record.revision, record.tombstone).view()),
           record.value);
+    }
+    if (options_.usage != nullptr) {
+      status = options_.usage->OnCompacted(record, goes, record.revision.main > current_.previous);
+      if (!status.ok()) return false;
     }
     if (!goes) {
       status = end_run();

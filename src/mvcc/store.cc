@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "mvcc/store_impl.h"
+#include "mvcc/usage_meter.h"
 #include "mvcc/watch_hub.h"
 
 namespace mvcc {
@@ -168,6 +169,9 @@ absl::Status Store::Load() {
     current_revision_.store(loaded.current, std::memory_order_release);
   }
   impl_->attachments = std::move(loaded.attachments);
+  // Nothing else changes the index until the job is set.
+  if (UsageMeter* usage = impl_->options.usage)
+    RETURN_IF_ERROR(usage->Load(*backend_.View(), impl_->index, loaded.compacted));
   auto compaction =
       std::make_shared<CompactionJob>(backend_, impl_->lock, impl_->index, impl_->options);
   {

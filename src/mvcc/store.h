@@ -31,6 +31,7 @@
 
 namespace mvcc {
 
+class UsageMeter;
 class WatchHub;
 class WriteTxn;
 
@@ -90,6 +91,7 @@ class LeaseHooks {
 
 struct StoreOptions {
   LeaseHooks* leases = nullptr;  // borrowed, may be null
+  UsageMeter* usage = nullptr;   // borrowed, may be null
   int load_threads = 0;          // for the start-up scan; 0 = one per core
   // Physical compaction: one slice works about this long before it lets commits and others run.
   // Where CPUs are few, the kernel lets whoever is to be woken, a sync's completion for one, wait
@@ -254,6 +256,7 @@ class WriteTxn {
   WriteTxn(Store* store, int64_t base) : store_(store), base_(base) {}
   absl::StatusOr<std::optional<std::string_view>> PreviousForEvent(
       std::string_view key, const std::optional<KeyState>& previous) const;
+  absl::Status Meter(const Record& record, const std::optional<KeyState>& previous) const;
   // Writes the record and the event of the change counted last, the deletion of `key`.
   absl::Status Tombstone(std::string_view key, const std::optional<KeyState>& state,
                          std::string* previous, uint32_t field);

@@ -5,6 +5,7 @@
 #include "base/wire.h"
 #include "mvcc/store.h"
 #include "mvcc/store_impl.h"
+#include "mvcc/usage_meter.h"
 #include "mvcc/watch_hub.h"
 
 namespace mvcc {
@@ -91,6 +92,15 @@ absl::StatusOr<std::optional<std::string_view>> WriteTxn::PreviousForEvent(
   return stored;
 }
 
+absl::Status WriteTxn::Meter(const Record& record, const std::optional<KeyState>& previous) const {
+  std::optional<Record> old;
+  if (previous.has_value()) {
+    ASSIGN_OR_RETURN(const std::string_view stored, Stored(*previous));
+    old = Record{.revision = previous->mod, .value = stored};
+  }
+  return store_->impl_->options.usage->OnWrite(record, old);
+}
+
 absl::Status WriteTxn::Put(std::string_view key, std::string_view value, int64_t lease,
                            std::optional<std::string_view>* previous) {
   Store::Impl& impl = *store_->impl_;
@@ -112,6 +122,8 @@ absl::Status WriteTxn::Put(std::string_view key, std::string_view value, int64_t
   char* const stored = store_->backend_.AppendRecord(revision, false, size);
   EncodeTo(kv, stored);
   if (impl.options.leases != nullptr) impl.options.leases->OnKeyPut(key, lease);
+  if (impl.options.usage != nullptr)
+    RETURN_IF_ERROR(Meter({revision, false, {stored, size}}, result.previous));
   impl.puts.fetch_add(1, std::memory_order_relaxed);
   impl.put_bytes.fetch_add(key.size() + value.size(), std::memory_order_relaxed);
   if (previous != nullptr) {
@@ -143,6 +155,8 @@ absl::Status WriteTxn::Tombstone(std::string_view key, const std::optional<KeySt
   char* const stored = store_->backend_.AppendRecord(revision, true, size);
   EncodeTo(kv, stored);
   if (impl.options.leases != nullptr) impl.options.leases->OnKeyDeleted(key);
+  if (impl.options.usage != nullptr)
+    RETURN_IF_ERROR(Meter({revision, true, {stored, size}}, state));
   impl.deletes.fetch_add(1, std::memory_order_relaxed);
   if (previous != nullptr) {
     ASSIGN_OR_RETURN(const std::string_view before, Stored(*state));

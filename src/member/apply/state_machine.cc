@@ -182,6 +182,7 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(const MemberOpt
   std::unique_ptr<StateMachine> state(new StateMachine(options, backend, observer));
   store_options.leases = &state->lessor_;
   store_options.clock = options.clock;
+  store_options.usage = options.usage_meter;
   if (options.compaction_batch_limit > 0)
     store_options.compaction_batch_records = options.compaction_batch_limit;
   if (options.compaction_sleep > base::Duration{})

@@ -52,6 +52,15 @@ void NoSpaceAlarm::Raise(StatusCallback done) {
 
 void NoSpaceAlarm::LiftIfThereIsRoom() {
   const std::vector<Alarm> raised = context_.state.alarms().List(pb::NOSPACE);
+  // Nobody else would lift the alarm of a member that was removed.
+  const auto view = context_.state.membership().view();
+  for (const Alarm& alarm : raised) {
+    if (!context_.status.is_leader || !view->removed.contains(alarm.member_id)) continue;
+    LOG_INFO("lifting the NOSPACE alarm of a removed member",
+             {"member-id", base::IdToHex(alarm.member_id)});
+    context_.Propose(RequestKind::kAlarm,
+                     NoSpaceRequest(pb::AlarmRequest::DEACTIVATE, alarm.member_id));
+  }
   const auto is_own = [this](const Alarm& alarm) { return alarm.member_id == context_.id; };
   if (std::none_of(raised.begin(), raised.end(), is_own)) return;
   // Room for the largest request, so that the alarm does not flap.

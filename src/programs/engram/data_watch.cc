@@ -1,5 +1,6 @@
 #include "data_watch.h"
 
+#include <cmath>
 #include <optional>
 #include <string>
 #include <utility>
@@ -19,11 +20,23 @@ struct DataWatch {
   member::DataPaths paths;
   std::unique_ptr<base::File> wal_dir;  // open, so that no other directory gets its inode
   prometheus::Gauge& missing;
+  prometheus::Gauge& db_disk_free;
+  prometheus::Gauge& wal_disk_free;
   std::function<void(const absl::Status&)> fatal;
   std::optional<base::Duration> logged_at = std::nullopt;
 
+  void MeasureDisks() const {
+    const auto measure = [](const std::string& directory, prometheus::Gauge& gauge) {
+      const absl::StatusOr<uint64_t> free = base::PosixFiles().FreeBytes(directory);
+      gauge.Set(free.ok() ? static_cast<double>(*free) : std::nan(""));
+    };
+    measure(base::DirName(paths.db), db_disk_free);
+    measure(paths.wal_dir, wal_disk_free);
+  }
+
   // Other errors prove nothing, and those of a failing disk reach the member by its own writes.
   void operator()() {
+    MeasureDisks();
     base::Files& files = base::PosixFiles();
     const absl::StatusOr<bool> has_log = wal::HasLog(files, paths.wal_dir);
     if (has_log.value_or(false) && !wal_dir->IsInPlace().value_or(true) &&
@@ -55,10 +68,18 @@ absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
   ASSIGN_OR_RETURN(std::unique_ptr<base::File> wal_dir, base::PosixFiles().Open(paths.wal_dir, {}));
   prometheus::Gauge& missing =
       metrics.Gauge("engram_data_files_missing", "1 if the db file or the WAL is not at its path.");
-  return std::make_unique<Repeating>(kDataCheckInterval, DataWatch{.paths = paths,
-                                                                   .wal_dir = std::move(wal_dir),
-                                                                   .missing = missing,
-                                                                   .fatal = std::move(fatal)});
+  const auto disk_free = [&metrics](const std::string& disk) -> prometheus::Gauge& {
+    return metrics.Gauge("engram_disk_free_bytes", "Free space on the disk of the db or the WAL.",
+                         {{"disk", disk}});
+  };
+  DataWatch watch{.paths = paths,
+                  .wal_dir = std::move(wal_dir),
+                  .missing = missing,
+                  .db_disk_free = disk_free("db"),
+                  .wal_disk_free = disk_free("wal"),
+                  .fatal = std::move(fatal)};
+  watch.MeasureDisks();
+  return std::make_unique<Repeating>(kDataCheckInterval, std::move(watch));
 }
 
 }  // namespace engram

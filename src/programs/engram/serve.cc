@@ -29,6 +29,7 @@
 #include "repair/service.h"
 #include "repair/voucher.h"
 #include "server_options.h"
+#include "space/pilot.h"
 #include "wal/scan.h"
 
 namespace engram {
@@ -113,6 +114,10 @@ struct Server::Parts {
   std::unique_ptr<peer::HttpTransport> transport;
   std::unique_ptr<api::ServerMetrics> server_metrics;
   std::optional<member::MemberOptions> member_options;
+  mvcc::UsageMeter usage_meter;
+  std::unique_ptr<space::Pilot> pilot;  // with autopilot only, like the next two
+  std::unique_ptr<space::PeerRoute> pilot_route;
+  std::unique_ptr<Repeating> pilot_ticks;
   std::unique_ptr<member::Member> member;
   std::unique_ptr<net::LoopPool> loops;
   std::unique_ptr<net::LoopPool> peer_loop;  // its own, so that no client delays a heartbeat
@@ -217,13 +222,19 @@ absl::Status Server::StartOnce() {
   checks.exit = fatal_;
   p.member_options->checks_db_at_start = checks.at_start;
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
+  if (config_.autopilot) p.member_options->usage_meter = &p.usage_meter;
   RETURN_IF_ERROR(OpenMember());
   // It may lead from now on, but serves no client until it has been defragmented and checked.
   p.member->lessor().HoldAll();
   ASSIGN_OR_RETURN(p.data_watch,
                    WatchDataFiles(member::PathsOf(*p.member_options), p.metrics, fatal_));
+  api::ApiOptions api_options = ApiOptionsOf(config_, auth_options);
+  if (config_.autopilot) {
+    p.pilot = std::make_unique<space::Pilot>(*p.member, p.usage_meter, p.metrics);
+    api_options.admission = &p.pilot->admission();
+  }
   p.api = std::make_unique<api::Api>(*p.member, *p.loops, *p.server_metrics, p.metrics,
-                                     ApiOptionsOf(config_, auth_options),
+                                     std::move(api_options),
                                      HttpOptionsOf(config_, command_line_, *p.transport));
   // Probes and metrics must not wait for a quorum.
   if (!config_.listen_metrics_urls.empty()) {
@@ -232,11 +243,17 @@ absl::Status Server::StartOnce() {
   }
 
   // The others are needed to get ready, and forward renewals if this member leads before that.
+  net::HttpHandler* peer_http = &p.api->peer_http();
+  if (p.pilot != nullptr) {
+    p.pilot_route = std::make_unique<space::PeerRoute>(
+        p.member->cluster_id(), [&p] { return p.pilot->own_state(); }, *peer_http);
+    peer_http = p.pilot_route.get();
+  }
   p.repair_service = std::make_unique<repair::Service>(
       *p.member,
       repair::OwnIdentity{.peer_urls = p.member_options->peer_urls,
                           .client = PeerClientOptions(config_)},
-      p.api->peer_http());
+      *peer_http);
   p.peer_door.Open(*p.repair_service);
 
   if (config_.bootstrap_defrag_threshold_mb > 0)
@@ -245,6 +262,10 @@ absl::Status Server::StartOnce() {
 
   p.corruption_checker = std::make_unique<api::CorruptionChecker>(*p.member, std::move(checks));
   RETURN_IF_ERROR(AwaitUnlessInterrupted(p.corruption_checker->StartResult(), interrupted_));
+  if (p.pilot != nullptr) {
+    p.pilot->Tick();
+    p.pilot_ticks = std::make_unique<Repeating>(config_.tick(), [&p] { p.pilot->Tick(); });
+  }
   p.api->MarkStarted();
   p.client_server = std::make_unique<net::Server>(*p.loops);
   RETURN_IF_ERROR(ListenForClients(*p.client_server, config_, p.tls, quotas, *p.api));
@@ -277,6 +298,7 @@ void Server::Stop() {
   constexpr base::Duration kGrace = std::chrono::milliseconds(500);
   p.data_watch.reset();
   p.corruption_checker.reset();
+  p.pilot_ticks.reset();
   if (p.member != nullptr) p.member->HandOverLeadership();
   if (p.client_server != nullptr) {
     p.client_server->Drain();

@@ -1,0 +1,126 @@
+#include "mvcc/usage_meter.h"
+
+#include <string>
+#include <utility>
+
+#include "base/status.h"
+#include "mvcc/compaction.h"
+#include "mvcc/key_value.h"
+
+namespace mvcc {
+namespace {
+
+struct MeasuredRecord {
+  std::string_view key;  // empty in the record that a revision bump leaves, which is not counted
+  int64_t bytes = 0;
+};
+
+absl::StatusOr<MeasuredRecord> MeasureRecord(const Record& record) {
+  const absl::StatusOr<KeyValue> kv = DecodeKeyValue(record.value);
+  if (!kv.ok()) {
+    return base::Annotate(kv.status(), fmt::format("db file: record {}_{}", record.revision.main,
+                                                   record.revision.sub));
+  }
+  return MeasuredRecord{kv->key, static_cast<int64_t>(kv->key.size() + kv->value.size())};
+}
+
+UsageCounts CountsOfRecord(bool live, int64_t bytes) {
+  if (live) return {.keys = 1, .live_bytes = bytes};
+  return {.history_versions = 1, .history_bytes = bytes};
+}
+
+}  // namespace
+
+absl::Status UsageMeter::Load(const ReadView& view, const KeyIndex& index, int64_t compacted) {
+  DropSet live;
+  for (KeyIndex::Slice slice{.done = false}; !slice.done;) {
+    const std::string from = std::move(slice.resume_key);
+    slice = index.VisitNewest(KeyIndex::kNow, from, kKeysPerLock, [&](const RevisionKey& change) {
+      if (!change.tombstone) live.Add(change);
+    });
+  }
+
+  UsageTable table;
+  int64_t history_bytes = 0;
+  absl::Status status;
+  RETURN_IF_ERROR(view.Scan(Revision{0, 0}, [&](const Record& record) {
+    const absl::StatusOr<MeasuredRecord> measured = MeasureRecord(record);
+    if (!measured.ok()) {
+      status = measured.status();
+      return false;
+    }
+    if (measured->key.empty()) return true;
+    UsageCounts counts =
+        CountsOfRecord(live.Contains({record.revision, record.tombstone}), measured->bytes);
+    counts.uncompacted_writes = record.revision.main > compacted ? 1 : 0;
+    history_bytes += counts.history_bytes;
+    table.Add(measured->key, record.revision, counts);
+    return true;
+  }));
+  RETURN_IF_ERROR(status);
+
+  const base::MutexLock lock(mutex_);
+  table_ = std::move(table);
+  history_added_bytes_ = history_bytes;
+  ++loads_;
+  return absl::OkStatus();
+}
+
+absl::Status UsageMeter::OnWrite(const Record& record, const std::optional<Record>& previous) {
+  ASSIGN_OR_RETURN(const MeasuredRecord added, MeasureRecord(record));
+  if (added.key.empty()) return absl::OkStatus();
+  MeasuredRecord old;
+  if (previous.has_value()) {
+    ASSIGN_OR_RETURN(old, MeasureRecord(*previous));
+  }
+  UsageCounts counts = CountsOfRecord(!record.tombstone, added.bytes);
+  counts.uncompacted_writes = 1;
+  counts.writes = 1;
+  counts.written_bytes = added.bytes;
+  counts.growth_bytes = counts.live_bytes - old.bytes;
+
+  const base::MutexLock lock(mutex_);
+  table_.Add(added.key, record.revision, counts);
+  if (previous.has_value()) {
+    table_.Change(
+        added.key, previous->revision,
+        {.keys = -1, .live_bytes = -old.bytes, .history_versions = 1, .history_bytes = old.bytes});
+  }
+  history_added_bytes_ += counts.history_bytes + old.bytes;
+  written_bytes_.store(written_bytes() + added.bytes, std::memory_order_relaxed);
+  return absl::OkStatus();
+}
+
+absl::Status UsageMeter::OnCompacted(const Record& record, bool removed, bool first_time) {
+  if (!removed && !first_time) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const MeasuredRecord measured, MeasureRecord(record));
+  if (measured.key.empty()) return absl::OkStatus();
+  const base::MutexLock lock(mutex_);
+  table_.Change(measured.key, record.revision,
+                {.history_versions = removed ? -1 : 0,
+                 .history_bytes = removed ? -measured.bytes : 0,
+                 .uncompacted_writes = first_time ? -1 : 0});
+  return absl::OkStatus();
+}
+
+UsageSample UsageMeter::Sample() const {
+  const base::MutexLock lock(mutex_);
+  UsageSample sample{.rows = table_.Rows(),
+                     .history_added_bytes = history_added_bytes_,
+                     .loads = loads_,
+                     .folded = table_.folded()};
+  for (const PrefixUsage& row : sample.rows) sample.total += row.counts;
+  return sample;
+}
+
+std::string_view UsageMeter::RowOf(std::string_view key) const {
+  const base::MutexLock lock(mutex_);
+  return table_.RowOf(key);
+}
+
+void UsageMeter::ResetGrowth() {
+  const base::MutexLock lock(mutex_);
+  table_.ResetGrowth();
+}
+
+}  // namespace mvcc

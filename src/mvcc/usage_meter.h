@@ -1,0 +1,53 @@
+// Keeps a UsageTable in step with a store. The store reports its changes on the apply and backend
+// threads; any thread reads. The lock is a leaf.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <optional>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "base/mutex.h"
+#include "mvcc/backend.h"
+#include "mvcc/key_index.h"
+#include "mvcc/usage_table.h"
+
+namespace mvcc {
+
+struct UsageSample {
+  std::vector<PrefixUsage> rows;
+  UsageCounts total;
+  // The history found at the load, and all since: compactions do not lower it.
+  int64_t history_added_bytes = 0;
+  uint64_t loads = 0;   // a new value means a new database
+  bool folded = false;  // see UsageTable
+};
+
+class UsageMeter {
+ public:
+  // --- for the store ---
+  // Starts over. `index` is that of `view`, and `compacted` its last finished compaction.
+  absl::Status Load(const ReadView& view, const KeyIndex& index, int64_t compacted);
+  // `record` was appended, and makes history of `previous`, if that is given.
+  absl::Status OnWrite(const Record& record, const std::optional<Record>& previous);
+  // A compaction has reached `record`; `first_time` if no earlier one has.
+  absl::Status OnCompacted(const Record& record, bool removed, bool first_time);
+
+  // --- any thread ---
+  UsageSample Sample() const;
+  std::string_view RowOf(std::string_view key) const;
+  void ResetGrowth();
+  // Of all records since this object was made. Takes no lock.
+  int64_t written_bytes() const { return written_bytes_.load(std::memory_order_relaxed); }
+
+ private:
+  mutable base::Mutex mutex_;
+  UsageTable table_ ABSL_GUARDED_BY(mutex_);
+  int64_t history_added_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
+  uint64_t loads_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::atomic<int64_t> written_bytes_{0};
+};
+
+}  // namespace mvcc

@@ -1,0 +1,163 @@
+#include "space/admission.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "base/log.h"
+#include "mvcc/key_value.h"
+
+namespace space {
+namespace {
+
+// kube-apiserver writes it before each compaction.
+constexpr std::string_view kCompactionKey = "compact_rev_key";
+constexpr int64_t kRefreshesPerLimit = 400;
+constexpr int64_t kRefreshBytesMin = 64 << 10;
+constexpr double kNearlyFullRatio = 0.95;
+
+const char* LimitName(const Fill& fill) { return fill.limit_is_disk ? "disk" : "quota"; }
+
+}  // namespace
+
+Admission::Admission(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& metrics)
+    : member_(member),
+      meter_(meter),
+      refusals_begun_(metrics, *member.options().clock, "refuse"),
+      refused_writes_(metrics.Counter("engram_autopilot_refused_writes_total",
+                                      "Writes that were refused because their prefix grows.")),
+      delayed_writes_(metrics.Counter("engram_autopilot_delayed_writes_total",
+                                      "Times that a write waited for a compaction.")),
+      refused_prefixes_(metrics.Gauge("engram_autopilot_refused_prefixes",
+                                      "Prefixes whose growth is being refused.")),
+      data_ratio_(metrics.Gauge("engram_autopilot_data_ratio",
+                                "The db without its history, as a part of the quota, or of what "
+                                "its disk can hold if that is less.")) {}
+
+bool Admission::AdmitsAll() {
+  if (meter_.written_bytes() >= refresh_at_written_bytes_.load(std::memory_order_relaxed))
+    Refresh();
+  return admits_all_.load(std::memory_order_relaxed);
+}
+
+Observation Admission::Refresh() {
+  const base::MutexLock lock(mutex_);
+  Observation seen = Observe();
+  fill_ = seen.fill;
+  if (!CountsGrowth(fill_, refusals_)) meter_.ResetGrowth();
+  refusals_ = NextRefusals(fill_, seen.usage.rows, refusals_);
+  delayed_ = PrefixesToDelay(fill_, seen.usage.rows);
+  admits_all_ = !refusals_.any() && delayed_.empty();
+  delays_any_ = !delayed_.empty();
+  refresh_at_written_bytes_ =
+      meter_.written_bytes() + std::max(fill_.limit / kRefreshesPerLimit, kRefreshBytesMin);
+  ReportChanges();
+  return seen;
+}
+
+Observation Admission::Observe() {
+  const auto is_compacting = [this] { return member_.store().stats().compactions_running > 0; };
+  Observation seen{.compacting = is_compacting()};
+  const mvcc::BackendSizes sizes = member_.backend().sizes();
+  seen.usage = meter_.Sample();
+  seen.compacting = seen.compacting || is_compacting();
+
+  Fill& fill = seen.fill;
+  const int64_t quota = member_.quota_bytes() < 0 ? INT64_MAX : member_.quota_bytes();
+  const int64_t disk = disk_limit_.load(std::memory_order_relaxed);
+  fill.limit = std::min(quota, disk);
+  fill.limit_is_disk = disk < quota;
+  fill.used = static_cast<int64_t>(sizes.live_bytes + sizes.pending_bytes);
+  // A compaction takes records off the meter before their pages are free.
+  const mvcc::UsageCounts& total = seen.usage.total;
+  if (!seen.compacting) overhead_bytes_ = fill.used - total.live_bytes - total.history_bytes;
+  fill.data = std::min(fill.used, total.live_bytes + overhead_bytes_);
+  return seen;
+}
+
+void Admission::ReportChanges() {
+  std::erase_if(reported_, [this](const std::string& prefix) ABSL_NO_THREAD_SAFETY_ANALYSIS {
+    if (prefix.empty() ? refusals_.everything : refusals_.prefixes.contains(prefix)) return false;
+    LOG_INFO("autopilot: admitting growth again", {"prefix", PrefixText(prefix)});
+    return true;
+  });
+  refused_prefixes_.Set(static_cast<double>(reported_.size()));
+
+  const double ratio = static_cast<double>(fill_.data) / static_cast<double>(fill_.limit);
+  data_ratio_.Set(ratio);
+  if (!CountsGrowth(fill_, refusals_)) reported_full_ = false;
+  if (ratio < kNearlyFullRatio || std::exchange(reported_full_, true)) return;
+  LOG_WARN(
+      "autopilot: the store is nearly full of live keys; find them with 'engramctl top' and delete "
+      "some, or raise the limit",
+      {"limit", LimitName(fill_)}, {"limit-bytes", fill_.limit}, {"data-bytes", fill_.data});
+}
+
+Verdict Admission::Judge(const member::TxnView& txn) {
+  Verdict verdict = Verdict::kAdmit;
+  for (const std::vector<member::OpView>* branch : {&txn.success, &txn.failure}) {
+    for (const member::OpView& op : *branch) {
+      if (const auto* put = std::get_if<member::PutView>(&op))
+        verdict = std::max(verdict, JudgePut(*put));
+      if (const auto* nested = std::get_if<member::TxnView>(&op))
+        verdict = std::max(verdict, Judge(*nested));
+      if (verdict == Verdict::kRefuse) return verdict;
+    }
+  }
+  return verdict;
+}
+
+Verdict Admission::JudgePut(const member::PutView& put) {
+  if (put.key == kCompactionKey) return Verdict::kAdmit;
+  const std::string_view prefix = meter_.RowOf(put.key);
+  std::optional<std::string_view> refused_as;
+  Verdict otherwise = Verdict::kAdmit;
+  {
+    const base::MutexLock lock(mutex_);
+    if (refusals_.prefixes.contains(prefix)) refused_as = prefix;
+    if (refusals_.everything) refused_as = "";
+    if (delayed_.contains(prefix)) otherwise = Verdict::kDelay;
+  }
+  if (!refused_as.has_value() || !Grows(put)) return otherwise;
+  ReportRefusal(*refused_as);
+  return Verdict::kRefuse;
+}
+
+bool Admission::Grows(const member::PutView& put) const {
+  if (put.ignore_value) return false;
+  std::string stored;
+  const auto found = member_.store().Range({.key = put.key}, &stored);
+  // What cannot be read here is left to the apply loop, which reports it.
+  if (!found.ok()) return false;
+  if (found->returned == 0) return true;
+  const auto old = mvcc::DecodeKeyValue(member::BytesField(stored, 2).value_or(""));
+  return old.ok() && put.value.size() > old->value.size() + kSmallGrowthBytes;
+}
+
+void Admission::ReportRefusal(std::string_view prefix) {
+  refused_writes_.Increment();
+  const base::MutexLock lock(mutex_);
+  if (!reported_.emplace(prefix).second) return;
+  refused_prefixes_.Set(static_cast<double>(reported_.size()));
+  refusals_begun_.Count();
+  LOG_WARN(prefix.empty()
+               ? "autopilot: refusing all growth, because the disk is nearly full; free some of it"
+               : "autopilot: refusing growth of a prefix that fills the store; stop its writer and "
+                 "delete its keys, or raise the limit",
+           {"prefix", PrefixText(prefix)}, {"limit", LimitName(fill_)},
+           {"limit-bytes", fill_.limit}, {"data-bytes", fill_.data});
+}
+
+std::string Admission::MetricsText() const {
+  if (member_.auth().enabled()) return "";
+  PrefixSet refused;
+  {
+    const base::MutexLock lock(mutex_);
+    refused = reported_;
+  }
+  return PrefixMetrics(meter_.Sample().rows, refused);
+}
+
+}  // namespace space

@@ -1,0 +1,79 @@
+// Measures how full the store is, and decides before a write is proposed whether it is admitted,
+// refused or delayed. Thread-safe; waits for no file, except that it may read a stored value.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/metrics.h"
+#include "base/mutex.h"
+#include "member/member.h"
+#include "member/views.h"
+#include "mvcc/usage_meter.h"
+#include "space/policy.h"
+#include "space/report.h"
+
+namespace space {
+
+// From mildest to strictest.
+enum class Verdict : uint8_t { kAdmit, kDelay, kRefuse };
+
+struct Observation {
+  Fill fill;
+  mvcc::UsageSample usage;
+  bool compacting = false;
+};
+
+class Admission {
+ public:
+  // All three outlive this object. `meter` is that of the member's store.
+  Admission(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& metrics);
+
+  // Whether any write would be admitted now. It usually takes no lock.
+  bool AdmitsAll();
+  // Logs and counts a refusal.
+  Verdict Judge(const member::TxnView& txn);
+  bool delays_any() const { return delays_any_.load(std::memory_order_relaxed); }
+  void CountDelay() { delayed_writes_.Increment(); }
+
+  // Measures the store and decides anew. AdmitsAll does that too once enough was written, since a
+  // writer can fill a small quota between two ticks.
+  Observation Refresh();
+  void set_disk_limit(int64_t bytes) { disk_limit_.store(bytes, std::memory_order_relaxed); }
+
+  const mvcc::UsageMeter& meter() const { return meter_; }
+  // See PrefixMetrics. Empty while auth is on: /metrics asks for no permission to read keys.
+  std::string MetricsText() const;
+
+ private:
+  Observation Observe() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void ReportChanges() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  Verdict JudgePut(const member::PutView& put);
+  bool Grows(const member::PutView& put) const;
+  void ReportRefusal(std::string_view prefix);
+
+  member::Member& member_;
+  mvcc::UsageMeter& meter_;
+  const ActionCounter refusals_begun_;
+  prometheus::Counter& refused_writes_;
+  prometheus::Counter& delayed_writes_;
+  prometheus::Gauge& refused_prefixes_;
+  prometheus::Gauge& data_ratio_;
+
+  std::atomic<int64_t> disk_limit_{INT64_MAX};
+  std::atomic<int64_t> refresh_at_written_bytes_{0};
+  std::atomic<bool> admits_all_{true};
+  std::atomic<bool> delays_any_{false};
+
+  mutable base::Mutex mutex_;  // before the locks of the store
+  Fill fill_ ABSL_GUARDED_BY(mutex_);
+  int64_t overhead_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // of the db file, beyond keys and values
+  Refusals refusals_ ABSL_GUARDED_BY(mutex_);
+  PrefixSet reported_ ABSL_GUARDED_BY(mutex_);  // of refusals_, those that a write has met
+  PrefixSet delayed_ ABSL_GUARDED_BY(mutex_);
+  bool reported_full_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace space

@@ -1,0 +1,95 @@
+// When autopilot refuses growth, compacts and defragments. Pure functions, thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <set>
+#include <span>
+#include <string>
+
+#include "base/clock.h"
+#include "mvcc/usage_table.h"
+#include "space/timeline.h"
+
+namespace space {
+
+using PrefixSet = std::set<std::string, std::less<>>;
+
+// Left free on the db's disk, for four segments of the WAL.
+inline constexpr int64_t kDiskReserveBytes = 256 << 20;
+// An update that adds no more than this to a value is not growth.
+inline constexpr int64_t kSmallGrowthBytes = 512;
+
+// How full a store is, in bytes of the db file.
+struct Fill {
+  int64_t limit = 1;
+  int64_t used = 0;
+  int64_t data = 0;  // what would still be used without history
+  bool limit_is_disk = false;
+
+  int64_t history() const { return used - data; }
+  int64_t free() const { return limit - used; }
+  int64_t room() const { return limit - data; }
+};
+
+// Returns what a file of `file_bytes` may grow to on its disk; at least 1.
+int64_t DiskLimit(int64_t file_bytes, int64_t disk_free_bytes);
+
+// --- refusing growth ---
+
+struct Refusals {
+  PrefixSet prefixes;
+  bool everything = false;  // the disk is full
+
+  bool any() const { return everything || !prefixes.empty(); }
+};
+
+// Whether the store is so full that growth counts. If not, the caller resets each prefix's growth.
+bool CountsGrowth(const Fill& fill, const Refusals& now);
+// Each prefix may grow by a share of the room that is left. Returns those that have used it up.
+Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
+                      const Refusals& now);
+
+// --- compacting ---
+
+// How urgent a compaction is. The leader acts first, so that members seldom both propose one.
+enum class Pressure : uint8_t { kNone, kLeaderActs, kAnyMemberActs, kCritical };
+Pressure PressureOf(const Fill& fill);
+
+// Returns the prefixes whose writes wait for a compaction: those with much of the history, if the
+// pressure is critical.
+PrefixSet PrefixesToDelay(const Fill& fill, std::span<const mvcc::PrefixUsage> rows);
+
+struct CompactionFacts {
+  Fill fill;
+  int64_t compact_revision = 0;
+  int64_t removed_bytes = 0;  // of all the history that the timeline has seen
+  // Every watcher has been sent all events up to here, on the members that have said so.
+  int64_t watched_revision = 0;
+  bool knows_all_watchers = false;
+  base::Duration now{};
+  base::Duration election_timeout{};
+};
+// Returns the lowest revision that frees enough, or the highest that the watchers allow; nothing
+// if that frees too little.
+std::optional<int64_t> RevisionToCompact(const CompactionFacts& facts, const Timeline& timeline);
+
+// --- defragmenting ---
+
+struct FileFacts {
+  int64_t file_bytes = 0;
+  int64_t used_bytes = 0;
+  int64_t disk_free_bytes = 0;
+  int64_t file_quota_bytes = -1;  // negative unless the quota counts free pages too
+};
+bool ShouldDefragment(const FileFacts& facts);
+
+struct Defragmented {
+  int64_t file_bytes = 0;  // before
+  base::Duration pause{};  // until the next one may start
+};
+// The pause doubles for as long as the file grows back, or does not shrink.
+Defragmented NextDefragmented(const std::optional<Defragmented>& last, int64_t file_bytes);
+
+}  // namespace space

@@ -1,0 +1,35 @@
+// The metrics of this layer. Thread-safe.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/clock.h"
+#include "base/metrics.h"
+#include "mvcc/usage_meter.h"
+#include "space/policy.h"
+
+namespace space {
+
+// Counts one kind of action. Copies count together; `metrics` outlives them all.
+class ActionCounter {
+ public:
+  ActionCounter(base::Metrics& metrics, const base::Clock& clock, const std::string& action);
+  void Count(bool succeeded = true) const;
+
+ private:
+  const base::Clock& clock_;
+  prometheus::Counter& done_;
+  prometheus::Counter& failed_;
+  prometheus::Gauge& last_;
+};
+
+// Returns `prefix` in printable ASCII, with \xNN for other bytes, blanks, quotes and backslashes.
+std::string PrefixText(std::string_view prefix);
+
+// Returns the series of the largest prefixes and of the refused ones, in Prometheus's text format.
+// They come and go, which those of base::Metrics cannot.
+std::string PrefixMetrics(std::vector<mvcc::PrefixUsage> rows, const PrefixSet& refused);
+
+}  // namespace space

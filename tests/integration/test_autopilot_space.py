@@ -1,0 +1,285 @@
+"""Autopilot keeps a store with a small quota from filling up."""
+import itertools
+import json
+import subprocess
+from collections.abc import Callable, Iterable
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+from auth_testing import FAST, Caller
+from engram_testing import BIN, b64, wait_for
+from server_testing import Stream, server_program
+
+from harness.cluster import Cluster, Node
+
+MIB = 1 << 20
+QUOTA = 24 * MIB
+PLAIN = [f"--quota-backend-bytes={QUOTA}", "--unsafe-no-fsync"]
+AUTOPILOT = [*PLAIN, "--engram-autopilot"]
+QUICK = ["--heartbeat-interval=20", "--election-timeout=200"]  # for a lone member: autopilot's times follow the election timeout
+VALUE = "v" * 60_000
+NewMember = Callable[..., Node]
+
+
+def admitted(node: Node, key: str, value: str = VALUE) -> bool:
+    status, body = node.call("/v3/kv/put", {"key": b64(key), "value": b64(value)})
+    assert status == 200 or body["message"] == "etcdserver: mvcc: database space exceeded", body
+    return bool(status == 200)
+
+
+def fill(node: Node, keys: Iterable[str], value: str = VALUE) -> int:
+    """Writes until a put is refused, and returns how many were not."""
+    for count, key in enumerate(keys):
+        assert count * len(value) < 2 * QUOTA
+        if not admitted(node, key, value):
+            return count
+    raise AssertionError("no put was refused")
+
+
+def numbered(pattern: str) -> Iterable[str]:
+    return map(pattern.format, itertools.count())
+
+
+def metrics(node: Node) -> dict[str, float]:
+    lines = node.http("GET", "/metrics")[2].decode().splitlines()
+    return {name: float(value) for name, value in (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))}
+
+
+def refused(node: Node) -> set[str]:
+    return {name.split('"')[1] for name, value in metrics(node).items() if name.startswith("engram_prefix_refused") and value}
+
+
+def actions(node: Node, action: str) -> float:
+    return metrics(node)[f'engram_autopilot_actions_total{{action="{action}"}}']
+
+
+def logged(node: Node, message: str) -> list[dict[str, Any]]:
+    wait_for(message, lambda: node.says(message))
+    return [json.loads(line) for line in node.output().splitlines() if message in line]
+
+
+def alarms(node: Node) -> Any:
+    return node.ok("/v3/maintenance/alarm").get("alarms", [])
+
+
+def delete(node: Node, prefix: str) -> str:
+    return str(node.ok("/v3/kv/deleterange", {"key": b64(prefix), "range_end": b64(prefix + "~")})["header"]["revision"])
+
+
+def test_a_runaway_is_refused_beside_a_large_steady_prefix(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK)
+    runaway = "/registry/example.com/widgets/"
+    for i in range(QUOTA * 3 // 4 // len(VALUE)):
+        node.put(f"/registry/secrets/ns/{i}", VALUE)
+    fill(node, numbered(runaway + "ns/{}"))
+    assert refused(node) == {runaway}
+    assert [line["prefix"] for line in logged(node, "refusing growth")] == [runaway]
+
+    for key in ("/registry/secrets/ns/new", "/registry/pods/ns/new", "/registry/leases/ns/new", "compact_rev_key"):
+        node.put(key, "v" * 1000)
+    node.ok("/v3/lease/grant", {"TTL": 100})
+    assert admitted(node, runaway + "ns/0", VALUE + "deletionTimestamp")
+    assert admitted(node, runaway + "ns/0", VALUE[:-20])
+    assert not admitted(node, runaway + "ns/0", VALUE + "v" * 1000)
+    nested = {"failure": [{"request_txn": {"success": [{"request_put": {"key": b64(runaway + "ns/nested")}}]}}]}
+    assert "space exceeded" in node.call("/v3/kv/txn", nested)[1]["message"]
+
+    delete(node, runaway)
+    wait_for("the refusal to end", lambda: admitted(node, runaway + "ns/again", "v"))
+    assert not refused(node)
+    assert not node.says("raising alarm")
+
+
+def test_several_runaways_are_all_refused(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK)
+    prefixes = {f"/registry/kind{i}/" for i in range(5)}
+    for i in range(2 * QUOTA // len(VALUE) // 5):
+        if not [prefix for prefix in sorted(prefixes) if admitted(node, f"{prefix}{i}")]:
+            break
+    assert refused(node) == prefixes
+    node.put("/registry/pods/ns/new", "v")
+    assert not node.says("raising alarm")
+
+
+def test_a_runaway_of_new_prefixes_is_refused_in_bounded_memory(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK)
+    node.put("/other/app/k", "v" * 10_000)
+    for batch in range(1000):
+        puts = [{"request_put": {"key": b64(f"/jobs/{batch}-{i}/k"), "value": b64("v" * 1800)}} for i in range(100)]
+        if node.call("/v3/kv/txn", {"success": puts})[0] != 200:
+            break
+    assert refused(node) == {"/jobs/"}
+    node.put("/other/app/new", "v")
+    assert not node.says("raising alarm")
+    assert sum(name.startswith("engram_prefix_keys") for name in metrics(node)) == 50
+
+
+def test_a_store_full_of_wanted_data_meets_the_quota(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK)
+    count = fill(node, (f"/registry/kind{i % 100}/{i}" for i in itertools.count()))
+    assert alarms(node) and not refused(node)
+    assert logged(node, "nearly full of live keys")
+    assert actions(node, "compact") == 0
+    assert int(node.everything(count_only=True)["count"]) == count
+
+    for kind in range(50):
+        delete(node, f"/registry/kind{kind}/")
+    wait_for("deleting alone to end the alarm", lambda: not alarms(node))
+    node.put("/registry/pods/ns/new", "v")
+
+
+def test_history_is_compacted_behind_a_watcher_of_another_member(cluster: Cluster) -> None:
+    cluster.start_new(3, args=AUTOPILOT)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    watch = {"create_request": {"key": b64("/app/marks/k")}}
+    with Stream(follower, "/v3/watch", watch, half_close=True) as stream:
+        assert stream.next()["result"]["created"]
+        for i in range(QUOTA * 3 // 2 // 250_000):
+            leader.put("/app/hot/k", "v" * 250_000)
+            revision = leader.put("/app/marks/k", str(i))["header"]["revision"]
+            assert stream.next()["result"]["events"][0]["kv"]["mod_revision"] == revision
+    lines = [line for node in cluster.nodes if node.says("compacting early") for line in logged(node, "compacting early")]
+    assert {line["prefix"] for line in lines} == {"/app/hot/"}
+    assert not any(node.says("raising alarm") or metrics(node)["engram_watchers_compacted_total"] for node in cluster.nodes)
+    cluster.check_equal()
+
+
+def test_a_watcher_that_does_not_read_cannot_fill_the_store(new_member: NewMember) -> None:
+    node = new_member(args=[*AUTOPILOT, "--heartbeat-interval=10", "--election-timeout=100"])
+    with Stream(node, "/v3/watch", {"create_request": {"key": b64("/app/hot/k")}}, half_close=True) as stream:
+        for _ in range(2 * QUOTA // 250_000):
+            node.put("/app/hot/k", "v" * 250_000)
+        while not stream.next()["result"].get("canceled"):
+            pass
+    assert metrics(node)["engram_watchers_compacted_total"] == 1
+    assert not node.says("raising alarm")
+
+
+def test_an_alarm_that_history_raised_ends(new_member: NewMember) -> None:
+    node = new_member(args=PLAIN + QUICK)
+    count = fill(node, itertools.repeat("/app/hot/k"), "v" * 250_000)
+    assert alarms(node)
+    node.args = AUTOPILOT + QUICK
+    node.restart()
+    wait_for("the alarm to end", lambda: not alarms(node))
+    node.put("/app/other/k", "v")
+    assert node.get("/app/hot/k", revision=count * 2 // 3)["kvs"]  # most of the history is kept
+
+
+def test_members_defragment_in_turn_and_only_while_all_are_up(cluster: Cluster) -> None:
+    cluster.start_new(3, args=[*AUTOPILOT, "--heartbeat-interval=50", "--election-timeout=500"])
+    leader, absent = cluster.leader(), cluster.followers()[0]
+    for i in range(60):
+        leader.put(f"/app/data/{i}", "v" * 250_000)
+    cluster.check_equal()
+    absent.kill()
+    revision = delete(leader, "/app/data/")
+    leader.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+    lease = leader.ok("/v3/lease/grant", {"TTL": 3})["ID"]  # a clock that runs while the leader does
+    wait_for("six election timeouts", lambda: leader.ok("/v3/lease/timetolive", {"ID": lease}).get("TTL") == "-1")
+    assert not any(node.says("defragmenting") for node in cluster.nodes)
+
+    absent.start()
+    wait_for("small files", lambda: all(int(node.status()["dbSize"]) < MIB for node in cluster.nodes))
+    turns = sorted([datetime.fromisoformat(logged(node, text)[0]["ts"]) for text in ("autopilot: defragmenting", "finished defragmenting")]
+                   for node in cluster.nodes)
+    assert all(earlier[1] <= later[0] for earlier, later in itertools.pairwise(turns)), turns
+    cluster.check_equal()
+
+
+def test_history_is_compacted_under_an_etcd_leader(cluster: Cluster) -> None:
+    timing = ["--heartbeat-interval=50", "--election-timeout=500"]
+    etcd = cluster.add_node("etcd", program=server_program("etcd"), args=["--unsafe-no-fsync", *timing])
+    node = cluster.add_node("engram", args=AUTOPILOT + timing)
+    cluster.start_new()
+    if cluster.leader() is node:
+        node.ok("/v3/maintenance/transfer-leadership", {"targetID": etcd.status()["header"]["member_id"]})
+    for _ in range(QUOTA * 5 // 4 // 250_000):
+        node.put("/app/hot/k", "v" * 250_000)
+    assert actions(node, "compact") > 0 and not node.says("raising alarm")
+    cluster.check_equal()
+
+
+def test_a_full_disk_refuses_growth_without_an_alarm(cluster: Cluster, tmp_path: Path) -> None:
+    disk = tmp_path / "disk"
+    disk.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=500m", "tmpfs", disk], capture_output=True).returncode:
+        pytest.skip("no tmpfs may be mounted")
+    try:
+        node = cluster.add_node("m1", args=["--engram-autopilot", *QUICK])
+        node.data_dir = str(disk / "data")
+        cluster.start_new()
+        node.put("/app/lease/k", "1")
+        subprocess.run(["fallocate", "-l", "150M", disk / "ballast"], check=True)
+        keys = iter(numbered("/app/data/{}"))
+        wait_for("a refusal", lambda: not admitted(node, next(keys), "v"))
+        assert logged(node, "refusing all growth")[0]["limit"] == "disk"
+        node.put("/app/lease/k", "2")
+        node.put("compact_rev_key", "2")
+        wait_for("the metric", lambda: metrics(node)['engram_disk_free_bytes{disk="db"}'] < 256 * MIB)
+        (disk / "ballast").unlink()
+        wait_for("the refusal to end", lambda: admitted(node, next(keys), "v"))
+        assert not node.says("raising alarm")
+    finally:
+        cluster.kill_all()
+        subprocess.run(["umount", disk], check=True)
+
+
+def test_auth_hides_prefixes_and_refusals(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK + FAST)
+    fill(node, numbered("/private/data/{}"), "v" * 250_000)
+    for name in ("root", "guest"):
+        node.ok("/v3/auth/user/add", {"name": name, "password": "p"})
+    node.ok("/v3/auth/user/grant", {"user": "root", "role": "root"})
+    node.ok("/v3/auth/enable")
+    put = {"key": b64("/private/data/new")}
+    root, guest = (Caller(node, node.ok("/v3/auth/authenticate", {"name": name, "password": "p"})["token"]) for name in ("root", "guest"))
+    assert (root.error("kv/put", put), guest.error("kv/put", put)) == ("mvcc: database space exceeded", "permission denied")
+    assert "private" not in str(metrics(node)) and metrics(node)["engram_autopilot_refused_prefixes"] == 1
+    done = subprocess.run([f"{BIN}/engramctl", f"--endpoints={node.endpoint}", "--user=guest:p", "top"], capture_output=True, timeout=200)
+    assert done.returncode == 1 and b"permission denied" in done.stderr
+
+
+@pytest.mark.slow
+def test_writes_wait_for_a_slow_watcher_of_another_member(cluster: Cluster) -> None:
+    cluster.start_new(3, args=[*AUTOPILOT, "--heartbeat-interval=200", "--election-timeout=6000"])  # a watcher may lag 60 s
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    revisions, delayed_in_a_row = [], 0
+    with Stream(follower, "/v3/watch", {"create_request": {"key": b64("/app/hot/k")}}, half_close=True) as stream:
+        assert stream.next()["result"]["created"]
+        while delayed_in_a_row < 4:  # longer than young history could explain
+            before = metrics(leader)["engram_autopilot_delayed_writes_total"]
+            revisions.append(leader.put("/app/hot/k", "v" * 250_000)["header"]["revision"])
+            delayed_in_a_row = delayed_in_a_row + 1 if metrics(leader)["engram_autopilot_delayed_writes_total"] > before else 0
+        seen: list[str] = []
+        while len(seen) < len(revisions):
+            seen += [event["kv"]["mod_revision"] for event in stream.next()["result"]["events"]]
+    assert seen == revisions
+    assert actions(leader, "compact") > 0 and not leader.says("raising alarm")
+
+
+@pytest.mark.slow
+def test_kubectl_delete_ends_a_runaway_with_finalizers(new_member: NewMember, new_api_server: Callable[..., Any]) -> None:
+    node = new_member(args=AUTOPILOT)
+    kube = new_api_server([node], "--etcd-compaction-interval=5s")
+    kube.kubectl("create", "-f", "-", stdin=json.dumps({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "widgets.example.com"},
+        "spec": {"group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
+                 "versions": [{"name": "v1", "served": True, "storage": True,
+                               "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}}]}}))
+    kube.kubectl("wait", "--for=condition=established", "crd/widgets.example.com")
+    widgets = [{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": f"w{i}", "finalizers": ["example.com/hold"]}, "data": "v" * 250_000}
+               for i in range(110)]
+    created = kube.run("create", "--validate=false", "-f", "-", stdin="\n".join(map(json.dumps, widgets)))
+    assert "database space exceeded" in created.stderr
+    assert refused(node) == {"/registry/example.com/widgets/"}
+    kube.kubectl("create", "configmap", "works", "--from-literal=a=b")
+
+    kube.kubectl("delete", "widgets", "--all", "--wait=false")
+    kube.kubectl("patch", *kube.kubectl("get", "widgets", "-o", "name").split(), "--type=merge", "-p", '{"metadata":{"finalizers":null}}')
+    assert kube.kubectl("get", "widgets", "-o", "name") == ""
+    kube.kubectl("create", "-f", "-", stdin=json.dumps(widgets[0]))
+    assert not node.says("raising alarm")
+    wait_for("a small file", lambda: int(node.status()["dbSize"]) < QUOTA // 2, seconds=120)
