@@ -1,6 +1,7 @@
 """Autopilot keeps a store with a small quota from filling up."""
 import itertools
 import json
+import random
 import subprocess
 from collections.abc import Callable, Iterable
 from datetime import datetime
@@ -68,6 +69,13 @@ def delete(node: Node, prefix: str) -> str:
     return str(node.ok("/v3/kv/deleterange", {"key": b64(prefix), "range_end": b64(prefix + "~")})["header"]["revision"])
 
 
+def top(node: Node, *args: str, temporary: Path) -> Any:
+    done = subprocess.run([f"{BIN}/engramctl", f"--endpoints={node.endpoint}", "--command-timeout=100s", "top", "-w", "json", "--limit=0", *args],
+                          capture_output=True, timeout=200, env={"TMPDIR": str(temporary)})
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
 def test_a_runaway_is_refused_beside_a_large_steady_prefix(new_member: NewMember) -> None:
     node = new_member(args=AUTOPILOT + QUICK)
     runaway = "/registry/example.com/widgets/"
@@ -103,7 +111,7 @@ def test_several_runaways_are_all_refused(new_member: NewMember) -> None:
     assert not node.says("raising alarm")
 
 
-def test_a_runaway_of_new_prefixes_is_refused_in_bounded_memory(new_member: NewMember) -> None:
+def test_a_runaway_of_new_prefixes_is_refused_in_bounded_memory(new_member: NewMember, tmp_path: Path) -> None:
     node = new_member(args=AUTOPILOT + QUICK)
     node.put("/other/app/k", "v" * 10_000)
     for batch in range(1000):
@@ -113,6 +121,9 @@ def test_a_runaway_of_new_prefixes_is_refused_in_bounded_memory(new_member: NewM
     assert refused(node) == {"/jobs/"}
     node.put("/other/app/new", "v")
     assert not node.says("raising alarm")
+    report = top(node, "--sample=0", temporary=tmp_path)
+    assert report["folded"] and len(report["prefixes"]) <= 1024
+    assert report["total"]["keys"] == 100 * batch + 2 > 5000
     assert sum(name.startswith("engram_prefix_keys") for name in metrics(node)) == 50
 
 
@@ -225,6 +236,24 @@ def test_a_full_disk_refuses_growth_without_an_alarm(cluster: Cluster, tmp_path:
     finally:
         cluster.kill_all()
         subprocess.run(["umount", disk], check=True)
+
+
+def test_top_needs_no_snapshot_and_agrees_with_one(new_member: NewMember, tmp_path: Path, seed: int) -> None:
+    node = new_member(args=AUTOPILOT)
+    rng = random.Random(seed)
+    for step in range(200):
+        key = f"/{rng.choice('ab')}/{rng.choice(['x', 'y', chr(27)])}/{rng.randrange(5)}"
+        revision = delete(node, key) if rng.random() < 0.3 else node.put(key, "v" * rng.randrange(5000))["header"]["revision"]
+        if step == 100:
+            node.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+        if step == 150:
+            node.restart()
+    counted = top(node, "--sample=0", temporary=tmp_path / "missing")
+    measured = top(node, "--sample=0", "--depth=2", temporary=tmp_path)
+    assert (counted["source"], measured["source"]) == ("counters", "snapshot")
+    assert counted["prefixes"] == measured["prefixes"]
+    assert top(node, "--sample=10ms", temporary=tmp_path / "missing")["total"]["writes_per_second"] == 0
+    assert r'engram_prefix_keys{prefix="/a/\\x1b/"}' in metrics(node)
 
 
 def test_auth_hides_prefixes_and_refusals(new_member: NewMember) -> None:

@@ -69,12 +69,15 @@ struct TopRequest {
   snapshot::Grouping grouping;
   const TopOrder* order = nullptr;
   size_t limit = 0;
-  base::Duration sample{};  // 0: no rates
+  base::Duration sample{};    // 0: no rates
+  bool any_grouping = false;  // none was asked for, so the member's own will do
 };
 
 struct TopResult {
   snapshot::UsageReport report;  // without its groups
   bool has_rates = false;
+  bool counted = false;  // by the member, without a snapshot
+  bool folded = false;
   std::vector<TopRow> rows;
   size_t other_count = 0;  // rows beyond the limit
   TopRow other;
@@ -90,6 +93,8 @@ absl::StatusOr<TopRequest> ParseTop(const Invocation& invocation) {
                                   .separator = flags.String("separator")},
                      .limit = flags.Uint("limit"),
                      .sample = flags.Duration("sample")};
+  request.any_grouping =
+      invocation.words.empty() && !flags.Changed("depth") && !flags.Changed("separator");
   if (request.grouping.depth == 0) return bad("--depth must be at least 1");
   if (request.grouping.separator.empty()) return bad("--separator must not be empty");
   if (request.sample < base::Duration{} || request.sample > kTopSampleMax)
@@ -161,6 +166,16 @@ absl::StatusOr<TopResult> MeasureTop(const TopRequest& request, const Session& s
   const auto status =
       session.client->Call(client::kStatus, pb::StatusRequest(), session.call_options());
   if (!status.ok()) return absl::UnavailableError(client::ErrorText(status.status()));
+  if (request.any_grouping) {
+    ASSIGN_OR_RETURN(auto counted,
+                     UsageOfCounters(*session.client, session.call_options(), request.sample));
+    if (counted.has_value()) {
+      TopResult result = RankGroups(request, std::move(counted->report), counted->rates);
+      result.counted = true;
+      result.folded = counted->folded;
+      return result;
+    }
+  }
   const base::Duration timeout =
       session.command_timeout_given ? session.command_timeout : base::Duration{};
   ASSIGN_OR_RETURN(auto report,
@@ -203,12 +218,14 @@ std::string TopJson(const TopResult& result) {
                                TopRowJson(row, result.has_rates)));
   }
   return fmt::format(R"({{"revision":{},"compact_revision":{},"db_bytes":{},"prefixes":[{}],)"
-                     R"("other":{{"prefixes":{},{}}},"total":{{{}}}}})"
+                     R"("other":{{"prefixes":{},{}}},"total":{{{}}},)"
+                     R"("source":"{}","folded":{}}})"
                      "\n",
                      result.report.revision, result.report.compact_revision, result.report.db_bytes,
                      Join(rows, ","), result.other_count,
                      TopRowJson(result.other, result.has_rates),
-                     TopRowJson(result.total, result.has_rates));
+                     TopRowJson(result.total, result.has_rates),
+                     result.counted ? "counters" : "snapshot", result.folded);
 }
 
 std::vector<std::string> TopCells(const TopRow& row, std::string name, bool has_rates) {
@@ -245,7 +262,8 @@ std::string TopText(const TopResult& result, Format format) {
   std::vector<std::vector<std::string>> lines;
   lines.reserve(result.rows.size() + 3);
   for (const TopRow& row : result.rows)
-    lines.push_back(TopCells(row, EscapePrefix(row.prefix), result.has_rates));
+    lines.push_back(TopCells(row, row.prefix.empty() ? "(no prefix)" : EscapePrefix(row.prefix),
+                             result.has_rates));
   if (result.other_count > 0) {
     lines.push_back(
         TopCells(result.other, fmt::format("({} more)", result.other_count), result.has_rates));
@@ -254,10 +272,11 @@ std::string TopText(const TopResult& result, Format format) {
 
   const snapshot::UsageReport& report = result.report;
   const std::string summary = fmt::format(
-      "revision {}, {}, db size {}\n", report.revision,
+      "revision {}, {}, db size {}{}\n", report.revision,
       report.compact_revision > 0 ? fmt::format("compacted at {}", report.compact_revision)
                                   : "never compacted",
-      HumanSize(report.db_bytes));
+      HumanSize(report.db_bytes),
+      result.folded ? "; small prefixes count in their parents (--depth=2 lists all)" : "");
   if (format == Format::kTable) return summary + Table(header, lines);
   lines.insert(lines.begin(), std::move(header));
   return summary + TopColumns(lines);
@@ -281,17 +300,19 @@ int RunTop(const Invocation& invocation) {
 }  // namespace
 
 Command TopCommand() {
-  return {.name = "top",
-          .usage = "[options] [prefix]",
-          .summary = "Show keys, bytes, history and write rate by prefix",
-          .group = kMaintenanceGroup,
-          .details =
-              "Show keys, bytes, history and write rate by prefix.\n\n"
-              "A running member is measured on a snapshot, which needs the root role and\n"
-              "temporary disk space in TMPDIR (default /var/tmp). HISTORY is what a compaction\n"
-              "would remove; WRITES counts puts and deletes since the last compaction.",
-          .flags = kTopFlags,
-          .run = RunTop};
+  return {
+      .name = "top",
+      .usage = "[options] [prefix]",
+      .summary = "Show keys, bytes, history and write rate by prefix",
+      .group = kMaintenanceGroup,
+      .details =
+          "Show keys, bytes, history and write rate by prefix.\n\n"
+          "A running member needs the root role. One with autopilot reports its counters,\n"
+          "unless a prefix, --depth or --separator is given. Otherwise it is measured on a\n"
+          "snapshot, which needs space in TMPDIR (default /var/tmp). HISTORY is what a compaction\n"
+          "would remove; WRITES counts puts and deletes since the last compaction.",
+      .flags = kTopFlags,
+      .run = RunTop};
 }
 
 }  // namespace engramctl

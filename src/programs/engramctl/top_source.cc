@@ -11,10 +11,12 @@
 #include <cstdlib>
 #include <cstring>
 #include <memory>
+#include <thread>
 
 #include "base/files.h"
 #include "base/status.h"
 #include "kv_requests.h"
+#include "proto/engram.pb.h"
 #include "proto/kv.pb.h"
 #include "proto/rpc.pb.h"
 #include "snapshot/page_releaser.h"
@@ -104,6 +106,26 @@ absl::StatusOr<bool> ReadWatch(client::Stream& stream, base::Duration timeout,
   return true;
 }
 
+WriteRates RatesBetween(const engrampb::UsageResponse& before, const engrampb::UsageResponse& after,
+                        base::Duration period) {
+  std::map<std::string_view, const engrampb::PrefixUsage*> earlier;
+  for (const engrampb::PrefixUsage& row : before.prefixes()) earlier[row.prefix()] = &row;
+  const double seconds = std::chrono::duration<double>(period).count();
+  WriteRates rates;
+  for (const engrampb::PrefixUsage& row : after.prefixes()) {
+    const engrampb::PrefixUsage* old = earlier[row.prefix()];
+    // The counters of a row start again after it was folded.
+    if (old == nullptr || old->writes() > row.writes() ||
+        old->written_bytes() > row.written_bytes())
+      old = &engrampb::PrefixUsage::default_instance();
+    rates[row.prefix()] = {
+        .writes_per_second = static_cast<double>(row.writes() - old->writes()) / seconds,
+        .bytes_per_second =
+            static_cast<double>(row.written_bytes() - old->written_bytes()) / seconds};
+  }
+  return rates;
+}
+
 }  // namespace
 
 absl::StatusOr<snapshot::UsageReport> UsageOfFile(const std::string& path,
@@ -164,6 +186,34 @@ absl::StatusOr<WriteRates> SampleWrites(client::Client& client, const snapshot::
     }
   }
   return rates;
+}
+
+absl::StatusOr<std::optional<CountedUsage>> UsageOfCounters(client::Client& client,
+                                                            const client::CallOptions& options,
+                                                            base::Duration period) {
+  constexpr client::Unary<engrampb::UsageRequest, engrampb::UsageResponse> kUsage{
+      "/engrampb.Space/Usage"};
+  const auto first = client.Call(kUsage, engrampb::UsageRequest(), options);
+  if (absl::IsUnimplemented(first.status())) return std::nullopt;
+  if (!first.ok()) return CallFailure(first.status());
+  CountedUsage counted{.report = {.revision = first->revision(),
+                                  .compact_revision = first->compact_revision(),
+                                  .db_bytes = first->db_bytes()},
+                       .folded = first->folded()};
+  for (const engrampb::PrefixUsage& row : first->prefixes()) {
+    counted.report.groups[row.prefix()] = {.keys = row.keys(),
+                                           .bytes = row.live_bytes(),
+                                           .history_versions = row.history_versions(),
+                                           .history_bytes = row.history_bytes(),
+                                           .writes = row.uncompacted_writes()};
+  }
+  if (period == base::Duration{}) return counted;
+
+  std::this_thread::sleep_for(period);
+  const auto second = client.Call(kUsage, engrampb::UsageRequest(), options);
+  if (!second.ok()) return CallFailure(second.status());
+  counted.rates = RatesBetween(*first, *second, period);
+  return counted;
 }
 
 }  // namespace engramctl

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -34,5 +35,16 @@ using WriteRates = std::map<std::string, WriteRate, std::less<>>;  // by group
 // Watches the grouping's keys for `period`.
 absl::StatusOr<WriteRates> SampleWrites(client::Client& client, const snapshot::Grouping& grouping,
                                         base::Duration period);
+
+struct CountedUsage {
+  snapshot::UsageReport report;
+  WriteRates rates;
+  bool folded = false;  // small prefixes were added to their parents
+};
+// Of the counters that a member with autopilot keeps; nothing from any other member. The rates are
+// the differences after `period`, unless that is 0.
+absl::StatusOr<std::optional<CountedUsage>> UsageOfCounters(client::Client& client,
+                                                            const client::CallOptions& options,
+                                                            base::Duration period);
 
 }  // namespace engramctl

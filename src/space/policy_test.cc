@@ -1,0 +1,170 @@
+#include "space/policy.h"
+
+#include <vector>
+
+#include "base/testing.h"
+#include "space/peers.h"
+#include "space/report.h"
+
+namespace space {
+namespace {
+
+using std::chrono::seconds;
+using testing::ElementsAre;
+using testing::IsEmpty;
+
+constexpr int64_t kMb = 1'000'000;
+
+// Of a quota of 1,000 MB.
+Fill FillOf(int64_t data_mb, int64_t history_mb = 0) {
+  return {.limit = 1000 * kMb, .used = (data_mb + history_mb) * kMb, .data = data_mb * kMb};
+}
+
+mvcc::PrefixUsage Grown(std::string prefix, int64_t mb) {
+  return {std::move(prefix), {.growth_bytes = mb * kMb}};
+}
+
+PrefixSet Refused(int64_t data_mb, const std::vector<mvcc::PrefixUsage>& rows, PrefixSet now = {}) {
+  return NextRefusals(FillOf(data_mb), rows, {.prefixes = std::move(now)}).prefixes;
+}
+
+TEST(Refusals, HitWhatGrowsAndNotWhatIsLarge) {
+  const std::vector<mvcc::PrefixUsage> rows = {
+      {"/a/large/", {.live_bytes = 800 * kMb}}, Grown("/a/runaway/", 20), Grown("/b/slow/", 2)};
+  EXPECT_THAT(Refused(870, rows), IsEmpty());
+  EXPECT_THAT(Refused(890, rows), IsEmpty());
+  EXPECT_THAT(Refused(902, rows), ElementsAre("/a/runaway/"));
+}
+
+TEST(Refusals, EndWhenKeysAreDeleted) {
+  EXPECT_THAT(Refused(895, {Grown("/a/", 15)}, {"/a/"}), ElementsAre("/a/"));
+  EXPECT_THAT(Refused(890, {Grown("/a/", 10)}, {"/a/"}), IsEmpty());
+  EXPECT_THAT(Refused(840, {Grown("/a/", 20)}, {"/a/"}), IsEmpty());
+}
+
+TEST(Refusals, StopEachOfManyRunawaysBelowTheQuota) {
+  for (int count = 1; count <= 20; ++count) {
+    std::vector<mvcc::PrefixUsage> rows;
+    rows.reserve(20);
+    for (int i = 0; i < count; ++i) rows.push_back(Grown(fmt::format("/registry/r{}/", i), 0));
+    int64_t data = 880;
+    for (; data < 1000 && Refused(data, rows).size() < rows.size(); data += count) {
+      for (mvcc::PrefixUsage& row : rows) row.counts.growth_bytes += kMb;
+    }
+    EXPECT_LT(data, 1000) << count;
+  }
+}
+
+TEST(Refusals, BlameAParentButNoCatchAll) {
+  std::vector<mvcc::PrefixUsage> rows = {Grown("", 50), Grown("/registry/", 50)};
+  for (int i = 0; i < 30; ++i) rows.push_back(Grown(fmt::format("/registry/r{}/", i), 1));
+  EXPECT_THAT(Refused(990, rows), IsEmpty());
+  for (int i = 0; i < 30; ++i) rows.push_back(Grown(fmt::format("/jobs/{}/", i), 1));
+  EXPECT_THAT(Refused(910, rows), ElementsAre("/jobs/"));
+}
+
+TEST(Refusals, CoverEverythingOnlyOnAFullDisk) {
+  Fill fill = FillOf(1000);
+  EXPECT_FALSE(NextRefusals(fill, {}, {}).everything);
+  fill.limit_is_disk = true;
+  EXPECT_TRUE(NextRefusals(fill, {}, {}).everything);
+  fill.data = 970 * kMb;
+  EXPECT_FALSE(NextRefusals(fill, {}, {}).everything);
+  EXPECT_TRUE(NextRefusals(fill, {}, {.everything = true}).everything);
+  EXPECT_EQ(DiskLimit(kMb, 0), 1);
+}
+
+TEST(Pressure, NeedsHistory) {
+  EXPECT_EQ(PressureOf(FillOf(999)), Pressure::kNone);
+  EXPECT_EQ(PressureOf(FillOf(100, 690)), Pressure::kNone);
+  EXPECT_EQ(PressureOf(FillOf(100, 710)), Pressure::kLeaderActs);
+  EXPECT_EQ(PressureOf(FillOf(100, 760)), Pressure::kAnyMemberActs);
+  EXPECT_EQ(PressureOf(FillOf(100, 810)), Pressure::kCritical);
+  EXPECT_EQ(PressureOf(FillOf(900, 40)), Pressure::kNone);
+  const std::vector<mvcc::PrefixUsage> rows = {{"/hot/", {.history_bytes = 800 * kMb}},
+                                               {"/leases/", {.history_bytes = 10 * kMb}}};
+  EXPECT_THAT(PrefixesToDelay(FillOf(100, 760), rows), IsEmpty());
+  EXPECT_THAT(PrefixesToDelay(FillOf(100, 810), rows), ElementsAre("/hot/"));
+}
+
+// Each revision makes 1 MB of history, and there are 10 in a second.
+std::optional<int64_t> Compacted(int64_t revision, int64_t watched, bool knows_all = true,
+                                 int64_t data_mb = 0) {
+  Timeline timeline;
+  for (int64_t i = 0; i <= revision; ++i)
+    timeline.Add({std::chrono::milliseconds(100 * i), i, i * kMb});
+  return RevisionToCompact({.fill = FillOf(data_mb, revision),
+                            .watched_revision = watched,
+                            .knows_all_watchers = knows_all,
+                            .now = std::chrono::milliseconds(100 * revision),
+                            .election_timeout = seconds(1)},
+                           timeline);
+}
+
+TEST(Compaction, KeepsAsMuchAsItCanAndWaitsForWatchers) {
+  EXPECT_EQ(Compacted(790, 790), std::nullopt);
+  EXPECT_EQ(Compacted(810, 810), 110);
+  EXPECT_EQ(Compacted(810, 50), 50);
+  EXPECT_EQ(Compacted(810, 1), std::nullopt);
+  // Under critical pressure it overtakes only a watcher that is over 10 s behind.
+  EXPECT_EQ(Compacted(910, 1), 210);
+  EXPECT_EQ(Compacted(120, 30, true, 870), 30);
+  EXPECT_EQ(Compacted(120, 120, false, 870), 20);
+  EXPECT_EQ(Compacted(12, 12, true, 988), std::nullopt);  // younger than 1 s
+}
+
+TEST(Compaction, AdvancesWhenAnEstimateFreedNothing) {
+  Timeline timeline;
+  timeline.Add({seconds(0), 0, 0});
+  timeline.Add({seconds(0), 1000, 1000 * kMb});
+  EXPECT_EQ(RevisionToCompact({.fill = FillOf(0, 1000),
+                               .compact_revision = 300,
+                               .watched_revision = 1000,
+                               .knows_all_watchers = true,
+                               .now = seconds(5),
+                               .election_timeout = seconds(1)},
+                              timeline),
+            600);
+}
+
+TEST(Timeline, IsBounded) {
+  Timeline timeline;
+  for (int64_t i = 0; i < 5000; ++i) timeline.Add({seconds(i), i, 10 * i});
+  EXPECT_EQ(timeline.size(), Timeline::kPointsMax);
+  EXPECT_EQ(timeline.RevisionAt(seconds(4990)), 4990);
+  EXPECT_LE(timeline.RevisionAt(seconds(100)), 100);
+  EXPECT_EQ(timeline.RevisionWith(995), 100);
+}
+
+TEST(Defragmentation, NeedsAGainAndRoomAndBacksOff) {
+  EXPECT_TRUE(ShouldDefragment({150 * kMb, 100 * kMb, 1000 * kMb}));
+  EXPECT_FALSE(ShouldDefragment({140 * kMb, 100 * kMb, 1000 * kMb}));
+  EXPECT_TRUE(ShouldDefragment({140 * kMb, 100 * kMb, 1000 * kMb, 140 * kMb}));
+  EXPECT_FALSE(ShouldDefragment({5 * kMb, kMb, 1000 * kMb}));
+  EXPECT_FALSE(ShouldDefragment({900 * kMb, 100 * kMb, 300 * kMb}));
+  std::optional<Defragmented> last;
+  for (int i = 0; i < 20; ++i) last = NextDefragmented(last, 100 * kMb);
+  EXPECT_EQ(last->pause, std::chrono::hours(24));
+  EXPECT_EQ(NextDefragmented(last, 50 * kMb).pause, std::chrono::minutes(1));
+}
+
+TEST(PeerStates, TrustOnlyAResponseOfThisCluster) {
+  const auto of = [](const absl::StatusOr<peer::Answer>& response) {
+    PeerStates states;
+    states.Add(response, 0xa);
+    return std::tuple(states.watched_revision, states.knows_all_watchers, states.all_idle);
+  };
+  EXPECT_EQ(of(peer::Answer{200, "a", "\x08\x07"}), std::tuple(int64_t{7}, true, true));
+  EXPECT_EQ(of(peer::Answer{200, "a", "\x08\x07\x10\x01"}), std::tuple(int64_t{7}, true, false));
+  EXPECT_EQ(of(peer::Answer{404}), std::tuple(INT64_MAX, false, true));
+  EXPECT_EQ(of(peer::Answer{200, "b", "\x08\x07"}), std::tuple(INT64_MAX, false, false));
+  EXPECT_EQ(of(peer::Answer{200, "a", "\x08"}), std::tuple(INT64_MAX, false, false));
+  EXPECT_EQ(of(absl::UnavailableError("down")), std::tuple(INT64_MAX, false, false));
+}
+
+TEST(PrefixText, EscapesWhatCouldEndALabel) {
+  EXPECT_EQ(PrefixText("/a\"\n\xff\\/"), R"(/a\x22\x0a\xff\x5c/)");
+}
+
+}  // namespace
+}  // namespace space
