@@ -27,7 +27,8 @@ constexpr base::Duration kSettleWithin = std::chrono::seconds(20);
 constexpr size_t kRecoveriesShown = 100;
 
 absl::Status RecoveryFailure(const absl::Status& status) {
-  if (absl::IsAlreadyExists(status) || absl::IsResourceExhausted(status)) {
+  if (absl::IsAlreadyExists(status) || absl::IsAborted(status) ||
+      absl::IsResourceExhausted(status)) {
     return WithExit(kUnsafe, status);
   }
   return absl::IsFailedPrecondition(status) ? WithExit(kUnreachable, status) : status;
@@ -74,9 +75,9 @@ class RecoveryRun {
  private:
   absl::Status Check(catalog::Time began) {
     RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
-    fleet_.CompareMembers(request_.placement, &seen_);
     const recover::Roster roster = recover::RosterOf(seen_, request_.placement);
     RETURN_IF_ERROR(roster.fault);
+    for (const std::string& warning : roster.warnings) context_.messages.Warn(warning);
     recover::Report& report = result_.report.emplace(recover::Report{
         .cluster = context_.cluster.name,
         .by = by_,
@@ -113,10 +114,20 @@ class RecoveryRun {
   absl::Status Recover(catalog::Time began) {
     // A mistyped time costs no login.
     if (request_.point) RETURN_IF_ERROR(ParseTarget(context_, *request_.point).status());
+    const absl::Status first = Attempt(began, /*is_last=*/false);
+    if (!absl::IsAborted(first)) return first;
+    context_.messages.Note(fmt::format("{}; looking again", base::Message(first)));
+    return Attempt(began, /*is_last=*/true);
+  }
+
+  absl::Status Attempt(catalog::Time began, bool is_last) {
     auto decided = Decide(began);
     if (!decided.ok()) return RecoveryFailure(decided.status());
     recover::Plan& plan = result_.plan = *std::move(decided);
-    if (plan.journal.action == recover::Action::kNothing) return absl::OkStatus();
+    if (plan.journal.action == recover::Action::kNothing) {
+      for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
+      return absl::OkStatus();
+    }
 
     std::optional<RecoveryPoint> point;
     if (plan.members.front().treatment == recover::Treatment::kRestore) {
@@ -128,12 +139,15 @@ class RecoveryRun {
         RecoveryFailure(recover::Preflight(fleet_, plan, point ? point->db_bytes() : 0)));
     for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
     if (!request_.confirm(recover::PlanText(plan, context_.cluster.name))) {
-      result_.outcome = Failure(kUnsafe, "nothing was changed: answer yes, or add --yes");
+      result_.outcome =
+          Failure(kUnsafe, is_last ? "this plan was not carried out: answer yes, or add --yes"
+                                   : "nothing was changed: answer yes, or add --yes");
       return absl::OkStatus();
     }
 
     const auto executed = recover::Execute(
         fleet_, seen_, point ? point->Reader() : recover::StoreReader(), request_.progress, &plan);
+    if (absl::IsAborted(executed.status()) && !is_last) return executed.status();
     if (!executed.ok()) {
       return Failure(ExitOf(RecoveryFailure(executed.status())),
                      fmt::format("{}. No data was deleted; the same command goes on from here",

@@ -77,7 +77,8 @@ std::vector<recover::Bundle> NewestBundles(const Context& context, const Backups
       recover::Setup setup = recover::SetupOf(*files);
       if (setup.service == recover::Service::kUnknown) continue;
       const bool has_api_server = setup.api_server.has_value();
-      if (!best || has_api_server) best = {object->name, *object->host, *files, std::move(setup)};
+      if (!best || has_api_server)
+        best = {object->name, *object->host, *files, std::move(setup), catalog::SeenOf(*object).to};
       if (has_api_server) break;
     }
     if (best) bundles.push_back(*std::move(best));
@@ -188,6 +189,11 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
   request_.timeline = journal.timeline;
   journal.revision = stored.revision;
   journal.seen = stored.seen;
+  // A quorum has served since the earlier attempt began, so that was of another outage.
+  if (!rolls_back_ && stored.seen > journal.began) {
+    journal.began = journal.written;
+    plan->resumed = false;
+  }
   journal.source = "the backups";
   journal.lost = stored.lost;
   AddKeys(plan);

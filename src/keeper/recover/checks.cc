@@ -115,6 +115,62 @@ absl::Status CheckWrite(const drill::KubeApi& api, const std::string& name) {
   return api.Erase(path + "/" + name);
 }
 
+absl::StatusOr<Response> CheckThrough(const absl::StatusOr<MemberClient>& client,
+                                      uint64_t cluster_id) {
+  auto response = client.ok() ? client->Query() : client.status();
+  if (!response.ok()) {
+    return base::MakeStatus(absl::StatusCode::kUnavailable,
+                            "its member does not respond ({}): read its log",
+                            absl::StatusCodeToString(response.status().code()));
+  }
+  if (response->cluster_id != cluster_id) {
+    return absl::AlreadyExistsError(
+        fmt::format("its member belongs to another cluster, {:x}", response->cluster_id));
+  }
+  if (!response->quorum) return absl::UnavailableError("its member has no quorum");
+  return response;
+}
+
+// A wiped first member has the cluster's id and a quorum, but is alone.
+absl::Status CheckVoters(const Response& response, const std::vector<const Member*>& planned) {
+  std::vector<std::string> names;
+  bool all_planned = true;
+  for (const catalog::Member& one : response.members) {
+    if (one.learner) continue;
+    names.push_back(SeatOf(one).name);
+    all_planned = all_planned && std::ranges::any_of(planned, [&](const Member* member) {
+                    return SameUrls(member->seat.peer_urls, one.peer_urls);
+                  });
+  }
+  if (all_planned && names.size() == planned.size()) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kUnavailable,
+                          "its member lists other voters than these {}: {}", planned.size(),
+                          fmt::join(names, ", "));
+}
+
+absl::StatusOr<std::string> CheckMembers(const Fleet& fleet, const std::vector<const Member*>& all,
+                                         uint64_t cluster_id) {
+  const auto responses = CompareServing(fleet, all, cluster_id, all.size());
+  std::vector<std::string> faults;
+  std::string seen = fmt::format("{} healthy", all.size());
+  for (size_t i = 0; i < all.size(); ++i) {
+    const std::string& name = all[i]->seat.name;
+    absl::Status status = responses[i].status();
+    if (status.ok()) {
+      const Response& response = *responses[i];
+      status = CheckVoters(response, all);
+      status.Update(DataFault(response));
+      if (!response.alarm.empty()) status.Update(absl::UnavailableError(AlarmText(response.alarm)));
+      if (response.agreement == Agreement::kUnknown) {
+        seen += fmt::format("; the data of {} is not compared: {}", name, UncomparedText(response));
+      }
+    }
+    if (!status.ok()) faults.push_back(fmt::format("{}: {}", name, base::Message(status)));
+  }
+  if (faults.empty()) return seen;
+  return absl::UnavailableError(fmt::format("{}", fmt::join(faults, "; ")));
+}
+
 class Checker {
  public:
   Checker(const Fleet& fleet, const OnCheck& on_check) : fleet_(fleet), on_check_(on_check) {}
@@ -262,19 +318,41 @@ absl::Status IsProtected(const Tunnel& tunnel, web::Client& client, const std::s
 
 absl::StatusOr<Response> CheckMember(const Fleet& fleet, const Member& member,
                                      uint64_t cluster_id) {
-  const auto client = fleet.Connect(member.destination, member.setup, member.files);
-  auto response = client.ok() ? client->Query() : client.status();
-  if (!response.ok()) {
-    return base::MakeStatus(absl::StatusCode::kUnavailable,
-                            "its member does not respond ({}): read its log",
-                            absl::StatusCodeToString(response.status().code()));
+  return CheckThrough(fleet.Connect(member.destination, member.setup, member.files), cluster_id);
+}
+
+std::vector<absl::StatusOr<Response>> CompareServing(const Fleet& fleet,
+                                                     const std::vector<const Member*>& members,
+                                                     uint64_t cluster_id, size_t voters) {
+  std::vector<absl::StatusOr<MemberClient>> clients(members.size());
+  std::vector<absl::StatusOr<Response>> responses(members.size());
+  InParallel(members.size(), [&](size_t i) {
+    const Member& member = *members[i];
+    if (member.setup.service == Service::kUnknown) {
+      responses[i] = absl::UnavailableError(member.found);
+    } else {
+      clients[i] = fleet.Connect(member.destination, member.setup, member.files);
+      responses[i] = CheckThrough(clients[i], cluster_id);
+    }
+    return absl::OkStatus();
+  });
+  std::vector<std::pair<const MemberClient*, Response*>> serving;
+  for (size_t i = 0; i < members.size(); ++i) {
+    if (responses[i].ok()) serving.emplace_back(&*clients[i], &*responses[i]);
   }
-  if (response->cluster_id != cluster_id) {
-    return absl::AlreadyExistsError(
-        fmt::format("its member belongs to another cluster, {:x}", response->cluster_id));
+  CompareData(serving, voters);
+  return responses;
+}
+
+absl::Status DataFault(const Response& response) {
+  if (response.agreement == Agreement::kOutvoted || response.agreement == Agreement::kDisputed) {
+    return absl::DataLossError("its data differs from another member's");
   }
-  if (!response->quorum) return absl::UnavailableError("its member has no quorum");
-  return response;
+  const absl::Status& hashed = response.hashed;
+  if (absl::IsPermissionDenied(hashed) || absl::IsInvalidArgument(hashed) ||
+      absl::IsOutOfRange(hashed))
+    return absl::OkStatus();
+  return base::Annotate(hashed, "its data cannot be hashed");
 }
 
 absl::Status AwaitApiServer(const Fleet& fleet, const Member& member) {
@@ -333,15 +411,7 @@ void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64
     all.push_back(&member);
     if (member.setup.api_server.has_value()) servers.push_back(&member);
   }
-  const bool healthy =
-      checker.OnEach("members", all, fmt::format("{} healthy", all.size()), [&](size_t i) {
-        if (all[i]->setup.service == Service::kUnknown)
-          return absl::UnavailableError(all[i]->found);
-        if (all[i]->differs) return absl::DataLossError("its data differs from another member's");
-        const absl::StatusOr<Response> response = CheckMember(fleet, *all[i], cluster_id);
-        if (!response.ok() || response->alarm.empty()) return response.status();
-        return absl::UnavailableError(AlarmText(response->alarm));
-      });
+  const bool healthy = checker.Run("members", [&] { return CheckMembers(fleet, all, cluster_id); });
   if (healthy && !servers.empty()) checker.CheckKubernetes(servers, began);
 }
 

@@ -17,6 +17,14 @@ namespace recover {
 // another cluster.
 absl::StatusOr<Response> CheckMember(const Fleet& fleet, const Member& member, uint64_t cluster_id);
 
+// CheckMember() of each, and CompareData() of those that pass.
+std::vector<absl::StatusOr<Response>> CompareServing(const Fleet& fleet,
+                                                     const std::vector<const Member*>& members,
+                                                     uint64_t cluster_id, size_t voters);
+// Fails if the member's data differs, or it cannot hash them. The user's rights and a compaction
+// are no fault of the member.
+absl::Status DataFault(const Response& response);
+
 // Until it is ready. OK if the host has none.
 absl::Status AwaitApiServer(const Fleet& fleet, const Member& member);
 
@@ -25,9 +33,10 @@ absl::Status AwaitApiServer(const Fleet& fleet, const Member& member);
 absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member);
 
 using OnCheck = std::function<void(const drill::Phase&)>;
-// The members; then, if they have API servers: ready, Secrets, custom resources, a write, and the
-// leases of the controllers and of the nodes. Each waits for at most the fleet's timeout.
-// Workers that Kubernetes had given up before `began` are not waited for.
+// The members, their lists of voters and their hashes; then, if they have API servers: ready,
+// Secrets, custom resources, a write, and the leases of the controllers and of the nodes. Each
+// waits for at most the fleet's timeout. Workers that Kubernetes had given up before `began` are
+// not waited for.
 void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
                   catalog::Time began, const OnCheck& on_check);
 

@@ -9,17 +9,19 @@
 
 namespace recover {
 
-// A member's data at a revision that the cluster has committed.
+// A member's data at the newest revision that any member has reported. One that lacks it, even
+// after a linearizable read, gives an earlier one.
 struct Digest {
-  bool lacks_revision = false;  // even after a linearizable read; the rest is then unknown
+  int64_t revision = 0;
   int64_t compact_revision = 0;
   uint32_t hash = 0;
 };
 
 enum class Agreement {
-  kUndisputed,  // a majority has the same, or nobody is known to differ
+  kUndisputed,  // a majority has the same, or somebody has and nobody is known to differ
   kOutvoted,    // a majority has other data
   kDisputed,    // somebody has other data, and neither has a majority
+  kUnknown,     // it cannot be compared with anybody
 };
 
 // One for each digest. A member without one, or at another compaction, says nothing of the others.

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <atomic>
 #include <optional>
 
 #include "base/check.h"
@@ -87,6 +88,7 @@ class Executor {
       : fleet_(fleet), seen_(seen), stores_(stores), progress_(progress), plan_(*plan) {}
 
   absl::StatusOr<Executed> Run() {
+    RETURN_IF_ERROR(FinishEarlierCommit());
     RETURN_IF_ERROR(RecordJournal(fleet_, plan_));
     for (size_t i = 0; i < plan_.steps.size(); ++i) {
       const Step& step = plan_.steps[i];
@@ -155,7 +157,7 @@ class Executor {
           return Change(member, StartMemberScript(member.setup));
         });
       case Step::Kind::kAwait:
-        return Each(step, "healthy", [&](const Member& member) { return AwaitMember(member); });
+        return AwaitStarted(step);
       case Step::Kind::kRemove:
         RETURN_IF_ERROR(fleet_.Await([&] { return RemoveLost(); }));
         return fleet_.Await([&] { return DisarmAlarmsOfRemoved(); });
@@ -176,6 +178,17 @@ class Executor {
         return absl::OkStatus();
     }
     return absl::InternalError("unknown step");
+  }
+
+  // Restored data that waits beside the old may be the only copy of the last writes. It goes into
+  // place while the journal still names it, and before a new restore takes its folder.
+  absl::Status FinishEarlierCommit() const {
+    return OnMembers(plan_, AllMembers(plan_), [&](const Member& member) {
+      if (member.treatment != Treatment::kRestore || member.committed.empty())
+        return absl::OkStatus();
+      RETURN_IF_ERROR(Change(member, StopScript(member.setup, fleet_.options().timeout)));
+      return Change(member, SwapScript(member.setup, member.committed));
+    });
   }
 
   absl::Status Restore() {
@@ -208,6 +221,42 @@ class Executor {
   absl::Status AwaitMember(const Member& member) const {
     return fleet_.Await(
         [&] { return CheckMember(fleet_, member, plan_.journal.cluster_id).status(); });
+  }
+
+  // What a stopped member holds shows only when it runs. The others may never get a quorum then.
+  absl::Status AwaitStarted(const Step& step) {
+    const Roster roster = RosterOf(seen_, {});
+    std::atomic<const Member*> misfit = nullptr;
+    const absl::Status awaited = Each(step, "healthy", [&](const Member& member) {
+      const absl::Status status = fleet_.Await([&] {
+        const auto response = CheckMember(fleet_, member, plan_.journal.cluster_id);
+        const bool fits = response.ok() ? roster.Counts(seen_.known, *response)
+                                        : !absl::IsAlreadyExists(response.status());
+        if (member.unproven && !fits) misfit = &member;
+        return misfit == nullptr ? response.status() : absl::AlreadyExistsError("given up");
+      });
+      // A server may also notice that by itself, and exit.
+      return member.unproven && !status.ok() ? absl::AbortedError(status.message()) : status;
+    });
+    if (const Member* member = misfit) {
+      return absl::AbortedError(
+          member->seat.name + " has started with other members or an older revision than expected");
+    }
+    if (!awaited.ok() || std::ranges::none_of(plan_.members, &Member::unproven)) return awaited;
+
+    std::vector<const Member*> started;
+    started.reserve(step.members.size());
+    for (const size_t i : step.members) started.push_back(&plan_.members[i]);
+    const auto responses =
+        CompareServing(fleet_, started, plan_.journal.cluster_id, plan_.members.size());
+    for (size_t i = 0; i < started.size(); ++i) {
+      const absl::Status status =
+          responses[i].ok() ? DataFault(*responses[i]) : responses[i].status();
+      if (status.ok()) continue;
+      return absl::AbortedError(
+          fmt::format("{}: {}", started[i]->seat.name, base::Message(status)));
+    }
+    return absl::OkStatus();
   }
 
   // Calls `use` with a voter that stays, and with its list of members.
@@ -244,7 +293,7 @@ class Executor {
         etcdserverpb::MemberRemoveRequest request;
         request.set_id(one.id);
         RETURN_IF_ERROR(voter.Call(client::kMemberRemove, request, kMembershipCall).status());
-        Say(fmt::format("      {}: removed", one.name.empty() ? HostOf(one.peer_urls) : one.name));
+        Say(fmt::format("      {}: removed", SeatOf(one).name));
       }
       return absl::OkStatus();
     });
@@ -283,7 +332,15 @@ class Executor {
         etcdserverpb::MemberAddRequest request;
         for (const std::string& url : seat.peer_urls) request.add_peerurls(url);
         request.set_islearner(true);
-        return voter.Call(client::kMemberAdd, request, kMembershipCall).status();
+        absl::Status added = voter.Call(client::kMemberAdd, request, kMembershipCall).status();
+        const auto other = std::ranges::find(listed, true, &catalog::Member::learner);
+        if (other == listed.end() ||
+            base::Message(added).find("too many learner") == std::string::npos)
+          return added;
+        return absl::AlreadyExistsError(
+            fmt::format("the cluster takes no learner beside {0}: add --host {0}={1} to make that "
+                        "a voter, or stop it and add --gone {0}",
+                        SeatOf(*other).name, HostOf(other->peer_urls)));
       });
     }));
     return restore::InitialCluster(members);
@@ -326,7 +383,9 @@ class Executor {
     executed_.waited_for_services += fleet_.clock().Monotonic() - started;
     return WithVoter([&](client::Client&, const std::vector<catalog::Member>& listed) {
       plan_.journal.member_ids.clear();
-      for (const catalog::Member& one : listed) plan_.journal.member_ids.push_back(one.id);
+      for (const catalog::Member& one : listed) {
+        if (!one.learner) plan_.journal.member_ids.push_back(one.id);
+      }
       return absl::OkStatus();
     });
   }

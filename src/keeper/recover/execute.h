@@ -42,6 +42,7 @@ struct Executed {
   absl::Status keepers;  // why one could not be started
 };
 // Keeps `plan->journal` as the hosts have it. After an error the same command can be run again.
+// Aborted if a member that it started has other data than the cluster: decide anew.
 absl::StatusOr<Executed> Execute(const Fleet& fleet, const Observations& seen,
                                  const StoreReader& stores, const Progress& progress, Plan* plan);
 

@@ -20,7 +20,10 @@ namespace {
 constexpr client::CallOptions kMemberCall{.timeout = std::chrono::seconds(15), .fail_fast = true};
 constexpr client::CallOptions kQuorumRead{
     .timeout = std::chrono::seconds(5), .require_leader = true, .fail_fast = true};
-constexpr client::CallOptions kHashCall{.timeout = std::chrono::minutes(1), .fail_fast = true};
+constexpr client::CallOptions kHashCall{.timeout = std::chrono::minutes(5), .fail_fast = true};
+// Only a call that waits for a connection is told why the handshakes fail.
+constexpr client::CallOptions kHandshakesCall{.timeout = std::chrono::seconds(4)};
+constexpr int kCompareRounds = 3;  // a compaction may come between two members' hashes
 constexpr base::Duration kAwaitEvery = std::chrono::milliseconds(700);
 constexpr size_t kHostsMax = 64;
 
@@ -74,18 +77,68 @@ absl::StatusOr<Response> MemberClient::Query() const {
   return response;
 }
 
-std::optional<Digest> MemberClient::DigestAt(int64_t revision) const {
+absl::StatusOr<int64_t> MemberClient::Revision() const {
   etcdserverpb::RangeRequest any;
   any.set_key("health");
-  const auto read = client_->Call(client::kRange, any, kQuorumRead);
-  if (!read.ok()) return std::nullopt;
-  if (read->header().revision() < revision) return Digest{.lacks_revision = true};
+  ASSIGN_OR_RETURN(const auto read, client_->Call(client::kRange, any, kQuorumRead));
+  return read.header().revision();
+}
+
+absl::StatusOr<Digest> MemberClient::DigestAt(int64_t newest, int64_t usual) const {
+  ASSIGN_OR_RETURN(const int64_t own, Revision());
+  const int64_t revision = own >= newest ? newest : std::min(own, usual);
   etcdserverpb::HashKVRequest request;
   request.set_revision(revision);
-  const auto hashed = client_->Call(client::kHashKV, request, kHashCall);
-  if (!hashed.ok()) return std::nullopt;
-  return Digest{.compact_revision = std::max(int64_t{0}, hashed->compact_revision()),
+  auto hashed = client_->Call(client::kHashKV, request, kHashCall);
+  // etcd 3.5 hashes the revision of its last compaction only as "the newest".
+  if (absl::IsOutOfRange(hashed.status()) && own == revision) {
+    auto now = client_->Call(client::kHashKV, etcdserverpb::HashKVRequest(), kHashCall);
+    if (now.ok() && now->header().revision() == revision) hashed = std::move(now);
+  }
+  RETURN_IF_ERROR(hashed.status());
+  return Digest{.revision = revision,
+                .compact_revision = std::max(int64_t{0}, hashed->compact_revision()),
                 .hash = hashed->hash()};
+}
+
+std::string MemberClient::WhyShutOut(const absl::Status& failure) const {
+  if (absl::IsUnauthenticated(failure) || absl::IsPermissionDenied(failure) ||
+      absl::IsInvalidArgument(failure)) {
+    return std::string(base::Message(failure));
+  }
+  const auto again = client_->Call(client::kStatus, etcdserverpb::StatusRequest(), kHandshakesCall);
+  const std::string text(base::Message(again.status()));
+  const size_t cause = std::min(text.find("tls: "), text.find("x509: "));
+  return cause == std::string::npos ? "" : text.substr(cause);
+}
+
+void CompareData(const std::vector<std::pair<const MemberClient*, Response*>>& serving,
+                 size_t voters) {
+  if (serving.size() < 2) return;
+  for (int round = 0; round < kCompareRounds; ++round) {
+    std::vector<int64_t> revisions;
+    revisions.reserve(serving.size());
+    for (const auto& [client, response] : serving) {
+      revisions.push_back(round == 0 ? response->revision
+                                     : client->Revision().value_or(response->revision));
+    }
+    // If the newest is a wrong member's, the others are compared at the median.
+    std::ranges::sort(revisions);
+    std::vector<std::optional<Digest>> digests(serving.size());
+    const std::vector<absl::Status> hashed = InParallel(serving.size(), [&](size_t i) {
+      ASSIGN_OR_RETURN(digests[i], serving[i].first->DigestAt(
+                                       revisions.back(), revisions[(revisions.size() - 1) / 2]));
+      return absl::OkStatus();
+    });
+    const std::vector<Agreement> agreements = CompareDigests(digests, voters);
+    for (size_t i = 0; i < serving.size(); ++i) {
+      serving[i].second->agreement = agreements[i];
+      serving[i].second->hashed = hashed[i];
+    }
+    if (std::ranges::count(agreements, Agreement::kUnknown) == 0 ||
+        std::ranges::any_of(hashed, absl::IsDeadlineExceeded))
+      return;
+  }
 }
 
 absl::StatusOr<MemberClient> Fleet::Connect(const std::string& destination, const Setup& setup,
@@ -157,7 +210,11 @@ absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat&
   // That it does not respond is the observation.
   auto member = Connect(from.destination(), setup, files);
   const auto response = member.ok() ? member->Query() : member.status();
-  if (!response.ok()) return absl::OkStatus();
+  if (!response.ok()) {
+    host->shut_out = member.ok() ? member->WhyShutOut(response.status())
+                                 : std::string(base::Message(member.status()));
+    return absl::OkStatus();
+  }
   host->response = *response;
   responding->emplace(*std::move(member));
   return absl::OkStatus();
@@ -203,7 +260,6 @@ void Fleet::CompareMembers(const Placement& placement, Observations* seen) {
   const Roster roster = RosterOf(*seen, placement);
   const auto clients = std::exchange(responding_, {});
   std::vector<std::pair<const MemberClient*, Response*>> serving;
-  std::vector<int64_t> revisions;
   for (const auto& [destination, client] : clients) {
     std::optional<Response>& response = seen->hosts.at(destination).response;
     if (!client || !response || !response->quorum || !roster.Counts(seen->known, *response))
@@ -213,19 +269,8 @@ void Fleet::CompareMembers(const Placement& placement, Observations* seen) {
     if (std::ranges::any_of(serving, [id](const auto& one) { return one.second->member_id == id; }))
       continue;
     serving.emplace_back(&*client, &*response);
-    revisions.push_back(response->revision);
   }
-  if (serving.size() < 2) return;
-  // The median: a wrong member's own revision may be far ahead, or long compacted.
-  std::ranges::sort(revisions);
-  const int64_t revision = revisions[revisions.size() / 2];
-  std::vector<std::optional<Digest>> digests(serving.size());
-  InParallel(serving.size(), [&](size_t i) {
-    digests[i] = serving[i].first->DigestAt(revision);
-    return absl::OkStatus();
-  });
-  const std::vector<Agreement> agreements = CompareDigests(digests, roster.member_ids.size());
-  for (size_t i = 0; i < serving.size(); ++i) serving[i].second->agreement = agreements[i];
+  CompareData(serving, roster.member_ids.size());
 }
 
 absl::Status Fleet::Await(absl::FunctionRef<absl::Status()> attempt) const {

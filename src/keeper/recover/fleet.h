@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
@@ -39,13 +40,23 @@ class MemberClient {
   client::Client& client() const { return *client_; }
   absl::StatusOr<Response> Query() const;
   absl::StatusOr<std::vector<catalog::Member>> Members() const;
-  // Nothing if the member has lost its quorum or compacted that revision, or refuses the caller.
-  std::optional<Digest> DigestAt(int64_t revision) const;
+  // Of a linearizable read.
+  absl::StatusOr<int64_t> Revision() const;
+  // At `newest`; if the member lacks that, at `usual`; else at its own revision.
+  absl::StatusOr<Digest> DigestAt(int64_t newest, int64_t usual) const;
+  // Follows a Query() that failed in this way. Why certificates or credentials are to blame; empty
+  // if they are not.
+  std::string WhyShutOut(const absl::Status& failure) const;
 
  private:
   std::unique_ptr<Tunnel> tunnel_;
   std::unique_ptr<client::Client> client_;
 };
+
+// Notes in each response whether its member holds the same data as the others. Each member reads
+// its whole db.
+void CompareData(const std::vector<std::pair<const MemberClient*, Response*>>& serving,
+                 size_t voters);
 
 class Fleet {
  public:
@@ -56,8 +67,7 @@ class Fleet {
   // Replaces `seen->hosts` by the hosts of the placement and of every member that the evidence
   // names. AlreadyExists if somebody else has the lock of one; a host's other errors are in it.
   absl::Status Observe(const Placement& placement, Observations* seen);
-  // Follows Observe(), and notes whether the members that responded hold the same data. Each of
-  // them reads its whole db.
+  // Follows Observe(): CompareData() of the members that have a quorum.
   void CompareMembers(const Placement& placement, Observations* seen);
 
   // Of a destination that was observed.

@@ -43,7 +43,11 @@ class Planner {
   Planner(const Observations& seen, const Request& request)
       : seen_(seen), request_(request), roster_(RosterOf(seen, request.placement)) {
     if (roster_.journal && roster_.journal->phase != Journal::Phase::kDone) {
-      unfinished_ = &*roster_.journal;
+      left_open_ = true;
+      // A cluster that took writes long after it was brought up in some other way.
+      const bool outlived = roster_.journal->cluster_id == seen.known.cluster_id &&
+                            seen.known.changed > roster_.journal->written + kSameRequestWithin;
+      if (!outlived) unfinished_ = &*roster_.journal;
     }
   }
 
@@ -51,6 +55,7 @@ class Planner {
     RETURN_IF_ERROR(roster_.fault);
     if (roster_.entries.empty()) return absl::InvalidArgumentError("no member is left");
     plan_.journal.retired = roster_.retired;
+    plan_.warnings = roster_.warnings;
     for (const Roster::Entry& entry : roster_.entries) RETURN_IF_ERROR(AddMember(entry));
     // Members that cannot be told from their files cannot be judged either.
     RETURN_IF_ERROR(CheckSetups());
@@ -59,7 +64,10 @@ class Planner {
       plan_.members[i].treatment = Treatment::kRestore;
       if (anew) continue;
       ASSIGN_OR_RETURN(plan_.members[i].treatment, RepairOf(i));
+      plan_.members[i].unproven = plan_.members[i].treatment == Treatment::kStart &&
+                                  states_[i] == State::kStopped && !Committed();
     }
+    RetireIdleLearners();
     RETURN_IF_ERROR(Equip(seen_, request_, &plan_));
     WriteJournal(anew);
     for (size_t i = 0; i < states_.size() && plan_.journal.action == Action::kNothing; ++i) {
@@ -82,10 +90,15 @@ class Planner {
         states_, [&](State state) { return std::ranges::count(wanted, state) > 0; }));
   }
   bool IsMajority(std::initializer_list<State> wanted) const {
-    return 2 * Count(wanted) > roster_.member_ids.size();
+    return 2 * Count(wanted) > roster_.member_ids.size() + roster_.late_voters;
   }
   bool HasQuorum() const { return IsMajority({State::kHealthy}); }
   bool RollsBack() const { return !request_.to.empty() && request_.to != "latest"; }
+  // Where no keeper ran, only its age tells that an attempt was of another outage.
+  bool IsRecent(Action action) const {
+    return unfinished_ != nullptr && unfinished_->action == action &&
+           request_.now - unfinished_->written < kSameRequestWithin;
+  }
   bool RepeatsRequest() const {
     return unfinished_ != nullptr && unfinished_->to == request_.to &&
            (request_.now - unfinished_->written < kSameRequestWithin ||
@@ -134,16 +147,36 @@ class Planner {
       plan_.journal.retired.push_back(entry.seat);
     }
     const State state = StateOf(host, *seat);
+    if (state == State::kSilent && !host.shut_out.empty()) {
+      return base::MakeStatus(
+          absl::StatusCode::kAlreadyExists,
+          "{} runs, but cannot be asked ({}): renew its certificates, or check the credentials",
+          where, host.shut_out);
+    }
+    if (host.response && host.response->agreement == Agreement::kUnknown) {
+      plan_.warnings.push_back(
+          fmt::format("{}: its data is not compared: {}", name, UncomparedText(*host.response)));
+    }
+    const bool staged = state == State::kStaged;
     states_.push_back(state);
-    plan_.members.push_back({.seat = *seat,
-                             .destination = entry.destination,
-                             .found = StateText(state),
-                             .may_be_newest = host.db_bytes > 0 && state != State::kStranger &&
-                                              state != State::kOutvoted &&
-                                              !(host.response && host.response->corrupt),
-                             .db_bytes = host.db_bytes,
-                             .free_bytes = host.free_bytes});
+    plan_.members.push_back(
+        {.seat = *seat,
+         .destination = entry.destination,
+         .found = StateText(state),
+         .may_be_newest = (host.db_bytes > 0 || staged) && state != State::kStranger &&
+                          state != State::kOutvoted && !(host.response && host.response->corrupt),
+         .committed = staged ? host.staged : "",
+         .db_bytes = host.db_bytes,
+         .free_bytes = host.free_bytes});
     return absl::OkStatus();
+  }
+
+  // One that has never started has no data, and a cluster takes one learner at a time.
+  void RetireIdleLearners() {
+    if (std::ranges::count(plan_.members, Treatment::kReplace, &Member::treatment) == 0) return;
+    for (const catalog::Member& learner : roster_.learners) {
+      if (learner.name.empty()) plan_.journal.retired.push_back(SeatOf(learner));
+    }
   }
 
   absl::Status CheckSetups() const {
@@ -175,7 +208,8 @@ class Planner {
     if (wiped || !request_.to.empty()) return absl::OkStatus();
     return base::MakeStatus(absl::StatusCode::kAlreadyExists,
                             "{} runs a cluster at revision {} that does not continue the backups "
-                            "(revision {}): add --to latest to replace it with them",
+                            "(revision {}): add --to latest to give up its data for them, or keep "
+                            "it with `backup` and `accept`",
                             member.seat.name, response.revision, known.revision);
   }
 
@@ -198,13 +232,13 @@ class Planner {
       return !IsMajority({State::kHealthy, State::kSurvivor, State::kStaged, State::kStopped});
     }
     if (!request_.to.empty()) return true;
-    if (unfinished_ != nullptr && unfinished_->action == Action::kRestore) return true;
     if (IsMajority({State::kHealthy, State::kSurvivor, State::kSilent})) {
       return absl::Status(
           request_.may_wait ? absl::StatusCode::kAborted : absl::StatusCode::kAlreadyExists,
           "a majority of the members runs on its data, but has no quorum: check the network and "
           "the certificates between them, or add --to latest to restore anyway");
     }
+    if (unfinished_ != nullptr && unfinished_->action == Action::kRestore) return true;
     if (IsMajority({State::kHealthy, State::kSurvivor, State::kSilent, State::kStopped}))
       return false;
     // After a power cut the kubelets take a while, and a restore would lose what is only in a WAL.
@@ -268,8 +302,7 @@ class Planner {
     if (anew) {
       journal.action = RollsBack() ? Action::kRollBack : Action::kRestore;
       journal.to = request_.to;
-      plan_.resumed = RollsBack() ? RepeatsRequest()
-                                  : unfinished_ != nullptr && unfinished_->action == journal.action;
+      plan_.resumed = RollsBack() ? RepeatsRequest() : IsRecent(journal.action);
       if (plan_.resumed && RollsBack()) {
         journal.point = unfinished_->point;
         journal.timeline = unfinished_->timeline;
@@ -280,7 +313,7 @@ class Planner {
       journal.closes = {};
       plan_.resumed = true;
     } else {
-      plan_.resumed = unfinished_ != nullptr && unfinished_->action == Action::kRepair;
+      plan_.resumed = IsRecent(Action::kRepair);
     }
     if (plan_.resumed) journal.began = unfinished_->began;
 
@@ -288,7 +321,7 @@ class Planner {
     journal.retired = plan_.journal.retired;
     journal.seats.clear();
     journal.joining.clear();
-    bool any_change = unfinished_ != nullptr || !journal.retired.empty();
+    bool any_change = left_open_ || !journal.retired.empty();
     for (const Member& member : plan_.members) {
       journal.seats.push_back(member.seat);
       any_change = any_change || member.treatment != Treatment::kKeep;
@@ -303,8 +336,9 @@ class Planner {
   const Observations& seen_;
   const Request& request_;
   const Roster roster_;
-  const Journal* unfinished_ = nullptr;
-  std::vector<State> states_;  // of plan_.members
+  bool left_open_ = false;               // an earlier run may have left things stopped
+  const Journal* unfinished_ = nullptr;  // its journal, if it still says what to do
+  std::vector<State> states_;            // of plan_.members
   Plan plan_;
 };
 
@@ -326,7 +360,6 @@ std::vector<Member> MembersAsFound(const Observations& seen, const Roster& roste
     if (host.reached.ok() && member.setup.service == Service::kUnknown) {
       member.found = "has neither a static pod manifest nor Engram's unit";
     }
-    member.differs = host.response && host.response->agreement != Agreement::kUndisputed;
     members.push_back(std::move(member));
   }
   return members;
@@ -355,7 +388,11 @@ std::vector<Step> StepsOf(const Plan& plan) {
 
   // A rollback prepares while the cluster serves. A restore needs the stopped members' last writes.
   if (action == Action::kRollBack) add(Kind::kRestore, {kRestore});
-  add(Kind::kStop, {kRestore, kSwap, kReplace});
+  // No API server may use a member before its data is known to be the cluster's.
+  add_if(Kind::kStop, [](const Member& one) {
+    return one.unproven || one.treatment == kRestore || one.treatment == kSwap ||
+           one.treatment == kReplace;
+  });
   add_if(Kind::kPutBackFiles, [](const Member& one) { return !one.install.empty(); });
   if (action != Action::kRollBack) add(Kind::kRestore, {kRestore});
   add(Kind::kSwap, {kRestore, kSwap});

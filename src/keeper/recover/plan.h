@@ -35,7 +35,8 @@ struct Member {
   FileSet files;               // as they will be
   std::vector<Put> install;    // the files that its host needs, in this order
   bool may_be_newest = false;  // it has data, which may be newer than the backups
-  bool differs = false;        // its data is not that of another member; set for a check only
+  bool unproven = false;       // it is started on data that nobody has compared with the others'
+  std::string committed;       // the token of an earlier restore whose data is not in place yet
   uint64_t db_bytes = 0;
   uint64_t free_bytes = 0;
 };

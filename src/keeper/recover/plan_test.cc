@@ -122,13 +122,15 @@ TEST_F(DecideTest, AMemberWithOtherDataIsReplacedOnlyIfAMajorityAgrees) {
 
 TEST(CompareDigestsTest, OnlyAMajorityAtOneCompactionOutvotes) {
   constexpr Agreement kFine = Agreement::kUndisputed, kOut = Agreement::kOutvoted,
-                      kOpen = Agreement::kDisputed;
-  const Digest right{.hash = 1}, wrong{.hash = 2}, behind{.lacks_revision = true};
+                      kOpen = Agreement::kDisputed, kAlone = Agreement::kUnknown;
+  const Digest right{.hash = 1}, wrong{.hash = 2}, behind{.revision = -1},
+      ahead{.revision = 1, .hash = 1};
   const Digest compacted{.compact_revision = 5, .hash = 3};
   EXPECT_THAT(CompareDigests({right, wrong, right}, 3), ElementsAre(kFine, kOut, kFine));
   EXPECT_THAT(CompareDigests({behind, right, right}, 3), ElementsAre(kOut, kFine, kFine));
-  EXPECT_THAT(CompareDigests({right, right, compacted}, 3), ElementsAre(kFine, kFine, kFine));
-  EXPECT_THAT(CompareDigests({right, wrong, std::nullopt}, 3), ElementsAre(kOpen, kOpen, kFine));
+  EXPECT_THAT(CompareDigests({right, right, compacted}, 3), ElementsAre(kFine, kFine, kAlone));
+  EXPECT_THAT(CompareDigests({right, right, ahead}, 3), ElementsAre(kFine, kFine, kOut));
+  EXPECT_THAT(CompareDigests({right, wrong, std::nullopt}, 3), ElementsAre(kOpen, kOpen, kAlone));
   EXPECT_THAT(CompareDigests({right, wrong, right}, 5), ElementsAre(kOpen, kOpen, kOpen));
 }
 
@@ -213,6 +215,49 @@ TEST_F(DecideTest, AfterTheCommitPointOldDataNeverStartsAgain) {
     EXPECT_THAT(Treatments(), ElementsAre(kStart, kSwap, kReplace));
     EXPECT_EQ(plan_.journal.token, "new");
   }
+}
+
+TEST_F(DecideTest, MembersWithNewIdsContinueTheBackupsUnlessTheyLackTheirData) {
+  seen_.known.members[1].id = 12;
+  seen_.known.members[2].id = 13;
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kKeep));
+  for (uint64_t i = 1; i <= 3; ++i) host(i).response->keys = 1;
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
+}
+
+TEST_F(DecideTest, AHostWhoseBundleIsNewerThanTheSnapshotMustBeReachedOrDeclaredGone) {
+  seen_.known.members.resize(1);
+  seen_.known.snapshot_time = std::chrono::hours(1);
+  Wipe(1);
+  host(2) = host(3) = {.reached = absl::UnavailableError("no route")};
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore));
+  seen_.known.bundles[1].taken = std::chrono::hours(2);
+  EXPECT_EQ(Refusal(), absl::StatusCode::kUnavailable);
+  request_.placement.gone = {"m2"};
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore));
+}
+
+TEST_F(DecideTest, AMemberThatShutsThisCommandOutIsNotReplaced) {
+  host(3).response.reset();
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+  host(3).shut_out = "x509: expired";
+  EXPECT_THAT(Decide(seen_, request_).status().message(), HasSubstr("x509: expired"));
+}
+
+TEST_F(DecideTest, AnOpenRestoreNeitherLiftsARefusalNorOutlastsTheOutage) {
+  for (uint64_t i = 1; i <= 3; ++i) host(i).response->quorum = false;
+  request_.to = "latest";
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+  host(1).journal = plan_.journal;
+  request_.to = "";
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
+  for (uint64_t i = 1; i <= 3; ++i) Stop(i);
+  request_.now += std::chrono::hours(100);
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+  EXPECT_EQ(plan_.journal.began, request_.now);
+  seen_.known.changed = request_.now;
+  EXPECT_THAT(Treatments(), ElementsAre(kStart, kStart, kStart));
+  EXPECT_EQ(plan_.steps.front().kind, Step::Kind::kStop);
 }
 
 TEST(WithAddresses, ReplacesWholeAddressesOnce) {

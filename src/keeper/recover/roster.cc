@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <iterator>
 #include <tuple>
 
 #include "base/status.h"
@@ -56,14 +57,22 @@ bool IsNewerThanStores(const Journal& journal, const Observations& seen) {
          !old_cluster_lives;
 }
 
-// The list of the member that knows most, unless the newest snapshot has a newer one.
+// The list of the member that knows most, unless the newest snapshot has a newer one. The backups
+// may be from when the first member was alone, as it is again when it is wiped.
 const Response* BestResponse(const Observations& seen, const Roster& roster) {
+  const Known& known = seen.known;
   const Response* best = nullptr;
-  const auto rank = [](const Response& one) { return std::tuple(one.quorum, one.raft_index); };
+  const auto rank = [&](const Response& one) {
+    return std::tuple(VoterIds(one.members).size() > 1, roster.Counts(known, one), one.quorum,
+                      one.raft_index);
+  };
   for (const auto& [destination, host] : seen.hosts) {
     const std::optional<Response>& response = host.response;
-    if (!response || response->learner || !roster.Counts(seen.known, *response)) continue;
-    if (response->revision < seen.known.snapshot_revision) continue;
+    if (!response || response->learner || response->revision < known.snapshot_revision) continue;
+    const bool succeeds = response->cluster_id == roster.cluster_id &&
+                          MayBeSuccessors(known, response->members, response->revision) &&
+                          2 * response->keys.value_or(known.keys) >= known.keys;
+    if (!succeeds && !roster.Counts(known, *response)) continue;
     if (best == nullptr || rank(*response) > rank(*best)) best = &*response;
   }
   return best;
@@ -74,15 +83,31 @@ bool HasUrls(const std::vector<Seat>& seats, const std::vector<std::string>& pee
                              [&](const Seat& seat) { return SameUrls(seat.peer_urls, peer_urls); });
 }
 
-// A member that has never started has no name yet.
 void AddVoters(const std::vector<catalog::Member>& members, const std::vector<Seat>& except,
                std::vector<Seat>* seats) {
   for (const catalog::Member& member : members) {
     if (member.learner || member.peer_urls.empty()) continue;
     if (HasUrls(*seats, member.peer_urls) || HasUrls(except, member.peer_urls)) continue;
-    seats->push_back({.name = member.name.empty() ? HostOf(member.peer_urls) : member.name,
-                      .peer_urls = member.peer_urls});
+    seats->push_back(SeatOf(member));
   }
+}
+
+// Members that no snapshot or journal lists, but whose hosts have made a bundle since.
+std::vector<Seat> LateSeats(const Known& known, const std::optional<Journal>& journal,
+                            const std::vector<Seat>& listed) {
+  const catalog::Time since =
+      std::max(known.snapshot_time, journal ? journal->written : catalog::Time(0));
+  std::vector<Seat> late;
+  for (const Bundle& bundle : known.bundles) {
+    const restore::MemberPlan& member = bundle.setup.member;
+    const auto is_it = [&](const Seat& seat) {
+      return seat.name == member.name || HostOf(seat.peer_urls) == HostOf(member.peer_urls);
+    };
+    if (since == catalog::Time(0) || bundle.taken <= since || member.peer_urls.empty()) continue;
+    if (std::ranges::any_of(listed, is_it) || std::ranges::any_of(late, is_it)) continue;
+    late.push_back(SeatOf({.name = member.name, .peer_urls = member.peer_urls}));
+  }
+  return late;
 }
 
 // Its present name goes before a name that another member had once.
@@ -105,7 +130,10 @@ absl::Status NoSuchMember(const Roster& roster, const char* flag, const std::str
 
 void Place(const Known& known, const Journal* newest, const Placement& placement, Roster* roster) {
   // One that was declared gone, or removed by hand, comes back.
-  std::vector<Seat> former = newest == nullptr ? std::vector<Seat>() : newest->retired;
+  std::vector<Seat> former;
+  for (const catalog::Member& learner : roster->learners) former.push_back(SeatOf(learner));
+  if (newest != nullptr)
+    former.insert(former.end(), newest->retired.begin(), newest->retired.end());
   AddVoters(known.members, {}, &former);
   for (const auto& [name, destination] : placement.hosts) {
     Roster::Entry* entry = FindEntry(roster->entries, name);
@@ -121,19 +149,66 @@ void Place(const Known& known, const Journal* newest, const Placement& placement
     entry->named = true;
   }
   for (const std::string& name : placement.gone) {
+    const auto learner =
+        std::ranges::find(roster->learners, name, [](const auto& one) { return SeatOf(one).name; });
     if (const Roster::Entry* entry = FindEntry(roster->entries, name)) {
       roster->retired.push_back(entry->seat);
       roster->entries.erase(roster->entries.begin() + (entry - roster->entries.data()));
+    } else if (learner != roster->learners.end()) {
+      roster->retired.push_back(SeatOf(*learner));
     } else if (newest == nullptr || std::ranges::count(newest->retired, name, &Seat::name) == 0) {
       roster->fault.Update(NoSuchMember(*roster, "--gone", name));
     }
   }
 }
 
+// Whom a recovery would pass over in silence.
+void WarnOfOthers(const Known& known, const Journal* newest, Roster* roster) {
+  std::vector<Seat> covered = roster->retired;
+  for (const Roster::Entry& entry : roster->entries) covered.push_back(entry.seat);
+  std::erase_if(roster->learners, [&](const auto& one) { return HasUrls(covered, one.peer_urls); });
+  for (const catalog::Member& learner : roster->learners) {
+    const Seat& seat = covered.emplace_back(SeatOf(learner));
+    roster->warnings.push_back(
+        fmt::format("{0} at {1} is a learner, which is neither checked nor restored: --host "
+                    "{0}={1} makes it a voter, --gone {0} removes it",
+                    seat.name, HostOf(seat.peer_urls)));
+  }
+  if (newest != nullptr)
+    covered.insert(covered.end(), newest->retired.begin(), newest->retired.end());
+  std::vector<Seat> left = LateSeats(known, roster->journal, covered);
+  if (roster->journal) {
+    std::ranges::copy_if(roster->journal->seats, std::back_inserter(left),
+                         [&](const Seat& seat) { return !HasUrls(covered, seat.peer_urls); });
+  } else {
+    AddVoters(known.members, covered, &left);
+  }
+  for (const Seat& seat : left) {
+    roster->warnings.push_back(
+        fmt::format("{} at {} is no member any more", seat.name, HostOf(seat.peer_urls)));
+  }
+}
+
 }  // namespace
+
+Seat SeatOf(const catalog::Member& member) {
+  return {.name = member.name.empty() ? HostOf(member.peer_urls) : member.name,
+          .peer_urls = member.peer_urls};
+}
+
+bool MayBeSuccessors(const Known& known, const std::vector<catalog::Member>& members,
+                     int64_t revision) {
+  return VoterIds(members).size() > 1 && revision >= known.revision;
+}
+
+std::string UncomparedText(const Response& response) {
+  if (response.hashed.ok()) return "no other member gave a hash at the same compaction";
+  return std::string(base::Message(response.hashed));
+}
 
 bool Roster::Counts(const Known& known, const std::vector<catalog::Member>& members) const {
   using capture::HasMajorityOf;
+  if (VoterIds(members).size() == 1 && member_ids.size() > 1) return false;
   return HasMajorityOf(VotersWithIds(member_ids), members) ||
          (journal.has_value() && HasMajorityOf(VotersWithIds(journal->member_ids), members)) ||
          (cluster_id == known.cluster_id && HasMajorityOf(known.members, members));
@@ -172,8 +247,18 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
   if (best != nullptr) {
     AddVoters(best->members, roster.retired, &seats);
     roster.member_ids = VoterIds(best->members);
-  } else if (!roster.journal) {
-    AddVoters(seen.known.members, {}, &seats);
+  } else {
+    if (!roster.journal) AddVoters(seen.known.members, {}, &seats);
+    std::vector<Seat> listed = seats;
+    if (roster.journal) listed.insert(listed.end(), newest->retired.begin(), newest->retired.end());
+    const std::vector<Seat> late = LateSeats(seen.known, roster.journal, listed);
+    seats.insert(seats.end(), late.begin(), late.end());
+    roster.late_voters = late.size();
+  }
+  if (best != nullptr || !roster.journal) {
+    roster.learners = best != nullptr ? best->members : seen.known.members;
+    std::erase_if(roster.learners,
+                  [](const auto& one) { return !one.learner || one.peer_urls.empty(); });
   }
   std::ranges::sort(seats, {}, &Seat::name);
 
@@ -189,6 +274,7 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
          .joining = unfinished && std::ranges::count(newest->joining, seat.name) > 0});
   }
   Place(seen.known, newest, placement, &roster);
+  WarnOfOthers(seen.known, newest, &roster);
   return roster;
 }
 

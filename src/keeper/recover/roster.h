@@ -22,6 +22,7 @@ struct Bundle {
   std::string host;
   FileSet files;
   Setup setup;
+  catalog::Time taken{0};
 };
 
 // What the stores know of the newest history that is not suspect.
@@ -51,6 +52,7 @@ struct Response {
   bool corrupt = false;  // a CORRUPT alarm names it
   std::string alarm;     // "NOSPACE" or "CORRUPT", of any member: the cluster refuses writes
   Agreement agreement = Agreement::kUndisputed;  // by the responses of the others
+  absl::Status hashed;                           // why it gave no hash
   std::vector<catalog::Member> members;          // a learner lists none
 };
 
@@ -71,6 +73,7 @@ struct Host {
   uint64_t db_bytes = 0;
   uint64_t free_bytes = 0;
   std::optional<Response> response;
+  std::string shut_out;  // why certificates or credentials keep this command from asking it
 };
 
 struct Observations {
@@ -96,8 +99,11 @@ struct Roster {
   std::optional<Journal> journal;  // if it is newer evidence than the stores
   int64_t generation = 0;          // the highest of any journal
   uint64_t cluster_id = 0;
-  std::vector<uint64_t> member_ids;  // of the voters
-  absl::Status fault;                // InvalidArgument for a name that no member has
+  std::vector<uint64_t> member_ids;       // of the voters
+  size_t late_voters = 0;                 // more of them, which only their bundles show
+  std::vector<catalog::Member> learners;  // that are neither entries nor retired
+  std::vector<std::string> warnings;      // of those, and of voters that have left
+  absl::Status fault;                     // InvalidArgument for a name that no member has
 
   // Whether a member belongs to this cluster and continues its history. An equal cluster id proves
   // nothing: a first member that is wiped founds an empty cluster with the same id.
@@ -106,11 +112,22 @@ struct Roster {
   bool Counts(const Known& known, const std::vector<catalog::Member>& members) const;
 };
 
+// Whether these could be the members of the backups after most were replaced by hand: their ids are
+// new, but a wiped first member founds its cluster alone.
+bool MayBeSuccessors(const Known& known, const std::vector<catalog::Member>& members,
+                     int64_t revision);
+
+// A member that has never started has no name yet, and goes by its host.
+Seat SeatOf(const catalog::Member& member);
+
+// Why a member's agreement is unknown.
+std::string UncomparedText(const Response& response);
+
 // What is wrong, and what to do, in a cluster that has this alarm.
 std::string AlarmText(const std::string& alarm);
 
-// The members by the newest evidence: a member that responds, else a journal, else the stores. It
-// may name hosts that were not observed yet.
+// The members by the newest evidence: a member that responds, else a journal, else the stores'
+// snapshot and later bundles. It may name hosts that were not observed yet.
 Roster RosterOf(const Observations& seen, const Placement& placement);
 
 // The bundle of that member; else of another, from which its files can be derived; else nullptr.

@@ -34,17 +34,21 @@ absl::StatusOr<int64_t> CheckSurvivor(const Fleet& fleet, const Observations& se
   for (const cluster::Member& one : facts.members) {
     if (!one.is_learner) listed.push_back({.id = one.id, .peer_urls = one.peer_urls});
   }
-  if (!RosterOf(seen, {}).Counts(seen.known, listed)) {
-    return absl::FailedPreconditionError("it is of another cluster");
-  }
-
-  // Members that nobody has stopped must not be able to form a quorum.
   const auto is_known = [&](const catalog::Member& one) {
     const auto is_it = [&](const Seat& seat) { return SameUrls(seat.peer_urls, one.peer_urls); };
     return std::ranges::any_of(plan.journal.seats, is_it) ||
            std::ranges::any_of(plan.journal.retired, is_it);
   };
-  if (2 * static_cast<size_t>(std::ranges::count_if(listed, is_known)) < listed.size()) {
+  const auto known = static_cast<size_t>(std::ranges::count_if(listed, is_known));
+  // A db has no cluster id, so new ids count only at the old addresses, and not after a restore.
+  const Roster roster = RosterOf(seen, {});
+  const bool succeeds = roster.cluster_id == seen.known.cluster_id && 2 * known > listed.size() &&
+                        MayBeSuccessors(seen.known, listed, revision);
+  if (!succeeds && !roster.Counts(seen.known, listed)) {
+    return absl::FailedPreconditionError("it is of another cluster");
+  }
+  // Members that nobody has stopped must not be able to form a quorum.
+  if (2 * known < listed.size()) {
     return absl::AlreadyExistsError(
         "its data lists a majority of members that this plan does not know (split-brain risk)");
   }

@@ -10,7 +10,7 @@ import time
 from datetime import datetime
 
 import pytest
-from engram_testing import wait_for
+from engram_testing import free_port, wait_for
 from harness.programs import release_program
 from harness.ssh_hosts import KEEPER, MANIFESTS, PKI, Plane, new_authority, pod
 from rig import UNPROVEN, UNREACHABLE, UNSAFE, USAGE
@@ -343,3 +343,234 @@ def test_a_kill_at_any_command_ends_the_same(plane, disaster):
             assert survived > 8
             return
     pytest.fail("the recovery never ended")
+
+
+def hold(host):
+    """Stops the member, as an operator does."""
+    host.sh(f"mkdir -p {MANIFESTS}.stopped; mv {MANIFESTS}/etcd.yaml {MANIFESTS}.stopped")
+    wait_for("the member to stop", lambda: not host.member_process())
+
+
+def applied(plane, key):
+    revision = plane.put(key)
+    for host in plane.members:
+        wait_for(f"{host.name} to apply it", lambda host=host: (host.ctl("get", key) or {}).get("count"))
+    return revision
+
+
+def edit_db(host, edit):
+    """Leaves the member stopped."""
+    assert host.ctl("defrag", parse=str) is not None  # which commits the db
+    hold(host)
+    db = host.path(f"{host.data_dir}/member/snap/db")
+    db.write_bytes(edit(db.read_bytes()))
+
+
+def release(host):
+    host.sh(f"mv {MANIFESTS}.stopped/etcd.yaml {MANIFESTS}")
+    wait_for("the member to serve", lambda: host.ctl("get", "/"))
+
+
+def remove_member(host, through):
+    members = wait_for("the members", lambda: through.ctl("member", "list"))["members"]
+    (number,) = (member["ID"] for member in members if member["peerURLs"] == [host.peer_url])
+    wait_for("the removal", lambda: through.ctl("member", "remove", f"{number:x}"))
+
+
+def join(plane, host, *flags):
+    peers = [other for other in plane.members if other is not host]
+    wait_for("the addition", lambda: peers[0].ctl("member", "add", host.name, f"--peer-urls={host.peer_url}", *flags))
+    host.set_up_member(peers, {})
+    wait_for(f"{host.name} to serve", lambda: host.ctl("get", "/", "--consistency=s"))
+    return host
+
+
+def killed_at(plane, text, *words):
+    """Runs a recovery that loses its hosts at the first command with this text."""
+    with plane.hook(f"case $2 in *'{text}'*) exit 255;; esac"):
+        plane.refusal(UNREACHABLE, *words)
+
+
+def cut_off(host):
+    """Starts the stopped member where its peers do not find it. Returns the manifest as it was."""
+    held = host.path(f"{MANIFESTS}.stopped/etcd.yaml")
+    manifest = held.read_text()
+    held.unlink()
+    host.write(f"{MANIFESTS}/etcd.yaml", manifest.replace(f"--listen-peer-urls={host.peer_url}", f"--listen-peer-urls=https://{host.address}:{free_port()}"))
+    wait_for("the member to run", host.member_process)
+    return manifest
+
+
+def found_other_half(plane):
+    """Leaves the first member stopped, with the data of a cluster of its own that is further than the real one. Returns what --check said of it."""
+    first = plane.members[0]
+    hold(first)
+    shutil.rmtree(first.path(first.data_dir))
+    manifest = cut_off(first)
+    for number in range(5):
+        plane.put(f"/other-half/{number}")
+    checked = plane.run("--check")
+    hold(first)
+    first.write(f"{MANIFESTS}.stopped/etcd.yaml", manifest)
+    return checked
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", ["engram", "etcd"])
+def test_a_wiped_first_member_fails_the_check_and_is_replaced_even_if_it_was_stopped(new_plane, server):
+    plane = new_plane(server=server).create()
+    plane.put("/backed-up")
+    plane.back_up()
+    checked = found_other_half(plane)
+    report = plane.recover("--timeout", "20s")
+    assert (checked.returncode, treatments(report)) == (UNPROVEN, ["replace", "keep", "keep"])
+    assert "m1: its member lists other voters" in checked.stderr
+    check_whole(plane.members, ["/backed-up"])
+
+
+def test_a_stopped_member_with_other_data_is_replaced(plane):
+    applied(plane, "/the-right-key")
+    edit_db(plane.members[2], lambda db: db.replace(b"/the-right-key", b"/the-wrong-key"))
+    assert treatments(plane.recover()) == ["keep", "keep", "replace"]
+    check_whole(plane.members, ["/backed-up", "/the-right-key"])
+    hold(plane.members[2])
+    assert treatments(plane.recover()) == ["keep", "keep", "start"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("founds_a_cluster", [False, True])
+def test_members_that_joined_after_the_only_snapshot_are_found(new_plane, founds_a_cluster):
+    plane = new_plane().create(names=("m1",))
+    (first,) = plane.members
+    plane.put("/backed-up")
+    plane.back_up()
+    for name in ("m2", "m3"):
+        plane.members.append(join(plane, plane.new_host(name)))
+        plane.members[-1].set_up_keeper()
+        plane.members[-1].sh("engram-keeper bundle take")
+    applied(plane, "/later")
+    if founds_a_cluster:
+        assert "m1: its member lists other voters" in found_other_half(plane).stderr
+    first.wipe().start()
+    assert treatments(plane.recover()) == ["replace", "keep", "keep"]
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("survivor", ["runs", "is stopped"])
+def test_members_that_were_replaced_by_hand_since_the_snapshot_keep_their_data(plane, survivor):
+    first, second, third = plane.members
+    for host in (second, third):
+        remove_member(host, first)
+        join(plane, host.wipe().start())
+    newest = applied(plane, "/later")
+    if survivor == "runs":
+        assert plane.recover()["action"] == "nothing"
+    else:
+        hold(third)
+    first.wipe().start()
+    second.wipe().start()
+    assert plane.recover()["revision"] == newest
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.slow
+def test_a_restore_that_was_cut_off_after_its_commit_point_survives_another_loss(plane):
+    first, second, _ = plane.members
+    applied(plane, "/later")
+    first.wipe().start()
+    second.wipe().start()
+    killed_at(plane, "restored member is gone")
+    first.wipe().start()
+    second.wipe().start()
+    with plane.hook(f"""case $1$2 in {plane.members[2].destination}*'member/wal/0'*sha256sum*) exit 255;; esac"""):
+        plane.refusal(UNREACHABLE)
+    plane.recover()
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+def age_journals(plane, seconds):
+    for host in plane.members:
+        path = host.path("/var/lib/engram-recovery/journal.json")
+        journal = json.loads(path.read_text())
+        per_second = 10 ** (len(str(journal["began"])) - len(str(int(time.time()))))
+        path.write_text(json.dumps({**journal, **{field: journal[field] - seconds * per_second for field in ("began", "written")}}))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("age", [0, 30 * 86400])
+def test_a_restore_that_was_given_up_is_no_part_of_a_later_one(plane, age):
+    first, second, third = plane.members
+    second.wipe(MANIFESTS).start()
+    third.wipe(MANIFESTS).start()
+    killed_at(plane, "old member still runs", "--to", "latest")
+    for host in (second, third):
+        shutil.rmtree(host.path(PKI))
+        host.set_up_member([first], {})
+    age_journals(plane, age)
+    applied(plane, "/later")
+    plane.back_up()
+    first.wipe().start()
+    second.wipe().start()
+    lost_at = time.time()
+    report = plane.recover()
+    assert report["rpo_seconds"] > 0 and datetime.fromisoformat(report["began"]).timestamp() >= int(lost_at)
+
+
+@pytest.mark.slow
+def test_a_restore_that_was_given_up_does_not_lift_the_refusal_of_a_partition(plane):
+    for host in plane.members:
+        hold(host)
+        cut_off(host)
+    killed_at(plane, "old member still runs", "--to", "latest")
+    assert "has no quorum: check the network" in plane.refusal(UNSAFE, "--timeout", "3s")
+
+
+@pytest.mark.slow
+def test_a_learner_and_a_removed_member_are_named_and_do_not_block_a_repair(plane):
+    first, second, third = plane.members
+    wait_for("a learner that never starts", lambda: first.ctl("member", "add", "m4", "--learner", f"--peer-urls=https://127.77.0.99:{free_port()}"))
+    third.wipe().start()
+    assert treatments(plane.recover("--timeout", "20s")) == ["keep", "keep", "replace"]
+    check_whole(plane.members, ["/backed-up"])
+
+    learner = join(plane, plane.new_host("m4"), "--learner")
+    assert "m4 at 127.77.0.4 is a learner" in plane.run().stderr
+    third.wipe().start()
+    assert "--gone m4" in plane.refusal(UNSAFE)
+    plane.recover(f"--host=m4={learner.destination}")
+    check_whole([*plane.members, learner], ["/backed-up"])
+
+    remove_member(second, first)
+    assert "m2 at 127.77.0.2 is no member any more" in plane.run().stderr
+
+
+@pytest.mark.slow
+def test_a_member_is_not_replaced_for_an_expired_certificate(plane):
+    third = plane.members[2]
+    third.sh(f"cd {PKI}; openssl req -new -config /dev/null -key server.key -subj /CN=member -addext subjectAltName=IP:{third.address} |"
+             "openssl x509 -req -copy_extensions copy -CA ca.crt -CAkey ca.key -days 0 -out expired.crt; sleep 1; mv expired.crt server.crt")
+    process = third.member_process()
+    assert re.search(r"m3 .*certificate", plane.refusal(UNSAFE, "--timeout", "3s"))
+    assert third.member_process() == process and not third.old_data()
+
+
+@pytest.mark.slow
+def test_a_member_that_applied_a_write_twice_is_replaced(plane):
+    third = plane.members[2]
+    newest = applied(plane, "/twice")
+    one_back = lambda found: found[1] + (int.from_bytes(found[2], "big") - 1).to_bytes(8, "big")  # noqa: E731
+    edit_db(third, lambda db: re.sub(rb"(consistent_index)(.{8})", one_back, db, flags=re.S))
+    release(third)
+    assert third.ctl("get", "/")["header"]["revision"] == newest + 1
+    assert "m3: its data differs" in plane.refusal(UNPROVEN, "--check")
+    assert treatments(plane.recover()) == ["keep", "keep", "replace"]
+
+
+@pytest.mark.slow
+def test_members_that_cannot_be_hashed_are_not_said_to_agree(plane):
+    for words in ("user add root:x", "user grant-role root root", "user add member:x", "role add all", "role grant-permission all readwrite --from-key a",
+                  "user grant-role member all", "auth enable"):
+        assert plane.members[0].ctl(*words.split(), parse=str) is not None
+    assert "not compared" in plane.run("--check").stdout
+    assert "not compared" in plane.run().stderr
