@@ -67,6 +67,8 @@ absl::Status SaveDrillRecord(repository::Environment env, const std::string& sta
                              const std::string& cluster, const DrillRecord& record) {
   nlohmann::json out = nlohmann::json::object();
   if (record.counted_from.has_value()) out["counted_from"] = record.counted_from->count();
+  if (record.running_since.has_value()) out["running_since"] = record.running_since->count();
+  if (record.repetitions > 0) out["repetitions"] = record.repetitions;
   if (record.last.has_value()) {
     out["began"] = record.last->began.count();
     out["took"] = record.last->took.count();
@@ -78,7 +80,12 @@ absl::Status SaveDrillRecord(repository::Environment env, const std::string& sta
 DrillRecord LoadDrillRecord(repository::Environment env, const std::string& state_dir,
                             const std::string& cluster) {
   const nlohmann::json saved = LoadJsonFile(env, BesideState(state_dir, cluster, kDrillFile));
-  DrillRecord record{.counted_from = NanosecondsIn(saved, "counted_from")};
+  DrillRecord record{.counted_from = NanosecondsIn(saved, "counted_from"),
+                     .running_since = NanosecondsIn(saved, "running_since")};
+  const nlohmann::json repetitions = saved.value("repetitions", nlohmann::json());
+  if (repetitions.is_number_unsigned()) {
+    record.repetitions = static_cast<int>(std::min<uint64_t>(repetitions.get<uint64_t>(), 100));
+  }
   if (const std::optional<catalog::Time> began = NanosecondsIn(saved, "began")) {
     record.last = {.began = *began,
                    .took = NanosecondsIn(saved, "took").value_or(base::Duration(0)),

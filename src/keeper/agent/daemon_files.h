@@ -25,6 +25,8 @@ std::vector<std::string> LoadProblems(repository::Environment env, const std::st
 struct DrillRecord {
   std::optional<catalog::Time> counted_from;  // the next scheduled drill is due an interval later
   std::optional<DrillResult> last;
+  std::optional<catalog::Time> running_since;  // a drill that has no result yet
+  int repetitions = 0;                         // how often the pause after a failure has grown
 };
 absl::Status SaveDrillRecord(repository::Environment env, const std::string& state_dir,
                              const std::string& cluster, const DrillRecord& record);

@@ -1,4 +1,5 @@
-// Runs drills on schedule. The schedule and the last result survive a restart. One thread.
+// Runs drills on schedule, and again after a failure. The schedule and the last result survive a
+// restart. One thread.
 #pragma once
 
 #include <functional>
@@ -22,6 +23,10 @@ class DrillJob {
   base::Duration Step();
 
  private:
+  bool RepetitionIsDue(const DrillResult& failed, catalog::Time now) const;
+  void Record(const DrillResult& result, catalog::Time counted_from);
+  void Save() const;
+
   const Context& context_;
   Monitor& monitor_;
   const DrillRunner runner_;

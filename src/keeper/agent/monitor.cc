@@ -18,6 +18,10 @@ constexpr base::Duration kAskClusterEvery = std::chrono::seconds(5);
 constexpr base::Duration kAskClusterTimeout = std::chrono::seconds(3);
 // A store's listing may lag behind its uploads.
 constexpr base::Duration kListedWithin = std::chrono::seconds(15);
+// No deadline ends a system call on a dead NFS mount. A reading of the stores is overdue after
+// this, and so many times what the last one took.
+constexpr base::Duration kReadingAllowance = std::chrono::seconds(30);
+constexpr int kReadingAllowanceFactor = 4;
 
 std::vector<std::string> ProblemsOf(const AgentState& state) {
   std::vector<std::string> problems;
@@ -111,6 +115,10 @@ base::Duration Monitor::Step() {
   if (!read && now < call_at_) return kStepEvery;
   absl::StatusOr<StoreSummary> stores;
   if (read) {
+    {
+      const base::MutexLock lock(mutex_);
+      reading_due_ = now + kReadingAllowance + kReadingAllowanceFactor * read_took_;
+    }
     stores = ReadStores();
     read_at_ = clock.Monotonic();
     read_took_ = clock.Monotonic() - now;
@@ -128,6 +136,7 @@ base::Duration Monitor::Step() {
   evidence_.cluster = std::move(cluster);
   evidence_.schedules = std::move(schedules);
   if (!read) return kStepEvery;
+  reading_due_.reset();
   if (stores.ok()) {
     stores_lost_data_ = before.state.uncovered_for.has_value() && LacksNewestData(*stores);
   }
@@ -208,12 +217,24 @@ AgentReport Monitor::report() {
   AgentReport out{.state = state_()};
   const AgentState& state = out.state;
   Evidence evidence;
+  bool reading_overdue = false;
   {
     const base::MutexLock lock(mutex_);
     evidence = evidence_;
+    reading_overdue = reading_due_.has_value() && context_.env.clock.Monotonic() > *reading_due_;
     if (!stores_lost_data_) evidence.daemon_rpo = state.uncovered_for;
   }
+  // The daemon itself knows only its last snapshot, and nothing of drills.
+  if (evidence.stores.ok() && evidence.stores->newest_proven.has_value() &&
+      out.state.newest_proven_at < evidence.stores->newest_proven->last_seen.to) {
+    out.state.newest_proven_at = evidence.stores->newest_proven->last_seen.to;
+    out.state.newest_proven_revision = evidence.stores->newest_proven->last_revision;
+  }
   evidence.daemon_problems = ProblemsOf(state);
+  if (reading_overdue) {
+    evidence.daemon_problems.emplace_back(
+        "a store does not respond: check the stores' mounts and servers");
+  }
   evidence.clock = state.clock;
   // Once the stores show the snapshot, they also say whether a person has accepted it.
   if (evidence.stores.ok() && evidence.stores->alarm.empty() && !state.suspect.empty() &&

@@ -87,6 +87,8 @@ class Monitor {
   Evidence evidence_ ABSL_GUARDED_BY(mutex_);
   // The stores lacked what the daemon had put there, so its own measure of the RPO is void.
   bool stores_lost_data_ ABSL_GUARDED_BY(mutex_) = false;
+  // By the steady clock: when the reading of the stores that is under way counts as hung.
+  std::optional<base::Duration> reading_due_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace agent

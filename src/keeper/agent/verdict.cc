@@ -112,6 +112,23 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
   if (proven != nullptr) summary->newest_proven = *proven;
 }
 
+// Any host's will do: a recovery makes the files of other hosts from it.
+std::string BundleAgeRisk(const config::Cluster& cluster, const catalog::Inventory& inventory,
+                          catalog::Time now) {
+  // Without an archive there need be no daemon: bundles then come with each `backup`.
+  const base::Duration every = cluster.policy.archive()
+                                   ? cluster.bundle.every
+                                   : std::max(cluster.bundle.every, cluster.policy.full_every);
+  bool any = false;
+  for (const catalog::Object& o : inventory.objects) {
+    if (o.kind != catalog::Kind::kBundle || !catalog::Usable(o)) continue;
+    if (!IsOverdue(o.last_seen.to, every, now)) return "";
+    any = true;
+  }
+  return fmt::format("{}: run `engram-keeper bundle take`",
+                     any ? "the next bundle is overdue" : "there is no bundle");
+}
+
 void SummarizeDelivered(const ledger::Catalog& known, const catalog::Timeline& timeline,
                         StoreSummary* summary) {
   const auto order = [](const catalog::Object* o) {
@@ -348,6 +365,8 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.bundle_risks = catalog::BundleRisks(
         inventory, summary.newest_snapshot ? &*summary.newest_snapshot : nullptr,
         cluster.bundle.every);
+    std::string age = BundleAgeRisk(cluster, inventory, now);
+    if (cluster.verify.has_value() && !age.empty()) summary.bundle_risks.push_back(std::move(age));
   }
   summary.drill = LastDrill(inventory, now);
   return summary;

@@ -21,7 +21,6 @@ namespace {
 constexpr size_t kPrefixesMax = 1000;
 // What is counted goes into the snapshot's record, whose size clients must not decide.
 constexpr size_t kPrefixBytesMax = 128;
-constexpr std::string_view kOtherPrefixes = "(other)";
 
 void CountPrefix(std::string_view key, bool leased, Examination* out) {
   std::string prefix(TopPrefix(key));

@@ -40,6 +40,9 @@ struct ExamineOptions {
 absl::StatusOr<Examination> Examine(base::Files& files, base::Clock& clock, const std::string& path,
                                     const ExamineOptions& options = {});
 
+// Counts the keys of the prefixes that are not counted apart.
+inline constexpr std::string_view kOtherPrefixes = "(other)";
+
 // "/registry/pods/" of "/registry/pods/shop/web-1"; "jobs/" of "jobs/7"; "" of "x".
 std::string_view TopPrefix(std::string_view key);
 

@@ -300,15 +300,7 @@ absl::StatusOr<Loaded> Load(base::Files& files, const std::string& path) {
                             info.is_directory ? "is a directory" : "is larger than 1 MiB");
   }
   ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files, path));
-  ASSIGN_OR_RETURN(Loaded loaded, Parse(vault::AsUtf8(text).view(), path));
-  // kubeadm writes this file on the first node only, whose configuration may be copied to others.
-  for (Cluster& cluster : loaded.config.clusters) {
-    if (cluster.bundle.paths.size() < 2) continue;
-    std::erase_if(cluster.bundle.paths, [&](const std::string& one) {
-      return one.ends_with("/super-admin.conf") && absl::IsNotFound(files.Stat(one).status());
-    });
-  }
-  return loaded;
+  return Parse(vault::AsUtf8(text).view(), path);
 }
 
 const Store* Config::FindStore(const std::string& name) const {

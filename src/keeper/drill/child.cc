@@ -55,6 +55,11 @@ bool Child::Running(std::string* how) {
   return false;
 }
 
+bool Child::Succeeded() {
+  const std::optional<base::ProcessExit> ended = process_->Poll();
+  return ended.has_value() && ended->ok();
+}
+
 std::string Child::LastWords(base::Files& files) const {
   const auto log = base::ReadFile(files, log_path_);
   if (!log.ok()) return "";

@@ -33,6 +33,8 @@ class Child {
 
   // Whether it still runs; if not, how it ended: "ended with exit code 1".
   bool Running(std::string* how);
+  // Whether it has ended with exit code 0.
+  bool Succeeded();
   // The end of what it wrote.
   std::string LastWords(base::Files& files) const;
 

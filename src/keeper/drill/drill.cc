@@ -31,6 +31,18 @@ namespace {
 constexpr base::Duration kCallTimeout = std::chrono::seconds(10);
 constexpr int64_t kPageKeys = 1'000;
 
+// A snapshot counts prefixes together that are too many or too long.
+std::map<std::string, uint64_t> AsCountedIn(const catalog::Object& snapshot,
+                                            const std::map<std::string, uint64_t>& counts) {
+  const std::string others(capture::kOtherPrefixes);
+  if (!snapshot.prefix_counts.contains(others)) return counts;
+  std::map<std::string, uint64_t> folded;
+  for (const auto& [prefix, count] : counts) {
+    folded[snapshot.prefix_counts.contains(prefix) ? prefix : others] += count;
+  }
+  return folded;
+}
+
 class Drill {
  public:
   Drill(base::Files& files, base::Clock& clock, base::Random& random, repository::Fetcher& fetcher,
@@ -173,6 +185,7 @@ class Drill {
                          text::Counted(counts.size(), "prefix", "prefixes"), base.key_count,
                          base.prefix_counts.size());
     }
+    counts = AsCountedIn(base, counts);
     if (counts != base.prefix_counts) {
       return base::MakeStatus(absl::StatusCode::kDataLoss,
                               "{} keys under {} prefixes, and the snapshot has {} under {}", keys,

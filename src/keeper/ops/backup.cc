@@ -102,12 +102,33 @@ absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context) {
   return result;
 }
 
+// What some store lacks in the bundles of this keeper.
+struct Unbundled {
+  catalog::KeyNames keys;  // of the snapshot
+  bool due = false;        // none is younger than `bundle.every`
+};
+
+void FindUnbundled(const Context& context, const catalog::Inventory& stored,
+                   const catalog::Object& snapshot, Unbundled* unbundled) {
+  const catalog::Time now = context.env.clock.Wall();
+  catalog::KeyNames lacking = *snapshot.encryptions;
+  // Only with this section is an old bundle a risk.
+  bool due = context.cluster.verify.has_value();
+  for (const catalog::Object& bundle : stored.objects) {
+    if (bundle.kind != catalog::Kind::kBundle || bundle.writer != snapshot.writer) continue;
+    if (!catalog::Usable(bundle)) continue;
+    lacking = catalog::KeysNotIn(bundle, std::move(lacking));
+    const base::Duration age = now - bundle.last_seen.to;
+    due = due && (age < base::Duration(0) || age >= context.cluster.bundle.every);
+  }
+  unbundled->keys.merge(lacking);
+  unbundled->due = unbundled->due || due;
+}
+
 // Whether another machine would find the snapshot in each store alone. If a store has an alarm,
-// the snapshot becomes suspect and `last_good` is set. `unbundled` gets the snapshot's keys that a
-// store has in no bundle of this keeper.
+// the snapshot becomes suspect and `last_good` is set.
 absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
-                             std::optional<catalog::GoodPoint>* last_good,
-                             catalog::KeyNames* unbundled) {
+                             std::optional<catalog::GoodPoint>* last_good, Unbundled* unbundled) {
   for (const std::string& store : context.cluster.stores) {
     ASSIGN_OR_RETURN(const Backups alone,
                      Backups::Open(context.env, context.config, context.cluster,
@@ -120,12 +141,7 @@ absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
                                  "`engram-keeper verify`",
                                  snapshot->name, store));
     }
-    catalog::KeyNames lacking = *(*listed)->encryptions;
-    for (const catalog::Object& bundle : known.inventory.objects) {
-      if (bundle.kind != catalog::Kind::kBundle || bundle.writer != (*listed)->writer) continue;
-      if (catalog::Usable(bundle)) lacking = catalog::KeysNotIn(bundle, std::move(lacking));
-    }
-    unbundled->merge(lacking);
+    FindUnbundled(context, known.inventory, **listed, unbundled);
     const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.inventory);
     if (!alarm.has_value()) continue;
     if (snapshot->suspect.empty()) snapshot->suspect = catalog::WhySuspect(alarm, **listed);
@@ -147,12 +163,18 @@ absl::Status SuspectSnapshotFailure(const Context& context,
 }
 
 // The next rotation may remove these keys before a scheduled bundle has them.
-absl::Status BundleKeys(const Context& context, const catalog::KeyNames& keys) {
-  if (keys.empty() || context.cluster.bundle.paths.empty()) return absl::OkStatus();
+absl::Status BundleIfNeeded(const Context& context, const Unbundled& unbundled) {
+  const catalog::KeyNames& keys = unbundled.keys;
+  if ((keys.empty() && !unbundled.due) || context.cluster.bundle.paths.empty()) {
+    return absl::OkStatus();
+  }
   const absl::StatusOr<TakeBundleResult> bundle = TakeAndStoreBundle(context);
   const absl::Status stored = bundle.ok() ? bundle->outcome : bundle.status();
   RETURN_IF_ERROR(WithExit(
-      kUnreachable, base::Annotate(stored, "the snapshot is stored, but no bundle with its keys")));
+      kUnreachable,
+      base::Annotate(stored, keys.empty()
+                                 ? "the snapshot is stored, but not the bundle that is due"
+                                 : "the snapshot is stored, but no bundle with its keys")));
   for (const std::string& key : catalog::KeysNotIn(bundle->taken.object, keys)) {
     context.messages.Warn(fmt::format(
         "no bundle has the key for values that begin with `{}`: add the encryption configuration "
@@ -178,9 +200,9 @@ absl::StatusOr<BackupResult> Backup(const Context& context, const BackupRequest&
 
   catalog::Object& snapshot = result.taken.object;
   std::optional<catalog::GoodPoint> last_good;
-  catalog::KeyNames unbundled;
+  Unbundled unbundled;
   result.outcome = CheckRestorable(context, &snapshot, &last_good, &unbundled);
-  if (result.outcome.ok()) result.outcome = BundleKeys(context, unbundled);
+  if (result.outcome.ok()) result.outcome = BundleIfNeeded(context, unbundled);
   if (!result.outcome.ok()) return result;
   result.restorable = true;
 

@@ -75,11 +75,15 @@ class OwnerInheritingFiles final : public base::Files {
   }
 
  private:
+  // Not under the lock: a folder that hangs would stop the writes to all others.
   bool IsNewAndShared(const std::string& path) {
+    return IsShared(path) && !base::Exists(real_, path);
+  }
+  bool IsShared(const std::string& path) {
     const base::MutexLock lock(mutex_);
     return std::any_of(prefixes_.begin(), prefixes_.end(),
                        [&](const std::string& prefix) { return path.starts_with(prefix); }) &&
-           !path.starts_with(private_prefix_) && !base::Exists(real_, path);
+           !path.starts_with(private_prefix_);
   }
 
   base::Files& real_ = TheReservingFiles();

@@ -1,5 +1,5 @@
 find_package(pugixml REQUIRED)
-engram_library(stores DEPS base vault EXTERNAL absl::any_invocable absl::function_ref OpenSSL::SSL
+engram_library(stores DEPS base vault EXTERNAL absl::any_invocable absl::cord absl::function_ref OpenSSL::SSL
                nlohmann_json::nlohmann_json pugixml::pugixml TEST_DEPS stores_testing test_support)
 target_link_libraries(stores PRIVATE web)
 

@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "base/status.h"
 #include "stores/names.h"
+#include "stores/unreadable.h"
 
 namespace stores {
 namespace {
@@ -265,9 +266,10 @@ absl::Status FileStore::Get(std::string_view name, uint64_t offset, uint64_t len
   std::vector<char> piece(kPieceBytes);
   while (true) {
     RETURN_IF_ERROR(deadline.Check(clock_));
-    ASSIGN_OR_RETURN(const size_t n, source.Read(piece.data(), piece.size()));
-    if (n == 0) return absl::OkStatus();
-    RETURN_IF_ERROR(sink.Write({piece.data(), n}));
+    const absl::StatusOr<size_t> n = source.Read(piece.data(), piece.size());
+    if (absl::IsInternal(n.status())) return MarkUnreadable(Explain(n.status()));
+    if (!n.ok() || *n == 0) return n.status();
+    RETURN_IF_ERROR(sink.Write({piece.data(), *n}));
   }
 }
 

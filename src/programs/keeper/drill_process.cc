@@ -39,7 +39,7 @@ std::optional<agent::DrillResult> RunDrillProcess(const Session& session,
     if (scheduler.Sleep(agent::kPollEvery)) return std::nullopt;
   }
   result.took = session.env.clock.Monotonic() - began.steady;
-  result.passed = how == "exited with 0";
+  result.passed = (*child)->Succeeded();
   if (result.passed) {
     LOG_INFO("a drill passed", {"cluster", cluster});
   } else {

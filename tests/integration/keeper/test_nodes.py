@@ -36,8 +36,8 @@ class Node:
         self.write_api_server(r)
         self.env = {**isolated_environment(self.root), "TMPDIR": str(self.root), "PATH": "/nowhere"}
 
-    def write_api_server(self, r: Rig, *flags: str) -> None:
-        command = ["kube-apiserver", f"--etcd-servers={r.member.url}", "--service-account-signing-key-file=/etc/kubernetes/pki/sa.key", *flags]
+    def write_api_server(self, r: Rig, *flags: str, root: str = "") -> None:
+        command = ["kube-apiserver", f"--etcd-servers={r.member.url}", f"--service-account-signing-key-file={root}/etc/kubernetes/pki/sa.key", *flags]
         (self.kubernetes / "manifests/kube-apiserver.yaml").write_text(json.dumps({"kind": "Pod", "spec": {
             "containers": [{"command": command, "volumeMounts": [{"name": "kms", "mountPath": "/kms"}]}],
             "volumes": [{"name": "kms", "hostPath": {"path": "/run/plugin"}}]}}))
@@ -87,6 +87,8 @@ def test_one_command_a_node_gives_three_keepers_and_one_recovery_identity(r: Rig
         assert node.pod.exists() and not (node.dir / "recovery-identity").exists()
 
     for node in nodes:
+        # From here on the keeper sees the node's files below its folder, and so do the bundles.
+        node.write_api_server(r, root=str(node.root))
         node.run("backup")
     for node in nodes:
         node.run("status", "--check")
