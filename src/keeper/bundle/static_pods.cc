@@ -46,6 +46,8 @@ void ReadCommandLine(const yaml::Value& container, StaticPod* pod) {
       pod->flags.emplace_back(word.substr(2, equals - 2), word.substr(equals + 1));
     } else if (i + 1 < words.size() && !words[i + 1].starts_with("--")) {
       pod->flags.emplace_back(word.substr(2), words[++i]);
+    } else {
+      pod->flags.emplace_back(word.substr(2), "true");
     }
   }
 }

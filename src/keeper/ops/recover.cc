@@ -5,7 +5,9 @@
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <thread>
+#include <tuple>
 
 #include "base/status.h"
 #include "maintenance/scratch.h"
@@ -24,6 +26,8 @@ namespace {
 
 // For an election, or for a member that is starting.
 constexpr base::Duration kSettleWithin = std::chrono::seconds(20);
+// After a longer wait for the answer, the hosts are looked at again.
+constexpr base::Duration kPlanFreshFor = std::chrono::seconds(1);
 constexpr size_t kRecoveriesShown = 100;
 
 absl::Status RecoveryFailure(const absl::Status& status) {
@@ -83,7 +87,8 @@ class RecoveryRun {
         .by = by_,
         .journal = {.token = restore::NewToken(clock_, context_.env.random), .began = began},
         .members = recover::MembersAsFound(seen_, roster)});
-    recover::CheckCluster(fleet_, report.members, roster.cluster_id, catalog::Time(0), OnCheck());
+    recover::CheckCluster(fleet_, report.members, roster.cluster_id, seen_.known.revision,
+                          catalog::Time(0), OnCheck());
     report.rto = clock_.Wall() - began;
     Record(report);
     return absl::OkStatus();
@@ -100,6 +105,9 @@ class RecoveryRun {
     const base::Duration end = clock_.Monotonic() + std::min(kSettleWithin, request_.timeout);
     for (bool first = true;; first = false) {
       RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
+      // A unit that systemd has given up looks like one that was stopped.
+      for (auto& [destination, host] : seen_.hosts)
+        host.supervised |= started_.contains(destination);
       request.may_wait = first || clock_.Monotonic() < end;
       if (!absl::IsAborted(recover::Decide(seen_, request).status())) break;
       if (first)
@@ -109,6 +117,21 @@ class RecoveryRun {
     fleet_.CompareMembers(request_.placement, &seen_);
     request.may_wait = false;
     return recover::Decide(seen_, request);
+  }
+
+  // Somebody may have mended or broken a member while the plan was being read.
+  absl::Status CheckUnchanged() {
+    recover::Observations now{.known = seen_.known};
+    RETURN_IF_ERROR(fleet_.Observe(request_.placement, &now));
+    const auto state = [](const recover::Host& host) {
+      return std::tuple(host.has_data, host.db_bytes > 0, host.response && host.response->quorum);
+    };
+    for (const recover::Member& member : result_.plan.members) {
+      if (state(now.hosts[member.destination]) == state(seen_.hosts.at(member.destination)))
+        continue;
+      return absl::AbortedError(member.seat.name + " has changed since the plan was made");
+    }
+    return absl::OkStatus();
   }
 
   absl::Status Recover(catalog::Time began) {
@@ -138,13 +161,21 @@ class RecoveryRun {
     RETURN_IF_ERROR(
         RecoveryFailure(recover::Preflight(fleet_, plan, point ? point->db_bytes() : 0)));
     for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
+    const base::Duration shown = clock_.Monotonic();
     if (!request_.confirm(recover::PlanText(plan, context_.cluster.name))) {
       result_.outcome =
           Failure(kUnsafe, is_last ? "this plan was not carried out: answer yes, or add --yes"
                                    : "nothing was changed: answer yes, or add --yes");
       return absl::OkStatus();
     }
+    if (clock_.Monotonic() - shown > kPlanFreshFor) {
+      const absl::Status same = CheckUnchanged();
+      RETURN_IF_ERROR(absl::IsAborted(same) && !is_last ? same : RecoveryFailure(same));
+    }
 
+    for (const recover::Member& member : plan.members) {
+      if (member.unproven) started_.insert(member.destination);
+    }
     const auto executed = recover::Execute(
         fleet_, seen_, point ? point->Reader() : recover::StoreReader(), request_.progress, &plan);
     if (absl::IsAborted(executed.status()) && !is_last) return executed.status();
@@ -167,8 +198,8 @@ class RecoveryRun {
                         .steps = executed.steps,
                         .waited_for_services = executed.waited_for_services});
     request_.progress(fmt::format("[{0}/{0}] Check the cluster", plan.steps.size() + 1));
-    recover::CheckCluster(fleet_, plan.members, plan.journal.cluster_id, plan.journal.began,
-                          OnCheck());
+    recover::CheckCluster(fleet_, plan.members, plan.journal.cluster_id, seen_.known.revision,
+                          plan.journal.began, OnCheck());
     report.rto = clock_.Wall() - plan.journal.began;
     recover::CheckKeepers(fleet_, plan.members, context_.cluster.name, executed.keepers, OnCheck());
     FindNewSigners();
@@ -227,6 +258,7 @@ class RecoveryRun {
   absl::StatusOr<Backups> backups_;
   recover::Fleet fleet_;
   recover::Observations seen_;
+  std::set<std::string> started_;  // the hosts whose stopped members this run has started
   RecoverResult result_;
 };
 

@@ -149,7 +149,7 @@ absl::Status CheckVoters(const Response& response, const std::vector<const Membe
 }
 
 absl::StatusOr<std::string> CheckMembers(const Fleet& fleet, const std::vector<const Member*>& all,
-                                         uint64_t cluster_id) {
+                                         uint64_t cluster_id, int64_t stored_revision) {
   const auto responses = CompareServing(fleet, all, cluster_id, all.size());
   std::vector<std::string> faults;
   std::string seen = fmt::format("{} healthy", all.size());
@@ -159,6 +159,12 @@ absl::StatusOr<std::string> CheckMembers(const Fleet& fleet, const std::vector<c
     if (status.ok()) {
       const Response& response = *responses[i];
       status = CheckVoters(response, all);
+      // Members that were all wiped found an empty cluster with the same ids.
+      if (response.revision < stored_revision) {
+        status.Update(absl::DataLossError(
+            fmt::format("its member is at revision {}, behind the backups ({}): run `recover`",
+                        response.revision, stored_revision)));
+      }
       status.Update(DataFault(response));
       if (!response.alarm.empty()) status.Update(absl::UnavailableError(AlarmText(response.alarm)));
       if (response.agreement == Agreement::kUnknown) {
@@ -404,14 +410,15 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
 }
 
 void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
-                  catalog::Time began, const OnCheck& on_check) {
+                  int64_t stored_revision, catalog::Time began, const OnCheck& on_check) {
   const Checker checker(fleet, on_check);
   std::vector<const Member*> all, servers;
   for (const Member& member : members) {
     all.push_back(&member);
     if (member.setup.api_server.has_value()) servers.push_back(&member);
   }
-  const bool healthy = checker.Run("members", [&] { return CheckMembers(fleet, all, cluster_id); });
+  const bool healthy =
+      checker.Run("members", [&] { return CheckMembers(fleet, all, cluster_id, stored_revision); });
   if (healthy && !servers.empty()) checker.CheckKubernetes(servers, began);
 }
 

@@ -36,9 +36,9 @@ using OnCheck = std::function<void(const drill::Phase&)>;
 // The members, their lists of voters and their hashes; then, if they have API servers: ready,
 // Secrets, custom resources, a write, and the leases of the controllers and of the nodes. Each
 // waits for at most the fleet's timeout. Workers that Kubernetes had given up before `began` are
-// not waited for.
+// not waited for. The members must have reached `stored_revision`.
 void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
-                  catalog::Time began, const OnCheck& on_check);
+                  int64_t stored_revision, catalog::Time began, const OnCheck& on_check);
 
 // Until every keeper says that the cluster is protected. `started` is why one could not be.
 void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,

@@ -56,7 +56,9 @@ void RemoveFlag(const std::string& flag, json* words) {
   for (size_t i = 0; i < words->size(); ++i) {
     const json& word = (*words)[i];
     if (word == flag) {
-      ++i;
+      // A boolean flag has no value after it.
+      const json next = i + 1 < words->size() ? (*words)[i + 1] : json();
+      if (!next.is_string() || !next.get<std::string>().starts_with('-')) ++i;
     } else if (!word.is_string() || !word.get<std::string>().starts_with(flag + "=")) {
       kept.push_back(word);
     }

@@ -74,6 +74,30 @@ void Install(const Put& put, Member* member) {
   member->install.push_back(put);
 }
 
+// A manifest is held until its member is started.
+void InstallDefinition(const Setup& setup, const File& file, Member* member) {
+  const std::string path = setup.Definition();
+  member->files.erase(path);
+  Install({setup.service == Service::kUnit ? path : HeldPath(path), file, true}, member);
+}
+
+// With it, the member would leave the others at its start, and serve beside them.
+absl::Status TurnOffForceNewCluster(Member* member, Plan* plan) {
+  const Setup& setup = member->setup;
+  if (!setup.forces_new_cluster || member->treatment == Treatment::kPromote)
+    return absl::OkStatus();
+  const std::string path = setup.Definition();
+  const std::string source = member->files.contains(path) ? path : HeldPath(path);
+  File file = member->files.at(source);
+  ASSIGN_OR_RETURN(file.content, WithFlags(ContentOf(member->files, source), setup.service,
+                                           {{"force-new-cluster", "false"}}));
+  file.link.clear();
+  InstallDefinition(setup, file, member);
+  plan->warnings.push_back(
+      fmt::format("{}: --force-new-cluster is turned off in {}", member->seat.name, path));
+  return absl::OkStatus();
+}
+
 // A manifest that the operator deleted stays deleted, unless the host has lost its member's too.
 void InstallMissing(const FileSet& files, bool bare, Member* member) {
   const Setup setup = SetupOf(files, member->seat.peer_urls);
@@ -84,7 +108,7 @@ void InstallMissing(const FileSet& files, bool bare, Member* member) {
     const std::string path = RunningPath(bundled);
     const bool is_manifest = base::BaseName(base::DirName(path)) == "manifests";
     if (path == setup.Definition() && bare) {
-      Install({setup.service == Service::kUnit ? path : HeldPath(path), file, true}, member);
+      InstallDefinition(setup, file, member);
     } else if (HasPath(there, path) || HasPath(there, HeldPath(path))) {
       continue;
     } else if (!is_manifest) {
@@ -175,6 +199,7 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
                     "kubeadm-flags.env beside it",
                     kKubeletConfig));
   }
+  RETURN_IF_ERROR(TurnOffForceNewCluster(member, plan));
   RETURN_IF_ERROR(InstallKeeper(seen, request, bundle, member, plan));
   // A host that has its member's definition has the rest as well, also after a kill.
   std::stable_partition(member->install.begin(), member->install.end(), [&](const Put& put) {

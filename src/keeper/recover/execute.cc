@@ -66,6 +66,10 @@ absl::Status CheckGone(const Fleet& fleet, const Plan& plan) {
   for (const Seat& seat : plan.journal.retired) {
     if (!IsSeated(plan, seat.peer_urls)) urls.push_back(seat.peer_urls.front());
   }
+  // A member that goes by a host name keeps its URL when it moves.
+  for (const Member& member : plan.members) {
+    if (member.moves) urls.push_back(member.seat.peer_urls.front());
+  }
   if (urls.empty()) return absl::OkStatus();
   return OnMembers(plan, AllMembers(plan), [&](const Member& member) -> absl::Status {
     ASSIGN_OR_RETURN(const std::string open,

@@ -55,6 +55,7 @@ void TakeMember(const bundle::StaticPod& pod, Setup* setup) {
                    .data_dir = path("data-dir"),
                    .wal_dir = path("wal-dir"),
                    .owner = pod.run_as};
+  setup->forces_new_cluster = pod.Flag("force-new-cluster").find_first_of("1tT") == 0;
   setup->tls = {.ca_file = path("trusted-ca-file"),
                 .cert_file = path("cert-file"),
                 .key_file = path("key-file")};
@@ -119,6 +120,7 @@ absl::StatusOr<FileSet> FilesOfTar(std::string_view tar) {
                                .gid = entry.gid};
     return absl::OkStatus();
   }));
+  DropSuperseded(&files);
   return files;
 }
 
@@ -174,6 +176,13 @@ std::string RunningPath(const std::string& path) {
   if (!folder.ends_with(bundle::kStoppedSuffix)) return path;
   folder.resize(folder.size() - bundle::kStoppedSuffix.size());
   return base::JoinPath(folder, base::BaseName(path));
+}
+
+void DropSuperseded(FileSet* files) {
+  std::erase_if(*files, [&](const auto& file) {
+    const std::string running = RunningPath(file.first);
+    return running != file.first && files->contains(running);
+  });
 }
 
 std::string Setup::Definition() const {

@@ -48,6 +48,9 @@ std::string HeldPath(const std::string& manifest);
 // The reverse; other paths stay as they are.
 std::string RunningPath(const std::string& path);
 
+// Forgets each held manifest whose pod has been given another one since.
+void DropSuperseded(FileSet* files);
+
 enum class Service { kUnknown, kStaticPod, kUnit };
 
 struct ApiServer {
@@ -66,6 +69,7 @@ struct Setup {
   config::Tls tls;  // with which a client reaches the member
   std::optional<ApiServer> api_server;
   std::set<std::string> controllers;  // "kube-controller-manager", "kube-scheduler"
+  bool forces_new_cluster = false;    // each start of the member drops the others from its list
   bool kubelet = false;               // has the credentials of a node
 
   Service keeper = Service::kUnknown;

@@ -42,12 +42,8 @@ class Planner {
  public:
   Planner(const Observations& seen, const Request& request)
       : seen_(seen), request_(request), roster_(RosterOf(seen, request.placement)) {
-    if (roster_.journal && roster_.journal->phase != Journal::Phase::kDone) {
-      left_open_ = true;
-      // A cluster that took writes long after it was brought up in some other way.
-      const bool outlived = roster_.journal->cluster_id == seen.known.cluster_id &&
-                            seen.known.changed > roster_.journal->written + kSameRequestWithin;
-      if (!outlived) unfinished_ = &*roster_.journal;
+    if (roster_.left_open && roster_.journal && !IsOutlived(*roster_.journal, seen.known)) {
+      unfinished_ = &*roster_.journal;
     }
   }
 
@@ -158,16 +154,23 @@ class Planner {
           fmt::format("{}: its data is not compared: {}", name, UncomparedText(*host.response)));
     }
     const bool staged = state == State::kStaged;
+    // What is left of a restore by hand has other ids. Its db is judged like a stopped member's.
+    const bool foreign =
+        state == State::kStranger &&
+        (host.response->quorum ||
+         !MayBeSuccessors(seen_.known, host.response->members, host.response->revision));
     states_.push_back(state);
-    plan_.members.push_back(
-        {.seat = *seat,
-         .destination = entry.destination,
-         .found = StateText(state),
-         .may_be_newest = (host.db_bytes > 0 || staged) && state != State::kStranger &&
-                          state != State::kOutvoted && !(host.response && host.response->corrupt),
-         .committed = staged ? host.staged : "",
-         .db_bytes = host.db_bytes,
-         .free_bytes = host.free_bytes});
+    plan_.members.push_back({.seat = *seat,
+                             .destination = entry.destination,
+                             .found = StateText(state),
+                             .may_be_newest = (host.db_bytes > 0 || staged) && !foreign &&
+                                              state != State::kOutvoted &&
+                                              !(host.response && host.response->corrupt),
+                             .moves = entry.named && !host.running &&
+                                      OwnSetup(host, *seat).service == Service::kUnknown,
+                             .committed = staged ? host.staged : "",
+                             .db_bytes = host.db_bytes,
+                             .free_bytes = host.free_bytes});
     return absl::OkStatus();
   }
 
@@ -292,8 +295,7 @@ class Planner {
   }
 
   void WriteJournal(bool anew) {
-    Journal journal{.generation = roster_.generation + 1,
-                    .action = Action::kRepair,
+    Journal journal{.action = Action::kRepair,
                     .token = request_.token,
                     .began = request_.now,
                     .written = request_.now,
@@ -309,7 +311,6 @@ class Planner {
       }
     } else if (Committed()) {
       journal = *unfinished_;
-      journal.generation = roster_.generation + 1;
       journal.closes = {};
       plan_.resumed = true;
     } else {
@@ -317,11 +318,14 @@ class Planner {
     }
     if (plan_.resumed) journal.began = unfinished_->began;
 
+    // A mere count would start anew on wiped hosts, and lose against a host that was away.
+    journal.generation =
+        std::max<int64_t>(roster_.generation + 1, request_.now / std::chrono::seconds(1));
     journal.member_ids = roster_.member_ids;
     journal.retired = plan_.journal.retired;
     journal.seats.clear();
     journal.joining.clear();
-    bool any_change = left_open_ || !journal.retired.empty();
+    bool any_change = roster_.left_open || !journal.retired.empty();
     for (const Member& member : plan_.members) {
       journal.seats.push_back(member.seat);
       any_change = any_change || member.treatment != Treatment::kKeep;
@@ -336,8 +340,7 @@ class Planner {
   const Observations& seen_;
   const Request& request_;
   const Roster roster_;
-  bool left_open_ = false;               // an earlier run may have left things stopped
-  const Journal* unfinished_ = nullptr;  // its journal, if it still says what to do
+  const Journal* unfinished_ = nullptr;  // of an earlier run, if it still says what to do
   std::vector<State> states_;            // of plan_.members
   Plan plan_;
 };

@@ -36,7 +36,8 @@ struct Member {
   std::vector<Put> install;    // the files that its host needs, in this order
   bool may_be_newest = false;  // it has data, which may be newer than the backups
   bool unproven = false;       // it is started on data that nobody has compared with the others'
-  std::string committed;       // the token of an earlier restore whose data is not in place yet
+  bool moves = false;  // to a host that has no member, so the old one must not be running anywhere
+  std::string committed;  // the token of an earlier restore whose data is not in place yet
   uint64_t db_bytes = 0;
   uint64_t free_bytes = 0;
 };

@@ -260,6 +260,57 @@ TEST_F(DecideTest, AnOpenRestoreNeitherLiftsARefusalNorOutlastsTheOutage) {
   EXPECT_EQ(plan_.steps.front().kind, Step::Kind::kStop);
 }
 
+TEST_F(DecideTest, AnOldOpenJournalCountsOnlyWhileAMemberIsMissing) {
+  const Observations whole = seen_;
+  Wipe(3);
+  request_.placement.gone = {"m3"};
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep));
+  const Journal removal = plan_.journal;
+  request_.placement = {};
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+  host(1).journal = plan_.journal;
+  seen_.known.changed = request_.now += std::chrono::hours(100);
+  host(1).response->members.pop_back();
+  host(2).response->members.pop_back();
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+
+  seen_.hosts = whole.hosts;
+  host(1).journal = removal;
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kKeep));
+  EXPECT_TRUE(plan_.journal.retired.empty());
+}
+
+TEST_F(DecideTest, ALaterJournalOutranksOneThatItNeverSaw) {
+  Wipe(3);
+  Treatments();
+  const int64_t earlier = plan_.journal.generation;
+  request_.now += std::chrono::hours(1);
+  Treatments();
+  EXPECT_GT(plan_.journal.generation, earlier);
+}
+
+TEST_F(DecideTest, TheSurvivorOfARestoreByHandMayBeNewest) {
+  Wipe(1);
+  Wipe(2);
+  host(3).response->quorum = false;
+  host(3).response->cluster_id = 8;
+  host(3).db_bytes = 1;
+  ASSERT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+  EXPECT_TRUE(plan_.members[2].may_be_newest);
+}
+
+TEST_F(DecideTest, ForceNewClusterIsTurnedOffBeforeAMemberStarts) {
+  Stop(3);
+  std::string& pod = host(3).files.at(HeldPath(kManifest)).content;
+  pod.insert(pod.find("    - --name"), "    - --force-new-cluster\n");
+  EXPECT_TRUE(SetupOf(host(3).files).forces_new_cluster);
+  ASSERT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kStart));
+  ASSERT_EQ(plan_.members[2].install.size(), 1u);
+  const recover::Setup setup = SetupOf(plan_.members[2].files);
+  EXPECT_FALSE(setup.forces_new_cluster);
+  EXPECT_EQ(setup.member.name, "m3");
+}
+
 TEST(WithAddresses, ReplacesWholeAddressesOnce) {
   EXPECT_EQ(WithAddresses("a=10.0.0.1:2380,10.0.0.12,10.0.0.2",
                           {{"10.0.0.1", "10.0.0.2"}, {"10.0.0.2", "10.0.0.3"}}),

@@ -78,6 +78,14 @@ const Response* BestResponse(const Observations& seen, const Roster& roster) {
   return best;
 }
 
+// Of an attempt that was given up long ago, only a member that is still missing is worth finishing.
+bool IsSuperseded(const Journal& journal, const Observations& seen, const Roster& of_stores) {
+  if (journal.phase == Journal::Phase::kDone || !IsOutlived(journal, seen.known)) return false;
+  const Response* const best = BestResponse(seen, of_stores);
+  return VoterIds(best != nullptr ? best->members : seen.known.members).size() >=
+         journal.seats.size();
+}
+
 bool HasUrls(const std::vector<Seat>& seats, const std::vector<std::string>& peer_urls) {
   return std::ranges::any_of(seats,
                              [&](const Seat& seat) { return SameUrls(seat.peer_urls, peer_urls); });
@@ -191,6 +199,11 @@ void WarnOfOthers(const Known& known, const Journal* newest, Roster* roster) {
 
 }  // namespace
 
+bool IsOutlived(const Journal& journal, const Known& known) {
+  return journal.cluster_id == known.cluster_id &&
+         known.changed > journal.written + kSameRequestWithin;
+}
+
 Seat SeatOf(const catalog::Member& member) {
   return {.name = member.name.empty() ? HostOf(member.peer_urls) : member.name,
           .peer_urls = member.peer_urls};
@@ -233,7 +246,9 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
   Roster roster{.generation = newest == nullptr ? 0 : newest->generation,
                 .cluster_id = seen.known.cluster_id,
                 .member_ids = VoterIds(seen.known.members)};
-  if (newest != nullptr && IsNewerThanStores(*newest, seen)) {
+  const bool is_newer = newest != nullptr && IsNewerThanStores(*newest, seen);
+  roster.left_open = is_newer && newest->phase != Journal::Phase::kDone;
+  if (is_newer && !IsSuperseded(*newest, seen, roster)) {
     roster.journal = *newest;
     roster.cluster_id = newest->cluster_id;
     roster.member_ids = newest->member_ids;

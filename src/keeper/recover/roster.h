@@ -97,6 +97,7 @@ struct Roster {
   std::vector<Entry> entries;
   std::vector<Seat> retired;
   std::optional<Journal> journal;  // if it is newer evidence than the stores
+  bool left_open = false;          // an earlier run may have left things stopped
   int64_t generation = 0;          // the highest of any journal
   uint64_t cluster_id = 0;
   std::vector<uint64_t> member_ids;       // of the voters
@@ -116,6 +117,9 @@ struct Roster {
 // new, but a wiped first member founds its cluster alone.
 bool MayBeSuccessors(const Known& known, const std::vector<catalog::Member>& members,
                      int64_t revision);
+
+// Whether its cluster took writes long after it: then that was brought up in some other way.
+bool IsOutlived(const Journal& journal, const Known& known);
 
 // A member that has never started has no name yet, and goes by its host.
 Seat SeatOf(const catalog::Member& member);

@@ -191,6 +191,11 @@ std::string Release(const std::string& manifest) {
   return fmt::format("move {} {}\n", Quote(HeldPath(manifest)), Quote(manifest));
 }
 
+// The pod may have been given a newer manifest since this one was held.
+std::string ReleaseIfMissing(const std::string& manifest) {
+  return fmt::format("[ -e {} ] || {}", Quote(manifest), Release(manifest));
+}
+
 uint64_t NumberOfFact(std::string_view text) {
   uint64_t number = 0;
   std::from_chars(text.data(), text.data() + text.size(), number);
@@ -254,6 +259,7 @@ absl::Status ParseFacts(std::string_view output, Host* host) {
     }
     if (name != "end") continue;
 
+    DropSuperseded(&host->files);
     const auto noted = host->files.extract(kJournalPath);
     if (noted.empty()) return absl::OkStatus();
     const absl::StatusOr<Journal> journal = ParseJournal(noted.mapped().content);
@@ -372,7 +378,8 @@ std::string StartMemberScript(const Setup& setup) {
 
 std::string StartApiServerScript(const Setup& setup) {
   std::string script = MemberPrologue(setup);
-  for (const std::string& manifest : setup.member.other_manifests) script += Release(manifest);
+  for (const std::string& manifest : setup.member.other_manifests)
+    script += ReleaseIfMissing(manifest);
   return script;
 }
 
@@ -403,7 +410,7 @@ while [ ! -e "$copy" ] && [ -n "$api_port" ] && [ $((tries -= 1)) -gt 0 ]; do
 done
 )sh";
   }
-  if (setup.keeper == Service::kStaticPod) return script + Release(setup.keeper_manifest);
+  if (setup.keeper == Service::kStaticPod) return script + ReleaseIfMissing(setup.keeper_manifest);
   return script +
          "service daemon-reload\nservice enable --quiet engram-keeper\n"
          "service restart engram-keeper\n";

@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 
 RESTART_SECONDS = 1
+UNIT_FAILURES_MAX = 5  # as the packaged unit's StartLimitBurst
 UNIT = ("setpriv", "--reuid=999", "--regid=999", "--clear-groups", "sh", "-c", "set -a; . /etc/engram/engram.env; exec engram")
 
 
@@ -25,7 +26,7 @@ def main():
     if Path("/etc/engram.enabled").exists():
         Path("/run/engram.active").touch()
     print("ready", flush=True)
-    running, started, wanted = {}, {}, set()
+    running, started, wanted, failures = {}, {}, set(), 0
     os.set_blocking(0, False)
     while True:
         with contextlib.suppress(BlockingIOError):
@@ -42,6 +43,11 @@ def main():
                 process.kill()
             if process.poll() is not None:
                 del running[command]
+                failures += command == UNIT and command in commands
+        if failures == UNIT_FAILURES_MAX:
+            Path("/run/engram.active").unlink(missing_ok=True)
+            failures = 0
+            continue
         for command in commands - running.keys():
             if time.monotonic() - started.get(command, -RESTART_SECONDS) >= RESTART_SECONDS:
                 started[command] = time.monotonic()

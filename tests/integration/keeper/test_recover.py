@@ -2,6 +2,7 @@
 import base64
 import json
 import os
+import pty
 import re
 import shutil
 import signal
@@ -10,7 +11,7 @@ import time
 from datetime import datetime
 
 import pytest
-from engram_testing import free_port, wait_for
+from engram_testing import BIN, free_port, wait_for
 from harness.programs import release_program
 from harness.ssh_hosts import KEEPER, MANIFESTS, PKI, Plane, new_authority, pod
 from rig import UNPROVEN, UNREACHABLE, UNSAFE, USAGE
@@ -574,3 +575,152 @@ def test_members_that_cannot_be_hashed_are_not_said_to_agree(plane):
         assert plane.members[0].ctl(*words.split(), parse=str) is not None
     assert "not compared" in plane.run("--check").stdout
     assert "not compared" in plane.run().stderr
+
+
+@pytest.mark.slow
+def test_a_replacement_that_was_given_up_is_finished_later_unless_it_was_done_by_hand(plane):
+    first, second, third = plane.members
+    flag = move(plane, third.wipe())
+    killed_at(plane, "service restart kubelet", flag)
+    age_journals(plane, 30 * 86400)
+    plane.put("/later")
+    plane.back_up()
+    assert re.search(r"m3 +127.77.0.4 .* replace", plane.run().stdout)
+
+    plane.members[2].stop()
+    remove_member(plane.members[2], first)
+    plane.members[2] = third
+    join(plane, third.start())
+    assert plane.run("--check").returncode == 0
+    assert treatments(plane.recover()) == ["keep"] * 3
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.slow
+def test_the_journal_of_a_host_that_returns_does_not_outrank_a_later_one(plane):
+    first, second, third = plane.members
+    third.wipe().start()
+    plane.recover()
+    first.stop()
+    second.wipe().start()
+    third.wipe().start()
+    plane.recover("--gone", "m1")
+    assert second.ctl("put", "/later", "x")
+    assert treatments(plane.recover(f"--host=m1={first.start().destination}")) == ["keep", "keep", "replace"]
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+def test_a_manifest_that_was_left_aside_does_not_replace_a_newer_one(plane):
+    first, _, third = plane.members
+    old, new = (pod("sh", "-c", "exec sleep 999", "kube-scheduler", f"--version={version}") for version in ("old", "new"))
+    for host in (first, third):
+        host.write(f"{MANIFESTS}.stopped/kube-scheduler.yaml", old)
+        host.write(f"{MANIFESTS}/kube-scheduler.yaml", new)
+    third.sh("engram-keeper bundle take")
+    third.wipe().start()
+    plane.recover()
+    assert [host.path(f"{MANIFESTS}/kube-scheduler.yaml").read_text() for host in (first, third)] == [new, new]
+
+
+@pytest.mark.slow
+def test_a_unit_that_systemd_has_given_up_is_replaced(new_plane):
+    plane = new_plane(units=True).create()
+    third = plane.members[2]
+    plane.put("/backed-up")
+    plane.back_up()
+    third.stop()
+    third.path(f"{third.data_dir}/member/snap/db").write_bytes(b"damaged" * 9999)
+    third.start()
+    wait_for("the unit to fail", lambda: third.run("systemctl is-active engram").returncode)
+    assert treatments(plane.recover("--timeout", "20s")) == ["keep", "keep", "replace"]
+    check_whole(plane.members, ["/backed-up"])
+
+
+@pytest.mark.slow
+def test_a_member_with_a_host_name_is_not_moved_while_it_runs(new_plane):
+    plane = new_plane().create(names=("m1", "m2"))
+    named, new = plane.new_host("m3"), plane.new_host()
+    named.peer_url = f"http://localhost:{free_port()}"
+    for host in plane.hosts:
+        host.write("/etc/hosts", "127.0.0.1 localhost\n")
+    plane.members.append(join(plane, named))
+    named.set_up_keeper()
+    named.sh("engram-keeper bundle take")
+    plane.put("/backed-up")
+    plane.back_up()
+    # These hosts see each other's ports, which real ones do not.
+    with plane.hook(f"""[ "$1" != {new.destination} ] || set -- "$1" "$(printf %s "$2" | sed 's,/proc/net/tcp6*,/dev/null,g')" """):
+        line = plane.refusal(UNSAFE, f"--host=m3={new.destination}", "--timeout", "10s")
+    assert "split-brain" in line and named.ctl("get", "/")
+
+
+def test_the_check_fails_on_an_empty_cluster_with_the_old_members(new_plane):
+    plane = new_plane().create(names=("m1",))
+    (first,) = plane.members
+    plane.put("/backed-up")
+    plane.back_up()
+    first.wipe(first.data_dir).start()
+    wait_for("the empty cluster", lambda: first.ctl("get", "/"))
+    assert "behind the backups" in plane.refusal(UNPROVEN, "--check")
+    assert treatments(plane.recover()) == ["restore"]
+    check_whole(plane.members, ["/backed-up"])
+
+
+def test_a_plan_is_dropped_if_the_cluster_came_back_while_it_was_being_read(plane):
+    applied(plane, "/later")
+    for host in plane.members:
+        hold(host)
+        host.sh(f"mv {host.data_dir} /unmounted")
+    keyboard, terminal = pty.openpty()
+    with subprocess.Popen(plane.command(), env={**os.environ, "TMPDIR": str(plane.folder)}, stdin=terminal, stdout=subprocess.PIPE, text=True) as process:
+        assert any("Check the cluster" in line for line in process.stdout)
+        shown = time.monotonic()
+        for host in plane.members:
+            host.sh(f"mv /unmounted {host.data_dir}; mv {MANIFESTS}.stopped/etcd.yaml {MANIFESTS}")
+        check_whole(plane.members, ["/backed-up", "/later"])
+        wait_for("a person's time to answer", lambda: time.monotonic() > shown + 2)
+        os.write(keyboard, b"yes\n")
+        print(process.stdout.read())
+    os.close(keyboard)
+    os.close(terminal)
+    assert process.returncode == 0
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", ["engram", "etcd"])
+def test_the_survivor_of_a_restore_by_hand_keeps_its_data(new_plane, server):
+    plane = new_plane(server=server).create()
+    first, second, _ = plane.members
+    plane.put("/backed-up")
+    plane.back_up()
+    assert first.ctl("snapshot", "save", str(plane.folder / "saved"), parse=str) is not None
+    cluster = ",".join(f"{host.name}={host.peer_url}" for host in plane.members)
+    for host in plane.members:
+        host.wipe(host.data_dir)
+        subprocess.run([f"{BIN}/engramutl", "snapshot", "restore", plane.folder / "saved", f"--name={host.name}", f"--data-dir={host.path(host.data_dir)}",
+                        f"--initial-cluster={cluster}", f"--initial-advertise-peer-urls={host.peer_url}"], check=True, capture_output=True)
+    for host in plane.members:
+        host.start()
+    newest = applied(plane, "/later")
+    first.wipe().start()
+    second.wipe().start()
+    assert plane.recover()["revision"] == newest
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", ["engram", "etcd"])
+def test_a_forgotten_force_new_cluster_does_not_split_the_restored_cluster(new_plane, server):
+    plane = new_plane(server=server).create()
+    first, second, third = plane.members
+    applied(plane, "/backed-up")
+    plane.back_up()
+    first.wipe().start()
+    second.wipe().start()
+    manifest = third.path(f"{MANIFESTS}/etcd.yaml").read_text()
+    third.write(f"{MANIFESTS}/etcd.yaml", manifest.replace('"etcd", ', '"etcd", "--force-new-cluster", '))
+    wait_for("the survivor to serve alone", lambda: third.ctl("get", "/"))
+    done = plane.run("--yes", "--to", "latest", "--timeout", "30s")
+    assert done.returncode == 0 and "--force-new-cluster" in done.stderr
+    check_whole(plane.members, ["/backed-up"])
