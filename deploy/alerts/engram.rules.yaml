@@ -107,6 +107,25 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: a certificate in {{ $labels.flag }} has expired; replace it, or remove it if it is an unused CA"
+      - alert: EngramMemberReplaced
+        expr: engram_autopilot_recent_replacements{job="engram"} > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} lost its data and replaced itself; see its log, and delete its old files"
+      - alert: EngramMemberKeepsBeingReplaced
+        # A member that is wiped loses its count.
+        expr: >-
+          engram_autopilot_recent_replacements{job="engram"} > 1 or
+          ignoring (action) changes(engram_autopilot_last_action_timestamp_seconds{job="engram",action="replace"}[1d]) > 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} replaced itself {{ $value }} times in a day; its disk may be failing"
+      - alert: EngramLearnerNotPromoted
+        expr: etcd_server_is_learner{job="engram"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has been a learner for an hour; promote it if it should vote"
       - alert: EngramLogLinesLost
         expr: increase(engram_log_lost_lines_total{job="engram"}[15m]) > 0
         labels: {severity: warning}

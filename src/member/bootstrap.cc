@@ -38,7 +38,7 @@ absl::Status CheckDataDirectory(base::Files& files, const std::string& data_dir,
                              : "v2 http proxy has already been deprecated in 3.6");
   }
   for (const std::string& name : names) {
-    if (name != "member" && name != "fixtures") {
+    if (name != "member" && name != "fixtures" && name != "replaced") {
       notes->push_back(fmt::format("found invalid file under data directory: {}", name));
     }
   }

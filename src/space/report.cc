@@ -15,6 +15,12 @@ constexpr size_t kExportedPrefixesMax = 50;
 
 }  // namespace
 
+prometheus::Gauge& LastActionGauge(base::Metrics& metrics, const std::string& action) {
+  return metrics.Gauge("engram_autopilot_last_action_timestamp_seconds",
+                       "When autopilot last took this action; 0 if it knows of no such time.",
+                       {{"action", action}});
+}
+
 ActionCounter::ActionCounter(base::Metrics& metrics, const base::Clock& clock,
                              const std::string& action)
     : clock_(clock),
@@ -22,9 +28,7 @@ ActionCounter::ActionCounter(base::Metrics& metrics, const base::Clock& clock,
                             {{"action", action}})),
       failed_(metrics.Counter("engram_autopilot_failures_total",
                               "Actions of autopilot that have failed.", {{"action", action}})),
-      last_(metrics.Gauge("engram_autopilot_last_action_timestamp_seconds",
-                          "When autopilot last took this action; 0 if not since the start.",
-                          {{"action", action}})) {}
+      last_(LastActionGauge(metrics, action)) {}
 
 void ActionCounter::Count(bool succeeded) const {
   if (!succeeded) return failed_.Increment();

@@ -12,6 +12,9 @@
 
 namespace space {
 
+// When autopilot last took `action`, as a Unix time.
+prometheus::Gauge& LastActionGauge(base::Metrics& metrics, const std::string& action);
+
 // Counts one kind of action. Copies count together; `metrics` outlives them all.
 class ActionCounter {
  public:

@@ -142,6 +142,7 @@ struct Config {
   bool auto_disarm_no_space = false;
   bool auto_repair = false;
   bool autopilot = false;
+  std::string autopilot_credentials_file;
   // Limits that etcd does not have.
   uint64_t max_connections = 0;
   uint64_t max_watchers = 5'000'000;

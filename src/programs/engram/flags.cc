@@ -439,6 +439,9 @@ std::vector<Flag> MakeFlags() {
       {"engram-autopilot", FlagType::kBool, Bool(M(autopilot)), "", kUnsafe,
        "Handle incidents without an operator. Also turns on the corruption checks and the three "
        "flags above, unless they are given."},
+      {"engram-autopilot-credentials-file", FlagType::kString,
+       String(M(autopilot_credentials_file)), "", kUnsafe,
+       "File with USER:PASSWORD of a root user, with which a member replaces itself under auth."},
   };
   f.insert(f.end(), std::make_move_iterator(rest.begin()), std::make_move_iterator(rest.end()));
   for (const std::string_view name :

@@ -205,7 +205,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
     if (taken.exchange(signal) != 0) return;
     if (!server.Interrupt() && !removed.load()) ::_exit(end_by(signal));
   });
-  const absl::Status start = server.Start();
+  const absl::Status start = server.Run();
   if (!start.ok() && taken.load() == 0) {
     // NOLINTNEXTLINE(bugprone-bad-signal-to-kill-thread): that thread waits for it
     ::pthread_kill(waiter.native_handle(), SIGTERM);

@@ -28,6 +28,7 @@
 #include "repair/repair.h"
 #include "repair/service.h"
 #include "repair/voucher.h"
+#include "self_replacement.h"
 #include "server_options.h"
 #include "space/pilot.h"
 #include "wal/scan.h"
@@ -37,6 +38,8 @@ namespace {
 
 // How long a first start waits for the names in peer URLs to resolve.
 constexpr base::Duration kResolvePatience = std::chrono::seconds(30);
+// Of one process. The journal limits replacements; this also ends losses that lead to none.
+constexpr int kLossesMax = 10;
 
 // What the peer port serves: until there is a member, that there is none yet. The port is open from
 // the beginning all the same: members that start together get an answer instead of a timeout, and a
@@ -45,7 +48,10 @@ class PeerDoor final : public net::HttpHandler {
  public:
   // `handler` outlives the listeners.
   void Open(net::HttpHandler& handler) { handler_.store(&handler, std::memory_order_release); }
+  // Before the port opens. `callers` outlives the listeners.
+  void NoteCallsIn(replace::Callers& callers) { callers_ = &callers; }
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override {
+    if (callers_ != nullptr) callers_->Note(*exchange);
     if (net::HttpHandler* handler = handler_.load(std::memory_order_acquire)) {
       handler->OnRequest(std::move(exchange));
     } else {
@@ -55,6 +61,7 @@ class PeerDoor final : public net::HttpHandler {
 
  private:
   std::atomic<net::HttpHandler*> handler_{nullptr};
+  replace::Callers* callers_ = nullptr;
 };
 
 // Whether a first start ended before the members that it had discovered were in the log. A log that
@@ -65,9 +72,11 @@ bool IsUnfinishedDiscovery(const Config& config, const std::string& wal_dir) {
 }
 
 absl::Status AwaitUnlessInterrupted(std::future<absl::Status> result,
-                                    const net::Interrupt& interrupt) {
+                                    const net::Interrupt& interrupt,
+                                    const SelfReplacement* replacement = nullptr) {
   while (result.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
     if (interrupt.is_set()) return absl::CancelledError("interrupted");
+    if (replacement != nullptr) RETURN_IF_ERROR(replacement->loss());
   }
   return result.get();
 }
@@ -93,6 +102,14 @@ absl::Status DefragmentAtStart(mvcc::Backend& backend, uint64_t free_bytes_min,
   return absl::OkStatus();
 }
 
+// For `engramctl cluster status`. `member` outlives the scrapes.
+void ExportFitness(const member::Member& member, base::Metrics& metrics) {
+  prometheus::Gauge& fitness =
+      metrics.Gauge("engram_member_fitness", "0 if this member is fit to lead; higher is worse.");
+  metrics.OnScrape(
+      [&member, &fitness] { fitness.Set(static_cast<double>(member.status().fitness.load())); });
+}
+
 absl::Status RepairDb(const Config& config, const TlsServers& tls,
                       const member::MemberOptions& member, const net::Interrupt& interrupt) {
   repair::Voucher voucher;
@@ -108,6 +125,7 @@ absl::Status RepairDb(const Config& config, const TlsServers& tls,
 
 struct Server::Parts {
   base::Metrics metrics;
+  std::unique_ptr<SelfReplacement> replacement;  // with autopilot only
   std::unique_ptr<Repeating> certificate_watch;
   std::unique_ptr<Repeating> data_watch;
   std::unique_ptr<net::UrlMatcher> url_matcher;
@@ -142,11 +160,41 @@ Server::Server(Config config, std::vector<std::string> command_line,
 
 Server::~Server() { Stop(); }
 
+absl::Status Server::Run() {
+  const Config given = config_;
+  absl::Status lost;
+  for (int losses = 0;; ++losses) {
+    absl::Status ended = Start();
+    SelfReplacement* const replacement = parts_->replacement.get();
+    if (replacement == nullptr) return ended;
+    if (ended.ok()) ended = replacement->AwaitLoss(*parts_->member);
+    const std::optional<replace::Cause> cause = replacement->CauseOf(ended, parts_->member.get());
+    if (!cause.has_value() || interrupted_.is_set() || losses == kLossesMax) {
+      if (ended.ok() || !loss_.has_value()) return ended;
+      if (loss_ != replace::Cause::kRemoved) {
+        return base::MakeStatus(ended.code(), "{}. The start had failed because: {}",
+                                base::Message(ended), base::Message(lost));
+      }
+      LOG_WARN("this member was removed", {"error", ended});
+      removed_();
+      interrupted_.WaitFor(std::chrono::minutes(1));
+      return ended;
+    }
+    LOG_WARN("this member's data is lost; autopilot tries to replace the member",
+             {"cause", replace::CauseName(*cause)}, {"error", ended});
+    parts_->removed = true;  // it completes no call
+    Stop();
+    loss_ = cause;
+    lost = ended;
+    config_ = given;
+  }
+}
+
 absl::Status Server::Start() {
   const Config given = config_;  // a start fills in what it generates
   absl::Status started = StartOnce();
   if (!given.auto_repair || given.force_new_cluster || !absl::IsDataLoss(started) ||
-      !parts_->member_options) {
+      !parts_->member_options || (parts_->replacement != nullptr && IsBeyondRepair(started))) {
     return started;
   }
 
@@ -200,9 +248,16 @@ absl::Status Server::StartOnce() {
 
   p.server_metrics =
       std::make_unique<api::ServerMetrics>(p.metrics, MetricsOptionsOf(config_, gates));
-  p.server_metrics->on_fatal = fatal_;
+  if (config_.autopilot && !config_.force_new_cluster) {
+    p.replacement = std::make_unique<SelfReplacement>(config_, interrupted_);
+    p.peer_door.NoteCallsIn(p.replacement->callers());
+  }
+  p.server_metrics->on_fatal = [this, &p](const absl::Status& error) {
+    if (p.replacement == nullptr || !p.replacement->TakesFatal(error)) fatal_(error);
+  };
   p.server_metrics->on_removed = [this, &p] {
     p.removed = true;
+    if (p.replacement != nullptr && p.replacement->TakesRemoval()) return;
     removed_();
   };
 
@@ -218,7 +273,8 @@ absl::Status Server::StartOnce() {
   RETURN_IF_ERROR(ListenForPeers(*p.peer_server, config_, p.tls, quotas, p.peer_door));
   p.member_options =
       MemberOptionsOf(config_, retention, gates, *std::move(cluster), *p.url_matcher);
-  api::CorruptionCheckOptions checks = CorruptionCheckOptionsOf(config_, gates, has_log);
+  ASSIGN_OR_RETURN(const bool joins_anew, PrepareReplacement());
+  auto checks = CorruptionCheckOptionsOf(config_, gates, has_log && !joins_anew);
   checks.exit = fatal_;
   p.member_options->checks_db_at_start = checks.at_start;
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
@@ -261,7 +317,13 @@ absl::Status Server::StartOnce() {
                                       config_.bootstrap_defrag_threshold_mb << 20, interrupted_));
 
   p.corruption_checker = std::make_unique<api::CorruptionChecker>(*p.member, std::move(checks));
-  RETURN_IF_ERROR(AwaitUnlessInterrupted(p.corruption_checker->StartResult(), interrupted_));
+  RETURN_IF_ERROR(AwaitUnlessInterrupted(p.corruption_checker->StartResult(), interrupted_,
+                                         p.replacement.get()));
+  if (p.replacement != nullptr) {
+    RETURN_IF_ERROR(p.replacement->Finish(*p.member));
+    ExportReplacements(*p.member_options, p.metrics);
+  }
+  ExportFitness(*p.member, p.metrics);
   if (p.pilot != nullptr) {
     p.pilot->Tick();
     p.pilot_ticks = std::make_unique<Repeating>(config_.tick(), [&p] { p.pilot->Tick(); });
@@ -273,6 +335,17 @@ absl::Status Server::StartOnce() {
   LOG_INFO("ready to serve client requests");
   NotifyReady();
   return absl::OkStatus();
+}
+
+absl::StatusOr<bool> Server::PrepareReplacement() {
+  Parts& p = *parts_;
+  if (p.replacement == nullptr) return false;
+  opening_member_ = true;  // this too waits for the lock of the db file
+  const absl::Cleanup opened = [this] { opening_member_ = false; };
+  if (interrupted_.is_set()) return absl::CancelledError("interrupted");
+  ASSIGN_OR_RETURN(const bool joins_anew, p.replacement->Prepare(loss_, &*p.member_options));
+  loss_.reset();
+  return joins_anew;
 }
 
 absl::Status Server::OpenMember() {

@@ -5,12 +5,14 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "config.h"
 #include "net/http_client.h"
+#include "replace/journal.h"
 
 namespace engram {
 
@@ -23,17 +25,21 @@ class Server {
          std::function<void(const absl::Status&)> fatal, std::function<void()> removed);
   ~Server();
 
-  // Returns once clients are served. Errors have etcd's texts; nothing is left running.
-  absl::Status Start();
+  // Returns once clients are served. With autopilot it returns only after Interrupt, and meanwhile
+  // starts the member anew if it loses its data. Errors have etcd's texts.
+  absl::Status Run();
   // Ends listeners, lets calls finish, commits everything. Idempotent.
   void Stop();
-  // Makes Start return soon; any thread. False while the member is being opened, which may wait
+  // Makes Run return soon; any thread. False while the member is being opened, which may wait
   // without end for the lock of the db file. Nothing is served yet, so the process may simply end.
   [[nodiscard]] bool Interrupt();
 
  private:
   struct Parts;
+  absl::Status Start();
   absl::Status StartOnce();
+  // Whether the member joins under a new id.
+  absl::StatusOr<bool> PrepareReplacement();
   absl::Status OpenMember();
 
   Config config_;
@@ -42,6 +48,7 @@ class Server {
   const std::function<void()> removed_;
   net::Interrupt interrupted_;
   std::atomic<bool> opening_member_{false};
+  std::optional<replace::Cause> loss_;  // that ended the last start, until it is dealt with
   std::unique_ptr<Parts> parts_;
 };
 

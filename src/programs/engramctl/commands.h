@@ -20,6 +20,7 @@ Command WatchCommand();
 Command LeaseCommand();
 
 Command AlarmCommand();
+Command ClusterCommand();
 Command DefragCommand();
 Command DowngradeCommand();
 Command EndpointCommand();

@@ -64,7 +64,7 @@ Command RootCommand(std::string_view) {
                    MemberCommand(),     SnapshotCommand(),   MakeMirrorCommand(), LockCommand(),
                    ElectCommand(),      AuthCommand(),       UserCommand(),       RoleCommand(),
                    CheckCommand(),      CompletionCommand(), DowngradeCommand(),  OptionsCommand(),
-                   HelpCommandEntry(),  TopCommand()}};
+                   HelpCommandEntry(),  TopCommand(),        ClusterCommand()}};
 }
 
 }  // namespace engramctl

@@ -1,0 +1,146 @@
+#include "self_replacement.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/log.h"
+#include "base/status.h"
+#include "member/db_check.h"
+#include "member/lost_log.h"
+#include "peer_options.h"
+#include "replace/remote.h"
+#include "space/report.h"
+
+namespace engram {
+namespace {
+
+constexpr base::Duration kLossPollInterval = std::chrono::milliseconds(100);
+constexpr base::Duration kStrangerPollInterval = std::chrono::milliseconds(500);
+constexpr base::Duration kNewFounderTime = std::chrono::minutes(1);
+
+// A member has no certificate for the client ports of the others, so it tries the two that it has.
+replace::RemoteOptions RemoteOptionsOf(const Config& config) {
+  replace::RemoteOptions options{.peer_client = PeerClientOptions(config),
+                                 .credentials_file = config.autopilot_credentials_file};
+  const TransportSecurity& tls = config.client_tls;
+  net::HttpClientOptions as_peer = options.peer_client;
+  as_peer.tls.allowed_common_names.clear();
+  as_peer.tls.allowed_hostnames.clear();
+  as_peer.tls.server_name.clear();
+  as_peer.tls.skip_verify = tls.auto_tls;
+  if (!tls.trusted_ca_file.empty()) as_peer.tls.trusted_ca_file = tls.trusted_ca_file;
+  net::HttpClientOptions as_server = as_peer;
+  as_server.tls.cert_file = tls.client_cert_file.empty() ? tls.cert_file : tls.client_cert_file;
+  as_server.tls.key_file = tls.client_cert_file.empty() ? tls.key_file : tls.client_key_file;
+  options.clients = {std::move(as_server), std::move(as_peer)};
+  return options;
+}
+
+absl::Status RemovedAtStart() {
+  return absl::NotFoundError("the member has been permanently removed from the cluster");
+}
+
+}  // namespace
+
+SelfReplacement::SelfReplacement(const Config& config, const net::Interrupt& interrupt)
+    : interrupt_(interrupt),
+      others_(replace::NewRemote(RemoteOptionsOf(config), callers_, interrupt)) {}
+
+absl::StatusOr<bool> SelfReplacement::Prepare(std::optional<replace::Cause> found,
+                                              member::MemberOptions* options) {
+  const auto kind = replace::PrepareStart(found, *others_, options);
+  if (!kind.ok()) {
+    // Never DataLoss, which would begin a repair.
+    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                            "this member has no usable data in {}, and autopilot cannot replace "
+                            "it: {}",
+                            options->data_dir, base::Message(kind.status()));
+  }
+  founded_ = *kind == replace::StartKind::kFirstStart && !options->join_existing;
+  return *kind == replace::StartKind::kJoin;
+}
+
+absl::Status SelfReplacement::Finish(member::Member& member) {
+  const auto standing = [&]() -> absl::StatusOr<replace::Standing> {
+    RETURN_IF_ERROR(loss());
+    return replace::Standing{.membership = member.membership(),
+                             .leader = member.leader(),
+                             .is_learner = member.is_learner()};
+  };
+  RETURN_IF_ERROR(replace::FinishStart(member.options(), member.id(), *others_, standing));
+  const base::MutexLock lock(mutex_);
+  serving_ = true;
+  return loss_;
+}
+
+absl::Status SelfReplacement::AwaitLoss(member::Member& member) {
+  const base::Clock& clock = base::SystemClock();
+  const base::Duration begun = clock.Monotonic();
+  for (base::Duration due = begun; !interrupt_.WaitFor(kLossPollInterval);) {
+    RETURN_IF_ERROR(loss());
+    const base::Duration now = clock.Monotonic();
+    if (now < due || !member.ReadNow()) continue;
+    due = now + kStrangerPollInterval;
+    const replace::LoneVoter voter{.cluster_id = member.cluster_id(),
+                                   .founded_here = founded_,
+                                   .is_new = founded_ && now - begun < kNewFounderTime};
+    const auto membership = [&member] { return member.membership(); };
+    if (!replace::IsCalledByItsCluster(member.options(), voter, membership, *others_)) continue;
+    absl::Status lost = absl::DataLossError(
+        "raft: other members call this one as a member of their cluster, but its log says that it "
+        "is the only voter");
+    RETURN_IF_ERROR(member::RememberLostLog(member.options(), lost));
+    return lost;
+  }
+  return absl::OkStatus();
+}
+
+bool SelfReplacement::TakesFatal(const absl::Status& error) {
+  if (!member::IsLostLog(error)) return false;
+  const base::MutexLock lock(mutex_);
+  loss_.Update(error);
+  return true;
+}
+
+bool SelfReplacement::TakesRemoval() {
+  const base::MutexLock lock(mutex_);
+  if (!serving_) loss_.Update(RemovedAtStart());
+  return !serving_;
+}
+
+absl::Status SelfReplacement::loss() const {
+  const base::MutexLock lock(mutex_);
+  return loss_;
+}
+
+std::optional<replace::Cause> SelfReplacement::CauseOf(const absl::Status& error,
+                                                       const member::Member* member) const {
+  if (error == RemovedAtStart()) return replace::Cause::kRemoved;
+  if (member::IsLostLog(error)) return replace::Cause::kLostLog;
+  // A db that opens and only differs from the peers' may be the right one.
+  const bool disputed = base::Message(error).find("found data inconsistency") != std::string::npos;
+  if (absl::IsDataLoss(error) && member == nullptr && !disputed) return replace::Cause::kDamaged;
+  return std::nullopt;
+}
+
+bool IsBeyondRepair(const absl::Status& error) {
+  return member::IsLostLog(error) || base::Message(error).ends_with(member::kDamagedLogAdvice);
+}
+
+void ExportReplacements(const member::MemberOptions& options, base::Metrics& metrics) {
+  // FinishStart reports a damaged one.
+  replace::Journal journal =
+      replace::ReadJournal(*options.files, options.data_dir).value_or(replace::Journal());
+  const base::Duration last =
+      journal.replacements.empty() ? base::Duration{} : journal.replacements.back().time;
+  space::LastActionGauge(metrics, "replace").Set(std::chrono::duration<double>(last).count());
+  prometheus::Gauge& recent = metrics.Gauge("engram_autopilot_recent_replacements",
+                                            "Times this member replaced itself in the last day.");
+  metrics.OnScrape([&recent, recorded = std::move(journal)] {
+    recent.Set(static_cast<double>(recorded.CountRecent(base::SystemClock().Wall())));
+  });
+}
+
+}  // namespace engram

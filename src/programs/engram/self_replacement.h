@@ -1,0 +1,59 @@
+// Connects src/replace to one start of the server's member. The main thread, unless said.
+#pragma once
+
+#include <memory>
+#include <optional>
+
+#include "absl/status/statusor.h"
+#include "base/metrics.h"
+#include "base/mutex.h"
+#include "config.h"
+#include "member/member.h"
+#include "net/http_client.h"
+#include "replace/callers.h"
+#include "replace/replace.h"
+
+namespace engram {
+
+class SelfReplacement {
+ public:
+  // Requires that SetUpTls has filled in `config`. `interrupt` outlives this.
+  SelfReplacement(const Config& config, const net::Interrupt& interrupt);
+
+  replace::Callers& callers() { return callers_; }
+
+  // Before the member starts; see replace::PrepareStart. Returns whether it joins under a new id.
+  absl::StatusOr<bool> Prepare(std::optional<replace::Cause> found, member::MemberOptions* options);
+  // Before it serves clients; see replace::FinishStart.
+  absl::Status Finish(member::Member& member);
+  // While it serves. Returns the loss, or OK after an interrupt.
+  absl::Status AwaitLoss(member::Member& member);
+
+  // Any thread. Whether this takes the event for a loss, so that the process need not end. A member
+  // that is removed while it serves has lost nothing.
+  bool TakesFatal(const absl::Status& error);
+  bool TakesRemoval();
+  absl::Status loss() const;
+
+  // What `error`, which ended a start or AwaitLoss, says about the data. `member` is null if it
+  // could not be opened.
+  std::optional<replace::Cause> CauseOf(const absl::Status& error,
+                                        const member::Member* member) const;
+
+ private:
+  const net::Interrupt& interrupt_;
+  replace::Callers callers_{base::SystemClock()};
+  const std::unique_ptr<replace::Others> others_;
+  bool founded_ = false;
+  mutable base::Mutex mutex_;
+  absl::Status loss_ ABSL_GUARDED_BY(mutex_);
+  bool serving_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+// Whether a start failed for its WAL, which no peer's db replaces.
+bool IsBeyondRepair(const absl::Status& error);
+
+// Exports what the journal records.
+void ExportReplacements(const member::MemberOptions& options, base::Metrics& metrics);
+
+}  // namespace engram

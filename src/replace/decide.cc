@@ -1,0 +1,304 @@
+#include "replace/decide.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "absl/functional/function_ref.h"
+#include "base/status.h"
+
+namespace replace {
+namespace {
+
+constexpr uint64_t kWalReserveBytes = 128 << 20;  // a segment, and the next one
+
+// A member publishes its client URLs once its log is synced.
+bool IsStarted(const cluster::Member& member) { return !member.client_urls.empty(); }
+
+bool HasHistory(const PeerView& view) {
+  return std::any_of(view.cluster.members.begin(), view.cluster.members.end(), IsStarted);
+}
+
+const PeerView* ViewAt(const Observation& seen, const std::vector<std::string>& urls) {
+  for (const PeerView& view : seen.views) {
+    if (std::find(urls.begin(), urls.end(), view.url) != urls.end()) return &view;
+  }
+  return nullptr;
+}
+
+std::set<uint64_t> IdsOf(const member::RemoteCluster& cluster) {
+  std::set<uint64_t> ids;
+  for (const cluster::Member& member : cluster.members) ids.insert(member.id);
+  return ids;
+}
+
+// Whether the flags describe the first start of `own`. Only a founder has a name before that.
+bool IsAwaited(const Self& self, const cluster::Member& own, const member::RemoteCluster& cluster) {
+  return self.joins ? cluster.members.size() == self.initial_members : !own.name.empty();
+}
+
+bool IsCalledBy(const Observation& seen, uint64_t from, uint64_t to, uint64_t cluster_id) {
+  return std::any_of(seen.calls.begin(), seen.calls.end(), [&](const PeerCall& call) {
+    return call.from == from && call.to == to && call.cluster_id == cluster_id;
+  });
+}
+
+bool HoldsForMajority(const member::RemoteCluster& cluster,
+                      absl::FunctionRef<bool(uint64_t voter)> holds) {
+  size_t voters = 0;
+  size_t count = 0;
+  for (const cluster::Member& member : cluster.members) {
+    if (member.is_learner) continue;
+    ++voters;
+    if (holds(member.id)) ++count;
+  }
+  return count > voters / 2;
+}
+
+bool IsCalledByMajority(const Observation& seen, uint64_t id,
+                        const member::RemoteCluster& cluster) {
+  return HoldsForMajority(cluster, [&](uint64_t voter) {
+    return voter != id && IsCalledBy(seen, voter, id, cluster.cluster_id);
+  });
+}
+
+template <typename... Args>
+Decision Because(Step step, fmt::format_string<Args...> format, Args&&... args) {
+  return {.step = step, .reason = fmt::format(format, std::forward<Args>(args)...)};
+}
+
+Decision StayOut() {
+  return Because(
+      Step::kGiveUp,
+      "its peer URL is not that of a member, and a member that was removed stays out. "
+      "To bring it back, run 'engramctl member add'. If all members have lost their data, "
+      "restore a backup");
+}
+
+// Whether this member has removed its own id and is yet to get a new one. After a day a person
+// may have filled its place.
+bool IsBetweenIds(const Replacement* pending, base::Duration now) {
+  return pending != nullptr && pending->old_id != 0 && pending->new_id == 0 &&
+         now - pending->time < kDay;
+}
+
+// What can be decided without the word of a quorum.
+std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
+  if (self.data.restored) {
+    return Because(Step::kGiveUp,
+                   "its data was restored from a snapshot, which autopilot does not undo. Stop the "
+                   "members of the old cluster, or empty this data directory");
+  }
+  if (self.data.ran_alone) {
+    return Because(Step::kGiveUp,
+                   "it was the only voter, so its files may be the only copy. Restore a backup, "
+                   "or move the files away to join the members that call it");
+  }
+  if (seen.views.empty()) {
+    if (seen.listened && !seen.knows_peers)
+      return Because(Step::kGiveUp, "it knows of no other member, and none has called it");
+    if (self.journal.replacements.empty())
+      return Because(Step::kWait, "no other member responds. Start them, or check the network");
+    return Because(Step::kWait,
+                   "no other member responds. Start them, or check the network. To found a new "
+                   "cluster instead, delete {}",
+                   self.journal_path);
+  }
+  const auto lists_self = [&](const PeerView& view) { return self.FindIn(view.cluster); };
+  if (!IsBetweenIds(self.journal.pending(), seen.now) && seen.calls.empty() &&
+      std::any_of(seen.views.begin(), seen.views.end(), HasHistory) &&
+      std::none_of(seen.views.begin(), seen.views.end(), lists_self) && seen.listened) {
+    return StayOut();
+  }
+  if (seen.quorum.ok()) return std::nullopt;
+  const absl::Status& error = seen.quorum.status();
+  if (absl::IsPermissionDenied(error)) return Because(Step::kWait, "{}", base::Message(error));
+  return Because(
+      Step::kWait,
+      "the other members have no quorum, or their client URLs cannot be used ({}). "
+      "Start those that are down. If a majority has lost its data, stop all members, and "
+      "restore a backup or start a survivor with --force-new-cluster",
+      base::Message(error));
+}
+
+// Whether `listed` can only be this process.
+std::optional<Decision> CheckSoleClaim(const Observation& seen, const cluster::Member& listed) {
+  const member::RemoteCluster& cluster = seen.quorum->cluster;
+  if (seen.serving.contains(listed.id) || ViewAt(seen, listed.peer_urls) != nullptr) {
+    return Because(Step::kWait,
+                   "member {:x} is running elsewhere. If this machine is a copy, give it a name "
+                   "and URLs of its own",
+                   listed.id);
+  }
+  for (const cluster::Member& other : cluster.members) {
+    const PeerView* view = ViewAt(seen, other.peer_urls);
+    if (view == nullptr || !IdsOf(view->cluster).contains(listed.id) ||
+        IsCalledBy(seen, other.id, listed.id, cluster.cluster_id)) {
+      continue;
+    }
+    return Because(Step::kWait,
+                   "member {:x} does not call this process: it still hears from member {:x}, or "
+                   "cannot reach its peer URL here. Check for a copy of this machine, and the "
+                   "network",
+                   other.id, listed.id);
+  }
+  if (IsCalledByMajority(seen, listed.id, cluster)) return std::nullopt;
+  return Because(Step::kWait,
+                 "no majority of the voters calls this process at its peer URL. Check the network");
+}
+
+std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen) {
+  if (const size_t recent = self.journal.CountRecent(seen.now); recent >= kReplacementsPerDayMax) {
+    return Because(Step::kGiveUp,
+                   "it was replaced {} times within a day, so its disk may be failing. Replace the "
+                   "disk, or delete {} to allow more",
+                   recent, self.journal_path);
+  }
+  // A member votes before it has passed its corruption check, and serves clients only after.
+  if (!HoldsForMajority(seen.quorum->cluster,
+                        [&](uint64_t voter) { return seen.serving.contains(voter); })) {
+    return Because(Step::kWait,
+                   "no majority of the voters serves clients at a URL that it can reach. See their "
+                   "logs, and 'engramctl cluster status'");
+  }
+  if (seen.quorum->corrupt_alarm) {
+    return Because(Step::kWait,
+                   "the cluster has a CORRUPT alarm, so it might send wrong data. See 'engramctl "
+                   "alarm list'");
+  }
+  const uint64_t needed = seen.quorum->db_bytes + kWalReserveBytes;
+  if (self.free_bytes >= needed) return std::nullopt;
+  return Because(Step::kWait,
+                 "its disk lacks the {} MiB for a new copy of the data, and autopilot deletes "
+                 "nothing. Free some space",
+                 needed >> 20);
+}
+
+Decision Act(Step step, Journal journal, const Self& self, const Quorum& quorum) {
+  journal.peer_urls.clear();
+  for (const cluster::Member& member : quorum.cluster.members) {
+    if (self.has_own_urls(member)) continue;
+    for (const std::string& url : member.peer_urls) {
+      if (IsUsableUrl(url) && journal.peer_urls.size() < kPeerUrlsMax)
+        journal.peer_urls.insert(url);
+    }
+  }
+  return {.step = step, .journal = std::move(journal)};
+}
+
+// A start takes the members from any one peer, so all must have applied the addition.
+Decision Join(Journal journal, const Self& self, const Observation& seen, uint64_t id) {
+  const member::RemoteCluster& cluster = seen.quorum->cluster;
+  for (const cluster::Member& other : cluster.members) {
+    const PeerView* view = ViewAt(seen, other.peer_urls);
+    if (view == nullptr || IdsOf(view->cluster) == IdsOf(cluster)) continue;
+    return Because(Step::kWait,
+                   "member {:x} has an outdated list of members. Let it catch up, or stop it",
+                   other.id);
+  }
+  journal.replacements.back().new_id = id;
+  return Act(Step::kJoin, std::move(journal), self, *seen.quorum);
+}
+
+Decision DecideAsListed(const Self& self, const Observation& seen, const cluster::Member& listed,
+                        const Replacement* pending) {
+  if (IsStarted(listed) && listed.name != self.name) {
+    return Because(Step::kGiveUp,
+                   "its peer URL is that of member {:x}, which has another name. Correct --name or "
+                   "the URL",
+                   listed.id);
+  }
+  if (auto objection = CheckSoleClaim(seen, listed)) return *std::move(objection);
+
+  const bool is_used = IsStarted(listed) || listed.id == self.data.member_id;
+  const bool resumes =
+      is_used ? IsBetweenIds(pending, seen.now) && pending->old_id == listed.id
+              : pending != nullptr && (pending->new_id == 0 ||
+                                       (pending->new_id == listed.id && !self.data.has_files));
+  Journal journal = self.journal;
+  const base::Duration now = std::chrono::floor<std::chrono::seconds>(seen.now);
+  if (!resumes) {
+    if (auto objection = CheckMayBegin(self, seen)) return *std::move(objection);
+    // A founder was a voter. Any other learner may be meant to stay one.
+    const bool promote =
+        !listed.is_learner || !self.joins || (pending != nullptr && pending->promote);
+    journal.Append({.time = now,
+                    .cause = self.data.cause,
+                    .cluster_id = seen.quorum->cluster.cluster_id,
+                    .old_id = is_used ? listed.id : 0,
+                    .promote = promote});
+  }
+  if (is_used) {
+    journal.replacements.back().time = now;
+    return Act(Step::kRemove, std::move(journal), self, *seen.quorum);
+  }
+  if (self.data.has_files) return Act(Step::kMoveAside, std::move(journal), self, *seen.quorum);
+  return Join(std::move(journal), self, seen, listed.id);
+}
+
+}  // namespace
+
+const cluster::Member* Self::FindIn(const member::RemoteCluster& cluster) const {
+  const auto found = std::find_if(cluster.members.begin(), cluster.members.end(), has_own_urls);
+  return found == cluster.members.end() ? nullptr : &*found;
+}
+
+bool IsFirstStart(const Self& self, const Observation& seen) {
+  if (self.data.cause != Cause::kEmpty || self.journal.pending() != nullptr) return false;
+  bool history = false;
+  bool awaited = false;
+  bool awaited_by_history = false;
+  for (const PeerView& view : seen.views) {
+    const cluster::Member* own = self.FindIn(view.cluster);
+    if (own != nullptr && IsStarted(*own)) return false;
+    const bool awaits = own != nullptr && IsAwaited(self, *own, view.cluster);
+    history |= HasHistory(view);
+    awaited |= awaits;
+    awaited_by_history |= awaits && HasHistory(view);
+  }
+  if (history) return awaited_by_history;
+  // A caller that has not responded may have a history.
+  const auto has_responded = [&](const PeerCall& call) { return ViewAt(seen, call.urls); };
+  return self.journal.replacements.empty() && (awaited || (seen.listened && !self.joins)) &&
+         std::all_of(seen.calls.begin(), seen.calls.end(), has_responded);
+}
+
+Decision Decide(const Self& self, const Observation& seen) {
+  if (auto objection = CheckPeers(self, seen)) return *std::move(objection);
+  const member::RemoteCluster& cluster = seen.quorum->cluster;
+  // A founder that has lost its log has made up a cluster id of its own.
+  if (self.data.cause != Cause::kLostLog && self.data.cluster_id != 0 &&
+      self.data.cluster_id != cluster.cluster_id) {
+    return Because(Step::kGiveUp,
+                   "its files are of cluster {:x}, and its peers of cluster {:x}. To join those, "
+                   "move the files away",
+                   self.data.cluster_id, cluster.cluster_id);
+  }
+  // A db holds only committed entries, so the others were wiped, restored or rolled back together.
+  if (self.data.index > seen.quorum->commit_index || self.data.term > seen.quorum->term) {
+    return Because(Step::kGiveUp,
+                   "its db (raft entry {}, term {}) is ahead of the other members (entry {}, term "
+                   "{}), so it may hold writes that they have lost. Save it. To join them all the "
+                   "same, move the files away",
+                   self.data.index, self.data.term, seen.quorum->commit_index, seen.quorum->term);
+  }
+  const Replacement* pending = self.journal.pending();
+  if (pending != nullptr && pending->cluster_id != cluster.cluster_id) pending = nullptr;
+
+  if (const cluster::Member* listed = self.FindIn(cluster))
+    return DecideAsListed(self, seen, *listed, pending);
+  if (!IsBetweenIds(pending, seen.now)) return StayOut();
+  return Act(self.data.has_files ? Step::kMoveAside : Step::kAdd, self.journal, self, *seen.quorum);
+}
+
+// A forgotten member of an earlier cluster must not end one that is in use, so it takes a majority.
+bool HasLostItsCluster(const Self& self, const LoneVoter& voter, const Observation& seen) {
+  return std::any_of(seen.views.begin(), seen.views.end(), [&](const PeerView& view) {
+    const cluster::Member* own = self.FindIn(view.cluster);
+    if (own == nullptr || !IsStarted(*own) || own->name != self.name) return false;
+    if (view.cluster.cluster_id != voter.cluster_id && !voter.founded_here) return false;
+    return voter.is_new || IsCalledByMajority(seen, own->id, view.cluster);
+  });
+}
+
+}  // namespace replace

@@ -1,0 +1,80 @@
+// What a member without usable data does next. Pure functions of what it observes; the reasons are
+// in docs/decisions/0075.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "cluster/membership.h"
+#include "replace/journal.h"
+#include "replace/others.h"
+
+namespace replace {
+
+inline constexpr size_t kReplacementsPerDayMax = 3;
+
+// What the data directory still tells.
+struct OwnData {
+  Cause cause = Cause::kEmpty;
+  bool has_files = false;  // that a new member must not start on
+  bool restored = false;   // a person has restored it, and no other member has run with it
+  bool ran_alone = false;  // it was the only voter, and not just of a cluster that is still new
+  uint64_t member_id = 0;  // 0 if unknown, like the rest
+  uint64_t cluster_id = 0;
+  uint64_t index = 0;  // of the last raft entry in its db
+  uint64_t term = 0;   // of that entry
+};
+
+struct Self {
+  std::string name;
+  std::function<bool(const cluster::Member&)> has_own_urls;
+  bool joins = false;          // --initial-cluster-state existing
+  size_t initial_members = 0;  // in --initial-cluster
+  std::string journal_path;
+  OwnData data;
+  uint64_t free_bytes = 0;
+  Journal journal;
+
+  // The member with this one's peer URLs, or null.
+  const cluster::Member* FindIn(const member::RemoteCluster& cluster) const;
+};
+
+struct Observation {
+  base::Duration now{};      // wall clock
+  bool listened = false;     // the peer port has been open long enough for every peer to call
+  bool knows_peers = false;  // there was a URL to ask
+  std::vector<PeerView> views;
+  std::vector<PeerCall> calls;
+  absl::StatusOr<Quorum> quorum = absl::UnavailableError("no member has a client URL");
+  std::set<uint64_t> serving;  // the members whose client URL responds under their id
+};
+
+// Whether the member has no past, and starts as its flags say.
+bool IsFirstStart(const Self& self, const Observation& seen);
+
+enum class Step : uint8_t { kWait, kGiveUp, kRemove, kMoveAside, kAdd, kJoin };
+
+struct Decision {
+  Step step = Step::kWait;
+  std::string reason;  // to wait or give up, with what a person can do
+  Journal journal;     // of the other steps: what must be durable first
+};
+// Requires !IsFirstStart(self, seen).
+Decision Decide(const Self& self, const Observation& seen);
+
+// A member that serves as the only voter.
+struct LoneVoter {
+  uint64_t cluster_id = 0;
+  bool founded_here = false;  // this process founded the cluster
+  bool is_new = false;        // and did so within the last minute
+};
+// Whether the callers are a cluster that this member belongs to, with a history that it lacks.
+// `seen.calls` are only those of members that it has never heard of.
+bool HasLostItsCluster(const Self& self, const LoneVoter& voter, const Observation& seen);
+
+}  // namespace replace

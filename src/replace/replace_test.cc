@@ -1,0 +1,318 @@
+#include "replace/replace.h"
+
+#include <algorithm>
+#include <functional>
+#include <map>
+
+#include "base/status.h"
+#include "base/testing.h"
+#include "replace/own_data.h"
+#include "support/memory_files.h"
+
+namespace replace {
+namespace {
+
+using base::StatusIs;
+using testing::HasSubstr;
+
+constexpr uint64_t kCluster = 77;
+constexpr char kOwnUrl[] = "http://m1:2380";
+
+cluster::Member Started(uint64_t id) {
+  return {.id = id,
+          .peer_urls = {fmt::format("http://m{}:2380", id)},
+          .name = fmt::format("m{}", id),
+          .client_urls = {fmt::format("http://m{}:2379", id)}};
+}
+
+// Members 2 and 3 of a cluster whose member 1 is under test, and the time.
+class FakeOthers final : public Others, public base::Clock {
+ public:
+  std::vector<cluster::Member> members = {Started(1), Started(2), Started(3)};
+  std::set<uint64_t> up = {2, 3};
+  std::set<uint64_t> callers = {2, 3};
+  std::set<uint64_t> serving = {2, 3};
+  bool corrupt_alarm = false;
+  absl::Status refusal;  // of a removal
+  bool loses_responses = false;
+  int changes = 0;
+  base::Duration now = std::chrono::hours(500000);
+  base::Duration deadline{};
+
+  cluster::Member* own() {
+    for (cluster::Member& member : members) {
+      if (member.peer_urls[0] == kOwnUrl) return &member;
+    }
+    return nullptr;
+  }
+
+  base::Duration Monotonic() const override { return now; }
+  base::Duration Wall() const override { return now; }
+
+  std::vector<PeerView> Views(const std::set<std::string>& urls) override {
+    std::vector<PeerView> views;
+    for (const uint64_t id : up) {
+      const std::string url = Started(id).peer_urls[0];
+      if (urls.contains(url)) views.push_back({url, {kCluster, members}});
+    }
+    return views;
+  }
+  std::vector<PeerCall> RecentCalls() override {
+    std::vector<PeerCall> calls;
+    for (const uint64_t id : callers) {
+      if (own() != nullptr && up.contains(id))
+        calls.push_back({id, own()->id, kCluster, Started(id).peer_urls});
+    }
+    return calls;
+  }
+  absl::StatusOr<Quorum> AskQuorum(const std::string& url) override {
+    if (up.size() < 2) return absl::DeadlineExceededError("i/o timeout");
+    return Quorum{url, {kCluster, members}, 1 << 20, corrupt_alarm, 1000, 5};
+  }
+  absl::StatusOr<uint64_t> MemberIdAt(const std::string& url) override {
+    for (const uint64_t id : serving) {
+      if (Started(id).client_urls[0] == url) return id;
+    }
+    return absl::UnavailableError("connection refused");
+  }
+  absl::Status Remove(const std::string&, uint64_t id) override {
+    RETURN_IF_ERROR(refusal);
+    EXPECT_EQ(id, own()->id);
+    std::erase_if(members, [id](const cluster::Member& member) { return member.id == id; });
+    return Respond();
+  }
+  absl::StatusOr<uint64_t> AddLearner(const std::string&,
+                                      const std::vector<std::string>& urls) override {
+    EXPECT_EQ(own(), nullptr);
+    members.push_back({.id = ++last_id_, .peer_urls = urls, .is_learner = true});
+    RETURN_IF_ERROR(Respond());
+    return last_id_;
+  }
+  absl::Status Promote(const std::string&, uint64_t) override {
+    own()->is_learner = false;
+    return Respond();
+  }
+  absl::Status Pause(base::Duration duration) override {
+    now += duration;
+    return now < deadline ? absl::OkStatus() : absl::CancelledError("still waiting");
+  }
+
+ private:
+  absl::Status Respond() {
+    ++changes;
+    return loses_responses ? absl::DeadlineExceededError("i/o timeout") : absl::OkStatus();
+  }
+
+  uint64_t last_id_ = 100;
+};
+
+// A member whose flags name only itself.
+struct World {
+  test_support::MemoryFiles files;
+  FakeOthers others;
+  std::string wal_dir;
+  bool joins = false;
+
+  std::string SegmentPath() const {
+    return (wal_dir.empty() ? "/data/member/wal" : wal_dir) +
+           "/0000000000000000-0000000000000000.wal";
+  }
+  void Damage() {
+    files.Put(SegmentPath(), "old segment");
+    files.Put("/data/member/log-lost", "old marker");
+  }
+  size_t Copies(std::string_view contents) const {
+    const std::vector<std::string> paths = files.AllPaths();
+    return static_cast<size_t>(std::count_if(paths.begin(), paths.end(), [&](const auto& path) {
+      return files.Contents(path).value_or("") == contents;
+    }));
+  }
+
+  // A start as the server makes it. The member publishes itself once it has a log.
+  absl::StatusOr<StartKind> Start() {
+    others.deadline = others.now + std::chrono::seconds(20);
+    member::MemberOptions options{.name = "m1",
+                                  .data_dir = "/data",
+                                  .wal_dir = wal_dir,
+                                  .peer_urls = {kOwnUrl},
+                                  .initial_cluster = {{"m1", {kOwnUrl}}},
+                                  .join_existing = joins,
+                                  .files = &files,
+                                  .clock = &others};
+    ASSIGN_OR_RETURN(const StartKind kind, PrepareStart(std::nullopt, others, &options));
+    if (kind == StartKind::kFirstStart) return kind;
+    cluster::Member& own = *others.own();
+    if (kind == StartKind::kJoin) {
+      EXPECT_TRUE(options.join_existing && own.client_urls.empty());
+      EXPECT_EQ(options.initial_cluster.size(), others.members.size());
+      EXPECT_FALSE(base::Exists(files, SegmentPath()));
+      files.Put(SegmentPath(), "new segment");
+      own.name = "m1";
+      own.client_urls = Started(1).client_urls;
+    }
+    RETURN_IF_ERROR(FinishStart(options, own.id, others, [&]() -> absl::StatusOr<Standing> {
+      auto view = std::make_shared<cluster::Membership::View>();
+      for (const cluster::Member& member : others.members) view->members[member.id] = member;
+      return Standing{.membership = view, .leader = 2, .is_learner = own.is_learner};
+    }));
+    return kind;
+  }
+};
+
+TEST(Replace, ResumesAfterAPowerCutAtEachStep) {
+  for (int variant = 0; variant < 16; ++variant) {
+    for (uint64_t step = 1;; ++step) {
+      SCOPED_TRACE(fmt::format("variant {}, step {}", variant, step));
+      World world;
+      const bool damaged = (variant & 1) != 0;
+      if ((variant & 2) != 0) world.wal_dir = "/wal";
+      world.others.loses_responses = (variant & 4) != 0;
+      if (damaged) world.Damage();
+      world.files.FailAt(step, absl::InternalError("power cut"));
+      const absl::Status first = world.Start().status();
+      const bool cut = world.files.failure_reached();
+      ASSERT_EQ(first.ok(), !cut) << first;
+      world.files.CrashAll(/*keep=*/(variant & 8) != 0);
+
+      ASSERT_OK(world.Start());
+      EXPECT_EQ(world.others.changes, 3);
+      EXPECT_EQ(world.others.own()->id, 101u);
+      EXPECT_FALSE(world.others.own()->is_learner);
+      EXPECT_EQ(world.Copies("old segment") + world.Copies("old marker"), damaged ? 2u : 0u);
+      ASSERT_OK_AND_ASSIGN(const Journal journal, ReadJournal(world.files, "/data"));
+      EXPECT_TRUE(journal.replacements.size() == 1 && journal.pending() == nullptr);
+      if (!cut) break;
+    }
+  }
+}
+
+TEST(Replace, ChangesNothingWhileAConditionIsUnmet) {
+  const std::map<std::string, std::function<void(World&)>> obstacles = {
+      {"no quorum", [](World& w) { w.others.up = {2}; }},
+      {"a peer still hears from it", [](World& w) { w.others.callers = {2}; }},
+      {"it runs elsewhere", [](World& w) { w.others.up.insert(1); }},
+      {"it serves elsewhere", [](World& w) { w.others.serving.insert(1); }},
+      {"a voter of the quorum serves no clients", [](World& w) { w.others.serving = {2}; }},
+      {"CORRUPT alarm", [](World& w) { w.others.corrupt_alarm = true; }},
+      {"full disk", [](World& w) { w.files.SetCapacity(1 << 20); }},
+      {"another name", [](World& w) { w.others.own()->name = "other"; }},
+      {"damaged journal", [](World& w) { w.files.Put("/data/replaced/journal", "x"); }},
+  };
+  for (const auto& [name, set_up] : obstacles) {
+    SCOPED_TRACE(name);
+    World world;
+    world.Damage();
+    set_up(world);
+    const std::vector<std::string> paths = world.files.AllPaths();
+    EXPECT_FALSE(world.Start().ok());
+    EXPECT_EQ(world.others.changes, 0);
+    EXPECT_EQ(world.files.AllPaths(), paths);
+  }
+}
+
+TEST(Replace, FoundsAClusterOnlyIfNobodyCalls) {
+  World world;
+  world.others.up = {2};
+  EXPECT_THAT(world.Start(), StatusIs(absl::StatusCode::kCancelled));
+  world.others.up = {};
+  EXPECT_EQ(world.Start().value_or(StartKind::kJoin), StartKind::kFirstStart);
+}
+
+TEST(Replace, StaysOutIfAPersonRemovesItAfterARefusal) {
+  World world;
+  world.others.refusal = absl::PermissionDeniedError("no");
+  EXPECT_FALSE(world.Start().ok());
+  world.others.members.erase(world.others.members.begin());
+  world.Damage();
+  EXPECT_FALSE(world.Start().ok());
+  EXPECT_EQ(world.others.own(), nullptr);
+}
+
+TEST(Replace, AnIntentExpires) {
+  World world;
+  ASSERT_OK(WriteJournal(
+      world.files, "/data",
+      {.peer_urls = {"http://m2:2380"},
+       .replacements = {{.time = world.others.now - kDay, .cluster_id = kCluster, .old_id = 1}}}));
+  world.others.members.erase(world.others.members.begin());
+  EXPECT_THAT(world.Start(),
+              StatusIs(absl::StatusCode::kFailedPrecondition, HasSubstr("stays out")));
+}
+
+TEST(Replace, ALearnerStaysOne) {
+  World world;
+  world.joins = true;
+  world.others.own()->is_learner = true;
+  ASSERT_OK(world.Start());
+  EXPECT_TRUE(world.others.own()->id == 101 && world.others.own()->is_learner);
+}
+
+TEST(Replace, AtMostThreeTimesADay) {
+  World world;
+  for (size_t i = 0; i < kReplacementsPerDayMax; ++i) {
+    world.Damage();
+    ASSERT_OK(world.Start());
+  }
+  world.Damage();
+  EXPECT_THAT(world.Start(), StatusIs(absl::StatusCode::kFailedPrecondition, HasSubstr("3 times")));
+  world.others.now += kDay;
+  EXPECT_OK(world.Start());
+  EXPECT_EQ(world.Copies("old segment"), 4u);
+}
+
+TEST(Decide, LeavesFilesAloneThatTheOthersMayLack) {
+  FakeOthers others;
+  Self self{.name = "m1",
+            .has_own_urls = [](const cluster::Member& member) { return member.id == 1; },
+            .data = {.cause = Cause::kDamaged, .has_files = true, .cluster_id = kCluster},
+            .free_bytes = 1 << 30};
+  const Observation seen{.views = others.Views({"http://m2:2380"}),
+                         .calls = others.RecentCalls(),
+                         .quorum = others.AskQuorum(""),
+                         .serving = others.serving};
+  EXPECT_EQ(Decide(self, seen).step, Step::kRemove);
+  self.data.cluster_id = 5;
+  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("its files are of cluster 5"));
+  self.data = {.cause = Cause::kDamaged, .index = 1000, .term = 5};
+  EXPECT_EQ(Decide(self, seen).step, Step::kRemove);
+  self.data.index = 1001;
+  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("is ahead"));
+  self.data = {.cause = Cause::kDamaged, .index = 10, .term = 6};
+  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("is ahead"));
+  self.data = {.cause = Cause::kLostLog, .ran_alone = true};
+  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("the only copy"));
+  self.data = {.cause = Cause::kLostLog, .restored = true};
+  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("restored"));
+}
+
+TEST(Decide, OneForgottenMemberEndsOnlyANewCluster) {
+  FakeOthers others;
+  const Self self{.name = "m1",
+                  .has_own_urls = [](const cluster::Member& member) { return member.id == 1; }};
+  Observation seen{.views = others.Views({"http://m2:2380"}), .calls = others.RecentCalls()};
+  EXPECT_TRUE(HasLostItsCluster(self, {.cluster_id = kCluster}, seen));
+  EXPECT_FALSE(HasLostItsCluster(self, {.cluster_id = 5}, seen));
+  EXPECT_TRUE(HasLostItsCluster(self, {.cluster_id = 5, .founded_here = true}, seen));
+  seen.calls.pop_back();
+  EXPECT_FALSE(HasLostItsCluster(self, {.cluster_id = kCluster}, seen));
+  EXPECT_TRUE(HasLostItsCluster(self, {.founded_here = true, .is_new = true}, seen));
+}
+
+TEST(JournalText, IsStableAndShowsEveryFlippedBit) {
+  const Journal journal{.peer_urls = {"http://m2:2380"},
+                        .replacements = {{kDay, Cause::kLostLog, kCluster, 1, 255, true, false}}};
+  const std::string text = EncodeJournal(journal);
+  EXPECT_THAT(text,
+              testing::StartsWith(
+                  "engram-replacements 1\npeer http://m2:2380\n"
+                  "replacement 1970-01-02T00:00:00Z lost-log 4d 1 ff voter pending\ncrc32c "));
+  EXPECT_TRUE(DecodeJournal(text).value_or(Journal()) == journal);
+  for (size_t bit = 0; bit < text.size() * 8; ++bit) {
+    std::string flipped = text;
+    flipped[bit / 8] = static_cast<char>(flipped[bit / 8] ^ 1 << bit % 8);
+    EXPECT_FALSE(DecodeJournal(flipped).ok()) << bit;
+  }
+}
+
+}  // namespace
+}  // namespace replace

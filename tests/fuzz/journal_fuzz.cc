@@ -1,0 +1,22 @@
+// Arbitrary bytes as the journal of replacements: what is accepted encodes to the same bytes.
+#include <fmt/format.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+
+#include "base/check.h"
+#include "base/crc32c.h"
+#include "replace/journal.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  const std::string bytes(reinterpret_cast<const char*>(data), size);
+  for (const std::string& text :
+       {bytes, bytes + fmt::format("crc32c {:08x}\n", base::Crc32c(0, bytes))}) {
+    const auto journal = replace::DecodeJournal(text);
+    if (!journal.ok()) continue;
+    CHECK(replace::EncodeJournal(*journal) == text);
+    CHECK(journal->CountRecent({}) <= journal->replacements.size());
+  }
+  return 0;
+}

@@ -1,0 +1,30 @@
+"""`engramctl cluster status`, with and without --can-stop."""
+import json
+import subprocess
+
+from engram_testing import BIN
+from harness.cluster import Cluster, Node
+from harness.programs import server_program
+
+
+def status(node: Node, *args: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([f"{BIN}/engramctl", f"--endpoints={node.endpoint}", "cluster", "status", *args], capture_output=True, text=True, check=False)
+
+
+def test_it_follows_the_members_that_are_up(cluster: Cluster) -> None:
+    first, second, etcd = cluster.start_new(3, [None, None, server_program("etcd")], args=["--election-timeout=500", "--heartbeat-interval=50"]).nodes
+    first.put("k", "v")
+    shown = json.loads(status(first, "-w", "json").stdout)
+    assert (shown["quorum"], shown["failures_survived"]) == (True, 1)
+    assert {member["name"]: member["fitness"] == "unknown" for member in shown["members"]} == {"m1": False, "m2": False, "m3": True}
+    assert [member["name"] for member in shown["members"] if member["role"] == "leader"] == [cluster.leader().name]
+    assert [status(first, *args).returncode for args in ([], ["--can-stop=m2"], ["--can-stop=m9"], ["--can-stop="])] == [0, 0, 128, 128]
+
+    second.stop()
+    first.put("k", "v")
+    assert [status(first, *args).returncode for args in ([], ["--can-stop=m1"], ["--can-stop=m2"], ["--can-stop=m3"])] == [1, 1, 0, 1]
+    assert "survives: 0" in status(first).stdout
+
+    etcd.kill()
+    lost = status(first, "--can-stop=m2", "--command-timeout=1s")
+    assert lost.returncode == 1 and "no healthy quorum" in lost.stdout
