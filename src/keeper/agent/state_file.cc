@@ -74,6 +74,39 @@ json MembersJson(const std::vector<catalog::Member>& members) {
   return out;
 }
 
+maintenance::ClockState ClockOfJson(const json& clock) {
+  const auto nanoseconds = [](const json& in, const char* name) {
+    const json value = in.value(name, json());
+    return base::Duration(value.is_number_integer() ? value.get<int64_t>() : int64_t{0});
+  };
+  maintenance::ClockState state{.looked = nanoseconds(clock, "looked"),
+                                .ahead = nanoseconds(clock, "ahead"),
+                                .set_at = nanoseconds(clock, "set_at"),
+                                .while_away = clock.value("while_away", json()) == true,
+                                .lagging = clock.value("lagging", json()) == true};
+  for (const json& jump : clock.value("jumps", json::array())) {
+    if (!jump.is_object()) continue;
+    state.jumps.push_back({.from = nanoseconds(jump, "from"),
+                           .by = nanoseconds(jump, "by"),
+                           .waits_since = nanoseconds(jump, "waits_since"),
+                           .while_away = jump.value("while_away", json()) == true});
+  }
+  return state;
+}
+
+json JsonOfClock(const maintenance::ClockState& state) {
+  json jumps = json::array();
+  for (const maintenance::ClockJump& jump : state.jumps) {
+    jumps.push_back({{"from", jump.from.count()},
+                     {"by", jump.by.count()},
+                     {"waits_since", jump.waits_since.count()},
+                     {"while_away", jump.while_away}});
+  }
+  return {{"looked", state.looked.count()}, {"ahead", state.ahead.count()},
+          {"set_at", state.set_at.count()}, {"while_away", state.while_away},
+          {"jumps", std::move(jumps)},      {"lagging", state.lagging}};
+}
+
 }  // namespace
 
 std::string StatePath(const std::string& state_dir, const std::string& cluster) {
@@ -127,15 +160,7 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
     }
   }
   if (const json clock = parsed.value("clock", json::object()); clock.is_object()) {
-    const auto nanoseconds = [&](const char* name) {
-      const auto at = clock.find(name);
-      return base::Duration(at != clock.end() && at->is_number_integer() ? at->get<int64_t>()
-                                                                         : int64_t{0});
-    };
-    state.clock = {.looked = nanoseconds("looked"),
-                   .ahead = nanoseconds("ahead"),
-                   .set_at = nanoseconds("set_at"),
-                   .while_away = clock.value("while_away", json()) == true};
+    state.clock = ClockOfJson(clock);
   }
   if (has("auth_version", &json::is_string)) state.auth_version = parsed["auth_version"];
   state.history_break = ParseBreak(parsed.value("break", json()));
@@ -176,11 +201,7 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
         {"objects", state.retention.objects},
         {"bytes", state.retention.bytes},
         {"stopped", state.retention.stopped}}},
-      {"clock",
-       {{"looked", state.clock.looked.count()},
-        {"ahead", state.clock.ahead.count()},
-        {"set_at", state.clock.set_at.count()},
-        {"while_away", state.clock.while_away}}}};
+      {"clock", JsonOfClock(state.clock)}};
   return base::WriteFileAtomically(
       files, path, out.dump(-1, ' ', true, json::error_handler_t::replace) + "\n", 0600);
 }

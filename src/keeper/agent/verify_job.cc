@@ -65,6 +65,18 @@ absl::Status ReadFileBack(const Context& context, stores::Store& store,
                                                          &context.scheduler.stopping()));
 }
 
+// A service may also fail so for one object, as for one that it finds damaged itself. That must not
+// keep the pass from the others.
+bool StoreIsDown(const Context& context, stores::Store& store, const absl::Status& read) {
+  const auto silent = [](const absl::Status& status) {
+    return absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
+           absl::IsCancelled(status);
+  };
+  const auto soon = stores::Deadline::ForBytes(context.env.clock, 0, &context.scheduler.stopping());
+  const stores::ListRequest any{.prefix = context.cluster.name + "/", .limit = 1};
+  return silent(read) && (absl::IsCancelled(read) || silent(store.List(any, soon).status()));
+}
+
 absl::Status NoteAll(const repository::Repository& repository,
                      const std::map<catalog::Timeline, std::vector<ledger::Fact>>& facts) {
   for (const auto& [timeline, of_timeline] : facts) {
@@ -241,7 +253,7 @@ absl::StatusOr<bool> VerifyJob::ReadBack(repository::Repository& repository,
       break;
     }
     const absl::Status read = ReadFileBack(context_, *store.store, *object);
-    if (absl::IsUnavailable(read) || absl::IsDeadlineExceeded(read) || absl::IsCancelled(read)) {
+    if (StoreIsDown(context_, *store.store, read)) {
       done = read;
       break;
     }

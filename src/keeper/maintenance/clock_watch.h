@@ -3,7 +3,9 @@
 // because it was set back by as much, because a store with a clock of its own agrees, or because as
 // much time went by since as the recovery window is long. By then nothing is within the window that
 // was stored before, whichever clock was right; and a keeper that stood still for a month, which
-// looks the same, waits no longer than that. Thread-safe.
+// looks the same, waits no longer than that. Each jump has a wait of its own, in which later ones
+// count for nothing. Where they overlap, as on a host that is off every night, retention goes by
+// the time before the oldest jump that is still doubted. Thread-safe.
 #pragma once
 
 #include <mutex>
@@ -19,6 +21,14 @@
 
 namespace maintenance {
 
+// A step ahead that nothing has confirmed yet.
+struct ClockJump {
+  catalog::Time from{0};  // what the clock showed before
+  base::Duration by{0};
+  catalog::Time waits_since{0};  // by the clock as it is now
+  bool while_away = false;
+};
+
 // What is remembered of it between two runs.
 struct ClockState {
   catalog::Time looked{0};  // the last time; 0: never
@@ -28,6 +38,9 @@ struct ClockState {
   catalog::Time set_at{0};  // when it was last set, by the clock as it is since; 0: never
   // All of `ahead` passed while no keeper ran, as when the host was off.
   bool while_away = false;
+  std::vector<ClockJump> jumps;  // that make up a positive `ahead`, oldest first
+  // An earlier jump was waited out, so the time before the first of `jumps` is believed.
+  bool lagging = false;
 };
 
 class ClockWatch {
@@ -49,7 +62,8 @@ class ClockWatch {
   uint64_t steps() const;  // seen by this object
 
  private:
-  void SetByLocked(base::Duration step, catalog::Time wall);
+  void SetByLocked(base::Duration step, catalog::Time wall, bool while_away);
+  void WaitOutJumpsLocked(catalog::Time wall);
   void ConfirmLocked(const std::string& why);
 
   base::Clock& clock_;
@@ -63,6 +77,8 @@ class ClockWatch {
 
 // How long retention waits for a clock that nothing confirms.
 base::Duration ConfirmedAfter(const config::Retention& retention);
+// The time that retention goes by; what is dated later stays. None: retention waits.
+std::optional<catalog::Time> BelievedTime(const ClockState& state, catalog::Time now);
 // In words, for people; empty: it is believed.
 std::string ClockText(const ClockState& state, const config::Retention& retention);
 

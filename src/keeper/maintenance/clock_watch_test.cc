@@ -87,6 +87,73 @@ TEST_F(ClockWatchTest, AKeeperThatStoodStillForAMonthIsNotStuck) {
   EXPECT_EQ(next.state().ahead, base::Duration(0));
 }
 
+// Returns the state after so many days, on each of which the host is first off and then on.
+ClockState AfterDays(TwoClocks& clock, ClockState state, int days, base::Duration off,
+                     base::Duration on) {
+  for (int day = 0; day < days; ++day) {
+    clock.Pass(off);
+    ClockWatch watch(clock, "prod", kWindow);
+    watch.GoOn(state);
+    clock.Pass(on);
+    watch.Look();
+    state = watch.state();
+  }
+  return state;
+}
+
+TEST_F(ClockWatchTest, OnAHostThatIsOffEveryNightRetentionLagsByAWindowOfRunningTime) {
+  ClockState state = AfterDays(clock_, watch_.state(), 13, hours(12), hours(12));
+  EXPECT_EQ(BelievedTime(state, clock_.Wall()), std::nullopt);
+  for (int day = 0; day < 30; ++day) {
+    state = AfterDays(clock_, state, 1, hours(12), hours(12));
+    EXPECT_EQ(BelievedTime(state, clock_.Wall()), clock_.Wall() - hours(13 * 24));
+    EXPECT_EQ(state.ahead, hours(13 * 12));
+    EXPECT_TRUE(state.while_away);
+  }
+  state = AfterDays(clock_, state, 1, hours(0), kWindow);
+  EXPECT_EQ(BelievedTime(state, clock_.Wall()), clock_.Wall());
+}
+
+TEST_F(ClockWatchTest, AJumpAmongTheNightsGetsItsWholeWait) {
+  ClockState state = AfterDays(clock_, watch_.state(), 20, hours(12), hours(12));
+  const catalog::Time before = clock_.Wall();
+  ClockWatch next(clock_, "prod", kWindow);
+  next.GoOn(state);
+  clock_.Set(hours(9000));
+  next.Look();
+  state = AfterDays(clock_, next.state(), 13, hours(12), hours(12));
+  EXPECT_EQ(BelievedTime(state, clock_.Wall()), before);
+  EXPECT_FALSE(state.while_away);
+  state = AfterDays(clock_, state, 1, hours(12), hours(12));
+  EXPECT_GT(BelievedTime(state, clock_.Wall()), before + hours(9000));
+  EXPECT_TRUE(state.while_away);
+}
+
+TEST_F(ClockWatchTest, AStepBackUndoesTheNewestJumps) {
+  ClockWatch next(clock_, "prod", kWindow);
+  next.GoOn(AfterDays(clock_, watch_.state(), 3, hours(12), hours(12)));
+  clock_.Set(-hours(13));
+  next.Look();
+  ASSERT_EQ(next.state().jumps.size(), 2u);
+  EXPECT_EQ(next.state().jumps[1].by, hours(11));
+  EXPECT_EQ(next.state().ahead, hours(23));
+  EXPECT_FALSE(next.state().while_away);
+}
+
+TEST_F(ClockWatchTest, JumpsAloneConfirmNothingAndTakeBoundedRoom) {
+  const ClockState state = AfterDays(clock_, watch_.state(), 300, hours(24), minutes(1));
+  EXPECT_EQ(BelievedTime(state, clock_.Wall()), std::nullopt);
+  EXPECT_EQ(state.jumps.size(), 256u);
+  EXPECT_EQ(AfterDays(clock_, state, 1, hours(0), kWindow).ahead, base::Duration(0));
+}
+
+TEST_F(ClockWatchTest, TheWaitOfAnEarlierReleaseGoesOn) {
+  ClockState state{.looked = clock_.Wall(), .ahead = hours(5), .set_at = clock_.Wall()};
+  state = AfterDays(clock_, state, 1, hours(0), kWindow - seconds(1));
+  EXPECT_EQ(state.ahead, hours(5));
+  EXPECT_EQ(AfterDays(clock_, state, 1, hours(0), seconds(1)).ahead, base::Duration(0));
+}
+
 TEST_F(ClockWatchTest, AShortRestIsTakenAtTheClocksWord) {
   watch_.Look();
   clock_.Pass(minutes(59));

@@ -79,9 +79,9 @@ class ReplacementReader {
         expected_(inventory_, known.own_writer, clock.Wall()) {}
 
   // What replaces `object` in the store, once it was read back there: its new name unless it
-  // `goes`.
-  absl::StatusOr<Objects> Replacing(const catalog::Object& object, bool goes,
-                                    const std::string& name) {
+  // `goes`. None: the store is not expected to have a replacement yet.
+  absl::StatusOr<std::optional<Objects>> Replacing(const catalog::Object& object, bool goes,
+                                                   const std::string& name) {
     if (object.kind == catalog::Kind::kDrill && goes) return Objects();
     Objects needed = goes ? replacements_.Of(object) : Objects{&object};
     if (needed.empty()) {
@@ -90,8 +90,10 @@ class ReplacementReader {
     }
     const auto store = std::ranges::find(stores_, name, &repository::OpenedStore::name);
     if (store == stores_.end()) return needed;  // of another keeper, and not deleted from
-    if (const catalog::Object* newest = goes ? StandIn(*store, object, needed) : nullptr)
+    if (const catalog::Object* newest = goes ? StandIn(*store, object, needed) : nullptr) {
+      if (newest == &object) return std::nullopt;
       needed = {newest};
+    }
     for (const catalog::Object* one : needed) {
       RETURN_IF_ERROR(base::Annotate(
           ReadBack({store->name, store->store}, *one),
@@ -118,7 +120,7 @@ class ReplacementReader {
  private:
   // A full store gets what replaces an object only after something was deleted, and this host's
   // disk never gets it from another keeper. There the store's own newest snapshot replaces the
-  // older objects. Null: that does not apply.
+  // older objects. Null: that does not apply. `object` itself: this host's disk has no newer one.
   const catalog::Object* StandIn(const repository::OpenedStore& store,
                                  const catalog::Object& object,
                                  const std::vector<const catalog::Object*>& needed) {
@@ -144,7 +146,7 @@ class ReplacementReader {
         continue;
       if (one.suspect.empty() && order(*newest) < order(one)) newest = &one;
     }
-    return newest == &object ? nullptr : newest;
+    return newest == &object && expected ? nullptr : newest;
   }
 
   uint64_t RoomIn(stores::Store& store) const {
@@ -323,7 +325,7 @@ class Pruner {
   // Nothing where the object has to stay.
   std::optional<Objects> Allowed(const catalog::Object& object, bool goes,
                                  const std::string& store) {
-    absl::StatusOr<Objects> replacing = reader_.Replacing(object, goes, store);
+    auto replacing = reader_.Replacing(object, goes, store);
     if (replacing.ok()) return *std::move(replacing);
     if (result_.withheld.empty()) {
       result_.withheld = fmt::format("not everything was deleted: {}; run `copy`, or a new backup",
@@ -352,6 +354,11 @@ class Pruner {
       std::erase_if(plan.deletions, [](const catalog::Deletion& deletion) {
         return deletion.objects.front()->kind == catalog::Kind::kBundle;
       });
+    }
+    std::set<std::string> going;
+    for (const catalog::Deletion& deletion : plan.deletions) going.insert(deletion.name);
+    for (const catalog::Deletion& deletion : wanted.deletions) {
+      if (!going.contains(deletion.name)) result_.postponed.push_back(deletion.name);
     }
     return plan;
   }
@@ -434,8 +441,8 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
   if (std::string objection = ClockObjection(clocks); !objection.empty()) {
     return {.stopped = std::move(objection)};
   }
-  if (!clock_is_right && clock.ahead > base::Duration(0))
-    return {.stopped = ClockText(clock, retention)};
+  const std::optional<catalog::Time> believed = clock_is_right ? now : BelievedTime(clock, now);
+  if (!believed.has_value()) return {.stopped = ClockText(clock, retention)};
   if (std::string lost = NewestSnapshotIsLost(known); !lost.empty()) {
     return {.stopped = std::move(lost)};
   }
@@ -446,8 +453,8 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
                                         .monthly = retention.monthly,
                                         .keep_proven = retention.keep_proven,
                                         .clock_is_right = clock_is_right || clocks.Agree()};
-  catalog::RetentionPlan plan = catalog::Retain(now, known.inventory, policy);
-  KeepWhatMayComeBack(now, known.inventory, policy, &plan);
+  catalog::RetentionPlan plan = catalog::Retain(*believed, known.inventory, policy);
+  KeepWhatMayComeBack(*believed, known.inventory, policy, &plan);
   return plan;
 }
 

@@ -43,6 +43,9 @@ struct PruneResult {
   std::vector<std::pair<std::string, absl::Status>> refused;
   // Not empty: some of the plan was not carried out, for this reason.
   std::string withheld;
+  // Names of the deletions that wait for evidence. Without `withheld` that is routine: they are the
+  // newest on this host's disk, and what replaces them is another keeper's.
+  std::vector<std::string> postponed;
 };
 
 // Carries out `plan`, made over the repository's inventory, with the credentials that each store

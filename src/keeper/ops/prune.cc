@@ -3,6 +3,8 @@
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
+#include <set>
+#include <string>
 
 #include "base/status.h"
 #include "maintenance/prune.h"
@@ -16,7 +18,7 @@ namespace ops {
 namespace {
 
 absl::Status ExecutePruning(const Context& context, const Backups& backups,
-                            const catalog::RetentionPlan& plan) {
+                            const catalog::RetentionPlan& plan, PruneResult* result) {
   const auto note = [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts) {
     return backups.Note(timeline, facts);
   };
@@ -26,6 +28,10 @@ absl::Status ExecutePruning(const Context& context, const Backups& backups,
         fmt::format("store {} did not delete its copies: {}", store, base::Message(why)));
   }
   if (!pruned.withheld.empty()) return Failure(kDamaged, pruned.withheld);
+  const std::set<std::string> postponed(pruned.postponed.begin(), pruned.postponed.end());
+  result->kept += std::erase_if(result->deletions, [&](const PruneResult::Deletion& one) {
+    return postponed.contains(one.name);
+  });
   if (!pruned.refused.empty())
     return Failure(kUnreachable, "some copies were not deleted; the next run tries again");
 
@@ -57,7 +63,7 @@ absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& re
     result.deletions.push_back(
         {.name = deletion.name, .stored_bytes = deletion.stored_bytes, .why = deletion.why});
   }
-  if (request.execute) result.outcome = ExecutePruning(context, backups, plan);
+  if (request.execute) result.outcome = ExecutePruning(context, backups, plan, &result);
   return result;
 }
 

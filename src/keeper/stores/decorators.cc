@@ -194,14 +194,26 @@ absl::Status Throttle::Take(size_t bytes, const Deadline& deadline) {
   return deadline.Check(clock_);
 }
 
+Deadline Throttle::Stretched(const Deadline& deadline) const {
+  // Twice the slowest rate that Deadline::ForBytes allows for, since calls share the limit.
+  constexpr uint64_t kEnoughBytesPerSecond = 512 << 10;
+  constexpr base::Duration kExtraMax = std::chrono::hours(24 * 30);
+  const auto factor = static_cast<int64_t>((kEnoughBytesPerSecond - 1) / bytes_per_second_);
+  if (factor == 0) return deadline;
+  const base::Duration extra = factor * std::min(deadline.Left(clock_), kExtraMax / factor);
+  return {.at = deadline.at + extra, .cancelled = deadline.cancelled};
+}
+
 absl::Status BandwidthLimited::Put(std::string_view name, const Content& content,
                                    const Deadline& deadline) {
-  return inner().Put(name, ThrottledContent(content, throttle_, deadline), deadline);
+  const Deadline stretched = throttle_.Stretched(deadline);
+  return inner().Put(name, ThrottledContent(content, throttle_, stretched), stretched);
 }
 absl::Status BandwidthLimited::Get(std::string_view name, uint64_t offset, uint64_t length,
                                    vault::Sink& sink, const Deadline& deadline) {
-  ThrottledSink throttled(sink, throttle_, deadline);
-  return inner().Get(name, offset, length, throttled, deadline);
+  const Deadline stretched = throttle_.Stretched(deadline);
+  ThrottledSink throttled(sink, throttle_, stretched);
+  return inner().Get(name, offset, length, throttled, stretched);
 }
 
 // --- Sweeping ---

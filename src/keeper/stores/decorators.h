@@ -95,6 +95,8 @@ class Throttle {
       : bytes_per_second_(bytes_per_second), clock_(clock), sleeper_(sleeper) {}
   // Waits until the bytes taken before have had their time.
   absl::Status Take(size_t bytes, const Deadline& deadline);
+  // A later deadline, if the rate is too low for one of Deadline::ForBytes to be met.
+  Deadline Stretched(const Deadline& deadline) const;
 
  private:
   const uint64_t bytes_per_second_;

@@ -115,6 +115,16 @@ TEST_F(DecoratorTest, BandwidthIsKeptOverAllCalls) {
               StatusIs(absl::StatusCode::kDeadlineExceeded));
 }
 
+TEST_F(DecoratorTest, ALowBandwidthMakesNoTransferLate) {
+  store_ = std::make_unique<BandwidthLimited>(std::move(store_), 10'000, clock_, sleeper_);
+  const std::string bytes(4'000'000, 'b');
+  ASSERT_OK(store_->Put("a", BytesContent(bytes), Deadline::ForBytes(clock_, bytes.size())));
+  std::string got;
+  vault::StringSink sink(&got, bytes.size());
+  ASSERT_OK(store_->Get("a", 0, kToTheEnd, sink, Deadline::ForBytes(clock_, bytes.size())));
+  EXPECT_GT(clock_.Monotonic(), seconds(600));
+}
+
 TEST_F(DecoratorTest, SweepingSweepsHourlyWhilePutsSucceed) {
   int sweeps = 0;
   Sweeping store(std::move(store_), clock_, [&](const absl::StatusOr<uint64_t>& swept) {

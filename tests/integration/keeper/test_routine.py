@@ -1,14 +1,16 @@
-"""Bundles and drills over time: routine events need no person, and what does need one is a risk."""
+"""Bundles, drills and retention over time: routine events need no person, and what does need one is a risk."""
+import json
 import os
 import signal
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 from engram_testing import ENGRAM, wait_for
-from rig import Keeper
-from test_backup_loss import shift_clock
+from rig import UNSAFE, Keeper
+from test_backup_loss import KEEP_ONE, shift_clock
 
 HOUR, DAY = 3600, 86400
 NewKeeper = Callable[..., Keeper]
@@ -149,3 +151,28 @@ def test_the_metric_knows_every_proven_snapshot(keeper: Keeper, member: Any) -> 
     keeper.ok("drill", "run", "--server", ENGRAM)
     assert keeper.json("status")[0]["newest_proven_revision"] == 2
     wait_for("the metric", lambda: keeper.metric("newest_proven_timestamp_seconds"))
+
+
+def test_a_host_that_is_off_every_night_prunes_by_itself(new_keeper: NewKeeper, member: Any) -> None:
+    """It runs for 14 hours a day, and retention waits for 24."""
+    keeper = new_keeper([member], segment=0, cluster_more=KEEP_ONE)
+    path = keeper.state_dir / "clusters/prod/state.json"
+    snapshots = []
+    for day in range(5):
+        member.put("/a", str(day))
+        shift_clock(keeper, day * DAY)
+        keeper.start()
+        snapshots.append(keeper.json("backup")["name"])
+        wait_for("retention", lambda day=day: (keeper.metric("retention_last_timestamp_seconds") or 0) > time.time() + day * DAY - HOUR)
+        keeper.stop()
+        left = {one["name"] for one in keeper.json("list")}
+        if day < 3:
+            assert left >= set(snapshots)
+        if day == 2:
+            keeper.fails(UNSAFE, "prune")
+        state = json.loads(path.read_text())
+        state["clock"]["looked"] += 14 * HOUR * 10**9
+        path.write_text(json.dumps(state))
+    assert [name in left for name in snapshots] == [False, False, True, True, True]
+    assert risks(keeper) == ""
+    keeper.ok("verify", "--all")

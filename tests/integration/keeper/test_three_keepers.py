@@ -8,6 +8,7 @@ import pytest
 from engram_testing import wait_for
 from fake_s3 import SECRET_KEY, FakeS3, error
 from rig import DAMAGED, UNPROVEN, UNREACHABLE, Keeper, Run
+from test_backup_loss import KEEP_ONE
 
 DISK, SHARED = 0, 1
 
@@ -180,3 +181,37 @@ def test_a_pass_that_could_not_read_an_object_is_repeated(new_keepers, s3, bucke
     wait_for("the failure", lambda: "cannot read back an object" in one.log())
     s3.quirk = lambda q: None
     wait_for("both passes", lambda: one.log().count("read back all that a store keeps") == 2, seconds=300)
+
+
+def test_an_object_that_a_store_never_serves_does_not_stop_the_pass(new_keepers, member, s3, bucket) -> None:
+    one, = new_keepers(1, bucket, segment=0, cluster_more="verify: {every: 7d}")
+    first = one.json("backup")["name"]
+    member.put("/a", "2")
+    second = one.json("backup")["name"]
+    right = s3.objects()[second]
+    s3.versions[second][-1].body = right[:-1] + bytes([right[-1] ^ 1])
+    s3.quirk = lambda q: error(500, "InternalError") if q.method == "GET" and q.key == first else None
+    one.start()
+    wait_for("the next object", lambda: "repaired a damaged copy" in one.log() or "interrupted" in one.log(), seconds=300)
+    assert s3.objects()[second] == right
+    assert "cannot read back an object" in one.log()
+    wait_for("the pass over the disk", lambda: "read back all that a store keeps" in one.log(), seconds=300)
+    one.stop()
+    assert one.log().count("read back all that a store keeps") == 1, "the pass over the bucket does not count"
+
+
+def test_a_disk_keeps_its_newest_snapshot_without_an_alarm(new_keepers, member) -> None:
+    one, two = new_keepers(2, segment=0, cluster_more=KEEP_ONE)
+    for round_ in range(2):
+        for keeper in (one, two):
+            member.put("/a", str(round_))
+            keeper.ok("backup")
+    newest = one.objects(DISK, "fulls")[-1]
+    deleted = [Path(deletion["name"]).name for deletion in one.json("prune", "--yes")]
+    assert len(deleted) == 2 and newest.name not in deleted
+    for keeper in (two, one):
+        keeper.ok("prune", "--yes")
+        assert [path for path in one.objects(DISK, "fulls") if path.name.endswith(".age")] == [newest]
+    one.ok("backup")
+    one.ok("prune", "--yes")
+    assert not newest.exists()
