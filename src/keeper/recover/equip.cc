@@ -114,7 +114,7 @@ void InstallMissing(const FileSet& files, bool bare, Member* member) {
     } else if (!is_manifest) {
       if (base::DirName(path) != keeper_folder) Install({path, file}, member);
     } else if (std::ranges::count(held, path) == 0) {
-      if (bare) Install({path, file}, member);
+      if (bare && !setup.manifest_copies.contains(path)) Install({path, file}, member);
     } else if (bare || path != setup.keeper_manifest) {
       Install({HeldPath(path), file}, member);
     }
@@ -198,6 +198,11 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
         fmt::format("neither its host nor its bundle has {}; copy it from another node, with "
                     "kubeadm-flags.env beside it",
                     kKubeletConfig));
+  }
+  for (const std::string& copy : setup.manifest_copies) {
+    plan->warnings.push_back(fmt::format(
+        "{}: the kubelet also reads the copy {}; if the member has to stop, it is renamed to .{}",
+        seat.name, copy, base::BaseName(copy)));
   }
   RETURN_IF_ERROR(TurnOffForceNewCluster(member, plan));
   RETURN_IF_ERROR(InstallKeeper(seen, request, bundle, member, plan));

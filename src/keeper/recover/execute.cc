@@ -232,21 +232,22 @@ class Executor {
     const Roster roster = RosterOf(seen_, {});
     std::atomic<const Member*> misfit = nullptr;
     const absl::Status awaited = Each(step, "healthy", [&](const Member& member) {
-      const absl::Status status = fleet_.Await([&] {
+      return fleet_.Await([&] {
         const auto response = CheckMember(fleet_, member, plan_.journal.cluster_id);
         const bool fits = response.ok() ? roster.Counts(seen_.known, *response)
                                         : !absl::IsAlreadyExists(response.status());
         if (member.unproven && !fits) misfit = &member;
         return misfit == nullptr ? response.status() : absl::AlreadyExistsError("given up");
       });
-      // A server may also notice that by itself, and exit.
-      return member.unproven && !status.ok() ? absl::AbortedError(status.message()) : status;
     });
     if (const Member* member = misfit) {
       return absl::AbortedError(
           member->seat.name + " has started with other members or an older revision than expected");
     }
-    if (!awaited.ok() || std::ranges::none_of(plan_.members, &Member::unproven)) return awaited;
+    if (std::ranges::none_of(plan_.members, &Member::unproven)) return awaited;
+    // A server may also notice that by itself, and exit. The first to fail may be one that needs
+    // it.
+    if (!awaited.ok()) return absl::AbortedError(awaited.message());
 
     std::vector<const Member*> started;
     started.reserve(step.members.size());

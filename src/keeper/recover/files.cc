@@ -97,6 +97,38 @@ void TakeNeighbours(const std::vector<bundle::StaticPod>& pods, Setup* setup) {
   }
 }
 
+std::vector<bundle::StaticPod> PodsOfManifests(const FileSet& manifests) {
+  // A tar that was just written can be read.
+  return bundle::StaticPodsOf(TarOf(manifests).value_or(""))
+      .value_or(std::vector<bundle::StaticPod>());
+}
+
+// Those that are not held, and of those the shortest name: a copy gets a longer one.
+std::vector<bundle::StaticPod> OriginalsFirst(std::vector<bundle::StaticPod> pods) {
+  std::ranges::stable_sort(pods, {}, [](const bundle::StaticPod& pod) {
+    return std::pair(RunningPath(pod.path) != pod.path, pod.path.size());
+  });
+  return pods;
+}
+
+// The kubelet reads a file whatever its name ends in.
+void TakeCopies(const FileSet& manifests, Setup* setup) {
+  const std::vector<std::string> own = setup->Manifests();
+  for (const auto& [path, file] : manifests) {
+    if (RunningPath(path) != path || std::ranges::count(own, path) > 0) continue;
+    for (const bundle::StaticPod& pod : PodsOfManifests({{path + ".yaml", file}})) {
+      Setup other;
+      TakeMember(pod, &other);
+      const bool is_member = pod.IsEtcd() && setup->service == Service::kStaticPod &&
+                             (other.member.data_dir == setup->member.data_dir ||
+                              SameUrls(other.member.peer_urls, setup->member.peer_urls));
+      if (is_member || (pod.program == "kube-apiserver" && setup->api_server.has_value())) {
+        setup->manifest_copies.insert(path);
+      }
+    }
+  }
+}
+
 // What follows `begin` in `text`, up to one of `ends`.
 std::string TextAfter(const std::string& text, std::string_view begin, const char* ends) {
   const size_t at = text.find(begin);
@@ -202,14 +234,14 @@ Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls) {
     if (base::BaseName(base::DirName(RunningPath(path))) != "manifests") continue;
     manifests[path] = {.content = ContentOf(files, path)};
   }
-  // A tar that was just written can be read.
-  const std::vector<bundle::StaticPod> pods = bundle::StaticPodsOf(TarOf(manifests).value_or(""))
-                                                  .value_or(std::vector<bundle::StaticPod>());
+  const std::vector<bundle::StaticPod> pods = PodsOfManifests(manifests);
 
   Setup setup;
-  for (const bundle::StaticPod& pod : pods) {
-    const bool settled = setup.service == Service::kStaticPod &&
-                         !SameUrls(ListOfUrls(pod.Flag("initial-advertise-peer-urls")), peer_urls);
+  for (const bundle::StaticPod& pod : OriginalsFirst(pods)) {
+    const bool settled =
+        setup.service == Service::kStaticPod &&
+        (SameUrls(setup.member.peer_urls, peer_urls) ||
+         !SameUrls(ListOfUrls(pod.Flag("initial-advertise-peer-urls")), peer_urls));
     if (!pod.IsEtcd() || settled) continue;
     TakeMember(pod, &setup);
     setup.service = Service::kStaticPod;
@@ -227,6 +259,7 @@ Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls) {
     if (!named.empty()) setup.keeper_config = named;
   }
   TakeNeighbours(pods, &setup);
+  TakeCopies(manifests, &setup);
   setup.kubelet = files.contains("/etc/kubernetes/kubelet.conf");
   return setup;
 }

@@ -71,6 +71,8 @@ struct Setup {
   std::set<std::string> controllers;  // "kube-controller-manager", "kube-scheduler"
   bool forces_new_cluster = false;    // each start of the member drops the others from its list
   bool kubelet = false;               // has the credentials of a node
+  // Such as etcd.yaml.bak: the kubelet would run one as soon as the manifest itself is held.
+  std::set<std::string> manifest_copies;
 
   Service keeper = Service::kUnknown;
   std::string keeper_manifest;

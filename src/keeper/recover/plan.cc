@@ -88,6 +88,15 @@ class Planner {
   bool IsMajority(std::initializer_list<State> wanted) const {
     return 2 * Count(wanted) > roster_.member_ids.size() + roster_.late_voters;
   }
+  // A member that is being replaced is never started on its data, so it adds nothing to a quorum.
+  bool MayFormQuorum(std::initializer_list<State> wanted) const {
+    size_t voters = 0;
+    for (size_t i = 0; i < states_.size(); ++i) {
+      const bool leaves = roster_.entries[i].joining && states_[i] != State::kHealthy;
+      if (!leaves && std::ranges::count(wanted, states_[i]) > 0) ++voters;
+    }
+    return 2 * voters > roster_.member_ids.size() + roster_.late_voters;
+  }
   bool HasQuorum() const { return IsMajority({State::kHealthy}); }
   bool RollsBack() const { return !request_.to.empty() && request_.to != "latest"; }
   // Where no keeper ran, only its age tells that an attempt was of another outage.
@@ -232,7 +241,7 @@ class Planner {
     }
     if (HasQuorum()) return false;
     if (Committed()) {
-      return !IsMajority({State::kHealthy, State::kSurvivor, State::kStaged, State::kStopped});
+      return !MayFormQuorum({State::kHealthy, State::kSurvivor, State::kStaged, State::kStopped});
     }
     if (!request_.to.empty()) return true;
     if (IsMajority({State::kHealthy, State::kSurvivor, State::kSilent})) {
@@ -242,7 +251,7 @@ class Planner {
           "the certificates between them, or add --to latest to restore anyway");
     }
     if (unfinished_ != nullptr && unfinished_->action == Action::kRestore) return true;
-    if (IsMajority({State::kHealthy, State::kSurvivor, State::kSilent, State::kStopped}))
+    if (MayFormQuorum({State::kHealthy, State::kSurvivor, State::kSilent, State::kStopped}))
       return false;
     // After a power cut the kubelets take a while, and a restore would lose what is only in a WAL.
     if (request_.may_wait &&

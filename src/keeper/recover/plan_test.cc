@@ -311,6 +311,31 @@ TEST_F(DecideTest, ForceNewClusterIsTurnedOffBeforeAMemberStarts) {
   EXPECT_EQ(setup.member.name, "m3");
 }
 
+TEST_F(DecideTest, AMemberThatIsBeingReplacedAddsNothingToAQuorum) {
+  host(3).response.reset();
+  ASSERT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+  host(2).journal = plan_.journal;
+  Stop(3);
+  Wipe(1);
+  host(2).response->quorum = false;
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+}
+
+TEST(SetupOfTest, CopiesOfTheManifestAreToldFromItAndFromOtherPods) {
+  const std::string folder = "/etc/kubernetes/manifests/";
+  FileSet files = FilesOfMember(1);
+  for (const char* name : {"etcd.yaml.bak", "etcd-old.yaml", "etcd_old.yaml"})
+    files[folder + name] = files.at(kManifest);
+  std::string other = FilesOfMember(2).at(kManifest).content;
+  other.replace(other.find("/var/lib/etcd"), 4, "/srv");
+  files[folder + "ev.yaml"] = {.content = other};
+  files[folder + "notes"] = {.content = "{"};
+  const recover::Setup setup = SetupOf(files, {PeerUrlOf(1)});
+  EXPECT_EQ(setup.Definition(), kManifest);
+  EXPECT_THAT(setup.manifest_copies, ElementsAre(folder + "etcd-old.yaml", folder + "etcd.yaml.bak",
+                                                 folder + "etcd_old.yaml"));
+}
+
 TEST(WithAddresses, ReplacesWholeAddressesOnce) {
   EXPECT_EQ(WithAddresses("a=10.0.0.1:2380,10.0.0.12,10.0.0.2",
                           {{"10.0.0.1", "10.0.0.2"}, {"10.0.0.2", "10.0.0.3"}}),

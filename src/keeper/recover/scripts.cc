@@ -84,7 +84,9 @@ for file in "$new"/member/restored-*; do [ ! -e "$file" ] || fact staged "${file
 [ ! -e "$db" ] || fact db_bytes "$(stat -L -c %s "$db")"
 dir=$data
 while [ ! -d "$dir" ]; do dir=$(dirname "$dir"); done
-fact free_bytes "$(($(stat -f -c '%f * %S' "$dir")))"
+# What an earlier attempt left is removed before new data comes.
+left=$(du -sk "$new" 2>/dev/null | cut -f 1)
+fact free_bytes "$(($(stat -f -c '%f * %S' "$dir") + ${left:-0} * 1024))"
 fact end 1
 )sh";
 
@@ -311,6 +313,10 @@ std::string PutScript(const std::vector<Put>& puts, const std::string& token) {
 std::string StopScript(const Setup& setup, base::Duration timeout) {
   std::string script = MemberPrologue(setup) + kApiServerFunction + kMembersFunction +
                        fmt::format("seconds={}\n", timeout / std::chrono::seconds(1));
+  for (const std::string& copy : setup.manifest_copies) {
+    const std::string hidden = base::JoinPath(base::DirName(copy), "." + base::BaseName(copy));
+    script += fmt::format("move {} {}\n", Quote(copy), Quote(hidden));
+  }
   for (const std::string& manifest : setup.Manifests()) {
     script += fmt::format("move {} {}\n", Quote(manifest), Quote(HeldPath(manifest)));
   }
@@ -358,6 +364,7 @@ std::string ClearScript(const Setup& setup, const std::string& token) {
   return MemberPrologue(setup, token) + R"sh(! runs || fail "its old member runs again"
 aside "$data/member" "$old"
 [ -z "$wal" ] || wal_aside
+rm -rf "$new"
 make_dirs
 )sh";
 }

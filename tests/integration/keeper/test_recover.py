@@ -628,9 +628,7 @@ def test_a_unit_that_systemd_has_given_up_is_replaced(new_plane):
     third = plane.members[2]
     plane.put("/backed-up")
     plane.back_up()
-    third.stop()
-    third.path(f"{third.data_dir}/member/snap/db").write_bytes(b"damaged" * 9999)
-    third.start()
+    damage(third)
     wait_for("the unit to fail", lambda: third.run("systemctl is-active engram").returncode)
     assert treatments(plane.recover("--timeout", "20s")) == ["keep", "keep", "replace"]
     check_whole(plane.members, ["/backed-up"])
@@ -724,3 +722,67 @@ def test_a_forgotten_force_new_cluster_does_not_split_the_restored_cluster(new_p
     done = plane.run("--yes", "--to", "latest", "--timeout", "30s")
     assert done.returncode == 0 and "--force-new-cluster" in done.stderr
     check_whole(plane.members, ["/backed-up"])
+
+
+def damage(host):
+    host.stop()
+    host.path(f"{host.data_dir}/member/snap/db").write_bytes(b"damaged" * 9999)
+    host.start()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", ["engram", "etcd"])
+def test_a_second_loss_during_a_replacement_is_restored(new_plane, server):
+    plane = new_plane(server=server).create()
+    first, _, third = plane.members
+    plane.put("/backed-up")
+    plane.back_up()
+    applied(plane, "/later")
+    damage(third)
+    killed_at(plane, "its old member runs again")
+    first.wipe().start()
+    plane.recover()
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.slow
+def test_a_stopped_member_that_the_quorum_needs_and_that_does_not_start_leads_to_a_restore(new_plane):
+    plane = new_plane(units=True).create()
+    _, second, third = plane.members
+    plane.put("/backed-up")
+    plane.back_up()
+    applied(plane, "/later")
+    third.wipe().start()
+    damage(second)
+    wait_for("the unit to fail", lambda: second.run("systemctl is-active engram").returncode)
+    plane.recover("--timeout", "20s")
+    check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.parametrize("server", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
+def test_a_copy_of_the_manifest_starts_no_member(new_plane, server):
+    plane = new_plane(server=server).create()
+    first, second, third = plane.members
+    for host in (first, third):
+        host.sh(f"cp {MANIFESTS}/etcd.yaml {MANIFESTS}/etcd.yaml.bak; engram-keeper bundle take")
+    plane.put("/backed-up")
+    plane.back_up()
+    applied(plane, "/later")
+    first.wipe().start()
+    second.wipe().start()
+    plane.recover()
+    check_whole(plane.members, ["/backed-up", "/later"])
+    assert third.path(f"{MANIFESTS}/.etcd.yaml.bak").exists() and not first.path(f"{MANIFESTS}/etcd.yaml.bak").exists()
+
+
+def test_the_data_that_an_attempt_left_does_not_count_against_the_room(new_plane):
+    plane = new_plane().create(names=("m1",))
+    (first,) = plane.members
+    for _ in range(20):
+        assert first.ctl("put", "/backed-up", "x" * 100_000)
+    plane.back_up()
+    hold(first)
+    first.sh(f"mount -t tmpfs -o size=131m tmpfs {first.data_dir}")  # the WAL and one copy of the db
+    killed_at(plane, "new/marker")
+    plane.recover()
+    assert first.ctl("get", "/backed-up")["count"] == 1
