@@ -4,11 +4,14 @@
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
+#include <algorithm>
 #include <array>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "bundle/contents.h"
+#include "bundle/static_pods.h"
 
 namespace bundle {
 namespace {
@@ -199,28 +202,91 @@ void CheckPublicKey(const Material& material, const std::vector<Material>& mater
   ERR_clear_error();
 }
 
+void CheckMaterial(const Material& material, const std::vector<Material>& materials,
+                   const CheckOptions& options, Report* report) {
+  for (const std::string& fault : material.pem.faults)
+    Add(report, Level::kFailed, material.subject, fault);
+  if (material.pem.has_encrypted_key) {
+    Add(report, Level::kWarning, material.subject,
+        "its private key is encrypted with a password, so it cannot be checked against its "
+        "certificate");
+  }
+  CheckPublicKey(material, materials, report);
+  for (size_t i = 0; i < material.pem.certificates.size(); ++i) {
+    X509* certificate = material.pem.certificates[i].get();
+    const std::string subject =
+        i == 0 ? material.subject : fmt::format("{} #{}", material.subject, i + 1);
+    CheckTimes(subject, certificate, options, report);
+    if (!IsAuthority(certificate)) CheckIssuer(subject, certificate, materials, report);
+  }
+  if (!material.pem.certificates.empty()) CheckKey(material, materials, report);
+}
+
+// The words of a text that are absolute paths.
+std::vector<std::string> PathsIn(std::string_view text) {
+  constexpr std::string_view kBetween = " \t\r\n\"',=:[]{}";
+  constexpr size_t kPathBytesMax = 4096;
+  std::vector<std::string> paths;
+  for (size_t at = 0; at < text.size();) {
+    const size_t end = std::min(text.find_first_of(kBetween, at), text.size());
+    if (text[at] == '/' && end - at <= kPathBytesMax) paths.emplace_back(text.substr(at, end - at));
+    at = end + 1;
+  }
+  return paths;
+}
+
+// The files that a manifest, a kubeconfig or any other file of the bundle names.
+std::set<const File*> NamedFiles(const Contents& contents) {
+  std::set<const File*> named;
+  for (const auto& [name, file] : contents.files()) {
+    for (const std::string& path : PathsIn(file.content)) named.insert(contents.At(path));
+  }
+  for (const StaticPod& pod : StaticPodsOf(contents)) {
+    for (const auto& [flag, value] : pod.flags) {
+      for (const std::string& path : PathsIn(value)) named.insert(contents.At(pod.HostPath(path)));
+    }
+  }
+  return named;
+}
+
+// Another file with a certificate of the same subject that lasts longer; null: there is none.
+const Material* RenewalOf(const Material& material, const std::vector<Material>& materials) {
+  if (material.path.empty() || material.pem.certificates.empty()) return nullptr;
+  const X509* own = material.pem.certificates.front().get();
+  for (const Material& other : materials) {
+    if (other.path.empty() || other.pem.certificates.empty()) continue;
+    const X509* theirs = other.pem.certificates.front().get();
+    if (X509_NAME_cmp(X509_get_subject_name(own), X509_get_subject_name(theirs)) == 0 &&
+        IsLater(X509_get0_notAfter(theirs), X509_get0_notAfter(own))) {
+      return &other;
+    }
+  }
+  return nullptr;
+}
+
 }  // namespace
 
 void CheckCertificates(const Contents& contents, const CheckOptions& options, Report* report) {
   const std::vector<Material> materials = Gather(contents);
+  const std::set<const File*> named = NamedFiles(contents);
   for (const Material& material : materials) {
-    for (const std::string& fault : material.pem.faults)
-      Add(report, Level::kFailed, material.subject, fault);
-    if (material.pem.has_encrypted_key) {
+    report->certificates += material.pem.certificates.size();
+    const Material* renewal = RenewalOf(material, materials);
+    if (renewal == nullptr || named.contains(&contents.files().at(material.path))) {
+      CheckMaterial(material, materials, options, report);
+      continue;
+    }
+    // A copy that was kept at a renewal keeps no control plane from starting.
+    Report of_copy;
+    CheckMaterial(material, materials, options, &of_copy);
+    if (of_copy.Passed()) {
+      for (Finding& finding : of_copy.findings) report->findings.push_back(std::move(finding));
+    } else {
       Add(report, Level::kWarning, material.subject,
-          "its private key is encrypted with a password, so it cannot be checked against its "
-          "certificate");
+          fmt::format("is no longer valid, but {} is newer and no file in the bundle names this "
+                      "one: remove it if it is not in use",
+                      renewal->path));
     }
-    CheckPublicKey(material, materials, report);
-    for (size_t i = 0; i < material.pem.certificates.size(); ++i) {
-      X509* certificate = material.pem.certificates[i].get();
-      const std::string subject =
-          i == 0 ? material.subject : fmt::format("{} #{}", material.subject, i + 1);
-      ++report->certificates;
-      CheckTimes(subject, certificate, options, report);
-      if (!IsAuthority(certificate)) CheckIssuer(subject, certificate, materials, report);
-    }
-    if (!material.pem.certificates.empty()) CheckKey(material, materials, report);
   }
 }
 

@@ -235,6 +235,30 @@ TEST_F(CheckTest, CertificatesExpire) {
   EXPECT_THAT(Failures(), Contains(HasSubstr("not valid yet")));
 }
 
+TEST_F(CheckTest, ACopyThatWasKeptAtARenewalOnlyWarns) {
+  const std::string expired = Leaf({.to = kNow - kDay});
+  Set("pki/apiserver.crt.bak", expired);
+  Set("pki/old/apiserver.crt", expired);
+  Set("pki/apiserver.old", Leaf({.key = other_key_.get(), .to = kNow + kDay}));
+  EXPECT_THAT(Failures(), IsEmpty());
+  EXPECT_THAT(Warnings(), Contains(HasSubstr("pki/old/apiserver.crt: is no longer valid")));
+  EXPECT_EQ(Run().first_expiry_days, 300);
+
+  // Not one that is named, even through a link, or that nothing replaces.
+  Set("engram.env", "ETCD_CERT_FILE=\"/etc/kubernetes/pki/current\"\n");
+  links_["etc/kubernetes/pki/current"] = "old/apiserver.crt";
+  EXPECT_THAT(Failures(), testing::ElementsAre(HasSubstr("pki/old/apiserver.crt: CN")));
+  Set("pki/apiserver.crt.new", Leaf({}));
+  Set("pki/apiserver.crt", expired);
+  Set("pki/lone.crt", CertificateText({.name = "lone",
+                                       .issuer = "kubernetes",
+                                       .key = key_.get(),
+                                       .issuer_key = ca_key_.get(),
+                                       .to = kNow - kDay}));
+  EXPECT_THAT(Failures(), AllOf(Contains(HasSubstr("pki/apiserver.crt: CN")),
+                                Contains(HasSubstr("pki/lone.crt: CN = lone expired"))));
+}
+
 TEST_F(CheckTest, CertificatesMatchTheirKeys) {
   Set("pki/apiserver.key", KeyText(other_key_.get()));
   EXPECT_THAT(Failures(), Contains("pki/apiserver.crt: does not belong to the private key "

@@ -7,6 +7,7 @@
 #include <optional>
 #include <set>
 #include <unordered_map>
+#include <utility>
 
 #include "base/check.h"
 #include "catalog/breaks.h"
@@ -21,6 +22,9 @@
 
 namespace catalog {
 namespace {
+
+// A store whose newest snapshot is older than the cluster's by so much is taken for gone.
+constexpr Time kStoreGoneAfter = std::chrono::hours(24 * 7);
 
 Time OwnDate(const Object& object) { return SeenOf(object).to; }
 
@@ -46,6 +50,7 @@ class Retainer {
   void KeepLadder(const Dating& date_of);
   void KeepRungs(Period period, uint32_t count, const Dating& date_of);
   void KeepProven();
+  void KeepNewestOfEachStore();
   void KeepPinned();
   void KeepChain(const Branch& branch, int64_t target, const std::string& why);
   void KeepUnstoredAndDamaged();
@@ -204,6 +209,26 @@ void Retainer::KeepProven() {
   for (size_t i = 0; i < std::min(count, proven.size()); ++i) {
     Keep(proven[i], i == 0 ? std::string("the newest proven snapshot")
                            : fmt::format("one of the newest {} proven snapshots", count));
+  }
+}
+
+// A host's disk never gets another keeper's snapshot. Without one of its own it restores nothing,
+// and has no evidence on which to delete older ones.
+void Retainer::KeepNewestOfEachStore() {
+  if (branches_.empty()) return;
+  std::vector<const Object*> fulls = branches_.back().parts.fulls;
+  std::ranges::stable_sort(
+      fulls, {}, [&](const Object* full) { return std::pair(full->last_revision, TimeOf(*full)); });
+  std::map<std::string, const Object*> newest;
+  for (const Object* full : fulls) {
+    if (!full->suspect.empty()) continue;
+    for (const std::string& store : full->stores) newest[store] = full;
+  }
+  std::set<std::string> writers;
+  for (const auto& [store, full] : newest) writers.insert(*full->writer);
+  if (writers.size() < 2) return;
+  for (const auto& [store, full] : newest) {
+    if (newest_ - TimeOf(*full) < kStoreGoneAfter) Keep(full, "the newest snapshot in a store");
   }
 }
 
@@ -469,6 +494,7 @@ RetentionPlan Retainer::Run() {
   if (dates_.AnyCorrected()) datings.emplace_back([this](const Object& o) { return TimeOf(o); });
   for (const Dating& date_of : datings) KeepLadder(date_of);
   KeepProven();
+  KeepNewestOfEachStore();
   KeepPinned();
   for (const Branch& branch : branches_) Thin(branch);
   KeepUnstoredAndDamaged();

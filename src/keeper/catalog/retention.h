@@ -7,9 +7,9 @@
 // that have any; (3) the newest `keep_proven` proven fulls, and always the newest one of all and of
 // the living timeline; (4) what is pinned, with what it needs; (5) the newest restorable point; (6)
 // what is not in a store yet; (7) a suspect snapshot that alone casts doubt on what is kept; (8) of
-// each host the bundles that go with all this (bundles.h). Within the window snapshots are thinned
-// to one every `thin_every` where segments that were read back, or other snapshots, hold the same
-// revisions.
+// each host the bundles that go with all this (bundles.h); (9) for a week, the newest full of a
+// store that lacks another keeper's newer one. Within the window snapshots are thinned to one every
+// `thin_every` where segments that were read back, or other snapshots, hold the same revisions.
 //
 // The window is counted back from the newest backup, not from `now`, by the dates of dates.h:
 // neither a wrong clock nor a keeper that stood still for a month makes the days before it old.

@@ -8,7 +8,7 @@ import pytest
 from engram_testing import wait_for
 from fake_s3 import SECRET_KEY, FakeS3, error
 from rig import DAMAGED, UNPROVEN, UNREACHABLE, Keeper, Run
-from test_backup_loss import KEEP_ONE
+from test_backup_loss import KEEP_ONE, shift_clock
 
 DISK, SHARED = 0, 1
 
@@ -215,3 +215,25 @@ def test_a_disk_keeps_its_newest_snapshot_without_an_alarm(new_keepers, member) 
     one.ok("backup")
     one.ok("prune", "--yes")
     assert not newest.exists()
+
+
+@pytest.mark.parametrize("idle", [False, True])
+def test_a_disk_is_pruned_although_another_keeper_always_has_the_newer_snapshot(new_keepers, member, idle) -> None:
+    one, two = new_keepers(2, segment=0, full="1h", cluster_more=KEEP_ONE)
+    for round_ in range(2):
+        own = one.json("backup")["name"]
+        if not idle:
+            member.put("/a", str(round_))
+        two.ok("backup")
+        for keeper in (two, one):
+            keeper.ok("prune", "--yes")
+        assert [path.name for path in one.objects(DISK, "fulls") if path.name.endswith(".age")] == [Path(own).name]
+        assert risks(one) == []
+
+    member.put("/a", "later")
+    shift_clock(two, 8 * 86400)
+    two.ok("backup")
+    assert own in [deletion["name"] for deletion in two.json("prune", "--yes", "--clock-is-right")], "that host is gone"
+    shift_clock(one, 8 * 86400)
+    one.ok("prune", "--yes", "--clock-is-right")
+    assert (one.store(DISK) / own).exists()
