@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "agent/open_alarm.h"
 #include "catalog/breaks.h"
 #include "catalog/schedule.h"
 
@@ -16,6 +17,11 @@ namespace {
 constexpr std::string_view kBacklog = "";
 // So much longer than a segment's interval, a pause in the writes is a quiet time.
 constexpr base::Duration kQuietAfter = std::chrono::seconds(5);
+
+// When the cluster had nothing later than the snapshot; 0: unknown, since a survivor may lag.
+catalog::Time NewestAt(const catalog::Object& snapshot) {
+  return catalog::TakenWithoutQuorum(snapshot) ? catalog::Time(0) : snapshot.last_seen.from;
+}
 
 }  // namespace
 
@@ -31,10 +37,9 @@ SnapshotMarks MarksOfSnapshots(const catalog::Inventory& stored,
   return marks;
 }
 
-std::string FollowsSuspectText(const catalog::Object& suspect) {
+std::string FollowsSuspectText(const std::string& why) {
   constexpr std::string_view kFollows = "it follows a suspect snapshot: ";
-  return suspect.suspect.starts_with(kFollows) ? suspect.suspect
-                                               : std::string(kFollows) + suspect.suspect;
+  return why.starts_with(kFollows) ? why : std::string(kFollows) + why;
 }
 
 ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& cluster,
@@ -50,9 +55,7 @@ ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& 
   const base::MutexLock lock(mutex_);
   coverage_.Submitted(std::string(kBacklog));
   CoverLocked(state_.watched_at);
-  if (state_.last_full.has_value() && !catalog::TakenWithoutQuorum(*state_.last_full)) {
-    CoverLocked(state_.last_full->last_seen.from);
-  }
+  if (state_.last_full.has_value()) CoverLocked(NewestAt(*state_.last_full));
 }
 
 StateFile ActiveTimeline::state() const {
@@ -106,6 +109,7 @@ std::set<std::string> ActiveTimeline::outlived() const {
 void ActiveTimeline::OnStoredSnapshot(const catalog::Object& snapshot) {
   const base::MutexLock lock(mutex_);
   newest_stored_ = snapshot;
+  state_.mark.raft_index = std::max(state_.mark.raft_index, snapshot.raft_index);
 }
 
 void ActiveTimeline::OnStoredMarks(SnapshotMarks marks) {
@@ -116,6 +120,24 @@ void ActiveTimeline::OnStoredMarks(SnapshotMarks marks) {
 SnapshotMarks ActiveTimeline::stored_marks() const {
   const base::MutexLock lock(mutex_);
   return stored_marks_;
+}
+
+bool ActiveTimeline::OnStoredAlarm(const catalog::Inventory& stored) {
+  const auto name = [](const std::optional<OpenAlarm>& alarm) {
+    return alarm.has_value() ? alarm->snapshot : "";
+  };
+  // The inventory may be large, so it is searched without the lock.
+  const std::optional<OpenAlarm> before = state().alarm;
+  std::optional<OpenAlarm> after = AlarmAfterReading(stored, id_, before);
+  const base::MutexLock lock(mutex_);
+  if (name(after) == name(before) || name(state_.alarm) != name(before)) return false;
+  SetAlarmLocked(std::move(after));
+  return true;
+}
+
+void ActiveTimeline::SetAlarmLocked(std::optional<OpenAlarm> alarm) {
+  state_.alarm = std::move(alarm);
+  if (!state_.alarm.has_value() && !state_.history_break.has_value()) state_.left.reset();
 }
 
 void ActiveTimeline::OnDistrusted(const catalog::Object& snapshot) {
@@ -132,10 +154,10 @@ capture::ArchivePosition ActiveTimeline::ResumeArchive() {
   const std::optional<catalog::Object>& last = state_.last_full;
   if (last.has_value() && last->timeline == id_) {
     state_.archive.revision = last->last_revision;
-    state_.archive.at = last->last_seen.to;
+    state_.archive.at = NewestAt(*last);
   } else {
     state_.archive.revision = state_.mark.revision;
-    state_.archive.at = clock_.Wall();
+    state_.archive.at = state_.mark.quorum ? clock_.Wall() : catalog::Time(0);
   }
   return state_.archive;
 }
@@ -193,7 +215,9 @@ std::optional<catalog::Hole> ActiveTimeline::SkipArchiveTo(int64_t revision,
       .why = fmt::format("compacted at {} before it was archived", snapshot.compact_revision)};
   state_.archive.revision = std::max(state_.archive.revision, revision);
   state_.archive.digest.reset();
-  state_.archive.at = gap.to;
+  // What the snapshot has after `revision` may have come at any time since the gap began.
+  state_.archive.at =
+      revision < snapshot.last_revision ? gap.from : std::max(gap.from, NewestAt(snapshot));
   archive_rows_.Clear();
   if (gap.last_revision < gap.first_revision) return std::nullopt;
   return gap;
@@ -244,7 +268,7 @@ std::string ActiveTimeline::UnstoredSuspicion() const {
       writer_->depot->WaitStored(last->name, 1, base::Duration(0)).ok()) {
     return "";
   }
-  return FollowsSuspectText(*last);
+  return FollowsSuspectText(last->suspect);
 }
 
 void ActiveTimeline::EndSnapshot(bool taken) {
@@ -263,10 +287,14 @@ void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::stri
   archive_rows_.checksums().ForgetThrough(snapshot.last_revision);
   state_.auth_version = auth_version;
   state_.history_break.reset();
+  const std::optional<OpenAlarm> raised = AlarmOf(snapshot);
+  SetAlarmLocked(raised.has_value() ? raised : state_.alarm);
   state_.mark.revision = std::max(state_.mark.revision, snapshot.last_revision);
+  // Otherwise only the leader tells it, which may not be among the endpoints.
+  state_.mark.raft_index = std::max(state_.mark.raft_index, snapshot.raft_index);
   SettleCoverageLocked();
   coverage_.Submitted(snapshot.name);
-  if (!catalog::TakenWithoutQuorum(snapshot)) CoverLocked(snapshot.last_seen.from);
+  CoverLocked(NewestAt(snapshot));
 }
 
 void ActiveTimeline::CoverLocked(catalog::Time at) {

@@ -29,8 +29,8 @@ namespace agent {
 using SnapshotMarks = std::map<std::string, std::string>;
 SnapshotMarks MarksOfSnapshots(const catalog::Inventory& stored, const catalog::Timeline& timeline);
 
-// The mark of a snapshot that carries on the alarm of `suspect`.
-std::string FollowsSuspectText(const catalog::Object& suspect);
+// The mark of a snapshot that carries on the alarm of one that is suspect because of `why`.
+std::string FollowsSuspectText(const std::string& why);
 
 class ActiveTimeline {
  public:
@@ -54,6 +54,8 @@ class ActiveTimeline {
   void OnStoredSnapshot(const catalog::Object& snapshot);
   void OnStoredMarks(SnapshotMarks marks);
   SnapshotMarks stored_marks() const;
+  // Follows the alarm in the stores, and its acceptance. Returns whether the state has changed.
+  bool OnStoredAlarm(const catalog::Inventory& stored);
   // A person has accepted a dispute that this snapshot was part of.
   void OnDistrusted(const catalog::Object& snapshot);
 
@@ -93,6 +95,7 @@ class ActiveTimeline {
 
  private:
   void CoverLocked(catalog::Time at) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void SetAlarmLocked(std::optional<OpenAlarm> alarm) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SettleCoverageLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const base::Clock& clock_;

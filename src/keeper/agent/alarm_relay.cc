@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "agent/open_alarm.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
@@ -33,7 +34,7 @@ std::string SuspicionToRelay(const catalog::Alarm& alarm, const std::vector<std:
     });
   };
   if (before.empty() || std::ranges::all_of(stores, shows_it)) return "";
-  return FollowsSuspectText(*before.front());
+  return FollowsSuspectText(before.front()->suspect);
 }
 
 }  // namespace
@@ -46,9 +47,15 @@ void AlarmRelay::Consult(ActiveTimeline& timeline, const std::optional<catalog::
   const std::optional<catalog::Object> own = timeline.state().last_full;
   const bool news = timeline.stored_marks() != relayed_ || (own.has_value() && RaisesAlarm(*own));
   const bool several_stores = context_.cluster.stores.size() > 1;
-  if (!lost_keys && !(news && several_stores)) return;
+  if (!lost_keys && !(news && several_stores) && !timeline.state().alarm.has_value()) return;
 
   const absl::StatusOr<catalog::Inventory> stored = tracker_.ObserveStores();
+  // Stores that cannot be read may come back empty.
+  if (const std::optional<OpenAlarm> open = timeline.state().alarm;
+      open.has_value() && (!stored.ok() || StoresLack(*stored, *open))) {
+    if (snapshot->suspect.empty()) snapshot->suspect = FollowsSuspectText(open->why);
+    return;
+  }
   if (!stored.ok()) return;  // the uploads report that, and the next snapshot tries again
   if (const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(*stored)) {
     if (snapshot->suspect.empty()) {

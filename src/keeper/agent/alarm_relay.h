@@ -1,6 +1,6 @@
 // Brings an alarm, and its acceptance, to the stores that only this keeper has, such as its host's
-// disk. Another keeper records them in its own stores alone (docs/decisions/0062). One thread at a
-// time; blocking.
+// disk. Another keeper records them in its own stores alone (docs/decisions/0062). Also brings an
+// alarm back to stores that have lost it. One thread at a time; blocking.
 #pragma once
 
 #include <optional>

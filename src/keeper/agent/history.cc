@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "agent/open_alarm.h"
 #include "base/bytes.h"
 #include "base/sha256.h"
 #include "base/status.h"
@@ -25,10 +26,35 @@ bool Remembers(const HistoryEvidence& evidence, const catalog::Timeline& timelin
 std::vector<catalog::Timeline> KnownTimelines(const catalog::Inventory& stored,
                                               const std::optional<StateFile>& remembered) {
   std::vector<catalog::Timeline> known = catalog::TimelinesOf(stored);
-  if (remembered.has_value() && std::ranges::count(known, remembered->timeline) == 0) {
-    known.push_back(remembered->timeline);
+  if (!remembered.has_value()) return known;
+  if (std::ranges::count(known, remembered->timeline) == 0) known.push_back(remembered->timeline);
+  const std::optional<LeftTimeline>& left = remembered->left;
+  if (left.has_value() && std::ranges::count(known, left->timeline) == 0 &&
+      catalog::IsUnaccepted(stored, remembered->timeline)) {
+    known.insert(std::ranges::find(known, remembered->timeline), left->timeline);
   }
   return known;
+}
+
+// Whether a timeline was the cluster's by right. Where the stores have no snapshot of it, the state
+// file may know.
+bool WasAccepted(const catalog::Inventory& stored, const std::optional<StateFile>& remembered,
+                 const catalog::Timeline& timeline) {
+  if (!remembered.has_value() || catalog::NewestSnapshot(stored, timeline) != nullptr) {
+    return !catalog::IsUnaccepted(stored, timeline);
+  }
+  if (remembered->left.has_value()) return remembered->left->timeline == timeline;
+  return remembered->timeline == timeline && remembered->last_full.has_value() &&
+         !remembered->alarm.has_value();
+}
+
+// Null: the state file does not know that timeline.
+const capture::HistoryMark* RememberedMark(const std::optional<StateFile>& remembered,
+                                           const catalog::Timeline& timeline) {
+  if (!remembered.has_value()) return nullptr;
+  if (remembered->timeline == timeline) return &remembered->mark;
+  const std::optional<LeftTimeline>& left = remembered->left;
+  return left.has_value() && left->timeline == timeline ? &left->mark : nullptr;
 }
 
 // MarkOf, with what the state file adds.
@@ -37,8 +63,9 @@ capture::HistoryMark KnownMark(const catalog::Inventory& stored,
                                const catalog::Timeline& timeline) {
   capture::HistoryMark mark = MarkOf(stored, timeline);
   mark.revision = std::max(mark.revision, stored.StartOf(timeline).revision);
-  if (!remembered.has_value() || remembered->timeline != timeline) return mark;
-  const capture::HistoryMark& own = remembered->mark;
+  const capture::HistoryMark* const in_file = RememberedMark(remembered, timeline);
+  if (in_file == nullptr) return mark;
+  const capture::HistoryMark& own = *in_file;
   const bool newer = own.revision > mark.revision || own.raft_index > mark.raft_index;
   if (mark.members.empty() || (newer && !own.members.empty())) mark.members = own.members;
   mark.revision = std::max(mark.revision, own.revision);
@@ -141,6 +168,26 @@ std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
   return std::nullopt;
 }
 
+// Adds to the state of a timeline that is entered what must outlast a loss of the stores.
+void RememberAlarm(const catalog::Inventory& stored, const HistoryEvidence& evidence,
+                   StateFile* state) {
+  const std::optional<StateFile>& remembered = evidence.remembered;
+  // Another name for the same history does not end its alarm.
+  if (remembered.has_value() && remembered->alarm.has_value() &&
+      StoresLack(stored, *remembered->alarm) &&
+      WhyEnded(stored, evidence, remembered->timeline).empty()) {
+    state->alarm = remembered->alarm;
+  }
+  state->alarm = AlarmAfterReading(stored, state->timeline, state->alarm);
+  if (!state->alarm.has_value() && !state->history_break.has_value()) return;
+
+  const std::optional<catalog::Timeline> real = ExpectedTimeline(stored, remembered);
+  if (real.has_value() && real != state->timeline && WasAccepted(stored, remembered, *real) &&
+      !WhyEnded(stored, evidence, *real).empty()) {
+    state->left = {.timeline = *real, .mark = KnownMark(stored, remembered, *real)};
+  }
+}
+
 // Another keeper may have begun a timeline that no store shows yet, and a cluster may come back
 // with the same id and revision. So the number is made of all that tells two histories apart. It is
 // not random, so that keepers which see a new history at the same time agree at once. After a
@@ -191,16 +238,22 @@ capture::HistoryMark MarkOf(const catalog::Inventory& inventory,
   return mark;
 }
 
+std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stored,
+                                                  const std::optional<StateFile>& remembered) {
+  const std::vector<catalog::Timeline> known = KnownTimelines(stored, remembered);
+  if (known.empty()) return std::nullopt;
+  const catalog::Timeline& own = remembered.has_value() ? remembered->timeline : known.back();
+  if (WasAccepted(stored, remembered, own)) return own;
+  const auto accepted = std::find_if(known.rbegin(), known.rend(), [&](const auto& timeline) {
+    return WasAccepted(stored, remembered, timeline);
+  });
+  return accepted == known.rend() ? own : *accepted;
+}
+
 capture::HistoryMark ExpectedMark(const catalog::Inventory& stored,
                                   const std::optional<StateFile>& remembered) {
-  const std::vector<catalog::Timeline> known = KnownTimelines(stored, remembered);
-  if (known.empty()) return {};
-  const catalog::Timeline& own = remembered.has_value() ? remembered->timeline : known.back();
-  if (!catalog::IsUnaccepted(stored, own)) return KnownMark(stored, remembered, own);
-  const auto accepted = std::find_if(known.rbegin(), known.rend(), [&](const auto& timeline) {
-    return !catalog::IsUnaccepted(stored, timeline);
-  });
-  return KnownMark(stored, remembered, accepted == known.rend() ? own : *accepted);
+  const std::optional<catalog::Timeline> real = ExpectedTimeline(stored, remembered);
+  return real.has_value() ? KnownMark(stored, remembered, *real) : capture::HistoryMark();
 }
 
 absl::Status SurvivorIsBehind(const std::string& why) {
@@ -241,6 +294,7 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
     if (catalog::NewestSnapshot(stored, choice.state.timeline) == nullptr) {
       choice.state.history_break = BreakAfter(stored, evidence, known);
     }
+    RememberAlarm(stored, evidence, &choice.state);
     return choice;
   }
 
@@ -257,6 +311,7 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
   while (is_known(choice.state.timeline) || (!known.empty() && taken(choice.state.timeline))) {
     ++choice.state.timeline.number;
   }
+  RememberAlarm(stored, evidence, &choice.state);
   return choice;
 }
 

@@ -23,8 +23,11 @@ namespace agent {
 // How far a timeline is known to have come.
 capture::HistoryMark MarkOf(const catalog::Inventory& inventory, const catalog::Timeline& timeline);
 
-// The last known state of the real cluster, for capture::Cluster::Expect: that of the remembered
-// timeline, or else the current one; but that of an earlier one while nobody has accepted it.
+// The real cluster's timeline: the remembered one, or else the current one; but an earlier one
+// while nobody has accepted that. None: there is no timeline.
+std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stored,
+                                                  const std::optional<StateFile>& remembered);
+// Its last known state, for capture::Cluster::Expect.
 capture::HistoryMark ExpectedMark(const catalog::Inventory& stored,
                                   const std::optional<StateFile>& remembered);
 

@@ -181,6 +181,34 @@ TEST(ChooseTimeline, TheRealMembersOutliveTheTimelineOfAWipedOne) {
   }
 }
 
+TEST(ChooseTimeline, TheRealMembersOutliveAWipedOneAfterTheStoresWereEmptied) {
+  catalog::Inventory stored = BackedUpTo200();
+  stored.objects.back().members = Voters({1, 2, 3});
+  const auto wiped = Chosen(
+      stored, {.now = {.cluster_id = kFirst.cluster_id, .revision = 1, .members = Voters({1})}});
+  EXPECT_EQ(ExpectedMark({}, wiped->state).members, Voters({1, 2, 3}));
+
+  const auto back = Chosen(
+      {},
+      {.remembered = wiped->state,
+       .now = {.cluster_id = kFirst.cluster_id, .revision = 210, .members = Voters({1, 2, 3})}});
+  EXPECT_EQ(back->state.timeline, kFirst);
+  EXPECT_THAT(back->outlives, ElementsAre(wiped->state.timeline.Name()));
+  EXPECT_FALSE(back->state.history_break.has_value());
+  EXPECT_FALSE(back->state.left.has_value());
+}
+
+TEST(ChooseTimeline, AnotherNameKeepsAnAlarmThatTheStoresHaveLost) {
+  StateFile remembered = StateAt(kOfWipedMember, 5);
+  remembered.alarm = {.snapshot = "lost", .revision = 5, .why = "the revision fell"};
+  catalog::Inventory stored = BackedUpTo200();
+  stored.timelines.insert(stored.timelines.begin(), kOfWipedMember);
+  const auto choice = Chosen(stored, {.remembered = remembered,
+                                      .now = {.cluster_id = kFirst.cluster_id, .revision = 210}});
+  EXPECT_EQ(choice->state.timeline, kFirst);
+  EXPECT_TRUE(choice->state.alarm.has_value());
+}
+
 TEST(ChooseTimeline, AWipedMemberThatOutgrewTheClusterStaysOnItsOwnTimeline) {
   const auto choice =
       Chosen(WithWipedMember(),

@@ -107,6 +107,47 @@ json JsonOfClock(const maintenance::ClockState& state) {
           {"jumps", std::move(jumps)},      {"lagging", state.lagging}};
 }
 
+// These two are missing in files of earlier releases, which ignore them.
+std::optional<OpenAlarm> ParseAlarm(const json& value) {
+  if (!value.is_object() || !value.value("snapshot", json()).is_string() ||
+      !value.value("revision", json()).is_number_integer() ||
+      !value.value("why", json()).is_string()) {
+    return std::nullopt;
+  }
+  return OpenAlarm{
+      .snapshot = value["snapshot"], .revision = value["revision"], .why = value["why"]};
+}
+
+std::optional<LeftTimeline> ParseLeft(const json& value) {
+  if (!value.is_object() || !value.value("timeline", json()).is_string() ||
+      !value.value("revision", json()).is_number_integer() ||
+      !value.value("raft_index", json()).is_number_unsigned()) {
+    return std::nullopt;
+  }
+  const auto timeline = catalog::Timeline::Parse(value["timeline"]);
+  if (!timeline.has_value()) return std::nullopt;
+  LeftTimeline left{.timeline = *timeline,
+                    .mark = {.cluster_id = timeline->cluster_id,
+                             .revision = value["revision"],
+                             .raft_index = value["raft_index"]}};
+  ParseMembers(value, &left.mark);
+  return left;
+}
+
+json AlarmJson(const std::optional<OpenAlarm>& alarm) {
+  if (!alarm.has_value()) return nullptr;
+  return {{"snapshot", alarm->snapshot}, {"revision", alarm->revision}, {"why", alarm->why}};
+}
+
+json LeftJson(const std::optional<LeftTimeline>& left) {
+  if (!left.has_value()) return nullptr;
+  return {{"timeline", left->timeline.Name()},
+          {"revision", left->mark.revision},
+          {"raft_index", left->mark.raft_index},
+          {"members", MembersJson(left->mark.members)},
+          {"former_members", left->mark.former_members}};
+}
+
 }  // namespace
 
 std::string StatePath(const std::string& state_dir, const std::string& cluster) {
@@ -164,6 +205,8 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
   }
   if (has("auth_version", &json::is_string)) state.auth_version = parsed["auth_version"];
   state.history_break = ParseBreak(parsed.value("break", json()));
+  state.alarm = ParseAlarm(parsed.value("alarm", json()));
+  state.left = ParseLeft(parsed.value("left", json()));
   const std::string line = parsed["last_full"];
   if (line.empty()) return state;
   const auto place = ledger::Place::OfName(parsed["last_full_name"].get<std::string>());
@@ -196,6 +239,8 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
       {"last_full_name", state.last_full.has_value() ? state.last_full->name : std::string()},
       {"auth_version", state.auth_version},
       {"break", BreakJson(state.history_break)},
+      {"alarm", AlarmJson(state.alarm)},
+      {"left", LeftJson(state.left)},
       {"retention",
        {{"at", state.retention.at.count()},
         {"objects", state.retention.objects},

@@ -1,5 +1,5 @@
-// What a keeper remembers of a cluster between two runs. Its loss costs a new timeline's name and a
-// proof at most. Blocking; any thread.
+// What a keeper remembers of a cluster between two runs. While the stores are intact, its loss
+// costs a new timeline's name and a proof at most. Blocking; any thread.
 #pragma once
 
 #include <optional>
@@ -24,6 +24,19 @@ struct RetentionRun {
   std::string stopped;  // why nothing was deleted, or a store kept its copies; empty: all is well
 };
 
+// The newest suspect snapshot that nobody has accepted, in case the stores lose it.
+struct OpenAlarm {
+  std::string snapshot;  // its first name
+  int64_t revision = 0;
+  std::string why;
+};
+
+// The cluster as it was before a break. It may still be the real one.
+struct LeftTimeline {
+  catalog::Timeline timeline;
+  capture::HistoryMark mark;
+};
+
 struct StateFile {
   catalog::Timeline timeline;
   capture::HistoryMark mark;  // the newest state of the cluster that was seen
@@ -33,6 +46,8 @@ struct StateFile {
   std::optional<catalog::Object> last_full;
   std::string auth_version;  // capture::Cluster::AuthVersion before `last_full`; empty: unknown
   std::optional<catalog::Break> history_break;  // until the timeline's first snapshot is taken
+  std::optional<OpenAlarm> alarm;
+  std::optional<LeftTimeline> left;  // while there is a `history_break` or an `alarm`
   RetentionRun retention;
   maintenance::ClockState clock;  // as the daemon saw it last
 };

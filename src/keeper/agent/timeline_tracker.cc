@@ -168,14 +168,13 @@ absl::Status TimelineTracker::Enter(const TimelineChoice& choice) {
 
 void TimelineTracker::Observe(const catalog::Inventory& stored) {
   const std::shared_ptr<ActiveTimeline> timeline = current();
+  if (timeline != nullptr && timeline->OnStoredAlarm(stored)) Save();
   std::optional<capture::HistoryMark> real;
   if (timeline == nullptr) {
     real = ExpectedMark(stored, std::nullopt);
-  } else if (catalog::IsUnaccepted(stored, timeline->id()) &&
-             std::ranges::any_of(stored.timelines, [&](const catalog::Timeline& other) {
-               return !catalog::IsUnaccepted(stored, other);
-             })) {
-    real = ExpectedMark(stored, timeline->state());
+  } else if (const StateFile state = timeline->state();
+             ExpectedTimeline(stored, state) != timeline->id()) {
+    real = ExpectedMark(stored, state);
   }
   {
     const base::MutexLock lock(mutex_);

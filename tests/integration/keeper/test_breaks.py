@@ -91,6 +91,23 @@ def test_a_wipe_during_the_outage_of_a_store_is_found_when_it_returns():
         assert not r.keeper.run("status", "-o", "json").json[0]["suspect"]
 
 
+def test_an_alarm_outlasts_the_only_store():
+    with rig("etcd", segment=0) as r:
+        fill(r.client, 20)
+        r.keeper.ok("backup")
+        wipe(r)
+        r.client.put("/one", "1")
+        r.keeper.fails(UNPROVEN, "backup")
+        for value in "23":
+            shutil.rmtree(r.keeper.store())
+            r.keeper.store().mkdir()
+            r.client.put("/one", value)
+            assert "history broke" in r.keeper.fails(UNPROVEN, "backup", "-o", "json").json["suspect"]
+            r.keeper.fails(UNPROVEN, "restore", "--to", "latest", "--data-dir", str(r.folder / "restored"))
+        r.keeper.ok("accept")
+        r.keeper.ok("backup")
+
+
 def test_a_wiped_member_is_suspect_until_accepted():
     with rig("etcd", segment=0) as r:
         fill(r.client, 200)

@@ -114,6 +114,7 @@ void Checker::Load() {
                                  object.timeline.Name(), eras[object.timeline], point->era));
     }
   }
+  CheckDates(eras);
   for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
     if (IsOfStranger(timeline.timeline)) continue;
     for (const catalog::Window& window : timeline.windows) {
@@ -125,6 +126,30 @@ void Checker::Load() {
         }
         points_[{era, revision}] = timeline.timeline;
       }
+    }
+  }
+}
+
+// A revision that is dated too late makes a store look newer than it is, and a restore to a time
+// lack it without a warning.
+void Checker::CheckDates(const std::map<catalog::Timeline, size_t>& eras) {
+  const base::Duration offset = world_.site.time.Wall() - world_.site.time.Monotonic();
+  for (const catalog::Object& segment : backups_->inventory().objects) {
+    const auto era = eras.find(segment.timeline);
+    if (segment.kind != catalog::Kind::kSegment || era == eras.end() ||
+        IsOfStranger(segment.timeline)) {
+      continue;
+    }
+    const auto& revisions = world_.site.cluster.eras()[era->second].revisions;
+    for (const auto& [revision, not_before] :
+         {std::pair(segment.first_revision, segment.first_seen.from),
+          std::pair(segment.last_revision, segment.last_seen.from)}) {
+      const auto truth = revisions.find(revision);
+      if (truth == revisions.end() || not_before <= truth->second.at + offset + clock_error_) {
+        continue;
+      }
+      Fail(8, fmt::format("{} dates revision {} too late, by {}", segment.name, revision,
+                          base::DurationText(not_before - truth->second.at - offset)));
     }
   }
 }
@@ -247,10 +272,9 @@ void Checker::CheckSnapshots() {
       const auto witness = ops::FindObject(inventory, proof.against);
       const ServedSnapshot* earlier =
           witness.ok() ? world_.site.cluster.Served((*witness)->plain_sha256) : nullptr;
-      if (served.voters == 1 && proof.against != "archive" &&
-          (earlier == nullptr || earlier->wrong_revision == served.wrong_revision)) {
-        continue;
-      }
+      const bool was_wrong = earlier != nullptr ? earlier->wrong_revision == served.wrong_revision
+                                                : served.wrong_value_was_served;
+      if (served.voters == 1 && proof.against != "archive" && was_wrong) continue;
       const bool old_counts = served.wrong_value_is_live && served.voters > 1;
       const bool covers = proof.method == catalog::Proof::Method::kRows &&
                           (old_counts || proof.from < served.wrong_revision) &&
@@ -539,13 +563,6 @@ void Checker::AroundDamage(size_t store, const std::string& name,
 // Decisions are records in the log, and may have gone with it.
 void Checker::OnLoss() {
   const Frozen frozen(world_.site);
-  // An alarm is kept only in the stores.
-  const auto is_empty = [](const auto& bucket) { return bucket->List().empty(); };
-  if (world_.shape().wide && backups_.has_value() &&
-      catalog::FindAlarm(backups_->inventory()).has_value() &&
-      std::ranges::all_of(world_.site.buckets, is_empty) && !std::exchange(met_limit_, true)) {
-    ++probes_["runs ended at a limit"];
-  }
   restored_.clear();
   pins_.clear();
   exposed_.clear();

@@ -85,6 +85,7 @@ class Checker {
   class Frozen;
 
   void Load();
+  void CheckDates(const std::map<catalog::Timeline, size_t>& eras);
   void CheckSnapshots();
   // In membership_checks.cc.
   void CheckStrangers();

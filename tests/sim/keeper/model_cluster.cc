@@ -330,6 +330,9 @@ std::string ModelCluster::ServeSnapshot(size_t member) {
     const bool wrong = IsWrongRow(row, members_.at(member));
     if (wrong) {
       served.wrong_revision = row.revision;
+      served.wrong_value_was_served = std::ranges::any_of(served_, [&](const auto& earlier) {
+        return earlier.second.era == era() && earlier.second.wrong_revision == row.revision;
+      });
       served.wrong_value_is_live = std::ranges::none_of(replica.rows, [&](const Row& later) {
         return later.key == row.key && later.revision > row.revision;
       });

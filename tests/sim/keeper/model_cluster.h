@@ -87,6 +87,7 @@ struct ServedSnapshot {
   int64_t acknowledged = 0;    // the cluster's revision when the call began
   int64_t wrong_revision = 0;  // 0: every row is right
   bool wrong_value_is_live = false;
+  bool wrong_value_was_served = false;  // in an earlier snapshot
   size_t voters = 0;
 };
 
