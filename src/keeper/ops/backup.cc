@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <algorithm>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <optional>
@@ -27,6 +28,8 @@ namespace {
 
 constexpr base::Duration kListedPollEvery = std::chrono::milliseconds(100);
 constexpr base::Duration kBundleTimeout = std::chrono::minutes(10);
+// A store that has failed for the snapshot is not awaited for as long again.
+constexpr base::Duration kBundleTimeoutAfterFailure = std::chrono::seconds(30);
 
 absl::StatusOr<std::unique_ptr<agent::ClusterAgent>> CreateAgent(const Context& context) {
   auto created = agent::ClusterAgent::Create(context.env, context.config, context.cluster);
@@ -85,20 +88,21 @@ absl::StatusOr<BackupResult> TakeAndStoreSnapshot(const Context& context,
 }
 
 // The same for a bundle.
-absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context) {
+absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context,
+                                                    base::Duration timeout = kBundleTimeout) {
   ASSIGN_OR_RETURN(const auto own, CreateAgent(context));
   ASSIGN_OR_RETURN(std::optional<agent::BundleResult> by_daemon,
                    protocol::OwnOrRequestBundle(
-                       CallerOf(context), [&] { return own->Own(); }, kBundleTimeout));
+                       CallerOf(context), [&] { return own->Own(); }, timeout));
   TakeBundleResult result;
   if (by_daemon.has_value()) {
     result.taken = *std::move(by_daemon);
-    result.outcome = WaitListed(context, result.taken.object.name, kBundleTimeout);
+    result.outcome = WaitListed(context, result.taken.object.name, timeout);
     return result;
   }
   RETURN_IF_ERROR(own->Attach());
   ASSIGN_OR_RETURN(result.taken, own->TakeBundle());
-  result.outcome = own->WaitStored(result.taken.object.name, kBundleTimeout);
+  result.outcome = own->WaitStored(result.taken.object.name, timeout);
   return result;
 }
 
@@ -184,6 +188,18 @@ absl::Status BundleIfNeeded(const Context& context, const Unbundled& unbundled) 
   return absl::OkStatus();
 }
 
+// The snapshot may be in some stores or reach them later, and is of no use there without its keys.
+void BundleAfterFailure(const Context& context, const catalog::Object& snapshot,
+                        base::Duration timeout) {
+  if (snapshot.encryptions->empty() || context.cluster.bundle.paths.empty()) return;
+  const absl::StatusOr<TakeBundleResult> bundle =
+      TakeAndStoreBundle(context, std::min(timeout, kBundleTimeoutAfterFailure));
+  const absl::Status stored = bundle.ok() ? bundle->outcome : bundle.status();
+  if (stored.ok()) return;
+  context.messages.Warn(fmt::format("not every store has a bundle with the snapshot's keys: {}",
+                                    base::Message(stored)));
+}
+
 bool BundlePassed(const agent::BundleResult& taken) {
   return taken.report.Passed() && taken.taken.refused.empty() && taken.object.strain.empty();
 }
@@ -196,13 +212,17 @@ absl::StatusOr<BackupResult> Backup(const Context& context, const BackupRequest&
     context.messages.Warn("passed over " + text::Escape(line));
   }
   result.outcome = WithExit(kUnreachable, result.outcome);
-  if (!result.outcome.ok()) return result;
 
   catalog::Object& snapshot = result.taken.object;
   std::optional<catalog::GoodPoint> last_good;
   Unbundled unbundled;
-  result.outcome = CheckRestorable(context, &snapshot, &last_good, &unbundled);
-  if (result.outcome.ok()) result.outcome = BundleIfNeeded(context, unbundled);
+  if (result.outcome.ok())
+    result.outcome = CheckRestorable(context, &snapshot, &last_good, &unbundled);
+  if (!result.outcome.ok()) {
+    BundleAfterFailure(context, snapshot, request.timeout);
+    return result;
+  }
+  result.outcome = BundleIfNeeded(context, unbundled);
   if (!result.outcome.ok()) return result;
   result.restorable = true;
 
