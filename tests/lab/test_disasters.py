@@ -2,226 +2,24 @@
 
 One lab goes through all disasters in turn. ENGRAM_LAB_ROUNDS repeats each, and `pytest -s` shows the times.
 ENGRAM_LAB_RPO allows a busy machine to lose more than 2 s."""
-import json
 import os
-import re
-import shlex
-import shutil
-import subprocess
-import time
 
+import disasters
 import pytest
-from engram_testing import wait_for
-from harness.lab.cluster import ETCDCTL, Lab
-from harness.lab.keepers import SHARED_STORE, Keepers
-from rig import UNPROVEN
-from traffic import NAMESPACE, Traffic
+from harness.lab.keepers import Keepers
+from traffic import Traffic
 
 pytestmark = pytest.mark.slow
-CHECKS = ["members", "API servers", "Secrets", "custom resources", "write", "controllers", "nodes", "keepers"]
-WIDGETS = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "widgets.example.com"},
-           "spec": {"group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
-                    "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]}}
-
-
-class Site:
-    def __init__(self, lab, keepers, traffic):
-        self.lab, self.keepers, self.traffic = lab, keepers, traffic
-        self.signers = [keepers.signer]
-
-    def command(self, *flags):
-        signers = [f"--trusted-signer={signer}" for signer in self.signers]
-        return shlex.join(["engram-keeper", "recover", f"--store={SHARED_STORE}", "--identity=recovery-identity", *signers, *flags])
-
-    def recover(self, title, *flags, keep_only=None):
-        """The report of a recovery after which Kubernetes works, is protected, and has every acknowledged write or those of `keep_only`."""
-        began = time.monotonic()
-        done = self.keepers.laptop.run(self.command("--yes", "-o", "json", *flags), seconds=3600)
-        print(done.stderr)
-        assert done.returncode == 0, done.stderr
-        report = json.loads(done.stdout)
-        print(f"{title}: RTO {report['rto_seconds']:.0f} s, the kubelets' part {report['kubelet_seconds']:.0f} s, "
-              f"the whole command {time.monotonic() - began:.0f} s")
-        assert [check["name"] for check in report["checks"] if check["passed"]] == CHECKS
-        assert report["checks"][CHECKS.index("nodes")]["text"].endswith("down before the recovery: dead")
-        self.signers += report["new_signers"]
-        if keep_only is not None:
-            self.traffic.acknowledged[:] = keep_only
-        self.traffic.check()
-        members = json.loads(self.lab.eventually(self.lab.nodes[0], f"{ETCDCTL} member list -w json"))["members"]
-        assert sorted((member["name"], member.get("isLearner")) for member in members) == sorted((node.name, None) for node in self.lab.nodes)
-        assert len({cluster_id(node) for node in self.lab.nodes}) == 1
-        self.keepers.await_protected()
-        return report
-
-    def version(self):
-        return wait_for("a list", lambda: self.traffic.call("GET", "configmaps?limit=1"), seconds=300)["metadata"]["resourceVersion"]
-
-    def assert_must_list_again(self, version):
-        with self.traffic.request("GET", f"configmaps?watch=1&timeoutSeconds=20&resourceVersion={version}") as response:
-            assert json.loads(response.readline())["object"].get("code") == 410
-
-    def wipe(self, data_of=(), disks_of=()):
-        """One power cut, after which these nodes lack their member's data, or everything but their packages."""
-        for node in (*data_of, *disks_of):
-            node.stop()
-        for node in data_of:
-            shutil.rmtree(node.path("/var/lib/etcd"))
-            if node is self.lab.nodes[0]:
-                reset_first_manifest(node)
-            node.start()
-        for node in disks_of:
-            node.wipe()
-            self.lab.install(node.start())
-
-
-def reset_first_manifest(first):
-    """To the flags that `kubeadm init` gave it, which an earlier recovery may have changed."""
-    manifest = first.path("/etc/kubernetes/manifests/etcd.yaml")
-    text = re.sub(r"--initial-cluster=[^\s\"']+", f"--initial-cluster={first.name}=https://{first.address}:2380", manifest.read_text())
-    manifest.write_text(text.replace("--initial-cluster-state=existing", "--initial-cluster-state=new"))
-
-
-def cluster_id(node):
-    return json.loads(node.sh(f"{ETCDCTL} --command-timeout=60s member list -w json"))["header"]["cluster_id"]
-
-
-def member_process(node):
-    return node.sh("grep -lx -e etcd -e engram /proc/[0-9]*/comm || true")
-
-
-def old_data(node):
-    return set(node.path("/var/lib/etcd").glob("before-*/member/snap/db"))
-
-
-def await_empty_cluster(first):
-    """A first member that starts without its data founds one, and its keeper may back that up."""
-    Lab.eventually(first, f"{ETCDCTL} endpoint health")
-    first.run("engram-keeper backup")
-
-
-def treatments(report):
-    return {member["name"]: member["treatment"] for member in report["members"]}
-
-
-def first_member_is_wiped(site):
-    first, *others = site.lab.nodes
-    running = [member_process(node) for node in others]
-    site.wipe(data_of=[first])
-    # It may never serve: Engram stops once the leader's heartbeat shows that its log is lost.
-    wait_for("the first member to start without its data", first.path("/var/lib/etcd/member/wal").exists, seconds=300)
-    assert treatments(site.recover("the first member is wiped")) == {first.name: "replace", **{node.name: "keep" for node in others}}
-    assert [member_process(node) for node in others] == running
-
-
-def one_node_is_wiped(site):
-    *others, last = site.lab.nodes
-    running = [member_process(node) for node in others]
-    site.wipe(disks_of=[last])
-    assert treatments(site.recover("one node is wiped"))[last.name] == "replace"
-    assert [member_process(node) for node in others] == running
-
-
-def two_are_wiped(site):
-    first, second, survivor = site.lab.nodes
-    version, before, acknowledged = site.version(), old_data(survivor), site.traffic.acknowledged[:]
-    site.wipe(data_of=[first], disks_of=[second])
-    await_empty_cluster(first)
-    held = survivor.sh(f"{ETCDCTL} --command-timeout=60s get --consistency=s --keys-only --prefix /registry/").split()
-    kept = [(kind, name) for kind, name in site.traffic.acknowledged[:] if f"/registry/{kind}/{NAMESPACE}/{name}" in held]
-    assert set(acknowledged[:-5]) <= set(kept)
-    assert site.recover("two are wiped", keep_only=kept)["action"] == "restore"
-    site.assert_must_list_again(version)
-    assert len(old_data(survivor) - before) == 1
-
-
-def old_writes(site):
-    """The writes that are older than 2 s when this returns. The policy `critical` must have stored them."""
-    site.traffic.check()
-    acknowledged = site.traffic.acknowledged[:]
-    time.sleep(float(os.environ.get("ENGRAM_LAB_RPO", "2")))
-    return acknowledged
-
-
-def all_are_wiped(site):
-    first, second, third = site.lab.nodes
-    version, acknowledged = site.version(), old_writes(site)
-    site.wipe(data_of=[first, second], disks_of=[third])
-    await_empty_cluster(first)
-    assert site.recover("all are wiped", keep_only=acknowledged)["source"] == "the backups"
-    site.assert_must_list_again(version)
-
-
-def all_hosts_are_new(site):
-    lab, old = site.lab, site.lab.nodes
-    new = [lab.new_host() for _ in old]
-    acknowledged = old_writes(site)
-    for node in old:
-        node.stop()
-    for node in old:
-        node.wipe()
-    lab.set_nodes(new)
-    flags = [f"--host={gone.name}={host.address}" for gone, host in zip(old, new, strict=True)]
-    report = site.recover("all hosts are new", *flags, keep_only=acknowledged)
-    assert len(report["new_signers"]) == 1
-    nodes = new[0].sh("kubectl get nodes -o name").split(), new[0].sh("kubectl get nodes -o name -l node-role.kubernetes.io/control-plane").split()
-    names = sorted(f"node/{host.name}" for host in new)
-    assert nodes == (["node/dead", *names], names)
-    assert "kube-apiserver ready" in new[0].sh("engram-keeper drill run")
-
-
-def a_mistake_is_rolled_back(site, kill_at=()):
-    """With `kill_at`, the command is first killed at each of these steps, or at the next one if an earlier run's script has done it."""
-    nodes, laptop = site.lab.nodes, site.keepers.laptop
-    acknowledged = old_writes(site)
-    time.sleep(2)
-    before = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    time.sleep(2)
-    nodes[0].sh(f"kubectl delete widget one; kubectl -n {NAMESPACE} create configmap mistake")
-    version, old = site.version(), [old_data(node) for node in nodes]
-    for index, title in enumerate(kill_at):
-        with subprocess.Popen(laptop.command("sh", "-c", f"echo $$; exec {site.command('--yes', '--to', before)} 2>&1"), stdin=subprocess.DEVNULL,
-                              stdout=subprocess.PIPE, text=True) as process:
-            pid, said = int(process.stdout.readline()), ""
-            while not re.search(rf"^\[.*\] ({'|'.join(kill_at[index:])})", said, re.M):
-                said += process.stdout.readline() or pytest.fail(f"no step {title}: {said}")
-            laptop.sh(f"kill -KILL {pid}")
-    site.recover("a rollback" + (", killed at each step" if kill_at else ""), "--to", before, keep_only=acknowledged)
-    assert nodes[0].sh("kubectl get widgets -o name").split() == ["widget.example.com/one"]
-    assert "NotFound" in nodes[0].run(f"kubectl -n {NAMESPACE} get configmap mistake").stderr
-    site.assert_must_list_again(version)
-    assert [len(old_data(node) - had) for node, had in zip(nodes, old, strict=True)] == [1, 1, 1]
-
-
-def a_rollback_is_killed_at_each_step(site):
-    a_mistake_is_rolled_back(site, ("Restore the members", "Stop the API", "Move the old data", "Start the members", "Wait until", "Start the API",
-                                    "Start the keepers", "Check the cluster"))
-
-
-def add_a_custom_resource(lab):
-    node = lab.nodes[0]
-    node.write("/root/widgets.json", json.dumps(WIDGETS))
-    node.write("/root/widget.json", json.dumps({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "one"}}))
-    lab.eventually(node, "kubectl apply -f widgets.json && kubectl apply -f widget.json")
-
-
-def add_a_dead_worker(lab):
-    """No recovery may wait for it, but a check does."""
-    node = lab.nodes[0]
-    status = {"conditions": [{"type": "Ready", "status": "Unknown", "lastTransitionTime": "2020-01-01T00:00:00Z"}]}
-    node.write("/root/worker.json", json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "dead"}, "status": status}))
-    node.sh("kubectl create -f worker.json")
-    checked = node.run("engram-keeper recover --check --timeout 3s")
-    assert checked.returncode == UNPROVEN and re.search(r"renew no lease \(dead\b", checked.stdout), checked
 
 
 def test_each_disaster_takes_one_command(lab, tmp_path, cleanup):
     keepers = Keepers(lab, policy="critical").await_protected()
-    add_a_custom_resource(lab)
-    site = Site(lab, keepers, cleanup.enter_context(Traffic(lab, tmp_path)))
+    disasters.add_a_custom_resource(lab)
+    site = disasters.Site(lab, keepers, cleanup.enter_context(Traffic(lab, tmp_path)))
     assert "Every check passed" in lab.nodes[1].sh("engram-keeper recover --check")
-    add_a_dead_worker(lab)
-    for disaster in (first_member_is_wiped, one_node_is_wiped, two_are_wiped, all_are_wiped, a_mistake_is_rolled_back,
-                     a_rollback_is_killed_at_each_step, all_hosts_are_new):
+    disasters.add_a_dead_worker(lab)
+    for disaster in (disasters.first_member_is_wiped, disasters.one_node_is_wiped, disasters.two_are_wiped, disasters.all_are_wiped,
+                     disasters.a_mistake_is_rolled_back, disasters.all_hosts_are_new):
         for _ in range(int(os.environ.get("ENGRAM_LAB_ROUNDS", "1"))):
             disaster(site)
+    disasters.a_rollback_is_killed_at_each_step(site)

@@ -25,6 +25,7 @@ class Traffic(contextlib.AbstractContextManager):
         self.tls.load_cert_chain(folder / "admin.pem")
         lab.nodes[0].sh(f"kubectl create namespace {NAMESPACE}")
         self.acknowledged = []  # (kind, name), in order
+        self.times = {}  # of each acknowledgement, on the monotonic clock
         self.watched = set()  # names of config maps
         self.faults = []  # of the watch
         self.writing, self.stopping = threading.Lock(), threading.Event()
@@ -56,6 +57,7 @@ class Traffic(contextlib.AbstractContextManager):
             kind, name = KINDS[number % 2], f"object-{number}"
             with self.writing:
                 if self.call("POST", kind, {"metadata": {"name": name}, "data": {"name": base64.b64encode(name.encode()).decode()}}):
+                    self.times[kind, name] = time.monotonic()
                     self.acknowledged.append((kind, name))
 
     def watch(self):
@@ -80,9 +82,9 @@ class Traffic(contextlib.AbstractContextManager):
         self.watched.add(metadata["name"])
         return int(metadata["resourceVersion"])
 
-    def keys(self):
-        """The etcd keys of what is acknowledged by now."""
-        return {f"/registry/{kind}/{NAMESPACE}/{name}" for kind, name in self.acknowledged[:]}
+    def keys(self, until):
+        """The etcd keys of what was acknowledged until that time."""
+        return {f"/registry/{kind}/{NAMESPACE}/{name}" for kind, name in self.acknowledged[:] if self.times[kind, name] <= until}
 
     def check(self):
         """Writes succeed, and every acknowledged object is listed with its data and has reached the watch."""

@@ -102,9 +102,9 @@ class Network(contextlib.AbstractContextManager):
         (self.files / "backends.new").write_text(" ".join(host.address for host in hosts))
         (self.files / "backends.new").replace(self.files / "backends")
 
-    def resize_backup(self, size):
-        """Sets the size of the disk that every host has at /mnt/backups."""
-        self.in_hub("mount", "-o", f"remount,size={size}", self.folder / "backup")
+    def remount_backup(self, options):
+        """Changes the disk that every host has at /mnt/backups. It fails to become read-only while a file is being written."""
+        self.in_hub("mount", "-o", f"remount,{options}", self.folder / "backup")
 
     def connect(self, address, port, timeout):
         """A connection made inside the lab's network."""

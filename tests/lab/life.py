@@ -1,0 +1,206 @@
+"""What happens to a control plane in a year, each handled as the manual says, and what must hold afterwards."""
+import json
+import shlex
+import subprocess
+import time
+
+import disasters
+import yaml
+from engram_testing import wait_for
+from harness.lab.cluster import ETCDCTL, KUBEADM_ETCD, NEWEST_ETCD, PATIENCE_SECONDS, new_encryption_key
+from harness.programs import KUBERNETES_VERSION
+from test_docs import blocks
+
+FIRST_VERSION = "1.34.0"
+RELEASE_IMAGE = "localhost/engram/etcd:3.7.3-engram.0.0.9"
+PROTECTED_RPO_SECONDS = 11  # of the policy `critical`
+UNDERSTATED_SECONDS = 2  # see "The verdict" in docs/status.md
+CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
+
+
+class Life(disasters.Site):
+    def __init__(self, lab, keepers, traffic, random):
+        super().__init__(lab, keepers, traffic)
+        self.random, self.image = random, KUBEADM_ETCD
+
+    def any_node(self):
+        return self.random.choice(self.lab.nodes)
+
+    def check(self):
+        self.traffic.check()
+        self.check_status()
+        self.keepers.await_protected()
+        self.check_restore()
+        for node in self.lab.nodes:
+            assert "Cache consistency check failed" not in node.sh("cat /var/log/pods/*_kube-apiserver-*/*/*.log")
+
+    def check_status(self):
+        """What each keeper claims can be restored, can be. Returns whether each says "protected"."""
+        claims, verdicts = [], []
+        for node in self.lab.nodes:
+            asked = time.monotonic()
+            status = self.keepers.status(node)
+            verdicts.append(status["protected"])
+            if "rpo_seconds" in status:
+                claims.append(asked - status["rpo_seconds"] - UNDERSTATED_SECONDS)
+            if status["protected"]:
+                claims.append(asked - PROTECTED_RPO_SECONDS - UNDERSTATED_SECONDS)
+        if claims:
+            assert not self.traffic.keys(until=max(claims)) - self.keepers.restorable_keys("/registry/")
+        return verdicts
+
+    def check_restore(self):
+        """etcd, on what a host with only the store and the safe restores, has every write that is old enough."""
+        wanted = self.traffic.keys(until=time.monotonic() - PROTECTED_RPO_SECONDS - UNDERSTATED_SECONDS)
+        laptop = self.keepers.laptop
+        laptop.sh("rm -rf restored")
+        done = self.keepers.from_the_safe("restore --data-dir restored")
+        assert done.returncode == 0, done.stderr
+        read = """ip link set lo up
+                  /opt/lab/etcd --data-dir restored --force-new-cluster &>etcd.log &
+                  until engramctl endpoint health &>/dev/null; do kill -0 $!; sleep 0.5; done
+                  engramctl get --prefix --keys-only /registry/"""
+        assert not wanted - set(laptop.sh(f"unshare --net --pid --fork bash -ec {shlex.quote(read)} || {{ tail etcd.log; false; }}").split())
+
+    def move(self, image):
+        """Steps 2 to 5 of docs/kubeadm.md."""
+        change = next(block for block in blocks("docs/kubeadm.md", "bash") if "etcd.yaml.before-engram" in block)
+        for node in self.random.sample(self.lab.nodes, len(self.lab.nodes)):
+            before = disasters.member_process(node)
+            node.sh(f"IMAGE={image}\n{change}")
+            wait_for("a new member process", lambda node=node, before=before: disasters.member_process(node) not in ("", before) or time.sleep(1),
+                     seconds=PATIENCE_SECONDS)
+            self.lab.await_server(node, "engram" if "engram" in image else "etcd")
+            self.lab.eventually(node, f"{ETCDCTL} endpoint health --cluster")
+        node = self.lab.await_healthy().nodes[0]
+        config = yaml.safe_load(self.lab.eventually(node, "kubectl -n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}"))
+        config["etcd"]["local"]["imageRepository"], config["etcd"]["local"]["imageTag"] = image.split("/etcd:")
+        patch = json.dumps({"data": {"ClusterConfiguration": yaml.safe_dump(config)}})
+        self.lab.eventually(node, f"kubectl -n kube-system patch configmap kubeadm-config -p {shlex.quote(patch)}")
+        self.image = image
+
+
+def move_to_engram(life):
+    life.move(life.lab.engram_image)
+
+
+def move_back_and_forth(life):
+    life.move(NEWEST_ETCD)
+    life.check()
+    move_to_engram(life)
+
+
+def upgrade_from_the_last_release(life):
+    life.move(RELEASE_IMAGE)
+    life.check()
+    move_to_engram(life)
+
+
+def renew_certificates(life):
+    """kubeadm says to restart the control plane's pods. It does not know of the keeper, which is left alone."""
+    for node in life.lab.nodes:
+        before = node.sh("cat /etc/kubernetes/pki/etcd/*.crt")
+        node.sh("kubeadm certs renew all")
+        assert node.sh("cat /etc/kubernetes/pki/etcd/*.crt") != before
+        manifests = " ".join(f"{name}.yaml" for name in CONTROL_PLANE)
+        node.sh(f"mkdir -p /root/away; cd /etc/kubernetes/manifests; mv {manifests} /root/away")
+        life.lab.eventually(node, "! grep -qsx -e etcd -e engram -e kube-apiserver /proc/[0-9]*/comm")
+        node.sh("mv /root/away/* /etc/kubernetes/manifests")
+        life.lab.await_healthy()
+
+
+def rotate_the_encryption_key(life):
+    lab = life.lab
+
+    def reloads(node):
+        metrics = lab.eventually(node, f"kubectl --server=https://{node.address}:6443 get --raw /metrics")
+        return [line for line in metrics.splitlines() if "encryption_config_controller_automatic_reloads_total" in line and "success" in line]
+
+    def use(*keys):
+        lab.encryption_keys, before = list(keys), [reloads(node) for node in lab.nodes]
+        for node in lab.nodes:
+            lab.write_encryption(node)
+        for node, had in zip(lab.nodes, before, strict=True):
+            wait_for("a reload of the keys", lambda node=node, had=had: reloads(node) not in ([], had) or time.sleep(5), seconds=PATIENCE_SECONDS)
+
+    (old,) = lab.encryption_keys
+    new = new_encryption_key(old["name"] + "1")
+    use(old, new)
+    use(new, old)
+    lab.eventually(lab.nodes[0], "kubectl get secrets -A -o json | kubectl replace --validate=false -f -")
+    use(new)
+
+
+def upgrade_kubernetes(life):
+    lab = life.lab
+    lab.version = KUBERNETES_VERSION
+    for node in lab.nodes:
+        action = f"apply v{lab.version} --yes" if node is lab.nodes[0] else "node"
+        node.sh(f"""ln -sfn {lab.version}/bin /opt/kubernetes/bin
+                    kubeadm upgrade {action} --ignore-preflight-errors=all --skip-phases=addon
+                    kill $(cat /run/kubelet.pid)""")
+        lab.await_healthy()
+        assert json.loads(lab.eventually(node, f"kubectl --server=https://{node.address}:6443 get --raw /version"))["gitVersion"] == f"v{lab.version}"
+        assert f"image: {life.image}" in node.sh("cat /etc/kubernetes/manifests/etcd.yaml")
+
+
+def reboot(life):
+    nodes = life.random.choice(([life.any_node()], life.lab.nodes))
+    for node in nodes:
+        node.stop()
+    for node in nodes:
+        node.start()
+    life.lab.await_healthy()
+
+
+def replace_a_node(life):
+    life.keepers.add(life.lab.replace(life.any_node()))
+    life.lab.await_healthy()
+
+
+def break_the_store(life, options):
+    """Every keeper says so, and all are protected again once it works."""
+    def remounted():
+        try:
+            life.lab.network.remount_backup(options())
+        except subprocess.CalledProcessError:  # a keeper was writing
+            return False
+        return True
+
+    wait_for("the store to fail", remounted)
+    wait_for("every keeper to report the store", lambda: not any(life.check_status()), seconds=120)
+    life.lab.network.remount_backup("rw,size=2g")
+
+
+def the_store_is_down(life):
+    break_the_store(life, lambda: "ro")
+
+
+def the_store_is_full(life):
+    break_the_store(life, lambda: f"size={life.keepers.laptop.sh('df --output=used /mnt/backups').split()[-1]}k")
+
+
+def delete_a_namespace(life):
+    lab, node = life.lab, life.any_node()
+    node.sh("""kubectl create namespace shop
+               kubectl -n shop create secret generic password --from-literal=word=open
+               kubectl -n shop create configmap prices --from-literal=tea=3""")
+    listing = "kubectl -n shop get secret/password configmap/prices -o jsonpath={.items[*].data}"
+    before = node.sh(listing)
+    node.sh("kubectl delete namespace shop")
+    lab.eventually(node, "engram-keeper undelete namespace/shop --kubeconfig /etc/kubernetes/admin.conf", seconds=PROTECTED_RPO_SECONDS * 3)
+    node.sh("engram-keeper undelete namespace/shop --kubeconfig /etc/kubernetes/admin.conf --yes")
+    assert node.sh(listing) == before
+
+
+EVENTS = (move_to_engram, move_back_and_forth, upgrade_from_the_last_release, renew_certificates, rotate_the_encryption_key, upgrade_kubernetes, reboot,
+          replace_a_node, disasters.first_member_is_wiped, disasters.one_node_is_wiped, the_store_is_down, the_store_is_full, delete_a_namespace,
+          disasters.two_are_wiped)
+
+
+def draw(random):
+    """Every event once. The move to Engram is among the first five, and before the other changes of the server."""
+    later = [event for event in EVENTS if event is not move_to_engram]
+    random.shuffle(later)
+    position = min(random.randrange(5), later.index(move_back_and_forth), later.index(upgrade_from_the_last_release))
+    return [*later[:position], move_to_engram, *later[position:]]

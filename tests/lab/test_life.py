@@ -1,0 +1,41 @@
+"""A year in the life of a kubeadm cluster that starts on its own etcd, under constant writes and watches.
+
+The seed draws the order of the events and their nodes. ENGRAM_LAB_EVENTS=a,b runs these events of life.py instead."""
+import os
+import shutil
+import time
+from pathlib import Path
+from random import Random
+
+import disasters
+import life
+import pytest
+import rig
+from harness.lab import images
+from harness.lab.keepers import Keepers
+from harness.programs import KUBERNETES_VERSION, release_program
+from traffic import Traffic
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_year_in_the_life(new_lab, seed, tmp_path, cleanup):
+    random = Random(seed)
+    named = os.environ.get("ENGRAM_LAB_EVENTS")
+    events = [{event.__name__: event for event in life.EVENTS}[name] for name in named.split(",")] if named else life.draw(random)
+    print("events:", ",".join(event.__name__ for event in events))
+
+    release = Path(release_program("e091f35", "engram")).parent
+    lab = new_lab(versions=(life.FIRST_VERSION, KUBERNETES_VERSION))
+    lab.add_image("release", images.renamed(images.engram_image(release)[1], life.RELEASE_IMAGE))
+    shutil.copy(rig.program("etcd", "etcd"), lab.files)
+    keepers = Keepers(lab.create("etcd"), policy="critical").await_protected()
+    disasters.add_a_custom_resource(lab)
+    disasters.add_a_dead_worker(lab)
+    year = life.Life(lab, keepers, cleanup.enter_context(Traffic(lab, tmp_path)), random)
+    year.check()
+    for event in events:
+        began = time.monotonic()
+        event(year)
+        year.check()
+        print(f"{event.__name__}: {time.monotonic() - began:.0f} s", flush=True)
