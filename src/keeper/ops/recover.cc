@@ -137,7 +137,7 @@ class RecoveryRun {
   absl::Status Recover(catalog::Time began) {
     // A mistyped time costs no login.
     if (request_.point) RETURN_IF_ERROR(ParseTarget(context_, *request_.point).status());
-    const absl::Status first = Attempt(began, /*is_last=*/false);
+    absl::Status first = Attempt(began, /*is_last=*/false);
     if (!absl::IsAborted(first)) return first;
     context_.messages.Note(fmt::format("{}; looking again", base::Message(first)));
     return Attempt(began, /*is_last=*/true);

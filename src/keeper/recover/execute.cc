@@ -231,7 +231,7 @@ class Executor {
   absl::Status AwaitStarted(const Step& step) {
     const Roster roster = RosterOf(seen_, {});
     std::atomic<const Member*> misfit = nullptr;
-    const absl::Status awaited = Each(step, "healthy", [&](const Member& member) {
+    absl::Status awaited = Each(step, "healthy", [&](const Member& member) {
       return fleet_.Await([&] {
         const auto response = CheckMember(fleet_, member, plan_.journal.cluster_id);
         const bool fits = response.ok() ? roster.Counts(seen_.known, *response)
