@@ -365,8 +365,8 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.bundle_risks = catalog::BundleRisks(
         inventory, summary.newest_snapshot ? &*summary.newest_snapshot : nullptr,
         cluster.bundle.every);
-    std::string age = BundleAgeRisk(cluster, inventory, now);
-    if (cluster.verify.has_value() && !age.empty()) summary.bundle_risks.push_back(std::move(age));
+    std::string age = cluster.verify.has_value() ? BundleAgeRisk(cluster, inventory, now) : "";
+    if (!age.empty()) summary.bundle_risks.push_back(std::move(age));
   }
   summary.drill = LastDrill(inventory, now);
   return summary;
