@@ -216,19 +216,21 @@ void Retainer::KeepProven() {
 // and has no evidence on which to delete older ones.
 void Retainer::KeepNewestOfEachStore() {
   if (branches_.empty()) return;
-  std::vector<const Object*> fulls = branches_.back().parts.fulls;
-  std::ranges::stable_sort(
-      fulls, {}, [&](const Object* full) { return std::pair(full->last_revision, TimeOf(*full)); });
+  std::vector<const Object*> snapshots = branches_.back().parts.fulls;
+  std::ranges::stable_sort(snapshots, {}, [&](const Object* snapshot) {
+    return std::pair(snapshot->last_revision, TimeOf(*snapshot));
+  });
   std::map<std::string, const Object*> newest;
-  for (const Object* full : fulls) {
-    if (!full->suspect.empty()) continue;
-    for (const std::string& store : full->stores) newest[store] = full;
+  for (const Object* snapshot : snapshots) {
+    if (!snapshot->suspect.empty()) continue;
+    for (const std::string& store : snapshot->stores) newest[store] = snapshot;
   }
   std::set<std::string> writers;
-  for (const auto& [store, full] : newest) writers.insert(*full->writer);
+  for (const auto& [store, snapshot] : newest) writers.insert(*snapshot->writer);
   if (writers.size() < 2) return;
-  for (const auto& [store, full] : newest) {
-    if (newest_ - TimeOf(*full) < kStoreGoneAfter) Keep(full, "the newest snapshot in a store");
+  for (const auto& [store, snapshot] : newest) {
+    if (newest_ - TimeOf(*snapshot) < kStoreGoneAfter)
+      Keep(snapshot, "the newest snapshot in a store");
   }
 }
 

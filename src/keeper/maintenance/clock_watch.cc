@@ -107,7 +107,7 @@ void ClockWatch::SetByLocked(base::Duration step, catalog::Time wall, bool while
                : "this machine's clock was set back",
            {"cluster", cluster_}, {"by", Seconds(std::chrono::abs(step))},
            {"now", base::Rfc3339(wall)},
-           {"retention", BelievedTime(state_, wall).has_value() ? "goes on" : "waits"});
+           {"retention", TrustedTime(state_, wall).has_value() ? "goes on" : "waits"});
 }
 
 void ClockWatch::ConfirmLocked(const std::string& why) {
@@ -134,7 +134,7 @@ base::Duration ConfirmedAfter(const config::Retention& retention) {
   return std::max(retention.window, kConfirmedAfterMin);
 }
 
-std::optional<catalog::Time> BelievedTime(const ClockState& state, catalog::Time now) {
+std::optional<catalog::Time> TrustedTime(const ClockState& state, catalog::Time now) {
   if (state.ahead <= base::Duration(0)) return now;
   if (!state.lagging || state.jumps.empty()) return std::nullopt;
   return std::min(now, state.jumps.front().from);
@@ -142,11 +142,11 @@ std::optional<catalog::Time> BelievedTime(const ClockState& state, catalog::Time
 
 std::string ClockText(const ClockState& state, const config::Retention& retention) {
   if (state.ahead > base::Duration(0)) {
-    if (const auto believed = BelievedTime(state, state.looked); believed.has_value()) {
+    if (const auto trusted = TrustedTime(state, state.looked); trusted.has_value()) {
       return fmt::format(
           "this machine's clock is {} ahead of what it was: it was set, or no keeper ran, last at "
           "{}; retention keeps all that is dated after {}",
-          Seconds(state.ahead), base::Rfc3339(state.set_at), base::Rfc3339(*believed));
+          Seconds(state.ahead), base::Rfc3339(state.set_at), base::Rfc3339(*trusted));
     }
     const catalog::Time since = state.jumps.empty() ? state.set_at : state.jumps[0].waits_since;
     return fmt::format(

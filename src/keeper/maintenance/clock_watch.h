@@ -39,7 +39,7 @@ struct ClockState {
   // All of `ahead` passed while no keeper ran, as when the host was off.
   bool while_away = false;
   std::vector<ClockJump> jumps;  // that make up a positive `ahead`, oldest first
-  // An earlier jump was waited out, so the time before the first of `jumps` is believed.
+  // An earlier jump was waited out, so the time before the first of `jumps` is trusted.
   bool lagging = false;
 };
 
@@ -78,7 +78,7 @@ class ClockWatch {
 // How long retention waits for a clock that nothing confirms.
 base::Duration ConfirmedAfter(const config::Retention& retention);
 // The time that retention goes by; what is dated later stays. None: retention waits.
-std::optional<catalog::Time> BelievedTime(const ClockState& state, catalog::Time now);
+std::optional<catalog::Time> TrustedTime(const ClockState& state, catalog::Time now);
 // In words, for people; empty: it is believed.
 std::string ClockText(const ClockState& state, const config::Retention& retention);
 

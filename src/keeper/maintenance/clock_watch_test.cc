@@ -103,15 +103,15 @@ ClockState AfterDays(TwoClocks& clock, ClockState state, int days, base::Duratio
 
 TEST_F(ClockWatchTest, OnAHostThatIsOffEveryNightRetentionLagsByAWindowOfRunningTime) {
   ClockState state = AfterDays(clock_, watch_.state(), 13, hours(12), hours(12));
-  EXPECT_EQ(BelievedTime(state, clock_.Wall()), std::nullopt);
+  EXPECT_EQ(TrustedTime(state, clock_.Wall()), std::nullopt);
   for (int day = 0; day < 30; ++day) {
     state = AfterDays(clock_, state, 1, hours(12), hours(12));
-    EXPECT_EQ(BelievedTime(state, clock_.Wall()), clock_.Wall() - hours(13 * 24));
+    EXPECT_EQ(TrustedTime(state, clock_.Wall()), clock_.Wall() - hours(13 * 24));
     EXPECT_EQ(state.ahead, hours(13 * 12));
     EXPECT_TRUE(state.while_away);
   }
   state = AfterDays(clock_, state, 1, hours(0), kWindow);
-  EXPECT_EQ(BelievedTime(state, clock_.Wall()), clock_.Wall());
+  EXPECT_EQ(TrustedTime(state, clock_.Wall()), clock_.Wall());
 }
 
 TEST_F(ClockWatchTest, AJumpAmongTheNightsGetsItsWholeWait) {
@@ -122,10 +122,10 @@ TEST_F(ClockWatchTest, AJumpAmongTheNightsGetsItsWholeWait) {
   clock_.Set(hours(9000));
   next.Look();
   state = AfterDays(clock_, next.state(), 13, hours(12), hours(12));
-  EXPECT_EQ(BelievedTime(state, clock_.Wall()), before);
+  EXPECT_EQ(TrustedTime(state, clock_.Wall()), before);
   EXPECT_FALSE(state.while_away);
   state = AfterDays(clock_, state, 1, hours(12), hours(12));
-  EXPECT_GT(BelievedTime(state, clock_.Wall()), before + hours(9000));
+  EXPECT_GT(TrustedTime(state, clock_.Wall()), before + hours(9000));
   EXPECT_TRUE(state.while_away);
 }
 
@@ -142,7 +142,7 @@ TEST_F(ClockWatchTest, AStepBackUndoesTheNewestJumps) {
 
 TEST_F(ClockWatchTest, JumpsAloneConfirmNothingAndTakeBoundedRoom) {
   const ClockState state = AfterDays(clock_, watch_.state(), 300, hours(24), minutes(1));
-  EXPECT_EQ(BelievedTime(state, clock_.Wall()), std::nullopt);
+  EXPECT_EQ(TrustedTime(state, clock_.Wall()), std::nullopt);
   EXPECT_EQ(state.jumps.size(), 256u);
   EXPECT_EQ(AfterDays(clock_, state, 1, hours(0), kWindow).ahead, base::Duration(0));
 }

@@ -441,8 +441,8 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
   if (std::string objection = ClockObjection(clocks); !objection.empty()) {
     return {.stopped = std::move(objection)};
   }
-  const std::optional<catalog::Time> believed = clock_is_right ? now : BelievedTime(clock, now);
-  if (!believed.has_value()) return {.stopped = ClockText(clock, retention)};
+  const std::optional<catalog::Time> trusted = clock_is_right ? now : TrustedTime(clock, now);
+  if (!trusted.has_value()) return {.stopped = ClockText(clock, retention)};
   if (std::string lost = NewestSnapshotIsLost(known); !lost.empty()) {
     return {.stopped = std::move(lost)};
   }
@@ -453,8 +453,8 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
                                         .monthly = retention.monthly,
                                         .keep_proven = retention.keep_proven,
                                         .clock_is_right = clock_is_right || clocks.Agree()};
-  catalog::RetentionPlan plan = catalog::Retain(*believed, known.inventory, policy);
-  KeepWhatMayComeBack(*believed, known.inventory, policy, &plan);
+  catalog::RetentionPlan plan = catalog::Retain(*trusted, known.inventory, policy);
+  KeepWhatMayComeBack(*trusted, known.inventory, policy, &plan);
   return plan;
 }
 

@@ -119,7 +119,7 @@ class RecoveryRun {
     return recover::Decide(seen_, request);
   }
 
-  // Somebody may have mended or broken a member while the plan was being read.
+  // Somebody may have fixed or broken a member while the plan was being read.
   absl::Status CheckUnchanged() {
     recover::Observations now{.known = seen_.known};
     RETURN_IF_ERROR(fleet_.Observe(request_.placement, &now));
