@@ -31,11 +31,8 @@ uint32_t Portable(uint32_t c, const char* p, size_t n) {
 }
 
 #if defined(__x86_64__)
-// The instruction takes three cycles and a new one can begin in each, so three lanes run side by
-// side. Together they nearly fill a db page.
-constexpr size_t kLaneBytes = 1360;
-
 // What each byte of the CRC register becomes over a lane of zeros.
+template <size_t kLaneBytes>
 constexpr auto kLaneShift = [] {
   std::array<std::array<uint32_t, 256>, 4> table{};
   for (uint32_t bit = 0; bit < 32; ++bit) {
@@ -47,13 +44,17 @@ constexpr auto kLaneShift = [] {
   return table;
 }();
 
-uint32_t SkipLane(uint64_t c) {
-  return kLaneShift[0][c & 0xff] ^ kLaneShift[1][c >> 8 & 0xff] ^ kLaneShift[2][c >> 16 & 0xff] ^
-         kLaneShift[3][c >> 24 & 0xff];
+template <size_t kLaneBytes>
+inline uint32_t SkipLane(uint64_t c) {
+  const auto& shift = kLaneShift<kLaneBytes>;
+  return shift[0][c & 0xff] ^ shift[1][c >> 8 & 0xff] ^ shift[2][c >> 16 & 0xff] ^
+         shift[3][c >> 24 & 0xff];
 }
 
-__attribute__((target("sse4.2"))) uint32_t Hardware(uint32_t crc, const char* p, size_t n) {
-  uint64_t c = crc;
+// The instruction takes three cycles and a new one can begin in each, so three lanes run side by
+// side. Leaves in `p` and `n` what does not fill them.
+template <size_t kLaneBytes>
+__attribute__((target("sse4.2"))) uint64_t InLanes(uint64_t c, const char*& p, size_t& n) {
   for (; n >= 3 * kLaneBytes; n -= 3 * kLaneBytes, p += 3 * kLaneBytes) {
     uint64_t second = 0;
     uint64_t third = 0;
@@ -62,8 +63,14 @@ __attribute__((target("sse4.2"))) uint32_t Hardware(uint32_t crc, const char* p,
       second = _mm_crc32_u64(second, LoadLe<uint64_t>(p + kLaneBytes + i));
       third = _mm_crc32_u64(third, LoadLe<uint64_t>(p + 2 * kLaneBytes + i));
     }
-    c = SkipLane(SkipLane(c) ^ second) ^ third;
+    c = SkipLane<kLaneBytes>(SkipLane<kLaneBytes>(c) ^ second) ^ third;
   }
+  return c;
+}
+
+__attribute__((target("sse4.2"))) uint32_t Hardware(uint32_t crc, const char* p, size_t n) {
+  uint64_t c = InLanes<1360>(crc, p, n);  // nearly a db page
+  c = InLanes<168>(c, p, n);
   for (; n >= 8; n -= 8, p += 8) c = _mm_crc32_u64(c, LoadLe<uint64_t>(p));
   auto c32 = static_cast<uint32_t>(c);
   for (; n > 0; --n) c32 = _mm_crc32_u8(c32, static_cast<unsigned char>(*p++));

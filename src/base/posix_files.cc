@@ -13,9 +13,9 @@
 #include <memory>
 #include <system_error>
 
-#include "base/device_read.h"
 #include "base/errno_status.h"
 #include "base/files.h"
+#include "base/page_cache.h"
 #include "base/status.h"
 
 namespace base {
@@ -35,7 +35,7 @@ class PosixMapping final : public Mapping {
   const uint64_t bytes_;
 };
 
-class PosixFile final : public File, public DeviceReader {
+class PosixFile final : public File, public CachedFile {
  public:
   PosixFile(std::string path, int fd) : path_(std::move(path)), fd_(fd) {}
   ~PosixFile() override { ::close(fd_); }
@@ -118,6 +118,14 @@ class PosixFile final : public File, public DeviceReader {
     if (errno != EOPNOTSUPP && errno != ENOSYS) return ErrnoStatus(errno, "allocate", path_);
     ASSIGN_OR_RETURN(const uint64_t now, Size());
     return now < size ? Truncate(size) : absl::OkStatus();
+  }
+
+  absl::Status StartWriteback(uint64_t offset, uint64_t bytes) override {
+    const int result = ::sync_file_range(fd_, static_cast<off_t>(offset), static_cast<off_t>(bytes),
+                                         SYNC_FILE_RANGE_WRITE);
+    // A sandbox may lack or forbid the call.
+    if (result == 0 || errno == ENOSYS || errno == EPERM) return absl::OkStatus();
+    return ErrnoStatus(errno, "sync_file_range", path_);
   }
 
   absl::Status Sync() override {

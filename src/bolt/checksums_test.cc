@@ -1,5 +1,5 @@
 // Checksums: every changed byte is found before it is used, and nothing else raises an alarm.
-#include "base/device_read.h"
+#include "base/page_cache.h"
 #include "bolt/compact.h"
 #include "bolt/damage.h"
 #include "bolt/db.h"
@@ -81,6 +81,7 @@ TEST_P(ChecksumsTest, AFlipIsFoundByEveryReader) {
     const PageId page = 4 + random.Below(tx->meta().page_count - 4);
     const uint64_t at = page * GetParam() + random.Below(random.OneIn(2) ? 80 : GetParam());
     const uint64_t mask = 1 + random.Below(255);
+    if (random.OneIn(2)) ExpectRightOrRefused(*tx, bucket);
     Flip(at, mask);
     ExpectRightOrRefused(*tx, bucket);
     ExpectNamed(ReadBucket(tx->root()).status(), at);
@@ -96,6 +97,30 @@ TEST_P(ChecksumsTest, AFlipIsFoundByEveryReader) {
     ASSERT_OK(files_.Rename("/away", "/sums"));
     Flip(at, mask);
     ASSERT_OK(Open());
+  }
+}
+
+TEST_P(ChecksumsTest, AValueThatWasReadBeforeIsVerifiedAgainWithItsElementAndKey) {
+  for (const size_t padding : {0U, 60U}) {
+    values_.clear();
+    for (const char name : {'0', '1', '2', '3'})
+      values_[name + std::string(padding, 'k')] = fmt::format("small-{}-{}", padding, name);
+    db_.reset();
+    ASSERT_OK(files_.Remove("/db"));
+    ASSERT_OK(Open());
+    ASSERT_OK(Put({{"so that the bucket is not inline", std::string(GetParam() / 2, 'v')}}));
+    ASSERT_OK(Put(values_));
+    const auto tx = db_->BeginRead();
+    ASSERT_OK_AND_ASSIGN(const Bucket bucket, tx->bucket("b"));
+    ExpectRightOrRefused(*tx, bucket);
+    ASSERT_EQ(alarms_, 0);
+    const uint64_t end = OffsetOf(values_.rbegin()->second) + 10;
+    for (uint64_t bit = (end - end % GetParam()) * 8; bit < end * 8 && !HasFailure(); ++bit) {
+      Flip(bit / 8, 1U << bit % 8);
+      ExpectRightOrRefused(*tx, bucket);
+      Flip(bit / 8, 1U << bit % 8);
+    }
+    EXPECT_EQ(alarms_, 1);
   }
 }
 

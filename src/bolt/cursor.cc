@@ -47,14 +47,32 @@ inline int CompareKeys(std::string_view a, std::string_view b) {
   return a.compare(b);
 }
 
+// Where `key` would be if the page's keys were evenly spaced numbers, as revisions nearly are.
+std::optional<uint32_t> Interpolate(const PageView& page, std::string_view key) {
+  std::string_view first;
+  std::string_view last;
+  if (page.count() < 16 || !page.Key(0, &first) || !page.Key(page.count() - 1, &last) ||
+      std::min({key.size(), first.size(), last.size()}) < sizeof(uint64_t))
+    return std::nullopt;
+  const uint64_t low = base::LoadBe64(first.data());
+  const uint64_t high = base::LoadBe64(last.data());
+  if (low >= high) return std::nullopt;
+  const uint64_t wanted = std::clamp(base::LoadBe64(key.data()), low, high);
+  // An overflow only makes the guess a poor one.
+  return static_cast<uint32_t>((wanted - low) * (page.count() - 1) / (high - low));
+}
+
 // Index of the first element with key >= `key` (count() if none) and whether it is equal; false on
 // damage.
 bool LowerBound(const PageView& page, std::string_view key, uint32_t* index, bool* exact) {
   uint32_t low = 0;
   uint32_t high = page.count();
   *exact = false;
-  while (low < high) {
-    const uint32_t middle = low + (high - low) / 2;
+  // The guess and its neighbours first, then by halves.
+  const std::optional<uint32_t> guess = Interpolate(page, key);
+  for (int step = 0; low < high; ++step) {
+    const uint32_t middle =
+        guess.has_value() && step < 3 ? std::clamp(*guess, low, high - 1) : low + (high - low) / 2;
     std::string_view at;
     if (!page.Key(middle, &at)) return false;
     const int order = CompareKeys(at, key);
@@ -100,7 +118,9 @@ void PrefetchKeys(const PageView& leaf) {
 // Verifies the element and the key that led to `value`, unless verifying the value will.
 bool VerifyElement(const internal::PageSource& source, const PageView& leaf, size_t key_bytes,
                    std::string_view value) {
-  if (source.PageAt(leaf.head().data()) == source.PageAt(value.data() - 1)) return true;
+  if (source.PageAt(leaf.head().data()) == source.PageAt(value.data() - 1) &&
+      key_bytes <= internal::VerifiedValues::kKeyBytesMax)
+    return true;
   const std::string_view parts[] = {leaf.head().substr(1), {value.data() - key_bytes, key_bytes}};
   return source.Verify(parts).ok();
 }

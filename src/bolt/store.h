@@ -25,6 +25,7 @@
 #include "bolt/page_sums.h"
 #include "bolt/sums_file.h"
 #include "bolt/tree_editor.h"
+#include "bolt/verified_values.h"
 
 namespace bolt::internal {
 
@@ -52,6 +53,7 @@ class Store : public std::enable_shared_from_this<Store> {
   absl::StatusOr<ScrubStep> Scrub(uint64_t offset, uint64_t bytes);
   void OnRenamed(const std::string& path, const std::string& sums_path);
   const Opened& opened() const { return opened_; }
+  VerifiedValues& verified_values() { return verified_values_; }
 
   DbStats stats() const;
   absl::Status failure() const;
@@ -90,6 +92,7 @@ class Store : public std::enable_shared_from_this<Store> {
   base::Clock& clock_;
   uint32_t page_bytes_ = 0;
   Opened opened_;
+  VerifiedValues verified_values_;
   std::once_flag damage_once_;
   absl::Status damage_;
 

@@ -3,12 +3,33 @@
 #include <array>
 
 #include "base/check.h"
-#include "base/device_read.h"
+#include "base/crc32c.h"
+#include "base/page_cache.h"
 #include "base/status.h"
 #include "bolt/damage.h"
 #include "bolt/store.h"
 
 namespace bolt::internal {
+namespace {
+
+// `value` and the byte before it lie in page `id`.
+absl::Status VerifySmallValue(const PageSource& source, PageId id, std::string_view value) {
+  const auto offset = static_cast<uint64_t>(value.data() - source.data);
+  const size_t key_bytes = std::min(VerifiedValues::kKeyBytesMax, offset - id * source.page_bytes);
+  // Before the page is verified, so that a change in between is not remembered as intact.
+  const VerifiedValues::Value seen{
+      .offset = offset,
+      .bytes = static_cast<uint32_t>(value.size()),
+      .page_sum = source.sums->at(id),
+      .sum = base::Crc32c(0, {value.data() - key_bytes, key_bytes + value.size()})};
+  VerifiedValues& verified = source.store->verified_values();
+  if (verified.Contains(seen)) return absl::OkStatus();
+  RETURN_IF_ERROR(source.VerifyPages(id, 1));
+  verified.Add(seen);
+  return absl::OkStatus();
+}
+
+}  // namespace
 
 absl::Status PageSource::VerifyPages(PageId first, uint64_t count) const {
   if (sums == nullptr) return absl::OkStatus();
@@ -20,12 +41,23 @@ absl::Status PageSource::VerifyPages(PageId first, uint64_t count) const {
 
 absl::Status PageSource::Verify(std::span<const std::string_view> values) const {
   if (sums == nullptr) return absl::OkStatus();
+  for (const std::string_view value : values) {
+    if (IsBehindPageByte(value.data()))
+      store->verified_values().Prefetch(static_cast<uint64_t>(value.data() - data));
+  }
   std::array<PageId, 16> verified{};  // neighbours often share a page
+  PageId previous = 0;
   for (const std::string_view value : values) {
     if (!IsBehindPageByte(value.data())) continue;
     // From the end of its key, so that an empty value has a page too.
+    const PageId first = PageAt(value.data() - 1);
     const PageId last = PageAt(value.data() + value.size() - 1);
-    for (PageId id = PageAt(value.data() - 1); id <= last; ++id) {
+    const bool is_neighbour = std::exchange(previous, last) == first;
+    if (first == last && value.size() <= page_bytes / 2 && !is_neighbour) {
+      RETURN_IF_ERROR(VerifySmallValue(*this, first, value));
+      continue;
+    }
+    for (PageId id = first; id <= last; ++id) {
       if (std::exchange(verified[id % verified.size()], id) != id)
         RETURN_IF_ERROR(VerifyPages(id, 1));
     }

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "base/page_cache.h"
 #include "base/status.h"
 
 namespace member {
@@ -18,6 +19,7 @@ constexpr base::Duration kCatchUpPatience = std::chrono::seconds(30);
 constexpr uint64_t kRetainedBytesMin = 1 << 30;
 // Times log_bytes_max. That much each may be applied, queued for applying and not committed.
 constexpr uint64_t kFullLogFactor = 4;
+constexpr uint64_t kWritebackBytes = 4 << 20;
 
 wal::SnapshotRecord RecordOf(const raft::SnapshotMetadata& metadata) {
   return {.index = metadata.index,
@@ -39,7 +41,12 @@ class FileSink final : public peer::SnapshotSink {
     files_.Remove(path).IgnoreError();  // else the next start does it
   }
   absl::Status Write(std::string_view bytes) override {
-    return bytes.empty() ? absl::OkStatus() : file_->Append(bytes);
+    if (bytes.empty()) return absl::OkStatus();
+    RETURN_IF_ERROR(file_->Append(bytes));
+    // Else the disk idles, and then holds up the WAL's syncs with gigabytes at once.
+    for (size_ += bytes.size(); size_ - flushed_ >= kWritebackBytes; flushed_ += kWritebackBytes)
+      RETURN_IF_ERROR(base::StartWriteback(*file_, flushed_, kWritebackBytes));
+    return absl::OkStatus();
   }
   absl::Status Commit() override {
     RETURN_IF_ERROR(file_->Sync());
@@ -53,6 +60,8 @@ class FileSink final : public peer::SnapshotSink {
   base::Files& files_;
   std::unique_ptr<base::File> file_;
   const std::string path_;
+  uint64_t size_ = 0;
+  uint64_t flushed_ = 0;
 };
 
 }  // namespace

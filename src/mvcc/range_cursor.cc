@@ -10,6 +10,9 @@
 namespace mvcc {
 namespace {
 
+// So few are still in the CPU's cache after their copy.
+constexpr size_t kRecordsPerVerify = 16;
+
 uint64_t ZigZag(int64_t v) {
   return static_cast<uint64_t>(v) << 1 ^ static_cast<uint64_t>(v >> 63);
 }
@@ -203,6 +206,12 @@ absl::StatusOr<RangeCursor::Chunk> RangeCursor::Next(size_t keys_max, uint64_t b
   const size_t size_before = out->size();
   Chunk chunk;
   std::vector<std::string_view> copied;
+  // After the copy: with a slow client, the records were located long ago.
+  const auto verify = [&] {
+    absl::Status verified = state.point.view->Verify(copied);
+    copied.clear();
+    return verified;
+  };
   const auto fill = [&]() -> absl::Status {
     RETURN_IF_ERROR(state.Refill());
     while (state.AtHand() && static_cast<size_t>(chunk.returned) < keys_max &&
@@ -211,14 +220,14 @@ absl::StatusOr<RangeCursor::Chunk> RangeCursor::Next(size_t keys_max, uint64_t b
       copied.push_back(state.records[state.next_record++]);
       RETURN_IF_ERROR(AppendRecord(state.query, copied.back(), field, out));
       ++chunk.returned;
+      if (copied.size() == kRecordsPerVerify) RETURN_IF_ERROR(verify());
       // At once, since the last chunk should know that it is the last.
       RETURN_IF_ERROR(state.Refill());
     }
     return state.AtHand() ? absl::OkStatus() : state.Count();
   };
   const absl::Status filled = fill();
-  // Only now: with a slow client, the records were located long ago.
-  absl::Status status = state.point.view->Verify(copied);
+  absl::Status status = verify();
   status.Update(filled);
   if (!status.ok()) {
     out->resize(size_before);

@@ -115,7 +115,11 @@ void PrefetchBehind(std::span<const std::string_view> records, size_t at) {
   constexpr size_t kBytesMax = 2048;  // of a longer record the CPU guesses the rest
   if (at + kAhead >= records.size()) return;
   const std::string_view record = records[at + kAhead].substr(0, kBytesMax);
-  for (size_t i = 0; i < record.size(); i += kLineBytes) base::Prefetch(record.data() + i);
+  // From the key before it, which is verified with it, to its last line.
+  const auto begin = reinterpret_cast<uintptr_t>(record.data());
+  for (uintptr_t line = (begin - kLineBytes / 2) & ~(kLineBytes - 1); line < begin + record.size();
+       line += kLineBytes)
+    base::Prefetch(reinterpret_cast<const char*>(line));
 }
 
 namespace {

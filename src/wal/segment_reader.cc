@@ -5,7 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/crc32c.h"
-#include "base/device_read.h"
+#include "base/page_cache.h"
 #include "base/status.h"
 #include "base/wire.h"
 

@@ -1,0 +1,34 @@
+// Control over the page cache in front of a file. Thread-safe, blocking.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+
+#include "absl/status/statusor.h"
+#include "base/files.h"
+
+namespace base {
+
+// Implemented by a File that has a cache in front of its device.
+class CachedFile {
+ public:
+  virtual ~CachedFile() = default;
+  virtual absl::StatusOr<size_t> ReadDeviceAt(uint64_t offset, char* out, size_t n) const = 0;
+  virtual absl::Status StartWriteback(uint64_t offset, uint64_t bytes) = 0;
+};
+
+// Reads what the device holds. Falls back to File::ReadAt where there is no direct I/O.
+inline absl::StatusOr<size_t> ReadFromDevice(const File& file, uint64_t offset, char* out,
+                                             size_t n) {
+  const auto* const device = dynamic_cast<const CachedFile*>(&file);
+  return device != nullptr ? device->ReadDeviceAt(offset, out, n) : file.ReadAt(offset, out, n);
+}
+
+// Has the device begin to write these bytes, so that a later Sync finds little to do. Makes nothing
+// durable.
+inline absl::Status StartWriteback(File& file, uint64_t offset, uint64_t bytes) {
+  auto* const cached = dynamic_cast<CachedFile*>(&file);
+  return cached != nullptr ? cached->StartWriteback(offset, bytes) : absl::OkStatus();
+}
+
+}  // namespace base
