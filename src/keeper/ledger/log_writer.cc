@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "base/status.h"
+#include "base/status_mark.h"
 #include "ledger/local_log.h"
 #include "ledger/log.h"
 #include "ledger/merge.h"
@@ -25,7 +26,7 @@ namespace {
 
 constexpr MergeRules kMergeRules{.bytes_max = kShippedChunkBytes};
 constexpr int kMergesAtOnce = 256;
-constexpr std::string_view kDiverged = "the state directory is behind the store";
+constexpr base::StatusMark kDiverged{"engram-keeper/diverged"};
 
 // A log's file is called after its timeline, between these two.
 std::string FileBegin(const std::string& cluster) { return cluster + "."; }
@@ -64,11 +65,12 @@ struct LogWriter::State {
   }
 
   absl::Status Diverged(uint64_t seq) const {
-    return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "{}: the store has another record {} of {}, so the directory was put "
-                            "back from a copy or is used on two hosts; restart the keeper, and a "
-                            "new writer begins",
-                            kDiverged, seq, place.Folder());
+    return kDiverged.On(base::MakeStatus(
+        absl::StatusCode::kDataLoss,
+        "the state directory is behind the store: the store has another record {} of {}, so the "
+        "directory was put back from a copy or is used on two hosts; restart the keeper, and a "
+        "new writer begins",
+        seq, place.Folder()));
   }
 
   // Whether a store's chunk holds these records of this log; false when it is damaged or gone.
@@ -348,9 +350,7 @@ absl::StatusOr<std::vector<catalog::Timeline>> LogWriter::TimelinesIn(base::File
   return timelines;
 }
 
-bool IsDiverged(const absl::Status& status) {
-  return absl::IsDataLoss(status) && base::Message(status).find(kDiverged) != std::string::npos;
-}
+bool IsDiverged(const absl::Status& status) { return kDiverged.IsOn(status); }
 
 absl::Status LogWriter::Append(const std::vector<Fact>& facts, Time not_before) {
   return state_->local.Append(facts, not_before);
@@ -381,8 +381,8 @@ absl::StatusOr<uint64_t> LogWriter::Shipped(const std::string& name, stores::Sto
                                             const stores::Deadline& deadline) {
   State::Shipping& to = state_->ShippingTo(name);
   const std::lock_guard lock(to.mutex);
-  RETURN_IF_ERROR(base::Annotate(state_->Survey(name, to, store, deadline),
-                                 fmt::format("log to store {}", name)));
+  RETURN_IF_ERROR(kDiverged.Annotate(state_->Survey(name, to, store, deadline),
+                                     fmt::format("log to store {}", name)));
   return *to.seq;
 }
 
@@ -390,21 +390,22 @@ absl::Status LogWriter::Ship(const std::string& name, stores::Store& store,
                              const stores::Deadline& deadline) {
   State::Shipping& to = state_->ShippingTo(name);
   const std::lock_guard lock(to.mutex);
-  return base::Annotate(state_->ShipLocked(name, to, store, deadline),
-                        fmt::format("log to store {}", name));
+  return kDiverged.Annotate(state_->ShipLocked(name, to, store, deadline),
+                            fmt::format("log to store {}", name));
 }
 
 absl::Status LogWriter::MergeChunks(stores::Store& store, stores::Store& pruning,
                                     const stores::Deadline& deadline) {
-  return base::Annotate(state_->MergeChunks(store, pruning, deadline), "merging chunks of the log");
+  return kDiverged.Annotate(state_->MergeChunks(store, pruning, deadline),
+                            "merging chunks of the log");
 }
 
 absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
                                  const Watched& watched, const stores::Deadline& deadline) {
   State::Shipping& to = state_->ShippingTo(name);
   const std::lock_guard lock(to.mutex);
-  RETURN_IF_ERROR(base::Annotate(state_->ShipLocked(name, to, store, deadline),
-                                 fmt::format("log to store {}", name)));
+  RETURN_IF_ERROR(kDiverged.Annotate(state_->ShipLocked(name, to, store, deadline),
+                                     fmt::format("log to store {}", name)));
   Head head{.at = state_->clock.Wall(), .watched = watched};
   if (watched.revision == 0 || !to.head_read) {
     const absl::StatusOr<Head> before = state_->ReadHead(store, deadline);

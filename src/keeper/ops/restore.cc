@@ -53,7 +53,8 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
                              result.plan, options, {.fetched = request.on_progress});
   if (!report.ok()) {
     // With --from, another store may well have what this one lacks.
-    if (!request.from_store.empty()) return RestoreFailure(report.status());
+    if (!request.from_store.empty() || restore::IsUnproven(report.status()))
+      return RestoreFailure(report.status());
     return RestoreFailure(
         WithWhatRemains(report.status(), backups.inventory(), fetcher.bad_copies()));
   }

@@ -49,10 +49,9 @@ class Builder {
     // What is half made must not be found by anybody.
     const absl::Status removed =
         base::Exists(files_, built_.path) ? files_.Remove(built_.path) : absl::OkStatus();
-    return removed.ok()
-               ? status
-               : base::MakeStatus(status.code(), "{} (and {} could not be removed: {})",
-                                  base::Message(status), built_.path, base::Message(removed));
+    if (removed.ok()) return status;
+    return kUnproven.Annotate(status, fmt::format("{} could not be removed ({}) after this failure",
+                                                  built_.path, base::Message(removed)));
   }
 
   // The object for lack of which Run failed; null: it was something else.
@@ -98,11 +97,11 @@ class Builder {
     ASSIGN_OR_RETURN(const snapshot::HashKv hash, replay.HashAsOpened(stated->to));
     const int64_t compact = std::max(int64_t{0}, hash.compact_revision);
     if (hash.hash != stated->hash || compact != stated->compact_revision) {
-      return base::MakeStatus(
+      return kUnproven.On(base::MakeStatus(
           absl::StatusCode::kDataLoss,
-          "{}: HashKV at revision {} is {:08x} (compacted at {}), and was {:08x} "
+          "proof failed: HashKV at revision {} is {:08x} (compacted at {}), and was {:08x} "
           "(compacted at {})",
-          kProofFailed, stated->to, hash.hash, compact, stated->hash, stated->compact_revision);
+          stated->to, hash.hash, compact, stated->hash, stated->compact_revision));
     }
     built_.proof =
         HashProof{.revision = stated->to, .compact_revision = compact, .hash = hash.hash};

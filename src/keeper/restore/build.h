@@ -12,6 +12,7 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/files.h"
+#include "base/status_mark.h"
 #include "catalog/inventory.h"
 #include "repository/fetch.h"
 #include "snapshot/replay.h"
@@ -32,8 +33,8 @@ struct HashProof {
   uint32_t hash = 0;
 };
 
-// How the text of an error begins that is about the proof, not about the bytes.
-inline constexpr std::string_view kProofFailed = "proof failed";
+// An error that is about the proof, not about the bytes.
+inline constexpr base::StatusMark kUnproven{"engram-keeper/unproven"};
 
 struct BuildObserver {
   // Bytes fetched so far and in all, of everything.

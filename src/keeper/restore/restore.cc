@@ -20,7 +20,6 @@
 namespace restore {
 namespace {
 
-constexpr std::string_view kNoProof = "no proof";
 constexpr int64_t kRevisionMax = int64_t{1} << 62;
 
 size_t MemberCount(const std::string& initial_cluster) {
@@ -123,9 +122,10 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
   const std::string db = destination->db_path();
   ASSIGN_OR_RETURN(report.built, BuildDb(files, clock, fetcher, plan.materials, db, observer));
   if (!report.built.proof.has_value() && !options.unproven) {
-    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                            "{}: the log records no HashKV of {}; --unproven restores it anyway",
-                            kNoProof, plan.materials.base.name);
+    return kUnproven.On(
+        base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                         "no proof: the log records no HashKV of {}; --unproven restores it anyway",
+                         plan.materials.base.name));
   }
   ASSIGN_OR_RETURN(const DbFacts facts, ReadDbFacts(files, clock, db));
   report.recorded = facts.members;
@@ -188,9 +188,6 @@ std::string NewToken(base::Clock& clock, base::Random& random) {
                      random.Next() & 0xffffffff);
 }
 
-bool IsUnproven(const absl::Status& status) {
-  return base::Message(status).find(kProofFailed) != std::string_view::npos ||
-         base::Message(status).find(kNoProof) != std::string_view::npos;
-}
+bool IsUnproven(const absl::Status& status) { return kUnproven.IsOn(status); }
 
 }  // namespace restore

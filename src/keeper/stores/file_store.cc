@@ -267,7 +267,7 @@ absl::Status FileStore::Get(std::string_view name, uint64_t offset, uint64_t len
   while (true) {
     RETURN_IF_ERROR(deadline.Check(clock_));
     const absl::StatusOr<size_t> n = source.Read(piece.data(), piece.size());
-    if (absl::IsInternal(n.status())) return MarkUnreadable(Explain(n.status()));
+    if (absl::IsInternal(n.status())) return kUnreadable.On(Explain(n.status()));
     if (!n.ok() || *n == 0) return n.status();
     RETURN_IF_ERROR(sink.Write({piece.data(), *n}));
   }

@@ -63,7 +63,7 @@ absl::Status VerifyRange(Store& store, std::string_view name, uint64_t offset, u
                          const base::Digest& sha256, const Deadline& deadline) {
   RangeCheck check(bytes);
   absl::Status got = store.Get(name, offset, bytes, check, deadline);
-  if (absl::IsOutOfRange(got) || IsUnreadable(got)) got = absl::DataLossError(got.message());
+  if (absl::IsOutOfRange(got) || kUnreadable.IsOn(got)) got = absl::DataLossError(got.message());
   RETURN_IF_ERROR(base::Annotate(got, name));
   return check.Found(name, bytes, sha256);
 }
@@ -72,7 +72,7 @@ absl::Status VerifyObject(Store& store, std::string_view name, uint64_t bytes,
                           const base::Digest& sha256, const Deadline& deadline) {
   RangeCheck check(bytes);
   absl::Status got = store.Get(name, 0, kToTheEnd, check, deadline);
-  if (IsUnreadable(got)) got = absl::DataLossError(got.message());
+  if (kUnreadable.IsOn(got)) got = absl::DataLossError(got.message());
   RETURN_IF_ERROR(base::Annotate(got, name));
   return check.Found(name, bytes, sha256);
 }

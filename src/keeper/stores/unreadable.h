@@ -3,20 +3,10 @@
 // not make them replace a store's id or doubt its logs. Pure functions.
 #pragma once
 
-#include "absl/status/status.h"
-#include "absl/strings/cord.h"
+#include "base/status_mark.h"
 
 namespace stores {
 
-inline constexpr char kUnreadablePayload[] = "engram-keeper/unreadable";
-
-inline absl::Status MarkUnreadable(absl::Status status) {
-  status.SetPayload(kUnreadablePayload, absl::Cord());
-  return status;
-}
-
-inline bool IsUnreadable(const absl::Status& status) {
-  return status.GetPayload(kUnreadablePayload).has_value();
-}
+inline constexpr base::StatusMark kUnreadable{"engram-keeper/unreadable"};
 
 }  // namespace stores
