@@ -1,6 +1,7 @@
 // engram_sim: clusters of production members under simulated faults, for as many seeds as wanted.
 // Usage: tests/sim/README.md.
 #include <fmt/format.h>
+#include <malloc.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -215,4 +216,10 @@ int Main(int argc, char** argv) {
 }  // namespace
 }  // namespace sim
 
-int main(int argc, char** argv) { return sim::Main(argc, argv); }
+int main(int argc, char** argv) {
+  // Returning each seed's memory to the kernel, and faulting it in again, takes a fifth of the
+  // time.
+  mallopt(M_TRIM_THRESHOLD, 1 << 30);
+  mallopt(M_MMAP_THRESHOLD, 32 << 20);
+  return sim::Main(argc, argv);
+}
