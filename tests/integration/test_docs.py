@@ -162,11 +162,12 @@ def test_every_page_with_examples_is_named_by_a_test():
     assert [page for page in PAGES if blocks(page, "sh") and Path(page).name not in tests] == []
 
 
-def test_every_section_with_bash_blocks_is_named_by_a_packaging_test():
-    tests = "".join(path.read_text() for path in (ROOT / "tests/packaging").glob("*.py"))
+def test_every_section_with_bash_blocks_is_named_by_a_packaging_or_lab_test():
+    tests = "".join(path.read_text() for folder in ("packaging", "lab") for path in (ROOT / "tests" / folder).glob("*.py"))
     sections = [(page, section.lstrip("# ").split("\n")[0]) for page in PAGES for section in read(page).split("\n## ") if "```bash\n" in section]
     assert sections
-    assert [(page, heading) for page, heading in sections if f'blocks_of("{page}", "{heading}")' not in tests] == []
+    assert [(page, heading) for page, heading in sections if f'blocks_of("{page}", "{heading}")' not in tests
+            and f'blocks("{page}", "bash")' not in tests] == []
 
 
 def test_links_lead_to_files_and_headings():

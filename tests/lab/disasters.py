@@ -23,6 +23,7 @@ WIDGETS = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefin
 class Site:
     def __init__(self, lab, keepers, traffic):
         self.lab, self.keepers, self.traffic = lab, keepers, traffic
+        self.autopilot = False
 
     def command(self, *flags):
         signers = [f"--trusted-signer={signer}" for signer in self.keepers.signers]
@@ -109,6 +110,23 @@ def first_member_is_wiped(site):
     assert [member_process(node) for node in others] == running
 
 
+def first_member_replaces_itself(site):
+    """With autopilot, and no command."""
+    def voters():
+        members = json.loads(others[0].sh(f"{ETCDCTL} --command-timeout=60s member list -w json"))["members"]
+        return {member["name"]: member["ID"] for member in members if not member.get("isLearner")}
+
+    first, *others = site.lab.nodes
+    running, old_id = [member_process(node) for node in others], voters()[first.name]
+    site.wipe(data_of=[first])
+    began = time.monotonic()
+    wait_for("the first member to vote under a new id", lambda: voters().get(first.name, old_id) != old_id or time.sleep(1), seconds=300)
+    print(f"the first member votes again {time.monotonic() - began:.0f} s after its node was turned on")
+    site.lab.await_healthy()
+    assert len(voters()) == 3 and len({cluster_id(node) for node in site.lab.nodes}) == 1
+    assert [member_process(node) for node in others] == running
+
+
 def one_node_is_wiped(site):
     *others, last = site.lab.nodes
     running = [member_process(node) for node in others]
@@ -121,7 +139,10 @@ def two_are_wiped(site):
     first, second, survivor = site.lab.nodes
     version, before, acknowledged = site.version(), old_data(survivor), site.traffic.acknowledged[:]
     site.wipe(data_of=[first], disks_of=[second])
-    await_empty_cluster(first)
+    if site.autopilot:
+        Lab.eventually(first, "grep -qs 'cannot replace this member yet' $(ls -t /var/log/pods/*_etcd-*/*/*.log | head -n 1)")
+    else:
+        await_empty_cluster(first)
     held = survivor.sh(f"{ETCDCTL} --command-timeout=60s get --consistency=s --keys-only --prefix /registry/").split()
     kept = [(kind, name) for kind, name in site.traffic.acknowledged[:] if f"/registry/{kind}/{NAMESPACE}/{name}" in held]
     assert set(acknowledged[:-5]) <= set(kept)

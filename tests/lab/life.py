@@ -5,14 +5,13 @@ import subprocess
 import time
 
 import disasters
-import yaml
+import manual
 from engram_testing import wait_for
-from harness.lab.cluster import ETCDCTL, KUBEADM_ETCD, NEWEST_ETCD, PATIENCE_SECONDS, new_encryption_key
+from harness.lab.cluster import KUBEADM_ETCD, NEWEST_ETCD, PATIENCE_SECONDS, new_encryption_key
 from harness.programs import KUBERNETES_VERSION
-from test_docs import blocks
 
 FIRST_VERSION = "1.34.0"
-RELEASE_IMAGE = "localhost/engram/etcd:3.7.3-engram.0.0.9"
+RELEASE_IMAGE = "localhost/engram/etcd:3.7.3-engram.0.1.0"
 PROTECTED_RPO_SECONDS = 11  # of the policy `critical`
 UNDERSTATED_SECONDS = 2  # see "The verdict" in docs/status.md
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
@@ -25,6 +24,9 @@ class Life(disasters.Site):
 
     def any_node(self):
         return self.random.choice(self.lab.nodes)
+
+    def nodes_in_any_order(self):
+        return self.random.sample(self.lab.nodes, len(self.lab.nodes))
 
     def check(self):
         self.traffic.check()
@@ -70,38 +72,27 @@ class Life(disasters.Site):
                 for folder in /etc/kubernetes/{manifests,pki,encryption}; do diff -rq -x '.*' $folder bundled$folder >&2 || { sleep 3; exit 1; }; done""",
                                 seconds=PATIENCE_SECONDS // 2)
 
-    def move(self, image):
-        """Steps 2 to 5 of docs/kubeadm.md."""
-        change = next(block for block in blocks("docs/kubeadm.md", "bash") if "etcd.yaml.before-engram" in block)
-        for node in self.random.sample(self.lab.nodes, len(self.lab.nodes)):
-            before = disasters.member_process(node)
-            node.sh(f"IMAGE={image}\n{change}")
-            wait_for("a new member process", lambda node=node, before=before: disasters.member_process(node) not in ("", before) or time.sleep(1),
-                     seconds=PATIENCE_SECONDS)
-            self.lab.await_server(node, "engram" if "engram" in image else "etcd")
-            self.lab.eventually(node, f"{ETCDCTL} endpoint health --cluster")
-        node = self.lab.await_healthy().nodes[0]
-        config = yaml.safe_load(self.lab.eventually(node, "kubectl -n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}"))
-        config["etcd"]["local"]["imageRepository"], config["etcd"]["local"]["imageTag"] = image.split("/etcd:")
-        patch = json.dumps({"data": {"ClusterConfiguration": yaml.safe_dump(config)}})
-        self.lab.eventually(node, f"kubectl -n kube-system patch configmap kubeadm-config -p {shlex.quote(patch)}")
-        self.image = image
-
 
 def move_to_engram(life):
-    life.move(life.lab.engram_image)
+    manual.move_to_engram(life.lab, life.nodes_in_any_order())
+    life.image, life.autopilot = life.lab.keeper_image, True
 
 
-def move_back_and_forth(life):
-    life.move(NEWEST_ETCD)
+def move_back_and_forth(life, image=NEWEST_ETCD):
+    manual.move_back(life.lab, life.nodes_in_any_order(), image)
     life.check()
     move_to_engram(life)
 
 
 def upgrade_from_the_last_release(life):
-    life.move(RELEASE_IMAGE)
-    life.check()
-    move_to_engram(life)
+    move_back_and_forth(life, RELEASE_IMAGE)
+
+
+def first_member_is_wiped(life):
+    if life.autopilot:
+        disasters.first_member_replaces_itself(life)
+    else:
+        disasters.first_member_is_wiped(life)
 
 
 def renew_certificates(life):
@@ -224,7 +215,7 @@ def delete_a_namespace(life):
 
 
 EVENTS = (move_to_engram, move_back_and_forth, upgrade_from_the_last_release, renew_certificates, rotate_the_encryption_key, upgrade_kubernetes, reboot,
-          replace_a_node, disasters.first_member_is_wiped, disasters.one_node_is_wiped, the_store_is_down, the_store_is_full, delete_a_namespace,
+          replace_a_node, first_member_is_wiped, disasters.one_node_is_wiped, the_store_is_down, the_store_is_full, delete_a_namespace,
           disasters.two_are_wiped, a_removed_member_starts_empty)
 
 

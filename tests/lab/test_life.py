@@ -9,10 +9,10 @@ from random import Random
 
 import disasters
 import life
+import manual
 import pytest
 import rig
 from harness.lab import images
-from harness.lab.keepers import Keepers
 from harness.programs import KUBERNETES_VERSION, release_program
 from released_keepers import ReleasedKeepers
 from traffic import Traffic
@@ -29,10 +29,10 @@ def test_a_year_in_the_life(new_lab, seed, tmp_path, cleanup):
     lab = new_lab(versions=(life.FIRST_VERSION, KUBERNETES_VERSION))
     if life.upgrade_from_the_last_release in events:
         release = Path(release_program("e091f35", "engram")).parent
-        lab.add_image("release", images.renamed(images.engram_image(release)[1], life.RELEASE_IMAGE))
+        lab.add_image("release", images.engram_image(release)[1])
     shutil.copy(rig.program("etcd", "etcd"), lab.files)
     # A kubelet starts a changed member only after a request to its own API server, which has no member then, has timed out.
-    keepers = Keepers(lab.create("etcd", request_timeout="10s"), policy="critical").await_protected()
+    keepers = manual.start_the_keepers(lab.create("etcd", request_timeout="10s"))
     disasters.add_a_custom_resource(lab)
     disasters.add_a_dead_worker(lab)
     year = life.Life(lab, keepers, cleanup.enter_context(Traffic(lab, tmp_path)), random)

@@ -180,7 +180,8 @@ class Pod:
         security = self.container.get("securityContext", {})
         self.how = {
             "root": image / "rootfs",
-            "env": dict(entry.split("=", 1) for entry in json.loads((image / "config.json").read_text())["process"]["env"]),
+            "env": dict(entry.split("=", 1) for entry in json.loads((image / "config.json").read_text())["process"]["env"])
+            | {variable["name"]: variable["value"] for variable in self.container.get("env", [])},
             "binds": [(sources[mount["name"]], mount["mountPath"], mount.get("readOnly", False)) for mount in self.container["volumeMounts"]],
             "read_only": True,  # whatever the pod says, because tests share the image
             "capabilities": [f"+{name.lower()}" for name in security["capabilities"]["add"]] if "capabilities" in security else None,

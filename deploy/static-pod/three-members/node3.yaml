@@ -19,7 +19,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: localhost/engram/etcd:3.7.3-engram.0.1.0
+      image: localhost/engram/etcd:3.7.3-engram.0.2.0
       imagePullPolicy: IfNotPresent
       command:
         - etcd
@@ -44,6 +44,8 @@ spec:
         - --quota-backend-bytes=8589934592
         - --snapshot-count=10000
         - --watch-progress-notify-interval=5s
+      env:
+        - {name: ETCD_ENGRAM_AUTOPILOT, value: "true"}
       resources:
         requests:
           cpu: 100m

@@ -57,15 +57,6 @@ def etcd_image(name, etcd):
     return oci_archive([name], {"/usr/local/bin/etcd": etcd}, {"Env": ["PATH=/usr/local/bin"]})
 
 
-def renamed(archive, name):
-    """The one image of an archive, under another name."""
-    with tarfile.open(fileobj=io.BytesIO(archive)) as opened:
-        files = {entry.name: opened.extractfile(entry).read() for entry in opened if entry.isfile()}
-    index = json.loads(files["index.json"])
-    index["manifests"][0]["annotations"] = {"io.containerd.image.name": name}
-    return tar_of({**files, "index.json": json.dumps(index).encode()})
-
-
 def engram_image(bin_dir, kind="image"):
     """What scripts/package makes of these programs: (the image's name, the archive)."""
     with tempfile.TemporaryDirectory() as work:

@@ -1,4 +1,4 @@
-"""A keeper on each node of the lab, set up as docs/keeper/nodes.md says: `init` on the first, and the command that it prints on the others."""
+"""A keeper on each node of the lab, set up as docs/kubeadm.md says: `init` on the first, and the command that it prints on the others."""
 import json
 import shlex
 
@@ -12,13 +12,16 @@ MANIFEST = "/etc/kubernetes/manifests/engram-keeper.yaml"
 
 
 class Keepers:
-    """`identity` and `signers` are what `init` says to keep offline. With `own_disks`, each node also has the store OWN_STORE."""
+    """`identity` and `signers` are what `init` says to keep offline. With `own_disks`, each node also has the store OWN_STORE.
 
-    def __init__(self, lab, own_disks=False, policy="production"):
+    `init` is a script that ends with the first node's command, in place of the one that the other options make."""
+
+    def __init__(self, lab, own_disks=False, policy="production", init=None):
         self.lab = lab
         first, *others = lab.nodes
         stores = f"--store {SHARED_STORE}" + (f" --store {OWN_STORE}" if own_disks else "")
-        made = json.loads(first.sh(f"engram-keeper init {stores} --policy {policy} --static-pod -o json"))
+        init = init or f"engram-keeper init {stores} --policy {policy} --static-pod"
+        made = json.loads(first.sh(f"{init.strip()} -o json"))
         self.signers, self.join_command = [made["signer"]], made["join_command"]
         self.identity = first.sh(f"cat {made['recovery_identity']} && rm {made['recovery_identity']}")
         self.laptop = lab.new_host()
