@@ -44,7 +44,7 @@ class Clients {
     uint64_t run = 0;
     Duration begun{};
     bool must_succeed = false;
-    bool has_timeout = true;  // a physical compaction has none, as docs/status.md says
+    bool has_timeout = true;  // a physical compaction has none
   };
 
   struct Lock {
