@@ -68,7 +68,7 @@ class Life(disasters.Site):
     def await_bundles(self):
         """Each node's newest bundle comes to have its present files."""
         for node in self.lab.nodes:
-            self.lab.eventually(node, """rm -rf bundled && engram-keeper bundle extract --into bundled &&
+            self.lab.eventually(node, """rm -rf bundled && engram-keeper bundle extract --into /root/bundled &&
                 for folder in /etc/kubernetes/{manifests,pki,encryption}; do diff -rq -x '.*' $folder bundled$folder >&2 || { sleep 3; exit 1; }; done""",
                                 seconds=PATIENCE_SECONDS // 2)
 

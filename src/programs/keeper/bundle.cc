@@ -5,6 +5,7 @@
 
 #include "commands.h"
 #include "ops/backup.h"
+#include "ops/host.h"
 #include "restore/host_bundles.h"
 #include "text/escape.h"
 
@@ -75,11 +76,12 @@ int RunExtract(const Invocation& invocation) {
     return Fail(kUsage, "give --overwrite or --keep-existing, not both");
   }
   const auto result = ops::ExtractBundle(
-      session.context(), {.name = flags.String("point"),
-                          .options = {.into = flags.String("into"),
-                                      .overwrite = flags.Bool("overwrite"),
-                                      .keep_existing = flags.Bool("keep-existing"),
-                                      .hold_manifests = flags.String("hold-manifests")}});
+      session.context(),
+      {.name = flags.String("point"),
+       .options = {.into = ops::AbsolutePath(flags.String("into")),
+                   .overwrite = flags.Bool("overwrite"),
+                   .keep_existing = flags.Bool("keep-existing"),
+                   .hold_manifests = ops::AbsolutePath(flags.String("hold-manifests"))}});
   if (!result.ok()) return Fail(result.status());
   return Print(session, ops::ToJson(*result), [&] { return ExtractedText(*result); });
 }

@@ -126,7 +126,7 @@ def test_prune_keeps_the_only_bundle_of_another_host(new_rig):
         b.ok("backup")
     assert b.json("prune", "--yes")
     assert only.exists()
-    a.ok("bundle", "extract", "--into", str(r.folder / "out"))
+    a.ok("bundle", "extract", "--into", os.path.relpath(r.folder / "out"))
     assert [path.read_text() for path in (r.folder / "out").rglob("host.txt")] == ["of a"]
 
 
