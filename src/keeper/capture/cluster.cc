@@ -52,16 +52,28 @@ absl::Status ReadMemberList(client::Client& client, base::Duration timeout, Memb
   return absl::OkStatus();
 }
 
+absl::StatusOr<etcdserverpb::RangeResponse> ReadLinearizably(client::Client& client,
+                                                             base::Duration timeout) {
+  // One key that cannot be there: only the header is wanted.
+  etcdserverpb::RangeRequest request;
+  request.set_key(std::string(1, '\0'));
+  request.set_count_only(true);
+  return client.Call(client::kRange, request,
+                     {.timeout = timeout, .require_leader = true, .fail_fast = true});
+}
+
 absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, MemberState* state) {
   if (state->is_learner) return absl::UnavailableError("it is a learner");
-  const absl::StatusOr<int64_t> revision = QuorumRevision(client, timeout);
-  if (!revision.ok() && !IsUnreachable(revision.status())) return revision.status();
+  const auto read = ReadLinearizably(client, timeout);
+  if (!read.ok() && !IsUnreachable(read.status())) return read.status();
   // Its list and its raft index are the quorum's only after the read. A survivor has a list too.
   const absl::Status listed = ReadMemberList(client, timeout, state);
-  RETURN_IF_ERROR(revision.status());
+  RETURN_IF_ERROR(read.status());
   RETURN_IF_ERROR(listed);
   RETURN_IF_ERROR(ReadStatus(client, timeout, state));
-  state->revision = *revision;
+  state->revision = read->header().revision();
+  // A proxy that spreads the calls over the members gives no evidence either.
+  if (read->header().member_id() != state->member_id) state->members.clear();
   return absl::OkStatus();
 }
 
@@ -97,13 +109,7 @@ absl::Status ExplainFailure(const absl::Status& status, const client::TlsOptions
 }  // namespace
 
 absl::StatusOr<int64_t> QuorumRevision(client::Client& member, base::Duration timeout) {
-  // One key that cannot be there: only the header is wanted.
-  etcdserverpb::RangeRequest request;
-  request.set_key(std::string(1, '\0'));
-  request.set_count_only(true);
-  ASSIGN_OR_RETURN(const auto answer,
-                   member.Call(client::kRange, request,
-                               {.timeout = timeout, .require_leader = true, .fail_fast = true}));
+  ASSIGN_OR_RETURN(const auto answer, ReadLinearizably(member, timeout));
   return answer.header().revision();
 }
 

@@ -75,7 +75,9 @@ absl::StatusOr<HistoryMark> HistoryOf(const std::vector<MemberState>& members) {
   // A survivor of another history may have reached the old revision, and then only this shows it.
   if (!now.quorum) now.raft_index = best.raft_index;
   for (const MemberState& member : usable) {
-    if (now.quorum && member.Leads()) now.raft_index = std::max(now.raft_index, member.raft_index);
+    // After a linearizable read a follower is as good, unless a proxy may have sent that elsewhere.
+    const bool is_current = member.Leads() || !member.members.empty();
+    if (now.quorum && is_current) now.raft_index = std::max(now.raft_index, member.raft_index);
   }
   return now;
 }

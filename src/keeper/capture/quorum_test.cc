@@ -40,6 +40,13 @@ TEST(HistoryOf, IgnoresAPartitionedMemberThatBelievesItLeads) {
   EXPECT_EQ(now->raft_index, 201);
 }
 
+TEST(HistoryOf, TakesTheRaftIndexOfAFollowerUnlessItIsBehindAProxy) {
+  MemberState follower = InQuorum(2);
+  EXPECT_EQ(HistoryOf({follower}).value().raft_index, 0);
+  follower.members = {{.id = 1}, {.id = 2}};
+  EXPECT_EQ(HistoryOf({follower}).value().raft_index, 202);
+}
+
 TEST(HistoryOf, NamesTheBestSurvivorWithoutAQuorum) {
   const auto now = HistoryOf({CutOff(1, 50), Down(2), CutOff(3, 60)});
   ASSERT_OK(now);

@@ -11,6 +11,7 @@
 #include "bolt/db.h"
 #include "catalog/breaks.h"
 #include "catalog/windows.h"
+#include "ledger/names.h"
 #include "mvcc/key_value.h"
 #include "ops/point.h"
 #include "ops/prune.h"
@@ -536,12 +537,19 @@ void Checker::AroundDamage(size_t store, const std::string& name,
   const bool spare = std::ranges::any_of(world_.site.buckets, has_spare);
   // Several records about one object may be all that there are.
   const bool others_stay = HoldsData(name) || !AnyDamage();
+  // Segments are logged in batches. Until then the manifest is a segment's only record.
+  const auto is_lost = [&](const std::string& needed) {
+    return needed == name || (needed.find("/archive/live/") != std::string::npos &&
+                              ledger::ManifestName(needed) == name &&
+                              !world_.site.buckets[store]->HasRecordOf(needed));
+  };
 
   std::map<Point, catalog::Timeline> must_stay;
   for (const Point& point : SomePoints(kPointsAroundDamage)) {
     if (!backups_.has_value()) break;
     const auto needs = Restore(*backups_, points_.at(point), point.revision);
-    if (needs.ok() && (spare || (others_stay && !needs->empty() && !needs->contains(name)))) {
+    if (needs.ok() &&
+        (spare || (others_stay && !needs->empty() && std::ranges::none_of(*needs, is_lost)))) {
       must_stay[point] = points_.at(point);
     }
   }

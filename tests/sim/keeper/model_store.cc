@@ -1,5 +1,7 @@
 #include "model_store.h"
 
+#include <zstd.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -25,6 +27,19 @@ void Bucket::Flip(const std::string& name, uint64_t bit) {
   CHECK(objects_->Replace(name, *bytes, Soon()).ok());
   flipped_.insert(name);
   was_damaged_ = true;
+}
+
+bool Bucket::HasRecordOf(const std::string& name) const {
+  return std::ranges::any_of(List(), [&](const stores::ObjectInfo& object) {
+    const bool is_checkpoint = object.name.find("/checkpoints/") != std::string::npos;
+    if (!is_checkpoint && object.name.find("/log/") == std::string::npos) return false;
+    std::string text = stores::GetBytes(*objects_, object.name, object.bytes, Soon()).value();
+    if (is_checkpoint) {
+      const std::string packed = std::exchange(text, std::string(4 << 20, '\0'));
+      CHECK(!ZSTD_isError(ZSTD_decompress(text.data(), text.size(), packed.data(), packed.size())));
+    }
+    return text.find(name) != std::string::npos;
+  });
 }
 
 void Bucket::Remove(const std::string& name) {

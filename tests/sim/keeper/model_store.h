@@ -42,6 +42,8 @@ class Bucket {
   // The truth, whatever the faults.
   std::vector<stores::ObjectInfo> List() const;
   bool Has(const std::string& name) const;
+  // Whether a log or a checkpoint names this object.
+  bool HasRecordOf(const std::string& name) const;
   uint64_t UsedBytes() const;
   // Whether it still holds an object with a flipped bit.
   bool has_flipped() const { return !flipped_.empty(); }
