@@ -20,7 +20,7 @@ def fill(r):
         r.keeper.ok("backup")
 
     r.keeper.start()
-    wait_for("a roll-up", lambda: change() or any(path.parent.name == "1" for path in r.keeper.objects(kind="archive")))
+    wait_for("a roll-up", lambda: change() or any(o["held_in"] for o in r.keeper.json("list", "--all")))
     r.keeper.stop()
     r.keeper.ok("repair")
     r.keeper.ok("repair")
@@ -88,6 +88,11 @@ def sweep(new_rig, how, choose, every_revision=False):
     states = fill(r)
     objects = keeper.json("list", "--all")
     held = [o["name"].split("/", 3)[3] for o in objects if o["held_in"]]  # what is left of these waits to be deleted
+    # A roll-up that the daemon's stop has interrupted holds nothing, so its files are not needed either.
+    containers = {place["container"] for o in objects for place in o["held_in"].values()}
+    roll_ups = {o["name"] for o in objects if o["kind"] == "roll-up"}
+    assert roll_ups & containers
+    held += [name.split("/", 3)[3] for name in roll_ups - containers]
     paths = [path for path in keeper.objects() if not any(name in str(path) or name.replace("/", "_") in path.name for name in held)]
     paths = [path for path in paths if how == "flipped" or not is_redundant(path)]
     shutil.copytree(store, r.folder / "store")
