@@ -14,7 +14,7 @@ namespace capture {
 struct HistoryMark {
   uint64_t cluster_id = 0;
   int64_t revision = 0;     // the newest one, as a linearizable read tells it
-  uint64_t raft_index = 0;  // the leader's, or without a quorum the best member's; 0: unknown
+  uint64_t raft_index = 0;  // the quorum's, or without one the best member's; 0: unknown
   // False: no quorum answered, and `revision` is that of the best member that did. It may lag.
   bool quorum = true;
   std::vector<catalog::Member> members;  // by id; empty: unknown
