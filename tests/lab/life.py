@@ -159,8 +159,12 @@ def replace_a_node(life):
 
 def a_removed_member_starts_empty(life):
     """The first one then founds a cluster with the old id, which no keeper may take for the real one. A new node takes its place."""
+    def snapshots():
+        return {o["name"]: o["last_revision"] for o in json.loads(others[0].sh("engram-keeper list -o json")) if o["kind"] == "full"}
+
     lab = life.lab
     first, *others = lab.nodes
+    before = snapshots()
     lab.network.balance(others)
     lab.remove_member(first)
     life.wipe(data_of=[first])
@@ -168,6 +172,8 @@ def a_removed_member_starts_empty(life):
     life.traffic.check()
     for node in others:
         node.run("engram-keeper backup")
+    empty = [name for name, revision in snapshots().items() if name not in before and revision < min(before.values())]
+    assert not empty, f"a keeper takes the empty cluster for the real one: {empty}"
     for node in lab.nodes:
         status = life.keepers.status(node)
         assert not status["suspect"], f"{node.name} takes the empty cluster for the real one: {status}"
