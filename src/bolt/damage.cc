@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/cord.h"
 #include "base/status.h"
+#include "base/status_mark.h"
 #include "bolt/page_sums.h"
 #include "bolt/sums_file.h"
 #include "bolt/walk.h"
@@ -15,7 +15,7 @@ namespace {
 using internal::PageSource;
 using internal::PageSums;
 
-constexpr char kDamagePayload[] = "engram/damaged-page";
+constexpr base::StatusMark kDamagedPage{"engram/damaged-page"};
 constexpr size_t kPagesNamedMax = 3;
 
 // Returns the checksums that the reachable pages have now.
@@ -122,12 +122,10 @@ class DamageSurvey {
 }  // namespace
 
 absl::Status DamageError(std::string_view message) {
-  absl::Status status = absl::DataLossError(base::ToAbsl(message));
-  status.SetPayload(kDamagePayload, absl::Cord());
-  return status;
+  return kDamagedPage.On(absl::DataLossError(base::ToAbsl(message)));
 }
 
-bool IsDamage(const absl::Status& status) { return status.GetPayload(kDamagePayload).has_value(); }
+bool IsDamage(const absl::Status& status) { return kDamagedPage.IsOn(status); }
 
 Audit AuditPages(const PageSource& source, const Meta& meta, base::Files& files,
                  const std::string& sums_path) {

@@ -9,10 +9,10 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/cord.h"
 #include "absl/strings/str_replace.h"
 #include "base/base64.h"
 #include "base/status.h"
+#include "base/status_mark.h"
 #include "kube/secrets.h"
 #include "undelete/rules.h"
 #include "web/client.h"
@@ -50,7 +50,7 @@ std::string ObjectPath(const Target& target) {
   return CollectionPath(target) + PathSegment(target.key.name);
 }
 
-constexpr char kDenialPayload[] = "engram-keeper/denial";
+constexpr base::StatusMark kDenial{"engram-keeper/denial"};
 
 // Admission refuses with the same code and reason, so only the server's text tells them apart.
 bool IsFromAuthorizer(const Response& response) {
@@ -77,13 +77,10 @@ absl::Status Refusal(const Response& response, const Json& sent) {
   if (reason.size() > kReasonBytesMax) reason = reason.substr(0, kReasonBytesMax) + "...";
   absl::Status refusal = base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                                           "refused (HTTP {}): {}", response.status, reason);
-  if (IsFromAuthorizer(response)) refusal.SetPayload(kDenialPayload, absl::Cord());
-  return refusal;
+  return IsFromAuthorizer(response) ? kDenial.On(refusal) : refusal;
 }
 
-bool IsDenial(const absl::Status& refusal) {
-  return refusal.GetPayload(kDenialPayload).has_value();
-}
+bool IsDenial(const absl::Status& refusal) { return kDenial.IsOn(refusal); }
 
 absl::StatusOr<bool> Cluster::Serves(const Target& target) {
   ASSIGN_OR_RETURN(const Response response, api_.Call({.path = VersionPath(target.api_version)}));
