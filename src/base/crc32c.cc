@@ -1,11 +1,13 @@
 #include "base/crc32c.h"
 
+#include <algorithm>
 #include <array>
 
 #include "base/bytes.h"
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
+#include <wmmintrin.h>
 #elif defined(__aarch64__)
 #include <arm_acle.h>
 #include <sys/auxv.h>
@@ -31,46 +33,48 @@ uint32_t Portable(uint32_t c, const char* p, size_t n) {
 }
 
 #if defined(__x86_64__)
-// What each byte of the CRC register becomes over a lane of zeros.
-template <size_t kLaneBytes>
-constexpr auto kLaneShift = [] {
-  std::array<std::array<uint32_t, 256>, 4> table{};
-  for (uint32_t bit = 0; bit < 32; ++bit) {
-    uint32_t c = 1U << bit;
-    for (size_t i = 0; i < kLaneBytes; ++i) c = kTable[c & 0xff] ^ (c >> 8);
-    const uint32_t mask = 1U << bit % 8;
-    for (uint32_t low = 0; low < mask; ++low) table[bit / 8][mask | low] = table[bit / 8][low] ^ c;
+constexpr size_t kLaneWordsMin = 8;
+constexpr size_t kLaneWordsMax = 170;  // three of them are nearly a db page
+
+// Entry i is x^(64 i - 33) modulo the polynomial. Multiplying by it and reducing, which adds the
+// other 33, moves a CRC register over i words of zeros.
+constexpr auto kSkipWords = [] {
+  std::array<uint32_t, 2 * kLaneWordsMax + 1> table{};
+  uint32_t c = 1;
+  for (size_t words = 1; words < table.size(); ++words) {
+    table[words] = c;
+    for (int i = 0; i < 8; ++i) c = kTable[c & 0xff] ^ (c >> 8);
   }
   return table;
 }();
 
-template <size_t kLaneBytes>
-inline uint32_t SkipLane(uint64_t c) {
-  const auto& shift = kLaneShift<kLaneBytes>;
-  return shift[0][c & 0xff] ^ shift[1][c >> 8 & 0xff] ^ shift[2][c >> 16 & 0xff] ^
-         shift[3][c >> 24 & 0xff];
+__attribute__((target("sse4.2,pclmul"))) uint64_t SkipWords(uint64_t c, size_t words) {
+  const __m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128(static_cast<int64_t>(c)),
+                                               _mm_cvtsi64_si128(kSkipWords[words]), 0);
+  return _mm_crc32_u64(0, static_cast<uint64_t>(_mm_cvtsi128_si64(product)));
 }
 
 // The instruction takes three cycles and a new one can begin in each, so three lanes run side by
-// side. Leaves in `p` and `n` what does not fill them.
-template <size_t kLaneBytes>
-__attribute__((target("sse4.2"))) uint64_t InLanes(uint64_t c, const char*& p, size_t& n) {
-  for (; n >= 3 * kLaneBytes; n -= 3 * kLaneBytes, p += 3 * kLaneBytes) {
-    uint64_t second = 0;
-    uint64_t third = 0;
-    for (size_t i = 0; i < kLaneBytes; i += 8) {
-      c = _mm_crc32_u64(c, LoadLe<uint64_t>(p + i));
-      second = _mm_crc32_u64(second, LoadLe<uint64_t>(p + kLaneBytes + i));
-      third = _mm_crc32_u64(third, LoadLe<uint64_t>(p + 2 * kLaneBytes + i));
-    }
-    c = SkipLane<kLaneBytes>(SkipLane<kLaneBytes>(c) ^ second) ^ third;
+// side.
+__attribute__((target("sse4.2,pclmul"))) uint64_t InLanes(uint64_t c, const char* p, size_t words) {
+  uint64_t second = 0;
+  uint64_t third = 0;
+  for (const char* const end = p + 8 * words; p != end; p += 8) {
+    c = _mm_crc32_u64(c, LoadLe<uint64_t>(p));
+    second = _mm_crc32_u64(second, LoadLe<uint64_t>(p + 8 * words));
+    third = _mm_crc32_u64(third, LoadLe<uint64_t>(p + 16 * words));
   }
-  return c;
+  return SkipWords(c, 2 * words) ^ SkipWords(second, words) ^ third;
 }
 
 __attribute__((target("sse4.2"))) uint32_t Hardware(uint32_t crc, const char* p, size_t n) {
-  uint64_t c = InLanes<1360>(crc, p, n);  // nearly a db page
-  c = InLanes<168>(c, p, n);
+  uint64_t c = crc;
+  while (n >= 24 * kLaneWordsMin && __builtin_cpu_supports("pclmul") != 0) {
+    const size_t words = std::min(n / 24, kLaneWordsMax);
+    c = InLanes(c, p, words);
+    p += 24 * words;
+    n -= 24 * words;
+  }
   for (; n >= 8; n -= 8, p += 8) c = _mm_crc32_u64(c, LoadLe<uint64_t>(p));
   auto c32 = static_cast<uint32_t>(c);
   for (; n > 0; --n) c32 = _mm_crc32_u8(c32, static_cast<unsigned char>(*p++));
