@@ -53,8 +53,9 @@ class Recovery {
         known_(known) {}
 
   void Run() {
-    OpenBlocksSpokenOf();
-    AdoptManifests();
+    const std::set<std::string> unstated = UnstatedNames();
+    OpenBlocksSpokenOf(unstated);
+    AdoptManifests(unstated);
     for (catalog::Object* container : gatherer_.Incomplete()) Complete(container);
     gatherer_.Finish(!known_.checkpoint.name.empty(), &known_.findings);
     MarkDescribedButMissing();
@@ -100,15 +101,21 @@ class Recovery {
     return false;
   }
 
-  // A record after the checkpoint may speak of a segment that it has in a block.
-  void OpenBlocksSpokenOf() {
+  // A record after the checkpoint may speak of a segment that it has in a block. So may a manifest
+  // in a store that the checkpoint's writer does not have, which would state the segment twice.
+  void OpenBlocksSpokenOf(const std::set<std::string>& unstated) {
     const std::vector<std::string> unknown = gatherer_.Unknown();
-    if (unknown.empty()) return;
-    SegmentStarts spoken_of;
-    for (const std::string& name : unknown) spoken_of.Add(name);
+    if (unknown.empty() && unstated.empty()) return;
+    SegmentStarts in_records;
+    for (const std::string& name : unknown) in_records.Add(name);
+    SegmentStarts in_manifests;
+    for (const std::string& name : unstated) in_manifests.Add(name);
+    const auto is_needed = [&](const catalog::Object& block) {
+      return in_records.AnyIn(block) && !InPrunedRollUp(block);
+    };
     std::map<std::string, std::vector<catalog::Object>> blocks;  // by roll-up
     for (const catalog::Object& object : builder_.inventory().objects) {
-      if (!object.IsBlock() || !spoken_of.AnyIn(object) || InPrunedRollUp(object)) continue;
+      if (!object.IsBlock() || !(is_needed(object) || in_manifests.AnyIn(object))) continue;
       blocks[object.container].push_back(object);
     }
 
@@ -121,6 +128,7 @@ class Recovery {
           builder_.OpenBlock(block.name, *std::move(segments));
           continue;
         }
+        if (!is_needed(block)) continue;
         // The record may be a pin.
         known_.findings.push_back(
             {.what = IndexName(roll_up) +
@@ -159,10 +167,11 @@ class Recovery {
     return names;
   }
 
-  void AdoptManifests() {
+  void AdoptManifests(const std::set<std::string>& unstated) {
     std::vector<Manifest> manifests;
     std::set<std::string> warned;  // of one manifest in each folder
-    for (const std::string& name : UnstatedNames()) {
+    for (const std::string& name : unstated) {
+      if (gatherer_.States(name)) continue;  // by a block that was opened
       absl::StatusOr<Manifest> manifest = ManifestOf(name);
       if (manifest.ok()) {
         manifests.push_back(*std::move(manifest));
