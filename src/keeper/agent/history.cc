@@ -83,7 +83,7 @@ bool CanOutlive(const catalog::Inventory& stored, const HistoryEvidence& evidenc
 std::set<std::string> TakeOutlived(const catalog::Inventory& stored,
                                    const HistoryEvidence& evidence,
                                    std::vector<catalog::Timeline>* known) {
-  if (!evidence.now.quorum || known->empty()) return {};
+  if (known->empty()) return {};
   for (auto later = known->end() - 1; later != known->begin(); --later) {
     const catalog::Timeline& own = *(later - 1);
     const auto is_outlived = [&](const auto& one) {
@@ -271,6 +271,11 @@ absl::StatusOr<TimelineChoice> ChooseTimeline(
     return std::find(known.begin(), known.end(), timeline) != known.end();
   };
   TimelineChoice choice{.outlives = TakeOutlived(stored, evidence, &known)};
+  // A survivor may be all that a restore has left of the old cluster, so it outlives nothing.
+  if (!now.quorum && !choice.outlives.empty()) {
+    return SurvivorIsBehind(
+        fmt::format("another cluster has begun timeline {}", *choice.outlives.begin()));
+  }
   if (evidence.remembered.has_value()) {
     choice.state.retention = evidence.remembered->retention;
     choice.state.clock = evidence.remembered->clock;
