@@ -54,7 +54,8 @@ class TimelineTracker {
 
  private:
   absl::Status CheckLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
-  absl::StatusOr<capture::HistoryMark> CallCluster(const capture::HistoryMark& known)
+  absl::StatusOr<capture::HistoryMark> CallCluster(const capture::HistoryMark& known,
+                                                   const capture::HistoryMark& followed)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   // `seen` is what the cluster said when it was found to have `diverged`, if it was called then.
   absl::Status Choose(const std::optional<StateFile>& remembered, const std::string& diverged,

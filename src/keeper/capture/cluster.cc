@@ -208,9 +208,10 @@ std::vector<MemberState> Cluster::Survey(base::Duration timeout) {
   return AskAll(endpoints(), timeout, /*read=*/false);
 }
 
-void Cluster::Expect(HistoryMark known) {
+void Cluster::Expect(HistoryMark known, HistoryMark followed) {
   const base::MutexLock lock(mutex_);
   known_ = std::move(known);
+  followed_ = std::move(followed);
 }
 
 std::vector<std::string> Cluster::PassedOver() {
@@ -240,14 +241,18 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
   const base::Duration began = network_.Monotonic();
   bool once = false;
   HistoryMark known;
+  HistoryMark followed;
   {
     const base::MutexLock lock(mutex_);
     known = known_;
+    followed = followed_;
     once = quorum_missed_at_.has_value() && began - *quorum_missed_at_ < kQuorumMissedFor;
   }
   base::Duration round = once || endpoints().size() == 1 ? timeout : std::min(timeout, kFirstRound);
   while (true) {
     std::vector<MemberState> members = AskMembership(known, round, timeout);
+    if (IsSuccessorInDoubt(known, followed, members))
+      members = AskMembership(followed, round, timeout);
     const auto found = std::find_if(members.begin(), members.end(),
                                     [](const MemberState& m) { return m.quorum.ok(); });
     const bool may_change = std::any_of(members.begin(), members.end(), [](const MemberState& m) {

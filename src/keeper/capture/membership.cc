@@ -108,6 +108,15 @@ bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members
                                : !HasMajorityOf(known.members, best->members);
 }
 
+bool IsSuccessorInDoubt(const HistoryMark& known, const HistoryMark& followed,
+                        const std::vector<MemberState>& members) {
+  const bool same = followed.cluster_id == known.cluster_id && HaveSameMembers(followed, known) &&
+                    followed.revision >= known.revision && followed.raft_index >= known.raft_index;
+  if (same || VoterCount(followed.members) < 2) return false;
+  const MemberState* best = BestClaim(known, members);
+  return best != nullptr && !Continues(known, *best) && IsInDoubt(followed, members);
+}
+
 std::vector<std::string> UrlsOfOtherVoters(const HistoryMark& known,
                                            const std::vector<MemberState>& members, bool tls_only) {
   std::vector<std::string> urls;
