@@ -590,6 +590,7 @@ void Checker::OnAccept() {
 
 void Checker::OnClockStep(base::Duration step) {
   clock_error_ += std::chrono::abs(step);
+  clocks_differed_at_first_ |= stored_eras_.empty();
   // Dates before those of earlier backups are seen to be wrong, and one long jump is no time.
   if (world_.shape().wide && step < -std::chrono::hours(24) &&
       !std::exchange(clock_was_far_behind_, true) && clock_error_ == -step && !points_.empty() &&

@@ -142,6 +142,7 @@ class Checker {
   std::map<std::string, std::set<std::string>> bundle_keys_;  // by the SHA-256 of what was read
   std::set<std::string> bundled_keys_;  // as of the last AfterStep; none after damage
   bool clock_was_far_behind_ = false;
+  bool clocks_differed_at_first_ = false;  // before any restore point was stored
   bool stores_were_faulty_ = false;
   bool met_limit_ = false;
   // By so much, times in the stores may be wrong; and of that, so much can shorten the window.

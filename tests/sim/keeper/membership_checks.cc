@@ -71,6 +71,10 @@ void Checker::CheckAlarmHasCause() {
   }
   for (const catalog::Object& snapshot : inventory.objects) {
     if (!PointOf(snapshot).has_value() || snapshot.suspect.empty()) continue;
+    // Only their clocks tell in which order keepers began that could not see each other.
+    const bool began_blind = snapshot.suspect.ends_with("which its keeper could not read");
+    if (began_blind && clocks_differed_at_first_ && !std::exchange(met_limit_, true))
+      ++probes_["runs ended at a limit"];
     Fail(7, fmt::format("nothing broke, but {} is suspect: {}", snapshot.name, snapshot.suspect));
   }
 }
