@@ -170,8 +170,9 @@ def a_removed_member_starts_empty(life):
     life.wipe(data_of=[first])
     disasters.await_empty_cluster(first)
     life.traffic.check()
-    for node in others:
-        node.run("engram-keeper backup")
+    for node in lab.nodes:
+        for _ in lab.nodes:  # a keeper takes its snapshots from the members in turn
+            node.run("engram-keeper backup")
     empty = [name for name, revision in snapshots().items() if name not in before and revision < min(before.values())]
     assert not empty, f"a keeper takes the empty cluster for the real one: {empty}"
     for node in lab.nodes:
