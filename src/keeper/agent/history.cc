@@ -36,6 +36,12 @@ std::vector<catalog::Timeline> KnownTimelines(const catalog::Inventory& stored,
   return known;
 }
 
+// The one that this keeper was on, or else the newest, accepted or not. Requires that there is one.
+catalog::Timeline FollowedTimeline(const catalog::Inventory& stored,
+                                   const std::optional<StateFile>& remembered) {
+  return remembered.has_value() ? remembered->timeline : catalog::TimelinesOf(stored).back();
+}
+
 // Whether a timeline was the cluster's by right. Where the stores have no snapshot of it, the state
 // file may know.
 bool WasAccepted(const catalog::Inventory& stored, const std::optional<StateFile>& remembered,
@@ -241,7 +247,7 @@ std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stor
                                                   const std::optional<StateFile>& remembered) {
   const std::vector<catalog::Timeline> known = KnownTimelines(stored, remembered);
   if (known.empty()) return std::nullopt;
-  const catalog::Timeline& own = remembered.has_value() ? remembered->timeline : known.back();
+  const catalog::Timeline own = FollowedTimeline(stored, remembered);
   if (WasAccepted(stored, remembered, own)) return own;
   const auto accepted = std::find_if(known.rbegin(), known.rend(), [&](const auto& timeline) {
     return WasAccepted(stored, remembered, timeline);
@@ -249,10 +255,12 @@ std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stor
   return accepted == known.rend() ? own : *accepted;
 }
 
-capture::HistoryMark ExpectedMark(const catalog::Inventory& stored,
-                                  const std::optional<StateFile>& remembered) {
+capture::ExpectedHistory ExpectedMarks(const catalog::Inventory& stored,
+                                       const std::optional<StateFile>& remembered) {
   const std::optional<catalog::Timeline> real = ExpectedTimeline(stored, remembered);
-  return real.has_value() ? KnownMark(stored, remembered, *real) : capture::HistoryMark();
+  if (!real.has_value()) return {};
+  return {.accepted = KnownMark(stored, remembered, *real),
+          .followed = KnownMark(stored, remembered, FollowedTimeline(stored, remembered))};
 }
 
 absl::Status SurvivorIsBehind(const std::string& why) {

@@ -31,9 +31,9 @@ capture::HistoryMark KnownMark(const catalog::Inventory& stored,
 // while nobody has accepted that. None: there is no timeline.
 std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stored,
                                                   const std::optional<StateFile>& remembered);
-// Its last known state, for capture::Cluster::Expect.
-capture::HistoryMark ExpectedMark(const catalog::Inventory& stored,
-                                  const std::optional<StateFile>& remembered);
+// Its last known state and that of the followed timeline, for capture::Cluster::Expect.
+capture::ExpectedHistory ExpectedMarks(const catalog::Inventory& stored,
+                                       const std::optional<StateFile>& remembered);
 
 struct HistoryEvidence {
   std::optional<StateFile> remembered;

@@ -186,7 +186,7 @@ TEST(ChooseTimeline, TheRealMembersOutliveAWipedOneAfterTheStoresWereEmptied) {
   stored.objects.back().members = Voters({1, 2, 3});
   const auto wiped = Chosen(
       stored, {.now = {.cluster_id = kFirst.cluster_id, .revision = 1, .members = Voters({1})}});
-  EXPECT_EQ(ExpectedMark({}, wiped->state).members, Voters({1, 2, 3}));
+  EXPECT_EQ(ExpectedMarks({}, wiped->state).accepted.members, Voters({1, 2, 3}));
 
   const auto back = Chosen(
       {},
@@ -254,12 +254,13 @@ TEST(ChooseTimeline, ProductionOutlivesACopyAndTheCopyCannotTakeItsPlaceBack) {
               HasSubstr("went on beside it"));
 }
 
-TEST(ExpectedMark, IsThatOfTheLastTimelineThatWasAccepted) {
+TEST(ExpectedMarks, AreThoseOfTheLastAcceptedTimelineAndOfTheNewest) {
   catalog::Inventory stored = WithWipedMember();
-  EXPECT_EQ(ExpectedMark(stored, std::nullopt).members, Voters({1, 2, 3}));
-  EXPECT_EQ(ExpectedMark(stored, StateAt(kOfWipedMember, 1)).revision, 200);
+  EXPECT_EQ(ExpectedMarks(stored, std::nullopt).accepted.members, Voters({1, 2, 3}));
+  EXPECT_EQ(ExpectedMarks(stored, std::nullopt).followed.members, Voters({1}));
+  EXPECT_EQ(ExpectedMarks(stored, StateAt(kOfWipedMember, 1)).accepted.revision, 200);
   stored.objects.back().suspect.clear();
-  EXPECT_EQ(ExpectedMark(stored, std::nullopt).members, Voters({1}));
+  EXPECT_EQ(ExpectedMarks(stored, std::nullopt).accepted.members, Voters({1}));
 }
 
 }  // namespace

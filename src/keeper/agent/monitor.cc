@@ -77,7 +77,7 @@ base::Duration PauseAfterReading(base::Duration took, bool settled, base::Durati
 
 absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 const config::Cluster& cluster,
-                                                const capture::HistoryMark& expected,
+                                                const capture::ExpectedHistory& expected,
                                                 std::unique_ptr<capture::Cluster>* opened) {
   if (*opened == nullptr) {
     ASSIGN_OR_RETURN(*opened, repository::OpenCluster(env, cluster));

@@ -23,7 +23,7 @@ namespace agent {
 // opened where it is null.
 absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 const config::Cluster& cluster,
-                                                const capture::HistoryMark& expected,
+                                                const capture::ExpectedHistory& expected,
                                                 std::unique_ptr<capture::Cluster>* opened);
 std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedStore>& stores);
 

@@ -18,14 +18,6 @@ namespace {
 // A keeper that remembers its timeline goes by that when the stores take longer.
 constexpr base::Duration kStoresPatience = std::chrono::seconds(10);
 
-// Of the timeline that this keeper was on, or else of the newest one, accepted or not.
-capture::HistoryMark FollowedMark(const catalog::Inventory& stored,
-                                  const std::optional<StateFile>& remembered) {
-  if (remembered.has_value()) return KnownMark(stored, remembered, remembered->timeline);
-  const std::vector<catalog::Timeline> all = catalog::TimelinesOf(stored);
-  return all.empty() ? capture::HistoryMark() : KnownMark(stored, remembered, all.back());
-}
-
 }  // namespace
 
 absl::Status TimelineTracker::Attach() {
@@ -50,17 +42,17 @@ std::shared_ptr<ActiveTimeline> TimelineTracker::current() const {
   return current_;
 }
 
-capture::HistoryMark TimelineTracker::expected() const {
+capture::ExpectedHistory TimelineTracker::expected() const {
   const std::shared_ptr<ActiveTimeline> timeline = current();
   const capture::HistoryMark own =
       timeline == nullptr ? capture::HistoryMark() : timeline->state().mark;
   const base::MutexLock lock(mutex_);
-  return expected_.value_or(own);
+  return {.accepted = expected_.value_or(own), .followed = own};
 }
 
 absl::StatusOr<capture::HistoryMark> TimelineTracker::CallCluster(
-    const capture::HistoryMark& known, const capture::HistoryMark& followed) {
-  cluster_->Expect(known, followed);
+    const capture::ExpectedHistory& expected) {
+  cluster_->Expect(expected);
   absl::StatusOr<capture::HistoryMark> now = cluster_->Now(kMemberTimeout);
   // Without a quorum, the jobs report what each endpoint said.
   if (!now.ok() || !now->quorum) return now;
@@ -86,7 +78,7 @@ absl::Status TimelineTracker::CheckLocked() {
   const std::shared_ptr<ActiveTimeline> timeline = current();
   // Read before the cluster is called: what the archive sees meanwhile must not look like a fall.
   const StateFile before = timeline->state();
-  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(expected(), before.mark));
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(expected()));
   const std::string why = capture::WhyAnotherHistory(before.mark, now);
   if (!why.empty() && !now.quorum) return SurvivorIsBehind(why);
   if (why.empty()) timeline->OnMark(now);
@@ -105,7 +97,8 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
   // A dead cluster costs no reading of the stores. They do tell which of two clusters is meant.
   if (!seen.has_value()) {
     const absl::Status called =
-        CallCluster(remembered.has_value() ? remembered->mark : capture::HistoryMark(), {})
+        CallCluster(
+            {.accepted = remembered.has_value() ? remembered->mark : capture::HistoryMark()})
             .status();
     if (!absl::IsFailedPrecondition(called)) RETURN_IF_ERROR(called);
   }
@@ -117,8 +110,7 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
              {"cluster", context_.cluster.name}, {"error", stored.status()});
     stored = catalog::Inventory();
   }
-  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(ExpectedMark(*stored, remembered),
-                                                               FollowedMark(*stored, remembered)));
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(ExpectedMarks(*stored, remembered)));
   if (!diverged.empty() && seen.has_value() && !capture::HaveSameMembers(*seen, now)) {
     return absl::AbortedError("other members responded while the timeline was chosen");
   }
@@ -144,7 +136,7 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
   Observe(*stored);
   if (!choice.outlives.empty()) superseded_ = false;
   current()->Outlive(choice.outlives, /*recorded=*/false);
-  cluster_->Expect(expected(), current()->state().mark);
+  cluster_->Expect(expected());
   return absl::OkStatus();
 }
 

@@ -32,7 +32,7 @@ class TimelineTracker {
   capture::Cluster& cluster() const { return *cluster_; }
 
   // For capture::Cluster::Expect; empty until the stores or the state file were read.
-  capture::HistoryMark expected() const;
+  capture::ExpectedHistory expected() const;
 
   // Calls the cluster, and enters another timeline if it does not continue the current one.
   // Unavailable where that cannot be told.
@@ -54,8 +54,7 @@ class TimelineTracker {
 
  private:
   absl::Status CheckLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
-  absl::StatusOr<capture::HistoryMark> CallCluster(const capture::HistoryMark& known,
-                                                   const capture::HistoryMark& followed)
+  absl::StatusOr<capture::HistoryMark> CallCluster(const capture::ExpectedHistory& expected)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   // `seen` is what the cluster said when it was found to have `diverged`, if it was called then.
   absl::Status Choose(const std::optional<StateFile>& remembered, const std::string& diverged,

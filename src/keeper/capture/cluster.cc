@@ -208,10 +208,9 @@ std::vector<MemberState> Cluster::Survey(base::Duration timeout) {
   return AskAll(endpoints(), timeout, /*read=*/false);
 }
 
-void Cluster::Expect(HistoryMark known, HistoryMark followed) {
+void Cluster::Expect(ExpectedHistory expected) {
   const base::MutexLock lock(mutex_);
-  known_ = std::move(known);
-  followed_ = std::move(followed);
+  expected_ = std::move(expected);
 }
 
 std::vector<std::string> Cluster::PassedOver() {
@@ -240,19 +239,18 @@ std::vector<MemberState> Cluster::AskMembership(const HistoryMark& known, base::
 std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
   const base::Duration began = network_.Monotonic();
   bool once = false;
-  HistoryMark known;
-  HistoryMark followed;
+  ExpectedHistory expected;
   {
     const base::MutexLock lock(mutex_);
-    known = known_;
-    followed = followed_;
+    expected = expected_;
     once = quorum_missed_at_.has_value() && began - *quorum_missed_at_ < kQuorumMissedFor;
   }
   base::Duration round = once || endpoints().size() == 1 ? timeout : std::min(timeout, kFirstRound);
   while (true) {
-    std::vector<MemberState> members = AskMembership(known, round, timeout);
-    if (IsSuccessorInDoubt(known, followed, members))
-      members = AskMembership(followed, round, timeout);
+    std::vector<MemberState> members = AskMembership(expected.accepted, round, timeout);
+    if (IsSuccessorInDoubt(expected, members)) {
+      members = AskMembership(expected.followed, round, timeout);
+    }
     const auto found = std::find_if(members.begin(), members.end(),
                                     [](const MemberState& m) { return m.quorum.ok(); });
     const bool may_change = std::any_of(members.begin(), members.end(), [](const MemberState& m) {

@@ -63,8 +63,7 @@ class Cluster {
   std::vector<MemberState> Survey(base::Duration timeout);
 
   // The last known state of the cluster, by which later surveys tell its members from strangers.
-  // `followed` is that of the history being backed up, which differs until a break is accepted.
-  void Expect(HistoryMark known, HistoryMark followed = {});
+  void Expect(ExpectedHistory expected);
 
   // Survey with a linearizable read from each member, repeated for about `timeout` until one serves
   // it. While one does, a member that hangs costs a second. Strangers are passed over, and where
@@ -109,8 +108,7 @@ class Cluster {
   base::Mutex mutex_;
   std::string password_ ABSL_GUARDED_BY(mutex_);
   std::map<std::string, std::shared_ptr<client::Client>> clients_ ABSL_GUARDED_BY(mutex_);
-  HistoryMark known_ ABSL_GUARDED_BY(mutex_);
-  HistoryMark followed_ ABSL_GUARDED_BY(mutex_);
+  ExpectedHistory expected_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::string> passed_over_ ABSL_GUARDED_BY(mutex_);
   std::string quorum_endpoint_ ABSL_GUARDED_BY(mutex_);  // empty: the last survey found no quorum
   // When a survey last found members but no quorum, by the steady clock.

@@ -108,8 +108,8 @@ bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members
                                : !HasMajorityOf(known.members, best->members);
 }
 
-bool IsSuccessorInDoubt(const HistoryMark& known, const HistoryMark& followed,
-                        const std::vector<MemberState>& members) {
+bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<MemberState>& members) {
+  const auto& [known, followed] = expected;
   const bool same = followed.cluster_id == known.cluster_id && HaveSameMembers(followed, known) &&
                     followed.revision >= known.revision && followed.raft_index >= known.raft_index;
   if (same || VoterCount(followed.members) < 2) return false;

@@ -23,10 +23,9 @@ bool HasMajorityOf(const std::vector<catalog::Member>& known,
 // Whether the best of the members that responded has only its own word for being the cluster.
 bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members);
 
-// Whether `known` is gone, and the voters of the history that is `followed` now have to be asked
+// Whether the accepted history is gone, and the voters of the followed one have to be asked
 // who the cluster is.
-bool IsSuccessorInDoubt(const HistoryMark& known, const HistoryMark& followed,
-                        const std::vector<MemberState>& members);
+bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<MemberState>& members);
 
 // A client URL of each known voter that has not responded and is not among the endpoints.
 // `tls_only`: those without encryption are left out.

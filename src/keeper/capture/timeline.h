@@ -21,6 +21,12 @@ struct HistoryMark {
   std::set<uint64_t> former_members;     // the ids of those that have left
 };
 
+// What a survey tells members from strangers by. The two differ until a break is accepted.
+struct ExpectedHistory {
+  HistoryMark accepted;
+  HistoryMark followed;  // the one that is being backed up
+};
+
 // Moves `mark` forward to `now`, a later state of the same history.
 void Advance(const HistoryMark& now, HistoryMark* mark);
 

@@ -75,7 +75,7 @@ nlohmann::json MemberJson(uint64_t cluster_id, const catalog::Member& member,
 // Without endpoints, or if no client can be made, there is no response.
 std::vector<capture::MemberState> CallMembers(const ops::Context& context,
                                               const config::Cluster& cluster,
-                                              const capture::HistoryMark& known) {
+                                              const capture::ExpectedHistory& expected) {
   if (cluster.endpoints.empty()) return {};
   auto opened = repository::OpenCluster(context.env, cluster);
   if (!opened.ok()) {
@@ -83,7 +83,7 @@ std::vector<capture::MemberState> CallMembers(const ops::Context& context,
         fmt::format("cannot call the members: {}", base::Message(opened.status())));
     return {};
   }
-  (*opened)->Expect(known);
+  (*opened)->Expect(expected);
   return (*opened)->SurveyQuorum(kMembersTimeout);
 }
 
@@ -121,12 +121,12 @@ nlohmann::json MembersJson(uint64_t cluster_id, std::vector<catalog::Member> lis
 
 nlohmann::json AskMembers(const ops::Context& context, const ops::Backups& backups) {
   const agent::StateFile saved = ops::SavedState(context.env, context.config, context.cluster);
-  const capture::HistoryMark known = agent::ExpectedMark(
+  const capture::ExpectedHistory expected = agent::ExpectedMarks(
       backups.inventory(),
       saved.timeline != catalog::Timeline() ? std::optional(saved) : std::nullopt);
-  std::vector<capture::MemberState> states = CallMembers(context, context.cluster, known);
+  std::vector<capture::MemberState> states = CallMembers(context, context.cluster, expected);
 
-  capture::HistoryMark mark = known;
+  capture::HistoryMark mark = expected.accepted;
   const auto source = std::ranges::find_if(states, [](const capture::MemberState& state) {
     return state.quorum.ok() && !state.members.empty();
   });
@@ -144,7 +144,7 @@ nlohmann::json AskMembers(const ops::Context& context, const ops::Backups& backu
     for (const capture::MemberState& state : states) {
       all.endpoints.push_back(state.endpoint);
     }
-    states = CallMembers(context, all, known);
+    states = CallMembers(context, all, expected);
   }
   return {{"confirmed", confirmed},
           {"members", MembersJson(mark.cluster_id, std::move(mark.members), states)}};

@@ -241,10 +241,10 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   // Replacing a member needs no backups. After a break in history, FindPoint says what to do.
   const bool latest = request.point.at == "latest" && request.point.timeline.empty();
   absl::StatusOr<Backups> backups = OpenBackups(context);
-  const capture::HistoryMark known = backups.ok()
-                                         ? agent::ExpectedMark(backups->inventory(), std::nullopt)
-                                         : capture::HistoryMark();
-  const auto best = survey.answering.empty() ? std::nullopt : BestMember(context, known);
+  const capture::ExpectedHistory expected =
+      backups.ok() ? agent::ExpectedMarks(backups->inventory(), std::nullopt)
+                   : capture::ExpectedHistory();
+  const auto best = survey.answering.empty() ? std::nullopt : BestMember(context, expected);
   // A first member that was wiped leads a cluster of its own.
   if (best.has_value() && !best->quorum.ok() && best->leader == 0) {
     survey.has_quorum = false;
@@ -269,7 +269,7 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   ASSIGN_OR_RETURN(const catalog::RestorePoint point, FindPoint(context, *backups, request.point));
   // The members may have changed since the point's snapshot.
   std::vector<cluster::Member> listed;
-  if (best.has_value() && best->cluster_id == known.cluster_id &&
+  if (best.has_value() && best->cluster_id == expected.accepted.cluster_id &&
       best->revision >= point.base->last_revision) {
     listed = VotersListedBy(*best);
   }

@@ -100,7 +100,7 @@ std::optional<int64_t> UnchangedRevision(const Context& context,
   if (windows.empty()) return std::nullopt;
   std::unique_ptr<capture::Cluster> opened;
   const capture::HistoryMark mark = agent::MarkOf(inventory, current);
-  const auto now = agent::AskCluster(context.env, context.cluster, mark, &opened);
+  const auto now = agent::AskCluster(context.env, context.cluster, {.accepted = mark}, &opened);
   const bool unchanged = now.ok() && now->quorum && now->revision == windows.back().last_revision &&
                          capture::WhyAnotherHistory(mark, *now).empty();
   return unchanged ? std::optional(now->revision) : std::nullopt;

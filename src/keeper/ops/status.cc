@@ -83,8 +83,8 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
   const agent::StateFile saved = SavedState(context.env, context.config, cluster);
   const catalog::Time now = context.env.clock.Wall();
   const bool remembers = saved.timeline != catalog::Timeline();
-  const capture::HistoryMark expected =
-      agent::ExpectedMark(backups.inventory(), remembers ? std::optional(saved) : std::nullopt);
+  const capture::ExpectedHistory expected =
+      agent::ExpectedMarks(backups.inventory(), remembers ? std::optional(saved) : std::nullopt);
   std::unique_ptr<capture::Cluster> opened;
   const agent::Evidence evidence{
       .stores =

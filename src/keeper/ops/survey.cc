@@ -103,12 +103,13 @@ std::vector<restore::LiveMember> LiveMembers(const Context& context) {
 }
 
 std::optional<capture::MemberState> BestMember(const Context& context,
-                                               const capture::HistoryMark& known) {
+                                               const capture::ExpectedHistory& expected) {
   if (UsesRealNetwork(context) && !AnyoneListens(context.cluster.endpoints, kSurveyTimeout))
     return {};
   const auto cluster = repository::OpenCluster(context.env, context.cluster);
   if (!cluster.ok()) return {};
-  (*cluster)->Expect(known);
+  (*cluster)->Expect(expected);
+  const capture::HistoryMark& known = expected.accepted;
   std::optional<capture::MemberState> best;
   const auto rank = [](const capture::MemberState& m) {
     return std::pair(m.quorum.ok(), m.raft_index);

@@ -26,9 +26,9 @@ Survey SurveyCluster(const Context& context);
 std::vector<restore::LiveMember> LiveMembers(const Context& context);
 
 // Of the members that respond, the one that knows most, with its list of members. One that has a
-// quorum goes first, and one that does not list a majority of the `known` voters does not count.
+// quorum goes first, and one that does not list a majority of the accepted voters does not count.
 std::optional<capture::MemberState> BestMember(const Context& context,
-                                               const capture::HistoryMark& known);
+                                               const capture::ExpectedHistory& expected);
 // Those voters that `best` lists which serve no linearizable read for its cluster.
 std::vector<catalog::Member> FailedMembers(const Context& context,
                                            const capture::MemberState& best);

@@ -70,6 +70,25 @@ def test_a_wiped_first_member_is_named_and_passed_over(new_cluster, new_keeper, 
     assert first.url in one_shot.run("check").out
 
 
+def test_a_wiped_first_member_is_passed_over_while_a_break_is_not_accepted(new_cluster, new_keeper):
+    gone = new_cluster().start_new(1)
+    fill(gone.nodes[0])
+    keeper = new_keeper(gone.nodes, segment=0)
+    keeper.ok("backup")
+    cluster = new_cluster(proxied=True).grow(3)
+    gone.kill_all()
+    first, second, _ = cluster.nodes
+    put(first, "/before")
+    keeper.configure(endpoints=[first.url])
+    keeper.fails(UNPROVEN, "backup")
+
+    first.proxy.close()
+    refound(first)
+    put(second, "/after")
+    assert keeper.fails(UNPROVEN, "backup", "-o", "json").json["keys"] == 2
+    assert first.url in "".join(keeper.json("status")[0].get("passed_over", []))
+
+
 def test_the_real_members_take_their_place_back_from_a_wiped_one(new_cluster, new_keeper):
     cluster = new_cluster(proxied=True).grow(3)
     first, *others = members = list(cluster.nodes)
