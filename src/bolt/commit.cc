@@ -47,10 +47,11 @@ void EncodeFreelist(const std::vector<PageId>& ids, PageId id, uint64_t pages, c
 absl::Status Store::CollectFreed(WriteTx& tx) const {
   for (const auto& node : tx.arena_->nodes()) {
     if (node->dirty && node->page != 0) {
-      tx.freed_.emplace_back(node->page, node->overflow);
+      tx.copied_.emplace_back(node->page, node->overflow);
       node->page = 0;
     }
   }
+  tx.freed_.insert(tx.freed_.end(), tx.copied_.begin(), tx.copied_.end());
   std::sort(tx.freed_.begin(), tx.freed_.end());
   PageId end = 0;  // of the run before
   for (const auto& [id, overflow] : tx.freed_) {
@@ -143,10 +144,11 @@ void Store::AddSums(PageId first, std::string_view pages) {
   }
 }
 
-// The new pages were copied from the freed ones, which may have changed since they were loaded.
 absl::Status Store::RemoveSums(const WriteTx& tx) {
-  for (const auto& [first, overflow] : tx.freed_) {
+  // They may have changed since they were loaded.
+  for (const auto& [first, overflow] : tx.copied_)
     RETURN_IF_ERROR(tx.source_.VerifyPages(first, uint64_t{overflow} + 1));
+  for (const auto& [first, overflow] : tx.freed_) {
     for (PageId id = first; id <= first + overflow; ++id) {
       next_sums_->Remove(id);
       if (sums_file_.has_value()) sums_file_->NoteChanged(id);

@@ -314,6 +314,28 @@ absl::Status Cursor::PushChild() {
   return absl::OkStatus();
 }
 
+// Verifying a leaf reads all of it at once, and would wait for memory.
+void Cursor::PrefetchNextLeaf() const {
+  const internal::PageSource& source = *bucket_.source_;
+  const Level& above = path_[path_.size() - 2];
+  Element next;
+  if (above.node != nullptr || above.index + 1 >= above.count() ||
+      !above.page.Get(above.index + 1, &next) || next.child >= source.page_count)
+    return;
+  const std::string_view page = source.Bytes(next.child);
+  for (size_t at = 0; at < page.size(); at += 64) base::Prefetch(&page[at]);
+}
+
+// Makes Next() pass over the values that follow in a stored leaf, up to a bucket; their number.
+uint32_t Cursor::SkipValuesOfPage() {
+  Level& leaf = path_.back();
+  const uint32_t from = leaf.index;
+  while (leaf.node == nullptr && leaf.index + 1 < leaf.page.count() &&
+         (leaf.page.Flags(leaf.index + 1) & kBucketElement) == 0)
+    ++leaf.index;
+  return leaf.index - from;
+}
+
 // From the last level of the path down to a leaf along its first or last children. Ends at a branch
 // only if that is empty, which a node may be within a transaction.
 absl::Status Cursor::Descend(bool to_last) {
@@ -368,6 +390,7 @@ absl::StatusOr<bool> Cursor::Step(bool forward) {
     if (level.leaf()) return Land();
     RETURN_IF_ERROR(Descend(!forward));
     if (path_.back().leaf() && path_.back().count() > 0) {
+      if (forward) PrefetchNextLeaf();
       // The first leaf with elements has nothing before it to be compared with.
       RETURN_IF_ERROR(EnterLeaf(leaf_first_.empty() ? nullptr : &forward));
       return Land();

@@ -255,7 +255,7 @@ absl::StatusOr<bool> TreeEditor::Delete(std::string_view key) {
 }
 
 void TreeEditor::FreeNodePage(Node* node) {
-  if (node->page != 0) Free(node->page, node->overflow);
+  if (node->page != 0) tx_.copied_.emplace_back(node->page, node->overflow);
   node->page = 0;
 }
 
@@ -347,6 +347,7 @@ absl::StatusOr<uint64_t> TreeEditor::DeleteRange(std::string_view begin,
   while (valid && (!end || cursor.key() < *end)) {
     if (cursor.is_bucket()) return IncompatibleValue();
     ++count;
+    if (!end || cursor.leaf_last_ < *end) count += cursor.SkipValuesOfPage();
     ASSIGN_OR_RETURN(valid, cursor.Next());
   }
   if (count == 0) return 0;

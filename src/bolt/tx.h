@@ -156,6 +156,8 @@ class Cursor {
 
   absl::Status PushRoot();
   absl::Status PushChild();
+  void PrefetchNextLeaf() const;
+  uint32_t SkipValuesOfPage();
   absl::Status Get(const Level& level, Element* out) const;
   absl::Status SearchLevel(Level& level, std::string_view key, bool* exact) const;
   absl::Status Descend(bool to_last);
@@ -322,9 +324,10 @@ class WriteTx {
   std::shared_ptr<internal::Store> store_;  // null once the transaction is over
   const std::shared_ptr<const void> mapping_;
   const internal::PageSource source_;
-  Meta meta_;                                       // with this transaction's txid
-  std::unique_ptr<internal::Arena> arena_;          // the nodes and bytes of this transaction
-  std::vector<std::pair<PageId, uint32_t>> freed_;  // pages no longer used: id, overflow
+  Meta meta_;                                        // with this transaction's txid
+  std::unique_ptr<internal::Arena> arena_;           // the nodes and bytes of this transaction
+  std::vector<std::pair<PageId, uint32_t>> freed_;   // pages no longer used: id, overflow
+  std::vector<std::pair<PageId, uint32_t>> copied_;  // sources of new pages; freed at commit
   absl::Status broken_;  // damage met in the middle of a change: Commit refuses
   std::unique_ptr<WriteBucket> root_;
 };
