@@ -134,6 +134,29 @@ TEST_P(ChecksumsTest, APageThatChangesInsideATransactionIsNotCommitted) {
   ExpectNamed(Open(), at);
 }
 
+TEST_P(ChecksumsTest, ARangeDeletionCarriesNoChangeIntoNewPages) {
+  const std::string intact = *files_.Contents("/db");
+  const auto all = values_;
+  for (int first = 1; first < 32; ++first) {
+    for (const int neighbour : {first - 1, first + 8}) {
+      db_.reset();
+      files_.Put("/db", intact);
+      ASSERT_OK(Open());
+      const std::string begin = fmt::format("key-{:02}", first);
+      const std::string end = fmt::format("key-{:02}", first + 8);
+      values_ = all;
+      values_.erase(values_.find(begin), values_.find(end));
+      ASSERT_OK_AND_ASSIGN(const auto tx, db_->BeginWrite());
+      ASSERT_EQ(tx->bucket("b").value()->DeleteRange(begin, end).value(), 8U);
+      const uint64_t at = intact.find(fmt::format("value-{:02}", neighbour));
+      Flip(at);
+      if (const absl::Status status = tx->Commit().status(); !status.ok()) ExpectNamed(status, at);
+      const auto read = db_->BeginRead();
+      ExpectRightOrRefused(*read, read->bucket("b").value());
+    }
+  }
+}
+
 TEST_P(ChecksumsTest, APageThatChangesUnderACopyFailsIt) {
   ASSERT_OK_AND_ASSIGN(const auto to,
                        DB::Open(files_, "/to", {.map_reserve_bytes = 0}, base::SystemClock()));
