@@ -47,8 +47,15 @@ class Site:
         members = json.loads(self.lab.eventually(self.lab.nodes[0], f"{ETCDCTL} member list -w json"))["members"]
         assert sorted((member["name"], member.get("isLearner")) for member in members) == sorted((node.name, None) for node in self.lab.nodes)
         assert len({cluster_id(node) for node in self.lab.nodes}) == 1
+        self.assert_equal_data()
         self.keepers.await_protected()
         return report
+
+    def assert_equal_data(self):
+        get = f"{ETCDCTL} --command-timeout=60s get -w json"
+        revision = json.loads(self.lab.nodes[0].sh(f"{get} none"))["header"]["revision"]
+        first, *others = (json.loads(node.sh(f"{get} --prefix '' --rev={revision}"))["kvs"] for node in self.lab.nodes)
+        assert all(other == first for other in others), f"the members differ at revision {revision}"
 
     def version(self):
         return wait_for("a list", lambda: self.traffic.call("GET", "configmaps?limit=1"), seconds=300)["metadata"]["resourceVersion"]
@@ -100,13 +107,20 @@ def treatments(report):
     return {member["name"]: member["treatment"] for member in report["members"]}
 
 
+def etcd_has_rejoined(site, report):
+    """A wiped first etcd member keeps its id, so a newly elected leader may send it a snapshot. Site.recover() compares the data."""
+    first = site.lab.nodes[0]
+    return site.lab.server_of(first) == "etcd" and treatments(report)[first.name] == "keep"
+
+
 def first_member_is_wiped(site):
     first, *others = site.lab.nodes
     running = [member_process(node) for node in others]
     site.wipe(data_of=[first])
     # It may never serve: Engram stops once the leader's heartbeat shows that its log is lost.
     wait_for("the first member to start without its data", first.path("/var/lib/etcd/member/wal").exists, seconds=300)
-    assert treatments(site.recover("the first member is wiped")) == {first.name: "replace", **{node.name: "keep" for node in others}}
+    report = site.recover("the first member is wiped")
+    assert treatments(report) == {first.name: "keep" if etcd_has_rejoined(site, report) else "replace", **{node.name: "keep" for node in others}}
     assert [member_process(node) for node in others] == running
 
 
@@ -146,7 +160,11 @@ def two_are_wiped(site):
     held = survivor.sh(f"{ETCDCTL} --command-timeout=60s get --consistency=s --keys-only --prefix /registry/").split()
     kept = [(kind, name) for kind, name in site.traffic.acknowledged[:] if f"/registry/{kind}/{NAMESPACE}/{name}" in held]
     assert set(acknowledged[:-5]) <= set(kept)
-    assert site.recover("two are wiped", keep_only=kept)["action"] == "restore"
+    report = site.recover("two are wiped", keep_only=kept)
+    if etcd_has_rejoined(site, report):
+        assert treatments(report) == {first.name: "keep", second.name: "replace", survivor.name: "keep"}
+        return
+    assert report["action"] == "restore"
     site.assert_must_list_again(version)
     assert len(old_data(survivor) - before) == 1
 
