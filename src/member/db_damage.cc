@@ -244,6 +244,11 @@ absl::Status FindDbDamage(const MemberOptions& options) {
   return bolt::IsDamage(db.status()) ? WithDbAdvice(db.status()) : absl::OkStatus();
 }
 
+absl::Status VerifyReceivedDb(const MemberOptions& options, const std::string& path) {
+  bolt::Options read{.read_only = true, .map_reserve_bytes = 0, .checksums = {.enabled = true}};
+  return bolt::DB::Open(*options.files, path, std::move(read), *options.clock).status();
+}
+
 absl::Status SalvageDb(const MemberOptions& options) {
   return base::Annotate(Salvage(options), "cannot salvage " + PathsOf(options).db);
 }

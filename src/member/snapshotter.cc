@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/page_cache.h"
 #include "base/status.h"
+#include "member/db_damage.h"
 
 namespace member {
 namespace {
@@ -32,8 +33,8 @@ wal::SnapshotRecord RecordOf(const raft::SnapshotMetadata& metadata) {
 // A database on its way in: beside its name until it is whole.
 class FileSink final : public peer::SnapshotSink {
  public:
-  FileSink(base::Files& files, std::unique_ptr<base::File> file, std::string path)
-      : files_(files), file_(std::move(file)), path_(std::move(path)) {}
+  FileSink(const MemberOptions& options, std::unique_ptr<base::File> file, std::string path)
+      : options_(options), files_(*options.files), file_(std::move(file)), path_(std::move(path)) {}
   ~FileSink() override {
     if (file_ == nullptr) return;
     const std::string path = file_->path();
@@ -51,12 +52,15 @@ class FileSink final : public peer::SnapshotSink {
   absl::Status Commit() override {
     RETURN_IF_ERROR(file_->Sync());
     if (base::Exists(files_, path_)) return absl::OkStatus();  // sent twice; one will do
+    // Once the WAL records the snapshot, no start can do without this file.
+    RETURN_IF_ERROR(VerifyReceivedDb(options_, file_->path()));
     RETURN_IF_ERROR(files_.Rename(file_->path(), path_));
     file_.reset();
     return files_.SyncDirectory(base::DirName(path_));
   }
 
  private:
+  const MemberOptions& options_;
   base::Files& files_;
   std::unique_ptr<base::File> file_;
   const std::string path_;
@@ -242,7 +246,7 @@ absl::StatusOr<std::unique_ptr<peer::SnapshotSink>> Snapshotter::OpenIncoming(ra
   const std::string scratch = base::JoinPath(dir, fmt::format("tmp{:016x}", ++received_count_));
   ASSIGN_OR_RETURN(auto file,
                    files.Open(scratch, {.write = true, .create = true, .exclusive = true}));
-  return std::make_unique<FileSink>(files, std::move(file), ReceivedDbPath(index));
+  return std::make_unique<FileSink>(parts_.options, std::move(file), ReceivedDbPath(index));
 }
 
 std::string Snapshotter::ReceivedDbPath(raft::Index index) const {

@@ -205,7 +205,7 @@ class Checker {
     return absl::OkStatus();
   }
 
-  absl::Status CheckLog(const std::string& wal_dir, const std::string& db_path,
+  absl::Status CheckLog(const std::string& wal_dir, std::string db_path,
                         const std::string& snap_dir) {
     ASSIGN_OR_RETURN(const bool has_log, wal::HasLog(files_, wal_dir));
     if (!has_log) {
@@ -236,7 +236,15 @@ class Checker {
                      wal_dir, report.segments, report.records, start.index, report.last_index,
                      report.state.commit));
     if (!db_.readable || !scan.ok()) return absl::OkStatus();
-    CheckTogether(start, report, db_path, snap_dir);
+    // A start would put the leader's db in the place of the member's.
+    const std::string received = base::JoinPath(snap_dir, wal::SnapDbFileName(start.index));
+    if (db_.consistent_index < start.index && base::Exists(files_, received)) {
+      db_path = received;
+      db_ = {};
+      RETURN_IF_ERROR(CheckDbFile(db_path, /*may_have_trailer=*/false));
+      if (!db_.readable) return absl::OkStatus();
+    }
+    CheckTogether(start, report, db_path);
     if (report.changes_members || db_.consistent_index < start.index) return absl::OkStatus();
     return CheckNoStaleMembers(start, db_path, snap_dir);
   }
@@ -261,10 +269,9 @@ class Checker {
 
   // The database may lag behind the log, not behind the log's snapshot, and never lead it.
   void CheckTogether(const wal::SnapshotRecord& start, const wal::VerifyReport& report,
-                     const std::string& db_path, const std::string& snap_dir) {
+                     const std::string& db_path) {
     const uint64_t index = db_.consistent_index;
-    if (index < start.index &&
-        !base::Exists(files_, base::JoinPath(snap_dir, wal::SnapDbFileName(start.index)))) {
+    if (index < start.index) {
       Find(db_path, fmt::format("consistent index {} is before the WAL's snapshot at {}", index,
                                 start.index));
     }

@@ -17,6 +17,7 @@ class PeerProxy:
         self.connections = set()
         self.listener = None
         self.delay = 0  # seconds before each new connection is forwarded
+        self.change = bytes  # gets each piece that passes, and returns what is forwarded
         self.open()
 
     def open(self):
@@ -54,7 +55,7 @@ class PeerProxy:
             while data := source.recv(65536):
                 while self.isolated.intersection([self.node.hex_id, *senders]):
                     time.sleep(0.02)
-                sink.sendall(data)
+                sink.sendall(self.change(data))
         for end in (source, sink):
             with contextlib.suppress(OSError):
                 end.shutdown(socket.SHUT_RDWR)

@@ -134,6 +134,37 @@ def test_a_cluster_heals_each_flip(cluster: Cluster, seed: int, flips: int) -> N
     cluster.check_equal()
 
 
+def leave_behind(cluster: Cluster) -> Node:
+    """Returns a stopped member that needs a snapshot."""
+    *_, behind = cluster.start_new(3, args=[*QUICK, "--snapshot-count=20", "--snapshot-catchup-entries=5"]).nodes
+    behind.stop()
+    fill(cluster.leader())
+    return behind
+
+
+def test_a_snapshot_that_is_damaged_in_transit_is_sent_again(new_cluster: Callable[..., Cluster]) -> None:
+    behind = leave_behind(new_cluster(proxied=True))
+    behind.proxy.change = lambda data: data.replace(b"value-050", b"VALUE-050")
+    behind.start(wait=False)
+    wait_for("the refusal", lambda: behind.says(MISMATCH))
+    behind.proxy.change = bytes
+    assert served(behind.await_ready()) == DATA
+
+
+def test_check_reads_the_received_db_that_a_start_would_use(cluster: Cluster) -> None:
+    behind = leave_behind(cluster)
+    own = behind.db.read_bytes()
+    behind.start().stop()
+    # As after a crash between the snapshot's WAL record and its installation.
+    newest = max(behind.db.parent.glob("*.snap"))
+    received = behind.db.rename(behind.db.with_name(newest.name.split("-")[1] + ".db"))
+    behind.db.write_bytes(own)
+    assert run("engramutl", "check", behind.data_dir).returncode == 0
+    flip(received, pages_in_use(received.read_bytes())[1] * PAGE + 100)
+    checked = run("engramutl", "check", behind.data_dir)
+    assert checked.returncode != 0 and f"{received.name}: page" in checked.stdout
+
+
 @pytest.mark.parametrize(("path", "body"), [
     ("/v3/kv/put", {"key": b64("key-050"), "ignore_value": True}),
     ("/v3/kv/range", {"key": b64("key-"), "range_end": b64("key."), "sort_target": "VALUE"}),
