@@ -35,6 +35,11 @@ class PosixMapping final : public Mapping {
   const uint64_t bytes_;
 };
 
+absl::Status ReadError(int error, const std::string& path) {
+  const absl::Status status = ErrnoStatus(error, "read", path);
+  return error == EIO ? kDeviceError.On(status) : status;
+}
+
 class PosixFile final : public File, public CachedFile {
  public:
   PosixFile(std::string path, int fd) : path_(std::move(path)), fd_(fd) {}
@@ -50,7 +55,7 @@ class PosixFile final : public File, public CachedFile {
       const ssize_t got = ::pread(fd_, out + done, n - done, static_cast<off_t>(offset + done));
       if (got < 0) {
         if (errno == EINTR) continue;
-        return ErrnoStatus(errno, "read", path_);
+        return ReadError(errno, path_);
       }
       if (got == 0) break;
       done += static_cast<size_t>(got);
@@ -74,7 +79,7 @@ class PosixFile final : public File, public CachedFile {
     void* aligned = buffer.get();
     std::align(kAlignment, wanted, aligned, room);
     const ssize_t got = ::pread(direct.fd_, aligned, wanted, static_cast<off_t>(offset - skipped));
-    if (got < 0 && errno != EINVAL) return ErrnoStatus(errno, "read", path_);
+    if (got < 0 && errno != EINVAL) return ReadError(errno, path_);
     const size_t end = got < 0 ? 0 : static_cast<size_t>(got);
     const size_t taken = std::min(n, std::max(end, skipped) - skipped);
     std::memcpy(out, static_cast<char*>(aligned) + skipped, taken);

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "base/errno_status.h"
 #include "base/page_cache.h"
 #include "base/status.h"
 #include "bolt/damage.h"
@@ -27,6 +28,13 @@ absl::Status VerifySmallValue(const PageSource& source, PageId id, std::string_v
   RETURN_IF_ERROR(source.VerifyPages(id, 1));
   verified.Add(seen);
   return absl::OkStatus();
+}
+
+// Fills `out` from the device. Returns false if a sector cannot be read.
+absl::StatusOr<bool> ReadStored(const base::File& file, uint64_t offset, std::span<char> out) {
+  const absl::Status read = base::ReadFromDevice(file, offset, out.data(), out.size()).status();
+  if (!base::kDeviceError.IsOn(read)) RETURN_IF_ERROR(read);
+  return read.ok();
 }
 
 }  // namespace
@@ -130,9 +138,8 @@ absl::Status Store::FinishScrub(std::vector<PageId>* rewritten) {
   RETURN_IF_ERROR(failure());
   for (PageId id = 0; id < 2; ++id) {
     std::string page(page_bytes_, '\0');
-    RETURN_IF_ERROR(
-        base::ReadFromDevice(*file_, id * page_bytes_, page.data(), page.size()).status());
-    if (page == meta_pages_[id]) continue;
+    ASSIGN_OR_RETURN(const bool readable, ReadStored(*file_, id * page_bytes_, page));
+    if (readable && page == meta_pages_[id]) continue;
     RETURN_IF_ERROR(Rewrite(id, meta_pages_[id]));
     rewritten->push_back(id);
   }
@@ -147,13 +154,20 @@ absl::StatusOr<ScrubStep> Store::Scrub(uint64_t offset, uint64_t bytes) {
   const PageId first = std::min(offset / page_bytes_, source.page_count);
   const PageId end = std::min((offset + bytes) / page_bytes_, source.page_count);
   std::string stored((end - first) * page_bytes_, '\0');
-  RETURN_IF_ERROR(
-      base::ReadFromDevice(*file_, first * page_bytes_, stored.data(), stored.size()).status());
+  ASSIGN_OR_RETURN(const bool all_readable, ReadStored(*file_, first * page_bytes_, stored));
 
   ScrubStep step{.done = end == source.page_count, .rewritten = {}};
   for (PageId id = first; id < end; ++id) {
-    const std::string_view page(stored.data() + (id - first) * page_bytes_, page_bytes_);
-    if (!source.sums->InUse(id) || source.sums->Matches(id, page)) continue;
+    if (!source.sums->InUse(id)) continue;
+    const std::span<char> page(stored.data() + (id - first) * page_bytes_, page_bytes_);
+    bool readable = all_readable;
+    if (!readable) {
+      ASSIGN_OR_RETURN(readable, ReadStored(*file_, id * page_bytes_, page));
+    }
+    if (readable && source.sums->Matches(id, {page.data(), page.size()})) continue;
+    // If the cache lacks it too, this fails where the mapping would end the process.
+    if (!readable)
+      RETURN_IF_ERROR(file_->ReadAt(id * page_bytes_, page.data(), page.size()).status());
     const std::string cached(source.Bytes(id));
     if (!source.sums->Matches(id, cached)) return OnDamage(source);
     const std::lock_guard writing(file_mutex_);

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/crc32c.h"
+#include "base/errno_status.h"
 #include "base/page_cache.h"
 #include "base/status.h"
 #include "base/wire.h"
@@ -42,6 +43,15 @@ absl::Status CrcMismatch(uint32_t expected, uint32_t computed, const std::string
 }
 
 }  // namespace
+
+absl::StatusOr<size_t> ReadSegmentAt(const base::File& file, uint64_t offset, char* out, size_t n,
+                                     bool from_device) {
+  absl::StatusOr<size_t> got =
+      from_device ? base::ReadFromDevice(file, offset, out, n) : file.ReadAt(offset, out, n);
+  if (!base::kDeviceError.IsOn(got.status())) return got;
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "wal: {}, at position {} or later",
+                          base::Message(got.status()), offset);
+}
 
 SegmentReader::SegmentReader(const base::File& file, std::string path, const Options& options)
     : file_(file),
@@ -131,10 +141,8 @@ absl::StatusOr<bool> SegmentReader::Fill(uint64_t bytes) {
   const uint64_t want = std::min(std::max(bytes, kChunkBytes), limit_ - offset_);
   const size_t have = buffer_.size();
   buffer_.resize(want);
-  ASSIGN_OR_RETURN(
-      const size_t got,
-      from_device_ ? base::ReadFromDevice(file_, offset_ + have, buffer_.data() + have, want - have)
-                   : file_.ReadAt(offset_ + have, buffer_.data() + have, want - have));
+  ASSIGN_OR_RETURN(const size_t got, ReadSegmentAt(file_, offset_ + have, buffer_.data() + have,
+                                                   want - have, from_device_));
   buffer_.resize(have + got);
   return buffer_.size() >= bytes;
 }

@@ -27,6 +27,10 @@ enum class ReadOutcome {
   kTorn,  // an incomplete or half-written record: what a crash leaves at the tail
 };
 
+// As File::ReadAt, but a bad sector is a DataLoss like any other damage.
+absl::StatusOr<size_t> ReadSegmentAt(const base::File& file, uint64_t offset, char* out, size_t n,
+                                     bool from_device = false);
+
 class SegmentReader {
  public:
   struct Options {

@@ -146,7 +146,7 @@ std::optional<std::string> FindDamage(std::string_view rest, uint64_t offset, ui
 absl::StatusOr<bool> IsBlankFrom(const base::File& file, uint64_t offset) {
   std::string chunk(kBlankChunkBytes, '\0');
   while (true) {
-    ASSIGN_OR_RETURN(const size_t got, file.ReadAt(offset, chunk.data(), chunk.size()));
+    ASSIGN_OR_RETURN(const size_t got, ReadSegmentAt(file, offset, chunk.data(), chunk.size()));
     if (!IsBlank({chunk.data(), got})) return false;
     if (got < chunk.size()) return true;
     offset += got;
@@ -163,7 +163,7 @@ absl::StatusOr<bool> HasTornTail(const base::File& file, const SegmentReader& st
   constexpr uint64_t kRestBytesMax = 4 * kSegmentBytes;
   ASSIGN_OR_RETURN(const uint64_t size, file.Size());
   std::string rest(std::min(size - offset, kRestBytesMax), '\0');
-  ASSIGN_OR_RETURN(const size_t got, file.ReadAt(offset, rest.data(), rest.size()));
+  ASSIGN_OR_RETURN(const size_t got, ReadSegmentAt(file, offset, rest.data(), rest.size()));
   rest.resize(got);
   const std::optional<std::string> damage = FindDamage(rest, offset, stopped.crc(), last_index);
   if (damage.has_value()) return Damage(*damage, stopped.path(), offset);

@@ -2,6 +2,7 @@
 import base64
 import contextlib
 import http.client
+import os
 import random
 import shutil
 import subprocess
@@ -9,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from engram_testing import BIN, b64, wait_for
+from engram_testing import BIN, ROOT, b64, wait_for
 from harness.cluster import Cluster, Node
 from harness.db_file import PAGE, flip, newest_meta, pages_in_use
 from harness.programs import release_program, server_program
@@ -270,6 +271,47 @@ def test_a_member_outlives_damage_that_the_scrub_finds_in_its_wal(new_member: Ne
     assert_no_alarm(member.start())
     member.program, member.args = server_program("etcd"), QUICK
     assert served(member.restart()) == DATA
+
+
+def bad_sectors(link: Path, **more: str) -> dict[str, str]:
+    """An environment in which the file that `link` comes to be a hard link to cannot be read."""
+    return {**os.environ, "LD_PRELOAD": str(ROOT / "build/release/bin/libengram_faulty_disk.so"), "ENGRAM_UNREADABLE": str(link), **more}
+
+
+def test_an_unreadable_wal_segment_is_damage(new_member: NewMember, tmp_path: Path) -> None:
+    link = tmp_path / "bad"
+    member = fill(new_member(args=[*QUICK, SCRUB], env=bad_sectors(link)))
+    (segment,) = Path(member.data_dir).glob("member/wal/*.wal")
+    link.hardlink_to(segment)
+    wait_for("the repair", lambda: member.says("the damaged WAL segment is no longer needed"))
+    assert member.says("input/output error") and found_damage(member, "wal")
+
+    member.stop()
+    link.rename(tmp_path / "kept")
+    segment.with_suffix(".wal.broken").rename(segment)
+    link.hardlink_to(segment)
+    member.args = QUICK
+    assert served(member.start()) == DATA and member.says("is not needed")
+
+    member.stop()
+    link.unlink()
+    link.hardlink_to(last := max(segment.parent.glob("*.wal")))
+    refusal = last_words(member.start(wait=False))
+    assert last.name in refusal and "Do not truncate" in refusal
+
+
+@pytest.mark.parametrize("cached", [True, False])
+def test_unreadable_pages_are_rewritten_from_memory_or_reported(new_member: NewMember, tmp_path: Path, cached: bool) -> None:
+    link = tmp_path / "bad"
+    member = fill(new_member(args=[SCRUB], env=bad_sectors(link, **({"ENGRAM_STILL_CACHED": "1"} if cached else {}))))
+    try:
+        os.close(os.open(member.db, os.O_RDONLY | os.O_DIRECT))
+    except OSError:
+        pytest.skip("the temporary directory has no direct I/O")
+    link.hardlink_to(member.db)
+    wait_for("the scrub", lambda: member.says("rewritten from memory" if cached else "the scrub failed"))
+    link.unlink()
+    assert found_damage(member, "db") == cached and served(member.restart()) == DATA
 
 
 @SLOW

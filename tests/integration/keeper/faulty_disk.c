@@ -2,6 +2,7 @@
 // A dead NFS mount: each stat of a path that begins with ENGRAM_HUNG_FOLDER blocks for as long as
 // the file exists that ENGRAM_HUNG_WHILE names.
 // A bad sector: each pread fails with EIO on the file that ENGRAM_UNREADABLE is a hard link to.
+// With ENGRAM_STILL_CACHED, only direct reads do.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -25,7 +26,8 @@ ssize_t pread(int fd, void* out, size_t bytes, off_t offset) {
   struct stat bad;
   struct stat file;
   if (path != NULL && lstat(path, &bad) == 0 && fstat(fd, &file) == 0 &&
-      bad.st_dev == file.st_dev && bad.st_ino == file.st_ino) {
+      bad.st_dev == file.st_dev && bad.st_ino == file.st_ino &&
+      (getenv("ENGRAM_STILL_CACHED") == NULL || (fcntl(fd, F_GETFL) & O_DIRECT) != 0)) {
     errno = EIO;
     return -1;
   }
