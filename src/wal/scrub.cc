@@ -53,6 +53,11 @@ absl::StatusOr<std::map<uint64_t, absl::Status>> Scrub(base::Files& files, const
     if (!absl::IsDataLoss(read.status())) return read.status();
     damaged[name.sequence] = read.status();
   }
+  if (names.empty() || names.back().sequence < end.sequence) {
+    damaged[end.sequence] = base::MakeStatus(
+        absl::StatusCode::kDataLoss, "wal: segment {}, which is being written, is missing from {}",
+        end.sequence, dir);
+  }
   return damaged;
 }
 

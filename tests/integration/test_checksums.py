@@ -314,12 +314,12 @@ def test_unreadable_pages_are_rewritten_from_memory_or_reported(new_member: NewM
     assert found_damage(member, "db") == cached and served(member.restart()) == DATA
 
 
-@SLOW
-def test_a_member_outlives_the_deletion_of_a_wal_segment(new_member: NewMember) -> None:
+@pytest.mark.parametrize("deleted", [pytest.param(0, marks=SLOW), 1], ids=["older", "being written"])
+def test_a_member_outlives_the_deletion_of_a_wal_segment(new_member: NewMember, deleted: int) -> None:
     member = fill(new_member(args=[*QUICK, SCRUB]))
     while len(segments := sorted(Path(member.data_dir).glob("member/wal/*.wal"))) < 2:
         member.put("large", "v" * 500_000)
-    segments[0].unlink()
+    segments[deleted].unlink()
     wait_for("the repair", lambda: member.says("the damaged WAL segment is no longer needed"))
     assert served(member.restart()) == DATA
 

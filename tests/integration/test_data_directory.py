@@ -40,6 +40,14 @@ def test_deleted_files_are_reported_while_the_data_can_still_be_saved(pattern, m
     assert member.start().everything()["count"] == "2"
 
 
+def test_the_segment_that_is_being_written_is_missed_beside_older_ones(member):
+    while len(segments := sorted(Path(member.data_dir).glob("member/wal/*.wal"))) < 2:
+        member.put("large", "v" * 1_000_000)
+    assert not reports_missing(member)
+    segments[-1].unlink()
+    wait_for("the report", lambda: reports_missing(member))
+
+
 def test_a_directory_that_is_moved_back_is_in_use_again(member, tmp_path):
     aside = Path(member.data_dir).rename(tmp_path / "aside")
     wait_for("the report", lambda: reports_missing(member))

@@ -18,6 +18,7 @@ constexpr base::Duration kDataReminderInterval = std::chrono::minutes(1);
 
 struct DataWatch {
   member::DataPaths paths;
+  const wal::Log& log;
   std::unique_ptr<base::File> wal_dir;  // open, so that no other directory gets its inode
   prometheus::Gauge& missing;
   prometheus::Gauge& db_disk_free;
@@ -38,8 +39,9 @@ struct DataWatch {
   void operator()() {
     MeasureDisks();
     base::Files& files = base::PosixFiles();
-    const absl::StatusOr<bool> has_log = wal::HasLog(files, paths.wal_dir);
-    if (has_log.value_or(false) && !wal_dir->IsInPlace().value_or(true) &&
+    const uint64_t written = log.end().sequence;  // first, since a cut may follow the listing
+    const auto segments = wal::ListSegments(files, paths.wal_dir);
+    if (segments.ok() && !segments->empty() && !wal_dir->IsInPlace().value_or(true) &&
         base::Exists(files, paths.wal_dir)) {
       return fatal(base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                                     "{} was replaced while this member was running; the next "
@@ -47,7 +49,8 @@ struct DataWatch {
                                     paths.wal_dir));
     }
 
-    const bool lacks_log = !has_log.value_or(true);
+    const bool lacks_log = segments.ok() ? segments->empty() || segments->back().sequence < written
+                                         : absl::IsNotFound(segments.status());
     const bool lacks_any = lacks_log || absl::IsNotFound(files.Stat(paths.db).status());
     missing.Set(lacks_any ? 1 : 0);
     const base::Duration now = base::SystemClock().Monotonic();
@@ -63,7 +66,7 @@ struct DataWatch {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
-    const member::DataPaths& paths, base::Metrics& metrics,
+    const member::DataPaths& paths, const wal::Log& log, base::Metrics& metrics,
     std::function<void(const absl::Status&)> fatal) {
   ASSIGN_OR_RETURN(std::unique_ptr<base::File> wal_dir, base::PosixFiles().Open(paths.wal_dir, {}));
   prometheus::Gauge& missing =
@@ -73,6 +76,7 @@ absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
                          {{"disk", disk}});
   };
   DataWatch watch{.paths = paths,
+                  .log = log,
                   .wal_dir = std::move(wal_dir),
                   .missing = missing,
                   .db_disk_free = disk_free("db"),

@@ -9,13 +9,14 @@
 #include "base/metrics.h"
 #include "member/stored_log.h"
 #include "repeating.h"
+#include "wal/log.h"
 
 namespace engram {
 
 // Logs and exports that the db or the WAL is gone. Calls `fatal` if another WAL has taken the place
-// of the member's. Requires an open member. `metrics` outlives the result.
+// of the member's. `log` and `metrics` outlive the result.
 absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
-    const member::DataPaths& paths, base::Metrics& metrics,
+    const member::DataPaths& paths, const wal::Log& log, base::Metrics& metrics,
     std::function<void(const absl::Status&)> fatal);
 
 }  // namespace engram
