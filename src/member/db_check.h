@@ -22,7 +22,8 @@ inline constexpr std::string_view kWrongDbAdvice =
 inline constexpr std::string_view kDamagedLogAdvice =
     "Do not truncate or delete WAL segments. If the other members have a quorum, remove this "
     "member and add it again with an empty data directory. Otherwise run 'engramutl snapshot "
-    "restore' on a backup or, with --skip-hash-check, on the db file";
+    "restore --bump-revision 1000000000 --mark-compacted' on a backup or, with --skip-hash-check, "
+    "on the db file, which may lack the last seconds of writes";
 
 // Appends `advice` to a DataLoss; any other status stays as it is.
 absl::Status WithAdvice(const absl::Status& status, std::string_view advice);

@@ -22,6 +22,7 @@
 #include "snapshot/restoring.h"
 #include "snapshot/trailer.h"
 #include "wal/log.h"
+#include "wal/scan.h"
 #include "wal/snap_file.h"
 #include "wal/v2_store.h"
 
@@ -208,6 +209,23 @@ class Restorer {
     return open(false);  // a broken tree is refused later, in etcdutl's words
   }
 
+  // A member acknowledges a write once its WAL has it, and commits it to the db file later.
+  absl::Status WarnIfBehindItsLog(const bolt::ReadTx& tx) {
+    const std::string dir = Absolute(base::JoinPath(ParentOf(plan_.snapshot_path), "../wal"));
+    if (trailer_.has_value() || !wal::HasLog(files_, dir).value_or(false)) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const std::optional<uint64_t> index, MetaNumber(tx, kConsistentIndexKey));
+    const auto scan = wal::ValidSnapshotRecords(files_, dir);
+    if (scan.ok()) {
+      const auto log = wal::Verify(files_, dir, scan->snapshots.back());
+      if (log.ok() && log->findings.empty() && log->last_index <= index) return absl::OkStatus();
+    }
+    LOG_WARN(
+        "the WAL beside this db file may hold later writes, which are not restored; clients may "
+        "have seen their revisions, so use --bump-revision and --mark-compacted",
+        {"wal-dir", dir}, {"restored-index", index.value_or(0)});
+    return absl::OkStatus();
+  }
+
   // Everything of the old cluster goes, the members of the plan come; revisions are raised where
   // wanted.
   absl::Status RewriteDb() {
@@ -224,6 +242,7 @@ class Restorer {
       RETURN_IF_ERROR(
           base::Annotate(CheckContents(*tx), "a server could not open " + plan_.snapshot_path));
       ASSIGN_OR_RETURN(latest, LatestRevision(*tx));
+      RETURN_IF_ERROR(WarnIfBehindItsLog(*tx));
     }
     ASSIGN_OR_RETURN(const std::unique_ptr<bolt::WriteTx> tx, db->BeginWrite());
     observer_.Trimming();

@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 from engram_testing import BIN, wait_for
+from harness.db_file import flip
 
 
 def run(program, *arguments):
-    subprocess.run([f"{BIN}/{program}", *arguments], capture_output=True, check=True, timeout=120)
+    return subprocess.run([f"{BIN}/{program}", *arguments], capture_output=True, check=True, timeout=120)
 
 
 def save(node, path):
@@ -67,6 +68,24 @@ def test_a_member_ends_rather_than_write_into_a_restored_directory(member, tmp_p
     wait_for("the member to end", member.died)
     assert member.says("was replaced while this member was running")
     assert member.start().everything()["count"] == "1"
+
+
+@pytest.mark.parametrize("state", ["stopped", "behind", "damaged"])
+def test_restoring_a_db_file_warns_of_writes_that_only_its_wal_has(state, member, tmp_path):
+    member.put("first", "a value to find")
+    member.stop()
+    older = member.db.read_bytes()
+    member.start().put("later", "v")
+    member.stop()
+    if state == "behind":
+        member.db.write_bytes(older)
+    if state == "damaged":
+        (segment,) = Path(member.data_dir).glob("member/wal/*.wal")
+        flip(segment, segment.read_bytes().index(b"a value to find"))
+        wait_for("the refusal", member.start(wait=False).died)
+        assert member.says("--bump-revision") and member.says("may lack the last seconds")
+    restored = run("engramutl", "snapshot", "restore", member.db, "--skip-hash-check", f"--data-dir={tmp_path}/restored")
+    assert (b"may hold later writes" in restored.stderr) == (state != "stopped")
 
 
 def test_a_start_goes_on_without_space_to_defragment(cluster, tmp_path):
