@@ -259,7 +259,10 @@ class Restorer {
     }
     RETURN_IF_ERROR(meta->Put(kConsistentIndexKey, BigEndian(plan_.members.size())));
     RETURN_IF_ERROR(meta->Put(kTermKey, BigEndian(kRestoredTerm)));
-    return tx->Commit().status();
+    RETURN_IF_ERROR(tx->Commit().status());
+    // The older meta page stands in for a damaged newer one, so it too must be of the new cluster.
+    ASSIGN_OR_RETURN(const std::unique_ptr<bolt::WriteTx> again, db->BeginWrite());
+    return again->Commit().status();
   }
 
   // An empty record at the new revision makes it the newest one; it belongs to the empty key, which

@@ -332,6 +332,15 @@ def test_either_meta_page_of_a_defragmented_db_is_enough(new_member: NewMember) 
     assert served(member.start()) == DATA
 
 
+def test_either_meta_page_of_a_restored_db_is_enough(member: Node, tmp_path: Path) -> None:
+    run("engramctl", "--endpoints", fill(member).endpoint, "snapshot", "save", tmp_path / "s.db").check_returncode()
+    member.wipe()
+    run("engramutl", "snapshot", "restore", tmp_path / "s.db", f"--data-dir={member.data_dir}", f"--name={member.name}",
+        f"--initial-cluster={member.cluster}", f"--initial-advertise-peer-urls={member.peer_url}").check_returncode()
+    flip(member.db, newest_meta(member.db.read_bytes()) * PAGE + 40)
+    assert served(member.start()) == DATA
+
+
 def assert_no_alarm(node: Node) -> None:
     await_scrub(node)
     assert served(node) == DATA and not found_damage(node, "db") and not found_damage(node, "wal") and not node.says("scrub failed")
