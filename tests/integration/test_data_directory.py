@@ -1,4 +1,5 @@
 """What operators do to a data directory: delete or replace it while the member runs, fill its disk, and use tools as root."""
+import contextlib
 import os
 import shutil
 import subprocess
@@ -47,6 +48,16 @@ def test_the_segment_that_is_being_written_is_missed_beside_older_ones(member):
     assert not reports_missing(member)
     segments[-1].unlink()
     wait_for("the report", lambda: reports_missing(member))
+
+
+def test_a_db_file_that_is_cut_is_named_with_the_next_step(member):
+    member.put("k", "v")
+    member.restart()
+    os.truncate(member.db, 8192)
+    with contextlib.suppress(OSError):
+        member.call("/v3/maintenance/hash", {})
+    wait_for("the member to end", member.died)
+    assert member.says(f"{member.db} cannot be read") and member.says("restore a backup")
 
 
 def test_a_directory_that_is_moved_back_is_in_use_again(member, tmp_path):

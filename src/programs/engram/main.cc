@@ -100,14 +100,17 @@ absl::Status ConfigureLogging(const Config& config) {
 
 // Touching a page of a mapped file that has been cut short or cannot be read raises SIGBUS: say so
 // and end, rather than dump core.
-void OnBusError(int, siginfo_t* info, void*) {
-  char text[128];
-  const int n = std::snprintf(text, sizeof text,
-                              "a page of a mapped file at address %p cannot be read: the db file "
-                              "was truncated or the disk is failing\n",
-                              info->si_addr);
-  if (n > 0) base::WriteLastWords(text);
-  ::_exit(kExitFailure);
+void ExitOnBusError(const std::string& data_dir) {
+  static const std::string& text = *new std::string(fmt::format(
+      "a page of the db file {} cannot be read: it was truncated, or the disk is failing. If the "
+      "other members have a quorum, replace this member; otherwise restore a backup\n",
+      base::JoinPath(data_dir, "member/snap/db")));
+  struct sigaction bus {};
+  bus.sa_handler = [](int) {
+    base::WriteLastWords(text);
+    ::_exit(kExitFailure);
+  };
+  ::sigaction(SIGBUS, &bus, nullptr);
 }
 
 int Run(const std::vector<std::string>& args, const std::string& program) {
@@ -177,10 +180,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
   sigaddset(&signals, SIGTERM);
   sigaddset(&signals, SIGINT);
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
-  struct sigaction bus {};
-  bus.sa_sigaction = OnBusError;
-  bus.sa_flags = SA_SIGINFO;
-  ::sigaction(SIGBUS, &bus, nullptr);
+  ExitOnBusError(config.data_dir);
 
   const auto end_by = [](int taken) {
     base::FlushLog();
