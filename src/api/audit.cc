@@ -9,6 +9,7 @@
 #include "base/wire.h"
 #include "proto/auth.pb.h"
 #include "proto/rpc.pb.h"
+#include "x509/certificate.h"
 
 namespace api {
 namespace {
@@ -89,6 +90,17 @@ void WriteAuditLine(base::LogLevel level, std::string_view action, AuditFields f
   base::Log(level, "audit", base::CallerText(base::ShortPath(__FILE__), __LINE__), action, fields);
 }
 
+// Returns the common name, or else the first alternative name.
+std::string CertificateName(const net::ConnectionInfo& connection) {
+  if (!connection.common_name.empty() || connection.certificate == nullptr)
+    return Clipped(connection.common_name);
+  const x509::AlternativeNames names = x509::AlternativeNamesOf(connection.certificate);
+  for (const auto* kind : {&names.uris, &names.dns, &names.emails}) {
+    if (!kind->empty()) return Clipped(kind->front());
+  }
+  return names.ips.empty() ? "" : x509::IpText(names.ips.front());
+}
+
 // The user is looked up now: the call may delete it or change its password.
 AuditFields CallerOf(const Context& context, const rpc::Call& call) {
   const net::ConnectionInfo& connection = call.connection();
@@ -98,7 +110,7 @@ AuditFields CallerOf(const Context& context, const rpc::Call& call) {
     if (who.ok() && !who->anonymous()) fields.emplace_back("user", Clipped(who->user));
   }
   if (connection.verified_client_certificate)
-    fields.emplace_back("certificate", Clipped(connection.common_name));
+    fields.emplace_back("certificate", CertificateName(connection));
   fields.emplace_back("revision-before", context.member.store().current_revision());
   return fields;
 }
@@ -251,7 +263,7 @@ void AuditPeerPromotion(const net::HttpExchange& exchange, uint64_t id,
   AuditFields fields = {{"method", Clipped(exchange.path())},
                         {"remote", connection.remote_address}};
   if (connection.verified_client_certificate)
-    fields.emplace_back("certificate", Clipped(connection.common_name));
+    fields.emplace_back("certificate", CertificateName(connection));
   fields.emplace_back("member-id", base::IdToHex(id));
   WriteAuditLine(AuditLevel(result.code()), "promote member for a peer", std::move(fields),
                  absl::StatusCodeToString(result.code()));

@@ -4,6 +4,7 @@ import http.client
 import json
 import subprocess
 
+import pytest
 from auth_testing import FAST, Caller, enable_auth, log_in, span
 from engram_testing import ENGRAM, b64, wait_for
 from raw_grpc import field, successes
@@ -59,10 +60,11 @@ def test_each_privileged_call_names_its_caller_and_no_secret(cluster):
         assert secret not in member.output()
 
 
-def test_a_certificate_is_named_although_auth_is_off(cluster, tmp_path):
+@pytest.mark.parametrize(("subject", "name"), [("/CN=night-shift", "night-shift"), ("/O=operations", "spiffe://example.org/shift")])
+def test_a_certificate_is_named_although_auth_is_off(subject, name, cluster, tmp_path):
     certificate, key = tmp_path / "tls.crt", tmp_path / "tls.key"
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=night-shift",
-                    "-addext", "subjectAltName=IP:127.0.0.1", "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", subject,
+                    "-addext", "subjectAltName=IP:127.0.0.1,URI:spiffe://example.org/shift", "-out", certificate, "-keyout", key], check=True, capture_output=True)
     member = cluster.add_node("m1")
     url = f"https://{member.endpoint}"
     member.args = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--cert-file={certificate}", f"--key-file={key}",
@@ -71,7 +73,7 @@ def test_a_certificate_is_named_although_auth_is_off(cluster, tmp_path):
     subprocess.run([f"{ENGRAM}ctl", f"--endpoints={url}", f"--cacert={certificate}", f"--cert={certificate}", f"--key={key}",
                     "--dial-timeout=60s", "--command-timeout=60s", "del", "--prefix", "/registry/"], check=True, capture_output=True)
     record, = records(member, 1)
-    assert (record["certificate"], record["key"]) == ("night-shift", "/registry/")
+    assert (record["certificate"], record["key"]) == (name, "/registry/")
     assert "user" not in record
 
 
