@@ -85,6 +85,8 @@ def test_a_runaway_is_refused_beside_a_large_steady_prefix(new_member: NewMember
     fill(node, numbered(runaway + "ns/{}"))
     assert refused(node) == {runaway}
     assert [line["prefix"] for line in logged(node, "refusing growth")] == [runaway]
+    shown = subprocess.run([f"{BIN}/engramctl", f"--endpoints={node.endpoint}", "cluster", "status"], capture_output=True, text=True, timeout=200)
+    assert f"refuses growth of {runaway}" in shown.stdout
 
     for key in ("/registry/secrets/ns/new", "/registry/pods/ns/new", "/registry/leases/ns/new", "compact_rev_key"):
         node.put(key, "v" * 1000)

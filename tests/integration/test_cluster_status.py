@@ -28,3 +28,14 @@ def test_it_follows_the_members_that_are_up(cluster: Cluster) -> None:
     etcd.kill()
     lost = status(first, "--can-stop=m2", "--command-timeout=1s")
     assert lost.returncode == 1 and "no healthy quorum" in lost.stdout
+
+
+def test_an_alarm_is_unhealthy_and_forbids_no_stop(cluster: Cluster) -> None:
+    node = cluster.start_new(3).leader()
+    node.ok("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": 171})
+    text = status(node)
+    assert text.returncode == 1 and "Alarm NOSPACE is raised for member ab" in text.stdout
+    shown = json.loads(status(node, "-w", "json").stdout)
+    assert (shown["alarms"], shown["failures_survived"]) == ([{"member_id": "ab", "alarm": "NOSPACE"}], 1)
+    assert (False, "NOSPACE alarm") in [(member["healthy"], member["problem"]) for member in shown["members"]]
+    assert status(node, "--can-stop=m2").returncode == 0

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <future>
 #include <optional>
+#include <set>
 
 #include "base/bytes.h"
 #include "base/status.h"
@@ -31,6 +32,12 @@ constexpr std::array<std::string_view, 7> kFitnessNames = {
     "fit", "slow WAL", "behind", "unverified", "corrupt", "db disk hangs", "WAL disk hangs"};
 constexpr double kFirstUnreliableFitness = 3;
 
+struct RaisedAlarm {
+  uint64_t member_id = 0;
+  std::string type;
+  friend auto operator<=>(const RaisedAlarm&, const RaisedAlarm&) = default;
+};
+
 struct MemberReport {
   pb::Member member;
   bool leads = false;
@@ -38,7 +45,15 @@ struct MemberReport {
   std::optional<uint64_t> lag;
   std::string_view fitness = "unknown";  // etcd does not tell
   std::vector<std::pair<std::string, base::Duration>> actions;
-  std::string problem;  // empty if it is healthy
+  std::set<RaisedAlarm> alarms;
+  bool refuses_growth = false;
+  std::vector<std::string> refused_prefixes;  // hidden while auth is on; "" stands for all
+  std::string problem;                        // empty if a quorum can count on it
+
+  // Empty if it is healthy. Under NOSPACE a member refuses writes, but still votes.
+  std::string ailment() const {
+    return !problem.empty() || alarms.empty() ? problem : alarms.begin()->type + " alarm";
+  }
 
   std::string_view role() const {
     return member.islearner() ? "learner" : leads ? "leader" : "follower";
@@ -51,8 +66,39 @@ std::string MemberText(std::string_view text) {
   return quoted.substr(1, quoted.size() - 2);
 }
 
+// Reads an error of a Status response such as "memberID:7 alarm:NOSPACE".
+std::optional<RaisedAlarm> AlarmInError(std::string_view error) {
+  constexpr std::string_view kMember = "memberID:";
+  constexpr std::string_view kAlarm = "alarm:";
+  const size_t at = error.find(kAlarm);
+  if (at == std::string_view::npos) return std::nullopt;
+  const std::string_view type = error.substr(at + kAlarm.size());
+  RaisedAlarm alarm{.type = std::string(type.substr(0, type.find(' ')))};
+  if (error.starts_with(kMember))
+    std::from_chars(error.data() + kMember.size(), error.data() + error.size(), alarm.member_id);
+  return alarm;
+}
+
+std::set<RaisedAlarm> AlarmsOfAll(const std::vector<MemberReport>& reports) {
+  std::set<RaisedAlarm> alarms;
+  for (const MemberReport& report : reports)
+    alarms.insert(report.alarms.begin(), report.alarms.end());
+  return alarms;
+}
+
+// Returns the label value that `text` begins with, without Prometheus's backslashes.
+std::string LeadingLabelValue(std::string_view text) {
+  std::string value;
+  for (size_t i = 0; i < text.size() && text[i] != '"'; ++i) {
+    if (text[i] == '\\' && i + 1 < text.size()) ++i;
+    value += text[i];
+  }
+  return value;
+}
+
 void ReadAutopilotSample(std::string_view line, MemberReport* report) {
   constexpr std::string_view kAction = "engram_autopilot_last_action_timestamp_seconds{action=\"";
+  constexpr std::string_view kRefused = "engram_prefix_refused{prefix=\"";
   const size_t blank = line.rfind(' ');
   double value = 0;
   if (blank == std::string_view::npos ||
@@ -63,6 +109,10 @@ void ReadAutopilotSample(std::string_view line, MemberReport* report) {
       value < static_cast<double>(kFitnessNames.size())) {
     report->fitness = kFitnessNames[static_cast<size_t>(value)];
     if (value >= kFirstUnreliableFitness) report->problem = report->fitness;
+  } else if (series == "engram_autopilot_refused_prefixes" && value > 0) {
+    report->refuses_growth = true;
+  } else if (series.starts_with(kRefused) && value > 0) {
+    report->refused_prefixes.push_back(LeadingLabelValue(series.substr(kRefused.size())));
   } else if (series.starts_with(kAction) && value > 0 && value < kActionSecondsMax) {
     series.remove_prefix(kAction.size());
     report->actions.emplace_back(series.substr(0, series.find('"')),
@@ -89,6 +139,9 @@ absl::Status ExamineMemberAt(const Session& session, const std::string& endpoint
   report->leads = status.leader() == report->member.id();
   report->applied_index = status.raftappliedindex();
   ReadMemberMetrics(session, endpoint, report);
+  for (const std::string& error : status.errors()) {
+    if (const auto alarm = AlarmInError(error)) report->alarms.insert(*alarm);
+  }
   for (const std::string& error : status.errors()) {
     if (cluster::CorruptMemberIn(error).has_value()) return absl::DataLossError(error);
   }
@@ -149,16 +202,26 @@ std::string ClusterStatusJson(const std::vector<MemberReport>& reports) {
     std::vector<std::string> actions;
     for (const auto& [action, time] : report.actions)
       actions.push_back(fmt::format("{}:\"{}\"", JsonString(action), base::Rfc3339(time, 0)));
+    std::vector<std::string> refused;
+    refused.reserve(report.refused_prefixes.size());
+    for (const std::string& prefix : report.refused_prefixes) refused.push_back(JsonString(prefix));
     members.push_back(fmt::format(
         R"({{"id":"{:x}","name":{},"role":"{}","healthy":{},"problem":{},"fitness":"{}","lag":{},)"
-        R"("last_actions":{{{}}}}})",
-        report.member.id(), JsonString(report.member.name()), report.role(), report.problem.empty(),
-        JsonString(report.problem), report.fitness,
-        report.lag.has_value() ? std::to_string(*report.lag) : "null", Join(actions, ",")));
+        R"("last_actions":{{{}}},"refuses_growth":{},"refused_prefixes":[{}]}})",
+        report.member.id(), JsonString(report.member.name()), report.role(),
+        report.ailment().empty(), JsonString(report.ailment()), report.fitness,
+        report.lag.has_value() ? std::to_string(*report.lag) : "null", Join(actions, ","),
+        report.refuses_growth, Join(refused, ",")));
+  }
+  std::vector<std::string> alarms;
+  for (const RaisedAlarm& alarm : AlarmsOfAll(reports)) {
+    alarms.push_back(fmt::format(R"({{"member_id":"{:x}","alarm":{}}})", alarm.member_id,
+                                 JsonString(alarm.type)));
   }
   const int survived = FailuresSurvived(reports);
-  return fmt::format("{{\"quorum\":{},\"failures_survived\":{},\"members\":[{}]}}\n", survived >= 0,
-                     std::max(survived, 0), Join(members, ","));
+  return fmt::format(
+      "{{\"quorum\":{},\"failures_survived\":{},\"members\":[{}],\"alarms\":[{}]}}\n",
+      survived >= 0, std::max(survived, 0), Join(members, ","), Join(alarms, ","));
 }
 
 std::string ClusterStatusText(const std::vector<MemberReport>& reports) {
@@ -167,14 +230,24 @@ std::string ClusterStatusText(const std::vector<MemberReport>& reports) {
   for (const MemberReport& report : reports) {
     const std::string id = base::IdToHex(report.member.id());
     const std::string name = report.member.name().empty() ? id : MemberText(report.member.name());
-    rows.push_back({name, id, std::string(report.role()), report.problem.empty() ? "yes" : "no",
+    rows.push_back({name, id, std::string(report.role()), report.ailment().empty() ? "yes" : "no",
                     std::string(report.fitness),
                     report.lag.has_value() ? std::to_string(*report.lag) : "-"});
     if (!report.problem.empty()) notes += fmt::format("{}: {}\n", name, MemberText(report.problem));
+    for (const std::string& prefix : report.refused_prefixes) {
+      notes += fmt::format("{}: autopilot refuses growth of {}\n", name,
+                           prefix.empty() ? "all prefixes" : MemberText(prefix));
+    }
+    if (report.refuses_growth && report.refused_prefixes.empty())
+      notes += fmt::format("{}: autopilot refuses growth; its log names the prefix\n", name);
     for (const auto& [action, time] : report.actions) {
       notes += fmt::format("{}: autopilot's last {} was at {}\n", name, MemberText(action),
                            base::Rfc3339(time, 0));
     }
+  }
+  for (const RaisedAlarm& alarm : AlarmsOfAll(reports)) {
+    notes += fmt::format("Alarm {} is raised for member {:x}.\n", MemberText(alarm.type),
+                         alarm.member_id);
   }
   const int survived = FailuresSurvived(reports);
   return Table({"name", "id", "role", "healthy", "fitness", "lag"}, rows) + notes +
@@ -224,7 +297,7 @@ int RunClusterStatus(const Invocation& invocation) {
     return Fail(kExitError, "the list of members may be stale: " + client::ErrorText(current));
   if (invocation.flags->Changed("can-stop"))
     return JudgeStop(reports, invocation.flags->String("can-stop"), session.json());
-  const auto is_healthy = [](const MemberReport& report) { return report.problem.empty(); };
+  const auto is_healthy = [](const MemberReport& report) { return report.ailment().empty(); };
   if (std::all_of(reports.begin(), reports.end(), is_healthy)) return kExitOk;
   return Fail(kExitError, "unhealthy cluster");
 }
