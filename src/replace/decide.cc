@@ -10,7 +10,8 @@
 namespace replace {
 namespace {
 
-constexpr uint64_t kWalReserveBytes = 128 << 20;  // a segment, and the next one
+// With less than this free, a member refuses all growth: space::kDiskReserveBytes.
+constexpr uint64_t kFreeBytesMin = 256 << 20;
 
 // A member publishes its client URLs once its log is synced.
 bool IsStarted(const cluster::Member& member) { return !member.client_urls.empty(); }
@@ -149,6 +150,24 @@ std::optional<Decision> CheckSoleClaim(const Observation& seen, const cluster::M
                  "no majority of the voters calls this process at its peer URL. Check the network");
 }
 
+// A --wal-dir may share the disk of the data directory, so the WAL counts on both.
+std::optional<Decision> CheckDiskRoom(const Self& self, uint64_t db_bytes) {
+  // Old files stay, and must not take the reserve. An empty member has the room that it had before.
+  const uint64_t needed = db_bytes + self.wal_bytes + (self.data.has_files ? kFreeBytesMin : 0);
+  if (self.free_bytes < needed) {
+    return Because(
+        Step::kWait,
+        "its disk lacks the {} MiB for a new db and WAL, and autopilot deletes nothing. "
+        "Free some space, such as old member files under replaced/ in the data directory",
+        needed >> 20);
+  }
+  if (self.wal_free_bytes >= self.wal_bytes) return std::nullopt;
+  return Because(Step::kWait,
+                 "the disk of --wal-dir lacks the {} MiB for a new WAL, and autopilot deletes "
+                 "nothing. Free some space, such as its replaced-* directories",
+                 self.wal_bytes >> 20);
+}
+
 std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen, uint64_t own_id) {
   if (const size_t recent = self.journal.CountRecent(seen.now); recent >= kReplacementsPerDayMax) {
     return Because(Step::kGiveUp,
@@ -168,12 +187,7 @@ std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen,
                    "the cluster has a CORRUPT alarm, so it might send wrong data. See 'engramctl "
                    "alarm list'");
   }
-  const uint64_t needed = seen.quorum->db_bytes + kWalReserveBytes;
-  if (self.free_bytes >= needed) return std::nullopt;
-  return Because(Step::kWait,
-                 "its disk lacks the {} MiB for a new copy of the data, and autopilot deletes "
-                 "nothing. Free some space",
-                 needed >> 20);
+  return CheckDiskRoom(self, seen.quorum->db_bytes);
 }
 
 Journal WithPeers(Journal journal, const Self& self, const member::RemoteCluster& cluster) {

@@ -38,7 +38,9 @@ struct Self {
   size_t max_learners = 1;
   std::string journal_path;
   OwnData data;
-  uint64_t free_bytes = 0;
+  uint64_t free_bytes = 0;               // on the disk of the data directory
+  uint64_t wal_free_bytes = UINT64_MAX;  // on that of a --wal-dir
+  uint64_t wal_bytes = 0;                // what its WAL grows to
   Journal journal;
 
   // The member with this one's peer URLs, or null.

@@ -57,6 +57,16 @@ class Waiter {
   base::Duration logged_at_{};
 };
 
+// The segments that are kept, one that is not purged yet, and the next one, which is preallocated.
+uint64_t FullWalBytes(const member::MemberOptions& options) {
+  constexpr uint64_t kUsualSegments = 5;  // where all are kept, no room is enough
+  constexpr uint64_t kSegmentsMax = 1 << 20;
+  const uint64_t kept =
+      options.max_wals == 0 ? kUsualSegments : std::min(options.max_wals, kSegmentsMax);
+  return (kept + 2) *
+         (options.wal_segment_bytes == 0 ? wal::kSegmentBytes : options.wal_segment_bytes);
+}
+
 Self SelfOf(const member::MemberOptions& options) {
   const auto has_own_urls = [&options](const cluster::Member& member) {
     return std::is_permutation(member.peer_urls.begin(), member.peer_urls.end(),
@@ -68,7 +78,8 @@ Self SelfOf(const member::MemberOptions& options) {
           .joins = options.join_existing,
           .initial_members = options.initial_cluster.size(),
           .max_learners = options.max_learners,
-          .journal_path = JournalPath(options.data_dir)};
+          .journal_path = JournalPath(options.data_dir),
+          .wal_bytes = FullWalBytes(options)};
 }
 
 // Adds those of `urls` that are not yet in `known` to it and to `added`.
@@ -114,7 +125,10 @@ class Replacer {
       RETURN_IF_ERROR(Record(JournalWhileWaiting(self_, seen)));
       AskClientPorts(&seen);
 
-      ASSIGN_OR_RETURN(self_.free_bytes, FreeBytes());
+      ASSIGN_OR_RETURN(self_.free_bytes, FreeBytes(options_.data_dir));
+      if (!options_.wal_dir.empty()) {
+        ASSIGN_OR_RETURN(self_.wal_free_bytes, FreeBytes(options_.wal_dir));
+      }
       const Decision decision = Decide(self_, seen);
       if (decision.step == Step::kGiveUp) return absl::FailedPreconditionError(decision.reason);
       RETURN_IF_ERROR(decision.step == Step::kWait ? waiter_.Wait(decision.reason)
@@ -136,8 +150,7 @@ class Replacer {
     return true;
   }
 
-  absl::StatusOr<uint64_t> FreeBytes() const {
-    std::string path = options_.data_dir;
+  absl::StatusOr<uint64_t> FreeBytes(std::string path) const {
     while (!base::Exists(*options_.files, path) && base::DirName(path) != path)
       path = base::DirName(path);
     return options_.files->FreeBytes(path);

@@ -224,6 +224,7 @@ TEST(Replace, ChangesNothingWhileAConditionIsUnmet) {
       {"another learner",
        [](World& w) { w.others.members.emplace_back(Started(4)).is_learner = true; }},
       {"full disk", [](World& w) { w.files.SetCapacity(1 << 20); }},
+      {"no room for a full WAL", [](World& w) { w.files.SetCapacity(400 << 20); }},
       {"another name", [](World& w) { w.others.own()->name = "other"; }},
       {"damaged journal", [](World& w) { w.files.Put("/data/replaced/journal", "x"); }},
   };
@@ -326,6 +327,24 @@ TEST(Decide, LeavesFilesAloneThatTheOthersMayLack) {
   EXPECT_THAT(Decide(self, seen).reason, HasSubstr("the only copy"));
   self.data = {.cause = Cause::kLostLog, .restored = true};
   EXPECT_THAT(Decide(self, seen).reason, HasSubstr("restored"));
+}
+
+TEST(Decide, NeedsRoomForAFullWalAndAReserve) {
+  FakeOthers others;
+  Self self{.name = "m1",
+            .has_own_urls = [](const cluster::Member& member) { return member.id == 1; },
+            .data = {.cause = Cause::kDamaged, .has_files = true},
+            .free_bytes = 600 << 20,
+            .wal_bytes = 430 << 20};
+  const Observation seen{.views = others.Views({"http://m2:2380"}),
+                         .calls = others.RecentCalls(),
+                         .quorum = others.AskQuorum(""),
+                         .serving = others.serving};
+  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("under replaced/"));
+  self.data = {};
+  EXPECT_EQ(Decide(self, seen).step, Step::kRemove);
+  self.wal_free_bytes = 400 << 20;
+  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("--wal-dir lacks the 430 MiB"));
 }
 
 TEST(Decide, OneForgottenMemberEndsOnlyANewCluster) {
