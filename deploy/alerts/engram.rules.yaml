@@ -112,6 +112,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found damage in its {{ $labels.file }}; see its log, and check the disk"
+      - alert: EngramMemberKeepsBeingRepaired
+        # A restart resets the count, and several repairs may fall between two scrapes.
+        expr: >-
+          changes(engram_autopilot_last_action_timestamp_seconds{job="engram",action="repair"}[1d]) > 2 or
+          increase(engram_autopilot_actions_total{job="engram",action="repair"}[1d]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps fetching its db from a peer; its disk or memory may be failing"
       - alert: EngramScrubFails
         expr: increase(engram_scrub_failures_total{job="engram"}[3h]) > 0
         labels: {severity: warning}
@@ -151,7 +159,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B are free on the disk of the {{ $labels.disk }}; free or enlarge it"
+          summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B are free on the disk of the {{ $labels.disk }}; free or enlarge it, and check replaced/ in the data directory for old files"
       - alert: EngramWatchersCompacted
         expr: increase(engram_watchers_compacted_total{job="engram"}[1h]) > 0
         labels: {severity: info}

@@ -180,12 +180,14 @@ void Admission::ReportRefusal(std::string_view prefix) {
   if (!reported_.emplace(prefix).second) return;
   refused_prefixes_.Set(static_cast<double>(reported_.size()));
   refusals_begun_.Count();
-  LOG_WARN(prefix.empty()
-               ? "autopilot: refusing all growth, because the disk is nearly full; free some of it"
-               : "autopilot: refusing growth of a prefix that fills the store; stop its writer and "
-                 "delete its keys, or raise the limit",
-           {"prefix", PrefixText(prefix)}, {"limit", LimitName(fill_)},
-           {"limit-bytes", fill_.limit}, {"data-bytes", fill_.data});
+  LOG_WARN(
+      prefix.empty()
+          ? "autopilot: refusing all growth, because the disk is nearly full; free some of it, "
+            "such as old member files under replaced/ in the data directory"
+          : "autopilot: refusing growth of a prefix that fills the store; stop its writer and "
+            "delete its keys, or raise the limit",
+      {"prefix", PrefixText(prefix)}, {"limit", LimitName(fill_)}, {"limit-bytes", fill_.limit},
+      {"data-bytes", fill_.data});
 }
 
 std::string Admission::MetricsText() const {

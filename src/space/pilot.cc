@@ -15,6 +15,7 @@ constexpr int kDefragmentationSettles = 2;
 constexpr int kDefragmentationRetry = 4;
 // A smaller db says little about how its records fill pages.
 constexpr double kPackingSampleBytesMin = 1 << 20;
+constexpr base::Duration kRoomReportInterval = std::chrono::hours(1);
 
 std::string PrefixWithMostHistory(const mvcc::UsageSample& usage) {
   const auto most =
@@ -45,7 +46,7 @@ void Pilot::Tick() {
 OwnState Pilot::own_state() const {
   // Read first: the lag is counted from a revision that is no lower.
   const int64_t revision = member_.store().current_revision();
-  return {.watched_revision = revision - member_.watch_hub().stats().max_lag,
+  return {.watched_revision = revision - member_.watch_hub().stats().max_uncompacted_lag,
           .busy = claims_defragmentation_ || member_.backend().sizes().defragmenting ||
                   member_.status().fitness != member::Fitness::kFit};
 }
@@ -143,9 +144,14 @@ void Pilot::ConsiderDefragmentation(const Observation& seen, base::Duration now)
       .disk_free_bytes = disk_free_bytes_.value_or(0),
       .file_quota_bytes = options_.quota_counts_live_pages ? -1 : member_.quota_bytes(),
       .limit_bytes = seen.fill.limit,
-      .packed_bytes = EstimatePackedBytes(seen)};
+      .packed_bytes = EstimatePackedBytes(seen),
+      .data_bytes = seen.fill.data};
   const base::Duration election = options_.election_timeout();
-  if (seen.compacting || sizes.defragmenting || !ShouldDefragment(file) || !MayAct())
+  const bool must_wait = seen.compacting || sizes.defragmenting ||
+                         (defragmented_.has_value() && now < PauseEnd(*defragmented_, file));
+  if (!must_wait && GainsFromDefragmentation(file) && !ShouldDefragment(file))
+    ReportLackOfRoom(file, now);
+  if (must_wait || !ShouldDefragment(file) || !MayAct())
     next_defragmentation_ =
         std::max(next_defragmentation_, now + kDefragmentationSettles * election);
 
@@ -167,6 +173,16 @@ void Pilot::ConsiderDefragmentation(const Observation& seen, base::Duration now)
   claims_defragmentation_ = false;
 }
 
+void Pilot::ReportLackOfRoom(const FileFacts& file, base::Duration now) {
+  if (!disk_free_bytes_.has_value() || now < next_room_report_) return;
+  next_room_report_ = now + kRoomReportInterval;
+  LOG_WARN(
+      "autopilot: cannot defragment, because the disk lacks room for a copy of the db; free some "
+      "of it, such as old member files under replaced/ in the data directory",
+      {"db-size-bytes", file.file_bytes}, {"disk-free-bytes", file.disk_free_bytes},
+      {"needed-bytes", file.used_bytes + kDiskReserveBytes});
+}
+
 int64_t Pilot::EstimatePackedBytes(const Observation& seen) {
   const mvcc::UsageCounts& total = seen.usage.total;
   const auto records =
@@ -180,9 +196,8 @@ int64_t Pilot::EstimatePackedBytes(const Observation& seen) {
 }
 
 void Pilot::Defragment(const FileFacts& file, base::Duration now) {
-  defragmented_ = NextDefragmented(defragmented_, file.file_bytes);
-  next_defragmentation_ = now + defragmented_->pause;
-  LOG_INFO("autopilot: defragmenting, because the db file is much larger than its data",
+  defragmented_ = NextDefragmented(defragmented_, file.file_bytes, now);
+  LOG_INFO("autopilot: defragmenting, because the db file is larger than its data needs",
            {"db-size-bytes", file.file_bytes}, {"db-size-in-use-bytes", file.used_bytes});
   member_.backend().StartDefragment([this](const absl::Status& status) {
     if (status.ok()) {

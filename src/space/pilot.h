@@ -38,6 +38,7 @@ class Pilot {
   void ConsiderCompaction(const Observation& seen, base::Duration now);
   void Compact(int64_t revision, const Observation& seen);
   void ConsiderDefragmentation(const Observation& seen, base::Duration now);
+  void ReportLackOfRoom(const FileFacts& file, base::Duration now);
   int64_t EstimatePackedBytes(const Observation& seen);
   void Defragment(const FileFacts& file, base::Duration now);
 
@@ -61,6 +62,7 @@ class Pilot {
   std::shared_ptr<PeerPoll> defragmentation_poll_;
   base::Duration next_defragmentation_ = base::Duration::min();
   std::optional<Defragmented> defragmented_;
+  base::Duration next_room_report_ = base::Duration::min();
   // Bytes of a defragmented file for each byte of records. Some sizes of values waste far more.
   double packing_ = 1.15;
   std::atomic<bool> just_defragmented_{false};

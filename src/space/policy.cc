@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace space {
@@ -20,6 +21,10 @@ constexpr int kWatcherPatience = 10;
 constexpr int64_t kReclaimedBytesMin = 8 << 20;
 constexpr base::Duration kDefragmentPauseMin = std::chrono::minutes(1);
 constexpr base::Duration kDefragmentPauseMax = std::chrono::hours(24);
+constexpr base::Duration kUrgentDefragmentPauseMax = std::chrono::minutes(10);
+// A file that needs longer than this after a pause to grow back does so in normal use.
+constexpr base::Duration kRoutineRegrowthTime = std::chrono::minutes(15);
+constexpr int64_t kPackingCountsFromPercent = 80;  // before any growth is refused
 
 bool DataReaches(const Fill& fill, int64_t percent) {
   return fill.data >= fill.limit / 100 * percent;
@@ -39,6 +44,22 @@ bool IsCatchAll(std::string_view prefix) {
   return prefix.empty() || prefix == mvcc::kKubernetesPrefix;
 }
 
+// Returns how much of its `share` a prefix has used. Growth up to its usual size is discounted, and
+// not free: others may have taken the room since, and a deleted runaway may start again.
+int64_t CountedGrowth(const mvcc::UsageCounts& counts, int64_t usual_bytes, const Fill& fill,
+                      int64_t share) {
+  const double discount =
+      static_cast<double>(share) / static_cast<double>(std::max(fill.room(), share));
+  return std::max(std::min(counts.growth_bytes, counts.live_bytes - usual_bytes),
+                  static_cast<int64_t>(static_cast<double>(counts.growth_bytes) * discount));
+}
+
+// Partly empty pages count against the quota, and only a defragmentation frees them.
+bool IsFilledByLoosePages(const FileFacts& facts) {
+  return facts.data_bytes >= facts.limit_bytes / 100 * kPackingCountsFromPercent &&
+         facts.used_bytes - facts.packed_bytes >= facts.limit_bytes / 20;
+}
+
 }  // namespace
 
 int64_t DiskLimit(int64_t file_bytes, int64_t disk_free_bytes) {
@@ -52,32 +73,39 @@ bool CountsGrowth(const Fill& fill, const Refusals& now) {
 Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
                       const Refusals& now) {
   Refusals next;
-  if (!CountsGrowth(fill, now)) return next;
+  const bool counts_growth = CountsGrowth(fill, now);
+  for (const auto& [prefix, counts] : rows) {
+    const auto known = now.usual_bytes.find(prefix);
+    const int64_t usual =
+        known == now.usual_bytes.end() ? counts.live_bytes - counts.growth_bytes : known->second;
+    next.usual_bytes[prefix] = counts_growth ? usual : std::max(usual, counts.live_bytes);
+  }
+  if (!counts_growth) return next;
   next.everything =
       fill.limit_is_disk && DataReaches(fill, now.everything ? kFullDiskEndsBelowPercent : 100);
 
   const int64_t share = std::max(fill.room() / kSharesOfRoom, NoticeableBytes(fill));
   struct Growth {
     int64_t bytes = 0;
-    std::vector<const mvcc::PrefixUsage*> pooled;
+    std::vector<std::pair<std::string_view, int64_t>> pooled;
   };
   std::map<std::string_view, Growth> growths;
   for (const mvcc::PrefixUsage& row : rows) {
+    const int64_t bytes = CountedGrowth(row.counts, next.usual_bytes[row.prefix], fill, share);
     // A writer may spread its keys over many prefixes, each of them small.
     const std::string_view parent = mvcc::ParentPrefix(row.prefix);
-    const bool pooled = row.counts.growth_bytes < share / 2 && !IsCatchAll(parent);
+    const bool pooled = bytes < share / 2 && !IsCatchAll(parent);
     Growth& growth = growths[pooled ? parent : row.prefix];
-    growth.bytes += row.counts.growth_bytes;
-    if (pooled && row.counts.growth_bytes > 0) growth.pooled.push_back(&row);
+    growth.bytes += bytes;
+    if (pooled && bytes > 0) growth.pooled.emplace_back(row.prefix, bytes);
   }
   for (const auto& [prefix, growth] : growths) {
     if (IsCatchAll(prefix) || growth.bytes < (now.prefixes.contains(prefix) ? share / 2 : share))
       continue;
     next.prefixes.emplace(prefix);
     // Those far below the mean are not the cause.
-    for (const mvcc::PrefixUsage* row : growth.pooled) {
-      if (row->counts.growth_bytes >= growth.bytes / std::ssize(growth.pooled) / 2)
-        next.pooled.insert(row->prefix);
+    for (const auto& [child, bytes] : growth.pooled) {
+      if (bytes >= growth.bytes / std::ssize(growth.pooled) / 2) next.pooled.emplace(child);
     }
   }
   return next;
@@ -127,10 +155,10 @@ std::optional<int64_t> RevisionToCompact(const CompactionFacts& facts, const Tim
   return revision;
 }
 
-bool ShouldDefragment(const FileFacts& facts) {
+bool GainsFromDefragmentation(const FileFacts& facts) {
+  if (IsFilledByLoosePages(facts)) return true;
   const int64_t needed = std::min(facts.used_bytes, facts.packed_bytes);
   const int64_t reclaimed = facts.file_bytes - needed;
-  if (facts.disk_free_bytes < facts.used_bytes + kDiskReserveBytes) return false;
   if (facts.file_quota_bytes >= 0 && facts.file_bytes >= facts.file_quota_bytes / 10 * 9 &&
       reclaimed >= facts.file_quota_bytes / 10) {
     return true;
@@ -138,10 +166,23 @@ bool ShouldDefragment(const FileFacts& facts) {
   return reclaimed >= std::max(std::min(kReclaimedBytesMin, facts.limit_bytes / 3), needed / 2);
 }
 
-Defragmented NextDefragmented(const std::optional<Defragmented>& last, int64_t file_bytes) {
-  const bool in_vain = last.has_value() && file_bytes >= last->file_bytes / 4 * 3;
+bool ShouldDefragment(const FileFacts& facts) {
+  return GainsFromDefragmentation(facts) &&
+         facts.disk_free_bytes >= facts.used_bytes + kDiskReserveBytes;
+}
+
+Defragmented NextDefragmented(const std::optional<Defragmented>& last, int64_t file_bytes,
+                              base::Duration now) {
+  const bool in_vain = last.has_value() && file_bytes >= last->file_bytes / 4 * 3 &&
+                       now - last->time < last->pause + kRoutineRegrowthTime;
   return {.file_bytes = file_bytes,
+          .time = now,
           .pause = in_vain ? std::min(2 * last->pause, kDefragmentPauseMax) : kDefragmentPauseMin};
+}
+
+base::Duration PauseEnd(const Defragmented& last, const FileFacts& facts) {
+  return last.time + (IsFilledByLoosePages(facts) ? std::min(last.pause, kUrgentDefragmentPauseMax)
+                                                  : last.pause);
 }
 
 }  // namespace space

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <optional>
 #include <set>
 #include <span>
@@ -42,6 +43,8 @@ struct Refusals {
   PrefixSet prefixes;
   PrefixSet pooled;         // whose growth adds up to that of a parent in `prefixes`
   bool everything = false;  // the disk is full
+  // The most live bytes that each prefix had before growth counted.
+  std::map<std::string, int64_t, std::less<>> usual_bytes;
 
   bool any() const { return everything || !prefixes.empty(); }
 };
@@ -49,6 +52,7 @@ struct Refusals {
 // Whether the store is so full that growth counts. If not, the caller resets each prefix's growth.
 bool CountsGrowth(const Fill& fill, const Refusals& now);
 // Each prefix may grow by a share of the room that is left. Returns those that have used it up.
+// One that only returns to its usual size may take half of the room instead.
 Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
                       const Refusals& now);
 
@@ -90,14 +94,21 @@ struct FileFacts {
   int64_t limit_bytes = INT64_MAX;
   // An estimate of the new file. Compactions leave pages half empty, and those count as used.
   int64_t packed_bytes = INT64_MAX;
+  int64_t data_bytes = 0;  // see Fill
 };
+bool GainsFromDefragmentation(const FileFacts& facts);
+// Whether it gains, and the disk has room for the copy.
 bool ShouldDefragment(const FileFacts& facts);
 
 struct Defragmented {
   int64_t file_bytes = 0;  // before
+  base::Duration time{};
   base::Duration pause{};  // until the next one may start
 };
-// The pause doubles for as long as the file grows back, or does not shrink.
-Defragmented NextDefragmented(const std::optional<Defragmented>& last, int64_t file_bytes);
+// The pause doubles for as long as the file is as large again soon after it.
+Defragmented NextDefragmented(const std::optional<Defragmented>& last, int64_t file_bytes,
+                              base::Duration now);
+// When the pause after `last` ends. It is short if partly empty pages fill the store.
+base::Duration PauseEnd(const Defragmented& last, const FileFacts& facts);
 
 }  // namespace space

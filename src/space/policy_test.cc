@@ -42,6 +42,28 @@ TEST(Refusals, EndWhenKeysAreDeleted) {
   EXPECT_THAT(Refused(840, {Grown("/a/", 20)}, {"/a/"}), IsEmpty());
 }
 
+// Of one prefix that had 100 MB before growth counted, and has shrunk and grown since.
+PrefixSet RefusedAfterRegrowth(int64_t data_mb, int64_t live_mb, int64_t growth_mb) {
+  std::vector<mvcc::PrefixUsage> rows = {{"/a/", {.live_bytes = 100 * kMb}}};
+  const Refusals before = NextRefusals(FillOf(870), rows, {});
+  rows[0].counts = {.live_bytes = live_mb * kMb, .growth_bytes = growth_mb * kMb};
+  return NextRefusals(FillOf(data_mb), rows, before).prefixes;
+}
+
+TEST(Refusals, SpareAPrefixThatReturnsToItsUsualSize) {
+  EXPECT_THAT(RefusedAfterRegrowth(900, 100, 40), IsEmpty());
+  EXPECT_THAT(RefusedAfterRegrowth(900, 110, 50), IsEmpty());
+  EXPECT_THAT(RefusedAfterRegrowth(900, 121, 61), ElementsAre("/a/"));
+}
+
+TEST(Refusals, StopARunawayThatStartsAgainBelowTheQuota) {
+  for (int64_t others = 880; others < 995; ++others) {
+    int64_t grown = 0;
+    while (RefusedAfterRegrowth(others + grown, grown, grown).empty()) ++grown;
+    EXPECT_LE(grown, std::max<int64_t>((1000 - others) / 2 + 1, 5)) << others;
+  }
+}
+
 TEST(Refusals, StopEachOfManyRunawaysBelowTheQuota) {
   for (int count = 1; count <= 20; ++count) {
     std::vector<mvcc::PrefixUsage> rows;
@@ -151,9 +173,30 @@ TEST(Defragmentation, NeedsAGainAndRoomAndBacksOff) {
   EXPECT_FALSE(ShouldDefragment({5 * kMb, kMb, 1000 * kMb}));
   EXPECT_FALSE(ShouldDefragment({900 * kMb, 100 * kMb, 300 * kMb}));
   std::optional<Defragmented> last;
-  for (int i = 0; i < 20; ++i) last = NextDefragmented(last, 100 * kMb);
+  for (int i = 0; i < 20; ++i)
+    last = NextDefragmented(last, 100 * kMb, last ? last->time + last->pause : seconds(0));
   EXPECT_EQ(last->pause, std::chrono::hours(24));
-  EXPECT_EQ(NextDefragmented(last, 50 * kMb).pause, std::chrono::minutes(1));
+  const base::Duration due = last->time + last->pause;
+  EXPECT_EQ(NextDefragmented(last, 50 * kMb, due).pause, std::chrono::minutes(1));
+  EXPECT_EQ(NextDefragmented(last, 100 * kMb, due + std::chrono::hours(1)).pause,
+            std::chrono::minutes(1));
+}
+
+TEST(Defragmentation, PacksPagesBeforeTheyFillTheStore) {
+  const auto file = [](int64_t data_mb, int64_t packed_mb) {
+    return FileFacts{.file_bytes = data_mb * kMb,
+                     .used_bytes = data_mb * kMb,
+                     .disk_free_bytes = 5000 * kMb,
+                     .limit_bytes = 1000 * kMb,
+                     .packed_bytes = packed_mb * kMb,
+                     .data_bytes = data_mb * kMb};
+  };
+  EXPECT_FALSE(ShouldDefragment(file(790, 700)));
+  EXPECT_TRUE(ShouldDefragment(file(810, 700)));
+  EXPECT_FALSE(ShouldDefragment(file(900, 860)));
+  const Defragmented last{.pause = std::chrono::hours(24)};
+  EXPECT_EQ(PauseEnd(last, file(790, 100)), std::chrono::hours(24));
+  EXPECT_EQ(PauseEnd(last, file(810, 700)), std::chrono::minutes(10));
 }
 
 TEST(PeerStates, TrustOnlyAResponseOfThisCluster) {

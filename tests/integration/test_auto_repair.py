@@ -10,9 +10,11 @@ import pytest
 import rig
 from auth_testing import FAST, enable_auth, log_in
 from engram_testing import b64, wait_for
-from harness.db_file import replace_unnoticed, without_checksums
+from harness.db_file import PAGE, flip, pages_in_use, replace_unnoticed, without_checksums
 from server_testing import server_program
+from test_autopilot_space import actions
 from test_cluster_faults import restore, save_snapshot
+from test_cluster_status import status
 from test_corruption import alarms, assert_does_not_serve, change_a_value, db_of, member_id, wait_as_leader
 
 REPAIR = ["--engram-auto-repair"]
@@ -217,3 +219,35 @@ def test_users_and_roles_are_repaired_over_mutual_tls(tmp_path, cluster):
     alice = log_in(victim, "alice")
     assert alice.error("kv/put", {"key": b64("a/1")}) == ""
     assert alice.error("kv/put", {"key": b64("b/1")}) == "permission denied"
+
+
+def flip_precious_value(node):
+    node.ok("/v3/maintenance/hash")  # commits the db
+    db = node.db.read_bytes()
+    flip(node.db, max(db.find(b"precious." * 8, page * PAGE, (page + 1) * PAGE) for page in pages_in_use(db)))
+
+
+@slow
+def test_repairs_are_counted_and_back_off(cluster):
+    cluster.start_new(3, args=["--engram-autopilot", "--engram-scrub-interval=100ms"])
+    victim = cluster.followers()[0]
+    victim.put("k", "precious." * 2000)
+    for i in range(30):  # so that later commits leave its page alone
+        victim.put(f"k{i}", "v" * 3000)
+    for repairs in range(1, 5):
+        cluster.check_equal()
+        victim.log_start = Path(victim.log_path).stat().st_size
+        flip_precious_value(victim)
+        wait_for("a repair", lambda: victim.says("ready to serve client requests"))
+        assert actions(victim, "repair") == repairs
+        assert victim.says("keeps needing repairs") == (repairs == 4)
+    assert "autopilot's last repair" in status(victim).stdout
+
+
+def test_the_last_words_advise_no_flag_that_is_on(new_member):
+    node = new_member(args=[*REPAIR, "--engram-scrub-interval=100ms"])
+    node.put("k", "precious." * 2000)
+    wait_for("the storage version", lambda: node.status().get("storageVersion"))
+    flip_precious_value(node)
+    wait_for("the exit", node.died)
+    assert "restart this one" in node.output().splitlines()[-1]

@@ -217,6 +217,65 @@ def test_a_watcher_that_does_not_read_cannot_fill_the_store(new_member: NewMembe
     assert not node.says("raising alarm")
 
 
+def test_an_overtaken_watcher_holds_back_no_compaction(new_member: NewMember) -> None:
+    node = new_member(args=[*AUTOPILOT, "--heartbeat-interval=10", "--election-timeout=100"])
+    with Stream(node, "/v3/watch", {"create_request": {"key": b64("/app/hot/k")}}, half_close=True) as stream:
+        assert stream.next()["result"]["created"]
+        while metrics(node)["engram_watch_lag_revisions"] < 8:
+            revision = node.put("/app/hot/k", "v" * 250_000)["header"]["revision"]
+        for _ in range(8):
+            revision = node.put("/app/hot/k", "v" * 250_000)["header"]["revision"]
+        node.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+        before = actions(node, "compact")
+        while int(node.status()["dbSizeInUse"]) < 0.83 * QUOTA and actions(node, "compact") == before:  # short of overtaking a watcher
+            node.put("/app/other/k", "v" * 120_000)
+            node.ok("/v3/maintenance/hash")  # commits the db
+        wait_for("an early compaction", lambda: actions(node, "compact") > before)
+
+
+def test_an_alarm_of_another_cluster_ends(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK)
+    node.ok("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": 7})  # as in a restored snapshot
+    wait_for("the alarm to end", lambda: not alarms(node))
+
+
+@pytest.mark.slow
+def test_the_alarm_of_a_member_that_is_down_ends(cluster: Cluster) -> None:
+    leader = cluster.start_new(3, args=[*AUTOPILOT, "--heartbeat-interval=50", "--election-timeout=500"]).leader()
+    absent = cluster.followers()[0]
+    owner = absent.status()["header"]["member_id"]
+    absent.kill()
+    leader.ok("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": owner})
+    wait_for("the alarm to end", lambda: not alarms(leader))
+
+
+@pytest.mark.slow
+def test_a_member_that_catches_up_raises_no_alarm(cluster: Cluster) -> None:
+    leader = cluster.start_new(3, args=AUTOPILOT).leader()
+    absent = cluster.followers()[0]
+    fill_to(leader, 0.6)
+    cluster.check_equal()
+    absent.stop()
+    for _ in range(10):  # under 64 MiB, so that it gets the log and no snapshot
+        for _ in range(16):
+            revision = leader.put("/app/hot/k", "v" * 250_000)["header"]["revision"]
+        leader.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+    absent.start()
+    absent.put("/app/other/k", "v")
+    cluster.check_equal()
+    assert not absent.says("raising alarm")
+
+
+def test_a_member_with_a_smaller_quota_raises_the_alarm(cluster: Cluster) -> None:
+    small = cluster.add_node("small", args=[f"--quota-backend-bytes={MIB}", "--engram-quota-counts-live-pages"])
+    large = cluster.add_node("large", args=PLAIN)
+    cluster.start_new()
+    for i in range(8):
+        admitted(large, f"/app/data/{i}", "v" * 250_000)
+    wait_for("the alarm", lambda: not admitted(large, "/app/data/more", "v"))
+    assert [alarm["memberID"] for alarm in alarms(large)] == [small.status()["header"]["member_id"]]
+
+
 def test_an_alarm_that_history_raised_ends(new_member: NewMember) -> None:
     node = new_member(args=PLAIN + QUICK)
     count = fill(node, itertools.repeat("/app/hot/k"), "v" * 250_000)
@@ -290,6 +349,7 @@ def test_a_full_disk_refuses_growth_without_an_alarm(cluster: Cluster, tmp_path:
         node.put("/app/lease/k", "2")
         node.put("compact_rev_key", "2")
         wait_for("the metric", lambda: metrics(node)['engram_disk_free_bytes{disk="db"}'] < 256 * MIB)
+        assert "replaced/" in logged(node, "refusing all growth")[0]["msg"]
         (disk / "ballast").unlink()
         wait_for("the refusal to end", lambda: admitted(node, next(keys), "v"))
         assert not node.says("raising alarm")

@@ -34,6 +34,7 @@
 #include "self_replacement.h"
 #include "server_options.h"
 #include "space/pilot.h"
+#include "space/report.h"
 #include "wal/scan.h"
 
 namespace engram {
@@ -41,7 +42,8 @@ namespace {
 
 // How long a first start waits for the names in peer URLs to resolve.
 constexpr base::Duration kResolvePatience = std::chrono::seconds(30);
-// Of one process. The journal limits replacements; this also ends losses that lead to none.
+// Since the last repair. Repairs back off and the journal limits replacements; this ends losses
+// that lead to neither.
 constexpr int kLossesMax = 10;
 
 // What the peer port serves: until there is a member, that there is none yet. The port is open from
@@ -113,6 +115,43 @@ void ExportFitness(const member::Member& member, base::Metrics& metrics) {
       [&member, &fitness] { fitness.Set(static_cast<double>(member.status().fitness.load())); });
 }
 
+void ExportRepairs(const repair::History& repairs, base::Metrics& metrics) {
+  const space::ActionCounter counter(metrics, base::SystemClock(), "repair");
+  for (size_t i = 0; i < repairs.successes(); ++i) counter.Count(true);
+  for (size_t i = 0; i < repairs.failures(); ++i) counter.Count(false);
+  space::LastActionGauge(metrics, "repair")
+      .Set(std::chrono::duration<double>(repairs.last_success()).count());
+}
+
+// Fits the advice in the last words of the process to its flags and its data directory.
+absl::Status WithOwnAdvice(const absl::Status& error, const Config& config) {
+  if (error.ok()) return error;
+  constexpr std::string_view kUseRepair = "start this one with --engram-auto-repair";
+  std::string text(base::Message(error));
+  if (const size_t at = text.find(kUseRepair); config.auto_repair && at != std::string::npos)
+    text.replace(at, kUseRepair.size(), "restart this one, and it repairs itself");
+  const std::string replaced = replace::ReplacedDir(config.data_dir);
+  if (text.find("o space left on device") != std::string::npos &&
+      base::Exists(base::PosixFiles(), replaced)) {
+    text += fmt::format(". Old member files under {}/ may take the room", replaced);
+  }
+  absl::Status advised(error.code(), text);
+  error.ForEachPayload(
+      [&advised](auto type, const absl::Cord& payload) { advised.SetPayload(type, payload); });
+  return advised;
+}
+
+// A member that has caught up may be over its quota until it has finished the compactions of the
+// log, and would refuse its first clients' writes.
+absl::Status AwaitRoomFromCompactions(member::Member& member, const net::Interrupt& interrupt) {
+  while (member.options().quota_counts_live_pages && !member.status().failed &&
+         !member.HasRoom(1) && member.store().stats().compactions_running > 0) {
+    if (interrupt.WaitFor(std::chrono::milliseconds(50)))
+      return absl::CancelledError("interrupted");
+  }
+  return absl::OkStatus();
+}
+
 absl::Status RepairDb(const Config& config, const TlsServers& tls,
                       const member::MemberOptions& member, const net::Interrupt& interrupt) {
   repair::Voucher voucher;
@@ -159,18 +198,27 @@ Server::Server(Config config, std::vector<std::string> command_line,
                std::function<void(const absl::Status&)> fatal, std::function<void()> removed)
     : config_(std::move(config)),
       command_line_(std::move(command_line)),
-      fatal_(std::move(fatal)),
+      fatal_([end = std::move(fatal), given = config_](const absl::Status& error) {
+        end(WithOwnAdvice(error, given));
+      }),
       removed_(std::move(removed)),
       damage_(std::make_unique<DamageRecord>()) {}
 
 Server::~Server() { Stop(); }
 
 absl::Status Server::Run() {
+  const absl::Status ended = StartAfterEachLoss();
+  return WithOwnAdvice(ended, config_);
+}
+
+absl::Status Server::StartAfterEachLoss() {
   Config given = config_;
   given.salvage_db = false;  // the operator agreed to one loss, not to later ones
   absl::Status lost;
   for (int losses = 0;; ++losses) {
+    const size_t repaired = repairs_.successes();
     absl::Status ended = Start();
+    if (repairs_.successes() > repaired) losses = 0;
     SelfReplacement* const replacement = parts_->replacement.get();
     if (replacement == nullptr) return ended;
     if (ended.ok()) ended = replacement->AwaitLoss(*parts_->member);
@@ -216,8 +264,15 @@ absl::Status Server::Start() {
 
   LOG_WARN("this member's data is wrong; fetching the db from a peer", {"error", started});
   Stop();
+  const base::Clock& clock = base::SystemClock();
+  if (const base::Duration pause = repairs_.PauseAt(clock.Monotonic()); pause.count() > 0) {
+    LOG_WARN("the db keeps needing repairs; waiting before the next one. Check the disk and memory",
+             {"wait-seconds", std::chrono::duration_cast<std::chrono::seconds>(pause).count()});
+    if (interrupted_.WaitFor(pause)) return absl::CancelledError("interrupted");
+  }
   const absl::Status replaced =
       RepairDb(config_, parts_->tls, *parts_->member_options, interrupted_);
+  repairs_.Note(clock, replaced.ok());
   if (!replaced.ok()) {
     return base::MakeStatus(started.code(),
                             "automatic repair failed: {}. It was needed because: {}",
@@ -279,6 +334,7 @@ absl::Status Server::StartOnce() {
 
   p.certificate_watch = WatchCertificates(p.tls.files, p.metrics);
   ExportLostLogLines(p.metrics);
+  if (config_.auto_repair) ExportRepairs(repairs_, p.metrics);
   const ConnectionQuotas quotas(PlanForThisHost());
   net::HttpRoute::connections_max = quotas.plan.calls_per_peer;
   net::held_bytes_max = config_.max_buffered_bytes;
@@ -340,6 +396,7 @@ absl::Status Server::StartOnce() {
     RETURN_IF_ERROR(p.replacement->Finish(*p.member));
     ExportReplacements(*p.member_options, p.metrics);
   }
+  RETURN_IF_ERROR(AwaitRoomFromCompactions(*p.member, interrupted_));
   ExportFitness(*p.member, p.metrics);
   if (p.pilot != nullptr) {
     p.pilot->Tick();

@@ -12,6 +12,7 @@
 #include "absl/status/status.h"
 #include "config.h"
 #include "net/http_client.h"
+#include "repair/history.h"
 #include "replace/journal.h"
 
 namespace engram {
@@ -38,6 +39,7 @@ class Server {
 
  private:
   struct Parts;
+  absl::Status StartAfterEachLoss();
   absl::Status Start();
   absl::Status StartOnce();
   // Whether the member joins under a new id.
@@ -52,6 +54,7 @@ class Server {
   std::atomic<bool> opening_member_{false};
   std::optional<replace::Cause> loss_;  // that ended the last start, until it is dealt with
   const std::unique_ptr<DamageRecord> damage_;
+  repair::History repairs_;
   std::unique_ptr<Parts> parts_;
 };
 
