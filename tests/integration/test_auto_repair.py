@@ -244,10 +244,10 @@ def test_repairs_are_counted_and_back_off(cluster):
     assert "autopilot's last repair" in status(victim).stdout
 
 
-def test_the_last_words_advise_no_flag_that_is_on(new_member):
+def test_the_last_words_say_that_a_start_repairs(new_member):
     node = new_member(args=[*REPAIR, "--engram-scrub-interval=100ms"])
     node.put("k", "precious." * 2000)
     wait_for("the storage version", lambda: node.status().get("storageVersion"))
     flip_precious_value(node)
     wait_for("the exit", node.died)
-    assert "restart this one" in node.output().splitlines()[-1]
+    assert "repairs itself when it starts" in node.output().splitlines()[-1]

@@ -123,24 +123,6 @@ void ExportRepairs(const repair::History& repairs, base::Metrics& metrics) {
       .Set(std::chrono::duration<double>(repairs.last_success()).count());
 }
 
-// Fits the advice in the last words of the process to its flags and its data directory.
-absl::Status WithOwnAdvice(const absl::Status& error, const Config& config) {
-  if (error.ok()) return error;
-  constexpr std::string_view kUseRepair = "start this one with --engram-auto-repair";
-  std::string text(base::Message(error));
-  if (const size_t at = text.find(kUseRepair); config.auto_repair && at != std::string::npos)
-    text.replace(at, kUseRepair.size(), "restart this one, and it repairs itself");
-  const std::string replaced = replace::ReplacedDir(config.data_dir);
-  if (text.find("o space left on device") != std::string::npos &&
-      base::Exists(base::PosixFiles(), replaced)) {
-    text += fmt::format(". Old member files under {}/ may take the room", replaced);
-  }
-  absl::Status advised(error.code(), text);
-  error.ForEachPayload(
-      [&advised](auto type, const absl::Cord& payload) { advised.SetPayload(type, payload); });
-  return advised;
-}
-
 // A member that has caught up may be over its quota until it has finished the compactions of the
 // log, and would refuse its first clients' writes.
 absl::Status AwaitRoomFromCompactions(member::Member& member, const net::Interrupt& interrupt) {
@@ -198,20 +180,13 @@ Server::Server(Config config, std::vector<std::string> command_line,
                std::function<void(const absl::Status&)> fatal, std::function<void()> removed)
     : config_(std::move(config)),
       command_line_(std::move(command_line)),
-      fatal_([end = std::move(fatal), given = config_](const absl::Status& error) {
-        end(WithOwnAdvice(error, given));
-      }),
+      fatal_(std::move(fatal)),
       removed_(std::move(removed)),
       damage_(std::make_unique<DamageRecord>()) {}
 
 Server::~Server() { Stop(); }
 
 absl::Status Server::Run() {
-  const absl::Status ended = StartAfterEachLoss();
-  return WithOwnAdvice(ended, config_);
-}
-
-absl::Status Server::StartAfterEachLoss() {
   Config given = config_;
   given.salvage_db = false;  // the operator agreed to one loss, not to later ones
   absl::Status lost;

@@ -39,7 +39,6 @@ class Server {
 
  private:
   struct Parts;
-  absl::Status StartAfterEachLoss();
   absl::Status Start();
   absl::Status StartOnce();
   // Whether the member joins under a new id.
