@@ -5,6 +5,8 @@ import signal
 
 import pytest
 import rig
+from control_plane_hosts import control_plane
+from fake_kube import fake_kube
 from fake_s3 import FakeS3
 
 from harness.api_server import ApiServer
@@ -152,6 +154,18 @@ def new_api_server(tmp_path, cleanup):
 def api_server(new_api_server, member):
     """A running kube-apiserver on `member`."""
     return new_api_server([member])
+
+
+@pytest.fixture
+def new_fake_kube(cleanup):
+    """Makes a stand-in for kube-apiserver on a member, with a running `keeper`."""
+    return lambda tls=None: cleanup.enter_context(fake_kube(tls))
+
+
+@pytest.fixture
+def new_control_plane(cleanup):
+    """Makes three hosts with mutual TLS, each with a member and a keeper."""
+    return lambda server, apiserver=None: cleanup.enter_context(control_plane(server, apiserver))
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import re
 import shutil
 
 import pytest
-from control_plane_hosts import SERVICE_USER, control_plane, run_runbook
+from control_plane_hosts import SERVICE_USER, run_runbook
 from rig import ENGRAM, UNSAFE, program, wait_for
 
 
@@ -27,85 +27,85 @@ def check_recovered(hosts, printed, keys):
         assert not list(host.root.rglob("*.restoring"))
 
 
-def test_a_lost_quorum_is_recovered_with_the_survivors_data():
-    with control_plane(program("etcd", "etcd")) as hosts:
-        survivor, crashed, burnt = hosts
-        put(survivor, "/backed-up")
-        survivor.ok("engram-keeper backup")
-        newest = put(survivor, "/later")
-        certificate = (burnt.pki / "member.crt").read_bytes()
-        crashed.kill()
-        burnt.kill()
-        for lost in (burnt.kubernetes, burnt.data_dir / "member", burnt.wal_dir, burnt.root / "keeper"):
-            shutil.rmtree(lost)
-        unsure = burnt.shell("engram-keeper bundle extract --into /nonexistent/bundle")
-        assert unsure.returncode == UNSAFE and unsure.stderr.count("--point") == 3, unsure
-        wait_for("the survivor to have no leader", lambda: "alive" not in json.loads(survivor.ok("engram-keeper plan -o json")))
+def test_a_lost_quorum_is_recovered_with_the_survivors_data(new_control_plane):
+    hosts = new_control_plane(program("etcd", "etcd"))
+    survivor, crashed, burnt = hosts
+    put(survivor, "/backed-up")
+    survivor.ok("engram-keeper backup")
+    newest = put(survivor, "/later")
+    certificate = (burnt.pki / "member.crt").read_bytes()
+    crashed.kill()
+    burnt.kill()
+    for lost in (burnt.kubernetes, burnt.data_dir / "member", burnt.wal_dir, burnt.root / "keeper"):
+        shutil.rmtree(lost)
+    unsure = burnt.shell("engram-keeper bundle extract --into /nonexistent/bundle")
+    assert unsure.returncode == UNSAFE and unsure.stderr.count("--point") == 3, unsure
+    wait_for("the survivor to have no leader", lambda: "alive" not in json.loads(survivor.ok("engram-keeper plan -o json")))
 
-        runbook = survivor.ok("engram-keeper plan")
-        assert f"to revision {newest} " in runbook and "Lost: unknown" in runbook and "…" not in runbook, runbook
-        printed = run_runbook(runbook, hosts, survivor)
+    runbook = survivor.ok("engram-keeper plan")
+    assert f"to revision {newest} " in runbook and "Lost: unknown" in runbook and "…" not in runbook, runbook
+    printed = run_runbook(runbook, hosts, survivor)
 
-        check_recovered(hosts, printed, ["/backed-up", "/later"])
-        assert (burnt.pki / "member.crt").read_bytes() == certificate
-        for host in (survivor, crashed):
-            assert list(host.data_dir.glob("before-*/member/snap/db")) and list(host.wal_dir.glob("before-*/*.wal"))
+    check_recovered(hosts, printed, ["/backed-up", "/later"])
+    assert (burnt.pki / "member.crt").read_bytes() == certificate
+    for host in (survivor, crashed):
+        assert list(host.data_dir.glob("before-*/member/snap/db")) and list(host.wal_dir.glob("before-*/*.wal"))
 
 
 @pytest.mark.parametrize("kind", [pytest.param("etcd", marks=pytest.mark.slow), "engram"])
-def test_a_healthy_cluster_is_rolled_back(kind):
-    with control_plane(program("etcd", "etcd") if kind == "etcd" else ENGRAM) as hosts:
-        planner = hosts[1]
-        good = put(planner, "/good")
-        put(planner, "/mistake")
-        planner.ok("engram-keeper backup")
-        put(planner, "/not-backed-up")
-        assert "Do not restore" in planner.ok("engram-keeper plan")
-        elsewhere = planner.shell(f"engram-keeper plan --to {good} --data-dir /srv/other")
-        assert elsewhere.returncode == 1 and "would not use it" in elsewhere.stderr, elsewhere
+def test_a_healthy_cluster_is_rolled_back(kind, new_control_plane):
+    hosts = new_control_plane(program("etcd", "etcd") if kind == "etcd" else ENGRAM)
+    planner = hosts[1]
+    good = put(planner, "/good")
+    put(planner, "/mistake")
+    planner.ok("engram-keeper backup")
+    put(planner, "/not-backed-up")
+    assert "Do not restore" in planner.ok("engram-keeper plan")
+    elsewhere = planner.shell(f"engram-keeper plan --to {good} --data-dir /srv/other")
+    assert elsewhere.returncode == 1 and "would not use it" in elsewhere.stderr, elsewhere
 
-        runbook = planner.ok(f"engram-keeper plan --to {good}")
-        assert "Lost: 2 revisions." in runbook, runbook
-        too_early = hosts[0].shell(next(line for line in runbook.splitlines() if line.startswith("ls ")))
-        assert too_early.returncode != 0 and "restored-" in too_early.stderr, too_early
-        check_recovered(hosts, run_runbook(runbook, hosts, planner), ["/good"])
+    runbook = planner.ok(f"engram-keeper plan --to {good}")
+    assert "Lost: 2 revisions." in runbook, runbook
+    too_early = hosts[0].shell(next(line for line in runbook.splitlines() if line.startswith("ls ")))
+    assert too_early.returncode != 0 and "restored-" in too_early.stderr, too_early
+    check_recovered(hosts, run_runbook(runbook, hosts, planner), ["/good"])
 
-        # A command that is pasted twice must not replace the new member.
-        again = hosts[0].shell(next(line for line in runbook.splitlines() if " apply " in line))
-        assert again.returncode == UNSAFE and "restored already" in again.stderr, again
-        for host in hosts:
-            host.ok("engram-keeper bundle extract --into \"$PWD/out\"")
-            assert (host.root / "out" / host.pki.relative_to("/") / "member.crt").read_bytes() == (host.pki / "member.crt").read_bytes()
+    # A command that is pasted twice must not replace the new member.
+    again = hosts[0].shell(next(line for line in runbook.splitlines() if " apply " in line))
+    assert again.returncode == UNSAFE and "restored already" in again.stderr, again
+    for host in hosts:
+        host.ok("engram-keeper bundle extract --into \"$PWD/out\"")
+        assert (host.root / "out" / host.pki.relative_to("/") / "member.crt").read_bytes() == (host.pki / "member.crt").read_bytes()
 
 
 @pytest.mark.slow
-def test_kube_apiserver_serves_the_old_objects_after_every_member_was_lost():
+def test_kube_apiserver_serves_the_old_objects_after_every_member_was_lost(new_control_plane):
     apiserver = os.environ.get("ENGRAM_KUBE_APISERVER") or program("kube", "kube-apiserver")
-    with control_plane(ENGRAM, apiserver) as hosts:
-        planner, _, burnt = hosts
-        namespace = "/api/v1/namespaces/default"
-        wait_for("kube-apiserver", lambda: burnt.api("GET", namespace), 300)
-        objects = {"configmaps": {"price": "42"}, "secrets": {"password": base64.b64encode(b"not-a-secret").decode()}}
-        created = {kind: burnt.api("POST", f"{namespace}/{kind}", {"metadata": {"name": "old"}, "data": data}) for kind, data in objects.items()}
-        assert all(created.values())
-        stored = json.loads(planner.ok(planner.etcdctl("get /registry/secrets/default/old -w json")))["kvs"][0]["value"]
-        assert base64.b64decode(stored).startswith(b"k8s:enc:aescbc:")
-        planner.ok("engram-keeper backup")
-        later = burnt.api("POST", f"{namespace}/configmaps", {"metadata": {"name": "not-backed-up"}})
+    hosts = new_control_plane(ENGRAM, apiserver)
+    planner, _, burnt = hosts
+    namespace = "/api/v1/namespaces/default"
+    wait_for("kube-apiserver", lambda: burnt.api("GET", namespace), 300)
+    objects = {"configmaps": {"price": "42"}, "secrets": {"password": base64.b64encode(b"not-a-secret").decode()}}
+    created = {kind: burnt.api("POST", f"{namespace}/{kind}", {"metadata": {"name": "old"}, "data": data}) for kind, data in objects.items()}
+    assert all(created.values())
+    stored = json.loads(planner.ok(planner.etcdctl("get /registry/secrets/default/old -w json")))["kvs"][0]["value"]
+    assert base64.b64decode(stored).startswith(b"k8s:enc:aescbc:")
+    planner.ok("engram-keeper backup")
+    later = burnt.api("POST", f"{namespace}/configmaps", {"metadata": {"name": "not-backed-up"}})
 
-        # The encryption key now exists only in the bundle.
-        for host in hosts:
-            host.kill()
-            shutil.rmtree(host.data_dir / "member")
-            shutil.rmtree(host.wal_dir)
-        shutil.rmtree(burnt.kubernetes)
-        wait_for("kube-apiserver to stop", lambda: burnt.api_process is None)
-        run_runbook(planner.ok("engram-keeper plan"), hosts, planner)
+    # The encryption key now exists only in the bundle.
+    for host in hosts:
+        host.kill()
+        shutil.rmtree(host.data_dir / "member")
+        shutil.rmtree(host.wal_dir)
+    shutil.rmtree(burnt.kubernetes)
+    wait_for("kube-apiserver to stop", lambda: burnt.api_process is None)
+    run_runbook(planner.ok("engram-keeper plan"), hosts, planner)
 
-        wait_for("kube-apiserver", lambda: burnt.api("GET", namespace), 300)
-        for kind, before in created.items():
-            assert burnt.api("GET", f"{namespace}/{kind}/old") == before
-        listed = burnt.api("GET", f"{namespace}/configmaps")
-        assert [item["metadata"]["name"] for item in listed["items"]] == ["old"]
-        assert int(listed["metadata"]["resourceVersion"]) > int(later["metadata"]["resourceVersion"])
-        assert burnt.api("POST", f"{namespace}/configmaps", {"metadata": {"name": "new"}})
+    wait_for("kube-apiserver", lambda: burnt.api("GET", namespace), 300)
+    for kind, before in created.items():
+        assert burnt.api("GET", f"{namespace}/{kind}/old") == before
+    listed = burnt.api("GET", f"{namespace}/configmaps")
+    assert [item["metadata"]["name"] for item in listed["items"]] == ["old"]
+    assert int(listed["metadata"]["resourceVersion"]) > int(later["metadata"]["resourceVersion"])
+    assert burnt.api("POST", f"{namespace}/configmaps", {"metadata": {"name": "new"}})
