@@ -5,6 +5,7 @@ import shlex
 import shutil
 import struct
 import subprocess
+import time
 from pathlib import Path
 from typing import Any
 
@@ -232,6 +233,17 @@ def test_the_daemon_finds_and_repairs_a_flipped_byte_in_a_month_old_snapshot(r: 
     keeper.stop()
     assert [keeper.plain(*command).code for command in alone] == [OK, OK]
     keeper.ok("verify", "--all", "--deep")
+
+
+def test_the_daemon_reads_back_no_faster_than_its_bandwidth(member: Any, new_keeper: Any) -> None:
+    for i in range(5):
+        member.put(f"/random/{i}", os.urandom(1_000_000))
+    keeper = new_keeper([member], segment=0, cluster_more="verify: {every: 7d, bandwidth: 1MB/s}")
+    keeper.ok("backup")
+    began = time.monotonic()
+    keeper.start()
+    wait_for("the pass", lambda: "read back all that a store keeps" in keeper.log())
+    assert time.monotonic() - began > 3  # the last piece is not waited for
 
 
 def test_verify_all_counts_as_a_pass_where_no_daemon_runs(r: Rig) -> None:

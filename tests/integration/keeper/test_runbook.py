@@ -44,6 +44,7 @@ def test_a_lost_quorum_is_recovered_with_the_survivors_data(new_control_plane):
 
     runbook = survivor.ok("engram-keeper plan")
     assert f"to revision {newest} " in runbook and "Lost: unknown" in runbook and "…" not in runbook, runbook
+    assert "Every host needs the backups that this one has in" in runbook, runbook
     printed = run_runbook(runbook, hosts, survivor)
 
     check_recovered(hosts, printed, ["/backed-up", "/later"])
