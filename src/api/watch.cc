@@ -43,6 +43,8 @@ constexpr size_t kBacklogResponses = 128;
 // does so at most once in the pause. See docs/decisions/0095-progress-is-sent-unasked.md.
 constexpr base::Duration kUnaskedProgressWindow = std::chrono::seconds(10);
 constexpr base::Duration kUnaskedProgressPause = std::chrono::milliseconds(5);
+// A stream's first requests get only their response, as from etcd.
+constexpr uint64_t kPlainProgressRequests = 4;
 // Each watcher needs a response of its own. kube-apiserver has one on a stream.
 constexpr size_t kUnaskedProgressWatchersMax = 8;
 
@@ -383,7 +385,7 @@ class WatchStream final : public rpc::StreamReceiver,
       if (!loop_.group().IsSynced(entry->watcher)) return;
     }
     SendProgress(kInvalidWatchId);
-    BeginUnaskedProgress();
+    if (++progress_requests_ > kPlainProgressRequests) BeginUnaskedProgress();
   }
 
   void BeginUnaskedProgress() {
@@ -451,6 +453,7 @@ class WatchStream final : public rpc::StreamReceiver,
   bool behind_ = false;
   base::Duration progress_interval_{};
   net::TimerId timer_;
+  uint64_t progress_requests_ = 0;
   base::Duration unasked_progress_until_{};
 };
 

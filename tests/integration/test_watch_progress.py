@@ -20,6 +20,15 @@ def create(key, notify=True):
 
 
 ASK = {"progress_request": {}}
+ASKS = [ASK] * 5  # the last one is the first to be followed by unasked progress
+
+
+def last_response(results, count=None):
+    """Reads the creation and the responses to that many progress requests, by default those of ASKS."""
+    assert next(results)["created"]
+    responses = [next(results) for _ in ASKS[:count]]
+    assert {response["watch_id"] for response in responses} == {"-1"}
+    return responses[-1]
 
 
 def put(member, key):
@@ -30,10 +39,9 @@ def revision_of(result):
     return int(result["header"]["revision"])
 
 
-def test_a_quiet_watcher_hears_of_each_revision_after_one_request(member):
-    with watch(member, create("quiet"), ASK) as results:
-        assert next(results)["created"]
-        assert next(results)["watch_id"] == "-1"
+def test_a_quiet_watcher_hears_of_each_revision_once_it_keeps_asking(member):
+    with watch(member, create("quiet"), *ASKS) as results:
+        last_response(results)
         for _ in range(5):
             revision = put(member, "other")
             result = next(results)
@@ -41,16 +49,25 @@ def test_a_quiet_watcher_hears_of_each_revision_after_one_request(member):
 
 
 def test_a_watcher_that_did_not_ask_for_both_gets_only_events(member):
-    with watch(member, create("quiet")) as silent, watch(member, create("quiet", notify=False), ASK) as plain:
+    with watch(member, create("quiet")) as silent, watch(member, create("quiet", notify=False), *ASKS) as plain:
         assert next(silent)["created"]
-        assert next(plain)["created"]
-        assert next(plain)["watch_id"] == "-1"
-        with watch(member, create("quiet"), ASK) as eager:
-            next(eager), next(eager)
+        last_response(plain)
+        with watch(member, create("quiet"), *ASKS) as eager:
+            last_response(eager)
             assert put(member, "other") == revision_of(next(eager))
         put(member, "quiet")
         assert "events" in next(silent)
         assert "events" in next(plain)
+
+
+def test_the_first_requests_of_a_stream_get_only_their_responses(member):
+    with watch(member, create("quiet"), *ASKS[:4]) as new, watch(member, create("quiet"), *ASKS) as eager:
+        last_response(new, 4)
+        last_response(eager)
+        for _ in range(3):
+            assert put(member, "other") == revision_of(next(eager))
+        put(member, "quiet")
+        assert "events" in next(new)
 
 
 def test_unasked_progress_never_overtakes_an_event(member):
@@ -64,9 +81,8 @@ def test_unasked_progress_never_overtakes_an_event(member):
                 written.append(revision)
         written.append(put(member, "mine"))
 
-    with watch(member, create("mine"), ASK) as results:
-        next(results)
-        told = revision_of(next(results))
+    with watch(member, create("mine"), *ASKS) as results:
+        told = revision_of(last_response(results))
         last = told + 201
         writer = threading.Thread(target=write)
         writer.start()
