@@ -64,7 +64,8 @@ def test_each_privileged_call_names_its_caller_and_no_secret(cluster):
 def test_a_certificate_is_named_although_auth_is_off(subject, name, cluster, tmp_path):
     certificate, key = tmp_path / "tls.crt", tmp_path / "tls.key"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", subject,
-                    "-addext", "subjectAltName=IP:127.0.0.1,URI:spiffe://example.org/shift", "-out", certificate, "-keyout", key], check=True, capture_output=True)
+                    "-addext", "subjectAltName=IP:127.0.0.1,URI:spiffe://example.org/shift", "-out", certificate, "-keyout", key],
+                   check=True, capture_output=True)
     member = cluster.add_node("m1")
     url = f"https://{member.endpoint}"
     member.args = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--cert-file={certificate}", f"--key-file={key}",
