@@ -89,11 +89,6 @@ void WatchHub::Publish(std::shared_ptr<const EventBatch> batch) {
     } else {
       group->news_ = true;
     }
-    // Only the group knows which of its watchers is the slowest after the overtaken one.
-    if (group->stat_lowest_uncompacted_next_.load(std::memory_order_relaxed) <
-        store_.compact_revision()) {
-      group->news_ = true;
-    }
   }
   window_bytes_ += batch->buffer.size() + batch->events.size() * sizeof(Event) + sizeof(EventBatch);
   window_.push_back(std::move(batch));
@@ -167,7 +162,6 @@ void WatchHub::TakeLocked(int64_t from, size_t max, Taken* taken) const {
 WatchStats WatchHub::stats() const {
   WatchStats stats;
   int64_t lowest = INT64_MAX;
-  int64_t uncompacted = INT64_MAX;
   {
     std::lock_guard lock(mutex_);
     for (const WatcherGroup* group : groups_) {
@@ -175,11 +169,7 @@ WatchStats WatchHub::stats() const {
       stats.slow_watchers += group->stat_slow_.load(std::memory_order_relaxed);
       stats.delivered += group->stat_delivered_.load(std::memory_order_relaxed);
       lowest = std::min(lowest, group->stat_lowest_next_.load(std::memory_order_relaxed));
-      uncompacted = std::min(uncompacted,
-                             group->stat_lowest_uncompacted_next_.load(std::memory_order_relaxed));
-      if (group->interests_.empty()) continue;
-      lowest = std::min(lowest, group->settled_ + 1);
-      uncompacted = std::min(uncompacted, group->settled_ + 1);
+      if (!group->interests_.empty()) lowest = std::min(lowest, group->settled_ + 1);
     }
     stats.window_revisions = window_.size();
     stats.window_bytes = window_bytes_;
@@ -187,7 +177,6 @@ WatchStats WatchHub::stats() const {
   stats.events = events_.load(std::memory_order_relaxed);
   const int64_t current = store_.current_revision();
   if (lowest <= current) stats.max_lag = current - lowest + 1;
-  if (uncompacted <= current) stats.max_uncompacted_lag = current - uncompacted + 1;
   return stats;
 }
 

@@ -139,8 +139,6 @@ struct WatchStats {
   uint64_t events = 0;         // published, in all
   uint64_t delivered = 0;      // (event, watcher) pairs handed to sinks
   int64_t max_lag = 0;         // revisions that the slowest watcher is behind
-  // The same without the watchers that a compaction has overtaken, which can only be cancelled.
-  int64_t max_uncompacted_lag = 0;
   uint64_t window_revisions = 0;
   uint64_t window_bytes = 0;
 };
@@ -272,8 +270,6 @@ class WatcherGroup {
   std::atomic<uint64_t> stat_slow_{0};
   std::atomic<uint64_t> stat_delivered_{0};
   std::atomic<int64_t> stat_lowest_next_{INT64_MAX};  // of the slow watchers
-  // Of those that no compaction had overtaken when the group last looked.
-  std::atomic<int64_t> stat_lowest_uncompacted_next_{INT64_MAX};
 };
 
 }  // namespace mvcc

@@ -478,10 +478,6 @@ absl::Status WatcherGroup::Impl::FromDb(WatchCohort* cohort, int64_t up_to, size
 void WatcherGroup::Impl::PublishStats() {
   int64_t lowest = std::numeric_limits<int64_t>::max();
   if (!cohorts.empty()) lowest = std::min(lowest, cohorts.begin()->first);
-  const auto uncompacted = blocked.lower_bound(group.hub_.store_.compact_revision());
-  group.stat_lowest_uncompacted_next_.store(
-      uncompacted == blocked.end() ? lowest : std::min(lowest, *uncompacted),
-      std::memory_order_relaxed);
   if (!blocked.empty()) lowest = std::min(lowest, *blocked.begin());
   group.stat_watchers_.store(group.watchers_.size(), std::memory_order_relaxed);
   group.stat_slow_.store(group.watchers_.size() - live.size(), std::memory_order_relaxed);

@@ -46,7 +46,7 @@ void Pilot::Tick() {
 OwnState Pilot::own_state() const {
   // Read first: the lag is counted from a revision that is no lower.
   const int64_t revision = member_.store().current_revision();
-  return {.watched_revision = revision - member_.watch_hub().stats().max_uncompacted_lag,
+  return {.watched_revision = revision - member_.watch_hub().stats().max_lag,
           .busy = claims_defragmentation_ || member_.backend().sizes().defragmenting ||
                   member_.status().fitness != member::Fitness::kFit};
 }

@@ -217,22 +217,6 @@ def test_a_watcher_that_does_not_read_cannot_fill_the_store(new_member: NewMembe
     assert not node.says("raising alarm")
 
 
-def test_an_overtaken_watcher_holds_back_no_compaction(new_member: NewMember) -> None:
-    node = new_member(args=[*AUTOPILOT, "--heartbeat-interval=10", "--election-timeout=100"])
-    with Stream(node, "/v3/watch", {"create_request": {"key": b64("/app/hot/k")}}, half_close=True) as stream:
-        assert stream.next()["result"]["created"]
-        while metrics(node)["engram_watch_lag_revisions"] < 8:
-            revision = node.put("/app/hot/k", "v" * 250_000)["header"]["revision"]
-        for _ in range(8):
-            revision = node.put("/app/hot/k", "v" * 250_000)["header"]["revision"]
-        node.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
-        before = actions(node, "compact")
-        while int(node.status()["dbSizeInUse"]) < 0.83 * QUOTA and actions(node, "compact") == before:  # short of overtaking a watcher
-            node.put("/app/other/k", "v" * 120_000)
-            node.ok("/v3/maintenance/hash")  # commits the db
-        wait_for("an early compaction", lambda: actions(node, "compact") > before)
-
-
 def test_an_alarm_of_another_cluster_ends(new_member: NewMember) -> None:
     node = new_member(args=AUTOPILOT + QUICK)
     node.ok("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": 7})  # as in a restored snapshot

@@ -169,9 +169,6 @@ void Rules::CheckCompaction(int64_t revision) {
         machine->watch_revision >= revision) {
       continue;
     }
-    // A watcher that an earlier compaction has overtaken has nothing more to lose.
-    const int64_t earlier = process->member().store().compact_revision();
-    if (earlier < revision && machine->watch_revision < earlier) continue;
     world_.Note(Count::kOvertakenWatchers);
     if (world_.now() - written < kWatcherLagAllowed)
       world_.Fail("A1: the compaction at {} overtakes the watcher of {}", revision,
