@@ -6,12 +6,10 @@
 
 #include "absl/functional/function_ref.h"
 #include "base/status.h"
+#include "member/disk_reserve.h"
 
 namespace replace {
 namespace {
-
-// With less than this free, a member refuses all growth: space::kDiskReserveBytes.
-constexpr uint64_t kFreeBytesMin = 256 << 20;
 
 // A member publishes its client URLs once its log is synced.
 bool IsStarted(const cluster::Member& member) { return !member.client_urls.empty(); }
@@ -153,7 +151,8 @@ std::optional<Decision> CheckSoleClaim(const Observation& seen, const cluster::M
 // A --wal-dir may share the disk of the data directory, so the WAL counts on both.
 std::optional<Decision> CheckDiskRoom(const Self& self, uint64_t db_bytes) {
   // Old files stay, and must not take the reserve. An empty member has the room that it had before.
-  const uint64_t needed = db_bytes + self.wal_bytes + (self.data.has_files ? kFreeBytesMin : 0);
+  const uint64_t needed =
+      db_bytes + self.wal_bytes + (self.data.has_files ? member::kDiskReserveBytes : 0);
   if (self.free_bytes < needed) {
     return Because(
         Step::kWait,

@@ -72,7 +72,8 @@ class Remote final : public Others {
                   .commit_index = status.raftindex(),
                   .term = status.raftterm()};
     for (const std::string& error : status.errors()) {
-      if (const auto id = cluster::CorruptMemberIn(error)) quorum.corrupt.insert(*id);
+      const auto alarm = cluster::AlarmInError(error);
+      if (alarm.has_value() && alarm->is_corrupt()) quorum.corrupt.insert(alarm->member_id);
     }
     for (const pb::Member& member : list.members()) {
       quorum.cluster.members.push_back(MemberOf(member));

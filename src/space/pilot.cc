@@ -5,6 +5,7 @@
 
 #include "base/files.h"
 #include "base/log.h"
+#include "member/disk_reserve.h"
 #include "proto/rpc.pb.h"
 
 namespace space {
@@ -149,9 +150,9 @@ void Pilot::ConsiderDefragmentation(const Observation& seen, base::Duration now)
   const base::Duration election = options_.election_timeout();
   const bool must_wait = seen.compacting || sizes.defragmenting ||
                          (defragmented_.has_value() && now < PauseEnd(*defragmented_, file));
-  if (!must_wait && GainsFromDefragmentation(file) && !ShouldDefragment(file))
-    ReportLackOfRoom(file, now);
-  if (must_wait || !ShouldDefragment(file) || !MayAct())
+  const bool due = !must_wait && ShouldDefragment(file);
+  if (!due && !must_wait && GainsFromDefragmentation(file)) ReportLackOfRoom(file, now);
+  if (!due || !MayAct())
     next_defragmentation_ =
         std::max(next_defragmentation_, now + kDefragmentationSettles * election);
 
@@ -180,7 +181,7 @@ void Pilot::ReportLackOfRoom(const FileFacts& file, base::Duration now) {
       "autopilot: cannot defragment, because the disk lacks room for a copy of the db; free some "
       "of it, such as old member files under replaced/ in the data directory",
       {"db-size-bytes", file.file_bytes}, {"disk-free-bytes", file.disk_free_bytes},
-      {"needed-bytes", file.used_bytes + kDiskReserveBytes});
+      {"needed-bytes", file.used_bytes + member::kDiskReserveBytes});
 }
 
 int64_t Pilot::EstimatePackedBytes(const Observation& seen) {

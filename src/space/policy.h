@@ -17,8 +17,6 @@ namespace space {
 
 using PrefixSet = std::set<std::string, std::less<>>;
 
-// Left free on the db's disk, for four segments of the WAL.
-inline constexpr int64_t kDiskReserveBytes = 256 << 20;
 // An update that adds no more than this to a value is not growth.
 inline constexpr int64_t kSmallGrowthBytes = 512;
 

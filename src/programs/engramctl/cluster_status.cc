@@ -32,11 +32,7 @@ constexpr std::array<std::string_view, 7> kFitnessNames = {
     "fit", "slow WAL", "behind", "unverified", "corrupt", "db disk hangs", "WAL disk hangs"};
 constexpr double kFirstUnreliableFitness = 3;
 
-struct RaisedAlarm {
-  uint64_t member_id = 0;
-  std::string type;
-  friend auto operator<=>(const RaisedAlarm&, const RaisedAlarm&) = default;
-};
+using cluster::RaisedAlarm;
 
 struct MemberReport {
   pb::Member member;
@@ -64,19 +60,6 @@ struct MemberReport {
 std::string MemberText(std::string_view text) {
   const std::string quoted = Quote(text);
   return quoted.substr(1, quoted.size() - 2);
-}
-
-// Reads an error of a Status response such as "memberID:7 alarm:NOSPACE".
-std::optional<RaisedAlarm> AlarmInError(std::string_view error) {
-  constexpr std::string_view kMember = "memberID:";
-  constexpr std::string_view kAlarm = "alarm:";
-  const size_t at = error.find(kAlarm);
-  if (at == std::string_view::npos) return std::nullopt;
-  const std::string_view type = error.substr(at + kAlarm.size());
-  RaisedAlarm alarm{.type = std::string(type.substr(0, type.find(' ')))};
-  if (error.starts_with(kMember))
-    std::from_chars(error.data() + kMember.size(), error.data() + error.size(), alarm.member_id);
-  return alarm;
 }
 
 std::set<RaisedAlarm> AlarmsOfAll(const std::vector<MemberReport>& reports) {
@@ -139,12 +122,14 @@ absl::Status ExamineMemberAt(const Session& session, const std::string& endpoint
   report->leads = status.leader() == report->member.id();
   report->applied_index = status.raftappliedindex();
   ReadMemberMetrics(session, endpoint, report);
+  absl::Status corrupt;
   for (const std::string& error : status.errors()) {
-    if (const auto alarm = AlarmInError(error)) report->alarms.insert(*alarm);
+    const std::optional<RaisedAlarm> alarm = cluster::AlarmInError(error);
+    if (!alarm.has_value()) continue;
+    report->alarms.insert(*alarm);
+    if (alarm->is_corrupt()) corrupt.Update(absl::DataLossError(error));
   }
-  for (const std::string& error : status.errors()) {
-    if (cluster::CorruptMemberIn(error).has_value()) return absl::DataLossError(error);
-  }
+  RETURN_IF_ERROR(corrupt);
   if (report->member.islearner()) return absl::OkStatus();
   pb::MemberListRequest read;
   read.set_linearizable(true);
