@@ -115,8 +115,8 @@ absl::StatusOr<std::unique_ptr<DB>> DB::Open(base::Files& files, const std::stri
 
 std::unique_ptr<ReadTx> DB::BeginRead() { return store_->BeginRead(); }
 absl::StatusOr<std::unique_ptr<WriteTx>> DB::BeginWrite() { return store_->BeginWrite(); }
-absl::StatusOr<ScrubStep> DB::Scrub(uint64_t offset, uint64_t bytes) {
-  return store_->Scrub(offset, bytes);
+absl::StatusOr<ScrubStep> DB::Scrub(uint64_t offset, uint64_t bytes, bool keep_going) {
+  return store_->Scrub(offset, bytes, keep_going);
 }
 void DB::OnRenamed(const std::string& path, const std::string& sums_path) {
   store_->OnRenamed(path, sums_path);

@@ -60,6 +60,7 @@ struct Opened {
 struct ScrubStep {
   bool done = false;              // it reached the end of the file
   std::vector<PageId> rewritten;  // damaged on the device, and intact in memory
+  std::vector<PageId> damaged;    // in memory too; only with `keep_going`
 };
 
 struct Options {
@@ -133,8 +134,9 @@ class DB {
   absl::StatusOr<std::unique_ptr<WriteTx>> BeginWrite();
 
   // Verifies a part of the file as the device has it; at the end of the file also the meta pages
-  // and the checksum file. Requires checksums, and not read_only.
-  absl::StatusOr<ScrubStep> Scrub(uint64_t offset, uint64_t bytes);
+  // and the checksum file. Requires checksums, and not read_only. With `keep_going`, a damaged page
+  // does not fail the db until it is read.
+  absl::StatusOr<ScrubStep> Scrub(uint64_t offset, uint64_t bytes, bool keep_going = false);
   // The file is at `path` now, and its checksum file is to be at `sums_path`, or nowhere.
   void OnRenamed(const std::string& path, const std::string& sums_path);
   const Opened& opened() const;

@@ -147,7 +147,7 @@ absl::Status Store::FinishScrub(std::vector<PageId>* rewritten) {
   return absl::OkStatus();
 }
 
-absl::StatusOr<ScrubStep> Store::Scrub(uint64_t offset, uint64_t bytes) {
+absl::StatusOr<ScrubStep> Store::Scrub(uint64_t offset, uint64_t bytes, bool keep_going) {
   const std::unique_ptr<ReadTx> tx = BeginRead();  // no commit overwrites its pages
   const PageSource& source = tx->source();
   CHECK(source.sums != nullptr && !options_.read_only);
@@ -156,7 +156,7 @@ absl::StatusOr<ScrubStep> Store::Scrub(uint64_t offset, uint64_t bytes) {
   std::string stored((end - first) * page_bytes_, '\0');
   ASSIGN_OR_RETURN(const bool all_readable, ReadStored(*file_, first * page_bytes_, stored));
 
-  ScrubStep step{.done = end == source.page_count, .rewritten = {}};
+  ScrubStep step{.done = end == source.page_count, .rewritten = {}, .damaged = {}};
   for (PageId id = first; id < end; ++id) {
     if (!source.sums->InUse(id)) continue;
     const std::span<char> page(stored.data() + (id - first) * page_bytes_, page_bytes_);
@@ -169,7 +169,11 @@ absl::StatusOr<ScrubStep> Store::Scrub(uint64_t offset, uint64_t bytes) {
     if (!readable)
       RETURN_IF_ERROR(file_->ReadAt(id * page_bytes_, page.data(), page.size()).status());
     const std::string cached(source.Bytes(id));
-    if (!source.sums->Matches(id, cached)) return OnDamage(source);
+    if (!source.sums->Matches(id, cached)) {
+      if (!keep_going) return OnDamage(source);
+      step.damaged.push_back(id);
+      continue;
+    }
     const std::lock_guard writing(file_mutex_);
     RETURN_IF_ERROR(Rewrite(id, cached));
     step.rewritten.push_back(id);

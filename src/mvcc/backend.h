@@ -240,7 +240,8 @@ class Backend {
   // refused.
   virtual void StartDefragment(absl::AnyInvocable<void(const absl::Status&)> done) = 0;
   // As bolt::DB::Scrub. Blocks.
-  virtual absl::StatusOr<bolt::ScrubStep> Scrub(uint64_t offset, uint64_t bytes) = 0;
+  virtual absl::StatusOr<bolt::ScrubStep> Scrub(uint64_t offset, uint64_t bytes,
+                                                bool keep_going) = 0;
   // When the file was opened.
   virtual bool had_damaged_meta_page() const = 0;
   virtual ViewPtr View() const = 0;

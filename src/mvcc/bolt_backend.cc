@@ -116,11 +116,12 @@ void BoltBackend::PassChecksumFileTo(OpenDb& successor) {
   successor.db->OnRenamed(options_.path, options_.checksums_path);
 }
 
-absl::StatusOr<bolt::ScrubStep> BoltBackend::Scrub(uint64_t offset, uint64_t bytes) {
+absl::StatusOr<bolt::ScrubStep> BoltBackend::Scrub(uint64_t offset, uint64_t bytes,
+                                                   bool keep_going) {
   std::unique_lock lock(mutex_);
   const std::shared_ptr<OpenDb> db = db_;
   lock.unlock();
-  return db->db->Scrub(offset, bytes);
+  return db->db->Scrub(offset, bytes, keep_going);
 }
 
 absl::StatusOr<std::shared_ptr<OpenDb>> BoltBackend::OpenFile(const std::string& path,

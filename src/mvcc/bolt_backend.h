@@ -47,7 +47,7 @@ class BoltBackend final : public Backend {
   absl::Status Defragment() override;
   void StartDefragment(absl::AnyInvocable<void(const absl::Status&)> done) override;
 
-  absl::StatusOr<bolt::ScrubStep> Scrub(uint64_t offset, uint64_t bytes) override;
+  absl::StatusOr<bolt::ScrubStep> Scrub(uint64_t offset, uint64_t bytes, bool keep_going) override;
   bool had_damaged_meta_page() const override { return had_damaged_meta_page_; }
   ViewPtr View() const override;
   uint64_t consistent_index() const override { return index_.load(std::memory_order_acquire); }

@@ -135,6 +135,22 @@ def test_a_cluster_heals_each_flip(cluster: Cluster, seed: int, flips: int) -> N
     cluster.check_equal()
 
 
+def test_the_scrub_stops_no_member_that_the_quorum_needs(cluster: Cluster) -> None:
+    fill(cluster.start_new(3, args=[*QUICK, SCRUB, "--engram-autopilot"]).leader())
+    cluster.check_equal()
+    victim, absent = cluster.followers()
+    commit(victim)
+    absent.stop()
+    wait_for("the lost connection", lambda: victim.says("peer became inactive"))
+    flip_value(victim, "key-050")
+    wait_for("two scrubs", lambda: victim.output().count("The quorum needs this member") > 1)
+    victim.put("later", "v")
+    assert found_damage(victim, "db") and not victim.says(MISMATCH)
+    absent.start()
+    wait_for("the repair", lambda: victim.says("replaced the db"))
+    assert served(victim.await_ready()) == DATA
+
+
 def leave_behind(cluster: Cluster) -> Node:
     """Returns a stopped member that needs a snapshot."""
     *_, behind = cluster.start_new(3, args=[*QUICK, "--snapshot-count=20", "--snapshot-catchup-entries=5"]).nodes

@@ -33,6 +33,16 @@ absl::Status SetSegmentsAside(base::Files& files, const std::string& dir, uint64
   return files.SyncDirectory(dir);
 }
 
+// Whether the voters that this member reaches are no majority without it. The only voter has nobody
+// to wait for.
+bool IsNeededByQuorum(const member::Member& member) {
+  const std::vector<uint64_t> voters = member.membership()->Voters();
+  const auto votes = [&](uint64_t id) { return std::ranges::find(voters, id) != voters.end(); };
+  const auto others = std::ranges::count_if(
+      member.peers(), [&](const peer::PeerFacts& peer) { return peer.active && votes(peer.id); });
+  return voters.size() > 1 && votes(member.id()) && others <= std::ssize(voters) / 2;
+}
+
 }  // namespace
 
 void DamageRecord::Note(File file) { found_at_seconds_[file] = WallSeconds(); }
@@ -71,19 +81,27 @@ void Scrubber::Run() {
   const base::Duration pause_min = interval_ / kIntervalParts;
   for (base::Duration pause = pause_min; !stop_.WaitFor(pause);) {
     const base::Duration begun = clock.Monotonic();
-    absl::Status status = ScrubDb();
+    std::vector<bolt::PageId> damaged;
+    absl::Status status = ScrubDb(&damaged);
     if (!member_.status().failed) status.Update(ScrubWal());
     if (stop_.is_set() || member_.status().failed) return;
     const base::Duration took = clock.Monotonic() - begun;
-    if (status.ok()) {
+    if (!damaged.empty()) {
+      LOG_ERROR(
+          "pages of the db are damaged. The quorum needs this member, so it runs until one of them "
+          "is read; bring back the other members, and take no snapshot from this one",
+          {"first-page", damaged.front()}, {"pages", damaged.size()});
+    }
+    pause = pause_min;
+    if (!status.ok()) {
+      failures_.Increment();
+      LOG_ERROR("the scrub failed; check the disk", {"error", status});
+    } else if (damaged.empty()) {
       last_success_.Set(WallSeconds());
       passes_.Increment();
       LOG_INFO("scrubbed the db and the WAL", {"took", base::DurationText(took)});
-    } else {
-      failures_.Increment();
-      LOG_ERROR("the scrub failed; check the disk", {"error", status});
+      pause = std::max(interval_ - took, pause_min);
     }
-    pause = status.ok() ? std::max(interval_ - took, pause_min) : pause_min;
   }
 }
 
@@ -97,13 +115,19 @@ bool Scrubber::Pace(uint64_t bytes) {
   return !stop_.WaitFor(interval_ / kIntervalParts / static_cast<int64_t>(steps + 1));
 }
 
-// Damage that cannot be undone here ends the member, by the backend's own report.
-absl::Status Scrubber::ScrubDb() {
+// Damage that cannot be undone here ends the member, by the backend's own report. While that would
+// end the quorum too, the pages are added to `damaged` instead.
+absl::Status Scrubber::ScrubDb(std::vector<bolt::PageId>* damaged) {
   mvcc::Backend& backend = member_.backend();
   absl::Status status;
   for (uint64_t offset = 0;; offset += kScrubStepBytes) {
-    const absl::StatusOr<bolt::ScrubStep> step = backend.Scrub(offset, kScrubStepBytes);
+    const absl::StatusOr<bolt::ScrubStep> step =
+        backend.Scrub(offset, kScrubStepBytes, /*keep_going=*/IsNeededByQuorum(member_));
     status.Update(step.status());  // one unreadable part must not hide the rest
+    if (step.ok() && !step->damaged.empty()) {
+      damage_.Note(DamageRecord::kDb);
+      damaged->insert(damaged->end(), step->damaged.begin(), step->damaged.end());
+    }
     if (step.ok() && !step->rewritten.empty()) {
       damage_.Note(DamageRecord::kDb);
       LOG_ERROR("pages of the db were damaged on the disk, and were rewritten from memory",

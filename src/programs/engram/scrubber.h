@@ -6,9 +6,11 @@
 #include <atomic>
 #include <cstdint>
 #include <thread>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "base/metrics.h"
+#include "bolt/page.h"
 #include "member/member.h"
 #include "net/http_client.h"
 
@@ -35,7 +37,7 @@ class Scrubber {
 
  private:
   void Run();
-  absl::Status ScrubDb();
+  absl::Status ScrubDb(std::vector<bolt::PageId>* damaged);
   absl::Status ScrubWal();
   absl::Status RetireSegment(uint64_t sequence);
   // Returns false when the scrubber is to stop.
