@@ -146,9 +146,9 @@ def test_the_scrub_stops_no_member_that_the_quorum_needs(cluster: Cluster) -> No
     wait_for("two scrubs", lambda: victim.output().count("The quorum needs this member") > 1)
     victim.put("later", "v")
     assert found_damage(victim, "db") and not victim.says(MISMATCH)
+    victim.log_start = Path(victim.log_path).stat().st_size
     absent.start()
-    wait_for("the repair", lambda: victim.says("replaced the db"))
-    assert served(victim.await_ready()) == DATA
+    assert victim.await_ready().says("replaced the db") and served(victim) == DATA
 
 
 def leave_behind(cluster: Cluster) -> Node:
