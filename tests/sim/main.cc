@@ -216,9 +216,11 @@ int Main(int argc, char** argv) {
 }  // namespace
 }  // namespace sim
 
+// Returning memory to the kernel, and faulting it in again, would take half of the time. Each start
+// of a member calls this.
+extern "C" int malloc_trim(size_t /*pad*/) noexcept { return 0; }
+
 int main(int argc, char** argv) {
-  // Returning each seed's memory to the kernel, and faulting it in again, takes a fifth of the
-  // time.
   mallopt(M_TRIM_THRESHOLD, 1 << 30);
   mallopt(M_MMAP_THRESHOLD, 32 << 20);
   return sim::Main(argc, argv);

@@ -793,8 +793,15 @@ void MemoryFiles::Put(const std::string& path, std::string_view contents) {
   }
   auto inode = std::make_shared<Inode>();
   inode->mode = 0600;
-  inode->live.Write(0, contents);
-  inode->durable.Write(0, contents);
+  inode->allocated_bytes = contents.size();
+  inode->live.Resize(contents.size());
+  // Most of a small db is zeros, which each mapping of it would copy.
+  static const std::string zeros(kPageBytes, '\0');
+  for (size_t at = 0; at < contents.size(); at += kPageBytes) {
+    const std::string_view page = contents.substr(at, kPageBytes);
+    if (page != zeros) inode->live.Write(at, page);
+  }
+  inode->durable.Assign(inode->live);
   directory->entries[base::BaseName(path)] = inode;
   directory->durable_entries[base::BaseName(path)] = inode;
 }
