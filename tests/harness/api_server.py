@@ -50,12 +50,12 @@ class ApiServer(contextlib.AbstractContextManager):
             *flags])
         return self
 
-    def run(self, *arguments, stdin=None):
+    def run(self, *arguments, stdin=None, seconds=180):
         """A kubectl command that has ended."""
         return subprocess.run([self.bin / "kubectl", f"--kubeconfig={self.kubeconfig}", f"--cache-dir={self.folder}/cache", *arguments],
-                              input=stdin, capture_output=True, text=True, timeout=180)
+                              input=stdin, capture_output=True, text=True, timeout=seconds)
 
-    def kubectl(self, *arguments, stdin=None):
-        done = self.run(*arguments, stdin=stdin)
+    def kubectl(self, *arguments, **options):
+        done = self.run(*arguments, **options)
         assert done.returncode == 0, f"kubectl {' '.join(arguments)}: {done.stderr}"
         return done.stdout

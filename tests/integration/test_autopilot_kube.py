@@ -123,7 +123,7 @@ def test_a_runaway_and_a_rewriter(cluster: Cluster, new_api_server: Callable[...
         assert named_at_first_refusal == [{RUNAWAY}] == [prefixes_in_first("refusing growth")]
         assert prefixes_in_first("compacting early") == {REWRITTEN} == {max(history, key=history.__getitem__)}
 
-        kube.kubectl("delete", "widgets", "--all", "--wait=false")  # by name, kubectl deletes only five a second
+        kube.kubectl("delete", "widgets", "--all", "--wait=false", seconds=900)  # by name, kubectl deletes only five a second
         controller = Client(kube)  # of the finalizer
         for name in created:
             controller.ok("PATCH", f"{WIDGETS}/{name}", {"metadata": {"finalizers": None}})
