@@ -15,6 +15,7 @@ class CachedFile {
   virtual ~CachedFile() = default;
   virtual absl::StatusOr<size_t> ReadDeviceAt(uint64_t offset, char* out, size_t n) const = 0;
   virtual absl::Status StartWriteback(uint64_t offset, uint64_t bytes) = 0;
+  virtual void ReadAhead(uint64_t offset, uint64_t bytes) const = 0;
 };
 
 // Reads what the device holds. Falls back to File::ReadAt where there is no direct I/O.
@@ -29,6 +30,12 @@ inline absl::StatusOr<size_t> ReadFromDevice(const File& file, uint64_t offset, 
 inline absl::Status StartWriteback(File& file, uint64_t offset, uint64_t bytes) {
   auto* const cached = dynamic_cast<CachedFile*>(&file);
   return cached != nullptr ? cached->StartWriteback(offset, bytes) : absl::OkStatus();
+}
+
+// Has the device begin to read these bytes into the cache. Only advice, so it cannot fail.
+inline void ReadAhead(const File& file, uint64_t offset, uint64_t bytes) {
+  if (const auto* const cached = dynamic_cast<const CachedFile*>(&file))
+    cached->ReadAhead(offset, bytes);
 }
 
 }  // namespace base

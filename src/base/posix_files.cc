@@ -133,6 +133,15 @@ class PosixFile final : public File, public CachedFile {
     return ErrnoStatus(errno, "sync_file_range", path_);
   }
 
+  void ReadAhead(uint64_t offset, uint64_t bytes) const override {
+    // Linux ignores the part of a call that exceeds the device's largest request.
+    constexpr uint64_t kCallBytes = 256 << 10;
+    for (uint64_t done = 0; done < bytes; done += kCallBytes) {
+      ::posix_fadvise(fd_, static_cast<off_t>(offset + done),
+                      static_cast<off_t>(std::min(kCallBytes, bytes - done)), POSIX_FADV_WILLNEED);
+    }
+  }
+
   absl::Status Sync() override {
     if (::fdatasync(fd_) != 0) return ErrnoStatus(errno, "fdatasync", path_);
     return absl::OkStatus();

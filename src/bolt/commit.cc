@@ -177,6 +177,7 @@ absl::Status Store::WriteAll(const WriteTx& tx, Meta& meta, std::vector<PlannedP
   RETURN_IF_ERROR(file_->WriteAt(id * page_bytes_, page));
   meta_pages_[id] = std::move(page);
   if (sums_file_.has_value()) sums_file_->Write(*next_sums_);
+  if (tx.written_) tx.written_(meta);
   return Sync(stats);
 }
 

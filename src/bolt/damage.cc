@@ -19,25 +19,36 @@ constexpr base::StatusMark kDamagedPage{"engram/damaged-page"};
 constexpr size_t kPagesNamedMax = 3;
 
 // Returns the checksums that the reachable pages have now.
-PageSums SumReachable(const PageSource& source, const Meta& meta, std::string* finding) {
-  internal::PageSet reachable(meta.page_count);
+PageSums SumReachable(const PageSource& source, const Meta& meta, const AuditPlan& plan,
+                      std::string* finding) {
+  PageSums sums(meta.page_count);
+  const auto add = [&](PageId id) {
+    if (!sums.InUse(id)) sums.Add(id, internal::SumOf(source.Bytes(id)));
+  };
   const auto note = [finding](std::string_view what) {
     if (finding->empty()) *finding = what;
     return true;
   };
-  internal::WalkReachable(source, meta, &reachable, note);
+  internal::SweepReachable(source, meta, {.bucket = plan.bucket, .on_leaf = plan.on_leaf}, note,
+                           add);
   if (meta.freelist != kNoFreelist) {
     std::vector<PageId> free;
     uint32_t overflow = 0;
     const absl::Status read = internal::ReadFreelistPage(source, meta.freelist, &free, &overflow);
     if (!read.ok()) note(base::Message(read));
-    for (PageId id = meta.freelist; id <= meta.freelist + overflow; ++id) reachable.Insert(id);
-  }
-  PageSums sums(meta.page_count);
-  for (PageId id = 2; id < meta.page_count; ++id) {
-    if (reachable.Contains(id)) sums.Add(id, internal::SumOf(source.Bytes(id)));
+    for (PageId id = meta.freelist; id <= meta.freelist + overflow; ++id) add(id);
   }
   return sums;
+}
+
+bool IsIntactOutside(std::string_view bucket, const PageSource& source, const Meta& meta,
+                     const PageSums& sums) {
+  bool intact = meta.freelist == kNoFreelist;  // the sweep does not reach one
+  internal::SweepReachable(
+      source, meta, {.bucket = bucket, .skip = true},
+      [&intact](std::string_view) { return intact = false; },
+      [&](PageId id) { intact = intact && sums.Matches(id, source.Bytes(id)); });
+  return intact;
 }
 
 std::vector<Element> ReadableElements(const PageView& page) {
@@ -128,18 +139,20 @@ absl::Status DamageError(std::string_view message) {
 bool IsDamage(const absl::Status& status) { return kDamagedPage.IsOn(status); }
 
 Audit AuditPages(const PageSource& source, const Meta& meta, base::Files& files,
-                 const std::string& sums_path) {
+                 const std::string& sums_path, const AuditPlan& plan) {
   Audit audit;
   std::optional<PageSums> sums = internal::ReadSumsFile(files, sums_path, meta);
-  if (sums.has_value()) {
+  if (sums.has_value() && !plan.on_leaf) {
     audit.located = true;
-    for (PageId id = 2; id < meta.page_count && !audit.damaged; ++id)
+    audit.skipped = plan.skip && IsIntactOutside(plan.bucket, source, meta, *sums);
+    for (PageId id = 2; id < meta.page_count && !audit.damaged && !audit.skipped; ++id)
       audit.damaged = sums->InUse(id) && !sums->Matches(id, source.Bytes(id));
   } else {
-    sums = SumReachable(source, meta, &audit.finding);
-    const uint64_t digest = meta.digest.value_or(sums->digest());
-    audit.damaged = digest != sums->digest() || !audit.finding.empty();
-    audit.located = digest != sums->digest() && sums->CorrectOne(digest);
+    PageSums found = SumReachable(source, meta, plan, &audit.finding);
+    const uint64_t digest = meta.digest.value_or(found.digest());
+    audit.damaged = digest != found.digest() || !audit.finding.empty();
+    audit.located = digest != found.digest() && (sums.has_value() || found.CorrectOne(digest));
+    if (!sums.has_value()) sums = std::move(found);
   }
   audit.sums = std::make_shared<PageSums>(*std::move(sums));
   return audit;

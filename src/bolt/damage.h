@@ -2,6 +2,7 @@
 // Only reads; any thread.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -34,6 +35,15 @@ struct DamagedPage {
 // Says what a page held, for a message; may return nothing.
 using DescribePage = std::string (*)(const DamagedPage&);
 
+// What an audit does with one top-level bucket, which holds most of the file.
+struct AuditPlan {
+  std::string_view bucket = {};
+  // Leaves its pages unread, provided that the checksum file fits and all other pages are intact.
+  bool skip = false;
+  // Gets each of its leaves, in any order. They count only if the audit finds no damage.
+  std::function<void(const PageView&)> on_leaf = nullptr;
+};
+
 struct Audit {
   // What the pages should have, as far as that is known.
   std::shared_ptr<const internal::PageSums> sums;
@@ -42,11 +52,12 @@ struct Audit {
   bool located = false;
   // The first broken rule of the tree, if it had to be walked.
   std::string finding;
+  bool skipped = false;  // the plan's bucket
 };
-// Reads every page in use. Without a digest in `meta`, only the structure can be judged.
+// Reads every page in use, once. Without a digest in `meta`, only the structure can be judged.
 // `sums_path` names the checksum file, or is empty.
 Audit AuditPages(const internal::PageSource& source, const Meta& meta, base::Files& files,
-                 const std::string& sums_path);
+                 const std::string& sums_path, const AuditPlan& plan = {});
 
 // Returns the damaged pages, and visits the pairs of the intact ones. Buckets may not be nested.
 using VisitIntact = absl::FunctionRef<void(std::optional<std::string_view> bucket, const Element&)>;

@@ -49,12 +49,15 @@ struct Checksums {
   DescribePage describe = nullptr;
   // Gets the first mismatch after Open, on the thread that met it. Must not use the DB.
   std::function<void(const absl::Status&)> on_damage = nullptr;
+  // Open asks this before it reads any page but the meta pages.
+  std::function<AuditPlan(const Meta&)> plan_audit = nullptr;
 };
 
 // What Open found, with checksums.
 struct Opened {
   bool verified = false;                              // the file had checksums
   std::optional<PageId> damaged_meta = std::nullopt;  // a commit will overwrite it
+  bool audit_skipped = false;                         // see AuditPlan
 };
 
 struct ScrubStep {

@@ -59,6 +59,7 @@ class Store : public std::enable_shared_from_this<Store> {
   absl::Status failure() const;
   uint32_t page_bytes() const { return page_bytes_; }
   const std::string& path() const { return file_->path(); }
+  const base::File& file() const { return *file_; }
   // Whether a list of free pages has to be stored that the file lacks; before any transaction.
   bool NeedsFreelist() const {
     return options_.store_freelist && !options_.read_only && meta_.freelist == kNoFreelist;

@@ -11,6 +11,7 @@
 
 #include <bit>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -59,6 +60,7 @@ struct PageSource {
   }
   absl::Status VerifyPages(PageId first, uint64_t count) const;
   absl::Status Verify(std::span<const std::string_view> values) const;
+  void ReadAhead(PageId first, PageId end) const;
 
   // The branch or leaf page `id`; false when it is damaged, see Damage.
   bool Load(PageId id, PageView* out) const {
@@ -310,6 +312,9 @@ class WriteTx {
   // transaction is over either way. DataLoss from damage met on the way leaves the file as it was;
   // a failed write or sync is final for the DB.
   absl::StatusOr<CommitStats> Commit();
+  // Commit calls `written` between the write of the meta page and its sync: from then on, the
+  // commit survives a kill of the process.
+  void OnMetaWritten(std::function<void(const Meta&)> written) { written_ = std::move(written); }
   // Forgets everything; the transaction is over.
   void Rollback();
 
@@ -330,6 +335,7 @@ class WriteTx {
   std::vector<std::pair<PageId, uint32_t>> copied_;  // sources of new pages; freed at commit
   absl::Status broken_;  // damage met in the middle of a change: Commit refuses
   std::unique_ptr<WriteBucket> root_;
+  std::function<void(const Meta&)> written_;
 };
 
 }  // namespace bolt

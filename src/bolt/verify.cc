@@ -75,12 +75,15 @@ absl::Status PageSource::Verify(std::span<const std::string_view> values) const 
 
 absl::Status Store::LoadSums(const Checksums& options) {
   const PageSource source = Source(meta_);
-  const Audit audit = AuditPages(source, meta_, files_, options.path);
+  const Audit audit = AuditPages(source, meta_, files_, options.path,
+                                 options.plan_audit ? options.plan_audit(meta_) : AuditPlan());
   if (audit.damaged) {
     absl::Status found = DataLoss(DamageText(source, audit, options.describe));
     return meta_.digest.has_value() ? DamageError(base::Message(found)) : found;
   }
-  opened_ = {.verified = meta_.digest.has_value(), .damaged_meta = DamagedMetaPage(source)};
+  opened_ = {.verified = meta_.digest.has_value(),
+             .damaged_meta = DamagedMetaPage(source),
+             .audit_skipped = audit.skipped};
   meta_pages_ = {std::string(source.Bytes(0)), std::string(source.Bytes(1))};
   sums_ = audit.sums;
   meta_.digest = sums_->digest();
@@ -95,6 +98,11 @@ absl::Status Store::LoadSums(const Checksums& options) {
   if (meta_.freelist != kNoFreelist)
     freelist_overflow_ = LoadPageHeader(source.Bytes(meta_.freelist).data()).overflow;
   return absl::OkStatus();
+}
+
+void PageSource::ReadAhead(PageId first, PageId end) const {
+  end = std::min(end, page_count);
+  if (first < end) base::ReadAhead(store->file(), first * page_bytes, (end - first) * page_bytes);
 }
 
 // Other threads that meet damage wait here, so the owner hears of it before any caller does.

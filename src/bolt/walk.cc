@@ -3,11 +3,59 @@
 #include <algorithm>
 #include <cstring>
 #include <optional>
+#include <utility>
 
 #include "base/status.h"
 
 namespace bolt::internal {
 namespace {
+
+// Reading over a gap of this size costs a disk about as much as another request.
+constexpr uint64_t kGapBytesMax = 128 << 10;
+constexpr size_t kSubtreesAhead = 256;
+
+enum class TreeKind : uint8_t { kBuckets, kPlanned, kOther };
+
+// One that a sweep has yet to visit.
+struct Subtree {
+  PageId id = 0;
+  std::string_view low = {};
+  std::optional<std::string_view> high = std::nullopt;
+  int depth = 0;
+  TreeKind kind = TreeKind::kBuckets;
+};
+
+// Keeps the device busy with the next pages of a level, which is sorted by id.
+class LevelReadAhead {
+ public:
+  LevelReadAhead(const PageSource& source, const std::vector<Subtree>& level)
+      : source_(source), level_(level) {}
+
+  void Before(size_t i) {
+    while (asked_ < std::min(level_.size(), i + kSubtreesAhead)) {
+      const size_t batch_end = std::min(level_.size(), asked_ + kSubtreesAhead);
+      for (size_t first = asked_; asked_ < batch_end; ++asked_) {
+        const bool joins = JoinsNext(asked_);
+        if (joins && asked_ + 1 < batch_end) continue;
+        source_.ReadAhead(level_[first].id, joins ? level_[asked_ + 1].id : level_[asked_].id + 1);
+        first = asked_ + 1;
+      }
+    }
+    // Only its header tells how long a page is.
+    if (PageView page; !JoinsNext(i) && source_.LoadUnverified(level_[i].id, &page))
+      source_.ReadAhead(page.id() + 1, page.id() + 1 + page.overflow());
+  }
+
+ private:
+  bool JoinsNext(size_t i) const {
+    return i + 1 < level_.size() &&
+           level_[i + 1].id - level_[i].id <= kGapBytesMax / source_.page_bytes;
+  }
+
+  const PageSource& source_;
+  const std::vector<Subtree>& level_;
+  size_t asked_ = 0;
+};
 
 class Walker {
  public:
@@ -15,17 +63,32 @@ class Walker {
          absl::FunctionRef<bool(std::string_view)> report, absl::FunctionRef<void()> on_page)
       : source_(source), reachable_(*reachable), report_(report), on_page_(on_page) {}
 
+  void Sweep(PageId root, const AuditPlan& plan, absl::FunctionRef<void(PageId)> on_reached) {
+    plan_ = &plan;
+    on_reached_ = &on_reached;
+    for (next_level_ = {{.id = root}}; !next_level_.empty();) {
+      std::vector<Subtree> level = std::exchange(next_level_, {});
+      std::ranges::sort(level, {}, &Subtree::id);
+      LevelReadAhead read_ahead(source_, level);
+      for (size_t i = 0; i < level.size(); ++i) {
+        read_ahead.Before(i);
+        kind_ = level[i].kind;
+        if (!Page(level[i].id, level[i].low, level[i].high, level[i].depth)) return;
+      }
+    }
+  }
+
   // Walks the tree at `id`, whose keys must lie in [low, high). False when the walk has been ended.
   bool Page(PageId id, std::string_view low, std::optional<std::string_view> high, int depth) {
     on_page_();
     PageView page;
     if (!source_.Load(id, &page)) {
       // Still reachable, so that it is not called unreachable besides.
-      if (id >= 2 && id < source_.page_count) reachable_.Insert(id);
+      if (id >= 2 && id < source_.page_count) Reach(id);
       return Report(base::Message(source_.Damage(id)).substr(prefix_));
     }
     for (PageId i = id; i <= id + page.overflow(); ++i) {
-      if (!reachable_.Insert(i)) return Report(fmt::format("page {}: multiple references", i));
+      if (!Reach(i)) return Report(fmt::format("page {}: multiple references", i));
     }
     if (depth >= kDepthMax)
       return Report(fmt::format("page {}: expected at most {} levels", id, kDepthMax));
@@ -34,6 +97,7 @@ class Walker {
 
   bool Elements(const PageView& page, std::string_view low, std::optional<std::string_view> high,
                 int depth) {
+    if (kind_ == TreeKind::kPlanned && page.leaf() && plan_->on_leaf) plan_->on_leaf(page);
     Element element;
     std::string_view previous;
     bool going = true;
@@ -57,7 +121,7 @@ class Walker {
       }
       std::optional<std::string_view> child_high = high;
       if (std::string_view next; i + 1 < page.count() && page.Key(i + 1, &next)) child_high = next;
-      going = Page(element.child, key, child_high, depth + 1);
+      going = Descend({element.child, key, child_high, depth + 1, kind_});
     }
     if (going && high && page.count() > 0 && previous >= *high) {
       going = Report(fmt::format("page {}: expected its last key below the next key of its parent",
@@ -71,12 +135,20 @@ class Walker {
     if (!header) return Report(fmt::format("page {}: expected a bucket header of 16 bytes", page));
     if (depth >= kDepthMax)
       return Report(fmt::format("page {}: expected at most {} levels", page, kDepthMax));
-    if (header->root != kInlineRoot) return Page(header->root, {}, std::nullopt, depth + 1);
+    const bool planned =
+        plan_ != nullptr && kind_ == TreeKind::kBuckets && element.key == plan_->bucket;
+    if (planned && plan_->skip) return true;
+    const TreeKind kind = planned ? TreeKind::kPlanned : TreeKind::kOther;
+    if (header->root != kInlineRoot)
+      return Descend({.id = header->root, .depth = depth + 1, .kind = kind});
     PageView image;
     if (!PageView::LoadInline(header->inline_image, &image)) {
       return Report(fmt::format("page {}: expected an inline bucket to be a leaf page", page));
     }
-    return Elements(image, {}, std::nullopt, depth + 1);
+    const TreeKind outer = std::exchange(kind_, kind);
+    const bool going = Elements(image, {}, std::nullopt, depth + 1);
+    kind_ = outer;
+    return going;
   }
 
   bool Report(std::string_view finding) {
@@ -86,6 +158,19 @@ class Walker {
   bool whole() const { return whole_; }
 
  private:
+  bool Descend(const Subtree& tree) {
+    if (plan_ == nullptr) return Page(tree.id, tree.low, tree.high, tree.depth);
+    next_level_.push_back(tree);
+    return true;
+  }
+
+  // False if it was reached before.
+  bool Reach(PageId id) {
+    if (!reachable_.Insert(id)) return false;
+    if (on_reached_ != nullptr) (*on_reached_)(id);
+    return true;
+  }
+
   const PageSource& source_;
   PageSet& reachable_;
   absl::FunctionRef<bool(std::string_view)> report_;
@@ -93,6 +178,12 @@ class Walker {
   const size_t prefix_ =
       fmt::format("db file {}: ", *source_.path).size();  // of PageSource's messages
   bool whole_ = true;
+
+  // Of a sweep.
+  const AuditPlan* plan_ = nullptr;
+  const absl::FunctionRef<void(PageId)>* on_reached_ = nullptr;
+  TreeKind kind_ = TreeKind::kBuckets;  // of the page being visited
+  std::vector<Subtree> next_level_;
 };
 
 }  // namespace
@@ -103,6 +194,13 @@ bool WalkReachable(const PageSource& source, const Meta& meta, PageSet* reachabl
   Walker walker(source, reachable, report, on_page);
   walker.Page(meta.root, {}, std::nullopt, 0);
   return walker.whole();
+}
+
+void SweepReachable(const PageSource& source, const Meta& meta, const AuditPlan& plan,
+                    absl::FunctionRef<bool(std::string_view finding)> report,
+                    absl::FunctionRef<void(PageId)> on_page) {
+  PageSet reachable(meta.page_count);
+  Walker(source, &reachable, report, [] {}).Sweep(meta.root, plan, on_page);
 }
 
 absl::Status ReadFreelistPage(const PageSource& source, PageId id, std::vector<PageId>* ids,

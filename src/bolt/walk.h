@@ -10,6 +10,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
+#include "bolt/damage.h"
 #include "bolt/page.h"
 #include "bolt/tx.h"
 
@@ -39,6 +40,12 @@ bool WalkReachable(
     const PageSource& source, const Meta& meta, PageSet* reachable,
     absl::FunctionRef<bool(std::string_view finding)> report,
     absl::FunctionRef<void()> on_page = [] {});
+
+// The same walk for a file that may be larger than memory: level by level, each in file order and
+// with read-ahead. Calls `on_page` once for each reachable page, when it has just been read.
+void SweepReachable(const PageSource& source, const Meta& meta, const AuditPlan& plan,
+                    absl::FunctionRef<bool(std::string_view finding)> report,
+                    absl::FunctionRef<void(PageId)> on_page);
 
 // The ids in the stored freelist at page `id`, ascending, and its overflow. DataLoss when it is not
 // a freelist page, or an id is out of range or listed twice.
