@@ -258,6 +258,10 @@ absl::Status OpenBackend(const MemberOptions& options, mvcc::BackendOptions back
   backend_options.random = options.random;
   backend_options.path = b->paths.db;
   backend_options.checksums_path = mvcc::ChecksumFileOf(b->paths.db);
+  mvcc::IndexFileOptions& index_file = backend_options.index_file;
+  index_file.path = mvcc::IndexFileOf(b->paths.db);
+  index_file.audit_bytes_max = options.audit_bytes_max.value_or(index_file.audit_bytes_max);
+  index_file.step_bytes = options.index_step_bytes.value_or(index_file.step_bytes);
   ASSIGN_OR_RETURN(b->backend, mvcc::Backend::Open(std::move(backend_options)));
   if (db.path != b->paths.db) RETURN_IF_ERROR(b->backend->ReplaceFile(db.path));
   if (b->backend->consistent_index() != db.index) {

@@ -74,6 +74,9 @@ struct MemberOptions {
   base::Duration compaction_sleep{};        // 0: the store's choice
   // Of the simulation, whose clock stands still while a slice runs; none: the store's choice.
   std::optional<base::Duration> compaction_slice;
+  // Of mvcc::IndexFileOptions; smaller in tests only.
+  std::optional<uint64_t> audit_bytes_max;
+  std::optional<uint64_t> index_step_bytes;
   bool no_fsync = false;
 
   AutoCompactionMode auto_compaction_mode = AutoCompactionMode::kPeriodic;

@@ -40,6 +40,8 @@ struct ScrubStep;
 
 namespace mvcc {
 
+class RecordSummaries;
+
 // The ten buckets of a member's db file, in the order they have in the file.
 enum class Bucket : uint8_t {
   kAlarm,
@@ -81,6 +83,14 @@ class BackendObserver {
   virtual void OnDefragment(base::Duration /*total*/, const absl::Status& /*status*/) {}
 };
 
+// See bolt_index_file.h.
+struct IndexFileOptions {
+  std::string path = {};  // empty: none is kept
+  // A larger db is opened without reading its records, if the index file fits it.
+  uint64_t audit_bytes_max = 128u << 20;
+  uint64_t step_bytes = 1u << 20;  // read or written at a time, when the file is written anew
+};
+
 struct BackendOptions {
   base::Files* files = nullptr;     // borrowed
   base::Clock* clock = nullptr;     // borrowed
@@ -108,6 +118,7 @@ struct BackendOptions {
   // the thread that read it, before that read returns.
   std::function<void(const absl::Status&)> on_damage = nullptr;
   BackendObserver* observer = nullptr;  // borrowed, may be null
+  IndexFileOptions index_file = {};
 };
 
 // An immutable picture of the file plus what is pending. Thread-safe; whoever holds the shared_ptr
@@ -244,6 +255,8 @@ class Backend {
                                                 bool keep_going) = 0;
   // When the file was opened.
   virtual bool had_damaged_meta_page() const = 0;
+  virtual bool used_index_file() const = 0;
+  virtual bool skipped_audit() const = 0;  // of the records' pages, which is left to a scrub
   virtual ViewPtr View() const = 0;
   // Of the last finished entry.
   virtual uint64_t consistent_index() const = 0;
@@ -255,6 +268,9 @@ class Backend {
   virtual const std::string& path() const = 0;
 
   // --- for the store ---
+  // All records that the file had at Open or ReplaceFile, once, on the thread that called that.
+  // Null if they have to be scanned.
+  virtual std::shared_ptr<const RecordSummaries> TakeSummaries() = 0;
   // The job is stepped by the loop until it says it has nothing to do; WakeJob() makes the loop ask
   // again. Steps run on the backend thread, never beside a defragmentation. SetJob waits for a
   // running step; null removes the job.

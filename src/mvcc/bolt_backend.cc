@@ -93,6 +93,7 @@ absl::Status BoltBackend::Init() {
   const bolt::Opened opened = db->db->opened();
   RETURN_IF_ERROR(Adopt(std::move(db)));
   had_damaged_meta_page_ = opened.damaged_meta.has_value();
+  skipped_audit_ = opened.audit_skipped;
   if (opened.damaged_meta.has_value()) {
     LOG_ERROR("a meta page of the db is damaged; using the newest valid one and the WAL",
               {"path", options_.path}, {"page", *opened.damaged_meta});
@@ -104,11 +105,15 @@ absl::Status BoltBackend::Init() {
   return absl::OkStatus();
 }
 
-bolt::Checksums BoltBackend::ChecksumsOf(const std::string& path) const {
+bolt::Checksums BoltBackend::ChecksumsOf(const std::string& path) {
+  const auto on_damage = [this](const absl::Status& damage) {
+    index_file_.Discard();
+    if (options_.on_damage) options_.on_damage(damage);
+  };
   return {.enabled = true,
           .path = path == options_.path ? options_.checksums_path : "",
           .describe = DescribePage,
-          .on_damage = options_.on_damage};
+          .on_damage = on_damage};
 }
 
 void BoltBackend::PassChecksumFileTo(OpenDb& successor) {
@@ -133,6 +138,9 @@ absl::StatusOr<std::shared_ptr<OpenDb>> BoltBackend::OpenFile(const std::string&
   options.no_sync = options_.no_sync;
   options.lock_timeout = options_.lock_timeout;
   options.checksums = ChecksumsOf(path);
+  options.checksums.plan_audit = [this, is_own = path == options_.path](const bolt::Meta& meta) {
+    return index_file_.PlanAudit(meta, is_own);
+  };
   bool told = false;
   options.on_lock_wait = [this, told](base::Duration waited) mutable {
     if (told || waited < std::chrono::seconds(10) || !options_.on_lock_wait) return;
@@ -162,8 +170,10 @@ absl::Status BoltBackend::Adopt(std::shared_ptr<OpenDb> db) {
   ASSIGN_OR_RETURN(std::shared_ptr<const CommittedState> state, CommittedState::Begin(db));
   ASSIGN_OR_RETURN(const uint64_t index, ReadMeta64(*state, "consistent_index"));
   ASSIGN_OR_RETURN(const uint64_t term, ReadMeta64(*state, "term"));
+  index_file_.OnOpened(state->tx().meta());
   ViewPtr old_view;
   std::lock_guard lock(mutex_);
+  WakeLocked();  // for the index file
   db_ = std::move(db);
   sealed_.clear();
   sealed_bytes_ = 0;
@@ -376,6 +386,7 @@ absl::Status BoltBackend::Stop() {
     std::lock_guard step(step_mutex_);
     if (defragmentation_ != nullptr) EndDefragmentation(stopped);
     retired_.clear();
+    while (index_file_.HurryOrAbandon()) StepIndexFile(base::Duration::max());
   }
   for (Done& done : requests) done(stopped);
   if (db_ == nullptr) return absl::OkStatus();
@@ -421,9 +432,10 @@ absl::Status BoltBackend::StepLocked(base::Duration now, base::Duration* next) {
     }
   }
   const base::Duration retired_due = StepRetired(now);
+  const base::Duration index_file_due = StepIndexFile(now);
 
   std::lock_guard lock(mutex_);
-  *next = std::min(retired_due, commit_due_);
+  *next = std::min({retired_due, index_file_due, commit_due_});
   if (defragmentation_ != nullptr) {
     *next = std::min(*next, defragmentation_due_);
   } else if (job_ != nullptr && job_active_) {
@@ -438,6 +450,15 @@ absl::Status BoltBackend::StepLocked(base::Duration now, base::Duration* next) {
     if (*next == commit_due_) *next = kNever;
   }
   return absl::OkStatus();
+}
+
+base::Duration BoltBackend::StepIndexFile(base::Duration now) {
+  if (now < index_file_.due()) return index_file_.due();
+  std::unique_lock lock(mutex_);
+  const std::shared_ptr<const CommittedState> state = committed_;
+  lock.unlock();
+  index_file_.Step(*state);
+  return index_file_.due();
 }
 
 // Seals what is at a border and commits all sealed batches in one bolt transaction.
@@ -468,6 +489,7 @@ absl::Status BoltBackend::CommitSealed() {
     RETURN_IF_ERROR(BeginDeletions().status());  // if there are none, an empty transaction
     const std::unique_ptr<bolt::WriteTx> tx = TakeDeletions();
     RETURN_IF_ERROR(WriteBatches(*tx, batches, &facts.operations));
+    index_file_.BeforeCommit(*tx, batches);
     ASSIGN_OR_RETURN(const bolt::CommitStats stats, tx->Commit());
     ASSIGN_OR_RETURN(std::shared_ptr<const CommittedState> state, CommittedState::Begin(db_));
     if (defragmentation_ != nullptr) {
@@ -720,6 +742,7 @@ absl::Status BoltBackend::ScanCommitted(Revision from,
 absl::StatusOr<bolt::WriteTx*> BoltBackend::BeginDeletions() {
   if (deletions_ == nullptr) {
     ASSIGN_OR_RETURN(deletions_, db_->db->BeginWrite());
+    index_file_.OnBeginWrite();
   }
   return deletions_.get();
 }
@@ -740,6 +763,7 @@ absl::Status BoltBackend::DeleteRecords(const RecordRun& run) {
   ASSIGN_OR_RETURN(
       const uint64_t deleted,
       records->DeleteRange(RevisionKeyBytes(run.first.revision, run.first.tombstone).view(), end));
+  index_file_.OnDeleted(run, deleted);
   pending_deletions_.records += deleted;
   ++pending_deletions_.runs;
   if (!first) return absl::OkStatus();
@@ -756,7 +780,9 @@ absl::Status BoltBackend::CommitDeletions(std::string_view meta_key, std::string
     ASSIGN_OR_RETURN(bolt::WriteBucket* const meta, tx->bucket(BucketName(Bucket::kMeta)));
     RETURN_IF_ERROR(meta->Put(meta_key, meta_value));
   }
+  index_file_.BeforeCommit(*tx, {});
   RETURN_IF_ERROR(tx->Commit().status());
+  if (!meta_key.empty()) index_file_.OnCompacted();
   // No batch was concerned: the new pages become what readers pin, the old ones can be freed.
   ASSIGN_OR_RETURN(std::shared_ptr<const CommittedState> state, CommittedState::Begin(db_));
   ViewPtr old_view;

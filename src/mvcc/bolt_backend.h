@@ -17,6 +17,7 @@
 #include "bolt/db.h"
 #include "mvcc/backend.h"
 #include "mvcc/batch.h"
+#include "mvcc/bolt_index_file.h"
 #include "mvcc/bolt_view.h"
 #include "mvcc/commit_pacer.h"
 
@@ -49,6 +50,8 @@ class BoltBackend final : public Backend {
 
   absl::StatusOr<bolt::ScrubStep> Scrub(uint64_t offset, uint64_t bytes, bool keep_going) override;
   bool had_damaged_meta_page() const override { return had_damaged_meta_page_; }
+  bool used_index_file() const override { return index_file_.was_used(); }
+  bool skipped_audit() const override { return skipped_audit_; }
   ViewPtr View() const override;
   uint64_t consistent_index() const override { return index_.load(std::memory_order_acquire); }
   uint64_t term() const override { return term_.load(std::memory_order_acquire); }
@@ -57,6 +60,9 @@ class BoltBackend final : public Backend {
   absl::Status fatal_status() const override;
   const std::string& path() const override { return options_.path; }
 
+  std::shared_ptr<const RecordSummaries> TakeSummaries() override {
+    return index_file_.TakeSummaries();
+  }
   void SetJob(BackendJob* job) override;
   void WakeJob() override;
   absl::Status ScanCommitted(Revision from,
@@ -113,13 +119,16 @@ class BoltBackend final : public Backend {
   absl::Status SwapFiles();
   void EndDefragmentation(const absl::Status& status);
   base::Duration StepRetired(base::Duration now);
+  base::Duration StepIndexFile(base::Duration now);
 
-  bolt::Checksums ChecksumsOf(const std::string& path) const;
+  bolt::Checksums ChecksumsOf(const std::string& path);
   void Fail(const absl::Status& status);
   void ThreadMain();
 
   BackendOptions options_;
   bool had_damaged_meta_page_ = false;
+  bool skipped_audit_ = false;
+  IndexFile index_file_{*options_.files, *options_.clock, options_.index_file};
   std::shared_ptr<OpenDb> db_;  // written under step_mutex_ and mutex_
 
   std::mutex step_mutex_;

@@ -186,6 +186,7 @@ absl::Status BoltBackend::SwapFiles() {
   job.path.clear();
   PassChecksumFileTo(*job.target);
   ASSIGN_OR_RETURN(std::shared_ptr<const CommittedState> state, CommittedState::Begin(job.target));
+  index_file_.OnDefragmented(state->tx().meta());
   retired.readers = db_;
   ViewPtr old_view;
   {

@@ -46,6 +46,10 @@ std::string ChecksumFileOf(const std::string& db_path) {
   return base::JoinPath(base::DirName(base::DirName(db_path)), "db-checksums");
 }
 
+std::string IndexFileOf(const std::string& db_path) {
+  return base::JoinPath(base::DirName(base::DirName(db_path)), "db-index");
+}
+
 bolt::Checksums ChecksumsOfDb(const std::string& db_path) {
   return {.enabled = true, .path = ChecksumFileOf(db_path), .describe = DescribePage};
 }

@@ -10,6 +10,8 @@ namespace mvcc {
 
 // Returns member/db-checksums for member/snap/db. etcd warns of unknown files beside the db.
 std::string ChecksumFileOf(const std::string& db_path);
+// Returns member/db-index for member/snap/db.
+std::string IndexFileOf(const std::string& db_path);
 // For opening a member's db file.
 bolt::Checksums ChecksumsOfDb(const std::string& db_path);
 

@@ -88,6 +88,9 @@ class TestStore {
     WatchHubOptions hub;
     uint64_t defragment_step_bytes = 1u << 20;
     uint64_t pending_bytes_max = 64u << 20;
+    uint64_t map_reserve_bytes = 1u << 30;  // also decides how the file grows
+    std::string checksums_path;
+    IndexFileOptions index_file;
   };
 
   TestStore() : TestStore(Setup{}) {}
@@ -108,9 +111,11 @@ class TestStore {
     options.path = setup_.path;
     options.batch_interval = setup_.batch_interval;
     options.on_fatal = setup_.on_fatal;
-    options.map_reserve_bytes = 1u << 30;
+    options.map_reserve_bytes = setup_.map_reserve_bytes;
     options.defragment_step_bytes = setup_.defragment_step_bytes;
     options.pending_bytes_max = setup_.pending_bytes_max;
+    options.checksums_path = setup_.checksums_path;
+    options.index_file = setup_.index_file;
     ASSIGN_OR_RETURN(backend, Backend::Open(std::move(options)));
     StoreOptions store_options = setup_.store;
     if (store_options.clock == nullptr) store_options.clock = setup_.clock;

@@ -9,6 +9,7 @@
 #include "base/cpus.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "mvcc/index_format.h"
 #include "mvcc/store_impl.h"
 #include "mvcc/usage_meter.h"
 #include "mvcc/watch_hub.h"
@@ -16,8 +17,8 @@
 namespace mvcc {
 namespace {
 
-// A shard of the start-up scan is worth a thread from this many revisions on.
-constexpr int64_t kRevisionsPerThreadMin = 20000;
+// A shard of the start-up scan is worth a thread from this many records on.
+constexpr size_t kRecordsPerThreadMin = 20000;
 
 // The revision that a meta value names; -1 if it is absent.
 absl::StatusOr<int64_t> ReadMetaRevision(const Backend& backend, const ReadView& view,
@@ -39,30 +40,26 @@ absl::Status RecordError(const Backend& backend, const Record& record, const abs
                           base::Message(why));
 }
 
-// Feeds the records with from <= main < to into a shard.
-absl::Status LoadShard(const Backend& backend, const ReadView& view, int64_t from, int64_t to,
-                       KeyIndexLoader::Shard* shard) {
+absl::StatusOr<std::shared_ptr<const RecordSummaries>> ScanSummaries(const Backend& backend,
+                                                                     const ReadView& view) {
+  auto summaries = std::make_shared<RecordSummaries>();
   absl::Status status;
-  RETURN_IF_ERROR(view.Scan(Revision{from, 0}, [&](const Record& record) {
-    if (record.revision.main >= to) return false;
-    const absl::StatusOr<KeyValue> kv = DecodeKeyValue(record.value);
-    if (!kv.ok()) {
-      status = RecordError(backend, record, kv.status());
+  std::string entry;
+  RETURN_IF_ERROR(view.Scan(Revision{0, 0}, [&](const Record& record) {
+    entry.clear();
+    if (const absl::Status encoded = AppendSummary(record, &entry); !encoded.ok()) {
+      status = RecordError(backend, record, encoded);
       return false;
     }
-    if (record.tombstone) {
-      shard->Tombstone(kv->key, record.revision);
-    } else {
-      shard->Put(kv->key, kv->create_revision, record.revision, kv->version, kv->lease);
-    }
+    summaries->Add(entry, 1, {record.revision, record.tombstone});
     return true;
   }));
   RETURN_IF_ERROR(status);
-  shard->Sort();
-  return absl::OkStatus();
+  return summaries;
 }
 
 struct Loaded {
+  std::shared_ptr<const RecordSummaries> records;
   KeyIndex index;
   std::vector<std::pair<int64_t, std::string>> attachments;
   int64_t current = 1;
@@ -70,32 +67,31 @@ struct Loaded {
   int64_t scheduled = -1;
 };
 
-absl::StatusOr<Loaded> LoadAll(const Backend& backend, int threads_wanted) {
+absl::StatusOr<Loaded> LoadAll(Backend& backend, int threads_wanted) {
   const ViewPtr view = backend.View();
   Loaded loaded;
   ASSIGN_OR_RETURN(loaded.compacted, ReadMetaRevision(backend, *view, "finishedCompactRev"));
   ASSIGN_OR_RETURN(loaded.scheduled, ReadMetaRevision(backend, *view, "scheduledCompactRev"));
 
-  int64_t first = 0;
-  RETURN_IF_ERROR(view->Scan(Revision{0, 0}, [&](const Record& record) {
-    first = record.revision.main;
-    return false;
-  }));
   ASSIGN_OR_RETURN(const int64_t last, view->LastRevision());
+  loaded.records = backend.TakeSummaries();
+  if (loaded.records == nullptr) {
+    ASSIGN_OR_RETURN(loaded.records, ScanSummaries(backend, *view));
+  }
 
-  int threads = threads_wanted > 0 ? threads_wanted : static_cast<int>(base::UsableCpus());
-  const int64_t span = last - first + 1;
-  threads =
-      static_cast<int>(std::clamp<int64_t>(span / kRevisionsPerThreadMin, 1, std::max(1, threads)));
-  std::vector<KeyIndexLoader::Shard> shards(static_cast<size_t>(threads));
-  std::vector<absl::Status> results(static_cast<size_t>(threads));
+  const std::span<const std::string> parts = loaded.records->parts();
+  const size_t threads_max =
+      threads_wanted > 0 ? static_cast<size_t>(threads_wanted) : base::UsableCpus();
+  const size_t threads =
+      std::max<size_t>(1, std::min(loaded.records->size() / kRecordsPerThreadMin, threads_max));
+  std::vector<KeyIndexLoader::Shard> shards(threads);
   std::vector<std::thread> workers;
-  for (int i = 0; i < threads; ++i) {
-    const int64_t from = i == 0 ? 0 : first + span / threads * i;
-    const int64_t to = i + 1 == threads ? INT64_MAX : first + span / threads * (i + 1);
-    const auto slot = static_cast<size_t>(i);
-    auto load = [&, slot, from, to] {
-      results[slot] = LoadShard(backend, *view, from, to, &shards[slot]);
+  for (size_t i = 0; i < threads; ++i) {
+    const size_t from = parts.size() * i / threads;
+    const size_t to = parts.size() * (i + 1) / threads;
+    auto load = [&, i, from, to] {
+      AddToShard(parts.subspan(from, to - from), &shards[i]);
+      shards[i].Sort();
     };
     if (i + 1 == threads) {
       load();  // this thread takes a share
@@ -104,7 +100,6 @@ absl::StatusOr<Loaded> LoadAll(const Backend& backend, int threads_wanted) {
     }
   }
   for (std::thread& worker : workers) worker.join();
-  for (const absl::Status& result : results) RETURN_IF_ERROR(result);
   absl::StatusOr<KeyIndex> index =
       KeyIndexLoader::Build(std::move(shards), [&](std::string_view key, int64_t lease) {
         loaded.attachments.emplace_back(lease, std::string(key));
@@ -114,9 +109,6 @@ absl::StatusOr<Loaded> LoadAll(const Backend& backend, int threads_wanted) {
   }
   loaded.index = *std::move(index);
   loaded.current = std::max({int64_t{1}, last, loaded.compacted, loaded.scheduled});
-#ifdef __GLIBC__
-  malloc_trim(0);  // the loader's tables were large, and the workers' arenas would keep them
-#endif
   return loaded;
 }
 
@@ -171,7 +163,11 @@ absl::Status Store::Load() {
   impl_->attachments = std::move(loaded.attachments);
   // Nothing else changes the index until the job is set.
   if (UsageMeter* usage = impl_->options.usage)
-    RETURN_IF_ERROR(usage->Load(*backend_.View(), impl_->index, loaded.compacted));
+    usage->Load(*loaded.records, impl_->index, loaded.compacted);
+  loaded.records.reset();
+#ifdef __GLIBC__
+  malloc_trim(0);  // the loader's tables were large, and the workers' arenas would keep them
+#endif
   auto compaction =
       std::make_shared<CompactionJob>(backend_, impl_->lock, impl_->index, impl_->options);
   {

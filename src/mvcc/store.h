@@ -124,7 +124,7 @@ struct StoreStats {
 
 class Store {
  public:
-  // Reads the whole key bucket and rebuilds the index. A compaction that was scheduled but did not
+  // Builds the index of all records of the key bucket. A compaction that was scheduled but did not
   // finish is resumed. `backend` is borrowed and must not have been started yet (Start() may follow
   // at once); on replacement see Reload.
   static absl::StatusOr<std::unique_ptr<Store>> Open(Backend& backend, StoreOptions options);

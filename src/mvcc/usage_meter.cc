@@ -6,6 +6,7 @@
 
 #include "base/status.h"
 #include "mvcc/compaction.h"
+#include "mvcc/index_format.h"
 #include "mvcc/key_value.h"
 
 namespace mvcc {
@@ -32,7 +33,7 @@ UsageCounts CountsOfRecord(bool live, int64_t bytes) {
 
 }  // namespace
 
-absl::Status UsageMeter::Load(const ReadView& view, const KeyIndex& index, int64_t compacted) {
+void UsageMeter::Load(const RecordSummaries& records, const KeyIndex& index, int64_t compacted) {
   DropSet live;
   for (KeyIndex::Slice slice{.done = false}; !slice.done;) {
     const std::string from = std::move(slice.resume_key);
@@ -43,28 +44,19 @@ absl::Status UsageMeter::Load(const ReadView& view, const KeyIndex& index, int64
 
   UsageTable table;
   int64_t history_bytes = 0;
-  absl::Status status;
-  RETURN_IF_ERROR(view.Scan(Revision{0, 0}, [&](const Record& record) {
-    const absl::StatusOr<MeasuredRecord> measured = MeasureRecord(record);
-    if (!measured.ok()) {
-      status = measured.status();
-      return false;
-    }
-    if (measured->key.empty()) return true;
-    UsageCounts counts =
-        CountsOfRecord(live.Contains({record.revision, record.tombstone}), measured->bytes);
-    counts.uncompacted_writes = record.revision.main > compacted ? 1 : 0;
+  ForEachSummary(records.parts(), [&](const RecordSummary& record) {
+    if (record.key.empty()) return;
+    UsageCounts counts = CountsOfRecord(
+        live.Contains(record.at), static_cast<int64_t>(record.key.size() + record.value_bytes));
+    counts.uncompacted_writes = record.at.revision.main > compacted ? 1 : 0;
     history_bytes += counts.stored_history_bytes();
-    table.Add(measured->key, record.revision, counts);
-    return true;
-  }));
-  RETURN_IF_ERROR(status);
+    table.Add(record.key, record.at.revision, counts);
+  });
 
   const base::MutexLock lock(mutex_);
   table_ = std::move(table);
   history_added_bytes_ = history_bytes;
   ++loads_;
-  return absl::OkStatus();
 }
 
 absl::Status UsageMeter::OnWrite(const Record& record, const std::optional<Record>& previous) {

@@ -28,8 +28,8 @@ struct UsageSample {
 class UsageMeter {
  public:
   // --- for the store ---
-  // Starts over. `index` is that of `view`, and `compacted` its last finished compaction.
-  absl::Status Load(const ReadView& view, const KeyIndex& index, int64_t compacted);
+  // Starts over. `index` is that of `records`, and `compacted` the last finished compaction.
+  void Load(const RecordSummaries& records, const KeyIndex& index, int64_t compacted);
   // `record` was appended, and makes history of `previous`, if that is given.
   absl::Status OnWrite(const Record& record, const std::optional<Record>& previous);
   // A compaction has reached `record`; `first_time` if no earlier one has.

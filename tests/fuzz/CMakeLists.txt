@@ -1,6 +1,7 @@
 # libFuzzer targets (fuzz preset). Each has a committed corpus in corpus/<name>; scripts/fuzz runs them all.
 engram_fuzz(bolt bolt_fuzz.cc bolt test_support)
 engram_fuzz(checksums checksums_fuzz.cc mvcc test_support)
+engram_fuzz(index_file index_file_fuzz.cc mvcc)
 engram_fuzz(wal wal_fuzz.cc wal test_support)
 engram_fuzz(raft_codec raft_codec_fuzz.cc raft)
 engram_fuzz(http1 http1_fuzz.cc net)

@@ -27,6 +27,8 @@ member::MemberOptions DrawOptions(World& world) {
   options.lease_checkpoints = world.OneIn(3);
   options.lease_checkpoint_interval = seconds(3);
   if (world.OneIn(4)) options.backend_batch_interval = Duration{};  // paced
+  if (world.OneIn(2)) options.audit_bytes_max = 0;
+  if (world.OneIn(2)) options.index_step_bytes = 1 + world.Below(500);
   return options;
 }
 

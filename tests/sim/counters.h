@@ -36,6 +36,10 @@ namespace sim {
   X(kInterruptedCommits, "interrupted db commits") \
   X(kInterruptedDefragmentations, "interrupted defragmentations") \
   X(kInterruptedCompactions, "interrupted compactions") \
+  X(kIndexFileStarts, "starts from the index file") \
+  X(kIndexFileCompactions, "starts from it within a compaction") \
+  X(kSkippedAudits, "starts that read no record") \
+  X(kFullLoads, "restarts that read the whole db") \
   X(kSlowSyncs, "slow WAL syncs") \
   X(kWalHangs, "hung WAL disks") \
   X(kSnapDirHangs, "hung snap directories") \

@@ -102,7 +102,15 @@ void Machine::Open() {
   world_.Trace("{}: started as {:x} at entry {}", name_, id_, index);
   if (index < stopped_at_)
     world_.Fail("{} stopped in order at entry {}, and starts at {}", name_, stopped_at_, index);
-  if (member.store().stats().compactions_running > 0) world_.Note(Count::kInterruptedCompactions);
+  const bool in_compaction = member.store().stats().compactions_running > 0;
+  if (in_compaction) world_.Note(Count::kInterruptedCompactions);
+  if (member.backend().used_index_file()) {
+    world_.Note(Count::kIndexFileStarts);
+    if (in_compaction) world_.Note(Count::kIndexFileCompactions);
+    if (member.backend().skipped_audit()) world_.Note(Count::kSkippedAudits);
+  } else if (index > 0) {
+    world_.Note(Count::kFullLoads);
+  }
   Verify(/*thorough=*/true);
 }
 

@@ -16,6 +16,8 @@ namespace {
 constexpr uint64_t kScrubStepBytes = 1 << 20;
 // The first pass begins after this part of the interval, and a pass pauses for about as long.
 constexpr int kIntervalParts = 24;
+// Between the steps of a pass that makes up for the start's audit: about 30 MiB/s.
+constexpr base::Duration kAuditPause = std::chrono::milliseconds(30);
 constexpr int kRetireAttemptsMax = 20;
 
 double WallSeconds() { return std::chrono::duration<double>(base::SystemClock().Wall()).count(); }
@@ -79,10 +81,14 @@ Scrubber::~Scrubber() {
 void Scrubber::Run() {
   const base::Clock& clock = base::SystemClock();
   const base::Duration pause_min = interval_ / kIntervalParts;
-  for (base::Duration pause = pause_min; !stop_.WaitFor(pause);) {
+  auditing_ = member_.backend().skipped_audit();
+  // By then it is known which peers are there.
+  const base::Duration audit_delay = std::min(pause_min, member_.options().election_timeout());
+  for (base::Duration pause = auditing_ ? audit_delay : pause_min; !stop_.WaitFor(pause);) {
     const base::Duration begun = clock.Monotonic();
     std::vector<bolt::PageId> damaged;
     absl::Status status = ScrubDb(&damaged);
+    auditing_ = false;
     if (!member_.status().failed) status.Update(ScrubWal());
     if (stop_.is_set() || member_.status().failed) return;
     const base::Duration took = clock.Monotonic() - begun;
@@ -112,7 +118,8 @@ bool Scrubber::Pace(uint64_t bytes) {
   unpaced_bytes_ = 0;
   const uint64_t usual_wal_bytes = std::max<uint64_t>(member_.options().max_wals, 5) << 26;
   const uint64_t steps = (member_.backend().sizes().file_bytes + usual_wal_bytes) / kScrubStepBytes;
-  return !stop_.WaitFor(interval_ / kIntervalParts / static_cast<int64_t>(steps + 1));
+  const base::Duration pause = interval_ / kIntervalParts / static_cast<int64_t>(steps + 1);
+  return !stop_.WaitFor(auditing_ ? std::min(pause, kAuditPause) : pause);
 }
 
 // Damage that cannot be undone here ends the member, by the backend's own report. While that would

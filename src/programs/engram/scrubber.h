@@ -51,6 +51,7 @@ class Scrubber {
   prometheus::Counter& read_bytes_;
   prometheus::Gauge& last_success_;
   uint64_t unpaced_bytes_ = 0;
+  bool auditing_ = false;  // this pass reads what the start has skipped
   net::Interrupt stop_;
   std::thread thread_;
 };
