@@ -36,7 +36,10 @@ void ApplyLoop::Push(std::vector<raft::Entry> entries) {
   uint64_t bytes = 0;
   for (const raft::Entry& entry : entries) bytes += sizeof entry + entry.data.size();
   queued_bytes_ += bytes;
-  const bool is_short = entries.size() <= kInlineEntriesMax && parts_.state.MayApplyInline(entries);
+  // An entry that is not synced may have to wait for a db commit that only the raft loop can allow.
+  const bool is_short = entries.size() <= kInlineEntriesMax &&
+                        entries.back().index <= parts_.status.synced_index &&
+                        parts_.state.MayApplyInline(entries);
 
   auto task = [this, bytes, batch = std::move(entries)] {
     queued_bytes_ -= bytes;

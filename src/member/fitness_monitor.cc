@@ -41,8 +41,10 @@ Fitness FitnessMonitor::Assess(base::Duration now, base::Duration wal_wait,
 base::Duration FitnessMonitor::DbWait(base::Duration now) {
   const mvcc::Backend& backend = parts_.state.backend();
   const uint64_t durable = backend.durable_index();
-  if (std::exchange(durable_index_, durable) != durable || backend.sizes().pending_bytes == 0)
-    db_idle_at_ = now;
+  const mvcc::BackendSizes sizes = backend.sizes();
+  // A commit that is held waits for the WAL, whose wait is counted by itself.
+  const bool idle = sizes.pending_bytes == 0 || sizes.commit_held;
+  if (std::exchange(durable_index_, durable) != durable || idle) db_idle_at_ = now;
   return now - db_idle_at_ - parts_.options.backend_batch_interval;
 }
 

@@ -9,6 +9,7 @@
 
 #include "member/cluster_for_test.h"
 #include "member/errors.h"
+#include "member/wal_witness.h"
 
 namespace member {
 namespace {
@@ -21,20 +22,21 @@ class HungDiskTest : public ClusterTest {
   }
 };
 
-TEST_F(HungDiskTest, CallsThroughAFollowerEndByTheRequestTimeout) {
+TEST_F(HungDiskTest, CallsThroughAStuckFollowerEndByTheRequestTimeout) {
   Start();
   Node& follower = Follower();
   const uint64_t term = follower.member->term();
   HangWal(follower, true);
+  Put(Leader(), "before it is stuck");
+  ASSERT_TRUE(Until([&] { return follower.member->status().stuck_on_disk.load(); }));
   Put(Leader(), "k");
-  RunFor(1);
   const Result put = BeginPut(follower, "through it");
   const Result read = BeginRead(follower);
   RunFor(8);
   ASSERT_TRUE(put->has_value() && read->has_value());
   EXPECT_EQ(Await(put).status, TimeoutError());
   EXPECT_EQ(Await(read).status, TimeoutError());
-  EXPECT_EQ(Count(follower, "k"), 0);  // its db stays behind its WAL
+  EXPECT_EQ(Count(follower, "k"), 0);
   EXPECT_EQ(follower.member->term(), term);
 
   HangWal(follower, false);
@@ -92,8 +94,8 @@ TEST_F(HungDiskTest, ALeaderHandsOverAndNoWriteOfTheOthersFails) {
   for (const base::Duration end = clock_.now + std::chrono::seconds(2); clock_.now < end;)
     Put(follower, "k");
   EXPECT_NE(&Leader(), &hung);
-  EXPECT_EQ(Count(hung, "k"), 0);
-  EXPECT_EQ(Await(read).status, TimeoutError());
+  EXPECT_LE(hung.member->backend().durable_index(), hung.member->status().synced_index);
+  EXPECT_OK(Await(read).status);
 
   hung.Kill(&random_);
   Start();
@@ -134,6 +136,7 @@ TEST_F(HungDiskTest, ARenewalDoesNotWaitForAFormerLeader) {
   Node& hung = Leader();
   Grant(hung, 7, 60);
   HangWal(hung, true);
+  hung.runtime->apply().set_busy(true);
   Put(Follower(), "committed, but not applied by the leader");
   const auto ttl = std::make_shared<std::optional<absl::StatusOr<int64_t>>>();
   hung.member->leases().RenewHere(7, [ttl](const absl::StatusOr<int64_t>& got) { *ttl = got; });
@@ -282,6 +285,110 @@ TEST(LoneMemberTest, LongRequestsAreNotAppliedOnTheRaftLoop) {
   EXPECT_FALSE(result->has_value());
   t.runtime->apply().RunBatch();
   EXPECT_TRUE(result->has_value());
+}
+
+// A member whose WAL does not respond applies what the other two have synced.
+class ApplyAheadTest : public HungDiskTest {
+ protected:
+  // Returns a follower that has responded to a put of "ahead", which its WAL lacks.
+  Node& GetAhead() {
+    Start();
+    Node& hung = Follower();
+    RunFor(2);
+    HangWal(hung, true);
+    Put(hung, "ahead");
+    EXPECT_GT(hung.member->applied_index(), hung.member->status().synced_index);
+    return hung;
+  }
+};
+
+TEST_F(ApplyAheadTest, AFollowerServesWritesAndReadsAndItsFilesWait) {
+  Node& hung = GetAhead();
+  const uint64_t synced = hung.member->status().synced_index;
+  for (int i = 0; i < 40; ++i) BeginPut(hung, "k");  // a raft snapshot is due
+  Put(Leader(), "other");
+  EXPECT_OK(Await(BeginRead(hung)).status);
+  EXPECT_EQ(Count(hung, "other"), 1);
+  RunFor(3);
+  EXPECT_LE(hung.member->backend().durable_index(), synced);
+  EXPECT_THAT(hung.observer.snapshots, testing::IsEmpty());
+
+  HangWal(hung, false);
+  EXPECT_TRUE(Until([&] { return !hung.observer.snapshots.empty(); }));
+  ExpectEqual();
+}
+
+TEST_F(ApplyAheadTest, APowerCutOfAllLosesNothing) {
+  Node& hung = GetAhead();
+  RunFor(3);
+  for (auto& node : nodes_) node->Kill(&random_);
+  Start();
+  EXPECT_EQ(Count(hung, "ahead"), 1);
+}
+
+TEST_F(ApplyAheadTest, AStopWritesTheWalAndThenTheDb) {
+  Node& hung = GetAhead();
+  const uint64_t applied = hung.member->applied_index();
+  ASSERT_OK(hung.member->Stop());
+  hung.Kill(&random_);
+  ASSERT_OK(hung.Start());
+  EXPECT_EQ(hung.member->backend().durable_index(), applied);
+}
+
+TEST_F(ApplyAheadTest, ALeaderGoesOnServingAfterItHasHandedOver) {
+  Start();
+  Node& hung = Leader();
+  HangWal(hung, true);
+  for (const base::Duration end = clock_.now + std::chrono::seconds(4); clock_.now < end;) {
+    const base::Duration begun = clock_.now;
+    Put(hung, "k");
+    EXPECT_LT(clock_.now - begun, hung.options.election_timeout() / 2);
+  }
+  EXPECT_NE(&Leader(), &hung);
+}
+
+TEST_F(ApplyAheadTest, AFollowerIsSentThousandsOfAppendsWithoutAcknowledgingOne) {
+  Node& hung = GetAhead();
+  Node& leader = Leader();
+  for (int i = 0; i < 2000; ++i) {
+    BeginPut(leader, "k");
+    Step(std::chrono::microseconds(100));
+  }
+  Put(hung, "last");
+}
+
+TEST_F(ApplyAheadTest, AMembershipChangeWaitsForTheWal) {
+  Node& hung = GetAhead();
+  Result added;
+  Leader().member->AddMember({Node::Url(9)}, /*learner=*/true, Into(&added));
+  ASSERT_OK(Await(added).status);
+  RunFor(1);
+  EXPECT_EQ(hung.member->membership()->members.size(), 3U);
+  HangWal(hung, false);
+  EXPECT_TRUE(Until([&] { return hung.member->membership()->members.size() == 4; }));
+}
+
+TEST_F(ApplyAheadTest, ARecordThatTheWalLacksIsNotTakenForDamage) {
+  Node& hung = GetAhead();
+  const auto find = [&] {
+    return FindChangedRecord(hung.disk, PathsOf(hung.options).wal_dir, hung.member->backend());
+  };
+  EXPECT_TRUE(absl::IsUnavailable(find().status()));
+  HangWal(hung, false);
+  RunFor(1);
+  ASSERT_OK_AND_ASSIGN(const std::optional<ChangedRecord> changed, find());
+  EXPECT_FALSE(changed.has_value());
+}
+
+TEST_F(ApplyAheadTest, WhatWaitsForTheWalIsBounded) {
+  constexpr uint64_t kLogBytes = 16 << 10;
+  for (auto& node : nodes_) node->options.log_bytes_max = kLogBytes;
+  Node& hung = GetAhead();
+  for (int i = 0; i < 40; ++i)
+    ASSERT_OK(Await(BeginPut(Leader(), "k", std::string(4 << 10, 'v'))).status);
+  EXPECT_LT(hung.member->backend().sizes().pending_bytes, 2 * kLogBytes);
+  HangWal(hung, false);
+  ExpectEqual();
 }
 
 }  // namespace

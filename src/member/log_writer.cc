@@ -118,9 +118,7 @@ absl::Status LogWriter::Finish() {
   if (parts_.status.failed) return absl::OkStatus();
   for (std::vector<Write>* writes : {&batch_, &queue_}) {
     for (Write& write : *writes) {
-      if (write.done) continue;
-      if (write.work != nullptr) return absl::OkStatus();  // what follows may depend on it
-      RETURN_IF_ERROR(Perform(write));
+      if (!write.done) RETURN_IF_ERROR(Perform(write));
     }
   }
   return absl::OkStatus();

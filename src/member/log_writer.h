@@ -67,8 +67,8 @@ class LogWriter {
   // So much waits for the disk that no peer should add to it.
   bool full() const;
 
-  // After both executors have stopped: writes the appends that are left, so that the WAL's commit
-  // index covers the db.
+  // After both executors have stopped: writes what is left, so that the WAL and its commit index
+  // cover all that was applied. Does nothing once the member has failed.
   absl::Status Finish();
 
  private:

@@ -26,7 +26,8 @@
 namespace member {
 namespace {
 
-// Unacknowledged entries per follower.
+// Unacknowledged appends per follower. One whose syncs take seconds must go on getting them.
+constexpr size_t kInflightMessagesMax = 4096;
 constexpr uint64_t kInflightBytesMax = 16 << 20;
 // Well below the time after which FitnessOf takes the db for hung.
 constexpr base::Duration kLightLoadCommitInterval = std::chrono::milliseconds(1500);
@@ -111,6 +112,7 @@ mvcc::BackendOptions Member::DbOptions() {
   }
   if (options_.backend_batch_limit > 0) db.batch_operations_max = options_.backend_batch_limit;
   db.pending_bytes_max = options_.pending_bytes_max;
+  db.commit_limit_timeout = options_.request_timeout();
   db.no_sync = options_.no_fsync;
   if (options_.quota_bytes > 0) {
     db.map_reserve_bytes = std::max<uint64_t>(
@@ -137,6 +139,7 @@ absl::StatusOr<std::unique_ptr<raft::RawNode>> Member::OpenRaft(Bootstrapped& fo
                                                      .election_ticks = options_.election_ticks,
                                                      .applied = status_.applied_index,
                                                      .async_storage_writes = true,
+                                                     .max_inflight_msgs = kInflightMessagesMax,
                                                      .max_inflight_bytes = kInflightBytesMax,
                                                      .check_quorum = true,
                                                      .pre_vote = options_.pre_vote,
@@ -259,6 +262,7 @@ void Member::ConnectServices() {
 absl::Status Member::Stop() {
   if (stopped_.exchange(true)) return absl::OkStatus();
   transport_.Close();
+  if (backend_ != nullptr) backend_->PrepareToStop();
   runtime_.Stop();
   if (raft_ != nullptr) {
     raft_->FailAll(StoppedError());
@@ -267,7 +271,10 @@ absl::Status Member::Stop() {
   }
 
   absl::Status stopped;
-  if (writer_ != nullptr) stopped = writer_->Finish();
+  if (writer_ != nullptr) {
+    stopped = writer_->Finish();
+    if (stopped.ok() && !status_.failed) backend_->SetCommitLimit(status_.committed_index);
+  }
   if (backend_ != nullptr) stopped.Update(backend_->Stop());
   if (state_ != nullptr) store().StopCompactions();  // while their callers are still there
   if (log_ != nullptr) stopped.Update(log_->Close());

@@ -4,7 +4,9 @@
 //
 //   no leader, or the leadership is being transferred   held, up to the request timeout
 //   committing, applying or saving is behind            the same
-//   this member is writing its WAL                      the same, unless it was forwarded
+//   this member is writing its WAL                      the same, unless that is slow or it came
+//   from
+//                                                       another member
 //   it is large, and other large ones are under way     held; see BulkBudget
 //   it is a membership change, and one is not applied   the same, and then checked again
 //   its client has gone while it was held               dropped

@@ -153,7 +153,7 @@ bool RaftInbox::Enqueue(raft::Message message, bool quietly) {
 }
 
 bool RaftInbox::Submit(base::Executor::Task task, bool quietly) {
-  if (quietly) return executor_.PostQuietly(std::move(task));
+  if (quietly && !wal_is_slow_) return executor_.PostQuietly(std::move(task));
   executor_.Post(std::move(task));
   return false;
 }
@@ -188,7 +188,7 @@ void RaftInbox::Wake() {
 }
 
 void RaftInbox::PostWrite(base::Executor::Task write, bool is_short) {
-  write_left_to_poster_ = is_short && t_runs_wal;
+  write_left_to_poster_ = is_short && t_runs_wal && !wal_is_slow_;
   if (!write_left_to_poster_) return wal_.Post(std::move(write));
   std::ignore = wal_.PostQuietly(std::move(write));  // RunAndSyncIfIdle makes the call
 }

@@ -65,6 +65,8 @@ class RaftInbox {
   void PostWrite(base::Executor::Task write, bool is_short);
   // Wakes the WAL's thread for a write that was so left: an I/O thread may be busy for seconds.
   void HurryWrite();
+  // While it is, no poster is left a round or a sync: its thread may be in a sync, or get into one.
+  void SetWalIsSlow(bool slow) { wal_is_slow_ = slow; }
   // Moves the proposals that have come into `proposals`, which must be empty.
   void TakeProposals(std::vector<ProposalPtr>* proposals);
   // Until the next TakeProposals, a proposal leads to no round.
@@ -88,6 +90,7 @@ class RaftInbox {
   RaftLoop* loop_ = nullptr;
   base::IdGenerator ids_;
   bool write_left_to_poster_ = false;  // raft loop
+  std::atomic<bool> wal_is_slow_{false};
   // Posted, and not yet taken by the loop.
   std::atomic<uint64_t> proposal_bytes_{0};
   std::atomic<uint64_t> message_bytes_{0};

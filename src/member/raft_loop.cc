@@ -11,7 +11,20 @@
 
 namespace member {
 namespace {
+
 constexpr base::Duration kBulkRecheck = std::chrono::milliseconds(1);
+// A write of the WAL that takes so long is not waited for. The next round notices that.
+constexpr base::Duration kSlowWrite = std::chrono::milliseconds(50);
+
+// A slow write collects thousands of acknowledgements, which would overflow the leader's inbox.
+bool Supersedes(const raft::Message& later, const raft::Message& earlier) {
+  const auto accepts = [](const raft::Message& message) {
+    return message.type == raft::MessageType::kAppResp && !message.reject;
+  };
+  return accepts(later) && accepts(earlier) && later.to == earlier.to &&
+         later.term == earlier.term && later.index >= earlier.index;
+}
+
 }  // namespace
 
 RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
@@ -40,6 +53,8 @@ RaftLoop::RaftLoop(std::unique_ptr<raft::RawNode> node, Parts parts)
                 .apply = parts_.apply,
                 .trust = parts_.trust,
                 .status = parts_.status}) {
+  parts_.state.backend().SetCommitLimit(0);
+  PublishSynced();
   PublishStatus();
   AssessFitness(Now());
 }
@@ -209,18 +224,36 @@ void RaftLoop::RunRound() {
   // Twice, since the first pass may end an election that proposals were held for.
   for (int pass = 0; pass < 2 && !failed(); ++pass) {
     const base::Duration now = Now();
+    AdaptToWal(now);
     // No proposal of this member could be answered before its write ends. They form the next batch.
-    const bool writing = parts_.writer.writing();
-    if (!writing) TakeProposals();
-    router_.Flush(now, /*hold_own=*/writing);
+    const bool hold = parts_.writer.writing() && !applies_ahead_;
+    if (!hold) TakeProposals();
+    router_.Flush(now, /*hold_own=*/hold);
     reads_.Flush(now);
     ProcessReady();
   }
-  if (parts_.writer.writing()) parts_.inbox.PauseProposals();
+  if (parts_.writer.writing() && !applies_ahead_) parts_.inbox.PauseProposals();
   if (router_.waits_for_apply() && !std::exchange(recheck_scheduled_, true))
     parts_.inbox.PostAt(Now() + kBulkRecheck, [this] { recheck_scheduled_ = false; });
   PublishStatus();
   round_scheduled_ = false;
+}
+
+// See docs/decisions/0098-a-member-applies-ahead-of-a-slow-wal.md.
+void RaftLoop::AdaptToWal(base::Duration now) {
+  const LogWriter& writer = parts_.writer;
+  const bool slow = std::max(writer.Wait(now), writer.last_wait()) >= kSlowWrite;
+  if (std::exchange(wal_is_slow_, slow) != slow) {
+    parts_.inbox.SetWalIsSlow(slow);
+    if (slow && writer.writing()) {
+      parts_.inbox.HurryWrite();
+      parts_.transport.RelieveReaders();
+    }
+  }
+  // A start draws conclusions about the WAL from what is applied.
+  applies_ahead_ = slow && !fitness_.stuck_on_disk() && !node_->IsOnlyVoter() &&
+                   listener_->IsReady() && parts_.trust.verified();
+  node_->SetApplyAhead(applies_ahead_);
 }
 
 void RaftLoop::ProcessReady() {
@@ -230,7 +263,6 @@ void RaftLoop::ProcessReady() {
   } while (!failed() && node_->HasReady());
 }
 
-// Raft hands out as committed only what this member's WAL has, so the db never gets ahead of it.
 void RaftLoop::Dispatch(raft::Ready ready) {
   if (ready.soft_state) {
     PublishStatus();
@@ -285,11 +317,14 @@ void RaftLoop::OnWritten(LogAppend append, std::optional<base::Duration> sync_to
   for (raft::Message& response : append.responses) {
     if (response.to == parts_.id) {
       StepOwn(std::move(response));
+    } else if (!to_peers.empty() && Supersedes(response, to_peers.back())) {
+      to_peers.back() = std::move(response);
     } else {
       to_peers.push_back(std::move(response));
     }
   }
   Send(std::move(to_peers));
+  PublishSynced();
 }
 
 void RaftLoop::StepOwn(raft::Message response) {
@@ -328,6 +363,7 @@ void RaftLoop::HandOverCommitted(std::vector<raft::Entry> entries) {
     parts_.status.read_now = false;
   }
   parts_.status.committed_index = node_->commit_index();
+  PublishSynced();
   parts_.observer.OnCommitted(entries);
   parts_.apply.Push(std::move(entries));
 }
@@ -339,6 +375,14 @@ void RaftLoop::OnLeaderChange(raft::NodeId leader) {
   if (leader != raft::kNoNode) return reads_.Request(now);
   // There may be no other leader for long; clients do better to try another member.
   if (!router_.InTransfer(now)) reads_.FailAfter(node_->commit_index(), LeaderChangedError());
+}
+
+// A start refuses a db file that is ahead of its WAL.
+void RaftLoop::PublishSynced() {
+  const raft::Index synced = node_->durable_commit_index();
+  if (synced <= parts_.status.synced_index) return;
+  parts_.status.synced_index = synced;
+  parts_.state.backend().SetCommitLimit(synced);
 }
 
 void RaftLoop::PublishStatus() {

@@ -44,6 +44,8 @@ class RaftListener {
   virtual void OnFollowerFitness(raft::NodeId id, Fitness fitness) = 0;
   // To whom this leader should hand over, if it must; kNoNode if it reaches no voter.
   virtual raft::NodeId ChooseSuccessor() = 0;
+  // See Member::ready.
+  virtual bool IsReady() const = 0;
 
  protected:
   ~RaftListener() = default;
@@ -94,6 +96,7 @@ class RaftLoop {
   void AssessFitness(base::Duration now);
   void CampaignIfAlone();
   void RunRound();
+  void AdaptToWal(base::Duration now);
   void StepNode(raft::Message message);
   void ProcessReady();
   void Send(std::vector<raft::Message> messages);
@@ -107,6 +110,7 @@ class RaftLoop {
   bool MayAddToWrites(const raft::Message& message) const;
   void HandOverCommitted(std::vector<raft::Entry> entries);
   void OnLeaderChange(raft::NodeId leader);
+  void PublishSynced();
   void PublishStatus();
   base::Duration Now() const { return parts_.options.clock->Monotonic(); }
   bool failed() const { return parts_.status.failed; }
@@ -121,6 +125,8 @@ class RaftLoop {
   base::Duration next_tick_{};
   bool round_scheduled_ = false;
   bool recheck_scheduled_ = false;
+  bool wal_is_slow_ = false;
+  bool applies_ahead_ = false;  // of the WAL
   raft::NodeId last_leader_ = raft::kNoNode;
   raft::Term last_led_term_ = node_->term();  // the last one with a known leader, or the start's
   // Raft's configuration was last set by a snapshot at this index, which covers earlier changes.

@@ -147,6 +147,8 @@ bool Snapshotter::GiveUpIfOvertaken(uint64_t index) {
 void Snapshotter::Save(uint64_t index, const cluster::Membership::View& view) {
   if (GiveUpIfOvertaken(index)) return;
   CHECK_OP(parts_.backend.durable_index(), >=, index);
+  // A db from etcd may be ahead of its snapshot, so that entries needed no commit. It is due again.
+  if (index > parts_.status.synced_index) return running_.store(false);
   const std::optional<raft::Term> term = parts_.storage.TermAt(index);
   CHECK(term.has_value());
   raft::SnapshotPtr snapshot = std::make_shared<raft::Snapshot>(raft::Snapshot{

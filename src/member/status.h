@@ -14,6 +14,8 @@ struct MemberStatus {
   std::atomic<uint64_t> term{0};
   std::atomic<bool> is_leader{false};
   std::atomic<uint64_t> committed_index{0};
+  // The last committed entry that this member's WAL has synced. The db file holds none above it.
+  std::atomic<uint64_t> synced_index{0};
   std::atomic<uint64_t> snapshot_index{0};  // of the newest snapshot in the WAL, own or received
   std::atomic<Fitness> fitness{Fitness::kFit};
   // A disk has not responded for a request timeout, and nothing is applied until it does.

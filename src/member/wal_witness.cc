@@ -126,9 +126,11 @@ absl::StatusOr<std::deque<PutDigest>> NewestRecords(const mvcc::ReadView& view, 
 // no older one.
 absl::StatusOr<std::optional<ChangedRecord>> FindChangedRecord(base::Files& files,
                                                                const std::string& wal_dir,
-                                                               const mvcc::Backend& backend) {
+                                                               mvcc::Backend& backend) {
   const mvcc::ViewPtr view = backend.View();
   ASSIGN_OR_RETURN(const int64_t revision, view->LastRevision());
+  // A record may be applied before the WAL has its put, but it is not committed before.
+  RETURN_IF_ERROR(backend.ForceCommit());
   ASSIGN_OR_RETURN(const LoggedPuts logged, PutsInWal(files, wal_dir));
   const std::vector<PutDigest>& puts = logged.puts;
   ASSIGN_OR_RETURN(const std::deque<PutDigest> records,

@@ -24,6 +24,6 @@ struct ChangedRecord {
 // those that the WAL still covers.
 absl::StatusOr<std::optional<ChangedRecord>> FindChangedRecord(base::Files& files,
                                                                const std::string& wal_dir,
-                                                               const mvcc::Backend& backend);
+                                                               mvcc::Backend& backend);
 
 }  // namespace member

@@ -92,6 +92,8 @@ struct BackendOptions {
   uint64_t batch_operations_max = 10000;
   // Writes not yet in the file. At this mark BeginEntry() waits for the backend thread.
   uint64_t pending_bytes_max = 64u << 20;
+  // ForceCommit gives up when it waits for a commit limit that has not moved for so long.
+  base::Duration commit_limit_timeout = std::chrono::seconds(7);
   bool no_sync = false;         // --unsafe-no-fsync
   bool store_freelist = false;  // etcd on Linux rebuilds the freelist at open instead
   bool existing_only = false;   // NotFound instead of creating the file
@@ -171,6 +173,7 @@ struct BackendSizes {
   uint64_t pending_bytes = 0;  // not yet in the file
   int open_readers = 0;        // read transactions
   bool defragmenting = false;
+  bool commit_held = false;  // by Backend::SetCommitLimit
 };
 
 // Work of the store that runs in slices on the backend thread (physical compaction).
@@ -223,7 +226,8 @@ class Backend {
   virtual absl::Status ReplaceFile(const std::string& path) = 0;
 
   // --- any thread but the backend thread and, inside an entry, the apply thread ---
-  // Commits everything acknowledged (up to the last finished entry) and waits for it.
+  // Commits everything acknowledged (up to the last finished entry) and waits for it. Unavailable
+  // if the commit limit is in the way: after commit_limit_timeout, or at once when threadless.
   virtual absl::Status ForceCommit() = 0;
   // ForceCommit, then an image of the result.
   virtual absl::StatusOr<std::unique_ptr<BackendImage>> Image() = 0;
@@ -236,6 +240,10 @@ class Backend {
   virtual absl::Status Defragment() = 0;
 
   // --- any thread ---
+  // No commit of any origin takes an entry above `index` into the file. There is no limit at first.
+  virtual void SetCommitLimit(uint64_t index) = 0;
+  // The limit will not rise before Stop(), so BeginEntry must not wait for that.
+  virtual void PrepareToStop() = 0;
   // Defragment without waiting: `done` is called on the backend thread at the end, or at once when
   // refused.
   virtual void StartDefragment(absl::AnyInvocable<void(const absl::Status&)> done) = 0;

@@ -193,6 +193,7 @@ absl::Status BoltBackend::BeginEntry() {
   std::unique_lock lock(mutex_);
   CHECK(!in_entry_);
   while (fatal_.ok() && sealed_bytes_ + active_->bytes() >= options_.pending_bytes_max) {
+    if (HeldLocked() && (!threaded_ || commit_limit_is_final_)) break;  // nobody would make room
     base::LimitReached(base::Limit::kPendingBytes);
     commit_now_ = true;
     if (threaded_) {
@@ -293,6 +294,19 @@ void BoltBackend::RequestCommit(Done done) {
     fatal = fatal_;
   }
   if (done) done(fatal);
+}
+
+void BoltBackend::SetCommitLimit(uint64_t index) {
+  const std::lock_guard lock(mutex_);
+  const bool held = HeldLocked();
+  commit_limit_ = index;
+  if (held && !HeldLocked()) WakeLocked();
+}
+
+void BoltBackend::PrepareToStop() {
+  const std::lock_guard lock(mutex_);
+  commit_limit_is_final_ = true;
+  room_.notify_all();
 }
 
 void BoltBackend::SealLocked() {
@@ -422,13 +436,17 @@ absl::Status BoltBackend::StepLocked(base::Duration now, base::Duration* next) {
   const base::Duration retired_due = StepRetired(now);
 
   std::lock_guard lock(mutex_);
-  *next = std::min(retired_due, commit_due_);
+  *next = HeldLocked() ? retired_due : std::min(retired_due, commit_due_);
   if (defragmentation_ != nullptr) {
     *next = std::min(*next, defragmentation_due_);
   } else if (job_ != nullptr && job_active_) {
     *next = std::min(*next, job_due_);
   } else if (!defragment_requests_.empty()) {
     *next = now;
+  }
+  if (HeldLocked()) {
+    if (commit_limit_is_final_) room_.notify_all();
+    return absl::OkStatus();  // SetCommitLimit wakes the loop
   }
   // Inside an entry the border is awaited: EndEntry wakes the loop.
   if ((commit_now_ && !in_entry_) || !sealed_.empty()) *next = now;
@@ -439,13 +457,15 @@ absl::Status BoltBackend::StepLocked(base::Duration now, base::Duration* next) {
   return absl::OkStatus();
 }
 
-// Seals what is at a border and commits all sealed batches in one bolt transaction.
+// Seals what is at a border and commits the sealed batches up to the commit limit in one bolt
+// transaction. While one is held no other is sealed: each view lists them all.
 absl::Status BoltBackend::CommitSealed() {
   std::vector<std::shared_ptr<const Batch>> batches;
   std::vector<Waiter> done;
   bool at_border = false;
   {
     std::lock_guard lock(mutex_);
+    if (HeldLocked()) return absl::OkStatus();
     at_border = !in_entry_;
     const bool something = active_->operation_count() > 0 || active_->index != 0;
     if (in_entry_) {
@@ -458,7 +478,10 @@ absl::Status BoltBackend::CommitSealed() {
         commit_due_ = kNever;
       }
     }
-    batches = sealed_;
+    for (const std::shared_ptr<const Batch>& batch : sealed_) {
+      if (batch->index > commit_limit_) break;
+      batches.push_back(batch);
+    }
   }
   // Inside an entry the deletions wait for its end, as what it writes does, and go with that.
   if (!batches.empty() || (deletions_ != nullptr && at_border)) {
@@ -579,18 +602,27 @@ absl::Status BoltBackend::fatal_status() const {
 
 absl::Status BoltBackend::ForceCommit() {
   bool threaded = false;
+  uint64_t limit = 0;
   {
     std::lock_guard lock(mutex_);
     threaded = threaded_;
+    limit = commit_limit_;
     if (!threaded) CHECK(!in_entry_);
   }
   std::promise<absl::Status> promise;
   std::future<absl::Status> future = promise.get_future();
-  RequestCommit([&promise](const absl::Status& status) { promise.set_value(status); });
+  RequestCommit(
+      [done = std::move(promise)](const absl::Status& status) mutable { done.set_value(status); });
   if (!threaded) {
     std::lock_guard step(step_mutex_);
     const absl::Status status = fatal_status().ok() ? CommitSealed() : absl::OkStatus();
     if (!status.ok()) Fail(status);
+  }
+  const base::Duration timeout = threaded ? options_.commit_limit_timeout : base::Duration{};
+  while (future.wait_for(timeout) != std::future_status::ready) {
+    const std::lock_guard lock(mutex_);
+    if (std::exchange(limit, commit_limit_) == commit_limit_ && HeldLocked())
+      return absl::UnavailableError("the db file waits for a WAL sync that does not end");
   }
   return future.get();
 }
@@ -650,6 +682,7 @@ BackendSizes BoltBackend::sizes() const {
     db = db_;
     sizes.pending_bytes = sealed_bytes_ + active_->bytes();
     sizes.defragmenting = defragmenting_;
+    sizes.commit_held = HeldLocked();
   }
   const bolt::DbStats stats = db->db->stats();
   sizes.file_bytes = stats.size_bytes;

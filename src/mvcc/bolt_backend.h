@@ -47,6 +47,8 @@ class BoltBackend final : public Backend {
   absl::Status Defragment() override;
   void StartDefragment(absl::AnyInvocable<void(const absl::Status&)> done) override;
 
+  void SetCommitLimit(uint64_t index) override;
+  void PrepareToStop() override;
   absl::StatusOr<bolt::ScrubStep> Scrub(uint64_t offset, uint64_t bytes) override;
   bool had_damaged_meta_page() const override { return had_damaged_meta_page_; }
   ViewPtr View() const override;
@@ -93,6 +95,8 @@ class BoltBackend final : public Backend {
   // Returns the view before, which may be the last holder of much: let it go after the lock.
   ViewPtr PublishViewLocked(std::shared_ptr<const CommittedState> committed);
   bool CommitDueLocked(base::Duration now) const;
+  // The next batch to be committed lies above the commit limit.
+  bool HeldLocked() const { return !sealed_.empty() && sealed_.front()->index > commit_limit_; }
   void WakeLocked();
 
   // --- under step_mutex_ ---
@@ -149,6 +153,8 @@ class BoltBackend final : public Backend {
   std::shared_ptr<Batch> active_;
   std::vector<std::shared_ptr<const Batch>> sealed_;
   uint64_t sealed_bytes_ = 0;
+  uint64_t commit_limit_ = UINT64_MAX;
+  bool commit_limit_is_final_ = false;
   std::vector<Waiter> waiters_;
   std::vector<Done> defragment_requests_;
   bool defragmenting_ = false;

@@ -79,10 +79,10 @@ void CompactionJob::Enqueue(Request request) {
   backend_.WakeJob();
 }
 
-void CompactionJob::MarkReady() {
+void CompactionJob::MarkReady(int64_t revision) {
   {
     std::lock_guard lock(mutex_);
-    for (Request& request : queue_) request.ready = true;
+    for (Request& request : queue_) request.ready = request.ready || request.revision <= revision;
   }
   backend_.WakeJob();
 }

@@ -62,8 +62,8 @@ class CompactionJob final : public BackendJob {
     Done done;
   };
   void Enqueue(Request request);
-  // The records that requests enqueued so far concern are in the db file now.
-  void MarkReady();
+  // The db file now has the request for `revision`, and the records that it concerns.
+  void MarkReady(int64_t revision);
   // Ends what was enqueued, without doing it; not beside Step. `status` goes to the callbacks.
   void Cancel(const absl::Status& status);
   // Calls back once everything enqueued so far is done; at once if that is so.

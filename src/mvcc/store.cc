@@ -234,11 +234,11 @@ absl::Status Store::Compact(int64_t revision, CompactCallbacks callbacks) {
                               .ready = false,
                               .done = std::move(callbacks.finished)});
   backend_.RequestCommit(
-      [scheduled = std::move(callbacks.scheduled),
+      [revision, scheduled = std::move(callbacks.scheduled),
        job = std::weak_ptr<CompactionJob>(impl_->compaction)](const absl::Status& status) mutable {
         if (scheduled) scheduled(status);
         if (!status.ok()) return;
-        if (const std::shared_ptr<CompactionJob> alive = job.lock()) alive->MarkReady();
+        if (const std::shared_ptr<CompactionJob> alive = job.lock()) alive->MarkReady(revision);
       });
   return absl::OkStatus();
 }

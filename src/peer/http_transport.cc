@@ -116,6 +116,11 @@ void HttpTransport::Send(std::vector<raft::Message> messages) {
   for (const auto& stream : streams) stream->Flush();
 }
 
+void HttpTransport::RelieveReaders() {
+  const std::lock_guard lock(mutex_);
+  for (const auto& [id, peer] : peers_) peer->RelieveReader();
+}
+
 void HttpTransport::AddLocked(raft::NodeId id, const std::vector<std::string>& urls,
                               bool pipeline_only) {
   if (phase_ != Phase::kRunning || id == link_.identity.member_id) return;

@@ -34,6 +34,7 @@ class HttpTransport final : public Transport, public net::HttpHandler {
   void Open(const Identity& identity, Host& host) override;
   void Close() override;
   void Send(std::vector<raft::Message> messages) override;
+  void RelieveReaders() override;
   void AddPeer(raft::NodeId id, const std::vector<std::string>& urls) override;
   void RemovePeer(raft::NodeId id) override;
   std::optional<base::Duration> ActiveSince(raft::NodeId id) const override;

@@ -37,6 +37,10 @@ class RecordingHost final : public Host {
     if (on_round) on_round();
     return always_more_work;
   }
+  bool RunAndSyncIfIdle(absl::FunctionRef<void()>) override {
+    if (on_sync) on_sync();
+    return RunIfIdle();
+  }
   void WakeRaft() override {
     Note([&] { woken = true; });
   }
@@ -108,6 +112,7 @@ class RecordingHost final : public Host {
 
   std::atomic<bool> always_more_work{false};
   std::function<void()> on_round;  // set before the first peer is added
+  std::function<void()> on_sync;   // likewise
   // Guarded by the lock of Note and WaitFor.
   bool woken = false;
   std::vector<raft::Message> messages;
@@ -375,6 +380,38 @@ TEST_F(HttpTransportTest, AReaderDoesNotRunWhatItsRoundsPostToAClientLoop) {
     one.Send(2, raft::MessageType::kHeartbeat, 0);
   clients.Stop();
   two.host.Note([&] { EXPECT_EQ(on_reader, 0); });
+}
+
+TEST_F(HttpTransportTest, AppendsArriveInOrderWhileTheirReaderIsRelieved) {
+  Endpoint one(1);
+  Endpoint two(2);
+  RecordingHost& host = two.host;
+  bool syncing = false;
+  bool synced = false;
+  host.always_more_work = true;
+  host.on_sync = [&] {
+    host.Note([&] { syncing = true; });
+    host.WaitFor([&] { return synced; }, 2 * kPatience);
+  };
+  Connect(one, two);
+  while (!host.WaitFor([&] { return syncing; }, std::chrono::milliseconds(10)))
+    one.Send(2, raft::MessageType::kApp, 0);  // until the stream is there
+
+  one.Send(2, raft::MessageType::kApp, 1);
+  two.transport().RelieveReaders();
+  two.transport().RelieveReaders();
+  EXPECT_TRUE(SendUntilThere(one, two, raft::MessageType::kApp, 2, {}, kPatience));
+  host.Note([&] { synced = true; });
+  for (raft::Index index = 3; index <= 5; ++index)
+    EXPECT_TRUE(SendUntilThere(one, two, raft::MessageType::kApp, index, {}, kPatience));
+  two.transport().Close();
+
+  std::vector<raft::Index> indexes;
+  host.Note([&] {
+    for (const raft::Message& message : host.messages) indexes.push_back(message.index);
+  });
+  std::erase(indexes, 0);
+  EXPECT_THAT(indexes, ::testing::ElementsAre(1, 2, 3, 4, 5));
 }
 
 TEST_F(HttpTransportTest, ALargeMessageDoesNotWaitForTheEndOfItsRound) {

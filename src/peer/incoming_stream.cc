@@ -96,13 +96,14 @@ absl::Status IncomingStream::Run(const base::Url& url) {
            {"stream-reader-type", StreamName(kind_)},
            {"local-member-id", base::IdToHex(link_.identity.member_id)},
            {"remote-peer-id", base::IdToHex(remote_)});
-  StreamDecoder decoder(kind_, link_.identity.member_id, remote_);
-  while (true) {
-    ASSIGN_OR_RETURN(const std::string_view bytes, client->ReadSome());
-    if (bytes.empty()) return absl::UnavailableError("EOF");
-    activity_.CountReceived(bytes.size());
-    RETURN_IF_ERROR(Deliver(decoder, bytes));
+  Connection connection{.client = *client,
+                        .decoder = StreamDecoder(kind_, link_.identity.member_id, remote_)};
+  while (connection.status.ok()) {
+    bool owed = false;
+    connection.status = ReadOnce(connection, &owed);
+    if (owed) RunRounds(connection);
   }
+  return connection.status;
 }
 
 absl::Status IncomingStream::CheckAnswer(const net::HttpResponseHead& head) {
@@ -114,21 +115,53 @@ absl::Status IncomingStream::CheckAnswer(const net::HttpResponseHead& head) {
                           base::IdToHex(remote_), version, base::Message(status));
 }
 
-absl::Status IncomingStream::Deliver(StreamDecoder& decoder, std::string_view bytes) {
+absl::Status IncomingStream::ReadOnce(Connection& connection, bool* owed) {
+  ASSIGN_OR_RETURN(const std::string_view bytes, connection.client.ReadSome());
+  if (bytes.empty()) return absl::UnavailableError("EOF");
+  activity_.CountReceived(bytes.size());
   Host& host = *link_.host;
-  bool owed = false;
-  absl::Status decoded = decoder.Feed(bytes, [&](raft::Message message) {
+  const bool quietly = owed != nullptr && bytes.size() <= kQuietBytesMax;
+  return connection.decoder.Feed(bytes, [&](raft::Message message) {
     if (!IsPlausible(message)) return;
-    if (bytes.size() > kQuietBytesMax) return host.OnMessage(std::move(message));
-    owed |= host.OnMessageQuietly(std::move(message));
+    if (!quietly) return host.OnMessage(std::move(message));
+    *owed |= host.OnMessageQuietly(std::move(message));
   });
+}
+
+void IncomingStream::RunRounds(Connection& connection) {
+  {
+    const base::MutexLock lock(mutex_);
+    away_from_ = &connection;
+  }
   // What a round posts to the clients' loops is left to their threads. One response can take
   // seconds to build, and the leader's heartbeats would wait in this stream.
   // For the same reason only the reader of appends waits for the disk.
+  Host& host = *link_.host;
+  bool owed = true;
   for (int round = 0; owed && round < kInlineRoundsMax; ++round)
     owed = kind_ == StreamKind::kMsgApp ? host.RunAndSyncIfIdle([] {}) : host.RunIfIdle();
   if (owed) host.WakeRaft();
-  return decoded;
+
+  std::thread stand_in;
+  {
+    const base::MutexLock lock(mutex_);
+    away_from_ = nullptr;
+    stand_in.swap(stand_in_);
+  }
+  if (stand_in.joinable()) stand_in.join();  // it ends with its next read
+}
+
+void IncomingStream::Relieve() {
+  const base::MutexLock lock(mutex_);
+  if (away_from_ == nullptr || stand_in_.joinable()) return;
+  stand_in_ = std::thread([this, &connection = *away_from_] {
+    while (connection.status.ok() && IsAway()) connection.status = ReadOnce(connection, nullptr);
+  });
+}
+
+bool IncomingStream::IsAway() {
+  const base::MutexLock lock(mutex_);
+  return away_from_ != nullptr;
 }
 
 bool IncomingStream::IsPlausible(const raft::Message& message) const {

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <thread>
 
+#include "base/mutex.h"
 #include "net/http_client.h"
 #include "peer/link.h"
 #include "peer/stream_codec.h"
@@ -22,13 +23,25 @@ class IncomingStream {
   void Interrupt() { interrupt_.Set(); }
   // Until the thread has ended. From one thread only.
   void Wait();
+  // If the thread is running a round or a sync, a stand-in reads until it is back. Any thread.
+  void Relieve();
 
  private:
+  // An established stream. It belongs to the stand-in while there is one.
+  struct Connection {
+    net::HttpClient& client;
+    StreamDecoder decoder;
+    absl::Status status = {};  // why it has ended
+  };
+
   void ThreadMain();
   // One stream from its request to its end. Never OK.
   absl::Status Run(const base::Url& url);
   absl::Status CheckAnswer(const net::HttpResponseHead& head);
-  absl::Status Deliver(StreamDecoder& decoder, std::string_view bytes);
+  // Delivers the next bytes. `owed`, if given, tells whether the caller has to run a round.
+  absl::Status ReadOnce(Connection& connection, bool* owed);
+  void RunRounds(Connection& connection);
+  bool IsAway();
   bool IsPlausible(const raft::Message& message) const;
 
   const Link& link_;
@@ -38,6 +51,11 @@ class IncomingStream {
   Activity& activity_;
   net::Interrupt interrupt_;
   bool working_ = false;  // the thread's: a stream was established and has not been lost since
+
+  base::Mutex mutex_;
+  Connection* away_from_ ABSL_GUARDED_BY(mutex_) = nullptr;  // during RunRounds
+  std::thread stand_in_ ABSL_GUARDED_BY(mutex_);
+
   std::thread thread_;
 };
 

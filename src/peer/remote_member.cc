@@ -45,6 +45,10 @@ void RemoteMember::Interrupt() {
   }
 }
 
+void RemoteMember::RelieveReader() {
+  if (!pipeline_only()) incoming_[SlotOf(StreamKind::kMsgApp)]->Relieve();
+}
+
 void RemoteMember::WaitForReaders() {
   for (const auto& stream : incoming_) {
     if (stream != nullptr) stream->Wait();

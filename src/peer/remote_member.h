@@ -30,6 +30,8 @@ class RemoteMember {
   void Update(const std::vector<std::string>& urls) { urls_.Update(urls); }
   // A stream it asked for takes the place of an earlier one. Loop thread of the exchange.
   void Attach(std::shared_ptr<net::HttpExchange> exchange, StreamKind kind);
+  // See Transport::RelieveReaders.
+  void RelieveReader();
   void Interrupt();
   // After Interrupt(), until the incoming streams have ended.
   void WaitForReaders();

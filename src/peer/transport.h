@@ -132,6 +132,10 @@ class Transport {
   // Consensus thread.
   virtual void Send(std::vector<raft::Message> messages) = 0;
 
+  // A reader may be waiting for the disk in Host::RunAndSyncIfIdle. Another thread reads its stream
+  // until it is back. Thread-safe, never blocks.
+  virtual void RelieveReaders() {}
+
   // Who the others are. Adding one that is there changes its URLs. Thread-safe, never blocks.
   virtual void AddPeer(raft::NodeId /*id*/, const std::vector<std::string>& /*urls*/) {}
   virtual void RemovePeer(raft::NodeId /*id*/) {}

@@ -1,5 +1,6 @@
 // What a follower does with what its leader sends.
 #include <algorithm>
+#include <iterator>
 
 #include "base/check.h"
 #include "raft/machine.h"
@@ -66,7 +67,30 @@ void Machine::HandleLeaderMessage(Message message) {
   }
 }
 
+// A leader that probes sends nothing new until it has a response, which a slow write would delay.
+void Machine::KeepLeaderSending(Message* append) {
+  const bool continues = acknowledged_ == EntryId{.term = term_, .index = append->index};
+  // This one need not wait. It promises only entries that are durable and that nobody can replace.
+  if (const Index durable = log_.durable_committed(); !continues && durable > 0) {
+    messages.push_back({.type = MessageType::kAppResp,
+                        .to = append->from,
+                        .from = id(),
+                        .term = term_,
+                        .index = durable});
+  }
+
+  // The leader then sends all that follows, of which a part may be committed here already.
+  std::vector<Entry>& entries = append->entries;
+  const Index committed = log_.committed();
+  if (append->index >= committed || append->index + entries.size() < committed) return;
+  const auto known_end = entries.begin() + static_cast<std::ptrdiff_t>(committed - append->index);
+  append->index = committed;
+  append->log_term = std::prev(known_end)->term;
+  entries.erase(entries.begin(), known_end);
+}
+
 void Machine::HandleAppend(Message message) {
+  if (log_.apply_ahead()) KeepLeaderSending(&message);
   if (message.index < log_.committed()) {
     // An old message: everything up to the commit index matches anyway.
     Send({.type = MessageType::kAppResp, .to = message.from, .index = log_.committed()});

@@ -126,7 +126,18 @@ void Log::Restore(SnapshotPtr snapshot) {
 }
 
 Index Log::LastApplicable(bool allow_unstable) const {
-  return allow_unstable ? committed_ : std::min(committed_, unstable_.first() - 1);
+  if (allow_unstable) return committed_;
+  const Index stable = std::min(committed_, unstable_.first() - 1);
+  const Index last = std::max(stable, applying_);
+  if (!apply_ahead_ || last == committed_) return last;
+  for (const Entry& entry : unstable_.Slice(last + 1, committed_ + 1)) {
+    if (entry.type != EntryType::kNormal) return entry.index - 1;
+  }
+  return committed_;
+}
+
+Index Log::durable_committed() const {
+  return unstable_.snapshot() ? 0 : std::min(committed_, unstable_.first() - 1);
 }
 
 bool Log::HasNextCommitted(bool allow_unstable) const {

@@ -30,6 +30,10 @@ class Log {
   Index applying() const { return applying_; }
   Index applied() const { return applied_; }
   const Unstable& unstable() const { return unstable_; }
+  // See RawNode::durable_commit_index and RawNode::SetApplyAhead.
+  Index durable_committed() const;
+  bool apply_ahead() const { return apply_ahead_; }
+  void set_apply_ahead(bool ahead) { apply_ahead_ = ahead; }
 
   // nullopt when the entry is compacted (and is not the one just before first_index()) or does not
   // exist.
@@ -59,8 +63,8 @@ class Log {
   void CommitTo(Index index);
   void Restore(SnapshotPtr snapshot);
 
-  // Committed entries that have not been handed out. Without `allow_unstable` only those that
-  // storage durably has. Empty while a snapshot is on its way to the application.
+  // Committed entries that have not been handed out. Without `allow_unstable` or apply_ahead()
+  // only those that storage durably has. Empty while a snapshot is on its way to the application.
   std::vector<Entry> NextCommitted(bool allow_unstable, uint64_t* bytes) const;
   bool HasNextCommitted(bool allow_unstable) const;
   // The entries up to `index`, of `bytes` encoded bytes, have been handed out.
@@ -85,6 +89,7 @@ class Log {
   const uint64_t applying_bytes_max_;
   uint64_t applying_bytes_ = 0;   // of [applied_+1, applying_]
   bool applying_paused_ = false;  // the limit is reached
+  bool apply_ahead_ = false;
 };
 
 }  // namespace raft

@@ -148,6 +148,7 @@ class Machine {
   absl::Status ForwardToLeader(Message message);
   void HandleLeaderMessage(Message message);
   void HandleAppend(Message message);
+  void KeepLeaderSending(Message* append);
   void HandleHeartbeat(const Message& message);
   void HandleSnapshot(const Message& message);
   bool Restore(const SnapshotPtr& snapshot);

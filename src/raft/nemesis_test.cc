@@ -41,6 +41,7 @@ struct Application {
   Index applied = 0;
   uint64_t hash = 0;
   ConfState conf_state;
+  Term term = 0;  // of the applied entry
 
   std::string Serialize() const {
     std::string out(16, '\0');
@@ -75,7 +76,7 @@ class NodeStorage final : public LogStorage {
   }
   absl::StatusOr<SnapshotPtr> GetSnapshot() override {
     const std::optional<Term> term = memory.TermAt(application_->applied);
-    CHECK(term.has_value());
+    if (term != application_->term) return absl::UnavailableError("applied ahead of the log");
     return std::make_shared<const Snapshot>(
         Snapshot{.data = Buffer::Own(application_->Serialize()),
                  .metadata = {.conf_state = application_->conf_state,
@@ -145,6 +146,7 @@ class Cluster {
   size_t crashes() const { return crash_count_; }
   size_t changes() const { return change_count_; }
   size_t snapshots() const { return snapshot_count_; }
+  size_t applied_ahead() const { return applied_ahead_; }
   size_t entries() const { return committed_.size(); }
   bool excused() const { return excused_; }
 
@@ -164,6 +166,7 @@ class Cluster {
     std::deque<Message> apply_work;
     std::map<std::string, Index> reads;  // context -> what was committed when it was asked
     int down_for = 0;
+    int writes_from = 0;  // the round; until then the disk stalls
     Term led_term = 0;
   };
 
@@ -199,7 +202,10 @@ class Cluster {
     node.log.SetHardState(node.synced);
     const auto snapshot = node.log.GetSnapshot();
     const SnapshotMetadata& metadata = (*snapshot)->metadata;
-    node.application = {.applied = metadata.index, .hash = 0, .conf_state = metadata.conf_state};
+    node.application = {.applied = metadata.index,
+                        .hash = 0,
+                        .conf_state = metadata.conf_state,
+                        .term = metadata.term};
     if (metadata.index != 0) {
       node.application.hash = base::LoadLe<uint64_t>((*snapshot)->data.view().data() + 8);
     }
@@ -249,6 +255,9 @@ class Cluster {
     }
     for (Node& node : nodes_) {
       if (Up(node) && random_.OneIn(15)) Compact(node);
+      if (Up(node) && async_ && random_.OneIn(20)) node.raw->SetApplyAhead(random_.OneIn(2));
+      if (async_ && random_.OneIn(150))
+        node.writes_from = round_ + static_cast<int>(random_.Below(20));
     }
   }
 
@@ -305,7 +314,7 @@ class Cluster {
   void Compact(Node& node) {
     const Index applied = node.raw->applied_index();
     if (applied == 0 || node.application.applied < applied) return;
-    if (node.application.applied != applied) return;
+    if (node.application.applied != applied || applied > node.raw->durable_commit_index()) return;
     if (node.log
             .CreateSnapshot(applied, node.application.conf_state,
                             Buffer::Own(node.application.Serialize()))
@@ -454,7 +463,7 @@ class Cluster {
   }
 
   void ProcessAppend(Node& node) {
-    if (node.append_work.empty()) return;
+    if (node.append_work.empty() || round_ < node.writes_from) return;
     Message work = std::move(node.append_work.front());
     node.append_work.pop_front();
     const HardState state{.term = work.term, .vote = work.vote, .commit = work.commit};
@@ -493,7 +502,8 @@ class Cluster {
       const SnapshotMetadata& metadata = snapshot->metadata;
       node.application = {.applied = metadata.index,
                           .hash = base::LoadLe<uint64_t>(snapshot->data.view().data() + 8),
-                          .conf_state = metadata.conf_state};
+                          .conf_state = metadata.conf_state,
+                          .term = metadata.term};
       CheckApplied(node, metadata.term);
     }
     for (const Entry& entry : entries) {
@@ -509,6 +519,8 @@ class Cluster {
         if (state.ok()) ++change_count_;
       }
       node.application.applied = entry.index;
+      node.application.term = entry.term;
+      if (node.log.TermAt(entry.index) != entry.term) ++applied_ahead_;
       node.application.hash = Mix(node.application.hash, entry);
       CheckApplied(node, entry.term);
     }
@@ -697,6 +709,7 @@ class Cluster {
   std::map<Term, NodeId> leaders_;
   size_t reads_answered_ = 0, crash_count_ = 0, change_count_ = 0, snapshot_count_ = 0;
   size_t healed_proposals_ = 0;
+  size_t applied_ahead_ = 0;
   bool excused_ = false;
 };
 
@@ -709,7 +722,7 @@ TEST(Nemesis, SafetyAlwaysAndProgressAfterHealing) {
   const uint64_t only = Environment("ENGRAM_TEST_SEED", 0);
   const uint64_t first = only != 0 ? only : 1;
   const uint64_t count = only != 0 ? 1 : Environment("ENGRAM_TEST_SEEDS", 300);
-  size_t reads = 0, crashes = 0, changes = 0, snapshots = 0, entries = 0, excused = 0;
+  size_t reads = 0, crashes = 0, changes = 0, snapshots = 0, entries = 0, excused = 0, ahead = 0;
   for (uint64_t seed = first; seed < first + count; ++seed) {
     Cluster cluster(seed);
     cluster.Run();
@@ -719,6 +732,7 @@ TEST(Nemesis, SafetyAlwaysAndProgressAfterHealing) {
     changes += cluster.changes();
     snapshots += cluster.snapshots();
     entries += cluster.entries();
+    ahead += cluster.applied_ahead();
     excused += cluster.excused() ? 1 : 0;
   }
   fmt::print(
@@ -732,6 +746,7 @@ TEST(Nemesis, SafetyAlwaysAndProgressAfterHealing) {
     EXPECT_GT(crashes, count);
     EXPECT_GT(changes, count);
     EXPECT_GT(snapshots, count);
+    EXPECT_GT(ahead, count);
     EXPECT_GT(entries, count * 20);
   }
 }

@@ -55,6 +55,11 @@ void RawNode::Campaign() { CHECK(machine_->Step({.type = MessageType::kHup}).ok(
 
 void RawNode::SetCampaignDelay(int ticks) { machine_->campaign_delay_ticks = ticks; }
 
+void RawNode::SetApplyAhead(bool ahead) {
+  CHECK(async_);
+  machine_->log().set_apply_ahead(ahead);
+}
+
 absl::Status RawNode::Propose(Buffer data) {
   std::vector<Entry> entries;
   entries.push_back({.data = std::move(data)});
@@ -239,6 +244,7 @@ NodeId RawNode::lead() const { return machine_->lead(); }
 NodeId RawNode::lead_transferee() const { return machine_->lead_transferee(); }
 Term RawNode::term() const { return machine_->term(); }
 Index RawNode::commit_index() const { return machine_->log().committed(); }
+Index RawNode::durable_commit_index() const { return machine_->log().durable_committed(); }
 Index RawNode::applied_index() const { return machine_->log().applied(); }
 Index RawNode::last_index() const { return machine_->log().last_index(); }
 bool RawNode::HasCommittedInTerm() const { return machine_->HasCommittedInTerm(); }

@@ -189,6 +189,11 @@ class RawNode {
   // The node waits so many ticks beyond its election timeout before it campaigns, which lets others
   // win. It votes as usual, and Campaign() and transfers are not delayed.
   void SetCampaignDelay(int ticks);
+  // For async_storage_writes, while writes are slow. Committed entries are handed out before they
+  // are durable here, up to a configuration change, and a follower keeps its leader sending
+  // although its acknowledgements are late. The owner must not store their effects beyond
+  // durable_commit_index(). See docs/decisions/0098-a-member-applies-ahead-of-a-slow-wal.md.
+  void SetApplyAhead(bool ahead);
 
   // Appends to the leader's log, here or by forwarding. OK only means "on its way". kUnavailable as
   // above.
@@ -246,6 +251,8 @@ class RawNode {
   NodeId lead_transferee() const;
   Term term() const;
   Index commit_index() const;
+  // The last committed index that storage is known to have durably; 0 while a snapshot is written.
+  Index durable_commit_index() const;
   // The last index handed out and acknowledged by Advance() or MsgStorageApplyResp.
   Index applied_index() const;
   Index last_index() const;

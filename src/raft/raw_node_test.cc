@@ -321,6 +321,61 @@ TEST(RawNode, SkipsOnlyTheResponsesThatRepeatAnAcknowledgement) {
   EXPECT_EQ(responses(3, last, 3, {}), 1U) << "a new term";
 }
 
+// A follower with asynchronous writes, none of which ends.
+class ApplyAhead : public testing::Test {
+ protected:
+  Ready Append(EntryId after, Index commit, std::vector<Entry> entries) {
+    EXPECT_OK(solo_.node->Step({.type = MessageType::kApp,
+                                .to = 1,
+                                .from = 2,
+                                .term = 2,
+                                .log_term = after.term,
+                                .index = after.index,
+                                .commit = commit,
+                                .entries = std::move(entries)}));
+    return solo_.node->TakeReady();
+  }
+
+  Solo solo_{{1, 2, 3}, {.async_storage_writes = true}};
+};
+
+TEST_F(ApplyAhead, HandsOutCommittedEntriesUpToAConfigurationChange) {
+  std::string change;
+  EncodeConfChange({.type = ConfChangeType::kAddNode, .node_id = 4}, &change);
+  const std::vector<Entry> entries = {
+      {.term = 2, .index = 2},
+      {.term = 2, .index = 3},
+      {.term = 2, .index = 4, .type = EntryType::kConfChange, .data = Buffer::Copy(change)},
+      {.term = 2, .index = 5}};
+  EXPECT_TRUE(Append({.term = 1, .index = 1}, 2, entries).committed_entries.empty());
+
+  solo_.node->SetApplyAhead(true);
+  EXPECT_EQ(solo_.node->TakeReady().committed_entries, std::vector<Entry>{entries[0]});
+  EXPECT_EQ(Append({.term = 2, .index = 5}, 5, {}).committed_entries,
+            std::vector<Entry>{entries[1]});
+  EXPECT_FALSE(solo_.node->HasReady());
+  EXPECT_EQ(solo_.node->durable_commit_index(), 1U);
+}
+
+TEST_F(ApplyAhead, AnswersAProbeAtOnceWithWhatIsDurable) {
+  solo_.node->SetApplyAhead(true);
+  const auto acknowledged = [](const Ready& ready) {
+    std::vector<Index> indexes;
+    for (const Message& message : OfType(ready.messages, MessageType::kAppResp))
+      indexes.push_back(message.index);
+    return indexes;
+  };
+  const EntryId start{.term = 1, .index = 1};
+  EXPECT_THAT(acknowledged(Append(start, 2, {{.term = 2, .index = 2}})), testing::ElementsAre(1));
+
+  // The leader starts again from there, below the commit index.
+  const Ready again = Append(start, 3, {{.term = 2, .index = 2}, {.term = 2, .index = 3}});
+  EXPECT_THAT(acknowledged(again), testing::ElementsAre(1));
+  EXPECT_EQ(solo_.node->commit_index(), 3U);
+  EXPECT_THAT(acknowledged(Append({.term = 2, .index = 3}, 3, {{.term = 2, .index = 4}})),
+              testing::IsEmpty());
+}
+
 TEST(RawNode, EchoesHeartbeatContextsVerbatim) {
   Solo solo({1, 2, 3});
   for (const std::string& context :

@@ -1,4 +1,4 @@
-"""A disk that hangs leaves no client without a response, and a leader with one hands over."""
+"""A disk that hangs leaves no client without a response, a quorum goes on without it, and a leader with one hands over."""
 import concurrent.futures
 import contextlib
 import http.client
@@ -53,13 +53,43 @@ def test_a_leader_whose_wal_hangs_hands_over_and_brings_back_no_old_write(cluste
         wait_for("a write", lambda: follower.try_put("k", "new"))
         read = pool.submit(hung.call, "/v3/kv/range", {"key": b64("k")})
         assert hung.ok("/v3/lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
-        assert own.result().startswith(TIMED_OUT)
-        assert read.result()[1]["message"] in (TIMED_OUT, "etcdserver: leader changed")
+        assert own.result() is None
+        assert read.result()[1]["kvs"][0]["value"] == b64("new")
 
     hung.stall_file.unlink()
     wait_for("a write through the old leader", lambda: hung.try_put("afterwards", "v"))
     cluster.check_equal()
     assert follower.get("k")["kvs"][0]["value"] == b64("new")
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_writes_through_every_member_pass_a_held_sync_and_survive_a_kill(cluster, role):
+    leader, follower = start_three(cluster)
+    hung = leader if role == "leader" else follower
+    written = []
+
+    def write_through_all():
+        for node in [hung, *cluster.nodes]:
+            written.append(f"k{len(written):05}")
+            assert put(node, written[-1], "v") is None
+
+    write_through_all()
+    hung.stall_file.touch()
+    for _ in range(10):
+        write_through_all()
+    wait_for("a fit leader", lambda: write_through_all() or cluster.leader() is not hung)
+    for _ in range(10):
+        write_through_all()
+    assert hung.get(written[-1])["count"] == "1"
+    assert hung.stall_file.read_text()  # a sync has begun, and cannot end
+
+    cluster.kill_all()
+    hung.stall_file.unlink()
+    for node in cluster.nodes:
+        node.start(wait=False)
+    for node in cluster.nodes:
+        assert [kv["key"] for kv in node.await_ready().everything()["kvs"]] == [b64(key) for key in written]
+    cluster.check_equal()
 
 
 def test_large_ranges_pass_calls_that_wait_for_a_hung_db(cluster):
@@ -89,6 +119,7 @@ def test_a_watch_that_requires_a_leader_leaves_a_follower_whose_wal_hangs(cluste
         assert watch.next()["result"]["created"]
         hung.stall_file.touch()
         leader.put("k", "v")
+        assert watch.next()["result"]["events"]
         assert watch.next()["error"]["message"] == "etcdserver: no leader"
 
     hung.stall_file.unlink()

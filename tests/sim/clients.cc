@@ -161,7 +161,7 @@ void Clients::CheckFailure(const Call& call, const absl::Status& status) {
 void Clients::CheckInTime(const Call& call, Process& process) {
   if (!call.has_timeout) return;
   const Duration took = world_.now() - std::max(call.begun, process.paused_until());
-  if (took > process.member().request_timeout() + milliseconds(500))
+  if (took > std::min(latency_max, process.member().request_timeout() + milliseconds(500)))
     world_.Fail("a call through {} ends after {} ms", call.via->name(), took / milliseconds(1));
 }
 

@@ -37,6 +37,8 @@ class Clients {
   bool compactions = true;
   // The cluster is healthy: any call that fails is a violation.
   bool must_succeed = false;
+  // So is a write or a read that takes longer.
+  Duration latency_max = kNever;
 
  private:
   struct Call {

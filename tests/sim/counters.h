@@ -38,6 +38,9 @@ namespace sim {
   X(kInterruptedCompactions, "interrupted compactions") \
   X(kSlowSyncs, "slow WAL syncs") \
   X(kWalHangs, "hung WAL disks") \
+  X(kAppliedAhead, "entries applied ahead of the own WAL") \
+  X(kPowerCutsAhead, "power cuts while ahead of the own WAL") \
+  X(kHeldCommits, "db commits held for the WAL") \
   X(kSnapDirHangs, "hung snap directories") \
   X(kDbStalls, "stalled db commits") \
   X(kApplyStalls, "stalled apply loops") \

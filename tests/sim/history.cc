@@ -163,7 +163,7 @@ void History::ExceedQuota(Machine& victim) {
 // Only what the survivor has is kept, so the others are lost while it has all.
 void History::ForceNewCluster(Machine& survivor) {
   const auto has_all = [&] {
-    return survivor.process() != nullptr &&
+    return survivor.process() != nullptr && !survivor.process()->IsAheadOfWal() &&
            survivor.process()->member().applied_index() == cluster_.oracle().last_index();
   };
   if (!Await("the survivor to catch up", has_all)) return;

@@ -161,6 +161,7 @@ void Machine::Crash(bool power_cut) {
   world_.Trace("{}: ends{} {}", name_, power_cut ? " with a power cut" : "",
                base::Message(process_->fatal()));
   if (process_->started() && power_cut) {
+    if (process_->IsAheadOfWal()) world_.Note(Count::kPowerCutsAhead);
     if (process_->InCommit()) world_.Note(Count::kInterruptedCommits);
     if (process_->InDefragmentation()) world_.Note(Count::kInterruptedDefragmentations);
   }

@@ -21,7 +21,8 @@ constexpr char kUsage[] =
     "usage: engram_sim [--seeds N | --all] [--seed S] [--jobs N] [--twice N] [--verbose]\n"
     "       engram_sim --autopilot, with the same options\n"
     "       engram_sim --every-operation [--seeds N] [--seed S] [--jobs N]\n"
-    "       engram_sim --break no-fsync|meta-first|index-early|resend [--seeds N] [--seed S]\n"
+    "       engram_sim --break no-fsync|meta-first|index-early|resend|db-ahead [--seeds N] [--seed "
+    "S]\n"
     "       engram_sim --break wrong-id|deletes-files|blind|own-key|silent|no-journal, likewise\n"
     "The first seed is --seed, else ENGRAM_TEST_SEED, else 1.\n";
 
@@ -51,7 +52,8 @@ constexpr PlantedBug kPlantedBugs[] = {
     {"index-early", Breakage::kIndexEarly, ""}, {"resend", Breakage::kResend, ""},
     {"wrong-id", Breakage::kWrongId, "A1:"},    {"deletes-files", Breakage::kDeletesFiles, "A1:"},
     {"blind", Breakage::kBlind, "A1:"},         {"own-key", Breakage::kOwnKey, "A2:"},
-    {"silent", Breakage::kSilent, "A3:"},       {"no-journal", Breakage::kNoJournal, "A4:"}};
+    {"silent", Breakage::kSilent, "A3:"},       {"no-journal", Breakage::kNoJournal, "A4:"},
+    {"db-ahead", Breakage::kDbAhead, ""}};
 
 std::optional<Arguments> Parse(int argc, char** argv) {
   Arguments args;

@@ -29,7 +29,8 @@ Nemesis::Nemesis(Cluster& cluster, Clients& clients, bool may_change_members)
     possible.insert(possible.end(),
                     {&Nemesis::Partition, &Nemesis::PartitionOneWay, &Nemesis::DegradeNetwork,
                      &Nemesis::BreakConnections, &Nemesis::SuspectWrongly, &Nemesis::FallBehind,
-                     &Nemesis::MoveLeader, &Nemesis::RefusePeers, &Nemesis::ReplaceStreams});
+                     &Nemesis::MoveLeader, &Nemesis::RefusePeers, &Nemesis::ReplaceStreams,
+                     &Nemesis::EndWhileWalHangs});
   }
   faults_ = {&Nemesis::FailDisk};
   for (const Fault fault : possible) {
@@ -106,6 +107,21 @@ void Nemesis::HangDisk(Machine& victim) {
   world_.Note(wal ? Count::kWalHangs : Count::kSnapDirHangs);
   world_.Trace("{}: its {} hangs", victim.name(), wal ? "WAL" : "snap directory");
   victim.process()->Stall(wal ? Lane::kWal : Lane::kHousekeeping, 3 * DrawDuration());
+}
+
+// By then it has responded to writes that only the others have synced.
+void Nemesis::EndWhileWalHangs(Machine& victim) {
+  const Duration hang = world_.Between(milliseconds(200), milliseconds(1900));
+  world_.Note(Count::kWalHangs);
+  world_.Trace("{}: its WAL hangs until it ends", victim.name());
+  victim.process()->Stall(Lane::kWal, hang + seconds(1));
+  if (world_.OneIn(3)) victim.process()->StartDefragmentation();
+  world_.After(hang, [this, &victim, run = victim.run()] {
+    if (victim.process(run) == nullptr) return;
+    if (world_.OneIn(4)) return victim.Stop();
+    CrashAll(victim);
+    if (victim.process() != nullptr) Kill(victim);
+  });
 }
 
 void Nemesis::StallDb(Machine& victim) {

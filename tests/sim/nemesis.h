@@ -30,6 +30,7 @@ class Nemesis {
   void FillDisk(Machine& victim);
   void SlowWal(Machine& victim);
   void HangDisk(Machine& victim);
+  void EndWhileWalHangs(Machine& victim);
   void StallDb(Machine& victim);
   void Defragment(Machine& victim);
   void CutPowerInCompaction(Machine& victim);

@@ -45,6 +45,7 @@ void Process::Prepare(member::MemberOptions options, std::optional<replace::Caus
 absl::Status Process::Start() {
   if (autopilot_ != nullptr) options_ = autopilot_->options();
   ASSIGN_OR_RETURN(member_, member::Member::Start(options_, *this, *this));
+  wal_synced_ = member_->wal().last_index();
   if (autopilot_ != nullptr) autopilot_->OnOpened(*member_);
   watch_ = std::make_unique<Watch>(world_, cluster_.oracle().model(), member_->watch_hub(),
                                    machine_.watch_revision);
@@ -115,7 +116,10 @@ void Process::Run() {
     next.latency = world_.Between(usual * 5 / 6, usual * 7 / 6);
 
   if (lane == Lane::kBackend) {
+    if (cluster_.breakage() == Breakage::kDbAhead) member_->backend().SetCommitLimit(UINT64_MAX);
     const Duration wait = member_->backend().RunOnce();
+    const bool held = member_->backend().sizes().commit_held;
+    if (!std::exchange(commit_held_, held) && held) world_.Note(Count::kHeldCommits);
     const MachineClock& clock = machine_.clock();
     backend_due_ = wait == kNever ? kNever : clock.When(clock.Monotonic() + wait);
     return;
@@ -124,7 +128,9 @@ void Process::Run() {
   MarkStalledLanesBusy();
   executor(lane).RunBatch();
   // The backend has no executor that would say when it has work.
-  if (lane == Lane::kApply || member_->applied_index() != applied) backend_due_ = world_.now();
+  const bool released = commit_held_ && !member_->backend().sizes().commit_held;
+  if (lane == Lane::kApply || member_->applied_index() != applied || released)
+    backend_due_ = world_.now();
 }
 
 void Process::MarkStalledLanesBusy() {
@@ -181,12 +187,33 @@ void Process::OnSoftState(uint64_t leader, raft::Role role, uint64_t term) {
     cluster_.oracle().OnLeader(term, leader);
 }
 
+// A received snapshot replaces the log without an append.
+raft::Index Process::SyncedIndex() const {
+  return std::max(wal_synced_, member_->status().snapshot_index.load());
+}
+
+void Process::OnFsync(Duration) {
+  if (alive()) wal_synced_ = member_->wal().last_index();
+}
+
+void Process::OnCommit(const Commit&) {
+  if (!alive()) return;
+  if (const raft::Index index = member_->backend().durable_index(); index > SyncedIndex()) {
+    world_.Fail("the db file of {} holds entry {}, and its WAL is synced up to {}", machine_.name(),
+                index, SyncedIndex());
+  }
+}
+
 void Process::OnCommitted(std::span<const raft::Entry> entries) {
   if (killed_ || machine_.counts_as_failed()) return;
   cluster_.oracle().OnCommitted(machine_.name(), entries);
   for (const raft::Entry& entry : entries) {
     if (entry.type != raft::EntryType::kNormal && runtime_.apply().busy())
       world_.Note(Count::kChangesBehindApply);
+    if (entry.index <= SyncedIndex()) continue;
+    world_.Note(Count::kAppliedAhead);
+    if (entry.type != raft::EntryType::kNormal)
+      world_.Fail("{} applies the membership change {} unsynced", machine_.name(), entry.index);
   }
 }
 

@@ -79,6 +79,8 @@ class Process final : public member::MemberObserver, public peer::Transport {
   // How often its leader or role has changed.
   uint64_t role_changes() const { return role_changes_; }
   bool InCommit() const { return files_.InCommit(); }
+  // It has applied entries that its WAL has not synced.
+  bool IsAheadOfWal() const { return member_->applied_index() > SyncedIndex(); }
   // A defragmentation has begun its copy.
   bool InDefragmentation();
 
@@ -95,6 +97,8 @@ class Process final : public member::MemberObserver, public peer::Transport {
   void OnFatal(const absl::Status& status) override { fatal_ = status; }
   void OnRemoved() override { removed_ = true; }
   void OnSoftState(uint64_t leader, raft::Role role, uint64_t term) override;
+  void OnFsync(Duration) override;
+  void OnCommit(const Commit&) override;
   void OnCommitted(std::span<const raft::Entry> entries) override;
   void OnSnapshotSaved(uint64_t) override { world_.Note(Count::kSnapshotsSaved); }
   void OnSnapshotInstall(bool running) override;
@@ -124,6 +128,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   void MarkStalledLanesBusy();
   void CheckOutgoing(const raft::Message& message);
   void WaitForWalSync();
+  raft::Index SyncedIndex() const;
 
   Cluster& cluster_;
   World& world_;
@@ -142,6 +147,8 @@ class Process final : public member::MemberObserver, public peer::Transport {
   bool killed_ = false;
   bool removed_ = false;
   uint64_t role_changes_ = 0;
+  raft::Index wal_synced_ = 0;  // where the WAL ended at its last sync, whatever raft believes
+  bool commit_held_ = false;    // at the end of the backend's last turn
   member::MemberOptions options_;
   std::unique_ptr<Autopilot> autopilot_;
   std::unique_ptr<member::Member> member_;

@@ -55,6 +55,8 @@ void Scenario::Run(bool autopilot) {
     RunSlowLeader();
   } else if (seed_ % 20 == 11 || seed_ % 20 == 12) {
     RunHungLeader();
+  } else if (seed_ % 40 == 3 || seed_ % 40 == 10) {
+    RunStalledMember();
   } else if (seed_ % 40 == 7 || seed_ % 40 == 18) {
     RunSlowDisks();
   } else if (seed_ % 40 == 6 || seed_ % 40 == 27) {
@@ -144,6 +146,34 @@ bool Scenario::AwaitAllReady() {
   };
   if (!world_.RunUntil(all_ready, seconds(20))) world_.Fail("the members are not ready");
   return !world_.failed();
+}
+
+// The only fault is that each sync of one member takes about 3 s: a follower's, then the leader's.
+// No call through any member waits for it. Then all lose power, and no acknowledged write may go.
+void Scenario::RunStalledMember() {
+  const member::MemberOptions defaults;  // as in RunSlowLeader
+  cluster_.options().snapshot_count = defaults.snapshot_count;
+  cluster_.options().log_bytes_max = defaults.log_bytes_max;
+  clients_->compactions = false;  // their responses wait for the db's commit
+  if (!AwaitAllReady()) return;
+  world_.RunFor(seconds(1));
+  Machine* const leader = cluster_.Leader();
+  if (leader == nullptr) return world_.Fail("the first leader is deposed without a fault");
+  clients_->must_succeed = true;
+  clients_->latency_max = milliseconds(400);
+
+  Machine& follower = *cluster_.machines()[(leader->number() + 1) % cluster_.founders()];
+  follower.wal_latency = seconds(3);
+  world_.RunFor(seconds(7));
+  follower.wal_latency = {};
+  world_.RunFor(seconds(7));  // the write that is running, and the one whose time is drawn
+
+  leader->wal_latency = seconds(3);
+  world_.RunFor(world_.Between(seconds(5), seconds(8)));
+  if (cluster_.Leader() == leader) return world_.Fail("a leader with a stalled disk stays");
+  clients_->must_succeed = false;
+  clients_->latency_max = kNever;
+  for (const auto& machine : cluster_.machines()) machine->Crash(/*power_cut=*/true);
 }
 
 // The only fault is that one of the leader's disks hangs for good. The others must carry on.

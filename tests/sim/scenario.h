@@ -37,6 +37,7 @@ class Scenario {
   void RunIncidents();
   void RunFaults();
   void RunSlowLeader();
+  void RunStalledMember();
   void RunHungLeader();
   void RunSlowDisks();
   void RunRefusingLeaders();

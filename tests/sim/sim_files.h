@@ -26,6 +26,8 @@ enum class Breakage {
   kIndexEarly,
   // A forwarded proposal is sent again when its connection breaks. Injected by the network.
   kResend,
+  // The db commits whatever is applied, synced or not. Injected by the process.
+  kDbAhead,
   // The rest are autopilot's. A member removes the id of the peer that it calls.
   kWrongId,
   // Old files are deleted instead of moved aside.

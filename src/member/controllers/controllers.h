@@ -36,6 +36,7 @@ class Controllers final : public RaftListener {
     leader_transfer.OnFollowerFitness(id, fitness);
   }
   raft::NodeId ChooseSuccessor() override { return BestSuccessor(leader_transfer.Successors()); }
+  bool IsReady() const override { return publisher.ready(); }
 
   const ControllerContext context;
   Publisher publisher{context};

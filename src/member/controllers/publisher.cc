@@ -15,7 +15,8 @@ namespace member {
 
 void Publisher::Tick(base::Duration now) {
   // To the others, published client URLs mean that this member's log holds more than the founding
-  // entries of term 1. What it has applied is synced, so they are right even after a power cut.
+  // entries of term 1. Until it is ready it applies only what it has synced, so they are right even
+  // after a power cut.
   const MemberStatus& status = context_.status;
   if (!ready() && now >= next_attempt_ && status.leader != raft::kNoNode &&
       status.applied_index > 0 && context_.backend.term() != 1) {
