@@ -4,9 +4,7 @@
 //
 //   no leader, or the leadership is being transferred   held, up to the request timeout
 //   committing, applying or saving is behind            the same
-//   this member is writing its WAL                      the same, unless that is slow or it came
-//   from
-//                                                       another member
+//   this member is writing its WAL                      the same, unless forwarded or that is slow
 //   it is large, and other large ones are under way     held; see BulkBudget
 //   it is a membership change, and one is not applied   the same, and then checked again
 //   its client has gone while it was held               dropped

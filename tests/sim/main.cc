@@ -21,8 +21,7 @@ constexpr char kUsage[] =
     "usage: engram_sim [--seeds N | --all] [--seed S] [--jobs N] [--twice N] [--verbose]\n"
     "       engram_sim --autopilot, with the same options\n"
     "       engram_sim --every-operation [--seeds N] [--seed S] [--jobs N]\n"
-    "       engram_sim --break no-fsync|meta-first|index-early|resend|db-ahead [--seeds N] [--seed "
-    "S]\n"
+    "       engram_sim --break no-fsync|meta-first|index-early|resend|db-ahead, likewise\n"
     "       engram_sim --break wrong-id|deletes-files|blind|own-key|silent|no-journal, likewise\n"
     "The first seed is --seed, else ENGRAM_TEST_SEED, else 1.\n";
 
