@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/page_cache.h"
 #include "base/status.h"
+#include "mvcc/disk_reserve.h"
 
 namespace mvcc {
 namespace {
@@ -13,8 +14,7 @@ namespace {
 constexpr base::Duration kRewritePause = std::chrono::milliseconds(20);
 constexpr base::Duration kRewriteRetryMin = std::chrono::minutes(1);
 constexpr base::Duration kRewriteRetryMax = std::chrono::hours(1);
-// As member::kDiskReserveBytes, and how often it is checked.
-constexpr uint64_t kIndexReserveBytes = 256 << 20;
+// How often the free space is compared with the disk's reserve.
 constexpr uint64_t kReserveCheckBytes = 1 << 20;
 constexpr uint64_t kWritebackBytes = 256 << 10;
 
@@ -177,7 +177,7 @@ void IndexFile::WriteHeader(const bolt::Meta& meta) {
 
 absl::Status IndexFile::CheckReserve(uint64_t bytes) const {
   ASSIGN_OR_RETURN(const uint64_t free, files_.FreeBytes(base::DirName(options_.path)));
-  if (free >= kIndexReserveBytes + bytes) return absl::OkStatus();
+  if (free >= kDiskReserveBytes + bytes) return absl::OkStatus();
   return base::MakeStatus(absl::StatusCode::kResourceExhausted, "only {} bytes are free", free);
 }
 

@@ -6,7 +6,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "base/status.h"
-#include "member/disk_reserve.h"
+#include "mvcc/disk_reserve.h"
 
 namespace replace {
 namespace {
@@ -152,7 +152,7 @@ std::optional<Decision> CheckSoleClaim(const Observation& seen, const cluster::M
 std::optional<Decision> CheckDiskRoom(const Self& self, uint64_t db_bytes) {
   // Old files stay, and must not take the reserve. An empty member has the room that it had before.
   const uint64_t needed =
-      db_bytes + self.wal_bytes + (self.data.has_files ? member::kDiskReserveBytes : 0);
+      db_bytes + self.wal_bytes + (self.data.has_files ? mvcc::kDiskReserveBytes : 0);
   if (self.free_bytes < needed) {
     return Because(
         Step::kWait,

@@ -5,7 +5,7 @@
 
 #include "base/files.h"
 #include "base/log.h"
-#include "member/disk_reserve.h"
+#include "mvcc/disk_reserve.h"
 #include "proto/rpc.pb.h"
 
 namespace space {
@@ -181,7 +181,7 @@ void Pilot::ReportLackOfRoom(const FileFacts& file, base::Duration now) {
       "autopilot: cannot defragment, because the disk lacks room for a copy of the db; free some "
       "of it, such as old member files under replaced/ in the data directory",
       {"db-size-bytes", file.file_bytes}, {"disk-free-bytes", file.disk_free_bytes},
-      {"needed-bytes", file.used_bytes + member::kDiskReserveBytes});
+      {"needed-bytes", file.used_bytes + mvcc::kDiskReserveBytes});
 }
 
 int64_t Pilot::EstimatePackedBytes(const Observation& seen) {

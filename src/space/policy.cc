@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "member/disk_reserve.h"
+#include "mvcc/disk_reserve.h"
 
 namespace space {
 namespace {
@@ -65,7 +65,7 @@ bool IsFilledByLoosePages(const FileFacts& facts) {
 }  // namespace
 
 int64_t DiskLimit(int64_t file_bytes, int64_t disk_free_bytes) {
-  return std::max<int64_t>(1, file_bytes + disk_free_bytes - member::kDiskReserveBytes);
+  return std::max<int64_t>(1, file_bytes + disk_free_bytes - mvcc::kDiskReserveBytes);
 }
 
 bool CountsGrowth(const Fill& fill, const Refusals& now) {
@@ -170,7 +170,7 @@ bool GainsFromDefragmentation(const FileFacts& facts) {
 
 bool ShouldDefragment(const FileFacts& facts) {
   return GainsFromDefragmentation(facts) &&
-         facts.disk_free_bytes >= facts.used_bytes + member::kDiskReserveBytes;
+         facts.disk_free_bytes >= facts.used_bytes + mvcc::kDiskReserveBytes;
 }
 
 Defragmented NextDefragmented(const std::optional<Defragmented>& last, int64_t file_bytes,
