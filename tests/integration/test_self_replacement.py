@@ -85,6 +85,18 @@ def damage_db(node: Node) -> None:
         file.write(b"damage" * 2000)
 
 
+def leave_an_interrupted_first_start(node: Node) -> None:
+    """As if it had been wiped, and had crashed in a start that no peer told of its past."""
+    node.kill()
+    node.db.unlink()
+    (segment,) = Path(node.data_dir, "member/wal").glob("*.wal")
+    with segment.open("r+b") as file:
+        for _ in ("CRC", "metadata", "snapshot"):
+            frame = file.read(8)
+            file.seek(int.from_bytes(frame[:7], "little") + (frame[7] & 7), os.SEEK_CUR)
+        file.truncate()
+
+
 def lose_and_replace(cluster: Cluster, victim: Node, fault: Callable[[Node], None]) -> None:
     others = [node for node in cluster.nodes if node is not victim]
     old_id = members(others[0])[victim.peer_url]["ID"]
@@ -116,6 +128,12 @@ def roll_back(copy: Path) -> Callable[[Node], None]:
         node.wipe()
         subprocess.run(["cp", "-a", "--sparse=always", copy, node.data_dir], check=True)
     return fault
+
+
+def test_a_log_without_entries_is_a_lost_one(cluster: Cluster) -> None:
+    victim = three(cluster).followers()[0]
+    lose_and_replace(cluster, victim, leave_an_interrupted_first_start)
+    assert victim.says("has already been bootstrapped")
 
 
 @SLOW
