@@ -51,7 +51,7 @@ def measure(server: Server, db_bytes: int, memory: Path) -> dict[str, float]:
     numbers["p99_range"] = p99_beside(server, "get", "--prefix", "--keys-only", "/")
     server.kill()
     join(memory, server.start().process.pid)
-    numbers["p99_compaction"] = p99_beside(server, "compact", "--physical", str(server.revision()))
+    numbers["p99_compaction"] = p99_beside(server, "compact", "--physical", server.get("any")["header"]["revision"])
     return numbers
 
 
@@ -73,7 +73,7 @@ def main() -> int:
                 server.kill()
     except Skipped as reason:
         print(reason)
-        return SKIPPED
+        return int(SKIPPED)
     return 0
 
 
