@@ -168,10 +168,17 @@ StartDecision DecideAtStart(HashRound round, bool out_of_time) {
 
   // A member that applied entries twice is ahead of a majority that never catches up. Other peers
   // that are behind may only be slow, and leaving could take the quorum from them.
+  // But nothing is committed while the quorum needs a peer that waits for this db.
+  const auto can_commit = [&round](const PeerHash& peer) {
+    return !peer.awaits_db && Compare(round, peer) != PeerAgreement::kNoResponse;
+  };
+  const bool quorum_awaits_db =
+      std::ranges::any_of(round.peers, &PeerHash::awaits_db) &&
+      own + static_cast<size_t>(std::ranges::count_if(round.peers, can_commit)) < majority;
   size_t stalled = 0;
   size_t catching_up = 0;
   for (const PeerHash& peer : round.peers) {
-    if (peer.awaits_db) continue;
+    if (peer.awaits_db || (peer.stalled && quorum_awaits_db)) continue;
     stalled += peer.stalled ? 1 : 0;
     catching_up += Compare(round, peer) == PeerAgreement::kBehind ? 1 : 0;
   }

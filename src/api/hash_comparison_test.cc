@@ -179,6 +179,15 @@ TEST(HashComparison, NobodyWaitsForAPeerThatWaitsForItsDb) {
   EXPECT_EQ(DecideAtStart(round, true), StartDecision::kServeUnverified);
 }
 
+TEST(HashComparison, NobodyWaitsForAPeerThatCannotAdvanceUntilAnotherHasItsDb) {
+  const Reported behind = mvcc::FutureRevisionError();
+  HashRound round = RoundWith({behind, behind, PeerDown(), PeerDown()});
+  round.peers[0].stalled = round.peers[1].stalled = round.peers[1].awaits_db = true;
+  EXPECT_EQ(DecideAtStart(round, true), StartDecision::kServeUnverified);
+  round.peers.resize(2);  // the first is a quorum with this member, and should have advanced
+  EXPECT_EQ(DecideAtStart(round, true), StartDecision::kAskAgain);
+}
+
 TEST(HashComparison, ReadsTheStandingOfPeers) {
   const member::DbStanding standing =
       ParsePeerStanding(R"({"engram_unconfirmed":1,"engram_copy_of":"ff"})");
