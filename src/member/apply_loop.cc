@@ -14,10 +14,11 @@ namespace {
 
 constexpr size_t kInlineEntriesMax = 16;
 
-// Its response waits for a commit of the db. A physical one may rightly outlast the request
-// timeout.
-bool IsLogicalCompaction(const RequestView& request) {
-  return request.kind == RequestKind::kCompaction && VarintField(request.message, 2) == 0;
+// A compaction's response waits for a commit of the db. A physical one may rightly outlast the
+// request timeout, unless it waits for the WAL first.
+bool MayTimeOutOnceApplied(const RequestView& request, bool synced) {
+  return request.kind == RequestKind::kCompaction &&
+         (VarintField(request.message, 2) == 0 || !synced);
 }
 
 // Leaves `proposal` among the waiters, where it can time out, and returns one that completes it.
@@ -91,7 +92,8 @@ absl::Status ApplyLoop::Apply(const raft::Entry& entry) {
   ProposalPtr proposal;
   if (!entry.data.empty() && DecodeRequest(entry.data.view(), &request))
     proposal = parts_.waiters.Take(request.id);
-  if (proposal != nullptr && IsLogicalCompaction(request))
+  if (proposal != nullptr &&
+      MayTimeOutOnceApplied(request, entry.index <= parts_.status.synced_index))
     proposal = LeaveWaiting(std::move(proposal), parts_.waiters);
   absl::StatusOr<ApplyResult> result = parts_.state.ApplyNormal(entry, &proposal);
   if (proposal != nullptr) {

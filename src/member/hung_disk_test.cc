@@ -271,6 +271,20 @@ TEST_F(HungDiskTest, ACompactionEndsByTheRequestTimeoutWhileTheDbHangs) {
   ExpectEqual();
 }
 
+TEST_F(HungDiskTest, APhysicalCompactionEndsByTheRequestTimeoutWhileTheWalHangs) {
+  Start();
+  Node& hung = Follower();
+  pb::CompactionRequest compaction;
+  compaction.set_revision(PutMany(hung, 3));
+  compaction.set_physical(true);
+  HangWal(hung, true);
+  Put(Leader(), "k");
+  EXPECT_EQ(Do(hung, RequestKind::kCompaction, compaction).status, TimeoutError());
+  EXPECT_EQ(hung.member->store().compact_revision(), compaction.revision());
+  HangWal(hung, false);
+  ExpectEqual();
+}
+
 TEST(LoneMemberTest, LongRequestsAreNotAppliedOnTheRaftLoop) {
   TestMember t;
   ASSERT_OK(t.StartReady());
