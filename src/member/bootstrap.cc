@@ -263,6 +263,8 @@ absl::Status OpenBackend(const MemberOptions& options, mvcc::BackendOptions back
   mvcc::IndexFileOptions& index_file = backend_options.index_file;
   index_file.path = mvcc::IndexFileOf(b->paths.db);
   index_file.audit_bytes_max = options.audit_bytes_max.value_or(index_file.audit_bytes_max);
+  // Once the other members are removed, none can repair this db.
+  if (options.force_new_cluster) index_file.audit_bytes_max = UINT64_MAX;
   index_file.step_bytes = options.index_step_bytes.value_or(index_file.step_bytes);
   ASSIGN_OR_RETURN(b->backend, mvcc::Backend::Open(std::move(backend_options)));
   if (db.path != b->paths.db) RETURN_IF_ERROR(b->backend->ReplaceFile(db.path));

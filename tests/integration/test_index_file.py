@@ -108,6 +108,16 @@ def test_a_large_db_is_verified_after_the_start_and_then_refused(new_member: Cal
     assert member.start().get("large-129")["count"] == "1"
 
 
+def test_a_large_db_is_verified_before_it_founds_a_new_cluster(new_member: Callable[..., Node]) -> None:
+    member = new_member(args=QUICK)
+    fill_large(member)
+    member.stop()
+    damage_first_value(member)
+    member.args = [*QUICK, "--force-new-cluster"]
+    assert member.start(wait=False).process.wait(60) == 1
+    assert member.says(MISMATCH) and not member.says("opened backend db")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("flag", ["--engram-autopilot", "--engram-auto-repair"])
 def test_a_large_db_is_repaired(cluster: Cluster, flag: str) -> None:
