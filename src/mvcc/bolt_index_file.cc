@@ -289,8 +289,10 @@ absl::Status IndexFile::StepRewrite(const CommittedState& state) {
 bool IndexFile::HurryOrAbandon() {
   if (!rewrite_.has_value()) return false;
   if (rewrite_->began_in_memory) return rewrite_->hurried = true;
+  // The empty file tells the next start to begin again.
+  const absl::Status emptied = rewrite_->output.file->Truncate(0);
   rewrite_.reset();
-  Settle(Remove(new_path_));
+  Settle(emptied);
   return false;
 }
 
