@@ -302,6 +302,8 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
     const auto it = request.find("revision");
     const int64_t revision =
         it != request.end() && it->is_number_integer() ? it->get<int64_t>() : 0;
+    if (context.member.trust().damaged())
+      return exchange->Respond(503, kTextPlain, "this member's db is damaged\n");
     net::Loop& loop = exchange->loop();
     const bool posted =
         context.peer_helpers.Post([&context, &loop, exchange = exchange, revision]() mutable {

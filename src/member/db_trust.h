@@ -36,6 +36,9 @@ class DbTrust {
   // The check at start lets the member serve, if only for lack of peers to compare with.
   void MarkVerified() { verified_ = true; }
   bool verified() const { return verified_; }
+  // The scrub has found a damaged page, whose next reader would end the member.
+  void set_damaged(bool damaged) { damaged_ = damaged; }
+  bool damaged() const { return damaged_; }
   // A majority has the data that this member had at `applied_index` or later.
   void Confirm(raft::Index applied_index);
   // Before the db of a snapshot at `index` is installed.
@@ -55,6 +58,7 @@ class DbTrust {
   const MemberOptions& options_;
   RestorePoint restore_point_;
   std::atomic<bool> verified_;
+  std::atomic<bool> damaged_ = false;
   mutable base::Mutex mutex_;
   DbStanding standing_ ABSL_GUARDED_BY(mutex_);
   raft::Index copied_index_ ABSL_GUARDED_BY(mutex_) = 0;

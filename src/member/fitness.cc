@@ -23,7 +23,7 @@ std::string_view FitnessText(Fitness fitness) {
     case Fitness::kUnverified:
       return "it has not passed the initial corruption check";
     case Fitness::kCorrupt:
-      return "a CORRUPT alarm names it";
+      return "a CORRUPT alarm names it, or its db is damaged";
     case Fitness::kDbHangs:
       return "the disk of its db does not respond";
     case Fitness::kWalHangs:
@@ -37,7 +37,7 @@ std::string_view FitnessText(Fitness fitness) {
 Fitness FitnessOf(const FitnessFacts& facts, base::Duration election_timeout) {
   if (facts.wal_wait >= election_timeout / 2) return Fitness::kWalHangs;
   if (facts.db_wait >= kDbWaitMax) return Fitness::kDbHangs;
-  if (facts.named_by_corrupt_alarm) return Fitness::kCorrupt;
+  if (facts.named_by_corrupt_alarm || facts.damaged) return Fitness::kCorrupt;
   if (!facts.verified) return Fitness::kUnverified;
   if (facts.backlogged || facts.unapplied_entries > kUnappliedEntriesMax) return Fitness::kBehind;
   return facts.slow_syncs >= kSlowSyncsMin ? Fitness::kSlowWal : Fitness::kFit;

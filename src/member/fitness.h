@@ -32,6 +32,7 @@ inline constexpr uint64_t kUnappliedEntriesMax = 5000;  // as etcd
 struct FitnessFacts {
   bool verified = true;  // its corruption check at start is off, or has let it serve
   bool named_by_corrupt_alarm = false;
+  bool damaged = false;  // see DbTrust::damaged
   uint64_t unapplied_entries = 0;
   bool backlogged = false;    // see ApplyLoop::backlogged
   int slow_syncs = 0;         // of the WAL, in a row, up to now

@@ -30,6 +30,7 @@ Fitness FitnessMonitor::Assess(base::Duration now, base::Duration wal_wait,
   return FitnessOf(
       {.verified = parts_.trust.verified(),
        .named_by_corrupt_alarm = std::ranges::count(alarms, parts_.id, &Alarm::member_id) > 0,
+       .damaged = parts_.trust.damaged(),
        .unapplied_entries = committed - std::min(committed, parts_.status.applied_index.load()),
        .backlogged = parts_.apply.backlogged(),
        .slow_syncs = slow_syncs_,

@@ -151,6 +151,19 @@ def test_the_scrub_stops_no_member_that_the_quorum_needs(cluster: Cluster) -> No
     assert victim.await_ready().says("replaced the db") and served(victim) == DATA
 
 
+def test_a_damaged_leader_hands_over_before_a_wiped_member_needs_its_db(cluster: Cluster) -> None:
+    victim = fill(cluster.start_new(3, args=[*QUICK, SCRUB, "--engram-autopilot", "--snapshot-count=20", "--snapshot-catchup-entries=5"]).leader())
+    cluster.check_equal()
+    intact, wiped = cluster.followers()
+    wiped.wipe()
+    wait_for("the lost connection", lambda: victim.says("peer became inactive"))
+    flip_value(victim, "key-050")
+    wait_for("the hand-over", lambda: (status := intact.status()).get("leader") == status["header"]["member_id"])
+    victim.log_start = Path(victim.log_path).stat().st_size
+    assert served(wiped.start()) == DATA
+    assert victim.await_ready().says("replaced the db") and served(victim) == DATA
+
+
 def leave_behind(cluster: Cluster) -> Node:
     """Returns a stopped member that needs a snapshot."""
     *_, behind = cluster.start_new(3, args=[*QUICK, "--snapshot-count=20", "--snapshot-catchup-entries=5"]).nodes

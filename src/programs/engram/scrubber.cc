@@ -95,7 +95,7 @@ void Scrubber::Run() {
     if (!damaged.empty()) {
       LOG_ERROR(
           "pages of the db are damaged. The quorum needs this member, so it runs until one of them "
-          "is read; bring back the other members, and take no snapshot from this one",
+          "is read, as by a compaction or a snapshot; bring back the other members",
           {"first-page", damaged.front()}, {"pages", damaged.size()});
     }
     pause = pause_min;
@@ -103,6 +103,7 @@ void Scrubber::Run() {
       failures_.Increment();
       LOG_ERROR("the scrub failed; check the disk", {"error", status});
     } else if (damaged.empty()) {
+      member_.trust().set_damaged(false);
       last_success_.Set(WallSeconds());
       passes_.Increment();
       LOG_INFO("scrubbed the db and the WAL", {"took", base::DurationText(took)});
@@ -133,6 +134,7 @@ absl::Status Scrubber::ScrubDb(std::vector<bolt::PageId>* damaged) {
     status.Update(step.status());  // one unreadable part must not hide the rest
     if (step.ok() && !step->damaged.empty()) {
       damage_.Note(DamageRecord::kDb);
+      member_.trust().set_damaged(true);
       damaged->insert(damaged->end(), step->damaged.begin(), step->damaged.end());
     }
     if (step.ok() && !step->rewritten.empty()) {
