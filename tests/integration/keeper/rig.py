@@ -47,6 +47,7 @@ def program(part, name):
     """A program of the reference set; Skipped where it is not there and cannot be built."""
     found = subprocess.run([str(ROOT / "tests/interop/fetch"), "--path", part], capture_output=True, text=True)
     path = f"{found.stdout.strip()}/{name}"
+    assert found.returncode in (0, 77), f"fetching {part} failed: {found.stderr[-1500:]}"
     if found.returncode or not os.path.exists(path):
         raise Skipped(f"no {name}")
     return path

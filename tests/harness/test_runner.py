@@ -1,0 +1,37 @@
+"""The functions of scripts/test, with stand-ins for its steps: the verdict is never better than the truth."""
+import subprocess
+from pathlib import Path
+
+from engram_testing import ROOT, wait_for
+
+
+def start(root: Path, steps: str) -> subprocess.Popen[str]:
+    functions, end, _ = (ROOT / "scripts/test").read_text().partition("# Compilers yield")
+    assert end
+    (root / "scripts").mkdir(exist_ok=True)
+    return subprocess.Popen(["bash", "-c", f"{functions}\nlane() {{ {steps}; }}\ntogether lane\nfinish", root / "scripts/test"],
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def test_failures_and_skips_are_counted(tmp_path: Path) -> None:
+    run = start(tmp_path, "check a false; check b sh -c 'echo no tool; exit 77'; check c echo 'SKIPPED test_x'")
+    assert run.communicate()[0].splitlines()[-1] == "1 passed, 1 failed, 2 skipped" and run.returncode == 1
+
+
+def test_a_result_that_cannot_be_written_fails_the_run(tmp_path: Path) -> None:
+    run = start(tmp_path, 'rm "$results"; mkdir "$results"; check a true')
+    assert "cannot write" in run.communicate()[0] and run.returncode == 1
+
+
+def test_a_second_run_is_refused_and_a_terminated_one_leaves_nothing(tmp_path: Path) -> None:
+    first = start(tmp_path, "check a sh -c 'echo $$ >pid.new; mv pid.new pid; exec sleep 600'; check b touch later")
+    try:
+        wait_for("the step", (tmp_path / "pid").exists)
+        second = start(tmp_path, "check c true")
+        assert "another scripts/test" in second.communicate()[0] and second.returncode == 2
+    finally:
+        first.terminate()
+    first.communicate(timeout=60)
+    command_line = Path("/proc", (tmp_path / "pid").read_text().strip(), "cmdline")
+    wait_for("the step's end", lambda: not subprocess.run(["cat", command_line], capture_output=True, check=False).stdout)
+    assert first.returncode == 1 and not (tmp_path / "later").exists()
