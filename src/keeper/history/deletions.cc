@@ -274,9 +274,17 @@ class DeletionFinder {
 
     ASSIGN_OR_RETURN(const std::vector<restore::Change> changes, ChangesOf(key, at));
     if (changes.empty()) {
+      const std::string what = at == 0 ? name : fmt::format("{} up to revision {}", name, at);
+      if (backups_.inventory().timelines.size() > 1) {
+        return Failure(
+            kUsage,
+            fmt::format("timeline {} holds no version of {}: check the name and --namespace. For "
+                        "the time before a restore, give a --timeline that `windows` names",
+                        timeline_.Name(), what));
+      }
       return Failure(
-          kUsage, fmt::format("the backups hold no version of {}{}: check the name and --namespace",
-                              name, at == 0 ? "" : fmt::format(" up to revision {}", at)));
+          kUsage,
+          fmt::format("the backups hold no version of {}: check the name and --namespace", what));
     }
     const bool alive = !IsDeleting(key, changes.back());
     if (request_.revert && alive && at == 0) return FindRevertTarget(key, changes);

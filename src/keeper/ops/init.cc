@@ -200,7 +200,11 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
   InitResult result{.config_path = base::JoinPath(dir, "keeper.yaml")};
   const std::string& path = result.config_path;
   if (base::Exists(env.files, path)) {
-    return Failure(kUnsafe, fmt::format("{} exists already: edit it, or give another --dir", path));
+    return Failure(
+        kUnsafe,
+        fmt::format("{} exists already: edit it, or give another --dir. To set this host up again, "
+                    "as after `kubeadm reset`, move that file away; the keys are kept",
+                    path));
   }
   if (!request.join.empty() && request.recipients.empty()) {
     return Failure(kUsage, "--join needs --recipient: run the whole command that `init` printed");

@@ -262,6 +262,20 @@ def test_an_earlier_deletion_is_named_and_old_snapshots_are_not_needed(new_fake_
     assert f"--at {first - 1} restores the earlier one" in kube.keeper.ok("undelete", "secret/db", "-n", "shop").err
 
 
+def test_a_deletion_before_a_restore_is_in_an_earlier_timeline(new_fake_kube):
+    kube = new_fake_kube()
+    kube.add("Secret", "db")
+    kube.remove(key_of("Secret", "db"))
+    kube.archive()
+    kube.keeper.stop()
+    old = kube.keeper.living()["timeline"]
+    kube.rig.replace(kube.keeper.restore("latest", "restored")[0])
+    kube.keeper.ok("backup")
+    words = ["undelete", "secret/db", "-n", "shop"]
+    assert "give a --timeline" in kube.keeper.fails(USAGE, *words).err
+    assert "secret/db" in kube.keeper.ok(*words, "--timeline", old).out
+
+
 def test_a_stored_version_that_is_no_longer_served(new_fake_kube):
     kube = new_fake_kube()
     kube.add("CronJob", "old", apiVersion="batch/v1beta1")
