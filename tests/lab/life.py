@@ -37,6 +37,11 @@ class Life(disasters.Site):
         for node in self.lab.nodes:
             assert "Cache consistency check failed" not in node.sh("cat /var/log/pods/*_kube-apiserver-*/*/*.log")
 
+    def await_cache_check(self):
+        """An API server first compares its cache with the store five minutes after its start, and most events restart it."""
+        passed = "apiserver_storage_consistency_checks_total{.*resource=.configmaps.*status=.success"
+        self.lab.eventually(self.lab.nodes[0], f"kubectl get --raw /metrics | grep '^{passed}' || {{ sleep 10; false; }}", seconds=900)
+
     def check_status(self):
         """What each keeper claims can be restored, can be. Returns whether each says "protected"."""
         claims, verdicts = [], []

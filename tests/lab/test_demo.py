@@ -10,6 +10,7 @@ pytestmark = pytest.mark.slow
 COMMANDS = """set -e
 kubectl get pods -A
 engram-keeper status --check
+curl -fsS http://127.0.0.1:2381/metrics | grep ^engram_autopilot_data_ratio
 echo every command passed
 """
 

@@ -42,6 +42,8 @@ def test_a_year_in_the_life(new_lab, seed, tmp_path, cleanup):
         event(year)
         year.check()
         print(f"{event.__name__}: {time.monotonic() - began:.0f} s", flush=True)
+    year.await_cache_check()
+    year.check()
 
 
 def test_the_checks_find_two_faults_of_the_last_release(new_lab, seed, tmp_path, cleanup):

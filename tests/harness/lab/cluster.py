@@ -68,11 +68,13 @@ class Lab:
         host.write(ENCRYPTION_FILE, json.dumps({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
                                                 "resources": [{"resources": ["secrets"], "providers": providers}]}))
 
-    def create(self, server="engram", count=3, request_timeout="1m"):
+    def create(self, server="engram", count=3, request_timeout="1m", autopilot=False):
         """`kubeadm init` and `kubeadm join`, on Engram or on the etcd that kubeadm installs."""
         first = self.new_host()
         repository, tag = self.engram_image.split("/etcd:")
         etcd = {"imageRepository": repository, "imageTag": tag} if server == "engram" else {"imageTag": KUBEADM_ETCD.split(":")[1]}
+        if autopilot:
+            etcd["extraArgs"] = [{"name": "engram-autopilot", "value": "true"}]
         template = string.Template((HERE / "kubeadm.yaml").read_text())
         first.write("/root/kubeadm.yaml", template.substitute(version=self.version, etcd=json.dumps(etcd), request_timeout=request_timeout))
         self.write_encryption(first)

@@ -21,8 +21,9 @@ This is a shell on node1. node2 and node3 are the other control plane nodes, and
   kubectl create namespace shop && kubectl -n shop create configmap prices --from-literal=tea=3
   kubectl delete namespace shop
   engram-keeper changes
-  engram-keeper undelete namespace/shop --kubeconfig /etc/kubernetes/admin.conf
+  engram-keeper undelete namespace/shop --kubeconfig /etc/kubernetes/admin.conf --yes
 
+The members run with autopilot, and log to /var/log/pods. node4 stands for your laptop, and has the recovery identity.
 The nodes have no pod network, so they stay NotReady. `exit` removes the whole lab.
 """
 
@@ -30,7 +31,7 @@ The nodes have no pod network, so they stay NotReady. `exit` removes the whole l
 def main():
     with tempfile.TemporaryDirectory(prefix="engram-demo.") as folder, Network(Path(folder, "lab")) as network:
         print("Starting three kubeadm nodes on Engram (a minute or two).", flush=True)
-        lab = Lab(network).create()
+        lab = Lab(network).create(autopilot=True)
         print("Setting up a keeper on each.", flush=True)
         Keepers(lab).await_protected()
         print(WELCOME, flush=True)
