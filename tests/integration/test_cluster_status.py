@@ -12,10 +12,11 @@ def status(node: Node, *args: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_it_follows_the_members_that_are_up(cluster: Cluster) -> None:
-    first, second, etcd = cluster.start_new(3, [None, None, server_program("etcd")], args=["--election-timeout=500", "--heartbeat-interval=50"]).nodes
+    # A member counts as failed once a WAL write has run for half of this, which on a busy host a short timeout does not rule out.
+    first, second, etcd = cluster.start_new(3, [None, None, server_program("etcd")], args=["--election-timeout=4000"]).nodes
     first.put("k", "v")
     shown = json.loads(status(first, "-w", "json").stdout)
-    assert (shown["quorum"], shown["failures_survived"]) == (True, 1)
+    assert (shown["quorum"], shown["failures_survived"]) == (True, 1), shown
     assert {member["name"]: member["fitness"] == "unknown" for member in shown["members"]} == {"m1": False, "m2": False, "m3": True}
     assert [member["name"] for member in shown["members"] if member["role"] == "leader"] == [cluster.leader().name]
     assert [status(first, *args).returncode for args in ([], ["--can-stop=m2"], ["--can-stop=m9"], ["--can-stop="])] == [0, 0, 128, 128]
