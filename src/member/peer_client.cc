@@ -38,7 +38,8 @@ ResultCallback<peer::Answer> Decoded(Decode decode, ResultCallback<T> done) {
 
 void PeerClient::ServerVersion(const cluster::Member& to, base::Duration timeout,
                                ResultCallback<cluster::Version> done) {
-  Call(to, {.path = "/version"}, timeout, Decoded(DecodeServerVersion, std::move(done)));
+  Call(to, {.path = "/version", .idempotent = true}, timeout,
+       Decoded(DecodeServerVersion, std::move(done)));
 }
 
 void PeerClient::RenewLease(const cluster::Member& to, int64_t id, base::Duration timeout,

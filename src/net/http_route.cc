@@ -5,8 +5,9 @@
 namespace net {
 namespace {
 
-// With the interval of sweeps, below the 5 s after which members close an idle connection.
-constexpr base::Duration kIdleTimeMax = std::chrono::seconds(3);
+// Above the 4 s between a leader's version checks, so that these need no TLS handshake. Members
+// close an idle connection after 5 s.
+constexpr base::Duration kIdleTimeMax = std::chrono::milliseconds(4500);
 constexpr base::Duration kAddressLifetime = std::chrono::seconds(1);
 constexpr size_t kRequestOverheadBytes = 512;
 
