@@ -14,13 +14,6 @@ namespace {
 
 constexpr size_t kInlineEntriesMax = 16;
 
-// A compaction's response waits for a commit of the db. A physical one may rightly outlast the
-// request timeout, unless it waits for the WAL first.
-bool MayTimeOutOnceApplied(const RequestView& request, bool synced) {
-  return request.kind == RequestKind::kCompaction &&
-         (VarintField(request.message, 2) == 0 || !synced);
-}
-
 // Leaves `proposal` among the waiters, where it can time out, and returns one that completes it.
 ProposalPtr LeaveWaiting(ProposalPtr proposal, Waiters& waiters) {
   const uint64_t id = proposal->request_id;
@@ -92,9 +85,12 @@ absl::Status ApplyLoop::Apply(const raft::Entry& entry) {
   ProposalPtr proposal;
   if (!entry.data.empty() && DecodeRequest(entry.data.view(), &request))
     proposal = parts_.waiters.Take(request.id);
-  if (proposal != nullptr &&
-      MayTimeOutOnceApplied(request, entry.index <= parts_.status.synced_index))
+  // A compaction's response waits for a commit of the db. A physical one may rightly outlast the
+  // request timeout, but not while it waits for the WAL.
+  if (proposal != nullptr && request.kind == RequestKind::kCompaction) {
+    if (VarintField(request.message, 2) != 0) proposal->timed_until_synced = entry.index;
     proposal = LeaveWaiting(std::move(proposal), parts_.waiters);
+  }
   absl::StatusOr<ApplyResult> result = parts_.state.ApplyNormal(entry, &proposal);
   if (proposal != nullptr) {
     responses_.push_back({.proposal = std::move(proposal),

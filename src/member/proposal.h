@@ -44,6 +44,8 @@ class Proposal {
   // Unless 0, it was decided by the leader of this term, by its own clocks. It is dropped, and not
   // passed on, unless this member still leads in that term.
   raft::Term leader_term = 0;
+  // Unless 0, it can no longer time out once this member's WAL has synced that entry.
+  raft::Index timed_until_synced = 0;
   bool behind_change = false;  // a membership change that has waited for another one
 };
 using ProposalPtr = std::unique_ptr<Proposal>;

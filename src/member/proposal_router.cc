@@ -193,7 +193,8 @@ bool ProposalRouter::RemovesSelf(const raft::Buffer& data) const {
 
 void ProposalRouter::Tick(base::Duration now) {
   const auto timed_out = [&](const Proposal& proposal) {
-    return now - proposal.started > options_.request_timeout;
+    return now - proposal.started > options_.request_timeout &&
+           (proposal.timed_until_synced == 0 || status_.synced_index < proposal.timed_until_synced);
   };
   for (ProposalPtr& proposal : waiters_.TakeIf(timed_out)) Fail(*proposal, TimeoutError());
 

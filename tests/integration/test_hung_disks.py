@@ -141,6 +141,20 @@ def test_a_lone_member_ends_its_calls_while_its_db_hangs(cluster):
 
 
 @pytest.mark.slow
+def test_a_physical_compaction_outlasts_the_request_timeout_behind_a_slow_wal(cluster):
+    for name in ("m1", "m2", "m3"):
+        cluster.add_node(name, args=["--compaction-batch-limit=10", "--compaction-sleep-interval=500ms"]).allow_stalls().env["ENGRAM_STALL_MS"] = "80"
+    leader = cluster.start_new().leader()
+    for _ in range(200):
+        leader.put("k", "v")
+    slow = cluster.followers()[0]
+    slow.stall_file.touch()
+    revisions = [slow.put("x", "y")["header"]["revision"] for _ in range(3)]
+    slow.ok("/v3/kv/compaction", {"revision": revisions[-1], "physical": True})
+    assert slow.says("finished scheduled compaction")
+
+
+@pytest.mark.slow
 def test_writes_go_on_while_every_sync_takes_three_seconds(cluster):
     for name in ("m1", "m2", "m3"):
         cluster.add_node(name).allow_stalls().env["ENGRAM_STALL_MS"] = "3000"
