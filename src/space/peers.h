@@ -21,7 +21,7 @@ inline constexpr std::string_view kSpacePath = "/engram/space";
 
 struct OwnState {
   int64_t watched_revision = 0;  // every watcher has been sent all events up to here
-  bool busy = false;             // it defragments, is about to, or is unfit
+  bool busy = false;             // it defragments, is about to, or has worse than a slow WAL
 
   std::string Encode() const;
 };

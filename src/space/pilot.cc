@@ -16,7 +16,8 @@ constexpr int kDefragmentationSettles = 2;
 constexpr int kDefragmentationRetry = 4;
 // A smaller db says little about how its records fill pages.
 constexpr double kPackingSampleBytesMin = 1 << 20;
-constexpr base::Duration kRoomReportInterval = std::chrono::hours(1);
+constexpr base::Duration kReportInterval = std::chrono::hours(1);
+constexpr base::Duration kLongWaitForPeers = std::chrono::minutes(10);
 
 std::string PrefixWithMostHistory(const mvcc::UsageSample& usage) {
   const auto most =
@@ -49,7 +50,7 @@ OwnState Pilot::own_state() const {
   const int64_t revision = member_.store().current_revision();
   return {.watched_revision = revision - member_.watch_hub().stats().max_lag,
           .busy = claims_defragmentation_ || member_.backend().sizes().defragmenting ||
-                  member_.status().fitness != member::Fitness::kFit};
+                  member_.status().fitness > member::Fitness::kSlowWal};
 }
 
 void Pilot::MeasureDisk() {
@@ -152,6 +153,7 @@ void Pilot::ConsiderDefragmentation(const Observation& seen, base::Duration now)
                          (defragmented_.has_value() && now < PauseEnd(*defragmented_, file));
   const bool due = !must_wait && ShouldDefragment(file);
   if (!due && !must_wait && GainsFromDefragmentation(file)) ReportLackOfRoom(file, now);
+  if (!due) next_peers_report_.reset();
   if (!due || !MayAct())
     next_defragmentation_ =
         std::max(next_defragmentation_, now + kDefragmentationSettles * election);
@@ -164,6 +166,7 @@ void Pilot::ConsiderDefragmentation(const Observation& seen, base::Duration now)
     if (peers->all_idle) {
       Defragment(file, now);
     } else {
+      ReportWaitForPeers(now);
       const auto longest = static_cast<uint64_t>((kDefragmentationRetry * election).count());
       next_defragmentation_ =
           now + base::Duration(static_cast<int64_t>(options_.random->Below(longest)));
@@ -176,12 +179,21 @@ void Pilot::ConsiderDefragmentation(const Observation& seen, base::Duration now)
 
 void Pilot::ReportLackOfRoom(const FileFacts& file, base::Duration now) {
   if (!disk_free_bytes_.has_value() || now < next_room_report_) return;
-  next_room_report_ = now + kRoomReportInterval;
+  next_room_report_ = now + kReportInterval;
   LOG_WARN(
       "autopilot: cannot defragment, because the disk lacks room for a copy of the db; free some "
       "of it, such as old member files under replaced/ in the data directory",
       {"db-size-bytes", file.file_bytes}, {"disk-free-bytes", file.disk_free_bytes},
       {"needed-bytes", file.used_bytes + mvcc::kDiskReserveBytes});
+}
+
+void Pilot::ReportWaitForPeers(base::Duration now) {
+  if (!next_peers_report_.has_value()) next_peers_report_ = now + kLongWaitForPeers;
+  if (now < *next_peers_report_) return;
+  next_peers_report_ = now + kReportInterval;
+  LOG_WARN(
+      "autopilot: cannot defragment, because another member is down, unfit or defragmenting; see "
+      "'engramctl cluster status'");
 }
 
 int64_t Pilot::EstimatePackedBytes(const Observation& seen) {

@@ -39,6 +39,7 @@ class Pilot {
   void Compact(int64_t revision, const Observation& seen);
   void ConsiderDefragmentation(const Observation& seen, base::Duration now);
   void ReportLackOfRoom(const FileFacts& file, base::Duration now);
+  void ReportWaitForPeers(base::Duration now);
   int64_t EstimatePackedBytes(const Observation& seen);
   void Defragment(const FileFacts& file, base::Duration now);
 
@@ -63,6 +64,7 @@ class Pilot {
   base::Duration next_defragmentation_ = base::Duration::min();
   std::optional<Defragmented> defragmented_;
   base::Duration next_room_report_ = base::Duration::min();
+  std::optional<base::Duration> next_peers_report_;
   // Bytes of a defragmented file for each byte of records. Some sizes of values waste far more.
   double packing_ = 1.15;
   std::atomic<bool> just_defragmented_{false};

@@ -292,6 +292,19 @@ def test_members_defragment_in_turn_and_only_while_all_are_up(cluster: Cluster) 
     cluster.check_equal()
 
 
+def test_a_slow_wal_holds_up_no_defragmentation(cluster: Cluster) -> None:
+    for name in ("m1", "m2", "m3"):
+        cluster.add_node(name, args=[f"--quota-backend-bytes={QUOTA}", "--engram-autopilot"]).allow_stalls().env["ENGRAM_STALL_MS"] = "120"
+    leader = cluster.start_new().leader()
+    for i in range(60):
+        leader.put(f"/app/data/{i}", "v" * 250_000)
+    slow = cluster.followers()[0]
+    slow.stall_file.touch()
+    wait_for("a slow WAL", lambda: slow.try_put("tick", "v") and metrics(slow)["engram_member_fitness"] > 0)
+    leader.ok("/v3/kv/compaction", {"revision": delete(leader, "/app/data/"), "physical": True})
+    wait_for("small files", lambda: slow.try_put("tick", "v") and all(int(node.status()["dbSize"]) < MIB for node in cluster.nodes))
+
+
 @pytest.mark.slow
 def test_half_empty_pages_are_defragmented(new_member: NewMember) -> None:
     node = new_member(args=["--unsafe-no-fsync", "--engram-autopilot", *QUICK])
