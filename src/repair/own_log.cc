@@ -47,6 +47,9 @@ absl::StatusOr<OwnLog> OwnLog::Open(base::Files& files, const member::DataPaths&
   ASSIGN_OR_RETURN(const wal::LoadedSnap loaded,
                    wal::LoadNewestSnap(files, paths.snap_dir, scan.snapshots, false));
 
+  // It may have voted and acknowledged entries before it lost them.
+  if (opened.recovered.state.term == 0) return absl::FailedPreconditionError("the WAL is empty");
+
   OwnLog own(files, paths);
   own.log_ = std::move(opened.log);
   own.state_ = opened.recovered.state;

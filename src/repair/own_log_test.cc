@@ -54,6 +54,15 @@ TEST(OwnLogTest, ALogThatHasTheDbsEntryIsUnchanged) {
   EXPECT_EQ(OwnLog::Open(m.files, m.paths)->last_index(), kLastIndex);
 }
 
+TEST(OwnLogTest, ALogWithoutATermIsRefused) {
+  test_support::MemoryFiles files;
+  const member::DataPaths paths = member::PathsOf({.data_dir = "/data"});
+  const auto log = wal::Log::Create(files, paths.wal_dir, {.node_id = 1, .cluster_id = 9},
+                                    {.segment_bytes = 64 << 10});
+  ASSERT_OK(log.value()->Close());
+  EXPECT_TRUE(absl::IsFailedPrecondition(OwnLog::Open(files, paths).status()));
+}
+
 TEST(OwnLogTest, LaterRepairsKeepTheFirstTwoOldFilesAndTheLatest) {
   StoppedMember m;
   for (const char* old_db : {"first", "second", "third", "fourth"}) {

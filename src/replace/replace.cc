@@ -116,7 +116,8 @@ class Replacer {
     for (const std::string& own : options.peer_urls) urls_.erase(own);
   }
 
-  absl::StatusOr<StartKind> Run() {
+  absl::StatusOr<StartKind> Run(std::optional<base::Duration> patience) {
+    const base::Duration begun = options_.clock->Monotonic();
     while (true) {
       // A person may have mounted the missing volume, of the data or of the WAL.
       if (!had_log_ && !InspectAgain()) return StartKind::kRestart;
@@ -131,6 +132,10 @@ class Replacer {
       }
       const Decision decision = Decide(self_, seen);
       if (decision.step == Step::kGiveUp) return absl::FailedPreconditionError(decision.reason);
+      if (decision.step == Step::kWait && self_.journal.pending() == nullptr &&
+          patience.has_value() && options_.clock->Monotonic() - begun > *patience) {
+        return StartKind::kRestart;
+      }
       RETURN_IF_ERROR(decision.step == Step::kWait ? waiter_.Wait(decision.reason)
                                                    : Take(decision, *seen.quorum));
       if (decision.step == Step::kJoin) return StartKind::kJoin;
@@ -373,7 +378,8 @@ absl::Status AwaitVote(const member::MemberOptions& options, uint64_t id, Others
 }  // namespace
 
 absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& others,
-                                       member::MemberOptions* options) {
+                                       member::MemberOptions* options,
+                                       std::optional<base::Duration> patience) {
   std::set<std::string> urls;
   const std::optional<OwnData> data = InspectOwnData(*options, found, &urls);
   const absl::StatusOr<Journal> journal = ReadJournal(*options->files, options->data_dir);
@@ -381,7 +387,7 @@ absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& other
   RETURN_IF_ERROR(journal.status());
 
   Replacer replacer(*options, others, *journal, *data, urls);
-  ASSIGN_OR_RETURN(const StartKind kind, replacer.Run());
+  ASSIGN_OR_RETURN(const StartKind kind, replacer.Run(patience));
   if (kind == StartKind::kJoin) JoinThese(replacer.others_to_join(), options);
   return kind;
 }

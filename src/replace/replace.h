@@ -23,9 +23,11 @@ enum class StartKind : uint8_t { kRestart, kFirstStart, kJoin };
 
 // Call it before a member starts, with its peer port open. `found` is what an earlier start has
 // shown. Waits for as long as waiting may help, and makes `options` join the cluster if the member
-// has a new id. The error says why it must not start.
+// has a new id. The error says why it must not start. If it has to wait for longer than `patience`
+// and has begun nothing, it returns kRestart, so that the caller can try to repair the files.
 absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& others,
-                                       member::MemberOptions* options);
+                                       member::MemberOptions* options,
+                                       std::optional<base::Duration> patience = std::nullopt);
 
 // What a running member knows of itself.
 struct Standing {

@@ -16,6 +16,7 @@ from test_autopilot_space import actions
 from test_cluster_faults import restore, save_snapshot
 from test_cluster_status import status
 from test_corruption import alarms, assert_does_not_serve, change_a_value, db_of, member_id, wait_as_leader
+from test_self_replacement import leave_an_interrupted_first_start
 
 REPAIR = ["--engram-auto-repair"]
 REPLACED = "replaced the db with one that a majority"
@@ -157,6 +158,13 @@ def test_a_member_whose_wal_may_be_wrong_does_not_rejoin(wal, cluster):
     assert_does_not_serve(victim.start(wait=False), "it needs an intact WAL" if wal == "damaged" else "the WAL may be an old copy")
     assert db_of(victim).read_bytes() == db
     assert not list(db_of(victim).parent.glob("tmp*"))
+
+
+def test_a_member_whose_wal_is_empty_does_not_rejoin(cluster):
+    victim, *_ = start_three(cluster)
+    leave_an_interrupted_first_start(victim)
+    assert_does_not_serve(victim.start(wait=False), "has already been bootstrapped")
+    assert not victim.says("fetching the db")
 
 
 @pytest.mark.parametrize(("third_is", "objection"), [

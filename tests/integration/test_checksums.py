@@ -151,6 +151,36 @@ def test_the_scrub_stops_no_member_that_the_quorum_needs(cluster: Cluster) -> No
     assert victim.await_ready().says("replaced the db") and served(victim) == DATA
 
 
+@SLOW
+def test_a_spared_member_does_not_wait_for_the_next_scrub(cluster: Cluster) -> None:
+    """A pass starts 20 s after the one before."""
+    fill(cluster.start_new(3, args=[*QUICK, "--engram-scrub-interval=8m", "--engram-autopilot"]).leader())
+    cluster.check_equal()
+    victim, absent = cluster.followers()
+    commit(victim)
+    absent.stop()
+    flip_value(victim, "key-050")
+    wait_for("the scrub", lambda: victim.says("The quorum needs this member"))
+    absent.start()
+    wait_for("the repair", lambda: victim.says("replaced the db"), seconds=15)
+
+
+@SLOW
+def test_a_failed_repair_is_tried_again_while_a_replacement_has_to_wait(cluster: Cluster) -> None:
+    fill(cluster.start_new(3, args=[*QUICK, "--strict-reconfig-check=false", "--engram-autopilot"]).leader())
+    cluster.check_equal()
+    victim, absent = cluster.followers()
+    cluster.join("takes-the-place", learner=True, via=victim).await_ready()
+    commit(victim)
+    absent.stop()
+    victim.stop()
+    flip_value(victim, "key-050")
+    victim.start(wait=False)
+    wait_for("the failure", lambda: victim.says("automatic repair failed"), seconds=120)
+    absent.start()
+    assert victim.await_ready().says("replaced the db") and served(victim) == DATA
+
+
 def test_a_damaged_leader_hands_over_before_a_wiped_member_needs_its_db(cluster: Cluster) -> None:
     victim = fill(cluster.start_new(3, args=[*QUICK, SCRUB, "--engram-autopilot", "--snapshot-count=20", "--snapshot-catchup-entries=5"]).leader())
     cluster.check_equal()

@@ -16,9 +16,11 @@ namespace {
 constexpr uint64_t kScrubStepBytes = 1 << 20;
 // The first pass begins after this part of the interval, and a pass pauses for about as long.
 constexpr int kIntervalParts = 24;
-// Between the steps of a pass that makes up for the start's audit: about 30 MiB/s.
+// Between the steps of an urgent pass: about 30 MiB/s.
 constexpr base::Duration kAuditPause = std::chrono::milliseconds(30);
 constexpr int kRetireAttemptsMax = 20;
+// In election timeouts: for how long the others must have had a majority.
+constexpr int kMajoritySettles = 3;
 
 double WallSeconds() { return std::chrono::duration<double>(base::SystemClock().Wall()).count(); }
 
@@ -109,7 +111,21 @@ void Scrubber::Run() {
       LOG_INFO("scrubbed the db and the WAL", {"took", base::DurationText(took)});
       pause = std::max(interval_ - took, pause_min);
     }
+    if (!damaged.empty()) {
+      auditing_ = AwaitMajorityOfOthers(pause_min);
+      pause = {};
+    }
   }
+}
+
+bool Scrubber::AwaitMajorityOfOthers(base::Duration patience) {
+  const base::Duration step = std::min(patience, member_.options().election_timeout());
+  int settled = 0;
+  for (base::Duration waited{}; waited < patience && !stop_.WaitFor(step); waited += step) {
+    settled = IsNeededByQuorum(member_) ? 0 : settled + 1;
+    if (settled == kMajoritySettles) return true;
+  }
+  return false;
 }
 
 bool Scrubber::Pace(uint64_t bytes) {

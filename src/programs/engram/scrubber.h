@@ -37,6 +37,7 @@ class Scrubber {
 
  private:
   void Run();
+  bool AwaitMajorityOfOthers(base::Duration patience);
   absl::Status ScrubDb(std::vector<bolt::PageId>* damaged);
   absl::Status ScrubWal();
   absl::Status RetireSegment(uint64_t sequence);
@@ -51,7 +52,7 @@ class Scrubber {
   prometheus::Counter& read_bytes_;
   prometheus::Gauge& last_success_;
   uint64_t unpaced_bytes_ = 0;
-  bool auditing_ = false;  // this pass reads what the start has skipped
+  bool auditing_ = false;  // this pass reads what the start has skipped, or known damage again
   net::Interrupt stop_;
   std::thread thread_;
 };

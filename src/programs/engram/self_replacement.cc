@@ -1,10 +1,15 @@
 #include "self_replacement.h"
 
+#include <poll.h>
+
 #include <algorithm>
+#include <array>
+#include <cerrno>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "base/check.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "bolt/damage.h"
@@ -17,8 +22,7 @@
 namespace engram {
 namespace {
 
-constexpr base::Duration kLossPollInterval = std::chrono::milliseconds(100);
-constexpr base::Duration kStrangerPollInterval = std::chrono::milliseconds(500);
+constexpr int kStrangerPollMilliseconds = 500;
 constexpr base::Duration kNewFounderTime = std::chrono::minutes(1);
 
 // A member has no certificate for the client ports of the others, so it tries the two that it has.
@@ -50,8 +54,9 @@ SelfReplacement::SelfReplacement(const Config& config, const net::Interrupt& int
       others_(replace::NewRemote(RemoteOptionsOf(config), callers_, interrupt)) {}
 
 absl::StatusOr<bool> SelfReplacement::Prepare(std::optional<replace::Cause> found,
+                                              std::optional<base::Duration> patience,
                                               member::MemberOptions* options) {
-  const auto kind = replace::PrepareStart(found, *others_, options);
+  const auto kind = replace::PrepareStart(found, *others_, options, patience);
   if (!kind.ok()) {
     // Never DataLoss, which would begin a repair.
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
@@ -77,14 +82,17 @@ absl::Status SelfReplacement::Finish(member::Member& member) {
 absl::Status SelfReplacement::AwaitLoss(member::Member& member) {
   const base::Clock& clock = base::SystemClock();
   const base::Duration begun = clock.Monotonic();
-  for (base::Duration due = begun; !interrupt_.WaitFor(kLossPollInterval);) {
+  std::array<pollfd, 2> events{{{.fd = interrupt_.fd(), .events = POLLIN},  //
+                                {.fd = lost_.fd(), .events = POLLIN}}};
+  while (true) {
+    if (::poll(events.data(), events.size(), kStrangerPollMilliseconds) < 0) CHECK(errno == EINTR);
+    if (interrupt_.is_set()) return absl::OkStatus();
     RETURN_IF_ERROR(loss());
-    const base::Duration now = clock.Monotonic();
-    if (now < due || !member.ReadNow()) continue;
-    due = now + kStrangerPollInterval;
-    const replace::LoneVoter voter{.cluster_id = member.cluster_id(),
-                                   .founded_here = founded_,
-                                   .is_new = founded_ && now - begun < kNewFounderTime};
+    if (!member.ReadNow()) continue;
+    const replace::LoneVoter voter{
+        .cluster_id = member.cluster_id(),
+        .founded_here = founded_,
+        .is_new = founded_ && clock.Monotonic() - begun < kNewFounderTime};
     const auto membership = [&member] { return member.membership(); };
     if (!replace::IsCalledByItsCluster(member.options(), voter, membership, *others_)) continue;
     absl::Status lost = absl::DataLossError(
@@ -93,13 +101,13 @@ absl::Status SelfReplacement::AwaitLoss(member::Member& member) {
     RETURN_IF_ERROR(member::RememberLostLog(member.options(), lost));
     return lost;
   }
-  return absl::OkStatus();
 }
 
 bool SelfReplacement::TakesFatal(const absl::Status& error) {
   if (!member::IsLostLog(error) && !bolt::IsDamage(error)) return false;
   const base::MutexLock lock(mutex_);
   loss_.Update(error);
+  lost_.Set();
   return true;
 }
 
@@ -124,8 +132,8 @@ std::optional<replace::Cause> SelfReplacement::CauseOf(const absl::Status& error
   return std::nullopt;
 }
 
-bool IsBeyondRepair(const absl::Status& error) {
-  return member::IsLostLog(error) || base::Message(error).ends_with(member::kDamagedLogAdvice);
+bool IsDamagedLog(const absl::Status& error) {
+  return base::Message(error).ends_with(member::kDamagedLogAdvice);
 }
 
 void ExportReplacements(const member::MemberOptions& options, base::Metrics& metrics) {

@@ -23,7 +23,9 @@ class SelfReplacement {
   replace::Callers& callers() { return callers_; }
 
   // Before the member starts; see replace::PrepareStart. Returns whether it joins under a new id.
-  absl::StatusOr<bool> Prepare(std::optional<replace::Cause> found, member::MemberOptions* options);
+  absl::StatusOr<bool> Prepare(std::optional<replace::Cause> found,
+                               std::optional<base::Duration> patience,
+                               member::MemberOptions* options);
   // Before it serves clients; see replace::FinishStart.
   absl::Status Finish(member::Member& member);
   // While it serves. Returns the loss, or OK after an interrupt.
@@ -45,13 +47,14 @@ class SelfReplacement {
   replace::Callers callers_{base::SystemClock()};
   const std::unique_ptr<replace::Others> others_;
   bool founded_ = false;
+  net::Interrupt lost_;  // set by TakesFatal
   mutable base::Mutex mutex_;
   absl::Status loss_ ABSL_GUARDED_BY(mutex_);
   bool serving_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
-// Whether a start failed for its WAL, which no peer's db replaces.
-bool IsBeyondRepair(const absl::Status& error);
+// Whether a start failed for damage in its WAL, which no peer's db replaces.
+bool IsDamagedLog(const absl::Status& error);
 
 // Exports what the journal records.
 void ExportReplacements(const member::MemberOptions& options, base::Metrics& metrics);

@@ -45,6 +45,8 @@ constexpr base::Duration kResolvePatience = std::chrono::seconds(30);
 // Since the last repair. Repairs back off and the journal limits replacements; this ends losses
 // that lead to neither.
 constexpr int kLossesMax = 10;
+// The least time between a failed repair and the next one, in election timeouts.
+constexpr int kRepairRetryElections = 10;
 
 // What the peer port serves: until there is a member, that there is none yet. The port is open from
 // the beginning all the same: members that start together get an answer instead of a timeout, and a
@@ -192,8 +194,10 @@ absl::Status Server::Run() {
   absl::Status lost;
   for (int losses = 0;; ++losses) {
     const size_t repaired = repairs_.successes();
+    const bool was_unrepaired = repair_retry_.has_value();
     absl::Status ended = Start();
     if (repairs_.successes() > repaired) losses = 0;
+    if (was_unrepaired && repair_retry_.has_value()) --losses;  // it is the same loss
     SelfReplacement* const replacement = parts_->replacement.get();
     if (replacement == nullptr) return ended;
     if (ended.ok()) ended = replacement->AwaitLoss(*parts_->member);
@@ -231,16 +235,19 @@ absl::Status Server::Run() {
 absl::Status Server::Start() {
   const Config given = config_;  // a start fills in what it generates
   absl::Status started = StartOnce();
+  const bool has_paused = std::exchange(repair_retry_, std::nullopt).has_value();
   if (bolt::IsDamage(started)) damage_->Note(DamageRecord::kDb);
   if (!given.auto_repair || given.force_new_cluster || !absl::IsDataLoss(started) ||
-      !parts_->member_options || (parts_->replacement != nullptr && IsBeyondRepair(started))) {
+      !parts_->member_options || member::IsLostLog(started) ||
+      (parts_->replacement != nullptr && IsDamagedLog(started))) {
     return started;
   }
 
   LOG_WARN("this member's data is wrong; fetching the db from a peer", {"error", started});
   Stop();
   const base::Clock& clock = base::SystemClock();
-  if (const base::Duration pause = repairs_.PauseAt(clock.Monotonic()); pause.count() > 0) {
+  const base::Duration pause = repairs_.PauseAt(clock.Monotonic());
+  if (pause.count() > 0 && !has_paused) {
     LOG_WARN("the db keeps needing repairs; waiting before the next one. Check the disk and memory",
              {"wait-seconds", std::chrono::duration_cast<std::chrono::seconds>(pause).count()});
     if (interrupted_.WaitFor(pause)) return absl::CancelledError("interrupted");
@@ -249,6 +256,8 @@ absl::Status Server::Start() {
       RepairDb(config_, parts_->tls, *parts_->member_options, interrupted_);
   repairs_.Note(clock, replaced.ok());
   if (!replaced.ok()) {
+    repair_retry_ = std::max(repairs_.PauseAt(clock.Monotonic()),
+                             kRepairRetryElections * parts_->member_options->election_timeout());
     return base::MakeStatus(started.code(),
                             "automatic repair failed: {}. It was needed because: {}",
                             base::Message(replaced), base::Message(started));
@@ -392,7 +401,8 @@ absl::StatusOr<bool> Server::PrepareReplacement() {
   opening_member_ = true;  // this too waits for the lock of the db file
   const absl::Cleanup opened = [this] { opening_member_ = false; };
   if (interrupted_.is_set()) return absl::CancelledError("interrupted");
-  ASSIGN_OR_RETURN(const bool joins_anew, p.replacement->Prepare(loss_, &*p.member_options));
+  ASSIGN_OR_RETURN(const bool joins_anew,
+                   p.replacement->Prepare(loss_, repair_retry_, &*p.member_options));
   loss_.reset();
   return joins_anew;
 }

@@ -54,6 +54,8 @@ class Server {
   std::optional<replace::Cause> loss_;  // that ended the last start, until it is dealt with
   const std::unique_ptr<DamageRecord> damage_;
   repair::History repairs_;
+  // After a failed repair: how long a replacement may wait before the repair is tried again.
+  std::optional<base::Duration> repair_retry_;
   std::unique_ptr<Parts> parts_;
 };
 
