@@ -48,7 +48,7 @@ spec:
       volumeMounts:
         - {name: config, mountPath: /etc/engram-keeper, readOnly: true}
         - {name: state, mountPath: /var/lib/engram-keeper}
-        - {name: backup, mountPath: /backup/etcd}
+        - {name: backup, mountPath: /backup/etcd, mountPropagation: HostToContainer}
         - {name: kubernetes, mountPath: /etc/kubernetes, readOnly: true}
         - {name: kms, mountPath: /var/run/kmsplugin, readOnly: true}
         - {name: scratch, mountPath: /tmp}

@@ -37,7 +37,9 @@ void FindIncomplete(HostBundles* host) {
   const Object* whole = nullptr;
   for (const Object* bundle : host->all) {
     if (!bundle->strain.empty()) {
-      host->incomplete[bundle] = bundle->strain + "; put the files back, or correct `bundle.paths`";
+      host->incomplete[bundle] =
+          bundle->strain +
+          "; put the files back, or correct `bundle.paths` and the mounts of the keeper's pod";
     } else if (whole != nullptr && bundle->note.empty() && LostMostFiles(*bundle, *whole)) {
       host->incomplete[bundle] = fmt::format(
           "it has {} of {} files; put them back, or run `engram-keeper annotate {} intended`",

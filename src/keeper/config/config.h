@@ -29,7 +29,9 @@ struct Store {
   enum class Role { kNone, kWebIdentity, kContainer, kInstance };
   std::string name;
   Type type = Type::kFile;
-  std::string path;  // kFile
+  // kFile
+  std::string path;
+  bool mounted = false;  // `path` on one of the host's own file systems is an empty mount point
   // kS3
   std::string endpoint;  // "https://s3.example.org" or with a port, without a path
   std::string bucket;

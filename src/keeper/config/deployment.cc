@@ -66,6 +66,7 @@ struct PodVolume {
   Mount mount;
   bool writable = false;
   const char* type = "Directory";
+  bool is_store = false;  // the host may mount it after the pod has started
 };
 
 // The files that the daemon reads, beside its own folder.
@@ -92,7 +93,7 @@ std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
                                     {same(plane.folder)}};
   // Not DirectoryOrCreate: that would hide a disk that is not mounted.
   for (const Store& store : config.stores) {
-    if (!store.path.empty()) volumes.push_back({same(store.path), true});
+    if (!store.path.empty()) volumes.push_back({same(store.path), true, "Directory", true});
   }
   for (const std::string& file : FilesNamedBy(config)) {
     const auto holds = [&](const PodVolume& one) { return IsInside(file, one.mount.container); };
@@ -126,8 +127,9 @@ std::string StaticPodText(const Config& config, const std::string& path, const s
   std::string mounts, volumes;
   size_t number = 0;
   for (const PodVolume& volume : PodVolumes(config, path, plane)) {
-    mounts += fmt::format("        - {{name: host-{}, mountPath: {}, readOnly: {}}}\n", ++number,
-                          base::JsonString(volume.mount.container), !volume.writable);
+    mounts += fmt::format("        - {{name: host-{}, mountPath: {}, readOnly: {}{}}}\n", ++number,
+                          base::JsonString(volume.mount.container), !volume.writable,
+                          volume.is_store ? ", mountPropagation: HostToContainer" : "");
     volumes += fmt::format("    - name: host-{}\n      hostPath: {{path: {}, type: \"{}\"}}\n",
                            number, base::JsonString(volume.mount.host), volume.type);
   }

@@ -25,7 +25,7 @@ constexpr std::string_view kS3Keys[] = {"endpoint",
                                         "ca_file",
                                         "server_side_encryption",
                                         "kms_key_id"};
-constexpr std::string_view kFileKeys[] = {"path"};
+constexpr std::string_view kFileKeys[] = {"path", "mounted"};
 
 bool AllOf(std::string_view text, std::string_view others) {
   return std::all_of(text.begin(), text.end(), [&](char c) {
@@ -205,7 +205,7 @@ Store ReadStore(Fields* fields) {
   std::string type;
   if (!fields->RequiredText("type", "file or s3", &type)) {
     for (const std::string_view key : kS3Keys) fields->Get(key);
-    fields->Get("path");
+    for (const std::string_view key : kFileKeys) fields->Get(key);
     return store;
   }
   type = LowerCase(type);
@@ -219,6 +219,7 @@ Store ReadStore(Fields* fields) {
       fields->Fault("path", "is missing: the directory to write to");
     }
     fields->Path("path", &store.path);
+    fields->Flag("mounted", &store.mounted);
     RefuseKeys(fields, kS3Keys, type);
   }
   return store;

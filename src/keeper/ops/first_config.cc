@@ -16,6 +16,8 @@
 #include "config/keys.h"
 #include "ops/first_start.h"
 #include "ops/host.h"
+#include "repository/store_setup.h"
+#include "stores/file_store.h"
 
 namespace ops {
 namespace {
@@ -155,6 +157,12 @@ absl::StatusOr<FirstConfig> MakeFirstConfig(repository::Environment env, const I
   if (!signers.ok()) return base::Annotate(signers.status(), "--trusted-signer");
   first.config.trusted_signers = *signers;
   ASSIGN_OR_RETURN(first.config.stores, FirstStores(env, request, dir));
+  const std::vector<std::string> own = repository::HostFolders({first.config.state_dir});
+  for (config::Store& store : first.config.stores) {
+    // What cannot be read is for the checks to report.
+    store.mounted =
+        !store.path.empty() && !stores::SharesFileSystem(env.files, store.path, own).value_or(true);
+  }
   ASSIGN_OR_RETURN(const config::Cluster cluster, FirstCluster(env, request, &first));
   first.config.clusters = {cluster};
   ScheduleChecks(env.files, request, &first);

@@ -44,8 +44,11 @@ absl::StatusOr<std::unique_ptr<stores::Store>> OpenPlain(Environment env,
                                                          const config::Store& store,
                                                          const std::vector<std::string>& apart) {
   if (store.type == config::Store::Type::kS3) return OpenBucket(env, store);
-  return stores::FileStore::Open(env.files, env.clock, env.random,
-                                 {.root = store.path, .apart_from = apart});
+  return stores::FileStore::Open(
+      env.files, env.clock, env.random,
+      {.root = store.path,
+       .apart_from = apart,
+       .host_folders = store.mounted ? HostFolders(apart) : std::vector<std::string>()});
 }
 
 // "<cluster>/<timeline>/...".
@@ -86,6 +89,11 @@ absl::StatusOr<vault::Secret> ReadSecretOf(Environment env, const config::Secret
       break;
   }
   return vault::ReadSecret(env.files, origin);
+}
+
+std::vector<std::string> HostFolders(std::vector<std::string> apart) {
+  apart.insert(apart.end(), {"/", "/etc/engram-keeper"});
+  return apart;
 }
 
 absl::StatusOr<std::unique_ptr<stores::S3Store>> OpenBucket(Environment env,

@@ -109,7 +109,34 @@ bool RemoveEmptyFolders(base::Files& files, const std::string& path, const std::
   return std::ranges::all_of(*names, goes) && files.Remove(path).ok();
 }
 
+absl::StatusOr<uint64_t> DeviceOf(base::Files& files, const std::string& path) {
+  const auto info = files.Stat(path);
+  if (info.ok()) return info->device;
+  if (!absl::IsNotFound(info.status()) || base::DirName(path) == path) return info.status();
+  return DeviceOf(files, base::DirName(path));
+}
+
+absl::Status CheckMounted(base::Files& files, const FileStoreOptions& options) {
+  if (options.host_folders.empty()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const bool local, SharesFileSystem(files, options.root, options.host_folders));
+  if (!local) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                          "store folder {} is on this host's own disk; mount the store there, or "
+                          "remove its `mounted` from the configuration",
+                          options.root);
+}
+
 }  // namespace
+
+absl::StatusOr<bool> SharesFileSystem(base::Files& files, const std::string& path,
+                                      const std::vector<std::string>& others) {
+  ASSIGN_OR_RETURN(const uint64_t device, DeviceOf(files, path));
+  for (const std::string& other : others) {
+    ASSIGN_OR_RETURN(const uint64_t other_device, DeviceOf(files, other));
+    if (other_device == device) return true;
+  }
+  return false;
+}
 
 absl::StatusOr<std::unique_ptr<FileStore>> FileStore::Open(base::Files& files,
                                                            const base::Clock& clock,
@@ -122,7 +149,13 @@ absl::StatusOr<std::unique_ptr<FileStore>> FileStore::Open(base::Files& files,
                             "store folder {}: {}; mount its disk or create it", options.root,
                             info.ok() ? "not a folder" : base::Message(info.status()));
   }
+  RETURN_IF_ERROR(CheckMounted(files, options));
   return std::unique_ptr<FileStore>(new FileStore(files, clock, random, std::move(options)));
+}
+
+absl::Status FileStore::CheckCall(const Deadline& deadline) const {
+  RETURN_IF_ERROR(deadline.Check(clock_));
+  return CheckMounted(files_, options_);
 }
 
 std::string FileStore::NewIncomingPath() {
@@ -209,7 +242,7 @@ absl::Status FileStore::PublishAnew(const std::string& path, const Content& cont
 absl::Status FileStore::Put(std::string_view name, const Content& content,
                             const Deadline& deadline) {
   RETURN_IF_ERROR(CheckName(name));
-  RETURN_IF_ERROR(deadline.Check(clock_));
+  RETURN_IF_ERROR(CheckCall(deadline));
   const std::string path = PathOf(name);
   if (base::Exists(files_, path)) return PutAgain(name, content, deadline);
   const absl::Status status = PublishAnew(path, content, false, deadline);
@@ -248,7 +281,7 @@ absl::Status FileStore::PutAgain(std::string_view name, const Content& content,
 absl::Status FileStore::Replace(std::string_view name, std::string_view bytes,
                                 const Deadline& deadline) {
   RETURN_IF_ERROR(CheckReplace(name, bytes));
-  RETURN_IF_ERROR(deadline.Check(clock_));
+  RETURN_IF_ERROR(CheckCall(deadline));
   return PublishAnew(PathOf(name), BytesContent(bytes), true, deadline);
 }
 
@@ -275,7 +308,7 @@ absl::Status FileStore::Get(std::string_view name, uint64_t offset, uint64_t len
 
 absl::StatusOr<uint64_t> FileStore::Stat(std::string_view name, const Deadline& deadline) {
   RETURN_IF_ERROR(CheckName(name));
-  RETURN_IF_ERROR(deadline.Check(clock_));
+  RETURN_IF_ERROR(CheckCall(deadline));
   const auto info = files_.Stat(PathOf(name));
   // A folder is no object, nor is anything below a file (FailedPrecondition).
   if (info.ok() ? info->is_directory : absl::IsFailedPrecondition(info.status())) {
@@ -288,6 +321,7 @@ absl::StatusOr<uint64_t> FileStore::Stat(std::string_view name, const Deadline& 
 absl::StatusOr<std::vector<ObjectInfo>> FileStore::List(const ListRequest& request,
                                                         const Deadline& deadline) {
   RETURN_IF_ERROR(CheckListRequest(request));
+  RETURN_IF_ERROR(CheckMounted(files_, options_));
   // A root that is gone is no empty store.
   RETURN_IF_ERROR(Explain(files_.Stat(options_.root).status()));
   Walk walk(files_, clock_, options_.root, request, deadline);
@@ -299,7 +333,7 @@ absl::StatusOr<std::vector<ObjectInfo>> FileStore::List(const ListRequest& reque
 
 absl::Status FileStore::Delete(std::string_view name, const Deadline& deadline) {
   RETURN_IF_ERROR(CheckName(name));
-  RETURN_IF_ERROR(deadline.Check(clock_));
+  RETURN_IF_ERROR(CheckCall(deadline));
   const std::string path = PathOf(name);
   const auto info = files_.Stat(path);
   const bool nothing = absl::IsNotFound(info.status()) || absl::IsFailedPrecondition(info.status());
@@ -317,7 +351,7 @@ absl::Status FileStore::Delete(std::string_view name, const Deadline& deadline) 
 }
 
 absl::StatusOr<Description> FileStore::Describe(const Deadline& deadline) {
-  RETURN_IF_ERROR(deadline.Check(clock_));
+  RETURN_IF_ERROR(CheckCall(deadline));
   Description description{
       .where = options_.root, .write_once = true, .versioning = false, .object_lock = false};
   const auto root = files_.Stat(options_.root);

@@ -25,7 +25,14 @@ struct FileStoreOptions {
   std::string root;  // must exist: a folder made here could hide a disk that is not mounted
   // Describe warns when the store is on the same file system as one of these.
   std::vector<std::string> apart_from;
+  // Every call fails while it is on the same file system as one of these: its own is not mounted.
+  std::vector<std::string> host_folders;
 };
+
+// Whether `path` is on the file system of one of `others`. What does not exist yet counts as being
+// on that of its nearest parent.
+absl::StatusOr<bool> SharesFileSystem(base::Files& files, const std::string& path,
+                                      const std::vector<std::string>& others);
 
 class FileStore final : public Store {
  public:
@@ -55,6 +62,7 @@ class FileStore final : public Store {
       : files_(files), clock_(clock), random_(random), options_(std::move(options)) {}
 
   std::string PathOf(std::string_view name) const { return base::JoinPath(options_.root, name); }
+  absl::Status CheckCall(const Deadline& deadline) const;
   std::string NewIncomingPath();
   // Makes a folder below the root, and everything above it, durable.
   absl::Status EnsureDirectory(const std::string& path);

@@ -3,6 +3,7 @@
 #include "stores/file_store.h"
 
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 
@@ -254,6 +255,27 @@ TEST_F(FileStoreTest, WarnsWhenItSharesADisk) {
   ASSERT_EQ(description.warnings.size(), 1U);
   EXPECT_THAT(description.warnings[0], HasSubstr("same disk as " + scratch.path()));
   EXPECT_THAT(base::PosixFiles().List(scratch / ".incoming"), IsOkAndHolds(testing::IsEmpty()));
+}
+
+TEST_F(FileStoreTest, AnEmptyMountPointIsNoStore) {
+  base::ScratchDirectory scratch;
+  const std::string link = scratch / "store";
+  const FileStoreOptions options{.root = link, .host_folders = {scratch / "not/made/yet"}};
+  ASSERT_EQ(::symlink("/proc", link.c_str()), 0);
+  ASSERT_OK_AND_ASSIGN(const auto store,
+                       FileStore::Open(base::PosixFiles(), clock_, random_, options));
+  EXPECT_THAT(store->Stat("a", Soon()), StatusIs(absl::StatusCode::kNotFound));
+
+  ASSERT_EQ(::unlink(link.c_str()), 0);
+  ASSERT_OK(base::PosixFiles().MakeDirectory(link, 0700));
+  for (const absl::Status& status :
+       {store->Put("a", BytesContent("x"), Soon()), store->Stat("a", Soon()).status(),
+        store->List({}, Soon()).status(), store->Delete("a", Soon()),
+        store->Describe(Soon()).status(),
+        FileStore::Open(base::PosixFiles(), clock_, random_, options).status()}) {
+    EXPECT_THAT(base::Message(status), HasSubstr("mount the store"));
+  }
+  EXPECT_THAT(base::PosixFiles().List(link), IsOkAndHolds(testing::IsEmpty()));
 }
 
 TEST_F(FileStoreTest, WhatIsNotOursIsNotListed) {

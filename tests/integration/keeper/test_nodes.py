@@ -165,6 +165,7 @@ def test_the_static_pod_has_what_the_daemon_and_its_drills_need(r: Rig) -> None:
     for path, read_only in ((node.dir, "true"), (node.dir / "state", "false"), (node.disk, "false"), (node.kubernetes, "true"),
                             (node.root / "srv/enc", "true"), ("/kms", "true")):
         assert f'mountPath: "{path}", readOnly: {read_only}' in pod
+    assert f'mountPath: "{node.disk}", readOnly: false, mountPropagation: HostToContainer' in pod
     assert f'path: "{node.root}/run/plugin"' in pod
     copy = node.dir / "state/kube-apiserver"
     assert copy.read_text() == "the API server" and os.access(copy, os.X_OK)
