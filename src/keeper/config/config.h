@@ -31,7 +31,7 @@ struct Store {
   Type type = Type::kFile;
   // kFile
   std::string path;
-  bool mounted = false;  // `path` on one of the host's own file systems is an empty mount point
+  std::string mount_point;  // contains `path`, and must have a file system mounted; may be empty
   // kS3
   std::string endpoint;  // "https://s3.example.org" or with a port, without a path
   std::string bucket;

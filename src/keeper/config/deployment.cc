@@ -93,7 +93,14 @@ std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
                                     {same(plane.folder)}};
   // Not DirectoryOrCreate: that would hide a disk that is not mounted.
   for (const Store& store : config.stores) {
-    if (!store.path.empty()) volumes.push_back({same(store.path), true, "Directory", true});
+    if (store.path.empty()) continue;
+    const std::string folder =
+        PodFollowsRemounts(store) ? base::DirName(store.mount_point) : store.path;
+    const auto is_it = [&](const PodVolume& one) {
+      return one.is_store && one.mount.host == folder;
+    };
+    if (std::ranges::none_of(volumes, is_it))
+      volumes.push_back({same(folder), true, "Directory", true});
   }
   for (const std::string& file : FilesNamedBy(config)) {
     const auto holds = [&](const PodVolume& one) { return IsInside(file, one.mount.container); };
@@ -121,6 +128,17 @@ std::string UnitWord(std::string_view text, bool in_command) {
 }
 
 }  // namespace
+
+bool PodFollowsRemounts(const Store& store) {
+  // These would hide the image's own, or open too much of the host to the pod.
+  constexpr std::string_view kSystemFolders[] = {
+      "/bin",  "/boot", "/dev", "/etc",  "/home", "/lib", "/lib64", "/opt",
+      "/proc", "/root", "/run", "/sbin", "/sys",  "/tmp", "/usr",   "/var"};
+  if (store.mount_point.empty()) return false;
+  const std::string parent = base::DirName(store.mount_point);
+  const auto holds = [&](std::string_view folder) { return IsInside(parent, folder); };
+  return parent != "/" && std::ranges::none_of(kSystemFolders, holds);
+}
 
 std::string StaticPodText(const Config& config, const std::string& path, const std::string& image,
                           const ControlPlane& plane) {

@@ -10,6 +10,10 @@
 
 namespace config {
 
+// Whether the pod mounts the folder above the store's mount point. A pod that mounts the store
+// itself keeps that file system when the host unmounts it.
+bool PodFollowsRemounts(const Store& store);
+
 // deploy/keeper/engram-keeper.yaml, with every path of `config` mounted where the host has it.
 // `path` is the configuration's file.
 std::string StaticPodText(const Config& config, const std::string& path, const std::string& image,

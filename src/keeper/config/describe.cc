@@ -72,7 +72,7 @@ void DescribeStore(const Store& store, Lines* lines) {
   lines->Text("name", store.name);
   lines->Raw("type", store.type == Store::Type::kFile ? "file" : "s3");
   lines->Text("path", store.path);
-  if (store.mounted) lines->Raw("mounted", "true");
+  lines->Text("mount_point", store.mount_point);
   lines->Text("endpoint", store.endpoint);
   lines->Text("bucket", store.bucket);
   lines->Text("prefix", store.prefix);

@@ -5,6 +5,7 @@
 #include <span>
 
 #include "config/addresses.h"
+#include "config/kubeadm.h"
 #include "config/sections.h"
 #include "config/units.h"
 
@@ -25,7 +26,7 @@ constexpr std::string_view kS3Keys[] = {"endpoint",
                                         "ca_file",
                                         "server_side_encryption",
                                         "kms_key_id"};
-constexpr std::string_view kFileKeys[] = {"path", "mounted"};
+constexpr std::string_view kFileKeys[] = {"path", "mount_point"};
 
 bool AllOf(std::string_view text, std::string_view others) {
   return std::all_of(text.begin(), text.end(), [&](char c) {
@@ -165,6 +166,13 @@ void ReadS3(Fields* fields, Store* store) {
   fields->Path("ca_file", &store->ca_file);
 }
 
+void ReadMountPoint(Fields* fields, Store* store) {
+  if (!fields->Path("mount_point", &store->mount_point)) return;
+  store->mount_point = "/" + WithoutOuterSlashes(store->mount_point);
+  if (store->mount_point == "/" || !IsInside(store->path, store->mount_point))
+    fields->Fault("mount_point", "must be `path` or a folder above it, other than /");
+}
+
 // Asks for the keys of the other kind of store, which explains them better than "unknown key".
 void RefuseKeys(Fields* fields, std::span<const std::string_view> keys, std::string_view type) {
   for (const std::string_view key : keys) {
@@ -219,7 +227,7 @@ Store ReadStore(Fields* fields) {
       fields->Fault("path", "is missing: the directory to write to");
     }
     fields->Path("path", &store.path);
-    fields->Flag("mounted", &store.mounted);
+    ReadMountPoint(fields, &store);
     RefuseKeys(fields, kS3Keys, type);
   }
   return store;

@@ -16,8 +16,7 @@
 #include "config/keys.h"
 #include "ops/first_start.h"
 #include "ops/host.h"
-#include "repository/store_setup.h"
-#include "stores/file_store.h"
+#include "stores/mount_point.h"
 
 namespace ops {
 namespace {
@@ -78,6 +77,31 @@ absl::StatusOr<std::vector<config::Store>> FirstStores(repository::Environment e
     all.push_back(std::move(store));
   }
   return all;
+}
+
+absl::Status AddMountPoints(base::Files& files, const InitRequest& request,
+                            config::Config* config) {
+  for (config::Store& store : config->stores) {
+    if (store.path.empty()) continue;
+    // A pod would get the link without what it leads to.
+    std::error_code error;
+    if (request.daemon == Daemon::kStaticPod &&
+        std::filesystem::weakly_canonical(store.path, error) != store.path)
+      continue;
+    // What cannot be read is for the checks to report.
+    store.mount_point = stores::MountPointOf(files, store.path, config->state_dir).value_or("");
+  }
+  for (const std::string& given : request.mount_points) {
+    const std::string point = AbsolutePath(given);
+    bool holds_store = false;
+    for (config::Store& store : config->stores) {
+      if (point.empty() || !config::IsInside(store.path, point)) continue;
+      holds_store = true;
+      if (point.size() > store.mount_point.size()) store.mount_point = point;
+    }
+    if (!holds_store) return absl::InvalidArgumentError("--mount-point: no --store is in " + point);
+  }
+  return absl::OkStatus();
 }
 
 // Any process can call itself kube-apiserver, and a drill gives that program every Secret. So it
@@ -157,12 +181,7 @@ absl::StatusOr<FirstConfig> MakeFirstConfig(repository::Environment env, const I
   if (!signers.ok()) return base::Annotate(signers.status(), "--trusted-signer");
   first.config.trusted_signers = *signers;
   ASSIGN_OR_RETURN(first.config.stores, FirstStores(env, request, dir));
-  const std::vector<std::string> own = repository::HostFolders({first.config.state_dir});
-  for (config::Store& store : first.config.stores) {
-    // What cannot be read is for the checks to report.
-    store.mounted =
-        !store.path.empty() && !stores::SharesFileSystem(env.files, store.path, own).value_or(true);
-  }
+  RETURN_IF_ERROR(AddMountPoints(env.files, request, &first.config));
   ASSIGN_OR_RETURN(const config::Cluster cluster, FirstCluster(env, request, &first));
   first.config.clusters = {cluster};
   ScheduleChecks(env.files, request, &first);

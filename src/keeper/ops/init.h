@@ -24,6 +24,7 @@ struct InitRequest {
   std::string state_dir;  // empty: DIR/state, or /var/lib/engram-keeper for the default DIR
   std::string listen;     // empty: the default
   std::vector<StoreLocation> stores;
+  std::vector<std::string> mount_points;  // that must be mounted, beside those that are
   config::ClusterFlags cluster;
   std::vector<std::string> trusted_signers;
   std::vector<std::string> recipients;  // for recovery; empty: a recovery identity is made

@@ -50,6 +50,7 @@ void AddStores(const InitRequest& request, const config::Config& config, Command
   for (size_t i = 0; i < request.stores.size(); ++i) {
     const config::Store& store = config.stores[i];
     line.Add("store", store.path.empty() ? request.stores[i].location : store.path);
+    line.Add("mount-point", store.mount_point);
     if (store.path.empty()) bucket = &store;
     if (options.empty()) options = request.stores[i].options;
   }

@@ -399,9 +399,11 @@ std::string StartKeeperScript(const Setup& setup, const config::Config& config) 
   }
   for (const config::Store& store : config.stores) {
     if (store.path.empty()) continue;
+    const std::string is_mounted =
+        store.mount_point.empty() ? "true" : "mountpoint -q " + Quote(store.mount_point);
     script += fmt::format(
-        "[ -d {0} ] || {{ {{ {1}; }} && mkdir -m 700 {0}; }} || fail mount the store {0}\n",
-        Quote(store.path), any_store);
+        "[ -d {0} ] || {{ {{ {1}; }} && {2} && mkdir -m 700 {0}; }} || fail mount the store {0}\n",
+        Quote(store.path), any_store, is_mounted);
   }
   for (const config::Cluster& cluster : config.clusters) {
     if (base::DirName(cluster.drill.kube_apiserver) != config.state_dir) continue;

@@ -46,9 +46,7 @@ absl::StatusOr<std::unique_ptr<stores::Store>> OpenPlain(Environment env,
   if (store.type == config::Store::Type::kS3) return OpenBucket(env, store);
   return stores::FileStore::Open(
       env.files, env.clock, env.random,
-      {.root = store.path,
-       .apart_from = apart,
-       .host_folders = store.mounted ? HostFolders(apart) : std::vector<std::string>()});
+      {.root = store.path, .apart_from = apart, .mount_point = store.mount_point});
 }
 
 // "<cluster>/<timeline>/...".
@@ -89,11 +87,6 @@ absl::StatusOr<vault::Secret> ReadSecretOf(Environment env, const config::Secret
       break;
   }
   return vault::ReadSecret(env.files, origin);
-}
-
-std::vector<std::string> HostFolders(std::vector<std::string> apart) {
-  apart.insert(apart.end(), {"/", "/etc/engram-keeper"});
-  return apart;
 }
 
 absl::StatusOr<std::unique_ptr<stores::S3Store>> OpenBucket(Environment env,

@@ -22,11 +22,7 @@ absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(Environment env,
                                                          const config::Store& store,
                                                          const std::vector<std::string>& apart);
 
-// The folders whose file systems count as the host's own, for a store that is `mounted`. A pod has
-// the host's root only through its mounts.
-std::vector<std::string> HostFolders(std::vector<std::string> apart);
-
-// Without retries, limit or sweeping. Requires a store of type s3.
+// Without any of those. Requires a store of type s3.
 absl::StatusOr<std::unique_ptr<stores::S3Store>> OpenBucket(Environment env,
                                                             const config::Store& store);
 

@@ -7,6 +7,7 @@
 
 #include "base/bytes.h"
 #include "base/status.h"
+#include "stores/mount_point.h"
 #include "stores/names.h"
 #include "stores/unreadable.h"
 
@@ -109,53 +110,26 @@ bool RemoveEmptyFolders(base::Files& files, const std::string& path, const std::
   return std::ranges::all_of(*names, goes) && files.Remove(path).ok();
 }
 
-absl::StatusOr<uint64_t> DeviceOf(base::Files& files, const std::string& path) {
-  const auto info = files.Stat(path);
-  if (info.ok()) return info->device;
-  if (!absl::IsNotFound(info.status()) || base::DirName(path) == path) return info.status();
-  return DeviceOf(files, base::DirName(path));
-}
-
-absl::Status CheckMounted(base::Files& files, const FileStoreOptions& options) {
-  if (options.host_folders.empty()) return absl::OkStatus();
-  ASSIGN_OR_RETURN(const bool local, SharesFileSystem(files, options.root, options.host_folders));
-  if (!local) return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                          "store folder {} is on this host's own disk; mount the store there, or "
-                          "remove its `mounted` from the configuration",
-                          options.root);
-}
-
 }  // namespace
-
-absl::StatusOr<bool> SharesFileSystem(base::Files& files, const std::string& path,
-                                      const std::vector<std::string>& others) {
-  ASSIGN_OR_RETURN(const uint64_t device, DeviceOf(files, path));
-  for (const std::string& other : others) {
-    ASSIGN_OR_RETURN(const uint64_t other_device, DeviceOf(files, other));
-    if (other_device == device) return true;
-  }
-  return false;
-}
 
 absl::StatusOr<std::unique_ptr<FileStore>> FileStore::Open(base::Files& files,
                                                            const base::Clock& clock,
                                                            base::Random& random,
                                                            FileStoreOptions options) {
   while (options.root.size() > 1 && options.root.ends_with('/')) options.root.pop_back();
+  RETURN_IF_ERROR(CheckMounted(files, options.root, options.mount_point));
   const auto info = files.Stat(options.root);
   if (!info.ok() || !info->is_directory) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                             "store folder {}: {}; mount its disk or create it", options.root,
                             info.ok() ? "not a folder" : base::Message(info.status()));
   }
-  RETURN_IF_ERROR(CheckMounted(files, options));
   return std::unique_ptr<FileStore>(new FileStore(files, clock, random, std::move(options)));
 }
 
 absl::Status FileStore::CheckCall(const Deadline& deadline) const {
   RETURN_IF_ERROR(deadline.Check(clock_));
-  return CheckMounted(files_, options_);
+  return CheckMounted(files_, options_.root, options_.mount_point);
 }
 
 std::string FileStore::NewIncomingPath() {
@@ -321,7 +295,7 @@ absl::StatusOr<uint64_t> FileStore::Stat(std::string_view name, const Deadline& 
 absl::StatusOr<std::vector<ObjectInfo>> FileStore::List(const ListRequest& request,
                                                         const Deadline& deadline) {
   RETURN_IF_ERROR(CheckListRequest(request));
-  RETURN_IF_ERROR(CheckMounted(files_, options_));
+  RETURN_IF_ERROR(CheckMounted(files_, options_.root, options_.mount_point));
   // A root that is gone is no empty store.
   RETURN_IF_ERROR(Explain(files_.Stat(options_.root).status()));
   Walk walk(files_, clock_, options_.root, request, deadline);

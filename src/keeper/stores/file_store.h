@@ -25,14 +25,8 @@ struct FileStoreOptions {
   std::string root;  // must exist: a folder made here could hide a disk that is not mounted
   // Describe warns when the store is on the same file system as one of these.
   std::vector<std::string> apart_from;
-  // Every call fails while it is on the same file system as one of these: its own is not mounted.
-  std::vector<std::string> host_folders;
+  std::string mount_point;  // unless empty, every call fails while nothing is mounted there
 };
-
-// Whether `path` is on the file system of one of `others`. What does not exist yet counts as being
-// on that of its nearest parent.
-absl::StatusOr<bool> SharesFileSystem(base::Files& files, const std::string& path,
-                                      const std::vector<std::string>& others);
 
 class FileStore final : public Store {
  public:

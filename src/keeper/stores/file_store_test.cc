@@ -9,6 +9,7 @@
 
 #include "base/random.h"
 #include "base/testing.h"
+#include "stores/mount_point.h"
 #include "stores/testing/manual_time.h"
 #include "support/memory_files.h"
 
@@ -260,11 +261,14 @@ TEST_F(FileStoreTest, WarnsWhenItSharesADisk) {
 TEST_F(FileStoreTest, AnEmptyMountPointIsNoStore) {
   base::ScratchDirectory scratch;
   const std::string link = scratch / "store";
-  const FileStoreOptions options{.root = link, .host_folders = {scratch / "not/made/yet"}};
+  const FileStoreOptions options{.root = link, .mount_point = link};
   ASSERT_EQ(::symlink("/proc", link.c_str()), 0);
   ASSERT_OK_AND_ASSIGN(const auto store,
                        FileStore::Open(base::PosixFiles(), clock_, random_, options));
   EXPECT_THAT(store->Stat("a", Soon()), StatusIs(absl::StatusCode::kNotFound));
+
+  EXPECT_THAT(MountPointOf(base::PosixFiles(), link + "/not/made", "/"), IsOkAndHolds(link));
+  EXPECT_THAT(MountPointOf(base::PosixFiles(), link, link + "/state"), IsOkAndHolds(""));
 
   ASSERT_EQ(::unlink(link.c_str()), 0);
   ASSERT_OK(base::PosixFiles().MakeDirectory(link, 0700));

@@ -1,4 +1,5 @@
 """Stores and state directories on small disks, and writers that are gone."""
+import json
 import os
 import shutil
 import subprocess
@@ -8,8 +9,9 @@ import pytest
 import rig
 from engram_testing import wait_for
 from harness.programs import release_program
-from rig import OK, spawn
+from rig import OK, UNREACHABLE, spawn
 from test_backup_loss import KEEP_ONE, shift_clock
+from test_nodes import Node
 
 MIB = 1 << 20
 
@@ -35,6 +37,17 @@ def fill_cluster(member):
     """About 1 MiB that does not compress below half."""
     for i in range(4):
         member.put(f"/big/{i}", os.urandom(MIB // 8).hex())
+
+
+def test_a_node_joins_only_with_the_store_mounted(new_rig, small_disk):
+    r, disk = new_rig("engram", segment=0), small_disk(4)
+    first, second = Node(r, "first"), Node(r, "second")
+    command = json.loads(first.init("--store", disk / "etcd", "-o", "json").out)["join_command"]
+    assert f'mount_point: "{disk}"' in (first.dir / "keeper.yaml").read_text()
+    second.disk.mkdir()
+    assert "nothing is mounted" in second.join(command.replace(str(disk), str(second.disk)), first, code=UNREACHABLE).err
+    assert not list(second.disk.iterdir())
+    second.join(command, first)
 
 
 def test_a_full_store_leaves_free_space_and_is_pruned(new_keeper, member, small_disk):

@@ -1,0 +1,21 @@
+// Tells a mounted store from the empty folder beneath it, by device numbers. A path that does not
+// exist yet is on the file system of its nearest parent. Blocking; any thread.
+#pragma once
+
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "base/files.h"
+
+namespace stores {
+
+// Where the file system of `path`, which is absolute, is mounted. Empty if it also holds the root,
+// the keeper's configuration or `state_dir`.
+absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& path,
+                                         const std::string& state_dir);
+
+// FailedPrecondition while `path` is on the file system beneath `mount_point`. OK if that is empty.
+absl::Status CheckMounted(base::Files& files, const std::string& path,
+                          const std::string& mount_point);
+
+}  // namespace stores
