@@ -17,6 +17,7 @@ from oci import unpack_platform
 ARM64 = Path(os.environ.get("ENGRAM_ARM64_BUILD", ROOT / "build/arm64"))
 PROGRAMS = ["engram", "engramctl", "engramutl", "engram-keeper"]
 PAGE_SIZES = [4096, 16384, 65536]
+SHARDS = 12
 # qemu's default processor has pointer authentication and SVE, which are slow to emulate.
 PROCESSOR = ["-cpu", "neoverse-n1"]
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not (ARM64 / "bin/engram").exists(), reason="no arm64 build; run scripts/sysroot and scripts/build arm64")]
@@ -55,7 +56,10 @@ def empty_db(page_bytes: int) -> bytes:
 
 @pytest.mark.parametrize("layer", ["base", "wal", "bolt", "mvcc", "snapshot"])
 def test_the_storage_unit_tests_pass(layer: str) -> None:
-    assert "[  PASSED  ]" in run(*qemu(), ARM64 / f"bin/{layer}_test", "--gtest_brief=1")
+    """In shards, because qemu never frees its records of a mapping, which take 60 MB for each db that is opened."""
+    for shard in range(SHARDS):
+        env = {**os.environ, "GTEST_TOTAL_SHARDS": str(SHARDS), "GTEST_SHARD_INDEX": str(shard)}
+        assert "[  PASSED  ]" in run(*qemu(), ARM64 / f"bin/{layer}_test", "--gtest_brief=1", env=env)
 
 
 def test_etcds_golden_directories_open(tmp_path: Path) -> None:
