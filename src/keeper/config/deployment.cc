@@ -94,13 +94,13 @@ std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
   // Not DirectoryOrCreate: that would hide a disk that is not mounted.
   for (const Store& store : config.stores) {
     if (store.path.empty()) continue;
-    const std::string folder =
-        PodFollowsRemounts(store) ? base::DirName(store.mount_point) : store.path;
+    const std::string folder = FolderToExpose(store);
     const auto is_it = [&](const PodVolume& one) {
       return one.is_store && one.mount.host == folder;
     };
+    // `readOnly` does not extend to what is mounted below.
     if (std::ranges::none_of(volumes, is_it))
-      volumes.push_back({same(folder), true, "Directory", true});
+      volumes.push_back({same(folder), folder == store.path, "Directory", true});
   }
   for (const std::string& file : FilesNamedBy(config)) {
     const auto holds = [&](const PodVolume& one) { return IsInside(file, one.mount.container); };
@@ -129,15 +129,15 @@ std::string UnitWord(std::string_view text, bool in_command) {
 
 }  // namespace
 
-bool PodFollowsRemounts(const Store& store) {
-  // These would hide the image's own, or open too much of the host to the pod.
+std::string FolderToExpose(const Store& store) {
+  // These would hide the image's own, or open too much of the host to the daemon.
   constexpr std::string_view kSystemFolders[] = {
       "/bin",  "/boot", "/dev", "/etc",  "/home", "/lib", "/lib64", "/opt",
       "/proc", "/root", "/run", "/sbin", "/sys",  "/tmp", "/usr",   "/var"};
-  if (store.mount_point.empty()) return false;
+  if (store.mount_point.empty()) return store.path;
   const std::string parent = base::DirName(store.mount_point);
   const auto holds = [&](std::string_view folder) { return IsInside(parent, folder); };
-  return parent != "/" && std::ranges::none_of(kSystemFolders, holds);
+  return parent == "/" || std::ranges::any_of(kSystemFolders, holds) ? store.path : parent;
 }
 
 std::string StaticPodText(const Config& config, const std::string& path, const std::string& image,
@@ -170,7 +170,8 @@ std::string UnitDropInText(const Config& config, const std::string& path,
       UnitWord(program, true), UnitWord(path, true), UnitWord(config.state_dir, false));
   // With "-", a store that is missing does not stop the others.
   for (const Store& store : config.stores) {
-    if (!store.path.empty()) text += "ReadWritePaths=" + UnitWord("-" + store.path, false) + "\n";
+    if (!store.path.empty())
+      text += "ReadWritePaths=" + UnitWord("-" + FolderToExpose(store), false) + "\n";
   }
   return text;
 }

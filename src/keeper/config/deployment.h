@@ -10,9 +10,9 @@
 
 namespace config {
 
-// Whether the pod mounts the folder above the store's mount point. A pod that mounts the store
-// itself keeps that file system when the host unmounts it.
-bool PodFollowsRemounts(const Store& store);
+// The folder that a pod or unit gets for a file store: if it can be, the one above its mount point.
+// One that gets the store itself keeps that file system when the host unmounts it.
+std::string FolderToExpose(const Store& store);
 
 // deploy/keeper/engram-keeper.yaml, with every path of `config` mounted where the host has it.
 // `path` is the configuration's file.

@@ -1,6 +1,7 @@
 #include "config/flags.h"
 
 #include "base/testing.h"
+#include "config/deployment.h"
 #include "config/kubeadm.h"
 #include "config/load.h"
 
@@ -60,6 +61,14 @@ TEST(FirstConfigText, IsReadBackWithARetentionThatRuns) {
     EXPECT_EQ(loaded.config.stores, config.stores);
     EXPECT_EQ(loaded.config.state_dir, config.state_dir);
   }
+}
+
+TEST(FolderToExpose, IsAboveTheMountPointUnlessThatIsTheSystems) {
+  EXPECT_EQ(FolderToExpose({.path = "/mnt/nfs/etcd", .mount_point = "/mnt/nfs"}), "/mnt");
+  EXPECT_EQ(FolderToExpose({.path = "/mnt/nfs/etcd"}), "/mnt/nfs/etcd");
+  EXPECT_EQ(FolderToExpose({.path = "/nfs/etcd", .mount_point = "/nfs"}), "/nfs/etcd");
+  EXPECT_EQ(FolderToExpose({.path = "/var/backups", .mount_point = "/var/backups"}),
+            "/var/backups");
 }
 
 TEST(ParseApiServerPod, GivesThePathsOfTheHost) {

@@ -81,18 +81,20 @@ absl::StatusOr<std::vector<config::Store>> FirstStores(repository::Environment e
 
 absl::Status AddMountPoints(base::Files& files, const InitRequest& request,
                             config::Config* config) {
+  // A pod would get a link without what it leads to. What cannot be read is for the checks to
+  // report.
+  const auto resolved = [&request](const std::string& path) {
+    std::error_code error;
+    const std::filesystem::path real = std::filesystem::weakly_canonical(path, error);
+    return request.daemon != Daemon::kStaticPod || error ? path : AbsolutePath(real);
+  };
   for (config::Store& store : config->stores) {
     if (store.path.empty()) continue;
-    // A pod would get the link without what it leads to.
-    std::error_code error;
-    if (request.daemon == Daemon::kStaticPod &&
-        std::filesystem::weakly_canonical(store.path, error) != store.path)
-      continue;
-    // What cannot be read is for the checks to report.
+    store.path = resolved(store.path);
     store.mount_point = stores::MountPointOf(files, store.path, config->state_dir).value_or("");
   }
   for (const std::string& given : request.mount_points) {
-    const std::string point = AbsolutePath(given);
+    const std::string point = resolved(AbsolutePath(given));
     bool holds_store = false;
     for (config::Store& store : config->stores) {
       if (point.empty() || !config::IsInside(store.path, point)) continue;

@@ -100,7 +100,7 @@ absl::Status AddS3Credentials(base::Files& files, Daemon daemon, const std::stri
 
 // Only its last component: a missing parent may be a disk that is not mounted.
 absl::Status MakeStoreDirectory(base::Files& files, const config::Store& store) {
-  RETURN_IF_ERROR(stores::CheckMounted(files, store.path, store.mount_point));
+  RETURN_IF_ERROR(stores::CheckMounted(files, store.path, store.mount_point, {}));
   if (store.path.empty() || base::Exists(files, store.path)) return absl::OkStatus();
   RETURN_IF_ERROR(base::Annotate(files.MakeDirectory(store.path, 0700),
                                  "mount the store's disk or create its directory"));
@@ -233,11 +233,11 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
         WithExit(kKey, AddS3Credentials(env.files, request.daemon, dir, &store, own_checks)));
     result.stores.push_back(
         store.path.empty() ? request.stores[i].location + " at " + store.endpoint : store.path);
-    if (request.daemon == Daemon::kStaticPod && !store.mount_point.empty() &&
-        !config::PodFollowsRemounts(store)) {
+    if (request.daemon != Daemon::kByHand && !store.mount_point.empty() &&
+        config::FolderToExpose(store) == store.path) {
       own_checks.Warning("store " + store.name,
-                         fmt::format("the pod does not notice if {} is unmounted: restart it after "
-                                     "each remount, or mount the store in a folder of /mnt",
+                         fmt::format("the daemon may not notice if {} is unmounted: restart it "
+                                     "after each remount, or mount the store in a folder of /mnt",
                                      store.mount_point));
     }
   }

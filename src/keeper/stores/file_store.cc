@@ -117,7 +117,7 @@ absl::StatusOr<std::unique_ptr<FileStore>> FileStore::Open(base::Files& files,
                                                            base::Random& random,
                                                            FileStoreOptions options) {
   while (options.root.size() > 1 && options.root.ends_with('/')) options.root.pop_back();
-  RETURN_IF_ERROR(CheckMounted(files, options.root, options.mount_point));
+  RETURN_IF_ERROR(CheckMounted(files, options.root, options.mount_point, options.apart_from));
   const auto info = files.Stat(options.root);
   if (!info.ok() || !info->is_directory) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
@@ -129,7 +129,7 @@ absl::StatusOr<std::unique_ptr<FileStore>> FileStore::Open(base::Files& files,
 
 absl::Status FileStore::CheckCall(const Deadline& deadline) const {
   RETURN_IF_ERROR(deadline.Check(clock_));
-  return CheckMounted(files_, options_.root, options_.mount_point);
+  return CheckMounted(files_, options_.root, options_.mount_point, options_.apart_from);
 }
 
 std::string FileStore::NewIncomingPath() {
@@ -203,6 +203,7 @@ absl::Status FileStore::PublishAnew(const std::string& path, const Content& cont
       std::lock_guard lock(mutex_);
       directories_.clear();
     }
+    RETURN_IF_ERROR(CheckCall(deadline));
     status = Publish(path, content, replace, deadline);
   }
   if (absl::IsNotFound(status)) {
@@ -295,7 +296,7 @@ absl::StatusOr<uint64_t> FileStore::Stat(std::string_view name, const Deadline& 
 absl::StatusOr<std::vector<ObjectInfo>> FileStore::List(const ListRequest& request,
                                                         const Deadline& deadline) {
   RETURN_IF_ERROR(CheckListRequest(request));
-  RETURN_IF_ERROR(CheckMounted(files_, options_.root, options_.mount_point));
+  RETURN_IF_ERROR(CheckMounted(files_, options_.root, options_.mount_point, options_.apart_from));
   // A root that is gone is no empty store.
   RETURN_IF_ERROR(Explain(files_.Stat(options_.root).status()));
   Walk walk(files_, clock_, options_.root, request, deadline);

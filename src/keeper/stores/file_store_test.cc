@@ -270,6 +270,8 @@ TEST_F(FileStoreTest, AnEmptyMountPointIsNoStore) {
   EXPECT_THAT(MountPointOf(base::PosixFiles(), link + "/not/made", "/"), IsOkAndHolds(link));
   EXPECT_THAT(MountPointOf(base::PosixFiles(), link, link + "/state"), IsOkAndHolds(""));
 
+  EXPECT_FALSE(CheckMounted(base::PosixFiles(), link, link, {"/proc"}).ok());
+
   ASSERT_EQ(::unlink(link.c_str()), 0);
   ASSERT_OK(base::PosixFiles().MakeDirectory(link, 0700));
   for (const absl::Status& status :

@@ -1,7 +1,6 @@
 #include "stores/mount_point.h"
 
 #include <cstdint>
-#include <initializer_list>
 
 #include "base/status.h"
 
@@ -19,8 +18,9 @@ absl::StatusOr<uint64_t> DeviceOf(base::Files& files, const std::string& path) {
 }
 
 absl::StatusOr<bool> SharesFileSystem(base::Files& files, const std::string& path,
-                                      std::initializer_list<std::string> others) {
-  ASSIGN_OR_RETURN(const uint64_t device, DeviceOf(files, path));
+                                      const std::vector<std::string>& others) {
+  // Only a look inside a folder makes autofs mount it.
+  ASSIGN_OR_RETURN(const uint64_t device, DeviceOf(files, path + "/."));
   for (const std::string& other : others) {
     ASSIGN_OR_RETURN(const uint64_t other_device, DeviceOf(files, other));
     if (other_device == device) return true;
@@ -43,10 +43,10 @@ absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& 
 }
 
 absl::Status CheckMounted(base::Files& files, const std::string& path,
-                          const std::string& mount_point) {
+                          const std::string& mount_point, std::vector<std::string> local) {
   if (mount_point.empty()) return absl::OkStatus();
-  const absl::StatusOr<bool> beneath =
-      SharesFileSystem(files, path, {base::DirName(mount_point), kConfigFolder});
+  local.insert(local.end(), {base::DirName(mount_point), kConfigFolder});
+  const absl::StatusOr<bool> beneath = SharesFileSystem(files, path, local);
   if (!beneath.ok() || !*beneath) return beneath.status();
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                           "nothing is mounted at {}: mount the store there, or correct its "

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "base/files.h"
@@ -15,7 +16,8 @@ absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& 
                                          const std::string& state_dir);
 
 // FailedPrecondition while `path` is on the file system beneath `mount_point`. OK if that is empty.
+// A pod may not see that one, so those of the keeper's configuration and of `local` count too.
 absl::Status CheckMounted(base::Files& files, const std::string& path,
-                          const std::string& mount_point);
+                          const std::string& mount_point, std::vector<std::string> local);
 
 }  // namespace stores

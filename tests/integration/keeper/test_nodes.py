@@ -158,7 +158,9 @@ def test_the_static_pod_has_what_the_daemon_and_its_drills_need(r: Rig) -> None:
     pretend_process(node, 1, os.geteuid() + 1, node.root, "another user's")
     pretend_process(node, 2, os.geteuid(), other.root, "a workload's")
     pretend_process(node, 3, os.geteuid(), node.root, "the API server")
-    node.init("--store", node.disk, "--static-pod", "--listen", "127.0.0.1:9999")
+    node.disk.mkdir()
+    (node.root / "link").symlink_to(node.disk)
+    node.init("--store", node.root / "link", "--static-pod", "--listen", "127.0.0.1:9999")
 
     pod = node.pod.read_text()
     assert '"example.org/engram/etcd:1"' in pod and "port: 9999" in pod
