@@ -8,6 +8,7 @@ import disasters
 import manual
 from engram_testing import wait_for
 from harness.lab.cluster import KUBEADM_ETCD, NEWEST_ETCD, PATIENCE_SECONDS, new_encryption_key
+from harness.lab.keepers import MANIFEST
 from harness.programs import KUBERNETES_VERSION
 
 FIRST_VERSION = "1.34.0"
@@ -213,6 +214,24 @@ def the_store_is_full(life):
     break_the_store(life, lambda: f"size={life.keepers.laptop.sh('df --output=used /mnt/backups').split()[-1]}k")
 
 
+def the_store_is_mounted_late(life):
+    """As when its server is the last to boot. The keepers must use neither the empty mount point nor a share that was unmounted."""
+    for node in life.lab.nodes:
+        node.sh("mkdir -p /run/share; mount --bind /mnt/backups /run/share; mount --make-private /run/share; umount -l /mnt/backups")
+    for node in life.nodes_in_any_order()[1:]:
+        node.sh(f"mv {MANIFEST} /root")
+        life.lab.eventually(node, "! grep -qsx engram-keeper /proc/[0-9]*/comm")
+        node.sh(f"mv /root/engram-keeper.yaml {MANIFEST}")
+    for node in life.lab.nodes:
+        life.lab.eventually(node, "grep -q 'nothing is mounted' /var/log/pods/*_engram-keeper-*/*/*.log && curl -fsS http://127.0.0.1:9380/metrics")
+    life.traffic.check()
+    for node in life.lab.nodes:
+        done = node.run("engram-keeper status --check")
+        assert done.returncode != 0 and "mount the store" in done.stdout + done.stderr, done
+        assert not node.sh("ls -A /mnt/backups")
+        node.sh("mount --bind /run/share /mnt/backups; umount /run/share")
+
+
 def delete_a_namespace(life):
     lab, node = life.lab, life.any_node()
     node.sh("""kubectl create namespace shop
@@ -227,8 +246,8 @@ def delete_a_namespace(life):
 
 
 EVENTS = (move_to_engram, move_back_and_forth, upgrade_from_the_last_release, renew_certificates, rotate_the_encryption_key, upgrade_kubernetes, reboot,
-          replace_a_node, first_member_is_wiped, disasters.one_node_is_wiped, the_store_is_down, the_store_is_full, delete_a_namespace,
-          disasters.two_are_wiped, a_removed_member_starts_empty)
+          replace_a_node, first_member_is_wiped, disasters.one_node_is_wiped, the_store_is_down, the_store_is_full, the_store_is_mounted_late,
+          delete_a_namespace, disasters.two_are_wiped, a_removed_member_starts_empty)
 
 
 def draw(random):

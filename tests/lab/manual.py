@@ -36,10 +36,22 @@ def tell_kubeadm(lab, keys):
     lab.eventually(node, f"kubectl -n kube-system patch configmap kubeadm-config -p {shlex.quote(patch)}")
 
 
+def check_hashes(lab, node):
+    """Hashes compare only at one revision, and between two compactions."""
+    def hashes():
+        revision = json.loads(lab.eventually(node, f"{ETCDCTL} get any -w json"))["header"]["revision"]
+        found = [member["HashKV"] for member in json.loads(lab.eventually(node, f"{ETCDCTL} endpoint hashkv --cluster --rev {revision} -w json"))]
+        return len({member["compact_revision"] for member in found}) == 1 and [member["hash"] for member in found]
+
+    found = wait_for("hashes after the same compaction", hashes, seconds=PATIENCE_SECONDS)
+    assert found == found[:1] * len(lab.nodes)
+
+
 def move_to_engram(lab, nodes):
     for node in nodes:
         change_member(node, VARIABLES + CHANGE)
         node.sh(VARIABLES + AWAIT_ENGRAM)
+        check_hashes(lab, node)
         assert "\nengram_autopilot_data_ratio" in node.sh("curl -fsS http://127.0.0.1:2381/metrics")
     tell_kubeadm(lab, yaml.safe_load(KUBEADM_KEYS)["etcd"]["local"])
 

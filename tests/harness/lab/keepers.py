@@ -37,6 +37,7 @@ class Keepers:
     @staticmethod
     def status(node):
         done = node.run("engram-keeper status -o json")
+        assert 0 <= done.returncode < 126, done.stderr
         return json.loads(done.stdout)[0] if done.stdout else {"protected": False, "risks": [done.stderr]}
 
     def await_protected(self, nodes=None):
