@@ -57,10 +57,11 @@ TEST(OwnLogTest, ALogThatHasTheDbsEntryIsUnchanged) {
 TEST(OwnLogTest, ALogWithoutATermIsRefused) {
   test_support::MemoryFiles files;
   const member::DataPaths paths = member::PathsOf({.data_dir = "/data"});
+  files.Put(paths.db, "wrong");
   const auto log = wal::Log::Create(files, paths.wal_dir, {.node_id = 1, .cluster_id = 9},
                                     {.segment_bytes = 64 << 10});
   ASSERT_OK(log.value()->Close());
-  EXPECT_TRUE(absl::IsFailedPrecondition(OwnLog::Open(files, paths).status()));
+  EXPECT_EQ(OwnLog::Open(files, paths).status(), absl::FailedPreconditionError("the WAL is empty"));
 }
 
 TEST(OwnLogTest, LaterRepairsKeepTheFirstTwoOldFilesAndTheLatest) {
