@@ -135,11 +135,6 @@ Await AwaitOf(int ssl_error) {
   return ssl_error == SSL_ERROR_WANT_WRITE ? Await::kWritable : Await::kNothing;
 }
 
-// SSL_get_error would take an older error of this thread for the next call's.
-void ForgetOpenSslErrors() {
-  if (ERR_peek_error() != 0) ERR_clear_error();
-}
-
 bool IsTransient(int error) { return error == EINTR || error == EAGAIN; }
 
 }  // namespace

@@ -50,6 +50,10 @@ void AddChainCandidates(SSL_CTX* context, const x509::Certificates& authorities)
     CHECK(X509_STORE_add_cert(SSL_CTX_get_cert_store(context), authority.get()) == 1);
 }
 
+void ForgetOpenSslErrors() {
+  if (ERR_peek_error() != 0) ERR_clear_error();
+}
+
 x509::Certificates PresentedTo(X509_STORE_CTX* verification) {
   const STACK_OF(X509)* sent = X509_STORE_CTX_get0_untrusted(verification);
   x509::Certificates presented;

@@ -18,6 +18,9 @@ absl::Status LoadKeyPair(SSL_CTX* context, const std::string& cert_file,
 // Lets `context` complete its own chain from `authorities`, if the certificate file lacks the rest.
 void AddChainCandidates(SSL_CTX* context, const x509::Certificates& authorities);
 
+// Before each call: SSL_get_error would take an older error of this thread for that call's.
+void ForgetOpenSslErrors();
+
 // For a certificate verification callback: what the other side has sent, its own certificate first.
 x509::Certificates PresentedTo(X509_STORE_CTX* verification);
 SSL* ConnectionOf(X509_STORE_CTX* verification);

@@ -19,6 +19,9 @@
 namespace net {
 namespace {
 
+// A connection that has been this busy keeps OpenSSL's two buffers of 17 KiB between records.
+constexpr uint64_t kRecordsToKeepBuffers = 64;
+
 // Alerts of the peer in the words of Go's crypto/tls.
 std::string_view AlertText(int alert) {
   switch (alert) {
@@ -343,7 +346,7 @@ absl::Status TlsStream::OnInput(std::string_view raw, OutputQueue* raw_out,
   // A record holds 16 KiB at most, so one call never returns more.
   thread_local const std::unique_ptr<char[]> buffer(new char[16 << 10]);
   while (!raw_in_.empty() || SSL_pending(ssl_) > 0) {
-    ERR_clear_error();
+    ForgetOpenSslErrors();
     size_t n = 0;
     const int result = SSL_read_ex(ssl_, buffer.get(), 16 << 10, &n);
     if (result == 1) {
@@ -369,11 +372,12 @@ absl::Status TlsStream::Encrypt(OutputQueue* plain, OutputQueue* raw_out, size_t
   raw_out_ = raw_out;
   while (!plain->empty() && raw_out->size() < raw_bytes_max) {
     const std::string_view front = NextRecord(*plain);
-    ERR_clear_error();
+    ForgetOpenSslErrors();
     size_t n = 0;
     const int result = SSL_write_ex(ssl_, front.data(), front.size(), &n);
     if (result != 1) return Failure(result);
     plain->Consume(n);
+    if (++records_written_ == kRecordsToKeepBuffers) SSL_clear_mode(ssl_, SSL_MODE_RELEASE_BUFFERS);
   }
   return absl::OkStatus();
 }

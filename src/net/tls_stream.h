@@ -2,6 +2,7 @@
 // other way round. Loop thread only.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <string>
@@ -59,6 +60,7 @@ class TlsStream {
   ssl_st* ssl_ = nullptr;
   std::string_view raw_in_;         // what the BIO reads; set during OnInput
   OutputQueue* raw_out_ = nullptr;  // where the BIO writes; set during calls
+  uint64_t records_written_ = 0;
   bool handshake_done_ = false;
   bool closed_by_peer_ = false;
   bool failed_ = false;
