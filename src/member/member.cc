@@ -135,17 +135,19 @@ absl::StatusOr<std::unique_ptr<raft::RawNode>> Member::OpenRaft(Bootstrapped& fo
       std::make_unique<MemberLogStorage>(*log_, runtime_.housekeeping(), *inbox_, found.hard_state,
                                          found.conf_state, found.start_index, found.start_term);
   storage_->memory().Append(std::move(found.entries));
-  ASSIGN_OR_RETURN(auto node, raft::RawNode::Create({.id = id_,
-                                                     .election_ticks = options_.election_ticks,
-                                                     .applied = status_.applied_index,
-                                                     .async_storage_writes = true,
-                                                     .max_inflight_msgs = kInflightMessagesMax,
-                                                     .max_inflight_bytes = kInflightBytesMax,
-                                                     .check_quorum = true,
-                                                     .pre_vote = options_.pre_vote,
-                                                     .skip_commit_responses = true,
-                                                     .requests_confirm_reads = true},
-                                                    storage_.get(), options_.random));
+  ASSIGN_OR_RETURN(auto node,
+                   raft::RawNode::Create({.id = id_,
+                                          .election_ticks = options_.election_ticks,
+                                          .applied = status_.applied_index,
+                                          .async_storage_writes = true,
+                                          .max_inflight_msgs = kInflightMessagesMax,
+                                          .max_inflight_bytes = kInflightBytesMax,
+                                          .check_quorum = true,
+                                          .pre_vote = options_.pre_vote,
+                                          .skip_commit_responses = true,
+                                          .requests_confirm_reads = true,
+                                          .skip_quiet_heartbeats = options_.skip_quiet_heartbeats},
+                                         storage_.get(), options_.random));
   if (found.is_new) {
     std::vector<raft::BootstrapPeer> founders;
     founders.reserve(found.bootstrap_members.size());

@@ -35,8 +35,23 @@ void Machine::TickLeader() {
   }
   if (self.heartbeat_elapsed >= config_.heartbeat_ticks) {
     self.heartbeat_elapsed = 0;
-    BroadcastHeartbeat();
+    if (!MaySkipHeartbeat()) BroadcastHeartbeat();
+    for (auto& [member, progress] : group_.progress) progress.has_responded = false;
   }
+}
+
+// etcd requires five heartbeats in an election timeout, and so many remain.
+bool Machine::MaySkipHeartbeat() const {
+  if (!config_.skip_quiet_heartbeats || config_.election_ticks < 10 * config_.heartbeat_ticks)
+    return false;
+  const Leader& self = std::get<Leader>(role_);
+  const auto is_in_step = [this](const auto& listed) {
+    const auto& [member, progress] = listed;
+    return member == id() || (progress.has_responded && progress.match() == log_.last_index() &&
+                              progress.state() == ProgressState::kReplicate);
+  };
+  return log_.committed() == log_.last_index() && self.reads.empty() &&
+         self.transferee == kNoNode && std::ranges::all_of(group_.progress, is_in_step);
 }
 
 void Machine::CheckQuorumActive() {
@@ -235,6 +250,7 @@ void Machine::HandleAppendResponse(const Message& message, Progress* progress) {
 
 void Machine::HandleHeartbeatResponse(const Message& message, Progress* progress) {
   progress->recent_active = true;
+  progress->has_responded = true;
   // Appends may have been lost; an answer shows that it is worth trying again.
   progress->Unpause();
   if (progress->match() < log_.last_index() || progress->state() == ProgressState::kProbe) {

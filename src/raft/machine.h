@@ -140,6 +140,7 @@ class Machine {
   bool MaybeSendSnapshot(NodeId to, Progress* progress);
   void BroadcastAppend();
   void BroadcastHeartbeat();
+  bool MaySkipHeartbeat() const;
   void SendTimeoutNow(NodeId to);
   void ReduceUncommitted(const std::vector<Entry>& applied);
 

@@ -101,6 +101,7 @@ class Cluster {
     config_.pre_vote = random_.OneIn(2);
     config_.skip_commit_responses = random_.OneIn(2);
     config_.requests_confirm_reads = random_.OneIn(2);
+    config_.skip_quiet_heartbeats = random_.OneIn(2);
     config_.step_down_on_removal = random_.OneIn(2);
     config_.max_size_per_msg = random_.OneIn(2) ? 64 : 1 << 20;
     config_.max_inflight_msgs = 1 + random_.Below(8);

@@ -75,6 +75,7 @@ class Progress {
   void Unpause() { append_paused_ = false; }
 
   bool recent_active = false;  // heard of since the last quorum check
+  bool has_responded = false;  // to a heartbeat, since one was last due
   bool is_learner;
 
  private:

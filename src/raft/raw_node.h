@@ -85,6 +85,9 @@ struct Config {
   // ignore. A leader of that term responds at once if the two are a quorum. See
   // docs/decisions/0097-a-request-confirms-its-read.md.
   bool requests_confirm_reads = false;
+  // A leader leaves out every second heartbeat while all followers have everything and respond. See
+  // docs/decisions/0101-a-quiet-leader-halves-its-heartbeats.md.
+  bool skip_quiet_heartbeats = false;
   ReadOnlyOption read_only_option = ReadOnlyOption::kSafe;
   bool disable_proposal_forwarding = false;  // followers drop proposals instead of forwarding them
   bool disable_conf_change_validation =

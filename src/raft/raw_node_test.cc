@@ -321,6 +321,38 @@ TEST(RawNode, SkipsOnlyTheResponsesThatRepeatAnAcknowledgement) {
   EXPECT_EQ(responses(3, last, 3, {}), 1U) << "a new term";
 }
 
+TEST(RawNode, SkipsAHeartbeatOnlyAfterOneThatAllAnsweredWithNothingUnderWay) {
+  Solo solo({1, 2, 3}, {.skip_quiet_heartbeats = true});
+  solo.Lead({2, 3});
+  // For each of four ticks, the number of heartbeats.
+  const auto ticks = [&](const std::vector<NodeId>& responding) {
+    std::string counts;
+    for (int i = 0; i < 4; ++i) {
+      solo.node->Tick();
+      const std::vector<Message> sent = OfType(solo.Drain(), MessageType::kHeartbeat);
+      counts += std::to_string(sent.size());
+      for (const NodeId id : sent.empty() ? std::vector<NodeId>() : responding) {
+        EXPECT_OK(solo.node->Step(
+            {.type = MessageType::kHeartbeatResp, .to = 1, .from = id, .term = solo.node->term()}));
+      }
+    }
+    return counts;
+  };
+  EXPECT_EQ(ticks({2, 3}), "2020");
+  EXPECT_EQ(ticks({2}), "2222");
+
+  ASSERT_OK(solo.node->Propose(Buffer::Copy("x")));
+  solo.Drain();
+  solo.Acknowledge(2);
+  EXPECT_EQ(ticks({2, 3}), "2222") << "a follower is behind";
+  solo.Acknowledge(3);
+  EXPECT_EQ(ticks({2, 3}), "0202");
+
+  solo.node->ReadIndex(Buffer::Copy("read"));
+  solo.Drain();
+  EXPECT_EQ(ticks({2, 3}), "2222") << "a read waits";
+}
+
 // A follower with asynchronous writes, none of which ends.
 class ApplyAhead : public testing::Test {
  protected:

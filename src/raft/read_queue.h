@@ -27,6 +27,7 @@ class ReadQueue {
   // Requires !full().
   void Add(Message request, Index index);
   bool full() const;
+  bool empty() const { return reads_.empty(); }
   // For heartbeats; empty when no read waits.
   Buffer Context() const;
   // `from` has echoed `context`. False when that says nothing: too short, or about reads that were

@@ -219,7 +219,7 @@ std::vector<Flag> MakeFlags() {
       {"max-snapshots", FlagType::kUint, Uint(M(max_snapshots)), "", kMember,
        "Number of raft snapshot files to keep; 0 keeps all (default 5)."},
       {"heartbeat-interval", FlagType::kUint, Uint(M(heartbeat_ms)), "", kMember,
-       "Heartbeat interval in milliseconds (default 100)."},
+       "Heartbeat interval in milliseconds (default 100, and 200 while all is replicated)."},
       {"election-timeout", FlagType::kUint, Uint(M(election_ms)), "", kMember,
        "Election timeout in milliseconds (default 1000)."},
       {"initial-election-tick-advance", FlagType::kBool, Bool(M(initial_election_tick_advance)), "",
