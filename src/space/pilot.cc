@@ -36,13 +36,15 @@ Pilot::Pilot(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& met
       compactions_(metrics, *options_.clock, "compact"),
       defragmentations_(metrics, *options_.clock, "defragment") {}
 
-void Pilot::Tick() {
+base::Duration Pilot::Tick() {
   MeasureDisk();
   const Observation seen = admission_.Refresh();
   const base::Duration now = options_.clock->Monotonic();
   ExtendTimeline(seen.usage, now);
   ConsiderCompaction(seen, now);
   ConsiderDefragmentation(seen, now);
+  if (defragmentation_poll_ != nullptr) return options_.tick;
+  return std::clamp(TimeToPressure(seen.fill), options_.tick, options_.election_timeout());
 }
 
 OwnState Pilot::own_state() const {

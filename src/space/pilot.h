@@ -25,8 +25,9 @@ class Pilot {
   // All three outlive the pilot, which outlives the member's Stop().
   Pilot(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& metrics);
 
-  // Once in each tick of the member.
-  void Tick();
+  // Returns the pause before the next call: a tick of the member, or up to an election timeout
+  // while the store has much room.
+  base::Duration Tick();
 
   Admission& admission() { return admission_; }
   OwnState own_state() const;

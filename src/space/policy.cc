@@ -120,6 +120,12 @@ Pressure PressureOf(const Fill& fill) {
   return fill.free() < wanted / 4 * 3 ? Pressure::kAnyMemberActs : Pressure::kLeaderActs;
 }
 
+base::Duration TimeToPressure(const Fill& fill) {
+  constexpr int64_t kBytesPerMillisecondMax = 1 << 20;
+  const int64_t bytes = std::max<int64_t>(fill.free() - fill.limit / 5, 0);
+  return std::chrono::milliseconds(std::min<int64_t>(bytes / kBytesPerMillisecondMax, INT32_MAX));
+}
+
 PrefixSet PrefixesToDelay(const Fill& fill, std::span<const mvcc::PrefixUsage> rows) {
   PrefixSet prefixes;
   if (PressureOf(fill) != Pressure::kCritical) return prefixes;

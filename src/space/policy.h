@@ -60,6 +60,9 @@ Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
 enum class Pressure : uint8_t { kNone, kLeaderActs, kAnyMemberActs, kCritical };
 Pressure PressureOf(const Fill& fill);
 
+// Returns how long even the fastest writers would need to cause any pressure.
+base::Duration TimeToPressure(const Fill& fill);
+
 // Returns the prefixes whose writes wait for a compaction: those with much of the history, if the
 // pressure is critical.
 PrefixSet PrefixesToDelay(const Fill& fill, std::span<const mvcc::PrefixUsage> rows);

@@ -109,6 +109,13 @@ TEST(Pressure, NeedsHistory) {
   EXPECT_THAT(PrefixesToDelay(FillOf(100, 810), rows), ElementsAre("/hot/"));
 }
 
+TEST(Pressure, IsAsFarAwayAsTheFastestWritersNeedToCauseIt) {
+  EXPECT_EQ(TimeToPressure(FillOf(100, 710)), base::Duration::zero());
+  EXPECT_EQ(TimeToPressure(FillOf(999)), base::Duration::zero());
+  EXPECT_EQ(TimeToPressure({.limit = 10 << 20, .used = 3 << 20}), std::chrono::milliseconds(5));
+  EXPECT_GT(TimeToPressure({.limit = INT64_MAX}), std::chrono::hours(1));
+}
+
 TEST(Pressure, KeepsTheLastRoomFromLargeRewrites) {
   EXPECT_TRUE(AdmitsOverdue(FillOf(900, 80), 0, kMb));
   EXPECT_FALSE(AdmitsOverdue(FillOf(900, 80), 13 * kMb, kMb));

@@ -89,9 +89,8 @@ absl::Status Autopilot::Finish() {
 }
 
 void Autopilot::Tick() {
-  next_tick_ = cluster_.world().now() + options_.tick;
   const bool was_defragmenting = member_->backend().sizes().defragmenting;
-  pilot_->Tick();
+  next_tick_ = cluster_.world().now() + pilot_->Tick();
   if (!was_defragmenting && member_->backend().sizes().defragmenting)
     cluster_.rules().OnDefragmentation(machine_);
   cluster_.rules().OnTick(machine_, metrics_);

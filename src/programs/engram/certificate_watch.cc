@@ -96,6 +96,7 @@ std::unique_ptr<Repeating> WatchCertificates(const std::vector<CertificateFile>&
   for (const CertificateFile& file : files) watched.emplace_back(file, metrics).CheckIfDue();
   return std::make_unique<Repeating>(kStampInterval, [all = std::move(watched)]() mutable {
     for (WatchedFile& file : all) file.CheckIfDue();
+    return kStampInterval;
   });
 }
 

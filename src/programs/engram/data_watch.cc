@@ -36,7 +36,7 @@ struct DataWatch {
   }
 
   // Other errors prove nothing, and those of a failing disk reach the member by its own writes.
-  void operator()() {
+  void Check() {
     MeasureDisks();
     base::Files& files = base::PosixFiles();
     const uint64_t written = log.end().sequence;  // first, since a cut may follow the listing
@@ -83,7 +83,10 @@ absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
                   .wal_disk_free = disk_free("wal"),
                   .fatal = std::move(fatal)};
   watch.MeasureDisks();
-  return std::make_unique<Repeating>(kDataCheckInterval, std::move(watch));
+  return std::make_unique<Repeating>(kDataCheckInterval, [data = std::move(watch)]() mutable {
+    data.Check();
+    return kDataCheckInterval;
+  });
 }
 
 }  // namespace engram

@@ -12,10 +12,10 @@ namespace engram {
 
 class Repeating {
  public:
-  // Calls `work` after each `pause`.
-  Repeating(base::Duration pause, absl::AnyInvocable<void()> work)
+  // Calls `work` after `pause`, and again after each pause that it returns.
+  Repeating(base::Duration pause, absl::AnyInvocable<base::Duration()> work)
       : thread_([this, pause, once = std::move(work)]() mutable {
-          while (!stop_.WaitFor(pause)) once();
+          while (!stop_.WaitFor(pause)) pause = once();
         }) {}
   // Waits for a call in progress.
   ~Repeating() {

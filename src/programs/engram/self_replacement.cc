@@ -23,6 +23,8 @@ namespace engram {
 namespace {
 
 constexpr int kStrangerPollMilliseconds = 500;
+// Only a lone voter listens for strangers.
+constexpr int kVotersPollMilliseconds = 5000;
 constexpr base::Duration kNewFounderTime = std::chrono::minutes(1);
 
 // A member has no certificate for the client ports of the others, so it tries the two that it has.
@@ -85,7 +87,9 @@ absl::Status SelfReplacement::AwaitLoss(member::Member& member) {
   std::array<pollfd, 2> events{{{.fd = interrupt_.fd(), .events = POLLIN},  //
                                 {.fd = lost_.fd(), .events = POLLIN}}};
   while (true) {
-    if (::poll(events.data(), events.size(), kStrangerPollMilliseconds) < 0) CHECK(errno == EINTR);
+    const int pause = member.membership()->Voters().size() > 1 ? kVotersPollMilliseconds
+                                                               : kStrangerPollMilliseconds;
+    if (::poll(events.data(), events.size(), pause) < 0) CHECK(errno == EINTR);
     if (interrupt_.is_set()) return absl::OkStatus();
     RETURN_IF_ERROR(loss());
     if (!member.ReadNow()) continue;

@@ -382,10 +382,8 @@ absl::Status Server::StartOnce() {
   }
   RETURN_IF_ERROR(AwaitRoomFromCompactions(*p.member, interrupted_));
   ExportFitness(*p.member, p.metrics);
-  if (p.pilot != nullptr) {
-    p.pilot->Tick();
-    p.pilot_ticks = std::make_unique<Repeating>(config_.tick(), [&p] { p.pilot->Tick(); });
-  }
+  if (p.pilot != nullptr)
+    p.pilot_ticks = std::make_unique<Repeating>(p.pilot->Tick(), [&p] { return p.pilot->Tick(); });
   p.api->MarkStarted();
   p.client_server = std::make_unique<net::Server>(*p.loops);
   RETURN_IF_ERROR(ListenForClients(*p.client_server, config_, p.tls, quotas, *p.api));
