@@ -101,6 +101,7 @@ struct ServerMetrics::Impl {
                                      "Time to save a .snap file.", short_buckets);
   Counter& slow_apply;
   Histogram& wal_fsync;
+  prometheus::Counter& paced_syncs;
   Histogram& backend_commit;
   Histogram& rebalance;
   Histogram& spill;
@@ -153,6 +154,9 @@ struct ServerMetrics::Impl {
                              "Applies slower than --warning-apply-duration.")),
         wal_fsync(m.Histogram("etcd_disk_wal_fsync_duration_seconds",
                               "WAL save durations, the fsync included.", short_buckets)),
+        paced_syncs(
+            m.Counter("engram_wal_paced_syncs_total",
+                      "WAL syncs that were delayed because the disk limits its writes a second.")),
         backend_commit(m.Histogram("etcd_disk_backend_commit_duration_seconds",
                                    "Backend commit durations.", short_buckets)),
         rebalance(m.Histogram("etcd_debugging_disk_backend_commit_rebalance_duration_seconds",
@@ -638,6 +642,8 @@ void ServerMetrics::OnSoftState(uint64_t leader, raft::Role role, uint64_t term)
                            base::IdToHex(leader), term));
   }
 }
+
+void ServerMetrics::OnSyncPaced() { impl_->paced_syncs.Increment(); }
 
 void ServerMetrics::OnFsync(base::Duration took) {
   impl_->wal_fsync.Observe(Seconds(took));

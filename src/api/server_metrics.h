@@ -54,6 +54,7 @@ class ServerMetrics final : public member::MemberObserver {
   void OnCompactionFinished(int64_t revision, base::Duration took) override;
   void OnSoftState(uint64_t leader, raft::Role role, uint64_t term) override;
   void OnFsync(base::Duration took) override;
+  void OnSyncPaced() override;
   void OnSnapshotSaved(uint64_t index) override;
   void OnSnapFileWritten(base::Duration encode, base::Duration write) override;
   void OnSnapshotInstall(bool running) override;

@@ -46,26 +46,34 @@ void LogWriter::Run(absl::AnyInvocable<absl::Status(wal::Log&)> work, base::Exec
 
 void LogWriter::Flush() {
   if (writing() || queue_.empty() || parts_.status.failed) return;
+  const base::Duration now = parts_.clock.Monotonic();
+  if (queued_entries_ > 0 && now < pacer_.next()) {
+    if (std::exchange(awaits_pacer_, true)) return;
+    parts_.observer.OnSyncPaced();
+    return parts_.raft.PostAt(pacer_.next(), [this] { awaits_pacer_ = false; });
+  }
   batch_.swap(queue_);
-  batch_begun_ = parts_.clock.Monotonic();
+  batch_begun_ = now;
   queued_bytes_ = 0;
-  const bool is_short = std::exchange(queued_entries_, 0) <= kEntriesSyncedInlineMax;
+  const size_t entries = std::exchange(queued_entries_, 0);
 
   const bool only_append = batch_.size() == 1 && batch_.front().work == nullptr;
   if (only_append && !batch_.front().append.must_sync) {
     if (const absl::Status kept = Perform(batch_.front()); !kept.ok()) return parts_.on_fatal(kept);
     return EndBatch();
   }
-  parts_.raft.PostWrite([this] { WriteBatch(); }, only_append && is_short);
+  parts_.raft.PostWrite([this, entries] { WriteBatch(entries); },
+                        only_append && entries <= kEntriesSyncedInlineMax);
 }
 
-void LogWriter::WriteBatch() {
+void LogWriter::WriteBatch(size_t entries) {
   for (Write& write : batch_) {
     if (parts_.status.failed) return;
     if (const absl::Status saved = Perform(write); !saved.ok()) return parts_.on_fatal(saved);
   }
-  parts_.raft.PostAndRun([this] {
+  parts_.raft.PostAndRun([this, entries] {
     last_wait_ = Wait(parts_.clock.Monotonic());
+    pacer_.OnSync(batch_begun_, batch_begun_ + last_wait_, entries);
     EndBatch();
   });
 }

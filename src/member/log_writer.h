@@ -20,6 +20,7 @@
 #include "member/observer.h"
 #include "member/raft_inbox.h"
 #include "member/status.h"
+#include "member/sync_pacer.h"
 #include "raft/types.h"
 #include "wal/log.h"
 
@@ -56,7 +57,8 @@ class LogWriter {
   // raft loop. A failure is fatal.
   void Append(LogAppend append);
   void Run(absl::AnyInvocable<absl::Status(wal::Log&)> work, base::Executor::Task then);
-  // Begins the next batch unless one is being written. One that needs no file ends at once.
+  // Begins the next batch unless one is being written, or the pacer delays it. One that needs no
+  // file ends at once.
   void Flush();
 
   bool writing() const { return !batch_.empty(); }
@@ -82,7 +84,7 @@ class LogWriter {
     std::optional<base::Duration> sync_took = std::nullopt;
   };
 
-  void WriteBatch();  // the WAL's executor
+  void WriteBatch(size_t entries);  // the WAL's executor
   absl::Status Perform(Write& write);
   void EndBatch();
 
@@ -95,6 +97,8 @@ class LogWriter {
   std::vector<Write> batch_;
   base::Duration batch_begun_{};
   base::Duration last_wait_{};
+  SyncPacer pacer_;
+  bool awaits_pacer_ = false;          // a timer will lead to a round
   std::vector<wal::EntryView> views_;  // scratch of the log's owner
 };
 

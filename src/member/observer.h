@@ -25,6 +25,8 @@ class MemberObserver : public ApplyObserver, public mvcc::BackendObserver {
   virtual void OnSoftState(uint64_t /*leader*/, raft::Role, uint64_t /*term*/) {}
   // How long a WAL write took, its sync included.
   virtual void OnFsync(base::Duration) {}
+  // A WAL write waits for the SyncPacer.
+  virtual void OnSyncPaced() {}
   // These entries are committed, and go to the apply loop. After a restart some come again.
   virtual void OnCommitted(std::span<const raft::Entry>) {}
   virtual void OnSnapshotSaved(uint64_t /*index*/) {}

@@ -41,6 +41,7 @@ namespace sim {
   X(kSkippedAudits, "starts that read no record") \
   X(kFullLoads, "restarts that read the whole db") \
   X(kSlowSyncs, "slow WAL syncs") \
+  X(kPacedSyncs, "paced WAL syncs") \
   X(kWalHangs, "hung WAL disks") \
   X(kAppliedAhead, "entries applied ahead of the own WAL") \
   X(kPowerCutsAhead, "power cuts while ahead of the own WAL") \

@@ -239,6 +239,7 @@ void Machine::Heal() {
   disk_.FailAt(0, absl::OkStatus());
   disk_.SetCapacity(~uint64_t{0});
   wal_sync_delay = wal_latency = {};
+  quick_wal_syncs = 0;
   downtime_max = milliseconds(1);
   if (start_at_ != kNever) StartIn({});
   if (process() != nullptr) {

@@ -48,6 +48,7 @@ class Machine final : public Actor {
   void Heal();
   void StartIn(Duration delay) { start_at_ = world_.now() + delay; }
   Duration wal_sync_delay{};
+  uint64_t quick_wal_syncs = 0;  // between two that are delayed
   // About so long passes before each write of the WAL. Unlike delayed syncs, which nest on the
   // stack, those of several machines can overlap in any way.
   Duration wal_latency{};

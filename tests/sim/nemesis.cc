@@ -94,7 +94,26 @@ void Nemesis::FailNextStart(Machine& victim) {
 
 void Nemesis::FillDisk(Machine& victim) { victim.FillDisk(world_.Below(24 << 10)); }
 
+// Pacing begins only under many writes.
+void Nemesis::RationWal(Machine& victim) {
+  world_.Trace("{}: every few syncs of its WAL stall", victim.name());
+  victim.wal_sync_delay = world_.Between(milliseconds(20), milliseconds(70));
+  victim.quick_wal_syncs = 5 + world_.Below(5);
+  constexpr Duration kBurst = milliseconds(700);
+  for (Duration at{}; at < kBurst; at += milliseconds(4))
+    world_.After(at, [this] { clients_.MakeCalls(); });
+  world_.After(kBurst, [&victim] {
+    victim.wal_sync_delay = {};
+    victim.quick_wal_syncs = 0;
+  });
+  if (!world_.OneIn(2)) return;
+  world_.After(world_.Between(kBurst / 2, kBurst), [&victim] {
+    if (victim.process() != nullptr) victim.Crash(/*power_cut=*/true);
+  });
+}
+
 void Nemesis::SlowWal(Machine& victim) {
+  if (world_.OneIn(5)) return RationWal(victim);
   world_.Trace("{}: its WAL is slow", victim.name());
   const Duration longest = world_.OneIn(4) ? milliseconds(1500) : milliseconds(100);
   victim.wal_sync_delay = world_.Between(milliseconds(1), longest);

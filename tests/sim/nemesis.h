@@ -29,6 +29,7 @@ class Nemesis {
   void FailNextStart(Machine& victim);
   void FillDisk(Machine& victim);
   void SlowWal(Machine& victim);
+  void RationWal(Machine& victim);
   void HangDisk(Machine& victim);
   void EndWhileWalHangs(Machine& victim);
   void StallDb(Machine& victim);

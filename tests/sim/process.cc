@@ -149,6 +149,7 @@ void Process::RunInline(bool may_sync) {
 void Process::WaitForWalSync() {
   const Duration delay = machine_.wal_sync_delay;
   if (delay == Duration::zero() || !alive() || !in_sync()) return;
+  if (++wal_syncs_ % (machine_.quick_wal_syncs + 1) != 0) return;
   world_.Note(Count::kSlowSyncs);
   world_.RunFor(delay);
 }

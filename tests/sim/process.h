@@ -98,6 +98,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   void OnRemoved() override { removed_ = true; }
   void OnSoftState(uint64_t leader, raft::Role role, uint64_t term) override;
   void OnFsync(Duration) override;
+  void OnSyncPaced() override { world_.Note(Count::kPacedSyncs); }
   void OnCommit(const Commit&) override;
   void OnCommitted(std::span<const raft::Entry> entries) override;
   void OnSnapshotSaved(uint64_t) override { world_.Note(Count::kSnapshotsSaved); }
@@ -148,7 +149,8 @@ class Process final : public member::MemberObserver, public peer::Transport {
   bool removed_ = false;
   uint64_t role_changes_ = 0;
   raft::Index wal_synced_ = 0;  // where the WAL ended at its last sync, whatever raft believes
-  bool commit_held_ = false;    // at the end of the backend's last turn
+  uint64_t wal_syncs_ = 0;
+  bool commit_held_ = false;  // at the end of the backend's last turn
   member::MemberOptions options_;
   std::unique_ptr<Autopilot> autopilot_;
   std::unique_ptr<member::Member> member_;
