@@ -1,5 +1,7 @@
 #include "client/endpoint.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <cctype>
 
@@ -69,6 +71,9 @@ Endpoint ParseEndpoint(std::string_view text) {
   endpoint.target = "dns:///" + std::string(rest);
   endpoint.authority = std::string(rest);
   endpoint.host = HostOf(rest);
+  // Not every root has an /etc/hosts. One list can hold both families only in this form.
+  if (ConsumePrefix(rest, "localhost:"))
+    endpoint.target = fmt::format("ipv6:[::ffff:127.0.0.1]:{0},[::1]:{0}", rest);
   return endpoint;
 }
 

@@ -53,7 +53,7 @@ def back_up_restore_and_drill(machine):
 
 
 def resolve_names_by_dns(machine: Machine) -> None:
-    """Moves the machine to a network of its own. The server resolves names with glibc, and the clients with c-ares."""
+    """Moves the machine to a network of its own, whose name server fails in the end."""
     names = Process(["unshare", "--net", sys.executable, ROOT / "tests/packaging/name_server.py"], machine.root.with_suffix(".dns"))
     machine.processes.append(names)
     names.wait_until("it listens", lambda: "listening" in names.log.read_text())
@@ -67,3 +67,7 @@ def resolve_names_by_dns(machine: Machine) -> None:
     server.wait_until("the member is ready", lambda: "ready to serve client requests" in server.log.read_text())
     for endpoint in ("member:2379", "localhost:2379"):
         assert engramctl(machine, endpoint, "put", "key", "value") == "OK\n"
+
+    machine.write("/etc/resolv.conf", "nameserver 127.0.0.2\noptions timeout:30 attempts:5\n")
+    machine.write("/etc/hosts", "127.0.0.1 listed\n")
+    assert engramctl(machine, "listed:2379", "put", "key", "value") == "OK\n"

@@ -1,4 +1,7 @@
-"""A DNS server that resolves member.test to 127.0.0.1. It takes port 53, so start it in a network namespace of its own."""
+"""A DNS server that resolves member.test to 127.0.0.1. It takes port 53, so start it in a network namespace of its own.
+
+On 127.0.0.2 it never responds.
+"""
 import socket
 import struct
 import subprocess
@@ -15,8 +18,9 @@ def response_to(query: bytes) -> bytes:
 
 if __name__ == "__main__":
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    with socket.socket(type=socket.SOCK_DGRAM) as server:
+    with socket.socket(type=socket.SOCK_DGRAM) as server, socket.socket(type=socket.SOCK_DGRAM) as silent:
         server.bind(("127.0.0.1", 53))
+        silent.bind(("127.0.0.2", 53))
         print("listening", flush=True)
         while True:
             request, client = server.recvfrom(512)
