@@ -133,7 +133,7 @@ class Machine:
         file = next(path for folder in ("/etc", "/usr/lib") if (path := self.path(f"{folder}/systemd/system/{name}.service")).exists())
         unit = dict(re.findall(r"^(\w+)=(.*)$", file.read_text(), re.M))
         assert unit["ProtectSystem"] == "strict"
-        env = {"PATH": PATH}
+        env = {"PATH": PATH} | dict(setting.split("=", 1) for setting in unit.get("Environment", "").split())
         if "EnvironmentFile" in unit:
             env |= dict(re.findall(r"^(\w+)=(.*)$", self.localise(self.path(unit["EnvironmentFile"]).read_text()), re.M))
 

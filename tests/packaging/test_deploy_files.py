@@ -1,4 +1,5 @@
 """The files in deploy/ agree with the programs and with each other."""
+import hashlib
 import json
 import re
 
@@ -55,6 +56,12 @@ def test_the_keepers_unit_may_write_where_an_example_does(example):
 
 def test_the_servers_unit_may_write_its_data_directory():
     assert is_within(re.search(r"^ETCD_DATA_DIR=(.*)", (DEPLOY / "systemd/engram.env").read_text(), re.M)[1], writable_paths("systemd/engram.service"))
+
+
+def test_the_settings_file_is_as_released_and_the_unit_turns_on_autopilot():
+    """If it changed, dpkg would stop each upgrade of a member that has edited it, and ask. New defaults go into the unit."""
+    assert hashlib.sha256((DEPLOY / "systemd/engram.env").read_bytes()).hexdigest() == "1d6b2937ce588b30ff7c7fb366059e7a3b193bd4833a039629fc5d1736372d81"
+    assert "\nEnvironment=ETCD_ENGRAM_AUTOPILOT=true\n" in (DEPLOY / "systemd/engram.service").read_text()
 
 
 def test_every_metric_of_the_dashboard_is_exported(tmp_path):
