@@ -4,6 +4,7 @@
 // load ours.
 #define _GNU_SOURCE
 #include <err.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,11 +19,28 @@ static char* Join(const char* first, const char* second, const char* third) {
   return text;
 }
 
+// Returns the absolute path of the file that `path` links to. Links to folders stay in it: the
+// keeper saves the server's path, and an upgrade may move a link such as /opt/engram.
+static char* FollowLinks(const char* path) {
+  char* file = Join(path, "", "");
+  if (file[0] != '/') {
+    const char* here = getcwd(NULL, 0);
+    if (here == NULL) err(kCannotRun, "cannot find the current folder");
+    file = Join(here, "/", file);
+  }
+  char target[PATH_MAX];
+  for (ssize_t length; (length = readlink(file, target, sizeof target - 1)) > 0;) {
+    target[length] = '\0';
+    strrchr(file, '/')[1] = '\0';
+    file = Join(target[0] == '/' ? "" : file, target, "");
+  }
+  return file;
+}
+
 int main(int argc, char** argv) {
   if (argc < 1) return kCannotRun;
   // Unlike /proc/self/exe, this needs no mount.
-  char* launcher = realpath((const char*)getauxval(AT_EXECFN), NULL);
-  if (launcher == NULL) err(kCannotRun, "cannot find its own file");
+  char* launcher = FollowLinks((const char*)getauxval(AT_EXECFN));
   const char* program = strrchr(launcher, '/') + 1;
   char* bin = Join(launcher, "", "");
   *strrchr(bin, '/') = '\0';

@@ -106,7 +106,10 @@ bool PrepareChild(const ProcessOptions& options, pid_t parent) {
     if (::dup2(options.input_fd, STDIN_FILENO) < 0) return false;
   } else if (!options.inherit_input) {
     ::close(STDIN_FILENO);
-    if (::open("/dev/null", O_RDONLY) != STDIN_FILENO) return false;
+    if (::open("/dev/null", O_RDONLY) != STDIN_FILENO) {  // an empty root has none
+      int ends[2];
+      if (::pipe(ends) != 0 || ::close(ends[1]) != 0) return false;
+    }
   }
   return options.working_dir.empty() || ::chdir(options.working_dir.c_str()) == 0;
 }

@@ -188,8 +188,11 @@ class Transfer {
     if (tls.skip_verify || !tls.ca_file.empty() || !tls.ca_pem.empty()) {
       Set(CURLOPT_CAINFO, static_cast<const char*>(nullptr));
       Set(CURLOPT_CAPATH, static_cast<const char*>(nullptr));
-    } else if (const char* bundle = SystemBundle(); bundle != nullptr) {
-      Set(CURLOPT_CAINFO, bundle);
+    } else {
+      // Null too: without a bundle at its default path, libcurl would not try the folder.
+      Set(CURLOPT_CAINFO, SystemBundle());
+      const char* folder = std::getenv("SSL_CERT_DIR");
+      if (folder != nullptr && *folder != '\0') Set(CURLOPT_CAPATH, folder);
     }
     SetPem(CURLOPT_CAINFO, tls.ca_file, CURLOPT_CAINFO_BLOB, tls.ca_pem);
     SetPem(CURLOPT_SSLCERT, tls.cert_file, CURLOPT_SSLCERT_BLOB, tls.cert_pem);

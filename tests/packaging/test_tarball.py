@@ -53,6 +53,20 @@ def test_it_runs_through_links_with_its_own_libraries_only(dist, tmp_path):
     assert refused.returncode == 127 and "move it to a path without ':'" in refused.stderr
 
 
+def test_drills_survive_an_upgrade_that_moves_the_link_to_its_folder(dist, tmp_path):
+    top = unpack(dist, tmp_path / "old")
+    (tmp_path / "current").symlink_to(top)
+    (tmp_path / "engram-keeper").symlink_to("current/bin/engram-keeper")
+    (tmp_path / "store").mkdir()
+    with running(tmp_path / "data") as server:
+        server.put("key", "value")
+        run("./engram-keeper", "init", f"--endpoints=http://{server.endpoint}", f"--store={tmp_path}/store", f"--dir={tmp_path}/keeper", cwd=tmp_path)
+        (tmp_path / "current").unlink()
+        (tmp_path / "current").symlink_to(top.rename(tmp_path / "new"))
+        for command in (["backup"], ["drill", "run"]):
+            run(tmp_path / "engram-keeper", f"--config={tmp_path}/keeper/keeper.yaml", *command)
+
+
 @pytest.fixture
 def foreign(new_machine, dist):
     """A system that has no shell and no library, with links to the unpacked programs on its PATH."""
@@ -143,6 +157,13 @@ def test_it_trusts_the_ca_certificates_of_another_distribution_and_runs_a_secret
             foreign.write("/etc/pki/tls/certs/ca-bundle.crt", (tmp_path / f"{trusted}.crt").read_text())
             listed = subprocess.run(foreign.command(["engram-keeper", "list"]), capture_output=True, text=True, timeout=300)
             assert bool(requests) == (trusted == "store"), listed.stderr
+
+        requests.clear()
+        foreign.path("/etc/pki/tls/certs/ca-bundle.crt").unlink()
+        foreign.write("/cas/store.crt", (tmp_path / "store.crt").read_text())
+        run("openssl", "rehash", foreign.path("/cas"))
+        listed = subprocess.run(foreign.command(["engram-keeper", "list"], env={"SSL_CERT_DIR": "/cas"}), capture_output=True, text=True, timeout=300)
+        assert requests, listed.stderr
 
 
 @pytest.mark.slow
