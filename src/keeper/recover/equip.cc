@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/files.h"
 #include "base/status.h"
@@ -153,6 +154,28 @@ absl::Status InstallKeeper(const Observations& seen, const Request& request, con
   return absl::OkStatus();
 }
 
+// Otherwise a keeper that stays would lose the cluster with its own member. Only whole endpoints
+// are replaced: a store may still be at an old address.
+void UpdateEndpoints(Member* member, Plan* plan) {
+  const std::string& path = member->setup.keeper_config;
+  const std::optional<config::Config> config = KeeperConfigOf(member->files, member->setup);
+  if (!config.has_value() || !member->files.contains(path)) return;
+  const Renames moved = MovedAddresses(plan->members);
+  Renames endpoints;
+  for (const config::Cluster& cluster : config->clusters) {
+    for (const std::string& url : cluster.endpoints) endpoints[url] = WithAddresses(url, moved);
+  }
+  const std::string before = ContentOf(member->files, path);
+  File file = member->files.at(path);
+  file.content = WithAddresses(before, endpoints);
+  if (file.content == before) return;
+  if (!std::exchange(file.link, "").empty()) file.mode = 0600;
+  Install({path, file, /*replace=*/true}, member);
+  if (member->treatment != Treatment::kKeep) return;
+  plan->warnings.push_back(fmt::format(
+      "{}: {} gets the new addresses; restart its keeper afterwards", member->seat.name, path));
+}
+
 absl::Status EquipMember(const Observations& seen, const Request& request, Member* member,
                          Plan* plan) {
   const Host& host = seen.hosts.at(member->destination);
@@ -191,6 +214,7 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
     member->node = NodeNameOverride(member->files);
     if (member->node.empty()) member->node = config::LowerCase(host.hostname);
   }
+  UpdateEndpoints(member, plan);
   if (untouched) return absl::OkStatus();
 
   if (setup.kubelet && bare && !member->files.contains(kKubeletConfig)) {

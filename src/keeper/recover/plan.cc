@@ -128,6 +128,17 @@ class Planner {
     return host.running ? State::kSilent : State::kFailing;
   }
 
+  std::string AdviceForUnreachable() const {
+    std::string names, flags;
+    for (const Roster::Entry& entry : roster_.entries) {
+      if (!absl::IsUnavailable(seen_.hosts.at(entry.destination).reached)) continue;
+      names += (names.empty() ? "" : " and ") + entry.seat.name;
+      flags += fmt::format(" --host {}=NEW-HOST", entry.seat.name);
+    }
+    return fmt::format(". Make {} reachable, or move with{}, or leave out with --gone NAME", names,
+                       flags);
+  }
+
   absl::Status AddMember(const Roster::Entry& entry) {
     const Host& host = seen_.hosts.at(entry.destination);
     const std::string& name = entry.seat.name;
@@ -135,10 +146,7 @@ class Planner {
     if (!host.reached.ok()) {
       return base::MakeStatus(absl::StatusCode::kUnavailable, "{}: {}{}", where,
                               base::Message(host.reached),
-                              absl::IsUnavailable(host.reached)
-                                  ? ". Make it reachable, or declare it gone: --host NAME=NEW-HOST "
-                                    "moves a member, --gone NAME leaves it out"
-                                  : "");
+                              absl::IsUnavailable(host.reached) ? AdviceForUnreachable() : "");
     }
     const absl::StatusOr<Seat> seat = SeatOn(host, entry, seen_.known);
     if (!seat.ok()) return base::Annotate(seat.status(), where);

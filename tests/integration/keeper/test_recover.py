@@ -176,7 +176,8 @@ def test_new_hosts_get_the_cluster_and_keepers_from_the_store_alone(new_plane):
     plane.put("/backed-up")
     plane.back_up()
     flags = [move(plane, host.wipe()) for host in list(plane.members)]
-    assert "No route to host" in plane.refusal(UNREACHABLE)
+    refusal = plane.refusal(UNREACHABLE)
+    assert "No route to host" in refusal and all(f"--host m{number}=NEW-HOST" in refusal for number in (1, 2, 3))
 
     report = plane.recover(*flags)
     check_whole(plane.members, ["/backed-up"])
@@ -197,6 +198,19 @@ def test_new_hosts_get_the_cluster_and_keepers_from_the_store_alone(new_plane):
     assert (recorded["token"], recorded["rto_seconds"], recorded["rpo_seconds"]) == (report["token"], report["rto_seconds"], report["rpo_seconds"])
     assert treatments(plane.recover()) == ["restore"] * 3
     check_whole(plane.members, ["/backed-up", "/later"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lost", [1, 2])
+def test_a_keeper_that_stays_learns_the_new_addresses(new_plane, lost):
+    plane = new_plane().create(keeper_pods=True)
+    plane.back_up()
+    old = plane.members[-lost:]
+    plane.recover(*[move(plane, host.wipe()) for host in old])
+    for host in plane.members:
+        config = host.path("/etc/engram-keeper/keeper.yaml").read_text()
+        assert all(member.client_url in config for member in plane.members) and not any(gone.client_url in config for gone in old), config
+    plane.members[0].sh("engram-keeper check")
 
 
 @pytest.mark.slow
