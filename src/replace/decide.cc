@@ -117,8 +117,8 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   return Because(
       Step::kWait,
       "the other members have no quorum, or their client URLs cannot be used ({}). "
-      "Start those that are down. If a majority has lost its data, stop all members, and "
-      "restore a backup or start a survivor with --force-new-cluster",
+      "Start those that are down. If a majority has lost its data, run 'engram-keeper recover'; "
+      "or stop all members, and restore a backup or start a survivor with --force-new-cluster",
       base::Message(error));
 }
 

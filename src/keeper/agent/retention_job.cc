@@ -23,6 +23,8 @@ namespace {
 constexpr base::Duration kRetentionPollEvery = std::chrono::seconds(1);
 // After a run that failed: a store may be back, and the stores must not fill up meanwhile.
 constexpr base::Duration kRetentionRetryAfter = std::chrono::minutes(5);
+// `status` shows why retention has stopped, which may end soon, as after a restore. It doubles.
+constexpr base::Duration kFirstRecheck = std::chrono::seconds(10);
 
 // Why not every copy that should go went; empty: all did.
 std::string RefusalsOf(const maintenance::PruneResult& result) {
@@ -40,7 +42,8 @@ base::Duration RetentionJob::Step() {
   const base::Duration every = context_.cluster.retention.every;
   const catalog::Time last = tracker_.retention().at;
   const catalog::Time now = context_.env.clock.Wall();
-  if (last != catalog::Time(0) && catalog::NextDue(now, last, every) > now) {
+  const bool rechecks = recheck_after_ > base::Duration(0) && now >= last + recheck_after_;
+  if (last != catalog::Time(0) && catalog::NextDue(now, last, every) > now && !rechecks) {
     return kRetentionPollEvery;
   }
 
@@ -80,7 +83,11 @@ absl::StatusOr<RetentionRun> RetentionJob::Prune() {
   if (clocks.Agree()) clock_watch_.Confirm();
   const catalog::RetentionPlan plan = maintenance::PlanPruning(
       now, clocks, clock_watch_.state(), cluster.retention, stores, repository.catalog());
-  if (!plan.stopped.empty()) return RetentionRun{.stopped = plan.stopped};
+  if (!plan.stopped.empty()) {
+    recheck_after_ = std::min(std::max(2 * recheck_after_, kFirstRecheck), cluster.retention.every);
+    return RetentionRun{.stopped = plan.stopped};
+  }
+  recheck_after_ = {};
 
   const std::string action = fmt::format("(retention of {})", cluster.name);
   const absl::Status audited =

@@ -32,6 +32,7 @@ class RetentionJob {
   TimelineWriters& writers_;
   maintenance::ClockWatch& clock_watch_;
   maintenance::News news_;
+  base::Duration recheck_after_{0};  // while the plan is stopped; zero otherwise
   std::atomic<uint64_t> pruned_objects_ = 0;
   std::atomic<uint64_t> pruned_bytes_ = 0;
 };

@@ -217,9 +217,10 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
   const base::Duration limit = RpoLimitFor(cluster.policy, evidence);
   if (verdict->rpo.has_value() && *verdict->rpo > limit + evidence.stores_read_in) {
     verdict->restore_point_overdue = true;
-    verdict->risks.push_back(fmt::format(
-        "the newest restore point is {} old, and the policy allows {}: is the daemon running?",
-        WholeSeconds(*verdict->rpo), WholeSeconds(limit)));
+    verdict->risks.push_back(
+        fmt::format("the newest restore point is {} old, and the policy allows {}{}",
+                    WholeSeconds(*verdict->rpo), WholeSeconds(limit),
+                    verdict->quorum ? ": is the daemon running?" : ""));
   }
 }
 
@@ -389,7 +390,8 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
     risks.push_back(
         fmt::format("the cluster does not respond: {}", base::Message(evidence.cluster.status())));
   } else if (!evidence.cluster->quorum) {
-    risks.emplace_back("the cluster has no quorum");
+    risks.emplace_back(
+        "the cluster has no quorum: start its members, or run `engram-keeper recover`");
   }
   JudgeRpo(cluster, evidence, now, &verdict);
   if (evidence.stores.ok()) {

@@ -14,7 +14,8 @@ def test_status_has_one_line_for_a_dead_member_and_one_for_a_lost_quorum(cluster
 
     cluster.leader().kill()
     status = keeper.json("status")[0]
-    assert "the cluster has no quorum" in status["risks"] and all(len(line) < 200 for line in status["risks"]), status
+    assert "the cluster has no quorum: start its members, or run `engram-keeper recover`" in status["risks"]
+    assert all(len(line) < 200 for line in status["risks"]), status
 
 
 def test_the_unit_waits_for_network_mounts() -> None:
