@@ -59,6 +59,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
               .disk_helpers = *disk_helpers_,
               .answers = *answers_,
               .answer_bytes = std::make_shared<ByteBudget>(options_.answer_bytes_max),
+              .read_hooks = std::make_shared<ReadHooks>(),
               .options = options_,
               .clock = *member.options().clock,
               .random = *member.options().random});

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "api/read_hooks.h"
 #include "api/waiting_call.h"
 #include "auth/options.h"
 #include "base/clock.h"
@@ -109,6 +110,7 @@ struct Context {
   HelperPool& disk_helpers;  // for what waits for a commit of the db, which must not delay reads
   Answers& answers;
   std::shared_ptr<ByteBudget> answer_bytes;
+  std::shared_ptr<ReadHooks> read_hooks;
   const ApiOptions& options;
   const base::Clock& clock;
   base::Random& random;

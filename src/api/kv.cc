@@ -39,6 +39,7 @@ void AnswerRange(const Context& context, const rpc::CallPtr& call, const mvcc::R
   if (context.member.auth().generation() != auth_generation)
     return AnswerRange(context, call, query);
   if (!result.ok()) return call->Finish(result.status());
+  context.read_hooks->OnRead(query.key);
   member::AppendRangeTail(*result, out);
   if (result->revision == guess) return call->Respond(std::move(message));
   rpc::Message corrected = context.WithHeader(result->revision);

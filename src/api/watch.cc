@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
-#include "absl/container/flat_hash_set.h"
 #include "api/access.h"
+#include "api/read_hooks.h"
 #include "base/limit.h"
 #include "base/status.h"
 #include "base/wire.h"
@@ -39,14 +39,9 @@ constexpr size_t kEventHeadBytes = 8;
 constexpr size_t kBacklogBytes = 64 << 10;
 constexpr size_t kBacklogResponses = 128;
 
-// For this long after a progress request, a stream is told of progress without asking, but a loop
-// does so at most once in the pause. See docs/decisions/0095-progress-is-sent-unasked.md.
-constexpr base::Duration kUnaskedProgressWindow = std::chrono::seconds(10);
-constexpr base::Duration kUnaskedProgressPause = std::chrono::milliseconds(5);
-// A stream's first requests get only their response, as from etcd.
+// A stream's first requests get only their response, as from etcd. See
+// docs/decisions/0095-progress-is-sent-unasked.md.
 constexpr uint64_t kPlainProgressRequests = 4;
-// Each watcher needs a response of its own. kube-apiserver has one on a stream.
-constexpr size_t kUnaskedProgressWatchersMax = 8;
 
 constexpr std::string_view kFromKey("\0", 1);
 
@@ -57,13 +52,6 @@ std::string AuthCancelReason(const absl::Status& status) {
                                                                   : "PermissionDenied";
   return fmt::format("rpc error: code = {} desc = {}", code, base::Message(status));
 }
-
-class ProgressListener {
- public:
-  virtual ~ProgressListener() = default;
-  // The group has drained up to a new revision. False if the listener wants no further calls.
-  virtual bool OnProgress() = 0;
-};
 
 }  // namespace
 
@@ -83,16 +71,6 @@ class WatchLoop {
   void DrainNow() {
     ++drains_;
     if (group_.Drain()) PostDrain();
-    if (!listeners_.empty() && !paused_ && group_.revision() != announced_) AnnounceProgress();
-  }
-  // Call DrainNow() soon.
-  void AddListener(ProgressListener* listener) {
-    listeners_.insert(listener);
-    group_.WakeForEveryRevision(!paused_);
-  }
-  void RemoveListener(ProgressListener* listener) {
-    listeners_.erase(listener);
-    if (listeners_.empty()) group_.WakeForEveryRevision(false);
   }
   void PostDrain() {
     loop_.Post([this] { DrainNow(); });
@@ -102,35 +80,15 @@ class WatchLoop {
   std::atomic<uint64_t> compacted_watchers{0};
 
  private:
-  void AnnounceProgress() {
-    announced_ = group_.revision();
-    paused_ = true;
-    group_.WakeForEveryRevision(false);
-    // A copy, since a stream may end when it sends.
-    for (ProgressListener* listener : std::vector(listeners_.begin(), listeners_.end())) {
-      if (listeners_.contains(listener) && !listener->OnProgress()) listeners_.erase(listener);
-    }
-    loop_.RunAfter(kUnaskedProgressPause, [this] {
-      paused_ = false;
-      group_.WakeForEveryRevision(!listeners_.empty());
-      DrainNow();
-    });
-  }
-
   const Context& context_;
   net::Loop& loop_;
   mvcc::WatcherGroup group_;
   uint64_t drains_ = 0;
-  absl::flat_hash_set<ProgressListener*> listeners_;
-  int64_t announced_ = 0;
-  bool paused_ = false;
 };
 
 namespace {
 
-class WatchStream final : public rpc::StreamReceiver,
-                          public mvcc::WatchSink,
-                          public ProgressListener {
+class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
  public:
   WatchStream(WatchLoop& loop, std::atomic<uint64_t>& all_watchers, rpc::CallPtr call)
       : loop_(loop), all_watchers_(all_watchers), context_(loop.context()), call_(std::move(call)) {
@@ -242,23 +200,6 @@ class WatchStream final : public rpc::StreamReceiver,
     if (call_ != nullptr) SendCanceled(id, base::Message(status));
   }
 
-  // --- ProgressListener ---
-  bool OnProgress() override {
-    if (call_ == nullptr || loop_.loop().Now() >= unasked_progress_until_ ||
-        entries_.size() > kUnaskedProgressWatchersMax)
-      return false;
-    if (call_->queued_bytes() >= kBacklogBytes) return true;
-    const int64_t revision = loop_.group().revision();
-    for (const auto& [id, entry] : entries_) {
-      if (entry->progress_notify && entry->told_revision < revision &&
-          loop_.group().IsSynced(entry->watcher)) {
-        entry->told_revision = revision;
-        SendProgress(id);
-      }
-    }
-    return true;
-  }
-
  private:
   // Counts among all watchers while it lives.
   struct Entry {
@@ -277,6 +218,7 @@ class WatchStream final : public rpc::StreamReceiver,
     bool progress_notify = false;
     bool told_since_tick = false;
     int64_t told_revision = 0;  // of its last event or progress
+    std::shared_ptr<ReadHooks::Hook> read_hook;
   };
 
   // The batch of `delivery` whose buffer holds `body`; null when none does.
@@ -389,15 +331,23 @@ class WatchStream final : public rpc::StreamReceiver,
   }
 
   void BeginUnaskedProgress() {
-    bool wanted = false;
     for (const auto& [id, entry] : entries_) {
       entry->told_revision = loop_.group().revision();
-      wanted = wanted || entry->progress_notify;
+      if (!entry->progress_notify || entry->read_hook != nullptr) continue;
+      entry->read_hook = context_.read_hooks->Add(entry->watcher->spec().key, loop_.loop(),
+                                                  [this, read = id] { OnKeyRead(read); });
     }
-    if (!wanted) return;
-    unasked_progress_until_ = loop_.loop().Now() + kUnaskedProgressWindow;
-    loop_.AddListener(this);
-    loop_.PostDrain();
+  }
+
+  void OnKeyRead(int64_t id) {
+    loop_.DrainNow();  // may end the watcher
+    if (call_ == nullptr || call_->queued_bytes() >= kBacklogBytes) return;
+    const auto it = entries_.find(id);
+    if (it == entries_.end() || !loop_.group().IsSynced(it->second->watcher)) return;
+    const int64_t revision = loop_.group().revision();
+    if (it->second->told_revision >= revision) return;
+    it->second->told_revision = revision;
+    SendProgress(id);
   }
 
   void SendProgress(int64_t id) {
@@ -436,7 +386,6 @@ class WatchStream final : public rpc::StreamReceiver,
 
   void RemoveAll() {
     loop_.loop().Cancel(&timer_);
-    loop_.RemoveListener(this);
     for (const auto& [id, entry] : entries_) loop_.group().Remove(entry->watcher);
     entries_.clear();
   }
@@ -454,7 +403,6 @@ class WatchStream final : public rpc::StreamReceiver,
   base::Duration progress_interval_{};
   net::TimerId timer_;
   uint64_t progress_requests_ = 0;
-  base::Duration unasked_progress_until_{};
 };
 
 }  // namespace

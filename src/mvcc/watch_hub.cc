@@ -85,7 +85,6 @@ void WatchHub::Publish(std::shared_ptr<const EventBatch> batch) {
   for (WatcherGroup* group : groups_) {
     if (group->settled_ + 1 == revision && !MayConcern(group->interests_, *batch)) {
       group->settled_ = revision;
-      if (group->wakes_for_all_.load(std::memory_order_relaxed)) group->news_ = true;
     } else {
       group->news_ = true;
     }

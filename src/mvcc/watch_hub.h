@@ -226,9 +226,6 @@ class WatcherGroup {
   void Remove(Watcher* watcher);
   // The sink of a blocked watcher has room again. No-op if it is not blocked.
   void Unblock(Watcher* watcher);
-  // Whether revisions that concern none of the watchers wake the group too. Holds for those that
-  // the next Drain() does not see.
-  void WakeForEveryRevision(bool on) { wakes_for_all_.store(on, std::memory_order_relaxed); }
 
   // Delivers what is new, then does one slice of catching up: about `history_records` records of
   // the db are looked at. True when there is more to do at once: call it again after other work of
@@ -252,7 +249,6 @@ class WatcherGroup {
   WatchHub& hub_;
   absl::AnyInvocable<void()> wake_;
   std::atomic<bool> woken_{false};
-  std::atomic<bool> wakes_for_all_{false};
   int64_t position_ = 0;  // drained up to here
   std::vector<std::unique_ptr<Watcher>> watchers_;
   std::unique_ptr<Impl> impl_;

@@ -1,4 +1,4 @@
-"""Progress that is sent unasked after a progress request."""
+"""Progress that is sent unasked when a watcher's key is read."""
 import contextlib
 import http.client
 import json
@@ -39,13 +39,23 @@ def revision_of(result):
     return int(result["header"]["revision"])
 
 
-def test_a_quiet_watcher_hears_of_each_revision_once_it_keeps_asking(member):
-    with watch(member, create("quiet"), *ASKS) as results:
+def put_and_read(member, key):
+    revision = put(member, "other")
+    member.get(key)
+    return revision
+
+
+def test_a_quiet_watcher_hears_of_the_revision_when_its_key_is_read_and_only_then(member):
+    with watch(member, create("quiet/"), *ASKS) as results:
         last_response(results)
-        for _ in range(5):
-            revision = put(member, "other")
+        for key in ("quiet", "quiet/") * 2:
+            put_and_read(member, "quiet/pod")
+            revision = put_and_read(member, key)
             result = next(results)
             assert (revision_of(result), result.get("watch_id"), result.get("events")) == (revision, None, None)
+        member.get("quiet/")
+        put(member, "quiet/")
+        assert "events" in next(results)
 
 
 def test_a_watcher_that_did_not_ask_for_both_gets_only_events(member):
@@ -54,7 +64,7 @@ def test_a_watcher_that_did_not_ask_for_both_gets_only_events(member):
         last_response(plain)
         with watch(member, create("quiet"), *ASKS) as eager:
             last_response(eager)
-            assert put(member, "other") == revision_of(next(eager))
+            assert put_and_read(member, "quiet") == revision_of(next(eager))
         put(member, "quiet")
         assert "events" in next(silent)
         assert "events" in next(plain)
@@ -65,7 +75,7 @@ def test_the_first_requests_of_a_stream_get_only_their_responses(member):
         last_response(new, 4)
         last_response(eager)
         for _ in range(3):
-            assert put(member, "other") == revision_of(next(eager))
+            assert put_and_read(member, "quiet") == revision_of(next(eager))
         put(member, "quiet")
         assert "events" in next(new)
 
@@ -79,6 +89,7 @@ def test_unasked_progress_never_overtakes_an_event(member):
             revision = put(member, key)
             if key == "mine":
                 written.append(revision)
+            member.get("mine")
         written.append(put(member, "mine"))
 
     with watch(member, create("mine"), *ASKS) as results:
