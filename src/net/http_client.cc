@@ -1,10 +1,7 @@
 #include "net/http_client.h"
 
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/eventfd.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -151,11 +148,6 @@ absl::Status HttpClient::WriteAll(std::string_view bytes) {
     if (written.await != Await::kNothing) RETURN_IF_ERROR(Wait(written.await));
   }
   return absl::OkStatus();
-}
-
-void HttpClient::DelayAcknowledgements() {
-  const int off = 0;
-  if (!url_.is_unix()) ::setsockopt(socket_.fd(), IPPROTO_TCP, TCP_QUICKACK, &off, sizeof off);
 }
 
 absl::Status HttpClient::SendRequest(const HttpRequest& request) {

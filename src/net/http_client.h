@@ -78,9 +78,6 @@ class HttpClient {
 
   // How long each of the following calls may take without progress.
   void set_timeout(base::Duration timeout) { timeout_ = timeout; }
-  // Lets TCP acknowledge every second segment only, until the next pause of about 40 ms. Linux does
-  // that by itself only where data flows both ways.
-  void DelayAcknowledgements();
   absl::Status SendRequest(const HttpRequest& request);
   absl::Status SendBody(std::string_view bytes);
   absl::StatusOr<HttpResponseHead> ReadHead();

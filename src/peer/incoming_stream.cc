@@ -22,8 +22,6 @@ constexpr size_t kErrorBytesMax = 4 << 10;
 constexpr size_t kQuietBytesMax = 32 << 10;
 // Other threads may keep adding work, and meanwhile nobody reads this stream.
 constexpr int kInlineRoundsMax = 3;
-// On a busy stream, acknowledging each message costs half as much as reading it.
-constexpr uint64_t kReadsPerDelay = 32;
 
 }  // namespace
 
@@ -100,8 +98,7 @@ absl::Status IncomingStream::Run(const base::Url& url) {
            {"remote-peer-id", base::IdToHex(remote_)});
   Connection connection{.client = *client,
                         .decoder = StreamDecoder(kind_, link_.identity.member_id, remote_)};
-  for (uint64_t reads = 1; connection.status.ok(); ++reads) {
-    if (reads % kReadsPerDelay == 0) client->DelayAcknowledgements();
+  while (connection.status.ok()) {
     bool owed = false;
     connection.status = ReadOnce(connection, &owed);
     if (owed) RunRounds(connection);
