@@ -35,7 +35,8 @@ void Machine::TickLeader() {
   }
   if (self.heartbeat_elapsed >= config_.heartbeat_ticks) {
     self.heartbeat_elapsed = 0;
-    if (!MaySkipHeartbeat()) BroadcastHeartbeat();
+    self.skipped_heartbeat = !self.skipped_heartbeat && MaySkipHeartbeat();
+    if (!self.skipped_heartbeat) BroadcastHeartbeat();
     for (auto& [member, progress] : group_.progress) progress.has_responded = false;
   }
 }

@@ -80,6 +80,7 @@ class Machine {
   };
   struct Leader {
     int heartbeat_elapsed = 0;
+    bool skipped_heartbeat = false;  // the last one that was due
     NodeId transferee = kNoNode;
     // No configuration change may be proposed before this entry, the last one that may be a change,
     // is applied.

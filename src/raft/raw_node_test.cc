@@ -325,13 +325,13 @@ TEST(RawNode, SkipsAHeartbeatOnlyAfterOneThatAllAnsweredWithNothingUnderWay) {
   Solo solo({1, 2, 3}, {.skip_quiet_heartbeats = true});
   solo.Lead({2, 3});
   // For each of four ticks, the number of heartbeats.
-  const auto ticks = [&](const std::vector<NodeId>& responding) {
+  const auto ticks = [&](const std::vector<NodeId>& responding, bool late = false) {
     std::string counts;
     for (int i = 0; i < 4; ++i) {
       solo.node->Tick();
       const std::vector<Message> sent = OfType(solo.Drain(), MessageType::kHeartbeat);
       counts += std::to_string(sent.size());
-      for (const NodeId id : sent.empty() ? std::vector<NodeId>() : responding) {
+      for (const NodeId id : sent.empty() && !late ? std::vector<NodeId>() : responding) {
         EXPECT_OK(solo.node->Step(
             {.type = MessageType::kHeartbeatResp, .to = 1, .from = id, .term = solo.node->term()}));
       }
@@ -339,6 +339,7 @@ TEST(RawNode, SkipsAHeartbeatOnlyAfterOneThatAllAnsweredWithNothingUnderWay) {
     return counts;
   };
   EXPECT_EQ(ticks({2, 3}), "2020");
+  EXPECT_EQ(ticks({2, 3}, /*late=*/true), "2020") << "responses to earlier ones keep arriving";
   EXPECT_EQ(ticks({2}), "2222");
 
   ASSERT_OK(solo.node->Propose(Buffer::Copy("x")));
