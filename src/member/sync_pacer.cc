@@ -9,8 +9,8 @@ namespace {
 constexpr base::Duration kPacerWindow = std::chrono::milliseconds(200);
 constexpr base::Duration kStalledSync = std::chrono::milliseconds(10);
 constexpr base::Duration kSyncGapMax = std::chrono::milliseconds(20);
-// After so many, the stalls have another cause, and the pacer rests.
-constexpr int kStalledWindowsMax = 5;
+// If syncs stall nearly as much under the gap for so long, there is another cause.
+constexpr base::Duration kPacerTrial = std::chrono::seconds(1);
 constexpr base::Duration kPacerRest = std::chrono::minutes(1);
 
 }  // namespace
@@ -35,14 +35,20 @@ void SyncPacer::Adapt(base::Duration now) {
         window_.stalls >= 2 && window_.syncs >= 5 * window_.stalls && window_.stalled >= length / 4;
     if (!is_rationed || !shares_syncs || now < resting_until_) return;
     gap_ = first_gap_ = std::min(length / window_.syncs * 9 / 8, kSyncGapMax);
-    stalled_windows_ = 0;
+    first_stall_per_sync_ = window_.stalled / window_.syncs;
+    trial_ = {.begun = now};
     return;
   }
 
   const bool has_stalled = window_.stalled >= length / 8;
-  stalled_windows_ = has_stalled ? stalled_windows_ + 1 : 0;
   gap_ = has_stalled ? std::min({gap_ * 5 / 4, 2 * first_gap_, kSyncGapMax}) : gap_ * 15 / 16;
-  if (stalled_windows_ == kStalledWindowsMax) resting_until_ = now + kPacerRest;
+  trial_.syncs += window_.syncs;
+  trial_.stalled += window_.stalled;
+  if (now - trial_.begun >= kPacerTrial) {
+    if (trial_.stalled / trial_.syncs > first_stall_per_sync_ / 2)
+      resting_until_ = now + kPacerRest;
+    trial_ = {.begun = now};
+  }
   if (now < resting_until_ || !shares_syncs || gap_ < first_gap_ / 2) gap_ = {};
 }
 

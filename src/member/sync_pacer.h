@@ -32,7 +32,8 @@ class SyncPacer {
   bool last_stalled_ = false;
   base::Duration gap_{};
   base::Duration first_gap_{};
-  int stalled_windows_ = 0;  // in a row, although the syncs were paced
+  base::Duration first_stall_per_sync_{};
+  Window trial_;  // several windows under the gap
   base::Duration resting_until_ = base::Duration::min();
 };
 

@@ -93,6 +93,16 @@ TEST_F(SyncPacerTest, RestsIfTheStallsDoNotDependOnTheRate) {
   EXPECT_EQ(widest_gap_, base::Duration::zero());
 }
 
+TEST_F(SyncPacerTest, RestsIfEverySoManySyncsStall) {
+  const PacedDisk disk = [syncs = 0](base::Duration begun) mutable {
+    return ++syncs % 12 == 0 ? begun + milliseconds(15) : QuickDisk(begun);
+  };
+  Run(disk, seconds(3));
+  EXPECT_GT(std::exchange(widest_gap_, {}), base::Duration::zero());
+  Run(disk, seconds(55));
+  EXPECT_EQ(widest_gap_, base::Duration::zero());
+}
+
 TEST_F(SyncPacerTest, NeverDelaysALoneClient) {
   const PacedDisk disk = RationedDisk(25);
   for (int i = 0; i < 1000; ++i) Note(std::exchange(now_, disk(now_)), 1);
