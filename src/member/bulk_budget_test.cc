@@ -10,7 +10,8 @@ namespace {
 
 class BulkBudgetTest : public ClusterTest {
  protected:
-  static constexpr size_t kValueBytes = 1000;  // one of them fills the budget
+  // One of them fills the budget, whose shares are many: each step here takes 20 ms.
+  static constexpr size_t kValueBytes = 13'000;
 
   BulkBudgetTest() {
     for (auto& node : nodes_) {
@@ -52,6 +53,41 @@ TEST_F(BulkBudgetTest, NoWriteTimesOutOnASlowLink) {
   network_.set_delay_steps(5);
   BeginLargePuts(Follower(), 100);  // one at a time, they would take most of a minute
   EXPECT_EQ(AwaitLargePuts().size(), 100u);
+}
+
+TEST_F(BulkBudgetTest, NoWriteMissesItsClientsDeadline) {
+  Start();
+  std::vector<Result> puts(40);
+  for (Result& put : puts) {
+    ProposalPtr proposal = Into(&put);
+    proposal->deadline = clock_.now + std::chrono::milliseconds(500);
+    Follower().member->Propose(RequestKind::kPut, PutOf("k", std::string(kValueBytes, 'v')),
+                               std::move(proposal));
+  }
+  for (const Result& put : puts) EXPECT_OK(Await(put).status);
+}
+
+TEST_F(BulkBudgetTest, TheBudgetGrowsWithTheTimeOfACommit) {
+  for (auto& node : nodes_) node->options.bulk_write_bytes = kValueBytes / 10;
+  Start();
+  network_.set_delay_steps(3);
+  for (int i = 0; i < 300; ++i) Step();
+  const base::Duration begun = clock_.now;
+  BeginLargePuts(Follower(), 60);  // with one share, the last would go after 3.5 s
+  AwaitLargePuts();
+  EXPECT_LT(clock_.now - begun, std::chrono::milliseconds(2500));
+}
+
+TEST_F(BulkBudgetTest, WritesThatItHoldsTakeNoRoomFromThoseThatWaitForASync) {
+  Start();
+  Node& leader = Leader();
+  for (auto& node : nodes_) node->runtime->wal().set_busy(true);
+  BeginLargePuts(leader, 140);
+  Step(std::chrono::milliseconds(1));
+  BeginLargePuts(leader, 140);
+  for (int i = 0; i < 30; ++i) Step();
+  for (auto& node : nodes_) node->runtime->wal().set_busy(false);
+  EXPECT_EQ(AwaitLargePuts().size(), 280u);
 }
 
 TEST_F(BulkBudgetTest, NoWriteIsRefusedForThoseThatWait) {

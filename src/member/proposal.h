@@ -46,6 +46,7 @@ class Proposal {
   raft::Term leader_term = 0;
   // Unless 0, it can no longer time out once this member's WAL has synced that entry.
   raft::Index timed_until_synced = 0;
+  bool withheld = false;       // by the BulkBudget, which limits the bytes of such proposals itself
   bool behind_change = false;  // a membership change that has waited for another one
 };
 using ProposalPtr = std::unique_ptr<Proposal>;

@@ -62,6 +62,7 @@ void ProposalRouter::Flush(base::Duration now, bool hold_own) {
       node_.uncommitted_bytes() <= options_.uncommitted_bytes_max && !options_.is_memory_full();
   if (!forwarded_.empty()) FlushForwarded(now);
   if (!held_.empty()) FlushOwn(now, hold_own);
+  bulk_.Observe(node_.last_index(), node_.commit_index(), now);
 }
 
 absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Duration now) const {
@@ -78,7 +79,7 @@ absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Durati
 void ProposalRouter::FlushOwn(base::Duration now, bool hold) {
   std::vector<ProposalPtr> batch;
   uint64_t held_bytes = 0;
-  bulk_.BeginPass(held_, waiters_);
+  bulk_.BeginPass(held_, waiters_, now);
   for (ProposalPtr& proposal : std::exchange(held_, {})) {
     if (absl::Status reason = ReasonToDrop(*proposal, now); !reason.ok()) {
       Fail(*proposal, std::move(reason));
@@ -100,8 +101,8 @@ void ProposalRouter::FlushOwn(base::Duration now, bool hold) {
         (is_change ? !HoldChange(proposal->data, now) : bulk_.Admit(*proposal, now))) {
       if (is_change && RemovesSelf(proposal->data)) own_removal_id_ = proposal->request_id;
       batch.push_back(std::move(proposal));
-    } else if (held_bytes <= options_.held_bytes_max) {
-      held_bytes += proposal->data.size();
+    } else if (proposal->withheld || held_bytes <= options_.held_bytes_max) {
+      if (!proposal->withheld) held_bytes += proposal->data.size();
       held_.push_back(std::move(proposal));
     } else {
       base::LimitReached(base::Limit::kProposalQueueBytes);
