@@ -124,6 +124,7 @@ def test_json_fields_exit_statuses_and_metrics(golden):  # noqa: F811
 
     keeper.start()
     wait_for("the drill's metrics", lambda: keeper.metric("drill_success") is not None)
+    wait_for("the first retention", lambda: keeper.metric("retention_last_timestamp_seconds"))
     connection = http.client.HTTPConnection("127.0.0.1", keeper.port)
     connection.request("GET", "/metrics")
     page = connection.getresponse().read().decode()
