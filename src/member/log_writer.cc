@@ -54,7 +54,7 @@ void LogWriter::Flush() {
   }
   batch_.swap(queue_);
   batch_begun_ = now;
-  queued_bytes_ = 0;
+  const uint64_t bytes = std::exchange(queued_bytes_, 0);
   const size_t entries = std::exchange(queued_entries_, 0);
 
   const bool only_append = batch_.size() == 1 && batch_.front().work == nullptr;
@@ -62,18 +62,18 @@ void LogWriter::Flush() {
     if (const absl::Status kept = Perform(batch_.front()); !kept.ok()) return parts_.on_fatal(kept);
     return EndBatch();
   }
-  parts_.raft.PostWrite([this, entries] { WriteBatch(entries); },
+  parts_.raft.PostWrite([this, entries, bytes] { WriteBatch(entries, bytes); },
                         only_append && entries <= kEntriesSyncedInlineMax);
 }
 
-void LogWriter::WriteBatch(size_t entries) {
+void LogWriter::WriteBatch(size_t entries, uint64_t bytes) {
   for (Write& write : batch_) {
     if (parts_.status.failed) return;
     if (const absl::Status saved = Perform(write); !saved.ok()) return parts_.on_fatal(saved);
   }
-  parts_.raft.PostAndRun([this, entries] {
+  parts_.raft.PostAndRun([this, entries, bytes] {
     last_wait_ = Wait(parts_.clock.Monotonic());
-    pacer_.OnSync(batch_begun_, batch_begun_ + last_wait_, entries);
+    pacer_.OnSync(batch_begun_, batch_begun_ + last_wait_, entries, bytes);
     EndBatch();
   });
 }

@@ -84,7 +84,7 @@ class LogWriter {
     std::optional<base::Duration> sync_took = std::nullopt;
   };
 
-  void WriteBatch(size_t entries);  // the WAL's executor
+  void WriteBatch(size_t entries, uint64_t bytes);  // the WAL's executor
   absl::Status Perform(Write& write);
   void EndBatch();
 

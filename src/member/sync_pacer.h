@@ -11,7 +11,7 @@ namespace member {
 
 class SyncPacer {
  public:
-  void OnSync(base::Duration begun, base::Duration ended, uint64_t entries);
+  void OnSync(base::Duration begun, base::Duration ended, uint64_t entries, uint64_t bytes);
   // When the next sync may begin.
   base::Duration next() const { return last_begun_ + gap_; }
   // Zero while syncs are not paced.
@@ -22,6 +22,7 @@ class SyncPacer {
     base::Duration begun{};
     int64_t syncs = 0;
     uint64_t entries = 0;
+    uint64_t bytes = 0;
     int64_t stalls = 0;  // after a quick sync
     base::Duration stalled{};
   };
@@ -33,6 +34,7 @@ class SyncPacer {
   base::Duration gap_{};
   base::Duration first_gap_{};
   base::Duration first_stall_per_sync_{};
+  int failed_trials_ = 0;
   Window trial_;  // several windows under the gap
   base::Duration resting_until_ = base::Duration::min();
 };

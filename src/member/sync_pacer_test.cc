@@ -52,11 +52,12 @@ class SyncPacerTest : public testing::Test {
     return waits[waits.size() * 99 / 100];
   }
   void Note(base::Duration begun, size_t entries) {
-    pacer_.OnSync(begun, now_, entries);
+    pacer_.OnSync(begun, now_, entries, entries * entry_bytes_);
     widest_gap_ = std::max(widest_gap_, pacer_.gap());
   }
 
   SyncPacer pacer_;
+  uint64_t entry_bytes_ = 2000;
   base::Duration now_ = seconds(100);
   base::Duration widest_gap_{};
 };
@@ -68,7 +69,7 @@ TEST_F(SyncPacerTest, SpreadsARationOverItsSliceAndStopsWhenTheLimitGoes) {
     const base::Duration unpaced = Run(disk, milliseconds(150));
     Run(disk, seconds(1));
     EXPECT_LT(Run(disk, seconds(30)), unpaced * 2 / 3);
-    Run(QuickDisk, seconds(5));
+    Run(QuickDisk, seconds(10));
     EXPECT_EQ(pacer_.gap(), base::Duration::zero());
   }
 }
@@ -87,7 +88,7 @@ TEST_F(SyncPacerTest, LeavesQuickAndEvenlySlowDisksAndSingleStallsAlone) {
 }
 
 TEST_F(SyncPacerTest, RestsIfTheStallsDoNotDependOnTheRate) {
-  Run(SharedDisk, seconds(2));
+  Run(SharedDisk, seconds(5));
   EXPECT_GT(std::exchange(widest_gap_, {}), base::Duration::zero());
   Run(SharedDisk, seconds(55));
   EXPECT_EQ(widest_gap_, base::Duration::zero());
@@ -97,9 +98,15 @@ TEST_F(SyncPacerTest, RestsIfEverySoManySyncsStall) {
   const PacedDisk disk = [syncs = 0](base::Duration begun) mutable {
     return ++syncs % 12 == 0 ? begun + milliseconds(15) : QuickDisk(begun);
   };
-  Run(disk, seconds(3));
+  Run(disk, seconds(5));
   EXPECT_GT(std::exchange(widest_gap_, {}), base::Duration::zero());
   Run(disk, seconds(55));
+  EXPECT_EQ(widest_gap_, base::Duration::zero());
+}
+
+TEST_F(SyncPacerTest, NeverDelaysLargeWrites) {
+  entry_bytes_ = 100'000;
+  Run(RationedDisk(25), seconds(2));
   EXPECT_EQ(widest_gap_, base::Duration::zero());
 }
 
