@@ -1,7 +1,6 @@
 #include "member/bulk_budget.h"
 
 #include <algorithm>
-#include <utility>
 
 #include "base/check.h"
 
@@ -19,25 +18,23 @@ constexpr base::Duration kBulkFlightMax = std::chrono::seconds(1);
 
 }  // namespace
 
-void BulkBudget::Observe(raft::Index last, raft::Index committed, base::Duration now) {
-  if (timed_index_ != 0 && committed >= timed_index_) {
-    if (now - timed_since_ <= commit_time_ || now >= commit_time_until_) {
-      commit_time_ = now - timed_since_;
-      commit_time_until_ = now + kCommitTimeKept;
-    }
-    timed_index_ = 0;
+// The round that commits a write comes here before the write is applied, but the next may be late.
+void BulkBudget::Observe(const Waiters& waiters, base::Duration now) {
+  if (timed_.request_id == 0) return;
+  if (waiters.Has(timed_.request_id)) {
+    timed_for_ = now - timed_.at;
+    return;
   }
-  // Only an entry that has just come, which no earlier call has seen.
-  if (std::exchange(last_index_, last) >= last || timed_index_ != 0 || last <= committed) return;
-  timed_index_ = last;
-  timed_since_ = now;
+  timed_ = {};
+  if (timed_for_ > commit_time_ && now < commit_time_until_) return;
+  commit_time_ = timed_for_;
+  commit_time_until_ = now + kCommitTimeKept;
 }
 
 void BulkBudget::BeginPass(const std::vector<ProposalPtr>& held, const Waiters& waiters,
                            base::Duration now) {
-  const size_t ended = std::erase_if(
-      in_flight_, [&](const Admitted& write) { return !waiters.Has(write.request_id); });
-  if (ended > 0 && now < commit_time_until_) commit_time_until_ = now + kCommitTimeKept;
+  std::erase_if(in_flight_, [&](const Admitted& write) { return !waiters.Has(write.request_id); });
+  if (exhausted_ && now < commit_time_until_) commit_time_until_ = now + kCommitTimeKept;
   in_flight_bytes_ = 0;
   for (const Admitted& write : in_flight_) in_flight_bytes_ += write.bytes;
   held_bytes_ = 0;
@@ -55,6 +52,10 @@ bool BulkBudget::Admit(Proposal& proposal, base::Duration now) {
     in_flight_.push_back({.request_id = proposal.request_id, .bytes = bytes, .at = now});
     in_flight_bytes_ += bytes;
   }
+  if (timed_.request_id == 0) {
+    timed_ = {.request_id = proposal.request_id, .at = now};
+    timed_for_ = {};
+  }
   CHECK_OP(bytes, <=, held_bytes_);
   held_bytes_ -= bytes;
   return true;
@@ -64,10 +65,10 @@ bool BulkBudget::HasToWait(const Proposal& proposal, base::Duration now) const {
   const auto shares = static_cast<uint64_t>(
       std::clamp<int64_t>(commit_time_ / kCommitTimePerShare, 1, kBulkSharesMax));
   if (in_flight_bytes_ < shares * kBulkShareFactor * options_.write_bytes_min) return false;
-  const base::Duration time_allowed =
-      std::min(proposal.deadline, proposal.started + options_.request_timeout) - proposal.started;
+  const base::Duration end =
+      std::min(proposal.deadline, proposal.started + options_.request_timeout);
   return now - in_flight_.front().at < kBulkFlightMax &&
-         now - proposal.started < time_allowed / 2 &&
+         end - now > std::max((end - proposal.started) / 2, 3 * commit_time_) &&
          held_bytes_ <= options_.held_bytes_max / 4 * 3;
 }
 

@@ -21,8 +21,8 @@ class BulkBudget {
   };
   explicit BulkBudget(const Options& options) : options_(options) {}
 
-  // Learns how long a commit takes. Call it in each round.
-  void Observe(raft::Index last, raft::Index committed, base::Duration now);
+  // Learns how long this member's writes take to commit. Call it in each round, before a pass.
+  void Observe(const Waiters& waiters, base::Duration now);
   // Begins a pass over `held`, which are in the order of their arrival.
   void BeginPass(const std::vector<ProposalPtr>& held, const Waiters& waiters, base::Duration now);
   // Whether the next proposal of the pass may go. If so, it must be added to the waiters.
@@ -44,10 +44,9 @@ class BulkBudget {
   uint64_t held_bytes_ = 0;
   bool exhausted_ = false;
 
-  raft::Index last_index_ = 0;
-  raft::Index timed_index_ = 0;  // awaits its commit; 0: none
-  base::Duration timed_since_{};
-  // The shortest of late. It does not age while large writes flow, since they lengthen all others.
+  Admitted timed_;  // one write of any size at a time
+  base::Duration timed_for_{};
+  // The shortest of late. It does not age while large writes wait, since they lengthen all others.
   base::Duration commit_time_{};
   base::Duration commit_time_until_ = base::Duration::min();
 };

@@ -67,11 +67,31 @@ TEST_F(BulkBudgetTest, NoWriteMissesItsClientsDeadline) {
   for (const Result& put : puts) EXPECT_OK(Await(put).status);
 }
 
+TEST_F(BulkBudgetTest, AWriteWithLittleMoreTimeThanACommitTakesIsNotHeld) {
+  network_.set_delay_steps(4);
+  Start();
+  const base::Duration begun = clock_.now;
+  Put(Follower(), "small");
+  const base::Duration allowed = (clock_.now - begun) * 7 / 5;
+  std::vector<Result> puts(10);
+  for (Result& put : puts) {
+    ProposalPtr proposal = Into(&put);
+    proposal->deadline = clock_.now + allowed;
+    Follower().member->Propose(RequestKind::kPut, PutOf("k", std::string(kValueBytes, 'v')),
+                               std::move(proposal));
+  }
+  for (const base::Duration end = clock_.now + allowed; clock_.now < end;) Step();
+  for (const Result& put : puts) EXPECT_TRUE(put->has_value() && (*put)->status.ok());
+}
+
 TEST_F(BulkBudgetTest, TheBudgetGrowsWithTheTimeOfACommit) {
   for (auto& node : nodes_) node->options.bulk_write_bytes = kValueBytes / 10;
   Start();
   network_.set_delay_steps(3);
-  for (int i = 0; i < 300; ++i) Step();
+  for (int second = 0; second < 7; ++second) {
+    BeginLargePuts(Follower(), 1);
+    for (int i = 0; i < 50; ++i) Step();
+  }
   const base::Duration begun = clock_.now;
   BeginLargePuts(Follower(), 60);  // with one share, the last would go after 3.5 s
   AwaitLargePuts();

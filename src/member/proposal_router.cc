@@ -61,8 +61,8 @@ void ProposalRouter::Flush(base::Duration now, bool hold_own) {
   log_has_room_ =
       node_.uncommitted_bytes() <= options_.uncommitted_bytes_max && !options_.is_memory_full();
   if (!forwarded_.empty()) FlushForwarded(now);
+  bulk_.Observe(waiters_, now);
   if (!held_.empty()) FlushOwn(now, hold_own);
-  bulk_.Observe(node_.last_index(), node_.commit_index(), now);
 }
 
 absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Duration now) const {
