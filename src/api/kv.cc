@@ -12,6 +12,7 @@
 #include "api/validate.h"
 #include "api/write.h"
 #include "base/limit.h"
+#include "base/page_cache.h"
 #include "base/status.h"
 #include "base/wire.h"
 #include "member/apply/cost.h"
@@ -52,6 +53,9 @@ bool MayBeLong(const Context& context, const mvcc::RangeQuery& query) {
   if (query.range_end.empty() || query.count_only) return false;
   const auto inline_max = static_cast<int64_t>(context.options.inline_keys_max);
   if (query.limit <= 0 || query.limit > inline_max) return true;
+  // Each record may have to be read from the disk.
+  if (query.limit > 1 && context.member.backend().sizes().in_use_bytes > base::cacheable_bytes)
+    return true;
   // Sorting and filtering read the whole interval, whatever the limit.
   const bool reads_all = query.sort_order == mvcc::SortOrder::kDescend ||
                          query.sort_target != mvcc::SortTarget::kKey ||

@@ -1,6 +1,7 @@
 #include "base/cpus.h"
 
 #include <sched.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -24,20 +25,20 @@ struct Cgroup {
   std::string path;
 };
 
-bool ListsCpu(std::string_view controllers) {
+bool Lists(std::string_view controllers, std::string_view controller) {
   const auto names = SplitAtCommas(controllers);
-  return std::find(names.begin(), names.end(), "cpu") != names.end();
+  return std::find(names.begin(), names.end(), controller) != names.end();
 }
 
 // Lines are ID:CONTROLLERS:PATH. Where both versions are mounted, v1 has the controller if it lists
 // it.
-std::optional<Cgroup> CpuCgroup(const std::string& memberships) {
+std::optional<Cgroup> CgroupOf(const std::string& memberships, std::string_view controller) {
   std::optional<Cgroup> found;
   std::istringstream lines(memberships);
   for (std::string id, controllers, path; std::getline(lines, id, ':') &&
                                           std::getline(lines, controllers, ':') &&
                                           std::getline(lines, path);) {
-    if (ListsCpu(controllers)) return Cgroup{.v2 = false, .path = path};
+    if (Lists(controllers, controller)) return Cgroup{.v2 = false, .path = path};
     if (id == "0") found = Cgroup{.v2 = true, .path = path};
   }
   return found;
@@ -67,15 +68,53 @@ std::optional<double> QuotaAt(const std::string& dir, bool v2, FileReader read) 
   return static_cast<double>(quota_us) / static_cast<double>(period_us);
 }
 
+std::optional<double> MemoryLimitAt(const std::string& dir, bool v2, FileReader read) {
+  std::istringstream number(read(dir + (v2 ? "/memory.max" : "/memory.limit_in_bytes")));
+  int64_t bytes = 0;  // "max" without a limit
+  if (!(number >> bytes) || bytes <= 0) return std::nullopt;
+  return static_cast<double>(bytes);
+}
+
+using LimitReader = std::optional<double> (*)(const std::string& dir, bool v2, FileReader read);
+
 // `below` is empty or starts with a slash.
 std::optional<double> LowestQuota(const std::string& mount_point, std::string below, bool v2,
-                                  FileReader read) {
+                                  LimitReader limit_at, FileReader read) {
   std::optional<double> lowest;
   for (;; below.resize(below.rfind('/'))) {
-    const std::optional<double> quota = QuotaAt(mount_point + below, v2, read);
+    const std::optional<double> quota = limit_at(mount_point + below, v2, read);
     if (quota.has_value()) lowest = std::min(*quota, lowest.value_or(*quota));
     if (below.empty()) return lowest;
   }
+}
+
+std::optional<double> CgroupLimit(std::string_view controller, LimitReader limit_at,
+                                  FileReader read) {
+  const std::optional<Cgroup> cgroup = CgroupOf(read("/proc/self/cgroup"), controller);
+  if (!cgroup.has_value()) return std::nullopt;
+
+  std::istringstream mounts(read("/proc/self/mountinfo"));
+  for (std::string line; std::getline(mounts, line);) {
+    // ID PARENT DEVICE ROOT MOUNT-POINT ... - TYPE SOURCE OPTIONS
+    std::string unused, root, mount_point, type, options;
+    std::istringstream(line) >> unused >> unused >> unused >> root >> mount_point;
+    std::istringstream(line.substr(std::min(line.find(" - "), line.size()))) >> unused >> type >>
+        unused >> options;
+    if (cgroup->v2 ? type != "cgroup2" : type != "cgroup" || !Lists(options, controller)) continue;
+
+    // A container sees only its own part of the hierarchy mounted.
+    root = root == "/" ? "" : UnescapeMountPath(root);
+    const std::string path = cgroup->path == "/" ? "" : cgroup->path;
+    if (path != root && !path.starts_with(root + "/")) continue;
+    return LowestQuota(UnescapeMountPath(mount_point), path.substr(root.size()), cgroup->v2,
+                       limit_at, read);
+  }
+  return std::nullopt;
+}
+
+std::string ReadOrEmpty(const std::string& path) {
+  constexpr size_t kMountTableBytesMax = 64 << 20;
+  return ReadInputFile(path, kMountTableBytesMax).value_or("");
 }
 
 unsigned CpusOfAffinity() {
@@ -88,35 +127,23 @@ double WantedCpus() {
   const char* variable = std::getenv("GOMAXPROCS");
   const int64_t given = ParseGoInt(variable == nullptr ? "" : variable).value_or(0);
   if (given > 0) return static_cast<double>(given);
-  const std::optional<double> quota = CgroupCpuQuota([](const std::string& path) {
-    constexpr size_t kMountTableBytesMax = 64 << 20;
-    return ReadInputFile(path, kMountTableBytesMax).value_or("");
-  });
+  const std::optional<double> quota = CgroupCpuQuota(ReadOrEmpty);
   return std::min<double>(CpusOfAffinity(), std::ceil(quota.value_or(kCpusMax)));
 }
 
 }  // namespace
 
-std::optional<double> CgroupCpuQuota(FileReader read) {
-  const std::optional<Cgroup> cgroup = CpuCgroup(read("/proc/self/cgroup"));
-  if (!cgroup.has_value()) return std::nullopt;
+std::optional<double> CgroupCpuQuota(FileReader read) { return CgroupLimit("cpu", QuotaAt, read); }
 
-  std::istringstream mounts(read("/proc/self/mountinfo"));
-  for (std::string line; std::getline(mounts, line);) {
-    // ID PARENT DEVICE ROOT MOUNT-POINT ... - TYPE SOURCE OPTIONS
-    std::string unused, root, mount_point, type, options;
-    std::istringstream(line) >> unused >> unused >> unused >> root >> mount_point;
-    std::istringstream(line.substr(std::min(line.find(" - "), line.size()))) >> unused >> type >>
-        unused >> options;
-    if (cgroup->v2 ? type != "cgroup2" : type != "cgroup" || !ListsCpu(options)) continue;
+std::optional<double> CgroupMemoryLimit(FileReader read) {
+  return CgroupLimit("memory", MemoryLimitAt, read);
+}
 
-    // A container sees only its own part of the hierarchy mounted.
-    root = root == "/" ? "" : UnescapeMountPath(root);
-    const std::string path = cgroup->path == "/" ? "" : cgroup->path;
-    if (path != root && !path.starts_with(root + "/")) continue;
-    return LowestQuota(UnescapeMountPath(mount_point), path.substr(root.size()), cgroup->v2, read);
-  }
-  return std::nullopt;
+uint64_t UsableMemoryBytes() {
+  const double installed =
+      static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE));
+  return static_cast<uint64_t>(
+      std::min(installed, CgroupMemoryLimit(ReadOrEmpty).value_or(installed)));
 }
 
 unsigned UsableCpus() {

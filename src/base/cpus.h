@@ -1,6 +1,7 @@
-// How many CPUs this process can keep busy, which is what sizes its thread pools. Thread-safe.
+// How many CPUs and how much memory this process may use. Thread-safe.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
 
@@ -17,5 +18,10 @@ unsigned UsableCpus();
 // The lowest CPU quota of this process's cgroup and its ancestors, in CPUs, for cgroup v1 or v2.
 // `read` returns a file's contents, or "" if it cannot be read.
 std::optional<double> CgroupCpuQuota(absl::FunctionRef<std::string(const std::string&)> read);
+// The same for its memory limit, in bytes.
+std::optional<double> CgroupMemoryLimit(absl::FunctionRef<std::string(const std::string&)> read);
+
+// The machine's memory, or the cgroup's limit if that is less. Reads files.
+uint64_t UsableMemoryBytes();
 
 }  // namespace base

@@ -45,6 +45,21 @@ TEST(CgroupCpuQuota, PrefersV1AndFindsAContainersOwnMount) {
   EXPECT_EQ(QuotaWith(files), 3);
 }
 
+TEST(CgroupMemoryLimit, IsTheLowestInEitherVersion) {
+  std::map<std::string, std::string> files = {
+      {"/proc/self/cgroup", "0::/pods/etcd\n"},
+      {"/proc/self/mountinfo",
+       "30 20 0:26 / /v2 rw - cgroup2 cgroup2 rw\n31 20 0:27 / /v1 rw - cgroup cgroup rw,memory\n"},
+      {"/v2/pods/etcd/memory.max", "max\n"},
+      {"/v2/pods/memory.max", "4096\n"},
+      {"/v1/memory.limit_in_bytes", "9223372036854771712\n"},
+      {"/v1/etcd/memory.limit_in_bytes", "8192\n"}};
+  const auto read = [&](const std::string& path) { return files[path]; };
+  EXPECT_EQ(CgroupMemoryLimit(read), 4096);
+  files["/proc/self/cgroup"] += "4:memory:/etcd\n";
+  EXPECT_EQ(CgroupMemoryLimit(read), 8192);
+}
+
 TEST(CgroupCpuQuota, IsAbsentWithoutProc) { EXPECT_EQ(QuotaWith({}), std::nullopt); }
 
 }  // namespace

@@ -1,6 +1,7 @@
 // Control over the page cache in front of a file. Thread-safe, blocking.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 
@@ -8,6 +9,9 @@
 #include "base/files.h"
 
 namespace base {
+
+// How much of a file this process can keep cached. A server sets it.
+inline std::atomic<uint64_t> cacheable_bytes{UINT64_MAX};
 
 // Implemented by a File that has a cache in front of its device.
 class CachedFile {

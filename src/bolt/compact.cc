@@ -5,6 +5,7 @@
 
 #include "base/status.h"
 #include "bolt/page_sums.h"
+#include "bolt/store.h"
 
 namespace bolt {
 
@@ -25,6 +26,7 @@ absl::StatusOr<bool> CompactCopier::VerifySource(uint64_t max_bytes) {
   if (pages.sums == nullptr) verified_pages_ = pages.page_count;
   const PageId end = std::min(
       pages.page_count, verified_pages_ + (max_bytes / pages.page_bytes + 1) * kReadsPerWrite);
+  if (pages.store->exceeds_cache()) pages.ReadAhead(verified_pages_, end);
   for (; verified_pages_ < end; ++verified_pages_) {
     if (pages.sums->InUse(verified_pages_)) RETURN_IF_ERROR(pages.VerifyPages(verified_pages_, 1));
   }

@@ -7,6 +7,11 @@
 #include "bolt/tx.h"
 
 namespace bolt {
+namespace {
+
+constexpr PageId kImagePagesAhead = 128;
+
+}  // namespace
 
 ReadTx::ReadTx(std::shared_ptr<internal::Store> store, std::shared_ptr<const void> mapping,
                internal::PageSource source, const Meta& meta)
@@ -51,6 +56,8 @@ absl::Status ReadTx::ReadImage(uint64_t offset, char* out, size_t n) const {
     const PageId id = offset / meta_.page_bytes;
     const std::string_view part =
         ImageView(offset, std::min<uint64_t>(n, (id + 1) * meta_.page_bytes - offset));
+    if (id % kImagePagesAhead == 0 && offset % meta_.page_bytes == 0 && store_->exceeds_cache())
+      source_.ReadAhead(id == 0 ? 0 : id + kImagePagesAhead, id + 2 * kImagePagesAhead);
     if (id >= 2 && source_.sums != nullptr && !source_.sums->InUse(id)) {
       std::memset(out, 0, part.size());
     } else {

@@ -1,9 +1,12 @@
 #include "bolt/store.h"
 
+#include <sys/mman.h>
+
 #include <algorithm>
 #include <cstring>
 
 #include "base/check.h"
+#include "base/page_cache.h"
 #include "base/status.h"
 #include "bolt/walk.h"
 
@@ -107,7 +110,18 @@ absl::Status Store::Map(uint64_t bytes) {
   std::lock_guard lock(mutex_);
   mapping_ = std::move(mapping);
   mapped_bytes_ = bytes;
+  exceeds_cache_ = false;
   return absl::OkStatus();
+}
+
+// The kernel reads many pages around each fault. That warms up a db that fits in memory, but with a
+// larger one it evicts them before they are used, and a list reads a hundred times its size.
+void Store::AdviseLocked() {
+  const bool exceeds = (meta_.page_count - free_count_) * page_bytes_ > base::cacheable_bytes;
+  if (exceeds == exceeds_cache()) return;
+  const int advice = exceeds ? MADV_RANDOM : MADV_NORMAL;
+  if (::madvise(const_cast<char*>(mapping_->data()), mapping_->reserved_bytes(), advice) == 0)
+    exceeds_cache_ = exceeds;
 }
 
 absl::Status Store::Start() {
@@ -148,6 +162,7 @@ absl::Status Store::LoadFreePages() {
 
 std::unique_ptr<ReadTx> Store::BeginRead() {
   std::lock_guard lock(mutex_);
+  AdviseLocked();
   const TxId txid = meta_.txid;
   if (readers_.empty() || readers_.back().first != txid)
     readers_.emplace_back(txid, 0);  // txids only grow

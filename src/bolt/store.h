@@ -7,6 +7,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <condition_variable>
 #include <cstdint>
 #include <memory>
@@ -64,11 +65,14 @@ class Store : public std::enable_shared_from_this<Store> {
   bool NeedsFreelist() const {
     return options_.store_freelist && !options_.read_only && meta_.freelist == kNoFreelist;
   }
+  // If so, a page fault reads only its page, and scans must read ahead themselves.
+  bool exceeds_cache() const { return exceeds_cache_.load(std::memory_order_relaxed); }
 
  private:
   absl::StatusOr<uint32_t> FindPageBytes(uint64_t file_bytes) const;
   absl::StatusOr<Meta> ReadMeta(uint64_t file_bytes) const;
   absl::Status Map(uint64_t bytes);
+  void AdviseLocked();
   absl::Status LoadFreePages();
   absl::Status DataLoss(std::string_view what) const;
   PageSource Source(const Meta& meta);
@@ -109,6 +113,7 @@ class Store : public std::enable_shared_from_this<Store> {
   std::vector<std::pair<TxId, uint64_t>> readers_;  // open read transactions by txid, ascending
   std::shared_ptr<const PageSums> sums_;            // of meta_; null without checksums
   std::optional<std::string> renamed_;
+  std::atomic<bool> exceeds_cache_{false};
   bool writing_ = false;
   absl::Status failure_;  // the first failed write or sync
   uint64_t free_count_ = 0;

@@ -41,6 +41,7 @@ absl::StatusOr<bool> ReadStored(const base::File& file, uint64_t offset, std::sp
 
 absl::Status PageSource::VerifyPages(PageId first, uint64_t count) const {
   if (sums == nullptr) return absl::OkStatus();
+  if (count > 1 && store->exceeds_cache()) ReadAhead(first, first + count);
   for (PageId id = first; id < first + count; ++id) {
     if (id >= page_count || !sums->Matches(id, Bytes(id))) return store->OnDamage(*this);
   }

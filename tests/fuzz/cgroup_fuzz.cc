@@ -19,10 +19,12 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     file = rest.substr(0, rest.find('\0'));
     rest.remove_prefix(std::min(file.size() + 1, rest.size()));
   }
-  const std::optional<double> quota = base::CgroupCpuQuota([&](const std::string& path) {
+  const auto read = [&](const std::string& path) {
     if (path == "/proc/self/cgroup") return files[0];
     return path == "/proc/self/mountinfo" ? files[1] : files[2];
-  });
-  if (quota.has_value()) CHECK(std::isfinite(*quota) && *quota > 0);
+  };
+  for (const auto& limit : {base::CgroupCpuQuota(read), base::CgroupMemoryLimit(read)}) {
+    if (limit.has_value()) CHECK(std::isfinite(*limit) && *limit > 0);
+  }
   return 0;
 }

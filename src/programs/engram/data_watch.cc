@@ -8,6 +8,7 @@
 #include "base/files.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "host.h"
 #include "wal/scan.h"
 
 namespace engram {
@@ -15,6 +16,8 @@ namespace {
 
 constexpr base::Duration kDataCheckInterval = std::chrono::seconds(1);
 constexpr base::Duration kDataReminderInterval = std::chrono::minutes(1);
+// A pod's limit can change while it runs.
+constexpr uint64_t kChecksPerMemoryMeasure = 30;
 
 struct DataWatch {
   member::DataPaths paths;
@@ -25,6 +28,7 @@ struct DataWatch {
   prometheus::Gauge& wal_disk_free;
   std::function<void(const absl::Status&)> fatal;
   std::optional<base::Duration> logged_at = std::nullopt;
+  uint64_t checks = 0;
 
   void MeasureDisks() const {
     const auto measure = [](const std::string& directory, prometheus::Gauge& gauge) {
@@ -38,6 +42,7 @@ struct DataWatch {
   // Other errors prove nothing, and those of a failing disk reach the member by its own writes.
   void Check() {
     MeasureDisks();
+    if (++checks % kChecksPerMemoryMeasure == 0) MeasureMemory();
     base::Files& files = base::PosixFiles();
     const uint64_t written = log.end().sequence;  // first, since a cut may follow the listing
     const auto segments = wal::ListSegments(files, paths.wal_dir);

@@ -10,6 +10,7 @@
 #include "base/cpus.h"
 #include "base/log.h"
 #include "base/log_queue.h"
+#include "base/page_cache.h"
 
 namespace engram {
 namespace {
@@ -58,12 +59,16 @@ ResourcePlan PlanResources(uint64_t files_max, unsigned cpus) {
   return plan;
 }
 
+void MeasureMemory() { base::cacheable_bytes = base::UsableMemoryBytes() / 4 * 3; }
+
 ResourcePlan PlanForThisHost() {
+  MeasureMemory();
   rlimit files{};
   CHECK_OP(::getrlimit(RLIMIT_NOFILE, &files), ==, 0);
   const ResourcePlan plan = PlanResources(files.rlim_cur, base::UsableCpus());
   LOG_INFO("sized for this host", {"cpus", base::UsableCpus()}, {"io-threads", plan.io_threads},
-           {"open-files-limit", files.rlim_cur}, {"client-connections", plan.client_connections});
+           {"db-cache-bytes", base::cacheable_bytes.load()}, {"open-files-limit", files.rlim_cur},
+           {"client-connections", plan.client_connections});
   if (!plan.sufficient)
     LOG_WARN("the limit of open files is too low for a cluster; raise it to at least 1024");
   return plan;

@@ -29,6 +29,9 @@ ResourcePlan PlanResources(uint64_t files_max, unsigned cpus);
 // The same for the limits of this process, and logged.
 ResourcePlan PlanForThisHost();
 
+// Sets base::cacheable_bytes. Any thread.
+void MeasureMemory();
+
 // Adds engram_log_lost_lines_total.
 void ExportLostLogLines(base::Metrics& metrics);
 
