@@ -86,13 +86,13 @@ absl::StatusOr<OpenedDb> OpenChecked(const std::string& path, const ReadOptions&
 absl::StatusOr<Summary> Summarize(const bolt::ReadTx& tx) {
   Summary summary;
   ASSIGN_OR_RETURN(summary.hash, HashAll(tx));
-  std::unordered_set<std::string_view> live;
+  std::unordered_set<std::string> live;
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) {
     summary.revision = record.revision.revision.main;
     if (record.revision.tombstone) {
-      live.erase(record.user_key);
+      live.erase(std::string(record.user_key));
     } else {
-      live.insert(record.user_key);
+      live.emplace(record.user_key);
     }
     return absl::OkStatus();
   }));
@@ -125,9 +125,9 @@ absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision) {
   const int64_t r = revision == 0 ? current : revision;
 
   // The newest record of each key at r.
-  std::unordered_map<std::string_view, mvcc::RevisionKey> newest;
+  std::unordered_map<std::string, mvcc::RevisionKey> newest;
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) {
-    if (record.revision.revision.main <= r) newest[record.user_key] = record.revision;
+    if (record.revision.revision.main <= r) newest[std::string(record.user_key)] = record.revision;
     return absl::OkStatus();
   }));
   // Of these, only what a compaction had to keep matters below.

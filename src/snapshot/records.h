@@ -42,7 +42,8 @@ struct KeyRecord {
   std::string_view value;     // mvccpb.KeyValue, or empty (a bump)
   std::string_view user_key;  // from the value
 };
-// Every record in the order of revisions. DataLoss for one that is none.
+// Every record in the order of revisions. DataLoss for one that is none. Copy a key to look it up
+// later: comparing views would read a file that is larger than memory again and again.
 absl::Status ForEachRecord(const bolt::ReadTx& tx,
                            absl::FunctionRef<absl::Status(const KeyRecord&)> f);
 

@@ -30,16 +30,15 @@ std::string LeaseKey(int64_t id) {
   return key;
 }
 
-// The lease of each key that has one at `revision`. The keys point into the transaction.
-absl::StatusOr<std::map<std::string_view, int64_t>> LeasesAt(const bolt::ReadTx& tx,
-                                                             int64_t revision) {
-  std::map<std::string_view, int64_t> leases;
+// The lease of each key that has one at `revision`.
+absl::StatusOr<std::map<std::string, int64_t>> LeasesAt(const bolt::ReadTx& tx, int64_t revision) {
+  std::map<std::string, int64_t> leases;
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) -> absl::Status {
     if (record.revision.revision.main > revision) return absl::OkStatus();
-    leases.erase(record.user_key);
+    leases.erase(std::string(record.user_key));
     if (record.revision.tombstone || record.value.empty()) return absl::OkStatus();
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(record.value));
-    if (kv.lease != 0) leases[record.user_key] = kv.lease;
+    if (kv.lease != 0) leases[std::string(record.user_key)] = kv.lease;
     return absl::OkStatus();
   }));
   return leases;

@@ -40,7 +40,7 @@ absl::StatusOr<UsageReport> MeasureUsage(const bolt::ReadTx& tx, const Grouping&
   report.revision = std::max({int64_t{1}, latest, report.compact_revision});
   report.db_bytes = tx.size_bytes();
 
-  std::unordered_map<std::string_view, uint64_t> live_bytes;  // by key
+  std::unordered_map<std::string, uint64_t> live_bytes;  // by key
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) -> absl::Status {
     releaser.OnRead(tx);
     // The record that a revision bump leaves has no key.
@@ -53,7 +53,8 @@ absl::StatusOr<UsageReport> MeasureUsage(const bolt::ReadTx& tx, const Grouping&
     Usage& usage = group->second;
     if (record.revision.revision.main > report.compact_revision) ++usage.writes;
 
-    if (const auto previous = live_bytes.find(record.user_key); previous != live_bytes.end()) {
+    if (const auto previous = live_bytes.find(std::string(record.user_key));
+        previous != live_bytes.end()) {
       --usage.keys;
       usage.bytes -= previous->second;
       usage += {.history_versions = 1, .history_bytes = previous->second};

@@ -4,6 +4,7 @@
 #include <future>
 #include <string>
 #include <unordered_map>
+#include <vector>
 
 #include "base/crc32c.h"
 #include "base/status.h"
@@ -67,14 +68,14 @@ class WindowRows {
 
 // What the rows say: digests of the window's, counts and prefixes of the live ones.
 absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
-  std::unordered_map<std::string_view, std::string_view> live;  // values, until the view ends
+  std::unordered_map<std::string, std::string_view> live;  // values, until the view ends
   WindowRows window(out);
   RETURN_IF_ERROR(
       snapshot::ForEachRecord(tx, [&](const snapshot::KeyRecord& record) -> absl::Status {
         if (record.revision.tombstone || record.value.empty()) {
-          live.erase(record.user_key);
+          live.erase(std::string(record.user_key));
         } else {
-          live[record.user_key] = record.value;
+          live[std::string(record.user_key)] = record.value;
         }
         return window.Add(record);
       }));
@@ -82,9 +83,14 @@ absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
   out->key_count = live.size();
   RowChecksums& checksums = out->rows.checksums();
   checksums.through = out->bounds.revision;
-  for (const auto& [key, stored] : live) {
+  // In the order of the file, which may be larger than memory.
+  std::vector<std::string_view> values;
+  values.reserve(live.size());
+  for (const auto& [key, stored] : live) values.push_back(stored);
+  std::ranges::sort(values, {}, [](std::string_view stored) { return stored.data(); });
+  for (const std::string_view stored : values) {
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
-    CountPrefix(key, kv.lease != 0, out);
+    CountPrefix(kv.key, kv.lease != 0, out);
     checksums.rows.push_back({kv.mod_revision, base::Crc32c(0, stored)});
     text::AddEncryptionPrefix(kv.value, &out->encryptions);
   }
