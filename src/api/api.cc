@@ -49,6 +49,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
   peer_helpers_ = std::make_unique<HelperPool>(options_.helpers, kPeerHelperQueueMax);
   disk_helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
+  page_helpers_ = std::make_unique<HelperPool>(2 * options_.helpers, kHelperQueueMax);
   answers_ = std::make_unique<Answers>(loops);
   member.set_response_sink(*answers_);
   context_ = std::make_unique<Context>(
@@ -57,6 +58,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
               .helpers = *helpers_,
               .peer_helpers = *peer_helpers_,
               .disk_helpers = *disk_helpers_,
+              .page_helpers = *page_helpers_,
               .answers = *answers_,
               .answer_bytes = std::make_shared<ByteBudget>(options_.answer_bytes_max),
               .read_hooks = std::make_shared<ReadHooks>(),

@@ -44,6 +44,7 @@ class Api {
     helpers_->Stop();
     peer_helpers_->Stop();
     disk_helpers_->Stop();
+    page_helpers_->Stop();
   }
 
  private:
@@ -56,6 +57,7 @@ class Api {
   std::unique_ptr<HelperPool> helpers_;
   std::unique_ptr<HelperPool> peer_helpers_;
   std::unique_ptr<HelperPool> disk_helpers_;
+  std::unique_ptr<HelperPool> page_helpers_;
   std::unique_ptr<Answers> answers_;
   std::unique_ptr<Context> context_;
   std::vector<std::unique_ptr<LeaderMonitor>> leader_monitors_;  // by loop

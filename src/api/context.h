@@ -108,6 +108,7 @@ struct Context {
   HelperPool& helpers;
   HelperPool& peer_helpers;  // clients must not delay a corruption check
   HelperPool& disk_helpers;  // for what waits for a commit of the db, which must not delay reads
+  HelperPool& page_helpers;  // for pages of lists from an uncached db, apart from long tasks
   Answers& answers;
   std::shared_ptr<ByteBudget> answer_bytes;
   std::shared_ptr<ReadHooks> read_hooks;

@@ -53,9 +53,6 @@ bool MayBeLong(const Context& context, const mvcc::RangeQuery& query) {
   if (query.range_end.empty() || query.count_only) return false;
   const auto inline_max = static_cast<int64_t>(context.options.inline_keys_max);
   if (query.limit <= 0 || query.limit > inline_max) return true;
-  // Each record may have to be read from the disk.
-  if (query.limit > 1 && context.member.backend().sizes().in_use_bytes > base::cacheable_bytes)
-    return true;
   // Sorting and filtering read the whole interval, whatever the limit.
   const bool reads_all = query.sort_order == mvcc::SortOrder::kDescend ||
                          query.sort_target != mvcc::SortTarget::kKey ||
@@ -64,18 +61,28 @@ bool MayBeLong(const Context& context, const mvcc::RangeQuery& query) {
   return reads_all && context.member.store().stats().live_keys > inline_max;
 }
 
+// Null if the range is read on the loop.
+HelperPool* HelpersFor(const Context& context, const mvcc::RangeQuery& query) {
+  if (MayBeLong(context, query)) return &context.helpers;
+  const bool reads_many = !query.range_end.empty() && !query.count_only && query.limit > 1;
+  if (reads_many && context.member.backend().sizes().in_use_bytes > base::cacheable_bytes)
+    return &context.page_helpers;
+  return nullptr;
+}
+
 void Range(const Context& context, rpc::CallPtr call, std::string_view request) {
   member::RangeView range;
   if (!member::DecodeRange(request, &range)) return call->Finish(UnmarshalError());
   if (absl::Status status = ValidateRange(range); !status.ok()) return call->Finish(status);
-  const bool may_be_long = MayBeLong(context, range.query);
+  HelperPool* const helpers = HelpersFor(context, range.query);
   if (range.serializable || context.member.ReadNow()) {
-    if (may_be_long) return AnswerLongRange(context, std::move(call), std::string(request));
+    if (helpers != nullptr)
+      return AnswerLongRange(context, *helpers, std::move(call), std::string(request));
     return AnswerRange(context, call, range.query);
   }
   if (context.member.is_learner()) return call->Finish(member::NotSupportedForLearnerError());
-  WhenLinearizable(context, call, [&context, call, bytes = std::string(request), may_be_long] {
-    if (may_be_long) return AnswerLongRange(context, call, bytes);
+  WhenLinearizable(context, call, [&context, call, bytes = std::string(request), helpers] {
+    if (helpers != nullptr) return AnswerLongRange(context, *helpers, call, bytes);
     member::RangeView again;
     if (!member::DecodeRange(bytes, &again)) return call->Finish(UnmarshalError());
     AnswerRange(context, call, again.query);

@@ -27,8 +27,11 @@ constexpr size_t kKeysMax = 10000;
 // pinned view, and a few bytes a key once the size had to be found out.
 class LongRange : public std::enable_shared_from_this<LongRange> {
  public:
-  LongRange(const Context& context, rpc::CallPtr call, std::string request)
-      : context_(context), call_(std::move(call)), request_(std::move(request)) {}
+  LongRange(const Context& context, HelperPool& helpers, rpc::CallPtr call, std::string request)
+      : context_(context),
+        helpers_(helpers),
+        call_(std::move(call)),
+        request_(std::move(request)) {}
   virtual ~LongRange() = default;
   LongRange(const LongRange&) = delete;
   LongRange& operator=(const LongRange&) = delete;
@@ -42,7 +45,7 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
   // As api::OnHelper; keeps this alive until `then` has run.
   template <typename Work, typename Then>
   void OnHelper(Work work, Then then) {
-    api::OnHelper(context_.helpers, call_, std::move(work),
+    api::OnHelper(helpers_, call_, std::move(work),
                   [self = shared_from_this(), then = std::move(then)](
                       const rpc::CallPtr&, auto result) mutable { then(std::move(result)); });
   }
@@ -75,6 +78,7 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
   }
 
   const Context& context_;
+  HelperPool& helpers_;
   const rpc::CallPtr call_;
   const std::string request_;
   member::RangeView range_;  // views into request_
@@ -125,6 +129,7 @@ class InOneMessage final : public LongRange {
   };
 
   absl::StatusOr<Planned> Plan() {
+    if (call_->abandoned()) return absl::CancelledError("context canceled");
     Planned planned;
     ASSIGN_OR_RETURN(planned.cursor,
                      mvcc::RangeCursor::Open(context_.member.store(), range_.query));
@@ -223,12 +228,14 @@ class InMessages final : public LongRange {
 
 }  // namespace
 
-void AnswerLongRange(const Context& context, rpc::CallPtr call, std::string request) {
-  std::make_shared<InOneMessage>(context, std::move(call), std::move(request))->Start();
+void AnswerLongRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,
+                     std::string request) {
+  std::make_shared<InOneMessage>(context, helpers, std::move(call), std::move(request))->Start();
 }
 
 void StreamRange(const Context& context, rpc::CallPtr call, std::string request) {
-  std::make_shared<InMessages>(context, std::move(call), std::move(request))->Start();
+  std::make_shared<InMessages>(context, context.helpers, std::move(call), std::move(request))
+      ->Start();
 }
 
 }  // namespace api

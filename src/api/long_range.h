@@ -12,7 +12,8 @@ namespace api {
 
 // KV.Range: one message, as clients expect. Built whole where it is small and there is room for it
 // (Context::answer_bytes); otherwise its size is found out first, and its parts follow.
-void AnswerLongRange(const Context& context, rpc::CallPtr call, std::string request);
+void AnswerLongRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,
+                     std::string request);
 
 // KV.RangeStream: many messages, the first ones small.
 void StreamRange(const Context& context, rpc::CallPtr call, std::string request);

@@ -18,10 +18,11 @@ unsigned UsableCpus();
 // The lowest CPU quota of this process's cgroup and its ancestors, in CPUs, for cgroup v1 or v2.
 // `read` returns a file's contents, or "" if it cannot be read.
 std::optional<double> CgroupCpuQuota(absl::FunctionRef<std::string(const std::string&)> read);
-// The same for its memory limit, in bytes.
-std::optional<double> CgroupMemoryLimit(absl::FunctionRef<std::string(const std::string&)> read);
 
-// The machine's memory, or the cgroup's limit if that is less. Reads files.
-uint64_t UsableMemoryBytes();
+// The bytes that the heaps of all processes leave for the page cache, on the machine and under the
+// limits of those cgroups.
+std::optional<double> RoomForCache(absl::FunctionRef<std::string(const std::string&)> read);
+// The same for this process; very large if it is unknown.
+uint64_t RoomForCacheBytes();
 
 }  // namespace base

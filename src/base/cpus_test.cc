@@ -45,7 +45,7 @@ TEST(CgroupCpuQuota, PrefersV1AndFindsAContainersOwnMount) {
   EXPECT_EQ(QuotaWith(files), 3);
 }
 
-TEST(CgroupMemoryLimit, IsTheLowestInEitherVersion) {
+TEST(RoomForCache, IsTheLeastThatHeapsLeaveOfAnyLimit) {
   std::map<std::string, std::string> files = {
       {"/proc/self/cgroup", "0::/pods/etcd\n"},
       {"/proc/self/mountinfo",
@@ -55,9 +55,14 @@ TEST(CgroupMemoryLimit, IsTheLowestInEitherVersion) {
       {"/v1/memory.limit_in_bytes", "9223372036854771712\n"},
       {"/v1/etcd/memory.limit_in_bytes", "8192\n"}};
   const auto read = [&](const std::string& path) { return files[path]; };
-  EXPECT_EQ(CgroupMemoryLimit(read), 4096);
+  EXPECT_EQ(RoomForCache(read), 4096);
+  files["/v2/pods/memory.stat"] = "anon_thp 7\nanon 96\nfile 2000\n";
+  EXPECT_EQ(RoomForCache(read), 4000);
   files["/proc/self/cgroup"] += "4:memory:/etcd\n";
-  EXPECT_EQ(CgroupMemoryLimit(read), 8192);
+  files["/v1/etcd/memory.stat"] = "rss 1\ntotal_rss 192\n";
+  EXPECT_EQ(RoomForCache(read), 8000);
+  files["/proc/meminfo"] = "MemTotal: 100 kB\nMemAvailable:   2 kB\n";
+  EXPECT_EQ(RoomForCache(read), 2048);
 }
 
 TEST(CgroupCpuQuota, IsAbsentWithoutProc) { EXPECT_EQ(QuotaWith({}), std::nullopt); }

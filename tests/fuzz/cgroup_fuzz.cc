@@ -23,7 +23,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     if (path == "/proc/self/cgroup") return files[0];
     return path == "/proc/self/mountinfo" ? files[1] : files[2];
   };
-  for (const auto& limit : {base::CgroupCpuQuota(read), base::CgroupMemoryLimit(read)}) {
+  for (const auto& limit : {base::CgroupCpuQuota(read), base::RoomForCache(read)}) {
     if (limit.has_value()) CHECK(std::isfinite(*limit) && *limit > 0);
   }
   return 0;

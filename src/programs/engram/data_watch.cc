@@ -16,8 +16,7 @@ namespace {
 
 constexpr base::Duration kDataCheckInterval = std::chrono::seconds(1);
 constexpr base::Duration kDataReminderInterval = std::chrono::minutes(1);
-// A pod's limit can change while it runs.
-constexpr uint64_t kChecksPerMemoryMeasure = 30;
+constexpr uint64_t kChecksPerMemoryMeasure = 10;
 
 struct DataWatch {
   member::DataPaths paths;

@@ -59,7 +59,7 @@ ResourcePlan PlanResources(uint64_t files_max, unsigned cpus) {
   return plan;
 }
 
-void MeasureMemory() { base::cacheable_bytes = base::UsableMemoryBytes() / 4 * 3; }
+void MeasureMemory() { base::cacheable_bytes = base::RoomForCacheBytes() / 8 * 7; }
 
 ResourcePlan PlanForThisHost() {
   MeasureMemory();
