@@ -45,6 +45,8 @@ def measure(keeper: str, server: Server, db_bytes: int, memory: Path) -> dict[st
 
     (folder / "store").mkdir()
     run_limited(memory, [keeper, "init", f"--endpoints=http://{server.endpoint}", f"--store={folder}/store", f"--dir={folder}/keeper"])
+    with (folder / "keeper/keeper.yaml").open("a") as config:
+        config.write(f"spool_max: {2 * db_bytes >> 20}MiB\n")
     configured = [keeper, f"--config={folder}/keeper/keeper.yaml"]
     numbers["backup_seconds"] = run_limited(memory, [*configured, "backup"])
     server.kill()

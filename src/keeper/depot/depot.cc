@@ -96,6 +96,12 @@ class Depot::Impl {
   }
 
   absl::Status Submit(catalog::Object object, const std::string& path) {
+    if (object.stored_bytes > options_.spool_bytes_max) {
+      return base::MakeStatus(
+          absl::StatusCode::kResourceExhausted,
+          "a backup of {} bytes is larger than spool_max, {} bytes: raise that setting",
+          object.stored_bytes, options_.spool_bytes_max);
+    }
     WaitForRoom(object.stored_bytes);
     while (const std::shared_ptr<Item> dropped = DropOldest(object.stored_bytes)) Release(*dropped);
     {

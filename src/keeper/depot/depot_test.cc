@@ -265,6 +265,14 @@ TEST_F(DepotTest, AFullSpoolRefusesAndTakesAgainOnceThereIsRoom) {
   EXPECT_OK(Submit(n));
 }
 
+TEST_F(DepotTest, ABackupThatCanNeverFitBlamesTheSettingAndNotTheStores) {
+  ASSERT_OK(Open());
+  catalog::Object object;
+  object.stored_bytes = 1001;
+  EXPECT_THAT(depot_->Submit(object, depot_->NewPath("large")),
+              StatusIs(absl::StatusCode::kResourceExhausted, HasSubstr("spool_max")));
+}
+
 TEST_F(DepotTest, AFullSpoolDoesNotStopTheStoreThatAnswers) {
   b_->SetDown(true);
   ASSERT_OK(Open());
