@@ -13,9 +13,9 @@ import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[1]
 sys.dont_write_bytecode = True
-sys.path[:0] = [str(ROOT / "tests/integration"), str(ROOT / "bench")]
+sys.path.insert(0, str(ROOT / "tests/integration"))
 from clients import SKIPPED, Skipped, built_load  # noqa: E402
 from cold_start import GIB, VALUE_BYTES  # noqa: E402
 from engram_testing import Server  # noqa: E402
