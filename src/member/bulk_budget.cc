@@ -9,8 +9,9 @@ namespace {
 
 // A share of the budget, in multiples of the smallest large write. There is one for each
 // kCommitTimePerShare that a commit takes, so that a slow disk or link does not limit the rate.
+// If the other members' shares took longer than that to commit, they would raise each other.
 constexpr uint64_t kBulkShareFactor = 8;
-constexpr base::Duration kCommitTimePerShare = std::chrono::milliseconds(8);
+constexpr base::Duration kCommitTimePerShare = std::chrono::milliseconds(20);
 constexpr int64_t kBulkSharesMax = 16;
 constexpr base::Duration kCommitTimeKept = std::chrono::seconds(5);
 // A write that takes longer is lost, or waits for a disk. Holding others back helps nobody then.
