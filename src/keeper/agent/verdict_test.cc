@@ -91,7 +91,9 @@ TEST_F(VerdictTest, WithoutAnArchiveTheLimitFollowsTheSnapshotInterval) {
 
 TEST_F(VerdictTest, AClusterThatIsDownOrHasNoQuorumIsNotProtected) {
   evidence_.cluster->quorum = false;
-  EXPECT_THAT(Judged().risks, ElementsAre(testing::StartsWith("the cluster has no quorum: ")));
+  EXPECT_THAT(
+      Judged().risks,
+      ElementsAre("the cluster has no quorum: start its members, or run `engram-keeper recover`"));
   evidence_.cluster = absl::UnavailableError("refused");
   EXPECT_THAT(Judged().risks, ElementsAre("the cluster does not respond: refused"));
 }
