@@ -4,23 +4,23 @@
 Prints one JSON object. Needs four times the db's size on the disk. Status 77: skipped, no Go 1.26 or no control groups.
 """
 import argparse
+import functools
 import json
 import os
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(ROOT / "tests/integration"))
-from clients import SKIPPED, Skipped, built_load  # noqa: E402
+from clients import built_load  # noqa: E402
 from cold_start import GIB, VALUE_BYTES  # noqa: E402
 from engram_testing import Server  # noqa: E402
-from larger_than_memory import STORED_BYTES  # noqa: E402
-from limits import control_group, join  # noqa: E402
+from larger_than_memory import STORED_BYTES, report  # noqa: E402
+from limits import join  # noqa: E402
 
 
 def run_limited(memory: Path, command: list[str]) -> float:
@@ -64,19 +64,7 @@ def main() -> int:
     parser.add_argument("--keeper", default=str(ROOT / "build/bin/engram-keeper"))
     parser.add_argument("--dir", default="/var/tmp", help="where the files go")
     options = parser.parse_args()
-    db_bytes = int(options.db_gib * GIB)
-    try:
-        with (tempfile.TemporaryDirectory(prefix="engram-large-", dir=options.dir) as folder,
-              control_group("memory", {"limit_in_bytes": str(int(options.memory_gib * GIB))}) as memory):
-            server = Server(Path(folder, "data"), args=[f"--quota-backend-bytes={2 * db_bytes}"])
-            try:
-                print(json.dumps(measure(options.keeper, server, db_bytes, memory)))
-            finally:
-                server.kill()
-    except Skipped as reason:
-        print(reason)
-        return int(SKIPPED)
-    return 0
+    return report(options, functools.partial(measure, options.keeper))
 
 
 if __name__ == "__main__":

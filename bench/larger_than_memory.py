@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -55,6 +56,23 @@ def measure(server: Server, db_bytes: int, memory: Path) -> dict[str, float]:
     return numbers
 
 
+def report(options: argparse.Namespace, measurement: Callable[[Server, int, Path], dict[str, float]], program: str | None = None) -> int:
+    """Prints the figures of a new server and memory group. Returns the exit status."""
+    db_bytes = int(options.db_gib * GIB)
+    try:
+        with (tempfile.TemporaryDirectory(prefix="engram-large-", dir=options.dir) as folder,
+              control_group("memory", {"limit_in_bytes": str(int(options.memory_gib * GIB))}) as memory):
+            server = Server(Path(folder, "data"), program=program, args=[f"--quota-backend-bytes={2 * db_bytes}"])
+            try:
+                print(json.dumps(measurement(server, db_bytes, memory)))
+            finally:
+                server.kill()
+    except Skipped as reason:
+        print(reason)
+        return int(SKIPPED)
+    return 0
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--db-gib", type=float, default=30)
@@ -62,19 +80,7 @@ def main() -> int:
     parser.add_argument("--engram")
     parser.add_argument("--dir", default="/var/tmp", help="where the data directory goes")
     options = parser.parse_args()
-    db_bytes = int(options.db_gib * GIB)
-    try:
-        with (tempfile.TemporaryDirectory(prefix="engram-large-", dir=options.dir) as folder,
-              control_group("memory", {"limit_in_bytes": str(int(options.memory_gib * GIB))}) as memory):
-            server = Server(Path(folder, "data"), program=options.engram, args=[f"--quota-backend-bytes={2 * db_bytes}"])
-            try:
-                print(json.dumps(measure(server, db_bytes, memory)))
-            finally:
-                server.kill()
-    except Skipped as reason:
-        print(reason)
-        return int(SKIPPED)
-    return 0
+    return report(options, measure, options.engram)
 
 
 if __name__ == "__main__":
