@@ -5,15 +5,13 @@ import json
 import os
 import subprocess
 import time
+import unittest
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 SKIPPED = 77
-
-
-class Skipped(Exception):
-    pass
+Skipped = unittest.SkipTest  # which the harness raises too
 
 
 def fetched(part):

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from clients import built_load
-from limits import control_group, disk_group, evict_from_cache
+from harness.limits import control_group, disk_group, evict_from_cache
 
 GIB = 1 << 30
 VALUE_BYTES = 10000

@@ -15,12 +15,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(ROOT / "tests/integration"))
+sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "tests/integration")]
 from clients import built_load  # noqa: E402
 from cold_start import GIB, VALUE_BYTES  # noqa: E402
 from engram_testing import Server  # noqa: E402
 from larger_than_memory import STORED_BYTES, report  # noqa: E402
-from limits import join  # noqa: E402
+from harness.limits import join  # noqa: E402
 
 
 def run_limited(memory: Path, command: list[str]) -> float:

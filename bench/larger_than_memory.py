@@ -15,11 +15,11 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(HERE.parent / "tests/integration"))
+sys.path[:0] = [str(HERE.parent / "tests"), str(HERE.parent / "tests/integration")]
 from clients import SKIPPED, Skipped, built_load, fetched, paced_puts, puts_at_rest  # noqa: E402
 from cold_start import GIB, VALUE_BYTES  # noqa: E402
 from engram_testing import Server, wait_for  # noqa: E402
-from limits import control_group, evict_from_cache, join  # noqa: E402
+from harness.limits import control_group, evict_from_cache, join  # noqa: E402
 
 STORED_BYTES = 10300  # of such a value in the db
 SCAN_SECONDS = 10

@@ -12,7 +12,7 @@ from typing import Any
 
 from clients import built_load
 from engram_testing import b64, free_port, wait_for
-from limits import disk_group, join, traced_syncs, written_bytes
+from harness.limits import disk_group, join, traced_syncs, written_bytes
 
 Numbers = dict[str, float]
 Scale = Callable[..., int]

@@ -1,15 +1,11 @@
 """A db that is larger than the memory which its server may use."""
 import random
-import sys
 import tempfile
 from pathlib import Path
 
 import pytest
-from engram_testing import ROOT, b64, running
-
-sys.path.append(str(ROOT / "bench"))
-from clients import Skipped  # noqa: E402
-from limits import control_group, evict_from_cache  # noqa: E402
+from engram_testing import b64, running
+from harness.limits import control_group, evict_from_cache
 
 KEYS = 40_000  # above 128 MiB, so that a start does not read them
 VALUE = b64("v" * 3500)
@@ -37,19 +33,16 @@ def test_a_list_reads_only_its_pages_and_a_scan_reads_ahead(disk_path):
         for first in range(0, KEYS, 100):
             server.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/pods/{number:06}"), "value": VALUE}} for number in numbers[first:first + 100]]})
         server.stop()
-        try:
-            with control_group("memory", {"limit_in_bytes": str(MEMORY_BYTES)}) as group:
-                command = server.command
-                server.command = lambda: ["sh", "-c", f'echo $$ >{group}/cgroup.procs && exec "$@"', "sh", *command()]
-                evict_from_cache(disk_path)
-                server.start()
-                before = read_bytes(server)
-                assert len(server.ok("/v3/kv/range", {"key": b64("/pods/"), "range_end": b64("/pods0"), "limit": 100})["kvs"]) == 100
-                assert 100 * 3500 < read_bytes(server) - before < 100 * 40_000
+        with control_group("memory", {"limit_in_bytes": str(MEMORY_BYTES)}) as group:
+            command = server.command
+            server.command = lambda: ["sh", "-c", f'echo $$ >{group}/cgroup.procs && exec "$@"', "sh", *command()]
+            evict_from_cache(disk_path)
+            server.start()
+            before = read_bytes(server)
+            assert len(server.ok("/v3/kv/range", {"key": b64("/pods/"), "range_end": b64("/pods0"), "limit": 100})["kvs"]) == 100
+            assert 100 * 3500 < read_bytes(server) - before < 100 * 40_000
 
-                before = major_faults(server)
-                server.ok("/v3/maintenance/hashkv")
-                assert major_faults(server) - before < KEYS / 10
-                server.kill()
-        except Skipped as reason:
-            pytest.skip(str(reason))
+            before = major_faults(server)
+            server.ok("/v3/maintenance/hashkv")
+            assert major_faults(server) - before < KEYS / 10
+            server.kill()

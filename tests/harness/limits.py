@@ -6,8 +6,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-
-from clients import Skipped
+from unittest import SkipTest
 
 
 @contextlib.contextmanager
@@ -16,7 +15,7 @@ def control_group(controller: str, settings: dict[str, str]) -> Iterator[Path]:
     lines = (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines())
     parent = next((Path(f"/sys/fs/cgroup/{controller}{path}") for _, name, path in lines if name == controller), None)
     if parent is None or not os.access(parent, os.W_OK):
-        raise Skipped(f"it needs root and the {controller} controller of cgroup v1")
+        raise SkipTest(f"it needs root and the {controller} controller of cgroup v1")
     group = Path(tempfile.mkdtemp(prefix="engram-compare-", dir=parent))
     try:
         for name, value in settings.items():
@@ -37,7 +36,7 @@ def disk_group(folder: Path, **limits: int) -> contextlib.AbstractContextManager
     number = folder.stat().st_dev
     device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve()
     if not device.exists():
-        raise Skipped(f"{folder} is not on a block device")
+        raise SkipTest(f"{folder} is not on a block device")
     disk = ((device.parent if (device / "partition").exists() else device) / "dev").read_text().strip()
     return control_group("blkio", {f"throttle.{name}_device": f"{disk} {limit}" for name, limit in limits.items()})
 
@@ -64,7 +63,7 @@ def traced_syncs(pid: int, log: Path, delay_seconds: int = 0) -> Iterator[None]:
         try:
             said = strace.stderr.readline() if strace.stderr else ""
             if "attached" not in said:
-                raise Skipped(f"strace cannot attach: {said.strip()}")
+                raise SkipTest(f"strace cannot attach: {said.strip()}")
             yield
         finally:
             strace.send_signal(signal.SIGINT)
