@@ -39,7 +39,10 @@ int64_t NoticeableBytes(const Fill& fill) {
 }
 
 // History may take half of the room that the data leaves, and fill four fifths of the store.
-int64_t FreeBytesWanted(const Fill& fill) { return std::min(fill.limit / 5, fill.room() / 2); }
+int64_t FreeBytesWantedMax(const Fill& fill) { return fill.limit / 5; }
+int64_t FreeBytesWanted(const Fill& fill) {
+  return std::min(FreeBytesWantedMax(fill), fill.room() / 2);
+}
 
 // These cover keys that have nothing in common.
 bool IsCatchAll(std::string_view prefix) {
@@ -122,7 +125,7 @@ Pressure PressureOf(const Fill& fill) {
 
 base::Duration TimeToPressure(const Fill& fill) {
   constexpr int64_t kBytesPerMillisecondMax = 1 << 20;
-  const int64_t bytes = std::max<int64_t>(fill.free() - fill.limit / 5, 0);
+  const int64_t bytes = std::max<int64_t>(fill.free() - FreeBytesWantedMax(fill), 0);
   return std::chrono::milliseconds(std::min<int64_t>(bytes / kBytesPerMillisecondMax, INT32_MAX));
 }
 

@@ -9,6 +9,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/cache_room.h"
 #include "base/check.h"
 #include "base/cpus.h"
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "base/cache_room.h"
 #include "base/check.h"
 #include "base/cpus.h"
 #include "base/log.h"
