@@ -155,6 +155,10 @@ bool CompactionJob::TakeNext() {
 }
 
 absl::StatusOr<std::optional<base::Duration>> CompactionJob::Step() {
+  if (options_.usage != nullptr) {
+    ASSIGN_OR_RETURN(const bool counted, options_.usage->CountDeferred(backend_));
+    if (counted) return options_.compaction_pause;
+  }
   if (phase_ == Phase::kIdle && !TakeNext()) return std::nullopt;
   switch (phase_) {
     case Phase::kIdle:

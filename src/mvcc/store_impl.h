@@ -45,7 +45,8 @@ struct Store::Impl {
   bool met_damage = false;  // the transaction is incomplete, and must stay invisible
   bool collect_events = false;
   bool collect_previous = false;
-  ViewPtr view;  // of the open transaction, pinned when first needed
+  bool skipped_previous = false;  // of a key that nobody watches
+  ViewPtr view;                   // of the open transaction, pinned when first needed
   EventBuilder events;
   std::vector<std::pair<int64_t, std::string>> attachments;
 

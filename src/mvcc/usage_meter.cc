@@ -12,6 +12,9 @@
 namespace mvcc {
 namespace {
 
+// Each may be a read of the disk, for which commits wait.
+constexpr size_t kDeferredPerStep = 64;
+
 struct MeasuredRecord {
   std::string_view key;  // empty in the record that a revision bump leaves, which is not counted
   int64_t bytes = 0;
@@ -55,6 +58,7 @@ void UsageMeter::Load(const RecordSummaries& records, const KeyIndex& index, int
 
   const base::MutexLock lock(mutex_);
   table_ = std::move(table);
+  deferred_.clear();
   history_added_bytes_ = history_bytes;
   ++loads_;
 }
@@ -76,18 +80,52 @@ absl::Status UsageMeter::OnWrite(const Record& record, const std::optional<Recor
 
   const base::MutexLock lock(mutex_);
   table_.Add(added.key, record.revision, counts);
-  if (previous.has_value()) {
-    const UsageCounts replaced{.keys = -1,
-                               .live_bytes = -old.bytes,
-                               .history_versions = 1,
-                               .history_bytes = old.bytes,
-                               .growth_bytes = std::min<int64_t>(growth, 0)};
-    table_.Change(added.key, previous->revision, replaced);
-    history_added_bytes_ += replaced.stored_history_bytes();
-  }
+  if (previous.has_value()) CountAsHistory(added.key, previous->revision, old.bytes, growth);
   history_added_bytes_ += counts.stored_history_bytes();
   written_bytes_.store(written_bytes() + added.bytes, std::memory_order_relaxed);
   return absl::OkStatus();
+}
+
+void UsageMeter::CountAsHistory(std::string_view key, Revision revision, int64_t bytes,
+                                int64_t growth_bytes) {
+  const UsageCounts replaced{.keys = -1,
+                             .live_bytes = -bytes,
+                             .history_versions = 1,
+                             .history_bytes = bytes,
+                             .growth_bytes = std::min<int64_t>(growth_bytes, 0)};
+  table_.Change(key, revision, replaced);
+  history_added_bytes_ += replaced.stored_history_bytes();
+}
+
+bool UsageMeter::Defer(Revision revision) {
+  const base::MutexLock lock(mutex_);
+  deferred_.push_back(revision);
+  return deferred_.size() == 1;
+}
+
+absl::StatusOr<bool> UsageMeter::CountDeferred(const Backend& backend) {
+  std::vector<Revision> revisions;
+  {
+    const base::MutexLock lock(mutex_);
+    for (; !deferred_.empty() && revisions.size() < kDeferredPerStep; deferred_.pop_front())
+      revisions.push_back(deferred_.front());
+  }
+  if (revisions.empty()) return false;
+
+  const ViewPtr view = backend.View();
+  for (const Revision revision : revisions) {
+    ASSIGN_OR_RETURN(const std::optional<std::string_view> stored, view->Find(revision));
+    if (!stored.has_value()) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss,
+                              "db file {}: expected a record of revision {}_{}, found none",
+                              backend.path(), revision.main, revision.sub);
+    }
+    ASSIGN_OR_RETURN(const MeasuredRecord old,
+                     MeasureRecord({.revision = revision, .value = *stored}));
+    const base::MutexLock lock(mutex_);
+    CountAsHistory(old.key, revision, old.bytes, -old.bytes);
+  }
+  return true;
 }
 
 absl::Status UsageMeter::OnCompacted(const Record& record, bool removed, bool first_time) {

@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <deque>
 #include <optional>
 #include <string_view>
 #include <vector>
@@ -32,6 +33,11 @@ class UsageMeter {
   void Load(const RecordSummaries& records, const KeyIndex& index, int64_t compacted);
   // `record` was appended, and makes history of `previous`, if that is given.
   absl::Status OnWrite(const Record& record, const std::optional<Record>& previous);
+  // The record at `revision` has become history, but was not read. True if none was deferred yet.
+  bool Defer(Revision revision);
+  // Reads and counts a few of those; false if there was none. They must be counted before a
+  // compaction removes them.
+  absl::StatusOr<bool> CountDeferred(const Backend& backend);
   // A compaction has reached `record`; `first_time` if no earlier one has.
   absl::Status OnCompacted(const Record& record, bool removed, bool first_time);
 
@@ -43,7 +49,11 @@ class UsageMeter {
   int64_t written_bytes() const { return written_bytes_.load(std::memory_order_relaxed); }
 
  private:
+  void CountAsHistory(std::string_view key, Revision revision, int64_t bytes, int64_t growth_bytes)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
   mutable base::Mutex mutex_;
+  std::deque<Revision> deferred_ ABSL_GUARDED_BY(mutex_);
   UsageTable table_ ABSL_GUARDED_BY(mutex_);
   int64_t history_added_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t loads_ ABSL_GUARDED_BY(mutex_) = 0;

@@ -52,12 +52,20 @@ IntervalId WatchHub::AddInterest(WatcherGroup& group, const WatchSpec& spec) {
   std::lock_guard lock(mutex_);
   // What was passed over may matter to the newcomer, which must take it for history.
   group.position_ = std::max(group.position_, group.settled_);
-  return group.interests_.Add(spec.key, spec.range_end, true);
+  return group.interests_.Add(spec.key, spec.range_end, spec.prev_kv);
 }
 
 void WatchHub::RemoveInterest(WatcherGroup& group, IntervalId id) {
   std::lock_guard lock(mutex_);
   group.interests_.Remove(id);
+}
+
+bool WatchHub::IsPreviousWanted(std::string_view key) const {
+  bool wanted = false;
+  std::lock_guard lock(mutex_);
+  for (const WatcherGroup* group : groups_)
+    group->interests_.Stab(key, [&wanted](bool prev_kv) { wanted = wanted || prev_kv; });
+  return wanted;
 }
 
 void WatchHub::WakeGroups() {

@@ -47,7 +47,7 @@ struct Event {
 struct EventBatch {
   int64_t first_revision = 0;  // a live batch is one revision; a batch of history may hold many
   int64_t last_revision = 0;
-  bool has_previous = false;  // body_with_prev was looked up
+  bool has_previous = false;  // body_with_prev was looked up for every event
   std::vector<Event> events;  // in (main, sub) order
   std::string buffer;         // what the views point into
 };
@@ -158,6 +158,7 @@ class WatchHub {
   // revision: one of them sees the other.
   bool wanted() const { return groups_with_watchers_.load(std::memory_order_seq_cst) > 0; }
   bool previous_wanted() const { return prev_kv_watchers_.load(std::memory_order_relaxed) > 0; }
+  bool IsPreviousWanted(std::string_view key) const;  // takes a lock
   // Of one revision. Groups hear of it at the next WakeGroups.
   void Publish(std::shared_ptr<const EventBatch> batch);
   // A revision whose events were not collected, since nobody wanted any when it began; groups read

@@ -42,6 +42,18 @@ struct SharedSink final : WatchSink {
   void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
 };
 
+struct PreviousSink final : WatchSink {
+  bool HasRoom() override { return true; }
+  bool OnEvents(Watcher&, const WatchDelivery& delivery) override {
+    for (const Event* event : delivery.events)
+      with_previous.push_back(delivery.Body(*event) != event->body);
+    return true;
+  }
+  void OnCompacted(Watcher&, int64_t) override { ADD_FAILURE() << "compacted"; }
+  void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
+  std::vector<bool> with_previous;
+};
+
 class WatchHubTest : public testing::Test {
  protected:
   void Open(WatchHubOptions options) {
@@ -269,17 +281,6 @@ TEST_F(WatchHubTest, AGroupThatDrainsOnlyWhenWokenMissesNothing) {
 }
 
 TEST_F(WatchHubTest, ACompactedPreviousValueIsLeftOut) {
-  struct PreviousSink final : WatchSink {
-    bool HasRoom() override { return true; }
-    bool OnEvents(Watcher&, const WatchDelivery& delivery) override {
-      for (const Event* event : delivery.events)
-        with_previous.push_back(delivery.Body(*event) != event->body);
-      return true;
-    }
-    void OnCompacted(Watcher&, int64_t) override { ADD_FAILURE() << "compacted"; }
-    void OnFailed(Watcher&, const absl::Status& status) override { EXPECT_OK(status); }
-    std::vector<bool> with_previous;
-  };
   Open({});
   const auto watch = [this](PreviousSink* sink, int64_t start) {
     const WatchSpec spec{.key = "k", .start_revision = start, .prev_kv = true};
@@ -303,6 +304,26 @@ TEST_F(WatchHubTest, ACompactedPreviousValueIsLeftOut) {
   EXPECT_THAT(from_before.with_previous, testing::ElementsAre(false, true, true));
   EXPECT_THAT(live.with_previous, testing::ElementsAre(false, true));
   EXPECT_THAT(from_window.with_previous, testing::ElementsAre(false, true));
+}
+
+TEST_F(WatchHubTest, ALargeDeleteReadsThePreviousValuesThatAreWatched) {
+  Open({.window_bytes = 1 << 30});
+  for (int i = 1000; i < 2000; ++i) store_->Put(fmt::format("k{}", i), std::string(10000, 'v'));
+  const auto watch = [this](PreviousSink* sink, std::string key, std::string end, int64_t start) {
+    const WatchSpec spec{.key = key, .range_end = end, .start_revision = start, .prev_kv = true};
+    watchers_.push_back(group_->Add(spec, sink, 0, nullptr).watcher);
+  };
+  PreviousSink live;
+  watch(&live, "k1990", "l", 0);
+  group_->Drain();
+  ASSERT_EQ(store_->Delete("k", "l"), 1000);
+  EXPECT_LT(store_->hub->stats().window_bytes, 200 * 10000);
+
+  PreviousSink later;
+  watch(&later, "k1500", "k1600", store_->store->current_revision());
+  for (int turn = 0; turn < 3; ++turn) group_->Drain();
+  EXPECT_EQ(live.with_previous, std::vector<bool>(10, true));
+  EXPECT_EQ(later.with_previous, std::vector<bool>(100, true));
 }
 
 // R26: one watcher that is far behind costs each turn of its loop a bounded slice, and the writer

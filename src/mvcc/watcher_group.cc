@@ -21,7 +21,7 @@ namespace {
 constexpr size_t kLiveBatchesPerDrain = 256;
 // Of one history response, as clients know it.
 constexpr size_t kHistoryRevisions = 1000;
-// Bytes of events after which a slice of history ends.
+// Bytes read after which a slice of history ends.
 constexpr size_t kHistoryBytes = 1u << 20;
 // Pairs of event and watcher after which a slice of history ends: where many watch the same keys,
 // their stream is full after the first few, and what was matched for the others was in vain.
@@ -217,10 +217,11 @@ bool WatcherGroup::Impl::DrainLive() {
 void WatcherGroup::Impl::DeliverLive(const std::shared_ptr<const EventBatch>& batch) {
   const int64_t revision = batch->last_revision;
   if (!batch->has_previous && live_prev_kv > 0) {
-    // The transaction had begun before anybody wanted previous values: who does reads this one from
-    // the db.
+    // The transaction had begun before anybody wanted these previous values: who does reads this
+    // one from the db.
     std::vector<Watcher*> without;
     for (const Event& event : batch->events) {
+      if (event.body_with_prev.size() > event.body.size()) continue;
       live.Stab(event.key, [&](Watcher* watcher) {
         if (watcher->spec_.prev_kv && watcher->next_revision_ <= revision) {
           without.push_back(watcher);
@@ -437,6 +438,7 @@ absl::Status WatcherGroup::Impl::FromDb(WatchCohort* cohort, int64_t up_to, size
       revision = main;
     }
     ++looked_at;
+    bytes += record.value.size();  // the scan has read it, whoever wants it
     const absl::StatusOr<KeyValue> kv = DecodeKeyValue(record.value);
     if (!kv.ok()) {
       status = kv.status();
@@ -453,7 +455,7 @@ absl::Status WatcherGroup::Impl::FromDb(WatchCohort* cohort, int64_t up_to, size
       before = *found;
     }
     builder.Add(record.revision, record.tombstone, kv->key, record.value, before);
-    bytes += record.value.size() + (before.has_value() ? before->size() : 0);
+    if (before.has_value()) bytes += before->size();
     if (main != matched_revision) {
       matched_revision = main;
       ++revisions;

@@ -10,12 +10,20 @@
 #include "mvcc/watch_hub.h"
 
 namespace mvcc {
+namespace {
+
+// The old record of a deleted key may have to come from the disk, while all writes wait. After so
+// many changes a transaction reads only those that a client wants.
+constexpr int64_t kChangesWithPreviousMax = 128;
+
+}  // namespace
 
 WriteTxn Store::BeginWrite() {
   CHECK(!impl_->writing);
   impl_->writing = true;
   impl_->collect_events = impl_->hub != nullptr && impl_->hub->wanted();
   impl_->collect_previous = impl_->collect_events && impl_->hub->previous_wanted();
+  impl_->skipped_previous = false;
   return WriteTxn(this, current_revision());
 }
 
@@ -160,8 +168,11 @@ absl::Status WriteTxn::Tombstone(std::string_view key, const std::optional<KeySt
   char* const stored = store_->backend_.AppendRecord(revision, true, size);
   EncodeTo(kv, stored);
   if (impl.options.leases != nullptr) impl.options.leases->OnKeyDeleted(key);
-  if (impl.options.usage != nullptr)
-    RETURN_IF_ERROR(Meter({revision, true, {stored, size}}, state));
+  const bool is_large = revision.sub >= kChangesWithPreviousMax;
+  if (impl.options.usage != nullptr) {
+    RETURN_IF_ERROR(Meter({revision, true, {stored, size}}, is_large ? std::nullopt : state));
+    if (is_large && impl.options.usage->Defer(state->mod)) store_->backend_.WakeJob();
+  }
   impl.deletes.fetch_add(1, std::memory_order_relaxed);
   if (previous != nullptr) {
     ASSIGN_OR_RETURN(const std::string_view before, Stored(*state));
@@ -169,7 +180,9 @@ absl::Status WriteTxn::Tombstone(std::string_view key, const std::optional<KeySt
   }
   if (impl.collect_events) {
     std::optional<std::string_view> event_previous;
-    if (impl.collect_previous) {
+    if (impl.collect_previous && is_large && !impl.hub->IsPreviousWanted(key)) {
+      impl.skipped_previous = true;
+    } else if (impl.collect_previous) {
       ASSIGN_OR_RETURN(event_previous, PreviousForEvent(key, state));
     }
     const char* const key_there = stored + size - key.size();
@@ -241,7 +254,8 @@ int64_t WriteTxn::End() {
   // Sequentially consistent with WatchHub::wanted(), see there.
   store.current_revision_.store(revision, std::memory_order_seq_cst);
   if (impl.collect_events) {
-    impl.hub->Publish(impl.events.Build(revision, revision, impl.collect_previous));
+    impl.hub->Publish(
+        impl.events.Build(revision, revision, impl.collect_previous && !impl.skipped_previous));
   } else if (impl.hub != nullptr && impl.hub->wanted()) {
     impl.hub->Skip(revision);
   }

@@ -84,6 +84,8 @@ TEST(UsageMeter, FollowsWritesCompactionsAndRestartsWhileItFolds) {
       s.FinishCompactions();
     }
 
+    while (meter.CountDeferred(*s.backend).value()) {
+    }
     UsageSample sample = meter.Sample();
     folded = folded || sample.folded;
     for (const PrefixUsage& row : sample.rows) {
@@ -93,6 +95,31 @@ TEST(UsageMeter, FollowsWritesCompactionsAndRestartsWhileItFolds) {
     ASSERT_EQ(sample.total, CountStored(s)) << "round " << round;
   }
   EXPECT_TRUE(folded);
+}
+
+TEST(UsageMeter, CountsALargeDeleteAfterwardsAndBeforeItIsCompacted) {
+  for (const bool compact : {false, true}) {
+    UsageMeter meter;
+    ManualClock clock;
+    TestStore s({.clock = &clock, .store = {.usage = &meter}});
+    ASSERT_OK(s.Open());
+    for (size_t i = 0; i < 1000; ++i) s.Put(fmt::format("/a/{}/k", i % 7 * i), std::string(i, 'v'));
+    s.Put("/b/k", "v");
+    ASSERT_GT(s.Delete("/a/", "/a0"), 500);
+    EXPECT_GT(meter.Sample().total.keys, 300);
+
+    if (compact) {
+      ASSERT_OK(s.Compact(s.store->current_revision()));
+      s.FinishCompactions();
+    }
+    for (int step = 0; step < 20; ++step) {
+      clock.now += std::chrono::seconds(1);
+      s.backend->RunOnce();
+    }
+    UsageCounts total = meter.Sample().total;
+    total.writes = total.written_bytes = total.growth_bytes = 0;
+    EXPECT_EQ(total, CountStored(s));
+  }
 }
 
 }  // namespace
