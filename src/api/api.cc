@@ -20,6 +20,8 @@ namespace api {
 namespace {
 
 constexpr size_t kHelperQueueMax = 1024;
+// These are the ordinary lists of API servers, which all come at once when one starts.
+constexpr size_t kPageHelperQueueMax = 1 << 16;
 constexpr size_t kPeerHelperQueueMax = 32;
 // The gRPC limit lies this much above the limit of a request.
 constexpr uint64_t kGrpcOverheadBytes = 512 * 1024;
@@ -49,7 +51,7 @@ Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_met
   helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
   peer_helpers_ = std::make_unique<HelperPool>(options_.helpers, kPeerHelperQueueMax);
   disk_helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
-  page_helpers_ = std::make_unique<HelperPool>(2 * options_.helpers, kHelperQueueMax);
+  page_helpers_ = std::make_unique<HelperPool>(2 * options_.helpers, kPageHelperQueueMax);
   answers_ = std::make_unique<Answers>(loops);
   member.set_response_sink(*answers_);
   context_ = std::make_unique<Context>(

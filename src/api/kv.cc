@@ -65,7 +65,7 @@ bool MayBeLong(const Context& context, const mvcc::RangeQuery& query) {
 HelperPool* HelpersFor(const Context& context, const mvcc::RangeQuery& query) {
   if (MayBeLong(context, query)) return &context.helpers;
   const bool reads_many = !query.range_end.empty() && !query.count_only && query.limit > 1;
-  if (reads_many && context.member.backend().sizes().in_use_bytes > base::cacheable_bytes)
+  if (reads_many && base::ExceedsCache(context.member.backend().sizes().file_bytes))
     return &context.page_helpers;
   return nullptr;
 }

@@ -12,6 +12,8 @@ namespace base {
 
 // How much of a file this process can keep cached. A server sets it.
 inline std::atomic<uint64_t> cacheable_bytes{UINT64_MAX};
+// A file's free pages count too, since the kernel reads them along with their neighbours.
+inline bool ExceedsCache(uint64_t file_bytes) { return file_bytes > cacheable_bytes; }
 
 // Implemented by a File that has a cache in front of its device.
 class CachedFile {

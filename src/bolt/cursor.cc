@@ -15,7 +15,7 @@ using internal::Item;
 using internal::Node;
 
 absl::Status internal::PageSource::Damage(PageId id) const {
-  if (sums != nullptr) return store->OnDamage(*this);
+  if (sums != nullptr) return store->OnDamage(*this, id);
   if (id < 2 || id >= page_count) {
     return base::MakeStatus(absl::StatusCode::kDataLoss,
                             "db file {}: page {}: expected an id from 2 to {}, the last page",
@@ -113,26 +113,6 @@ void PrefetchKeys(const PageView& leaf) {
     std::string_view key;
     if (leaf.Key(leaf.count() * quarter / 4, &key)) base::Prefetch(key.data());
   }
-}
-
-constexpr uint32_t kLeavesAhead = 16;
-
-// Twice kLeavesAhead children of `branch`, so that the device is busy while half of them are used.
-// What lies between two that are close is mostly the first one's overflow.
-void ReadLeavesAhead(const internal::PageSource& source, const PageView& branch, uint32_t from) {
-  constexpr PageId kGapPagesMax = 32;
-  PageId first = 0;
-  PageId end = 0;
-  Element element;
-  for (uint32_t i = from;
-       i < std::min(from + 2 * kLeavesAhead, branch.count()) && branch.Get(i, &element); ++i) {
-    if (element.child < end || element.child > end + kGapPagesMax) {
-      source.ReadAhead(first, end);
-      first = element.child;
-    }
-    end = element.child + 1;
-  }
-  source.ReadAhead(first, end);
 }
 
 // Verifies the element and the key that led to `value`, unless verifying the value will.
@@ -338,8 +318,8 @@ absl::Status Cursor::PushChild() {
 void Cursor::PrefetchNextLeaf() const {
   const internal::PageSource& source = *bucket_.source_;
   const Level& above = path_[path_.size() - 2];
-  if (above.node == nullptr && above.index % kLeavesAhead == 0 && source.store->exceeds_cache())
-    ReadLeavesAhead(source, above.page, above.index + 1);
+  if (above.node == nullptr && source.store->exceeds_cache())
+    source.ReadChildrenAhead(above.page, above.index);
   Element next;
   if (above.node != nullptr || above.index + 1 >= above.count() ||
       !above.page.Get(above.index + 1, &next) || next.child >= source.page_count)

@@ -99,6 +99,7 @@ class DamageSurvey {
     for (size_t i = 0; i < place.elements.size(); ++i) {
       const Element& element = place.elements[i];
       if (place.is_branch) {
+        source_.ReadChildrenAhead(page, static_cast<uint32_t>(i));
         const bool last = i + 1 == place.elements.size();
         Visit({.id = element.child,
                .bucket = place.bucket,

@@ -117,7 +117,7 @@ absl::Status Store::Map(uint64_t bytes) {
 // The kernel reads many pages around each fault. That warms up a db that fits in memory, but with a
 // larger one it evicts them before they are used, and a list reads a hundred times its size.
 void Store::AdviseLocked() {
-  const bool exceeds = (meta_.page_count - free_count_) * page_bytes_ > base::cacheable_bytes;
+  const bool exceeds = base::ExceedsCache(meta_.page_count * page_bytes_);
   if (exceeds == exceeds_cache()) return;
   const int advice = exceeds ? MADV_RANDOM : MADV_NORMAL;
   if (::madvise(const_cast<char*>(mapping_->data()), mapping_->reserved_bytes(), advice) == 0)

@@ -50,7 +50,7 @@ class Store : public std::enable_shared_from_this<Store> {
   absl::StatusOr<CommitStats> Commit(WriteTx& tx);
 
   // verify.cc
-  absl::Status OnDamage(const PageSource& source);
+  absl::Status OnDamage(const PageSource& source, PageId id);
   absl::StatusOr<ScrubStep> Scrub(uint64_t offset, uint64_t bytes, bool keep_going);
   void OnRenamed(const std::string& path, const std::string& sums_path);
   const Opened& opened() const { return opened_; }

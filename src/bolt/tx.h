@@ -61,6 +61,8 @@ struct PageSource {
   absl::Status VerifyPages(PageId first, uint64_t count) const;
   absl::Status Verify(std::span<const std::string_view> values) const;
   void ReadAhead(PageId first, PageId end) const;
+  // For a walk that is about to enter child `index`, and calls this for each.
+  void ReadChildrenAhead(const PageView& branch, uint32_t index) const;
 
   // The branch or leaf page `id`; false when it is damaged, see Damage.
   bool Load(PageId id, PageView* out) const {

@@ -37,13 +37,26 @@ absl::StatusOr<bool> ReadStored(const base::File& file, uint64_t offset, std::sp
   return read.ok();
 }
 
+// Finding out what a page held takes a read of the whole db, for which the callers would wait.
+std::string TextOfDamageAt(const PageSource& source, PageId id, DescribePage describe) {
+  constexpr uint64_t kSurveyedBytesMax = 128 << 20;
+  if (source.page_count * source.page_bytes <= kSurveyedBytesMax) {
+    return DamageText(
+        source, {.sums = source.sums, .damaged = true, .located = true, .finding = ""}, describe);
+  }
+  const bool is_known = id >= 2 && id < source.page_count && source.sums->InUse(id) &&
+                        !source.sums->Matches(id, source.Bytes(id));
+  return (is_known ? DamageText({.id = id}, nullptr) : "a page does not match its checksum") +
+         " (the next start names what it held)";
+}
+
 }  // namespace
 
 absl::Status PageSource::VerifyPages(PageId first, uint64_t count) const {
   if (sums == nullptr) return absl::OkStatus();
   if (count > 1 && store->exceeds_cache()) ReadAhead(first, first + count);
   for (PageId id = first; id < first + count; ++id) {
-    if (id >= page_count || !sums->Matches(id, Bytes(id))) return store->OnDamage(*this);
+    if (id >= page_count || !sums->Matches(id, Bytes(id))) return store->OnDamage(*this, id);
   }
   return absl::OkStatus();
 }
@@ -66,6 +79,7 @@ absl::Status PageSource::Verify(std::span<const std::string_view> values) const 
       RETURN_IF_ERROR(VerifySmallValue(*this, first, value));
       continue;
     }
+    if (first < last && store->exceeds_cache()) ReadAhead(first, last + 1);
     for (PageId id = first; id <= last; ++id) {
       if (std::exchange(verified[id % verified.size()], id) != id)
         RETURN_IF_ERROR(VerifyPages(id, 1));
@@ -106,13 +120,31 @@ void PageSource::ReadAhead(PageId first, PageId end) const {
   if (first < end) base::ReadAhead(store->file(), first * page_bytes, (end - first) * page_bytes);
 }
 
+// Twice the stride, so that the device is busy while half of them are used. What lies between two
+// that are close is mostly the first one's overflow.
+void PageSource::ReadChildrenAhead(const PageView& branch, uint32_t index) const {
+  constexpr uint32_t kStride = 16;
+  constexpr PageId kGapPagesMax = 32;
+  if (index % kStride != 0) return;
+  PageId first = 0;
+  PageId end = 0;
+  Element element;
+  for (uint32_t i = index + 1;
+       i <= index + 2 * kStride && i < branch.count() && branch.Get(i, &element); ++i) {
+    if (element.child < end || element.child > end + kGapPagesMax) {
+      ReadAhead(first, end);
+      first = element.child;
+    }
+    end = element.child + 1;
+  }
+  ReadAhead(first, end);
+}
+
 // Other threads that meet damage wait here, so the owner hears of it before any caller does.
-absl::Status Store::OnDamage(const PageSource& source) {
+absl::Status Store::OnDamage(const PageSource& source, PageId id) {
   std::call_once(damage_once_, [&] {
     const Checksums& options = options_.checksums;
-    const std::string text =
-        DamageText(source, {.sums = source.sums, .damaged = true, .located = true, .finding = ""},
-                   options.describe);
+    const std::string text = TextOfDamageAt(source, id, options.describe);
     std::unique_lock lock(mutex_);
     damage_ = DamageError(fmt::format("db file {}: {}", renamed_.value_or(path()), text));
     lock.unlock();
@@ -179,7 +211,7 @@ absl::StatusOr<ScrubStep> Store::Scrub(uint64_t offset, uint64_t bytes, bool kee
       RETURN_IF_ERROR(file_->ReadAt(id * page_bytes_, page.data(), page.size()).status());
     const std::string cached(source.Bytes(id));
     if (!source.sums->Matches(id, cached)) {
-      if (!keep_going) return OnDamage(source);
+      if (!keep_going) return OnDamage(source, id);
       step.damaged.push_back(id);
       continue;
     }

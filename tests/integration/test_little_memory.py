@@ -1,10 +1,13 @@
 """A db that is larger than the memory which its server may use."""
+import contextlib
+import mmap
 import random
+import resource
 import tempfile
 from pathlib import Path
 
 import pytest
-from engram_testing import b64, running
+from engram_testing import b64, running, wait_for
 from harness.limits import control_group, evict_from_cache
 
 KEYS = 40_000  # above 128 MiB, so that a start does not read them
@@ -16,33 +19,77 @@ def read_bytes(server):
     return int(Path(f"/proc/{server.process.pid}/io").read_text().split("read_bytes:")[1].split()[0])
 
 
+def read_by_ended_servers():
+    return 512 * resource.getrusage(resource.RUSAGE_CHILDREN).ru_inblock
+
+
 def major_faults(server):
     return int(Path(f"/proc/{server.process.pid}/stat").read_text().rsplit(")", 1)[1].split()[9])
 
 
 @pytest.fixture
-def disk_path():
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
-        yield Path(folder)
+def server():
+    """Stopped, with its keys scattered over the file. It has little memory from its next start on."""
+    numbers = random.Random(1).sample(range(KEYS), KEYS)
+    with (tempfile.TemporaryDirectory(dir="/var/tmp") as folder, control_group("memory", {"limit_in_bytes": str(MEMORY_BYTES)}) as group,
+          running(Path(folder, "data"), args=["--election-timeout=50000"]) as server):  # which delays the scrub
+        for first in range(0, KEYS, 100):
+            server.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/pods/{number:06}"), "value": VALUE}} for number in numbers[first:first + 100]]})
+            if first == KEYS // 2:
+                server.put("/victim", "VICTIM" * 100)
+        server.stop()
+        command = server.command
+        server.command = lambda: ["sh", "-c", f'echo $$ >{group}/cgroup.procs && exec "$@"', "sh", *command()]
+        yield server
+        server.kill()
+
+
+def start_cold(server):
+    evict_from_cache(Path(server.data_dir))
+    server.start()
+    return read_bytes(server)
+
+
+def list_pods(server, limit):
+    return server.ok("/v3/kv/range", {"key": b64("/pods/"), "range_end": b64("/pods0"), "limit": limit})["kvs"]
 
 
 @pytest.mark.slow
-def test_a_list_reads_only_its_pages_and_a_scan_reads_ahead(disk_path):
-    numbers = random.Random(1).sample(range(KEYS), KEYS)
-    with running(disk_path / "data", args=["--election-timeout=50000"]) as server:  # which delays the scrub
-        for first in range(0, KEYS, 100):
-            server.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/pods/{number:06}"), "value": VALUE}} for number in numbers[first:first + 100]]})
-        server.stop()
-        with control_group("memory", {"limit_in_bytes": str(MEMORY_BYTES)}) as group:
-            command = server.command
-            server.command = lambda: ["sh", "-c", f'echo $$ >{group}/cgroup.procs && exec "$@"', "sh", *command()]
-            evict_from_cache(disk_path)
-            server.start()
-            before = read_bytes(server)
-            assert len(server.ok("/v3/kv/range", {"key": b64("/pods/"), "range_end": b64("/pods0"), "limit": 100})["kvs"]) == 100
-            assert 100 * 3500 < read_bytes(server) - before < 100 * 40_000
+def test_a_list_reads_only_its_pages_and_a_scan_reads_ahead(server):
+    before = start_cold(server)
+    assert len(list_pods(server, 100)) == 100
+    assert 100 * 3500 < read_bytes(server) - before < 100 * 40_000
 
-            before = major_faults(server)
-            server.ok("/v3/maintenance/hashkv")
-            assert major_faults(server) - before < KEYS / 10
-            server.kill()
+    before = major_faults(server)
+    server.ok("/v3/maintenance/hashkv")
+    assert major_faults(server) - before < KEYS / 10
+
+
+@pytest.mark.slow
+def test_a_list_reads_no_free_pages_of_a_file_that_is_mostly_free(server):
+    server.start()
+    revision = server.ok("/v3/kv/deleterange", {"key": b64("/pods/004000"), "range_end": b64("/pods0")})["header"]["revision"]
+    server.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+    server.stop()
+    server.start()
+    assert int(server.ok("/v3/maintenance/status")["dbSizeInUse"]) < MEMORY_BYTES / 2
+    evict_from_cache(Path(server.data_dir))
+    before = read_bytes(server)
+    assert len(list_pods(server, 100)) == 100
+    assert read_bytes(server) - before < 100 * 40_000
+
+
+@pytest.mark.slow
+def test_a_damaged_page_ends_the_member_without_a_read_of_the_rest(server):
+    with open(f"{server.data_dir}/member/snap/db", "r+b") as file, mmap.mmap(file.fileno(), 0) as db:
+        db[db.find(b"VICTIM")] ^= 1
+    before = start_cold(server) + read_by_ended_servers()
+    with contextlib.suppress(OSError):
+        server.call("/v3/kv/range", {"key": b64("/victim")})
+    wait_for("the end", server.died)
+    assert read_by_ended_servers() - before < KEYS * 3500 / 10
+    assert server.says("does not match its checksum") and not server.says("/victim")
+
+    server.start(wait=False)
+    wait_for("the refusal", server.died)
+    assert server.says("/victim")

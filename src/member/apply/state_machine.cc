@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "auth/errors.h"
+#include "base/page_cache.h"
 #include "base/status.h"
 #include "member/apply/requests.h"
 #include "member/apply/txn.h"
@@ -263,8 +264,10 @@ absl::Status StateMachine::WaitForDb() {
 }
 
 bool StateMachine::MayApplyInline(const std::vector<raft::Entry>& entries) const {
+  const mvcc::BackendSizes sizes = backend_.sizes();
+  if (base::ExceedsCache(sizes.file_bytes)) return false;  // any old value may be on the disk
   // An entry waits for the db's commit once too much is pending, and the disk may hang.
-  uint64_t bytes = backend_.sizes().pending_bytes;
+  uint64_t bytes = sizes.pending_bytes;
   for (const raft::Entry& entry : entries) bytes += entry.data.size();
   if (bytes > std::min(kInlinePendingBytesMax, pending_bytes_max_ / 2)) return false;
   return std::all_of(entries.begin(), entries.end(), [this](const raft::Entry& entry) {
