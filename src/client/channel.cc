@@ -8,7 +8,6 @@
 #include <grpcpp/support/channel_arguments.h>
 
 #include <algorithm>
-#include <cstdlib>
 #include <limits>
 
 #include "base/status.h"
@@ -21,11 +20,6 @@ namespace {
 constexpr base::Duration kKeepaliveTimeMin = std::chrono::seconds(10);
 // How long Pick() sleeps on one channel's state before it looks at the others.
 constexpr std::chrono::milliseconds kPickSlice(5);
-
-// gRPC's own resolver waits for DNS even if /etc/hosts has the name. The system's can be chosen
-// only in the environment, which is safe to change before main.
-[[maybe_unused]] const int kResolverChosen =
-    ::setenv("GRPC_DNS_RESOLVER", "native", /*overwrite=*/0);
 
 int Milliseconds(base::Duration duration) {
   const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(duration).count();
