@@ -2,7 +2,7 @@
 import json
 import subprocess
 
-from engram_testing import BIN
+from engram_testing import BIN, wait_for
 from harness.cluster import Cluster, Node
 from harness.programs import server_program
 
@@ -29,6 +29,13 @@ def test_it_follows_the_members_that_are_up(cluster: Cluster) -> None:
     etcd.kill()
     lost = status(first, "--can-stop=m2", "--command-timeout=1s")
     assert lost.returncode == 1 and "no healthy quorum" in lost.stdout
+
+
+def test_a_member_that_runs_on_deleted_files_does_not_count(cluster: Cluster) -> None:
+    first, second, _ = cluster.start_new(3, args=["--election-timeout=4000"]).nodes
+    second.db.unlink()
+    wait_for("the report", lambda: "m2: its files were deleted" in status(first).stdout)
+    assert [status(first, *args).returncode for args in ([], ["--can-stop=m1"], ["--can-stop=m2"])] == [1, 1, 0]
 
 
 def test_an_alarm_is_unhealthy_and_forbids_no_stop(cluster: Cluster) -> None:

@@ -92,6 +92,8 @@ void ReadAutopilotSample(std::string_view line, MemberReport* report) {
       value < static_cast<double>(kFitnessNames.size())) {
     report->fitness = kFitnessNames[static_cast<size_t>(value)];
     if (value >= kFirstUnreliableFitness) report->problem = report->fitness;
+  } else if (series == "engram_data_files_missing" && value > 0) {
+    report->problem = "its files were deleted or moved; it loses its data when it stops";
   } else if (series == "engram_autopilot_refused_prefixes" && value > 0) {
     report->refuses_growth = true;
   } else if (series.starts_with(kRefused) && value > 0) {
