@@ -58,6 +58,11 @@ def test_the_servers_unit_may_write_its_data_directory():
     assert is_within(re.search(r"^ETCD_DATA_DIR=(.*)", (DEPLOY / "systemd/engram.env").read_text(), re.M)[1], writable_paths("systemd/engram.service"))
 
 
+@pytest.mark.parametrize("unit", ["systemd/engram.service", "keeper/engram-keeper.service"])
+def test_a_unit_never_stops_restarting(unit):
+    assert re.findall(r"^StartLimit.*", (DEPLOY / unit).read_text(), re.M) == ["StartLimitIntervalSec=0"]
+
+
 def test_the_settings_file_is_as_released_and_the_unit_turns_on_autopilot():
     """If it changed, dpkg would stop each upgrade of a member that has edited it, and ask. New defaults go into the unit."""
     assert hashlib.sha256((DEPLOY / "systemd/engram.env").read_bytes()).hexdigest() == "1d6b2937ce588b30ff7c7fb366059e7a3b193bd4833a039629fc5d1736372d81"

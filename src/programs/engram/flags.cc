@@ -564,6 +564,7 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
     }
     if (value.empty()) continue;
     if (config->IsGiven(std::string(flag->name))) {
+      if (flag->name == "engram-autopilot") continue;  // the shipped files set the variable
       base::Log(base::LogLevel::kFatal, "", base::CallerText("flags/flag.cc", __LINE__),
                 "conflicting environment variable is shadowed by corresponding command-line flag "
                 "(either unset "

@@ -40,6 +40,8 @@ TEST(Autopilot, TurnsOnWhatIsNotGiven) {
   };
   EXPECT_THAT(settings({}, {}), testing::Each(false));
   EXPECT_THAT(settings({"--engram-autopilot"}, {}), testing::Each(true));
+  EXPECT_THAT(settings({"--engram-autopilot=false"}, {"ETCD_ENGRAM_AUTOPILOT=true"}),
+              testing::Each(false));
   EXPECT_THAT(settings({"--feature-gates=CompactHashCheck=false", "--engram-auto-repair=false"},
                        {"ETCD_ENGRAM_AUTOPILOT=true", "ETCD_ENGRAM_AUTO_DISARM_NOSPACE=false"}),
               testing::ElementsAre(true, false, false, true, false));

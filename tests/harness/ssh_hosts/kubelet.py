@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 RESTART_SECONDS = 1
-UNIT_FAILURES_MAX = 5  # as the packaged unit's StartLimitBurst
+UNIT_FAILURES_MAX = 5  # as the StartLimitBurst of the unit of 0.1.0
 UNIT = ("setpriv", "--reuid=999", "--regid=999", "--clear-groups", "sh", "-c", "set -a; . /etc/engram/engram.env; exec engram")
 
 
