@@ -1,7 +1,8 @@
 # The backup daemon as a static pod on a control plane node. It needs no API server, so it also runs when there is none. Load the image
 # (docs/install.md), write /etc/engram-keeper/keeper.yaml (kubeadm.yaml in this folder fits the mounts below), create /backup/etcd, and copy this
 # file to /etc/kubernetes/manifests/engram-keeper.yaml. It may run on several nodes: each writes under an id of its own.
-# `engram-keeper init --static-pod` does all this, with the mounts that the node needs.
+# `engram-keeper init --static-pod` does all this, with the mounts that the node needs. This pod trusts only public CAs: give an S3 store with
+# another one a `ca_file` in /etc/engram-keeper.
 apiVersion: v1
 kind: Pod
 metadata:

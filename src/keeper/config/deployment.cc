@@ -36,7 +36,7 @@ spec:
         - engram-keeper
         - {config}
         - run
-      securityContext:
+{env}      securityContext:
         runAsUser: 0
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -86,7 +86,7 @@ std::vector<std::string> FilesNamedBy(const Config& config) {
 }
 
 std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
-                                  const ControlPlane& plane) {
+                                  const ControlPlane& plane, const std::string& ca_bundle) {
   const auto same = [](const std::string& one) { return Mount{.host = one, .container = one}; };
   std::vector<PodVolume> volumes = {{same(base::DirName(path))},
                                     {same(config.state_dir), true, "DirectoryOrCreate"},
@@ -102,7 +102,9 @@ std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
     if (std::ranges::none_of(volumes, is_it))
       volumes.push_back({same(folder), folder == store.path, "Directory", true});
   }
-  for (const std::string& file : FilesNamedBy(config)) {
+  std::vector<std::string> files = FilesNamedBy(config);
+  if (!ca_bundle.empty()) files.push_back(ca_bundle);
+  for (const std::string& file : files) {
     const auto holds = [&](const PodVolume& one) { return IsInside(file, one.mount.container); };
     if (std::ranges::any_of(volumes, holds)) continue;
     // Only a mounted folder shows a file that was replaced, but /etc would hide the image's, and
@@ -141,10 +143,10 @@ std::string FolderToExpose(const Store& store) {
 }
 
 std::string StaticPodText(const Config& config, const std::string& path, const std::string& image,
-                          const ControlPlane& plane) {
+                          const ControlPlane& plane, const std::string& ca_bundle) {
   std::string mounts, volumes;
   size_t number = 0;
-  for (const PodVolume& volume : PodVolumes(config, path, plane)) {
+  for (const PodVolume& volume : PodVolumes(config, path, plane, ca_bundle)) {
     mounts += fmt::format("        - {{name: host-{}, mountPath: {}, readOnly: {}{}}}\n", ++number,
                           base::JsonString(volume.mount.container), !volume.writable,
                           volume.is_store ? ", mountPropagation: HostToContainer" : "");
@@ -155,7 +157,11 @@ std::string StaticPodText(const Config& config, const std::string& path, const s
   std::string host = config.listen.substr(0, colon);
   if (host.starts_with('[')) host = host.substr(1, host.size() - 2);
   if (host == "0.0.0.0" || host == "::") host = "127.0.0.1";
-  return fmt::format(kPodText, fmt::arg("image", base::JsonString(image)),
+  const std::string env =
+      ca_bundle.empty() ? ""
+                        : fmt::format("      env:\n        - {{name: SSL_CERT_FILE, value: {}}}\n",
+                                      base::JsonString(ca_bundle));
+  return fmt::format(kPodText, fmt::arg("image", base::JsonString(image)), fmt::arg("env", env),
                      fmt::arg("config", base::JsonString("--config=" + path)),
                      fmt::arg("host", base::JsonString(host)),
                      fmt::arg("port", config.listen.substr(colon + 1)), fmt::arg("mounts", mounts),

@@ -15,9 +15,9 @@ namespace config {
 std::string FolderToExpose(const Store& store);
 
 // deploy/keeper/engram-keeper.yaml, with every path of `config` mounted where the host has it.
-// `path` is the configuration's file.
+// `path` is the configuration's file, and `ca_bundle` the host's CA certificates, if it has any.
 std::string StaticPodText(const Config& config, const std::string& path, const std::string& image,
-                          const ControlPlane& plane);
+                          const ControlPlane& plane, const std::string& ca_bundle);
 
 // A drop-in for deploy/keeper/engram-keeper.service. `program` is the path of engram-keeper.
 std::string UnitDropInText(const Config& config, const std::string& path,

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstdlib>
+#include <filesystem>
 #include <nlohmann/json.hpp>
 
 #include "base/status.h"
@@ -18,6 +20,7 @@
 #include "repository/store_contents.h"
 #include "stores/mount_point.h"
 #include "stores/s3_credentials.h"
+#include "x509/system_bundles.h"
 
 namespace ops {
 namespace {
@@ -176,6 +179,19 @@ absl::Status CopyApiServer(base::Files& files, const FirstConfig& first) {
                                    program, 0700);
 }
 
+// The one with which `init` has checked the stores, without links, which a pod could not follow.
+std::string HostCaBundle(const std::string& root) {
+  std::vector<std::string> paths;
+  if (const char* named = std::getenv("SSL_CERT_FILE"); named != nullptr) paths.emplace_back(named);
+  for (const char* usual : x509::kSystemBundles) paths.push_back(root + usual);
+  for (const std::string& path : paths) {
+    std::error_code missing;
+    std::string file = std::filesystem::canonical(path, missing);
+    if (!missing && file.starts_with(root + "/")) return file;
+  }
+  return "";
+}
+
 absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& request,
                              const FirstConfig& first, const config::Config& config,
                              InitResult* result) {
@@ -190,9 +206,9 @@ absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& req
                                                program.empty() ? "engram-keeper" : program));
   }
   result->image = request.image.empty() ? KeeperImageFor(first.plane->etcd_image) : request.image;
-  return WriteNewFile(
-      env, result->daemon_path,
-      config::StaticPodText(config, result->config_path, result->image, *first.plane));
+  return WriteNewFile(env, result->daemon_path,
+                      config::StaticPodText(config, result->config_path, result->image,
+                                            *first.plane, HostCaBundle(first.root)));
 }
 
 }  // namespace

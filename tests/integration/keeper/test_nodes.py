@@ -149,6 +149,18 @@ def test_the_static_pod_does_not_take_an_image_that_has_no_keeper(r: Rig) -> Non
     assert '"example.org/engram/etcd:1"' in node.pod.read_text()
 
 
+def test_the_static_pod_trusts_what_its_host_trusts(r: Rig) -> None:
+    node = Node(r, "node")
+    bundle, link = node.root / "etc/pki/extracted/all.pem", node.root / "etc/pki/tls/certs/ca-bundle.crt"
+    for path in (bundle, link):
+        path.parent.mkdir(parents=True)
+    bundle.touch()
+    link.symlink_to(bundle)
+    node.init("--store", node.disk, "--static-pod")
+    pod = node.pod.read_text()
+    assert f'{{name: SSL_CERT_FILE, value: "{bundle}"}}' in pod and f'mountPath: "{bundle.parent}", readOnly: true' in pod
+
+
 def test_the_static_pod_has_what_the_daemon_and_its_drills_need(r: Rig) -> None:
     node, other = Node(r, "node"), Node(r, "other")
     (node.root / "srv/enc").mkdir(parents=True)
