@@ -289,7 +289,10 @@ json NodePatch(const json& old_node, const json& node) {
   const auto is_automatic = [](const json& taint) {
     return TextAt(taint, "key").starts_with("node.kubernetes.io/");
   };
-  if (old_node.is_null()) taints.push_back({{"key", kControlPlaneRole}, {"effect", "NoSchedule"}});
+  if (old_node.is_null()) {
+    taints.push_back({{"key", kControlPlaneRole}, {"effect", "NoSchedule"}});
+    labels["node.kubernetes.io/exclude-from-external-load-balancers"] = "";
+  }
   for (const json& taint : At(old_node, "spec.taints")) {
     if (!is_automatic(taint)) taints.push_back(taint);
   }
@@ -367,7 +370,8 @@ absl::Status AwaitApiServer(const Fleet& fleet, const Member& member) {
   return fleet.Await([&] { return IsReady(client.api); });
 }
 
-absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member) {
+absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member,
+                       absl::FunctionRef<void(const std::string&)> note) {
   if (!member.setup.api_server.has_value()) return absl::OkStatus();
   ASSIGN_OR_RETURN(const ApiClient client, ConnectApi(fleet, member));
   const auto path = [](const std::string& name) {
@@ -388,15 +392,18 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
 
   return fleet.Await([&]() -> absl::Status {
     ASSIGN_OR_RETURN(const json node, client.api.Get(path(member.node)));
+    ASSIGN_OR_RETURN(const std::vector<json> nodes, client.api.List("/api/v1/nodes"));
     if (!At(node, "metadata.labels").contains(kControlPlaneRole)) {
       json old_node;
-      for (const std::string& name : member.seat.former_names) {
-        old_node = client.api.Get(path(name)).value_or(old_node);
+      for (const json& one : nodes) {
+        if (std::ranges::count(member.seat.former_names, TextAt(one, "metadata.name")) > 0)
+          old_node = one;
       }
       RETURN_IF_ERROR(client.api.Patch(path(member.node), NodePatch(old_node, node)));
+      if (old_node.is_null())
+        note("has only kubeadm's labels and taint, since its old Node is gone: add your own");
     }
     // A worker may have been given an old name since.
-    ASSIGN_OR_RETURN(const std::vector<json> nodes, client.api.List("/api/v1/nodes"));
     for (const json& one : nodes) {
       const std::string name = TextAt(one, "metadata.name");
       if (std::ranges::count(gone, name) == 0 ||

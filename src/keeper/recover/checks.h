@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "drill/report.h"
 #include "recover/fleet.h"
@@ -30,7 +31,8 @@ absl::Status AwaitApiServer(const Fleet& fleet, const Member& member);
 
 // Gives the member's Node the labels and taints of the one that it replaces, and deletes the Nodes
 // of hosts that are gone.
-absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member);
+absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member,
+                       absl::FunctionRef<void(const std::string&)> note);
 
 using OnCheck = std::function<void(const drill::Phase&)>;
 // The members, their lists of voters and their hashes; then, if they have API servers: ready,

@@ -156,14 +156,20 @@ absl::Status InstallKeeper(const Observations& seen, const Request& request, con
 
 // Otherwise a keeper that stays would lose the cluster with its own member. Only whole endpoints
 // are replaced: a store may still be at an old address.
-void UpdateEndpoints(Member* member, Plan* plan) {
+void UpdateEndpoints(const Plan& plan, Member* member) {
   const std::string& path = member->setup.keeper_config;
   const std::optional<config::Config> config = KeeperConfigOf(member->files, member->setup);
   if (!config.has_value() || !member->files.contains(path)) return;
-  const Renames moved = MovedAddresses(plan->members);
+  const Renames moved = MovedAddresses(plan.members);
   Renames endpoints;
   for (const config::Cluster& cluster : config->clusters) {
-    for (const std::string& url : cluster.endpoints) endpoints[url] = WithAddresses(url, moved);
+    for (const auto* urls : {&cluster.endpoints, &cluster.metrics_endpoints}) {
+      for (const std::string& url : *urls) {
+        const std::string host_port =
+            url.substr(url.find("://") + 3);  // the file may omit the rest
+        endpoints[host_port] = WithAddresses(host_port, moved);
+      }
+    }
   }
   const std::string before = ContentOf(member->files, path);
   File file = member->files.at(path);
@@ -171,9 +177,6 @@ void UpdateEndpoints(Member* member, Plan* plan) {
   if (file.content == before) return;
   if (!std::exchange(file.link, "").empty()) file.mode = 0600;
   Install({path, file, /*replace=*/true}, member);
-  if (member->treatment != Treatment::kKeep) return;
-  plan->warnings.push_back(fmt::format(
-      "{}: {} gets the new addresses; restart its keeper afterwards", member->seat.name, path));
 }
 
 absl::Status EquipMember(const Observations& seen, const Request& request, Member* member,
@@ -214,7 +217,7 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
     member->node = NodeNameOverride(member->files);
     if (member->node.empty()) member->node = config::LowerCase(host.hostname);
   }
-  UpdateEndpoints(member, plan);
+  UpdateEndpoints(*plan, member);
   if (untouched) return absl::OkStatus();
 
   if (setup.kubelet && bare && !member->files.contains(kKubeletConfig)) {

@@ -173,8 +173,10 @@ class Executor {
           return AwaitApiServer(fleet_, member);
         });
       case Step::Kind::kAdoptNodes:
-        return Each(step, "adopted",
-                    [&](const Member& member) { return AdoptNode(fleet_, plan_, member); });
+        return Each(step, "adopted", [&](const Member& member) {
+          return AdoptNode(fleet_, plan_, member,
+                           [&](const std::string& note) { Say(member, note); });
+        });
       case Step::Kind::kStartKeepers:
         // Kubernetes comes first; the checks report this.
         executed_.keepers =

@@ -461,8 +461,13 @@ std::vector<Step> StepsOf(const Plan& plan) {
   add_if(Kind::kStartApiServers, [&](const Member& one) {
     return restarts(one) && !one.setup.member.other_manifests.empty();
   });
-  add_if(Kind::kStartKeepers,
-         [&](const Member& one) { return restarts(one) && one.setup.keeper != Service::kUnknown; });
+  // A running keeper has to read its new endpoints, which an earlier attempt may have written.
+  add_if(Kind::kStartKeepers, [&](const Member& one) {
+    const bool reconfigured =
+        std::ranges::count(one.install, one.setup.keeper_config, &Put::path) > 0 ||
+        (plan.resumed && !plan.journal.retired.empty());
+    return (restarts(one) || reconfigured) && one.setup.keeper != Service::kUnknown;
+  });
   add_if(Kind::kAdoptNodes, [&](const Member& one) {
     return !one.node.empty() && (!one.seat.former_names.empty() || !plan.journal.retired.empty());
   });

@@ -34,8 +34,10 @@ std::string Headline(const Plan& plan, const std::string& cluster) {
     return fmt::format("Cluster {} keeps its data: nothing is restored, and nothing is lost.",
                        cluster);
   }
-  return fmt::format("Cluster {} {}: all members are restored.", cluster,
-                     journal.action == Action::kRestore ? "has lost its quorum" : "is rolled back");
+  return fmt::format("Cluster {} {}: all members will be restored.", cluster,
+                     journal.action == Action::kRestore
+                         ? "has lost its quorum, or the data of a majority"
+                         : "is rolled back");
 }
 
 std::string MemberTable(const std::vector<Member>& members) {

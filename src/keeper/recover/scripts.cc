@@ -152,6 +152,16 @@ while [ -n "$api_port" ] && { pids=$(api_servers); [ -n "$pids" ] || listens "$a
 done
 )sh";
 
+// The kubelet restarts a container that ends, but may miss a manifest that goes and comes back.
+constexpr char kRestartKeeperPod[] =
+    R"sh(for name in $([ ! -e "$manifest" ] || grep -lx engram-keeper /proc/[0-9]*/comm 2>/dev/null); do
+  process=${name%/comm}
+  if grep -qszx run "$process/cmdline" && { grep -qszF "$config" "$process/cmdline" || ! grep -qsz ^--config "$process/cmdline"; }; then
+    kill "${process#/proc/}" 2>/dev/null || true
+  fi
+done
+)sh";
+
 // The old member goes first and the new one comes last, so no member ever meets the other's WAL.
 constexpr char kSwapMembers[] = R"sh([ ! -e "$data/$marker" ] || exit 0
 [ -e "$new/$marker" ] || fail "its restored member is gone from $new"
@@ -419,7 +429,12 @@ while [ ! -e "$copy" ] && [ -n "$api_port" ] && [ $((tries -= 1)) -gt 0 ]; do
 done
 )sh";
   }
-  if (setup.keeper == Service::kStaticPod) return script + ReleaseIfMissing(setup.keeper_manifest);
+  if (setup.keeper == Service::kStaticPod) {
+    return script +
+           fmt::format("manifest={} config={}\n", Quote(setup.keeper_manifest),
+                       Quote(setup.keeper_config)) +
+           kRestartKeeperPod + ReleaseIfMissing(setup.keeper_manifest);
+  }
   return script +
          "service daemon-reload\nservice enable --quiet engram-keeper\n"
          "service restart engram-keeper\n";

@@ -201,15 +201,23 @@ def test_new_hosts_get_the_cluster_and_keepers_from_the_store_alone(new_plane):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("lost", [1, 2])
-def test_a_keeper_that_stays_learns_the_new_addresses(new_plane, lost):
+@pytest.mark.parametrize(("lost", "scheme"), [(1, "https://"), (2, "")])
+def test_a_keeper_that_stays_learns_the_new_addresses(new_plane, lost, scheme):
     plane = new_plane().create(keeper_pods=True)
     plane.back_up()
+    kept = plane.members[0].path("/etc/engram-keeper/keeper.yaml")
+    document = json.loads(kept.read_text())
+    document["clusters"][0]["metrics_endpoints"] = [f"{host.address}:2381" for host in plane.members]
+    kept.write_text(json.dumps(document).replace("https://", scheme))
     old = plane.members[-lost:]
+    daemon = "grep -lzx run /proc/[0-9]*/cmdline | xargs -r grep -lz ^engram-keeper"
+    before = wait_for("its daemon", lambda: plane.members[0].sh(daemon + " || true"))
     plane.recover(*[move(plane, host.wipe()) for host in old])
+    wait_for("its restart", lambda: plane.members[0].sh(daemon + " || true") not in ("", before))
     for host in plane.members:
         config = host.path("/etc/engram-keeper/keeper.yaml").read_text()
-        assert all(member.client_url in config for member in plane.members) and not any(gone.client_url in config for gone in old), config
+        assert all(member.client_url.removeprefix("https://") in config for member in plane.members), config
+        assert not any(f"{gone.address}:" in config for gone in old), config
     plane.members[0].sh("engram-keeper check")
 
 
