@@ -29,6 +29,8 @@ engram_link_statically(engram-keeper absl_* ${grpc} yaml-cpp pugixml sodium arch
 target_link_libraries(engram-keeper PRIVATE -lnettle -lz)
 
 foreach(program engramctl engram-keeper)
-  target_sources(${program} PRIVATE ${PROJECT_SOURCE_DIR}/src/programs/hosts_first.cc)
-  target_link_options(${program} PRIVATE LINKER:--wrap=ares_gethostbyname)
+  target_sources(${program} PRIVATE ${PROJECT_SOURCE_DIR}/src/programs/system_lookups.cc)
+  foreach(function gethostbyname getsock process_fd cancel destroy)
+    target_link_options(${program} PRIVATE LINKER:--wrap=ares_${function})
+  endforeach()
 endforeach()

@@ -68,8 +68,12 @@ def resolve_names_by_dns(machine: Machine) -> None:
     for endpoint in ("member:2379", "localhost:2379"):
         assert engramctl(machine, endpoint, "put", "key", "value") == "OK\n"
 
+    machine.write("/etc/resolv.conf", "nameserver 127.0.0.2\nnameserver 127.0.0.1\n")
+    assert engramctl(machine, "member.test:2379", "put", "key", "value") == "OK\n"
+
     machine.write("/etc/resolv.conf", "nameserver 127.0.0.2\noptions timeout:30 attempts:5\n")
-    machine.write("/etc/hosts", "127.0.0.1 listed\n")
+    machine.write("/etc/host.conf", "multi on\n")
+    machine.write("/etc/hosts", "127.0.1.1 listed\n127.0.0.1 listed\n")
     silent = ",".join(f"gone{number}.test:2379" for number in range(8))
     for endpoints in ("listed:2379", f"{silent},listed:2379", f"{silent},127.0.0.1:2379"):
         assert engramctl(machine, endpoints, "put", "key", "value") == "OK\n"
