@@ -43,9 +43,8 @@ void AddNewBlocks(std::string_view pem, std::set<std::string>* blocks) {
 }
 
 // As in Go, whatever is missing or malformed is skipped, and the first bundle is the only one.
-absl::StatusOr<Roots> ReadSystemRoots() {
+std::set<std::string> ReadSystemBlocks(absl::Status& failure) {
   std::set<std::string> blocks;
-  absl::Status failure;
   for (const std::string& path :
        PathsFrom("SSL_CERT_FILE", '\0', {kSystemBundles.begin(), kSystemBundles.end()})) {
     const auto pem = base::ReadInputFile(path, kPemFileBytesMax);
@@ -64,9 +63,13 @@ absl::StatusOr<Roots> ReadSystemRoots() {
       if (pem.ok()) AddNewBlocks(*pem, &blocks);
     }
   }
+  return blocks;
+}
 
+absl::StatusOr<Roots> ReadSystemRoots() {
+  absl::Status failure;
   Certificates roots;
-  for (const std::string& block : blocks) {
+  for (const std::string& block : ReadSystemBlocks(failure)) {
     const auto parsed = ParseCertificates(block);
     if (parsed.ok()) roots.insert(roots.end(), parsed->begin(), parsed->end());
   }
@@ -118,6 +121,14 @@ absl::StatusOr<Roots> ReadRoots(const std::string& ca_file) {
   }
   ASSIGN_OR_RETURN(Certificates roots, ReadCertificates(ca_file));
   return std::make_shared<const Certificates>(std::move(roots));
+}
+
+absl::StatusOr<std::string> SystemRootsPem() {
+  absl::Status failure;
+  std::string pem;
+  for (const std::string& block : ReadSystemBlocks(failure)) pem += block + "\n";
+  RETURN_IF_ERROR(failure);
+  return pem;
 }
 
 }  // namespace x509

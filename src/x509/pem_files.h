@@ -24,5 +24,7 @@ using Roots = std::shared_ptr<const Certificates>;
 // The certificates of `ca_file`. Without one, the system's: those of $SSL_CERT_FILE and
 // $SSL_CERT_DIR, or else of the usual places. These are read once for the process.
 absl::StatusOr<Roots> ReadRoots(const std::string& ca_file);
+// The system's as text, read now.
+absl::StatusOr<std::string> SystemRootsPem();
 
 }  // namespace x509

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <cstdlib>
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
@@ -20,6 +19,7 @@
 #include "repository/store_contents.h"
 #include "stores/mount_point.h"
 #include "stores/s3_credentials.h"
+#include "x509/pem_files.h"
 #include "x509/system_bundles.h"
 
 namespace ops {
@@ -101,6 +101,23 @@ absl::Status AddS3Credentials(base::Files& files, Daemon daemon, const std::stri
   return absl::OkStatus();
 }
 
+// The daemon does not have this shell's variables either.
+absl::Status AddS3Authorities(base::Files& files, Daemon daemon, const std::string& dir,
+                              config::Store* store, CheckResult& checks) {
+  const bool named = !stores::EnvironmentVariable("SSL_CERT_FILE").empty() ||
+                     !stores::EnvironmentVariable("SSL_CERT_DIR").empty();
+  if (!named || daemon == Daemon::kByHand || !store->ca_file.empty() ||
+      !store->endpoint.starts_with("https://")) {
+    return absl::OkStatus();
+  }
+  ASSIGN_OR_RETURN(const std::string pem, x509::SystemRootsPem());
+  store->ca_file = base::JoinPath(dir, "s3-ca.crt");
+  RETURN_IF_ERROR(base::WriteFileAtomically(files, store->ca_file, pem, 0644));
+  checks.Ok("store " + store->name,
+            "the CAs of this shell are saved for the daemon in " + store->ca_file);
+  return absl::OkStatus();
+}
+
 // Only its last component: a missing parent may be a disk that is not mounted.
 absl::Status MakeStoreDirectory(base::Files& files, const config::Store& store) {
   RETURN_IF_ERROR(stores::CheckMounted(files, store.path, store.mount_point, {}));
@@ -179,14 +196,11 @@ absl::Status CopyApiServer(base::Files& files, const FirstConfig& first) {
                                    program, 0700);
 }
 
-// The one with which `init` has checked the stores, without links, which a pod could not follow.
+// Without links, which a pod could not follow.
 std::string HostCaBundle(const std::string& root) {
-  std::vector<std::string> paths;
-  if (const char* named = std::getenv("SSL_CERT_FILE"); named != nullptr) paths.emplace_back(named);
-  for (const char* usual : x509::kSystemBundles) paths.push_back(root + usual);
-  for (const std::string& path : paths) {
+  for (const char* usual : x509::kSystemBundles) {
     std::error_code missing;
-    std::string file = std::filesystem::canonical(path, missing);
+    std::string file = std::filesystem::canonical(root + usual, missing);
     if (!missing && file.starts_with(root + "/")) return file;
   }
   return "";
@@ -247,6 +261,8 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
     config::Store& store = first->config.stores[i];
     RETURN_IF_ERROR(
         WithExit(kKey, AddS3Credentials(env.files, request.daemon, dir, &store, own_checks)));
+    RETURN_IF_ERROR(
+        WithExit(kUsage, AddS3Authorities(env.files, request.daemon, dir, &store, own_checks)));
     result.stores.push_back(
         store.path.empty() ? request.stores[i].location + " at " + store.endpoint : store.path);
     if (request.daemon != Daemon::kByHand && !store.mount_point.empty() &&

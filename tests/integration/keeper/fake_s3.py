@@ -4,6 +4,7 @@ import hashlib
 import hmac
 import http.server
 import re
+import ssl
 import threading
 import time
 import urllib.parse
@@ -96,7 +97,7 @@ def signature_error(request: Request) -> Response | None:
 class LoopbackServer:
     """Calls `handle` for each request, one at a time."""
 
-    def __init__(self, handle: Callable[[Request], Response]) -> None:
+    def __init__(self, handle: Callable[[Request], Response], tls: ssl.SSLContext | None = None) -> None:
         lock = threading.Lock()
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -123,7 +124,9 @@ class LoopbackServer:
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.port = self.server.server_port
-        self.url = f"http://127.0.0.1:{self.port}"
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.port}"
+        if tls:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
         threading.Thread(target=self.server.serve_forever, args=(0.05,), daemon=True).start()
 
     def close(self) -> None:
@@ -134,12 +137,12 @@ class LoopbackServer:
 class FakeS3(LoopbackServer):
     """`quirk` sees each signed request first: it may answer in the service's place, or call `serve` and change the outcome."""
 
-    def __init__(self) -> None:
+    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
         self.versions: dict[str, list[Version]] = {}  # oldest first
         self.uploads: dict[str, Upload] = {}
         self.requests: list[Request] = []
         self.quirk: Callable[[Request], Response | None] = lambda request: None
-        super().__init__(self.handle)
+        super().__init__(self.handle, tls)
 
     def objects(self) -> dict[str, bytes]:
         return {key: body for key, versions in sorted(self.versions.items()) if (body := versions[-1].body) is not None}

@@ -1,8 +1,10 @@
 """From running nodes to a keeper on each with `init`, and backups that check themselves."""
+import contextlib
 import json
 import os
 import shlex
 import shutil
+import ssl
 import struct
 import subprocess
 import time
@@ -12,7 +14,7 @@ from typing import Any
 import pytest
 from bucket_rig import isolated_environment
 from engram_testing import wait_for
-from fake_s3 import FakeS3
+from fake_s3 import SECRET_KEY, FakeS3
 from rig import DAMAGED, KEEPER, KEY, OK, SHIFTED_CLOCK, UNREACHABLE, Keeper, Rig, Run, compare
 
 
@@ -159,6 +161,24 @@ def test_the_static_pod_trusts_what_its_host_trusts(r: Rig) -> None:
     node.init("--store", node.disk, "--static-pod")
     pod = node.pod.read_text()
     assert f'{{name: SSL_CERT_FILE, value: "{bundle}"}}' in pod and f'mountPath: "{bundle.parent}", readOnly: true' in pod
+
+
+@pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "SSL_CERT_DIR"])
+def test_the_cas_of_the_shell_are_saved_for_the_daemon(r: Rig, variable: str) -> None:
+    node = Node(r, "node")
+    key, ca = r.folder / "ca.key", node.root / "cas/ca.crt"
+    ca.parent.mkdir()
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=ca", "-addext", "subjectAltName=IP:127.0.0.1",
+                    "-keyout", key, "-out", ca], check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(ca, key)
+    with contextlib.closing(FakeS3(context)) as s3:
+        shell = {variable: str(ca if variable == "SSL_CERT_FILE" else ca.parent), "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+        daemon, node.env = node.env, node.env | shell
+        node.init("--store", "s3://backups/a", "--store-option", f"endpoint={s3.url}", "--systemd")
+        node.env = daemon
+        ca.unlink()
+        node.run("backup")
 
 
 def test_the_static_pod_has_what_the_daemon_and_its_drills_need(r: Rig) -> None:
