@@ -39,6 +39,7 @@ void JournalFields(J& journal, Field field) {
   field("member_ids", journal.member_ids);
   field("seats", journal.seats);
   field("retired", journal.retired);
+  field("vacant", journal.vacant);
   field("joining", journal.joining);
   field("outvoted", journal.outvoted);
   field("to", journal.to);
@@ -114,8 +115,8 @@ absl::StatusOr<Journal> ParseJournal(std::string_view text) {
   Journal journal;
   std::string fault;
   JournalFields(journal, [&](const char* name, auto& value) {
-    const bool optional =
-        name == std::string_view("closes") || name == std::string_view("outvoted");
+    const std::string_view key = name;
+    const bool optional = key == "closes" || key == "outvoted" || key == "vacant";
     if (optional && !stored.contains(name)) return;
     if (fault.empty() && !(stored.contains(name) && Load(stored[name], &value))) fault = name;
   });

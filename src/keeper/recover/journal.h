@@ -53,8 +53,9 @@ struct Journal {
   // Of the old cluster until a restore is committed, then of the new one.
   uint64_t cluster_id = 0;
   std::vector<uint64_t> member_ids;
-  std::vector<Seat> seats;           // as they will be
-  std::vector<Seat> retired;         // hosts that were declared gone
+  std::vector<Seat> seats;    // as they will be
+  std::vector<Seat> retired;  // hosts that were declared gone
+  std::vector<Seat> vacant;   // left out by this recovery or an earlier one, and not back yet
   std::vector<std::string> joining;  // the names of members that are being replaced
   std::vector<uint64_t> outvoted;    // the ids of members whose data was found to be wrong
 

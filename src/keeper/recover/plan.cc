@@ -360,6 +360,7 @@ class Planner {
         std::max<int64_t>(roster_.generation + 1, request_.now / std::chrono::seconds(1));
     journal.member_ids = roster_.member_ids;
     journal.retired = plan_.journal.retired;
+    journal.vacant = roster_.vacant;
     journal.outvoted = OutvotedIds();
     journal.seats.clear();
     journal.joining.clear();

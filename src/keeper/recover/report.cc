@@ -64,12 +64,17 @@ std::string ReportText(const Report& report) {
   const Journal& journal = report.journal;
   if (journal.action == Action::kNothing) return report.Passed() ? "Every check passed.\n" : "";
   std::string out;
+  for (const Seat& seat : journal.vacant) {
+    out += fmt::format(
+        "{0} is still left out: `engram-keeper recover --host {0}=NEW-HOST` brings it back.\n",
+        text::Escape(seat.name));
+  }
   if (const auto rpo = report.Rpo()) {
-    out =
+    out +=
         fmt::format("Restored revision {} of {}. Lost: {}.\nRPO at most {}. ", journal.revision,
                     text::Escape(journal.source), text::Escape(journal.lost), text::SpanText(*rpo));
   } else {
-    out = "Nothing was lost. ";
+    out += "Nothing was lost. ";
   }
   if (!report.Passed()) return out + "The members are in place, but a check failed.\n";
   return out +

@@ -131,6 +131,7 @@ Roster::Entry* FindEntry(std::vector<Roster::Entry>& entries, const std::string&
 absl::Status NoSuchMember(const Roster& roster, const char* flag, const std::string& name) {
   std::vector<std::string> names;
   for (const Roster::Entry& entry : roster.entries) names.push_back(entry.seat.name);
+  for (const Seat& seat : roster.vacant) names.push_back(seat.name + " (gone)");
   return base::MakeStatus(absl::StatusCode::kInvalidArgument,
                           "{} {}: no such member; the backups and hosts know {}", flag, name,
                           fmt::join(names, ", "));
@@ -140,8 +141,11 @@ void Place(const Known& known, const Journal* newest, const Placement& placement
   // One that was declared gone, or removed by hand, comes back.
   std::vector<Seat> former;
   for (const catalog::Member& learner : roster->learners) former.push_back(SeatOf(learner));
-  if (newest != nullptr)
+  if (newest != nullptr) {
+    roster->vacant = newest->vacant;
     former.insert(former.end(), newest->retired.begin(), newest->retired.end());
+    former.insert(former.end(), newest->vacant.begin(), newest->vacant.end());
+  }
   AddVoters(known.members, {}, &former);
   for (const auto& [name, destination] : placement.hosts) {
     Roster::Entry* entry = FindEntry(roster->entries, name);
@@ -161,13 +165,17 @@ void Place(const Known& known, const Journal* newest, const Placement& placement
         std::ranges::find(roster->learners, name, [](const auto& one) { return SeatOf(one).name; });
     if (const Roster::Entry* entry = FindEntry(roster->entries, name)) {
       roster->retired.push_back(entry->seat);
+      if (!HasUrls(roster->vacant, entry->seat.peer_urls)) roster->vacant.push_back(entry->seat);
       roster->entries.erase(roster->entries.begin() + (entry - roster->entries.data()));
     } else if (learner != roster->learners.end()) {
       roster->retired.push_back(SeatOf(*learner));
-    } else if (newest == nullptr || std::ranges::count(newest->retired, name, &Seat::name) == 0) {
+    } else if (newest == nullptr || (std::ranges::count(newest->retired, name, &Seat::name) == 0 &&
+                                     std::ranges::count(newest->vacant, name, &Seat::name) == 0)) {
       roster->fault.Update(NoSuchMember(*roster, "--gone", name));
     }
   }
+  std::erase_if(roster->vacant,
+                [&](const Seat& seat) { return FindEntry(roster->entries, seat.name) != nullptr; });
 }
 
 // Whom a recovery would pass over in silence.

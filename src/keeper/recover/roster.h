@@ -96,6 +96,7 @@ struct Roster {
   };
   std::vector<Entry> entries;
   std::vector<Seat> retired;
+  std::vector<Seat> vacant;        // see Journal
   std::optional<Journal> journal;  // if it is newer evidence than the stores
   bool left_open = false;          // an earlier run may have left things stopped
   int64_t generation = 0;          // the highest of any journal

@@ -222,6 +222,22 @@ def test_a_keeper_that_stays_learns_the_new_addresses(new_plane, lost, scheme):
 
 
 @pytest.mark.slow
+def test_gone_members_come_back_one_at_a_time(new_plane):
+    plane = new_plane().create(keeper_pods=True)
+    plane.put("/before")
+    plane.back_up()
+    survivor, *gone = plane.members
+    for host in gone:
+        host.wipe()
+    plane.recover("--gone", "m2", "--gone", "m3")
+    for host in gone:
+        plane.recover(move(plane, host))
+    check_whole(plane.members, ["/before"])
+    config = survivor.path("/etc/engram-keeper/keeper.yaml").read_text()
+    assert all(member.client_url in config for member in plane.members), config
+
+
+@pytest.mark.slow
 def test_a_rollback_survives_a_second_person_a_kill_at_each_step_and_a_host_that_goes_away(new_plane):
     plane = new_plane().create(wal_dir="/var/lib/wal disk")
     good = plane.put("/good")
