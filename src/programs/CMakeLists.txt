@@ -8,3 +8,7 @@ endforeach()
 foreach(program engram engramctl engramutl engram-keeper)
   target_link_libraries(${program} PRIVATE build_info)
 endforeach()
+
+foreach(program engram engramctl engram-keeper)
+  target_sources(${program} PRIVATE resolver_settings.cc)
+endforeach()

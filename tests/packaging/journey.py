@@ -1,5 +1,6 @@
 """What every kind of package must be able to do: serve, back up, restore and run a drill."""
 import json
+import subprocess
 import sys
 
 from engram_testing import ROOT, free_ports
@@ -70,9 +71,12 @@ def resolve_names_by_dns(machine: Machine) -> None:
 
     machine.write("/etc/resolv.conf", "nameserver 127.0.0.2\nnameserver 127.0.0.1\n")
     assert engramctl(machine, "member.test:2379", "put", "key", "value") == "OK\n"
+    machine.run("engramctl", "--endpoints=member.test:2379,member.test.:2379", "--command-timeout=4s", "endpoint", "status")
+    # The first calls give up, and the last has the answer of their lookup.
+    impatient = machine.command(["engramctl", f"--endpoints={','.join(['member.test:2379'] * 4)}", "--command-timeout=1s", "endpoint", "status"])
+    assert "member.test:2379, " in subprocess.run(impatient, capture_output=True, text=True, timeout=300).stdout
 
     machine.write("/etc/resolv.conf", "nameserver 127.0.0.2\noptions timeout:30 attempts:5\n")
-    machine.write("/etc/host.conf", "multi on\n")
     machine.write("/etc/hosts", "127.0.1.1 listed\n127.0.0.1 listed\n")
     silent = ",".join(f"gone{number}.test:2379" for number in range(8))
     for endpoints in ("listed:2379", f"{silent},listed:2379", f"{silent},127.0.0.1:2379"):
