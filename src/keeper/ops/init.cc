@@ -102,14 +102,15 @@ absl::Status AddS3Credentials(base::Files& files, Daemon daemon, const std::stri
 }
 
 // The daemon does not have this shell's variables either.
-absl::Status AddS3Authorities(base::Files& files, Daemon daemon, const std::string& dir,
-                              config::Store* store, CheckResult& checks) {
+bool LosesAuthorities(Daemon daemon, const std::string& url, const std::string& ca_file) {
   const bool named = !stores::EnvironmentVariable("SSL_CERT_FILE").empty() ||
                      !stores::EnvironmentVariable("SSL_CERT_DIR").empty();
-  if (!named || daemon == Daemon::kByHand || !store->ca_file.empty() ||
-      !store->endpoint.starts_with("https://")) {
-    return absl::OkStatus();
-  }
+  return named && daemon != Daemon::kByHand && url.starts_with("https://") && ca_file.empty();
+}
+
+absl::Status AddS3Authorities(base::Files& files, Daemon daemon, const std::string& dir,
+                              config::Store* store, CheckResult& checks) {
+  if (!LosesAuthorities(daemon, store->endpoint, store->ca_file)) return absl::OkStatus();
   ASSIGN_OR_RETURN(const std::string pem, x509::SystemRootsPem());
   store->ca_file = base::JoinPath(dir, "s3-ca.crt");
   RETURN_IF_ERROR(base::WriteFileAtomically(files, store->ca_file, pem, 0644));
@@ -274,6 +275,13 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
     }
   }
   CheckDrillPrograms(*first, own_checks);
+  if (const config::Cluster& cluster = first->config.clusters.front();
+      !cluster.endpoints.empty() &&
+      LosesAuthorities(request.daemon, cluster.endpoints.front(), cluster.tls.ca_file)) {
+    own_checks.Warning("cluster " + cluster.name,
+                       "the daemon does not have this shell's SSL_CERT_FILE and SSL_CERT_DIR: if "
+                       "they name the cluster's CA, give --cacert");
+  }
 
   // What is checked is the text that will be written.
   const std::string yaml = config::FirstConfigText(first->config);

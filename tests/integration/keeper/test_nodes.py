@@ -181,6 +181,14 @@ def test_the_cas_of_the_shell_are_saved_for_the_daemon(r: Rig, variable: str) ->
         node.run("backup")
 
 
+@pytest.mark.slow
+def test_init_warns_that_the_daemon_lacks_a_clusters_ca_from_the_shell(r: Rig) -> None:
+    node = Node(r, "node")
+    node.env["SSL_CERT_FILE"] = "/etc/ssl/certs/ca-certificates.crt"
+    said = node.init("--endpoints", r.member.url.replace("http:", "https:"), "--store", node.disk, "--systemd", code=UNREACHABLE).out
+    assert "give --cacert" in said and "SSL_CERT_FILE" in said
+
+
 def test_the_static_pod_has_what_the_daemon_and_its_drills_need(r: Rig) -> None:
     node, other = Node(r, "node"), Node(r, "other")
     (node.root / "srv/enc").mkdir(parents=True)
