@@ -65,6 +65,7 @@ std::string ReportText(const Report& report) {
   if (journal.action == Action::kNothing) return report.Passed() ? "Every check passed.\n" : "";
   std::string out;
   for (const Seat& seat : journal.vacant) {
+    if (journal.seats.size() >= 3) break;  // a node that joined by hand may have taken its place
     out += fmt::format(
         "{0} is still left out: `engram-keeper recover --host {0}=NEW-HOST` brings it back.\n",
         text::Escape(seat.name));
