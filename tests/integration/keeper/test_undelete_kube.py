@@ -105,6 +105,9 @@ class ControlPlane:
                 continue
             if item["kind"] not in ("Widget", "PersistentVolumeClaim"):
                 item.pop("status", None)
+            if item["kind"] == "PersistentVolumeClaim":
+                for condition in item["status"].get("conditions", []):
+                    del condition["lastTransitionTime"]  # when the controller saw that a pod uses this claim
             item["owners"] = [names.get(owner["uid"]) for owner in metadata.get("ownerReferences", [])]
             text = json.dumps([item, metadata.get("labels"), metadata.get("annotations")])
             content[item["kind"], metadata["name"]] = json.loads(text.replace(metadata["uid"], "its UID"))
