@@ -6,6 +6,7 @@ Prints one JSON object. Status 77: skipped, no Go 1.26 or no control groups.
 import argparse
 import contextlib
 import json
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -45,7 +46,8 @@ def measure(server: Server, db_bytes: int, memory: Path) -> dict[str, float]:
     join(memory, server.start(wait=False).process.pid)
     wait_for("the start", lambda: server.says("ready to serve client requests"))
     numbers = {"db_gib": Path(server.data_dir, "member/snap/db").stat().st_size / GIB, "start_seconds": time.monotonic() - began}
-    numbers["p99_at_rest"] = puts_at_rest(server, PACED_KEYS, SCAN_SECONDS)["p99"]
+    # The disk is still busy with the filling at first, and a slow baseline would flatter the scans.
+    numbers["p99_at_rest"] = statistics.median(puts_at_rest(server, PACED_KEYS, SCAN_SECONDS)["p99"] for _ in range(5))
     with tempfile.TemporaryDirectory(dir="/dev/shm") as elsewhere:
         numbers["p99_snapshot"] = p99_beside(server, "snapshot", "save", f"{elsewhere}/db")
     # The server goes on with these two when their client has gone.
