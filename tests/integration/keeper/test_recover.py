@@ -216,7 +216,7 @@ def test_a_keeper_that_stays_learns_the_new_addresses(new_plane, lost, scheme):
     wait_for("its restart", lambda: plane.members[0].sh(daemon + " || true") not in ("", before))
     for host in plane.members:
         config = host.path("/etc/engram-keeper/keeper.yaml").read_text()
-        assert all(member.client_url.removeprefix("https://") in config for member in plane.members), config
+        assert all(member.client_url.replace("https://", scheme) in config for member in plane.members), config
         assert not any(f"{gone.address}:" in config for gone in old), config
     plane.members[0].sh("engram-keeper check")
 
