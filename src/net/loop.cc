@@ -75,7 +75,15 @@ void Loop::Wake() {
   // EAGAIN means that the counter is at its maximum: the loop is awake already.
 }
 
-void Loop::Post(Task task) { TryPost(std::move(task), SIZE_MAX); }
+void Loop::Post(Task task, TaskLength length) {
+  bool wake = false;
+  {
+    const std::lock_guard lock(posted_mutex_);
+    posted_.push_back(std::move(task));
+    wake = ClaimWake(length);
+  }
+  if (wake) Wake();
+}
 
 bool Loop::TryPost(Task task, size_t posted_max) {
   bool wake = false;
@@ -83,23 +91,24 @@ bool Loop::TryPost(Task task, size_t posted_max) {
     std::lock_guard lock(posted_mutex_);
     if (posted_.size() >= posted_max) return false;
     posted_.push_back(std::move(task));
-    wake = ClaimWake();
+    wake = ClaimWake(TaskLength::kAny);
   }
   if (wake) Wake();
   return true;
 }
 
-void Loop::PostAll(std::vector<Task> tasks) {
+void Loop::PostAll(std::vector<Task> tasks, TaskLength length) {
   bool wake = false;
   {
     const std::lock_guard lock(posted_mutex_);
     std::move(tasks.begin(), tasks.end(), std::back_inserter(posted_));
-    wake = ClaimWake();
+    wake = ClaimWake(length);
   }
   if (wake) Wake();
 }
 
-bool Loop::ClaimWake() {
+bool Loop::ClaimWake(TaskLength length) {
+  longest_posted_ = std::max(longest_posted_, length);
   if (t_aside_from == this) return false;  // it looks when it is back
   if (!wake_pending_ && t_inline_posts != nullptr && t_inline_posts->Adopt(*this)) return false;
   return !std::exchange(wake_pending_, true);
@@ -131,18 +140,27 @@ void Loop::WakeForHeldPosts() {
   }
 }
 
-InlinePosts::InlinePosts() { CHECK(std::exchange(t_inline_posts, this) == nullptr); }
+InlinePosts::InlinePosts(TaskLength longest) : longest_(longest) {
+  CHECK(std::exchange(t_inline_posts, this) == nullptr);
+}
 
 InlinePosts::~InlinePosts() {
+  Run();
   t_inline_posts = nullptr;
-  for (Loop* loop : loops_) {
+}
+
+void InlinePosts::Run() {
+  t_inline_posts = nullptr;  // what the tasks post is not held
+  for (Loop* loop : std::exchange(loops_, {})) {
     if (loop == nullptr) continue;
-    if (!loop->TryRun([loop] { loop->RunPosted(loop->now_ + kInlinePostsTimeMax); }))
+    if (!loop->TryRun([&] { loop->RunPosted(loop->now_ + kInlinePostsTimeMax, longest_); }))
       loop->WakeIfPosted();
   }
+  t_inline_posts = this;
 }
 
 bool InlinePosts::Adopt(Loop& loop) {
+  if (loop.longest_posted_ > longest_) return false;
   for (Loop*& place : loops_) {
     if (place == nullptr) place = &loop;
     if (place == &loop) return true;
@@ -272,9 +290,12 @@ void Loop::Turn(base::Duration wait, std::unique_lock<std::mutex>* turn) {
   RunTurnEnd();
 }
 
-void Loop::RunPosted(base::Duration until) {
+void Loop::RunPosted(base::Duration until, TaskLength longest) {
+  TaskLength taken = TaskLength::kShort;
   {
     std::lock_guard lock(posted_mutex_);
+    if (longest_posted_ > longest) return;
+    taken = std::exchange(longest_posted_, TaskLength::kShort);
     running_.swap(posted_);
     // The next turn looks at posted_ before it sleeps, so posts made by the tasks themselves need
     // no wake-up.
@@ -290,6 +311,7 @@ void Loop::RunPosted(base::Duration until) {
     const std::lock_guard lock(posted_mutex_);
     posted_.insert(posted_.begin(), std::make_move_iterator(next),
                    std::make_move_iterator(running_.end()));
+    longest_posted_ = std::max(longest_posted_, taken);
   }
   running_.clear();
 }
