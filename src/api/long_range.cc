@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "api/access.h"
+#include "api/scan_pacer.h"
 #include "base/status.h"
 #include "base/wire.h"
 #include "member/apply/txn.h"
@@ -31,7 +32,8 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
       : context_(context),
         helpers_(helpers),
         call_(std::move(call)),
-        request_(std::move(request)) {}
+        request_(std::move(request)),
+        pacer_(context) {}
   virtual ~LongRange() = default;
   LongRange(const LongRange&) = delete;
   LongRange& operator=(const LongRange&) = delete;
@@ -57,24 +59,7 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
 
   // Reads the next piece as soon as there is room for it.
   void Next() {
-    if (call_->done()) return;
-    if (call_->queued_bytes() > kQueuedBytes) return WaitForRoom();
-    struct Piece {
-      std::string kvs;
-      absl::StatusOr<Chunk> chunk = absl::UnknownError("not read");
-    };
-    OnHelper(
-        [this] {
-          Piece piece;
-          if (keys_ == kKeysMax) piece.kvs.reserve(kPieceBytes + kPieceBytes / 8);
-          piece.chunk = cursor_->Next(keys_, kPieceBytes, &piece.kvs);
-          return piece;
-        },
-        [this](Piece piece) {
-          if (!piece.chunk.ok()) return call_->Finish(piece.chunk.status());
-          keys_ = std::min(keys_ * 2, kKeysMax);
-          Take(&piece.kvs, *piece.chunk);
-        });
+    pacer_.AfterPause(call_->loop(), [self = shared_from_this()] { self->ReadPiece(); });
   }
 
   const Context& context_;
@@ -86,6 +71,29 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
   size_t keys_ = kFirstKeys;
 
  private:
+  void ReadPiece() {
+    if (call_->done()) return;
+    if (call_->queued_bytes() > kQueuedBytes) return WaitForRoom();
+    struct Piece {
+      std::string kvs;
+      absl::StatusOr<Chunk> chunk = absl::UnknownError("not read");
+    };
+    OnHelper(
+        [this] {
+          Piece piece;
+          if (keys_ == kKeysMax) piece.kvs.reserve(kPieceBytes + kPieceBytes / 8);
+          pacer_.RunTurn([&] {
+            piece.chunk = cursor_->Next(keys_, pacer_.TurnBytes(kPieceBytes), &piece.kvs);
+          });
+          return piece;
+        },
+        [this](Piece piece) {
+          if (!piece.chunk.ok()) return call_->Finish(piece.chunk.status());
+          keys_ = std::min(keys_ * 2, kKeysMax);
+          Take(&piece.kvs, *piece.chunk);
+        });
+  }
+
   // A client that takes nothing for long would keep the pages it may still read from being reused.
   void WaitForRoom() {
     stalled_ = call_->loop().RunAfter(context_.options.range_stall_max, [weak = weak_from_this()] {
@@ -98,10 +106,11 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
     });
     call_->NotifyWhenWritable(kQueuedBytes, [self = shared_from_this()] {
       self->call_->loop().Cancel(&self->stalled_);
-      self->Next();
+      self->ReadPiece();
     });
   }
 
+  ScanPacer pacer_;
   net::TimerId stalled_;
 };
 

@@ -5,6 +5,7 @@
 #include <array>
 #include <utility>
 
+#include "api/scan_pacer.h"
 #include "api/write.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -124,7 +125,7 @@ void MoveLeader(const Context& context, rpc::CallPtr call, std::string_view requ
 class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
  public:
   SnapshotStream(const Context& context, rpc::CallPtr call)
-      : context_(context), call_(std::move(call)) {}
+      : context_(context), call_(std::move(call)), pacer_(context) {}
   ~SnapshotStream() { EVP_MD_CTX_free(sha_); }
   SnapshotStream(const SnapshotStream&) = delete;
   SnapshotStream& operator=(const SnapshotStream&) = delete;
@@ -153,7 +154,12 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
       return call_->NotifyWhenWritable(kQueuedBytes, [self = shared_from_this()] { self->Next(); });
     }
     OnHelper(
-        context_.helpers, call_, [this] { return Read(); },
+        context_.helpers, call_,
+        [this] {
+          absl::StatusOr<Messages> messages;
+          pacer_.RunTurn([&] { messages = Read(); });
+          return messages;
+        },
         [self = shared_from_this()](const rpc::CallPtr&, absl::StatusOr<Messages> messages) {
           self->Send(std::move(messages));
         });
@@ -171,7 +177,7 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
   absl::StatusOr<Messages> Read() {
     Messages messages;
     const uint64_t size = image_->size_bytes();
-    const auto n = static_cast<size_t>(std::min(kTurnBytes, size - offset_));
+    const auto n = static_cast<size_t>(std::min(pacer_.TurnBytes(kTurnBytes), size - offset_));
     if (n > 0) {
       // One buffer, whose parts the messages share.
       const std::shared_ptr<char[]> buffer = std::make_shared_for_overwrite<char[]>(n);
@@ -204,7 +210,8 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
   void Send(absl::StatusOr<Messages> messages) {
     if (!messages.ok()) return call_->Finish(messages.status());
     for (rpc::Message& message : *messages) call_->Send(std::move(message));
-    if (offset_ < image_->size_bytes()) return Next();
+    if (offset_ < image_->size_bytes())
+      return pacer_.AfterPause(call_->loop(), [self = shared_from_this()] { self->Next(); });
     LOG_INFO("successfully sent database snapshot to client",
              {"total-bytes", image_->size_bytes()});
     call_->Finish(absl::StatusCode::kOk, "");
@@ -212,6 +219,7 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
 
   const Context& context_;
   const rpc::CallPtr call_;
+  ScanPacer pacer_;
   std::unique_ptr<mvcc::BackendImage> image_;
   EVP_MD_CTX* sha_ = nullptr;
   uint64_t offset_ = 0;  // of the helper while it reads, of the loop in between
