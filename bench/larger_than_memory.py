@@ -4,7 +4,6 @@
 Prints one JSON object. Status 77: skipped, no Go 1.26 or no control groups.
 """
 import argparse
-import contextlib
 import json
 import statistics
 import subprocess
@@ -17,22 +16,34 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(HERE.parent / "tests"), str(HERE.parent / "tests/integration")]
-from clients import SKIPPED, Skipped, built_load, fetched, paced_puts, puts_at_rest  # noqa: E402
+from clients import SKIPPED, Skipped, built_load, fetched, puts_at_rest  # noqa: E402
 from cold_start import GIB, VALUE_BYTES  # noqa: E402
 from engram_testing import Server, wait_for  # noqa: E402
 from harness.limits import control_group, evict_from_cache, join  # noqa: E402
 
 STORED_BYTES = 10300  # of such a value in the db
-SCAN_SECONDS = 10
+WINDOWS = 3
+WINDOW_SECONDS = 8
 PACED_KEYS = 10000
 
 
-def p99_beside(server: Server, *command: str) -> float:
-    """Of the scan's first seconds."""
-    etcdctl = [str(fetched("etcd") / "etcdctl"), f"--endpoints={server.endpoint}", "--command-timeout=1h", *command]
-    with paced_puts(server, PACED_KEYS) as puts, contextlib.suppress(subprocess.TimeoutExpired):
-        subprocess.run(etcdctl, check=True, timeout=SCAN_SECONDS, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    return float(puts["p99"])
+def p99_of_puts(server: Server) -> float:
+    """The median of several windows, because a virtual machine stands still now and then, also at rest."""
+    return statistics.median(puts_at_rest(server, PACED_KEYS, WINDOW_SECONDS)["p99"] for _ in range(WINDOWS))
+
+
+def scan(server: Server, name: str, *command: str) -> dict[str, float]:
+    """The p99 of puts just before the command, and during its first windows."""
+    p99_of_puts(server)  # the disk may still be busy with the step before, and a slow baseline would flatter the scan
+    at_rest = p99_of_puts(server)
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            beside = p99_of_puts(server)
+            if process.poll() is not None:
+                raise RuntimeError(f"the {name} ended before its measurement, with status {process.returncode}; use a larger db")
+        finally:
+            process.kill()
+    return {f"p99_before_{name}": at_rest, f"p99_{name}": beside}
 
 
 def measure(server: Server, db_bytes: int, memory: Path) -> dict[str, float]:
@@ -46,15 +57,15 @@ def measure(server: Server, db_bytes: int, memory: Path) -> dict[str, float]:
     join(memory, server.start(wait=False).process.pid)
     wait_for("the start", lambda: server.says("ready to serve client requests"))
     numbers = {"db_gib": Path(server.data_dir, "member/snap/db").stat().st_size / GIB, "start_seconds": time.monotonic() - began}
-    # The disk is still busy with the filling at first, and a slow baseline would flatter the scans.
-    numbers["p99_at_rest"] = statistics.median(puts_at_rest(server, PACED_KEYS, SCAN_SECONDS)["p99"] for _ in range(5))
+    etcdctl = [str(fetched("etcd") / "etcdctl"), f"--endpoints={server.endpoint}", "--command-timeout=1h"]
     with tempfile.TemporaryDirectory(dir="/dev/shm") as elsewhere:
-        numbers["p99_snapshot"] = p99_beside(server, "snapshot", "save", f"{elsewhere}/db")
+        numbers |= scan(server, "snapshot", *etcdctl, "snapshot", "save", f"{elsewhere}/db")
+    numbers |= scan(server, "stream", str(built_load()), "stream", f"-endpoint={server.endpoint}")
     # The server goes on with these two when their client has gone.
-    numbers["p99_range"] = p99_beside(server, "get", "--prefix", "--keys-only", "/")
+    numbers |= scan(server, "range", *etcdctl, "get", "--prefix", "--keys-only", "/")
     server.kill()
     join(memory, server.start().process.pid)
-    numbers["p99_compaction"] = p99_beside(server, "compact", "--physical", server.get("any")["header"]["revision"])
+    numbers |= scan(server, "compaction", *etcdctl, "compact", "--physical", server.get("any")["header"]["revision"])
     return numbers
 
 

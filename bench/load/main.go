@@ -35,13 +35,13 @@ var (
 
 func main() {
 	if len(os.Args) < 2 {
-		fail(fmt.Errorf("usage: load fill|paced|watch|range|kube|failover|api-server|bulk -endpoint HOST:PORT [flags]"))
+		fail(fmt.Errorf("usage: load fill|paced|watch|range|stream|kube|failover|api-server|bulk -endpoint HOST:PORT [flags]"))
 	}
-	commands := map[string]func([]*grpc.ClientConn) (any, error){"fill": fill, "paced": paced, "watch": watch, "range": ranges,
+	commands := map[string]func([]*grpc.ClientConn) (any, error){"fill": fill, "paced": paced, "watch": watch, "range": ranges, "stream": streamAll,
 		"kube": kube, "failover": failover, "api-server": apiServer, "bulk": bulk}
 	command := commands[os.Args[1]]
 	if err := flag.CommandLine.Parse(os.Args[2:]); err != nil || command == nil || *endpoint == "" {
-		fail(fmt.Errorf("usage: load fill|paced|watch|range|kube|failover|api-server|bulk -endpoint HOST:PORT [flags]"))
+		fail(fmt.Errorf("usage: load fill|paced|watch|range|stream|kube|failover|api-server|bulk -endpoint HOST:PORT [flags]"))
 	}
 	connections, err := dial(*conns)
 	if err != nil {
@@ -295,4 +295,19 @@ func ranges(connections []*grpc.ClientConn) (any, error) {
 		return err
 	})
 	return map[string]any{"seconds": time.Since(start).Seconds()}, err
+}
+
+// streamAll reads every key with RangeStream, as an API server does at its start, and keeps nothing.
+func streamAll(connections []*grpc.ClientConn) (any, error) {
+	stream, err := pb.NewKVClient(connections[0]).RangeStream(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	read := 0
+	for err == nil {
+		var piece *pb.RangeStreamResponse
+		piece, err = stream.Recv()
+		read += len(piece.GetRangeResponse().GetKvs())
+	}
+	if err != io.EOF {
+		return nil, err
+	}
+	return map[string]any{"keys": read}, nil
 }
