@@ -4,6 +4,7 @@
 #include <future>
 #include <thread>
 
+#include "base/page_cache.h"
 #include "member/errors.h"
 #include "member/fixture_for_test.h"
 #include "mvcc/store.h"
@@ -50,6 +51,27 @@ TEST_F(MemberTest, AnswersWithTheRevisionOfTheWrite) {
   EXPECT_EQ(response.deleted(), 1);
   EXPECT_TRUE(t.Keys().empty());
   EXPECT_THAT(t.Keys(3), ElementsAre("a=2 c2 m3 v2 l0"));
+}
+
+TEST_F(MemberTest, TheRaftLoopAppliesNothingToADbThatExceedsItsMemory) {
+  ASSERT_OK(t.StartReady());
+  ASSERT_OK(t.Put("k", "old").status);
+  pb::PutRequest put;
+  put.set_key("k");
+  const auto raft_loop_applies = [&](uint64_t cacheable_bytes) {
+    const uint64_t before = base::cacheable_bytes.exchange(cacheable_bytes);
+    const auto result = t.Propose(RequestKind::kPut, put.SerializeAsString());
+    for (int round = 0; round < 3; ++round) {
+      t.runtime->raft().Drain();
+      t.runtime->wal().Drain();
+    }
+    base::cacheable_bytes = before;
+    const bool applied = result->has_value();
+    EXPECT_OK(t.Until([&] { return result->has_value(); }));
+    return applied;
+  };
+  EXPECT_TRUE(raft_loop_applies(UINT64_MAX));
+  EXPECT_FALSE(raft_loop_applies(0));
 }
 
 TEST_F(MemberTest, ReadsWaitForTheFirstEntryOfTheTerm) {

@@ -1,14 +1,20 @@
 """A db that is larger than the memory which its server may use."""
+import base64
 import contextlib
+import hashlib
+import http.client
+import itertools
+import json
 import mmap
 import random
 import resource
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from engram_testing import b64, running, wait_for
-from harness.limits import control_group, evict_from_cache
+from harness.limits import control_group, disk_group, evict_from_cache, join
 
 KEYS = 40_000  # above 128 MiB, so that a start does not read them
 VALUE = b64("v" * 3500)
@@ -77,6 +83,39 @@ def test_a_list_reads_no_free_pages_of_a_file_that_is_mostly_free(server):
     before = read_bytes(server)
     assert len(list_pods(server, 100)) == 100
     assert read_bytes(server) - before < 100 * 40_000
+
+
+def snapshot_messages(server):
+    with contextlib.closing(http.client.HTTPConnection(server.endpoint, timeout=60)) as connection:
+        connection.request("POST", "/v3/maintenance/snapshot", "{}")
+        return [json.loads(line)["result"] for line in connection.getresponse()]
+
+
+@pytest.mark.slow
+def test_scans_that_pause_for_writes_are_whole(server):
+    start_cold(server)
+    with ThreadPoolExecutor() as pool:
+        image = pool.submit(snapshot_messages, server)
+        pods = pool.submit(list_pods, server, 2000)
+        for number in itertools.takewhile(lambda _: not (image.done() and pods.done()), itertools.count()):
+            server.put("/lease", str(number))
+    *blobs, digest = (base64.b64decode(message["blob"]) for message in image.result())
+    assert sum(map(len, blobs)) > KEYS * 3500 and hashlib.sha256(b"".join(blobs)).digest() == digest
+    assert [(kv["key"], kv["value"]) for kv in pods.result()] == [(b64(f"/pods/{number:06}"), VALUE) for number in range(2000)]
+
+
+@pytest.mark.slow
+def test_a_burst_of_lists_waits_for_a_slow_disk_and_none_is_refused(server):
+    start_cold(server)
+    resource.setrlimit(resource.RLIMIT_NOFILE, 2 * resource.getrlimit(resource.RLIMIT_NOFILE)[1:])
+    with contextlib.ExitStack() as stack:
+        connections = [stack.enter_context(contextlib.closing(http.client.HTTPConnection(server.endpoint, timeout=60))) for _ in range(1500)]
+        for connection in connections:
+            connection.connect()
+        join(stack.enter_context(disk_group(Path(server.data_dir), read_iops=1000)), server.process.pid)
+        for number, connection in enumerate(connections):
+            connection.request("POST", "/v3/kv/range", json.dumps({"key": b64(f"/pods/{20 * number:06}"), "range_end": b64("/pods0"), "limit": 2}))
+        assert {connection.getresponse().status for connection in connections} == {200}
 
 
 @pytest.mark.slow
