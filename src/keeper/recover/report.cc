@@ -64,11 +64,13 @@ std::string ReportText(const Report& report) {
   const Journal& journal = report.journal;
   if (journal.action == Action::kNothing) return report.Passed() ? "Every check passed.\n" : "";
   std::string out;
-  for (const Seat& seat : journal.vacant) {
-    if (journal.seats.size() >= 3) break;  // a node that joined by hand may have taken its place
-    out += fmt::format(
-        "{0} is still left out: `engram-keeper recover --host {0}=NEW-HOST` brings it back.\n",
-        text::Escape(seat.name));
+  // In a larger cluster, a node that joined by hand may have taken a vacant seat.
+  if (journal.seats.size() < 3) {
+    for (const Seat& seat : journal.vacant) {
+      out += fmt::format(
+          "{0} is still left out: `engram-keeper recover --host {0}=NEW-HOST` brings it back.\n",
+          text::Escape(seat.name));
+    }
   }
   if (const auto rpo = report.Rpo()) {
     out +=
