@@ -1,6 +1,5 @@
 #include "api/context.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "base/wire.h"
@@ -25,17 +24,14 @@ Answers::Answers(net::LoopPool& loops) : loops_(loops) {
   for (size_t i = 0; i < loops.size(); ++i) buckets_.push_back(std::make_unique<Bucket>());
 }
 
-void Answers::Deliver(net::Loop& loop, net::Task task, net::TaskLength length) {
+void Answers::Deliver(net::Loop& loop, net::Task task) {
   if (in_batch_.load() && &loop == &loops_.at(loop.index())) {
     Bucket& bucket = *buckets_[loop.index()];
     const std::lock_guard lock(bucket.mutex);
     // Another thread may have ended the batch, and emptied this bucket, meanwhile.
-    if (in_batch_.load()) {
-      bucket.longest = std::max(bucket.longest, length);
-      return bucket.tasks.push_back(std::move(task));
-    }
+    if (in_batch_.load()) return bucket.tasks.push_back(std::move(task));
   }
-  loop.Post(std::move(task), length);
+  loop.Post(std::move(task));
 }
 
 void Answers::EndBatch() {
@@ -44,11 +40,12 @@ void Answers::EndBatch() {
 }
 
 void Answers::FlushBucket(Bucket& bucket, net::Loop& loop) {
-  std::unique_lock lock(bucket.mutex);
-  std::vector<net::Task> tasks = std::exchange(bucket.tasks, {});
-  const net::TaskLength longest = std::exchange(bucket.longest, net::TaskLength::kShort);
-  lock.unlock();
-  if (!tasks.empty()) loop.PostAll(std::move(tasks), longest);
+  std::vector<net::Task> tasks;
+  {
+    const std::lock_guard lock(bucket.mutex);
+    tasks.swap(bucket.tasks);
+  }
+  if (!tasks.empty()) loop.PostAll(std::move(tasks));
 }
 
 void Context::AppendHeader(std::string* out, int64_t revision) const {

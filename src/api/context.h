@@ -79,7 +79,7 @@ class Answers final : public member::ResponseSink {
   explicit Answers(net::LoopPool& loops);
   // `task` runs on `loop`: together with the others of a batch if one is open and `loop` is one of
   // `loops`, else at once.
-  void Deliver(net::Loop& loop, net::Task task, net::TaskLength length = net::TaskLength::kAny);
+  void Deliver(net::Loop& loop, net::Task task);
   // A callback for any thread that has `respond` run, and destroyed, on `loop`.
   template <typename Result, typename Respond>
   absl::AnyInvocable<void(Result)> On(net::Loop& loop, Respond respond) {
@@ -94,8 +94,7 @@ class Answers final : public member::ResponseSink {
  private:
   struct Bucket {
     std::mutex mutex;
-    std::vector<net::Task> tasks;                       // guarded by mutex
-    net::TaskLength longest = net::TaskLength::kShort;  // guarded by mutex
+    std::vector<net::Task> tasks;  // guarded by mutex
   };
   static void FlushBucket(Bucket& bucket, net::Loop& loop);
   net::LoopPool& loops_;

@@ -32,7 +32,6 @@ constexpr uint32_t kEvents = 11;
 constexpr int64_t kInvalidWatchId = -1;
 // Event bodies from this size on are shared between streams instead of being copied.
 constexpr size_t kShareBytes = 4096;
-constexpr uint64_t kShortDrainWatchersMax = 128;
 // Tag and length of an event at most.
 constexpr size_t kEventHeadBytes = 8;
 // A client is behind when it leaves this many bytes unread for this many responses. Its cost is
@@ -61,7 +60,9 @@ std::string AuthCancelReason(const absl::Status& status) {
 class WatchLoop {
  public:
   WatchLoop(const Context& context, net::Loop& loop)
-      : context_(context), loop_(loop), group_(context.member.watch_hub(), [this] { OnNews(); }) {}
+      : context_(context),
+        loop_(loop),
+        group_(context.member.watch_hub(), [this] { PostDrain(); }) {}
 
   const Context& context() const { return context_; }
   net::Loop& loop() { return loop_; }
@@ -79,11 +80,6 @@ class WatchLoop {
   std::atomic<uint64_t> compacted_watchers{0};
 
  private:
-  void OnNews() {
-    const bool is_short = group_.IsSmallAndLive(kShortDrainWatchersMax);
-    loop_.Post([this] { DrainNow(); }, is_short ? net::TaskLength::kShort : net::TaskLength::kAny);
-  }
-
   const Context& context_;
   net::Loop& loop_;
   mvcc::WatcherGroup group_;

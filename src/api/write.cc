@@ -9,8 +9,6 @@
 namespace api {
 namespace {
 
-constexpr size_t kShortResponseBytesMax = 64 << 10;
-
 class CallProposal final : public member::Proposal {
  public:
   CallProposal(const Context& context, rpc::CallPtr call, WaitingCall counted, BodyEdit edit)
@@ -21,11 +19,8 @@ class CallProposal final : public member::Proposal {
   void Done(member::ApplyResult result) override {
     if (edit_ != nullptr && result.status.ok()) edit_(&result.body);
     net::Loop& loop = call_->loop();
-    // A local call's owner goes on in the same task.
-    const bool is_short = result.body.size() <= kShortResponseBytesMax && !call_->local();
     context_.answers.Deliver(
-        loop,
-        [&context = context_, call = std::move(call_), result = std::move(result)] {
+        loop, [&context = context_, call = std::move(call_), result = std::move(result)] {
           if (!result.status.ok()) {
             call->Finish(result.status);
             return;
@@ -33,8 +28,7 @@ class CallProposal final : public member::Proposal {
           rpc::Message message = context.WithHeader(result.revision);
           message.bytes()->append(result.body);
           call->Respond(std::move(message));
-        },
-        is_short ? net::TaskLength::kShort : net::TaskLength::kAny);
+        });
   }
 
  private:

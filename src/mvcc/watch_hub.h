@@ -243,13 +243,6 @@ class WatcherGroup {
   bool IsBlocked(const Watcher* watcher) const;
   size_t size() const { return watchers_.size(); }
 
-  // --- any thread ---
-  // Whether it has at most so many watchers, and none of them needs the history.
-  bool IsSmallAndLive(uint64_t watchers_max) const {
-    return stat_watchers_.load(std::memory_order_relaxed) <= watchers_max &&
-           stat_slow_.load(std::memory_order_relaxed) == 0;
-  }
-
  private:
   friend class WatchHub;
   struct Impl;

@@ -75,15 +75,7 @@ void Loop::Wake() {
   // EAGAIN means that the counter is at its maximum: the loop is awake already.
 }
 
-void Loop::Post(Task task, TaskLength length) {
-  bool wake = false;
-  {
-    const std::lock_guard lock(posted_mutex_);
-    posted_.push_back(std::move(task));
-    wake = ClaimWake(length);
-  }
-  if (wake) Wake();
-}
+void Loop::Post(Task task) { TryPost(std::move(task), SIZE_MAX); }
 
 bool Loop::TryPost(Task task, size_t posted_max) {
   bool wake = false;
@@ -91,24 +83,23 @@ bool Loop::TryPost(Task task, size_t posted_max) {
     std::lock_guard lock(posted_mutex_);
     if (posted_.size() >= posted_max) return false;
     posted_.push_back(std::move(task));
-    wake = ClaimWake(TaskLength::kAny);
+    wake = ClaimWake();
   }
   if (wake) Wake();
   return true;
 }
 
-void Loop::PostAll(std::vector<Task> tasks, TaskLength length) {
+void Loop::PostAll(std::vector<Task> tasks) {
   bool wake = false;
   {
     const std::lock_guard lock(posted_mutex_);
     std::move(tasks.begin(), tasks.end(), std::back_inserter(posted_));
-    wake = ClaimWake(length);
+    wake = ClaimWake();
   }
   if (wake) Wake();
 }
 
-bool Loop::ClaimWake(TaskLength length) {
-  longest_posted_ = std::max(longest_posted_, length);
+bool Loop::ClaimWake() {
   if (t_aside_from == this) return false;  // it looks when it is back
   if (!wake_pending_ && t_inline_posts != nullptr && t_inline_posts->Adopt(*this)) return false;
   return !std::exchange(wake_pending_, true);
@@ -140,27 +131,18 @@ void Loop::WakeForHeldPosts() {
   }
 }
 
-InlinePosts::InlinePosts(TaskLength longest) : longest_(longest) {
-  CHECK(std::exchange(t_inline_posts, this) == nullptr);
-}
+InlinePosts::InlinePosts() { CHECK(std::exchange(t_inline_posts, this) == nullptr); }
 
 InlinePosts::~InlinePosts() {
-  Run();
   t_inline_posts = nullptr;
-}
-
-void InlinePosts::Run() {
-  t_inline_posts = nullptr;  // what the tasks post is not held
-  for (Loop* loop : std::exchange(loops_, {})) {
+  for (Loop* loop : loops_) {
     if (loop == nullptr) continue;
-    if (!loop->TryRun([&] { loop->RunPosted(loop->now_ + kInlinePostsTimeMax, longest_); }))
+    if (!loop->TryRun([loop] { loop->RunPosted(loop->now_ + kInlinePostsTimeMax); }))
       loop->WakeIfPosted();
   }
-  t_inline_posts = this;
 }
 
 bool InlinePosts::Adopt(Loop& loop) {
-  if (loop.longest_posted_ > longest_) return false;
   for (Loop*& place : loops_) {
     if (place == nullptr) place = &loop;
     if (place == &loop) return true;
@@ -290,12 +272,9 @@ void Loop::Turn(base::Duration wait, std::unique_lock<std::mutex>* turn) {
   RunTurnEnd();
 }
 
-void Loop::RunPosted(base::Duration until, TaskLength longest) {
-  TaskLength taken = TaskLength::kShort;
+void Loop::RunPosted(base::Duration until) {
   {
     std::lock_guard lock(posted_mutex_);
-    if (longest_posted_ > longest) return;
-    taken = std::exchange(longest_posted_, TaskLength::kShort);
     running_.swap(posted_);
     // The next turn looks at posted_ before it sleeps, so posts made by the tasks themselves need
     // no wake-up.
@@ -311,7 +290,6 @@ void Loop::RunPosted(base::Duration until, TaskLength longest) {
     const std::lock_guard lock(posted_mutex_);
     posted_.insert(posted_.begin(), std::make_move_iterator(next),
                    std::make_move_iterator(running_.end()));
-    longest_posted_ = std::max(longest_posted_, taken);
   }
   running_.clear();
 }

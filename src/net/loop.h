@@ -28,9 +28,6 @@ namespace net {
 
 using Task = absl::AnyInvocable<void()>;
 
-// A short task does a bounded amount of work, in memory.
-enum class TaskLength : uint8_t { kShort, kAny };
-
 // Names a timer of one loop; a default-constructed one names none.
 struct TimerId {
   uint32_t slot = 0;
@@ -73,12 +70,12 @@ class Loop {
   // Runs `task` on the loop thread, in the order posted by this thread. Wakes the loop at most once
   // per batch of posts. Tasks that are still queued when the loop ends are destroyed without being
   // run.
-  void Post(Task task, TaskLength length = TaskLength::kAny);
+  void Post(Task task);
   // Like Post, but false (and the task dropped) when `posted_max` tasks already wait. For producers
   // that outside events drive without a bound of their own.
   bool TryPost(Task task, size_t posted_max = 65536);
   // Post for each, with one lock and one wake-up.
-  void PostAll(std::vector<Task> tasks, TaskLength length = TaskLength::kAny);
+  void PostAll(std::vector<Task> tasks);
   // Has posted tasks run now, even those that StepAside or InlinePosts would hold back.
   void WakeIfPosted();
   // The same for each loop whose tasks this thread holds back: before it blocks.
@@ -147,11 +144,9 @@ class Loop {
   void AlertStandIn(bool on);
   void Wake();
   // With the lock held, after a post: whether the poster has to call Wake().
-  bool ClaimWake(TaskLength length);
-  // Tasks that have not begun at `until` stay posted, and so do all if one is longer than
-  // `longest`.
-  void RunPosted(base::Duration until = base::Duration::max(),
-                 TaskLength longest = TaskLength::kAny);
+  bool ClaimWake();
+  // Tasks that have not begun at `until` stay posted.
+  void RunPosted(base::Duration until = base::Duration::max());
   void RunDueTimers();
   void RunTurnEnd();
   bool TimerLess(uint32_t a, uint32_t b) const { return timers_[a].due < timers_[b].due; }
@@ -180,8 +175,7 @@ class Loop {
   std::vector<Task> posted_;   // guarded by posted_mutex_
   bool wake_pending_ = false;  // guarded by posted_mutex_: a wake is on its way, or the loop will
                                // look before it sleeps
-  TaskLength longest_posted_ = TaskLength::kShort;  // guarded by posted_mutex_
-  std::vector<Task> running_;                       // the batch being run; kept for its capacity
+  std::vector<Task> running_;  // the batch being run; kept for its capacity
 
   std::vector<Timer> timers_;          // slots
   std::vector<uint32_t> free_timers_;  // slots not in use
@@ -196,23 +190,19 @@ class Loop {
 // While one exists, what its thread posts to a sleeping loop does not wake that loop: the
 // destructor runs it, as with TryRun and under the same conditions, and leaves to the loop's thread
 // what has not begun after a millisecond. For short work, since the tasks wait until then. At most
-// one per thread. A loop that has a task longer than `longest` is woken as usual.
+// one per thread.
 class InlinePosts {
  public:
-  explicit InlinePosts(TaskLength longest = TaskLength::kAny);
+  InlinePosts();
   ~InlinePosts();
   InlinePosts(const InlinePosts&) = delete;
   InlinePosts& operator=(const InlinePosts&) = delete;
 
-  // What the destructor does, for the posts so far.
-  void Run();
-
  private:
   friend class Loop;
-  // False if `loop` has to be woken. With the lock of its posts.
+  // False if `loop` has to be woken.
   bool Adopt(Loop& loop);
 
-  const TaskLength longest_;
   std::array<Loop*, 2> loops_{};  // more are served sooner by their own threads
 };
 

@@ -251,31 +251,6 @@ TEST(Loop, InlinePostsLeaveLongWorkToTheLoopInOrder) {
   }
 }
 
-TEST(Loop, InlinePostsForShortTasksRunNothingBesideALongOne) {
-  LoopPool pool(1);
-  // Whether any of the tasks ran on this thread.
-  const auto runs_inline = [&](std::initializer_list<TaskLength> lengths) {
-    std::vector<std::future<std::thread::id>> runners;
-    {
-      const InlinePosts posts(TaskLength::kShort);
-      for (const TaskLength length : lengths) {
-        std::packaged_task<std::thread::id()> task([] { return std::this_thread::get_id(); });
-        runners.push_back(task.get_future());
-        pool.at(0).Post(std::move(task), length);
-      }
-    }
-    bool any = false;
-    for (auto& runner : runners) any = runner.get() == std::this_thread::get_id() || any;
-    std::this_thread::sleep_for(milliseconds(1));  // lets the loop go to sleep
-    return any;
-  };
-  for (int short_ones_inline = 0; short_ones_inline < 20;) {
-    ASSERT_FALSE(runs_inline({TaskLength::kShort, TaskLength::kAny}));
-    ASSERT_FALSE(runs_inline({TaskLength::kAny}));
-    short_ones_inline += runs_inline({TaskLength::kShort, TaskLength::kShort}) ? 1 : 0;
-  }
-}
-
 TEST(Loop, FiresTimersInOrderOfTheirTimes) {
   Loop loop;
   std::vector<int> fired;

@@ -360,28 +360,7 @@ TEST_F(HttpTransportTest, AReaderThatRunsRaftRoundsReturnsToItsStream) {
   EXPECT_TRUE(SendUntilThere(one, two, raft::MessageType::kAppResp, ++index));
 }
 
-TEST_F(HttpTransportTest, AReaderRunsTheShortTasksThatItsRoundsPostToAClientLoop) {
-  net::LoopPool clients(1);
-  Endpoint one(1);
-  Endpoint two(2);
-  bool on_reader = false;
-  two.host.always_more_work = true;
-  two.host.on_round = [&] {
-    const auto task = [&, reader = std::this_thread::get_id()] {
-      two.host.Note([&] { on_reader = on_reader || std::this_thread::get_id() == reader; });
-    };
-    clients.at(0).Post(task, net::TaskLength::kShort);
-  };
-  Connect(one, two);
-  const base::Duration deadline = base::SystemClock().Monotonic() + kPatience;
-  while (!two.host.WaitFor([&] { return on_reader; }, std::chrono::milliseconds(10)) &&
-         base::SystemClock().Monotonic() < deadline)
-    one.Send(2, raft::MessageType::kHeartbeat, 0);
-  clients.Stop();
-  two.host.Note([&] { EXPECT_TRUE(on_reader); });
-}
-
-TEST_F(HttpTransportTest, AReaderRunsNothingElseThatItsRoundsPostToAClientLoop) {
+TEST_F(HttpTransportTest, AReaderDoesNotRunWhatItsRoundsPostToAClientLoop) {
   net::LoopPool clients(1);
   Endpoint one(1);
   Endpoint two(2);

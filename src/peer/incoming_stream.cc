@@ -5,7 +5,6 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
-#include "net/loop.h"
 
 namespace peer {
 namespace {
@@ -134,16 +133,13 @@ void IncomingStream::RunRounds(Connection& connection) {
     const base::MutexLock lock(mutex_);
     away_from_ = &connection;
   }
-  // Of what a round posts to the clients' loops, all but short tasks are left to their threads. One
-  // response can take seconds to build, and the leader's heartbeats would wait in this stream.
+  // What a round posts to the clients' loops is left to their threads. One response can take
+  // seconds to build, and the leader's heartbeats would wait in this stream.
   // For the same reason only the reader of appends waits for the disk.
   Host& host = *link_.host;
   bool owed = true;
-  for (int round = 0; owed && round < kInlineRoundsMax; ++round) {
-    net::InlinePosts posts(net::TaskLength::kShort);
-    owed = kind_ == StreamKind::kMsgApp ? host.RunAndSyncIfIdle([&] { posts.Run(); })
-                                        : host.RunIfIdle();
-  }
+  for (int round = 0; owed && round < kInlineRoundsMax; ++round)
+    owed = kind_ == StreamKind::kMsgApp ? host.RunAndSyncIfIdle([] {}) : host.RunIfIdle();
   if (owed) host.WakeRaft();
 
   std::thread stand_in;
