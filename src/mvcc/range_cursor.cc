@@ -22,6 +22,12 @@ size_t FieldSize(uint32_t field, size_t bytes) {
   return base::wire::VarintSize(uint64_t{field} << 3) + base::wire::VarintSize(bytes) + bytes;
 }
 
+// A read that has handed out nothing yet begins anew if the database was replaced, or if it is of
+// the current revision and a compaction has passed it.
+bool MayBeginAnew(const RangeQuery& query, const absl::Status& status) {
+  return absl::IsAborted(status) || (query.revision <= 0 && status == CompactedError());
+}
+
 }  // namespace
 
 struct RangeCursor::State {
@@ -50,6 +56,7 @@ struct RangeCursor::State {
   int64_t count = -1;
 
   absl::Status TakePoint();
+  absl::Status MoveToNewDb();
   absl::StatusOr<Size> MakePlan(uint32_t field);
   absl::Status SliceFromIndex();
   absl::Status AllSorted();
@@ -72,7 +79,7 @@ absl::StatusOr<std::unique_ptr<RangeCursor>> RangeCursor::Open(const Store& stor
   do {
     RETURN_IF_ERROR(state.TakePoint());
     counted = query.count_only ? state.Count() : absl::OkStatus();
-  } while (query.revision <= 0 && counted == CompactedError());
+  } while (MayBeginAnew(query, counted));
   RETURN_IF_ERROR(counted);
   cursor->revision_ = state.point.revision;
   cursor->read_revision_ = state.point.at_main;
@@ -92,6 +99,14 @@ absl::Status RangeCursor::State::TakePoint() {
     point.view = store.impl_->View(store.backend());
   }
   walk = std::make_unique<IndexWalk>(store, key, range_end, point);
+  return absl::OkStatus();
+}
+
+// The walk goes on at the same revision. No record of the old database may be at hand.
+absl::Status RangeCursor::State::MoveToNewDb() {
+  std::shared_lock lock(store.impl_->lock);
+  RETURN_IF_ERROR(TakeReadPoint(store, *store.impl_, {.revision = point.at_main}, nullptr, &point));
+  point.view = store.impl_->View(store.backend());
   return absl::OkStatus();
 }
 
@@ -159,12 +174,7 @@ absl::StatusOr<RangeCursor::Size> RangeCursor::Plan(uint32_t field) {
   State& state = *state_;
   while (true) {
     absl::StatusOr<Size> size = state.MakePlan(field);
-    if (size.ok()) return size;
-    // Nothing has been handed out yet, so a read of the current revision may begin anew when a
-    // compaction passed it or the database was replaced.
-    const bool again =
-        size.status().code() == absl::StatusCode::kAborted || size.status() == CompactedError();
-    if (!again || state.query.revision > 0) return size;
+    if (!MayBeginAnew(state.query, size.status())) return size;
     RETURN_IF_ERROR(state.TakePoint());
     revision_ = state.point.revision;
     read_revision_ = state.point.at_main;
@@ -226,9 +236,14 @@ absl::StatusOr<RangeCursor::Chunk> RangeCursor::Next(size_t keys_max, uint64_t b
     }
     return state.AtHand() ? absl::OkStatus() : state.Count();
   };
-  const absl::Status filled = fill();
-  absl::Status status = verify();
-  status.Update(filled);
+  absl::Status status;
+  while (status.ok()) {
+    const absl::Status filled = fill();
+    status = verify();
+    status.Update(filled);
+    if (!absl::IsAborted(status)) break;
+    status = state.MoveToNewDb();
+  }
   if (!status.ok()) {
     out->resize(size_before);
     return status;

@@ -295,7 +295,7 @@ class RangeCursor {
     int64_t count = 0;  // with done: keys in the interval at read_revision
   };
   // Appends up to `keys_max` key-values, stopping early once `bytes_max` are appended. Compacted if
-  // a compaction passed read_revision and there is no plan.
+  // a compaction passed read_revision and there is no plan. Goes on if the database is replaced.
   absl::StatusOr<Chunk> Next(size_t keys_max, uint64_t bytes_max, std::string* out,
                              uint32_t field = 2);
 

@@ -545,6 +545,45 @@ TEST(Backend, ImageHoldsEverythingAcknowledged) {
   EXPECT_THAT(KeysOf(t.Get({.key = "a", .range_end = kToEnd})), ElementsAre("a", "c"));
 }
 
+TEST(Store, CursorsGoOnWhenTheDatabaseIsReplaced) {
+  TestStore t;
+  ASSERT_OK(t.Open());
+  constexpr int kKeys = 5000;
+  for (int i = 0; i < kKeys; ++i) t.Put(fmt::format("k{:04}", i), "old");
+  const int64_t revision = t.store->current_revision();
+  const auto change_and_replace = [&] {
+    t.Put("k4000", "new");
+    t.Put("k4000a", "added");
+    ASSERT_OK_AND_ASSIGN(auto image, t.backend->Image());
+    std::string bytes(image->size_bytes(), '\0');
+    ASSERT_OK(image->Read(0, bytes.data(), bytes.size()));
+    const std::string path = t.scratch_ / "received";
+    ASSERT_OK(base::WriteFileAtomically(base::PosixFiles(), path, bytes, 0600));
+    ASSERT_OK(t.store->Reload(path));
+  };
+
+  for (const RangeQuery& query :
+       std::vector<RangeQuery>{{.key = "k", .range_end = "l"},
+                               {.key = "k", .range_end = "l", .limit = 4500, .revision = revision},
+                               {.key = "k",
+                               .range_end = "l",
+                               .revision = revision,
+                               .sort_order = SortOrder::kDescend}}) {
+    std::string want;
+    ASSERT_OK_AND_ASSIGN(const RangeResult result, t.store->Range(query, &want));
+    ASSERT_OK_AND_ASSIGN(auto cursor, RangeCursor::Open(*t.store, query));
+    std::string got;
+    RangeCursor::Chunk chunk;
+    while (!chunk.done) {
+      change_and_replace();
+      ASSERT_OK_AND_ASSIGN(chunk, cursor->Next(1500, 1 << 20, &got));
+    }
+    EXPECT_TRUE(got == want);
+    EXPECT_EQ(chunk.count, result.count);
+    EXPECT_EQ(chunk.more, result.more);
+  }
+}
+
 struct RevisionsSink final : WatchSink {
   bool HasRoom() override { return true; }
   bool OnEvents(Watcher&, const WatchDelivery& delivery) override {
