@@ -156,8 +156,8 @@ bool CompactionJob::TakeNext() {
 
 absl::StatusOr<std::optional<base::Duration>> CompactionJob::Step() {
   if (options_.usage != nullptr) {
-    ASSIGN_OR_RETURN(const bool counted, options_.usage->CountDeferred(backend_));
-    if (counted) return options_.compaction_pause;
+    ASSIGN_OR_RETURN(const bool all_counted, StepUsage());
+    if (!all_counted) return options_.compaction_pause;
   }
   if (phase_ == Phase::kIdle && !TakeNext()) return std::nullopt;
   switch (phase_) {
@@ -173,6 +173,17 @@ absl::StatusOr<std::optional<base::Duration>> CompactionJob::Step() {
     }
   }
   return options_.compaction_pause;
+}
+
+absl::StatusOr<bool> CompactionJob::StepUsage() {
+  const SliceEnd end(Now(), options_.compaction_slice, kUsualRecords);
+  size_t records = 0;
+  do {
+    ASSIGN_OR_RETURN(const size_t counted, options_.usage->CountDeferred(backend_));
+    if (counted == 0) return true;
+    records += counted;
+  } while (options_.clock != nullptr && !end.Reached(Now(), records));
+  return false;
 }
 
 void CompactionJob::StepIndex() {

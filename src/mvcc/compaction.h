@@ -82,6 +82,7 @@ class CompactionJob final : public BackendJob {
   enum class Phase { kIdle, kIndex, kFile };
 
   bool TakeNext();
+  absl::StatusOr<bool> StepUsage();  // true when the meter has counted all that it deferred
   void StepIndex();
   absl::StatusOr<bool> StepFile();  // true when the compaction is finished
   void Finish();

@@ -103,14 +103,14 @@ bool UsageMeter::Defer(Revision revision) {
   return deferred_.size() == 1;
 }
 
-absl::StatusOr<bool> UsageMeter::CountDeferred(const Backend& backend) {
+absl::StatusOr<size_t> UsageMeter::CountDeferred(const Backend& backend) {
   std::vector<Revision> revisions;
   {
     const base::MutexLock lock(mutex_);
     for (; !deferred_.empty() && revisions.size() < kDeferredPerStep; deferred_.pop_front())
       revisions.push_back(deferred_.front());
   }
-  if (revisions.empty()) return false;
+  if (revisions.empty()) return 0;
 
   const ViewPtr view = backend.View();
   for (const Revision revision : revisions) {
@@ -125,7 +125,7 @@ absl::StatusOr<bool> UsageMeter::CountDeferred(const Backend& backend) {
     const base::MutexLock lock(mutex_);
     CountAsHistory(old.key, revision, old.bytes, -old.bytes);
   }
-  return true;
+  return revisions.size();
 }
 
 absl::Status UsageMeter::OnCompacted(const Record& record, bool removed, bool first_time) {

@@ -35,9 +35,9 @@ class UsageMeter {
   absl::Status OnWrite(const Record& record, const std::optional<Record>& previous);
   // The record at `revision` has become history, but was not read. True if none was deferred yet.
   bool Defer(Revision revision);
-  // Reads and counts a few of those; false if there was none. They must be counted before a
+  // Reads and counts a few of those, and returns how many. They must be counted before a
   // compaction removes them.
-  absl::StatusOr<bool> CountDeferred(const Backend& backend);
+  absl::StatusOr<size_t> CountDeferred(const Backend& backend);
   // A compaction has reached `record`; `first_time` if no earlier one has.
   absl::Status OnCompacted(const Record& record, bool removed, bool first_time);
 

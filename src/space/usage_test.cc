@@ -84,7 +84,7 @@ TEST(UsageMeter, FollowsWritesCompactionsAndRestartsWhileItFolds) {
       s.FinishCompactions();
     }
 
-    while (meter.CountDeferred(*s.backend).value()) {
+    while (meter.CountDeferred(*s.backend).value() > 0) {
     }
     UsageSample sample = meter.Sample();
     folded = folded || sample.folded;
@@ -120,6 +120,25 @@ TEST(UsageMeter, CountsALargeDeleteAfterwardsAndBeforeItIsCompacted) {
     total.writes = total.written_bytes = total.growth_bytes = 0;
     EXPECT_EQ(total, CountStored(s));
   }
+}
+
+TEST(UsageMeter, DoesNotHoldUpACompactionWhileLargeDeletesGoOn) {
+  UsageMeter meter;
+  ManualClock clock;
+  TestStore s({.clock = &clock, .store = {.usage = &meter}});
+  ASSERT_OK(s.Open());
+  s.Put("/b/k", "v");
+  ASSERT_OK(s.Compact(s.store->current_revision()));
+  bool finished = false;
+  s.store->AfterCompactions([&](const absl::Status& status) { finished = status.ok(); });
+  for (int step = 0; step < 10 && !finished; ++step) {
+    for (int i = 0; i < 500; ++i) s.Put(fmt::format("/a/{}", i), "v");
+    ASSERT_EQ(s.Delete("/a/", "/a0"), 500);
+    clock.now += std::chrono::seconds(1);
+    s.backend->RunOnce();
+  }
+  EXPECT_TRUE(finished);
+  s.FinishCompactions();  // the callback must not outlive the test
 }
 
 }  // namespace
