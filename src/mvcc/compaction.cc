@@ -150,16 +150,13 @@ bool CompactionJob::TakeNext() {
   any_kept_ = false;
   any_live_ = false;
   from_ = {};
+  walked_since_sleep_ = 0;
   hash_ = base::Crc32c(0, BucketName(Bucket::kKey));
   return true;
 }
 
 absl::StatusOr<std::optional<base::Duration>> CompactionJob::Step() {
-  if (options_.usage != nullptr) {
-    ASSIGN_OR_RETURN(const bool all_counted, StepUsage());
-    if (!all_counted) return options_.compaction_pause;
-  }
-  if (phase_ == Phase::kIdle && !TakeNext()) return std::nullopt;
+  if (phase_ == Phase::kIdle && !TakeNext()) return StepUsage();
   switch (phase_) {
     case Phase::kIdle:
       break;
@@ -168,22 +165,29 @@ absl::StatusOr<std::optional<base::Duration>> CompactionJob::Step() {
       break;
     case Phase::kFile: {
       ASSIGN_OR_RETURN(const bool finished, StepFile());
-      if (finished) Finish();
+      if (finished) {
+        Finish();
+      } else if (options_.compaction_sleep.has_value() &&
+                 walked_since_sleep_ >= options_.compaction_sleep->records) {
+        walked_since_sleep_ = 0;
+        return options_.compaction_sleep->length;
+      }
       break;
     }
   }
   return options_.compaction_pause;
 }
 
-absl::StatusOr<bool> CompactionJob::StepUsage() {
+absl::StatusOr<std::optional<base::Duration>> CompactionJob::StepUsage() {
+  if (options_.usage == nullptr) return std::nullopt;
   const SliceEnd end(Now(), options_.compaction_slice, kUsualRecords);
   size_t records = 0;
   do {
     ASSIGN_OR_RETURN(const size_t counted, options_.usage->CountDeferred(backend_));
-    if (counted == 0) return true;
+    if (counted == 0) return std::nullopt;
     records += counted;
   } while (options_.clock != nullptr && !end.Reached(Now(), records));
-  return false;
+  return options_.compaction_pause;
 }
 
 void CompactionJob::StepIndex() {
@@ -263,6 +267,7 @@ absl::StatusOr<bool> CompactionJob::StepFile() {
   RETURN_IF_ERROR(status);
   RETURN_IF_ERROR(end_run());
   from_ = resume;
+  walked_since_sleep_ += looked_at;
   if (over) {
     const RevisionKeyBytes finished(Revision{current_.revision, 0});
     RETURN_IF_ERROR(backend_.CommitDeletions("finishedCompactRev", finished.view()));

@@ -82,7 +82,8 @@ class CompactionJob final : public BackendJob {
   enum class Phase { kIdle, kIndex, kFile };
 
   bool TakeNext();
-  absl::StatusOr<bool> StepUsage();  // true when the meter has counted all that it deferred
+  // Between compactions, the meter counts what it has deferred. Returns as Step.
+  absl::StatusOr<std::optional<base::Duration>> StepUsage();
   void StepIndex();
   absl::StatusOr<bool> StepFile();  // true when the compaction is finished
   void Finish();
@@ -102,6 +103,7 @@ class CompactionJob final : public BackendJob {
   bool any_kept_ = false;  // keep(revision) of the hash is not empty
   bool any_live_ = false;  // and holds more than tombstones
   Revision from_;          // where the walk of the file goes on
+  size_t walked_since_sleep_ = 0;
   uint32_t hash_ = 0;
   base::Duration started_{};
 

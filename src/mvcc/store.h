@@ -98,6 +98,12 @@ struct StoreOptions {
   // for the slice's end.
   base::Duration compaction_slice = std::chrono::microseconds(250);
   base::Duration compaction_pause = std::chrono::microseconds(1250);
+  // etcd's --compaction-sleep-interval: in place of a pause, once so many records were walked.
+  struct Sleep {
+    base::Duration length{};
+    size_t records = 0;
+  };
+  std::optional<Sleep> compaction_sleep{};
   // etcd's --experimental-compaction-batch-limit: upper bound of records deleted per bolt commit.
   size_t compaction_batch_records = 100'000;
   // Changes of the number of live keys kept for counting at revisions a little below the current

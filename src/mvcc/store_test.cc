@@ -312,6 +312,23 @@ TEST(Compaction, RevisionSurvivesCompactedTombstones) {
   EXPECT_EQ(records, 1);
 }
 
+TEST(Compaction, SleepsOnceForEachBatchHoweverShortItsSlicesAre) {
+  constexpr std::chrono::hours kSleep(1);
+  ManualClock clock;
+  TestStore t({.clock = &clock,
+               .store = {.compaction_slice = {},
+                         .compaction_sleep = {{.length = kSleep, .records = 1000}}}});
+  ASSERT_OK(t.Open());
+  for (int i = 0; i < 3500; ++i) t.Put(std::to_string(i % 2000), "v");
+  ASSERT_OK(t.Compact(t.store->current_revision()));
+  const base::Duration begun = clock.now;
+  while (t.store->stats().compactions_running > 0) {
+    const base::Duration wait = t.backend->RunOnce();
+    if (t.store->stats().compactions_running > 0) clock.now += wait;
+  }
+  EXPECT_EQ((clock.now - begun) / kSleep, 3);
+}
+
 TEST(Compaction, CallsBack) {
   TestStore t;
   ASSERT_OK(t.Open());

@@ -99,7 +99,7 @@ void UsageMeter::CountAsHistory(std::string_view key, Revision revision, int64_t
 
 bool UsageMeter::Defer(Revision revision) {
   const base::MutexLock lock(mutex_);
-  deferred_.push_back(revision);
+  deferred_.insert(revision);
   return deferred_.size() == 1;
 }
 
@@ -107,8 +107,8 @@ absl::StatusOr<size_t> UsageMeter::CountDeferred(const Backend& backend) {
   std::vector<Revision> revisions;
   {
     const base::MutexLock lock(mutex_);
-    for (; !deferred_.empty() && revisions.size() < kDeferredPerStep; deferred_.pop_front())
-      revisions.push_back(deferred_.front());
+    while (!deferred_.empty() && revisions.size() < kDeferredPerStep)
+      revisions.push_back(deferred_.extract(deferred_.begin()).value());
   }
   if (revisions.empty()) return 0;
 
@@ -133,6 +133,8 @@ absl::Status UsageMeter::OnCompacted(const Record& record, bool removed, bool fi
   ASSIGN_OR_RETURN(const MeasuredRecord measured, MeasureRecord(record));
   if (measured.key.empty()) return absl::OkStatus();
   const base::MutexLock lock(mutex_);
+  if (deferred_.erase(record.revision) > 0)
+    CountAsHistory(measured.key, record.revision, measured.bytes, -measured.bytes);
   table_.Change(measured.key, record.revision,
                 {.history_versions = removed ? -1 : 0,
                  .history_bytes = removed ? -measured.bytes : 0,

@@ -4,11 +4,11 @@
 
 #include <atomic>
 #include <cstdint>
-#include <deque>
 #include <optional>
 #include <string_view>
 #include <vector>
 
+#include "absl/container/btree_set.h"
 #include "absl/status/status.h"
 #include "base/mutex.h"
 #include "mvcc/backend.h"
@@ -35,8 +35,8 @@ class UsageMeter {
   absl::Status OnWrite(const Record& record, const std::optional<Record>& previous);
   // The record at `revision` has become history, but was not read. True if none was deferred yet.
   bool Defer(Revision revision);
-  // Reads and counts a few of those, and returns how many. They must be counted before a
-  // compaction removes them.
+  // Reads and counts the first few of those in the file, and returns how many. A compaction counts
+  // those that it reaches first, so this is for its thread.
   absl::StatusOr<size_t> CountDeferred(const Backend& backend);
   // A compaction has reached `record`; `first_time` if no earlier one has.
   absl::Status OnCompacted(const Record& record, bool removed, bool first_time);
@@ -53,7 +53,7 @@ class UsageMeter {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   mutable base::Mutex mutex_;
-  std::deque<Revision> deferred_ ABSL_GUARDED_BY(mutex_);
+  absl::btree_set<Revision> deferred_ ABSL_GUARDED_BY(mutex_);
   UsageTable table_ ABSL_GUARDED_BY(mutex_);
   int64_t history_added_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t loads_ ABSL_GUARDED_BY(mutex_) = 0;

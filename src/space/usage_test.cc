@@ -125,13 +125,14 @@ TEST(UsageMeter, CountsALargeDeleteAfterwardsAndBeforeItIsCompacted) {
 TEST(UsageMeter, DoesNotHoldUpACompactionWhileLargeDeletesGoOn) {
   UsageMeter meter;
   ManualClock clock;
-  TestStore s({.clock = &clock, .store = {.usage = &meter}});
+  // A slice ends early, as on a slow disk.
+  TestStore s({.clock = &clock, .store = {.usage = &meter, .compaction_slice = {}}});
   ASSERT_OK(s.Open());
   s.Put("/b/k", "v");
   ASSERT_OK(s.Compact(s.store->current_revision()));
   bool finished = false;
   s.store->AfterCompactions([&](const absl::Status& status) { finished = status.ok(); });
-  for (int step = 0; step < 10 && !finished; ++step) {
+  for (int step = 0; step < 40 && !finished; ++step) {
     for (int i = 0; i < 500; ++i) s.Put(fmt::format("/a/{}", i), "v");
     ASSERT_EQ(s.Delete("/a/", "/a0"), 500);
     clock.now += std::chrono::seconds(1);

@@ -156,7 +156,8 @@ def test_the_leader_raises_corrupt_for_the_member_that_differs(args, kinds, lead
 
 def test_an_emptied_store_raises_no_alarm_while_a_peer_still_compacts(cluster):
     checker, lagging, _ = start(cluster, ENGRAM_ONLY, PERIODIC)
-    lagging.args.append("--compaction-sleep-interval=1h")
+    usual_args = lagging.args
+    lagging.args = [*usual_args, "--compaction-batch-limit=1", "--compaction-sleep-interval=1h"]
     lagging.restart()
     wait_as_leader(cluster, checker, "a leader")
     revision = checker.ok("/v3/kv/deleterange", {"key": b64("k"), "range_end": b64("l")})["header"]["revision"]
@@ -166,7 +167,7 @@ def test_an_emptied_store_raises_no_alarm_while_a_peer_still_compacts(cluster):
     wait_as_leader(cluster, checker, "another check", lambda: checker.output().count("finished peer corruption check") > rounds)
     assert not any(node.says("CORRUPT") for node in cluster.nodes)
 
-    lagging.args.pop()
+    lagging.args = usual_args
     lagging.restart()
     wait_for("the compaction to be resumed", lambda: lagging.says("finished scheduled compaction"))
 

@@ -186,8 +186,14 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(const MemberOpt
   store_options.usage = options.usage_meter;
   if (options.compaction_batch_limit > 0)
     store_options.compaction_batch_records = options.compaction_batch_limit;
-  if (options.compaction_sleep > base::Duration{})
-    store_options.compaction_pause = options.compaction_sleep;
+  if (options.compaction_sleep > base::Duration{}) {
+    constexpr uint64_t kEtcdBatchLimit = 1000;
+    const uint64_t batch =
+        options.compaction_batch_limit > 0 ? options.compaction_batch_limit : kEtcdBatchLimit;
+    store_options.compaction_sleep = {.length = options.compaction_sleep, .records = batch};
+    store_options.compaction_pause =
+        std::min(store_options.compaction_pause, options.compaction_sleep);
+  }
   if (options.compaction_slice.has_value())
     store_options.compaction_slice = *options.compaction_slice;
   ASSIGN_OR_RETURN(state->store_, mvcc::Store::Open(backend, store_options));

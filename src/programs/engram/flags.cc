@@ -299,7 +299,7 @@ std::vector<Flag> MakeFlags() {
       {"compaction-batch-limit", FlagType::kInt, Int(M(compaction_batch_limit)), "", kMember,
        "Maximum records that a compaction deletes in one batch."},
       {"compaction-sleep-interval", FlagType::kDuration, Duration(M(compaction_sleep_interval)), "",
-       kMember, "Pause between the steps of a compaction."},
+       kMember, "Pause after each batch of a compaction."},
       {"corrupt-check-time", FlagType::kDuration, Duration(M(corrupt_check_time)), "", kMember,
        "Interval at which the leader compares the hashes of all members; 0 disables it (default)."},
       {"compact-hash-check-time", FlagType::kDuration, Duration(M(compact_hash_check_time)), "",
