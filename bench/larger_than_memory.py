@@ -29,7 +29,7 @@ PACED_KEYS = 10000
 
 def p99_of_puts(server: Server) -> float:
     """The median of several windows, because a virtual machine stands still now and then, also at rest."""
-    return statistics.median(puts_at_rest(server, PACED_KEYS, WINDOW_SECONDS)["p99"] for _ in range(WINDOWS))
+    return statistics.median(float(puts_at_rest(server, PACED_KEYS, WINDOW_SECONDS)["p99"]) for _ in range(WINDOWS))
 
 
 def scan(server: Server, name: str, *command: str) -> dict[str, float]:
