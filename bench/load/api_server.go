@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -88,14 +87,8 @@ func (r *resource) readAll() error {
 	if err != nil {
 		return err
 	}
-	stream, err := r.kv.RangeStream(context.Background(), &pb.RangeRequest{Key: from, RangeEnd: to, Revision: counted.Header.Revision})
-	read := 0
-	for err == nil {
-		var piece *pb.RangeStreamResponse
-		piece, err = stream.Recv()
-		read += len(piece.GetRangeResponse().GetKvs())
-	}
-	if err != io.EOF {
+	read, err := countStreamed(r.kv, &pb.RangeRequest{Key: from, RangeEnd: to, Revision: counted.Header.Revision})
+	if err != nil {
 		return err
 	}
 	if read != objectsPerResource || counted.Count != objectsPerResource {

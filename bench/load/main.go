@@ -297,9 +297,9 @@ func ranges(connections []*grpc.ClientConn) (any, error) {
 	return map[string]any{"seconds": time.Since(start).Seconds()}, err
 }
 
-// streamAll reads every key with RangeStream, as an API server does at its start, and keeps nothing.
-func streamAll(connections []*grpc.ClientConn) (any, error) {
-	stream, err := pb.NewKVClient(connections[0]).RangeStream(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+// countStreamed reads a range with RangeStream, keeps nothing, and returns the number of keys.
+func countStreamed(kv pb.KVClient, request *pb.RangeRequest) (int, error) {
+	stream, err := kv.RangeStream(context.Background(), request)
 	read := 0
 	for err == nil {
 		var piece *pb.RangeStreamResponse
@@ -307,7 +307,13 @@ func streamAll(connections []*grpc.ClientConn) (any, error) {
 		read += len(piece.GetRangeResponse().GetKvs())
 	}
 	if err != io.EOF {
-		return nil, err
+		return 0, err
 	}
-	return map[string]any{"keys": read}, nil
+	return read, nil
+}
+
+// streamAll reads every key, as an API server does at its start.
+func streamAll(connections []*grpc.ClientConn) (any, error) {
+	read, err := countStreamed(pb.NewKVClient(connections[0]), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	return map[string]any{"keys": read}, err
 }
