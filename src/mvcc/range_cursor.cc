@@ -22,12 +22,6 @@ size_t FieldSize(uint32_t field, size_t bytes) {
   return base::wire::VarintSize(uint64_t{field} << 3) + base::wire::VarintSize(bytes) + bytes;
 }
 
-// A read that has handed out nothing yet begins anew if the database was replaced, or if it is of
-// the current revision and a compaction has passed it.
-bool MayBeginAnew(const RangeQuery& query, const absl::Status& status) {
-  return absl::IsAborted(status) || (query.revision <= 0 && status == CompactedError());
-}
-
 }  // namespace
 
 struct RangeCursor::State {
@@ -79,7 +73,7 @@ absl::StatusOr<std::unique_ptr<RangeCursor>> RangeCursor::Open(const Store& stor
   do {
     RETURN_IF_ERROR(state.TakePoint());
     counted = query.count_only ? state.Count() : absl::OkStatus();
-  } while (MayBeginAnew(query, counted));
+  } while (MayBeginAnew(query.revision, counted));
   RETURN_IF_ERROR(counted);
   cursor->revision_ = state.point.revision;
   cursor->read_revision_ = state.point.at_main;
@@ -174,7 +168,7 @@ absl::StatusOr<RangeCursor::Size> RangeCursor::Plan(uint32_t field) {
   State& state = *state_;
   while (true) {
     absl::StatusOr<Size> size = state.MakePlan(field);
-    if (!MayBeginAnew(state.query, size.status())) return size;
+    if (!MayBeginAnew(state.query.revision, size.status())) return size;
     RETURN_IF_ERROR(state.TakePoint());
     revision_ = state.point.revision;
     read_revision_ = state.point.at_main;

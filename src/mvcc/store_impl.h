@@ -88,6 +88,12 @@ struct ReadPoint {
 absl::Status TakeReadPoint(const Store& store, const Store::Impl& impl, const RangeQuery& query,
                            const WriteTxn* txn, ReadPoint* point);
 
+// A read at `revision` that has handed out nothing yet begins anew if the database was replaced, or
+// if it is of the current revision and a compaction has passed it.
+inline bool MayBeginAnew(int64_t revision, const absl::Status& status) {
+  return absl::IsAborted(status) || (revision <= 0 && status == CompactedError());
+}
+
 // Replaces `records` by those of revisions that the index gave at this point; the absence of one is
 // damage.
 absl::Status FetchRecords(const Store& store, const ReadPoint& point,

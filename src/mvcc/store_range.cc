@@ -199,11 +199,7 @@ absl::StatusOr<RangeResult> Store::Range(const RangeQuery& query, std::string* o
     absl::StatusOr<RangeResult> result = RangeAt(query, nullptr, field, out);
     if (result.ok()) return result;
     out->resize(size_before);
-    // Replaced under our feet: what the new database says is as good an answer. And who asks for
-    // the current revision never hears that it is compacted, though a compaction may pass between
-    // two slices of the walk.
-    const bool passed = query.revision <= 0 && result.status() == CompactedError();
-    if (result.status().code() != absl::StatusCode::kAborted && !passed) return result;
+    if (!MayBeginAnew(query.revision, result.status())) return result;
   }
 }
 
