@@ -85,21 +85,15 @@ def test_a_list_reads_no_free_pages_of_a_file_that_is_mostly_free(server):
     assert read_bytes(server) - before < 100 * 40_000
 
 
-def snapshot_messages(server):
-    with contextlib.closing(http.client.HTTPConnection(server.endpoint, timeout=60)) as connection:
-        connection.request("POST", "/v3/maintenance/snapshot", "{}")
-        return [json.loads(line)["result"] for line in connection.getresponse()]
-
-
 @pytest.mark.slow
 def test_scans_that_pause_for_writes_are_whole(server):
     start_cold(server)
     with ThreadPoolExecutor() as pool:
-        image = pool.submit(snapshot_messages, server)
+        image = pool.submit(server.http, "POST", "/v3/maintenance/snapshot", "{}")
         pods = pool.submit(list_pods, server, 2000)
         for number in itertools.takewhile(lambda _: not (image.done() and pods.done()), itertools.count()):
             server.put("/lease", str(number))
-    *blobs, digest = (base64.b64decode(message["blob"]) for message in image.result())
+    *blobs, digest = (base64.b64decode(json.loads(line)["result"]["blob"]) for line in image.result()[2].splitlines())
     assert sum(map(len, blobs)) > KEYS * 3500 and hashlib.sha256(b"".join(blobs)).digest() == digest
     assert [(kv["key"], kv["value"]) for kv in pods.result()] == [(b64(f"/pods/{number:06}"), VALUE) for number in range(2000)]
 
