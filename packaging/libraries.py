@@ -8,7 +8,7 @@ from pathlib import Path
 from staging import Build, run
 
 # Compiled into the programs without a trace in their ELF headers.
-HEADER_ONLY_PACKAGES = {"engram": ["nlohmann-json3-dev"], "engram-keeper": ["libboost1.81-dev", "libjs-dygraphs", "nlohmann-json3-dev"]}
+HEADER_ONLY_PACKAGES = {"engram": ["nlohmann-json3-dev"], "engram-keeper": ["libjs-dygraphs", "nlohmann-json3-dev"]}
 # Parts of glibc that the host's nsswitch.conf or its NSS modules may load. Those of another glibc do not work with ours.
 GLIBC_PARTS = ["libdl.so.2", "libnss_compat.so.2", "libpthread.so.0", "libresolv.so.2", "librt.so.1"]
 

@@ -4,8 +4,7 @@
 // copies of it may be used and destroyed on others.
 #pragma once
 
-#include <boost/smart_ptr/intrusive_ptr.hpp>
-#include <boost/smart_ptr/intrusive_ref_counter.hpp>
+#include <atomic>
 #include <concepts>
 #include <initializer_list>
 #include <string>
@@ -32,6 +31,15 @@ class Shared {
       : Shared(T(std::forward<U>(value)), Made()) {}
   Shared(std::initializer_list<value_type> values) requires(!std::same_as<T, std::string>)
       : Shared(T(values), Made()) {}
+  Shared(const Shared& other) : instance_(other.instance_) {
+    if (instance_ != nullptr) instance_->owners.fetch_add(1, std::memory_order_relaxed);
+  }
+  Shared(Shared&& other) noexcept : instance_(std::exchange(other.instance_, nullptr)) {}
+  Shared& operator=(Shared other) noexcept {
+    std::swap(instance_, other.instance_);
+    return *this;
+  }
+  ~Shared() { clear(); }
 
   const T& operator*() const {
     static const T nothing;
@@ -62,7 +70,10 @@ class Shared {
     changed.erase(key);
     *this = std::move(changed);
   }
-  void clear() { instance_ = nullptr; }
+  void clear() {
+    Instance* last = std::exchange(instance_, nullptr);
+    if (last != nullptr && last->owners.fetch_sub(1, std::memory_order_acq_rel) == 1) delete last;
+  }
 
   friend bool operator==(const Shared& a, const Shared& b) {
     return a.instance_ == b.instance_ || *a == *b;
@@ -74,13 +85,15 @@ class Shared {
 
  private:
   struct Made {};
-  struct Instance : boost::intrusive_ref_counter<Instance, boost::thread_safe_counter> {
+  // Not std::shared_ptr, which takes two pointers in each of millions of objects.
+  struct Instance {
     explicit Instance(T&& of) : value(std::move(of)) {}
     const T value;
+    std::atomic<size_t> owners = 1;
   };
   Shared(T&& value, Made) : instance_(value.empty() ? nullptr : new Instance(std::move(value))) {}
 
-  boost::intrusive_ptr<const Instance> instance_;  // none when empty
+  Instance* instance_ = nullptr;  // none when empty
 };
 
 // Makes equal values one. It keeps what it has met until it is destroyed.
