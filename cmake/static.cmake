@@ -27,10 +27,3 @@ engram_link_statically(engramutl absl_*)
 # libcurl loads zlib, zstd, nettle and nghttp2 anyway.
 engram_link_statically(engram-keeper absl_* ${grpc} yaml-cpp pugixml sodium archive bz2 lzma)
 target_link_libraries(engram-keeper PRIVATE -lnettle -lz)
-
-foreach(program engramctl engram-keeper)
-  target_sources(${program} PRIVATE ${PROJECT_SOURCE_DIR}/src/programs/system_lookups.cc)
-  foreach(function gethostbyname getsock process_fd cancel destroy)
-    target_link_options(${program} PRIVATE LINKER:--wrap=ares_${function})
-  endforeach()
-endforeach()

@@ -18,8 +18,6 @@ namespace {
 // gRPC for Go raises a shorter keepalive time to this; grpc here would ping as told and be sent
 // away by the server.
 constexpr base::Duration kKeepaliveTimeMin = std::chrono::seconds(10);
-// How long Pick() sleeps on one channel's state before it looks at the others.
-constexpr std::chrono::milliseconds kPickSlice(5);
 
 int Milliseconds(base::Duration duration) {
   const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(duration).count();
@@ -93,6 +91,12 @@ Deadline DeadlineAfter(base::Duration timeout) {
   return std::chrono::system_clock::now() + std::chrono::duration_cast<Deadline::duration>(timeout);
 }
 
+base::Duration Remaining(Deadline deadline) {
+  if (deadline == Deadline::max()) return {};
+  return std::max<base::Duration>(deadline - std::chrono::system_clock::now(),
+                                  std::chrono::milliseconds(1));
+}
+
 absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(const Options& options) {
   if (options.endpoints.empty()) {
     return absl::FailedPreconditionError("etcdclient: no available endpoints");
@@ -106,7 +110,7 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(const Options& op
   auto connections = std::make_unique<Connections>();
   for (const std::string& text : options.endpoints) {
     Connection connection{
-        .endpoint = ParseEndpoint(text), .channel = nullptr, .handshakes = nullptr};
+        .endpoint = ParseEndpoint(text), .dialer = nullptr, .handshakes = nullptr};
     const bool secure = IsSecure(options, connection.endpoint);
     // A certificate that is named is read even when nothing uses it, so that a wrong name is
     // noticed.
@@ -116,12 +120,14 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(const Options& op
       tls_read = true;
     }
     if (secure) connection.handshakes = std::make_shared<Handshakes>();
-    connection.channel = grpc::CreateCustomChannel(
-        connection.endpoint.target,
-        secure
-            ? TlsCredentials(material, ServerName(tls, connection.endpoint), connection.handshakes)
-            : grpc::InsecureChannelCredentials(),
-        Arguments(options, connection.endpoint, secure));
+    const auto credentials = secure ? TlsCredentials(material, ServerName(tls, connection.endpoint),
+                                                     connection.handshakes)
+                                    : grpc::InsecureChannelCredentials();
+    const grpc::ChannelArguments arguments = Arguments(options, connection.endpoint, secure);
+    connection.dialer = std::make_shared<Dialer>(
+        connection.endpoint, [credentials, arguments](const std::string& target) {
+          return grpc::CreateCustomChannel(target, credentials, arguments);
+        });
     connections->connections_.push_back(std::move(connection));
   }
   return connections;
@@ -134,7 +140,7 @@ absl::StatusOr<const Connection*> Connections::Pick(Deadline deadline) {
   for (;;) {
     for (size_t i = 0; i < count; ++i) {
       const Connection& connection = connections_[(first + i) % count];
-      if (connection.channel->GetState(true) == GRPC_CHANNEL_READY) {
+      if (connection.dialer->Poll() == GRPC_CHANNEL_READY) {
         preferred_.store((first + i) % count, std::memory_order_relaxed);
         return &connection;
       }
@@ -142,10 +148,15 @@ absl::StatusOr<const Connection*> Connections::Pick(Deadline deadline) {
     if (std::chrono::system_clock::now() >= deadline) {
       return absl::DeadlineExceededError("context deadline exceeded");
     }
-    grpc::Channel& waited = *connections_[first].channel;
-    waited.WaitForStateChange(waited.GetState(true),
-                              std::min(deadline, std::chrono::system_clock::now() + kPickSlice));
+    Wait(deadline);
   }
+}
+
+void Connections::Wait(Deadline deadline) const {
+  // gRPC reads its sockets only while a thread waits on some channel.
+  const auto resolved = std::ranges::find_if(
+      connections_, [](const Connection& one) { return one.dialer->channel().ok(); });
+  (resolved == connections_.end() ? connections_.front() : *resolved).dialer->Wait(deadline);
 }
 
 void Connections::MoveOn(const Connection* failed) {
@@ -157,7 +168,8 @@ absl::Status Connections::Explain(const absl::Status& status) const {
   if (!absl::IsDeadlineExceeded(status)) return status;
   std::string cause;
   for (const Connection& connection : connections_) {
-    if (connection.channel->GetState(false) == GRPC_CHANNEL_READY) return status;
+    const absl::StatusOr<Channel> channel = connection.dialer->channel();
+    if (channel.ok() && (*channel)->GetState(false) == GRPC_CHANNEL_READY) return status;
     if (!cause.empty() || connection.handshakes == nullptr) continue;
     cause = connection.handshakes->Diagnosis();
     if (!cause.empty()) cause = fmt::format("{}: {}", connection.endpoint.typed, cause);
@@ -170,16 +182,13 @@ absl::Status Connections::AwaitTlsFailure(Deadline deadline) const {
   const absl::Status unexplained = absl::DeadlineExceededError("no connection");
   for (;;) {
     for (const Connection& connection : connections_) {
-      if (connection.handshakes == nullptr ||
-          connection.channel->GetState(true) == GRPC_CHANNEL_READY) {
+      if (connection.handshakes == nullptr || connection.dialer->Poll() == GRPC_CHANNEL_READY) {
         return absl::OkStatus();
       }
     }
     if (absl::Status explained = Explain(unexplained); explained != unexplained) return explained;
-    const Deadline now = std::chrono::system_clock::now();
-    if (now >= deadline) return absl::OkStatus();
-    grpc::Channel& waited = *connections_.front().channel;
-    waited.WaitForStateChange(waited.GetState(true), std::min(deadline, now + kPickSlice));
+    if (std::chrono::system_clock::now() >= deadline) return absl::OkStatus();
+    Wait(deadline);
   }
 }
 

@@ -15,18 +15,20 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "client/client.h"
+#include "client/dialer.h"
 #include "client/endpoint.h"
 #include "client/tls.h"
 
 namespace client {
 
-using Deadline = std::chrono::system_clock::time_point;
 // max() for a timeout of 0.
 Deadline DeadlineAfter(base::Duration timeout);
+// The reverse; at least a millisecond for a deadline that has passed.
+base::Duration Remaining(Deadline deadline);
 
 struct Connection {
   Endpoint endpoint;
-  std::shared_ptr<grpc::Channel> channel;
+  std::shared_ptr<Dialer> dialer;
   std::shared_ptr<Handshakes> handshakes;  // null without TLS
 };
 
@@ -46,6 +48,9 @@ class Connections {
   size_t size() const { return connections_.size(); }
 
  private:
+  // Gives the connections a few milliseconds to make progress.
+  void Wait(Deadline deadline) const;
+
   std::vector<Connection> connections_;
   std::atomic<size_t> preferred_{0};
 };

@@ -109,7 +109,8 @@ class GrpcClient final : public Client {
     const Deadline deadline = DeadlineAfter(options.timeout);
     if (options_.on_attempt_failed) ReportTlsFailure(method, deadline);
     ASSIGN_OR_RETURN(const Connection* connection, connections_->Pick(deadline));
-    return StartStream(connection->channel, method, NewContext(deadline, options));
+    return StartStreamWhenConnected(connection->dialer, options.fail_fast, method,
+                                    NewContext(*connection, deadline, options));
   }
 
   const std::vector<std::string>& endpoints() const override { return options_.endpoints; }
@@ -120,16 +121,12 @@ class GrpcClient final : public Client {
     const Connection* connection = nullptr;
   };
 
-  static base::Duration Remaining(Deadline deadline) {
-    if (deadline == Deadline::max()) return {};
-    return std::max<base::Duration>(deadline - std::chrono::system_clock::now(),
-                                    std::chrono::milliseconds(1));
-  }
-
-  std::unique_ptr<grpc::ClientContext> NewContext(Deadline deadline, const CallOptions& options) {
+  std::unique_ptr<grpc::ClientContext> NewContext(const Connection& connection, Deadline deadline,
+                                                  const CallOptions& options) {
     auto context = std::make_unique<grpc::ClientContext>();
     if (deadline != Deadline::max()) context->set_deadline(deadline);
-    context->set_wait_for_ready(!options.fail_fast);
+    // For a name the dialer waits: gRPC would wait on addresses that may be out of date.
+    context->set_wait_for_ready(!options.fail_fast && !connection.endpoint.needs_lookup());
     context->AddMetadata("client-api-version", std::string(kApiVersion));
     if (options.require_leader) context->AddMetadata("hasleader", "true");
     const std::lock_guard lock(token_mutex_);
@@ -158,16 +155,18 @@ class GrpcClient final : public Client {
                    google::protobuf::MessageLite* response, Deadline deadline,
                    const CallOptions& options, int attempt) {
     absl::StatusOr<const Connection*> picked = connections_->Pick(deadline);
-    if (!picked.ok()) {
+    const absl::StatusOr<Channel> channel =
+        picked.ok() ? (*picked)->dialer->Await(deadline, options.fail_fast) : picked.status();
+    if (!channel.ok()) {
       return {Report({.endpoint = options_.endpoints.front(),
                       .method = method,
                       .attempt = attempt,
-                      .status = picked.status()}),
+                      .status = channel.status()}),
               nullptr};
     }
-    const std::unique_ptr<grpc::ClientContext> context = NewContext(deadline, options);
+    const std::unique_ptr<grpc::ClientContext> context = NewContext(**picked, deadline, options);
     grpc::CompletionQueue queue;
-    grpc::GenericStub stub((*picked)->channel);
+    grpc::GenericStub stub(*channel);
     const grpc::ByteBuffer request_bytes = Serialize(request);
     const auto reader =
         stub.PrepareUnaryCall(context.get(), std::string(method), request_bytes, &queue);

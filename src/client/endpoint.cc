@@ -1,9 +1,11 @@
 #include "client/endpoint.h"
 
+#include <arpa/inet.h>
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <cctype>
+#include <utility>
 
 namespace client {
 namespace {
@@ -31,6 +33,12 @@ std::string HostOf(std::string_view host_port) {
     if (end != std::string_view::npos) return std::string(host_port.substr(1, end - 1));
   }
   return std::string(host_port.substr(0, host_port.rfind(':')));
+}
+
+bool IsAddress(const std::string& host) {
+  in6_addr parsed{};
+  return ::inet_pton(AF_INET, host.c_str(), &parsed) == 1 ||
+         ::inet_pton(AF_INET6, host.substr(0, host.find('%')).c_str(), &parsed) == 1;
 }
 
 Endpoint UnixEndpoint(std::string_view typed, std::string_view path, EndpointSecurity security) {
@@ -68,13 +76,36 @@ Endpoint ParseEndpoint(std::string_view text) {
     rest = rest.substr(0, rest.find('/'));
     rest = rest.substr(rest.rfind('@') + 1);  // a user in a URL means nothing here
   }
-  endpoint.target = "dns:///" + std::string(rest);
   endpoint.authority = std::string(rest);
   endpoint.host = HostOf(rest);
-  // Not every root has an /etc/hosts. One list can hold both families only in this form.
-  if (ConsumePrefix(rest, "localhost:"))
-    endpoint.target = fmt::format("ipv6:[::ffff:127.0.0.1]:{0},[::1]:{0}", rest);
+  const size_t colon = rest.find(':', endpoint.host.size() + (rest.starts_with('[') ? 2 : 0));
+  endpoint.port = colon == std::string_view::npos ? "443" : rest.substr(colon + 1);
+  if (endpoint.port == "https") endpoint.port = "443";
+  if (endpoint.port == "http") endpoint.port = "80";
+  // gRPC looks nothing up for an address, and knows its spellings in a URL.
+  if (IsAddress(endpoint.host)) endpoint.target = "dns:///" + std::string(rest);
+  // Not every root has an /etc/hosts.
+  if (ConsumePrefix(rest, "localhost:")) {
+    endpoint.target = TargetOf({"127.0.0.1", "::1"}, endpoint.port);
+  }
   return endpoint;
+}
+
+std::string TargetOf(const std::vector<std::string>& addresses, std::string_view port) {
+  const auto is_v4 = [](const std::string& text) { return text.find(':') == std::string::npos; };
+  const bool only_v4 = std::ranges::all_of(addresses, is_v4);
+  std::string target = only_v4 ? "ipv4" : "ipv6";
+  char separator = ':';
+  for (std::string address : addresses) {
+    // A target is a URI, so the % before a zone is escaped.
+    if (const size_t zone = address.find('%'); zone != std::string::npos) {
+      address.insert(zone + 1, "25");
+    }
+    // One list can hold both families only as IPv6.
+    if (!only_v4) address = fmt::format("[{}{}]", is_v4(address) ? "::ffff:" : "", address);
+    target += fmt::format("{}{}:{}", std::exchange(separator, ','), address, port);
+  }
+  return target;
 }
 
 }  // namespace client

@@ -30,5 +30,20 @@ TEST(ParseEndpoint, HostIsWithoutPort) {
   EXPECT_EQ(ParseEndpoint("unix:///@x.sock").target, "unix-abstract:x.sock");
 }
 
+TEST(ParseEndpoint, OnlyNamesAreLookedUp) {
+  for (const char* text : {"127.0.0.1:1", "[::1]:1", "[fe80::1%25lo]:1", "LOCALHOST:1", "unix:a"}) {
+    EXPECT_FALSE(ParseEndpoint(text).needs_lookup()) << text;
+  }
+  EXPECT_TRUE(ParseEndpoint("https://member:2379/").needs_lookup());
+  EXPECT_EQ(ParseEndpoint("https://member:2379/").port, "2379");
+  EXPECT_EQ(ParseEndpoint("https://member").port, "443");
+}
+
+TEST(TargetOf, KeepsTheOrderOfBothFamilies) {
+  EXPECT_EQ(TargetOf({"127.0.0.2", "127.0.0.1"}, "5"), "ipv4:127.0.0.2:5,127.0.0.1:5");
+  EXPECT_EQ(TargetOf({"fe80::1%lo", "127.0.0.1"}, "5"),
+            "ipv6:[fe80::1%25lo]:5,[::ffff:127.0.0.1]:5");
+}
+
 }  // namespace
 }  // namespace client

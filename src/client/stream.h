@@ -20,5 +20,9 @@ namespace client {
 // `context` is set up (metadata, deadline) and not yet used.
 std::unique_ptr<Stream> StartStream(std::shared_ptr<grpc::Channel> channel, std::string_view method,
                                     std::unique_ptr<grpc::ClientContext> context);
+// Returns at once, as StartStream does.
+std::unique_ptr<Stream> StartStreamWhenConnected(std::shared_ptr<Dialer> dialer, bool fail_fast,
+                                                 std::string_view method,
+                                                 std::unique_ptr<grpc::ClientContext> context);
 
 }  // namespace client

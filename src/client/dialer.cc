@@ -1,0 +1,84 @@
+#include "client/dialer.h"
+
+#include <algorithm>
+#include <thread>
+#include <utility>
+
+#include "base/status.h"
+
+namespace client {
+namespace {
+
+constexpr std::chrono::milliseconds kPollInterval(5);
+constexpr std::chrono::seconds kLookupIntervalMin(1);
+// A reconnection waits this long for its lookup, and then tries the known addresses meanwhile.
+constexpr std::chrono::milliseconds kLookupPatience(300);
+
+}  // namespace
+
+Dialer::Dialer(Endpoint endpoint, NewChannel new_channel)
+    : endpoint_(std::move(endpoint)), new_channel_(std::move(new_channel)) {
+  if (endpoint_.needs_lookup()) {
+    channel_ = base::MakeStatus(absl::StatusCode::kUnavailable,
+                                "the DNS lookup of {} has not finished", endpoint_.host);
+  } else {
+    channel_ = new_channel_(endpoint_.target);
+  }
+}
+
+grpc_connectivity_state Dialer::Poll() {
+  const base::MutexLock lock(mutex_);
+  if (!endpoint_.needs_lookup()) return (*channel_)->GetState(true);
+
+  const Clock::time_point now = Clock::now();
+  const bool connected = channel_.ok() && (*channel_)->GetState(false) == GRPC_CHANNEL_READY;
+  if (!connected && !lookup_.valid() && now - lookup_began_ >= kLookupIntervalMin) {
+    lookup_ = LookUp(endpoint_.host);
+    lookup_began_ = now;
+  }
+  if (lookup_.valid()) {
+    if (lookup_.wait_for(std::chrono::seconds(0)) == std::future_status::ready) {
+      Adopt(std::exchange(lookup_, {}).get());
+    } else if (!channel_.ok() || now - lookup_began_ < kLookupPatience) {
+      return GRPC_CHANNEL_CONNECTING;
+    }
+  }
+  return channel_.ok() ? (*channel_)->GetState(true) : GRPC_CHANNEL_TRANSIENT_FAILURE;
+}
+
+void Dialer::Adopt(const Addresses& addresses) {
+  if (!addresses.ok()) {
+    // Known addresses outlast an outage of DNS, which often runs in the cluster that is down.
+    if (!channel_.ok()) channel_ = addresses.status();
+  } else if (!std::ranges::is_permutation(*addresses, addresses_)) {
+    addresses_ = *addresses;
+    channel_ = new_channel_(TargetOf(addresses_, endpoint_.port));
+  }
+}
+
+void Dialer::Wait(Deadline deadline) const {
+  const Deadline until = std::min(deadline, std::chrono::system_clock::now() + kPollInterval);
+  const absl::StatusOr<Channel> current = channel();
+  if (!current.ok()) return std::this_thread::sleep_until(until);
+  (*current)->WaitForStateChange((*current)->GetState(false), until);
+}
+
+absl::StatusOr<Channel> Dialer::Await(Deadline deadline, bool fail_fast) {
+  while (endpoint_.needs_lookup()) {
+    const grpc_connectivity_state state = Poll();
+    if (state == GRPC_CHANNEL_READY) break;
+    if (fail_fast && state == GRPC_CHANNEL_TRANSIENT_FAILURE) break;
+    if (std::chrono::system_clock::now() >= deadline) {
+      return absl::DeadlineExceededError("context deadline exceeded");
+    }
+    Wait(deadline);
+  }
+  return channel();
+}
+
+absl::StatusOr<Channel> Dialer::channel() const {
+  const base::MutexLock lock(mutex_);
+  return channel_;
+}
+
+}  // namespace client

@@ -1,0 +1,72 @@
+"""Clients that reach a member by name, in a network of the test's own whose name server it controls."""
+import contextlib
+import subprocess
+
+import private_dns
+import pytest
+import rig
+from engram_testing import BIN, Server, scratch, wait_for
+
+
+class MovingMember(Server):
+    address = "127.0.0.2"
+
+    @property
+    def endpoint(self):
+        return f"{self.address}:{self.client_port}"
+
+    @property
+    def by_name(self):
+        return f"http://member.test:{self.client_port}"
+
+    def write(self, value):
+        subprocess.run([f"{BIN}/engramctl", f"--endpoints={self.endpoint}", "--command-timeout=60s", "put", "key", value], check=True)
+
+
+@contextlib.contextmanager
+def started_member():
+    with scratch() as folder, contextlib.ExitStack() as cleanup:
+        member = MovingMember(folder / "member").start()
+        cleanup.callback(member.kill)
+        yield folder, member, cleanup
+
+
+def a_watch_follows_a_name_that_appears_moves_and_disappears(resolver):
+    with started_member() as (folder, member, cleanup), (folder / "events").open("w") as events:
+        cleanup.callback(rig.spawn([f"{BIN}/engramctl", f"--endpoints={member.by_name}", "watch", "--rev=1", "key"], stdout=events).kill)
+
+        def sees(value):
+            member.write(value)
+            wait_for(f"the event {value}", lambda: value in (folder / "events").read_text())
+
+        member.write("unresolved")
+        resolver.hosts["member.test"] = member.address
+        sees("appeared")
+        member.address = resolver.hosts["member.test"] = "127.0.0.3"
+        member.restart()
+        sees("moved")
+        resolver.hosts.clear()
+        member.restart()
+        sees("disappeared")
+
+
+def a_keeper_follows_a_name_and_stops_without_a_connection(resolver):
+    with started_member() as (folder, member, cleanup):
+        keeper = rig.Keeper(folder / "keeper", member.by_name)
+        cleanup.callback(keeper.kill)
+        resolver.hosts["member.test"] = member.address
+        member.write("first")
+        keeper.start()
+        member.address = resolver.hosts["member.test"] = "127.0.0.3"
+        member.restart()
+        member.write("moved")
+        keeper.archived(3)
+        member.kill()
+        resolver.hosts.clear()
+        assert "member.test" in keeper.fails(rig.UNREACHABLE, "backup").err
+        keeper.stop()
+
+
+@pytest.mark.parametrize("scenario", [a_watch_follows_a_name_that_appears_moves_and_disappears, a_keeper_follows_a_name_and_stops_without_a_connection])
+def test_names_are_resolved_at_each_reconnection(scenario):
+    private_dns.run(scenario)
