@@ -6,8 +6,11 @@
 # only the headers of the layers it names in DEPS (and of theirs): each layer has an include root of its own
 # that holds nothing but a link named like the layer, so an include that goes past the link list does not compile.
 
+if(ENGRAM_WARNINGS_ARE_ERRORS)
+  set(ENGRAM_WERROR -Werror)
+endif()
 # Designated initialisers leave members to their defaults on purpose.
-set(ENGRAM_WARNINGS -Wall -Wextra -Wconversion -Wshadow -Werror -Wno-missing-field-initializers)
+set(ENGRAM_WARNINGS -Wall -Wextra -Wconversion -Wshadow ${ENGRAM_WERROR} -Wno-missing-field-initializers)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # GCC 12 reports false positives of these in inlined standard library code.
   list(APPEND ENGRAM_WARNINGS -Wno-restrict -Wno-maybe-uninitialized -Wno-stringop-overflow -Wno-array-bounds
@@ -42,6 +45,8 @@ if(ENGRAM_UNITY)
   set(common_libraries absl::any_invocable absl::function_ref absl::status absl::statusor fmt::fmt protobuf::libprotobuf nlohmann_json::nlohmann_json)
   engram_precompiled(engram_common_headers LINK ${common_libraries} HEADERS ${ENGRAM_COMMON_HEADERS})
   engram_precompiled(engram_unoptimized_headers LINK ${common_libraries} OPTIONS -O0 HEADERS ${ENGRAM_COMMON_HEADERS})
+endif()
+if(ENGRAM_UNITY AND BUILD_TESTING)
   engram_precompiled(engram_test_headers LINK ${common_libraries} GTest::gmock OPTIONS ${ENGRAM_TEST_OPTIONS}
                      HEADERS ${ENGRAM_COMMON_HEADERS} <gmock/gmock.h> <gtest/gtest.h>)
 endif()

@@ -1,11 +1,8 @@
 # The interface definitions of the client API, wire-identical to etcd 3.7, and of what the keeper speaks besides.
 #   engram_proto        messages, include as "proto/rpc.pb.h"
-#   engram_proto_grpc   and the grpc++ stubs, for clients: "proto/rpc.grpc.pb.h"
 set(PROTOS kv auth rpc internal lock election health keeper kms engram)
-set(GRPC_PROTOS rpc lock election health)
 set(gen ${CMAKE_CURRENT_BINARY_DIR}/gen)
 file(MAKE_DIRECTORY ${gen}/proto)
-find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin REQUIRED)
 
 if(ENGRAM_SANITIZE)
   add_compile_options(-O0)
@@ -22,17 +19,3 @@ endforeach()
 add_library(engram_proto STATIC ${sources})
 target_include_directories(engram_proto SYSTEM PUBLIC ${gen})
 target_link_libraries(engram_proto PUBLIC protobuf::libprotobuf)
-
-set(sources)
-foreach(p ${GRPC_PROTOS})
-  add_custom_command(
-    OUTPUT ${gen}/proto/${p}.grpc.pb.cc ${gen}/proto/${p}.grpc.pb.h
-    COMMAND protobuf::protoc --grpc_out=${gen} -I ${CMAKE_SOURCE_DIR}
-            --plugin=protoc-gen-grpc=${GRPC_CPP_PLUGIN} ${CMAKE_SOURCE_DIR}/proto/${p}.proto
-    DEPENDS ${p}.proto)
-  list(APPEND sources ${gen}/proto/${p}.grpc.pb.cc)
-endforeach()
-find_package(PkgConfig REQUIRED)
-pkg_check_modules(GRPCPP REQUIRED IMPORTED_TARGET grpc++)
-add_library(engram_proto_grpc STATIC EXCLUDE_FROM_ALL ${sources})
-target_link_libraries(engram_proto_grpc PUBLIC engram_proto PkgConfig::GRPCPP)

@@ -12,7 +12,7 @@ if(NOT ENGRAM_FUZZ AND NOT ENGRAM_SANITIZE)
     get_filename_component(name ${source} NAME_WE)
     add_library(engram_${name} SHARED ${source})
     target_link_libraries(engram_${name} PRIVATE ${CMAKE_DL_LIBS})
-    target_compile_options(engram_${name} PRIVATE -Wall -Wextra -Wshadow -Werror)
+    target_compile_options(engram_${name} PRIVATE -Wall -Wextra -Wshadow ${ENGRAM_WERROR})
     set_target_properties(engram_${name} PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
   endforeach()
   # All that the integration tests start. They run while the unit tests are being compiled.

@@ -13,7 +13,7 @@ add_executable(engramctl main.cc)
 target_link_libraries(engramctl PRIVATE engramctl_lib)
 engram_compile(engramctl)
 
-if(tests)
+if(BUILD_TESTING)
   add_executable(engramctl_test ${tests})
   target_link_libraries(engramctl_test PRIVATE engramctl_lib GTest::gmock GTest::gtest_main)
   engram_compile_test(engramctl_test)
