@@ -175,7 +175,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: live keys fill the quota or the disk; delete some, or raise the limit"
+          summary: "{{ $labels.instance }}: live keys fill the quota; delete some, or raise the limit"
       - alert: EngramCompactsEarly
         expr: increase(engram_autopilot_actions_total{job="engram", action="compact"}[1h]) > 3
         labels: {severity: warning}

@@ -19,7 +19,10 @@ constexpr int64_t kRefreshBytesMin = 64 << 10;
 constexpr base::Duration kDelayReportInterval = std::chrono::minutes(1);
 constexpr double kNearlyFullRatio = 0.95;
 
-const char* LimitName(const Fill& fill) { return fill.limit_is_disk ? "disk" : "quota"; }
+// Without these, a restarted API server has no endpoint, and a new node or controller no lease.
+bool IsKubernetesLease(std::string_view key) {
+  return key.starts_with("/registry/masterleases/") || key.starts_with("/registry/leases/");
+}
 
 }  // namespace
 
@@ -35,8 +38,7 @@ Admission::Admission(member::Member& member, mvcc::UsageMeter& meter, base::Metr
       refused_prefixes_(metrics.Gauge("engram_autopilot_refused_prefixes",
                                       "Prefixes whose growth is being refused.")),
       data_ratio_(metrics.Gauge("engram_autopilot_data_ratio",
-                                "The db without its history, as a part of the quota, or of what "
-                                "its disk can hold if that is less.")) {}
+                                "The db without its history, as a part of the quota.")) {}
 
 bool Admission::AdmitsAll() {
   if (meter_.written_bytes() >= refresh_at_written_bytes_.load(std::memory_order_relaxed))
@@ -67,10 +69,7 @@ Observation Admission::Observe() {
   seen.compacting = seen.compacting || is_compacting();
 
   Fill& fill = seen.fill;
-  const int64_t quota = member_.quota_bytes() < 0 ? INT64_MAX : member_.quota_bytes();
-  const int64_t disk = disk_limit_.load(std::memory_order_relaxed);
-  fill.limit = std::min(quota, disk);
-  fill.limit_is_disk = disk < quota;
+  fill.limit = member_.quota_bytes() < 0 ? INT64_MAX : member_.quota_bytes();
   fill.used = static_cast<int64_t>(sizes.live_bytes + sizes.pending_bytes);
   // A compaction takes records off the meter before their pages are free.
   const mvcc::UsageCounts& total = seen.usage.total;
@@ -82,7 +81,7 @@ Observation Admission::Observe() {
 
 void Admission::ReportChanges() {
   std::erase_if(reported_, [this](const std::string& prefix) ABSL_NO_THREAD_SAFETY_ANALYSIS {
-    if (prefix.empty() ? refusals_.everything : refusals_.prefixes.contains(prefix)) return false;
+    if (refusals_.prefixes.contains(prefix)) return false;
     LOG_INFO("autopilot: admitting growth again", {"prefix", PrefixText(prefix)});
     return true;
   });
@@ -95,7 +94,7 @@ void Admission::ReportChanges() {
   LOG_WARN(
       "autopilot: the store is nearly full of live keys; find them with 'engramctl top' and delete "
       "some, or raise the limit",
-      {"limit", LimitName(fill_)}, {"limit-bytes", fill_.limit}, {"data-bytes", fill_.data});
+      {"limit", "quota"}, {"limit-bytes", fill_.limit}, {"data-bytes", fill_.data});
 }
 
 Verdict Admission::Judge(const member::TxnView& txn) {
@@ -121,7 +120,6 @@ Verdict Admission::JudgePut(const member::PutView& put) {
     const base::MutexLock lock(mutex_);
     if (refusals_.prefixes.contains(prefix)) refused_as = prefix;
     if (refusals_.pooled.contains(prefix)) refused_as = mvcc::ParentPrefix(prefix);
-    if (refusals_.everything) refused_as = "";
     if (delayed_.contains(prefix)) {
       otherwise = Verdict::kDelay;
       ReportDelay(prefix);
@@ -132,7 +130,7 @@ Verdict Admission::JudgePut(const member::PutView& put) {
       ReportDelay(*delayed_.begin());
     }
   }
-  if (!refused_as.has_value() || !Grows(put)) return otherwise;
+  if (!refused_as.has_value() || IsKubernetesLease(put.key) || !Grows(put)) return otherwise;
   ReportRefusal(*refused_as);
   return Verdict::kRefuse;
 }
@@ -170,7 +168,7 @@ void Admission::ReportDelay(std::string_view prefix) {
   LOG_WARN(
       "autopilot: delaying writes of a prefix whose history fills the store faster than it can be "
       "compacted; large ones may fail",
-      {"prefix", PrefixText(prefix)}, {"limit", LimitName(fill_)}, {"limit-bytes", fill_.limit},
+      {"prefix", PrefixText(prefix)}, {"limit", "quota"}, {"limit-bytes", fill_.limit},
       {"history-bytes", fill_.history()});
 }
 
@@ -181,12 +179,9 @@ void Admission::ReportRefusal(std::string_view prefix) {
   refused_prefixes_.Set(static_cast<double>(reported_.size()));
   refusals_begun_.Count();
   LOG_WARN(
-      prefix.empty()
-          ? "autopilot: refusing all growth, because the disk is nearly full; free some of it, "
-            "such as old member files under replaced/ in the data directory"
-          : "autopilot: refusing growth of a prefix that fills the store; stop its writer and "
-            "delete its keys, or raise the limit",
-      {"prefix", PrefixText(prefix)}, {"limit", LimitName(fill_)}, {"limit-bytes", fill_.limit},
+      "autopilot: refusing growth of a prefix that fills the store; stop its writer and "
+      "delete its keys, or raise the limit",
+      {"prefix", PrefixText(prefix)}, {"limit", "quota"}, {"limit-bytes", fill_.limit},
       {"data-bytes", fill_.data});
 }
 

@@ -43,7 +43,6 @@ class Admission {
   // Measures the store and decides anew. AdmitsAll does that too once enough was written, since a
   // writer can fill a small quota between two ticks.
   Observation Refresh();
-  void set_disk_limit(int64_t bytes) { disk_limit_.store(bytes, std::memory_order_relaxed); }
 
   const mvcc::UsageMeter& meter() const { return meter_; }
   // See PrefixMetrics. Empty while auth is on: /metrics asks for no permission to read keys.
@@ -65,7 +64,6 @@ class Admission {
   prometheus::Gauge& refused_prefixes_;
   prometheus::Gauge& data_ratio_;
 
-  std::atomic<int64_t> disk_limit_{INT64_MAX};
   std::atomic<int64_t> refresh_at_written_bytes_{0};
   std::atomic<bool> admits_all_{true};
   std::atomic<bool> delays_any_{false};

@@ -57,14 +57,11 @@ OwnState Pilot::own_state() const {
 
 void Pilot::MeasureDisk() {
   const mvcc::Backend& backend = member_.backend();
-  const auto file_bytes = static_cast<int64_t>(backend.sizes().file_bytes);
   const absl::StatusOr<uint64_t> free = options_.files->FreeBytes(base::DirName(backend.path()));
   if (free.ok()) {
     disk_free_bytes_ = static_cast<int64_t>(std::min<uint64_t>(*free, INT64_MAX / 4));
-    admission_.set_disk_limit(DiskLimit(file_bytes, *disk_free_bytes_));
   } else {
     disk_free_bytes_.reset();
-    admission_.set_disk_limit(INT64_MAX);
     if (!reported_disk_error_)
       LOG_WARN("autopilot: cannot measure the free disk space", {"error", free.status()});
   }
@@ -122,7 +119,7 @@ void Pilot::Compact(int64_t revision, const Observation& seen) {
   LOG_WARN("autopilot: compacting early, because history fills the store", {"revision", revision},
            {"current-revision", member_.store().current_revision()},
            {"prefix", PrefixWithMostHistory(seen.usage)}, {"history-bytes", seen.fill.history()},
-           {"limit", seen.fill.limit_is_disk ? "disk" : "quota"}, {"limit-bytes", seen.fill.limit});
+           {"limit", "quota"}, {"limit-bytes", seen.fill.limit});
   etcdserverpb::CompactionRequest request;
   request.set_revision(revision);
   proposing_ = true;

@@ -13,7 +13,6 @@ namespace {
 
 constexpr int64_t kGrowthCountsFromPercent = 88;
 constexpr int64_t kRefusalsEndBelowPercent = 85;
-constexpr int64_t kFullDiskEndsBelowPercent = 95;
 constexpr int64_t kSharesOfRoom = 5;
 constexpr int64_t kSmallWriteBytes = 4096;  // such as the renewal of a Lease object
 // In election timeouts: history that is always kept, and the lag of a watcher that keeps up.
@@ -32,11 +31,8 @@ bool DataReaches(const Fill& fill, int64_t percent) {
   return fill.data >= fill.limit / 100 * percent;
 }
 
-// Less than this is neither a cause nor worth a compaction. A disk that something else has filled
-// leaves a tiny limit, which is no reason to compact all the time.
-int64_t NoticeableBytes(const Fill& fill) {
-  return std::max<int64_t>(fill.limit / 200, fill.limit_is_disk ? 16 << 20 : 64 << 10);
-}
+// Less than this is neither a cause nor worth a compaction.
+int64_t NoticeableBytes(const Fill& fill) { return std::max<int64_t>(fill.limit / 200, 64 << 10); }
 
 // History may take half of the room that the data leaves, and fill four fifths of the store.
 int64_t FreeBytesWantedMax(const Fill& fill) { return fill.limit / 5; }
@@ -67,10 +63,6 @@ bool IsFilledByLoosePages(const FileFacts& facts) {
 
 }  // namespace
 
-int64_t DiskLimit(int64_t file_bytes, int64_t disk_free_bytes) {
-  return std::max<int64_t>(1, file_bytes + disk_free_bytes - mvcc::kDiskReserveBytes);
-}
-
 bool CountsGrowth(const Fill& fill, const Refusals& now) {
   return DataReaches(fill, now.any() ? kRefusalsEndBelowPercent : kGrowthCountsFromPercent);
 }
@@ -86,8 +78,6 @@ Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
     next.usual_bytes[prefix] = counts_growth ? usual : std::max(usual, counts.live_bytes);
   }
   if (!counts_growth) return next;
-  next.everything =
-      fill.limit_is_disk && DataReaches(fill, now.everything ? kFullDiskEndsBelowPercent : 100);
 
   const int64_t share = std::max(fill.room() / kSharesOfRoom, NoticeableBytes(fill));
   struct Growth {
@@ -139,8 +129,7 @@ PrefixSet PrefixesToDelay(const Fill& fill, std::span<const mvcc::PrefixUsage> r
 }
 
 bool AdmitsOverdue(const Fill& fill, int64_t earlier_bytes, int64_t bytes) {
-  // Only the quota raises an alarm, and a disk has its reserve.
-  return bytes <= kSmallWriteBytes || fill.limit_is_disk ||
+  return bytes <= kSmallWriteBytes ||
          fill.free() - earlier_bytes - bytes >= FreeBytesWanted(fill) / 8;
 }
 

@@ -20,31 +20,27 @@ using PrefixSet = std::set<std::string, std::less<>>;
 // An update that adds no more than this to a value is not growth.
 inline constexpr int64_t kSmallGrowthBytes = 512;
 
-// How full a store is, in bytes of the db file.
+// How full a store is, in bytes of the db file. The limit is the quota. Free disk space is no
+// limit: it is a fact of one host, and compactions and refusals affect the whole cluster.
 struct Fill {
   int64_t limit = 1;
   int64_t used = 0;
   int64_t data = 0;  // what would still be used without history
-  bool limit_is_disk = false;
 
   int64_t history() const { return used - data; }
   int64_t free() const { return limit - used; }
   int64_t room() const { return limit - data; }
 };
 
-// Returns what a file of `file_bytes` may grow to on its disk; at least 1.
-int64_t DiskLimit(int64_t file_bytes, int64_t disk_free_bytes);
-
 // --- refusing growth ---
 
 struct Refusals {
   PrefixSet prefixes;
-  PrefixSet pooled;         // whose growth adds up to that of a parent in `prefixes`
-  bool everything = false;  // the disk is full
+  PrefixSet pooled;  // whose growth adds up to that of a parent in `prefixes`
   // The most live bytes that each prefix had before growth counted.
   std::map<std::string, int64_t, std::less<>> usual_bytes;
 
-  bool any() const { return everything || !prefixes.empty(); }
+  bool any() const { return !prefixes.empty(); }
 };
 
 // Whether the store is so full that growth counts. If not, the caller resets each prefix's growth.

@@ -85,17 +85,6 @@ TEST(Refusals, BlameAParentButNoCatchAll) {
   EXPECT_THAT(Refused(910, rows), ElementsAre("/jobs/"));
 }
 
-TEST(Refusals, CoverEverythingOnlyOnAFullDisk) {
-  Fill fill = FillOf(1000);
-  EXPECT_FALSE(NextRefusals(fill, {}, {}).everything);
-  fill.limit_is_disk = true;
-  EXPECT_TRUE(NextRefusals(fill, {}, {}).everything);
-  fill.data = 970 * kMb;
-  EXPECT_FALSE(NextRefusals(fill, {}, {}).everything);
-  EXPECT_TRUE(NextRefusals(fill, {}, {.everything = true}).everything);
-  EXPECT_EQ(DiskLimit(kMb, 0), 1);
-}
-
 TEST(Pressure, NeedsHistory) {
   EXPECT_EQ(PressureOf(FillOf(999)), Pressure::kNone);
   EXPECT_EQ(PressureOf(FillOf(100, 690)), Pressure::kNone);

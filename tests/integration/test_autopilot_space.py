@@ -329,7 +329,15 @@ def test_history_is_compacted_under_an_etcd_leader(cluster: Cluster) -> None:
     cluster.check_equal()
 
 
-def test_a_full_disk_refuses_growth_without_an_alarm(cluster: Cluster, tmp_path: Path) -> None:
+def test_kubernetes_leases_are_admitted_when_growth_is_refused(new_member: NewMember) -> None:
+    node = new_member(args=[*AUTOPILOT, *QUICK])
+    fill(node, numbered("/registry/secrets/default/{}"))
+    for number in range(15):  # more than a share of the room that is left
+        assert admitted(node, f"/registry/leases/kube-node-lease/{number}")
+    assert admitted(node, "/registry/masterleases/127.0.0.1", "v") and not alarms(node)
+
+
+def test_a_nearly_full_disk_neither_compacts_nor_refuses(cluster: Cluster, tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()
     if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=500m", "tmpfs", disk], capture_output=True).returncode:
@@ -338,17 +346,12 @@ def test_a_full_disk_refuses_growth_without_an_alarm(cluster: Cluster, tmp_path:
         node = cluster.add_node("m1", args=["--engram-autopilot", *QUICK])
         node.data_dir = str(disk / "data")
         cluster.start_new()
-        node.put("/app/lease/k", "1")
+        first = node.put("/app/hot/k", "1")["header"]["revision"]
         subprocess.run(["fallocate", "-l", "150M", disk / "ballast"], check=True)
-        keys = iter(numbered("/app/data/{}"))
-        wait_for("a refusal", lambda: not admitted(node, next(keys), "v"))
-        assert logged(node, "refusing all growth")[0]["limit"] == "disk"
-        node.put("/app/lease/k", "2")
-        node.put("compact_rev_key", "2")
         wait_for("the metric", lambda: metrics(node)['engram_disk_free_bytes{disk="db"}'] < 256 * MIB)
-        assert "replaced/" in logged(node, "refusing all growth")[0]["msg"]
-        (disk / "ballast").unlink()
-        wait_for("the refusal to end", lambda: admitted(node, next(keys), "v"))
+        for number in range(500):
+            assert admitted(node, "/app/hot/k") and admitted(node, f"/app/data/{number}", "v")
+        assert node.get("/app/hot/k", revision=first)["kvs"][0]["value"] == b64("1") and actions(node, "compact") == 0
         assert not node.says("raising alarm")
     finally:
         cluster.kill_all()

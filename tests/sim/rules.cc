@@ -220,10 +220,9 @@ void Rules::OnDelay(const Machine& machine) {
 
 void Rules::OnRefusal(const Machine& machine, const Op& put, base::Metrics& metrics) {
   world_.Note(Count::kRefusedGrowth);
-  const bool disk_is_full = machine.disk_faulty() && HasLogged(machine, {"refusing all growth"});
-  if (!disk_is_full && !put.key.starts_with(kRunawayPrefix))
+  if (!put.key.starts_with(kRunawayPrefix))
     return world_.Fail("A1: {} refuses {}, which is not the cause", machine.name(), put.key);
-  if ((!disk_is_full && !HasLogged(machine, {"refusing growth", kRunawayPrefix})) ||
+  if (!HasLogged(machine, {"refusing growth", kRunawayPrefix}) ||
       SampleOf(metrics, "engram_autopilot_refused_prefixes") == 0) {
     world_.Fail("A3: {} refuses {} without a log line or a metric", machine.name(), put.key);
   }
