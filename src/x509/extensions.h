@@ -15,14 +15,17 @@ namespace x509 {
 template <typename T>
 using Owned = std::unique_ptr<T, void (*)(T*)>;
 
+// As in Go, a certificate from before version 3 has none, whatever it carries.
+inline bool HasExtension(const Certificate& certificate, int nid) {
+  return X509_get_version(certificate.get()) >= X509_VERSION_3 &&
+         X509_get_ext_by_NID(certificate.get(), nid, -1) >= 0;
+}
+
 // The decoded extension; null if it is absent, repeated or malformed.
 template <typename T>
 Owned<T> Extension(const Certificate& certificate, int nid, void (*free)(T*)) {
+  if (!HasExtension(certificate, nid)) return {nullptr, free};
   return {static_cast<T*>(X509_get_ext_d2i(certificate.get(), nid, nullptr, nullptr)), free};
-}
-
-inline bool HasExtension(const Certificate& certificate, int nid) {
-  return X509_get_ext_by_NID(certificate.get(), nid, -1) >= 0;
 }
 
 inline std::string BytesOf(const ASN1_STRING* text) {

@@ -66,15 +66,27 @@ std::string_view DomainOfEmail(std::string_view email) {
   return at == std::string_view::npos || at == 0 ? "" : email.substr(at + 1);
 }
 
+// The part before the domain, without the quotes and backslashes that only spell it.
+std::string MailboxOf(std::string_view email) {
+  const std::string_view local = email.substr(0, email.rfind('@'));
+  std::string plain;
+  for (size_t i = 0; i < local.size(); ++i) {
+    if (local[i] == '"') continue;
+    if (local[i] == '\\' && i + 1 < local.size()) ++i;
+    plain += local[i];
+  }
+  return plain;
+}
+
 bool WithinMailbox(std::string_view email, std::string_view constraint, bool excluding) {
   const size_t at = constraint.rfind('@');
   if (at == std::string_view::npos)
     return WithinDomain(DomainOfEmail(email), constraint, excluding);
-  return email.starts_with(constraint.substr(0, at + 1)) &&
-         AsciiLower(email) == AsciiLower(constraint);
+  return MailboxOf(email) == MailboxOf(constraint) &&
+         AsciiLower(DomainOfEmail(email)) == AsciiLower(DomainOfEmail(constraint));
 }
 
-// Empty if the URI has no host, or an IP address for one.
+// Empty if the URI has no host, an escaped one, or an IP address for one.
 std::string_view DomainOfUri(std::string_view uri) {
   const size_t slashes = uri.find_first_of("/?#");
   if (slashes == std::string_view::npos || uri.substr(slashes, 2) != "//") return "";
@@ -82,7 +94,7 @@ std::string_view DomainOfUri(std::string_view uri) {
   host = host.substr(0, host.find_first_of("/?#"));
   host = host.substr(host.rfind('@') + 1);
   host = host.substr(0, host.find(':'));
-  return host.starts_with('[') || !ParseIp(host).empty() ? "" : host;
+  return host.find_first_of("[%") != std::string_view::npos || !ParseIp(host).empty() ? "" : host;
 }
 
 bool WithinUriDomain(std::string_view uri, std::string_view constraint, bool excluding) {
@@ -94,6 +106,30 @@ bool IsComparableDomain(std::string_view domain) {
   return !domain.empty() && !domain.starts_with('.') && !domain.ends_with('.') &&
          domain.find("..") == std::string_view::npos &&
          std::all_of(domain.begin(), domain.end(), [](char c) { return c > ' ' && c < 127; });
+}
+
+bool IsDomainConstraint(std::string_view domain) {
+  return domain.empty() || IsComparableDomain(domain.substr(domain.starts_with('.') ? 1 : 0));
+}
+
+bool IsEmailConstraint(std::string_view email) {
+  if (email.find('@') == std::string_view::npos) return IsDomainConstraint(email);
+  return IsComparableDomain(DomainOfEmail(email)) &&
+         (email.starts_with('"') || IsComparableDomain(MailboxOf(email)));
+}
+
+bool IsUriConstraint(std::string_view host) {
+  return IsDomainConstraint(host) && ParseIp(host).empty();
+}
+
+// An address and a mask of leading ones.
+bool IsNetworkConstraint(std::string_view network) {
+  if (network.size() != 8 && network.size() != 32) return false;
+  std::string bits;
+  for (const char byte : network.substr(network.size() / 2)) {
+    bits += fmt::format("{:08b}", static_cast<unsigned char>(byte));
+  }
+  return bits.find("01") == std::string::npos;
 }
 
 absl::Status NameError(std::string_view kind, std::string_view name, std::string_view problem) {
@@ -139,6 +175,17 @@ absl::Status CheckName(const NameKind& kind, const std::string& name,
 }  // namespace
 
 bool HasOnlyKnownConstraints(const Certificate& ca) { return ConstraintsOf(ca).all_known; }
+
+bool HasWellFormedConstraints(const Certificate& ca) {
+  const auto well_formed = [](const AlternativeNames& names) {
+    return std::ranges::all_of(names.dns, IsDomainConstraint) &&
+           std::ranges::all_of(names.ips, IsNetworkConstraint) &&
+           std::ranges::all_of(names.emails, IsEmailConstraint) &&
+           std::ranges::all_of(names.uris, IsUriConstraint);
+  };
+  const Constraints constraints = ConstraintsOf(ca);
+  return well_formed(constraints.permitted) && well_formed(constraints.excluded);
+}
 
 absl::Status CheckNameConstraints(const Certificate& ca, const Certificate& issued) {
   if (!HasExtension(ca, NID_name_constraints)) return absl::OkStatus();

@@ -101,6 +101,7 @@ absl::Status CheckEncoding(const Certificate& certificate) {
     if (IsKnownExtension(OBJ_obj2nid(id)) && !Decodes(extension))
       return Refused(fmt::format("malformed extension {}", OBJ_nid2sn(OBJ_obj2nid(id))));
   }
+  if (!HasWellFormedConstraints(certificate)) return Refused("malformed name constraint");
   return AreWellFormed(AlternativeNamesOf(certificate)) ? absl::OkStatus()
                                                         : Refused("malformed alternative name");
 }
@@ -244,6 +245,9 @@ bool HasValidPolicies(const Certificates& chain) {
 }
 
 absl::Status CheckChain(const Certificates& chain, Role role) {
+  const int use = role == Role::kClient ? X509_TRUST_SSL_CLIENT : X509_TRUST_SSL_SERVER;
+  if (X509_check_trust(chain.back().get(), use, 0) == X509_TRUST_REJECTED)
+    return Refused("the CA's TRUSTED CERTIFICATE block does not trust it for this use");
   for (size_t i = 0; i < chain.size(); ++i) {
     if (!AllowsRole(chain[i], role))
       return Refused("certificate specifies an incompatible key usage");

@@ -138,7 +138,7 @@ class Pki:
         now = datetime.datetime.now(datetime.UTC)
         dates = [now + datetime.timedelta(days=offset) for offset in days]
         validity = [der(0x17, f"{date:%y%m%d%H%M%SZ}".encode()) if date.year < 2050 else der(0x18, f"{date:%Y%m%d%H%M%SZ}".encode()) for date in dates]
-        signed = sequence(der(0xA0, integer(2)) if version == 3 else b"", integer(next(self.numbers) if serial is None else serial), algorithm,
+        signed = sequence(der(0xA0, integer(version - 1)) if version > 1 else b"", integer(next(self.numbers) if serial is None else serial), algorithm,
                           issuer.subject if issuer else name, sequence(*validity), name, key.public, der(0xA3, sequence(*extensions)) if extensions else b"")
 
         (self.folder / "signed").write_bytes(signed)

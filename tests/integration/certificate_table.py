@@ -96,6 +96,8 @@ class Table:
         self.add_root("a root with an unknown critical extension", NOWHERE, ca, extension(UNKNOWN, NULL, critical=True))
         self.add_intermediate("an expired intermediate", NOWHERE, ca, days=EXPIRED)
         self.add_intermediate("an intermediate of version 1", NOWHERE, version=1)
+        for version in (1, 2):
+            self.add_intermediate(f"an intermediate of version {version} with extensions", NOWHERE, ca, version=version)
         self.add_intermediate("an intermediate that is no CA", NOWHERE, basic_constraints(ca=False))
         self.add_intermediate("an intermediate that is a leaf", NOWHERE, LOOPBACK)
         self.add_intermediate("an intermediate of path length 0", EVERYWHERE, basic_constraints(path_length=0), key_usage("cert-sign"))
@@ -151,6 +153,12 @@ class Table:
         add(NOWHERE, "URI:urn:x", permitted=["DNS:etcd.test"])
         add(EVERYWHERE, "email:a@etcd.test", permitted=["email:etcd.test"])
         add(NOWHERE, "email:a@etcd.test", permitted=["email:b@etcd.test"])
+        for malformed in ("DNS:etcd.test.", "DNS: etcd.test", "DNS:etcd..test", "IP:127.0.0.1", "URI:etcd.test.", "URI:127.0.0.1", "email:a@etcd.test.",
+                          "email: a@etcd.test"):
+            add(NOWHERE, "DNS:a.etcd.test", excluded=[malformed])
+        add(NOWHERE, 'email:"a"@etcd.test', excluded=["email:a@etcd.test"])
+        add(NOWHERE, "email:a@etcd.test", excluded=['email:"a"@etcd.test'])
+        add(NOWHERE, "URI:spiffe://%65tcd.test/x", excluded=["URI:etcd.test"])
         add(NOWHERE, permitted=["dir:leaf"])
         add(EVERYWHERE, permitted=["dir:other"], critical=False)
         self.add_root("a root with name constraints", NOWHERE, basic_constraints(), name_constraints(permitted=["DNS:etcd.test"]))

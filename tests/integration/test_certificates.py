@@ -1,5 +1,6 @@
 """Every program accepts and refuses the certificates that etcd does. The same table runs against both."""
 import contextlib
+import dataclasses
 import http.client
 import os
 import socket
@@ -224,3 +225,13 @@ def test_the_client_names_a_key_that_is_too_short_for_it(pki):
     result = subprocess.run([f"{BIN}/engramctl", "--endpoints=https://127.0.0.1:0", "--insecure-skip-tls-verify", *identity(pki, own), "get", "k"],
                             capture_output=True, text=True, timeout=120)
     assert "RSA key of 1024 bits" in result.stderr
+
+
+def test_a_trusted_certificate_block_counts_only_for_the_uses_that_it_allows(pki, cluster):
+    wanted = {"-addtrust clientAuth": True, "-addreject emailProtection": True, "-addreject clientAuth": False, "-addreject anyExtendedKeyUsage": False,
+              "-addtrust serverAuth": False}
+    roots = {setting: pki.authority(setting) for setting in wanted}
+    trusted = [dataclasses.replace(root, pem=openssl("x509", "-in", pki.file(root), *setting.split()).decode()) for setting, root in roots.items()]
+    node = secure_client_port(cluster.add_node("m1", args=pki.flags([pki.issue("own", trusted[0], LOOPBACK)], trusted)))
+    cluster.start_new()
+    assert {setting: port_accepts(pki, node.client_port, [pki.issue("leaf", root, LOOPBACK)]) for setting, root in roots.items()} == wanted
