@@ -189,7 +189,7 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
                       .passed_over = tracker_.cluster().PassedOver()};
 }
 
-// A member that fails, or is overloaded for too long, is passed over for the next one.
+// A member that fails is passed over for the next one.
 absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
     const std::optional<catalog::Object>& previous, const SnapshotProgress& progress) {
   const repository::Environment& env = context_.env;
@@ -201,7 +201,11 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
       .seal = context_.keys.seal,
       .bytes_per_second = context_.cluster.snapshot_bandwidth,
       .open_max = std::min(capture::kOpenMax, context_.cluster.policy.full_every / 2),
-      .urgent = [this] { return urgent_ > 0 || throttle_.short_of_space(); },
+      .urgent =
+          [this] {
+            return (urgent_ > 0 && !context_.cluster.snapshot_bandwidth.has_value()) ||
+                   throttle_.short_of_space();
+          },
       .on_progress = progress,
       .may_go_on =
           [&](const capture::MemberState& member) {

@@ -64,9 +64,7 @@ absl::Status ShrinkGently(base::Files& files, base::Clock& clock, const std::str
   return absl::OkStatus();
 }
 
-bool IsUrgent(const FullOptions& options) {
-  return !options.bytes_per_second.has_value() && options.urgent && options.urgent();
-}
+bool IsUrgent(const FullOptions& options) { return options.urgent && options.urgent(); }
 
 Pace MakePace(base::Clock& clock, client::Client& member, const FullOptions& options) {
   return Pace(

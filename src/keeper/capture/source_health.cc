@@ -159,21 +159,15 @@ absl::Status SourceWatch::AtPiece() {
     }
     last_ = *now;
     // A snapshot that is open keeps old pages from being used again: to wait would make it worse.
-    if (space_at_begin_ && now->space_left && *now->space_left * 2 < *space_at_begin_) {
-      return base::MakeStatus(
-          absl::StatusCode::kUnavailable,
-          "the space that its db has left halved during the snapshot, to {} MiB",
-          static_cast<int64_t>(*now->space_left) >> 20);
+    if (short_of_space() || paused_ >= options_.pause_max) {
+      if (suffers)
+        tell_(false, short_of_space() ? "its db is short of space" : "pause_max is over");
+      return absl::OkStatus();
     }
     const std::string why = Suffering(*now, suffers ? options_.recovered : options_.suffers);
     if (why.empty()) {
       if (suffers) tell_(false, "it recovered");
       return absl::OkStatus();
-    }
-    if (paused_ >= options_.pause_max) {
-      return base::MakeStatus(absl::StatusCode::kUnavailable,
-                              "it suffers, and did not recover in {} s of waiting: {}",
-                              paused_ / std::chrono::seconds(1), why);
     }
     if (!suffers) {
       suffers = true;
@@ -189,7 +183,7 @@ absl::Status SourceWatch::AtPiece() {
 
 bool SourceWatch::short_of_space() const {
   return space_at_begin_ && last_ && last_->space_left &&
-         *last_->space_left < *space_at_begin_ * 0.75;
+         *last_->space_left <= std::max(0.0, *space_at_begin_ * 0.75);
 }
 
 std::string SourceWatch::Summary() const {

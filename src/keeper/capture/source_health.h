@@ -67,11 +67,11 @@ class SourceWatch {
               Tell tell, std::optional<Vitals> before);
 
   // Called between two pieces: returns at once while the member is well, and after its recovery
-  // when it is not. Unavailable when it did not recover in time or fills up; Cancelled when all
-  // stops. A member whose metrics cannot be had is not watched: see unwatched().
+  // when it is not. It pauses no more after `pause_max`, or once it is short of space. Cancelled
+  // when all stops. A member whose metrics cannot be had is not watched: see unwatched().
   absl::Status AtPiece();
 
-  // A quarter of the space that its db had left is gone: at a half the snapshot is given up.
+  // Its db is at its quota, or has used a quarter of the space that it had left.
   bool short_of_space() const;
   // Why it could not be watched, or OK.
   const absl::Status& unwatched() const { return unwatched_; }

@@ -159,14 +159,16 @@ TEST_F(SourceWatchTest, AFastDiskMayBecomeTwiceAsSlow) {
   EXPECT_THAT(told_, IsEmpty());
 }
 
-TEST_F(SourceWatchTest, IsGivenUpWhenItDoesNotRecover) {
+TEST_F(SourceWatchTest, GoesOnAfterTheLongestPause) {
   Passes(1000, 8);
   SourceWatch watch = Watch(std::nullopt);
   Passes(50, 40);
   pauses_ = std::vector<double>(100, 40);
-  EXPECT_THAT(Next(watch),
-              StatusIs(absl::StatusCode::kUnavailable,
-                       HasSubstr("did not recover in 10 s of waiting: fsync 40.0 ms")));
+  ASSERT_OK(Next(watch));
+  Passes(50, 40);
+  ASSERT_OK(Next(watch));
+  EXPECT_EQ(watch.paused(), seconds(10));
+  EXPECT_THAT(told_, ElementsAre(HasSubstr("fsync 40.0 ms"), "go: pause_max is over"));
 }
 
 TEST_F(SourceWatchTest, CommitsAndLeadersCountAsWell) {
@@ -180,7 +182,7 @@ TEST_F(SourceWatchTest, CommitsAndLeadersCountAsWell) {
                                  "go: it recovered"));
 }
 
-TEST_F(SourceWatchTest, SpaceThatRunsOutEndsIt) {
+TEST_F(SourceWatchTest, SpaceThatRunsOutHurriesIt) {
   Passes(1000, 1);
   vitals_.space_left = 1e9;
   SourceWatch watch = Watch(std::nullopt);
@@ -189,7 +191,19 @@ TEST_F(SourceWatchTest, SpaceThatRunsOutEndsIt) {
   ASSERT_OK(Next(watch));
   EXPECT_TRUE(watch.short_of_space());
   vitals_.space_left = 4e8;
-  EXPECT_THAT(Next(watch), StatusIs(absl::StatusCode::kUnavailable, HasSubstr("halved")));
+  ASSERT_OK(Next(watch));
+}
+
+TEST_F(SourceWatchTest, ADbAtOrAboveItsQuotaIsReadWithoutAPause) {
+  for (const double left : {0.0, -1e6}) {
+    Passes(1000, 1);
+    vitals_.space_left = left;
+    SourceWatch watch = Watch(std::nullopt);
+    Passes(50, 40);
+    ASSERT_OK(Next(watch));
+    EXPECT_TRUE(watch.short_of_space());
+    EXPECT_THAT(told_, IsEmpty());
+  }
 }
 
 TEST_F(SourceWatchTest, AFewSlowOnesAreJudgedTogether) {

@@ -408,21 +408,16 @@ def a_full_yields_to_who_writes_and_ends_when_the_daemon_does(kind):
 
 
 @scenario(kinds=("engram",))
-def a_member_that_does_not_recover_is_told_and_tried_again(kind):
+def a_member_that_does_not_recover_is_backed_up_all_the_same(kind):
     metrics = FakeMetrics()
     try:
         with rig(kind, segment=0) as r:
             begin_slow_full(r, metrics, "pause_max: 2s")
-            wait_for("giving up", lambda: "did not recover" in r.keeper.log())
-            assert r.keeper.metric("guarded") == 0 and not r.keeper.objects(kind="fulls")
-            metrics.fsync = 0.008
-            wait_for("the next attempt", r.keeper.guards, seconds=60)
+            wait_for("the snapshot", r.keeper.guards)
+            assert "pause_max is over" in r.keeper.log() and r.keeper.metric("source_pauses_total") == 1
             r.keeper.stop()
-            # By hand it is one clear line, and another exit status.
             metrics.then = 1.0
-            process = r.keeper.begin("backup")
-            out, _ = process.communicate(timeout=60)
-            assert process.returncode == UNREACHABLE and "did not recover in" in out and len(out.strip().splitlines()) <= 2, out
+            r.keeper.ok("backup")
     finally:
         metrics.close()
 
