@@ -90,7 +90,7 @@ class BoltBackend final : public Backend {
     base::Duration started{};
     int rounds = 0;  // replays that met new batches at their end
   };
-  // A replaced file that nobody may still map when it is cut down.
+  // A replaced file that stays open until nobody maps it.
   struct Retired {
     std::weak_ptr<OpenDb> readers;
     std::unique_ptr<base::File> file;

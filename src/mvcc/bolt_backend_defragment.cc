@@ -12,7 +12,6 @@
 #include <utility>
 
 #include "base/bytes.h"
-#include "base/links.h"
 #include "base/status.h"
 #include "mvcc/bolt_backend.h"
 
@@ -21,9 +20,6 @@ namespace {
 
 // Batches kept for the replay; a writer that outruns the copy beyond this ends the defragmentation.
 constexpr uint64_t kReplayBytesMax = 512u << 20;
-// A replaced file is cut by this much at a time, since freeing much at once stalls the file
-// system's journal.
-constexpr uint64_t kRetireStepBytes = 16u << 20;
 constexpr base::Duration kRetirePause = std::chrono::milliseconds(10);
 // What a file grows by beyond need, and so the least room to ask for.
 constexpr uint64_t kGrowthBytes = 16u << 20;
@@ -68,8 +64,6 @@ void BoltBackend::StartDefragment(Done done) {
     std::lock_guard lock(mutex_);
     if (!fatal_.ok()) {
       refused = fatal_;
-    } else if (defragmenting_) {
-      refused = absl::AbortedError("defragmentation: one is running already");
     } else if (stopping_) {
       refused = absl::AbortedError("defragmentation: the server stops");
     } else {
@@ -176,11 +170,9 @@ absl::Status BoltBackend::ReplayOnce() {
 absl::Status BoltBackend::SwapFiles() {
   Defragmentation& job = *defragmentation_;
   Retired retired;
-  absl::StatusOr<std::unique_ptr<base::File>> old_file =
-      options_.files->Open(options_.path, {.write = true});
-  // Else it is freed at once, or stays whole under the name that the user gave it.
-  if (old_file.ok() && !base::HasAnotherName(*options_.files, options_.path))
-    retired.file = *std::move(old_file);
+  absl::StatusOr<std::unique_ptr<base::File>> old_file = options_.files->Open(options_.path, {});
+  // Else its last reader frees it.
+  if (old_file.ok()) retired.file = *std::move(old_file);
   RETURN_IF_ERROR(options_.files->Rename(job.path, options_.path));
   RETURN_IF_ERROR(options_.files->SyncDirectory(base::DirName(options_.path)));
   job.path.clear();
@@ -212,24 +204,22 @@ void BoltBackend::EndDefragmentation(const absl::Status& status) {
   {
     std::lock_guard lock(mutex_);
     requests.swap(defragment_requests_);
-    defragmenting_ = false;
+    // Those who came later get a run of their own: a compaction may have freed more since.
+    while (status.ok() && requests.size() > 1) {
+      defragment_requests_.push_back(std::move(requests[1]));
+      requests.erase(requests.begin() + 1);
+    }
+    defragmenting_ = !defragment_requests_.empty();
   }
   for (Done& done : requests) done(status);
 }
 
-// Cuts replaced files that nobody reads any more; returns when to look again.
+// Closes replaced files here, so that no reader waits while their blocks are freed. They are never
+// truncated, since another process may be copying one. Returns when to look again.
 base::Duration BoltBackend::StepRetired(base::Duration now) {
   if (retired_.empty()) return base::Duration::max();
   if (now < retired_due_) return retired_due_;
-  Retired& retired = retired_.front();
-  if (retired.readers.expired()) {
-    const absl::StatusOr<uint64_t> size = retired.file->Size();
-    // An error here costs nothing but the pacing: closing the file frees the rest.
-    if (!size.ok() || *size <= kRetireStepBytes ||
-        !retired.file->Truncate(*size - kRetireStepBytes).ok()) {
-      retired_.erase(retired_.begin());
-    }
-  }
+  std::erase_if(retired_, [](const Retired& retired) { return retired.readers.expired(); });
   if (retired_.empty()) return base::Duration::max();
   retired_due_ = now + kRetirePause;
   return retired_due_;

@@ -1,9 +1,10 @@
 """An online defragmentation delays no shutdown and no renewal, and damages no file that is the user's."""
 import contextlib
 import http.client
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from engram_testing import wait_for
+from engram_testing import open_files, wait_for
 from raw_grpc import field, successes
 
 DEFRAGMENT_AT_START = "--bootstrap-defrag-threshold-megabytes=1"
@@ -58,7 +59,7 @@ def test_the_replaced_db_stays_whole_under_another_name(member, tmp_path, kind):
         member.db.rename(kept)
         member.db.symlink_to(kept)
     with kept.open("ab") as file:
-        file.truncate(40 << 20)  # a small file is never cut
+        file.truncate(40 << 20)
     member.start()
 
     member.ok("/v3/maintenance/defragment")
@@ -111,3 +112,18 @@ def test_a_snapshot_may_overtake_the_defragmentation_at_start(cluster):
     for node in cluster.nodes:
         node.await_ready()
     cluster.check_equal()
+
+
+def test_a_copy_that_is_under_way_stays_whole(member):
+    member.stop()
+    with member.db.open("r+b") as copying:
+        copying.truncate(40 << 20)
+        member.start().ok("/v3/maintenance/defragment")
+        wait_for("the old file to be closed", lambda: f"{member.db} (deleted)" not in open_files(member.process.pid))
+        assert len(copying.read()) == 40 << 20
+
+
+def test_a_second_caller_waits_for_its_turn(member):
+    assert successes(member, "KV/Put", field(1, b"large") + field(2, b"v" * 10_000), 1000) == 1000
+    with ThreadPoolExecutor(3) as callers:
+        assert [status for status, _ in callers.map(member.call, ["/v3/maintenance/defragment"] * 3)] == [200] * 3
