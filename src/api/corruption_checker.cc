@@ -14,6 +14,7 @@
 #include "base/status.h"
 #include "base/urls.h"
 #include "member/errors.h"
+#include "member/peer_responses.h"
 #include "member/stored_log.h"
 #include "member/wal_witness.h"
 #include "proto/rpc.pb.h"
@@ -66,6 +67,21 @@ peer::Question HashRequest(uint64_t cluster_id, int64_t revision) {
           .headers = {{"Content-Type", "application/json"},
                       {"X-Etcd-Cluster-ID", base::IdToHex(cluster_id)}},
           .body = fmt::format(R"({{"revision":{}}})", revision)};
+}
+
+// Whether the peer has applied the entry that publishes its client URLs.
+std::future<bool> AskIfPublished(member::Member& member, const cluster::Member& peer) {
+  std::promise<bool> promise;
+  std::future<bool> published = promise.get_future();
+  auto done = [id = peer.id,
+               set = std::move(promise)](const absl::StatusOr<peer::Answer>& response) mutable {
+    const auto listed = response.ok() ? member::DecodeRemoteCluster(*response) : response.status();
+    set.set_value(listed.ok() && std::ranges::any_of(listed->members, [id](const auto& one) {
+                    return one.id == id && !one.client_urls.empty();
+                  }));
+  };
+  member.peer_client().Call(peer, {.path = "/members"}, member.request_timeout(), std::move(done));
+  return published;
 }
 
 // When something that runs every `period` is due next; never for a period of 0.
@@ -220,8 +236,8 @@ void CorruptionChecker::CheckOwnAlarm() {
   }
 }
 
-// Raft cannot tell that members began with different data. But a member that was restored from the
-// same snapshot has had its revision from the beginning, however far behind it is.
+// Raft cannot tell that members began with different data. But a member that has applied any entry
+// of the restored cluster has the restored revision. One that joins empty may still await its db.
 void CorruptionChecker::CheckRestoredPeers() {
   const int64_t revision = member_.trust().restore_point().revision;
   const auto view = member_.membership();
@@ -233,6 +249,7 @@ void CorruptionChecker::CheckRestoredPeers() {
     };
     if (std::ranges::none_of(member_.peers(), is_up)) return false;
 
+    if (!Await(AskIfPublished(member_, *peer), false)) return false;
     const absl::Status status = Await(AskPeer(*peer, revision), PeerHash()).hash.status();
     // To refuse a revision takes no time; to hash a large db may take longer than the timeout.
     if (status != mvcc::FutureRevisionError())

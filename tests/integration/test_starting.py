@@ -279,6 +279,33 @@ def test_a_member_that_was_not_restored_like_the_others_gets_an_alarm(odd_one, m
     assert any(node.says("restore each from the same snapshot") for node in (first, second))
 
 
+@pytest.mark.parametrize("kind", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
+def test_a_member_that_joins_a_restored_cluster_slowly_raises_no_alarm(kind, member, new_cluster, tmp_path):
+    fill(member, 2)
+    saved, cluster = save(member, tmp_path / "saved.db"), new_cluster(proxied=True)
+    first, second, late = cluster.add_node("m1"), cluster.add_node("m2"), cluster.add_node("m3", program=server_program(kind))
+    for node in cluster.nodes:
+        node.cluster = cluster.names()
+    for node in (first, second):
+        restore(node, saved)
+        node.start(wait=False)
+    first.await_ready()
+    checks = []
+
+    def hold_the_snapshot(piece):
+        if piece.startswith(b"GET /members"):
+            checks.append(piece)
+        if piece.startswith(b"POST /raft/snapshot"):
+            wait_for("several checks of the member", lambda: len(checks) >= 6 or first.says("CORRUPT"))
+        return piece
+
+    late.state, late.proxy.change = "existing", hold_the_snapshot
+    late.start()
+    wait_for("the check of its data", lambda: any(b"hashkv" in check for check in checks))
+    assert late.try_put("k", "v") and not first.ok("/v3/maintenance/alarm").get("alarms")
+    cluster.check_equal()
+
+
 def test_one_restored_member_does_not_return_to_its_running_cluster(cluster, tmp_path):
     victim, *others = cluster.start_new(3).nodes
     fill(victim, 3)
