@@ -290,6 +290,7 @@ def test_a_member_that_joins_a_restored_cluster_slowly_raises_no_alarm(kind, mem
         restore(node, saved)
         node.start(wait=False)
     first.await_ready()
+    second.await_ready()
     checks = []
 
     def hold_the_snapshot(piece):
