@@ -14,6 +14,7 @@
 #include "base/status.h"
 #include "base/urls.h"
 #include "member/errors.h"
+#include "member/join.h"
 #include "member/peer_responses.h"
 #include "member/stored_log.h"
 #include "member/wal_witness.h"
@@ -76,9 +77,7 @@ std::future<bool> AskIfPublished(member::Member& member, const cluster::Member& 
   auto done = [id = peer.id,
                set = std::move(promise)](const absl::StatusOr<peer::Answer>& response) mutable {
     const auto listed = response.ok() ? member::DecodeRemoteCluster(*response) : response.status();
-    set.set_value(listed.ok() && std::ranges::any_of(listed->members, [id](const auto& one) {
-                    return one.id == id && !one.client_urls.empty();
-                  }));
+    set.set_value(listed.ok() && member::HasServed(listed->members, id));
   };
   member.peer_client().Call(peer, {.path = "/members"}, member.request_timeout(), std::move(done));
   return published;

@@ -1,11 +1,12 @@
 #include "client/endpoint.h"
 
-#include <arpa/inet.h>
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <cctype>
 #include <utility>
+
+#include "base/urls.h"
 
 namespace client {
 namespace {
@@ -33,12 +34,6 @@ std::string HostOf(std::string_view host_port) {
     if (end != std::string_view::npos) return std::string(host_port.substr(1, end - 1));
   }
   return std::string(host_port.substr(0, host_port.rfind(':')));
-}
-
-bool IsAddress(const std::string& host) {
-  in6_addr parsed{};
-  return ::inet_pton(AF_INET, host.c_str(), &parsed) == 1 ||
-         ::inet_pton(AF_INET6, host.substr(0, host.find('%')).c_str(), &parsed) == 1;
 }
 
 Endpoint UnixEndpoint(std::string_view typed, std::string_view path, EndpointSecurity security) {
@@ -83,7 +78,7 @@ Endpoint ParseEndpoint(std::string_view text) {
   if (endpoint.port == "https") endpoint.port = "443";
   if (endpoint.port == "http") endpoint.port = "80";
   // gRPC looks nothing up for an address, and knows its spellings in a URL.
-  if (IsAddress(endpoint.host)) endpoint.target = "dns:///" + std::string(rest);
+  if (base::IsIpLiteral(endpoint.host)) endpoint.target = "dns:///" + std::string(rest);
   // Not every root has an /etc/hosts.
   if (ConsumePrefix(rest, "localhost:")) {
     endpoint.target = TargetOf({"127.0.0.1", "::1"}, endpoint.port);
