@@ -246,8 +246,8 @@ class Backend {
   // storageVersion.
   virtual absl::StatusOr<uint32_t> Hash() = 0;
   // Copies the live pages into a new file while serving goes on, and puts it in place. Waits for
-  // the end. ResourceExhausted when the disk has not room for the copy; Aborted when one is running
-  // already or the backend stops.
+  // the end. ResourceExhausted when the disk has not room for the copy; Aborted when the backend
+  // stops. If one is running already, this one follows it.
   virtual absl::Status Defragment() = 0;
 
   // --- any thread ---
