@@ -111,7 +111,7 @@ def test_the_readme_leads_to_a_protected_member_and_the_recovery_page_restores_i
     engramctl(debian, endpoint, "put", "key", "backed up")
     debian.run("engram-keeper", "backup")
     debian.path("/var/lib/engram/member/snap/db").unlink()
-    (restore,) = blocks_of("docs/keeper/recovery.md", "A cluster of one member")
+    (restore,) = blocks_of("docs/keeper/disasters.md", "A cluster of one member")
     follow(debian, restore)
     assert engramctl(debian, endpoint, "get", "key") == "key\nbacked up\n"
     # The daemon reports the outage until its watch is back.

@@ -56,7 +56,7 @@ def test_two_commands_lead_to_a_protected_cluster(host):
 
 
 def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
-    """The steps of "Resume backups" in docs/keeper/recovery.md."""
+    """The steps of "Resume backups" in docs/keeper/disasters.md."""
     old = host.init_and_back_up("store")
     old_revision = host.r.client.revision()
     (host.folder / "new").mkdir()

@@ -1,4 +1,4 @@
-"""The sh blocks of docs/keeper/recovery.md run as written."""
+"""The sh blocks of docs/keeper/disasters.md run as written."""
 import os
 import re
 import shutil
@@ -8,7 +8,7 @@ from rig import BIN, ROOT
 
 
 def test_the_commands_of_the_recovery_page_run(new_rig):
-    blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs/keeper/recovery.md").read_text(), re.M | re.S)
+    blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs/keeper/disasters.md").read_text(), re.M | re.S)
     r = new_rig("engram", segment=0)
     good = r.client.put("/registry/configmaps/shop/prices", "three apples")
     r.client.delete("/registry/configmaps/shop/prices")
