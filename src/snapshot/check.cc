@@ -309,6 +309,7 @@ absl::StatusOr<CheckResult> Check(base::Files& files, base::Clock& clock, const 
   if (info.is_directory) {
     RETURN_IF_ERROR(checker.CheckDirectory(path));
   } else {
+    RETURN_IF_ERROR(RefuseCompressed(files, path));
     RETURN_IF_ERROR(checker.CheckDbFile(path, /*may_have_trailer=*/true));
   }
   return checker.TakeResult();

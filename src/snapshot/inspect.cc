@@ -42,6 +42,7 @@ absl::StatusOr<OpenedDb> OpenAndCheck(base::Files& files, base::Clock& clock,
                                       const std::string& path, const ReadOptions& options,
                                       PageReleaser* releaser) {
   ASSIGN_OR_RETURN(const base::FileInfo info, files.Stat(path));
+  if (!info.is_directory && info.size_bytes > 0) RETURN_IF_ERROR(RefuseCompressed(files, path));
   if (info.is_directory || info.size_bytes < kFileBytesMin)
     return absl::DataLossError("invalid database");
   OpenedDb opened;

@@ -112,6 +112,7 @@ class Restorer {
       return base::MakeStatus(absl::StatusCode::kDataLoss, "seek {}: invalid argument",
                               plan_.snapshot_path);
     }
+    RETURN_IF_ERROR(RefuseCompressed(files_, plan_.snapshot_path));
     db_bytes_ = size;
     if (HasTrailer(size)) {
       db_bytes_ -= kTrailerBytes;

@@ -37,6 +37,25 @@ absl::StatusOr<base::Digest> ReadTrailer(const base::File& file, uint64_t file_b
   return digest;
 }
 
+absl::Status RefuseCompressed(base::Files& files, const std::string& path) {
+  struct Format {
+    std::string_view magic, name, command;
+  };
+  constexpr Format kFormats[] = {{"PK\x03\x04", "zip", "unzip"},
+                                 {"\x1f\x8b\x08", "gzip", "gunzip"},
+                                 {"\x28\xb5\x2f\xfd", "zstd", "unzstd"}};
+  ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
+  char start[4];
+  ASSIGN_OR_RETURN(const size_t n, file->ReadAt(0, start, sizeof start));
+  for (const Format& format : kFormats) {
+    if (!std::string_view(start, n).starts_with(format.magic)) continue;
+    return base::MakeStatus(absl::StatusCode::kDataLoss,
+                            "{} is a {} file, not a snapshot: unpack it with {} first", path,
+                            format.name, format.command);
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<bool> VerifyTrailer(base::Files& files, const std::string& path, Progress progress) {
   ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
   ASSIGN_OR_RETURN(const uint64_t size, file->Size());

@@ -31,6 +31,9 @@ absl::Status CompareDigests(const base::Digest& expected, const base::Digest& ac
 // Reads the digest at the end of a file that HasTrailer.
 absl::StatusOr<base::Digest> ReadTrailer(const base::File& file, uint64_t file_bytes);
 
+// DataLoss, with the command that unpacks it, for a zip, gzip or zstd file.
+absl::Status RefuseCompressed(base::Files& files, const std::string& path);
+
 // Called with the bytes dealt with so far and in all.
 using Progress = absl::FunctionRef<void(uint64_t done_bytes, uint64_t total_bytes)>;
 

@@ -1,6 +1,8 @@
 """`snapshot status` and `snapshot restore` as runbooks write them, with engramctl; and subcommands that do not exist."""
+import gzip
 import os
 import subprocess
+import zipfile
 
 import pytest
 from engram_testing import BIN, Server, b64
@@ -36,6 +38,17 @@ def test_restore_takes_the_flags_of_a_runbook(snapshot, tmp_path, adopt):
                "--name=m1", f"--initial-cluster=m1={peer}", f"--initial-advertise-peer-urls={peer}", ETCDCTL_API="3")
     assert done.returncode == 0 and "engramutl snapshot restore" in done.stderr, done.stderr
     assert server.start().get("k")["kvs"][0]["value"] == b64("v")
+
+
+def test_a_compressed_snapshot_is_named_as_such(snapshot, tmp_path):
+    (tmp_path / "gzip").write_bytes(gzip.compress(snapshot.read_bytes()))
+    with zipfile.ZipFile(tmp_path / "zip", "w") as archive:
+        archive.write(snapshot)
+    for kind in ("gzip", "zip"):
+        for words in (["snapshot", "status"], ["snapshot", "restore"], ["snapshot", "restore", "--skip-hash-check"], ["hashkv"], ["check"]):
+            done = run("engramutl", *words, kind, cwd=tmp_path)
+            assert done.returncode == 1 and f"is a {kind} file, not a snapshot: unpack it" in done.stderr, words
+    assert not (tmp_path / "default.etcd").exists()
 
 
 def test_a_damaged_snapshot_fails_both(snapshot, tmp_path):
