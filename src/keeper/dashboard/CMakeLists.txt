@@ -1,5 +1,6 @@
 find_file(ENGRAM_DYGRAPHS dygraph.min.js PATHS /usr/share/javascript/dygraphs REQUIRED)
 engram_library(dashboard DEPS base net text vault config ops history EXTERNAL nlohmann_json::nlohmann_json TEST_DEPS test_support)
+target_link_libraries(dashboard PRIVATE web)
 
 # The browser's files are compiled into the program.
 file(GLOB web_files CONFIGURE_DEPENDS web/*)

@@ -15,6 +15,7 @@
 #include "base/status.h"
 #include "capture/membership.h"
 #include "ops/status.h"
+#include "web/client.h"
 
 namespace dashboard {
 namespace {
@@ -107,6 +108,33 @@ std::vector<std::string> UrlsLeft(const config::Cluster& cluster, capture::Histo
   return capture::UrlsOfOtherVoters(mark, states, tls);
 }
 
+// Through the API both servers report etcd's version; only their metrics tell them apart. A member
+// that serves none gets no `server`.
+void AddServer(const config::Cluster& cluster, const std::string& endpoint,
+               nlohmann::json* member) {
+  const auto index = static_cast<size_t>(std::ranges::find(cluster.endpoints, endpoint) -
+                                         cluster.endpoints.begin());
+  const auto page = web::Client().Send(
+      {.url = (index < cluster.metrics_endpoints.size() ? cluster.metrics_endpoints[index]
+                                                        : endpoint) +
+              "/metrics",
+       .body_bytes_max = size_t{16} << 20,
+       .timeout = kMembersTimeout,
+       .tls = {.ca_file = cluster.tls.ca_file,
+               .cert_file = cluster.tls.cert_file,
+               .key_file = cluster.tls.key_file},
+       .proxy = ""});
+  if (!page.ok() || page->status != 200) return;
+  constexpr std::string_view kSeries = "\nengram_version{version=\"";
+  constexpr size_t kVersionBytesMax = 32;
+  if (const size_t at = page->body.find(kSeries); at != std::string::npos) {
+    const std::string rest = page->body.substr(at + kSeries.size(), kVersionBytesMax);
+    member->update({{"server", "Engram"}, {"engram_version", rest.substr(0, rest.find('"'))}});
+  } else if (page->body.find("\netcd_server_version{") != std::string::npos) {
+    (*member)["server"] = "etcd";
+  }
+}
+
 }  // namespace
 
 nlohmann::json MembersJson(uint64_t cluster_id, std::vector<catalog::Member> listed,
@@ -146,8 +174,14 @@ nlohmann::json AskMembers(const ops::Context& context, const ops::Backups& backu
     }
     states = CallMembers(context, all, expected);
   }
-  return {{"confirmed", confirmed},
-          {"members", MembersJson(mark.cluster_id, std::move(mark.members), states)}};
+  nlohmann::json members = MembersJson(mark.cluster_id, mark.members, states);
+  for (const catalog::Member& listed : mark.members) {
+    for (nlohmann::json& member : members) {
+      if (member["id"] != fmt::format("{:x}", listed.id) || !member.contains("version")) continue;
+      AddServer(context.cluster, StateOf(mark.cluster_id, listed, states)->endpoint, &member);
+    }
+  }
+  return {{"confirmed", confirmed}, {"members", std::move(members)}};
 }
 
 }  // namespace dashboard

@@ -45,6 +45,8 @@ def test_a_keeper_with_one_endpoint_shows_all_members(cluster, new_keeper):
     wait_for("the leader", lambda: [name for name, role in shown("role").items() if role == "leader"] == [cluster.leader().name])
     wait_for("the sizes", lambda: shown("db_bytes") == {node.name: int(node.status()["dbSize"]) for node in cluster.nodes})
 
+    wait_for("the servers", lambda: [one.get("server") for one in get("members")["members"]] == ["Engram"] * 3)
+
     third.kill()
     wait_for("one member less", lambda: shown("health") == {"m1": "healthy", "m2": "healthy", "m3": "unreachable"})
     second.kill()
@@ -52,6 +54,11 @@ def test_a_keeper_with_one_endpoint_shows_all_members(cluster, new_keeper):
     assert not without_quorum["confirmed"]
     assert [(one["name"], one["role"], one["health"]) for one in without_quorum["members"]] == [
         ("m1", "voter", "unhealthy"), ("m2", "voter", "unreachable"), ("m3", "voter", "unreachable")]
+
+
+def test_an_etcd_member_is_shown_as_etcd(new_rig):
+    get = dashboard(new_rig("etcd").keeper)
+    wait_for("the server", lambda: [one.get("server") for one in get("members")["members"]] == ["etcd"])
 
 
 def test_jobs_show_a_failed_drill_and_a_lost_member(member, keeper):

@@ -97,12 +97,21 @@ def walk(page, fleet, look, clusters):
     text = settled(page, f"{look}-fleet")
     assert fleet.token not in page.url
     assert page.locator("h1").inner_text() == "at-risk is at risk"
+    assert "The last drill failed." in text and not re.search(r"--[a-z]|[0-9a-f]{16}", text)
+    for action in ("What to do", "How to undo"):
+        page.get_by_text(action).click()
+    text = settled(page, f"{look}-fleet-opened")
     assert "engram-keeper undelete healthy namespace/shop" in text and "engram-keeper drill run at-risk" in text
     assert [page.get_by_role("region", name=name).locator(".days .gap").count() > 0 for name in ("healthy", "with-gap")] == [False, True]
 
     for cluster in clusters:
         text = follow(page, page.locator("h2").get_by_role("link", name=cluster), f"{look}-{cluster}-timeline")
-        assert f"{cluster} is {'at risk' if cluster == 'at-risk' else 'protected'}" in text and "deployments" in text
+        assert f"{cluster} is {'at risk' if cluster == 'at-risk' else 'protected'}" in text and "Engram 0." in text
+        lane = page.locator(".lane").bounding_box()
+        assert look == "phone" or lane["y"] + lane["height"] < 600, "the timeline is not on the first screen"
+        assert page.locator(".chart.short .dygraph-axis-label-y").count() == 6
+        page.get_by_text("Size over time").click()
+        page.get_by_role("group", name="Sizes").get_by_text("deployments").wait_for()
         assert "Leader" in page.get_by_role("group", name="Members").inner_text() and "Snapshot" in page.get_by_role("group", name="Jobs").inner_text()
         assert page.locator(".lane .gap").count() == (cluster == "with-gap")
         page.locator(".chart.short").first.click(position={"x": 120, "y": 50})

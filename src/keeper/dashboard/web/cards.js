@@ -1,6 +1,7 @@
-// The two cards that an operator looks for first: the members, and the keeper's jobs.
+// Two cards of the overview: the members, and the keeper's jobs.
 import {pause} from './api.js';
-import {badge, failure, fill, h, loading, sentence, table, warnings} from './dom.js';
+import {warningsBanner} from './banners.js';
+import {badge, failure, h, loading, refill, sentence, table} from './dom.js';
 import {agoText, countText, parseTime, roughText, sizeText, timeText} from './format.js';
 
 const REFRESH_EVERY = 10e3;
@@ -12,24 +13,29 @@ const capitalised = (word) => word[0].toUpperCase() + word.slice(1);
 
 // Fills `card` anew until the page is left. An old "healthy" must not stay up while the keeper hangs.
 async function keepCurrent({signal, api}, card, title, resource, content) {
-  const put = (...body) => fill(card, h('h2', title), body);
+  const put = (...body) => refill(card, h('h2', title), body);
   put(loading());
   while (!signal.aborted) {
     const overdue = setTimeout(() => put(failure(new Error(`the keeper has not responded for ${RESPONSE_WITHIN / 1000} s`))), RESPONSE_WITHIN);
-    put(await api(resource).then(({result, warnings: texts}) => [warnings(texts), content(result)], failure));
+    put(await api(resource).then(({result, warnings: texts}) => [warningsBanner(texts), content(result)], failure));
     clearTimeout(overdue);
     await pause(REFRESH_EVERY, signal);
   }
+}
+
+function serverText({server, version, engram_version: own}) {
+  if (server) return `${server} ${own ?? version}`;
+  return version ? h('span', {title: 'Its metrics cannot be read, so it may be Engram or etcd'}, `API ${version}`) : '–';
 }
 
 function membersContent({confirmed, members}) {
   if (members.length === 0) return h('p.muted', 'No member responds, and the backups record none.');
   const called = members.some((member) => member.health !== 'unknown');
   return [
-    table('Members', ['Member', 'Health', 'Role', 'Size.number', 'Revision.number', 'Version', 'Note.wide'], members.map((member) => [
+    table('Members', ['Member', 'Health', 'Role', 'Size.number', 'Revision.number', 'Server', 'Note.wide'], members.map((member) => [
       h('span.what', {title: `ID ${member.id}`}, member.name || member.id), badge(...HEALTH[member.health]),
       member.role === 'leader' ? h('span.what', 'Leader') : capitalised(member.role),
-      member.db_bytes === undefined ? '–' : sizeText(member.db_bytes), member.revision === undefined ? '–' : countText(member.revision), member.version ?? '–',
+      member.db_bytes === undefined ? '–' : sizeText(member.db_bytes), member.revision === undefined ? '–' : countText(member.revision), serverText(member),
       member.problem ? sentence(member.problem) : h('span.muted', member.client_urls.join(', '))])),
     !confirmed && h('p.small.muted', called ? 'No quorum confirms this list. It is the one that the backups record.'
       : 'This is the list that the backups record. The members were not called.'),

@@ -13,7 +13,7 @@ function timeLabel(date) {
 }
 
 // `element` must be in the document. Rows are [Date, number...]. The chart ends with `signal`.
-export function chart(element, rows, signal, {yLabel, yAxis = {}, xAxis = true, ...options}) {
+export function chart(element, rows, signal, {yLabel, yAxis = {}, ...options}) {
   const axis = {axisLineColor: colour('line'), gridLineColor: colour('line'), gridLineWidth: 1};
   const graph = new Dygraph(element, rows, {
     labels: rows[0].map((_, i) => `s${i}`),
@@ -22,7 +22,7 @@ export function chart(element, rows, signal, {yLabel, yAxis = {}, xAxis = true, 
     interactionModel: {},
     highlightCircleSize: 0,
     axes: {
-      x: {...axis, drawAxis: xAxis, drawGrid: false, pixelsPerLabel: 72, axisLabelFormatter: timeLabel},
+      x: {...axis, drawGrid: false, pixelsPerLabel: 72, axisLabelFormatter: timeLabel},
       y: {...axis, axisLineColor: 'transparent', pixelsPerLabel: 32, axisLabelWidth: parseInt(colour('axis')) - 6, axisLabelFormatter: yLabel, ...yAxis},
     },
     ...options,

@@ -1,8 +1,9 @@
-// One cluster: its verdict, members and jobs, the timeline, the plan for a chosen time, and its size.
+// One cluster: its verdict and timeline on the first screen; then the plan for a chosen time, members, jobs and size.
 import {pause} from './api.js';
+import {alarmsAndRisks, warningsBanner} from './banners.js';
 import {chart, colour} from './charts.js';
 import {badge, choice, command, facts, failure, field, fill, h, headline, link, loading, show, table, warnings} from './dom.js';
-import {alarmsAndRisks, overviewFacts} from './fleet.js';
+import {overviewFacts} from './fleet.js';
 import {MINUTE, countText, isoTime, parseTime, plural, sizeText, timeText} from './format.js';
 import {showJobs, showMembers} from './cards.js';
 import {Timeline} from './timeline.js';
@@ -18,7 +19,7 @@ async function untilIndexed({api, signal}, resource, progress, use) {
       const {result, warnings: texts} = await api(resource);
       pending = result.pending;
       use(result);
-      fill(progress, pending > 0 && h('p.small.muted', {'aria-busy': 'true'}, `Reading the backups for the first time: ${countText(pending)} to go…`), warnings(texts));
+      fill(progress, pending > 0 && h('p.small.muted', {'aria-busy': 'true'}, `Reading the backups for the first time: ${countText(pending)} to go…`), warningsBanner(texts));
       if (pending > 0) await pause(200, signal);
     }
   } catch (error) {
@@ -51,12 +52,12 @@ function windowsTable(timelines) {
       (span.why ?? `${plural(span.events, 'change')}, ${plural(span.fulls, 'snapshot')}`) + (timeline.living ? '' : ` (timeline ${timeline.timeline})`),
     ])).reverse();
   const gaps = timelines.reduce((sum, timeline) => sum + timeline.holes.length, 0);
-  return h('details', {open: gaps > 0 && rows.length <= 7}, h('summary', `${plural(rows.length - gaps, 'window')}, ${gaps ? plural(gaps, 'gap') : 'no gaps'}`),
+  return h('details', h('summary', `${plural(rows.length - gaps, 'window')}, ${gaps ? plural(gaps, 'gap') : 'no gaps'}`),
     table('Windows and gaps', ['State', 'From', 'To', 'Revisions', 'Note.wide'], rows.slice(0, WINDOWS_MAX)),
     rows.length > WINDOWS_MAX && h('p.small.muted', 'These are the newest. ', h('code', 'engram-keeper windows'), ' lists all.'));
 }
 
-async function showTimeline(page, card, planCard) {
+async function showTimeline(page, card) {
   const {result: data} = await page.api('timeline');
   const plan = h('.stack');
   const input = field('Time or revision', {name: 'at', required: true, placeholder: '2026-08-10T02:14:05Z, 10m ago, latest, or a revision'});
@@ -66,15 +67,14 @@ async function showTimeline(page, card, planCard) {
     input.lastChild.value = at;
     history.replaceState(null, '', link(page.cluster, '', point));
     timeline.setPicked(at.endsWith('Z') ? parseTime(at) : NaN);
-    show(plan, async () => planContent(page.cluster, await page.api('point', point)));
+    show(plan, async () => planContent(page.cluster, await page.api('point', point))).then(() => plan.scrollIntoView({block: 'nearest'}));
   };
   const timeline = new Timeline(card, data, page.signal, (time) => choose(isoTime(time)));
   const progress = h('.stack', loading());
-  card.append(progress, windowsTable(data.timelines));
-  fill(planCard, h('h2', 'Restore plan'), h('form', {onsubmit: (event) => {
+  card.append(progress, h('form', {onsubmit: (event) => {
     event.preventDefault();
     choose(input.lastChild.value.trim());
-  }}, h('.row.fields', input, picker, h('button.primary', 'Show the plan'))), plan);
+  }}, h('.row.fields', input, picker, h('button.primary', 'Show the restore plan'))), plan, windowsTable(data.timelines));
   if (page.parameters.at) choose(page.parameters.at);
   await untilIndexed(page, 'activity', progress, (activity) => timeline.setMinutes(activity.minutes));
 }
@@ -110,7 +110,7 @@ async function showSizes(page, card) {
         colors: series.map((_, i) => colour(`series-${i}`)).reverse()});
     }
   };
-  fill(card, h('.row.spread', h('h2', 'Size over time'), choice('Group by', {'By resource': 'resources', 'By namespace': 'namespaces'}, by, (value) => {
+  fill(card, h('.row', choice('Group by', {'By resource': 'resources', 'By namespace': 'namespaces'}, by, (value) => {
     by = value;
     draw();
   })), body, progress);
@@ -122,19 +122,18 @@ async function showSizes(page, card) {
 
 export async function clusterPage(page) {
   const {root, cluster, api} = page;
-  const summary = h('.stack');
-  const [membersCard, jobsCard, timelineCard, planCard, sizeCard] = [null, null, loading(), null, null].map((content) => h('section.card.stack', content));
-  // Whoever comes with a restore point wants its plan first.
-  const [state, past] = [[membersCard, jobsCard], [timelineCard, planCard]];
-  fill(root, summary, page.parameters.at ? [past, state] : [state, past], sizeCard);
+  const summary = h('.stack.tight');
+  const [timelineCard, membersCard, jobsCard] = [loading(), null, null].map((content) => h('section.card.stack.tight', content));
+  const sizes = h('.stack');
+  fill(root, summary, timelineCard, membersCard, jobsCard,
+    h('details.card', {ontoggle: () => sizes.firstChild || showSizes(page, sizes)}, h('summary', h('h2', 'Size over time')), sizes));
   showMembers(page, membersCard);
   showJobs(page, jobsCard);
   show(summary, async () => {
     const {result: overview} = await api('overview');
     const good = overview.status.protected;
-    return [headline(good ? 'good' : 'bad', `${cluster} is ${good ? 'protected' : 'at risk'}`, `Checked ${timeText(parseTime(overview.now))} UTC.`),
-      alarmsAndRisks(cluster, overview), h('section.card', overviewFacts(overview))];
+    return [h('.verdict', headline(good ? 'good' : 'bad', `${cluster} is ${good ? 'protected' : 'at risk'}`, `Checked ${timeText(parseTime(overview.now))} UTC.`),
+      overviewFacts(overview)), alarmsAndRisks(cluster, overview)];
   });
-  showSizes(page, sizeCard);
-  await showTimeline(page, timelineCard, planCard).catch((error) => fill(timelineCard, failure(error)));
+  await showTimeline(page, timelineCard).catch((error) => fill(timelineCard, failure(error)));
 }

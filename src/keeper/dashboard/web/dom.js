@@ -11,6 +11,16 @@ export function fill(element, ...children) {
   return element;
 }
 
+// As fill, for content that is refreshed: what was open stays open, and the keyboard's focus stays.
+export function refill(element, ...children) {
+  const all = (selector) => [...element.querySelectorAll(selector)];
+  const open = all('details[open]').map((one) => one.className);
+  const focused = all('a, button, summary').indexOf(document.activeElement);
+  fill(element, children);
+  for (const one of all('details')) one.open = open.includes(one.className);
+  all('a, button, summary')[focused]?.focus({preventScroll: true});
+}
+
 // h('p.muted.small', {title: 'x', onclick: f}, 'text', child). The attributes are optional.
 export function h(selector, ...children) {
   const [tag, ...classes] = selector.split('.');

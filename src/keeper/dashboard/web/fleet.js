@@ -1,7 +1,8 @@
 // The first page: whether all is well, and a card for each cluster.
 import {get, pause} from './api.js';
-import {badge, command, facts, fill, h, headline, link, loading, notice, sentence, swatch} from './dom.js';
-import {MINUTE, agoText, isoTime, parseTime, plural, roughText, spanText, timeText} from './format.js';
+import {alarmsAndRisks} from './banners.js';
+import {badge, facts, fill, h, headline, link, loading, notice, refill, sentence, swatch} from './dom.js';
+import {MINUTE, agoText, parseTime, plural, roughText, spanText, timeText} from './format.js';
 
 const REFRESH_EVERY = 10e3;
 const RESPONSE_WITHIN = 30e3;
@@ -18,18 +19,6 @@ export function overviewFacts(overview) {
     ['Next snapshot', !next ? 'Unknown' : untilNext > 0 ? `in ${roughText(untilNext)}` : untilNext > -5 * MINUTE ? 'Due now' : 'Overdue',
       last && `last one ${agoText(parseTime(last), now)}`],
     ['Stores', `${stores.length - faulty.length} of ${stores.length} ok`, stores.map((store) => `${store.name} ${store.state}`).join(' · ')]);
-}
-
-export function alarmsAndRisks(cluster, overview) {
-  const alarms = (overview.status.mass_deletions ?? []).map((alarm) => notice('warn',
-    h('p', h('strong', 'Mass deletion: '), alarm.text, '. ', h('a', {href: link(cluster, 'changes', {
-      since: isoTime(parseTime(alarm.began) - 10 * MINUTE), until: isoTime(parseTime(alarm.ended) + 5 * MINUTE)})}, 'See what happened')),
-    alarm.undo.map(command)));
-  // Risks with the same remedy share its command.
-  const byCommand = new Map();
-  for (const risk of overview.risks) byCommand.set(risk.command, [...(byCommand.get(risk.command) ?? []), risk.text]);
-  const risks = [...byCommand].map(([remedy, texts]) => [texts.map((text) => h('p', sentence(text))), command(remedy)]);
-  return [alarms.reverse(), risks.length > 0 && notice('bad', risks)];
 }
 
 function dayStrip(days) {
@@ -78,11 +67,7 @@ export function fleetPage({root, signal, clusters}) {
   const update = (i, report) => {
     reports.set(clusters[i], report);
     fill(top, verdict(clusters, reports));
-    // Keyboard focus survives the refresh.
-    const focusable = () => [...cards[i].querySelectorAll('a, button')];
-    const focused = focusable().indexOf(document.activeElement);
-    fill(cards[i], cardContent(clusters[i], report));
-    focusable()[focused]?.focus({preventScroll: true});
+    refill(cards[i], cardContent(clusters[i], report));
     if (ordered || reports.size < clusters.length) return;
     // What needs attention comes first. Only once: cards must not move under the pointer.
     ordered = true;

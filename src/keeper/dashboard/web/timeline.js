@@ -19,6 +19,12 @@ function peaks(minutes, column, [from, to], barsMax) {
   return {bars, at: (time) => bars[Math.floor((time - first) / width)]};
 }
 
+// A round number of at least `peak`, whose half is whole.
+function roundScale(peak) {
+  const unit = 10 ** Math.floor(Math.log10(Math.max(peak, 1)));
+  return [2, 4, 6, 8, 10].find((factor) => factor * unit >= peak) * unit;
+}
+
 function laneMarks(data, [from, to], picked) {
   const percent = (time) => (100 * (time - from)) / (to - from);
   const mark = (classes, time, title) => time >= from && time <= to && h(classes, {title, style: {left: `${percent(time)}%`}});
@@ -64,7 +70,7 @@ export class Timeline {
     }});
     this.series = [
       {column: 1, noun: 'change', colour: 'bars', element: h('.chart.short', {role: 'img'})},
-      {column: 2, noun: 'deletion', colour: 'bad-fill', element: h('.chart.short.axis', {role: 'img'})},
+      {column: 2, noun: 'deletion', colour: 'bad-fill', element: h('.chart.short', {role: 'img'})},
     ];
     this.readout = h('p.readout.small.muted');
     fill(element,
@@ -114,7 +120,8 @@ export class Timeline {
       const top = series.peaks.bars.reduce((best, bar) => (bar.peak > best.peak ? bar : best));
       series.element.setAttribute('aria-label', top.peak ? `At most ${plural(top.peak, series.noun)} a minute, at ${timeText(top.at)}` : `No ${series.noun}s`);
       const rows = series.peaks.bars.map((bar) => [new Date(bar.start), bar.peak]);
-      const range = {dateWindow: this.view, valueRange: [0, Math.max(top.peak * 1.15, 5)]};
+      series.scale = roundScale(top.peak);
+      const range = {dateWindow: this.view, valueRange: [0, series.scale * 1.12]};
       if (series.graph) series.graph.updateOptions({file: rows, ...range});
       else series.graph = this.createGraph(series, rows, range);
     }
@@ -125,8 +132,7 @@ export class Timeline {
     const timeOf = (event) => series.graph.toDataXCoord(series.graph.eventToDomCoords(event)[0]);
     return chart(series.element, rows, this.signal, {
       ...range,
-      xAxis: series.column === 2,
-      yLabel: (value) => (Number.isInteger(value) ? compact.format(value) : ''),
+      yAxis: {ticker: () => [0, series.scale / 2, series.scale].map((v) => ({v, label: compact.format(v)}))},
       colors: [colour(series.colour)],
       plotter: barPlotter,
       interactionModel: {mousedown, willDestroyContextMyself},

@@ -1,0 +1,36 @@
+// The banners of the overview. Each says in a few words what is wrong, and opens to the whole message and its command.
+import {command, h, link, sentence} from './dom.js';
+import {MINUTE, isoTime, parseTime} from './format.js';
+
+const GISTS_MAX = 3;
+// A flag, the path of a file or object, or a timeline's id.
+const TECHNICAL = /\S*(--[a-z]|\/\S*\/|[0-9a-f]{16})\S*/g;
+const gist = (text) => text.split(/[:;] /)[0].replace(TECHNICAL, '').replace(/ +/g, ' ').trim();
+
+const banner = (tone, title, action, ...body) =>
+  h(`details.notice.banner.${tone}`, h('summary', h('span', title), h('span.action', action)), h('.stack.tight', body));
+
+// `texts` are the keeper's warnings about one resource.
+export const warningsBanner = (texts) => texts.length > 0 &&
+  banner('warn', `The keeper reports ${texts.length === 1 ? 'a warning' : `${texts.length} warnings`}.`, 'Details', texts.map((text) => h('p', sentence(text))));
+
+function risksBanner(risks) {
+  const gists = [...new Set(risks.map((risk) => gist(risk.text)))];
+  // Risks with the same remedy share its command.
+  const byCommand = new Map();
+  for (const risk of risks) byCommand.set(risk.command, [...(byCommand.get(risk.command) ?? []), risk.text]);
+  return banner('bad', [gists.slice(0, GISTS_MAX).map((text) => [sentence(text), ' ']), gists.length > GISTS_MAX && `And ${gists.length - GISTS_MAX} more.`], 'What to do',
+    [...byCommand].map(([remedy, texts]) => [texts.map((text) => h('p', sentence(text))), remedy && command(remedy)]));
+}
+
+// `alarms` are newest first.
+function deletionsBanner(cluster, alarms) {
+  const changes = (alarm) => link(cluster, 'changes', {since: isoTime(parseTime(alarm.began) - 10 * MINUTE), until: isoTime(parseTime(alarm.ended) + 5 * MINUTE)});
+  return banner('warn', [h('strong', 'Mass deletion: '), alarms[0].text, '.', alarms.length > 1 && ` And ${alarms.length - 1} before it.`], 'How to undo',
+    alarms.map((alarm) => [h('p', alarms.length > 1 && `${alarm.text}. `, h('a', {href: changes(alarm)}, 'See what happened')), alarm.undo.map(command)]));
+}
+
+export function alarmsAndRisks(cluster, {status, risks}) {
+  const alarms = [...status.mass_deletions ?? []].reverse();
+  return [risks.length > 0 && risksBanner(risks), alarms.length > 0 && deletionsBanner(cluster, alarms)];
+}
