@@ -45,6 +45,9 @@ std::string CommandLine(const CommandTarget& target, std::string_view verb,
   std::string command =
       fmt::format("engram-keeper {} {}{}{}", verb, text::ShellQuote(target.cluster),
                   arguments.empty() ? "" : " ", arguments);
+  if (verb == "undelete" && !target.kubeconfig.empty()) {
+    command += " --kubeconfig " + text::ShellQuote(target.kubeconfig);
+  }
   for (const std::string& word : target.flags) command += " " + text::ShellQuote(word);
   return command;
 }

@@ -15,6 +15,7 @@ namespace changes {
 struct CommandTarget {
   std::string cluster;
   std::vector<std::string> flags;  // unquoted
+  std::string kubeconfig = {};     // for `undelete`; may be empty
 };
 
 // "engram-keeper VERB CLUSTER ARGUMENTS FLAGS"; `arguments` are quoted already.

@@ -23,6 +23,7 @@
 #include "history/past.h"
 #include "history/undelete.h"
 #include "net/http.h"
+#include "ops/command_target.h"
 #include "ops/drill.h"
 #include "ops/list.h"
 #include "ops/point.h"
@@ -75,7 +76,7 @@ struct Call {
     if (error == std::errc() && end == typed.data() + typed.size()) return number;
     return ops::Failure(ops::kUsage, name + ": use a whole number");
   }
-  changes::CommandTarget Target() const { return {context.cluster.name, context.source_flags}; }
+  changes::CommandTarget Target() const { return ops::TargetOf(context); }
 };
 
 absl::StatusOr<Json> GetStatus(const Call& call) {

@@ -17,6 +17,7 @@
 #include "history/context.h"
 #include "history/objects.h"
 #include "history/records.h"
+#include "ops/command_target.h"
 #include "restore/past.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -301,7 +302,7 @@ absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& bac
   }
   const catalog::Inventory& inventory = backups.inventory();
   ASSIGN_OR_RETURN(const ChangeRange range, ParseChangeRange(context, request));
-  ChangesResult result{.target = {context.cluster.name, context.source_flags}};
+  ChangesResult result{.target = ops::TargetOf(context)};
   ASSIGN_OR_RETURN(result.timeline, TimelineOfChanges(context, inventory, request, range));
   if (result.timeline != catalog::TimelinesOf(inventory).back()) {
     result.target.flags.insert(result.target.flags.end(), {"--timeline", result.timeline.Name()});

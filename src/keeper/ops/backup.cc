@@ -18,6 +18,7 @@
 #include "catalog/coverage.h"
 #include "ops/backups.h"
 #include "ops/bundle.h"
+#include "ops/command_target.h"
 #include "ops/point.h"
 #include "protocol/client.h"
 #include "text/escape.h"
@@ -142,8 +143,8 @@ absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
     if (!listed.ok() || !catalog::Usable(**listed)) {
       return Failure(kDamaged,
                      fmt::format("{} was written to store {}, but cannot be restored from it: run "
-                                 "`engram-keeper verify`",
-                                 snapshot->name, store));
+                                 "`{}`",
+                                 snapshot->name, store, ConfiguredCommand(context, "verify")));
     }
     FindUnbundled(context, known.inventory, **listed, unbundled);
     const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.inventory);
@@ -156,10 +157,9 @@ absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
 
 absl::Status SuspectSnapshotFailure(const Context& context,
                                     const std::optional<catalog::GoodPoint>& last_good) {
-  std::string message = fmt::format(
-      "the snapshot is stored, but suspect; if the change was intended, run `engram-keeper accept "
-      "{}`",
-      context.cluster.name);
+  std::string message =
+      fmt::format("the snapshot is stored, but suspect; if the change was intended, run `{}`",
+                  ConfiguredCommand(context, "accept"));
   if (last_good.has_value()) {
     message += ". The last good point:\n  " + RestoreCommandFor(context, *last_good);
   }

@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "catalog/breaks.h"
 #include "ops/backups.h"
+#include "ops/command_target.h"
 
 namespace ops {
 namespace {
@@ -88,8 +89,8 @@ absl::StatusOr<AcceptResult> Accept(const Context& context) {
   AcceptResult result;
   if (!alarm.has_value()) return result;
   if (alarm->suspects.empty()) {
-    return Failure(kUnproven, fmt::format("{}: run `engram-keeper backup {}` first", alarm->why,
-                                          context.cluster.name));
+    return Failure(kUnproven, fmt::format("{}: run `{}` first", alarm->why,
+                                          ConfiguredCommand(context, "backup")));
   }
 
   std::vector<ledger::Fact> facts;

@@ -12,6 +12,7 @@
 #include "maintenance/prune.h"
 #include "maintenance/repair.h"
 #include "ops/backups.h"
+#include "ops/command_target.h"
 #include "ops/copy.h"
 #include "repository/writer.h"
 #include "vault/age_keys.h"
@@ -36,10 +37,12 @@ void WarnOfImports(const Context& context, const Backups& backups) {
         store.store->List({.prefix = name + "/", .limit = 1},
                           stores::Deadline::In(context.env.clock, std::chrono::minutes(1)));
     if (any.ok() && any->empty()) continue;
+    changes::CommandTarget imports = ConfiguredTargetOf(context);
+    imports.cluster = name;
     return context.messages.Warn(
         fmt::format("imports are not covered: before an old identity is destroyed, also run "
-                    "`engram-keeper keys rewrap {}`",
-                    name));
+                    "`{}`",
+                    changes::CommandLine(imports, "keys rewrap", "")));
   }
 }
 

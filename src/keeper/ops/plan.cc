@@ -14,6 +14,7 @@
 #include "maintenance/scratch.h"
 #include "ops/backup.h"
 #include "ops/backups.h"
+#include "ops/command_target.h"
 #include "ops/host.h"
 #include "ops/import.h"
 #include "ops/remains.h"
@@ -129,7 +130,8 @@ void SaveSurvivor(const Context& context, const PlanRequest& request, const Surv
   const std::string found = fmt::format("{} has revision {}, which is newer than the backups",
                                         survivor->endpoint, survivor->revision);
   if (!request.save_survivor)
-    return context.messages.Warn(found + ": run `engram-keeper backup` first");
+    return context.messages.Warn(
+        fmt::format("{}: run `{}` first", found, ConfiguredCommand(context, "backup")));
 
   context.messages.Note(found + ": taking its snapshot");
   const absl::StatusOr<BackupResult> saved = Backup(context, {});

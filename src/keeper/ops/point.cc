@@ -18,6 +18,7 @@
 #include "catalog/windows.h"
 #include "config/units.h"
 #include "events/segment.h"
+#include "ops/command_target.h"
 #include "ops/readable_point.h"
 #include "ops/survey.h"
 #include "text/escape.h"
@@ -54,9 +55,8 @@ std::string InGapText(const catalog::InHole& gap) {
 }
 
 absl::Status RefuseLatest(const Context& context, const catalog::Alarm& alarm) {
-  std::string message =
-      fmt::format("refusing `latest`: {}. If that was intended, run `engram-keeper accept {}`. ",
-                  text::Escape(alarm.why), context.cluster.name);
+  std::string message = fmt::format("refusing `latest`: {}. If that was intended, run `{}`. ",
+                                    text::Escape(alarm.why), ConfiguredCommand(context, "accept"));
   if (const auto& good = alarm.last_good; good.has_value()) {
     message += fmt::format("The last good point is revision {} ({}):\n  {}", good->revision,
                            text::TimeText(good->time),
@@ -84,9 +84,9 @@ absl::Status RefuseLatestOfCopy(const Context& context, const catalog::Inventory
     return Failure(
         kUnproven,
         fmt::format("refusing `latest`: the newest timeline is of another cluster than the running "
-                    "one; run `engram-keeper backup {}`, or add --timeline {} for the running "
+                    "one; run `{}`, or add --timeline {} for the running "
                     "cluster or --timeline {} for the other",
-                    context.cluster.name, own->Name(), timelines.back().Name()));
+                    ConfiguredCommand(context, "backup"), own->Name(), timelines.back().Name()));
   }
   return absl::OkStatus();
 }

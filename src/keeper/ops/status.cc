@@ -9,6 +9,7 @@
 #include "agent/monitor.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "ops/command_target.h"
 #include "ops/point.h"
 
 namespace ops {
@@ -38,7 +39,7 @@ std::vector<StatusResult::MassDeletion> RecentMassDeletions(const Context& conte
   std::vector<StatusResult::MassDeletion> out;
   for (changes::MassDeletion& alarm : *alarms) {
     if (alarm.IsUndone()) continue;
-    changes::CommandTarget target{context.cluster.name, context.source_flags};
+    changes::CommandTarget target = TargetOf(context);
     if (status.stores.timeline.has_value() && status.stores.timeline->Name() != alarm.timeline) {
       target.flags.insert(target.flags.end(), {"--timeline", alarm.timeline});
     }

@@ -11,6 +11,7 @@
 #include "kube/yaml_text.h"
 #include "large_buffers.h"
 #include "object_flags.h"
+#include "ops/command_target.h"
 #include "text/escape.h"
 #include "text/times.h"
 #include "undelete/rules.h"
@@ -230,15 +231,14 @@ std::string ObjectHistoryText(const Session& session, const history::HistoryResu
   if (!session.flags().Bool("diff")) out = Table(rows);
   if (!result.entries.back().change.deleted) return out;
 
-  std::vector<std::string> flags = session.context().source_flags;
+  changes::CommandTarget target = ops::TargetOf(session.context());
   for (const char* flag : {"timeline", "encryption-config", "etcd-prefix"}) {
     if (session.flags().Changed(flag))
-      flags.insert(flags.end(), {fmt::format("--{}", flag), session.flags().String(flag)});
+      target.flags.insert(target.flags.end(),
+                          {fmt::format("--{}", flag), session.flags().String(flag)});
   }
-  out += fmt::format("`engram-keeper undelete {} {}", text::ShellQuote(session.cluster->name),
-                     kube::ShellName(key));
-  for (const std::string& word : flags) out += " " + text::ShellQuote(word);
-  return out + "` shows how to bring it back\n";
+  return out + fmt::format("`{}` shows how to bring it back\n",
+                           changes::CommandLine(target, "undelete", kube::ShellName(key)));
 }
 
 int RunHistory(const Invocation& invocation) {

@@ -1,8 +1,10 @@
 """`changes` and the mass-deletion alarm, on a real server and daemon."""
 import shlex
+import shutil
 import signal
 
 import pytest
+from fake_kube import key_of
 from generated_history import Workload, deployment, kube_object, secret
 from rig import DAMAGED, HOLE, OK, SEED, USAGE, rng, wait_for
 
@@ -10,6 +12,12 @@ from rig import DAMAGED, HOLE, OK, SEED, USAGE, rng, wait_for
 @pytest.fixture(autouse=True)
 def print_seed():
     print("seed", SEED)
+
+
+@pytest.fixture(autouse=True)
+def no_kubeconfig(monkeypatch):
+    """Printed commands are run, and must not find the developer's cluster."""
+    monkeypatch.setenv("KUBECONFIG", "/dev/null")
 
 
 def started(r):
@@ -171,3 +179,21 @@ def test_without_an_archive_it_does_not_claim_that_nothing_changed(new_rig):
     r = new_rig("engram", segment=0)
     r.keeper.ok("backup")
     assert "no changes are archived" in r.keeper.fails(HOLE, "changes").err
+
+
+@pytest.mark.parametrize("bundled", [True, False])
+def test_the_undo_command_names_the_kubeconfig_and_runs_as_printed(new_fake_kube, monkeypatch, tmp_path, bundled):
+    kube = new_fake_kube()
+    admin = shutil.copy(kube.kubeconfig(), tmp_path / "admin.conf")
+    kube.add("Namespace", "shop")
+    kube.add("Secret", "db")
+    kube.delete_namespace("shop")
+    kube.archive()
+    if bundled:
+        kube.keeper.configure(cluster_more=f"bundle: {{paths: [{admin}]}}")
+    else:
+        monkeypatch.setenv("KUBECONFIG", str(admin))
+    assert f"--kubeconfig {admin}" in kube.keeper.ok("history", "secret/db", "-n", "shop").out
+    undo = shlex.split(kube.keeper.json("changes", "--deleted")["changes"][0]["undo"])[1:]
+    assert "Run again with --yes" in kube.keeper.plain(*undo).out
+    assert kube.keeper.plain(*undo, "--yes").code == OK and key_of("Secret", "db") in kube.objects
