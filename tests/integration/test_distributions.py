@@ -157,7 +157,7 @@ def check_the_pages_commands(member: Member, folder: Path, utl: str) -> None:
     member.wipe()
 
     run_shell(make_snapshot, folder, **variables)
-    subprocess.run([utl, "snapshot", "restore", folder / "restored/snapshot.db", f"--data-dir={member.data_dir}", f"--name={member.name}",
+    subprocess.run([utl, "snapshot", "restore", folder / "snapshot.db", f"--data-dir={member.data_dir}", f"--name={member.name}",
                     f"--initial-cluster={member.cluster}", f"--initial-advertise-peer-urls={member.peer_url}"], check=True)
     member.start()
     assert member.ctl("get", "key", "--print-value-only") == "backed up"

@@ -8,6 +8,8 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
+#include "ops/command_target.h"
+#include "ops/snapshot_file.h"
 #include "recover/runbook.h"
 #include "restoring.h"
 #include "text/escape.h"
@@ -18,6 +20,8 @@ namespace {
 constexpr FlagSpec kRestoreFlags[] = {
     {.name = "to", .type = FlagType::kString, .default_value = "latest", .help = kPointHelp},
     {.name = "data-dir", .help = "the member's data directory; must be missing or empty"},
+    {.name = "snapshot-file",
+     .help = "write a plain snapshot file instead, for etcdutl, k3s, RKE2 or Talos"},
     kWalDirFlag,
     kOwnerFlag,
     {.name = "name", .help = "the member's name (default: as in the backup)"},
@@ -135,7 +139,10 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
   } else {
     out += "proof      NONE: restored because of --unproven\n";
   }
-  out += fmt::format("cluster    token {} · member {} · ", report.token, report.name);
+  out += "cluster    ";
+  if (session.flags().String("snapshot-file").empty()) {
+    out += fmt::format("token {} · member {} · ", report.token, report.name);
+  }
   out += report.bumped_to > 0
              ? fmt::format("revision bumped to {} and marked compacted\n", report.bumped_to)
              : std::string("revision kept\n");
@@ -151,8 +158,24 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
       "note       not included: API server certificates, manifests, encryption keys{}\n",
       session.cluster->bundle.paths.empty()
           ? std::string()
-          : fmt::format("; `engram-keeper bundle extract {}` has them", session.cluster->name));
+          : fmt::format("; `{}` has them",
+                        changes::CommandLine(ops::TargetOf(session.context()), "bundle extract",
+                                             "--into bundle")));
   return out;
+}
+
+int PrintSnapshotFile(const Session& session, const ops::RestoreResult& result,
+                      const std::string& path) {
+  nlohmann::json json = ops::ToJson(result);
+  for (const char* of_member : {"data_dir", "token", "name", "initial_cluster", "cluster_id"}) {
+    json.erase(of_member);
+  }
+  json["snapshot_file"] = path;
+  return Print(session, json, [&] {
+    return ReportText(session, result.plan, result.report) +
+           fmt::format("ready      {} in {}; it is not encrypted, so delete it after use\n",
+                       text::Escape(path), SpanText(result.report.took));
+  });
 }
 
 int RunRestore(const Invocation& invocation) {
@@ -160,7 +183,16 @@ int RunRestore(const Invocation& invocation) {
   const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
   const engramctl::FlagSet& flags = session.flags();
-  if (flags.String("data-dir").empty()) return Fail(kUsage, "restore: give --data-dir DIR");
+  const std::string& file = flags.String("snapshot-file");
+  if (file.empty() && flags.String("data-dir").empty()) {
+    return Fail(kUsage, "restore: give --data-dir DIR or --snapshot-file FILE");
+  }
+  for (const char* flag : {"data-dir", "wal-dir", "name", "initial-cluster",
+                           "initial-cluster-token", "initial-advertise-peer-urls"}) {
+    if (file.empty() || flags.String(flag).empty()) continue;
+    return Fail(kUsage, fmt::format("give --snapshot-file or --{}, not both", flag));
+  }
+  if (file == "-") return Fail(kUsage, "--snapshot-file cannot be standard output: name a file");
   if (flags.Changed("bump-to") && flags.Bool("no-bump"))
     return Fail(kUsage, "give --bump-to or --no-bump, not both");
 
@@ -168,23 +200,26 @@ int RunRestore(const Invocation& invocation) {
   const auto print_plan = [&](const restore::Plan& plan, const restore::Loss& loss) {
     if (session.output == Output::kTable) Emit(PlanText(plan, loss));
   };
-  const auto result = ops::Restore(
-      session.context(), {.point = PointOfFlags(flags, "to"),
-                          .options = {.data_dir = flags.String("data-dir"),
-                                      .wal_dir = flags.String("wal-dir"),
-                                      .name = flags.String("name"),
-                                      .initial_cluster = flags.String("initial-cluster"),
-                                      .token = flags.String("initial-cluster-token"),
-                                      .peer_urls = flags.String("initial-advertise-peer-urls"),
-                                      .bump = !flags.Bool("no-bump"),
-                                      .bump_to = BumpTo(flags),
-                                      .unproven = flags.Bool("unproven")},
-                          .owner = flags.String("owner"),
-                          .from_store = flags.String("from"),
-                          .on_plan = print_plan,
-                          .on_progress = progress.Callback()});
+  const ops::RestoreRequest request{
+      .point = PointOfFlags(flags, "to"),
+      .options = {.data_dir = flags.String("data-dir"),
+                  .wal_dir = flags.String("wal-dir"),
+                  .name = flags.String("name"),
+                  .initial_cluster = flags.String("initial-cluster"),
+                  .token = flags.String("initial-cluster-token"),
+                  .peer_urls = flags.String("initial-advertise-peer-urls"),
+                  .bump = !flags.Bool("no-bump"),
+                  .bump_to = BumpTo(flags),
+                  .unproven = flags.Bool("unproven")},
+      .owner = flags.String("owner"),
+      .from_store = flags.String("from"),
+      .on_plan = print_plan,
+      .on_progress = progress.Callback()};
+  const auto result = file.empty() ? ops::Restore(session.context(), request)
+                                   : ops::RestoreSnapshotFile(session.context(), request, file);
   progress.Clear();
   if (!result.ok()) return Fail(result.status());
+  if (!file.empty()) return PrintSnapshotFile(session, *result, file);
 
   const restore::Report& report = result->report;
   return Print(session, ops::ToJson(*result), [&] {
@@ -204,8 +239,8 @@ std::string OwnerText(const std::optional<restore::Owner>& owner) {
 
 Command RestoreCommand() {
   return {.name = "restore",
-          .usage = "[cluster] --to latest|REVISION|TIME --data-dir DIR",
-          .summary = "Restore a cluster's data, as of any revision or time, into a data directory",
+          .usage = "[cluster] [--to REVISION|TIME] --data-dir DIR | --snapshot-file FILE",
+          .summary = "Restore any revision or time into a data directory or a snapshot file",
           .flags = kRestoreFlags,
           .run = RunRestore};
 }
