@@ -10,7 +10,6 @@ import time
 import pytest
 from engram_testing import wait_for
 from harness.lab.cluster import ETCDCTL, Lab
-from harness.lab.keepers import SHARED_STORE
 from rig import UNPROVEN
 from traffic import NAMESPACE
 
@@ -26,8 +25,7 @@ class Site:
         self.autopilot = False
 
     def command(self, *flags):
-        signers = [f"--trusted-signer={signer}" for signer in self.keepers.signers]
-        return shlex.join(["engram-keeper", "recover", f"--store={SHARED_STORE}", "--identity=recovery-identity", *signers, *flags])
+        return shlex.join(["engram-keeper", "recover", *self.keepers.keys, *flags])
 
     def recover(self, title, *flags, keep_only=None):
         """The report of a recovery after which Kubernetes works, is protected, and has every acknowledged write or those of `keep_only`."""
@@ -40,7 +38,8 @@ class Site:
               f"the whole command {time.monotonic() - began:.0f} s")
         assert [check["name"] for check in report["checks"] if check["passed"]] == CHECKS
         assert report["checks"][CHECKS.index("nodes")]["text"].endswith("down before the recovery: dead")
-        self.keepers.signers += report["new_signers"]
+        if report["new_signers"]:
+            self.keepers.keys = [f"--kit={report['recovery_kit']}"]
         if keep_only is not None:
             self.traffic.acknowledged[:] = keep_only
         self.traffic.check()

@@ -23,6 +23,7 @@ class ReleasedKeepers(Keepers):
                 node.sh(f"ssh {first.name} tar -cP --exclude=keeper.yaml {CONFIG_DIR} | tar -xP")
             self.signers.append(json.loads(node.sh(f"engram-keeper init --store {SHARED_STORE} --policy critical -o json"))["signer"])
         self.signers = sorted(set(self.signers))
+        self.keys = [f"--store={SHARED_STORE}", "--identity=recovery-identity", *(f"--trusted-signer={signer}" for signer in self.signers)]
         self.laptop.sh(f"umask 077; ssh {first.name} cat {CONFIG_DIR}/recovery-identity >recovery-identity")
         for node in self.lab.nodes:
             node.sh(f"echo 'trusted_signers: {json.dumps(self.signers)}' >>{CONFIG_DIR}/keeper.yaml")

@@ -72,7 +72,8 @@ nlohmann::json RiskJson(const changes::CommandTarget& target, const std::string&
 
 std::string RemedyFor(const changes::CommandTarget& target, std::string_view risk) {
   // Without a configuration file, only the commands that read can run.
-  const bool configured = std::ranges::count(target.flags, "--store") == 0;
+  const bool configured = std::ranges::count(target.flags, "--store") == 0 &&
+                          std::ranges::count(target.flags, "--kit") == 0;
   if (!configured) return changes::CommandLine(target, "status", "");
   // The flags of reading commands are unknown to the others.
   changes::CommandTarget with_config{.cluster = target.cluster};

@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "base/status.h"
 #include "maintenance/import.h"
+#include "ops/command_target.h"
 #include "ops/put_back.h"
 #include "repository/store_contents.h"
 #include "text/format.h"
@@ -34,7 +35,9 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
   const size_t shown = std::min(findings.size(), kFindingsShownMax);
   for (size_t i = 0; i < shown; ++i) messages.Warn(findings[i].Text());
   if (shown < findings.size()) {
-    messages.Warn(fmt::format("`engram-keeper verify` lists all {} findings", findings.size()));
+    messages.Warn(fmt::format("`{}` lists all {} findings",
+                              changes::CommandLine(TargetOf(context), "verify", ""),
+                              findings.size()));
   }
   if (!findings.empty() && backups.catalog().untrusted_signer) {
     messages.Note(
@@ -54,6 +57,13 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
                      .recheck_damage = purpose == Purpose::kRead || purpose == Purpose::kPrune,
                      .thorough = purpose == Purpose::kCopy || purpose == Purpose::kVerify,
                      .cancelled = context.cancelled}));
+  if (!context.kit.empty() && backups.catalog().untrusted_signer &&
+      backups.inventory().objects.empty()) {
+    return Failure(kKey, fmt::format("no backup of `{}` in the stores has a signer of {}: it is "
+                                     "another cluster's kit, or out of date; use the newest kit "
+                                     "of this cluster",
+                                     context.cluster.name, context.kit));
+  }
   if (context.cluster.name.ends_with(maintenance::ImportedName(""))) {
     maintenance::OrderImportsByTime(&backups.catalog().inventory);
   }

@@ -61,6 +61,8 @@ struct Context {
   bool trust_any_signer = false;
   // The words, unquoted, with which a suggested command finds the same backups and keys.
   std::vector<std::string> source_flags;
+  // The path of the recovery kit from which `config` was made, or empty.
+  std::string kit;
   // The caller's own command with another restore point. Empty: a `restore` is suggested.
   std::function<std::string(const catalog::GoodPoint&)> command_for_point;
   // Once set, loading the catalog ends early. May be null.

@@ -15,6 +15,7 @@
 #include "ops/first_config.h"
 #include "ops/host.h"
 #include "ops/join.h"
+#include "ops/kit.h"
 #include "repository/repository.h"
 #include "repository/store_contents.h"
 #include "stores/mount_point.h"
@@ -226,6 +227,26 @@ absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& req
                                             *first.plane, HostCaBundle(first.root)));
 }
 
+absl::Status WriteFirstKit(repository::Environment env, const InitRequest& request,
+                           const config::Config& config, InitResult* result) {
+  if (!request.join.empty()) return absl::OkStatus();
+  const FirstKeys& keys = result->keys;
+  config::Kit kit{.cluster = config.clusters.front().name,
+                  .signers = config.trusted_signers,
+                  .identities = request.kit_identities};
+  std::erase(kit.signers, keys.signing.public_key);
+  kit.signers.insert(kit.signers.begin(), keys.signing.public_key);
+  for (const config::Store& store : config.stores) {
+    kit.stores.push_back(config::PortableLocation(store));
+  }
+  if (!keys.recovery.path.empty()) {
+    ASSIGN_OR_RETURN(const auto text, vault::ReadSecret(env.files, {.file = keys.recovery.path}));
+    ASSIGN_OR_RETURN(kit.identities, vault::ParseIdentities(text.view()));
+  }
+  ASSIGN_OR_RETURN(result->kit_path, WriteKit(env, base::DirName(result->config_path), kit));
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& request) {
@@ -258,14 +279,11 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
   if (!keys.ok()) return WithExit(kKey, keys.status());
   result.keys = *keys;
   CheckResult own_checks;
-  for (size_t i = 0; i < request.stores.size(); ++i) {
-    config::Store& store = first->config.stores[i];
+  for (config::Store& store : first->config.stores) {
     RETURN_IF_ERROR(
         WithExit(kKey, AddS3Credentials(env.files, request.daemon, dir, &store, own_checks)));
     RETURN_IF_ERROR(
         WithExit(kUsage, AddS3Authorities(env.files, request.daemon, dir, &store, own_checks)));
-    result.stores.push_back(
-        store.path.empty() ? request.stores[i].location + " at " + store.endpoint : store.path);
     if (request.daemon != Daemon::kByHand && !store.mount_point.empty() &&
         config::FolderToExpose(store) == store.path) {
       own_checks.Warning("store " + store.name,
@@ -308,6 +326,7 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
   const auto join = WriteJoinCommand(env, request, *first, dir);
   if (!join.ok()) return WithExit(kUsage, join.status());
   result.join = *join;
+  RETURN_IF_ERROR(WithExit(kUsage, WriteFirstKit(env, request, config, &result)));
   RETURN_IF_ERROR(WithExit(kUsage, WriteNewFile(env, path, yaml)));
   ClaimStores(env, config, !request.join.empty(), result.checks);
   RETURN_IF_ERROR(WithExit(
@@ -322,6 +341,7 @@ nlohmann::json ToJson(const InitResult& result) {
   out.update({{"config", result.config_path},
               {"identity", result.keys.identity.path},
               {"recovery_identity", result.keys.recovery.path},
+              {"recovery_kit", result.kit_path},
               {"signing_key", result.keys.signing.path},
               {"signer", result.keys.signing.public_key},
               {"join_command", result.join.text},

@@ -27,8 +27,9 @@ struct InitRequest {
   std::vector<std::string> mount_points;  // that must be mounted, beside those that are
   config::ClusterFlags cluster;
   std::vector<std::string> trusted_signers;
-  std::vector<std::string> recipients;  // for recovery; empty: a recovery identity is made
-  std::string join;                     // a token or a file with another keeper's keys, or empty
+  std::vector<std::string> recipients;          // for recovery; empty: a recovery identity is made
+  std::vector<vault::Identity> kit_identities;  // of `recipients`, for the new recovery kit
+  std::string join;  // a token or a file with another keeper's keys, or empty
   // The directory that contains a kubeadm host's /etc/kubernetes. Not set: "/", which is read only
   // if `cluster` has no endpoints, because they may be those of another cluster than this host's.
   std::optional<std::string> host_root;
@@ -45,7 +46,7 @@ struct InitResult {
   CheckResult checks;
   std::string config_path;
   FirstKeys keys;
-  std::vector<std::string> stores;  // their locations, for people
+  std::string kit_path;  // empty on a node that joins
   JoinCommand join;
   bool stores_in_use = false;  // by a keeper whose keys this one neither shares nor trusts
   std::string daemon_path;     // of the static pod or drop-in, if one was written

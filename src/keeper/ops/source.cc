@@ -1,6 +1,7 @@
 #include "ops/source.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -97,6 +98,42 @@ absl::StatusOr<config::Config> ConfigOfStore(repository::Environment env,
     ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(access, store));
     made.clusters.push_back(std::move(cluster));
   }
+  ASSIGN_OR_RETURN(made.state_dir, TemporaryStateDir(env.files));
+  return made;
+}
+
+absl::StatusOr<config::Config> ConfigOfKit(repository::Environment env,
+                                           const KitConfigRequest& request, Messages& messages) {
+  const std::string& name = request.access.name;
+  config::Config made;
+  std::vector<std::string> down, empty;
+  for (const StoreLocation& where : request.stores) {
+    ASSIGN_OR_RETURN(config::Store store, ParseStore(env, where));
+    store.name = config::NumberedStoreName(made.stores.size());
+    store.include_deleted = request.include_deleted;
+    made.stores.push_back(store);
+    const auto held = repository::ClustersIn(env, store);
+    if (!held.ok()) {
+      down.push_back(fmt::format("{}: {}", where.location, base::Message(held.status())));
+    } else if (std::ranges::count(*held, name) == 0 &&
+               std::ranges::count(*held, maintenance::ImportedName(name)) == 0) {
+      empty.push_back(fmt::format("{} holds no backups of `{}`{}{}", where.location, name,
+                                  held->empty() ? "" : ", only of ", fmt::join(*held, ", ")));
+    }
+  }
+  if (down.size() + empty.size() == made.stores.size()) {
+    empty.insert(empty.end(), down.begin(), down.end());
+    return Failure(down.empty() ? kGap : kUnreachable,
+                   fmt::format("{}; check that this is the cluster's kit, and give --store if the "
+                               "store has moved",
+                               fmt::join(empty, "; ")));
+  }
+  for (const std::string& line : empty) messages.Warn(line + ": is it mounted?");
+
+  ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(request.access, made.stores.front()));
+  cluster.stores.clear();
+  for (const config::Store& store : made.stores) cluster.stores.push_back(store.name);
+  made.clusters.push_back(std::move(cluster));
   ASSIGN_OR_RETURN(made.state_dir, TemporaryStateDir(env.files));
   return made;
 }

@@ -7,14 +7,13 @@
 #include "absl/status/statusor.h"
 #include "config/config.h"
 #include "config/flags.h"
+#include "config/kit.h"
+#include "ops/context.h"
 #include "repository/setup.h"
 
 namespace ops {
 
-struct StoreLocation {
-  std::string location;              // a directory or s3://BUCKET/PREFIX
-  std::vector<std::string> options;  // KEY=VALUE, with a store's keys in the configuration
-};
+using config::StoreLocation;
 // Makes paths absolute, and takes endpoint and region from the settings of the AWS tools.
 absl::StatusOr<config::Store> ParseStore(repository::Environment env, const StoreLocation& where);
 
@@ -30,6 +29,16 @@ struct StoreConfigRequest {
 // directory.
 absl::StatusOr<config::Config> ConfigOfStore(repository::Environment env,
                                              const StoreConfigRequest& request);
+
+struct KitConfigRequest {
+  std::vector<StoreLocation> stores;
+  bool include_deleted = false;
+  config::ClusterFlags access;  // with the kit's cluster name
+};
+// The same for the one cluster of a recovery kit. A kit may name the disks of lost nodes, so one
+// store with backups is enough; the others stay in the configuration, and show as down or empty.
+absl::StatusOr<config::Config> ConfigOfKit(repository::Environment env,
+                                           const KitConfigRequest& request, Messages& messages);
 
 // If `name` is that of a configured cluster's imports, adds them as a cluster of their own.
 void AddImportsNamed(const std::string& name, config::Config* config);

@@ -68,7 +68,7 @@ absl::StatusOr<KeeperFiles> KeeperFilesFrom(const FileSet& source, const Setup& 
   FileSet files;
   for (const auto& [path, file] : source) {
     const bool beside = base::DirName(path) == folder && path != setup.keeper_config;
-    if (beside && base::BaseName(path) != "recovery-identity") files[path] = file;
+    if (beside && !base::BaseName(path).starts_with("recovery-")) files[path] = file;
   }
   if (!files.contains(config.signing_key_file)) {
     ASSIGN_OR_RETURN(text, ConfigWithNewKeys(text, config, keys));

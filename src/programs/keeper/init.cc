@@ -2,11 +2,12 @@
 #include "ops/init.h"
 
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 
+#include "base/status.h"
 #include "check.h"
 #include "commands.h"
 #include "ops/host.h"
+#include "ops/kit.h"
 #include "source.h"
 #include "text/escape.h"
 
@@ -19,6 +20,8 @@ constexpr FlagSpec kInitFlags[] = {
      .help = "the client URLs of all members (detected on a kubeadm host)"},
     {.name = "store", .help = "where backups go: a directory or s3://BUCKET/PREFIX (repeatable)"},
     kStoreOption,
+    {.name = "kit",
+     .help = "continue the backups of this recovery kit, with new keys for this host"},
     {.name = "mount-point",
      .type = FlagType::kStringList,
      .help = "a folder with a store that must be mounted (default: those that are)"},
@@ -57,9 +60,10 @@ std::string FilesText(const ops::InitResult& result) {
   const auto key = [](const ops::KeyFile& file) {
     return text::Escape(file.path) + (file.is_new ? "" : " (existing, reused)");
   };
-  std::string out = fmt::format("\nconfiguration  {}\nidentity       {}\nsigning key    {}\n",
-                                text::Escape(result.config_path), key(result.keys.identity),
-                                key(result.keys.signing));
+  std::string out =
+      fmt::format("\nconfiguration  {}\nidentity       {}\nsigning key    {}\nsigner         {}\n",
+                  text::Escape(result.config_path), key(result.keys.identity),
+                  key(result.keys.signing), result.keys.signing.public_key);
   if (result.daemon_path.empty()) return out;
   return out + fmt::format("daemon         {}\n", text::Escape(result.daemon_path));
 }
@@ -77,20 +81,16 @@ std::string StoreInUseText(const ops::InitResult& result) {
       text::Escape(base::DirName(result.config_path)), ops::kDefaultConfigDir);
 }
 
-std::string SafeText(const ops::InitResult& result) {
-  const ops::KeyFile& recovery = result.keys.recovery;
+std::string KitAdviceText(const ops::InitRequest& request, const ops::InitResult& result) {
+  const std::string& identity = result.keys.recovery.path;
+  const bool has_identity = !identity.empty() || !request.kit_identities.empty();
   return fmt::format(
-      "\nPut these in the safe, away from this host. Without an identity no backup can be "
-      "decrypted.\n"
-      "  1. {}\n"
-      "  2. the signer (public signing key): {}\n"
-      "  3. the location of each store, {}, and its credentials\n",
-      recovery.path.empty()
-          ? "the identity of a --recipient"
-          : fmt::format("the file {}{}; then delete it here", text::Escape(recovery.path),
-                        recovery.is_new ? "" : " (existing, reused)"),
-      result.keys.signing.public_key,
-      text::Escape(fmt::format("{}", fmt::join(result.stores, ", "))));
+      "recovery kit   {}\n"
+      "\nStore the recovery kit outside the cluster, for example in a password manager, with the "
+      "credentials of the stores{}.\nIf the nodes are lost, nothing else can decrypt the backups. "
+      "Then delete it here:\n  rm {}{}\n",
+      text::Escape(result.kit_path), has_identity ? "" : " and the identity of a --recipient",
+      text::ShellQuote(result.kit_path), identity.empty() ? "" : " " + text::ShellQuote(identity));
 }
 
 std::string JoinText(const ops::JoinCommand& join) {
@@ -125,10 +125,26 @@ std::string StartText(const ops::InitResult& result, ops::Daemon daemon) {
 
 std::string NextStepsText(const ops::InitRequest& request, const ops::InitResult& result) {
   std::string out = FilesText(result);
-  if (request.join.empty()) out += SafeText(result);
+  if (request.join.empty()) out += KitAdviceText(request, result);
   if (result.stores_in_use) return out + StoreInUseText(result);
   if (request.join.empty()) out += JoinText(result.join);
   return out + StartText(result, request.daemon);
+}
+
+absl::Status ContinueKit(const Invocation& invocation, base::Files& files,
+                         ops::InitRequest* request) {
+  const engramctl::FlagSet& flags = *invocation.flags;
+  if (flags.String("kit").empty()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const config::Kit kit, ops::ReadKit(files, flags.String("kit")));
+  request->stores = StoresOfKit(invocation, kit);
+  if (!Given(flags, "name")) request->cluster.name = kit.cluster;
+  for (const std::string& signer : kit.signers) request->trusted_signers.push_back(signer);
+  request->kit_identities = kit.identities;
+  for (const vault::Identity& identity : kit.identities) {
+    request->recipients.push_back(identity.recipient().ToString());
+  }
+  if (!request->recipients.empty()) return absl::OkStatus();
+  return ops::Failure(kUsage, "the kit has no identity: give its public key with --recipient");
 }
 
 int RunInit(const Invocation& invocation) {
@@ -159,6 +175,8 @@ int RunInit(const Invocation& invocation) {
   request.cluster.user = flags.String("user");
   request.cluster.password_file = ops::AbsolutePath(flags.String("password-file"));
   if (Given(flags, "host-root")) request.host_root = flags.String("host-root");
+  const absl::Status continued = ContinueKit(invocation, session.env.files, &request);
+  if (!continued.ok()) return Fail(continued);
 
   const auto result = ops::Init(session.env, request);
   if (!result.ok()) return Fail(result.status());
@@ -174,7 +192,7 @@ int RunInit(const Invocation& invocation) {
 Command InitCommand() {
   return {.name = "init",
           .usage = "[--endpoints URLS] --store PATH|s3://BUCKET/PREFIX [--dir DIR]",
-          .summary = "Create keys and a configuration, and check them",
+          .summary = "Create keys, a configuration and the recovery kit",
           .flags = kInitFlags,
           .run = RunInit};
 }

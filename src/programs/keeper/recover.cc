@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
+#include "ops/kit.h"
 #include "ops/plan.h"
 #include "text/escape.h"
 
@@ -106,13 +107,29 @@ std::string RecoverText(const Session& session, const ops::RecoverResult& result
   if (!result.report.has_value()) {
     return result.outcome.ok() ? recover::PlanText(result.plan, session.cluster->name) : "";
   }
-  std::string out = "\n" + recover::ReportText(*result.report);
-  for (const std::string& signer : result.new_signers) {
-    out += fmt::format(
-        "\nThe keepers sign with a new key. Add it to the safe, and keep the old one:\n  {}\n",
-        signer);
+  return "\n" + recover::ReportText(*result.report);
+}
+
+// Returns the path of the new kit, or nothing.
+std::string RenewKitFor(const Session& session, const std::vector<std::string>& new_signers) {
+  if (new_signers.empty()) return "";
+  const auto path = ops::RenewKit(session.context(), new_signers);
+  if (path.ok()) return *path;
+  for (const std::string& signer : new_signers) {
+    Warn(
+        fmt::format("the keepers have a new key, and no new recovery kit could be written ({}): "
+                    "add the line `# signer: {}` to your kit, below its other signers",
+                    base::Message(path.status()), signer));
   }
-  return out;
+  return "";
+}
+
+std::string NewKitText(const std::string& path) {
+  if (path.empty()) return "";
+  return fmt::format(
+      "\nThe keepers have new keys, so the old recovery kit does not cover new backups.\n"
+      "Store this one in its place: {}\n",
+      text::Escape(path));
 }
 
 int RunRecover(const Invocation& invocation) {
@@ -146,7 +163,10 @@ int RunRecover(const Invocation& invocation) {
   if (absl::IsUnimplemented(result.status()))
     return PrintStepsInstead(session, result.status(), point);
   if (!result.ok()) return Fail(result.status());
-  Print(session, ops::ToJson(*result), [&] { return RecoverText(session, *result); });
+  const std::string kit = RenewKitFor(session, result->new_signers);
+  nlohmann::json json = ops::ToJson(*result);
+  if (!kit.empty()) json["recovery_kit"] = kit;
+  Print(session, json, [&] { return RecoverText(session, *result) + NewKitText(kit); });
   return Fail(result->outcome);
 }
 

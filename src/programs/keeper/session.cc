@@ -226,6 +226,7 @@ ops::Context Session::context() const {
           .trust_any_signer =
               flags().Find(kTrustAnySigner.name) != nullptr && flags().Bool(kTrustAnySigner.name),
           .source_flags = SourceFlags(*invocation),
+          .kit = KitPath(*invocation),
           .command_for_point = CommandForPoint(*invocation)};
 }
 

@@ -10,11 +10,13 @@
 #include "base/status.h"
 #include "config/load.h"
 #include "ops/host.h"
+#include "ops/kit.h"
 
 namespace keeper {
 namespace {
 
 constexpr FlagSpec kSourceFlags[] = {
+    {.name = "kit", .help = "the recovery kit that `init` wrote, instead of a configuration"},
     {.name = "store",
      .help = "a directory or s3://BUCKET/PREFIX, instead of a configuration (repeatable)"},
     kStoreOption,
@@ -32,7 +34,7 @@ constexpr FlagSpec kSourceFlags[] = {
 constexpr FlagSpec kAccessFlags[] = {
     {.name = "endpoints",
      .type = FlagType::kStringList,
-     .help = "with --store: the client URLs of the live cluster"},
+     .help = "with --kit or --store: the client URLs of the live cluster"},
     kCaCert,
     kClientCert,
     kClientKey,
@@ -80,9 +82,26 @@ void AddStoreOf(config::Config more, config::Config* config) {
   }
 }
 
+absl::Status LoadFromKit(const Invocation& invocation, Session* session) {
+  const std::string path = KitPath(invocation);
+  ASSIGN_OR_RETURN(const config::Kit kit, ops::ReadKit(session->env.files, path));
+  ops::KitConfigRequest request{.stores = StoresOfKit(invocation, kit),
+                                .include_deleted = invocation.flags->Bool("include-deleted"),
+                                .access = AccessOfFlags(*invocation.flags)};
+  request.access.name = kit.cluster;
+  ASSIGN_OR_RETURN(session->config, ops::ConfigOfKit(session->env, request, session->messages));
+  session->config.trusted_signers = kit.signers;
+  if (!kit.identities.empty()) session->config.encryption.identity_file = path;
+  return absl::OkStatus();
+}
+
 absl::Status LoadFromStores(const Invocation& invocation, Session* session) {
   const engramctl::FlagSet& flags = *invocation.flags;
-  if (flags.Changed("config")) return ops::Failure(kUsage, "give --config or --store, not both");
+  if (flags.Changed("config")) {
+    return ops::Failure(kUsage, fmt::format("give --config or --{}, not both",
+                                            flags.Changed("kit") ? "kit" : "store"));
+  }
+  if (!KitPath(invocation).empty()) return LoadFromKit(invocation, session);
   for (const ops::StoreLocation& store : StoresOfFlags(invocation)) {
     ASSIGN_OR_RETURN(
         config::Config one,
@@ -97,15 +116,16 @@ absl::Status LoadFromStores(const Invocation& invocation, Session* session) {
 absl::Status LoadFromFile(const engramctl::FlagSet& flags, Session* session) {
   for (const char* name : {"store-option", "endpoints", "cacert", "cert", "key"}) {
     if (HasSourceFlags(flags) && flags.Find(name) != nullptr && flags.Changed(name)) {
-      return ops::Failure(kUsage, fmt::format("--{} requires --store", name));
+      return ops::Failure(kUsage, fmt::format("--{} requires --store or --kit", name));
     }
   }
   const auto loaded = config::Load(session->env.files, flags.String("config"));
   if (absl::IsNotFound(loaded.status()) && !Given(flags, "config")) {
     return ops::Failure(
         kUsage,
-        fmt::format("{}; `engram-keeper init` writes one{}", base::Message(loaded.status()),
-                    HasSourceFlags(flags) ? ", and --store reads backups without one" : ""));
+        fmt::format(
+            "{}; `engram-keeper init` writes one{}", base::Message(loaded.status()),
+            HasSourceFlags(flags) ? ", and --kit or --store reads backups without one" : ""));
   }
   if (!loaded.ok()) return ops::WithExit(kUsage, loaded.status());
   session->config = loaded->config;
@@ -120,8 +140,14 @@ void AddSourceFlags(Command* root) { AddFlagsBelow(root, ""); }
 bool HasNoConfigFile(const Invocation& invocation) {
   const engramctl::FlagSet& flags = *invocation.flags;
   // A --config on the command line counts for more than a variable.
-  return HasSourceFlags(flags) && !flags.String("store").empty() &&
-         (flags.Changed("store") || !flags.Changed("config"));
+  const auto counts = [&](std::string_view flag) {
+    return !flags.String(flag).empty() && (flags.Changed(flag) || !flags.Changed("config"));
+  };
+  return HasSourceFlags(flags) && (counts("store") || counts("kit"));
+}
+
+std::string KitPath(const Invocation& invocation) {
+  return HasNoConfigFile(invocation) ? ops::AbsolutePath(invocation.flags->String("kit")) : "";
 }
 
 absl::Status LoadSource(const Invocation& invocation, Session* session) {
@@ -136,7 +162,11 @@ absl::Status LoadSource(const Invocation& invocation, Session* session) {
   }
   if (!HasSourceFlags(flags)) return absl::OkStatus();
 
-  if (const std::vector<std::string> paths = AllValues(invocation, "identity"); !paths.empty()) {
+  if (std::vector<std::string> paths = AllValues(invocation, "identity"); !paths.empty()) {
+    // They replace a configuration's identity, but add to a kit's.
+    if (HasNoConfigFile(invocation) && !config.encryption.identity_file.empty()) {
+      paths.push_back(config.encryption.identity_file);
+    }
     config.encryption.identity_file = paths.front();
     config.encryption.more_identity_files.assign(paths.begin() + 1, paths.end());
   }
@@ -162,6 +192,7 @@ std::vector<std::string> SourceFlags(const Invocation& invocation) {
   if (!HasNoConfigFile(invocation)) {
     if (Given(flags, "config")) add("config", ops::AbsolutePath(flags.String("config")));
   } else {
+    add("kit", KitPath(invocation));
     for (const std::string& store : AllValues(invocation, "store")) {
       add("store", store.find("://") == std::string::npos ? ops::AbsolutePath(store) : store);
     }
@@ -196,6 +227,35 @@ std::vector<ops::StoreLocation> StoresOfFlags(const Invocation& invocation) {
     if (is_bucket(location) || std::ranges::none_of(locations, is_bucket)) {
       stores.back().options = invocation.flags->List(kStoreOption.name);
     }
+  }
+  return stores;
+}
+
+std::vector<ops::StoreLocation> StoresOfKit(const Invocation& invocation, const config::Kit& kit) {
+  std::vector<ops::StoreLocation> stores = StoresOfFlags(invocation);
+  if (stores.empty()) {
+    for (const ops::StoreLocation& store : kit.stores) {
+      stores.push_back({.location = store.location});
+      if (store.location.starts_with("s3://")) {
+        stores.back().options = invocation.flags->List(kStoreOption.name);
+      }
+    }
+  }
+  const auto key_of = [](const std::string& option) {
+    std::string key = option.substr(0, option.find('='));
+    std::ranges::replace(key, '-', '_');
+    return key;
+  };
+  // Buckets of two services may have one name, so each of the kit's counts once.
+  std::vector<ops::StoreLocation> left = kit.stores;
+  for (ops::StoreLocation& store : stores) {
+    const auto known = std::ranges::find(left, store.location, &ops::StoreLocation::location);
+    if (known == left.end()) continue;
+    for (const std::string& option : known->options) {
+      if (std::ranges::count(store.options, key_of(option), key_of) > 0) continue;
+      store.options.push_back(option);
+    }
+    left.erase(known);
   }
   return stores;
 }

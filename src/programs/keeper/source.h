@@ -1,4 +1,4 @@
-// Where a command finds backups: in a configuration file, or by --store and --identity alone.
+// Where a command finds backups: in a configuration file, in a recovery kit, or by --store.
 // Main thread only.
 #pragma once
 
@@ -21,8 +21,10 @@ int Begin(const Invocation& invocation, Session* session, size_t words_max);
 // Fills the session's configuration from the file or the flags.
 absl::Status LoadSource(const Invocation& invocation, Session* session);
 
-// Whether the configuration comes from --store.
+// Whether the configuration comes from --kit or --store.
 bool HasNoConfigFile(const Invocation& invocation);
+// The absolute path of the kit in use, or empty.
+std::string KitPath(const Invocation& invocation);
 // The words, unquoted, by which another command finds the same backups with the same keys.
 std::vector<std::string> SourceFlags(const Invocation& invocation);
 
@@ -40,6 +42,8 @@ inline constexpr FlagSpec kClientCert = {.name = "cert", .help = "a client certi
 inline constexpr FlagSpec kClientKey = {.name = "key", .help = "the key of that certificate"};
 // One for each --store. Of several, only the buckets get the --store-option flags.
 std::vector<ops::StoreLocation> StoresOfFlags(const Invocation& invocation);
+// The same, or without --store the kit's stores. A --store-option overrides the kit's.
+std::vector<ops::StoreLocation> StoresOfKit(const Invocation& invocation, const config::Kit& kit);
 // Endpoints and certificates, if the command has flags for them.
 config::ClusterFlags AccessOfFlags(const engramctl::FlagSet& flags);
 

@@ -23,7 +23,7 @@ This is a shell on node1. node2 and node3 are the other control plane nodes, and
   engram-keeper changes
   engram-keeper undelete namespace/shop --kubeconfig /etc/kubernetes/admin.conf --yes
 
-The members run with autopilot, and log to /var/log/pods. node4 stands for your laptop, and has the recovery identity.
+The members run with autopilot, and log to /var/log/pods. node4 stands for your laptop, and has the recovery kit.
 The nodes have no pod network, so they stay NotReady. `exit` removes the whole lab.
 """
 

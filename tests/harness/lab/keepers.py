@@ -12,7 +12,7 @@ MANIFEST = "/etc/kubernetes/manifests/engram-keeper.yaml"
 
 
 class Keepers:
-    """`identity` and `signers` are what `init` says to keep offline. With `own_disks`, each node also has the store OWN_STORE.
+    """`laptop` has the recovery kit, which `init` says to keep offline. With `own_disks`, each node also has the store OWN_STORE.
 
     `init` is a script that ends with the first node's command, in place of the one that the other options make."""
 
@@ -22,11 +22,11 @@ class Keepers:
         stores = f"--store {SHARED_STORE}" + (f" --store {OWN_STORE}" if own_disks else "")
         init = init or f"engram-keeper init {stores} --policy {policy} --static-pod"
         made = json.loads(first.sh(f"{init.strip()} -o json"))
-        self.signers, self.join_command = [made["signer"]], made["join_command"]
-        self.identity = first.sh(f"cat {made['recovery_identity']} && rm {made['recovery_identity']}")
+        self.keys, self.join_command = ["--kit=recovery-kit"], made["join_command"]
+        kit = first.sh(f"cat {made['recovery_kit']} && rm {made['recovery_kit']} {made['recovery_identity']}")
         self.laptop = lab.new_host()
-        self.laptop.write("/root/recovery-identity", self.identity)
-        self.laptop.sh("chmod 600 recovery-identity")
+        self.laptop.write("/root/recovery-kit", kit)
+        self.laptop.sh("chmod 600 recovery-kit")
         for node in others:
             self.add(node)
 
@@ -51,8 +51,7 @@ class Keepers:
 
     def from_the_safe(self, command, store=SHARED_STORE):
         """Runs a command on a host that has nothing but one store and what was kept offline."""
-        signers = shlex.join(f"--trusted-signer={signer}" for signer in self.signers)
-        return self.laptop.run(f"engram-keeper {command} --store {store} --identity recovery-identity {signers}")
+        return self.laptop.run(f"engram-keeper {command} --store {store} {shlex.join(self.keys)}")
 
     def fetch_disk(self, node):
         """Copies a node's own store to that host, and returns its path there. tar exits with 1 if a file changes meanwhile."""

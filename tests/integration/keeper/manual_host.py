@@ -18,7 +18,7 @@ from typing import Any
 from bucket_rig import isolated_environment
 from fake_kube import FakeKube, key_of
 from fake_s3 import FakeS3, Version
-from rig import BIN, SHIFTED_CLOCK, Keeper, Member, scratch
+from rig import BIN, ROOT, SHIFTED_CLOCK, Keeper, Member, scratch
 
 CONFIG_DIR = Path("/etc/engram-keeper")
 STORE = Path("/mnt/backups")
@@ -37,6 +37,12 @@ def hide_the_real_host() -> None:
           case $path in */engram-keeper | */kubernetes) ;; *) ln -s "$path" /etc ;; esac
         done
         ip address add 10.0.0.1/8 dev lo"""], check=True)
+
+
+def write_kit(keeper: Keeper, path: Path) -> None:
+    path.touch(0o600)
+    path.write_text(f"# BEGIN ENGRAM RECOVERY KIT\n# cluster: prod\n# store: {keeper.store()}\n# signer: {keeper.signer}\n"
+                    f"{keeper.recovery.read_text().split()[-1]}\n# END ENGRAM RECOVERY KIT\n")
 
 
 class Host:
@@ -103,7 +109,7 @@ class Host:
         cwd = Path(tempfile.mkdtemp(dir=self.folder))
         shutil.copy(self.kube.kubeconfig(), cwd / "admin.conf")
         if self.keeper.recovery.exists():
-            shutil.copy(self.keeper.recovery, cwd / "recovery-identity")
+            write_kit(self.keeper, cwd / "recovery-kit")
         self.kube.objects = copy.deepcopy(self.after_the_deletion)
         self.kube.writes.clear()
 
@@ -120,11 +126,18 @@ class Host:
         if "s3://" in command:
             for path in filter(Path.is_file, STORE.rglob("*")):
                 self.s3.versions[f"site/{path.relative_to(STORE)}"] = [Version(path.read_bytes()), Version(None)]
+        if "48211" in command:
+            command = command.replace("48211", str(self.keeper.json("backup")["revision"]))
+        if "old-snapshot.db" in command:
+            shutil.copy(ROOT / "tests/data/bolt/etcd-3.7-snapshot.db", cwd / "old-snapshot.db")
+        if " bundle " in command:
+            (self.folder / "file").write_text("text")
+            self.keeper.configure(cluster_more=f"bundle: {{paths: [{self.folder}/file]}}")
+            self.keeper.ok("bundle", "take")
         if "SEGMENT" in command:
             segment = next(one["name"] for one in self.keeper.json("list", "--all") if one["kind"] == "segment")
             command = command.replace("SEGMENT", segment)
-        for placeholder, value in {"--kubeconfig FILE": "--kubeconfig admin.conf", "--identity FILE": "--identity recovery-identity",
-                                   "BUCKET/PREFIX": "backups/site", "DIR": "restored"}.items():
+        for placeholder, value in {"--kubeconfig FILE": "--kubeconfig admin.conf", "BUCKET/PREFIX": "backups/site", "DIR": "restored"}.items():
             command = re.sub(rf"{placeholder}\b", value, command)
 
         yield command, cwd

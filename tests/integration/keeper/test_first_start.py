@@ -48,7 +48,7 @@ def s3(host, s3):
 
 def test_two_commands_lead_to_a_protected_cluster(host):
     printed = host.run("init", "--endpoints", host.r.member.endpoint + "/", "--store", "back ups/", "--dir", "my dir").out
-    assert "safe" in printed and "recovery-identity" in printed and "SECRET" not in printed and "retention" not in printed
+    assert "recovery-kit" in printed and "recovery-identity" in printed and "SECRET" not in printed and "retention" not in printed
     backup = next(line for line in printed.splitlines() if line.endswith(" backup"))
     subprocess.run(backup.replace("engram-keeper", KEEPER, 1), shell=True, check=True, env=host.env, capture_output=True)
     status, = host.run("--config", "my dir/keeper.yaml", "status", "-o", "json").json
@@ -59,12 +59,11 @@ def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
     """The steps of "Resume backups" in docs/keeper/disasters.md."""
     old = host.init_and_back_up("store")
     old_revision = host.r.client.revision()
-    (host.folder / "new").mkdir()
-    shutil.copy(host.folder / "etc/recovery-identity", host.folder / "new")
+    shutil.copy(old["recovery_kit"], host.folder)
     shutil.rmtree(host.folder / "etc")
     host.r.client.put("/a", "2")
 
-    host.run("init", "--endpoints", host.r.member.url, "--store", "store", "--dir", "new", "--trusted-signer", old["signer"])
+    host.run("init", "--endpoints", host.r.member.url, "--kit", "recovery-kit", "--dir", "new")
     configured = ["--config", "new/keeper.yaml"]
     host.run(*configured, "backup")
     host.run(*configured, "status", "--check")
@@ -73,10 +72,11 @@ def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
 
     config = host.folder / "new/keeper.yaml"
     usual = config.read_text()
-    config.write_text(usual.replace("new/identity", "new/recovery-identity"))
+    config.write_text(usual.replace("new/identity", "new/recovery-kit"))
     host.run(*configured, "keys", "rewrap", "--yes")
     config.write_text(usual)
-    (host.folder / "new/recovery-identity").unlink()
+    host.run("verify", "--all", "--deep", "--kit", "new/recovery-kit")
+    host.assert_restores("--kit", "new/recovery-kit")
     host.run(*configured, "verify", "--all", "--deep")
     assert host.run(*configured, "get", "/a", "--at", old_revision).out.split()[-1] == "1"
 

@@ -82,7 +82,7 @@ def test_one_command_a_node_gives_three_keepers_and_one_recovery_identity(r: Rig
     assert (first.dir / "join-command").read_text().strip() == command
     for name in ("identity", "signing.key"):
         assert (first.dir / name).read_text().split()[-1] not in printed
-    signer = printed.split("(public signing key): ")[1].splitlines()[0]
+    signer = printed.split("\nsigner ")[1].splitlines()[0].strip()
     safe = shutil.move(first.dir / "recovery-identity", r.folder / "safe")
     for node in nodes[1:]:
         assert "in use" not in node.join(command, first).out

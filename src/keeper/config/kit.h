@@ -1,0 +1,40 @@
+// The recovery kit: one text file with all that is needed to read a cluster's backups, except the
+// stores' credentials. It is also an age identity file: every line but the keys is a comment.
+// Format: docs/keeper/kit.md. Pure functions, thread-safe.
+#pragma once
+
+#include <cstddef>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "config/config.h"
+#include "vault/age_keys.h"
+#include "vault/secret.h"
+
+namespace config {
+
+inline constexpr size_t kKitStoresMax = 32;
+
+struct StoreLocation {
+  std::string location;              // a directory or s3://BUCKET/PREFIX
+  std::vector<std::string> options;  // KEY=VALUE, with a store's keys in the configuration
+  friend bool operator==(const StoreLocation&, const StoreLocation&) = default;
+};
+// Without what holds only on one host: credentials, files and the mount point.
+StoreLocation PortableLocation(const Store& store);
+
+struct Kit {
+  std::string cluster;
+  std::vector<StoreLocation> stores;
+  std::vector<std::string> signers;         // as in `trusted_signers`
+  std::vector<vault::Identity> identities;  // empty: they are kept elsewhere
+};
+
+vault::Secret KitText(const Kit& kit);
+
+// Accepts what vault/key_text.h accepts. InvalidArgument names the line, and never quotes it.
+absl::StatusOr<Kit> ParseKit(std::string_view file);
+
+}  // namespace config
