@@ -1,6 +1,7 @@
 """Every command in the manual's sentences, tables and `text` blocks is run as written, or is listed in commands_not_run.txt."""
 import os
 import re
+import shlex
 import signal
 import subprocess
 
@@ -9,7 +10,7 @@ import pytest
 from engram_testing import ROOT, scratch, wait_for
 from manual_host import manual_host
 from rig import spawn
-from test_docs import FENCE, PAGES, REFERENCE_PAGES, code_spans, read
+from test_docs import FENCE, PAGES, REFERENCE_PAGES, code_spans, help_of, read, unknown_words
 
 # The reference pages describe etcd's own programs.
 MANUAL = [page for page in PAGES if (page.startswith("docs/") or "/" not in page) and os.path.basename(page) not in REFERENCE_PAGES]
@@ -17,18 +18,26 @@ ON_A_HOST = r"(engram|engramctl|engramutl|engram-keeper|curl|openssl) "
 IN_THE_CHECKOUT = r"scripts/[\w-]+( |$)|cmake "
 OTHERS = (r"bench/[\w/]+( |$)|(tests|build)/\S+ |(etcd|etcdctl|etcdutl|kubectl|kubeadm|helm|crictl|ctr|docker|podman|skopeo|systemctl|journalctl|apt-get|dpkg|"
           r"aws|rclone|age|zstd|tar|perf|git|go|ctest|pytest|python3|sudo|mkdir|cp|mv|rm|chown|chmod) ")
+NEED_ARGUMENTS = (r"engram-keeper (init|restore|undelete|apply|import|get|history|diff|describe|keep|annotate|bundle extract|keys generate)|engramutl .*|"
+                  r"engramctl (put|get|del|watch|compact|move-leader|snapshot .*|member (add|remove|update|promote)|(user|role) (add|delete|grant-.*))")
 NOT_RUN = [line for line in read("tests/integration/commands_not_run.txt").splitlines() if line and not line.startswith("#")]
 
 # Commands that run until they are stopped, and what they print once they work.
-SERVERS = {r"engram-keeper ui|scripts/demo --dashboard": "The dashboard is at", r"engram-keeper sandbox": "127.0.0.1:", r"engram gateway": "ready to proxy",
+SERVERS = {r"engram-keeper run": '"level":"info"',
+           r"engram-keeper ui|scripts/demo --dashboard": "The dashboard is at", r"engram-keeper sandbox": "127.0.0.1:", r"engram gateway": "ready to proxy",
            r"engram .*--discovery-srv": "ready to serve client requests", r"engram .*--discovery-token": "waiting for peers from discovery service"}
+
+
+def only_names_a_command(span):
+    """Such as `kubeadm reset` in a sentence. test_docs.py checks that Engram's exist; those that need no arguments are run all the same."""
+    return re.fullmatch(r"[a-z][a-z0-9-]*( [a-z][a-z0-9-]*)+", span) and (re.match(OTHERS, span) or re.fullmatch(NEED_ARGUMENTS, span))
 
 
 def commands_in(text):
     """In order, without repeats. In a block with prompts, the other lines are output."""
     found = []
     for before, info, body in zip(*[iter([*FENCE.split(text), "", ""])] * 3, strict=True):
-        found += code_spans(before)
+        found += [span for span in code_spans(before) if not only_names_a_command(span)]
         if info in ("text", ""):
             lines = re.sub(r" \\\n +", " ", body).splitlines()
             found += [re.sub(r" +# .*", "", line) for line in [line[2:] for line in lines if line.startswith("$ ")] or lines]
@@ -56,9 +65,10 @@ def run(command, cwd, env, seconds):
 
 
 def test_commands_are_found_in_prose_tables_and_blocks():
-    text = ("Run `engramctl alarm list`, not `engramctl` or `--flag`.\n| `kubectl get pods` |\n```sh\nengram --help\n```\n"
+    text = ("Run `engramctl alarm list`, not `engramctl` or `--flag`. `engramctl put` and `kubeadm reset` are names.\n"
+            "| `kubectl get pods -A` |\n```sh\nengram --help\n```\n"
             "```text\n$ engram-keeper status\nengram-keeper undelete is output\n```\n```text\nscripts/build a \\\n  b  # why\n```\n")
-    assert commands_in(text) == ["engramctl alarm list", "kubectl get pods", "engram-keeper status", "scripts/build a b"]
+    assert commands_in(text) == ["engramctl alarm list", "kubectl get pods -A", "engram-keeper status", "scripts/build a b"]
 
 
 def test_every_command_is_run_or_listed_with_a_reason():
@@ -82,6 +92,38 @@ def page_scenario(resolver, page):
 @pytest.mark.parametrize("page", [page for page in MANUAL if to_run(page, ON_A_HOST)])
 def test_a_pages_commands_succeed_on_a_host(page):
     private_dns.run(page_scenario, page)
+
+
+def help_examples(*words):
+    """Of this command of the keeper, or of all below it."""
+    text = help_of("engram-keeper", *words, "--help") if words != ("help",) else help_of("engram-keeper", "help", "help")
+    before, _, usage = text.partition("Usage:")
+    if below := re.findall(r"^  ([a-z]+) +[A-Z]", usage, re.M):
+        return [example for name in below for example in help_examples(*words, name)]
+    examples = re.findall(r"^  (engram-keeper .*)", before, re.M)
+    assert examples, f"{words} has no example"
+    assert ("--store " in usage) == ("--kit " in usage), words
+    return examples
+
+
+def test_each_command_of_the_keeper_has_an_example_with_its_own_flags():
+    examples = help_examples()
+    assert len(examples) > 40 and "Available Commands" not in help_of("engram-keeper", "--help")
+    assert [example for example in examples if "help" not in example and unknown_words("engram-keeper", shlex.split(example)[1:])] == []
+
+
+def help_scenario(resolver):
+    """`recover`, `apply` and a static pod need nodes: test_recover.py, test_runbook.py and test_nodes.py have those."""
+    with manual_host(resolver) as host:
+        for command in sorted(help_examples(), key=lambda example: " init " in example):
+            if not re.search(r" (recover|apply|--static-pod)( |$)", command):
+                with host.ready_for(command) as (filled_in, cwd):
+                    run(filled_in, cwd, host.env, 120)
+
+
+@pytest.mark.slow
+def test_the_examples_of_the_help_succeed_on_a_host():
+    private_dns.run(help_scenario)
 
 
 @pytest.mark.slow

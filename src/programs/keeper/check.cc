@@ -31,7 +31,7 @@ std::string ChecksTable(const ops::CheckResult& result) {
 Command CheckCommand() {
   return {.name = "check",
           .usage = "[cluster]",
-          .summary = "Check configuration, keys, clusters and stores",
+          .summary = "Test a new or changed configuration, with its keys, clusters and stores",
           .run = RunChecks};
 }
 

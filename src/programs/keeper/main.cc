@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/log.h"
@@ -13,6 +14,7 @@
 #include "build_info/build_info.h"
 #include "commands.h"
 #include "config/keys.h"
+#include "help.h"
 #include "source.h"
 
 namespace keeper {
@@ -60,49 +62,40 @@ int RefusePrivateKeys(const std::vector<std::string>& arguments) {
 }
 
 Command RootCommand() {
-  return {.name = "",
-          .usage = "",
-          .summary = "Verified backups and point-in-time restores for etcd and Engram clusters.",
-          .persistent_flags = kGlobalFlags,
-          .commands = {
-              InitCommand(),
-              RunCommand(),
-              BackupCommand(),
-              ListCommand(),
-              DescribeCommand(),
-              WindowsCommand(),
-              StatusCommand(),
-              VerifyCommand(),
-              CheckCommand(),
-              RestoreCommand(),
-              DrillCommand(),
-              BundleCommand(),
-              RecoverCommand(),
-              PlanCommand(),
-              ApplyCommand(),
-              SandboxCommand(),
-              CopyCommand(),
-              RepairCommand(),
-              ImportCommand(),
-              AuditCommand(),
-              UiCommand(),
-              ChangesCommand(),
-              HistoryCommand(),
-              GetCommand(),
-              DiffCommand(),
-              ExportCommand(),
-              UndeleteCommand(),
-              KeepCommand(),
-              AnnotateCommand(),
-              AcceptCommand(),
-              PruneCommand(),
-              KeysCommand(),
-              {.name = "version", .usage = "", .summary = "Print the version", .run = RunVersion},
-              {.name = "options",
-               .usage = "",
-               .summary = "List the flags that every command has",
-               .run = RunOptions},
-              {.name = "help", .usage = "[command]", .summary = "Show the help of a command"}}};
+  Command root{
+      .name = "",
+      .usage = "",
+      .summary = "Verified backups and point-in-time restores for etcd and Engram clusters.",
+      .details =
+          "Verified backups and point-in-time restores for etcd and Engram clusters.\n\n"
+          "Start with `init`. From then on, `status` says whether all is well, and what to "
+          "run if not.",
+      .persistent_flags = kGlobalFlags};
+  const auto add = [&](std::string_view group, std::vector<Command> commands) {
+    for (Command& command : commands) root.commands.emplace_back(std::move(command)).group = group;
+  };
+  add("Every day:", {StatusCommand(), ChangesCommand(), BackupCommand(), UiCommand()});
+  add("Get something back:",
+      {UndeleteCommand(), RecoverCommand(), RestoreCommand(), WindowsCommand()});
+  add("Set up:", {InitCommand(), RunCommand(), CheckCommand(), ImportCommand(), KeysCommand()});
+  add("Read the past:",
+      {HistoryCommand(), GetCommand(), DiffCommand(), ExportCommand(), SandboxCommand()});
+  add("Test and repair backups:",
+      {VerifyCommand(), DrillCommand(), RepairCommand(), CopyCommand()});
+  add("Manage backups:", {ListCommand(), DescribeCommand(), KeepCommand(), AnnotateCommand(),
+                          AcceptCommand(), PruneCommand(), AuditCommand()});
+  add("Recover by hand:", {PlanCommand(), ApplyCommand(), BundleCommand()});
+  add("About this program:",
+      {{.name = "version", .usage = "", .summary = "Print the version", .run = RunVersion},
+       {.name = "options",
+        .usage = "",
+        .summary = "List the flags that every command has",
+        .run = RunOptions},
+       {.name = "help",
+        .usage = "[command]",
+        .summary = "Show the help of a command, with examples"}});
+  AddExamples(&root);
+  return root;
 }
 
 }  // namespace

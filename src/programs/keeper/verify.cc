@@ -71,7 +71,7 @@ int RunVerify(const Invocation& invocation) {
 Command VerifyCommand() {
   return {.name = "verify",
           .usage = "[cluster]",
-          .summary = "Check the logs, and that the stores hold what they record",
+          .summary = "Read backups back from the stores, to find damage",
           .flags = kVerifyFlags,
           .run = RunVerify};
 }
