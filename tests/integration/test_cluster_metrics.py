@@ -40,7 +40,7 @@ def test_no_metric_of_the_mixin_is_missing_or_stuck(cluster):
     await_above_zero(leader, *HEALTHY)
     await_above_zero(behind, "etcd_network_peer_round_trip_time_seconds_count", label=f'To="{hex_id(leader)}"')
     assert len(series(leader, "etcd_network_peer_sent_failures_total")) == 2
-    for page in ["deploy/alerts/engram.rules.yaml", "docs/operations.md"]:
+    for page in ["deploy/alerts/engram.rules.yaml", "docs/monitoring.md"]:
         for name in re.findall(r"\betcd_network_peer_[a-z_]+", (ROOT / page).read_text()):
             assert series(leader, name) or series(leader, name + "_bucket"), f"{page}: the server has no metric {name}"
 

@@ -82,7 +82,9 @@ def test_the_keepers_tutorial_prints_what_it_says(member, tmp_path):
     """One shell runs all blocks. Where the page says "After a moment", the block is repeated until it prints the text."""
     parts = FENCE.split(read("docs/keeper/README.md").replace("127.0.0.1:2379", member.endpoint))
     script, promises = ["trap 'kill $(jobs -p)' ERR"], []
-    for before, block in zip(parts[:-1:3], parts[2::3], strict=True):
+    for before, info, block in zip(parts[:-1:3], parts[1::3], parts[2::3], strict=True):
+        if info != "sh":
+            continue
         promise = re.search(r"(?:says|prints) `([^`]+)`", before)
         if not promise:
             script.append(block)
@@ -251,6 +253,18 @@ def test_an_unknown_command_or_flag_is_noticed():
     assert unknown_words("engramctl", ["member", "evict"]) == ["evict"]
     assert unknown_words("engramutl", ["check", "--bump-revision", "1"]) == ["--bump-revision"]
     assert unknown_words("engram-keeper", ["rollback"]) == ["rollback"]
+
+
+def test_the_monitoring_page_has_every_critical_alert_and_no_page_invents_one():
+    rules = read("deploy/alerts/engram.rules.yaml") + read("deploy/keeper/alerts.yaml")
+    severities = dict(re.findall(r"alert: (\w+).*?severity: (\w+)", rules, re.S))
+    assert {name for name, severity in severities.items() if severity == "critical"} - set(code_spans(read("docs/monitoring.md"))) == set()
+    manual = "".join(read(page) for page in PAGES if re.fullmatch(r"docs/(keeper/)?[^/]+", page))
+    assert set(re.findall(r"`((?:Engram|Keeper)[A-Z]\w+)`", manual)) - set(severities) == set()
+
+
+def test_no_example_trusts_any_signer():
+    assert [page for page in PAGES if any("--trust-any-signer" in body for _, body in FENCE.findall(read(page)))] == []
 
 
 def test_troubleshooting_messages_are_in_the_source():

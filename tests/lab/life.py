@@ -14,7 +14,7 @@ from harness.programs import KUBERNETES_VERSION
 FIRST_VERSION = "1.34.0"
 RELEASE_IMAGE = "localhost/engram/etcd:3.7.3-engram.0.1.0"
 PROTECTED_RPO_SECONDS = 11  # of the policy `critical`
-UNDERSTATED_SECONDS = 2  # see "The verdict" in docs/status.md
+UNDERSTATED_SECONDS = 2  # see "When `status` is wrong or late" in docs/status.md
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
 

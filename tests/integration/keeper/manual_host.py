@@ -61,6 +61,8 @@ class Host:
         (CONFIG_DIR / "dashboard-token").write_text(os.urandom(32).hex())
 
         self.kube = FakeKube(self)
+        Path("/etc/kubernetes").mkdir()
+        shutil.copy(self.kube.kubeconfig(), "/etc/kubernetes/admin.conf")
         self.s3 = FakeS3()
         cleanup.callback(self.s3.close)
         east_minutes = (NOW_MINUTES - int(time.time()) // 60) % (24 * 60)

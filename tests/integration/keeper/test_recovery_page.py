@@ -4,6 +4,7 @@ import re
 import shutil
 import subprocess
 
+from manual_host import write_kit
 from rig import BIN, ROOT
 
 
@@ -31,8 +32,8 @@ def test_the_commands_of_the_recovery_page_run(new_rig):
     shutil.rmtree(r.keeper.state_dir)
     for lost in (r.keeper.config, r.keeper.sign, r.keeper.identity):
         lost.unlink()
-    env.update(STORE=str(r.keeper.store()), IDENTITY=str(r.keeper.recovery), SIGNER=r.keeper.signer, TMPDIR=str(r.folder),
-               ENGRAM_KEEPER_DATA_DIR=str(r.folder / "site"))
+    write_kit(r.keeper, r.folder / "recovery-kit")
+    env.update(TMPDIR=str(r.folder), ENGRAM_KEEPER_DATA_DIR=str(r.folder / "site"))
     [apply] = [line for line in run(from_nothing).splitlines() if " apply " in line]
     assert str(r.folder / "site") in apply
     run(apply)
