@@ -20,6 +20,7 @@
 #include "history/records.h"
 #include "kube/diff.h"
 #include "mvcc/key_value.h"
+#include "ops/command_target.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "undelete/revert.h"
@@ -344,11 +345,19 @@ class DeletionFinder {
                       name, base::Message(read)));
     }
     if (missing.empty()) return;
+    changes::CommandTarget target = ops::TargetOf(context_);
+    if (!request_.kubeconfig.empty()) target.kubeconfig = request_.kubeconfig;
+    for (const auto& [flag, value] : {std::pair("--context", request_.kube_context),
+                                      std::pair("--timeline", request_.timeline)}) {
+      if (!value.empty()) target.flags.insert(target.flags.end(), {flag, value});
+    }
+    const std::string arguments = fmt::format("{}{} --since {}", head.IsNamespace() ? "-n " : "",
+                                              text::ShellQuote(head.name), since);
     context_.messages.Warn(
         fmt::format("{} object(s), such as {}, were deleted just before {} and are not in this "
-                    "plan; `undelete {}{} --since {}` restores them too",
+                    "plan; `{}` restores them too",
                     missing.size(), text::Escape(kube::DisplayName(*missing.begin())), name,
-                    head.IsNamespace() ? "-n " : "", text::ShellQuote(head.name), since));
+                    changes::CommandLine(target, "undelete", arguments)));
   }
 
   // The end of the first window of restore points that reaches `revision`.

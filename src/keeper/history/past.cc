@@ -13,6 +13,7 @@
 #include "catalog/windows.h"
 #include "history/histories.h"
 #include "kube/diff.h"
+#include "ops/command_target.h"
 #include "text/escape.h"
 #include "text/format.h"
 
@@ -250,7 +251,9 @@ std::string DeletionHint(const Context& context, const Backups& backups, const F
   if (!last.deleted) return "";
   return fmt::format(
       ": it was deleted at {}; --at {} shows it{}", text::TimeText(last.seen.to), last.revision - 1,
-      object.has_value() ? fmt::format(", and `undelete {}` restores it", kube::ShellName(*object))
+      object.has_value() ? fmt::format(", and `{}` shows how to bring it back",
+                                       changes::CommandLine(ops::TargetOf(context), "undelete",
+                                                            kube::ShellName(*object)))
                          : "");
 }
 
@@ -442,10 +445,12 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
                     count, count == 1 ? "is" : "are"));
   }
   if (!result.entries.empty()) return result;
-  context.messages.Note(fmt::format(
-      "no key matches {0}: history takes a whole key or TYPE/NAME; `export --prefix {0}` lists the "
-      "keys that begin with it",
-      text::ShellQuote(request.name)));
+  context.messages.Note(
+      fmt::format("no key matches {}: history takes a whole key or TYPE/NAME; `{}` lists the "
+                  "keys that begin with it",
+                  text::ShellQuote(request.name),
+                  changes::CommandLine(ops::TargetOf(context), "export",
+                                       "--prefix " + text::ShellQuote(request.name))));
   return result;
 }
 

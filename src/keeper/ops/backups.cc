@@ -39,7 +39,12 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
                               changes::CommandLine(TargetOf(context), "verify", ""),
                               findings.size()));
   }
-  if (!findings.empty() && backups.catalog().untrusted_signer) {
+  if (!findings.empty() && backups.catalog().untrusted_signer && !context.kit.empty()) {
+    messages.Warn(
+        fmt::format("backups of a signer that {} lacks are left out, and may be the newest: use "
+                    "the newest kit, or add --trusted-signer",
+                    context.kit));
+  } else if (!findings.empty() && backups.catalog().untrusted_signer) {
     messages.Note(
         "if that key is yours, add it to trusted_signers (--trusted-signer); `list "
         "--trust-any-signer` prints it");

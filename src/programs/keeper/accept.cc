@@ -2,13 +2,14 @@
 #include <fmt/format.h>
 
 #include "commands.h"
+#include "ops/command_target.h"
 #include "ops/decide.h"
 #include "text/escape.h"
 
 namespace keeper {
 namespace {
 
-std::string AcceptText(const ops::AcceptResult& result) {
+std::string AcceptText(const Session& session, const ops::AcceptResult& result) {
   if (result.accepted.empty()) return "no snapshot is suspect: nothing to accept\n";
   std::string out;
   bool all_trusted = true;
@@ -20,7 +21,8 @@ std::string AcceptText(const ops::AcceptResult& result) {
   if (!all_trusted) {
     return out +
            "The alarm has ended, and retention resumes. Snapshots that were set aside may hold a "
-           "wrong value: replace the member that is wrong, then run `engram-keeper backup`.\n";
+           "wrong value: replace the member that is wrong, then run `" +
+           ops::ConfiguredCommand(session.context(), "backup") + "`.\n";
   }
   return out +
          "`latest` now means the cluster as it is, and retention resumes. Earlier backups will "
@@ -33,7 +35,7 @@ int RunAccept(const Invocation& invocation) {
   if (opened != kOk) return opened;
   const auto result = ops::Accept(session.context());
   if (!result.ok()) return Fail(result.status());
-  return Print(session, ops::ToJson(*result), [&] { return AcceptText(*result); });
+  return Print(session, ops::ToJson(*result), [&] { return AcceptText(session, *result); });
 }
 
 }  // namespace

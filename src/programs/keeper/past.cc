@@ -202,7 +202,7 @@ int RunDiff(const Invocation& invocation) {
   return Fail(result->outcome);
 }
 
-std::string KeyHistoryText(const history::HistoryResult& result, const std::string& timeline) {
+std::string KeyHistoryText(const Session& session, const history::HistoryResult& result) {
   std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"}};
   for (const history::HistoryEntry& entry : result.entries) {
     const restore::Change& change = entry.change;
@@ -212,10 +212,14 @@ std::string KeyHistoryText(const history::HistoryResult& result, const std::stri
   }
   const restore::Change& last = result.entries.back().change;
   if (!last.deleted) return Table(rows);
-  return Table(rows) +
-         fmt::format("`get --at {} {}{}{}` shows what was deleted\n", last.revision - 1,
-                     timeline.empty() ? "" : "--timeline " + timeline + " ",
-                     result.key.starts_with('-') ? "-- " : "", text::ShellQuote(result.key));
+  changes::CommandTarget target = ops::TargetOf(session.context());
+  if (const std::string& timeline = session.flags().String("timeline"); !timeline.empty()) {
+    target.flags.insert(target.flags.end(), {"--timeline", timeline});
+  }
+  return Table(rows) + fmt::format("`{} --at {} {}{}` shows what was deleted\n",
+                                   changes::CommandLine(target, "get", ""), last.revision - 1,
+                                   result.key.starts_with('-') ? "-- " : "",
+                                   text::ShellQuote(result.key));
 }
 
 std::string ObjectHistoryText(const Session& session, const history::HistoryResult& result,
@@ -261,7 +265,7 @@ int RunHistory(const Invocation& invocation) {
   Print(session, history::ToJson(*result), [&]() -> std::string {
     if (result->entries.empty()) return "";
     return result->object.has_value() ? ObjectHistoryText(session, *result, *result->object)
-                                      : KeyHistoryText(*result, flags.String("timeline"));
+                                      : KeyHistoryText(session, *result);
   });
   return Fail(result->outcome);
 }

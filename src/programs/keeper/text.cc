@@ -69,14 +69,14 @@ int Print(const Session& session, const nlohmann::json& json,
 }
 
 int Fail(int code, std::string_view text) {
+  // The error follows the result that it refers to. main reports a failure to write.
+  std::fflush(stdout);
   fmt::print(stderr, "engram-keeper: {}\n", text::EscapeLines(text));
   return code;
 }
 
 int Fail(const absl::Status& status) {
   if (status.ok()) return kOk;
-  // The error follows the result that it refers to. main reports a failure to write.
-  std::fflush(stdout);
   return Fail(ops::ExitOf(status), base::Message(status));
 }
 

@@ -24,7 +24,7 @@ def a_deleted_key_is_found_and_shown(kind):
         for entry in history:
             assert entry["not_before"] <= entry["not_after"], entry
         text = r.keeper.ok("history", key).out
-        assert f"get --at {deleted - 1} {key}" in text, text
+        assert f"`engram-keeper get prod --config {r.keeper.config} --at {deleted - 1} {key}`" in text, text
         got = r.keeper.json("get", "--at", str(deleted - 1), key)
         assert (got["value"], got["create_revision"], got["mod_revision"], got["version"], got["lease"]) == ("second", created, changed, 2, lease), got
         assert r.keeper.ok("get", "--at", str(created), key).out == "first\n"

@@ -67,6 +67,7 @@ def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
     configured = ["--config", "new/keeper.yaml"]
     host.run(*configured, "backup")
     host.run(*configured, "status", "--check")
+    assert "use the newest kit" in host.run("get", "/a", "--kit", "recovery-kit").err
     unread = host.run(*configured, "verify", "--all", "--deep", code=KEY).out
     assert "UNREAD" in unread and "DAMAGED" not in unread, unread
 

@@ -39,7 +39,7 @@ def test_keys_stay_text_and_no_match_is_said(r):
     deleted = r.client.delete(key)
     r.keeper.ok("backup")
     assert r.keeper.ok("diff", "2", str(deleted - 1)).out == "created   /x\\x1b[2J\\n'$(touch owned)\n"
-    hint = re.search(r"`(get .*)` shows", r.keeper.ok("history", key).out)[1]
+    hint = re.search(r"`engram-keeper (get .*)` shows", r.keeper.ok("history", key).out)[1]
     shown = subprocess.run(["bash", "-c", f"{KEEPER} --config {r.keeper.config} {hint}"], capture_output=True, cwd=r.folder, check=True)
     assert shown.stdout == b"raw\x1b\n" and not (r.folder / "owned").exists()
     for words in (["history", "shop"], ["export", "--prefix", "shop"], ["diff", "2", "3", "--prefix", "shop"]):

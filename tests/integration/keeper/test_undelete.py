@@ -66,13 +66,13 @@ def test_what_was_deleted_just_before_its_namespace_is_not_silently_left_out(new
         kube.remove(key_of(*name))
     kube.remove(key_of("CustomResourceDefinition", "widgets.example.com"))
     kube.archive()
-    assert "`undelete widgets.example.com --since" in kube.keeper.ok("undelete", "crd/widgets.example.com").err
+    assert "`engram-keeper undelete prod widgets.example.com --since" in kube.keeper.ok("undelete", "crd/widgets.example.com").err
     kube.delete_namespace("shop")
     kube.archive()
 
     warning = kube.keeper.ok(*undelete(kube, "namespace/shop")).err
     assert "2 object(s), such as secret/password -n shop, were deleted just before namespace/shop" in warning
-    kube.keeper.ok(*undelete(kube, *warning.split("`")[1].split()[1:], "--yes"))
+    assert kube.keeper.plain(*warning.split("`")[1].split()[1:], "--yes").code == 0
     assert kube.content() == wanted
 
 

@@ -1002,7 +1002,7 @@ def get_leads_to_what_was_deleted_and_can_be_applied(space):
     space.apply("ConfigMap", "a", data={"v": "1"})
     space.delete("ConfigMap", "a")
     hint = space.keeper.fails(USAGE, "get", "cm/a", "-n", space.name, "--at", str(space.plane.archive())).err
-    assert f"`undelete configmap/a -n {space.name}` restores it" in hint
+    assert f"`engram-keeper undelete prod configmap/a -n {space.name} " in hint
     words = ["get", "cm/a", "-n", space.name, "--at", hint.split("--at ")[1].split()[0]]
     assert "--for-apply" in space.keeper.ok(*words).err
     space.create("ConfigMap", "a", data={"v": "2"})
