@@ -247,7 +247,7 @@ class Backend {
   virtual absl::StatusOr<uint32_t> Hash() = 0;
   // Copies the live pages into a new file while serving goes on, and puts it in place. Waits for
   // the end. ResourceExhausted when the disk has not room for the copy; Aborted when the backend
-  // stops. If one is running already, this one follows it.
+  // stops. Callers share a run, unless a compaction has come since it began.
   virtual absl::Status Defragment() = 0;
 
   // --- any thread ---
@@ -280,8 +280,8 @@ class Backend {
   // Null if they have to be scanned.
   virtual std::shared_ptr<const RecordSummaries> TakeSummaries() = 0;
   // The job is stepped by the loop until it says it has nothing to do; WakeJob() makes the loop ask
-  // again. Steps run on the backend thread, never beside a defragmentation. SetJob waits for a
-  // running step; null removes the job.
+  // again. Steps run on the backend thread. SetJob waits for a running step;
+  // null removes the job.
   virtual void SetJob(BackendJob* job) = 0;
   virtual void WakeJob() = 0;
   // Within a job step: visits committed records from `from` on.

@@ -432,14 +432,13 @@ absl::Status BoltBackend::StepLocked(base::Duration now, base::Duration* next) {
   }
   if (commit) RETURN_IF_ERROR(CommitSealed());
 
-  // The copy must not miss deletions, so a compaction that runs ends first, and one that comes
-  // waits.
   if (job_woken) job_active_ = true;
-  if (job_ != nullptr && job_active_ && defragmentation_ == nullptr && now >= job_due_) {
+  if (job_ != nullptr && job_active_ && now >= job_due_) {
     ASSIGN_OR_RETURN(const std::optional<base::Duration> pause, job_->Step());
     job_active_ = pause.has_value();
     if (pause.has_value()) job_due_ = options_.clock->Monotonic() + *pause;
   }
+  // A defragmentation begins after the running compaction, which leaves less to copy.
   if (defragment && (defragmentation_ != nullptr || !job_active_ || job_ == nullptr)) {
     if (defragmentation_ == nullptr || now >= defragmentation_due_) {
       RETURN_IF_ERROR(StepDefragmentation(now));
@@ -450,11 +449,10 @@ absl::Status BoltBackend::StepLocked(base::Duration now, base::Duration* next) {
 
   std::lock_guard lock(mutex_);
   *next = std::min({retired_due, index_file_due, HeldLocked() ? kNever : commit_due_});
-  if (defragmentation_ != nullptr) {
-    *next = std::min(*next, defragmentation_due_);
-  } else if (job_ != nullptr && job_active_) {
+  if (defragmentation_ != nullptr) *next = std::min(*next, defragmentation_due_);
+  if (job_ != nullptr && job_active_) {
     *next = std::min(*next, job_due_);
-  } else if (!defragment_requests_.empty()) {
+  } else if (defragmentation_ == nullptr && !defragment_requests_.empty()) {
     *next = now;
   }
   if (HeldLocked()) {
@@ -515,12 +513,7 @@ absl::Status BoltBackend::CommitSealed() {
     index_file_.BeforeCommit(*tx, batches);
     ASSIGN_OR_RETURN(const bolt::CommitStats stats, tx->Commit());
     ASSIGN_OR_RETURN(std::shared_ptr<const CommittedState> state, CommittedState::Begin(db_));
-    if (defragmentation_ != nullptr) {
-      for (const auto& batch : batches) {
-        defragmentation_->replay.push_back(batch);
-        defragmentation_->replay_bytes += batch->bytes();
-      }
-    }
+    if (defragmentation_ != nullptr) KeepForReplay({.batches = batches});
     ViewPtr old_view;
     {
       std::lock_guard lock(mutex_);
@@ -751,6 +744,7 @@ void BoltBackend::SetJob(BackendJob* job) {
   job_ = job;
   job_active_ = false;
   TakeDeletions();
+  if (defragmentation_ != nullptr) defragmentation_->deleted.clear();
 }
 
 void BoltBackend::WakeJob() {
@@ -785,17 +779,27 @@ std::unique_ptr<bolt::WriteTx> BoltBackend::TakeDeletions() {
   return std::move(deletions_);
 }
 
-absl::Status BoltBackend::DeleteRecords(const RecordRun& run) {
-  const bool first = deletions_ == nullptr;
-  ASSIGN_OR_RETURN(bolt::WriteTx* const tx, BeginDeletions());
-  ASSIGN_OR_RETURN(bolt::WriteBucket* const records, tx->bucket(BucketName(Bucket::kKey)));
+absl::StatusOr<uint64_t> BoltBackend::DeleteRun(bolt::WriteTx& tx, const RecordRun& run) {
+  ASSIGN_OR_RETURN(bolt::WriteBucket* const records, tx.bucket(BucketName(Bucket::kKey)));
   records->set_fill_percent(kKeyFillPercent);
   // The end is exclusive: the last key and one zero byte.
   std::string end(RevisionKeyBytes(run.last.revision, run.last.tombstone).view());
   end.push_back('\0');
-  ASSIGN_OR_RETURN(
-      const uint64_t deleted,
-      records->DeleteRange(RevisionKeyBytes(run.first.revision, run.first.tombstone).view(), end));
+  return records->DeleteRange(RevisionKeyBytes(run.first.revision, run.first.tombstone).view(),
+                              end);
+}
+
+absl::Status BoltBackend::PutMeta(bolt::WriteTx& tx, std::string_view key, std::string_view value) {
+  if (key.empty()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(bolt::WriteBucket* const meta, tx.bucket(BucketName(Bucket::kMeta)));
+  return meta->Put(key, value);
+}
+
+absl::Status BoltBackend::DeleteRecords(const RecordRun& run) {
+  const bool first = deletions_ == nullptr;
+  ASSIGN_OR_RETURN(bolt::WriteTx* const tx, BeginDeletions());
+  ASSIGN_OR_RETURN(const uint64_t deleted, DeleteRun(*tx, run));
+  if (defragmentation_ != nullptr) defragmentation_->deleted.push_back(run);
   index_file_.OnDeleted(run, deleted);
   pending_deletions_.records += deleted;
   ++pending_deletions_.runs;
@@ -809,12 +813,11 @@ absl::Status BoltBackend::DeleteRecords(const RecordRun& run) {
 absl::Status BoltBackend::CommitDeletions(std::string_view meta_key, std::string_view meta_value) {
   RETURN_IF_ERROR(BeginDeletions().status());
   const std::unique_ptr<bolt::WriteTx> tx = TakeDeletions();
-  if (!meta_key.empty()) {
-    ASSIGN_OR_RETURN(bolt::WriteBucket* const meta, tx->bucket(BucketName(Bucket::kMeta)));
-    RETURN_IF_ERROR(meta->Put(meta_key, meta_value));
-  }
+  RETURN_IF_ERROR(PutMeta(*tx, meta_key, meta_value));
   index_file_.BeforeCommit(*tx, {});
   RETURN_IF_ERROR(tx->Commit().status());
+  if (defragmentation_ != nullptr)
+    KeepForReplay({.meta_key = std::string(meta_key), .meta_value = std::string(meta_value)});
   if (!meta_key.empty()) index_file_.OnCompacted();
   // No batch was concerned: the new pages become what readers pin, the old ones can be freed.
   ASSIGN_OR_RETURN(std::shared_ptr<const CommittedState> state, CommittedState::Begin(db_));

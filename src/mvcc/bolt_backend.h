@@ -79,14 +79,28 @@ class BoltBackend final : public Backend {
     uint64_t batch_number = 0;  // durable once this batch is
     Done done;
   };
+  // What one commit has changed, in this order.
+  struct Changes {
+    std::vector<RecordRun> deleted = {};
+    std::vector<std::shared_ptr<const Batch>> batches = {};
+    std::string meta_key = {};
+    std::string meta_value = {};
+
+    uint64_t bytes() const;
+  };
   // A defragmentation between two steps. Touched under step_mutex_ only.
   struct Defragmentation {
     std::shared_ptr<OpenDb> target;
     std::string path;
     std::unique_ptr<bolt::ReadTx> source;
-    std::unique_ptr<bolt::CompactCopier> copier;      // null once everything is copied
-    std::deque<std::shared_ptr<const Batch>> replay;  // committed since to the old file
+    std::unique_ptr<bolt::CompactCopier> copier;  // null once everything is copied
+    std::deque<Changes> replay;                   // committed since to the old file
     uint64_t replay_bytes = 0;
+    std::vector<RecordRun> deleted;  // from the old file, and not committed yet
+    bool met_compaction = false;
+    size_t callers = 0;       // the requests that came before it began
+    uint64_t step_bytes = 0;  // of the last step of the copy
+    uint64_t step_index = 0;  // the last entry before that step
     base::Duration started{};
     int rounds = 0;  // replays that met new batches at their end
   };
@@ -116,9 +130,13 @@ class BoltBackend final : public Backend {
                             uint64_t* operations);
   absl::StatusOr<bolt::WriteTx*> BeginDeletions();
   std::unique_ptr<bolt::WriteTx> TakeDeletions();
+  static absl::StatusOr<uint64_t> DeleteRun(bolt::WriteTx& tx, const RecordRun& run);
+  static absl::Status PutMeta(bolt::WriteTx& tx, std::string_view key, std::string_view value);
   absl::Status StepLocked(base::Duration now, base::Duration* next);
   absl::Status StepDefragmentation(base::Duration now);
   absl::Status BeginDefragmentation(base::Duration now);
+  absl::Status CopyOnce();
+  void KeepForReplay(Changes changes);
   absl::Status ReplayOnce();
   absl::Status SwapFiles();
   void EndDefragmentation(const absl::Status& status);

@@ -1,12 +1,9 @@
 // The online defragmentation of the db file, as steps of the backend's loop:
 //
-//   copy     the pages of one read transaction go into db.tmp.<random>, a step with a sync of its
-//   own at a time; commits
-//            of batches to the old file go on between the steps, and the batches are kept
-//   replay   kept batches are committed to the new file, one at a time
-//   swap     once a commit to the old file leaves nothing pending at a border: the last batches are
-//   replayed, the new file
-//            (synced and locked) is renamed over the old one, and becomes what readers pin
+//   copy     the pages of one read transaction go into db.tmp.<random>, in synced steps. Writes
+//            and compactions go on in the old file, and their changes are kept
+//   replay   the kept changes are committed to the new file
+//   swap     the last changes are replayed, and the new file is renamed over the old one
 //
 // Until the rename the old file is whole and in use; the new one is then equal to it.
 #include <utility>
@@ -20,6 +17,10 @@ namespace {
 
 // Batches kept for the replay; a writer that outruns the copy beyond this ends the defragmentation.
 constexpr uint64_t kReplayBytesMax = 512u << 20;
+constexpr size_t kDefragmentRequestsMax = 1024;
+// Small steps keep the WAL's syncs quick. While nothing is written, each is this much larger than
+// the last, up to its square.
+constexpr uint64_t kIdleStepGrowth = 8;
 constexpr base::Duration kRetirePause = std::chrono::milliseconds(10);
 // What a file grows by beyond need, and so the least room to ask for.
 constexpr uint64_t kGrowthBytes = 16u << 20;
@@ -66,6 +67,8 @@ void BoltBackend::StartDefragment(Done done) {
       refused = fatal_;
     } else if (stopping_) {
       refused = absl::AbortedError("defragmentation: the server stops");
+    } else if (defragment_requests_.size() >= kDefragmentRequestsMax) {
+      refused = absl::ResourceExhaustedError("defragmentation: too many calls wait for it already");
     } else {
       defragmenting_ = true;
       defragment_requests_.push_back(std::move(done));
@@ -103,6 +106,8 @@ absl::Status BoltBackend::BeginDefragmentation(base::Duration now) {
   job->target->db = *std::move(target);
   job->source = db_->db->BeginRead();
   job->copier = std::make_unique<bolt::CompactCopier>(*job->source, *job->target->db);
+  std::lock_guard lock(mutex_);
+  job->callers = defragment_requests_.size();
   defragmentation_ = std::move(job);
   return absl::OkStatus();
 }
@@ -116,18 +121,13 @@ absl::Status BoltBackend::StepDefragmentation(base::Duration now) {
     RETURN_IF_ERROR(CommitSealed());
     status = BeginDefragmentation(now);
   } else if (defragmentation_->copier != nullptr) {
-    const absl::StatusOr<bool> done =
-        defragmentation_->copier->Step(options_.defragment_step_bytes);
-    status = done.status();
-    if (done.ok() && *done) {
-      defragmentation_->copier.reset();
-      defragmentation_->source.reset();
-    }
-  } else if (!defragmentation_->replay.empty() && defragmentation_->rounds < 1000) {
+    status = CopyOnce();
+  } else if (defragmentation_->replay.size() > 2 && defragmentation_->rounds < 1000) {
     status = ReplayOnce();
   } else {
     ++defragmentation_->rounds;
     RETURN_IF_ERROR(CommitSealed());
+    if (deletions_ != nullptr) RETURN_IF_ERROR(CommitDeletions({}, {}));
     // A large remainder is replayed in paced steps first; a small one now, so that the two files
     // are equal.
     if (defragmentation_->replay_bytes <= options_.defragment_step_bytes ||
@@ -138,6 +138,8 @@ absl::Status BoltBackend::StepDefragmentation(base::Duration now) {
         EndDefragmentation(absl::OkStatus());
         return absl::OkStatus();
       }
+    } else {
+      status = ReplayOnce();
     }
   }
   if (status.ok() && defragmentation_->replay_bytes > kReplayBytesMax) {
@@ -153,15 +155,54 @@ absl::Status BoltBackend::StepDefragmentation(base::Duration now) {
   return absl::OkStatus();
 }
 
+absl::Status BoltBackend::CopyOnce() {
+  Defragmentation& job = *defragmentation_;
+  const uint64_t index = consistent_index();
+  const uint64_t least = options_.defragment_step_bytes;
+  if (std::exchange(job.step_index, index) != index) job.step_bytes = 0;
+  job.step_bytes = std::clamp(job.step_bytes * kIdleStepGrowth, least,
+                              least * kIdleStepGrowth * kIdleStepGrowth);
+  ASSIGN_OR_RETURN(const bool done, job.copier->Step(job.step_bytes));
+  if (done) {
+    job.copier.reset();
+    job.source.reset();
+  }
+  return absl::OkStatus();
+}
+
+uint64_t BoltBackend::Changes::bytes() const {
+  uint64_t sum = deleted.size() * sizeof(RecordRun);
+  for (const auto& batch : batches) sum += batch->bytes();
+  return sum;
+}
+
+// After each commit to the old file, which takes the pending deletions with it.
+void BoltBackend::KeepForReplay(Changes changes) {
+  Defragmentation& job = *defragmentation_;
+  changes.deleted = std::exchange(job.deleted, {});
+  job.met_compaction |= !changes.deleted.empty();
+  job.replay_bytes += changes.bytes();
+  job.replay.push_back(std::move(changes));
+}
+
+// At least two commits become one, so that the replay gains on a writer that commits at each step.
 absl::Status BoltBackend::ReplayOnce() {
   Defragmentation& job = *defragmentation_;
-  const std::vector<std::shared_ptr<const Batch>> batches{job.replay.front()};
-  uint64_t operations = 0;
   ASSIGN_OR_RETURN(const std::unique_ptr<bolt::WriteTx> tx, job.target->db->BeginWrite());
-  RETURN_IF_ERROR(WriteBatches(*tx, batches, &operations));
+  uint64_t operations = 0;
+  uint64_t bytes = 0;
+  std::ptrdiff_t taken = 0;
+  for (const Changes& changes : job.replay) {
+    if (taken >= 2 && bytes >= options_.defragment_step_bytes) break;
+    for (const RecordRun& run : changes.deleted) RETURN_IF_ERROR(DeleteRun(*tx, run).status());
+    RETURN_IF_ERROR(WriteBatches(*tx, changes.batches, &operations));
+    RETURN_IF_ERROR(PutMeta(*tx, changes.meta_key, changes.meta_value));
+    bytes += changes.bytes();
+    ++taken;
+  }
   RETURN_IF_ERROR(tx->Commit().status());
-  job.replay_bytes -= batches.front()->bytes();
-  job.replay.pop_front();
+  job.replay_bytes -= bytes;
+  job.replay.erase(job.replay.begin(), job.replay.begin() + taken);
   return absl::OkStatus();
 }
 
@@ -192,7 +233,11 @@ absl::Status BoltBackend::SwapFiles() {
 
 void BoltBackend::EndDefragmentation(const absl::Status& status) {
   base::Duration total{};
+  size_t served = SIZE_MAX;
   if (defragmentation_ != nullptr) {
+    // Later callers may have come for what a compaction has freed since. They share another run.
+    if (status.ok() && (defragmentation_->met_compaction || job_active_))
+      served = defragmentation_->callers;
     total = options_.clock->Monotonic() - defragmentation_->started;
     const std::string scratch = defragmentation_->path;
     defragmentation_.reset();
@@ -204,11 +249,8 @@ void BoltBackend::EndDefragmentation(const absl::Status& status) {
   {
     std::lock_guard lock(mutex_);
     requests.swap(defragment_requests_);
-    // Those who came later get a run of their own: a compaction may have freed more since.
-    while (status.ok() && requests.size() > 1) {
-      defragment_requests_.push_back(std::move(requests[1]));
-      requests.erase(requests.begin() + 1);
-    }
+    for (; requests.size() > served; requests.pop_back())
+      defragment_requests_.push_back(std::move(requests.back()));
     defragmenting_ = !defragment_requests_.empty();
   }
   for (Done& done : requests) done(status);

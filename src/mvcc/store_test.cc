@@ -395,6 +395,57 @@ TEST(Hash, FollowsThePublishedVectors) {
   EXPECT_EQ(stored.compact_revision, 5);
 }
 
+// A defragmentation of 100 keys with 3 MB of history has begun, and a second caller has come.
+class TwoDefragmentCallers : public testing::Test {
+ protected:
+  void SetUp() override {
+    t_.setup_.clock = &clock_;
+    t_.setup_.defragment_step_bytes = 1 << 10;
+    ASSERT_OK(t_.Open());
+    for (int i = 0; i < 3000; ++i) t_.Put("k" + std::to_string(i % 100), std::string(1000, 'v'));
+    t_.FinishCompactions();
+    Call();
+    t_.backend->RunOnce();
+    Call();
+  }
+  void Call() {
+    t_.backend->StartDefragment([this](const absl::Status& status) {
+      EXPECT_OK(status);
+      ++ended_;
+    });
+  }
+  // Returns how many calls have ended after the next run.
+  int FinishRun() {
+    for (const int before = ended_; ended_ == before; ++steps_) {
+      clock_.now += std::chrono::milliseconds(5);
+      t_.backend->RunOnce();
+    }
+    return ended_;
+  }
+
+  ManualClock clock_;
+  int ended_ = 0;
+  int steps_ = 0;
+  TestStore t_;
+};
+
+TEST_F(TwoDefragmentCallers, ShareARunOfLargeStepsOnAnIdleStore) {
+  EXPECT_EQ(FinishRun(), 2);
+  EXPECT_LT(steps_, 150);
+}
+
+TEST_F(TwoDefragmentCallers, LetACompactionPassAndThenRunOnceMore) {
+  ASSERT_OK(t_.Compact(t_.Put("k0", "during the copy")));
+  t_.FinishCompactions();
+  EXPECT_EQ(ended_, 0);
+  Call();
+  ASSERT_OK_AND_ASSIGN(const uint32_t hash, t_.backend->Hash());
+  ASSERT_EQ(FinishRun(), 1);
+  EXPECT_EQ(t_.backend->Hash().value(), hash);
+  EXPECT_EQ(FinishRun(), 3);
+  EXPECT_LT(t_.backend->sizes().file_bytes, 300'000U);
+}
+
 TEST(Defragmentation, KeepsContentsAndShrinks) {
   TestStore::Setup setup;
   setup.defragment_step_bytes = 64 << 10;
