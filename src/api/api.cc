@@ -37,10 +37,10 @@ bool IsShortCall(const rpc::MethodInfo& method) {
 }
 
 // A member that is stuck on its disk still hears heartbeats, but its watchers get no events. They
-// are better off at another member, if there is one.
+// are better off at another member, if the cluster goes on.
 bool FollowsALeader(const member::Member& member) {
-  if (member.leader() == raft::kNoNode) return false;
-  return !member.status().stuck_on_disk || member.membership()->Voters().size() == 1;
+  return (member.leader() != raft::kNoNode && !member.status().stuck_on_disk) ||
+         member.status().waits_out_stall;
 }
 
 }  // namespace

@@ -53,13 +53,14 @@ raft::NodeId BestSuccessor(std::span<const Successor> successors) {
 }
 
 bool ShouldHandOver(Fitness own, std::span<const Successor> successors, size_t voters) {
+  // Applying ahead hides a slow WAL, and each hand-over restarts every lease.
+  if (own == Fitness::kSlowWal) return false;
   const auto fitter = std::count_if(successors.begin(), successors.end(),
                                     [own](const Successor& other) { return other.fitness < own; });
-  if (fitter == 0 || (own != Fitness::kSlowWal && own != Fitness::kWalHangs)) return fitter > 0;
+  if (fitter == 0 || own != Fitness::kWalHangs) return fitter > 0;
   // A successor that needs this member's WAL for its quorum would wait for it as well. But while
   // that WAL hangs, a voter can catch up only from a successor.
-  const auto joining =
-      own == Fitness::kWalHangs ? std::ranges::count(successors, true, &Successor::catching_up) : 0;
+  const auto joining = std::ranges::count(successors, true, &Successor::catching_up);
   return static_cast<size_t>(fitter + joining) > voters / 2;
 }
 

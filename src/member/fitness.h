@@ -43,10 +43,6 @@ Fitness FitnessOf(const FitnessFacts& facts, base::Duration election_timeout);
 
 // A slow member's db is as good as any other.
 constexpr bool MaySendDb(Fitness fitness) { return fitness < Fitness::kUnverified; }
-// Such a member leads correctly, and the cause often passes by itself.
-constexpr bool IsOnlySlow(Fitness fitness) {
-  return fitness == Fitness::kSlowWal || fitness == Fitness::kBehind;
-}
 
 // A voter that the leader reaches.
 struct Successor {

@@ -17,6 +17,12 @@ void FitnessMonitor::OnWalSync(base::Duration took, base::Duration now) {
   last_sync_ = now;
 }
 
+// A leader whose quorum needs stuck members steps down within two election timeouts.
+void FitnessMonitor::OnLeaderHeard(base::Duration now) {
+  if (stuck_on_disk_ && now - stuck_since_ > 2 * parts_.options.election_timeout())
+    left_behind_ = true;
+}
+
 Fitness FitnessMonitor::Assess(base::Duration now, base::Duration wal_wait,
                                base::Duration snap_file_wait) {
   if (now - wal_wait - last_sync_ > kSlowSyncMemory) slow_syncs_ = 0;
@@ -24,7 +30,12 @@ Fitness FitnessMonitor::Assess(base::Duration now, base::Duration wal_wait,
       parts_.state.alarms().List(static_cast<int>(AlarmType::kCorrupt));
   const base::Duration db_wait = DbWait(now);
   const base::Duration timeout = parts_.options.request_timeout();
-  stuck_on_disk_ = wal_wait > timeout || (db_wait > timeout && parts_.apply.waits_for_db());
+  const bool stuck = wal_wait > timeout || (db_wait > timeout && parts_.apply.waits_for_db());
+  if (!std::exchange(stuck_on_disk_, stuck) && stuck) {
+    stuck_since_ = now;
+    left_behind_ = false;
+  }
+  if (stuck) stall_ends_ = now + timeout;
 
   const uint64_t committed = parts_.status.committed_index;
   return FitnessOf(

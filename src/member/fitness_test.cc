@@ -48,6 +48,11 @@ TEST(FitnessRuleTest, TroubleWithTheWalNeedsAQuorumOfFitterVoters) {
   EXPECT_FALSE(ShouldHandOver(Fitness::kSlowWal, successors, 3));
 }
 
+TEST(FitnessRuleTest, ASlowWalIsNoReasonToHandOver) {
+  const std::vector<Successor> successors = {{.id = 2}, {.id = 3}};
+  EXPECT_FALSE(ShouldHandOver(Fitness::kSlowWal, successors, 3));
+}
+
 class FitnessTest : public ClusterTest {
  protected:
   void RunFor(int seconds) {

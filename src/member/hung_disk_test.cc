@@ -22,6 +22,21 @@ class HungDiskTest : public ClusterTest {
   }
 };
 
+TEST_F(HungDiskTest, AStuckMemberKeepsItsClientsUntilALeaderGoesOnWithoutIt) {
+  Start();
+  Node& leader = Leader();
+  const MemberStatus& last = nodes_[2]->member->status();
+  for (auto& node : nodes_) HangWal(*node, true);
+  BeginPut(leader, "k");
+  RunFor(14);
+  for (auto& node : nodes_) EXPECT_TRUE(node->member->status().waits_out_stall);
+
+  HangWal(*nodes_[0], false);
+  HangWal(*nodes_[1], false);
+  EXPECT_TRUE(Until([&] { return last.stuck_on_disk && !last.waits_out_stall; }));
+  HangWal(*nodes_[2], false);
+}
+
 TEST_F(HungDiskTest, CallsThroughAStuckFollowerEndByTheRequestTimeout) {
   Start();
   Node& follower = Follower();

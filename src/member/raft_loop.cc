@@ -101,6 +101,9 @@ void RaftLoop::Step(raft::Message message, base::Duration arrived) {
     case raft::MessageType::kApp:
       if (!message.entries.empty() && IsMemoryFull()) return;  // the leader sends them again
       break;
+    case raft::MessageType::kHeartbeat:
+      if (message.term >= node_->term()) fitness_.OnLeaderHeard(Now());
+      break;
     case raft::MessageType::kHeartbeatResp:
       if (message.term != node_->term()) break;
       listener_->OnFollowerFitness(
@@ -196,6 +199,7 @@ void RaftLoop::AssessFitness(base::Duration now) {
   const Fitness fitness =
       fitness_.Assess(now, parts_.writer.Wait(now), parts_.snapshotter.DiskWait(now));
   parts_.status.fitness = fitness;
+  parts_.status.waits_out_stall = fitness_.WaitsOutStall(now);
   parts_.status.stuck_on_disk = fitness_.stuck_on_disk();
   const MemberOptions& options = parts_.options;
   // Without pre-vote, a fit member whose log is too short raises the term again and again, and each

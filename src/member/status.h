@@ -20,6 +20,9 @@ struct MemberStatus {
   std::atomic<Fitness> fitness{Fitness::kFit};
   // A disk has not responded for a request timeout, and nothing is applied until it does.
   std::atomic<bool> stuck_on_disk{false};
+  // It is stuck, or just was, and no leader has gone on without it. So all members may share the
+  // stall, and its clients would gain nothing by moving.
+  std::atomic<bool> waits_out_stall{false};
   // A read of applied state is linearizable without a ReadIndex request: the only voter leads and
   // has applied an entry of its term.
   std::atomic<bool> read_now{false};

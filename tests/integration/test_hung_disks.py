@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import http.client
+import time
 
 import pytest
 from engram_testing import b64, wait_for
@@ -124,6 +125,22 @@ def test_a_watch_that_requires_a_leader_leaves_a_follower_whose_wal_hangs(cluste
 
     hung.stall_file.unlink()
     wait_for("calls to be taken again", lambda: hung.http("POST", "/v3/kv/range", '{"key": "aw=="}', requires_leader)[0] == 200)
+
+
+@pytest.mark.slow
+def test_watches_that_require_a_leader_outlive_a_stall_of_all_disks(cluster, cleanup):
+    leader, _ = start_three(cluster)
+    request = {"create_request": {"key": b64("k")}}
+    watches = [cleanup.enter_context(Stream(node, "/v3/watch", request, {"Grpc-Metadata-hasleader": "true"}, half_close=True)) for node in cluster.nodes]
+    assert all(watch.next()["result"]["created"] for watch in watches)
+    for node in cluster.nodes:
+        node.stall_file.touch()
+    assert put(leader, "stalls", "v").startswith(TIMED_OUT)
+    time.sleep(7)  # the stall lasts 14 s
+    for node in cluster.nodes:
+        node.stall_file.unlink()
+    wait_for("a write", lambda: leader.try_put("k", "v"))
+    assert all(watch.next()["result"]["events"] for watch in watches)
 
 
 @pytest.mark.slow

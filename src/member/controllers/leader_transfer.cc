@@ -10,7 +10,7 @@
 namespace member {
 namespace {
 
-// A leader that is only slow waits so long for that to pass, and so long between two hand-overs.
+// A leader that is only behind waits so long for that to pass, and so long between two hand-overs.
 constexpr base::Duration kSlowLeaderPatience = std::chrono::seconds(3);
 constexpr base::Duration kSlowLeaderInterval = std::chrono::minutes(1);
 
@@ -85,8 +85,8 @@ void LeaderTransfer::HandOverIfUnfit(base::Duration now) {
 
   // The wait also lets followers report a trouble that they share with this member.
   const base::Duration timeout = context_.options.election_timeout();
-  const base::Duration patience = IsOnlySlow(own) ? kSlowLeaderPatience : timeout / 2;
-  const base::Duration interval = IsOnlySlow(own) ? kSlowLeaderInterval : 2 * timeout;
+  const base::Duration patience = own == Fitness::kBehind ? kSlowLeaderPatience : timeout / 2;
+  const base::Duration interval = own == Fitness::kBehind ? kSlowLeaderInterval : 2 * timeout;
   outdone_since_ = outdone_since_.value_or(now);
   if (now - *outdone_since_ < patience || node.lead_transferee() != raft::kNoNode) return;
   if (handed_over_.has_value() && now - *handed_over_ < interval) return;
