@@ -13,7 +13,9 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "base/urls.h"
+#include "member/db_damage.h"
 #include "member/errors.h"
+#include "member/fault.h"
 #include "member/join.h"
 #include "member/peer_responses.h"
 #include "member/stored_log.h"
@@ -31,6 +33,12 @@ constexpr size_t kHashResponseBytesMax = 4096;
 constexpr const char* kCorruptionAdvice =
     "restart the corrupt member with --engram-auto-repair, or remove it from the cluster, delete "
     "its data directory and add it again";
+
+template <typename... Args>
+absl::Status WrongDbError(fmt::format_string<Args...> format, Args&&... args) {
+  return member::WithFault(member::Fault::kWrongDb,
+                           absl::DataLossError(fmt::format(format, std::forward<Args>(args)...)));
+}
 
 size_t PeersThatAre(const HashRound& round, PeerAgreement agreement) {
   return static_cast<size_t>(std::ranges::count_if(
@@ -229,7 +237,8 @@ void CorruptionChecker::CheckOwnAlarm() {
   if (std::exchange(own_alarm_checked_, raised) || !raised) return;
   const absl::Status status = CompareWithMajority().status();
   if (absl::IsDataLoss(status)) {
-    options_.exit(base::Annotate(status, "the next start replaces this member's db"));
+    options_.exit(
+        WrongDbError("the next start replaces this member's db: {}", base::Message(status)));
   } else if (!status.ok() && !stop_.is_set()) {
     LOG_WARN("failed to check this member's CORRUPT alarm", {"error", status});
   }
@@ -271,11 +280,11 @@ absl::Status CorruptionChecker::CheckAgainstWal(bool disputed) {
   }
   const std::optional<member::ChangedRecord>& changed = *found;
   if (!changed.has_value() || !(changed->certain || disputed)) return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kDataLoss,
-                          "{} found data inconsistency with {}its own WAL, which has another value "
-                          "for revision {} than its db: {}",
-                          base::IdToHex(member_.id()), disputed ? "peers and with " : "",
-                          changed->revision, kCorruptionAdvice);
+  return WrongDbError(
+      "{} found data inconsistency with {}its own WAL, which has another value "
+      "for revision {} than its db: {}",
+      base::IdToHex(member_.id()), disputed ? "peers and with " : "", changed->revision,
+      kCorruptionAdvice);
 }
 
 void CorruptionChecker::ConfirmDb() {
@@ -330,13 +339,12 @@ absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
       case StartDecision::kServeUnverified:
         return false;
       case StartDecision::kRefuse:
-        return base::MakeStatus(absl::StatusCode::kDataLoss,
-                                "{} found data inconsistency with peers: of {} peers, {} differ "
-                                "and {} are behind. If the "
-                                "others agree with each other ('engramctl endpoint hashkv'), {}",
-                                id, round.peers.size(),
-                                PeersThatAre(round, PeerAgreement::kDifferent),
-                                PeersThatAre(round, PeerAgreement::kBehind), kCorruptionAdvice);
+        return WrongDbError(
+            "{} found data inconsistency with peers: of {} peers, {} differ "
+            "and {} are behind. If the "
+            "others agree with each other ('engramctl endpoint hashkv'), {}",
+            id, round.peers.size(), PeersThatAre(round, PeerAgreement::kDifferent),
+            PeersThatAre(round, PeerAgreement::kBehind), kCorruptionAdvice);
       case StartDecision::kAskAgain:
         break;
     }
@@ -402,7 +410,9 @@ absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
     if (stats.live_keys > 0 || stats.compactions_running == 0) break;
     if (stop_.WaitFor(kHashRetryPause)) return member::StoppedError();
   }
-  return member_.store().HashByRevision(0);
+  absl::StatusOr<mvcc::HashKv> hash = member_.store().HashByRevision(0);
+  RETURN_IF_ERROR(member::WithDbAdvice(hash.status()));
+  return hash;
 }
 
 HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read) {

@@ -126,9 +126,9 @@ absl::Status JudgeRepeatedFirstStart(const MemberOptions& options, const wal::Me
         b->paths.wal_dir, base::IdToHex(made_for.node_id), base::IdToHex(made_for.cluster_id),
         base::IdToHex(b->member_id), base::IdToHex(b->cluster_id)));
   }
-  // As IsLostLog knows it. Autopilot has seen a log, and took this start for an ordinary one.
+  // Autopilot has seen a log, and took this start for an ordinary one.
   const absl::Status known = CheckNotBootstrapped(options, b->member_id, transport);
-  return known.ok() ? known : absl::DataLossError(fmt::format("raft: {}", base::Message(known)));
+  return known.ok() ? known : LostLogError(base::Message(known));
 }
 
 // Stale voters count against the quorum. While there is one, they can be removed like any member.

@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/status.h"
+#include "member/fault.h"
 #include "raft/codec.h"
 
 namespace member {
@@ -16,8 +17,8 @@ namespace {
 using AppliedEntries = std::span<const raft::Entry>;
 
 absl::Status WrongDb(const StoredLog& stored, const std::string& finding) {
-  return base::MakeStatus(absl::StatusCode::kDataLoss, "the db file {} {}. {}", stored.db.path,
-                          finding, kWrongDbAdvice);
+  return AsUnusableDb(
+      base::MakeStatus(absl::StatusCode::kDataLoss, "the db file {} {}", stored.db.path, finding));
 }
 
 absl::Status CheckDbTerm(const StoredLog& stored, AppliedEntries applied) {
@@ -90,14 +91,14 @@ absl::Status DbIsAhead(const StoredLog& stored) {
                                         stored.db.index, stored.dir, stored.last_index());
   if (torn.has_value()) {
     return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "the WAL segment {} is damaged at position {}: the db file {}. {}",
-                            torn->path, torn->offset, ahead, kDamagedLogAdvice);
+                            "the WAL segment {} is damaged at position {}: the db file {}",
+                            torn->path, torn->offset, ahead);
   }
   return base::MakeStatus(
       absl::StatusCode::kDataLoss,
       "the db file {} {}: they are not of the same time. If the db file was replaced, put back the "
-      "member's own. If not, the WAL has lost the end of {} or a later segment. {}",
-      stored.db.path, ahead, stored.recovered.last_segment, kDamagedLogAdvice);
+      "member's own. If not, the WAL has lost the end of {} or a later segment",
+      stored.db.path, ahead, stored.recovered.last_segment);
 }
 
 }  // namespace
@@ -109,7 +110,7 @@ absl::Status WithAdvice(const absl::Status& status, std::string_view advice) {
 
 absl::Status CheckDbMatchesLog(const StoredLog& stored) {
   CHECK_OP(stored.db.index, >=, stored.start.index);
-  if (stored.db.index > stored.last_index()) return DbIsAhead(stored);
+  if (stored.db.index > stored.last_index()) return AsDamagedLog(DbIsAhead(stored));
   const AppliedEntries applied(stored.entries.data(), stored.db.index - stored.start.index);
   RETURN_IF_ERROR(CheckDbMembers(stored, applied));
   RETURN_IF_ERROR(CheckDbTerm(stored, applied));

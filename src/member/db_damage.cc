@@ -13,6 +13,7 @@
 #include "bolt/damage.h"
 #include "bolt/db.h"
 #include "member/db_check.h"
+#include "member/fault.h"
 #include "member/stored_log.h"
 #include "mvcc/backend.h"
 #include "mvcc/damage.h"
@@ -231,7 +232,7 @@ absl::Status Salvage(const MemberOptions& options) {
 }  // namespace
 
 absl::Status WithDbAdvice(const absl::Status& status) {
-  if (!bolt::IsDamage(status)) return WithAdvice(status, kWrongDbAdvice);
+  if (!bolt::IsDamage(status)) return AsUnusableDb(status);
   return bolt::DamageError(base::Message(WithAdvice(status, kDamagedDbAdvice)));
 }
 

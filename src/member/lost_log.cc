@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "base/status.h"
+#include "member/fault.h"
 #include "member/join.h"
 #include "member/peer_responses.h"
 #include "member/stored_log.h"
@@ -19,18 +20,20 @@ std::string MarkerPath(const MemberOptions& options) {
 
 }  // namespace
 
-bool IsLostLog(const absl::Status& error) {
-  return absl::IsDataLoss(error) && base::Message(error).starts_with("raft: ");
+bool IsLostLog(const absl::Status& error) { return FaultOf(error) == Fault::kLostLog; }
+
+absl::Status LostLogError(std::string_view evidence) {
+  return WithFault(Fault::kLostLog,
+                   base::MakeStatus(absl::StatusCode::kDataLoss, "raft: {}", evidence));
 }
 
 bool LostLogGuard::Admits(const raft::Message& message) {
   if (IsRival(message)) {
-    parts_.on_fatal(base::MakeStatus(
-        absl::StatusCode::kDataLoss,
-        "raft: member {:x} acts for this cluster in term {}, but this member's log says that it "
+    parts_.on_fatal(LostLogError(fmt::format(
+        "member {:x} acts for this cluster in term {}, but this member's log says that it "
         "is the only voter: was it truncated, replaced or lost, or does a member of an earlier "
         "cluster still run?",
-        message.from, message.term));
+        message.from, message.term)));
     return false;
   }
   // The first leader knows what each member has acknowledged, and raft notices the loss itself.
@@ -83,10 +86,8 @@ void LostLogGuard::OnMembers(const absl::StatusOr<peer::Answer>& response) {
     in_doubt_ = false;
     return;
   }
-  parts_.on_fatal(base::MakeStatus(
-      absl::StatusCode::kDataLoss,
-      "raft: member {:x} has already been bootstrapped, but its log is new: was it lost?",
-      parts_.id));
+  parts_.on_fatal(LostLogError(fmt::format(
+      "member {:x} has already been bootstrapped, but its log is new: was it lost?", parts_.id)));
 }
 
 absl::Status RememberLostLog(const MemberOptions& options, const absl::Status& error) {

@@ -6,6 +6,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <string_view>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -19,6 +20,7 @@ namespace member {
 
 // Whether a fatal error says that the cluster knows more of this member's log than the member.
 bool IsLostLog(const absl::Status& error);
+absl::Status LostLogError(std::string_view evidence);
 
 // Stands between the transport and raft. Thread-safe.
 class LostLogGuard {

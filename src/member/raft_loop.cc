@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "member/errors.h"
+#include "member/fault.h"
 
 namespace member {
 namespace {
@@ -143,7 +144,7 @@ void RaftLoop::StepNode(raft::Message message) {
   }
   const bool is_snapshot = message.type == raft::MessageType::kSnap;
   const absl::Status status = node_->Step(std::move(message));
-  if (absl::IsDataLoss(status)) return parts_.on_fatal(status);
+  if (absl::IsDataLoss(status)) return parts_.on_fatal(WithFault(Fault::kLostLog, status));
   // Raft has the snapshot's configuration already; an older change must not get in between.
   if (is_snapshot) ProcessReady();
 }

@@ -5,6 +5,7 @@
 
 #include "base/status.h"
 #include "member/db_check.h"
+#include "member/fault.h"
 #include "wal/scan.h"
 #include "wal/snap_file.h"
 
@@ -78,12 +79,12 @@ absl::Status CompleteOlderDb(const MemberOptions& options, const wal::SnapshotSc
   const uint64_t snapshot_index = scan.snapshots.back().index;
   ASSIGN_OR_RETURN(const bool complete, ReadFromOlderDb(options, scan, stored));
   if (!complete) {
-    return base::MakeStatus(
+    return AsUnusableDb(base::MakeStatus(
         absl::StatusCode::kDataLoss,
         "failed to recover v3 backend from snapshot: failed to find database snapshot file "
         "(snap: snapshot file doesn't exist); {} holds raft entries up to {}, the log begins "
-        "after {}. {}",
-        db.path, db.index, snapshot_index, kWrongDbAdvice);
+        "after {}",
+        db.path, db.index, snapshot_index));
   }
   RETURN_IF_ERROR(CheckDbMatchesLog(*stored));
   BeginAtDb(stored);
@@ -116,7 +117,7 @@ absl::StatusOr<StoredLog> ReadStoredLog(const MemberOptions& options, DbFacts ow
   const DataPaths paths = PathsOf(options);
   StoredLog stored{.dir = paths.wal_dir, .db = std::move(own_db)};
   const auto scan = wal::ValidSnapshotRecords(*options.files, stored.dir);
-  RETURN_IF_ERROR(WithAdvice(scan.status(), kDamagedLogAdvice));
+  RETURN_IF_ERROR(AsDamagedLog(scan.status()));
   if (!scan->old_damage.ok()) {
     stored.warnings.push_back(fmt::format(
         "an old WAL segment is damaged or missing, and is not needed; before moving to etcd, "
@@ -129,7 +130,7 @@ absl::StatusOr<StoredLog> ReadStoredLog(const MemberOptions& options, DbFacts ow
     const std::string received = base::JoinPath(paths.snap_dir, wal::SnapDbFileName(start.index));
     if (base::Exists(*options.files, received)) {
       auto facts = ReadDbFacts(options, received, [] {});
-      RETURN_IF_ERROR(WithAdvice(facts.status(), kWrongDbAdvice));
+      RETURN_IF_ERROR(AsUnusableDb(facts.status()));
       stored.db = *std::move(facts);
     }
   }
@@ -138,7 +139,7 @@ absl::StatusOr<StoredLog> ReadStoredLog(const MemberOptions& options, DbFacts ow
     return stored;
   }
   RETURN_IF_ERROR(FillInMembers(options, &start));
-  RETURN_IF_ERROR(WithAdvice(ReadFrom(options, start, &stored), kDamagedLogAdvice));
+  RETURN_IF_ERROR(AsDamagedLog(ReadFrom(options, start, &stored)));
   RETURN_IF_ERROR(CheckDbMatchesLog(stored));
   return stored;
 }

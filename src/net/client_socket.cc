@@ -17,6 +17,7 @@
 #include "base/mutex.h"
 #include "base/status.h"
 #include "net/openssl_ptr.h"
+#include "net/refused.h"
 #include "net/tls.h"
 #include "net/tls_context.h"
 #include "net/tls_state.h"
@@ -137,6 +138,11 @@ Await AwaitOf(int ssl_error) {
 
 bool IsTransient(int error) { return error == EINTR || error == EAGAIN; }
 
+absl::Status ConnectError(const SocketAddress& address, int error) {
+  const absl::Status status = DialError(address, "connect: " + ErrnoText(error));
+  return error == ECONNREFUSED ? kConnectionRefused.On(status) : status;
+}
+
 }  // namespace
 
 absl::StatusOr<std::vector<SocketAddress>> ResolveUrl(const base::Url& url) {
@@ -195,7 +201,7 @@ absl::StatusOr<Fd> BeginDial(const SocketAddress& address, const std::string& lo
   }
   const auto* to = reinterpret_cast<const sockaddr*>(&address.storage);
   if (::connect(fd.get(), to, address.length) != 0 && errno != EINPROGRESS)
-    return DialError(address, "connect: " + ErrnoText(errno));
+    return ConnectError(address, errno);
   return fd;
 }
 
@@ -203,7 +209,7 @@ absl::Status FinishDial(int fd, const SocketAddress& address) {
   int error = 0;
   socklen_t length = sizeof error;
   if (::getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &length) != 0) error = errno;
-  return error == 0 ? absl::OkStatus() : DialError(address, "connect: " + ErrnoText(error));
+  return error == 0 ? absl::OkStatus() : ConnectError(address, error);
 }
 
 ClientSocket::~ClientSocket() {

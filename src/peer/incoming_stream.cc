@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "net/refused.h"
 
 namespace peer {
 namespace {
@@ -54,7 +55,7 @@ void IncomingStream::ThreadMain() {
         activity_.CountFailure(PeerMetrics::Direction::kReceive);
         activity_.On(ActiveState::Event::kReaderClosed, "reading a stream", base::Message(ended));
         quick_retries = kQuickRetries;
-      } else if (quick_retries > 0 && base::Message(ended).ends_with("connection refused")) {
+      } else if (quick_retries > 0 && net::kConnectionRefused.IsOn(ended)) {
         quick_retries = 0;
         link_.host->OnPeerDown(remote_);
       } else if (quick_retries > 0) {

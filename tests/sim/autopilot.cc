@@ -41,15 +41,16 @@ void ProposePrivateRequest(member::Member& member) {
 
 }  // namespace
 
-Autopilot::Autopilot(Cluster& cluster, Machine& machine, member::MemberOptions options,
-                     std::optional<replace::Cause> found)
+Autopilot::Autopilot(Cluster& cluster, Machine& machine, member::MemberOptions options)
     : cluster_(cluster), machine_(machine), options_(std::move(options)) {
   options_.usage_meter = &meter_;
   options_.quota_counts_live_pages = options_.auto_disarm_no_space = true;
   options_.confirms_db_copies = true;
   cluster_.rules().OnStart(machine_);
-  fiber_ = std::make_unique<Fiber>(cluster.world(), [this, found] {
-    const auto kind = replace::PrepareStart(found, others_, &options_);
+  fiber_ = std::make_unique<Fiber>(cluster.world(), [this] {
+    replace::Supervisor& supervisor = machine_.supervision.supervisor;
+    const auto kind = replace::PrepareStart(supervisor.loss(), others_, &options_);
+    if (kind.ok()) supervisor.OnPrepared();
     options_.checks_db_at_start = kind.ok() && *kind == replace::StartKind::kRestart;
     prepared_ = kind;
   });
@@ -105,7 +106,7 @@ void Autopilot::ListenForOwnCluster() {
       .is_new = founded && cluster_.world().now() - machine_.started() < seconds(60)};
   const auto membership = [this] { return member_->membership(); };
   if (!replace::IsCalledByItsCluster(options_, voter, membership, others_)) return;
-  const absl::Status lost = absl::DataLossError("raft: other members call this one");
+  const absl::Status lost = member::LostLogError("other members call this one");
   const absl::Status remembered = member::RememberLostLog(options_, lost);
   machine_.process()->OnFatal(remembered.ok() ? lost : remembered);
 }

@@ -10,6 +10,7 @@
 #include "member/member.h"
 #include "mvcc/usage_meter.h"
 #include "replace/replace.h"
+#include "replace/supervisor.h"
 #include "sim/fiber.h"
 #include "sim/model.h"
 #include "sim/sim_others.h"
@@ -17,11 +18,15 @@
 
 namespace sim {
 
+// What outlasts the starts of a member within one process of the server.
+struct Supervision {
+  replace::Supervisor supervisor{{.autopilot = true}};
+};
+
 class Autopilot {
  public:
-  // Begins to prepare a start. `found` is what the last one has shown.
-  Autopilot(Cluster& cluster, Machine& machine, member::MemberOptions options,
-            std::optional<replace::Cause> found);
+  // Begins to prepare a start.
+  Autopilot(Cluster& cluster, Machine& machine, member::MemberOptions options);
 
   Duration Due() const;
   void Run();

@@ -60,7 +60,7 @@ void Machine::Start() {
   ++run_;
   started_ = world_.now();
   process_ = std::make_unique<Process>(cluster_, *this);
-  process_->Prepare(cluster_.OptionsFor(*this), std::exchange(found_, std::nullopt));
+  process_->Prepare(cluster_.OptionsFor(*this));
   if (!has_autopilot) Open();
 }
 
@@ -74,10 +74,18 @@ void Machine::OnPrepared(const absl::StatusOr<replace::StartKind>& kind) {
   Open();
 }
 
-void Machine::StartOver(replace::Cause found) {
+bool Machine::StartsOver(const absl::Status& error) {
+  if (process_->autopilot() == nullptr) return false;
+  const replace::Ending ending{.fault = member::FaultOf(error), .served = process_->serves()};
+  Supervision kept = supervision;
+  const replace::Action action = kept.supervisor.OnEnd(ending);
+  if (action == replace::Action::kRefuse) return false;
+  if (!lost_data_ && ending.fault != member::Fault::kRemoved)
+    world_.Fail("{} finds a fault in intact files: {}", name_, base::Message(error));
   Crash(power_goes_at_end_ && disk_.failure_reached());
-  found_ = found;
+  supervision = kept;
   StartIn({});
+  return true;
 }
 
 // The service manager tries again. If that never helps, the cluster does not settle.
@@ -116,12 +124,12 @@ void Machine::Open() {
 
 void Machine::OnStartFailed(const absl::Status& error, bool first_start) {
   world_.Trace("{}: does not start: {}", name_, base::Message(error));
+  if (StartsOver(error)) return;
   if (disk_faulty()) {
     world_.Note(Count::kFailedStarts);
     return Crash(power_goes_at_end_);
   }
-  if (has_autopilot && lost_data_)
-    return absl::IsDataLoss(error) ? StartOver(replace::Cause::kDamaged) : Refuse(error);
+  if (has_autopilot && lost_data_) return Refuse(error);
   // The others may be out of reach, or not know the new member yet.
   const std::string_view text = base::Message(error);
   const bool refused = text.starts_with("cannot fetch cluster info") ||
@@ -145,8 +153,8 @@ bool Machine::MustEnd() const {
 }
 
 void Machine::End() {
-  if (lost_data_ && member::IsLostLog(process_->fatal()))
-    return has_autopilot ? StartOver(replace::Cause::kLostLog) : Retire();
+  if (StartsOver(process_->fatal())) return;
+  if (lost_data_ && member::IsLostLog(process_->fatal())) return Retire();
   if (!process_->fatal().ok() && !disk_faulty()) {
     return world_.Fail("{} ends itself on a healthy disk: {}", name_,
                        base::Message(process_->fatal()));
@@ -155,7 +163,8 @@ void Machine::End() {
     world_.Trace("{}: was removed", name_);
     if (!cluster_.MayBeRemoved(id_) && !cluster_.rules().IsGivenUp(id_))
       world_.Fail("{} ends as removed, and is not", name_);
-    if (!process_->serves()) return StartOver(replace::Cause::kRemoved);
+    if (StartsOver(member::WithFault(member::Fault::kRemoved, absl::NotFoundError("removed"))))
+      return;
     Crash(/*power_cut=*/false);
     start_at_ = kNever;
     return;
@@ -180,6 +189,7 @@ void Machine::Crash(bool power_cut) {
   const uint64_t changes_left = fail_in_ - disk_.ChangesSinceFailAt();
 
   process_->Kill();
+  supervision = {};
   if (power_cut) {
     world_.Note(Count::kPowerCuts);
     disk_.Crash(world_.random());
@@ -266,7 +276,7 @@ void Machine::ReplaceDisk(const DiskImage& image, bool unnoticed) {
   disk_.CrashAll(/*keep=*/true);
   for (const auto& [path, contents] : image) disk_.Put(path, contents);
   lost_data_ = true;
-  found_.reset();
+  supervision = {};
   refusal_.clear();
   counts_as_failed_ = unnoticed;
   stopped_at_ = 0;

@@ -84,6 +84,7 @@ class Machine final : public Actor {
   // Why a start last failed since then.
   const std::string& refusal() const { return refusal_; }
   void OnServing();
+  Supervision supervision;
 
   // Compares the member with the model at its index; `thorough`: history and records too.
   void Verify(bool thorough);
@@ -124,8 +125,8 @@ class Machine final : public Actor {
   void Start();
   void OnPrepared(const absl::StatusOr<replace::StartKind>& kind);
   void Open();
-  // As the server does within its process.
-  void StartOver(replace::Cause found);
+  // Asks the supervisor, as the server does within its process. False if it must exit.
+  bool StartsOver(const absl::Status& error);
   void Refuse(const absl::Status& error);
   void OnStartFailed(const absl::Status& error, bool first_start);
   void CheckProcess();
@@ -150,7 +151,6 @@ class Machine final : public Actor {
   bool counts_as_failed_ = false;
   bool db_changed_ = false;
   bool retired_ = false;
-  std::optional<replace::Cause> found_;  // for the next start
   std::string refusal_;
 
   bool armed_ = false;

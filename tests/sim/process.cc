@@ -30,7 +30,7 @@ Process::~Process() {
   member_.reset();
 }
 
-void Process::Prepare(member::MemberOptions options, std::optional<replace::Cause> found) {
+void Process::Prepare(member::MemberOptions options) {
   options.files = &files_;
   options.clock = &machine_.clock();
   options.random = &world_.random();
@@ -39,7 +39,7 @@ void Process::Prepare(member::MemberOptions options, std::optional<replace::Caus
   options.checks_db_at_start = options.checks_db_at_start && machine_.run() > 1;
   options_ = std::move(options);
   if (machine_.has_autopilot)
-    autopilot_ = std::make_unique<Autopilot>(cluster_, machine_, options_, found);
+    autopilot_ = std::make_unique<Autopilot>(cluster_, machine_, options_);
 }
 
 absl::Status Process::Start() {

@@ -36,8 +36,8 @@ class Process final : public member::MemberObserver, public peer::Transport {
   Process(const Process&) = delete;
   Process& operator=(const Process&) = delete;
 
-  // `found` is what the last start has shown. With autopilot, Run() until that has prepared.
-  void Prepare(member::MemberOptions options, std::optional<replace::Cause> found);
+  // With autopilot, Run() until that has prepared.
+  void Prepare(member::MemberOptions options);
   absl::Status Start();
   // An orderly end.
   absl::Status Stop();

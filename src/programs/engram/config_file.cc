@@ -152,8 +152,8 @@ absl::Status SetFrom(const Flag& flag, const YamlNode& node, Config* config) {
       // etcd's texts name advertise-client-urls wrongly; tools match the words before the colon.
       const std::string_view name =
           flag.name == "advertise-client-urls" ? "advertise-peer-urls" : flag.name;
-      return InvalidFile(
-          fmt::format("unexpected error setting up {}: {}", name, base::Message(set)));
+      return kPrintedError.On(
+          InvalidFile(fmt::format("unexpected error setting up {}: {}", name, base::Message(set))));
     }
     if (flag.type == FlagType::kEnum && flag.name == "initial-cluster-state") {
       return InvalidFile(fmt::format("unexpected clusterState {}", base::GoQuote(*text)));

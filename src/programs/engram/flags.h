@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "base/status_mark.h"
 #include "config.h"
 
 namespace engram {
@@ -56,6 +57,8 @@ ParseOutcome ParseArguments(const std::vector<std::string>& args, std::string_vi
 absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Config* config);
 // Replaces everything by what the file says; `text` is YAML or JSON. InvalidArgument; exit code 1.
 absl::Status LoadConfigFile(std::string_view text, Config* config);
+// On the errors of that which etcd prints, and does not log.
+inline constexpr base::StatusMark kPrintedError{"engram/printed"};
 
 // The rules that make defaults depend on each other, then the checks, in etcd's order.
 // InvalidArgument.

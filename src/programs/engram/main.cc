@@ -140,7 +140,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
     auto text = base::ReadInputFile(config_file, kYamlBytesMax);
     if (!text.ok()) return refuse(text.status());
     const absl::Status loaded = LoadConfigFile(*text, &config);
-    if (!loaded.ok() && base::Message(loaded).starts_with("unexpected error setting up")) {
+    if (kPrintedError.IsOn(loaded)) {
       std::fprintf(stderr, "%s\n", std::string(base::Message(loaded)).c_str());
       return kExitFailure;
     }

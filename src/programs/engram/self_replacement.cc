@@ -12,8 +12,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/status.h"
-#include "bolt/damage.h"
-#include "member/db_check.h"
+#include "member/fault.h"
 #include "member/lost_log.h"
 #include "peer_options.h"
 #include "replace/remote.h"
@@ -46,7 +45,9 @@ replace::RemoteOptions RemoteOptionsOf(const Config& config) {
 }
 
 absl::Status RemovedAtStart() {
-  return absl::NotFoundError("the member has been permanently removed from the cluster");
+  return member::WithFault(
+      member::Fault::kRemoved,
+      absl::NotFoundError("the member has been permanently removed from the cluster"));
 }
 
 }  // namespace
@@ -60,7 +61,6 @@ absl::StatusOr<bool> SelfReplacement::Prepare(std::optional<replace::Cause> foun
                                               member::MemberOptions* options) {
   const auto kind = replace::PrepareStart(found, *others_, options, patience);
   if (!kind.ok()) {
-    // Never DataLoss, which would begin a repair.
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                             "this member has no usable data in {}, and autopilot cannot replace "
                             "it: {}",
@@ -99,8 +99,8 @@ absl::Status SelfReplacement::AwaitLoss(member::Member& member) {
         .is_new = founded_ && clock.Monotonic() - begun < kNewFounderTime};
     const auto membership = [&member] { return member.membership(); };
     if (!replace::IsCalledByItsCluster(member.options(), voter, membership, *others_)) continue;
-    absl::Status lost = absl::DataLossError(
-        "raft: other members call this one as a member of their cluster, but its log says that it "
+    absl::Status lost = member::LostLogError(
+        "other members call this one as a member of their cluster, but its log says that it "
         "is the only voter");
     RETURN_IF_ERROR(member::RememberLostLog(member.options(), lost));
     return lost;
@@ -108,7 +108,7 @@ absl::Status SelfReplacement::AwaitLoss(member::Member& member) {
 }
 
 bool SelfReplacement::TakesFatal(const absl::Status& error) {
-  if (!member::IsLostLog(error) && !bolt::IsDamage(error)) return false;
+  if (!member::FaultOf(error).has_value()) return false;
   const base::MutexLock lock(mutex_);
   loss_.Update(error);
   lost_.Set();
@@ -124,20 +124,6 @@ bool SelfReplacement::TakesRemoval() {
 absl::Status SelfReplacement::loss() const {
   const base::MutexLock lock(mutex_);
   return loss_;
-}
-
-std::optional<replace::Cause> SelfReplacement::CauseOf(const absl::Status& error,
-                                                       const member::Member* member) const {
-  if (error == RemovedAtStart()) return replace::Cause::kRemoved;
-  if (member::IsLostLog(error)) return replace::Cause::kLostLog;
-  // A db that opens and only differs from the peers' may be the right one.
-  const bool disputed = base::Message(error).find("found data inconsistency") != std::string::npos;
-  if (absl::IsDataLoss(error) && member == nullptr && !disputed) return replace::Cause::kDamaged;
-  return std::nullopt;
-}
-
-bool IsDamagedLog(const absl::Status& error) {
-  return base::Message(error).ends_with(member::kDamagedLogAdvice);
 }
 
 void ExportReplacements(const member::MemberOptions& options, base::Metrics& metrics) {

@@ -37,11 +37,6 @@ class SelfReplacement {
   bool TakesRemoval();
   absl::Status loss() const;
 
-  // What `error`, which ended a start or AwaitLoss, says about the data. `member` is null if it
-  // could not be opened.
-  std::optional<replace::Cause> CauseOf(const absl::Status& error,
-                                        const member::Member* member) const;
-
  private:
   const net::Interrupt& interrupt_;
   replace::Callers callers_{base::SystemClock()};
@@ -52,9 +47,6 @@ class SelfReplacement {
   absl::Status loss_ ABSL_GUARDED_BY(mutex_);
   bool serving_ ABSL_GUARDED_BY(mutex_) = false;
 };
-
-// Whether a start failed for damage in its WAL, which no peer's db replaces.
-bool IsDamagedLog(const absl::Status& error);
 
 // Exports what the journal records.
 void ExportReplacements(const member::MemberOptions& options, base::Metrics& metrics);

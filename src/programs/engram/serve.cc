@@ -10,7 +10,6 @@
 #include "auth/options.h"
 #include "base/log.h"
 #include "base/status.h"
-#include "bolt/damage.h"
 #include "data_watch.h"
 #include "discovery.h"
 #include "experimental_flags.h"
@@ -42,9 +41,6 @@ namespace {
 
 // How long a first start waits for the names in peer URLs to resolve.
 constexpr base::Duration kResolvePatience = std::chrono::seconds(30);
-// Since the last repair. Repairs back off and the journal limits replacements; this ends losses
-// that lead to neither.
-constexpr int kLossesMax = 10;
 // The least time between a failed repair and the next one, in election timeouts.
 constexpr int kRepairRetryElections = 10;
 
@@ -184,70 +180,68 @@ Server::Server(Config config, std::vector<std::string> command_line,
       command_line_(std::move(command_line)),
       fatal_(std::move(fatal)),
       removed_(std::move(removed)),
+      supervisor_({.repairs = config_.auto_repair && !config_.force_new_cluster,
+                   .autopilot = config_.autopilot && !config_.force_new_cluster}),
       damage_(std::make_unique<DamageRecord>()) {}
 
 Server::~Server() { Stop(); }
 
 absl::Status Server::Run() {
-  Config given = config_;
+  using replace::Action;
+  Config given = config_;    // a start fills in what it generates
   given.salvage_db = false;  // the operator agreed to one loss, not to later ones
-  absl::Status lost;
-  for (int losses = 0;; ++losses) {
-    const size_t repaired = repairs_.successes();
-    const bool was_unrepaired = repair_retry_.has_value();
+  for (absl::Status loss;; config_ = given) {
     absl::Status ended = Start();
-    if (repairs_.successes() > repaired) losses = 0;
-    if (was_unrepaired && repair_retry_.has_value()) --losses;  // it is the same loss
-    SelfReplacement* const replacement = parts_->replacement.get();
-    if (replacement == nullptr) return ended;
-    if (ended.ok()) ended = replacement->AwaitLoss(*parts_->member);
-    if (bolt::IsDamage(replacement->loss()) && !interrupted_.is_set() && losses < kLossesMax) {
-      LOG_ERROR("the db file is damaged; autopilot restarts the member to repair it",
-                {"error", replacement->loss()});
+    const bool served = ended.ok();
+    if (SelfReplacement* const replacement = parts_->replacement.get()) {
+      if (served) ended = replacement->AwaitLoss(*parts_->member);
+      // Any other error may only follow from it.
+      if (!replacement->loss().ok()) ended = replacement->loss();
+    }
+    if (ended.ok() || interrupted_.is_set()) return ended;
+
+    const replace::Ending ending{.fault = member::FaultOf(ended), .served = served};
+    if (ending.fault == member::Fault::kDamagedDb || ending.fault == member::Fault::kWrongDb)
       damage_->Note(DamageRecord::kDb);
-      parts_->removed = true;  // it completes no call
-      Stop();
-      config_ = given;
-      continue;
-    }
-    const std::optional<replace::Cause> cause = replacement->CauseOf(ended, parts_->member.get());
-    if (!cause.has_value() || interrupted_.is_set() || losses == kLossesMax) {
-      if (ended.ok() || !loss_.has_value()) return ended;
-      if (loss_ != replace::Cause::kRemoved) {
-        return base::MakeStatus(ended.code(), "{}. The start had failed because: {}",
-                                base::Message(ended), base::Message(lost));
-      }
-      LOG_WARN("this member was removed", {"error", ended});
-      removed_();
-      interrupted_.WaitFor(std::chrono::minutes(1));
-      return ended;
-    }
-    LOG_WARN("this member's data is lost; autopilot tries to replace the member",
-             {"cause", replace::CauseName(*cause)}, {"error", ended});
     parts_->removed = true;  // it completes no call
+    Action action = supervisor_.OnEnd(ending);
+    if (action == Action::kRepairDb) {
+      ended = Repair(ended);
+      if (interrupted_.is_set()) return ended;
+      if (!ended.ok()) action = supervisor_.OnEnd(ending);
+    }
+    if (action == Action::kRefuse) return Refuse(ended, loss);
+    if (action == Action::kReopen) {
+      LOG_ERROR("the db file is damaged; autopilot restarts the member to repair it",
+                {"error", ended});
+    } else if (const std::optional<replace::Cause> cause = supervisor_.loss()) {
+      LOG_WARN("this member's data is lost; autopilot tries to replace the member",
+               {"cause", replace::CauseName(*cause)}, {"error", ended});
+      loss = ended;
+    }
     Stop();
-    loss_ = cause;
-    lost = ended;
-    config_ = given;
   }
 }
 
-absl::Status Server::Start() {
-  const Config given = config_;  // a start fills in what it generates
-  absl::Status started = StartOnce();
-  const bool has_paused = std::exchange(repair_retry_, std::nullopt).has_value();
-  if (bolt::IsDamage(started)) damage_->Note(DamageRecord::kDb);
-  if (!given.auto_repair || given.force_new_cluster || !absl::IsDataLoss(started) ||
-      !parts_->member_options || member::IsLostLog(started) ||
-      (parts_->replacement != nullptr && IsDamagedLog(started))) {
-    return started;
+absl::Status Server::Refuse(const absl::Status& error, const absl::Status& loss) {
+  if (!supervisor_.loss().has_value()) return error;
+  if (supervisor_.loss() != replace::Cause::kRemoved) {
+    return base::MakeStatus(error.code(), "{}. The start had failed because: {}",
+                            base::Message(error), base::Message(loss));
   }
+  LOG_WARN("this member was removed", {"error", error});
+  removed_();
+  interrupted_.WaitFor(std::chrono::minutes(1));
+  return error;
+}
 
-  LOG_WARN("this member's data is wrong; fetching the db from a peer", {"error", started});
+absl::Status Server::Repair(const absl::Status& cause) {
+  LOG_WARN("this member's data is wrong; fetching the db from a peer", {"error", cause});
   Stop();
   const base::Clock& clock = base::SystemClock();
   const base::Duration pause = repairs_.PauseAt(clock.Monotonic());
-  if (pause.count() > 0 && !has_paused) {
+  // Otherwise the replacement has waited for that long.
+  if (pause.count() > 0 && !supervisor_.awaits_repair()) {
     LOG_WARN("the db keeps needing repairs; waiting before the next one. Check the disk and memory",
              {"wait-seconds", std::chrono::duration_cast<std::chrono::seconds>(pause).count()});
     if (interrupted_.WaitFor(pause)) return absl::CancelledError("interrupted");
@@ -255,18 +249,12 @@ absl::Status Server::Start() {
   const absl::Status replaced =
       RepairDb(config_, parts_->tls, *parts_->member_options, interrupted_);
   repairs_.Note(clock, replaced.ok());
-  if (!replaced.ok()) {
-    repair_retry_ = std::max(repairs_.PauseAt(clock.Monotonic()),
-                             kRepairRetryElections * parts_->member_options->election_timeout());
-    return base::MakeStatus(started.code(),
-                            "automatic repair failed: {}. It was needed because: {}",
-                            base::Message(replaced), base::Message(started));
-  }
-  config_ = given;
-  return StartOnce();
+  if (replaced.ok()) return absl::OkStatus();
+  return base::MakeStatus(cause.code(), "automatic repair failed: {}. It was needed because: {}",
+                          base::Message(replaced), base::Message(cause));
 }
 
-absl::Status Server::StartOnce() {
+absl::Status Server::Start() {
   parts_ = std::make_unique<Parts>();
   Parts& p = *parts_;
   ASSIGN_OR_RETURN(const Retention retention, ParseRetention(config_));
@@ -331,7 +319,7 @@ absl::Status Server::StartOnce() {
       MemberOptionsOf(config_, retention, gates, *std::move(cluster), *p.url_matcher);
   ASSIGN_OR_RETURN(const bool joins_anew, PrepareReplacement());
   auto checks = CorruptionCheckOptionsOf(config_, gates, has_log && !joins_anew);
-  checks.exit = fatal_;
+  checks.exit = p.server_metrics->on_fatal;
   p.member_options->checks_db_at_start = checks.at_start;
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
   if (config_.autopilot) p.member_options->usage_meter = &p.usage_meter;
@@ -399,9 +387,14 @@ absl::StatusOr<bool> Server::PrepareReplacement() {
   opening_member_ = true;  // this too waits for the lock of the db file
   const absl::Cleanup opened = [this] { opening_member_ = false; };
   if (interrupted_.is_set()) return absl::CancelledError("interrupted");
+  std::optional<base::Duration> patience;
+  if (supervisor_.loss().has_value() && supervisor_.awaits_repair()) {
+    patience = std::max(repairs_.PauseAt(base::SystemClock().Monotonic()),
+                        kRepairRetryElections * p.member_options->election_timeout());
+  }
   ASSIGN_OR_RETURN(const bool joins_anew,
-                   p.replacement->Prepare(loss_, repair_retry_, &*p.member_options));
-  loss_.reset();
+                   p.replacement->Prepare(supervisor_.loss(), patience, &*p.member_options));
+  supervisor_.OnPrepared();
   return joins_anew;
 }
 

@@ -5,7 +5,6 @@
 #include <atomic>
 #include <functional>
 #include <memory>
-#include <optional>
 #include <string>
 #include <vector>
 
@@ -13,7 +12,7 @@
 #include "config.h"
 #include "net/http_client.h"
 #include "repair/history.h"
-#include "replace/journal.h"
+#include "replace/supervisor.h"
 
 namespace engram {
 
@@ -40,7 +39,10 @@ class Server {
  private:
   struct Parts;
   absl::Status Start();
-  absl::Status StartOnce();
+  // Stops the member, and takes a peer's db because of `cause`.
+  absl::Status Repair(const absl::Status& cause);
+  // Returns the error to exit with. `loss` is the one that began the last replacement.
+  absl::Status Refuse(const absl::Status& error, const absl::Status& loss);
   // Whether the member joins under a new id.
   absl::StatusOr<bool> PrepareReplacement();
   absl::Status OpenMember();
@@ -51,11 +53,9 @@ class Server {
   const std::function<void()> removed_;
   net::Interrupt interrupted_;
   std::atomic<bool> opening_member_{false};
-  std::optional<replace::Cause> loss_;  // that ended the last start, until it is dealt with
+  replace::Supervisor supervisor_;
   const std::unique_ptr<DamageRecord> damage_;
   repair::History repairs_;
-  // After a failed repair: how long a replacement may wait before the repair is tried again.
-  std::optional<base::Duration> repair_retry_;
   std::unique_ptr<Parts> parts_;
 };
 

@@ -1,0 +1,32 @@
+// What is wrong with a member's data. Whatever finds out marks its error with it, and only the
+// supervisor acts on that (replace/supervisor.h). Pure functions.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "absl/status/status.h"
+
+namespace member {
+
+enum class Fault : uint8_t {
+  kDamagedDb,   // checksums prove it
+  kUnusableDb,  // it cannot be read, or does not belong to the log
+  kWrongDb,     // it opens, but the peers or the member's own log contradict it
+  kDamagedLog,  // or it ends before the db
+  kLostLog,     // the cluster knows more of the log than the member
+  kRemoved,     // the files are those of an id that was removed
+};
+inline constexpr Fault kFaults[] = {Fault::kDamagedDb,  Fault::kUnusableDb, Fault::kWrongDb,
+                                    Fault::kDamagedLog, Fault::kLostLog,    Fault::kRemoved};
+
+// OK stays OK. base::Annotate drops the mark.
+absl::Status WithFault(Fault fault, absl::Status error);
+// Empty for an error that says nothing about the data.
+std::optional<Fault> FaultOf(const absl::Status& error);
+
+// Marks a DataLoss, and appends what an operator can do. Any other status stays as it is.
+absl::Status AsUnusableDb(const absl::Status& status);
+absl::Status AsDamagedLog(const absl::Status& status);
+
+}  // namespace member

@@ -1,0 +1,78 @@
+#include "replace/supervisor.h"
+
+#include <string>
+
+#include "base/testing.h"
+#include "member/db_check.h"
+
+namespace replace {
+namespace {
+
+using member::Fault;
+
+void CheckRules(const Ending& ending, const Policy& policy, const Attempts& attempts) {
+  const Action action = Next(ending, policy, attempts);
+  if (action == Action::kRefuse) return;
+  EXPECT_TRUE(ending.fault.has_value()) << "it acts on an error that it does not understand";
+  EXPECT_TRUE(action == Action::kRepairDb ? policy.repairs : policy.autopilot) << "it acts unasked";
+  EXPECT_LT(attempts.restarts, kRestartsMax) << "it loops";
+  if (action != Action::kReplace) {
+    EXPECT_TRUE(ending.fault != Fault::kLostLog && ending.fault != Fault::kRemoved)
+        << "it keeps its id without its log";
+    EXPECT_FALSE(action == Action::kRepairDb && attempts.repaired) << "it loops";
+    return;
+  }
+  EXPECT_TRUE(ending.fault != Fault::kWrongDb) << "it gives up what may be the only right db";
+  const bool has_log = ending.fault == Fault::kDamagedDb || ending.fault == Fault::kUnusableDb;
+  EXPECT_FALSE(has_log && policy.repairs && !attempts.repaired) << "it gives up a vote needlessly";
+}
+
+TEST(Supervisor, KeepsTheRulesForEveryInput) {
+  for (int bits = 0; bits < 16 * (kRestartsMax + 1); ++bits) {
+    SCOPED_TRACE(bits);
+    const bool served = (bits & 1) != 0;
+    const Policy policy{.repairs = (bits & 2) != 0, .autopilot = (bits & 4) != 0};
+    const Attempts attempts{.repaired = (bits & 8) != 0, .restarts = bits / 16};
+    CheckRules({.served = served}, policy, attempts);
+    for (const Fault fault : member::kFaults) CheckRules({fault, served}, policy, attempts);
+  }
+}
+
+TEST(Supervisor, DecidesAsTheManualSays) {
+  // A letter for each fault: eXit, reOpen, take a Db, or get a new Id.
+  const auto column = [](bool served, Policy policy, bool repaired) {
+    std::string letters;
+    for (const Fault fault : member::kFaults)
+      letters += "XODI"[static_cast<int>(Next({fault, served}, policy, {.repaired = repaired}))];
+    return letters;
+  };
+  const Policy both{.repairs = true, .autopilot = true};
+  EXPECT_EQ(column(true, both, false), "OOOIIX");
+  EXPECT_EQ(column(false, both, false), "DDDIII");
+  EXPECT_EQ(column(false, both, true), "IIXIII");
+  EXPECT_EQ(column(false, {.repairs = true}, false), "DDDDXX");
+}
+
+TEST(Supervisor, TriesRepairAndReplacementInTurnButEndsOtherLoops) {
+  Supervisor supervisor({.repairs = true, .autopilot = true});
+  for (int i = 0; i < 2 * kRestartsMax; ++i) {
+    ASSERT_EQ(supervisor.OnEnd({Fault::kDamagedDb}), Action::kRepairDb);
+    ASSERT_EQ(supervisor.OnEnd({Fault::kDamagedDb}), Action::kReplace);
+    EXPECT_TRUE(supervisor.awaits_repair() && supervisor.loss() == Cause::kDamaged);
+    supervisor.OnPrepared();
+  }
+  for (int i = 1; i < kRestartsMax; ++i)
+    ASSERT_EQ(supervisor.OnEnd({Fault::kLostLog}), Action::kReplace);
+  EXPECT_FALSE(supervisor.awaits_repair());
+  EXPECT_EQ(supervisor.OnEnd({Fault::kLostLog}), Action::kRefuse);
+}
+
+TEST(Supervisor, TakesAFaultFromTheMarkAndNeverFromTheText) {
+  const absl::Status error = absl::DataLossError("raft: " + std::string(member::kDamagedLogAdvice));
+  EXPECT_FALSE(member::FaultOf(error).has_value());
+  for (const Fault fault : member::kFaults)
+    EXPECT_EQ(member::FaultOf(member::WithFault(fault, error)), fault);
+}
+
+}  // namespace
+}  // namespace replace
