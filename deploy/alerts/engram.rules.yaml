@@ -112,6 +112,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found damage in its {{ $labels.file }}; see its log, and check the disk"
+      - alert: EngramMemberDisputed
+        expr: engram_member_disputed{job="engram"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "member {{ $labels.member_id }} serves data that differs from a peer's; run 'engramctl cluster status'"
       - alert: EngramMemberKeepsBeingRepaired
         # A restart resets the count, and several repairs may fall between two scrapes.
         expr: >-

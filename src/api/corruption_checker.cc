@@ -29,6 +29,8 @@ constexpr base::Duration kReadyPollPause = std::chrono::milliseconds(50);
 constexpr base::Duration kHashRetryPause = std::chrono::milliseconds(250);
 constexpr base::Duration kWatchPeriod = std::chrono::seconds(1);
 constexpr base::Duration kConfirmPauseMax = std::chrono::minutes(10);
+// A dispute that lasts keeps the members hashing for at most this part of the time.
+constexpr int kDisputeTimeShare = 50;
 constexpr size_t kHashResponseBytesMax = 4096;
 constexpr const char* kCorruptionAdvice =
     "restart the corrupt member with --engram-auto-repair, or remove it from the cluster, delete "
@@ -43,6 +45,13 @@ absl::Status WrongDbError(fmt::format_string<Args...> format, Args&&... args) {
 size_t PeersThatAre(const HashRound& round, PeerAgreement agreement) {
   return static_cast<size_t>(std::ranges::count_if(
       round.peers, [&](const PeerHash& peer) { return Compare(round, peer) == agreement; }));
+}
+
+// Whether members differ, and no peer that responds can complete a majority.
+bool IsTie(const HashRound& round) {
+  return CorruptMembers(round) == std::vector{kUnidentifiedMember} &&
+         PeersThatAre(round, PeerAgreement::kBehind) == 0 &&
+         std::ranges::none_of(round.peers, &PeerHash::differs_earlier);
 }
 
 // A line for each peer that differs or could not be compared.
@@ -144,8 +153,10 @@ Result CorruptionChecker::Await(std::future<Result> result, Result if_stopped) {
   return result.get();
 }
 
-CorruptionChecker::CorruptionChecker(member::Member& member, CorruptionCheckOptions options)
+CorruptionChecker::CorruptionChecker(member::Member& member, base::Metrics& metrics,
+                                     CorruptionCheckOptions options)
     : member_(member),
+      metrics_(metrics),
       clock_(base::SystemClock()),
       options_(std::move(options)),
       thread_([this] { Run(); }) {}
@@ -156,6 +167,7 @@ CorruptionChecker::~CorruptionChecker() {
 }
 
 void CorruptionChecker::Run() {
+  ExportDisputed(member_.id(), false);
   const absl::Status start = AwaitStart();
   start_result_.set_value(start);
   if (!start.ok()) return;
@@ -172,12 +184,13 @@ void CorruptionChecker::Run() {
     if (due == base::Duration::max() || stop_.WaitFor(due - clock_.Monotonic())) return;
     if (options_.auto_repair) CheckOwnAlarm();
     ConfirmDb();
+    if (!dispute_.peers.empty()) JudgeOwnData();
     if (clock_.Monotonic() >= store_due) {
       if (member_.is_leader()) CheckWholeStore();
       store_due = NextCheckAt(clock_.Monotonic(), options_.period);
     }
     if (clock_.Monotonic() >= compactions_due) {
-      if (member_.is_leader()) CheckCompactions();
+      if (member_.is_leader() || options_.disputes_compactions) CheckCompactions();
       compactions_due = NextCheckAt(clock_.Monotonic(), options_.compaction_period);
     }
   }
@@ -306,6 +319,7 @@ void CorruptionChecker::ConfirmDb() {
     return;
   }
   const HashRound round = AskPeers(*local, /*with_read=*/true);
+  if (options_.disputes_compactions) NoteDispute(round);
   if (DecideAtStart(round, /*out_of_time=*/false) == StartDecision::kServe) {
     LOG_INFO("a majority has confirmed this member's data");
     return member_.trust().Confirm(applied);
@@ -329,7 +343,13 @@ absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
     if (stop_.is_set()) return member::StoppedError();
     // A member that has lost its keys must not serve, and the peers' compactions have had time.
     round.compare_without_keys = out_of_time;
-    const StartDecision decision = DecideAtStart(round, out_of_time);
+    StartDecision decision = DecideAtStart(round, out_of_time);
+    if (options_.disputes_at_start && decision != StartDecision::kServe && IsTie(round))
+      decision =
+          out_of_time && wal_checked ? StartDecision::kServeUnverified : StartDecision::kAskAgain;
+    const bool serves =
+        decision == StartDecision::kServe || decision == StartDecision::kServeUnverified;
+    if (serves && (options_.disputes_at_start || options_.disputes_compactions)) NoteDispute(round);
     if (decision != StartDecision::kAskAgain || out_of_time) LogPeerHashes(round);
 
     switch (decision) {
@@ -390,6 +410,11 @@ void CorruptionChecker::CheckCompactions() {
     if (local.hash_revision <= checked_compaction_ || stop_.is_set()) break;
     ++checked;
     const HashRound round = AskPeers(local, /*with_read=*/false);
+    if (options_.disputes_compactions && !CorruptMembers(round).empty()) {
+      // What differed may have gone with the compaction.
+      if (JudgeOwnData()) checked_compaction_ = local.hash_revision;
+      break;
+    }
     if (RaiseAlarms(round)) break;
     if (PeersThatAre(round, PeerAgreement::kSame) == round.peers.size()) {
       checked_compaction_ = local.hash_revision;
@@ -401,6 +426,57 @@ void CorruptionChecker::CheckCompactions() {
     if (checked == 1) LogPeerHashes(round);
   }
   LOG_INFO("finished compaction hash check", {"number-of-hashes-checked", checked});
+}
+
+bool CorruptionChecker::JudgeOwnData() {
+  const base::Duration begun = clock_.Monotonic();
+  if (begun < judge_due_) return false;
+  const absl::StatusOr<mvcc::HashKv> local = HashStore();
+  judge_due_ = begun + std::max(kWatchPeriod, kDisputeTimeShare * (clock_.Monotonic() - begun));
+  if (!local.ok()) {
+    if (!stop_.is_set()) LOG_WARN("failed to check hash KV", {"error", local.status()});
+    return false;
+  }
+  const HashRound round = AwaitMajority(AskPeers(*local, /*with_read=*/true));
+  if (stop_.is_set()) return false;
+  if (std::ranges::count(CorruptMembers(round), member_.id()) > 0) {
+    LogPeerHashes(round);
+    member_.trust().set_damaged(true);
+    options_.exit(WrongDbError(
+        "{} found data inconsistency with peers, of which a majority has other data: {}",
+        base::IdToHex(member_.id()), kCorruptionAdvice));
+    return true;
+  }
+  NoteDispute(round);
+  return !dispute_.peers.empty() || PeersThatAre(round, PeerAgreement::kBehind) +
+                                            PeersThatAre(round, PeerAgreement::kNotComparable) ==
+                                        0;
+}
+
+void CorruptionChecker::NoteDispute(const HashRound& round) {
+  const Dispute before = std::exchange(dispute_, DisputeAfter(dispute_, round));
+  if (dispute_ == before) return;
+  member_.trust().set_disputed(dispute_.own);
+  ExportDisputed(member_.id(), dispute_.own);
+  for (const uint64_t id : before.peers) ExportDisputed(id, dispute_.peers.contains(id));
+  for (const uint64_t id : dispute_.peers) ExportDisputed(id, true);
+  if (dispute_.peers.empty()) {
+    LOG_INFO("the members hold the same data again");
+    return;
+  }
+  LogPeerHashes(round);
+  LOG_ERROR(dispute_.own ? "members hold different data and no majority agrees; all go on serving"
+                         : "a member's data differs from the majority's; it serves until it is "
+                           "repaired or replaced",
+            {"hint", fmt::format("start all members and run 'engramctl cluster status'; {}",
+                                 kCorruptionAdvice)});
+}
+
+void CorruptionChecker::ExportDisputed(uint64_t id, bool disputed) {
+  metrics_
+      .Gauge("engram_member_disputed", "1 if that member's data differs, and no majority has it.",
+             {{"member_id", base::IdToHex(id)}})
+      .Set(disputed ? 1 : 0);
 }
 
 absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
@@ -475,7 +551,7 @@ absl::Status CorruptionChecker::ReadLinearizably() {
   return Await(std::move(result), member::StoppedError());
 }
 
-bool CorruptionChecker::RaiseAlarms(HashRound round) {
+HashRound CorruptionChecker::AwaitMajority(HashRound round) {
   // A peer that is only a little behind may still complete a majority and so name the member.
   const base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
   std::vector<uint64_t> corrupt = CorruptMembers(round);
@@ -487,6 +563,12 @@ bool CorruptionChecker::RaiseAlarms(HashRound round) {
     round = std::move(again);
     corrupt = CorruptMembers(round);
   }
+  return round;
+}
+
+bool CorruptionChecker::RaiseAlarms(HashRound round) {
+  round = AwaitMajority(std::move(round));
+  const std::vector<uint64_t> corrupt = CorruptMembers(round);
   if (corrupt.empty()) return false;
 
   LogPeerHashes(round);

@@ -1,5 +1,6 @@
 // Compares this member's HashKV with its peers', Engram or etcd: once before it serves clients and,
 // while it leads, periodically and after compactions, where a difference raises the CORRUPT alarm.
+// Autopilot's checks raise none: each member judges only itself (docs/decisions/0111).
 // A db that no majority has confirmed, a received one for example, is compared until one does.
 // After a restore, it checks once that each peer has the restored revision.
 // hash_comparison.h decides; this class hashes, waits for peers and logs, on a thread of its own.
@@ -17,6 +18,7 @@
 #include "absl/status/statusor.h"
 #include "api/hash_comparison.h"
 #include "base/clock.h"
+#include "base/metrics.h"
 #include "member/member.h"
 #include "mvcc/store.h"
 #include "net/http_client.h"
@@ -44,6 +46,10 @@ struct CorruptionCheckOptions {
   // The member repairs itself at start. It exits when a CORRUPT alarm names it and its peers
   // confirm that, and clears its alarm once it passes the check at start.
   bool auto_repair = false;
+  // Without a majority, a starting member that differs from a peer serves as disputed.
+  bool disputes_at_start = false;
+  // Followers compare compactions too, and a difference raises no alarm.
+  bool disputes_compactions = false;
   // Called when a member that serves turns out to be wrong.
   std::function<void(const absl::Status&)> exit = nullptr;
 };
@@ -51,7 +57,7 @@ struct CorruptionCheckOptions {
 class CorruptionChecker {
  public:
   // Starts checking. `member` is stopped only after the checker is destroyed.
-  CorruptionChecker(member::Member& member, CorruptionCheckOptions options);
+  CorruptionChecker(member::Member& member, base::Metrics& metrics, CorruptionCheckOptions options);
   // Waits for a local hash that is being computed, but not for peers.
   ~CorruptionChecker();
   CorruptionChecker(const CorruptionChecker&) = delete;
@@ -76,6 +82,11 @@ class CorruptionChecker {
   void CheckRestoredPeers();
   void CheckWholeStore();
   void CheckCompactions();
+  // Compares the present data, and ends this member if a majority has other data. False if no
+  // conclusion could be drawn.
+  bool JudgeOwnData();
+  void NoteDispute(const HashRound& round);
+  void ExportDisputed(uint64_t id, bool disputed);
 
   absl::StatusOr<mvcc::HashKv> HashStore();
   // `with_read`: also fills HashRound::after_read, if a linearizable read succeeds.
@@ -86,6 +97,8 @@ class CorruptionChecker {
   // See ExaminePeerBehind. `revisions` are by id.
   void ExaminePeersBehind(HashRound* round, std::map<uint64_t, int64_t>* revisions);
   absl::Status ReadLinearizably();
+  // Repeats a round without a majority while peers catch up.
+  HashRound AwaitMajority(HashRound round);
   // Raises the alarms that `round` calls for; false if it calls for none.
   bool RaiseAlarms(HashRound round);
   void RaiseAlarm(uint64_t id);
@@ -93,6 +106,7 @@ class CorruptionChecker {
   void SetAlarm(uint64_t id, bool raised);
 
   member::Member& member_;
+  base::Metrics& metrics_;
   const base::Clock& clock_;
   const CorruptionCheckOptions options_;
   net::Interrupt stop_;
@@ -102,6 +116,8 @@ class CorruptionChecker {
   std::vector<uint64_t> unchecked_restored_peers_ = member_.trust().restore_point().peers;
   base::Duration confirm_due_{};
   base::Duration confirm_pause_{};  // doubles with each attempt that fails
+  Dispute dispute_;
+  base::Duration judge_due_{};
   std::thread thread_;
 };
 

@@ -133,6 +133,22 @@ std::vector<uint64_t> CorruptMembers(const HashRound& round) {
   return has_majority ? minority : std::vector{kUnidentifiedMember};
 }
 
+Dispute DisputeAfter(const Dispute& before, const HashRound& round) {
+  Dispute after;
+  for (const PeerHash& peer : round.peers) {
+    const PeerAgreement agreement = Compare(round, peer);
+    if (agreement == PeerAgreement::kDifferent ||
+        (agreement != PeerAgreement::kSame && before.peers.contains(peer.id)))
+      after.peers.insert(peer.id);
+  }
+  std::set<uint64_t> in_favour = OriginsOfPeers(round, PeerAgreement::kSame);
+  if (HasSay(round, round.local_is_learner)) in_favour.insert(OriginOf(round, round.local_id));
+  // A peer that a majority has outvoted proves nothing new while a part of that is away.
+  after.own = !after.peers.empty() && in_favour.size() < MajorityOf(round) &&
+              (before.own || !std::ranges::includes(before.peers, after.peers));
+  return after;
+}
+
 StartDecision DecideAtStart(HashRound round, bool out_of_time) {
   // A learner may take arbitrarily long to start or to catch up; nobody waits for it.
   const bool learners_count = HasSay(round, /*is_learner=*/true);

@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string_view>
 #include <vector>
 
@@ -63,6 +64,14 @@ inline constexpr uint64_t kUnidentifiedMember = 0;
 
 // The members to raise CORRUPT for: none, some ids, or kUnidentifiedMember alone.
 std::vector<uint64_t> CorruptMembers(const HashRound& round);
+
+// What a member's comparisons have left open.
+struct Dispute {
+  std::set<uint64_t> peers;  // that differed when they were last compared
+  bool own = false;          // and no majority has had this member's data since
+  friend bool operator==(const Dispute&, const Dispute&) = default;
+};
+Dispute DisputeAfter(const Dispute& before, const HashRound& round);
 
 enum class StartDecision {
   kServe,            // a majority has this member's data

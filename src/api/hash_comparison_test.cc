@@ -36,6 +36,18 @@ TEST(HashComparison, TheMinorityIsCorruptEvenIfItIsThisMember) {
               ElementsAre(2, 4));
 }
 
+TEST(HashComparison, ADisputeLastsUntilTheHashesAgree) {
+  const Dispute tie{.peers = {2}, .own = true};
+  const Dispute outvoted{.peers = {2}};
+  EXPECT_EQ(DisputeAfter({}, RoundWith({mvcc::FutureRevisionError(), PeerDown()})), Dispute());
+  EXPECT_EQ(DisputeAfter({}, RoundWith({OtherHash(2), PeerDown()})), tie);
+  EXPECT_EQ(DisputeAfter(tie, RoundWith({PeerDown(), PeerDown()})), tie);
+  EXPECT_EQ(DisputeAfter(tie, RoundWith({PeerDown(), kLocalHash})), outvoted);
+  EXPECT_EQ(DisputeAfter(outvoted, RoundWith({OtherHash(2), PeerDown()})), outvoted);
+  EXPECT_EQ(DisputeAfter(tie, RoundWith({kLocalHash, PeerDown()})), Dispute());
+  EXPECT_EQ(DisputeAfter(tie, RoundWith({})), Dispute());  // the peer was removed
+}
+
 TEST(HashComparison, NobodyIsNamedWithoutAMajority) {
   for (const HashRound& round : {RoundWith({OtherHash(2)}), RoundWith({OtherHash(2), PeerDown()}),
                                  RoundWith({OtherHash(2), OtherHash(3)})})

@@ -308,7 +308,8 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
     const bool posted =
         context.peer_helpers.Post([&context, &loop, exchange = exchange, revision]() mutable {
           auto hash = context.member.store().HashByRevision(revision);
-          const member::DbStanding standing = context.member.trust().standing();
+          member::DbStanding standing = context.member.trust().standing();
+          standing.unconfirmed |= context.member.trust().disputed();
           loop.Post([exchange = std::move(exchange), hash = std::move(hash), standing] {
             if (!hash.ok()) {
               std::string_view text = base::Message(hash.status());

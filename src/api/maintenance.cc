@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "base/wire.h"
+#include "cluster/alarm_text.h"
 #include "member/downgrade_state.h"
 #include "member/errors.h"
 #include "proto/rpc.pb.h"
@@ -254,6 +255,7 @@ std::vector<std::string> StatusErrors(const Context& context) {
         "{}alarm:{}", alarm.member_id == 0 ? "" : fmt::format("memberID:{} ", alarm.member_id),
         type));
   }
+  if (context.member.trust().disputed()) errors.emplace_back(cluster::kDisputedError);
   return errors;
 }
 

@@ -10,6 +10,9 @@
 
 namespace cluster {
 
+// Among those errors while a peer has other data, and no majority tells which is right.
+inline constexpr std::string_view kDisputedError = "engram: disputed";
+
 struct RaisedAlarm {
   uint64_t member_id = 0;  // 0 if the alarm names none
   std::string type;

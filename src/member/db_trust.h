@@ -39,6 +39,9 @@ class DbTrust {
   // The scrub has found a damaged page, whose next reader would end the member.
   void set_damaged(bool damaged) { damaged_ = damaged; }
   bool damaged() const { return damaged_; }
+  // A peer has other data, and no majority tells which is right.
+  void set_disputed(bool disputed) { disputed_ = disputed; }
+  bool disputed() const { return disputed_; }
   // A majority has the data that this member had at `applied_index` or later.
   void Confirm(raft::Index applied_index);
   // Before the db of a snapshot at `index` is installed.
@@ -59,6 +62,7 @@ class DbTrust {
   RestorePoint restore_point_;
   std::atomic<bool> verified_;
   std::atomic<bool> damaged_ = false;
+  std::atomic<bool> disputed_ = false;
   mutable base::Mutex mutex_;
   DbStanding standing_ ABSL_GUARDED_BY(mutex_);
   raft::Index copied_index_ ABSL_GUARDED_BY(mutex_) = 0;

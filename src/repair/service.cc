@@ -115,6 +115,8 @@ void Service::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
         return known;
       },
       [this, exchange, from](bool /*known*/) {
+        if (member_.trust().disputed())
+          return RespondWithError(*exchange, 503, "its data is disputed");
         if (exchange->path() == kStatePath) return SendState(exchange);
         if (const member::Fitness fitness = member_.status().fitness; !member::MaySendDb(fitness))
           return RespondWithError(*exchange, 503, member::FitnessText(fitness));

@@ -41,10 +41,10 @@ def test_pods_and_pages_name_the_current_image():
 
 
 @pytest.mark.parametrize("manifest", MEMBERS, ids=lambda path: path.stem)
-def test_the_server_accepts_a_pods_flags_and_they_turn_on_the_corruption_checks_and_autopilot(manifest):
+def test_the_server_accepts_a_pods_flags_and_they_turn_on_autopilot_but_no_alarm(manifest):
     _, *flags = container_of(manifest)["command"]
     assert "etcd Version" in run(f"{BIN}/engram", *flags, "--version")
-    assert "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true" in flags
+    assert not any("CompactHashCheck" in flag for flag in flags)
     assert {"name": "ETCD_ENGRAM_AUTOPILOT", "value": "true"} in container_of(manifest)["env"]
 
 

@@ -40,7 +40,6 @@ spec:
         - --peer-cert-file=/etc/kubernetes/pki/etcd/peer.crt
         - --peer-key-file=/etc/kubernetes/pki/etcd/peer.key
         - --peer-trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
-        - --feature-gates=InitialCorruptCheck=true,CompactHashCheck=true
         - --quota-backend-bytes=8589934592
         - --snapshot-count=10000
         - --watch-progress-notify-interval=5s

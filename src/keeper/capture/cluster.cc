@@ -80,6 +80,7 @@ absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, Memb
 // An alarm reads "memberID:7 alarm:CORRUPT". Without an id, it is not known which member is wrong.
 bool HasCorruptAlarm(const MemberState& member) {
   return std::ranges::any_of(member.errors, [&](const std::string& error) {
+    if (error == "engram: disputed") return true;  // autopilot's equal of an alarm without an id
     return error.find("CORRUPT") != std::string::npos &&
            (!error.starts_with("memberID:") ||
             error.starts_with(fmt::format("memberID:{} ", member.member_id)));

@@ -143,6 +143,10 @@ struct Config {
   bool auto_repair = false;
   bool autopilot = false;
   std::string autopilot_credentials_file;
+  bool has_shipped_gates = false;  // from engram.env, whose checks are autopilot's
+  // The check is on only because autopilot is, so a difference stops nobody but a minority.
+  bool autopilot_checks_start = false;
+  bool autopilot_checks_compactions = false;
   base::Duration scrub_interval = std::chrono::hours(24);
   bool salvage_db = false;
   // Limits that etcd does not have.

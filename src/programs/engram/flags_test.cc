@@ -47,6 +47,18 @@ TEST(Autopilot, TurnsOnWhatIsNotGiven) {
               testing::ElementsAre(true, false, false, true, false));
 }
 
+TEST(Autopilot, RaisesTheAlarmOnlyForAGateThatTheOperatorSet) {
+  const auto raises = [](const std::string& gates) {
+    Config c;
+    EXPECT_OK(ApplyEnvironment({"ETCD_ENGRAM_AUTOPILOT=true", "ETCD_FEATURE_GATES=" + gates}, &c));
+    EXPECT_OK(DeriveDefaults(&c));
+    return !c.autopilot_checks_compactions;
+  };
+  EXPECT_FALSE(raises(""));
+  EXPECT_FALSE(raises("InitialCorruptCheck=true,CompactHashCheck=true"));  // engram.env
+  EXPECT_TRUE(raises("CompactHashCheck=true"));
+}
+
 TEST(Arguments, TakeOneOrTwoDashesAndTheLastWins) {
   Config config;
   EXPECT_EQ(Parse({"-name", "a", "--name=b", "--pre-vote=false", "--force-new-cluster"}, &config)

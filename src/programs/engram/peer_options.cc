@@ -75,7 +75,9 @@ api::CorruptionCheckOptions CorruptionCheckOptionsOf(const Config& config,
           .period = config.corrupt_check_time,
           .compaction_period = IsEnabled(gates, "CompactHashCheck") ? config.compact_hash_check_time
                                                                     : base::Duration{},
-          .auto_repair = config.auto_repair};
+          .auto_repair = config.auto_repair,
+          .disputes_at_start = config.autopilot_checks_start,
+          .disputes_compactions = config.autopilot_checks_compactions};
 }
 
 bool HasCorruptionChecks(const Config& config, const std::vector<FeatureGate>& gates) {

@@ -361,7 +361,8 @@ absl::Status Server::Start() {
     RETURN_IF_ERROR(DefragmentAtStart(p.member->backend(),
                                       config_.bootstrap_defrag_threshold_mb << 20, interrupted_));
 
-  p.corruption_checker = std::make_unique<api::CorruptionChecker>(*p.member, std::move(checks));
+  p.corruption_checker =
+      std::make_unique<api::CorruptionChecker>(*p.member, p.metrics, std::move(checks));
   RETURN_IF_ERROR(AwaitUnlessInterrupted(p.corruption_checker->StartResult(), interrupted_,
                                          p.replacement.get()));
   if (p.replacement != nullptr) {

@@ -42,12 +42,15 @@ struct MemberReport {
   std::string_view fitness = "unknown";  // etcd does not tell
   std::vector<std::pair<std::string, base::Duration>> actions;
   std::set<RaisedAlarm> alarms;
+  std::set<std::string> disputes;  // the ids whose data it doubts, perhaps its own
+  bool disputed = false;           // by any member
   bool refuses_growth = false;
   std::vector<std::string> refused_prefixes;  // hidden while auth is on; "" stands for all
   std::string problem;                        // empty if a quorum can count on it
 
   // Empty if it is healthy. Under NOSPACE a member refuses writes, but still votes.
   std::string ailment() const {
+    if (problem.empty() && disputed) return "disputed";
     return !problem.empty() || alarms.empty() ? problem : alarms.begin()->type + " alarm";
   }
 
@@ -82,6 +85,7 @@ std::string LeadingLabelValue(std::string_view text) {
 void ReadAutopilotSample(std::string_view line, MemberReport* report) {
   constexpr std::string_view kAction = "engram_autopilot_last_action_timestamp_seconds{action=\"";
   constexpr std::string_view kRefused = "engram_prefix_refused{prefix=\"";
+  constexpr std::string_view kDisputed = "engram_member_disputed{member_id=\"";
   const size_t blank = line.rfind(' ');
   double value = 0;
   if (blank == std::string_view::npos ||
@@ -96,6 +100,8 @@ void ReadAutopilotSample(std::string_view line, MemberReport* report) {
     report->problem = "its files were deleted or moved; it loses its data when it stops";
   } else if (series == "engram_autopilot_refused_prefixes" && value > 0) {
     report->refuses_growth = true;
+  } else if (series.starts_with(kDisputed) && value > 0) {
+    report->disputes.insert(LeadingLabelValue(series.substr(kDisputed.size())));
   } else if (series.starts_with(kRefused) && value > 0) {
     report->refused_prefixes.push_back(LeadingLabelValue(series.substr(kRefused.size())));
   } else if (series.starts_with(kAction) && value > 0 && value < kActionSecondsMax) {
@@ -164,6 +170,8 @@ std::vector<MemberReport> ExamineMembers(const Session& session,
     newest = std::max(newest, reports.back().applied_index.value_or(0));
   }
   for (MemberReport& report : reports) {
+    for (const MemberReport& other : reports)
+      report.disputed |= other.disputes.contains(base::IdToHex(report.member.id()));
     if (!report.applied_index.has_value()) continue;
     report.lag = newest - *report.applied_index;
     if (*report.lag > kHealthyLagMax && report.problem.empty()) report.problem = "far behind";
@@ -221,6 +229,8 @@ std::string ClusterStatusText(const std::vector<MemberReport>& reports) {
                     std::string(report.fitness),
                     report.lag.has_value() ? std::to_string(*report.lag) : "-"});
     if (!report.problem.empty()) notes += fmt::format("{}: {}\n", name, MemberText(report.problem));
+    if (report.disputed)
+      notes += name + ": disputed: its data differs from a peer's, and no majority confirms it\n";
     for (const std::string& prefix : report.refused_prefixes) {
       notes += fmt::format("{}: autopilot refuses growth of {}\n", name,
                            prefix.empty() ? "all prefixes" : MemberText(prefix));

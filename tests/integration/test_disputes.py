@@ -1,0 +1,98 @@
+"""Autopilot's hash checks stop only a member that a majority contradicts, and raise no alarm."""
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from engram_testing import b64, wait_for
+from harness.cluster import Cluster, Node
+from harness.db_file import replace_unnoticed
+from harness.programs import server_program
+from test_cluster_status import status
+from test_corruption import alarms, change_a_value
+
+CHECKS = ["--engram-autopilot", "--compact-hash-check-time=200ms"]
+
+
+def fill(cluster: Cluster) -> list[Node]:
+    for i in range(10):
+        cluster.nodes[0].put(f"k{i}", f"precious-{i}")
+    cluster.check_equal()
+    return list(cluster.nodes)
+
+
+def change_while_it_runs(node: Node) -> None:
+    wait_for("the storage version", lambda: node.status().get("storageVersion"))
+    node.ok("/v3/maintenance/hash")  # which commits the db
+    replace_unnoticed(node.db, b"precious-3", b"precious-X")
+
+
+def put_and_compact(node: Node, key: str) -> None:
+    wait_for("a write", lambda: node.try_put(key, "v"))
+    node.ok("/v3/kv/compaction", {"revision": node.get(key)["header"]["revision"], "physical": True})
+    wait_for("a write", lambda: node.try_put("later", "v"))
+
+
+def disputed(node: Node) -> set[str]:
+    return {line.split(":")[0] for line in status(node).stdout.splitlines() if ": disputed:" in line}
+
+
+def test_an_outvoted_follower_repairs_itself_without_an_alarm(cluster: Cluster) -> None:
+    fill(cluster.start_new(3, args=CHECKS))
+    leader, victim = cluster.leader(), cluster.followers()[0]
+    change_while_it_runs(victim)
+    put_and_compact(leader, "other")
+    wait_for("the second start", lambda: victim.output().count("ready to serve client requests") == 2)
+    assert victim.get("k3")["kvs"][0]["value"] == b64("precious-3")
+    wait_for("a healthy cluster", lambda: status(leader).returncode == 0)
+    assert not any(node.says("CORRUPT") for node in cluster.nodes)
+
+
+def test_a_wrong_value_that_is_gone_has_no_effect(cluster: Cluster) -> None:
+    victim, other, _ = fill(cluster.start_new(3, args=CHECKS))
+    change_while_it_runs(victim)
+    put_and_compact(other, "k3")
+    for node in cluster.nodes:
+        wait_for("its check", lambda node=node: 'hashes-checked":0' in node.output().partition('hashes-checked":1')[2])
+    assert alarms(other) == [] and not disputed(other) and not victim.says("closing etcd server")
+
+
+def test_an_etcd_member_that_differs_is_disputed_until_it_agrees(cluster: Cluster) -> None:
+    cluster.add_node("engram", args=CHECKS)
+    engram, wrong, _ = fill(cluster.start_new(2, [server_program("etcd")] * 2))
+    change_a_value(wrong)
+    wrong.start()
+    put_and_compact(engram, "other")
+    wait_for("the dispute", lambda: disputed(engram) == {wrong.name})
+    assert status(engram).returncode == 1 and alarms(engram) == []
+    put_and_compact(engram, "k3")
+    wait_for("its end", lambda: status(engram).returncode == 0)
+
+
+def test_without_a_majority_both_serve_until_the_third_decides(cluster: Cluster, new_keeper: Callable[..., Any]) -> None:
+    fill(cluster.start_new(3, args=CHECKS))
+    right, (wrong, absent) = cluster.leader(), cluster.followers()
+    absent.stop()
+    change_while_it_runs(wrong)
+    put_and_compact(right, "other")
+    for node in (right, wrong):
+        wait_for("the dispute", lambda node=node: node.status().get("errors") == ["engram: disputed"])
+        node.put("goes", "on")
+    assert disputed(right) == {right.name, wrong.name}
+    keeper = new_keeper([wrong])
+    keeper.run("backup")
+    assert "suspect" in keeper.ok("list")
+
+    absent.start()
+    wait_for("the repair", lambda: wrong.says("replaced the db") and status(right).returncode == 0)
+    cluster.check_equal()
+
+
+@pytest.mark.slow
+def test_a_member_starts_beside_one_peer_that_differs(cluster: Cluster) -> None:
+    right, wrong, absent = fill(cluster.start_new(3))
+    change_a_value(wrong)
+    wrong.start()
+    absent.stop()
+    right.args = CHECKS
+    assert disputed(right.restart()) == {right.name, wrong.name}
+    right.put("goes", "on")
