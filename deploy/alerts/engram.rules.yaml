@@ -143,6 +143,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} replaced itself {{ $value }} times in a day; its disk may be failing"
+      - alert: EngramClusterRecordFails
+        expr: engram_cluster_record_failing{job="engram"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its cluster record, so it may found an empty cluster if it is wiped; see its log"
+      - alert: EngramFlagContradictsMembership
+        expr: engram_flag_contradicts_membership{job="engram"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: --{{ $labels.flag }} contradicts its stored membership, as after a restore without flags; see its log"
       - alert: EngramLearnerNotPromoted
         expr: etcd_server_is_learner{job="engram"} == 1
         for: 1h

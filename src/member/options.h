@@ -31,6 +31,7 @@ struct MemberOptions {
   std::vector<std::string> client_urls;                             // advertised
   std::map<std::string, std::vector<std::string>> initial_cluster;  // name -> peer URLs
   std::string cluster_token = "etcd-cluster";
+  std::string cluster_record = {};  // a path, or empty; see replace/cluster_record.h
   bool force_new_cluster = false;
   // --initial-cluster-state existing: a member without a log joins the cluster that the others of
   // initial_cluster form already.

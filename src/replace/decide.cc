@@ -66,12 +66,22 @@ Decision Because(Step step, fmt::format_string<Args...> format, Args&&... args) 
   return {.step = step, .reason = fmt::format(format, std::forward<Args>(args)...)};
 }
 
-Decision StayOut() {
+// Empty if no file keeps the member from founding a cluster.
+std::string HowToFound(const Self& self) {
+  std::string files = self.record_path;
+  if (self.journal.has_past()) files += (files.empty() ? "" : " and ") + self.journal_path;
+  if (files.empty() || self.data.has_files) return "";
+  return fmt::format(". To found an empty cluster instead, delete {} and restart this member",
+                     files);
+}
+
+Decision StayOut(const Self& self) {
   return Because(
       Step::kGiveUp,
       "its peer URL is not that of a member, and a member that was removed stays out. "
       "To bring it back, run 'engramctl member add'. If all members have lost their data, "
-      "restore a backup");
+      "restore a backup{}",
+      HowToFound(self));
 }
 
 // Whether this member has removed its own id and is yet to get a new one. After a day a person
@@ -94,12 +104,11 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
                    "or move the files away to join the members that call it");
   }
   const bool history = std::any_of(seen.views.begin(), seen.views.end(), HasHistory);
-  if (!history && self.journal.has_past() && !self.data.has_files) {
+  if (!history && !HowToFound(self).empty()) {
     return Because(Step::kWait,
                    "no other member responds with the cluster's data. Start them, check the "
-                   "network, or restore a backup. To found an empty cluster instead, delete {} and "
-                   "restart this member",
-                   self.journal_path);
+                   "network, or restore a backup{}",
+                   HowToFound(self));
   }
   if (seen.views.empty()) {
     if (seen.listened && !seen.knows_peers)
@@ -109,7 +118,7 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   const auto lists_self = [&](const PeerView& view) { return self.FindIn(view.cluster); };
   if (!IsBetweenIds(self.journal.pending(), seen.now) && seen.calls.empty() && history &&
       std::none_of(seen.views.begin(), seen.views.end(), lists_self) && seen.listened) {
-    return StayOut();
+    return StayOut(self);
   }
   if (seen.quorum.ok()) return std::nullopt;
   const absl::Status& error = seen.quorum.status();
@@ -281,7 +290,9 @@ const cluster::Member* Self::FindIn(const member::RemoteCluster& cluster) const 
 }
 
 bool IsFirstStart(const Self& self, const Observation& seen) {
-  if (self.data.cause != Cause::kEmpty || self.journal.pending() != nullptr) return false;
+  if (self.data.cause != Cause::kEmpty || self.journal.pending() != nullptr ||
+      !self.record_path.empty())
+    return false;
   bool history = false;
   bool awaited = false;
   bool awaited_by_history = false;
@@ -333,7 +344,7 @@ Decision Decide(const Self& self, const Observation& seen) {
 
   if (const cluster::Member* listed = self.FindIn(cluster))
     return DecideAsListed(self, seen, *listed, pending);
-  if (!IsBetweenIds(pending, seen.now)) return StayOut();
+  if (!IsBetweenIds(pending, seen.now)) return StayOut(self);
   return Act(self.data.has_files ? Step::kMoveAside : Step::kAdd, self.journal, self, *seen.quorum);
 }
 

@@ -37,6 +37,7 @@ struct Self {
   size_t initial_members = 0;  // in --initial-cluster
   size_t max_learners = 1;
   std::string journal_path;
+  std::string record_path = {};  // of a cluster record that forbids founding; else empty
   OwnData data;
   uint64_t free_bytes = 0;               // on the disk of the data directory
   uint64_t wal_free_bytes = UINT64_MAX;  // on that of a --wal-dir

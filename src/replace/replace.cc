@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "member/member.h"
 #include "member/stored_log.h"
+#include "replace/cluster_record.h"
 #include "replace/own_data.h"
 #include "wal/scan.h"
 
@@ -113,6 +114,10 @@ class Replacer {
     }
     Learn(self_.journal.peer_urls, &urls_);
     Learn(urls_in_db, &urls_);
+    if (const auto recorded = RecordedPeers(options)) {
+      self_.record_path = options.cluster_record;
+      Learn(*recorded, &urls_);
+    }
     for (const std::string& own : options.peer_urls) urls_.erase(own);
   }
 

@@ -6,6 +6,7 @@
 
 #include "base/status.h"
 #include "base/testing.h"
+#include "replace/cluster_record.h"
 #include "replace/own_data.h"
 #include "support/memory_files.h"
 
@@ -154,6 +155,7 @@ struct World {
                                   .wal_dir = wal_dir,
                                   .peer_urls = {kOwnUrl},
                                   .initial_cluster = {{"m1", {kOwnUrl}}},
+                                  .cluster_record = "/etc/record",
                                   .join_existing = joins,
                                   .files = &files,
                                   .clock = &others};
@@ -205,6 +207,59 @@ TEST(Replace, ResumesAfterAPowerCutAtEachStep) {
       ASSERT_OK_AND_ASSIGN(const Journal journal, ReadJournal(world.files, "/data"));
       EXPECT_TRUE(journal.replacements.size() == 1 && journal.pending() == nullptr);
       if (!cut) break;
+    }
+  }
+}
+
+constexpr std::string_view kGoldenRecord =
+    "engram-cluster-record 1\nmember \"m1\"\ncluster 4d\npeer http://m2:2380\ncrc32c 3b2db0e7\n";
+
+ClusterRecord RecordWith(std::string_view name, uint64_t cluster_id, uint64_t members) {
+  cluster::Membership::View view;
+  for (uint64_t id = 1; id <= members; ++id) view.members[id] = Started(id);
+  return ClusterRecordOf(name, cluster_id, 1, view);
+}
+
+TEST(ClusterRecordTest, DecidesWhetherAnIsolatedEmptyMemberFounds) {
+  EXPECT_EQ(DecodeClusterRecord(kGoldenRecord), RecordWith("m1", kCluster, 2));
+  const std::map<std::string, bool> founds = {
+      {std::string(kGoldenRecord), false},
+      {std::string(kGoldenRecord.substr(0, 40)), false},
+      {"", false},
+      {EncodeClusterRecord(RecordWith("m1", kCluster + 1, 3)), false},
+      {EncodeClusterRecord(RecordWith("m1", kCluster, 1)), true},
+      {EncodeClusterRecord(RecordWith("another", kCluster, 3)), true}};
+  for (const auto& [text, expected] : founds) {
+    SCOPED_TRACE(text);
+    World world;
+    world.files.Put("/etc/record", text);
+    const std::vector<std::string> paths = world.files.AllPaths();
+    world.others.up = {};
+    EXPECT_EQ(world.Start().ok(), expected);
+    EXPECT_EQ(world.files.AllPaths(), paths);
+
+    member::MemberOptions options{
+        .name = "m1", .data_dir = "/data", .cluster_record = "/etc/record", .files = &world.files};
+    EXPECT_EQ(CheckMayFound(options).ok(), expected);
+    options.join_existing = true;
+    EXPECT_OK(CheckMayFound(options));
+    world.others.up = {2, 3};
+    EXPECT_EQ(world.Start().value(), StartKind::kJoin);
+  }
+}
+
+TEST(ClusterRecordTest, APowerCutLeavesTheOldOneOrTheNew) {
+  const ClusterRecord next = RecordWith("m1", kCluster, 3);
+  for (const bool keep : {false, true}) {
+    bool written = false;
+    for (uint64_t step = 1; !written; ++step) {
+      test_support::MemoryFiles files;
+      files.Put("/etc/record", std::string(kGoldenRecord));
+      files.FailAt(step, absl::InternalError("power cut"));
+      written = WriteClusterRecord({.cluster_record = "/etc/record", .files = &files}, next).ok();
+      files.CrashAll(keep);
+      const std::string left = files.Contents("/etc/record").value();
+      EXPECT_TRUE(left == EncodeClusterRecord(next) || (!written && left == kGoldenRecord));
     }
   }
 }

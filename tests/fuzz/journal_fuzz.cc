@@ -1,4 +1,5 @@
-// Arbitrary bytes as the journal of replacements: what is accepted encodes to the same bytes.
+// Arbitrary bytes as the journal of replacements and as a cluster record: what is accepted encodes
+// to the same bytes.
 #include <fmt/format.h>
 
 #include <cstddef>
@@ -7,12 +8,15 @@
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "replace/cluster_record.h"
 #include "replace/journal.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string bytes(reinterpret_cast<const char*>(data), size);
   for (const std::string& text :
        {bytes, bytes + fmt::format("crc32c {:08x}\n", base::Crc32c(0, bytes))}) {
+    if (const auto record = replace::DecodeClusterRecord(text))
+      CHECK(replace::EncodeClusterRecord(*record) == text);
     const auto journal = replace::DecodeJournal(text);
     if (!journal.ok()) continue;
     CHECK(replace::EncodeJournal(*journal) == text);

@@ -48,6 +48,14 @@ def test_the_server_accepts_a_pods_flags_and_they_turn_on_autopilot_but_no_alarm
     assert {"name": "ETCD_ENGRAM_AUTOPILOT", "value": "true"} in container_of(manifest)["env"]
 
 
+def test_the_pods_and_the_unit_may_write_their_cluster_record():
+    for container in map(container_of, MEMBERS):
+        (path,) = (variable["value"] for variable in container["env"] if variable["name"] == "ETCD_ENGRAM_CLUSTER_RECORD")
+        assert is_within(path, [mount["mountPath"] for mount in container["volumeMounts"] if not mount.get("readOnly")])
+    unit = (DEPLOY / "systemd/engram.service").read_text()
+    assert re.search(r"CLUSTER_RECORD=/var/lib/(.*)/", unit)[1] in re.search(r"^StateDirectory=(.*)", unit, re.M)[1].split()
+
+
 @pytest.mark.parametrize("example", ["dev.yaml", "kubeadm.yaml", "fleet.yaml"])
 def test_the_keepers_unit_may_write_where_an_example_does(example):
     for path in written_paths(example):

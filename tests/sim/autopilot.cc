@@ -94,8 +94,15 @@ void Autopilot::Tick() {
   next_tick_ = cluster_.world().now() + pilot_->Tick();
   if (!was_defragmenting && member_->backend().sizes().defragmenting)
     cluster_.rules().OnDefragmentation(machine_);
+  if (!options_.cluster_record.empty()) UpdateRecord();
   cluster_.rules().OnTick(machine_, metrics_);
   if (member_->ReadNow()) ListenForOwnCluster();
+}
+
+void Autopilot::UpdateRecord() {
+  const replace::ClusterRecord record = replace::ClusterRecordOf(
+      options_.name, member_->cluster_id(), member_->id(), *member_->membership());
+  if (record != recorded_ && replace::WriteClusterRecord(options_, record).ok()) recorded_ = record;
 }
 
 void Autopilot::ListenForOwnCluster() {

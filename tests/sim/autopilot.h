@@ -9,6 +9,7 @@
 #include "base/metrics.h"
 #include "member/member.h"
 #include "mvcc/usage_meter.h"
+#include "replace/cluster_record.h"
 #include "replace/replace.h"
 #include "replace/supervisor.h"
 #include "sim/fiber.h"
@@ -47,6 +48,7 @@ class Autopilot {
  private:
   absl::Status Finish();
   void Tick();
+  void UpdateRecord();
   void ListenForOwnCluster();
 
   Cluster& cluster_;
@@ -56,6 +58,7 @@ class Autopilot {
   member::Member* member_ = nullptr;
   bool serving_ = false;
   Duration next_tick_{};
+  replace::ClusterRecord recorded_;
   base::Metrics metrics_;
   mvcc::UsageMeter meter_;
   std::unique_ptr<space::Pilot> pilot_;

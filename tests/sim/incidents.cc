@@ -35,6 +35,10 @@ Incidents::Incidents(Cluster& cluster, Clients& clients, uint64_t number)
   member::MemberOptions& options = cluster_.options();
   // A founder that has taken a snapshot on its own exits, which is a listed limit.
   if (kind_ == Kind::kLostFounder) options.snapshot_count += 20;
+  if (kind_ == Kind::kLostFounder && number % 2 == 0) {
+    options.cluster_record = "/record";
+    cluster_.machines().front()->has_autopilot = true;
+  }
   if (kind_ != Kind::kFullStore) return;
   options.log_bytes_max = defaults.log_bytes_max;
   options.wal_segment_bytes = 256 << 10;
@@ -179,6 +183,7 @@ void Incidents::RemoveByHand(Machine& victim) {
 void Incidents::LoseFounderTwice() {
   history_.GrowTo(3);
   Machine& founder = *cluster_.machines().front();
+  const bool has_record = !cluster_.options().cluster_record.empty();
   for (int round = 0; round < 2 && !world_.failed(); ++round) {
     history_.TakeDown(founder);
     const Duration unreachable = world_.Between({}, seconds(4));
@@ -186,7 +191,8 @@ void Incidents::LoseFounderTwice() {
       cluster_.network().Cut(founder, *other, unreachable);
       cluster_.network().Cut(*other, founder, unreachable);
     }
-    Wipe(founder, /*unnoticed=*/unreachable > seconds(1));
+    Wipe(founder, /*unnoticed=*/!has_record && unreachable > seconds(1));
+    if (has_record) cluster_.rules().OnPastSeen(founder);
     AwaitVote(founder);
   }
 }

@@ -45,6 +45,7 @@ spec:
         - --watch-progress-notify-interval=5s
       env:
         - {name: ETCD_ENGRAM_AUTOPILOT, value: "true"}
+        - {name: ETCD_ENGRAM_CLUSTER_RECORD, value: /etc/kubernetes/pki/engram/cluster-record}
       resources:
         requests:
           cpu: 100m
@@ -67,8 +68,12 @@ spec:
       volumeMounts:
         - {name: etcd-data, mountPath: /var/lib/etcd}
         - {name: etcd-certs, mountPath: /etc/kubernetes/pki/etcd, readOnly: true}
+        - {name: cluster-record, mountPath: /etc/kubernetes/pki/engram}
   volumes:
     - name: etcd-data
       hostPath: {path: /var/lib/etcd, type: DirectoryOrCreate}
     - name: etcd-certs
       hostPath: {path: /etc/kubernetes/pki/etcd, type: Directory}
+    # Below pki, so that `kubeadm reset` deletes it.
+    - name: cluster-record
+      hostPath: {path: /etc/kubernetes/pki/engram, type: DirectoryOrCreate}

@@ -163,6 +163,8 @@ absl::Status Walk::AddFile(const std::string& path) {
     break;
   }
   ++reached_;
+  // It speaks of this host's data directory, and would mislead a member on a restored host.
+  if (content.starts_with("engram-cluster-record ")) return absl::OkStatus();
   ++taken_.files;
   return Add(path, before, {.type = Entry::Type::kFile}, content);
 }

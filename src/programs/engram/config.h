@@ -143,6 +143,7 @@ struct Config {
   bool auto_repair = false;
   bool autopilot = false;
   std::string autopilot_credentials_file;
+  std::string cluster_record;
   bool has_shipped_gates = false;  // from engram.env, whose checks are autopilot's
   // The check is on only because autopilot is, so a difference stops nobody but a minority.
   bool autopilot_checks_start = false;

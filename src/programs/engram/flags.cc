@@ -443,6 +443,9 @@ std::vector<Flag> MakeFlags() {
       {"engram-autopilot-credentials-file", FlagType::kString,
        String(M(autopilot_credentials_file)), "", kUnsafe,
        "File with USER:PASSWORD of a root user, with which a member replaces itself under auth."},
+      {"engram-cluster-record", FlagType::kString, String(M(cluster_record)), "", kUnsafe,
+       "File outside the data directory in which the member records its peers, so that it founds "
+       "no new cluster after losing its data."},
       {"engram-scrub-interval", FlagType::kDuration, Duration(M(scrub_interval)), "", kUnsafe,
        "How often the db and the WAL are read from the disk and verified (default 24h)."},
       {"engram-salvage-db", FlagType::kBool, Bool(M(salvage_db)), "", kUnsafe,
@@ -564,7 +567,8 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
     }
     if (value.empty()) continue;
     if (config->IsGiven(std::string(flag->name))) {
-      if (flag->name == "engram-autopilot") continue;  // the shipped files set the variable
+      // The shipped files set these variables.
+      if (flag->name == "engram-autopilot" || flag->name == "engram-cluster-record") continue;
       base::Log(base::LogLevel::kFatal, "", base::CallerText("flags/flag.cc", __LINE__),
                 "conflicting environment variable is shadowed by corresponding command-line flag "
                 "(either unset "

@@ -18,6 +18,7 @@
 #include "ineffective_flags.h"
 #include "listeners.h"
 #include "member/db_damage.h"
+#include "membership_watch.h"
 #include "net/held_bytes.h"
 #include "net/http_route.h"
 #include "net/loop.h"
@@ -29,6 +30,7 @@
 #include "repair/repair.h"
 #include "repair/service.h"
 #include "repair/voucher.h"
+#include "replace/cluster_record.h"
 #include "scrubber.h"
 #include "self_replacement.h"
 #include "server_options.h"
@@ -150,6 +152,7 @@ struct Server::Parts {
   std::unique_ptr<SelfReplacement> replacement;  // with autopilot only
   std::unique_ptr<Repeating> certificate_watch;
   std::unique_ptr<Repeating> data_watch;
+  std::unique_ptr<Repeating> membership_watch;
   std::unique_ptr<net::UrlMatcher> url_matcher;
   std::unique_ptr<peer::HttpTransport> transport;
   std::unique_ptr<api::ServerMetrics> server_metrics;
@@ -318,6 +321,7 @@ absl::Status Server::Start() {
   p.member_options =
       MemberOptionsOf(config_, retention, gates, *std::move(cluster), *p.url_matcher);
   ASSIGN_OR_RETURN(const bool joins_anew, PrepareReplacement());
+  RETURN_IF_ERROR(replace::CheckMayFound(*p.member_options));
   auto checks = CorruptionCheckOptionsOf(config_, gates, has_log && !joins_anew);
   checks.exit = p.server_metrics->on_fatal;
   p.member_options->checks_db_at_start = checks.at_start;
@@ -365,6 +369,7 @@ absl::Status Server::Start() {
       std::make_unique<api::CorruptionChecker>(*p.member, p.metrics, std::move(checks));
   RETURN_IF_ERROR(AwaitUnlessInterrupted(p.corruption_checker->StartResult(), interrupted_,
                                          p.replacement.get()));
+  p.membership_watch = WatchMembership(config_, *p.member, p.metrics);
   if (p.replacement != nullptr) {
     RETURN_IF_ERROR(p.replacement->Finish(*p.member));
     ExportReplacements(*p.member_options, p.metrics);
@@ -422,6 +427,7 @@ void Server::Stop() {
   LOG_INFO("closing etcd server", {"name", config_.name}, {"data-dir", config_.data_dir});
   constexpr base::Duration kGrace = std::chrono::milliseconds(500);
   p.data_watch.reset();
+  p.membership_watch.reset();
   p.corruption_checker.reset();
   p.pilot_ticks.reset();
   if (p.member != nullptr) p.member->HandOverLeadership();

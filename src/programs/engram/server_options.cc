@@ -48,6 +48,7 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
   o.client_urls = base::UrlTexts(config.advertise_client_urls);
   o.initial_cluster = std::move(cluster);
   o.cluster_token = config.initial_cluster_token;
+  o.cluster_record = config.cluster_record;
   o.force_new_cluster = config.force_new_cluster;
   o.join_existing = config.initial_cluster_state == "existing";
   o.same_urls = [&matcher](const auto& a, const auto& b) { return matcher.SameUrls(a, b); };

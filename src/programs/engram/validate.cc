@@ -1,4 +1,5 @@
 #include <algorithm>
+#include <filesystem>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -74,6 +75,17 @@ absl::Status CheckTls(const Config& c) {
     return Invalid("cipher suites cannot be configured when only TLS1.3 is enabled");
   }
   return absl::OkStatus();
+}
+
+// False if a path cannot be resolved; whatever opens it reports that.
+bool IsWithinDirectory(const std::string& path, const std::string& directory) {
+  const auto resolved = [](const std::string& given) {
+    std::error_code error;
+    return (std::filesystem::weakly_canonical(std::filesystem::absolute(given, error), error) / "")
+        .string();
+  };
+  const std::string outer = resolved(directory);
+  return !outer.empty() && resolved(path).starts_with(outer);
 }
 
 }  // namespace
@@ -247,6 +259,13 @@ absl::Status Validate(const Config& c) {
     return Invalid(
         "enabling feature gate LeaseCheckpointPersist requires enabling feature gate "
         "LeaseCheckpoint");
+  }
+  if (!c.cluster_record.empty() &&
+      IsWithinDirectory(c.cluster_record, c.data_dir.empty() ? c.name + ".etcd" : c.data_dir)) {
+    return Invalid(
+        fmt::format("--engram-cluster-record {} would be lost with the data; name a file outside "
+                    "the data directory",
+                    c.cluster_record));
   }
   if (c.scrub_interval < std::chrono::milliseconds(100) ||
       c.scrub_interval > std::chrono::hours(720)) {

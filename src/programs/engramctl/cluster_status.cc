@@ -44,6 +44,7 @@ struct MemberReport {
   std::set<RaisedAlarm> alarms;
   std::set<std::string> disputes;  // the ids whose data it doubts, perhaps its own
   bool disputed = false;           // by any member
+  std::vector<std::string> contradicting_flags;
   bool refuses_growth = false;
   std::vector<std::string> refused_prefixes;  // hidden while auth is on; "" stands for all
   std::string problem;                        // empty if a quorum can count on it
@@ -86,6 +87,7 @@ void ReadAutopilotSample(std::string_view line, MemberReport* report) {
   constexpr std::string_view kAction = "engram_autopilot_last_action_timestamp_seconds{action=\"";
   constexpr std::string_view kRefused = "engram_prefix_refused{prefix=\"";
   constexpr std::string_view kDisputed = "engram_member_disputed{member_id=\"";
+  constexpr std::string_view kFlag = "engram_flag_contradicts_membership{flag=\"";
   const size_t blank = line.rfind(' ');
   double value = 0;
   if (blank == std::string_view::npos ||
@@ -102,6 +104,8 @@ void ReadAutopilotSample(std::string_view line, MemberReport* report) {
     report->refuses_growth = true;
   } else if (series.starts_with(kDisputed) && value > 0) {
     report->disputes.insert(LeadingLabelValue(series.substr(kDisputed.size())));
+  } else if (series.starts_with(kFlag) && value > 0) {
+    report->contradicting_flags.push_back(LeadingLabelValue(series.substr(kFlag.size())));
   } else if (series.starts_with(kRefused) && value > 0) {
     report->refused_prefixes.push_back(LeadingLabelValue(series.substr(kRefused.size())));
   } else if (series.starts_with(kAction) && value > 0 && value < kActionSecondsMax) {
@@ -231,6 +235,10 @@ std::string ClusterStatusText(const std::vector<MemberReport>& reports) {
     if (!report.problem.empty()) notes += fmt::format("{}: {}\n", name, MemberText(report.problem));
     if (report.disputed)
       notes += name + ": disputed: its data differs from a peer's, and no majority confirms it\n";
+    for (const std::string& flag : report.contradicting_flags) {
+      notes += fmt::format("{}: --{} contradicts the stored membership; its log says what to do\n",
+                           name, MemberText(flag));
+    }
     for (const std::string& prefix : report.refused_prefixes) {
       notes += fmt::format("{}: autopilot refuses growth of {}\n", name,
                            prefix.empty() ? "all prefixes" : MemberText(prefix));

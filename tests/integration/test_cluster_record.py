@@ -1,0 +1,96 @@
+"""A cluster is founded once, and flags that contradict its membership are reported."""
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from engram_testing import wait_for
+from harness.cluster import Cluster, Node
+from test_checksums import run
+from test_cluster_status import status
+from test_data_directory import restore, save
+from test_self_replacement import AUTOPILOT, QUICK, await_line, await_replacement, members
+
+
+def recorded(cluster: Cluster, name: str, *args: str) -> tuple[Node, Path]:
+    path = cluster.folder / f"{name}.record"
+    return cluster.add_node(name, args=[*QUICK, *args, f"--engram-cluster-record={path}"]), path
+
+
+def test_a_wiped_founder_that_comes_up_first_waits_for_its_cluster(cluster: Cluster) -> None:
+    founder, record = recorded(cluster, "m1", AUTOPILOT)
+    cluster.start_new()
+    others = [cluster.join(name, args=QUICK).await_ready() for name in ("m2", "m3")]
+    founder.put("kept", "v")
+    old_id = members(founder)[founder.peer_url]["ID"]
+    wait_for("the record", lambda: others[-1].peer_url in record.read_text())
+    cluster.kill_all()
+    founder.wipe()
+    await_line(founder.start(wait=False), f"delete {record}")
+    assert not founder.try_status() and not Path(founder.data_dir).exists()
+    for node in others:
+        node.start(wait=False)
+    await_replacement(cluster, founder, old_id)
+
+
+@pytest.mark.parametrize("then", ["restore", "start afresh"])
+def test_a_wiped_majority_founds_nothing(cluster: Cluster, tmp_path: Path, then: str) -> None:
+    records = dict([recorded(cluster, "m1", AUTOPILOT), recorded(cluster, "m2")])
+    cluster.add_node("m3", args=QUICK)
+    cluster.start_new().leader().put("kept", "v")
+    snapshot = save(cluster.leader(), tmp_path / "snapshot.db")
+    cluster.kill_all()
+    for node, record in records.items():
+        node.wipe()
+        await_line(node.start(wait=False), f"delete {record}")
+    assert cluster.nodes[1].process.wait(60) == 1  # it has no autopilot
+    cluster.kill_all()
+
+    for node, record in records.items():
+        assert not Path(node.data_dir).exists()
+        if then == "restore":
+            restore(node, snapshot)
+        else:
+            record.unlink()
+        node.start(wait=False)
+    assert all(("count" in node.await_ready().get("kept")) == (then == "restore") for node in records)
+
+
+def test_a_record_that_cannot_be_written_is_only_an_alert(member: Node, tmp_path: Path) -> None:
+    path = tmp_path / "ca.key"
+    path.write_text("precious")
+    member.args = [f"--engram-cluster-record={path}"]
+    assert b"engram_cluster_record_failing 1" in member.restart().http("GET", "/metrics")[2]
+    assert path.read_text() == "precious"
+    path.unlink()
+    wait_for("the record", lambda: b"engram_cluster_record_failing 0" in member.http("GET", "/metrics")[2])
+    assert path.exists()
+
+    member.stop()
+    member.args = [f"--engram-cluster-record={member.data_dir}/record"]
+    assert member.start(wait=False).process.wait(60) == 1 and member.says("outside the data directory")
+
+
+def test_a_bundle_omits_the_record(new_member: Callable[..., Node], new_keeper: Callable[..., Any], tmp_path: Path) -> None:
+    pki = tmp_path / "pki"
+    pki.mkdir()
+    (pki / "other").write_text("v")
+    keeper = new_keeper([new_member(args=[f"--engram-cluster-record={pki}/record"])])
+    keeper.configure(cluster={"bundle": {"paths": [str(pki)]}})
+    keeper.ok("bundle", "take")
+    keeper.ok("bundle", "extract", "--into", tmp_path / "out")
+    assert (pki / "record").exists() and [path.name for path in (tmp_path / "out").rglob("pki/*")] == ["other"]
+
+
+def test_a_restore_without_flags_is_reported(member: Node, tmp_path: Path) -> None:
+    snapshot = save(member, tmp_path / "snapshot.db")
+    assert "contradicts" not in status(member).stdout
+    member.wipe()
+    assert run("engramutl", "snapshot", "restore", snapshot, f"--data-dir={member.data_dir}").returncode == 0
+    member.cluster += ",absent=http://127.0.0.1:1"
+    await_line(member.start(), "engramctl member update")
+    assert member.says("it is the only member") and status(member).stdout.count("contradicts") == 2
+
+    command = member.output().split("run 'engramctl ")[1].split("'")[0].split()
+    assert run("engramctl", f"--endpoints={member.endpoint}", *command).returncode == 0
+    wait_for("one warning less", lambda: status(member).stdout.count("contradicts") == 1)
