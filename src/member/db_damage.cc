@@ -23,7 +23,7 @@ namespace member {
 namespace {
 
 constexpr std::string_view kDamagedDbAdvice =
-    "If the other members have a quorum, this one repairs itself when it starts with "
+    "If another member runs, this one repairs itself when it starts with "
     "--engram-auto-repair or autopilot. Otherwise "
     "restore a backup with 'engram-keeper restore --to latest --data-dir DIR' or 'engramutl "
     "snapshot restore'. Without a backup, --engram-salvage-db starts a lone member on what is left";

@@ -64,9 +64,10 @@ absl::StatusOr<OwnLog> OwnLog::Open(base::Files& files, const member::DataPaths&
 }
 
 absl::Status OwnLog::Install(const Replacement& db) {
-  CHECK_OP(db.index, >=, commit_index());
+  CHECK_OP(db.index, >=, start_index_);
   const bool log_has_entry = db.index <= last_index() && terms_[db.index - start_index_] == db.term;
-  if (!log_has_entry && db.index == commit_index())
+  const uint64_t committed_term = terms_[std::min(commit_index(), last_index()) - start_index_];
+  if (!log_has_entry && (db.index <= commit_index() || db.term < committed_term))
     return absl::FailedPreconditionError("the WAL has another history than the cluster");
 
   RETURN_IF_ERROR(log_->Resume());

@@ -34,13 +34,14 @@ class OwnLog {
   static absl::StatusOr<OwnLog> Open(base::Files& files, const member::DataPaths& paths);
 
   const wal::Metadata& identity() const { return log_->metadata(); }
+  uint64_t start_index() const { return start_index_; }
   uint64_t commit_index() const { return std::max(state_.commit, start_index_); }
   uint64_t last_index() const { return start_index_ + terms_.size() - 1; }
   // Every peer URL that the log or its snapshot names.
   const std::set<std::string>& peer_urls() const { return peer_urls_; }
 
   // Keeps the vote and every entry that may have been committed. After a crash at any step the
-  // member has the old db, none, or the new one. Requires db.index >= commit_index(); closes the
+  // member has the old db, none, or the new one. Requires db.index >= start_index(); closes the
   // log.
   absl::Status Install(const Replacement& db);
 

@@ -92,7 +92,8 @@ TEST(OwnLogTest, AnUncommittedEntryOfAnotherTermIsReplaced) {
 
 TEST(OwnLogTest, ACommittedEntryOfAnotherTermIsRefused) {
   StoppedMember m;
-  EXPECT_TRUE(absl::IsFailedPrecondition(m.Install(4, 2)));
+  for (const uint64_t index : {3U, 4U, 10U})
+    EXPECT_TRUE(absl::IsFailedPrecondition(m.Install(index, 2)));
   EXPECT_EQ(m.Contents(m.paths.db), "wrong");
 }
 

@@ -28,18 +28,52 @@ absl::Status Refusal(int http_status, net::HttpClient& connection) {
                           base::GoQuote(body.substr(0, 200)));
 }
 
-}  // namespace
-
-absl::Status DbDownload::SaveTo(base::File& file) {
+absl::Status AppendBody(net::HttpClient& connection, base::File& file) {
   while (true) {
-    ASSIGN_OR_RETURN(const std::string_view piece, connection->ReadSome());
-    if (piece.empty()) return file.Sync();
+    ASSIGN_OR_RETURN(const std::string_view piece, connection.ReadSome());
+    if (piece.empty()) return absl::OkStatus();
     RETURN_IF_ERROR(file.Append(piece));
   }
 }
 
-absl::StatusOr<Peers::Response> Peers::Get(const std::vector<std::string>& urls,
-                                           std::string_view path) const {
+class HttpPeers final : public Peers {
+ public:
+  HttpPeers(const wal::Metadata& own, std::string token, net::HttpClientOptions client,
+            const net::Interrupt& interrupt)
+      : own_(own), token_(std::move(token)), client_(std::move(client)), interrupt_(interrupt) {}
+
+  absl::StatusOr<std::vector<cluster::Member>> Find(
+      const std::set<std::string>& urls) const override;
+  absl::StatusOr<PeerState> State(const cluster::Member& peer, uint64_t index_min) const override;
+  absl::StatusOr<DbDownload> OpenDb(const cluster::Member& peer, uint64_t index_min) const override;
+  absl::StatusOr<mvcc::HashKv> Hash(const cluster::Member& peer,
+                                    const snapshot::HashKv& own) const override;
+  absl::Status Pause(base::Duration duration) const override {
+    return interrupt_.WaitFor(duration) ? absl::CancelledError("interrupted") : absl::OkStatus();
+  }
+
+ private:
+  struct Response {
+    net::HttpResponseHead head;
+    std::unique_ptr<net::HttpClient> connection;
+  };
+  struct Body {
+    uint64_t index = 0;
+    std::unique_ptr<net::HttpClient> connection;
+  };
+  absl::StatusOr<Response> Get(const std::vector<std::string>& urls, std::string_view path) const;
+  absl::StatusOr<std::vector<cluster::Member>> MembersAt(const std::string& url) const;
+  absl::StatusOr<Body> OpenAtIndex(const cluster::Member& peer, std::string_view path,
+                                   uint64_t index_min) const;
+
+  const wal::Metadata own_;
+  const std::string token_;
+  const net::HttpClientOptions client_;
+  const net::Interrupt& interrupt_;
+};
+
+absl::StatusOr<HttpPeers::Response> HttpPeers::Get(const std::vector<std::string>& urls,
+                                                   std::string_view path) const {
   absl::Status failure = absl::UnavailableError("it has no peer URL");
   for (const std::string& text : urls) {
     ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
@@ -61,7 +95,7 @@ absl::StatusOr<Peers::Response> Peers::Get(const std::vector<std::string>& urls,
   return failure;
 }
 
-absl::StatusOr<std::vector<cluster::Member>> Peers::MembersAt(const std::string& url) const {
+absl::StatusOr<std::vector<cluster::Member>> HttpPeers::MembersAt(const std::string& url) const {
   ASSIGN_OR_RETURN(const Response response, Get({url}, "/members"));
   if (response.head.status != 200) return Refusal(response.head.status, *response.connection);
   peer::Answer answer{.status = response.head.status,
@@ -77,7 +111,8 @@ absl::StatusOr<std::vector<cluster::Member>> Peers::MembersAt(const std::string&
   return std::move(remote.members);
 }
 
-absl::StatusOr<std::vector<cluster::Member>> Peers::Find(const std::set<std::string>& urls) const {
+absl::StatusOr<std::vector<cluster::Member>> HttpPeers::Find(
+    const std::set<std::string>& urls) const {
   std::string failures;
   for (const std::string& url : urls) {
     auto others = MembersAt(url);
@@ -87,37 +122,50 @@ absl::StatusOr<std::vector<cluster::Member>> Peers::Find(const std::set<std::str
   return base::MakeStatus(absl::StatusCode::kUnavailable, "no peer can be reached{}", failures);
 }
 
-absl::StatusOr<DbDownload> Peers::OpenAtIndex(const cluster::Member& peer, std::string_view path,
-                                              uint64_t index_min) const {
+absl::StatusOr<HttpPeers::Body> HttpPeers::OpenAtIndex(const cluster::Member& peer,
+                                                       std::string_view path,
+                                                       uint64_t index_min) const {
   uint64_t index = 0;
   for (int tries = 0; tries < kCatchUpTries; ++tries) {
     ASSIGN_OR_RETURN(Response response, Get(peer.peer_urls, path));
     if (response.head.status != 200) return Refusal(response.head.status, *response.connection);
     if (!base::ParseHexId(response.head.header(kIndexHeader), &index))
       return absl::UnavailableError("the response has no raft index");
-    if (index >= index_min) return DbDownload{index, std::move(response.connection)};
+    if (index >= index_min) return Body{index, std::move(response.connection)};
     if (interrupt_.WaitFor(kCatchUpPause)) break;
   }
   return base::MakeStatus(absl::StatusCode::kUnavailable,
                           "it has applied raft entries only up to {}, not {}", index, index_min);
 }
 
-absl::StatusOr<PeerState> Peers::State(const cluster::Member& peer, uint64_t index_min) const {
-  ASSIGN_OR_RETURN(const DbDownload opened, OpenAtIndex(peer, kStatePath, index_min));
+absl::StatusOr<PeerState> HttpPeers::State(const cluster::Member& peer, uint64_t index_min) const {
+  ASSIGN_OR_RETURN(const Body opened, OpenAtIndex(peer, kStatePath, index_min));
   ASSIGN_OR_RETURN(const std::string body, opened.connection->ReadBody(kStateBytesMax));
   ASSIGN_OR_RETURN(Fingerprints fingerprints, DecodeFingerprints(body));
   return PeerState{.index = opened.index, .fingerprints = std::move(fingerprints)};
 }
 
-absl::StatusOr<DbDownload> Peers::OpenDb(const cluster::Member& peer, uint64_t index_min) const {
-  return OpenAtIndex(peer, kDbPath, index_min);
+absl::StatusOr<DbDownload> HttpPeers::OpenDb(const cluster::Member& peer,
+                                             uint64_t index_min) const {
+  ASSIGN_OR_RETURN(Body body, OpenAtIndex(peer, kDbPath, index_min));
+  return DbDownload{body.index, [from = std::move(body.connection)](base::File& file) {
+                      return AppendBody(*from, file);
+                    }};
 }
 
-absl::StatusOr<mvcc::HashKv> Peers::Hash(const cluster::Member& peer,
-                                         const snapshot::HashKv& own) const {
+absl::StatusOr<mvcc::HashKv> HttpPeers::Hash(const cluster::Member& peer,
+                                             const snapshot::HashKv& own) const {
   return api::AskPeerHash(peer.peer_urls, own_.cluster_id,
                           api::RevisionToAsk(own.hash_revision, own.compact_revision), client_,
                           kHashTimeMax, interrupt_);
+}
+
+}  // namespace
+
+std::unique_ptr<Peers> NewHttpPeers(const wal::Metadata& own, std::string token,
+                                    net::HttpClientOptions client,
+                                    const net::Interrupt& interrupt) {
+  return std::make_unique<HttpPeers>(own, std::move(token), std::move(client), interrupt);
 }
 
 }  // namespace repair

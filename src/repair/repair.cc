@@ -34,9 +34,11 @@ struct Candidate {
   Replacement db;
   Fingerprints fingerprints;
   snapshot::HashKv hash;
+  uint64_t copy_of = 0;  // its source, unless a majority has confirmed it
 };
 
 absl::StatusOr<Candidate> Examine(const member::MemberOptions& member, const std::string& path) {
+  RETURN_IF_ERROR(member::VerifyReceivedDb(member, path));
   Candidate candidate{.db = {.path = path}};
   {
     ASSIGN_OR_RETURN(const snapshot::OpenedDb opened,
@@ -58,20 +60,21 @@ absl::StatusOr<Candidate> Examine(const member::MemberOptions& member, const std
 
 class Repair {
  public:
-  Repair(const member::MemberOptions& member, OwnLog log, const Options& options,
-         const net::Interrupt& interrupt)
+  Repair(const member::MemberOptions& member, OwnLog log, const Options& options)
       : member_(member),
         paths_(member::PathsOf(member)),
         // A start removes leftover files of this prefix.
         download_path_(base::JoinPath(paths_.snap_dir, "tmp-repair")),
         log_(std::move(log)),
-        peers_(log_.identity(), options.token, options.peer_client, interrupt),
+        peers_(options.connect(log_.identity())),
+        launch_(options.calls),
         urls_(log_.peer_urls()) {
     for (const auto& entry : member.initial_cluster)
       urls_.insert(entry.second.begin(), entry.second.end());
     for (const std::string& own : member.peer_urls) urls_.erase(own);
   }
 
+  const Peers& peers() const { return *peers_; }
   bool has_peers() const { return !urls_.empty(); }
 
   // Successive attempts take the db from one peer after the other.
@@ -79,7 +82,8 @@ class Repair {
     ASSIGN_OR_RETURN(std::vector<Witness> witnesses, AskPeers());
     std::vector<const cluster::Member*> donors;
     std::string failures;
-    uint64_t index_min = log_.commit_index();
+    // Without a quorum, a peer does not learn what this member knew to be committed.
+    uint64_t index_min = is_lost_ ? log_.start_index() : log_.commit_index();
     for (const Witness& witness : witnesses) {
       if (!witness.before.ok()) {
         failures += Objection(witness, witness.before.status());
@@ -93,7 +97,7 @@ class Repair {
     const cluster::Member& donor = *donors[attempt % donors.size()];
     absl::StatusOr<Candidate> candidate = Download(donor, index_min, &witnesses);
     const absl::Status status =
-        candidate.ok() ? CheckMajority(*candidate, witnesses) : candidate.status();
+        candidate.ok() ? CheckWitnesses(donor.id, witnesses, &*candidate) : candidate.status();
     RETURN_IF_ERROR(base::Annotate(status, "the db of member " + base::IdToHex(donor.id)));
     return candidate;
   }
@@ -102,7 +106,7 @@ class Repair {
   // beside an old copy of its WAL. The member would then have forgotten votes and acknowledged
   // entries.
   absl::Status CheckLogIsCurrent(const Candidate& good) const {
-    if (!member::FindDbDamage(member_).ok()) return absl::OkStatus();  // its index may be wrong
+    if (is_lost_) return absl::OkStatus();  // its index may be wrong
     const auto opened =
         snapshot::OpenChecked(*member_.files, *member_.clock, paths_.db, kReadOptions);
     if (absl::IsDataLoss(opened.status()) || absl::IsNotFound(opened.status()))
@@ -132,7 +136,9 @@ class Repair {
     const std::string old_db =
         base::Exists(*member_.files, paths_.db) ? ReplacedDbPath(*member_.files, paths_) : "none";
     RETURN_IF_ERROR(log_.Install(good.db));
-    LOG_WARN("replaced the db with one that a majority of the voters confirmed",
+    LOG_WARN(good.copy_of == 0
+                 ? "replaced the db with one that a majority of the voters confirmed"
+                 : "replaced the db with a voter's, which no majority has confirmed yet",
              {"index", good.db.index}, {"revision", good.hash.hash_revision}, {"old-db", old_db});
     return absl::OkStatus();
   }
@@ -155,11 +161,11 @@ class Repair {
   }
 
   absl::StatusOr<std::vector<Witness>> AskPeers() const {
-    ASSIGN_OR_RETURN(const std::vector<cluster::Member> others, peers_.Find(urls_));
+    ASSIGN_OR_RETURN(const std::vector<cluster::Member> others, peers_->Find(urls_));
     std::vector<std::future<Witness>> calls;
     for (const cluster::Member& other : others) {
-      calls.push_back(std::async(std::launch::async, [this, &other] {
-        return Witness{.member = other, .before = peers_.State(other, 0)};
+      calls.push_back(std::async(launch_, [this, &other] {
+        return Witness{.member = other, .before = peers_->State(other, 0)};
       }));
     }
     std::vector<Witness> witnesses;
@@ -169,21 +175,22 @@ class Repair {
 
   absl::StatusOr<Candidate> Download(const cluster::Member& donor, uint64_t index_min,
                                      std::vector<Witness>* witnesses) const {
-    ASSIGN_OR_RETURN(DbDownload download, peers_.OpenDb(donor, index_min));
+    ASSIGN_OR_RETURN(DbDownload download, peers_->OpenDb(donor, index_min));
     const uint64_t index = download.index;
     // At once and beside the transfer: the less has changed since `before`, the more is compared.
     std::vector<std::future<void>> calls;
     for (Witness& witness : *witnesses) {
       if (!witness.before.ok()) continue;
-      calls.push_back(std::async(std::launch::async, [this, &witness, index] {
-        witness.after = peers_.State(witness.member, index);
+      calls.push_back(std::async(launch_, [this, &witness, index] {
+        witness.after = peers_->State(witness.member, index);
       }));
     }
     {
       ASSIGN_OR_RETURN(
           const auto file,
           member_.files->Open(download_path_, {.write = true, .create = true, .truncate = true}));
-      RETURN_IF_ERROR(download.SaveTo(*file));
+      RETURN_IF_ERROR(download.append_to(*file));
+      RETURN_IF_ERROR(file->Sync());
     }
     for (std::future<void>& call : calls) call.get();
 
@@ -201,8 +208,11 @@ class Repair {
                      witness.after->fingerprints)) {
       return absl::DataLossError("its users, roles, leases, alarms or members differ");
     }
-    const snapshot::HashKv& own = candidate.hash;
-    ASSIGN_OR_RETURN(const mvcc::HashKv theirs, peers_.Hash(witness.member, own));
+    return CompareHash(candidate.hash, witness.member);
+  }
+
+  absl::Status CompareHash(const snapshot::HashKv& own, const cluster::Member& peer) const {
+    ASSIGN_OR_RETURN(const mvcc::HashKv theirs, peers_->Hash(peer, own));
     if (theirs.hash_revision != own.hash_revision ||
         theirs.compact_revision != own.compact_revision) {
       return absl::UnavailableError("it is at another revision or compact revision");
@@ -210,20 +220,30 @@ class Repair {
     return theirs.hash == own.hash ? absl::OkStatus() : absl::DataLossError("its HashKV differs");
   }
 
-  absl::Status CheckMajority(const Candidate& candidate,
-                             const std::vector<Witness>& witnesses) const {
-    const std::vector<uint64_t> voters = candidate.db.membership.Voters();
+  // Whether a voter that does not confirm the db has nothing against it either.
+  bool Abstains(const Candidate& candidate, const Witness& witness) const {
+    if (!absl::IsUnimplemented(witness.before.status())) return !witness.before.ok();
+    return CompareHash(candidate.hash, witness.member).ok();
+  }
+
+  absl::Status CheckWitnesses(uint64_t donor, const std::vector<Witness>& witnesses,
+                              Candidate* candidate) const {
+    const std::vector<uint64_t> voters = candidate->db.membership.Voters();
     size_t confirmed = 0;
     std::string objections;
+    bool donor_suffices = is_lost_ && std::ranges::binary_search(voters, donor);
     for (const Witness& witness : witnesses) {
-      if (!std::binary_search(voters.begin(), voters.end(), witness.member.id)) continue;
-      const absl::Status status = Confirm(candidate, witness);
+      if (!std::ranges::binary_search(voters, witness.member.id)) continue;
+      const absl::Status status = Confirm(*candidate, witness);
       if (!status.ok()) {
         objections += Objection(witness, status);
+        donor_suffices = donor_suffices && Abstains(*candidate, witness);
       } else if (++confirmed > voters.size() / 2) {
         return absl::OkStatus();
       }
     }
+    candidate->copy_of = donor;
+    if (donor_suffices) return absl::OkStatus();
     return base::MakeStatus(absl::StatusCode::kUnavailable, "only {} of {} voters confirm it{}",
                             confirmed, voters.size(), objections);
   }
@@ -232,38 +252,44 @@ class Repair {
   const member::DataPaths paths_;
   const std::string download_path_;
   OwnLog log_;
-  const Peers peers_;
+  const std::unique_ptr<Peers> peers_;
+  const std::launch launch_;
+  // The own db cannot be the right one, so no majority has to outvote it. A crash in the middle of
+  // a repair leaves none.
+  const bool is_lost_ =
+      !base::Exists(*member_.files, paths_.db) || !member::FindDbDamage(member_).ok();
   std::set<std::string> urls_;  // where other members may be
 };
 
-absl::Status FetchAndInstall(Repair& repair, base::Clock& clock, base::Duration patience,
-                             const net::Interrupt& interrupt) {
+absl::StatusOr<uint64_t> FetchAndInstall(Repair& repair, base::Clock& clock,
+                                         base::Duration patience) {
   const base::Duration deadline = clock.Monotonic() + patience;
   for (size_t attempt = 0;; ++attempt) {
     const absl::StatusOr<Candidate> good = repair.FetchConfirmedDb(attempt);
     if (good.ok()) {
       RETURN_IF_ERROR(repair.CheckLogIsCurrent(*good));
-      return repair.Install(*good);
+      RETURN_IF_ERROR(repair.Install(*good));
+      return good->copy_of;
     }
     // However long a transfer takes, a second peer is tried.
     if (attempt > 0 && clock.Monotonic() >= deadline) return good.status();
     LOG_WARN("cannot replace the db yet; trying again", {"error", good.status()});
-    if (interrupt.WaitFor(kAttemptPause)) return absl::CancelledError("interrupted");
+    RETURN_IF_ERROR(repair.peers().Pause(kAttemptPause));
   }
 }
 
 }  // namespace
 
-absl::Status ReplaceDb(const member::MemberOptions& member, const Options& options,
-                       const net::Interrupt& interrupt) {
+absl::StatusOr<uint64_t> ReplaceDb(const member::MemberOptions& member, const Options& options) {
   absl::StatusOr<OwnLog> log = OwnLog::Open(*member.files, member::PathsOf(member));
   RETURN_IF_ERROR(base::Annotate(log.status(), "it needs an intact WAL"));
-  Repair repair(member, *std::move(log), options, interrupt);
+  Repair repair(member, *std::move(log), options);
   if (!repair.has_peers()) return absl::FailedPreconditionError("the member has no peers");
 
-  absl::Status status = FetchAndInstall(repair, *member.clock, options.patience, interrupt);
-  status.Update(repair.RemoveDownload());
-  return status;
+  absl::StatusOr<uint64_t> copy_of = FetchAndInstall(repair, *member.clock, options.patience);
+  const absl::Status removed = repair.RemoveDownload();
+  if (copy_of.ok()) RETURN_IF_ERROR(removed);
+  return copy_of;
 }
 
 }  // namespace repair

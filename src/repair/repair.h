@@ -1,26 +1,29 @@
-// Replaces the db of a stopped member by one on which a majority of the voters agrees. The method
-// and its reasons are in docs/internals/repair.md. Blocking; one thread.
+// Replaces the db of a stopped member by a peer's. The method and its reasons are in
+// docs/internals/repair.md. Blocking; one thread.
 #pragma once
 
 #include <chrono>
+#include <functional>
+#include <future>
+#include <memory>
 #include <string>
 
-#include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "member/options.h"
-#include "net/http_client.h"
+#include "repair/peers.h"
 
 namespace repair {
 
 struct Options {
-  net::HttpClientOptions peer_client;
-  std::string token;  // of the Voucher on this member's peer port
+  std::function<std::unique_ptr<Peers>(const wal::Metadata& own)> connect;
+  std::launch calls = std::launch::async;  // deferred in the simulator
   // No new attempt begins after this time.
   base::Duration patience = std::chrono::seconds(30);
 };
 
-// The error says why no db can be installed; the member's own db and WAL are then as before.
-absl::Status ReplaceDb(const member::MemberOptions& member, const Options& options,
-                       const net::Interrupt& interrupt);
+// Returns the member that the db is a mere copy of, or 0 if a majority has confirmed it. The error
+// says why no db can be installed; the member's own db and WAL are then as before.
+absl::StatusOr<uint64_t> ReplaceDb(const member::MemberOptions& member, const Options& options);
 
 }  // namespace repair

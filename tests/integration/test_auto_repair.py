@@ -199,6 +199,18 @@ def test_no_db_is_installed_without_a_majority(third_is, objection, cluster):
     assert db_of(victim).read_bytes() == b"garbage" * 4096
 
 
+@pytest.mark.parametrize("kind", ["engram", pytest.param("etcd", marks=slow)])
+def test_one_voter_is_not_enough_for_a_damaged_db_while_another_differs(kind, cluster):
+    victim, _, third = start_three(cluster, ("engram", "engram", kind))
+    change_a_value(third)
+    third.start()
+    victim.stop()
+    victim.db.write_bytes(victim.db.read_bytes().replace(b"precious-4", b"precious-X"))
+    victim.start(wait=False)
+    wait_for("a refusal", lambda: victim.says("only 1 of 3 voters confirm it"))
+    assert victim.says("does not match its checksum") and not victim.says("replaced the db")
+
+
 def test_the_db_is_sent_only_to_members_and_under_auth_only_with_a_certificate(cluster):
     node, peer = cluster.start_new(2, args=FAST).nodes
     header = peer.status()["header"]

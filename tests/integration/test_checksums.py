@@ -135,6 +135,24 @@ def test_a_cluster_heals_each_flip(cluster: Cluster, seed: int, flips: int) -> N
     cluster.check_equal()
 
 
+@pytest.mark.parametrize("role", ["leader", pytest.param("follower", marks=SLOW)])
+def test_a_damaged_member_heals_from_one_voter_and_completes_the_quorum(cluster: Cluster, role: str) -> None:
+    fill(cluster.start_new(3, args=[*QUICK, "--engram-autopilot"]).leader())
+    cluster.check_equal()
+    follower, absent = cluster.followers()
+    victim = cluster.leader() if role == "leader" else follower
+    own_id = victim.status()["header"]["member_id"]
+    absent.stop()
+    victim.put("later", "v")
+    victim.stop()
+    flip_value(victim, "key-050")
+    assert served(victim.start()) == DATA and victim.says("no majority has confirmed yet")
+    assert victim.get("later")["header"]["member_id"] == own_id and Path(victim.data_dir, "member/replaced.db").exists()
+    assert not victim.says("checking passed")
+    absent.start()
+    wait_for("the third member's word", lambda: victim.says("a majority has confirmed"))
+
+
 def test_the_scrub_stops_no_member_that_the_quorum_needs(cluster: Cluster) -> None:
     fill(cluster.start_new(3, args=[*QUICK, SCRUB, "--engram-autopilot"]).leader())
     cluster.check_equal()
@@ -174,7 +192,7 @@ def test_a_failed_repair_is_tried_again_while_a_replacement_has_to_wait(cluster:
     commit(victim)
     absent.stop()
     victim.stop()
-    flip_value(victim, "key-050")
+    victim.db.write_bytes(b"garbage" * 4096)  # no checksum proves it wrong
     victim.start(wait=False)
     wait_for("the failure", lambda: victim.says("automatic repair failed"), seconds=120)
     absent.start()

@@ -3,7 +3,7 @@ file(GLOB sources CONFIGURE_DEPENDS *.cc)
 engram_include_root(sim root)
 add_executable(engram_sim ${sources})
 target_include_directories(engram_sim PRIVATE ${root})
-target_link_libraries(engram_sim PRIVATE api member replace space test_support)
+target_link_libraries(engram_sim PRIVATE api member repair replace space test_support)
 engram_compile(engram_sim)
 
 function(engram_sim_test name)

@@ -7,7 +7,9 @@
 #include "base/status.h"
 #include "member/lost_log.h"
 #include "proto/rpc.pb.h"
+#include "repair/repair.h"
 #include "sim/cluster.h"
+#include "sim/sim_peers.h"
 
 namespace sim {
 namespace {
@@ -48,12 +50,38 @@ Autopilot::Autopilot(Cluster& cluster, Machine& machine, member::MemberOptions o
   options_.confirms_db_copies = true;
   cluster_.rules().OnStart(machine_);
   fiber_ = std::make_unique<Fiber>(cluster.world(), [this] {
-    replace::Supervisor& supervisor = machine_.supervision.supervisor;
-    const auto kind = replace::PrepareStart(supervisor.loss(), others_, &options_);
-    if (kind.ok()) supervisor.OnPrepared();
+    const auto kind = Prepare();
     options_.checks_db_at_start = kind.ok() && *kind == replace::StartKind::kRestart;
     prepared_ = kind;
   });
+}
+
+absl::StatusOr<replace::StartKind> Autopilot::Prepare() {
+  replace::Supervisor& supervisor = machine_.supervision.supervisor;
+  if (const auto ending = std::exchange(machine_.supervision.to_repair, std::nullopt)) {
+    absl::Status repaired = Repair();
+    if (fiber_->cancelled()) return absl::CancelledError("interrupted");
+    if (!repaired.ok() && supervisor.OnEnd(*ending) == replace::Action::kRefuse) return repaired;
+  }
+  std::optional<Duration> patience;
+  if (supervisor.loss().has_value() && supervisor.awaits_repair()) patience = seconds(10);
+  ASSIGN_OR_RETURN(const auto kind,
+                   replace::PrepareStart(supervisor.loss(), others_, &options_, patience));
+  supervisor.OnPrepared();
+  return kind;
+}
+
+absl::Status Autopilot::Repair() {
+  const auto connect = [this](const wal::Metadata& own) {
+    return NewSimPeers(cluster_, machine_, others_, own);
+  };
+  const absl::StatusOr<uint64_t> copy_of = repair::ReplaceDb(
+      options_, {.connect = connect, .calls = std::launch::deferred, .patience = seconds(10)});
+  machine_.OnRepair(copy_of.status());
+  RETURN_IF_ERROR(copy_of.status());
+  db_copy_of_ = *copy_of;
+  cluster_.world().Note(*copy_of == 0 ? Count::kRepairs : Count::kRepairsWithoutMajority);
+  return absl::OkStatus();
 }
 
 Duration Autopilot::Due() const { return serving_ ? next_tick_ : fiber_->Due(); }
@@ -68,6 +96,7 @@ void Autopilot::Run() {
 
 void Autopilot::OnOpened(member::Member& member) {
   member_ = &member;
+  if (db_copy_of_ != 0) member.trust().OnCopyReceived(db_copy_of_, 0);
   pilot_ = std::make_unique<space::Pilot>(member, meter_, metrics_);
   fiber_ = std::make_unique<Fiber>(cluster_.world(), [this] {
     const absl::Status finished = Finish();

@@ -21,7 +21,8 @@ namespace sim {
 
 // What outlasts the starts of a member within one process of the server.
 struct Supervision {
-  replace::Supervisor supervisor{{.autopilot = true}};
+  replace::Supervisor supervisor{{.repairs = true, .autopilot = true}};
+  std::optional<replace::Ending> to_repair = std::nullopt;
 };
 
 class Autopilot {
@@ -46,6 +47,8 @@ class Autopilot {
   space::OwnState own_state() const { return pilot_->own_state(); }
 
  private:
+  absl::StatusOr<replace::StartKind> Prepare();
+  absl::Status Repair();
   absl::Status Finish();
   void Tick();
   void UpdateRecord();
@@ -57,6 +60,7 @@ class Autopilot {
   std::optional<absl::StatusOr<replace::StartKind>> prepared_;
   member::Member* member_ = nullptr;
   bool serving_ = false;
+  uint64_t db_copy_of_ = 0;
   Duration next_tick_{};
   replace::ClusterRecord recorded_;
   base::Metrics metrics_;

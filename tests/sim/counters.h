@@ -84,6 +84,8 @@ namespace sim {
   X(kInterruptedReplacements, "faults during a replacement") \
   X(kLossesWhileJoining, "disks lost again while their member joined") \
   X(kLostMajorities, "majorities wiped at once") \
+  X(kRepairs, "repairs that a majority confirmed") \
+  X(kRepairsWithoutMajority, "repairs without a majority") \
   X(kFailingDisks, "members that gave up on their disk") \
   X(kRefusedGrowth, "writes refused by autopilot") \
   X(kDelayedWrites, "writes delayed by autopilot") \

@@ -20,7 +20,8 @@ void KeepDown(Machine& machine) {
 Incidents::Kind Incidents::KindOf(uint64_t number, size_t founders) {
   if (founders == 1) return number % 3 == 0 ? Kind::kFullStore : Kind::kLostFounder;
   constexpr Kind kKinds[] = {Kind::kLostDisks,   Kind::kFullStore, Kind::kLostMajority,
-                             Kind::kFailingDisk, Kind::kRollbacks, Kind::kRemoval};
+                             Kind::kFailingDisk, Kind::kRollbacks, Kind::kRemoval,
+                             Kind::kChangedDbs};
   return number % 10 < std::size(kKinds) ? kKinds[number % 10] : Kind::kLostDisks;
 }
 
@@ -66,6 +67,10 @@ void Incidents::Run() {
       return RemoveByHand(cluster_.Any());
     case Kind::kLostFounder:
       return LoseFounderTwice();
+    case Kind::kChangedDbs:
+      ChangeDb(/*fails_checksum=*/true, cluster_.founders() / 2);
+      ChangeDb(/*fails_checksum=*/world_.OneIn(2), 0);
+      return ChangeDb(/*fails_checksum=*/true, cluster_.founders() / 2);
     case Kind::kFullStore:
       return FillStore();
   }
@@ -195,6 +200,39 @@ void Incidents::LoseFounderTwice() {
     if (has_record) cluster_.rules().OnPastSeen(founder);
     AwaitVote(founder);
   }
+}
+
+// The victim must heal, also while the quorum needs it, and across a power cut.
+void Incidents::ChangeDb(bool fails_checksum, size_t others_down) {
+  const Op put{.kind = OpKind::kPut, .key = "kept", .value = "a value that stays"};
+  const auto is_written = [&] { return cluster_.oracle().model().keys().contains(put.key); };
+  if (!history_.Await("a write", is_written,
+                      [&](member::Member&) { clients_.Write(*cluster_.Leader(), put); }))
+    return;
+  const auto& machines = cluster_.machines();
+  Machine& victim = cluster_.Any();
+  const auto neighbour = [&](size_t i) -> Machine& {
+    return *machines[(victim.number() + i) % machines.size()];
+  };
+  for (size_t i = 1; i <= others_down; ++i) history_.TakeDown(neighbour(i));
+  world_.RunFor(world_.Between(seconds(3), seconds(5)));
+  // A listed limit: a db from before the victim's last raft snapshot is of no use to it.
+  const auto has_donor = [&] {
+    return victim.process()->member().backend().durable_index() <=
+           neighbour(others_down + 1).process()->member().applied_index();
+  };
+  if (!history_.Await("a donor", has_donor)) return;
+  victim.Crash(/*power_cut=*/world_.OneIn(2));
+  victim.has_autopilot = true;
+  victim.ChangeValue(put.value, fails_checksum);
+  if (world_.OneIn(2)) victim.FailDiskAt(1 + world_.Below(25), /*once=*/false, true);
+  if (!history_.Await("a db to be repaired", [&] { return Clients::Serves(victim); })) return;
+  for (const auto& machine : machines) machine->Heal();
+  history_.Await("all to pass their checks", [&] {
+    return history_.AllServe() && std::ranges::all_of(machines, [](const auto& machine) {
+             return machine->process()->member().trust().verified();
+           });
+  });
 }
 
 void Incidents::Wipe(Machine& victim, bool unnoticed) {

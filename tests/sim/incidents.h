@@ -32,6 +32,7 @@ class Incidents {
     kRollbacks,
     kRemoval,
     kLostFounder,
+    kChangedDbs,
     kFullStore
   };
   static Kind KindOf(uint64_t number, size_t founders);
@@ -43,6 +44,7 @@ class Incidents {
   void RollBackTwice(Machine& victim);
   void RemoveByHand(Machine& victim);
   void LoseFounderTwice();
+  void ChangeDb(bool fails_checksum, size_t others_down);
   void Wipe(Machine& victim, bool unnoticed = false);
   void DamageWal(Machine& victim);
   void Lose(Machine& victim, const DiskImage& left, bool unnoticed);

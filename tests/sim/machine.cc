@@ -70,7 +70,7 @@ void Machine::OnPrepared(const absl::StatusOr<replace::StartKind>& kind) {
   cluster_.rules().OnPrepared(*this, founds);
   if (!kind.ok()) return Refuse(kind.status());
   if (*kind != replace::StartKind::kRestart) stopped_at_ = 0;
-  if (*kind == replace::StartKind::kJoin) counts_as_failed_ = false;
+  if (*kind == replace::StartKind::kJoin) counts_as_failed_ = db_changed_ = false;
   Open();
 }
 
@@ -80,7 +80,8 @@ bool Machine::StartsOver(const absl::Status& error) {
   Supervision kept = supervision;
   const replace::Action action = kept.supervisor.OnEnd(ending);
   if (action == replace::Action::kRefuse) return false;
-  if (!lost_data_ && ending.fault != member::Fault::kRemoved)
+  if (action == replace::Action::kRepairDb) kept.to_repair = ending;
+  if (!lost_data_ && !db_changed_ && ending.fault != member::Fault::kRemoved)
     world_.Fail("{} finds a fault in intact files: {}", name_, base::Message(error));
   Crash(power_goes_at_end_ && disk_.failure_reached());
   supervision = kept;
@@ -94,6 +95,14 @@ void Machine::Refuse(const absl::Status& error) {
   world_.Trace("{}: exits: {}", name_, refusal_);
   Crash(power_goes_at_end_);
   StartIn(seconds(1));
+}
+
+void Machine::OnRepair(const absl::Status& result) {
+  world_.Trace("{}: repair: {}", name_, result.ToString());
+  stopped_at_ = 0;
+  // The rules allow a replacement only once a repair has failed.
+  if (db_changed_) lost_data_ = !result.ok();
+  cluster_.rules().OnStart(*this);
 }
 
 void Machine::OnServing() {
@@ -288,7 +297,7 @@ void Machine::ReturnDisk(const DiskImage& image) {
   lost_data_ = false;
 }
 
-void Machine::ChangeValue(const std::string& value) {
+void Machine::ChangeValue(const std::string& value, bool fails_checksum) {
   world_.Trace("{}: a byte of its db changes", name_);
   std::string db = CopyDisk()[kDbPath];
   // Free pages hold earlier copies.
@@ -297,14 +306,16 @@ void Machine::ChangeValue(const std::string& value) {
     db_changed_ = true;
   }
   if (!db_changed_) return world_.Fail("the db of {} lacks the value to be changed", name_);
-  disk_.Put(kDbPath, test_support::WithoutChecksums(std::move(db)));
+  disk_.Put(kDbPath, fails_checksum ? db : test_support::WithoutChecksums(std::move(db)));
 }
 
 void Machine::OnDbAccepted() {
   world_.Note(Count::kStartChecks);
   world_.Trace("{}: passes its check", name_);
   // A snapshot may have replaced the db.
-  if (std::exchange(db_changed_, false)) Verify(/*thorough=*/true);
+  if (!std::exchange(db_changed_, false)) return;
+  lost_data_ = false;
+  Verify(/*thorough=*/true);
 }
 
 void Machine::OnDbRefused(std::string_view witness) {
@@ -312,7 +323,8 @@ void Machine::OnDbRefused(std::string_view witness) {
   if (!may_be_wrong())
     return world_.Fail("{} has the right data, and exits on the word of {}", name_, witness);
   world_.Note(Count::kRefusedDbs);
-  Retire();
+  if (!StartsOver(member::WithFault(member::Fault::kWrongDb, absl::DataLossError("it differs"))))
+    Retire();
 }
 
 void Machine::Readmit() {

@@ -69,7 +69,7 @@ class Machine final : public Actor {
   bool counts_as_failed() const { return counts_as_failed_; }
   // Changes one byte of `value` in the db of this machine, which must be down. No client uses it
   // until its check at start accepts the db, and it is retired if that refuses.
-  void ChangeValue(const std::string& value);
+  void ChangeValue(const std::string& value, bool fails_checksum = false);
   void OnDbAccepted();
   void OnDbRefused(std::string_view witness);
   bool may_be_wrong() const { return counts_as_failed_ || db_changed_; }
@@ -84,6 +84,7 @@ class Machine final : public Actor {
   // Why a start last failed since then.
   const std::string& refusal() const { return refusal_; }
   void OnServing();
+  void OnRepair(const absl::Status& result);
   Supervision supervision;
 
   // Compares the member with the model at its index; `thorough`: history and records too.

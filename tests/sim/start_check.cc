@@ -59,6 +59,7 @@ void StartCheck::AskPeers() {
     if (stats.live_keys == 0 && stats.compactions_running > 0)
       return Later(kCheckPause, [this] { AskPeers(); })();
     const absl::StatusOr<mvcc::HashKv> hash = member_.store().HashByRevision(0);
+    if (member::FaultOf(hash.status()).has_value()) return;  // the member has reported it
     if (!hash.ok())
       return world_.Fail("{}: HashKV: {}", machine_.name(), base::Message(hash.status()));
     local_ = *hash;

@@ -134,15 +134,18 @@ absl::Status AwaitRoomFromCompactions(member::Member& member, const net::Interru
   return absl::OkStatus();
 }
 
-absl::Status RepairDb(const Config& config, const TlsServers& tls,
-                      const member::MemberOptions& member, const net::Interrupt& interrupt) {
+absl::StatusOr<uint64_t> RepairDb(const Config& config, const TlsServers& tls,
+                                  const member::MemberOptions& member,
+                                  const net::Interrupt& interrupt) {
   repair::Voucher voucher;
   net::LoopPool loop(1, "peer");
   net::Server server(loop);
   RETURN_IF_ERROR(
       ListenForPeers(server, config, tls, ConnectionQuotas(PlanForThisHost()), voucher));
-  return repair::ReplaceDb(
-      member, {.peer_client = PeerClientOptions(config), .token = voucher.token()}, interrupt);
+  const auto connect = [&](const wal::Metadata& own) {
+    return repair::NewHttpPeers(own, voucher.token(), PeerClientOptions(config), interrupt);
+  };
+  return repair::ReplaceDb(member, {.connect = connect});
 }
 
 }  // namespace
@@ -249,12 +252,13 @@ absl::Status Server::Repair(const absl::Status& cause) {
              {"wait-seconds", std::chrono::duration_cast<std::chrono::seconds>(pause).count()});
     if (interrupted_.WaitFor(pause)) return absl::CancelledError("interrupted");
   }
-  const absl::Status replaced =
+  const absl::StatusOr<uint64_t> replaced =
       RepairDb(config_, parts_->tls, *parts_->member_options, interrupted_);
   repairs_.Note(clock, replaced.ok());
+  db_copy_of_ = replaced.value_or(0);
   if (replaced.ok()) return absl::OkStatus();
   return base::MakeStatus(cause.code(), "automatic repair failed: {}. It was needed because: {}",
-                          base::Message(replaced), base::Message(cause));
+                          base::Message(replaced.status()), base::Message(cause));
 }
 
 absl::Status Server::Start() {
@@ -328,6 +332,7 @@ absl::Status Server::Start() {
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
   if (config_.autopilot) p.member_options->usage_meter = &p.usage_meter;
   RETURN_IF_ERROR(OpenMember());
+  if (db_copy_of_ != 0) p.member->trust().OnCopyReceived(std::exchange(db_copy_of_, 0), 0);
   // It may lead from now on, but serves no client until it has been defragmented and checked.
   p.member->lessor().HoldAll();
   ASSIGN_OR_RETURN(p.data_watch, WatchDataFiles(member::PathsOf(*p.member_options), p.member->wal(),
