@@ -29,7 +29,8 @@ def build_deb(build: Build, package: str, work: Path, out: Path) -> None:
     files = sorted(path for path in root.glob("usr/**/*") if path.is_file() and not path.is_symlink())
     write(root / "DEBIAN/md5sums", "".join(f"{hashlib.md5(file.read_bytes()).hexdigest()}  {file.relative_to(root)}\n" for file in files))
     if package == "engram":
-        write(root / "DEBIAN/conffiles", "/etc/engram/engram.env\n")
+        write(root / "etc/needrestart/conf.d/engram.conf", (HERE / "debian/needrestart.conf").read_text())
+        write(root / "DEBIAN/conffiles", "/etc/engram/engram.env\n/etc/needrestart/conf.d/engram.conf\n")
 
     sources = sorted({f"{part.source} (= {part.source_version})" for part in describe(build, bundled)})
     control = (HERE / f"debian/{package}.control").read_text().format(

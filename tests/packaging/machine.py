@@ -133,12 +133,13 @@ class Machine:
         file = next(path for folder in ("/etc", "/usr/lib") if (path := self.path(f"{folder}/systemd/system/{name}.service")).exists())
         unit = dict(re.findall(r"^(\w+)=(.*)$", file.read_text(), re.M))
         assert unit["ProtectSystem"] == "strict"
-        env = {"PATH": PATH} | dict(setting.split("=", 1) for setting in unit.get("Environment", "").split())
+        env = {"PATH": PATH} | dict(setting.split("=", 1) for setting in " ".join(re.findall(r"^Environment=(.*)", file.read_text(), re.M)).split())
         if "EnvironmentFile" in unit:
             env |= dict(re.findall(r"^(\w+)=(.*)$", self.localise(self.path(unit["EnvironmentFile"]).read_text()), re.M))
 
-        state = f"/var/lib/{unit['StateDirectory']}"
-        self.shell(f"mkdir -p {state}; [ $(stat -c %U {state}) = {unit['User']} ] || chown -R {unit['User']}:{unit['Group']} {state}")
+        states = [f"/var/lib/{folder}" for folder in unit["StateDirectory"].split()]
+        for state in states:
+            self.shell(f"mkdir -p {state}; [ $(stat -c %U {state}) = {unit['User']} ] || chown -R {unit['User']}:{unit['Group']} {state}")
         writable = [path.lstrip("-") for path in unit["ReadWritePaths"].split() if path[0] != "-" or self.path(path[1:]).exists()]
         capabilities = ",".join(["-all", *(f"+{name[4:].lower()}" for name in unit.get("AmbientCapabilities", "").split())])
         user = ["setpriv", "--no-new-privs", f"--reuid={unit['User']}", f"--regid={unit['Group']}", "--clear-groups", f"--inh-caps={capabilities}",
@@ -149,7 +150,7 @@ class Machine:
             if unit["Type"] == "notify":
                 env["NOTIFY_SOCKET"] = "@" + notify.getsockname()[1:].decode()
             process = self.start(*user, *shlex.split(unit["ExecStart"]), env=env, read_only=True,
-                                 binds=[(self.path(path), path, False) for path in [*writable, "/tmp"]])
+                                 binds=[(self.path(path), path, False) for path in dict.fromkeys([*writable, *states, "/tmp"])])
 
             def notified():
                 with contextlib.suppress(BlockingIOError):

@@ -118,3 +118,21 @@ def test_promtool_accepts_the_alert_rules_and_the_dashboards_queries(promtool, t
     (tmp_path / "dashboard.yaml").write_text(yaml.safe_dump({"groups": [{"name": "dashboard", "rules": rules}]}))
     report = run(promtool, "check", "rules", "--lint-fatal", DEPLOY / "alerts/engram.rules.yaml", DEPLOY / "keeper/alerts.yaml", tmp_path / "dashboard.yaml")
     assert report.count("SUCCESS") == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("free_gib", "ratio", "firing"), [(7, 0.1, []), (5, 0.8, ["EngramDiskSmallerThanQuota", "EngramStoreFilling"])])
+def test_alerts_come_before_a_refusal_or_a_full_disk_under_any_job(promtool, tmp_path, free_gib, ratio, firing):
+    values = {'engram_disk_free_bytes{disk="db",': free_gib << 30, "etcd_mvcc_db_total_size_in_bytes{": 2 << 30,
+              "etcd_server_quota_backend_bytes{": 8 << 30, "engram_autopilot_data_ratio{": ratio}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(DEPLOY / "alerts/engram.rules.yaml")], "tests": [{
+        "interval": "1m",
+        "input_series": [{"series": series + 'job="kube-etcd"}', "values": f"{value}+0x60"} for series, value in values.items()],
+        "promql_expr_test": [{"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "1h",
+                              "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in firing]}]}]}))
+    assert "SUCCESS" in run(promtool, "test", "rules", tmp_path / "test.yaml")
+
+
+def test_needrestart_leaves_only_the_server_alone():
+    script = (ROOT / "packaging/debian/needrestart.conf").read_text() + "($rule, $restart) = %{$nrconf{override_rc}}; print $restart, grep /$rule/, @ARGV"
+    assert run("perl", "-e", script, "engram.service", "engram-keeper.service") == "0engram.service"
