@@ -171,6 +171,24 @@ TEST_F(ClusterTest, AFollowerGoesOnFromTheWalAfterALongSnapshot) {
   EXPECT_EQ(network_.snapshots_sent, 1u);
 }
 
+TEST_F(ClusterTest, NoWalIsRetainedForAFollowerThatHasNoRoomForItsSnapshot) {
+  for (auto& node : nodes_) node->options.max_wals = 1;
+  Start();
+  Node& leader = Leader();
+  Node& behind = Follower();
+  network_.Part({behind.member->id()});
+  PutMany(leader, 100);
+  behind.disk.SetCapacity(behind.disk.used_bytes() + 1000);
+  network_.Part({});
+  ASSERT_TRUE(Until([&] { return network_.snapshots_begun > 0; }));
+  for (int i = 0; i < 100; ++i) Await(BeginPut(leader, "k", std::string(2000, 'v')));
+  PutMany(leader, 100);
+  EXPECT_EQ(network_.snapshots_sent, 0u);
+  EXPECT_TRUE(
+      Until([&] { return leader.disk.List(PathsOf(leader.options).wal_dir)->size() <= 3; }));
+  behind.disk.SetCapacity(~uint64_t{0});
+}
+
 TEST_F(ClusterTest, FollowersTruncateTheirLogBySizeToo) {
   for (auto& node : nodes_) {
     node->options.snapshot_count = 10000;

@@ -427,6 +427,7 @@ void Member::OnPeerDown(raft::NodeId id) {
 }
 
 void Member::OnSnapshotSent(raft::NodeId id, bool ok) {
+  snapshotter_->OnSent(ok);
   inbox_->Post([this, id, ok] { controllers_->snapshot_backoff.OnSnapshotSent(id, ok); });
 }
 

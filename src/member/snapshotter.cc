@@ -77,7 +77,8 @@ class Snapshotter::ImageSource final : public peer::SnapshotSource {
     owner_.being_sent_.fetch_add(1);
   }
   ~ImageSource() override {
-    owner_.ExtendCatchUp();
+    owner_.report_due_ =
+        owner_.parts_.options.clock->Monotonic() + owner_.parts_.options.election_timeout();
     owner_.being_sent_.fetch_sub(1);
   }
   uint64_t size_bytes() const override { return image_->size_bytes(); }
@@ -219,7 +220,13 @@ bool Snapshotter::TruncateLog(uint64_t index) {
 }
 
 bool Snapshotter::FollowerIsCatchingUp() const {
-  return being_sent_.load() > 0 || parts_.options.clock->Monotonic() < catch_up_until_.load();
+  return being_sent_.load() > 0 ||
+         parts_.options.clock->Monotonic() < std::max(report_due_.load(), catch_up_until_.load());
+}
+
+void Snapshotter::OnSent(bool ok) {
+  if (ok) ExtendCatchUp();
+  report_due_ = base::Duration{};
 }
 
 void Snapshotter::ExtendCatchUp() {

@@ -64,6 +64,8 @@ class Snapshotter {
   // The present state for a follower, and room for a leader's. Transport threads; both block.
   absl::StatusOr<peer::OutgoingSnapshot> OpenOutgoing();
   absl::StatusOr<std::unique_ptr<peer::SnapshotSink>> OpenIncoming(raft::Index index);
+  // The log is retained only for a follower that has got its snapshot. Any thread.
+  void OnSent(bool ok);
   std::string ReceivedDbPath(raft::Index index) const;
   // Makes the log begin at a received snapshot, durably; `then` follows. `state` is that of the
   // same raft::Ready. Raft loop.
@@ -94,6 +96,7 @@ class Snapshotter {
 
   std::atomic<int> being_sent_{0};
   std::atomic<base::Duration> catch_up_until_{};
+  std::atomic<base::Duration> report_due_{};  // of the last send that has ended
   std::atomic<uint64_t> received_count_{0};
   // Raft loop.
   raft::Index received_index_ = 0;  // of the newest received snapshot, perhaps not saved yet
