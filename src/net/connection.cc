@@ -146,7 +146,7 @@ void Connection::Read() {
     } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
       return;
     } else if (errno != EINTR) {
-      if (phase_ == Phase::kHandshake) {
+      if (phase_ == Phase::kHandshake && tls_ != nullptr) {
         Reject("read tcp " + info_->local_address + "->" + info_->remote_address +
                ": read: " + ErrnoText(errno));
       }
@@ -158,7 +158,8 @@ void Connection::Read() {
 void Connection::OnEof() {
   eof_ = true;
   if (phase_ == Phase::kLingering) return Close();
-  if (phase_ == Phase::kHandshake) Reject("EOF");
+  // A connection that has sent nothing is a probe of the port.
+  if (phase_ == Phase::kHandshake && tls_ != nullptr) Reject("EOF");
   if (protocol_ == nullptr) return Close();
   // The socket stays readable for ever now; reading stops.
   input_paused_ = true;

@@ -678,7 +678,7 @@ TEST_F(ServerTest, ReportsConnectionsThatAreNotTls) {
   plain.Send(kGet);
   EXPECT_THAT(plain.UntilEnd(), HasSubstr("Client sent an HTTP request to an HTTPS server."));
   EXPECT_EQ(NextRejection(), "tls: first record does not look like a TLS handshake");
-  { Client silent(listener->port()); }
+  Client(listener->port()).Send("\x16");
   EXPECT_EQ(NextRejection(), "EOF");
 }
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from engram_testing import BIN, ENGRAM, free_port, read_each, wait_for
-from harness.certificates import LOOPBACK, Pki, der, oid, openssl, sequence
+from harness.certificates import LOOPBACK, Key, Pki, der, extension, oid, openssl, sequence
 from server_testing import http_get
 
 
@@ -178,6 +178,35 @@ def test_a_certificate_that_ends_tomorrow_is_reported_until_it_is_replaced(clust
 
     pki.file(pki.issue("peer", ca, LOOPBACK, days=(-1, 90))).replace(flags[0].split("=")[1])
     wait_for("the new date", lambda: days_left(node, "peer-cert-file") == 90)
+
+
+def test_certificates_that_only_etcd_refuses_are_reported(cluster, tmp_path):
+    pki = Pki(tmp_path)
+    ca = pki.authority("ca")
+    compressed = openssl("ec", "-in", ca.key.path, "-pubout", "-outform", "DER", "-conv_form", "compressed")
+    loose = [pki.authority(sequence(der(0x31, sequence(oid("2.5.4.3"), der(0x13, b"under_score"))))),
+             pki.authority("point", key=Key("EC", ca.key.path, compressed)),
+             pki.authority("policy", None, extension("2.5.29.32", sequence(sequence(oid("1.2.3")) * 2)))]
+    node = cluster.start_new(1, scheme="https", args=pki.flags([pki.issue("peer", ca, LOOPBACK)], [ca, *loose], "peer-")).nodes[0]
+    assert [line["common-name"] for line in logged(node, "etcd and Go clients refuse")] == ["under_score", "point", "policy"]
+
+
+def test_a_tcp_probe_of_a_tls_port_is_not_logged(cluster):
+    node = cluster.start_new(1, scheme="https", args=["--peer-auto-tls"]).nodes[0]
+    for sent in (b"", b"not TLS"):
+        with socket.create_connection(("127.0.0.1", node.peer_port), timeout=60) as connection:
+            connection.sendall(sent)
+            connection.shutdown(socket.SHUT_WR)
+            connection.recv(1)
+    (line,) = wait_for("a warning", lambda: logged(node, "rejected connection"))
+    assert "first record" in line["error"]
+
+
+def test_autopilot_warns_of_a_wildcard_client_url_at_the_start(cluster):
+    node = cluster.add_node("m1")
+    node.args = ["--engram-autopilot", f"--advertise-client-urls=http://0.0.0.0:{node.client_port}"]
+    cluster.start_new()
+    assert node.says("cannot replace themselves")
 
 
 def test_a_self_signed_certificate_is_renewed_and_a_foreign_one_is_not(cluster, tmp_path):

@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "net/tls_state.h"
+#include "x509/loose_encoding.h"
 #include "x509/pem_files.h"
 
 namespace engram {
@@ -60,13 +61,23 @@ class WatchedFile {
 
     stamp_ = net::StampOf(file_.path);
     const auto certificates = x509::ReadCertificates(file_.path);
-    if (certificates.ok())
+    if (certificates.ok()) {
+      for (const x509::Certificate& certificate : *certificates) ReportEncoding(certificate);
       return Report(FirstToExpire(*certificates, file_.flag.ends_with("ca-file")), now);
+    }
     LOG_WARN("failed to read a certificate file", {"flag", file_.flag},
              {"error", certificates.status()});
   }
 
  private:
+  void ReportEncoding(const x509::Certificate& certificate) const {
+    const std::string_view loose = x509::LooseEncodingOf(certificate);
+    if (loose.empty()) return;
+    LOG_WARN("etcd and Go clients refuse this certificate; issue it again", {"flag", file_.flag},
+             {"path", file_.path}, {"common-name", x509::CommonName(certificate)},
+             {"reason", loose});
+  }
+
   void Report(const x509::Certificate& certificate, base::Duration now) const {
     const int64_t end = EndOf(certificate);
     expiry_->Set(static_cast<double>(end));

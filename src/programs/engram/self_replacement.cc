@@ -54,7 +54,16 @@ absl::Status RemovedAtStart() {
 
 SelfReplacement::SelfReplacement(const Config& config, const net::Interrupt& interrupt)
     : interrupt_(interrupt),
-      others_(replace::NewRemote(RemoteOptionsOf(config), callers_, interrupt)) {}
+      others_(replace::NewRemote(RemoteOptionsOf(config), callers_, interrupt)) {
+  const auto is_wildcard = [](const base::Url& url) {
+    return url.host == "0.0.0.0" || url.host == "::";
+  };
+  if (std::ranges::any_of(config.advertise_client_urls, is_wildcard)) {
+    LOG_WARN(
+        "--advertise-client-urls has a wildcard address, through which members on other hosts "
+        "cannot replace themselves; advertise an address of this host");
+  }
+}
 
 absl::StatusOr<bool> SelfReplacement::Prepare(std::optional<replace::Cause> found,
                                               std::optional<base::Duration> patience,
