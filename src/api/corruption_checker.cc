@@ -87,6 +87,12 @@ peer::Question HashRequest(uint64_t cluster_id, int64_t revision) {
           .body = fmt::format(R"({{"revision":{}}})", revision)};
 }
 
+bool IsConnected(const member::Member& member, uint64_t id) {
+  return std::ranges::any_of(member.peers(), [id](const peer::PeerFacts& facts) {
+    return facts.id == id && facts.active;
+  });
+}
+
 // Whether the peer has applied the entry that publishes its client URLs.
 std::future<bool> AskIfPublished(member::Member& member, const cluster::Member& peer) {
   std::promise<bool> promise;
@@ -265,10 +271,7 @@ void CorruptionChecker::CheckRestoredPeers() {
   std::erase_if(unchecked_restored_peers_, [&](uint64_t id) {
     const cluster::Member* const peer = view->Find(id);
     if (peer == nullptr || HasAlarm(id)) return true;
-    const auto is_up = [id](const peer::PeerFacts& facts) {
-      return facts.id == id && facts.active;
-    };
-    if (std::ranges::none_of(member_.peers(), is_up)) return false;
+    if (!IsConnected(member_, id)) return false;
 
     if (!Await(AskIfPublished(member_, *peer), false)) return false;
     const absl::Status status = Await(AskPeer(*peer, revision), PeerHash()).hash.status();
@@ -494,16 +497,29 @@ absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
 HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read) {
   const int64_t revision = RevisionToAsk(local.hash_revision, local.compact_revision);
   const auto view = member_.membership();
-  std::vector<PendingHash> calls;
-  for (const auto& [id, peer] : view->members) {
-    if (id != member_.id()) calls.push_back(AskPeer(peer, revision));
-  }
-
   HashRound round{.local_id = member_.id(),
                   .local = local,
                   .local_is_learner = member_.is_learner(),
                   .local_copy_of = member_.trust().standing().copy_of};
-  for (PendingHash& call : calls) round.peers.push_back(Await(std::move(call), PeerHash()));
+  std::vector<PendingHash> calls;
+  for (const auto& [id, peer] : view->members) {
+    if (id == member_.id()) continue;
+    calls.push_back(AskPeer(peer, revision));
+    round.peers.push_back({.id = id,
+                           .hash = absl::UnavailableError("it is not connected"),
+                           .is_learner = peer.is_learner});
+  }
+  for (size_t i = 0; i < calls.size(); ++i) {
+    if (IsConnected(member_, round.peers[i].id))
+      round.peers[i] = Await(std::move(calls[i]), PeerHash());
+  }
+  // A silent peer would hold up a start for the request timeout.
+  const bool has_majority = DecideAtStart(round, /*out_of_time=*/true) == StartDecision::kServe;
+  for (size_t i = 0; i < calls.size(); ++i) {
+    if (calls[i].valid() &&
+        (!has_majority || calls[i].wait_for(kHashRetryPause) == std::future_status::ready))
+      round.peers[i] = Await(std::move(calls[i]), PeerHash());
+  }
   if (with_read && ReadLinearizably().ok()) {
     round.after_read = HashRound::Revisions{.current = member_.store().current_revision(),
                                             .compact = member_.store().compact_revision()};

@@ -82,6 +82,13 @@ def test_a_member_with_a_changed_value_does_not_start(kinds, cluster):
     cluster.check_equal(others)
 
 
+def test_a_start_does_not_wait_for_a_silent_peer_once_a_majority_agrees(cluster):
+    start(cluster, ENGRAM_ONLY, AT_START)
+    restarted, silent = cluster.followers()
+    silent.pause()
+    assert restarted.restart().says("checking passed") and restarted.says("it is not connected")
+
+
 def test_healthy_members_start_beside_a_corrupt_one(cluster):
     corrupt, healthy, _ = start(cluster, ENGRAM_ONLY, [])
     change_a_value(corrupt)
