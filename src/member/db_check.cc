@@ -57,6 +57,15 @@ absl::Status CheckDbMembers(const StoredLog& stored, AppliedEntries applied) {
   std::erase_if(added,
                 [&](uint64_t id) { return view.Find(id) != nullptr || view.removed.contains(id); });
   if (added.empty()) return absl::OkStatus();
+  // It has never run, so no peer has a better db.
+  if (stored.start.term == 1 && stored.entries.empty()) {
+    return base::MakeStatus(
+        absl::StatusCode::kFailedPrecondition,
+        "the restored db file {} does not know member {:x} of the log in {}, as after a restore by "
+        "etcdctl 3.4. Restore the snapshot again with 'engramutl snapshot restore' and this "
+        "member's --name, --initial-cluster and --initial-advertise-peer-urls",
+        stored.db.path, *added.begin(), stored.dir);
+  }
   if (added.contains(self)) {
     return WrongDb(stored,
                    fmt::format("does not know member {}, whose log is in {}: they are of two "

@@ -52,6 +52,10 @@ class Others {
 
   // The views of those that respond.
   virtual std::vector<PeerView> Views(const std::set<std::string>& peer_urls) = 0;
+  // The same, of those that respond at once.
+  virtual std::vector<PeerView> PromptViews(const std::set<std::string>& peer_urls) {
+    return Views(peer_urls);
+  }
   virtual std::vector<PeerCall> RecentCalls() = 0;
 
   // These fail with PermissionDenied if auth is enabled and this member has no root credentials.

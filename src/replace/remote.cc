@@ -21,6 +21,7 @@ namespace {
 namespace pb = etcdserverpb;
 using Message = google::protobuf::MessageLite;
 
+constexpr base::Duration kPromptTimeout = std::chrono::milliseconds(300);
 constexpr base::Duration kReadTimeout = std::chrono::seconds(3);
 constexpr base::Duration kChangeTimeout = std::chrono::seconds(10);
 constexpr size_t kMembersBytesMax = 1 << 20;
@@ -46,9 +47,18 @@ class Remote final : public Others {
       : options_(std::move(options)), callers_(callers), interrupt_(interrupt) {}
 
   std::vector<PeerView> Views(const std::set<std::string>& peer_urls) override {
+    return ViewsWithin(kReadTimeout, peer_urls);
+  }
+  std::vector<PeerView> PromptViews(const std::set<std::string>& peer_urls) override {
+    return ViewsWithin(kPromptTimeout, peer_urls);
+  }
+
+  std::vector<PeerView> ViewsWithin(base::Duration timeout,
+                                    const std::set<std::string>& peer_urls) const {
     std::vector<std::future<absl::StatusOr<PeerView>>> calls;
     for (const std::string& url : peer_urls)
-      calls.push_back(std::async(std::launch::async, [this, &url] { return ViewAt(url); }));
+      calls.push_back(
+          std::async(std::launch::async, [this, &url, timeout] { return ViewAt(url, timeout); }));
     std::vector<PeerView> views;
     for (auto& call : calls) {
       if (absl::StatusOr<PeerView> view = call.get(); view.ok()) views.push_back(*std::move(view));
@@ -160,10 +170,10 @@ class Remote final : public Others {
     return response.grantedttl() > 0;
   }
 
-  absl::StatusOr<PeerView> ViewAt(const std::string& text) const {
+  absl::StatusOr<PeerView> ViewAt(const std::string& text, base::Duration timeout) const {
     ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
     ASSIGN_OR_RETURN(net::HttpAnswer response,
-                     net::FetchOnce(url, {.target = "/members"}, options_.peer_client, kReadTimeout,
+                     net::FetchOnce(url, {.target = "/members"}, options_.peer_client, timeout,
                                     kMembersBytesMax, interrupt_));
     ASSIGN_OR_RETURN(member::RemoteCluster cluster,
                      member::DecodeRemoteCluster(

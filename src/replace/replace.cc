@@ -101,6 +101,16 @@ void JoinThese(const std::vector<std::vector<std::string>>& others,
     options->initial_cluster[fmt::format("{}-peer-{}", options->name, i)] = others[i];
 }
 
+// The client URLs that `view` gives for its own member.
+std::vector<std::string> ClientUrlsOf(const PeerView& view) {
+  for (const cluster::Member& member : view.cluster.members) {
+    const std::vector<std::string>& urls = member.peer_urls;
+    if (!member.is_learner && std::find(urls.begin(), urls.end(), view.url) != urls.end())
+      return member.client_urls;
+  }
+  return {};
+}
+
 class Replacer {
  public:
   Replacer(const member::MemberOptions& options, Others& others, Journal journal, OwnData data,
@@ -180,16 +190,6 @@ class Replacer {
     }
     seen.calls = others_.RecentCalls();
     return seen;
-  }
-
-  // The client URLs that `view` gives for its own member.
-  static std::vector<std::string> ClientUrlsOf(const PeerView& view) {
-    for (const cluster::Member& member : view.cluster.members) {
-      const std::vector<std::string>& urls = member.peer_urls;
-      if (!member.is_learner && std::find(urls.begin(), urls.end(), view.url) != urls.end())
-        return member.client_urls;
-    }
-    return {};
   }
 
   absl::StatusOr<Quorum> AskQuorum(std::vector<PeerView> views) {
@@ -329,6 +329,42 @@ class Replacer {
   std::vector<std::vector<std::string>> others_to_join_;
 };
 
+// A member's client URLs were published through the log, and a restore forgets them. So a quorum
+// that lists its id without them has another history, which this member's term would overwrite.
+absl::Status CheckSameHistory(const member::MemberOptions& options, Others& others) {
+  const auto db = member::ReadDbFacts(options, member::PathsOf(options).db, [] {});
+  if (!db.ok()) return absl::OkStatus();  // the start reports it
+  uint64_t own_id = 0;
+  std::set<std::string> urls;
+  for (const auto& [id, listed] : db->membership.members) {
+    if (!std::ranges::is_permutation(listed.peer_urls, options.peer_urls)) {
+      Learn(listed.peer_urls, &urls);
+    } else if (!listed.client_urls.empty()) {
+      own_id = id;
+    }
+  }
+  if (own_id == 0) return absl::OkStatus();
+  const auto has_forgotten = [own_id](const member::RemoteCluster& cluster) {
+    return std::ranges::any_of(cluster.members, [own_id](const cluster::Member& listed) {
+      return listed.id == own_id && listed.client_urls.empty();
+    });
+  };
+  const std::vector<PeerView> views = others.PromptViews(urls);
+  if (!std::ranges::all_of(views, has_forgotten, &PeerView::cluster)) return absl::OkStatus();
+  for (const PeerView& view : views) {
+    for (const std::string& url : ClientUrlsOf(view)) {
+      // Without a quorum, they may only be behind.
+      const absl::StatusOr<Quorum> quorum = others.AskQuorum(url);
+      if (!quorum.ok() || !has_forgotten(quorum->cluster)) continue;
+      return absl::FailedPreconditionError(
+          "the other members were restored or founded anew without it, so its files may hold "
+          "writes that they lack. Save its db. To join them, move the files away and start it with "
+          "--initial-cluster-state=existing");
+    }
+  }
+  return absl::OkStatus();
+}
+
 // The flags may describe a founder, and a join that was cut short would take them at their word.
 StartKind PrepareRestart(const absl::StatusOr<Journal>& journal, member::MemberOptions* options) {
   const Replacement* pending = journal.ok() ? journal->pending() : nullptr;
@@ -388,7 +424,10 @@ absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& other
   std::set<std::string> urls;
   const std::optional<OwnData> data = InspectOwnData(*options, found, &urls);
   const absl::StatusOr<Journal> journal = ReadJournal(*options->files, options->data_dir);
-  if (!data.has_value()) return PrepareRestart(journal, options);
+  if (!data.has_value()) {
+    RETURN_IF_ERROR(CheckSameHistory(*options, others));
+    return PrepareRestart(journal, options);
+  }
   RETURN_IF_ERROR(journal.status());
 
   Replacer replacer(*options, others, *journal, *data, urls);

@@ -1,4 +1,5 @@
 """A cluster is founded once, and flags that contradict its membership are reported."""
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -6,6 +7,7 @@ from typing import Any
 import pytest
 from engram_testing import wait_for
 from harness.cluster import Cluster, Node
+from harness.programs import debian_packages
 from test_checksums import run
 from test_cluster_status import status
 from test_data_directory import restore, save
@@ -76,9 +78,9 @@ def test_a_bundle_omits_the_record(new_member: Callable[..., Node], new_keeper: 
     pki.mkdir()
     (pki / "other").write_text("v")
     keeper = new_keeper([new_member(args=[f"--engram-cluster-record={pki}/record"])])
-    keeper.configure(cluster={"bundle": {"paths": [str(pki)]}})
+    keeper.configure(cluster_more=f"bundle: {{paths: [{pki}]}}")
     keeper.ok("bundle", "take")
-    keeper.ok("bundle", "extract", "--into", tmp_path / "out")
+    keeper.ok("bundle", "extract", "--into", str(tmp_path / "out"))
     assert (pki / "record").exists() and [path.name for path in (tmp_path / "out").rglob("pki/*")] == ["other"]
 
 
@@ -94,3 +96,37 @@ def test_a_restore_without_flags_is_reported(member: Node, tmp_path: Path) -> No
     command = member.output().split("run 'engramctl ")[1].split("'")[0].split()
     assert run("engramctl", f"--endpoints={member.endpoint}", *command).returncode == 0
     wait_for("one warning less", lambda: status(member).stdout.count("contradicts") == 1)
+
+
+def test_a_member_that_was_not_restored_with_the_others_does_not_undo_that(cluster: Cluster, tmp_path: Path) -> None:
+    old, *restored = cluster.start_new(3, args=[*QUICK, AUTOPILOT]).nodes
+    old.put("kept", "v")
+    snapshot = save(old, tmp_path / "snapshot.db")
+    old.put("undone", "v")
+    old.stop()
+    cluster.kill_all()
+    for node in restored:
+        node.wipe()
+        restore(node, snapshot)
+        node.start(wait=False)
+    for node in restored:
+        node.await_ready()
+    db = old.db.read_bytes()
+    assert old.start(wait=False).process.wait(60) == 1
+    assert old.says("restored or founded anew without it") and old.db.read_bytes() == db
+
+    old.wipe()
+    old.state = "existing"
+    assert "count" in old.start().get("kept") and "count" not in old.get("undone")
+    cluster.check_equal()
+
+
+@pytest.mark.slow
+def test_a_restore_by_etcdctl_3_4_without_flags_is_refused_with_the_one_that_works(member: Node, tmp_path: Path) -> None:
+    snapshot = save(member, tmp_path / "snapshot.db")
+    member.wipe()
+    etcdctl = debian_packages("etcd-client") / "usr/bin/etcdctl"
+    subprocess.run([etcdctl, "snapshot", "restore", snapshot, f"--data-dir={member.data_dir}"], check=True, capture_output=True)
+    member.args = [AUTOPILOT]
+    assert member.start(wait=False).process.wait(60) == 1
+    assert member.says("Restore the snapshot again") and not member.says("fetching the db")
