@@ -214,6 +214,12 @@ absl::StatusOr<DbFacts> Judge(const MemberOptions& options, const DbFacts& own_d
   ASSIGN_OR_RETURN(StoredLog stored, ReadStoredLog(options, own_db));
   b->notes.insert(b->notes.end(), stored.warnings.begin(), stored.warnings.end());
   RETURN_IF_ERROR(CheckSchema(stored.db, options.version));
+  if (const auto version = cluster::ParseVersion(stored.db.membership.cluster_version);
+      version.ok() && version->major == 3 && version->minor > 0 && version->minor < 6) {
+    b->notes.emplace_back(
+        "this cluster runs etcd 3.5 or older, from which a direct move is not supported; upgrade "
+        "all members to etcd 3.6 first");
+  }
   if (stored.recovered.state.empty() && stored.start.index == 0 && stored.db.index == 0) {
     RETURN_IF_ERROR(JudgeRepeatedFirstStart(options, stored.recovered.metadata, transport, b));
   } else {

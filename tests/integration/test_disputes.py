@@ -80,7 +80,7 @@ def test_without_a_majority_both_serve_until_the_third_decides(cluster: Cluster,
     assert disputed(right) == {right.name, wrong.name}
     keeper = new_keeper([wrong])
     keeper.run("backup")
-    assert "suspect" in keeper.ok("list").out
+    assert "SUSPECT" in keeper.ok("list").out
 
     absent.start()
     wait_for("the repair", lambda: wrong.says("replaced the db") and status(right).returncode == 0)
