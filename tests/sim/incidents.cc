@@ -189,6 +189,7 @@ void Incidents::LoseFounderTwice() {
   history_.GrowTo(3);
   Machine& founder = *cluster_.machines().front();
   const bool has_record = !cluster_.options().cluster_record.empty();
+  if (has_record) world_.RunFor(seconds(2));  // here it is written at the ticks of the pilot
   for (int round = 0; round < 2 && !world_.failed(); ++round) {
     history_.TakeDown(founder);
     const Duration unreachable = world_.Between({}, seconds(4));

@@ -65,6 +65,20 @@ void StartCheck::AskPeers() {
     local_ = *hash;
   }
 
+  CollectHashes();
+  const bool out_of_time = world_.now() >= deadline_;
+  if (!member_.ready()) return Decide(out_of_time);
+  const auto decide = [this, out_of_time] { Decide(out_of_time); };
+  const auto decide_after_read = [this, out_of_time] {
+    round_.after_read = api::HashRound::Revisions{.current = member_.store().current_revision(),
+                                                  .compact = member_.store().compact_revision()};
+    Decide(out_of_time);
+  };
+  member_.Read([on_read = Later({}, decide_after_read), on_failure = Later({}, decide)](
+                   const absl::Status& read) { read.ok() ? on_read() : on_failure(); });
+}
+
+void StartCheck::CollectHashes() {
   round_ = {.local_id = member_.id(),
             .local = *local_,
             .peers = {},
@@ -76,17 +90,6 @@ void StartCheck::AskPeers() {
   for (const auto& [id, peer] : view->members) {
     if (id != member_.id()) round_.peers.push_back(AskPeer(peer, revision));
   }
-
-  const bool out_of_time = world_.now() >= deadline_;
-  if (!member_.ready()) return Decide(out_of_time);
-  const auto decide = [this, out_of_time] { Decide(out_of_time); };
-  const auto decide_after_read = [this, out_of_time] {
-    round_.after_read = api::HashRound::Revisions{.current = member_.store().current_revision(),
-                                                  .compact = member_.store().compact_revision()};
-    Decide(out_of_time);
-  };
-  member_.Read([on_read = Later({}, decide_after_read), on_failure = Later({}, decide)](
-                   const absl::Status& read) { read.ok() ? on_read() : on_failure(); });
 }
 
 api::PeerHash StartCheck::AskPeer(const cluster::Member& peer, int64_t revision) {
@@ -151,6 +154,20 @@ bool StartCheck::WalContradictsDb(bool disputed) {
 void StartCheck::Pass() {
   member_.trust().MarkVerified();
   machine_.OnDbAccepted();
+  if (machine_.has_autopilot) ConfirmDb();
+}
+
+// As the server does, until a majority has agreed with a copy.
+void StartCheck::ConfirmDb() {
+  Later(kCheckPause, [this] { ConfirmDb(); })();
+  if (member_.trust().standing().settled()) return;
+  const absl::StatusOr<mvcc::HashKv> hash = member_.store().HashByRevision(0);
+  if (!hash.ok())
+    return world_.Fail("{}: HashKV: {}", machine_.name(), base::Message(hash.status()));
+  local_ = *hash;
+  CollectHashes();
+  if (api::DecideAtStart(round_, /*out_of_time=*/true) == api::StartDecision::kServe)
+    member_.trust().Confirm(member_.applied_index());
 }
 
 }  // namespace sim

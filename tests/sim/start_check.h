@@ -31,6 +31,8 @@ class StartCheck {
   void ExaminePeersBehind();
   bool WalContradictsDb(bool disputed);
   void Pass();
+  void CollectHashes();
+  void ConfirmDb();
 
   Cluster& cluster_;
   World& world_;
