@@ -332,7 +332,10 @@ class Replacer {
 // A member's client URLs were published through the log, and a restore forgets them. So a quorum
 // that lists its id without them has another history, which this member's term would overwrite.
 absl::Status CheckSameHistory(const member::MemberOptions& options, Others& others) {
-  const auto db = member::ReadDbFacts(options, member::PathsOf(options).db, [] {});
+  const std::string path = member::PathsOf(options).db;
+  const auto db = member::ReadDbFacts(options, path, [&path] {
+    LOG_INFO("db file is flocked by another process, or taking too long", {"path", path});
+  });
   if (!db.ok()) return absl::OkStatus();  // the start reports it
   uint64_t own_id = 0;
   std::set<std::string> urls;
