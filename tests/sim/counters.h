@@ -58,7 +58,7 @@ namespace sim {
   X(kBrokenConnections, "broken connections") \
   X(kLeaders, "elected leaders") \
   X(kTransfers, "leadership transfers") \
-  X(kSlowDiskTransfers, "transfers because of a slow disk") \
+  X(kSlowLeaders, "leaders that stayed with a slow disk") \
   X(kHungDiskTransfers, "transfers because of a hung disk") \
   X(kSlowElections, "elections while all disks are slow") \
   X(kPassedOn, "proposals passed on by a former leader") \

@@ -108,7 +108,7 @@ void Scenario::RunFaults() {
   world_.RunFor(seconds(2));  // for faults that come in two steps
 }
 
-// The only fault is a slow disk: on a follower, which changes nothing, and then on the leader.
+// The only fault is a slow disk: on a follower, and then on the leader. Neither changes anything.
 void Scenario::RunSlowLeader() {
   // With a log of a few entries a slow member would be sent snapshots, which hide the results of
   // its own proposals from it.
@@ -131,10 +131,9 @@ void Scenario::RunSlowLeader() {
   if (cluster_.oracle().term() != term) return world_.Fail("a slow follower causes an election");
 
   leader->wal_sync_delay = milliseconds(150);
-  const auto moved = [&] { return cluster_.Leader() != nullptr && cluster_.Leader() != leader; };
-  if (!world_.RunUntil(moved, seconds(15))) return world_.Fail("a leader with a slow disk stays");
-  world_.Note(Count::kSlowDiskTransfers);
-  world_.RunFor(seconds(1));
+  world_.RunFor(seconds(8));
+  if (cluster_.oracle().term() != term) return world_.Fail("a slow leader hands over");
+  world_.Note(Count::kSlowLeaders);
 }
 
 bool Scenario::AwaitAllReady() {
