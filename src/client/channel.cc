@@ -42,7 +42,8 @@ grpc::ChannelArguments Arguments(const Options& options, const Endpoint& endpoin
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
   // Despite its name, this is how long one attempt to connect may take, the TLS handshake included.
-  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 5000);
+  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS,
+                   std::max(5000, Milliseconds(options.dial_timeout)));
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 3000);
   if (options.keepalive_time.count() > 0) {
     arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS,

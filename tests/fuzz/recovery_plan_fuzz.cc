@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "base/check.h"
+#include "bundle/unit.h"
 #include "recover/journal.h"
 #include "recover/scripts.h"
 #include "restore/members.h"
@@ -18,6 +19,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (const auto plan = restore::ParsePlan(input); plan.ok()) CHECK(!plan->members.empty());
   if (const auto journal = recover::ParseJournal(input); journal.ok()) {
     CHECK(!journal->seats.empty());
+  }
+  for (const bundle::Assignment& one : bundle::ParseEnvironmentFile(input)) {
+    CHECK(one.begin < one.end && one.end <= size);
   }
   recover::Host host;
   recover::ParseFacts(input, &host).IgnoreError();

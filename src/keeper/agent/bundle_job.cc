@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "bundle/needs.h"
 #include "capture/sealed_file.h"
 #include "catalog/bundles.h"
 #include "config/kubeadm.h"
@@ -31,7 +32,7 @@ absl::StatusOr<bundle::Taken> TakeHostFiles(const Context& context, bundle::Sink
     return config::IsOptionalKubeconfig(path) && ::lstat(path.c_str(), &info) != 0 &&
            errno == ENOENT;
   };
-  std::vector<std::string> paths = context.cluster.bundle.paths;
+  ASSIGN_OR_RETURN(auto paths, bundle::PathsToBundle(context.cluster.bundle.paths));
   if (paths.size() > 1) std::erase_if(paths, was_removed);
   return bundle::Take(paths, sink);
 }
@@ -42,7 +43,7 @@ std::string LackOf(const bundle::Taken& taken, const bundle::Report& report) {
   if (!taken.missing.empty()) {
     lack = fmt::format("{} {}", taken.missing[0].path, taken.missing[0].what);
   } else if (!report.missing.empty()) {
-    lack = fmt::format("the API server needs {}", report.missing[0]);
+    lack = fmt::format("the control plane needs {}", report.missing[0]);
   }
   return text::Escape(lack.substr(0, kLackBytesMax));
 }

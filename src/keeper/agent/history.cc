@@ -18,6 +18,19 @@
 namespace agent {
 namespace {
 
+constexpr char kRunsAgain[] =
+    "members that `recover` left behind run the old cluster again; to keep the recovered one, stop "
+    "them and run `engram-keeper recover --to latest`";
+
+bool ContinuesAnyOf(const catalog::Inventory& stored, const std::set<catalog::Timeline>& timelines,
+                    const capture::HistoryMark& mark) {
+  // A wiped member's timeline is so short that the next wiped member seems to continue it.
+  return std::ranges::any_of(timelines, [&](const catalog::Timeline& one) {
+    return !catalog::IsUnaccepted(stored, one) &&
+           capture::WhyAnotherHistory(MarkOf(stored, one), mark).empty();
+  });
+}
+
 bool Remembers(const HistoryEvidence& evidence, const catalog::Timeline& timeline) {
   return evidence.remembered.has_value() && evidence.remembered->timeline == timeline;
 }
@@ -67,7 +80,9 @@ const capture::HistoryMark* RememberedMark(const std::optional<StateFile>& remem
 std::string WhyEnded(const catalog::Inventory& stored, const HistoryEvidence& evidence,
                      const catalog::Timeline& timeline) {
   if (Remembers(evidence, timeline) && !evidence.diverged.empty()) return evidence.diverged;
-  return capture::WhyAnotherHistory(KnownMark(stored, evidence.remembered, timeline), evidence.now);
+  const std::string why =
+      capture::WhyAnotherHistory(KnownMark(stored, evidence.remembered, timeline), evidence.now);
+  return why.empty() && evidence.ended.contains(timeline) ? kRunsAgain : why;
 }
 
 // Whether `later` is the timeline of another cluster than the one that continues `own`. Revisions
@@ -100,7 +115,13 @@ std::set<std::string> TakeOutlived(const catalog::Inventory& stored,
       continue;
     }
     std::set<std::string> names;
-    for (auto one = later; one != known->end(); ++one) names.insert(one->Name());
+    for (auto one = later; one != known->end(); ++one) {
+      // Which of the two is production only a person knows: the recovery may have been a rehearsal.
+      const bool contests =
+          one->cluster_id != own.cluster_id &&
+          HasReturned(stored, evidence.ended, *one, KnownMark(stored, evidence.remembered, *one));
+      if (!contests) names.insert(one->Name());
+    }
     known->erase(later, known->end());
     return names;
   }
@@ -130,6 +151,11 @@ std::optional<catalog::Break> BreakAfter(const catalog::Inventory& stored,
       return catalog::Break{.why = fmt::format("timeline {} went on beside it on another cluster",
                                                earlier.back().Name())};
     }
+  }
+
+  if (!earlier.empty() && earlier.back().cluster_id != evidence.now.cluster_id &&
+      ContinuesAnyOf(stored, evidence.ended, evidence.now)) {
+    return catalog::Break{.why = kRunsAgain};
   }
 
   // Other names of this history are no earlier runs of the cluster, which use up a restore's mark.
@@ -261,6 +287,11 @@ capture::ExpectedHistory ExpectedMarks(const catalog::Inventory& stored,
   if (!real.has_value()) return {};
   return {.accepted = KnownMark(stored, remembered, *real),
           .followed = KnownMark(stored, remembered, FollowedTimeline(stored, remembered))};
+}
+
+bool HasReturned(const catalog::Inventory& stored, const std::set<catalog::Timeline>& ended,
+                 const catalog::Timeline& timeline, const capture::HistoryMark& mark) {
+  return !ended.contains(timeline) && ContinuesAnyOf(stored, ended, mark);
 }
 
 absl::Status SurvivorIsBehind(const std::string& why) {

@@ -5,7 +5,8 @@
 // saw it first, and an old copy of a state directory hides nothing. Keepers that cannot see each
 // other may give one history two names, and settle on the later one; but not two histories one
 // name. A cluster that goes on while a wiped member or a copy of it begins a later timeline keeps
-// its own, and outlives that one.
+// its own, and outlives that one. But if `recover` has ended its timeline, it begins a suspect one,
+// which stays the current one until a person accepts it or ends it too.
 #pragma once
 
 #include <optional>
@@ -35,13 +36,19 @@ std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stor
 capture::ExpectedHistory ExpectedMarks(const catalog::Inventory& stored,
                                        const std::optional<StateFile>& remembered);
 
+// Whether `timeline`, which has come as far as `mark`, is of a cluster that went on after `recover`
+// had replaced it, and has not been ended in turn.
+bool HasReturned(const catalog::Inventory& stored, const std::set<catalog::Timeline>& ended,
+                 const catalog::Timeline& timeline, const capture::HistoryMark& mark);
+
 struct HistoryEvidence {
   std::optional<StateFile> remembered;
   // Read after `remembered` and the stores: it must not be older than anything they know.
   capture::HistoryMark now;
   // Why the remembered timeline is known to have ended; empty: it is not.
   std::string diverged;
-  catalog::Time at{0};  // when `now` was read
+  catalog::Time at{0};                // when `now` was read
+  std::set<catalog::Timeline> ended;  // by `recover`
 };
 
 struct TimelineChoice {

@@ -254,6 +254,30 @@ TEST(ChooseTimeline, ProductionOutlivesACopyAndTheCopyCannotTakeItsPlaceBack) {
               HasSubstr("went on beside it"));
 }
 
+TEST(ChooseTimeline, AnEndedTimelineGoesOnAsASuspectOneUntilAPersonChooses) {
+  catalog::Inventory stored = BackedUpTo200();
+  const auto add = [&](const catalog::Timeline& timeline, int64_t revision, const char* suspect) {
+    stored.objects.push_back(catalog::Full(1, revision, 200));
+    stored.objects.back().timeline = timeline;
+    stored.objects.back().suspect = suspect;
+    stored.timelines.push_back(timeline);
+  };
+  add(kSecond, 1000, "");
+  const auto stale = Chosen(stored, {.remembered = StateAt(kFirst, 200),
+                                     .now = {.cluster_id = kFirst.cluster_id, .revision = 210},
+                                     .ended = {kFirst}});
+  EXPECT_EQ(stale->follows, kSecond);
+  EXPECT_THAT(stale->state.history_break.value_or(catalog::Break()).why, HasSubstr("left behind"));
+
+  add(stale->state.timeline, 210, "it broke");
+  HistoryEvidence recovered{.now = {.cluster_id = kSecond.cluster_id, .revision = 1001},
+                            .ended = {kFirst}};
+  EXPECT_EQ(Chosen(stored, recovered)->state.timeline, kSecond);
+  EXPECT_THAT(Chosen(stored, recovered)->outlives, ElementsAre());
+  recovered.ended.insert(stale->state.timeline);
+  EXPECT_THAT(Chosen(stored, recovered)->outlives, ElementsAre(stale->state.timeline.Name()));
+}
+
 TEST(ExpectedMarks, AreThoseOfTheLastAcceptedTimelineAndOfTheNewest) {
   catalog::Inventory stored = WithWipedMember();
   EXPECT_EQ(ExpectedMarks(stored, std::nullopt).accepted.members, Voters({1, 2, 3}));

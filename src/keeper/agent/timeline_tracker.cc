@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "agent/ended_timelines.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
@@ -86,8 +87,16 @@ absl::Status TimelineTracker::CheckLocked() {
   return !why.empty() || superseded ? Choose(before, why, now) : absl::OkStatus();
 }
 
-absl::StatusOr<catalog::Inventory> TimelineTracker::LoadStored(base::Duration timeout) const {
+absl::StatusOr<catalog::Inventory> TimelineTracker::LoadStored(
+    base::Duration timeout, std::set<catalog::Timeline>* ended) const {
   ASSIGN_OR_RETURN(auto stored, context_.backups.Read({.stores_alone = true, .timeout = timeout}));
+  if (ended != nullptr) {
+    if (const absl::Status recorded = RecordEndedInbox(stored); !recorded.ok()) {
+      LOG_WARN("cannot record that a recovery has ended a timeline",
+               {"cluster", context_.cluster.name}, {"error", recorded});
+    }
+    ASSIGN_OR_RETURN(*ended, ReadEnded(stored));
+  }
   return std::move(stored.catalog().inventory);
 }
 
@@ -102,15 +111,19 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
             .status();
     if (!absl::IsFailedPrecondition(called)) RETURN_IF_ERROR(called);
   }
+  std::set<catalog::Timeline> ended;
   auto stored =
-      LoadStored(remembered.has_value() ? kStoresPatience : ledger::LoadOptions().timeout);
+      LoadStored(remembered.has_value() ? kStoresPatience : ledger::LoadOptions().timeout, &ended);
   if (!stored.ok()) {
     if (!remembered.has_value()) return stored.status();
     LOG_WARN("cannot read the stores; choosing the timeline from the state directory alone",
              {"cluster", context_.cluster.name}, {"error", stored.status()});
     stored = catalog::Inventory();
   }
-  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(ExpectedMarks(*stored, remembered)));
+  capture::ExpectedHistory marks = ExpectedMarks(*stored, remembered);
+  if (remembered.has_value() && HasReturned(*stored, ended, remembered->timeline, marks.followed))
+    marks.accepted = marks.followed;
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(marks));
   if (!diverged.empty() && seen.has_value() && !capture::HaveSameMembers(*seen, now)) {
     return absl::AbortedError("other members responded while the timeline was chosen");
   }
@@ -120,12 +133,14 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
                      {.remembered = remembered,
                       .now = now,
                       .diverged = diverged,
-                      .at = context_.env.clock.Wall()},
+                      .at = context_.env.clock.Wall(),
+                      .ended = ended},
                      [this](const catalog::Timeline& one) { return writers_.HasSpool(one); }));
 
   // A running keeper whose own history continues may join a timeline, but starts none: two keepers
   // of different clusters under one name would take turns at that for ever.
-  const bool continues = current() != nullptr && diverged.empty();
+  const bool continues =
+      current() != nullptr && diverged.empty() && !ended.contains(current()->id());
   if (continues && choice.follows.has_value()) return absl::OkStatus();
   if (choice.follows.has_value()) {
     LOG_WARN("the cluster's history has diverged from the backups: a new timeline begins",
@@ -133,6 +148,7 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
              {"timeline", choice.state.timeline.Name()});
   }
   if (!continues || !choice.why.empty()) RETURN_IF_ERROR(Enter(choice));
+  returned_ = HasReturned(*stored, ended, current()->id(), now);
   Observe(*stored);
   if (!choice.outlives.empty()) superseded_ = false;
   current()->Outlive(choice.outlives, /*recorded=*/false);
@@ -174,7 +190,7 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
   const auto state = timeline != nullptr ? std::optional(timeline->state()) : std::nullopt;
   std::optional<capture::HistoryMark> real;
   if (const std::optional<catalog::Timeline> id = ExpectedTimeline(stored, state);
-      id.has_value() && (timeline == nullptr || id != timeline->id())) {
+      id.has_value() && !returned_ && (timeline == nullptr || id != timeline->id())) {
     real = KnownMark(stored, state, *id);
   }
   {

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -61,12 +62,16 @@ class TimelineTracker {
                       const std::optional<capture::HistoryMark>& seen = std::nullopt)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   absl::Status Enter(const TimelineChoice& choice) ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
-  absl::StatusOr<catalog::Inventory> LoadStored(base::Duration timeout) const;
+  // Also reads `ended`, unless that is null.
+  absl::StatusOr<catalog::Inventory> LoadStored(base::Duration timeout,
+                                                std::set<catalog::Timeline>* ended = nullptr) const;
 
   const Context& context_;
   TimelineWriters& writers_;
   std::unique_ptr<capture::Cluster> cluster_;  // constant once there is a current timeline
   std::atomic<bool> superseded_ = false;       // the stores have a later timeline
+  // HasReturned() of the current timeline: its cluster is backed up even beside the recovered one.
+  std::atomic<bool> returned_ = false;
 
   // In the order in which they are taken.
   base::Mutex history_mutex_;  // held while the timeline is checked or chosen

@@ -5,6 +5,7 @@
 #include "base/base64.h"
 #include "base/status.h"
 #include "bundle/contents.h"
+#include "bundle/needs.h"
 #include "bundle/take.h"
 
 namespace bundle {
@@ -149,7 +150,8 @@ absl::StatusOr<std::vector<std::string>> Undecryptable(
 absl::StatusOr<Report> CheckPaths(const std::vector<std::string>& paths,
                                   const CheckOptions& options) {
   std::string tar;
-  ASSIGN_OR_RETURN(const Taken taken, Take(paths, [&](std::string_view bytes) {
+  ASSIGN_OR_RETURN(const std::vector<std::string> all, PathsToBundle(paths));
+  ASSIGN_OR_RETURN(const Taken taken, Take(all, [&](std::string_view bytes) {
                      tar += bytes;
                      return absl::OkStatus();
                    }));

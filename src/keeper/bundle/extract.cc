@@ -12,6 +12,7 @@
 #include <set>
 
 #include "base/status.h"
+#include "bundle/accounts.h"
 #include "bundle/descriptor.h"
 #include "bundle/static_pods.h"
 
@@ -334,7 +335,11 @@ absl::StatusOr<Extracted> Extract(std::string_view tar, const ExtractOptions& op
     return base::MakeStatus(StatusCode::kInvalidArgument, "`{}` is a relative path",
                             options.hold_manifests);
   }
-  ASSIGN_OR_RETURN(const auto entries, Placed(tar, options));
+  ASSIGN_OR_RETURN(auto entries, Placed(tar, options));
+  ASSIGN_OR_RETURN(const std::vector<StaticPod> pods, StaticPodsOf(tar));
+  if (std::ranges::none_of(pods, &StaticPod::RunsAsUser)) {
+    for (auto& [path, entry] : entries) NumberOwners(&entry);
+  }
   if (::mkdir(options.into.c_str(), 0700) != 0 && errno != EEXIST) {
     return SystemError(options.into, "make folder");
   }

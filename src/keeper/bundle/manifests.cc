@@ -5,26 +5,13 @@
 
 #include "base/split.h"
 #include "bundle/contents.h"
+#include "bundle/needs.h"
 #include "bundle/static_pods.h"
 
 namespace bundle {
 namespace {
 
 using Level = Finding::Level;
-
-// How the names of flags end whose value is a file that the program needs in order to start.
-constexpr std::string_view kFileFlagEndings[] = {
-    "file", "config", "-certificate-authority", "-client-certificate", "-client-key", "-cert-key"};
-
-// The files that a flag names. --tls-sni-cert-key has "cert,key:domain,domain".
-std::vector<std::string> FilesNamedBy(std::string_view flag, std::string_view value) {
-  const bool names_file = std::any_of(std::begin(kFileFlagEndings), std::end(kFileFlagEndings),
-                                      [&](std::string_view end) { return flag.ends_with(end); });
-  if (!names_file || flag.ends_with("log-file") || !value.starts_with('/')) return {};
-  if (flag != "tls-sni-cert-key") return {std::string(value)};
-  const auto files = base::SplitAtCommas(value.substr(0, value.find(':')));
-  return {files.begin(), files.end()};
-}
 
 // The member on the API server's own host, as a static pod usually names it.
 bool IsLoopback(std::string_view url) {
@@ -73,44 +60,16 @@ void CheckServers(const StaticPod& pod, const CheckOptions& options, Report* rep
   }
 }
 
-// Files that a configuration file names in turn: admission plugins' settings, webhooks' kubeconfigs
-// and their certificates.
-void FilesNamedIn(const yaml::Value& value, std::vector<std::string>* files) {
-  constexpr std::string_view kKeys[] = {"path",
-                                        "kubeConfigFile",
-                                        "caBundle",
-                                        "clientCert",
-                                        "clientKey",
-                                        "tokenFile",
-                                        "client-key",
-                                        "certificate-authority",
-                                        "client-certificate"};
-  for (const std::string_view key : kKeys) {
-    if (value.TextOf(key).starts_with('/')) files->emplace_back(value.TextOf(key));
-  }
-  for (const yaml::Value& item : value.items) FilesNamedIn(item, files);
-}
-
-void CheckFiles(const StaticPod& pod, const Contents& contents, Level level, Report* report) {
-  for (const auto& [flag, value] : pod.flags) {
-    std::vector<std::string> files = FilesNamedBy(flag, value);
-    std::vector<const File*> read;
-    for (size_t i = 0; i < files.size(); ++i) {
-      const std::string on_host = pod.HostPath(files[i]);
-      const File* file = contents.At(on_host);
-      if (file == nullptr) {
-        if (level == Level::kFailed) report->missing.push_back(on_host);
-        Add(report, level, pod.path.substr(1),
-            fmt::format("--{} {} {}, which is not in the bundle: add it to bundle.paths", flag,
-                        read.empty() || flag == "tls-sni-cert-key" ? "names" : "leads to",
-                        on_host));
-      } else if (std::find(read.begin(), read.end(), file) == read.end()) {
-        read.push_back(file);
-        for (const Document& document : contents.documents()) {
-          if (document.path == file->entry.path) FilesNamedIn(document.value, &files);
-        }
-      }
-    }
+void CheckFiles(const StaticPod& pod, const Contents& contents, Report* report) {
+  for (const Need& need : NeedsOf(pod, contents)) {
+    if (contents.At(need.path) != nullptr) continue;
+    // The other programs' certificates and kubeconfigs can be made again from the CA.
+    const bool vital = pod.program == "kube-apiserver" ||
+                       (need.direct && (need.flag == "config" || need.flag == "cloud-config"));
+    if (vital) report->missing.push_back(need.path);
+    Add(report, vital ? Level::kFailed : Level::kWarning, pod.path.substr(1),
+        fmt::format("--{} {} {}, which is not in the bundle: add it to bundle.paths", need.flag,
+                    need.direct ? "names" : "leads to", need.path));
   }
 }
 
@@ -128,7 +87,7 @@ void CheckApiServer(const StaticPod& pod, const Contents& contents, const CheckO
                     Report* report) {
   if (report->kubernetes_version.empty()) report->kubernetes_version = VersionOf(pod.image);
   CheckServers(pod, options, report);
-  CheckFiles(pod, contents, Level::kFailed, report);
+  CheckFiles(pod, contents, report);
   if (contents.At("/etc/kubernetes/kubelet.conf") != nullptr &&
       contents.At("/var/lib/kubelet/config.yaml") == nullptr) {
     Add(report, Level::kWarning, "etc/kubernetes/kubelet.conf",
@@ -155,12 +114,11 @@ void CheckManifests(const Contents& contents, const CheckOptions& options, Repor
       Add(report, Level::kFailed, document.path, "is a pod without containers");
     }
   }
-  for (const StaticPod& pod : StaticPodsOf(contents)) {
+  for (const StaticPod& pod : ProgramsOf(contents)) {
     if (pod.program == "kube-apiserver") {
       CheckApiServer(pod, contents, options, report);
-    } else if (!pod.program.empty()) {
-      // kubeadm can make these again from the CA.
-      CheckFiles(pod, contents, Level::kWarning, report);
+    } else {
+      CheckFiles(pod, contents, report);
     }
   }
 }

@@ -122,7 +122,8 @@ absl::StatusOr<std::string> ReissueCertificate(const std::string& text, const Re
     return text.substr(0, begin) + pem + text.substr(after);
   }
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                          "it names the old host, and the bundle lacks the key of its CA ({})",
+                          "it names the old host, and the bundle lacks the key of its CA ({}): put "
+                          "a certificate and key for this host there",
                           NameText(X509_get_issuer_name(original)));
 }
 

@@ -23,6 +23,8 @@ struct StaticPod {
 
   bool IsEtcd() const { return program == "etcd" || program == "engram"; }
   bool IsKubernetes() const { return program.starts_with("kube-"); }
+  // A container knows its user by number, whatever the host calls it.
+  bool RunsAsUser() const { return !run_as.empty() && !run_as.starts_with('0'); }
   // The last value of a flag; empty: none.
   std::string Flag(std::string_view name) const;
   // Where a path in the container is on the host; the same where no volume says otherwise.

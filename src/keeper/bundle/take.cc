@@ -14,6 +14,7 @@
 #include <system_error>
 
 #include "base/status.h"
+#include "bundle/accounts.h"
 #include "bundle/descriptor.h"
 #include "bundle/static_pods.h"
 
@@ -116,6 +117,7 @@ absl::Status Walk::Add(const std::string& path, const struct stat& info, Entry e
   entry.mode = info.st_mode & 07777;
   entry.uid = info.st_uid;
   entry.gid = info.st_gid;
+  NameOwners(&entry);
   entry.mtime_ns = Nanoseconds(info.st_mtim);
   ++taken_.entries;
   taken_.bytes += content.size();

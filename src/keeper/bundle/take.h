@@ -39,7 +39,7 @@ struct Taken {
 };
 
 // `paths` are absolute; folders are taken with all they hold, in the order of names, symbolic links
-// as links, together with the file or folder that they lead to. Modes, numeric owners and mtimes
+// as links, together with the file or folder that they lead to. Modes, owners and mtimes
 // are kept; ACLs and extended attributes are not. Fails where the sink does, or where the limits of
 // the whole are passed.
 absl::StatusOr<Taken> Take(const std::vector<std::string>& paths, Sink sink,

@@ -107,6 +107,8 @@ absl::StatusOr<Entry> ToEntry(archive_entry* raw) {
   entry.mode = archive_entry_perm(raw);
   entry.uid = archive_entry_uid(raw);
   entry.gid = archive_entry_gid(raw);
+  if (const char* user = archive_entry_uname(raw)) entry.user = user;
+  if (const char* group = archive_entry_gname(raw)) entry.group = group;
   entry.mtime_ns = archive_entry_mtime(raw) * kSecond + archive_entry_mtime_nsec(raw);
   entry.size =
       entry.type == Entry::Type::kFile ? static_cast<uint64_t>(archive_entry_size(raw)) : 0;
@@ -184,6 +186,8 @@ absl::Status TarWriter::Add(const Entry& entry, std::string_view content) {
   archive_entry_set_perm(raw.get(), entry.mode);
   archive_entry_set_uid(raw.get(), entry.uid);
   archive_entry_set_gid(raw.get(), entry.gid);
+  archive_entry_set_uname(raw.get(), entry.user.c_str());
+  archive_entry_set_gname(raw.get(), entry.group.c_str());
   archive_entry_set_mtime(raw.get(), entry.mtime_ns / kSecond,
                           static_cast<long>(entry.mtime_ns % kSecond));
   if (entry.type == Entry::Type::kLink) {

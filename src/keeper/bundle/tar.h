@@ -23,9 +23,10 @@ struct Entry {
   uint32_t mode = 0;  // permission bits, also set-uid, set-gid and sticky
   int64_t uid = 0;
   int64_t gid = 0;
-  int64_t mtime_ns = 0;  // since 1970
-  uint64_t size = 0;     // kFile
-  std::string target;    // kLink
+  int64_t mtime_ns = 0;     // since 1970
+  uint64_t size = 0;        // kFile
+  std::string target;       // kLink
+  std::string user, group;  // the names of `uid` and `gid`; empty: not recorded
 };
 
 // Why a path must not be written or read; empty: it may. Refused are absolute paths, "." and ".."

@@ -12,6 +12,7 @@
 #include <system_error>
 
 #include "base/status.h"
+#include "bundle/needs.h"
 #include "config/flags.h"
 #include "config/keys.h"
 #include "ops/first_start.h"
@@ -23,6 +24,19 @@ namespace {
 
 constexpr base::Duration kFirstDrillEvery = std::chrono::hours(24 * 7);
 
+// On a host without an API server. If its member is one of the cluster's, its files are bundled.
+absl::StatusOr<config::Cluster> ClusterOfMemberHost(repository::Environment env,
+                                                    const config::ClusterFlags& access,
+                                                    const FirstConfig& first) {
+  ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(access, first.config.stores.front()));
+  ASSIGN_OR_RETURN(const bundle::MemberHost host, bundle::FindMemberHost(first.root));
+  if (!host.peer_urls.empty() &&
+      HasMemberAt(env, cluster, host.peer_urls.substr(0, host.peer_urls.find(',')))) {
+    cluster.bundle.paths = host.paths;
+  }
+  return cluster;
+}
+
 // The cluster as the request has it, or else as the API server of this host reaches it.
 absl::StatusOr<config::Cluster> FirstCluster(repository::Environment env,
                                              const InitRequest& request, FirstConfig* first) {
@@ -33,12 +47,12 @@ absl::StatusOr<config::Cluster> FirstCluster(repository::Environment env,
   }
   const bool discover = access.endpoints.empty();
   if (!discover && !request.host_root.has_value() && request.daemon != Daemon::kStaticPod) {
-    return config::ClusterOf(access, store);
+    return ClusterOfMemberHost(env, access, *first);
   }
 
   const auto plane = config::FindControlPlane(env.files, first->root);
   if (!plane.ok() && !discover && request.daemon == Daemon::kUnit) {
-    return config::ClusterOf(access, store);  // --host-root is for the unit
+    return ClusterOfMemberHost(env, access, *first);  // --host-root is for the unit
   }
   if (!plane.ok()) {
     return base::Annotate(plane.status(),
@@ -55,7 +69,7 @@ absl::StatusOr<config::Cluster> FirstCluster(repository::Environment env,
   }
   ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(access, store));
   if (discover) cluster.endpoints = MemberEndpoints(env, cluster);
-  cluster.bundle.paths = plane->paths;
+  ASSIGN_OR_RETURN(cluster.bundle.paths, bundle::WithNeededFiles(plane->paths, first->root));
   return cluster;
 }
 

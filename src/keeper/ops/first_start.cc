@@ -52,6 +52,13 @@ absl::StatusOr<KeyFile> EnsureSigningKey(repository::Environment env, const std:
       });
 }
 
+absl::StatusOr<etcdserverpb::MemberListResponse> ListMembersOf(repository::Environment env,
+                                                               const config::Cluster& cluster) {
+  ASSIGN_OR_RETURN(const auto opened, repository::OpenCluster(env, cluster));
+  return opened->any().Call(client::kMemberList, etcdserverpb::MemberListRequest(),
+                            {.timeout = kDiscoveryTimeout});
+}
+
 }  // namespace
 
 absl::Status WriteNewFile(repository::Environment env, const std::string& path,
@@ -97,10 +104,7 @@ absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::str
 std::vector<std::string> MemberEndpoints(repository::Environment env,
                                          const config::Cluster& cluster) {
   // Why the given endpoints do not answer is for `check` to say.
-  const auto given = repository::OpenCluster(env, cluster);
-  if (!given.ok()) return cluster.endpoints;
-  const auto list = (*given)->any().Call(client::kMemberList, etcdserverpb::MemberListRequest(),
-                                         {.timeout = kDiscoveryTimeout});
+  const auto list = ListMembersOf(env, cluster);
   if (!list.ok()) return cluster.endpoints;
 
   const std::string scheme = cluster.endpoints.front().starts_with("https:") ? "https:" : "http:";
@@ -126,6 +130,15 @@ std::vector<std::string> MemberEndpoints(repository::Environment env,
     }
   }
   return all.endpoints;
+}
+
+bool HasMemberAt(repository::Environment env, const config::Cluster& cluster,
+                 const std::string& peer_url) {
+  const auto list = ListMembersOf(env, cluster);
+  return list.ok() &&
+         std::any_of(list->members().begin(), list->members().end(), [&](const auto& one) {
+           return std::count(one.peerurls().begin(), one.peerurls().end(), peer_url) > 0;
+         });
 }
 
 }  // namespace ops

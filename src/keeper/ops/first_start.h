@@ -42,4 +42,8 @@ absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::str
 std::vector<std::string> MemberEndpoints(repository::Environment env,
                                          const config::Cluster& cluster);
 
+// Whether the cluster responds, and lists a member with this peer URL.
+bool HasMemberAt(repository::Environment env, const config::Cluster& cluster,
+                 const std::string& peer_url);
+
 }  // namespace ops

@@ -270,8 +270,7 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
     return Failure(kUnsafe, fmt::format("{} exists already: remove it first", file));
   }
   // With these, `recover` sets up the keeper of a new host. They name keys, and hold none.
-  if (first->plane.has_value()) {
-    std::vector<std::string>& bundled = first->config.clusters.front().bundle.paths;
+  if (auto& bundled = first->config.clusters.front().bundle.paths; !bundled.empty()) {
     bundled.push_back(path);
     if (request.daemon == Daemon::kUnit) bundled.push_back(DaemonPath(request.daemon, first->root));
   }

@@ -9,6 +9,7 @@
 #include <thread>
 #include <tuple>
 
+#include "agent/ended_timelines.h"
 #include "base/status.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
@@ -87,6 +88,7 @@ class RecoveryRun {
         .by = by_,
         .journal = {.token = restore::NewToken(clock_, context_.env.random), .began = began},
         .members = recover::MembersAsFound(seen_, roster)});
+    WarnOfReturned(report.members);
     recover::CheckCluster(fleet_, report.members, roster.cluster_id, seen_.known.revision,
                           catalog::Time(0), OnCheck());
     report.rto = clock_.Wall() - began;
@@ -134,6 +136,48 @@ class RecoveryRun {
     return absl::OkStatus();
   }
 
+  // Without endpoints, `plan` would take the cluster for dead.
+  bool MayServeUnseen() const {
+    const auto running =
+        std::ranges::count_if(seen_.hosts, [](const auto& host) { return host.second.running; });
+    return context_.cluster.endpoints.empty() && !request_.point &&
+           2 * running > std::ssize(seen_.hosts);
+  }
+
+  // No refusal, since an old address may have gone to another cluster.
+  void WarnOfReturned(const std::vector<recover::Member>& members) const {
+    const absl::Status gone = recover::CheckGone(
+        fleet_, members, recover::RosterOf(seen_, request_.placement).left_behind);
+    if (!gone.ok()) context_.messages.Warn(std::string(base::Message(gone)));
+  }
+
+  // Each keeper is told, since each may have a store of its own.
+  void EndTimelines() const {
+    const recover::Plan& plan = result_.plan;
+    const std::vector<catalog::Timeline>& all = seen_.known.timelines;
+    if (!plan.ends_others) return;
+    for (auto one = std::ranges::find(all, plan.journal.replaces, &catalog::Timeline::Name);
+         one != all.end(); ++one) {
+      if (one->cluster_id == plan.journal.cluster_id) continue;
+      std::vector<absl::Status> told = recover::InParallel(plan.members.size(), [&](size_t i) {
+        const recover::Member& member = plan.members[i];
+        const auto config = recover::KeeperConfigOf(member.files, member.setup);
+        if (!config.has_value()) return absl::NotFoundError("it has no keeper");
+        const std::string inbox = agent::EndedInbox(config->state_dir, context_.cluster.name);
+        return fleet_.remote(member.destination)
+            .Run(recover::HandOverScript(base::JoinPath(inbox, one->Name())))
+            .status();
+      });
+      told.push_back(
+          agent::RecordEnded(Backups::Of(context_.env, context_.config, context_.cluster), *one));
+      if (std::ranges::any_of(told, &absl::Status::ok)) continue;
+      context_.messages.Warn(
+          fmt::format("the end of timeline {} is not recorded, so an old member that starts again "
+                      "may be backed up as the cluster: {}",
+                      one->Name(), base::Message(told.back())));
+    }
+  }
+
   absl::Status Recover(catalog::Time began) {
     // A mistyped time costs no login.
     if (request_.point) RETURN_IF_ERROR(ParseTarget(context_, *request_.point).status());
@@ -145,10 +189,17 @@ class RecoveryRun {
 
   absl::Status Attempt(catalog::Time began, bool is_last) {
     auto decided = Decide(began);
+    if (absl::IsUnimplemented(decided.status()) && MayServeUnseen()) {
+      return Failure(kUsage,
+                     fmt::format("{}; nothing was changed. Most members run, so do not restore: "
+                                 "`plan --endpoints` prints the steps that replace one",
+                                 base::Message(decided.status())));
+    }
     if (!decided.ok()) return RecoveryFailure(decided.status());
     recover::Plan& plan = result_.plan = *std::move(decided);
     if (plan.journal.action == recover::Action::kNothing) {
       for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
+      WarnOfReturned(plan.members);
       return absl::OkStatus();
     }
 
@@ -177,7 +228,8 @@ class RecoveryRun {
       if (member.unproven) started_.insert(member.destination);
     }
     const auto executed = recover::Execute(
-        fleet_, seen_, point ? point->Reader() : recover::StoreReader(), request_.progress, &plan);
+        fleet_, seen_, point ? point->Reader() : recover::StoreReader(), request_.progress,
+        [this] { EndTimelines(); }, &plan);
     if (absl::IsAborted(executed.status()) && !is_last) return executed.status();
     if (!executed.ok()) {
       return Failure(ExitOf(RecoveryFailure(executed.status())),
@@ -296,7 +348,8 @@ nlohmann::json ToJson(const RecoverResult& result) {
   for (const recover::Step& step : result.plan.steps) {
     out["steps"].push_back({{"name", recover::StepTitle(step.kind)}});
   }
-  if (journal.revision > 0) out.update({{"revision", journal.revision}, {"lost", journal.lost}});
+  if (journal.revision > 0) out["revision"] = journal.revision;
+  if (const std::string lost = recover::LossText(journal); !lost.empty()) out["lost"] = lost;
   return out;
 }
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <variant>
 
+#include "agent/ended_timelines.h"
 #include "agent/history.h"
 #include "base/status.h"
 #include "base/time_text.h"
@@ -19,6 +20,7 @@
 #include "repository/store_setup.h"
 #include "restore/host_bundles.h"
 #include "stores/s3_credentials.h"
+#include "text/escape.h"
 
 namespace ops {
 namespace {
@@ -46,6 +48,31 @@ bool OnlyWipedOnesFollow(const catalog::Inventory& inventory, const recover::Kno
                                           (2 * snapshot->key_count < known.keys ||
                                            2 * snapshot->members.size() <= known.members.size()));
          });
+}
+
+// A survivor has what the cluster served until it failed, suspect or not. To restore that ends the
+// alarm, so it takes --to latest.
+absl::Status PassAlarmForSurvivor(const catalog::Inventory& inventory, PointRequest* request,
+                                  recover::Plan* plan) {
+  const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
+  if (!alarm.has_value() || alarm->suspects.empty() ||
+      std::ranges::none_of(plan->members, &recover::Member::may_be_newest)) {
+    return absl::OkStatus();
+  }
+  std::string way_back = "no earlier point is known to be good";
+  if (const auto& good = alarm->last_good; good.has_value()) {
+    way_back = fmt::format("--to {} --timeline {} restores the last good point", good->revision,
+                           good->timeline.Name());
+  }
+  const std::string why = text::Escape(alarm->why);
+  if (plan->journal.to.empty()) {
+    return Failure(
+        kUnproven,
+        fmt::format("{}. --to latest keeps the survivor's data all the same; {}", why, way_back));
+  }
+  request->timeline = alarm->suspects.front()->timeline.Name();
+  plan->warnings.push_back(fmt::format("this accepts an alarm: {}; {}", why, way_back));
+  return absl::OkStatus();
 }
 
 absl::StatusOr<recover::FileSet> FetchBundleFiles(repository::Fetcher& fetcher,
@@ -116,7 +143,14 @@ absl::StatusOr<recover::Known> KnownOf(const Context& context, const Backups* ba
              .cluster_id = timeline.cluster_id,
              .revision = mark.revision,
              .members = mark.members,
-             .bundles = NewestBundles(context, *backups)};
+             .bundles = NewestBundles(context, *backups),
+             .timelines = catalog::TimelinesOf(inventory)};
+    if (const catalog::Timeline& last = known.timelines.back();
+        last.cluster_id != timeline.cluster_id) {
+      ASSIGN_OR_RETURN(const auto ended, agent::ReadEnded(*backups));
+      known.contested = agent::HasReturned(inventory, ended, last,
+                                           agent::KnownMark(inventory, std::nullopt, last));
+    }
     for (const catalog::Timeline& one : inventory.timelines)
       known.cluster_ids.insert(one.cluster_id);
     for (const catalog::Object& object : inventory.objects) {
@@ -175,11 +209,16 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
   ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context_, request));
   const auto* const time = std::get_if<catalog::Time>(&target);
   if (time != nullptr) request.at = base::Rfc3339(*time);
-  if (time == nullptr && request.timeline.empty() && !inventory.timelines.empty() &&
-      OnlyWipedOnesFollow(inventory, seen_.known)) {
+  if (seen_.known.contested) {
+    if (request.timeline.empty() && !journal.to.empty()) request.timeline = seen_.known.timeline;
+  } else if (time == nullptr && request.timeline.empty() && !inventory.timelines.empty() &&
+             OnlyWipedOnesFollow(inventory, seen_.known)) {
     request.timeline = seen_.known.timeline;
     context_.messages.Note(fmt::format(
         "using timeline {}: the later ones are of members that were wiped", request.timeline));
+  }
+  if (!rolls_back_ && request.timeline.empty() && !seen_.known.contested) {
+    RETURN_IF_ERROR(PassAlarmForSurvivor(inventory, &request, plan));
   }
   request_ = request;
 

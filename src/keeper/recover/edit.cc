@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <cctype>
 #include <nlohmann/json.hpp>
-#include <sstream>
 #include <vector>
 
 #include "base/base64.h"
@@ -64,13 +63,14 @@ absl::StatusOr<std::string> ManifestWithFlags(const std::string& text,
 
 std::string SettingsWithFlags(std::string text, const std::map<std::string, std::string>& flags) {
   for (const auto& [name, value] : flags) {
-    std::string setting = "ETCD_" + name + "=";
+    std::string setting = "ETCD_" + name;
     for (char& c : setting) c = c == '-' ? '_' : static_cast<char>(std::toupper(c));
-    std::istringstream lines(std::exchange(text, ""));
-    for (std::string line; std::getline(lines, line);) {
-      if (!line.starts_with(setting)) text += line + "\n";
+    const std::vector<bundle::Assignment> all = bundle::ParseEnvironmentFile(text);
+    for (auto one = all.rbegin(); one != all.rend(); ++one) {
+      if (one->name == setting) text.erase(one->begin, one->end - one->begin);
     }
-    text += setting + '"';
+    while (!text.ends_with('\n') || text.ends_with("\\\n")) text += '\n';
+    text += setting + "=\"";
     for (const char c : value) {
       if (std::string_view("\"\\`$").find(c) != std::string_view::npos) text += '\\';
       text += c;
@@ -174,7 +174,9 @@ absl::StatusOr<FileSet> Readdress(FileSet files, const Move& move) {
   }
 
   for (auto& [path, file] : files) {
-    if (path == setup.keeper_config) continue;
+    if (path == setup.keeper_config || move.present.contains(path)) continue;
+    if (RunningPath(path) == setup.Definition())
+      file.content = WithAddresses(file.content, move.urls);
     const auto issued = WithNewCertificate(file.content, reissue);
     if (!issued.ok()) return base::Annotate(issued.status(), path);
     file.content = MayNameAddresses(path) ? WithAddresses(*issued, addresses) : *issued;
@@ -184,9 +186,8 @@ absl::StatusOr<FileSet> Readdress(FileSet files, const Move& move) {
                                                    "--hostname-override=" + move.to_name}});
     } else if (RunningPath(path) == setup.Definition()) {
       // The server checks that --initial-cluster has its name, if it has no data.
-      const std::string urls = WithAddresses(
-          setup.member.peer_urls.empty() ? std::string() : setup.member.peer_urls.front(),
-          addresses);
+      const std::string own = setup.member.peer_urls.empty() ? "" : setup.member.peer_urls.front();
+      const std::string urls = WithAddresses(WithAddresses(own, move.urls), addresses);
       const auto named = WithFlags(file.content, setup.service,
                                    {{"name", move.to_name},
                                     {"initial-cluster", move.to_name + "=" + urls},

@@ -4,6 +4,7 @@
 
 #include <map>
 #include <nlohmann/json_fwd.hpp>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -30,7 +31,9 @@ std::string WithAddresses(std::string_view text, const Renames& addresses);
 struct Move {
   std::string from_name, to_name;  // of the member, and so of its node
   std::string from_address, to_address;
-  Renames others;  // the addresses of other members that have moved
+  Renames others;                 // the addresses of other members that have moved
+  Renames urls;                   // the member's, with the old address and the new port
+  std::set<std::string> present;  // files that the new host has, and that need no change
   base::Duration now{0};
 };
 // The files of one host for another. Certificates that have the old name or address are issued anew

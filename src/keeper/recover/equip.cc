@@ -122,6 +122,20 @@ void InstallMissing(const FileSet& files, bool bare, Member* member) {
   }
 }
 
+// Where this host's keeper listened; or where `other` does, but at an address of this host.
+std::string ListenOf(const Host& host, const Member& member, const Bundle* bundle,
+                     const FileSet& other) {
+  std::optional<config::Config> config;
+  if (bundle != nullptr) config = KeeperConfigOf(bundle->files, member.setup);
+  if (!config.has_value()) config = KeeperConfigOf(other, member.setup);
+  if (!config.has_value()) return "";
+  const std::string address = HostOf({"http://" + config->listen});
+  const bool foreign = LacksAddress(host, address) ||
+                       (bundle != nullptr && address == HostOf(bundle->setup.member.peer_urls));
+  if (!foreign || address == "0.0.0.0" || address == "::") return config->listen;
+  return WithAddresses(config->listen, {{address, HostOf(member.seat.peer_urls)}});
+}
+
 // A host that still has its keeper's keys goes before a bundle, which has none.
 absl::Status InstallKeeper(const Observations& seen, const Request& request, const Bundle* bundle,
                            Member* member, Plan* plan) {
@@ -143,8 +157,10 @@ absl::Status InstallKeeper(const Observations& seen, const Request& request, con
     member->setup.keeper = Service::kUnknown;
     return absl::OkStatus();
   }
-  ASSIGN_OR_RETURN(const KeeperFiles made,
-                   KeeperFilesFrom(*source, setup, MovedAddresses(plan->members), request.keys));
+  const std::string listen = ListenOf(seen.hosts.at(member->destination), *member, bundle, *source);
+  ASSIGN_OR_RETURN(
+      const KeeperFiles made,
+      KeeperFilesFrom(*source, setup, MovedAddresses(plan->members), listen, request.keys));
   for (const Put& put : made.install) Install(put, member);
   for (const std::string& path : made.lacking) {
     if (member->files.contains(path)) continue;
@@ -179,6 +195,30 @@ void UpdateEndpoints(const Plan& plan, Member* member) {
   Install({path, file, /*replace=*/true}, member);
 }
 
+Move MoveOf(const Observations& seen, const Bundle& bundle, const Member& member, const Plan& plan,
+            catalog::Time now) {
+  const restore::MemberPlan& from = bundle.setup.member;
+  Move move{.from_name = from.name,
+            .to_name = member.seat.name,
+            .from_address = HostOf(from.peer_urls),
+            .to_address = HostOf(member.seat.peer_urls),
+            .others = MovedAddresses(plan.members),
+            .now = now};
+  for (const auto& [path, file] : member.files) {
+    if (RunningPath(path) != bundle.setup.Definition()) move.present.insert(path);
+  }
+  const auto take_port = [&](const auto& theirs, const auto& own) {
+    if (theirs.empty() || own.empty()) return;
+    move.urls[theirs[0]] = WithAddresses(own[0], {{HostOf(own), HostOf(theirs)}});
+  };
+  const auto listed = std::ranges::find(seen.known.members, move.to_name, &catalog::Member::name);
+  if (from.name != move.to_name && listed != seen.known.members.end()) {
+    take_port(from.peer_urls, member.seat.peer_urls);
+    take_port(from.client_urls, listed->client_urls);
+  }
+  return move;
+}
+
 absl::Status EquipMember(const Observations& seen, const Request& request, Member* member,
                          Plan* plan) {
   const Host& host = seen.hosts.at(member->destination);
@@ -190,14 +230,8 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
   // Another member's files are for a host that has none of its own.
   if (bundle != nullptr && !untouched &&
       (bare || SameUrls(bundle->setup.member.peer_urls, seat.peer_urls))) {
-    ASSIGN_OR_RETURN(
-        const FileSet files,
-        Readdress(bundle->files, {.from_name = bundle->setup.member.name,
-                                  .to_name = seat.name,
-                                  .from_address = HostOf(bundle->setup.member.peer_urls),
-                                  .to_address = HostOf(seat.peer_urls),
-                                  .others = MovedAddresses(plan->members),
-                                  .now = request.now}));
+    ASSIGN_OR_RETURN(const FileSet files,
+                     Readdress(bundle->files, MoveOf(seen, *bundle, *member, *plan, request.now)));
     InstallMissing(files, bare, member);
   }
 
@@ -285,6 +319,27 @@ absl::StatusOr<Seat> SeatOn(const Host& host, const Roster::Entry& entry, const 
   return seat;
 }
 
+std::vector<Bundle> BorrowedBundles(const Observations& seen, const Roster& roster) {
+  std::vector<Bundle> bundles;
+  bool needed = false;
+  for (const Roster::Entry& entry : roster.entries) {
+    const Host& host = seen.hosts.at(entry.destination);
+    const Setup setup = OwnSetup(host, entry.seat);
+    needed = needed || (host.reached.ok() && setup.service == Service::kUnknown);
+    if (setup.service != Service::kUnit || !host.mismatch.empty()) continue;
+    std::set<std::string> paths = NeededPaths(host.files);
+    paths.insert({kUnitSettings, kKeeperDropIn, setup.keeper_config});
+    // With the CA's key, the other host gets certificates of its own.
+    paths.insert(setup.tls.ca_file.substr(0, setup.tls.ca_file.rfind('.')) + ".key");
+    FileSet files = host.files;
+    std::erase_if(files, [&](const auto& file) {
+      return !paths.contains(file.first) && base::DirName(file.first) != kUnitDropIns;
+    });
+    bundles.push_back({.host = host.hostname, .files = std::move(files), .setup = setup});
+  }
+  return needed ? bundles : std::vector<Bundle>();
+}
+
 absl::Status Equip(const Observations& seen, const Request& request, Plan* plan) {
   for (Member& member : plan->members) {
     RETURN_IF_ERROR(base::Annotate(EquipMember(seen, request, &member, plan), member.seat.name));
@@ -305,7 +360,10 @@ void AddDecryptionKeys(const std::set<std::string>& prefixes, const std::vector<
           WithProvidersOf(ContentOf(member.files, path), ContentOf(bundle, old->encryption_config));
       if (!both.ok()) continue;  // the warning below says what is lacking
       FileSet with = member.files;
-      with[path] = {.content = *both, .mode = with[path].mode & 0666, .uid = with[path].uid};
+      with[path] = {.content = *both,
+                    .mode = with[path].mode & 0666,
+                    .user = with[path].user,
+                    .group = with[path].group};
       std::vector<std::string> still = UndecryptableBy(with, prefixes);
       if (still.size() >= lacks.size()) continue;
       lacks = std::move(still);

@@ -2,6 +2,8 @@
 // from another member's. Internal to this folder; pure functions, thread-safe.
 #pragma once
 
+#include <vector>
+
 #include "absl/status/statusor.h"
 #include "recover/plan.h"
 
@@ -12,6 +14,9 @@ Setup OwnSetup(const Host& host, const Seat& seat);
 
 // The seat with the address and name that it gets on this host. Errors as Decide's.
 absl::StatusOr<Seat> SeatOn(const Host& host, const Roster::Entry& entry, const Known& known);
+
+// If a host lacks the settings of Engram's unit: the files of those that have them, as bundles.
+std::vector<Bundle> BorrowedBundles(const Observations& seen, const Roster& roster);
 
 // Sets `setup`, `node`, `files` and `install` of each member. Errors as Decide's.
 absl::Status Equip(const Observations& seen, const Request& request, Plan* plan);

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <atomic>
 #include <optional>
+#include <utility>
 
 #include "base/check.h"
 #include "base/mutex.h"
@@ -60,29 +61,14 @@ bool IsSeated(const Plan& plan, const std::vector<std::string>& peer_urls) {
       plan.members, [&](const Member& one) { return SameUrls(one.seat.peer_urls, peer_urls); });
 }
 
-// Each host is asked, since an old member may be cut off from some of them.
-absl::Status CheckGone(const Fleet& fleet, const Plan& plan) {
-  std::vector<std::string> urls;
-  for (const Seat& seat : plan.journal.retired) {
-    if (!IsSeated(plan, seat.peer_urls)) urls.push_back(seat.peer_urls.front());
-  }
+absl::Status CheckRetiredAreGone(const Fleet& fleet, const Plan& plan) {
+  std::vector<Seat> gone = plan.journal.retired;
+  std::erase_if(gone, [&](const Seat& seat) { return IsSeated(plan, seat.peer_urls); });
   // A member that goes by a host name keeps its URL when it moves.
   for (const Member& member : plan.members) {
-    if (member.moves) urls.push_back(member.seat.peer_urls.front());
+    if (member.moves) gone.push_back(member.seat);
   }
-  if (urls.empty()) return absl::OkStatus();
-  return OnMembers(plan, AllMembers(plan), [&](const Member& member) -> absl::Status {
-    ASSIGN_OR_RETURN(const std::string open,
-                     fleet.remote(member.destination).Run(OpenPortsScript(urls)));
-    for (const std::string& url : urls) {
-      if (open.find(url + "\n") == std::string::npos) continue;
-      return base::MakeStatus(absl::StatusCode::kAlreadyExists,
-                              "it still reaches an old member at {}, which was declared gone "
-                              "(split-brain risk): stop that member first",
-                              url);
-    }
-    return absl::OkStatus();
-  });
+  return CheckGone(fleet, plan.members, gone);
 }
 
 class Executor {
@@ -91,11 +77,13 @@ class Executor {
            const Progress& progress, Plan* plan)
       : fleet_(fleet), seen_(seen), stores_(stores), progress_(progress), plan_(*plan) {}
 
-  absl::StatusOr<Executed> Run() {
+  absl::StatusOr<Executed> Run(absl::FunctionRef<void()> on_serving) {
     RETURN_IF_ERROR(FinishEarlierCommit());
     RETURN_IF_ERROR(RecordJournal(fleet_, plan_));
+    bool serving = false;
     for (size_t i = 0; i < plan_.steps.size(); ++i) {
       const Step& step = plan_.steps[i];
+      if (step.kind >= Step::Kind::kStartApiServers && !std::exchange(serving, true)) on_serving();
       const std::string title = StepTitle(step.kind);
       Say(fmt::format("[{}/{}] {}", i + 1, plan_.steps.size() + 1, title));
       began_ = fleet_.clock().Monotonic();
@@ -107,6 +95,7 @@ class Executor {
         executed_.waited_for_services += took;
       }
     }
+    if (!serving) on_serving();
     // Checks that fail or are given up must not make a loss in a month a part of this recovery.
     if (executed_.keepers.ok()) {
       plan_.journal.closes = fleet_.clock().Wall() + kSameRequestWithin;
@@ -205,7 +194,7 @@ class Executor {
 
   // From here on the recovery only goes forward.
   absl::Status Commit() {
-    RETURN_IF_ERROR(CheckGone(fleet_, plan_));
+    RETURN_IF_ERROR(CheckRetiredAreGone(fleet_, plan_));
     Journal& journal = plan_.journal;
     if (journal.phase == Journal::Phase::kCommitted) return absl::OkStatus();
     CHECK(staged_.has_value());
@@ -411,6 +400,32 @@ class Executor {
 
 }  // namespace
 
+// Each host is asked, since an old member may be cut off from some of them.
+absl::Status CheckGone(const Fleet& fleet, const std::vector<Member>& members,
+                       const std::vector<Seat>& gone) {
+  if (gone.empty()) return absl::OkStatus();
+  std::vector<std::string> urls;
+  urls.reserve(gone.size());
+  for (const Seat& seat : gone) urls.push_back(seat.peer_urls.front());
+  const std::vector<absl::Status> results =
+      InParallel(members.size(), [&](size_t i) -> absl::Status {
+        if (members[i].setup.service == Service::kUnknown) return absl::OkStatus();
+        ASSIGN_OR_RETURN(const std::string open,
+                         fleet.remote(members[i].destination).Run(OpenPortsScript(urls)));
+        for (const std::string& url : urls) {
+          if (open.find(url + "\n") == std::string::npos) continue;
+          return base::MakeStatus(absl::StatusCode::kAlreadyExists,
+                                  "it still reaches an old member at {}, which was declared gone "
+                                  "(split-brain risk): stop that member first",
+                                  url);
+        }
+        return absl::OkStatus();
+      });
+  for (size_t i = 0; i < members.size(); ++i)
+    RETURN_IF_ERROR(base::Annotate(results[i], members[i].seat.name));
+  return absl::OkStatus();
+}
+
 absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) {
   for (const Member& member : plan.members) db_bytes = std::max(db_bytes, member.db_bytes);
   for (const Member& member : plan.members) {
@@ -424,12 +439,13 @@ absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) 
                             member.seat.name, member.setup.member.data_dir,
                             text::SizeText(member.free_bytes), text::SizeText(needed));
   }
-  return CheckGone(fleet, plan);
+  return CheckRetiredAreGone(fleet, plan);
 }
 
 absl::StatusOr<Executed> Execute(const Fleet& fleet, const Observations& seen,
-                                 const StoreReader& stores, const Progress& progress, Plan* plan) {
-  return Executor(fleet, seen, stores, progress, plan).Run();
+                                 const StoreReader& stores, const Progress& progress,
+                                 absl::FunctionRef<void()> on_serving, Plan* plan) {
+  return Executor(fleet, seen, stores, progress, plan).Run(on_serving);
 }
 
 absl::Status Finish(const Fleet& fleet, Plan* plan) {

@@ -35,6 +35,10 @@ using Progress = std::function<void(const std::string&)>;
 // that was declared gone, and ResourceExhausted if a host lacks room for data of this size.
 absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes);
 
+// AlreadyExists if a host of `members` reaches a server at one of the seats.
+absl::Status CheckGone(const Fleet& fleet, const std::vector<Member>& members,
+                       const std::vector<Seat>& gone);
+
 struct Executed {
   std::vector<drill::Phase> steps;
   base::Duration waited_for_services{
@@ -43,8 +47,10 @@ struct Executed {
 };
 // Keeps `plan->journal` as the hosts have it. After an error the same command can be run again.
 // Aborted if a member that it started has other data than the cluster: decide anew.
+// Calls `on_serving` once the members are whole, before any keeper is started.
 absl::StatusOr<Executed> Execute(const Fleet& fleet, const Observations& seen,
-                                 const StoreReader& stores, const Progress& progress, Plan* plan);
+                                 const StoreReader& stores, const Progress& progress,
+                                 absl::FunctionRef<void()> on_serving, Plan* plan);
 
 // Tells the hosts that nothing is left to finish.
 absl::Status Finish(const Fleet& fleet, Plan* plan);

@@ -2,12 +2,12 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <sstream>
 
 #include "base/files.h"
 #include "base/split.h"
 #include "base/status.h"
 #include "base/urls.h"
+#include "bundle/needs.h"
 #include "bundle/static_pods.h"
 #include "bundle/tar.h"
 
@@ -17,34 +17,6 @@ namespace {
 std::vector<std::string> ListOfUrls(const std::string& text) {
   const std::vector<std::string_view> parts = base::SplitAtCommas(text);
   return {parts.begin(), parts.end()};
-}
-
-// The unit's settings as the flags that they stand for.
-bundle::StaticPod PodOfUnit(const std::string& settings) {
-  constexpr std::string_view kPrefix = "ETCD_";
-  bundle::StaticPod pod{.path = kUnitSettings, .program = "engram", .run_as = "engram:engram"};
-  std::istringstream lines(settings);
-  for (std::string line; std::getline(lines, line);) {
-    const size_t equals = line.find('=');
-    if (!line.starts_with(kPrefix) || equals == std::string::npos) continue;
-    std::string name = line.substr(kPrefix.size(), equals - kPrefix.size());
-    for (char& c : name) c = c == '_' ? '-' : static_cast<char>(c | 0x20);
-    std::string value;
-    char quote = 0;
-    for (size_t i = equals + 1; i < line.size(); ++i) {
-      if (line[i] == '\\' && quote != '\'' && i + 1 < line.size()) {
-        value += line[++i];
-      } else if (i == equals + 1 && (line[i] == '"' || line[i] == '\'')) {
-        quote = line[i];
-      } else if (line[i] == quote) {
-        break;
-      } else {
-        value += line[i];
-      }
-    }
-    pod.flags.emplace_back(name, value);
-  }
-  return pod;
 }
 
 void TakeMember(const bundle::StaticPod& pod, Setup* setup) {
@@ -140,6 +112,14 @@ std::string TextAfter(const std::string& text, std::string_view begin, const cha
 }  // namespace
 
 absl::StatusOr<FileSet> FilesOfTar(std::string_view tar) {
+  ASSIGN_OR_RETURN(const std::vector<bundle::StaticPod> pods, bundle::StaticPodsOf(tar));
+  const bool by_number = std::ranges::any_of(pods, &bundle::StaticPod::RunsAsUser);
+  const bool under_unit = std::ranges::none_of(pods, &bundle::StaticPod::IsEtcd);
+  const auto owner = [&](int64_t number, const std::string& name) -> std::string {
+    if (number == 0 || by_number) return std::to_string(number);
+    if (!name.empty()) return name;
+    return under_unit ? bundle::kUnitUser : "0";  // earlier releases recorded no names
+  };
   FileSet files;
   RETURN_IF_ERROR(bundle::ReadTar(tar, [&](const bundle::Entry& entry, std::string_view content) {
     // As on a host, where these are the copies that a recovery keeps.
@@ -148,8 +128,8 @@ absl::StatusOr<FileSet> FilesOfTar(std::string_view tar) {
                                .link = entry.target,
                                .folder = entry.type == bundle::Entry::Type::kFolder,
                                .mode = entry.mode & 0777,
-                               .uid = entry.uid,
-                               .gid = entry.gid};
+                               .user = owner(entry.uid, entry.user),
+                               .group = owner(entry.gid, entry.group)};
     return absl::OkStatus();
   }));
   DropSuperseded(&files);
@@ -196,6 +176,17 @@ std::string ContentOf(const FileSet& files, const std::string& path) {
     }
   }
   return "";
+}
+
+std::set<std::string> NeededPaths(const FileSet& files) {
+  // A tar that was just written can be read.
+  const auto contents =
+      bundle::Contents::Read(TarOf(files).value_or("")).value_or(bundle::Contents());
+  std::set<std::string> paths;
+  for (const bundle::StaticPod& program : bundle::ProgramsOf(contents)) {
+    for (const bundle::Need& need : bundle::NeedsOf(program, contents)) paths.insert(need.path);
+  }
+  return paths;
 }
 
 std::string HeldPath(const std::string& manifest) {
@@ -248,7 +239,7 @@ Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls) {
     setup.member.etcd_manifest = RunningPath(pod.path);
   }
   if (setup.service == Service::kUnknown && files.contains(kUnitSettings)) {
-    TakeMember(PodOfUnit(ContentOf(files, kUnitSettings)), &setup);
+    TakeMember(bundle::PodOfUnit(ContentOf(files, kUnitSettings)), &setup);
     setup.service = Service::kUnit;
   }
   if (!setup.member.data_dir.starts_with('/')) setup.service = Service::kUnknown;

@@ -11,12 +11,14 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "bundle/unit.h"
 #include "config/config.h"
 #include "restore/recovery.h"
 
 namespace recover {
 
-inline constexpr char kUnitSettings[] = "/etc/engram/engram.env";
+using bundle::kUnitSettings;
+inline constexpr char kUnitDropIns[] = "/etc/systemd/system/engram.service.d";
 inline constexpr char kKeeperDropIn[] = "/etc/systemd/system/engram-keeper.service.d/init.conf";
 inline constexpr char kKubeletConfig[] = "/var/lib/kubelet/config.yaml";
 inline constexpr char kKubeletFlags[] = "/var/lib/kubelet/kubeadm-flags.env";
@@ -26,8 +28,7 @@ struct File {
   std::string link;  // not empty: a symbolic link to this
   bool folder = false;
   uint32_t mode = 0600;
-  int64_t uid = 0;
-  int64_t gid = 0;
+  std::string user = "0", group = "0";  // names, or numbers of the host that gets it
 };
 using FileSet = std::map<std::string, File>;  // by absolute path
 
@@ -38,10 +39,14 @@ struct Put {
   bool replace = false;
 };
 
+// The owners are those for any host: by name, or by number where a pod runs as that number.
 absl::StatusOr<FileSet> FilesOfTar(std::string_view tar);
 absl::StatusOr<std::string> TarOf(const FileSet& files);
 // The content of a file, through links; empty if it is not there.
 std::string ContentOf(const FileSet& files, const std::string& path);
+
+// bundle::NeedsOf() the programs among the files.
+std::set<std::string> NeededPaths(const FileSet& files);
 
 // Where a static pod's manifest waits while the pod is stopped.
 std::string HeldPath(const std::string& manifest);

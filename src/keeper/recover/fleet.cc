@@ -16,13 +16,13 @@
 namespace recover {
 namespace {
 
-// The first call includes a login.
 constexpr client::CallOptions kMemberCall{.timeout = std::chrono::seconds(15), .fail_fast = true};
 constexpr client::CallOptions kQuorumRead{
     .timeout = std::chrono::seconds(5), .require_leader = true, .fail_fast = true};
 constexpr client::CallOptions kHashCall{.timeout = std::chrono::minutes(5), .fail_fast = true};
 // Only a call that waits for a connection is told why the handshakes fail.
-constexpr client::CallOptions kHandshakesCall{.timeout = std::chrono::seconds(4)};
+constexpr base::Duration kHandshakesTime = std::chrono::seconds(4);
+constexpr int kLoginSpread = 3;    // how much longer than the quickest one a login may take
 constexpr int kCompareRounds = 3;  // a compaction may come between two members' hashes
 constexpr base::Duration kAwaitEvery = std::chrono::milliseconds(700);
 constexpr size_t kHostsMax = 64;
@@ -44,7 +44,8 @@ absl::StatusOr<std::vector<catalog::Member>> MemberClient::Members() const {
 
 absl::StatusOr<Response> MemberClient::Query() const {
   ASSIGN_OR_RETURN(const auto status,
-                   client_->Call(client::kStatus, etcdserverpb::StatusRequest(), kMemberCall));
+                   client_->Call(client::kStatus, etcdserverpb::StatusRequest(),
+                                 {.timeout = kMemberCall.timeout + login_, .fail_fast = true}));
   Response response{.cluster_id = status.header().cluster_id(),
                     .member_id = status.header().member_id(),
                     .revision = status.header().revision(),
@@ -106,7 +107,8 @@ std::string MemberClient::WhyShutOut(const absl::Status& failure) const {
       absl::IsInvalidArgument(failure)) {
     return std::string(base::Message(failure));
   }
-  const auto again = client_->Call(client::kStatus, etcdserverpb::StatusRequest(), kHandshakesCall);
+  const auto again = client_->Call(client::kStatus, etcdserverpb::StatusRequest(),
+                                   {.timeout = kHandshakesTime + login_});
   const std::string text(base::Message(again.status()));
   const size_t cause = std::min(text.find("tls: "), text.find("x509: "));
   return cause == std::string::npos ? "" : text.substr(cause);
@@ -147,10 +149,11 @@ absl::StatusOr<MemberClient> Fleet::Connect(const std::string& destination, cons
   ASSIGN_OR_RETURN(const base::Url url,
                    base::ParseUrl(urls.empty() ? "http://127.0.0.1:2379" : urls.front()));
   ASSIGN_OR_RETURN(auto tunnel, Tunnel::Open(remote(destination), url.host, url.port));
+  const base::Duration login = kLoginSpread * remote(destination).login_time();
   client::Options options{.endpoints = {url.scheme + "://" + tunnel->address()},
                           .user = options_.user,
                           .password = options_.password,
-                          .dial_timeout = kMemberCall.timeout};
+                          .dial_timeout = kMemberCall.timeout + login};
   if (url.tls()) {
     const config::Tls& given = options_.tls;
     options.tls = {.cert_file = given.cert_file,
@@ -168,7 +171,7 @@ absl::StatusOr<MemberClient> Fleet::Connect(const std::string& destination, cons
     }
   }
   ASSIGN_OR_RETURN(auto opened, client::Client::Open(std::move(options)));
-  return MemberClient(std::move(tunnel), std::move(opened));
+  return MemberClient(std::move(tunnel), std::move(opened), login);
 }
 
 absl::Status Fleet::Reach(const std::string& destination) {
@@ -189,6 +192,14 @@ absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat&
   ASSIGN_OR_RETURN(const std::string facts,
                    from.Run(kRunInput, {.input = ReadHostScript(known.bundles)}));
   RETURN_IF_ERROR(ParseFacts(facts, host));
+  std::set<std::string> unread = NeededPaths(host->files);
+  std::erase_if(unread, [&](const std::string& path) { return host->files.contains(path); });
+  if (!unread.empty()) {
+    ASSIGN_OR_RETURN(const std::string more,
+                     from.Run(kRunInput, {.input = ReadHostScript(known.bundles, unread)}));
+    *host = {};
+    RETURN_IF_ERROR(ParseFacts(more, host));
+  }
   if (std::optional<Journal>& journal = host->journal;
       journal && journal->closes != catalog::Time(0) && journal->closes < clock_.Wall()) {
     journal->phase = Journal::Phase::kDone;
@@ -201,7 +212,10 @@ absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat&
     files.insert(bundle->files.begin(), bundle->files.end());
     if (setup.service == Service::kUnknown) setup = bundle->setup;
   }
-  if (setup.service == Service::kUnknown) return absl::OkStatus();
+  if (setup.service == Service::kUnknown) {
+    ASSIGN_OR_RETURN(const std::string port, from.Run(ReadPeerPortScript(seat.peer_urls)));
+    return ParseFacts(port, host);
+  }
   if (setup.member.peer_urls.empty()) setup.member.peer_urls = seat.peer_urls;
   ASSIGN_OR_RETURN(const std::string state, from.Run(ReadMemberScript(setup)));
   RETURN_IF_ERROR(ParseFacts(state, host));
@@ -221,6 +235,14 @@ absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat&
 }
 
 absl::Status Fleet::Observe(const Placement& placement, Observations* seen) {
+  RETURN_IF_ERROR(ReadHosts(placement, seen));
+  if (!seen->known.bundles.empty()) return absl::OkStatus();
+  // Only now is it known where a host without settings would have its data.
+  seen->known.bundles = BorrowedBundles(*seen, RosterOf(*seen, placement));
+  return seen->known.bundles.empty() ? absl::OkStatus() : ReadHosts(placement, seen);
+}
+
+absl::Status Fleet::ReadHosts(const Placement& placement, Observations* seen) {
   seen->hosts.clear();
   responding_.clear();
   while (true) {

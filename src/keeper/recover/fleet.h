@@ -34,8 +34,10 @@ struct FleetOptions {
 // A client of one member, through its host.
 class MemberClient {
  public:
-  MemberClient(std::unique_ptr<Tunnel> tunnel, std::unique_ptr<client::Client> client)
-      : tunnel_(std::move(tunnel)), client_(std::move(client)) {}
+  // A new connection may take `login` longer than the member needs.
+  MemberClient(std::unique_ptr<Tunnel> tunnel, std::unique_ptr<client::Client> client,
+               base::Duration login)
+      : tunnel_(std::move(tunnel)), client_(std::move(client)), login_(login) {}
 
   client::Client& client() const { return *client_; }
   absl::StatusOr<Response> Query() const;
@@ -51,6 +53,7 @@ class MemberClient {
  private:
   std::unique_ptr<Tunnel> tunnel_;
   std::unique_ptr<client::Client> client_;
+  base::Duration login_;
 };
 
 // Notes in each response whether its member holds the same data as the others. Each member reads
@@ -66,6 +69,7 @@ class Fleet {
 
   // Replaces `seen->hosts` by the hosts of the placement and of every member that the evidence
   // names. AlreadyExists if somebody else has the lock of one; a host's other errors are in it.
+  // Where the stores have no bundle, it adds BorrowedBundles().
   absl::Status Observe(const Placement& placement, Observations* seen);
   // Follows Observe(): CompareData() of the members that have a quorum.
   void CompareMembers(const Placement& placement, Observations* seen);
@@ -83,6 +87,7 @@ class Fleet {
   const FleetOptions& options() const { return options_; }
 
  private:
+  absl::Status ReadHosts(const Placement& placement, Observations* seen);
   absl::Status Reach(const std::string& destination);
   absl::Status ReadHost(const Remote& remote, const Known& known, const Seat& seat, Host* host,
                         std::optional<MemberClient>* responding) const;

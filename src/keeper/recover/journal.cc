@@ -49,6 +49,7 @@ void JournalFields(J& journal, Field field) {
   field("seen", journal.seen);
   field("source", journal.source);
   field("lost", journal.lost);
+  field("set_aside", journal.set_aside);
 }
 
 template <typename T>
@@ -101,6 +102,12 @@ const char* ActionName(Action action) {
   return kNames[static_cast<size_t>(action)];
 }
 
+std::string LossText(const Journal& journal) {
+  std::string text = journal.lost;
+  for (const std::string& more : journal.set_aside) text += (text.empty() ? "" : "; also ") + more;
+  return text;
+}
+
 std::string JournalText(const Journal& journal) {
   json out;
   JournalFields(journal, [&](const char* name, const auto& value) { out[name] = Stored(value); });
@@ -116,7 +123,8 @@ absl::StatusOr<Journal> ParseJournal(std::string_view text) {
   std::string fault;
   JournalFields(journal, [&](const char* name, auto& value) {
     const std::string_view key = name;
-    const bool optional = key == "closes" || key == "outvoted" || key == "vacant";
+    const bool optional =
+        key == "closes" || key == "outvoted" || key == "vacant" || key == "set_aside";
     if (optional && !stored.contains(name)) return;
     if (fault.empty() && !(stored.contains(name) && Load(stored[name], &value))) fault = name;
   });

@@ -62,10 +62,14 @@ struct Journal {
   std::string to;               // --to as it was typed
   std::string point, timeline;  // the same without "ago"
   int64_t revision = 0;
-  catalog::Time seen{0};  // the restored data has every write up to this time
-  std::string source;     // for people: the stores, or a member
-  std::string lost;       // for people
+  catalog::Time seen{0};               // the restored data has every write up to this time
+  std::string source;                  // for people: the stores, or a member
+  std::string lost;                    // for people
+  std::vector<std::string> set_aside;  // for people: writes of other clusters on the hosts
 };
+
+// All that the recovery discards; empty: nothing.
+std::string LossText(const Journal& journal);
 
 std::string JournalText(const Journal& journal);
 // InvalidArgument if it is none.

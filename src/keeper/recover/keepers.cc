@@ -59,10 +59,12 @@ std::string SignerOf(const FileSet& files, const Setup& setup) {
 }
 
 absl::StatusOr<KeeperFiles> KeeperFilesFrom(const FileSet& source, const Setup& setup,
-                                            const Renames& addresses, const KeeperKeys& keys) {
+                                            const Renames& addresses, const std::string& listen,
+                                            const KeeperKeys& keys) {
   std::string text = WithAddresses(ContentOf(source, setup.keeper_config), addresses);
   ASSIGN_OR_RETURN(const config::Loaded loaded, config::Parse(text, setup.keeper_config));
   const config::Config& config = loaded.config;
+  text = WithAddresses(text, {{config.listen, listen}});
   const std::string folder = base::DirName(setup.keeper_config);
 
   FileSet files;

@@ -30,8 +30,10 @@ struct KeeperFiles {
   std::vector<Put> install;          // the configuration comes last
   std::vector<std::string> lacking;  // files that it names and that nobody has
 };
-// `source` has the configuration: the files of another host, or a bundle.
+// `source` has the configuration: the files of another host, or a bundle. `listen` replaces its
+// own.
 absl::StatusOr<KeeperFiles> KeeperFilesFrom(const FileSet& source, const Setup& setup,
-                                            const Renames& addresses, const KeeperKeys& keys);
+                                            const Renames& addresses, const std::string& listen,
+                                            const KeeperKeys& keys);
 
 }  // namespace recover

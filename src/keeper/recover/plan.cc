@@ -39,6 +39,13 @@ bool IsMeantToRun(const Host& host, const Seat& seat) {
   return host.supervised && host.files.contains(OwnSetup(host, seat).Definition());
 }
 
+// That we found no data proves nothing against a server that runs: we may have looked elsewhere.
+bool HasLostData(const Host& host, const Seat& seat) {
+  if (host.has_data || !host.mismatch.empty()) return false;
+  return !host.running || host.data_deleted || (host.inspected && !host.response) ||
+         OwnSetup(host, seat).service == Service::kUnknown;
+}
+
 class Planner {
  public:
   Planner(const Observations& seen, const Request& request)
@@ -53,10 +60,12 @@ class Planner {
     if (roster_.entries.empty()) return absl::InvalidArgumentError("no member is left");
     plan_.journal.retired = roster_.retired;
     plan_.warnings = roster_.warnings;
+    SettleContest();
     for (const Roster::Entry& entry : roster_.entries) RETURN_IF_ERROR(AddMember(entry));
     // Members that cannot be told from their files cannot be judged either.
     RETURN_IF_ERROR(CheckSetups());
     ASSIGN_OR_RETURN(const bool anew, NeedsNewCluster());
+    if (anew && request_.to.empty()) RETURN_IF_ERROR(CheckQuorumIsSeen());
     for (size_t i = 0; i < states_.size(); ++i) {
       plan_.members[i].treatment = Treatment::kRestore;
       if (anew) continue;
@@ -64,9 +73,11 @@ class Planner {
       plan_.members[i].unproven = plan_.members[i].treatment == Treatment::kStart &&
                                   states_[i] == State::kStopped && !Committed();
     }
+    RETURN_IF_ERROR(CheckDefinitions());
     RetireIdleLearners();
     RETURN_IF_ERROR(Equip(seen_, request_, &plan_));
     WriteJournal(anew);
+    plan_.ends_others |= plan_.journal.action != Action::kRepair;
     for (size_t i = 0; i < states_.size() && plan_.journal.action == Action::kNothing; ++i) {
       const std::optional<Response>& response = HostAt(i).response;
       if (response && !response->alarm.empty()) {
@@ -112,11 +123,29 @@ class Planner {
             (Committed() && !HasQuorum()));
   }
 
+  // A refusal, unless another look may settle the matter.
+  absl::Status Doubt(const std::string& why) const {
+    return request_.may_wait ? absl::AbortedError(why) : absl::AlreadyExistsError(why);
+  }
+
+  // --to chooses the recovered cluster. The old one's members must then be stopped or replaced.
+  void SettleContest() {
+    if (!seen_.known.contested) return;
+    if (request_.to.empty()) {
+      plan_.warnings.emplace_back(
+          "members that were left behind have run the old cluster again, so `latest` is refused: "
+          "stop them and add --to latest, or keep their data instead with `accept`");
+      return;
+    }
+    plan_.ends_others = true;
+    for (const Seat& seat : roster_.left_behind) plan_.journal.retired.push_back(seat);
+    set_aside_.insert("what the old cluster wrote after it was replaced");
+  }
+
   State StateOf(const Host& host, const Seat& seat) const {
     if (Committed() && host.staged == unfinished_->token) return State::kStaged;
     if (host.response && !roster_.Counts(seen_.known, *host.response)) return State::kStranger;
-    // Its files may have been deleted under a member that still runs.
-    if (!host.has_data) return State::kEmpty;
+    if (HasLostData(host, seat)) return State::kEmpty;
     if (host.response) {
       if (host.response->learner) return State::kLearner;
       if (host.response->agreement == Agreement::kOutvoted) return State::kOutvoted;
@@ -178,6 +207,10 @@ class Planner {
         state == State::kStranger &&
         (host.response->quorum ||
          !MayBeSuccessors(seen_.known, host.response->members, host.response->revision));
+    if (state == State::kStranger && host.response->revision > 1) {
+      set_aside_.insert(fmt::format("what {} wrote in another cluster{}", name,
+                                    foreign ? "" : ", unless its data is restored"));
+    }
     states_.push_back(state);
     plan_.members.push_back({.seat = *seat,
                              .destination = entry.destination,
@@ -213,6 +246,46 @@ class Planner {
     return absl::OkStatus();
   }
 
+  // A member is changed through its definition, so that must be what it runs by.
+  absl::Status CheckDefinitions() {
+    for (size_t i = 0; i < states_.size(); ++i) {
+      const Host& host = HostAt(i);
+      const Member& member = plan_.members[i];
+      std::string why = host.mismatch;
+      if (why.empty() && !host.has_data && !HasLostData(host, member.seat))
+        why = "it runs, but its data directory is empty";
+      if (why.empty()) continue;
+      why = fmt::format(
+          "{} cannot be changed safely: {}; make {} say how it runs, or use `plan`",
+          member.seat.name, why,
+          OwnSetup(host, member.seat).service == Service::kUnit ? kUnitSettings : "its manifest");
+      if (member.treatment != Treatment::kKeep) return Doubt(why);
+      plan_.warnings.push_back(why);
+    }
+    return absl::OkStatus();
+  }
+
+  // One linearizable read proves that a majority runs, whatever the other hosts showed.
+  absl::Status CheckQuorumIsSeen() const {
+    size_t serving = 0;
+    for (size_t i = 0; i < states_.size(); ++i) {
+      const std::optional<Response>& response = HostAt(i).response;
+      serving += response && response->quorum && response->cluster_id == roster_.cluster_id &&
+                 roster_.Counts(seen_.known, response->members);
+    }
+    if (Count({State::kHealthy}) == 0 || IsQuorum(serving)) return absl::OkStatus();
+    return Doubt(
+        "the cluster has a quorum, but too few of its members were found (split-brain risk): check "
+        "--host and --gone, or add --to latest to restore anyway");
+  }
+
+  // A restore raises the revision and changes the id, so this may be the cluster that is in use.
+  bool MayBeRestored(const Response& response) const {
+    return response.cluster_id != roster_.cluster_id &&
+           response.cluster_id != seen_.known.cluster_id &&
+           response.revision >= seen_.known.revision;
+  }
+
   // A cluster that has a quorum and does not continue the backups may be somebody's own restore.
   absl::Status CheckStranger(const Member& member, const Response& response) const {
     const Known& known = seen_.known;
@@ -225,8 +298,9 @@ class Planner {
                               member.seat.name, response.cluster_id);
     }
     const bool behind = response.revision < known.revision;
-    const bool wiped = minority ? behind || Count({State::kSurvivor}) > 0
-                                : behind && response.keys && 2 * *response.keys < known.keys;
+    const bool wiped = minority
+                           ? behind || (Count({State::kSurvivor}) > 0 && !MayBeRestored(response))
+                           : behind && response.keys && 2 * *response.keys < known.keys;
     if (wiped || !request_.to.empty()) return absl::OkStatus();
     return base::MakeStatus(absl::StatusCode::kAlreadyExists,
                             "{} runs a cluster at revision {} that does not continue the backups "
@@ -255,8 +329,7 @@ class Planner {
     }
     if (!request_.to.empty()) return true;
     if (IsMajority({State::kHealthy, State::kSurvivor, State::kSilent})) {
-      return absl::Status(
-          request_.may_wait ? absl::StatusCode::kAborted : absl::StatusCode::kAlreadyExists,
+      return Doubt(
           "a majority of the members runs on its data, but has no quorum: check the network and "
           "the certificates between them, or add --to latest to restore anyway");
     }
@@ -299,15 +372,21 @@ class Planner {
       }
       case State::kSurvivor:
         if (!HasQuorum()) return Treatment::kKeep;
-        return absl::Status(
-            request_.may_wait ? absl::StatusCode::kAborted : absl::StatusCode::kAlreadyExists,
-            name +
-                " runs on its data, but is cut off from the others: check the network between "
-                "them");
+        return Doubt(name +
+                     " runs on its data, but is cut off from the others: check the network between "
+                     "them");
       case State::kSilent:
         if (!HasQuorum()) return Treatment::kKeep;
-        if (request_.may_wait) return absl::AbortedError(name + " runs, but does not respond");
-        return Treatment::kReplace;
+        if (!request_.may_wait && !request_.to.empty()) return Treatment::kReplace;
+        return Doubt(name +
+                     " runs on its data, but does not respond to this command: read its log, or "
+                     "add --to latest to replace it");
+      case State::kStranger:
+        if (!request_.to.empty() || !MayBeRestored(*HostAt(i).response)) return Treatment::kReplace;
+        return absl::AlreadyExistsError(
+            name +
+            " runs a restored cluster beside the one that is backed up (split-brain risk): stop "
+            "the wrong one, or add --to latest to give up that member's data");
       default:
         return Treatment::kReplace;
     }
@@ -362,9 +441,12 @@ class Planner {
     journal.retired = plan_.journal.retired;
     journal.vacant = roster_.vacant;
     journal.outvoted = OutvotedIds();
+    if (plan_.resumed)
+      set_aside_.insert(unfinished_->set_aside.begin(), unfinished_->set_aside.end());
+    journal.set_aside.assign(set_aside_.begin(), set_aside_.end());
     journal.seats.clear();
     journal.joining.clear();
-    bool any_change = roster_.left_open || !journal.retired.empty();
+    bool any_change = roster_.left_open || !journal.retired.empty() || plan_.ends_others;
     for (const Member& member : plan_.members) {
       journal.seats.push_back(member.seat);
       any_change = any_change || member.treatment != Treatment::kKeep;
@@ -381,6 +463,7 @@ class Planner {
   const Roster roster_;
   const Journal* unfinished_ = nullptr;  // of an earlier run, if it still says what to do
   std::vector<State> states_;            // of plan_.members
+  std::set<std::string> set_aside_;
   Plan plan_;
 };
 

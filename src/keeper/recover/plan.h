@@ -67,6 +67,7 @@ struct Plan {
   std::vector<Member> members;
   std::vector<Step> steps;
   std::vector<std::string> warnings;
+  bool ends_others = false;  // the timelines of other clusters, from `journal.replaces` on
 };
 
 struct Request {

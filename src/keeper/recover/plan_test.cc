@@ -258,6 +258,8 @@ TEST_F(DecideTest, AHostWhoseBundleIsNewerThanTheSnapshotMustBeReachedOrDeclared
 
 TEST_F(DecideTest, AMemberThatShutsThisCommandOutIsNotReplaced) {
   host(3).response.reset();
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
+  request_.to = "latest";
   EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
   host(3).shut_out = "x509: expired";
   EXPECT_THAT(Decide(seen_, request_).status().message(), HasSubstr("x509: expired"));
@@ -332,6 +334,7 @@ TEST_F(DecideTest, ForceNewClusterIsTurnedOffBeforeAMemberStarts) {
 
 TEST_F(DecideTest, AMemberThatIsBeingReplacedAddsNothingToAQuorum) {
   host(3).response.reset();
+  host(3).running = false;
   ASSERT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
   host(2).journal = plan_.journal;
   Stop(3);

@@ -31,8 +31,8 @@ std::string Headline(const Plan& plan, const std::string& cluster) {
                        ActionName(journal.action), cluster, text::TimeText(journal.began));
   }
   if (journal.action == Action::kRepair) {
-    return fmt::format("Cluster {} keeps its data: nothing is restored, and nothing is lost.",
-                       cluster);
+    return fmt::format("Cluster {} keeps its data: nothing is restored{}.", cluster,
+                       journal.set_aside.empty() ? ", and nothing is lost" : "");
   }
   return fmt::format("Cluster {} {}: all members will be restored.", cluster,
                      journal.action == Action::kRestore
@@ -90,6 +90,7 @@ std::string PlanText(const Plan& plan, const std::string& cluster) {
     lines.push_back(fmt::format("Lost: {}{}.", journal.lost,
                                 may_find_newer ? "; what a survivor has is kept" : ""));
   }
+  for (const std::string& what : journal.set_aside) lines.push_back(fmt::format("Lost: {}.", what));
   lines.push_back(fmt::format("Old data is kept in {}{} inside each data directory.",
                               restore::kOldDataPrefix, journal.token));
   lines.emplace_back();

@@ -29,6 +29,7 @@ using bundle::Descriptor;
 constexpr off_t kOutputBytesMax = off_t{64} << 20;
 constexpr int kSshFailed = 255;
 constexpr int kLockIsHeld = 75;
+constexpr int kHasTerminal = 76;
 constexpr int kLockWaitMs = 10 * 60 * 1000;
 constexpr int kHeartbeatMs = 5000;
 
@@ -38,8 +39,10 @@ export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 fail() { printf '%s\n' "$*" >&2; exit 1; }
 )sh";
 
+// Gets a script as PortableWord() writes it. A terminal would garble data, and never end the input.
 constexpr char kAsRoot[] =
-    R"sh(if [ "$(id -u)" = 0 ]; then exec sh -c "$1"; else exec sudo -n sh -c "$1"; fi)sh";
+    R"sh(if [ -t 0 ]; then exit 76; fi; script=$(printf %b "$1"); )sh"
+    R"sh(if [ "$(id -u)" = 0 ]; then exec sh -c "$script"; else exec sudo -n sh -c "$script"; fi)sh";
 
 // The first lock is held for a whole run, and the second by each script that changes the host. A
 // killed run's script may go on for a while, so whoever comes next waits for it.
@@ -60,6 +63,16 @@ flock 8
 constexpr char kTunnelScript[] = R"sh(command -v bash >/dev/null || exec nc "$host" "$port"
 exec bash -c 'exec 3<>"/dev/tcp/$0/$1" || exit; cat <&0 >&3 & cat <&3 & wait -n; kill $(jobs -p)' "$host" "$port"
 )sh";
+
+// One word in any login shell: csh takes no line feed or '!' in quotes, and fish reads "\\" there.
+std::string PortableWord(std::string_view text) {
+  std::string word = "'";
+  for (const char c : text) {
+    const bool plain = c != '\n' && c != '!' && c != '\\' && c != '\'';
+    word += plain ? std::string(1, c) : fmt::format("\\0{:03o}", static_cast<int>(c));
+  }
+  return word + "'";
+}
 
 absl::Status SystemFailure(std::string_view what) {
   return absl::InternalError(fmt::format("{}: {}", what, std::generic_category().message(errno)));
@@ -87,6 +100,8 @@ std::string LastLineOf(const Descriptor& file) {
 }
 
 absl::Status FailureOf(const base::ProcessExit& exit, const Descriptor& errors) {
+  if (exit.code == kHasTerminal)
+    return absl::FailedPreconditionError("ssh gives its commands a terminal: add -T to --ssh");
   std::string why = LastLineOf(errors);
   if (why.empty()) why = "the command " + exit.Text();
   if (exit.code == kSshFailed || exit.signal != 0) {
@@ -129,8 +144,11 @@ Remote::~Remote() {
 }
 
 absl::StatusOr<std::vector<std::string>> Remote::Command(const std::string& script) const {
-  const std::string line = fmt::format("sh -c {} sh {}", Quote(kAsRoot), Quote(kPrologue + script));
-  if (destination_ == "localhost" && ssh_ == kDefaultSsh) return base::ShellCommand(line);
+  const std::string line =
+      fmt::format("sh -c {} sh {}", Quote(kAsRoot), PortableWord(kPrologue + script));
+  const bool local =
+      destination_ == "localhost" || destination_ == "127.0.0.1" || destination_ == "::1";
+  if (local && ssh_ == kDefaultSsh) return base::ShellCommand(line);
   return base::ShellCommand(ssh_, {destination_, line});
 }
 
@@ -163,14 +181,18 @@ absl::StatusOr<std::string> Remote::Run(const std::string& script, const Transfe
                                                              .output_fd = output.get(),
                                                              .error_fd = errors.get()}));
   const base::Clock& clock = base::SystemClock();
-  const base::Duration deadline = clock.Monotonic() + transfer.timeout;
+  const base::Duration began = clock.Monotonic();
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
     const std::optional<base::ProcessExit> exit = process->Poll();
     const off_t kept = SizeOfFile(errors) + (transfer.output_file.empty() ? SizeOfFile(output) : 0);
     if (kept > kOutputBytesMax) return absl::FailedPreconditionError("it printed more than 64 MiB");
     if (exit.has_value() && !exit->ok()) return FailureOf(*exit, errors);
-    if (exit.has_value()) return transfer.output_file.empty() ? TextOfFile(output) : "";
-    if (clock.Monotonic() > deadline) {
+    const base::Duration took = clock.Monotonic() - began;
+    if (exit.has_value()) {
+      if (login_time() == base::Duration(0) || took < login_time()) quickest_run_ = took;
+      return transfer.output_file.empty() ? TextOfFile(output) : "";
+    }
+    if (took > transfer.timeout) {
       return absl::UnavailableError("no response within " + text::SpanText(transfer.timeout));
     }
   }

@@ -2,6 +2,7 @@
 // host's recovery lock, and connections to its ports. Blocking; const methods are thread-safe.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -16,7 +17,8 @@
 namespace recover {
 
 inline constexpr char kDefaultSsh[] =
-    "ssh -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=5 -o ServerAliveCountMax=4";
+    "ssh -T -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=5 -o "
+    "ServerAliveCountMax=4";
 
 // One word of any POSIX shell that stands for exactly `text`. text::ShellQuote is for people: it
 // writes a line feed in a form that dash does not read.
@@ -32,7 +34,7 @@ struct Transfer {
 class Remote {
  public:
   // `ssh` is a shell command, which is given the destination and a command line. With kDefaultSsh,
-  // the destination "localhost" needs no ssh.
+  // a loopback destination needs no ssh.
   Remote(std::string ssh, std::string destination);
   ~Remote();  // releases the lock
 
@@ -41,6 +43,9 @@ class Remote {
   // Returns the script's output, of at most 64 MiB. A script can call `fail MESSAGE`. Errors have
   // the last line of its error output: Unavailable from ssh, else FailedPrecondition.
   absl::StatusOr<std::string> Run(const std::string& script, const Transfer& transfer = {}) const;
+
+  // At least what a login takes: the time of the quickest Run so far.
+  base::Duration login_time() const { return quickest_run_; }
 
   // Takes the lock, and waits for scripts that its last holder left running. The host releases it
   // when this process ends, or has been silent for a minute. AlreadyExists names the holder.
@@ -57,6 +62,7 @@ class Remote {
 
   const std::string ssh_;
   const std::string destination_;
+  mutable std::atomic<base::Duration> quickest_run_{base::Duration(0)};
   std::string run_id_;  // not empty while it has the lock
   bundle::Descriptor lock_socket_;
   std::unique_ptr<base::Process> lock_session_;

@@ -51,10 +51,10 @@ nlohmann::json ReportJson(const Report& report) {
       {"members", MembersJson(report.members)},
       {"steps", PhasesJson(report.steps)},
       {"checks", PhasesJson(report.checks)}};
+  if (!LossText(journal).empty()) out["lost"] = text::Escape(LossText(journal));
   if (const auto rpo = report.Rpo()) {
     out.update({{"revision", journal.revision},
                 {"source", text::Escape(journal.source)},
-                {"lost", journal.lost},
                 {"rpo_seconds", InSeconds(*rpo)}});
   }
   return out;
@@ -73,9 +73,11 @@ std::string ReportText(const Report& report) {
     }
   }
   if (const auto rpo = report.Rpo()) {
-    out +=
-        fmt::format("Restored revision {} of {}. Lost: {}.\nRPO at most {}. ", journal.revision,
-                    text::Escape(journal.source), text::Escape(journal.lost), text::SpanText(*rpo));
+    out += fmt::format("Restored revision {} of {}. Lost: {}.\nRPO at most {}. ", journal.revision,
+                       text::Escape(journal.source), text::Escape(LossText(journal)),
+                       text::SpanText(*rpo));
+  } else if (!journal.set_aside.empty()) {
+    out += fmt::format("Lost: {}.\n", text::Escape(LossText(journal)));
   } else {
     out += "Nothing was lost. ";
   }

@@ -48,6 +48,14 @@ bool IsNewerThanStores(const Journal& journal, const Observations& seen) {
   if (journal.cluster_id == known.cluster_id) {
     return journal.phase != Journal::Phase::kDone || journal.written > known.snapshot_time;
   }
+  // While its data is in place nobody has undone it, whatever the hosts that it left behind do.
+  const bool stands = std::ranges::any_of(seen.hosts, [&](const auto& host) {
+    const std::optional<Response>& response = host.second.response;
+    return response ? response->cluster_id == journal.cluster_id
+                    : host.second.restored == journal.token;
+  });
+  if (stands && journal.phase == Journal::Phase::kDone && journal.replaces == known.timeline)
+    return true;
   const Roster old{.cluster_id = known.cluster_id};
   const bool old_cluster_lives = std::ranges::any_of(seen.hosts, [&](const auto& host) {
     const std::optional<Response>& response = host.second.response;
@@ -190,8 +198,15 @@ void WarnOfOthers(const Known& known, const Journal* newest, Roster* roster) {
                     "{0}={1} makes it a voter, --gone {0} removes it",
                     seat.name, HostOf(seat.peer_urls)));
   }
-  if (newest != nullptr)
+  if (newest != nullptr) {
+    for (const std::vector<Seat>* seats : {&newest->retired, &newest->vacant}) {
+      for (const Seat& seat : *seats) {
+        if (!HasUrls(covered, seat.peer_urls) && !HasUrls(roster->left_behind, seat.peer_urls))
+          roster->left_behind.push_back(seat);
+      }
+    }
     covered.insert(covered.end(), newest->retired.begin(), newest->retired.end());
+  }
   std::vector<Seat> left = LateSeats(known, roster->journal, covered);
   if (roster->journal) {
     std::ranges::copy_if(roster->journal->seats, std::back_inserter(left),

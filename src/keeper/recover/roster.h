@@ -37,7 +37,9 @@ struct Known {
   int64_t snapshot_revision = 0;
   uint64_t keys = 0;
   catalog::Time snapshot_time{0};
-  std::vector<Bundle> bundles;  // one of each host, newest first
+  std::vector<Bundle> bundles;               // one of each host, newest first
+  std::vector<catalog::Timeline> timelines;  // all, oldest first
+  bool contested = false;  // members that a recovery left behind have begun a later one
 };
 
 // What a member says of itself.
@@ -66,8 +68,11 @@ struct Host {
 
   // Of its member.
   bool has_data = false;
+  bool inspected = false;     // its server was found, and its open files were listed
+  bool data_deleted = false;  // its server has files open that were deleted
+  std::string mismatch;       // how its server or systemd contradict its definition as we read it
   bool running = false;
-  bool supervised = false;  // the kubelet or the unit is active
+  bool supervised = false;  // the kubelet or the unit is active, or is being restarted
   std::string restored;     // the token of the restore that made its data
   std::string staged;       // the same of data that waits to be put in place
   uint64_t db_bytes = 0;
@@ -97,6 +102,7 @@ struct Roster {
   std::vector<Entry> entries;
   std::vector<Seat> retired;
   std::vector<Seat> vacant;        // see Journal
+  std::vector<Seat> left_behind;   // by earlier recoveries, and no entries again
   std::optional<Journal> journal;  // if it is newer evidence than the stores
   bool left_open = false;          // an earlier run may have left things stopped
   int64_t generation = 0;          // the highest of any journal

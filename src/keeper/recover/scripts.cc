@@ -43,9 +43,12 @@ done
 shift "$given"
 [ $# = 0 ] || find -L "$@" -path /etc/kubernetes/tmp -prune -o -type f ! -name '.*' -exec sh -ec '
   for file do
-    set -- $(stat -L -c "%a %u %g %s" "$file")
-    printf "file\\0%s\\0mode\\0%s\\0content\\0" "$file" "$1 $2 $3"
-    [ "$4" -gt 1048576 ] || base64 <"$file"
+    set -- $(stat -L -c "%s %a %u %g" "$file")
+    user=$3 group=$4
+    [ "$3" = 0 ] || user=$(stat -L -c %U "$file" | grep -v -e ^UNKNOWN -e " ") || user=$3
+    [ "$4" = 0 ] || group=$(stat -L -c %G "$file" | grep -v -e ^UNKNOWN -e " ") || group=$4
+    printf "file\\0%s\\0mode\\0%s\\0content\\0" "$file" "$2 $user $group"
+    [ "$1" -gt 1048576 ] || base64 <"$file"
     printf "\\0"
   done' sh {} +
 fact end 1
@@ -74,11 +77,43 @@ make_dirs() {
 }
 )sh";
 
+// What the running server has open, and what systemd would start, go before our reading of a file.
+constexpr char kAskSystem[] =
+    R"sh(show() { systemctl show --value -p "$1" "$unit" 2>/dev/null || true; }
+if systemctl is-active "$unit" >/dev/null 2>&1 || [ "$(show ActiveState)" = activating ]; then fact supervised 1; fi
+pids=$(members any)
+if [ "$unit" = engram ]; then
+  main=$(show MainPID)
+  [ "${main:-0}" = 0 ] || pids=$main
+  if show ExecStart | grep -qE ' --?(name|data-dir|wal-dir|initial-|config-file|force-new)' || show Environment | grep -qE 'ETCD_(WAL_DIR|CONFIG_FILE|FORCE_NEW)'; then
+    fact mismatch "its unit has settings of its own"
+  fi
+  show EnvironmentFiles | while read -r file _; do
+    if [ "$file" != /etc/engram/engram.env ] && grep -qsE '^[[:blank:]]*ETCD_(NAME|DATA_DIR|WAL_DIR|INITIAL_|CONFIG_FILE|FORCE_NEW)' "$file"; then
+      fact mismatch "its unit also reads $file"
+    fi
+  done
+fi
+for pid in $pids; do
+  fact running 1
+  if readlink "/proc/$pid/cwd" >/dev/null; then fact inspected 1; fi
+  for fd in $(find "/proc/$pid/fd" -lname '*/member/snap/db' -o -lname '*/member/snap/db (deleted)' -o -lname '*.wal' -o -lname '*.wal (deleted)' 2>/dev/null); do
+    open=$(readlink "$fd") || continue
+    case $open in
+      *' (deleted)') fact data_deleted 1; continue ;;
+      *.wal) expected=${wal:-$data/member/wal}/${open##*/} ;;
+      *) expected=$db ;;
+    esac
+    # The server may have replaced or closed the file just now.
+    [ "$fd" -ef "$expected" ] || [ "$open" -ef "$expected" ] || [ "$(readlink "$fd")" != "$open" ] || fact mismatch "its server uses $open, not $expected"
+  done
+done
+)sh";
+
 constexpr char kReadMember[] = R"sh(for file in "${wal:-$data/member/wal}"/*.wal; do
   if [ -e "$file" ] && [ -e "$db" ]; then fact has_data 1; fi
 done
 if runs; then fact running 1; fi
-if systemctl is-active "$unit" >/dev/null 2>&1; then fact supervised 1; fi
 for file in "$data"/member/restored-*; do [ ! -e "$file" ] || fact restored "${file##*/member/restored-}"; done
 for file in "$new"/member/restored-*; do [ ! -e "$file" ] || fact staged "${file##*/member/restored-}"; done
 [ ! -e "$db" ] || fact db_bytes "$(stat -L -c %s "$db")"
@@ -90,15 +125,21 @@ fact free_bytes "$(($(stat -f -c '%f * %S' "$dir") + ${left:-0} * 1024))"
 fact end 1
 )sh";
 
+// A file whose user or group this host lacks stays root's.
 constexpr char kPutFunctions[] =
-    R"sh(folder() { [ -e "$1" ] || { mkdir -p "$1"; chown "$3" "$1"; chmod "$2" "$1"; }; }
+    R"sh(has() { case $2 in *[!0-9]*) find / -maxdepth 0 "$1" "$2" >/dev/null 2>&1 ;; esac; }
+own() {
+  ! has -user "${1%:*}" || chown -- "${1%:*}" "$2"
+  ! has -group "${1#*:}" || chgrp -- "${1#*:}" "$2"
+}
+folder() { [ -e "$1" ] || { mkdir -p "$1"; own "$3" "$1"; chmod "$2" "$1"; }; }
 link() { [ -e "$1" ] || [ -L "$1" ] || { mkdir -p "${1%/*}/"; ln -s -- "$2" "$1"; }; }
 put() {
   [ "$2" = replace ] || [ ! -e "$1" ] || return 0
   mkdir -p "${1%/*}/"
   beside=${1%/*}/.${1##*/}
   (umask 077; printf %s "$5" | base64 -d >"$beside.new")
-  chown "$4" "$beside.new"
+  own "$4" "$beside.new"
   chmod "$3" "$beside.new"
   [ ! -e "$1" ] || [ -z "$old" ] || [ -e "$beside.$old" ] || cp -p "$1" "$beside.$old"
   sync "$beside.new"
@@ -116,13 +157,13 @@ constexpr char kApiServerFunction[] = R"sh(api_servers() {
 }
 )sh";
 
-// The servers that have this member's db file or peer port open.
+// The servers that have this member's db file open; without one, or with `any`, its peer port too.
 constexpr char kMembersFunction[] = R"sh(members() {
   sockets=$(grep -hs ":$peer_port [0-9A-F]*:0000 0A " /proc/net/tcp /proc/net/tcp6 | while read -r _ _ _ _ _ _ _ _ _ inode _; do echo "socket:[$inode]"; done)
   for name in $(grep -lx -e etcd -e engram /proc/[0-9]*/comm 2>/dev/null); do
     process=${name%/comm}
     if [ -n "$(find -L "$process/fd" -maxdepth 1 -samefile "$db" 2>/dev/null)" ] ||
-      { [ ! -e "$db" ] && [ -n "$sockets" ] && ls -l "$process/fd" 2>/dev/null | grep -qF "$sockets"; }; then
+      { { [ $# = 1 ] || [ ! -e "$db" ]; } && [ -n "$sockets" ] && ls -l "$process/fd" 2>/dev/null | grep -qF "$sockets"; }; then
       echo "${process#/proc/}"
     fi
   done
@@ -216,10 +257,10 @@ uint64_t NumberOfFact(std::string_view text) {
 
 }  // namespace
 
-std::string ReadHostScript(const std::vector<Bundle>& bundles) {
+std::string ReadHostScript(const std::vector<Bundle>& bundles, const std::set<std::string>& more) {
   std::set<std::string> paths = {"/etc/kubernetes", "/etc/engram",  "/etc/engram-keeper",
                                  kKeeperDropIn,     kKubeletConfig, kKubeletFlags,
-                                 kJournalPath};
+                                 kJournalPath,      kUnitDropIns};
   const auto add = [&](const std::string& path) {
     const auto holds = [&](const std::string& one) { return path.starts_with(one + "/"); };
     if (!path.empty() && std::ranges::none_of(paths, holds)) paths.insert(path);
@@ -230,13 +271,19 @@ std::string ReadHostScript(const std::vector<Bundle>& bundles) {
       if (!file.folder) add(path);
     }
   }
+  for (const std::string& path : more) add(path);
   std::string words;
   for (const std::string& path : paths) words += " " + Quote(path);
   return fmt::format("{{\nset --{}\ngiven=$#\n{}{}}}\n", words, kFactFunction, kReadHost);
 }
 
 std::string ReadMemberScript(const Setup& setup) {
-  return MemberPrologue(setup) + kFactFunction + kReadMember;
+  return MemberPrologue(setup) + kFactFunction + kMembersFunction + kAskSystem + kReadMember;
+}
+
+std::string ReadPeerPortScript(const std::vector<std::string>& peer_urls) {
+  return MemberPrologue({.member = {.peer_urls = peer_urls}}) + kFactFunction +
+         "if listens \"$peer_port\"; then fact running 1; fi\nfact end 1\n";
 }
 
 absl::Status ParseFacts(std::string_view output, Host* host) {
@@ -254,6 +301,9 @@ absl::Status ParseFacts(std::string_view output, Host* host) {
     if (name == "address") host->addresses.push_back(value);
     if (name == "keeper_unit") host->keeper_unit = true;
     if (name == "has_data") host->has_data = true;
+    if (name == "inspected") host->inspected = true;
+    if (name == "data_deleted") host->data_deleted = true;
+    if (name == "mismatch") host->mismatch = value;
     if (name == "running") host->running = true;
     if (name == "supervised") host->supervised = true;
     if (name == "restored") host->restored = value;
@@ -262,7 +312,7 @@ absl::Status ParseFacts(std::string_view output, Host* host) {
     if (name == "free_bytes") host->free_bytes = NumberOfFact(value);
     if (name == "file") file = &host->files[value];
     if (name == "mode" && file != nullptr) {
-      std::istringstream(value) >> std::oct >> file->mode >> std::dec >> file->uid >> file->gid;
+      std::istringstream(value) >> std::oct >> file->mode >> file->user >> file->group;
     }
     if (name == "content" && file != nullptr) {
       std::optional<std::string> content = base::DecodeBase64(value);
@@ -308,13 +358,14 @@ std::string PutScript(const std::vector<Put>& puts, const std::string& token) {
       kPutFunctions);
   for (const auto& [path, file, replace] : puts) {
     if (file.folder) {
-      script += fmt::format("folder {} {:o} {}:{}\n", Quote(path), file.mode, file.uid, file.gid);
+      script += fmt::format("folder {} {:o} {}:{}\n", Quote(path), file.mode, Quote(file.user),
+                            Quote(file.group));
     } else if (!file.link.empty()) {
       script += fmt::format("link {} {}\n", Quote(path), Quote(file.link));
     } else {
-      script +=
-          fmt::format("put {} {} {:o} {}:{} '{}'\n", Quote(path), replace ? "replace" : "keep",
-                      file.mode, file.uid, file.gid, base::EncodeBase64(file.content));
+      script += fmt::format("put {} {} {:o} {}:{} '{}'\n", Quote(path),
+                            replace ? "replace" : "keep", file.mode, Quote(file.user),
+                            Quote(file.group), base::EncodeBase64(file.content));
     }
   }
   return script + "}\n";
@@ -383,9 +434,12 @@ std::string StartMemberScript(const Setup& setup) {
   std::string script = MemberPrologue(setup);
   if (setup.service == Service::kUnit) {
     return script +
-           "service enable --quiet engram\nservice reset-failed engram || true\n"
+           "service daemon-reload\nservice enable --quiet engram\nservice reset-failed engram || "
+           "true\n"
            "service start --no-block engram\n";
   }
+  // The kubelet of an external etcd host is set up by a drop-in, which may just have been put back.
+  if (!setup.kubelet) script += "service daemon-reload\n";
   // A restart ends the kubelet's back-off of up to five minutes, and registers a node that the
   // restored data lacks.
   return script + Release(setup.member.etcd_manifest) +
@@ -443,6 +497,7 @@ done
 std::string HandOverScript(const std::string& path) {
   return "file=" + Quote(path) + R"sh(
 folder=${file%/*}
+mkdir -p -m 700 "${folder%/*}"
 owner=$(stat -L -c %u:%g "${folder%/*}")
 mkdir -p "$folder"
 cat >"$folder/.new"

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -17,12 +18,15 @@ namespace recover {
 // is cut short does nothing.
 inline constexpr char kRunInput[] = R"sh(input=$(cat); eval "$input")sh";
 
-// For kRunInput. Prints the host's name, addresses, journal and files: the usual ones, and those
-// of `bundles`.
-std::string ReadHostScript(const std::vector<Bundle>& bundles);
+// For kRunInput. Prints the host's name, addresses, journal and files: the usual ones, those of
+// `bundles`, and `more`.
+std::string ReadHostScript(const std::vector<Bundle>& bundles,
+                           const std::set<std::string>& more = {});
 // Prints the state of the member.
 std::string ReadMemberScript(const Setup& setup);
-// Takes the output of either.
+// Prints only whether something listens at these peer URLs.
+std::string ReadPeerPortScript(const std::vector<std::string>& peer_urls);
+// Takes the output of any of the three.
 absl::Status ParseFacts(std::string_view output, Host* host);
 
 // Prints those of the URLs that accept a connection, a line each.

@@ -7,8 +7,10 @@
 
 #include "base/sha256.h"
 #include "base/status.h"
+#include "recover/rows.h"
 #include "recover/scripts.h"
 #include "restore/database.h"
+#include "snapshot/check.h"
 #include "snapshot/replay.h"
 #include "text/format.h"
 
@@ -22,6 +24,14 @@ constexpr size_t kCopyBlockBytes = size_t{1} << 20;
 // Returns its revision. Errors say why it is not used.
 absl::StatusOr<int64_t> CheckSurvivor(const Fleet& fleet, const Observations& seen,
                                       const Plan& plan, const Seat& own, const std::string& path) {
+  // Before anything is written to it, which would drop its checksums.
+  ASSIGN_OR_RETURN(const snapshot::CheckResult checked,
+                   snapshot::Check(fleet.files(), fleet.clock(), path));
+  if (!checked.findings.empty()) {
+    std::string_view finding = checked.findings.front();
+    if (finding.starts_with(path + ": ")) finding.remove_prefix(path.size() + 2);
+    return base::MakeStatus(absl::StatusCode::kDataLoss, "it is damaged: {}", finding);
+  }
   int64_t revision = 0;
   {
     ASSIGN_OR_RETURN(const auto db, snapshot::Replay::Open(fleet.files(), fleet.clock(), path));
@@ -62,11 +72,28 @@ absl::StatusOr<int64_t> CheckSurvivor(const Fleet& fleet, const Observations& se
   return revision;
 }
 
-// Leaves the newest at `path`, if it has at least the stores' revision: users and leases change
-// without one.
+absl::Status CompareWithBackup(const Fleet& fleet, const Rows& backup, const std::string& path) {
+  ASSIGN_OR_RETURN(const Rows own, ReadRows(fleet.files(), fleet.clock(), path));
+  const std::optional<int64_t> revision = FindDifference(backup, own);
+  if (!revision.has_value()) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "it differs from the backups at revision {}",
+                          *revision);
+}
+
+// `path` has the backups' db, unless that could not be `built`. Leaves there the newest survivor
+// that has all of it, even at the same revision: users and leases change without one.
 absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Plan& plan,
-                          const std::string& path, const Progress& progress, Staged* staged) {
+                          const absl::Status& built, const std::string& path,
+                          const Progress& progress, Staged* staged) {
+  Rows backup;
+  if (built.ok()) {
+    ASSIGN_OR_RETURN(backup, ReadRows(fleet.files(), fleet.clock(), path));
+  } else {
+    progress(
+        fmt::format("the survivors are not compared with the backups: {}", base::Message(built)));
+  }
   const std::string copy = path + ".copy";
+  std::string damaged;
   bool taken = false;
   for (const Member& member : plan.members) {
     if (!member.may_be_newest) continue;
@@ -74,7 +101,13 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
     const Transfer download{.output_file = copy, .timeout = kCopyTimeout};
     RETURN_IF_ERROR(base::Annotate(
         fleet.remote(member.destination).Run(ReadDbScript(member.setup), download).status(), name));
-    const absl::StatusOr<int64_t> revision = CheckSurvivor(fleet, seen, plan, member.seat, copy);
+    absl::StatusOr<int64_t> revision = CheckSurvivor(fleet, seen, plan, member.seat, copy);
+    const bool newest = revision.ok() && *revision >= staged->revision + (taken ? 1 : 0);
+    if (newest && built.ok()) {
+      if (absl::Status same = CompareWithBackup(fleet, backup, copy); !same.ok()) revision = same;
+    }
+    if (absl::IsDataLoss(revision.status()))
+      damaged += fmt::format("; also what only the damaged data of {} has", name);
     if (absl::IsAlreadyExists(revision.status()) || absl::IsResourceExhausted(revision.status())) {
       return base::Annotate(revision.status(), name);
     }
@@ -83,14 +116,16 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
       continue;
     }
     progress(fmt::format("{}: its data has revision {}", name, *revision));
-    if (*revision < staged->revision + (taken ? 1 : 0)) continue;
+    if (!newest) continue;
     RETURN_IF_ERROR(fleet.files().Rename(copy, path));
     taken = true;
     staged->revision = *revision;
     staged->source = "member " + name;
-    staged->lost = "nothing that this member had applied";
+    staged->lost = "what was written after the last write in this member's db, if anything";
   }
-  return base::RemoveTree(fleet.files(), copy);
+  staged->lost += damaged;
+  RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy));
+  return taken ? absl::OkStatus() : built;
 }
 
 // A WAL segment is mostly zeros, which are cut off here and added again on the host.
@@ -162,10 +197,12 @@ absl::StatusOr<Staged> Stage(const Fleet& fleet, const Observations& seen,
   restore::NewCluster cluster{.db_path = base::JoinPath(fleet.options().scratch_dir, "db"),
                               .token = journal.token,
                               .replaces = stored.replaces};
-  if (journal.action == Action::kRestore) {
-    RETURN_IF_ERROR(TakeSurvivor(fleet, seen, plan, cluster.db_path, progress, &staged));
-  }
-  if (!base::Exists(fleet.files(), cluster.db_path)) RETURN_IF_ERROR(stores.build(cluster.db_path));
+  const absl::Status built = stores.build(cluster.db_path);
+  const bool has_survivors = journal.action == Action::kRestore &&
+                             std::ranges::any_of(plan.members, &Member::may_be_newest);
+  RETURN_IF_ERROR(has_survivors
+                      ? TakeSurvivor(fleet, seen, plan, built, cluster.db_path, progress, &staged)
+                      : built);
   cluster.bump_to = std::max(stored.safe_revision, staged.revision + kSurvivorMargin);
   progress(fmt::format("restoring revision {} of {}", staged.revision, staged.source));
 

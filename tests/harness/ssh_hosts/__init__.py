@@ -160,7 +160,7 @@ class Plane(contextlib.AbstractContextManager):
         self.hosts.append(Host(self, len(self.hosts) + 1, name))
         return self.hosts[-1].start()
 
-    def create(self, names=("m1", "m2", "m3"), keeper_pods=False, **flags):
+    def create(self, names=("m1", "m2", "m3"), keeper_pods=False, keepers=True, **flags):
         for name in names:
             host = self.new_host(name)
             if self.members:
@@ -168,7 +168,7 @@ class Plane(contextlib.AbstractContextManager):
             host.set_up_member(self.members, {flag.replace("_", "-"): value for flag, value in flags.items()})
             self.members.append(host)
             wait_for(f"{name} to serve", lambda host=host: host.ctl("get", "/"), seconds=120)
-        for host in self.members:
+        for host in self.members if keepers else ():
             host.set_up_keeper()
             if keeper_pods:
                 host.write(f"{MANIFESTS}/engram-keeper.yaml", pod("engram-keeper", f"--config={KEEPER}/keeper.yaml", "run"))

@@ -1,4 +1,4 @@
-"""Stands in for the kubelet and for systemd: runs the commands of the static pods, and Engram's unit, and restarts them when they end."""
+"""Stands in for the kubelet and for systemd: runs the commands of the static pods, and Engram's units, and restarts them when they end."""
 import contextlib
 import json
 import os
@@ -9,7 +9,8 @@ from pathlib import Path
 
 RESTART_SECONDS = 1
 UNIT_FAILURES_MAX = 5  # as the StartLimitBurst of the unit of 0.1.0
-UNIT = ("setpriv", "--reuid=999", "--regid=999", "--clear-groups", "sh", "-c", "set -a; . /etc/engram/engram.env; exec engram")
+UNIT = ("setpriv", "--reuid=engram", "--regid=engram", "--clear-groups", "sh", "-c", "set -a; . /etc/engram/engram.env; exec engram")
+UNITS = {"engram": UNIT, "engram-keeper": ("engram-keeper", "run")}
 
 
 def pods():
@@ -23,8 +24,9 @@ def pods():
 
 def main():
     Path("/run/kubelet.active").touch()
-    if Path("/etc/engram.enabled").exists():
-        Path("/run/engram.active").touch()
+    for unit in UNITS:
+        if Path(f"/etc/{unit}.enabled").exists():
+            Path(f"/run/{unit}.active").touch()
     print("ready", flush=True)
     running, started, wanted, failures = {}, {}, set(), 0
     os.set_blocking(0, False)
@@ -34,7 +36,7 @@ def main():
                 return  # the test has ended
         if Path("/run/kubelet.active").exists():
             wanted = pods()
-        commands = wanted | ({UNIT} if Path("/run/engram.active").exists() else set())
+        commands = wanted | {command for unit, command in UNITS.items() if Path(f"/run/{unit}.active").exists()}
         for command, process in list(running.items()):
             if command not in commands and not Path("/run/deaf").exists():
                 process.terminate()
@@ -44,6 +46,8 @@ def main():
             if process.poll() is not None:
                 del running[command]
                 failures += command == UNIT and command in commands
+        Path("/run/pid.new").write_text(f"{running[UNIT].pid if UNIT in running else 0}\n")
+        Path("/run/pid.new").replace("/run/engram.MainPID")
         if failures == UNIT_FAILURES_MAX:
             Path("/run/engram.active").unlink(missing_ok=True)
             failures = 0
