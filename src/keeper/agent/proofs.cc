@@ -123,6 +123,10 @@ bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
     return false;
   }
   if (!object->suspect.empty()) return !disputed;
+  if (const auto& split = full.member.split; split.has_value() && split->twins) {
+    object->suspect = split->why;
+    return false;
+  }
   AddRowProofs(full, evidence, object);
 
   if (evidence.history_break.has_value()) {

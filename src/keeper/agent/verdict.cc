@@ -168,6 +168,10 @@ void JudgeHistory(const config::Cluster& cluster, const StoreSummary& stores,
                     "was intended",
                     stores.alarm, cluster.name));
   }
+  if (now.ok() && !now->split.empty()) {
+    verdict->suspect = true;
+    verdict->risks.push_back(now->split + "; only the first is backed up: stop the wrong members");
+  }
   if (!now.ok() || !now->quorum || !stores.timeline.has_value()) return;
   const std::string why = capture::WhyAnotherHistory(stores.mark, *now);
   if (why.empty()) return;

@@ -17,6 +17,21 @@ constexpr base::Duration kBetweenRounds = std::chrono::milliseconds(200);
 // For so long after a quorum was awaited in vain, it is not awaited again.
 constexpr base::Duration kQuorumMissedFor = std::chrono::seconds(10);
 
+// An alarm reads "memberID:7 alarm:CORRUPT". Without an id, it is not known which member is wrong.
+void ReadAlarms(MemberState* member) {
+  member->alarm.clear();
+  member->corrupt = member->accused = false;
+  for (const std::string& error : member->errors) {
+    if (error.find("NOSPACE") != std::string::npos) member->alarm = "NOSPACE";
+    // Autopilot's equal of an alarm without an id.
+    if (error == "engram: disputed") member->corrupt = true;
+    if (error.find("CORRUPT") == std::string::npos) continue;
+    member->alarm = "CORRUPT";
+    member->accused |= error.starts_with(fmt::format("memberID:{} ", member->member_id));
+    member->corrupt |= member->accused || !error.starts_with("memberID:");
+  }
+}
+
 absl::Status ReadStatus(client::Client& client, base::Duration timeout, MemberState* state) {
   ASSIGN_OR_RETURN(const auto answer,
                    client.Call(client::kStatus, {}, {.timeout = timeout, .fail_fast = true}));
@@ -30,6 +45,7 @@ absl::Status ReadStatus(client::Client& client, base::Duration timeout, MemberSt
   state->db_bytes = answer.dbsize();
   state->is_learner = answer.islearner();
   state->errors.assign(answer.errors().begin(), answer.errors().end());
+  ReadAlarms(state);
   return absl::OkStatus();
 }
 
@@ -65,7 +81,6 @@ absl::StatusOr<etcdserverpb::RangeResponse> ReadLinearizably(client::Client& cli
 absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, MemberState* state) {
   if (state->is_learner) return absl::UnavailableError("it is a learner");
   const auto read = ReadLinearizably(client, timeout);
-  if (!read.ok() && !IsUnreachable(read.status())) return read.status();
   // Its list and its raft index are the quorum's only after the read. A survivor has a list too.
   const absl::Status listed = ReadMemberList(client, timeout, state);
   RETURN_IF_ERROR(read.status());
@@ -75,16 +90,6 @@ absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, Memb
   // A proxy that spreads the calls over the members gives no evidence either.
   if (read->header().member_id() != state->member_id) state->members.clear();
   return absl::OkStatus();
-}
-
-// An alarm reads "memberID:7 alarm:CORRUPT". Without an id, it is not known which member is wrong.
-bool HasCorruptAlarm(const MemberState& member) {
-  return std::ranges::any_of(member.errors, [&](const std::string& error) {
-    if (error == "engram: disputed") return true;  // autopilot's equal of an alarm without an id
-    return error.find("CORRUPT") != std::string::npos &&
-           (!error.starts_with("memberID:") ||
-            error.starts_with(fmt::format("memberID:{} ", member.member_id)));
-  });
 }
 
 bool UsesTls(const client::Options& options) {
@@ -108,6 +113,13 @@ absl::Status ExplainFailure(const absl::Status& status, const client::TlsOptions
 }
 
 }  // namespace
+
+MemberState Probe(client::Client& client, base::Duration timeout) {
+  MemberState state;
+  state.status = ReadStatus(client, timeout, &state);
+  state.quorum = state.status.ok() ? ReadWithQuorum(client, timeout, &state) : state.status;
+  return state;
+}
 
 absl::StatusOr<int64_t> QuorumRevision(client::Client& member, base::Duration timeout) {
   ASSIGN_OR_RETURN(const auto answer, ReadLinearizably(member, timeout));
@@ -179,14 +191,14 @@ absl::StatusOr<std::shared_ptr<client::Client>> Cluster::ClientOf(const std::str
 }
 
 MemberState Cluster::Ask(const std::string& endpoint, base::Duration timeout, bool read) {
-  MemberState state{.endpoint = endpoint};
   const auto client = ClientOf(endpoint, timeout);
-  const absl::Status status = client.ok() ? ReadStatus(**client, timeout, &state) : client.status();
-  if (!status.ok()) {
-    state.status = state.quorum = ExplainFailure(status, options_.tls);
+  MemberState state{.status = client.status()};
+  if (client.ok() && read) state = Probe(**client, timeout);
+  if (client.ok() && !read) state.status = ReadStatus(**client, timeout, &state);
+  state.endpoint = endpoint;
+  if (!state.status.ok()) {
+    state.status = state.quorum = ExplainFailure(state.status, options_.tls);
   } else {
-    if (read) state.quorum = ReadWithQuorum(**client, timeout, &state);
-    state.corrupt = HasCorruptAlarm(state);
     // Without a quorum the client is kept: its token could not be replaced.
     if (state.quorum.ok() || IsUnreachable(state.quorum)) return state;
   }
@@ -219,25 +231,42 @@ std::vector<std::string> Cluster::PassedOver() {
   return passed_over_;
 }
 
-std::vector<MemberState> Cluster::AskMembership(const HistoryMark& known, base::Duration round,
-                                                base::Duration timeout) {
-  std::vector<MemberState> members = AskAll(endpoints(), round, /*read=*/true);
-  if (IsInDoubt(known, members)) {
-    // Everybody who could contradict it gets the whole time to do so.
-    std::vector<std::string> urls = UrlsOfOtherVoters(known, members, UsesTls(options_));
-    const bool hurried = round < timeout && std::ranges::any_of(members, [](const MemberState& m) {
-                           return absl::IsDeadlineExceeded(m.quorum);
-                         });
-    if (hurried || !urls.empty()) {
-      urls.insert(urls.begin(), endpoints().begin(), endpoints().end());
-      members = AskAll(urls, timeout, /*read=*/true);
-    }
+// Two endpoints with one member id may be two addresses of a member, or two copies of it.
+void Cluster::RereadNamesakes(base::Duration timeout, std::vector<MemberState>* members) {
+  for (MemberState& member : *members) {
+    const auto is_ahead = [&](const MemberState& other) {
+      return other.quorum.ok() && other.member_id == member.member_id &&
+             other.revision > member.revision;
+    };
+    if (!member.quorum.ok() || std::ranges::none_of(*members, is_ahead)) continue;
+    const auto client = ClientOf(member.endpoint, timeout);
+    const auto again = client.ok() ? QuorumRevision(**client, timeout) : client.status();
+    member.quorum = again.status();
+    member.later_revision = again.value_or(0);
   }
-  PassOverStrangers(known, &members);
-  return members;
 }
 
-std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
+ClusterView Cluster::AskMembership(const HistoryMark& known, base::Duration round,
+                                   base::Duration timeout) {
+  std::vector<MemberState> members = AskAll(endpoints(), round, /*read=*/true);
+  const bool in_doubt = IsInDoubt(known, members);
+  if (in_doubt || NeedsStandIn(known, members)) {
+    // Everybody who could contradict it gets the whole time to do so.
+    std::vector<std::string> urls = UrlsOfOtherVoters(known, members, UsesTls(options_));
+    const bool hurried =
+        in_doubt && round < timeout && std::ranges::any_of(members, [](const MemberState& m) {
+          return absl::IsDeadlineExceeded(m.quorum);
+        });
+    if (hurried || !urls.empty()) {
+      urls.insert(urls.begin(), endpoints().begin(), endpoints().end());
+      members = AskAll(urls, in_doubt ? timeout : round, /*read=*/true);
+    }
+  }
+  RereadNamesakes(timeout, &members);
+  return Identify(known, std::move(members));
+}
+
+ClusterView Cluster::View(base::Duration timeout) {
   const base::Duration began = network_.Monotonic();
   bool once = false;
   ExpectedHistory expected;
@@ -248,10 +277,10 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
   }
   base::Duration round = once || endpoints().size() == 1 ? timeout : std::min(timeout, kFirstRound);
   while (true) {
-    std::vector<MemberState> members = AskMembership(expected.accepted, round, timeout);
-    if (IsSuccessorInDoubt(expected, members)) {
-      members = AskMembership(expected.followed, round, timeout);
-    }
+    ClusterView view = AskMembership(expected.accepted, round, timeout);
+    if (IsSuccessorInDoubt(expected, view.members))
+      view = AskMembership(expected.followed, round, timeout);
+    const std::vector<MemberState>& members = view.members;
     const auto found = std::find_if(members.begin(), members.end(),
                                     [](const MemberState& m) { return m.quorum.ok(); });
     const bool may_change = std::any_of(members.begin(), members.end(), [](const MemberState& m) {
@@ -263,7 +292,7 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
       continue;
     }
 
-    const bool missed = found == members.end() && HistoryOf(members).ok();
+    const bool missed = std::holds_alternative<Survivors>(view.state);
     const base::MutexLock lock(mutex_);
     quorum_endpoint_ = found == members.end() ? "" : found->endpoint;
     quorum_missed_at_ = missed ? std::optional(network_.Monotonic()) : std::nullopt;
@@ -272,7 +301,7 @@ std::vector<MemberState> Cluster::SurveyQuorum(base::Duration timeout) {
       if (member.quorum.ok()) continue;
       passed_over_.push_back(fmt::format("{}: {}", member.endpoint, base::Message(member.quorum)));
     }
-    return members;
+    return view;
   }
 }
 

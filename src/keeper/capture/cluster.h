@@ -9,6 +9,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <variant>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -20,6 +21,16 @@
 #include "client/client.h"
 
 namespace capture {
+
+// The states of a cluster.
+struct Silent {};     // no member that may be read responds
+struct Survivors {};  // voters respond, but none serves a linearizable read
+struct Quorate {};
+// Several clusters take writes, and a wiped member does not explain that.
+struct Ambiguous {
+  std::string why;
+  bool twins = false;  // nothing shows that the one which is read is the right one
+};
 
 // What one endpoint answered to Status.
 struct MemberState {
@@ -36,14 +47,27 @@ struct MemberState {
   bool is_learner = false;
   std::vector<std::string> errors;  // alarms, "etcdserver: no leader"
   bool configured = true;           // false: called at the URL that a known voter advertised
-  bool corrupt = false;             // a CORRUPT alarm names it
+  bool corrupt = false;             // it is accused, or members differ and nobody is
+  bool accused = false;             // a CORRUPT alarm names it
+  std::string alarm;  // "NOSPACE" or "CORRUPT", of any member: the cluster refuses writes
   // The rest is set by SurveyQuorum only.
   std::vector<catalog::Member> members;  // as it lists them, by id; empty: it gave no list
   // OK: it served a linearizable read, so it holds every write acknowledged before the survey.
   absl::Status quorum = absl::UnavailableError("it was not asked");
+  int64_t later_revision = 0;  // of a read after those of all other endpoints; 0: there was none
+  std::optional<Ambiguous> split;  // the state of the cluster, if it is that
 
   bool Leads() const { return leader != 0 && leader == member_id; }
 };
+
+// What Identify() of membership.h makes of the members' responses.
+struct ClusterView {
+  std::variant<Silent, Survivors, Quorate, Ambiguous> state;
+  std::vector<MemberState> members;
+};
+
+// Status, a linearizable read and the list of members, each within `timeout`.
+MemberState Probe(client::Client& client, base::Duration timeout);
 
 class Cluster {
  public:
@@ -68,7 +92,8 @@ class Cluster {
   // Survey with a linearizable read from each member, repeated for about `timeout` until one serves
   // it. While one does, a member that hangs costs a second. Strangers are passed over, and where
   // the endpoints leave a doubt, the known voters are called too (membership.h).
-  std::vector<MemberState> SurveyQuorum(base::Duration timeout);
+  ClusterView View(base::Duration timeout);
+  std::vector<MemberState> SurveyQuorum(base::Duration timeout) { return View(timeout).members; }
   // "ENDPOINT: WHY" for each endpoint that served no linearizable read in the last SurveyQuorum.
   std::vector<std::string> PassedOver();
 
@@ -97,8 +122,8 @@ class Cluster {
   absl::StatusOr<std::unique_ptr<client::Client>> Connect(client::Options options);
   std::vector<MemberState> AskAll(const std::vector<std::string>& urls, base::Duration timeout,
                                   bool read);
-  std::vector<MemberState> AskMembership(const HistoryMark& known, base::Duration round,
-                                         base::Duration timeout);
+  void RereadNamesakes(base::Duration timeout, std::vector<MemberState>* members);
+  ClusterView AskMembership(const HistoryMark& known, base::Duration round, base::Duration timeout);
   MemberState Ask(const std::string& endpoint, base::Duration timeout, bool read);
 
   Network& network_;

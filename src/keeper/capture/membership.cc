@@ -3,7 +3,9 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <optional>
 #include <tuple>
+#include <utility>
 
 #include "base/status.h"
 #include "capture/quorum.h"
@@ -19,9 +21,23 @@ size_t VoterCount(const std::vector<catalog::Member>& members) {
   return static_cast<size_t>(std::ranges::count(members, false, &catalog::Member::learner));
 }
 
+// A linearizable read of one cluster never returns less than an earlier one.
+bool FellBehind(const MemberState& a, const MemberState& b) {
+  return a.later_revision != 0 && b.quorum.ok() && a.later_revision < b.revision;
+}
+
+// Copies of a lone member have its id, but each publishes its own client URLs.
+bool AreCopies(const MemberState& a, const MemberState& b) {
+  const auto is_alone = [](const MemberState& one) {
+    return one.quorum.ok() && one.members.size() == 1 && !one.members[0].client_urls.empty();
+  };
+  return is_alone(a) && is_alone(b) && a.members != b.members;
+}
+
 // Members of one cluster list each other. One that gave no list contradicts nobody.
 bool AreOneCluster(const MemberState& a, const MemberState& b) {
-  if (a.cluster_id != b.cluster_id) return false;
+  if (a.cluster_id != b.cluster_id || FellBehind(a, b) || FellBehind(b, a) || AreCopies(a, b))
+    return false;
   return a.members.empty() || b.members.empty() ||
          (Lists(a.members, b.member_id) && Lists(b.members, a.member_id));
 }
@@ -80,6 +96,30 @@ absl::Status WhyPassedOver(const HistoryMark& known, const MemberState& best,
       member.cluster_id, best.cluster_id, best.endpoint);
 }
 
+// A wiped member founds its cluster alone. After a restore that has the id from before it.
+bool LooksWiped(const MemberState& member, const MemberState& best) {
+  return member.revision <= 1 ||
+         (VoterCount(member.members) == 1 && VoterCount(best.members) > 1 &&
+          (member.cluster_id == best.cluster_id || member.revision < best.revision));
+}
+
+std::optional<Ambiguous> SplitOf(const MemberState& best, const std::vector<MemberState>& members) {
+  Ambiguous split;
+  for (const MemberState& member : members) {
+    if (!best.quorum.ok() || !member.quorum.ok() || !member.configured ||
+        member.endpoint == best.endpoint || AreOneCluster(best, member) ||
+        LooksWiped(member, best)) {
+      continue;
+    }
+    split.why += (split.why.empty() ? "" : ", ") + member.endpoint;
+    split.twins |= member.cluster_id == best.cluster_id && VoterCount(best.members) <= 1;
+  }
+  if (split.why.empty()) return std::nullopt;
+  split.why =
+      fmt::format("the cluster is split: {} takes writes apart from {}", best.endpoint, split.why);
+  return split;
+}
+
 }  // namespace
 
 HistoryMark MarkOf(const MemberState& member) {
@@ -108,6 +148,19 @@ bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members
                                : !HasMajorityOf(known.members, best->members);
 }
 
+bool NeedsStandIn(const HistoryMark& known, const std::vector<MemberState>& members) {
+  return std::ranges::all_of(
+             members,
+             [&](const MemberState& member) {
+               const auto is_it = [&](const catalog::Member& one) {
+                 return std::ranges::count(one.client_urls, member.endpoint) > 0;
+               };
+               return !member.configured ||
+                      (IsUnreachable(member.status) && std::ranges::any_of(known.members, is_it));
+             }) &&
+         !members.empty();
+}
+
 bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<MemberState>& members) {
   const auto& [known, followed] = expected;
   const bool same = followed.cluster_id == known.cluster_id && HaveSameMembers(followed, known) &&
@@ -134,11 +187,18 @@ std::vector<std::string> UrlsOfOtherVoters(const HistoryMark& known,
   return urls;
 }
 
-void PassOverStrangers(const HistoryMark& known, std::vector<MemberState>* members) {
+ClusterView Identify(const HistoryMark& known, std::vector<MemberState> members) {
+  ClusterView view;
   bool stand_in = false;
-  if (const MemberState* found = BestClaim(known, *members)) {
+  if (const MemberState* found = BestClaim(known, members)) {
     const MemberState best = *found;
-    for (MemberState& member : *members) {
+    const std::optional<Ambiguous> split = SplitOf(best, members);
+    view.state = Survivors();
+    if (best.quorum.ok()) view.state = Quorate();
+    if (split.has_value()) view.state = *split;
+    stand_in = NeedsStandIn(known, members);
+    for (MemberState& member : members) {
+      member.split = split;
       if (!member.quorum.ok() && !IsSurvivor(member)) continue;
       // A member that is cut off has an old list, and is not read beside a quorum anyway.
       if (!member.quorum.ok() && best.quorum.ok()) continue;
@@ -146,9 +206,11 @@ void PassOverStrangers(const HistoryMark& known, std::vector<MemberState>* membe
       stand_in |= !best.configured && member.configured && member.cluster_id == best.cluster_id;
     }
   }
-  std::erase_if(*members, [&](const MemberState& member) {
+  std::erase_if(members, [&](const MemberState& member) {
     return !member.configured && !(stand_in && member.status.ok());
   });
+  view.members = std::move(members);
+  return view;
 }
 
 }  // namespace capture

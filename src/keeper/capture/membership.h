@@ -23,6 +23,10 @@ bool HasMajorityOf(const std::vector<catalog::Member>& known,
 // Whether the best of the members that responded has only its own word for being the cluster.
 bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members);
 
+// Whether the endpoints are known voters and all are down, so that the other voters have to be
+// read.
+bool NeedsStandIn(const HistoryMark& known, const std::vector<MemberState>& members);
+
 // Whether the accepted history is gone, and the voters of the followed one have to be asked
 // who the cluster is.
 bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<MemberState>& members);
@@ -32,10 +36,9 @@ bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<Membe
 std::vector<std::string> UrlsOfOtherVoters(const HistoryMark& known,
                                            const std::vector<MemberState>& members, bool tls_only);
 
-// Sets `quorum` of each member that must not be read to a FailedPrecondition that says why: it
-// belongs to another cluster than the best one does, or has a CORRUPT alarm while others have none.
-// Members that are not `configured` are removed, unless they have to stand in for an endpoint with
-// their cluster id.
-void PassOverStrangers(const HistoryMark& known, std::vector<MemberState>* members);
+// In the view, `quorum` of each member that must not be read is a FailedPrecondition that says why:
+// it belongs to another cluster than the best one does, or has a CORRUPT alarm while others have
+// none. Members that are not `configured` are left out, unless they stand in for an endpoint.
+ClusterView Identify(const HistoryMark& known, std::vector<MemberState> members);
 
 }  // namespace capture

@@ -49,7 +49,7 @@ MemberState Restored(MemberState member) {
 
 // The members that may still be read.
 Ids Counted(const HistoryMark& known, std::vector<MemberState> members) {
-  PassOverStrangers(known, &members);
+  members = Identify(known, members).members;
   Ids ids;
   for (const MemberState& member : members) {
     if (member.quorum.ok() || IsSurvivor(member)) ids.push_back(member.member_id);
@@ -57,7 +57,7 @@ Ids Counted(const HistoryMark& known, std::vector<MemberState> members) {
   return ids;
 }
 
-TEST(PassOverStrangers, PassesOverAWipedFirstMemberWhateverIsKnown) {
+TEST(Identify, PassesOverAWipedFirstMemberWhateverIsKnown) {
   const HistoryMark without_members{.cluster_id = 7, .revision = 100};
   for (const HistoryMark& known :
        {HistoryMark(), without_members, KnownWith({1}), KnownWith({1, 2, 3}), KnownWith({2, 3})}) {
@@ -71,20 +71,20 @@ TEST(PassOverStrangers, PassesOverAWipedFirstMemberWhateverIsKnown) {
   }
 }
 
-TEST(PassOverStrangers, PrefersTheKnownVotersToALargerClusterThatTheWipedMemberGrew) {
+TEST(Identify, PrefersTheKnownVotersToALargerClusterThatTheWipedMemberGrew) {
   EXPECT_THAT(Counted(KnownWith({2, 3}), {Serving(1, {1, 8, 9}, 5000), Serving(2, {2, 3})}),
               ElementsAre(2));
   EXPECT_THAT(Counted(KnownWith({2}), {Serving(1, {1}, 5000), Serving(2, {2})}), ElementsAre(2));
 }
 
-TEST(PassOverStrangers, FollowsSuccessorsThatWereNeverSeen) {
+TEST(Identify, FollowsSuccessorsThatWereNeverSeen) {
   const MemberState cut_off = Surviving(Serving(3, {1, 2, 3}));
   EXPECT_THAT(Counted(KnownWith({1, 2, 3}), {cut_off, Serving(4, {4, 5, 6}, 200)}),
               testing::Contains(4));
   EXPECT_THAT(Counted(KnownWith({1, 2, 3}), {Serving(1, {1}, 200)}), ElementsAre(1));
 }
 
-TEST(PassOverStrangers, LetsKnownVotersStandInForTheOnlyEndpoint) {
+TEST(Identify, LetsKnownVotersStandInForTheOnlyEndpoint) {
   const HistoryMark known = KnownWith({1, 2, 3});
   const std::vector<MemberState> configured = {Serving(1, {1}, 1)};
   EXPECT_TRUE(IsInDoubt(known, configured));
@@ -98,23 +98,34 @@ TEST(PassOverStrangers, LetsKnownVotersStandInForTheOnlyEndpoint) {
       << "another cluster has taken the address";
 }
 
-TEST(PassOverStrangers, RefusesACopyWhileTheOriginalHasAQuorum) {
+TEST(Identify, RefusesACopyWhileTheOriginalHasAQuorum) {
   const MemberState copy = Restored(Serving(9, {9}, 5000));
   std::vector<MemberState> members = {copy, Advertised(Serving(1, {1}))};
-  PassOverStrangers(KnownWith({1}), &members);
+  members = Identify(KnownWith({1}), members).members;
   EXPECT_THAT(HistoryOf(members), base::StatusIs(absl::StatusCode::kFailedPrecondition,
                                                  HasSubstr("still runs at http://m1")));
 
   members = {copy, Surviving(Serving(2, {1, 2, 3}))};
-  PassOverStrangers(KnownWith({1, 2, 3}), &members);
+  members = Identify(KnownWith({1, 2, 3}), members).members;
   EXPECT_EQ(HistoryOf(members)->cluster_id, 8U) << "a survivor stops no recovery";
 }
 
-TEST(PassOverStrangers, ReadsACorruptMemberOnlyIfThereIsNoOther) {
+TEST(Identify, ReadsACorruptMemberOnlyIfThereIsNoOther) {
   MemberState corrupt = Serving(1, {1, 2, 3});
   corrupt.corrupt = true;
   EXPECT_THAT(Counted(KnownWith({1, 2, 3}), {corrupt, Serving(2, {1, 2, 3})}), ElementsAre(2));
   EXPECT_THAT(Counted(KnownWith({1, 2, 3}), {corrupt}), ElementsAre(1));
+}
+
+TEST(Identify, TellsCopiesOfAMemberFromItsAddressesByALaterRead) {
+  MemberState other = Serving(1, {1}, 100);
+  other.endpoint = "http://other";
+  for (const int64_t later : {119, 120}) {
+    other.later_revision = later;
+    const ClusterView view = Identify(KnownWith({1}), {Serving(1, {1}, 120), other});
+    EXPECT_EQ(std::holds_alternative<Ambiguous>(view.state), later < 120);
+    EXPECT_EQ(HistoryOf(view.members)->split.empty(), later == 120);
+  }
 }
 
 TEST(Advance, RemembersWhoLeftAndIgnoresTheListOfASurvivor) {

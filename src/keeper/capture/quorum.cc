@@ -71,7 +71,8 @@ absl::StatusOr<HistoryMark> HistoryOf(const std::vector<MemberState>& members) {
   HistoryMark now{.cluster_id = best.cluster_id,
                   .revision = best.revision,
                   .quorum = best.quorum.ok(),
-                  .members = best.members};
+                  .members = best.members,
+                  .split = best.split.value_or(Ambiguous()).why};
   // A survivor of another history may have reached the old revision, and then only this shows it.
   if (!now.quorum) now.raft_index = best.raft_index;
   for (const MemberState& member : usable) {

@@ -19,6 +19,7 @@ struct HistoryMark {
   bool quorum = true;
   std::vector<catalog::Member> members;  // by id; empty: unknown
   std::set<uint64_t> former_members;     // the ids of those that have left
+  std::string split;  // not empty: the endpoints are several live clusters; it is not stored
 };
 
 // What a survey tells members from strangers by. The two differ until a break is accepted.

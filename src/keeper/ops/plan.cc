@@ -200,6 +200,15 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
   RecordingFetcher fetcher(context, backups);
   if (members.empty()) {
     auto recorded = MembersOfPlan(context, fetcher, materials, listed);
+    // A disaster often comes with a full disk, and `apply` builds the db elsewhere.
+    if (absl::IsResourceExhausted(recorded.status())) {
+      context.messages.Warn(fmt::format(
+          "the restore point is not tried, since the state directory {} lacks room for it",
+          context.config.state_dir));
+      recorded = listed.empty() ? VotersListedBy({.members = point.base->members}) : listed;
+      if (recorded->empty())
+        return Failure(kUsage, "make room, or give --members name=peer-url,...");
+    }
     if (!recorded.ok()) return WithWhatRemains(recorded.status(), inventory, fetcher.bad_copies());
     members = *std::move(recorded);
   }
@@ -236,21 +245,21 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
     if (!parsed.ok()) return base::Annotate(parsed.status(), "--members");
     members = *std::move(parsed);
   }
-  Survey survey = SurveyCluster(context);
-  WarnOfSilent(context, survey);
-  if (!survey.has_quorum && !survey.refusing.empty()) return Failure(kUnsafe, RefusingText(survey));
-
   // Replacing a member needs no backups. After a break in history, FindPoint says what to do.
   const bool latest = request.point.at == "latest" && request.point.timeline.empty();
   absl::StatusOr<Backups> backups = OpenBackups(context);
   const capture::ExpectedHistory expected =
       backups.ok() ? agent::ExpectedMarks(backups->inventory(), std::nullopt)
                    : capture::ExpectedHistory();
-  const auto best = survey.answering.empty() ? std::nullopt : BestMember(context, expected);
-  // A first member that was wiped leads a cluster of its own.
-  if (best.has_value() && !best->quorum.ok() && best->leader == 0) {
-    survey.has_quorum = false;
-    survey.confirmed.reset();
+  const Survey survey = SurveyCluster(context, expected);
+  WarnOfSilent(context, survey);
+  if (!survey.has_quorum && !survey.refusing.empty()) return Failure(kUnsafe, RefusingText(survey));
+  const auto best = BestMember(survey, expected.accepted);
+  if (const auto* split = std::get_if<capture::Ambiguous>(&survey.view.state)) {
+    if (latest)
+      return Failure(kUnsafe,
+                     split->why + "; stop the wrong members, or give --to a revision or a time");
+    context.messages.Warn(split->why + "; the backups hold only one part");
   }
   if (survey.has_quorum && latest && !(backups.ok() && catalog::FindAlarm(backups->inventory()))) {
     if (backups.ok()) {

@@ -121,16 +121,21 @@ class RecoveryRun {
     return recover::Decide(seen_, request);
   }
 
-  // Somebody may have fixed or broken a member while the plan was being read.
-  absl::Status CheckUnchanged() {
+  // Somebody may have fixed or broken a member while the plan was being read. If nobody
+  // `waited`, only a member that has come up meanwhile counts.
+  absl::Status CheckUnchanged(bool waited) {
     recover::Observations now{.known = seen_.known};
     RETURN_IF_ERROR(fleet_.Observe(request_.placement, &now));
     const auto state = [](const recover::Host& host) {
       return std::tuple(host.has_data, host.db_bytes > 0, host.response && host.response->quorum);
     };
     for (const recover::Member& member : result_.plan.members) {
-      if (state(now.hosts[member.destination]) == state(seen_.hosts.at(member.destination)))
-        continue;
+      const recover::Host& before = seen_.hosts.at(member.destination);
+      const recover::Host& after = now.hosts[member.destination];
+      const bool came_up =
+          !before.response && after.response && after.response->quorum &&
+          recover::RosterOf(seen_, request_.placement).Counts(seen_.known, *after.response);
+      if (waited ? state(after) == state(before) : !came_up) continue;
       return absl::AbortedError(member.seat.name + " has changed since the plan was made");
     }
     return absl::OkStatus();
@@ -212,6 +217,7 @@ class RecoveryRun {
     RETURN_IF_ERROR(
         RecoveryFailure(recover::Preflight(fleet_, plan, point ? point->db_bytes() : 0)));
     for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
+    if (request_.plan_only) return absl::OkStatus();
     const base::Duration shown = clock_.Monotonic();
     if (!request_.confirm(recover::PlanText(plan, context_.cluster.name))) {
       result_.outcome =
@@ -219,8 +225,8 @@ class RecoveryRun {
                                    : "nothing was changed: answer yes, or add --yes");
       return absl::OkStatus();
     }
-    if (clock_.Monotonic() - shown > kPlanFreshFor) {
-      const absl::Status same = CheckUnchanged();
+    if (const bool waited = clock_.Monotonic() - shown > kPlanFreshFor; waited || plan.doubts) {
+      const absl::Status same = CheckUnchanged(waited);
       RETURN_IF_ERROR(absl::IsAborted(same) && !is_last ? same : RecoveryFailure(same));
     }
 
@@ -329,7 +335,7 @@ absl::StatusOr<RecoverResult> Recover(const Context& context, const RecoverReque
   const std::string by =
       fmt::format("{}@{}", restore::OwnerName(::geteuid()), repository::HostName());
   options.scratch_dir = scratch->path();
-  if (!request.check_only) {
+  if (!request.check_only && !request.plan_only) {
     options.holder = fmt::format("{} (process {}) at {}", by, ::getpid(), text::TimeText(began));
   }
   return RecoveryRun(context, request, std::move(options), by, OpenBackups(context)).Run(began);

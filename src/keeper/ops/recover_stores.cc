@@ -164,9 +164,17 @@ absl::StatusOr<recover::Known> KnownOf(const Context& context, const Backups* ba
       known.snapshot_time = snapshot->first_seen.from;
     }
   }
+  // No list of members leads to the copies of a lone member.
+  if (known.members.size() == 1 && context.cluster.endpoints.size() > 1) {
+    const Survey survey = SurveyCluster(context);
+    const auto* const split = std::get_if<capture::Ambiguous>(&survey.view.state);
+    if (split != nullptr && split->twins)
+      return Failure(kUnsafe, split->why + "; stop all but one");
+  }
   if (!known.members.empty()) return known;
 
-  if (const std::optional<capture::MemberState> live = BestMember(context, {})) {
+  if (const std::optional<capture::MemberState> live =
+          BestMember(SurveyCluster(context, capture::ExpectedHistory()))) {
     if (known.cluster_id == 0) known.cluster_id = live->cluster_id;
     known.members = live->members;
     return known;

@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "base/urls.h"
 #include "capture/membership.h"
+#include "capture/quorum.h"
 #include "net/http_client.h"
 
 namespace ops {
@@ -52,7 +53,8 @@ bool AnyoneListens(const std::vector<std::string>& endpoints, base::Duration tim
 
 bool UsesRealNetwork(const Context& context) { return context.env.backends == nullptr; }
 
-Survey AskMembers(const Context& context, base::Duration connect_timeout) {
+Survey AskMembers(const Context& context, base::Duration connect_timeout,
+                  const std::optional<capture::ExpectedHistory>& expected) {
   Survey survey;
   if (UsesRealNetwork(context) && !AnyoneListens(context.cluster.endpoints, connect_timeout))
     return survey;
@@ -64,8 +66,20 @@ Survey AskMembers(const Context& context, base::Duration connect_timeout) {
     survey.has_quorum = survey.has_quorum || member.leader != 0;
     survey.answering.push_back(std::move(member));
   }
-  if (!survey.has_quorum) return survey;
-  if (const auto now = (*cluster)->Now(kSurveyTimeout); now.ok() && now->quorum) {
+  if (survey.answering.empty() || (!survey.has_quorum && !expected.has_value())) return survey;
+  (*cluster)->Expect(expected.value_or(capture::ExpectedHistory()));
+  survey.view = (*cluster)->View(kSurveyTimeout);
+  // A first member that was wiped leads a cluster of its own.
+  if (std::holds_alternative<capture::Survivors>(survey.view.state)) {
+    survey.has_quorum = std::ranges::any_of(survey.view.members, [](const auto& member) {
+      return capture::IsSurvivor(member) && member.leader != 0;
+    });
+  } else if (!std::holds_alternative<capture::Silent>(survey.view.state)) {
+    survey.has_quorum = true;
+  }
+  const auto* const split = std::get_if<capture::Ambiguous>(&survey.view.state);
+  if (split != nullptr && split->twins) return survey;
+  if (const auto now = capture::HistoryOf(survey.view.members); now.ok() && now->quorum) {
     survey.confirmed = {.cluster_id = now->cluster_id,
                         .revision = now->revision,
                         .has_quorum = true,
@@ -85,8 +99,9 @@ std::vector<restore::LiveMember> Survey::Live() const {
   return live;
 }
 
-Survey SurveyCluster(const Context& context) {
-  Survey survey = AskMembers(context, kSurveyTimeout);
+Survey SurveyCluster(const Context& context,
+                     const std::optional<capture::ExpectedHistory>& expected) {
+  Survey survey = AskMembers(context, kSurveyTimeout, expected);
   if (!UsesRealNetwork(context)) return survey;
   for (const std::string& endpoint : context.cluster.endpoints) {
     const auto answered = [&](const capture::MemberState& m) { return m.endpoint == endpoint; };
@@ -99,22 +114,19 @@ Survey SurveyCluster(const Context& context) {
 }
 
 std::vector<restore::LiveMember> LiveMembers(const Context& context) {
-  return AskMembers(context, kQuickConnectTimeout).Live();
+  const Survey survey = AskMembers(context, kQuickConnectTimeout, std::nullopt);
+  if (const auto* split = std::get_if<capture::Ambiguous>(&survey.view.state))
+    context.messages.Warn(split->why + "; the backups hold only one part");
+  return survey.Live();
 }
 
-std::optional<capture::MemberState> BestMember(const Context& context,
-                                               const capture::ExpectedHistory& expected) {
-  if (UsesRealNetwork(context) && !AnyoneListens(context.cluster.endpoints, kSurveyTimeout))
-    return {};
-  const auto cluster = repository::OpenCluster(context.env, context.cluster);
-  if (!cluster.ok()) return {};
-  (*cluster)->Expect(expected);
-  const capture::HistoryMark& known = expected.accepted;
+std::optional<capture::MemberState> BestMember(const Survey& survey,
+                                               const capture::HistoryMark& known) {
   std::optional<capture::MemberState> best;
   const auto rank = [](const capture::MemberState& m) {
     return std::pair(m.quorum.ok(), m.raft_index);
   };
-  for (const capture::MemberState& member : (*cluster)->SurveyQuorum(kSurveyTimeout)) {
+  for (const capture::MemberState& member : survey.view.members) {
     if (!member.status.ok() || member.members.empty()) continue;
     if (!known.members.empty() && !capture::HasMajorityOf(known.members, member.members)) continue;
     if (!best.has_value() || rank(member) > rank(*best)) best = member;
@@ -135,7 +147,8 @@ std::vector<catalog::Member> FailedMembers(const Context& context,
     config::Cluster alone = context.cluster;
     alone.endpoints = {*url};
     const Context at{context.env, context.config, alone, context.messages};
-    const std::optional<capture::MemberState> own = BestMember(at, {});
+    const std::optional<capture::MemberState> own =
+        BestMember(AskMembers(at, kSurveyTimeout, capture::ExpectedHistory()));
     if (!own || !own->quorum.ok() || !capture::HasMajorityOf(best.members, own->members)) {
       failed.push_back(member);
     }

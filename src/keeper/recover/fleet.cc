@@ -9,6 +9,7 @@
 
 #include "base/status.h"
 #include "base/urls.h"
+#include "capture/cluster.h"
 #include "proto/rpc.pb.h"
 #include "recover/equip.h"
 #include "recover/scripts.h"
@@ -29,52 +30,43 @@ constexpr size_t kHostsMax = 64;
 
 }  // namespace
 
-absl::StatusOr<std::vector<catalog::Member>> MemberClient::Members() const {
-  ASSIGN_OR_RETURN(const auto list, client_->Call(client::kMemberList,
-                                                  etcdserverpb::MemberListRequest(), kMemberCall));
-  std::vector<catalog::Member> members;
-  for (const etcdserverpb::Member& one : list.members()) {
-    members.push_back({.id = one.id(),
-                       .name = one.name(),
-                       .peer_urls = {one.peerurls().begin(), one.peerurls().end()},
-                       .learner = one.islearner()});
-  }
-  return members;
-}
-
 absl::StatusOr<Response> MemberClient::Query() const {
-  ASSIGN_OR_RETURN(const auto status,
-                   client_->Call(client::kStatus, etcdserverpb::StatusRequest(),
-                                 {.timeout = kMemberCall.timeout + login_, .fail_fast = true}));
-  Response response{.cluster_id = status.header().cluster_id(),
-                    .member_id = status.header().member_id(),
-                    .revision = status.header().revision(),
-                    .raft_index = status.raftindex(),
-                    .learner = status.islearner()};
-  response.corrupt = std::ranges::any_of(status.errors(), [&](const std::string& error) {
-    return error.starts_with(fmt::format("memberID:{} ", response.member_id)) &&
-           error.find("CORRUPT") != std::string::npos;
-  });
-  for (const std::string& error : status.errors()) {
-    for (const std::string alarm : {"NOSPACE", "CORRUPT"}) {
-      if (error.find("alarm:" + alarm) != std::string::npos) response.alarm = alarm;
-    }
-  }
-  if (response.learner) return response;
-
-  etcdserverpb::RangeRequest all;
-  all.set_key(std::string(1, '\0'));
-  all.set_range_end(all.key());
-  all.set_count_only(true);
-  const auto read = client_->Call(client::kRange, all, kQuorumRead);
+  // The first call may include a login.
+  RETURN_IF_ERROR(
+      client_
+          ->Call(client::kStatus, {}, {.timeout = kMemberCall.timeout + login_, .fail_fast = true})
+          .status());
+  const capture::MemberState state = capture::Probe(*client_, kQuorumRead.timeout);
+  RETURN_IF_ERROR(state.status);
+  if (!state.is_learner && state.members.empty())
+    return absl::UnavailableError("it lists no members");
   // Rights and alarms are checked once the quorum has confirmed the read.
-  response.quorum = read.ok() || absl::IsPermissionDenied(read.status()) ||
-                    absl::IsInvalidArgument(read.status());
-  if (read.ok()) {
-    response.revision = read->header().revision();
-    response.keys = static_cast<uint64_t>(read->count());
+  Response response{.cluster_id = state.cluster_id,
+                    .member_id = state.member_id,
+                    .revision = state.revision,
+                    .raft_index = state.raft_index,
+                    .quorum = state.quorum.ok() || absl::IsPermissionDenied(state.quorum) ||
+                              absl::IsInvalidArgument(state.quorum),
+                    .learner = state.is_learner,
+                    .corrupt = state.accused,
+                    .alarm = state.alarm,
+                    .members = state.members};
+
+  // The user may lack the right to these two, which only add detail.
+  etcdserverpb::RangeRequest range;
+  range.set_serializable(true);
+  range.set_keys_only(true);
+  range.set_key("/registry/minions/");
+  range.set_range_end("/registry/minions0");
+  if (const auto nodes = client_->Call(client::kRange, range, kMemberCall); nodes.ok()) {
+    for (const auto& node : nodes->kvs()) response.nodes.push_back(base::BaseName(node.key()));
   }
-  ASSIGN_OR_RETURN(response.members, Members());
+  if (!response.quorum) return response;
+  range.set_key(std::string(1, '\0'));
+  range.set_range_end(range.key());
+  range.set_count_only(true);
+  if (const auto all = client_->Call(client::kRange, range, kMemberCall); all.ok())
+    response.keys = static_cast<uint64_t>(all->count());
   return response;
 }
 

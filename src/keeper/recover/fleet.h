@@ -41,7 +41,6 @@ class MemberClient {
 
   client::Client& client() const { return *client_; }
   absl::StatusOr<Response> Query() const;
-  absl::StatusOr<std::vector<catalog::Member>> Members() const;
   // Of a linearizable read.
   absl::StatusOr<int64_t> Revision() const;
   // At `newest`; if the member lacks that, at `usual`; else at its own revision.

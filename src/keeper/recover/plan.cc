@@ -211,6 +211,7 @@ class Planner {
       set_aside_.insert(fmt::format("what {} wrote in another cluster{}", name,
                                     foreign ? "" : ", unless its data is restored"));
     }
+    if (!host.response && host.has_data && state != State::kStaged) plan_.doubts = true;
     states_.push_back(state);
     plan_.members.push_back({.seat = *seat,
                              .destination = entry.destination,
@@ -311,7 +312,9 @@ class Planner {
 
   absl::StatusOr<bool> NeedsNewCluster() const {
     for (size_t i = 0; i < states_.size() && !HasQuorum(); ++i) {
-      if (states_[i] != State::kStranger || !HostAt(i).response->quorum) continue;
+      if (states_[i] != State::kStranger) continue;
+      // A lone member is its own quorum, even if our read timed out.
+      if (!HostAt(i).response->quorum && HostAt(i).response->members.size() != 1) continue;
       RETURN_IF_ERROR(CheckStranger(plan_.members[i], *HostAt(i).response));
     }
     if (RollsBack() && !(Committed() && RepeatsRequest())) return true;
@@ -347,7 +350,18 @@ class Planner {
         "the container runtime, or add --to latest to restore anyway");
   }
 
-  absl::StatusOr<Treatment> RepairOf(size_t i) const {
+  absl::Status CheckIsNoRival(const std::string& name, const Response& response) const {
+    const bool ended =
+        response.cluster_id == seen_.known.cluster_id && response.cluster_id != roster_.cluster_id;
+    const bool split = std::holds_alternative<capture::Ambiguous>(ViewOf(seen_, roster_).state);
+    if (ended || (!split && !MayBeRestored(response))) return absl::OkStatus();
+    return absl::AlreadyExistsError(
+        name +
+        " runs another cluster beside the one that is backed up (split-brain risk): stop the wrong "
+        "one, or add --to latest to give up that member's data");
+  }
+
+  absl::StatusOr<Treatment> RepairOf(size_t i) {
     const std::string& name = plan_.members[i].seat.name;
     const bool joining = roster_.entries[i].joining;
     // A member that was removed may not have noticed.
@@ -377,16 +391,16 @@ class Planner {
                      "them");
       case State::kSilent:
         if (!HasQuorum()) return Treatment::kKeep;
-        if (!request_.may_wait && !request_.to.empty()) return Treatment::kReplace;
+        if (!request_.may_wait && !request_.to.empty()) {
+          set_aside_.insert(fmt::format("what {} wrote in another cluster, if it runs one", name));
+          return Treatment::kReplace;
+        }
         return Doubt(name +
                      " runs on its data, but does not respond to this command: read its log, or "
                      "add --to latest to replace it");
       case State::kStranger:
-        if (!request_.to.empty() || !MayBeRestored(*HostAt(i).response)) return Treatment::kReplace;
-        return absl::AlreadyExistsError(
-            name +
-            " runs a restored cluster beside the one that is backed up (split-brain risk): stop "
-            "the wrong one, or add --to latest to give up that member's data");
+        if (request_.to.empty()) RETURN_IF_ERROR(CheckIsNoRival(name, *HostAt(i).response));
+        return Treatment::kReplace;
       default:
         return Treatment::kReplace;
     }

@@ -67,6 +67,7 @@ struct Plan {
   std::vector<Member> members;
   std::vector<Step> steps;
   std::vector<std::string> warnings;
+  bool doubts = false;       // a member with data did not respond, and may have come up since
   bool ends_others = false;  // the timelines of other clusters, from `journal.replaces` on
 };
 

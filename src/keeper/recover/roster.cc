@@ -316,6 +316,26 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
   return roster;
 }
 
+capture::ClusterView ViewOf(const Observations& seen, const Roster& roster) {
+  std::vector<capture::MemberState> members;
+  for (const auto& [destination, host] : seen.hosts) {
+    if (!host.response.has_value()) continue;
+    const Response& one = *host.response;
+    members.push_back(
+        {.endpoint = destination,
+         .cluster_id = one.cluster_id,
+         .member_id = one.member_id,
+         .revision = one.revision,
+         .is_learner = one.learner,
+         .members = one.members,
+         .quorum = one.quorum ? absl::OkStatus() : absl::UnavailableError("no quorum")});
+  }
+  return capture::Identify({.cluster_id = roster.cluster_id,
+                            .revision = seen.known.revision,
+                            .members = VotersWithIds(roster.member_ids)},
+                           std::move(members));
+}
+
 const Bundle* BundleFor(const Known& known, const Seat& seat) {
   const auto rank = [&](const Bundle& bundle) {
     const restore::MemberPlan& member = bundle.setup.member;

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "capture/cluster.h"
 #include "catalog/inventory.h"
 #include "recover/compare.h"
 #include "recover/files.h"
@@ -56,6 +57,7 @@ struct Response {
   Agreement agreement = Agreement::kUndisputed;  // by the responses of the others
   absl::Status hashed;                           // why it gave no hash
   std::vector<catalog::Member> members;          // a learner lists none
+  std::vector<std::string> nodes;                // the names of Kubernetes' Nodes in its data
 };
 
 struct Host {
@@ -140,6 +142,9 @@ std::string AlarmText(const std::string& alarm);
 // The members by the newest evidence: a member that responds, else a journal, else the stores'
 // snapshot and later bundles. It may name hosts that were not observed yet.
 Roster RosterOf(const Observations& seen, const Placement& placement);
+
+// capture::Identify() of the members that responded, each by its destination.
+capture::ClusterView ViewOf(const Observations& seen, const Roster& roster);
 
 // The bundle of that member; else of another, from which its files can be derived; else nullptr.
 const Bundle* BundleFor(const Known& known, const Seat& seat);

@@ -93,7 +93,7 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
         fmt::format("the survivors are not compared with the backups: {}", base::Message(built)));
   }
   const std::string copy = path + ".copy";
-  std::string damaged;
+  std::string unused;
   bool taken = false;
   for (const Member& member : plan.members) {
     if (!member.may_be_newest) continue;
@@ -106,12 +106,11 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
     if (newest && built.ok()) {
       if (absl::Status same = CompareWithBackup(fleet, backup, copy); !same.ok()) revision = same;
     }
-    if (absl::IsDataLoss(revision.status()))
-      damaged += fmt::format("; also what only the damaged data of {} has", name);
     if (absl::IsAlreadyExists(revision.status()) || absl::IsResourceExhausted(revision.status())) {
       return base::Annotate(revision.status(), name);
     }
     if (!revision.ok()) {
+      unused += fmt::format("; also what only the unused data of {} has", name);
       progress(fmt::format("{}: its data is not used: {}", name, base::Message(revision.status())));
       continue;
     }
@@ -123,7 +122,7 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
     staged->source = "member " + name;
     staged->lost = "what was written after the last write in this member's db, if anything";
   }
-  staged->lost += damaged;
+  staged->lost += unused;
   RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy));
   return taken ? absl::OkStatus() : built;
 }

@@ -16,6 +16,9 @@ constexpr FlagSpec kPlanFlags[] = {
     kWalDirFlag,
     kOwnerFlag,
     {.name = "out", .help = "also write the plan into this file, for `apply`"},
+    {.name = "ssh", .help = "inspect the hosts with this command, and print the plan of `recover`"},
+    {.name = "host", .help = "as for `recover`, whose plan is then printed (repeatable)"},
+    {.name = "gone", .help = "as for `recover`, whose plan is then printed (repeatable)"},
 };
 
 int RunPlan(const Invocation& invocation) {
@@ -23,6 +26,13 @@ int RunPlan(const Invocation& invocation) {
   const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
   const engramctl::FlagSet& flags = session.flags();
+  if (Given(flags, "ssh") || Given(flags, "host") || Given(flags, "gone")) {
+    for (const std::string flag : {"members", "data-dir", "wal-dir", "owner", "out"}) {
+      if (Given(flags, flag))
+        return Fail(kUsage, "plan: --" + flag + " does not go with --ssh, --host and --gone");
+    }
+    return PrintRecoverPlan(invocation, session);
+  }
   const auto result = ops::Plan(session.context(), {.point = PointOfFlags(flags, "to"),
                                                     .members = flags.String("members"),
                                                     .host = {.data_dir = flags.String("data-dir"),

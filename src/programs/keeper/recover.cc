@@ -13,6 +13,7 @@
 #include "commands.h"
 #include "ops/kit.h"
 #include "ops/plan.h"
+#include "restoring.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -171,6 +172,22 @@ int RunRecover(const Invocation& invocation) {
 }
 
 }  // namespace
+
+int PrintRecoverPlan(const Invocation& invocation, const Session& session) {
+  const engramctl::FlagSet& flags = session.flags();
+  const auto placement = PlacementOfFlags(invocation);
+  if (!placement.ok()) return Fail(placement.status());
+  ops::RecoverRequest request{
+      .placement = *placement,
+      .ssh = flags.String("ssh").empty() ? recover::kDefaultSsh : flags.String("ssh"),
+      .timeout = recover::FleetOptions().timeout,
+      .plan_only = true};
+  if (Given(flags, "to") || Given(flags, "timeline")) request.point = PointOfFlags(flags, "to");
+  const auto result = ops::Recover(session.context(), request);
+  if (!result.ok()) return Fail(result.status());
+  return Print(session, ops::ToJson(*result),
+               [&] { return recover::PlanText(result->plan, session.cluster->name); });
+}
 
 Command RecoverCommand() {
   return {.name = "recover",

@@ -21,4 +21,7 @@ inline constexpr FlagSpec kUnprovenFlag = {.name = "unproven",
 // ", owned by etcd".
 std::string OwnerText(const std::optional<restore::Owner>& owner);
 
+// Prints the plan that `recover` would carry out with these flags.
+int PrintRecoverPlan(const Invocation& invocation, const Session& session);
+
 }  // namespace keeper

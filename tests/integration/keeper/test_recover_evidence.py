@@ -47,7 +47,7 @@ def test_a_damaged_survivor_is_not_restored_over_the_backup(new_plane: NewPlane,
     changed = db.read_bytes().replace(key, key.upper())
     db.write_bytes(changed if checksums else without_checksums(changed))
     done = plane.run("--yes", "--to", "latest")
-    assert done.returncode == 0 and f"m1: its data is not used: {why}" in done.stdout and "only the damaged data of m1" in done.stdout
+    assert done.returncode == 0 and f"m1: its data is not used: {why}" in done.stdout and "only the unused data of m1" in done.stdout
     check_whole(plane.members, ["/backed-up"])
 
 

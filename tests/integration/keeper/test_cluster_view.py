@@ -1,0 +1,45 @@
+"""Endpoints that are not one cluster, and members that are not among the endpoints."""
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from rig import UNPROVEN, UNSAFE
+from test_membership import put, restorable_keys
+
+
+def test_clusters_of_one_with_equal_ids_are_never_protected(new_cluster: Callable[..., Any], new_keeper: Callable[..., Any], tmp_path: Path) -> None:
+    nodes = [new_cluster().add_node("m1") for _ in range(3)]
+    for count, node in enumerate(nodes, 1):
+        node.cluster = f"m1={nodes[0].peer_url}"
+        node.args = [*node.args, f"--initial-advertise-peer-urls={nodes[0].peer_url}"]
+        node.start()
+        for number in range(count):
+            put(node, f"/{count}/{number}")
+    assert len({(node.status()["header"]["cluster_id"], node.status()["header"]["member_id"]) for node in nodes}) == 1
+    keeper = new_keeper(nodes, segment=0)
+    keeper.fails(UNPROVEN, "backup")
+    keeper.ok("accept")
+
+    status = keeper.json("status")[0]
+    assert not status["protected"] and any("is split" in risk and all(node.url in risk for node in nodes) for risk in status["risks"]), status
+    restored = keeper.ok("restore", "--data-dir", str(tmp_path / "restored"), "-o", "json")
+    assert not restored.json["loss_exact"] and "is split" in restored.err
+    assert "is split" in keeper.fails(UNSAFE, "plan").err
+    assert "is split" in keeper.fails(UNSAFE, "recover", "--ssh=false").err
+
+    for node in nodes[:2]:
+        node.kill()
+    keeper.ok("backup")
+    keeper.ok("status", "--check")
+
+
+def test_backups_go_on_from_members_that_joined_after_init(cluster: Any, new_keeper: Callable[..., Any]) -> None:
+    first = cluster.start_new(1).nodes[0]
+    keeper = new_keeper([first])
+    keeper.start()
+    keeper.archived(put(first, "/before"))
+    second, _ = (cluster.join(name).await_ready() for name in ("m2", "m3"))
+    keeper.ok("backup")
+    first.kill()
+    keeper.archived(put(second, "/after"))
+    assert keeper.json("backup")["keys"] == restorable_keys(keeper) == 2
