@@ -202,6 +202,24 @@ void CheckPublicKey(const Material& material, const std::vector<Material>& mater
   ERR_clear_error();
 }
 
+// One of a list of CAs, such as the system's, on which no certificate of the bundle depends.
+bool IsSpareAuthority(X509* certificate, const Material& list,
+                      const std::vector<Material>& materials) {
+  const auto is_authority = [](const Certificate& one) { return IsAuthority(one.get()); };
+  if (list.pem.certificates.size() < 2 || !std::ranges::all_of(list.pem.certificates, is_authority))
+    return false;
+  const auto is_issued = [&](const Certificate& one) {
+    const bool issued = X509_cmp(one.get(), certificate) != 0 &&
+                        X509_check_issued(certificate, one.get()) == X509_V_OK &&
+                        X509_verify(one.get(), X509_get0_pubkey(certificate)) == 1;
+    ERR_clear_error();
+    return issued;
+  };
+  return std::ranges::none_of(materials, [&](const Material& material) {
+    return std::ranges::any_of(material.pem.certificates, is_issued);
+  });
+}
+
 void CheckMaterial(const Material& material, const std::vector<Material>& materials,
                    const CheckOptions& options, Report* report) {
   for (const std::string& fault : material.pem.faults)
@@ -216,6 +234,13 @@ void CheckMaterial(const Material& material, const std::vector<Material>& materi
     X509* certificate = material.pem.certificates[i].get();
     const std::string subject =
         i == 0 ? material.subject : fmt::format("{} #{}", material.subject, i + 1);
+    Report alone;
+    CheckTimes(subject, certificate, options, &alone);
+    if (!alone.Passed() && IsSpareAuthority(certificate, material, materials)) {
+      Add(report, Level::kWarning, subject,
+          "is not valid, but no certificate in the bundle depends on it");
+      continue;
+    }
     CheckTimes(subject, certificate, options, report);
     if (!IsAuthority(certificate)) CheckIssuer(subject, certificate, materials, report);
   }

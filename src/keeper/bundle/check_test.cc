@@ -201,6 +201,21 @@ class CheckTest : public testing::Test {
   CheckOptions options_;
 };
 
+TEST_F(CheckTest, AnExpiredRootInAListFailsOnlyIfSomethingDependsOnIt) {
+  EVP_PKEY* const spare = other_key_.get();
+  Set("pki/ca.crt", Ca({}) + Ca({.key = spare, .issuer_key = spare, .to = kNow - 1}));
+  EXPECT_THAT(Failures(), IsEmpty());
+  EXPECT_EQ(Run().first_expiry_days, 300);
+  Set("pki/ca.crt", Ca({.to = kNow - 1}) + Ca({.key = spare, .issuer_key = spare}));
+  EXPECT_THAT(Failures(), Contains(HasSubstr("expired")));
+}
+
+TEST_F(CheckTest, TheSchedulersConfigurationMustBeThere) {
+  Set("manifests/kube-scheduler.yaml",
+      "kind: Pod\nspec:\n  containers:\n  - command: [kube-scheduler, --config=/srv/s.yaml]\n");
+  EXPECT_THAT(Run().missing, testing::ElementsAre("/srv/s.yaml"));
+}
+
 TEST_F(CheckTest, AllIsWell) {
   const Report report = Run();
   EXPECT_TRUE(report.Passed());

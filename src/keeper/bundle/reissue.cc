@@ -5,6 +5,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include <algorithm>
 #include <chrono>
 #include <memory>
 #include <string_view>
@@ -79,6 +80,11 @@ absl::StatusOr<bool> RenameSubject(X509* certificate, const Reissue& reissue) {
   return true;
 }
 
+bool ExpiresBy(const X509* certificate, base::Duration time) {
+  time_t seconds = std::chrono::duration_cast<std::chrono::seconds>(time).count();
+  return X509_cmp_time(X509_get0_notAfter(certificate), &seconds) < 0;
+}
+
 absl::StatusOr<std::string> SignAnew(X509* certificate, EVP_PKEY* key, base::Duration now) {
   time_t seconds = std::chrono::duration_cast<std::chrono::seconds>(now).count();
   const Owned<BIGNUM, BN_free> serial(BN_new());
@@ -110,20 +116,25 @@ absl::StatusOr<std::string> ReissueCertificate(const std::string& text, const Re
   const Certificate renamed(X509_dup(original));
   ASSIGN_OR_RETURN(const bool alternatives, RenameAlternatives(renamed.get(), reissue));
   ASSIGN_OR_RETURN(const bool subject, RenameSubject(renamed.get(), reissue));
-  if (!alternatives && !subject) return text;
+  const bool moves = alternatives || subject;
+  if (!moves && !(reissue.renew && ExpiresBy(original, reissue.now + std::chrono::hours(24))))
+    return text;
   for (const std::string& authority : reissue.authorities) {
     const Pem ca = ParsePem(authority);
     const bool issued =
         ca.private_key != nullptr && X509_verify(original, ca.private_key.get()) == 1;
     ERR_clear_error();
-    if (!issued) continue;
+    const auto expired = [&](const Certificate& one) { return ExpiresBy(one.get(), reissue.now); };
+    if (!issued || std::ranges::all_of(ca.certificates, expired)) continue;
     ASSIGN_OR_RETURN(const std::string pem,
                      SignAnew(renamed.get(), ca.private_key.get(), reissue.now));
     return text.substr(0, begin) + pem + text.substr(after);
   }
+  if (!moves && !ExpiresBy(original, reissue.now)) return text;
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                          "it names the old host, and the bundle lacks the key of its CA ({}): put "
-                          "a certificate and key for this host there",
+                          "it {}, and its CA ({}) has expired or its key is not at hand: put a "
+                          "certificate and key for this host there",
+                          moves ? "names the old host" : "has expired",
                           NameText(X509_get_issuer_name(original)));
 }
 

@@ -1,4 +1,4 @@
-// Issues a certificate anew for another host. Thread-safe.
+// Issues a certificate anew for another host, or because it has expired. Thread-safe.
 #pragma once
 
 #include <map>
@@ -15,11 +15,12 @@ struct Reissue {
   std::map<std::string, std::string> names;
   std::vector<std::string> authorities;  // PEM texts, each with a certificate and its key
   base::Duration now{0};
+  bool renew = false;  // also if it expires within a day
 };
 
 // `text` with its first certificate replaced by one that has the new names, the same key, and a
 // year to live. Unchanged if it has no certificate, or that of a CA, or none of the old names.
-// FailedPrecondition if none of the authorities issued it.
+// FailedPrecondition if none of the authorities issued it, or that one has expired too.
 absl::StatusOr<std::string> ReissueCertificate(const std::string& text, const Reissue& reissue);
 
 }  // namespace bundle

@@ -165,6 +165,9 @@ absl::StatusOr<ControlPlane> FindControlPlane(base::Files& files, const std::str
     std::string path = base::JoinPath(plane->kubelet_folder, name);
     if (base::Exists(files, path)) paths.push_back(std::move(path));
   }
+  for (const char* extra : kKubeletExtraArguments) {
+    if (base::Exists(files, root + extra)) paths.push_back(root + extra);
+  }
   plane->paths = std::move(paths);
   return plane;
 }

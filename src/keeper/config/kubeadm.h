@@ -17,6 +17,10 @@ struct Mount {
   std::string container;
 };
 
+// Where Debian and RPM hosts have KUBELET_EXTRA_ARGS.
+inline constexpr const char* kKubeletExtraArguments[] = {"/etc/default/kubelet",
+                                                         "/etc/sysconfig/kubelet"};
+
 // Whether `path` is `folder` or below it.
 bool IsInside(std::string_view path, std::string_view folder);
 

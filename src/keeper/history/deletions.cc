@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/status.h"
+#include "catalog/breaks.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "changes/archive.h"
@@ -71,6 +72,10 @@ class DeletionFinder {
       timeline_ = point.timeline;
       at = point.revision;
     }
+    if (!request_.until.empty()) {
+      ASSIGN_OR_RETURN(until_, ParseRangeEnd(context_, request_.until, "--until"));
+      if (request_.timeline.empty()) TakeTimelineOfUntil();
+    }
     ASSIGN_OR_RETURN(filter_, reader_.Resolve(request_.query, timeline_));
     RETURN_IF_ERROR(SetSelection());
     const bool by_name = found_.selection.by_name;
@@ -96,6 +101,15 @@ class DeletionFinder {
                      {.at = typed,
                       .timeline = typed == "latest" ? timeline_.Name() : request_.timeline,
                       .flag = flag});
+  }
+
+  // A range that ends before a recovery lies in an earlier timeline.
+  void TakeTimelineOfUntil() {
+    const auto* const time = std::get_if<catalog::Time>(&until_);
+    if (time == nullptr) return;
+    for (const catalog::TimelineWindows& one : catalog::FindWindows(backups_.inventory())) {
+      if (!one.windows.empty() && one.windows.front().from <= *time) timeline_ = one.timeline;
+    }
   }
 
   absl::Status SetSelection() {
@@ -274,9 +288,21 @@ class DeletionFinder {
     }
 
     ASSIGN_OR_RETURN(const std::vector<restore::Change> changes, ChangesOf(key, at));
+    // What was deleted before a recovery is in no later timeline.
+    const std::vector<catalog::Timeline>& all = backups_.inventory().timelines;
+    for (auto earlier = std::ranges::find(all, timeline_);
+         changes.empty() && at == 0 && request_.timeline.empty() && earlier != all.begin();) {
+      if (catalog::IsUnaccepted(backups_.inventory(), *--earlier) ||
+          catalog::OutlivedBy(backups_.inventory(), timeline_).contains(earlier->Name()))
+        continue;
+      timeline_ = *earlier;
+      context_.messages.Note(
+          fmt::format("looking for {} in the earlier timeline {}", name, timeline_.Name()));
+      return FindNamed(key, at);
+    }
     if (changes.empty()) {
       const std::string what = at == 0 ? name : fmt::format("{} up to revision {}", name, at);
-      if (backups_.inventory().timelines.size() > 1) {
+      if (all.size() > 1 && (at != 0 || !request_.timeline.empty())) {
         return Failure(
             kUsage,
             fmt::format("timeline {} holds no version of {}: check the name and --namespace. For "
@@ -459,7 +485,7 @@ class DeletionFinder {
       context_.messages.Note(end);
       return range;
     }
-    ASSIGN_OR_RETURN(const catalog::Target to, ParseRangeEnd(context_, request_.until, "--until"));
+    const catalog::Target& to = until_;
     if (const auto* revision = std::get_if<int64_t>(&to)) {
       if (*revision > range.last) context_.messages.Warn(end + ": run again in a moment");
       range.last = std::min(range.last, *revision);
@@ -565,6 +591,7 @@ class DeletionFinder {
   ObjectReader& reader_;
   const undelete::Reader read_;
   UndeleteResult* const result_;
+  catalog::Target until_;
   std::map<kube::ObjectKey, std::vector<int64_t>> removals_;  // of objects with data, in a range
   Deletions found_;
   catalog::Timeline& timeline_ = found_.timeline;

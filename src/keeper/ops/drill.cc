@@ -156,8 +156,14 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   const auto picked = restore::PickBundle(inventory, ThisHostOf(context));
   const std::vector<catalog::HostBundles> hosts = restore::HostsNewestFirst(inventory);
   if (!hosts.empty()) {
-    const restore::HostBundle files =
+    restore::HostBundle files =
         restore::ReadHostBundle(fetcher, picked.ok() ? picked->host : hosts.front(), point);
+    // The host of an external etcd member has no encryption configuration.
+    const bool keyless = FindBundle(inventory, files.name)->encryptions->size() == 1;
+    for (size_t i = 0; keyless && !files.undecryptable.empty() && i < hosts.size(); ++i) {
+      restore::HostBundle other = restore::ReadHostBundle(fetcher, hosts[i], point);
+      if (other.unread.empty() && other.undecryptable.empty()) files = std::move(other);
+    }
     ASSIGN_OR_RETURN(options.bundle_tar, fetcher.FetchBytes(*FindBundle(inventory, files.name)));
   }
 

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <sstream>
 
 #include "base/status.h"
 #include "client/methods.h"
@@ -130,6 +131,31 @@ std::vector<std::string> MemberEndpoints(repository::Environment env,
     }
   }
   return all.endpoints;
+}
+
+bool HasEncryptedSecrets(repository::Environment env, const config::Cluster& cluster) {
+  const auto opened = repository::OpenCluster(env, cluster);
+  if (!opened.ok()) return false;
+  etcdserverpb::RangeRequest request;
+  request.set_key("/registry/secrets/");
+  request.set_range_end("/registry/secrets0");
+  request.set_limit(20);
+  const auto read = (*opened)->any().Call(client::kRange, request, {.timeout = kDiscoveryTimeout});
+  return read.ok() && std::any_of(read->kvs().begin(), read->kvs().end(), [](const auto& kv) {
+           return kv.value().starts_with("k8s:enc:");
+         });
+}
+
+std::vector<std::string> EarlierRecipients(base::Files& files, const std::string& dir) {
+  std::vector<std::string> recipients;
+  if (base::Exists(files, base::JoinPath(dir, "recovery-identity")) ||
+      !base::Exists(files, base::JoinPath(dir, "identity")))
+    return recipients;
+  std::istringstream words(base::ReadFile(files, base::JoinPath(dir, "join-command")).value_or(""));
+  for (std::string word; words >> word;) {
+    if (word == "--recipient" && words >> word) recipients.push_back(word);
+  }
+  return recipients;
 }
 
 bool HasMemberAt(repository::Environment env, const config::Cluster& cluster,

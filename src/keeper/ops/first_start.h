@@ -42,6 +42,13 @@ absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::str
 std::vector<std::string> MemberEndpoints(repository::Environment env,
                                          const config::Cluster& cluster);
 
+// Whether the cluster responds, and one of Kubernetes' first Secrets is encrypted.
+bool HasEncryptedSecrets(repository::Environment env, const config::Cluster& cluster);
+
+// If an earlier `init` in `dir` made a recovery identity that has since been moved away: the
+// recipients that it set up beside the host's own.
+std::vector<std::string> EarlierRecipients(base::Files& files, const std::string& dir);
+
 // Whether the cluster responds, and lists a member with this peer URL.
 bool HasMemberAt(repository::Environment env, const config::Cluster& cluster,
                  const std::string& peer_url);

@@ -52,7 +52,9 @@ std::string DaemonPath(Daemon daemon, const std::string& root) {
 // Completes `first` with the keys.
 absl::StatusOr<FirstKeys> AddKeys(repository::Environment env, const InitRequest& request,
                                   const std::string& dir, FirstConfig* first) {
-  KeySources sources{.recovery = request.recipients.empty()};
+  const std::vector<std::string> others =
+      request.recipients.empty() ? EarlierRecipients(env.files, dir) : request.recipients;
+  KeySources sources{.recovery = others.empty()};
   if (!request.join.empty()) {
     const auto shared = KeysToJoin(env, request.join, *first);
     if (!shared.ok()) return base::Annotate(shared.status(), "--join");
@@ -61,7 +63,7 @@ absl::StatusOr<FirstKeys> AddKeys(repository::Environment env, const InitRequest
   ASSIGN_OR_RETURN(FirstKeys keys, EnsureKeys(env, dir, sources));
   std::vector<std::string> recipients = {keys.identity.public_key};
   if (sources.recovery) recipients.push_back(keys.recovery.public_key);
-  for (const std::string& given : request.recipients) {
+  for (const std::string& given : others) {
     if (std::ranges::count(recipients, given) == 0) recipients.push_back(given);
   }
   first->config.encryption = {.recipients = recipients, .identity_file = keys.identity.path};
@@ -278,6 +280,11 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
   if (!keys.ok()) return WithExit(kKey, keys.status());
   result.keys = *keys;
   CheckResult own_checks;
+  if (request.recipients.empty() && keys->recovery.path.empty()) {
+    own_checks.Warning("keys",
+                       "the recovery identity of the earlier `init` stays in use, and the new kit "
+                       "lacks it: keep the kit that you stored then");
+  }
   for (config::Store& store : first->config.stores) {
     RETURN_IF_ERROR(
         WithExit(kKey, AddS3Credentials(env.files, request.daemon, dir, &store, own_checks)));
@@ -311,6 +318,13 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
   result.checks = Check(
       env, config, {.clusters = {&config.clusters.front()}, .config_warnings = loaded->warnings});
   result.checks.Append(own_checks);
+  if (result.checks.outcome().ok() && !first->plane.has_value() &&
+      HasEncryptedSecrets(env, config.clusters.front())) {
+    result.checks.Warning(
+        "bundle",
+        "Secrets are encrypted, and this host has no API server: run the join command on a control "
+        "plane node too, with --host-root /, or no backup has their keys");
+  }
   if (result.checks.outcome().ok()) CheckOtherKeepers(env, request, config, &result);
   if (!result.checks.outcome().ok()) {
     result.outcome = Failure(

@@ -90,7 +90,7 @@ class RecoveryRun {
         .members = recover::MembersAsFound(seen_, roster)});
     WarnOfReturned(report.members);
     recover::CheckCluster(fleet_, report.members, roster.cluster_id, seen_.known.revision,
-                          catalog::Time(0), OnCheck());
+                          recover::Journal(), OnCheck());
     report.rto = clock_.Wall() - began;
     Record(report);
     return absl::OkStatus();
@@ -257,10 +257,17 @@ class RecoveryRun {
                         .waited_for_services = executed.waited_for_services});
     request_.progress(fmt::format("[{0}/{0}] Check the cluster", plan.steps.size() + 1));
     recover::CheckCluster(fleet_, plan.members, plan.journal.cluster_id, seen_.known.revision,
-                          plan.journal.began, OnCheck());
+                          plan.journal, OnCheck());
     report.rto = clock_.Wall() - plan.journal.began;
     recover::CheckKeepers(fleet_, plan.members, context_.cluster.name, executed.keepers, OnCheck());
     FindNewSigners();
+    if (!result_.new_signers.empty()) {
+      context_.messages.Note(
+          fmt::format("so that the new keepers can read the earlier backups, run this on one of "
+                      "their hosts, with a copy of the recovery kit or identity: engram-keeper "
+                      "keys rewrap {} --yes --identity FILE",
+                      context_.cluster.name));
+    }
     Record(report);
     if (!report.Passed()) return absl::OkStatus();
     result_.outcome = RecoveryFailure(recover::Finish(fleet_, &plan));

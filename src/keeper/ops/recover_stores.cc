@@ -4,6 +4,7 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <set>
 #include <variant>
 
 #include "agent/ended_timelines.h"
@@ -12,8 +13,11 @@
 #include "base/time_text.h"
 #include "catalog/breaks.h"
 #include "catalog/bundles.h"
+#include "catalog/coverage.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
+#include "events/segment.h"
+#include "mvcc/key_value.h"
 #include "ops/import.h"
 #include "ops/remains.h"
 #include "ops/survey.h"
@@ -118,6 +122,39 @@ std::vector<recover::Bundle> NewestBundles(const Context& context, const Backups
                     fmt::join(closed, ", ")));
   }
   return bundles;
+}
+
+// The nodes that renewed their leases in the last half minute of the archive.
+std::vector<std::string> LastLiveNodes(const Context& context, const Backups& backups) {
+  constexpr std::string_view kLeases = "/registry/leases/kube-node-lease/";
+  const catalog::Parts parts =
+      catalog::PartsOf(backups.inventory(), TrustedTimeline(backups.inventory()));
+  catalog::Time since{0};
+  for (const catalog::Object* segment : parts.segments)
+    since = std::max(since, segment->last_seen.to);
+  since -= std::chrono::seconds(30);
+
+  std::set<std::string> names;
+  const auto note = [&](const events::RevisionView& revision) -> absl::Status {
+    for (const events::EventView& event : revision.events) {
+      ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(event.key_value));
+      if (revision.seen_to >= since && !event.tombstone && kv.key.starts_with(kLeases))
+        names.emplace(kv.key.substr(kLeases.size()));
+    }
+    return absl::OkStatus();
+  };
+  RecordingFetcher fetcher(context, backups);
+  for (const catalog::Object* segment : parts.segments) {
+    if (segment->last_seen.to < since) continue;
+    const absl::StatusOr<std::string> bytes = fetcher.FetchBytes(*segment);
+    const absl::Status read =
+        bytes.ok() ? events::ReadSegment(*bytes, note).status() : bytes.status();
+    if (read.ok()) continue;
+    context.messages.Warn(fmt::format(
+        "nodes that joined after the restore point may not be named: {}", base::Message(read)));
+    break;
+  }
+  return {names.begin(), names.end()};
 }
 
 std::string BucketCredentials(const Context& context, const config::Store& store) {
@@ -244,7 +281,9 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
   journal.source = "the backups";
   journal.lost = stored.lost;
   AddKeys(plan);
-  return absl::OkStatus();
+  if (!rolls_back_ || !plan->members.front().setup.api_server.has_value()) return absl::OkStatus();
+  if (journal.nodes.empty()) journal.nodes = LastLiveNodes(context_, backups_);
+  return AllowPlainText(plan);
 }
 
 absl::StatusOr<recover::StoredPoint> RecoveryPoint::Find() {
@@ -301,6 +340,27 @@ void RecoveryPoint::AddKeys(recover::Plan* plan) const {
   }
   needed.erase(std::string(catalog::kNoEncryption));
   recover::AddDecryptionKeys(needed, bundles, plan);
+}
+
+// By the last bundle before the restore point, or else the first one after it.
+absl::Status RecoveryPoint::AllowPlainText(recover::Plan* plan) const {
+  const auto distance = [&](const catalog::Object* one) {
+    const base::Duration after = catalog::SeenOf(*one).to - point_->seen.to;
+    return std::pair(after > base::Duration(0), std::chrono::abs(after));
+  };
+  std::vector<const catalog::Object*> all;
+  for (const catalog::HostBundles& host : catalog::BundlesByHost(backups_.inventory()))
+    all.insert(all.end(), host.all.begin(), host.all.end());
+  std::ranges::sort(all, {}, distance);
+  all.resize(std::min(all.size(), kBundlesTriedMax));
+  RecordingFetcher fetcher(context_, backups_);
+  for (const catalog::Object* object : all) {
+    const auto files = FetchBundleFiles(fetcher, *object);
+    if (files.ok() && recover::SetupOf(*files).api_server.has_value())
+      return recover::AllowPlainText(*files, plan);
+  }
+  plan->warnings.emplace_back("no bundle shows how values were encrypted at the restore point");
+  return absl::OkStatus();
 }
 
 uint64_t RecoveryPoint::db_bytes() const {

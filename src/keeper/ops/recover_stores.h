@@ -37,6 +37,7 @@ class RecoveryPoint {
  private:
   absl::StatusOr<recover::StoredPoint> Find();
   void AddKeys(recover::Plan* plan) const;
+  absl::Status AllowPlainText(recover::Plan* plan) const;
 
   const Context& context_;
   Backups& backups_;

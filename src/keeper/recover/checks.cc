@@ -14,6 +14,7 @@
 #include "drill/kube.h"
 #include "drill/kube_api.h"
 #include "kube/object.h"
+#include "recover/equip.h"
 #include "text/format.h"
 #include "undelete/kubeconfig.h"
 #include "web/client.h"
@@ -116,9 +117,12 @@ absl::Status CheckWrite(const drill::KubeApi& api, const std::string& name) {
 }
 
 absl::StatusOr<Response> CheckThrough(const absl::StatusOr<MemberClient>& client,
-                                      uint64_t cluster_id) {
-  auto response = client.ok() ? client->Query() : client.status();
+                                      uint64_t cluster_id, bool explain) {
+  RETURN_IF_ERROR(client.status());
+  auto response = client->Query();
   if (!response.ok()) {
+    if (const std::string why = explain ? client->WhyShutOut(response.status()) : ""; !why.empty())
+      return absl::UnavailableError("its member cannot be asked: " + why);
     return base::MakeStatus(absl::StatusCode::kUnavailable,
                             "its member does not respond ({}): read its log",
                             absl::StatusCodeToString(response.status().code()));
@@ -206,7 +210,7 @@ class Checker {
     });
   }
 
-  void CheckKubernetes(const std::vector<const Member*>& servers, catalog::Time began) const {
+  void CheckKubernetes(const std::vector<const Member*>& servers, const Journal& journal) const {
     std::vector<absl::StatusOr<ApiClient>> clients;
     std::set<std::string> controllers;
     for (const Member* member : servers) {
@@ -240,7 +244,7 @@ class Checker {
     });
     Run("nodes", [&]() -> absl::StatusOr<std::string> {
       RETURN_IF_ERROR(nodes.status());
-      return CheckNodes(api, *nodes, servers, began);
+      return CheckNodes(api, *nodes, servers, journal);
     });
   }
 
@@ -258,11 +262,11 @@ class Checker {
 
   absl::StatusOr<std::string> CheckNodes(const drill::KubeApi& api, const Renewals& before,
                                          const std::vector<const Member*>& servers,
-                                         catalog::Time began) const {
+                                         const Journal& journal) const {
     ASSIGN_OR_RETURN(const std::vector<json> nodes, api.List("/api/v1/nodes"));
-    std::set<std::string> names, down;
+    std::set<std::string> names, down, lost(journal.nodes.begin(), journal.nodes.end());
     for (const json& node : nodes) {
-      (WasDownBefore(node, began) ? down : names).insert(TextAt(node, "metadata.name"));
+      (WasDownBefore(node, journal.began) ? down : names).insert(TextAt(node, "metadata.name"));
     }
     for (const Member* member : servers) {
       names.insert(member->node);
@@ -274,6 +278,14 @@ class Checker {
                          "check that their kubelets reach the control plane's endpoint, or delete "
                          "the nodes that are gone");
     }));
+    for (const Seat& seat : journal.retired) lost.erase(seat.name);
+    std::erase_if(lost,
+                  [&](const auto& name) { return names.contains(name) || down.contains(name); });
+    if (!lost.empty()) {
+      return absl::NotFoundError(SomeOf(lost) +
+                                 " joined after the restore point: restart the kubelet there, so "
+                                 "that it registers again, and repeat this command");
+    }
     const std::string seen = fmt::format("{} renew their leases", names.size());
     if (down.empty()) return seen;
     return fmt::format("{}; not checked, because down before the recovery: {}", seen, SomeOf(down));
@@ -315,6 +327,30 @@ json NodePatch(const json& old_node, const json& node) {
           {"spec", {{"taints", taints}}}};
 }
 
+// Without a controlPlaneEndpoint, kubeadm has put the first node's address into these.
+absl::Status CorrectEndpoint(const drill::KubeApi& api, const Seat& seat, const Renames& moved,
+                             absl::FunctionRef<void(const std::string&)> note) {
+  for (const auto& [name, key] :
+       {std::pair("kube-public/configmaps/cluster-info", "kubeconfig"),
+        std::pair("kube-system/configmaps/kube-proxy", "kubeconfig.conf")}) {
+    const std::string path = std::string("/api/v1/namespaces/") + name;
+    ASSIGN_OR_RETURN(const drill::KubeApi::Answer found, api.Ask(path));
+    if (found.status == 404) continue;
+    ASSIGN_OR_RETURN(const json map, api.Get(path));
+    const json& data = At(map, "data");
+    if (!data.contains(key) || !data[key].is_string()) continue;
+    const std::string text = WithAddresses(data[key].get<std::string>(), moved);
+    if (data[key] != text) RETURN_IF_ERROR(api.Patch(path, {{"data", {{key, text}}}}));
+    // Also if an attempt that was cut off has corrected it.
+    const bool names_it = WithAddresses(text, {{HostOf(seat.peer_urls), ""}}) != text;
+    if (!names_it || !path.ends_with("/kube-proxy")) continue;
+    RETURN_IF_ERROR(
+        api.Erase("/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-proxy"));
+    note("kube-proxy is restarted with its new address; put that into each worker's kubelet.conf");
+  }
+  return absl::OkStatus();
+}
+
 absl::Status IsProtected(const Tunnel& tunnel, web::Client& client, const std::string& cluster) {
   const auto page = client.Send({.url = "http://" + tunnel.address() + "/metrics"});
   if (!page.ok()) return absl::UnavailableError("its keeper does not respond: read its log");
@@ -327,7 +363,8 @@ absl::Status IsProtected(const Tunnel& tunnel, web::Client& client, const std::s
 
 absl::StatusOr<Response> CheckMember(const Fleet& fleet, const Member& member,
                                      uint64_t cluster_id) {
-  return CheckThrough(fleet.Connect(member.destination, member.setup, member.files), cluster_id);
+  return CheckThrough(fleet.Connect(member.destination, member.setup, member.files), cluster_id,
+                      /*explain=*/false);
 }
 
 std::vector<absl::StatusOr<Response>> CompareServing(const Fleet& fleet,
@@ -341,7 +378,7 @@ std::vector<absl::StatusOr<Response>> CompareServing(const Fleet& fleet,
       responses[i] = absl::UnavailableError(member.found);
     } else {
       clients[i] = fleet.Connect(member.destination, member.setup, member.files);
-      responses[i] = CheckThrough(clients[i], cluster_id);
+      responses[i] = CheckThrough(clients[i], cluster_id, /*explain=*/true);
     }
     return absl::OkStatus();
   });
@@ -390,6 +427,12 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
     return name.empty() || std::ranges::count(plan.members, name, &Member::node) > 0;
   });
 
+  Renames moved = MovedAddresses(plan.members);
+  std::erase_if(moved,
+                [&](const auto& one) { return one.second != HostOf(member.seat.peer_urls); });
+  if (!moved.empty())
+    RETURN_IF_ERROR(
+        fleet.Await([&] { return CorrectEndpoint(client.api, member.seat, moved, note); }));
   return fleet.Await([&]() -> absl::Status {
     ASSIGN_OR_RETURN(const json node, client.api.Get(path(member.node)));
     ASSIGN_OR_RETURN(const std::vector<json> nodes, client.api.List("/api/v1/nodes"));
@@ -417,7 +460,7 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
 }
 
 void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
-                  int64_t stored_revision, catalog::Time began, const OnCheck& on_check) {
+                  int64_t stored_revision, const Journal& journal, const OnCheck& on_check) {
   const Checker checker(fleet, on_check);
   std::vector<const Member*> all, servers;
   for (const Member& member : members) {
@@ -426,7 +469,7 @@ void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64
   }
   const bool healthy =
       checker.Run("members", [&] { return CheckMembers(fleet, all, cluster_id, stored_revision); });
-  if (healthy && !servers.empty()) checker.CheckKubernetes(servers, began);
+  if (healthy && !servers.empty()) checker.CheckKubernetes(servers, journal);
 }
 
 void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,

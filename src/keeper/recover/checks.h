@@ -30,17 +30,18 @@ absl::Status DataFault(const Response& response);
 absl::Status AwaitApiServer(const Fleet& fleet, const Member& member);
 
 // Gives the member's Node the labels and taints of the one that it replaces, and deletes the Nodes
-// of hosts that are gone.
+// of hosts that are gone. Corrects the ConfigMaps that have its old address as the API server's.
 absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member,
                        absl::FunctionRef<void(const std::string&)> note);
 
 using OnCheck = std::function<void(const drill::Phase&)>;
 // The members, their lists of voters and their hashes; then, if they have API servers: ready,
 // Secrets, custom resources, a write, and the leases of the controllers and of the nodes. Each
-// waits for at most the fleet's timeout. Workers that Kubernetes had given up before `began` are
-// not waited for. The members must have reached `stored_revision`.
+// waits for at most the fleet's timeout. Workers that Kubernetes had given up before the `journal`
+// began are not waited for, and those of its nodes that the data lacks fail the check. The members
+// must have reached `stored_revision`.
 void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
-                  int64_t stored_revision, catalog::Time began, const OnCheck& on_check);
+                  int64_t stored_revision, const Journal& journal, const OnCheck& on_check);
 
 // Until every keeper says that the cluster is protected. `started` is why one could not be.
 void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,

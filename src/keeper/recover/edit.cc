@@ -109,9 +109,10 @@ absl::StatusOr<std::string> WithNewCertificate(const std::string& text,
 }
 
 bool MayNameAddresses(const std::string& path) {
-  return std::ranges::any_of(
-      std::initializer_list<std::string_view>{".yaml", ".yml", ".json", ".conf", ".env"},
-      [&](std::string_view ending) { return path.ends_with(ending); });
+  return IsKubeletArguments(path) ||
+         std::ranges::any_of(
+             std::initializer_list<std::string_view>{".yaml", ".yml", ".json", ".conf", ".env"},
+             [&](std::string_view ending) { return path.ends_with(ending); });
 }
 
 }  // namespace
@@ -181,7 +182,7 @@ absl::StatusOr<FileSet> Readdress(FileSet files, const Move& move) {
     if (!issued.ok()) return base::Annotate(issued.status(), path);
     file.content = MayNameAddresses(path) ? WithAddresses(*issued, addresses) : *issued;
     if (move.from_name == move.to_name) continue;
-    if (path == kKubeletFlags) {
+    if (IsKubeletArguments(path)) {
       file.content = WithAddresses(file.content, {{"--hostname-override=" + move.from_name,
                                                    "--hostname-override=" + move.to_name}});
     } else if (RunningPath(path) == setup.Definition()) {
@@ -199,35 +200,25 @@ absl::StatusOr<FileSet> Readdress(FileSet files, const Move& move) {
   return files;
 }
 
-absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std::string& other) {
-  ASSIGN_OR_RETURN(json ours, ParseDocument(config));
-  ASSIGN_OR_RETURN(json theirs, ParseDocument(other));
-  json* const rules = ListAt(ours, "resources");
-  json* const more_rules = ListAt(theirs, "resources");
-  if (rules == nullptr || more_rules == nullptr) {
-    return absl::InvalidArgumentError("it is no encryption configuration");
-  }
-  for (json& more : *more_rules) {
-    if (ListAt(more, "providers") == nullptr) continue;
-    const auto rule = std::find_if(rules->begin(), rules->end(), [&](json& one) {
-      return ListAt(one, "providers") != nullptr && one["resources"] == more["resources"];
-    });
-    if (rule == rules->end()) {
-      rules->push_back(more);
-      continue;
-    }
-    json& providers = (*rule)["providers"];
-    for (const json& provider : more["providers"]) {
-      // The API server refuses two KMS providers of one name.
-      const json::json_pointer name("/kms/name");
-      const auto same = [&](const json& one) {
-        return one == provider ||
-               (one.contains(name) && provider.contains(name) && one[name] == provider[name]);
-      };
-      if (std::none_of(providers.begin(), providers.end(), same)) providers.push_back(provider);
+absl::StatusOr<std::string> Renewed(const FileSet& files, const std::string& path,
+                                    base::Duration now) {
+  return WithNewCertificate(ContentOf(files, path),
+                            {.authorities = AuthoritiesIn(files), .now = now, .renew = true});
+}
+
+bool DropProviderId(FileSet* files) {
+  bool dropped = false;
+  for (auto& [path, file] : *files) {
+    std::string& text = file.content;
+    const bool flags = IsKubeletArguments(path);
+    if (!flags && base::DirName(path) != base::DirName(kKubeletConfig)) continue;
+    const std::string_view name = flags ? "--provider-id" : "\nproviderID:";
+    for (size_t at = text.find(name); at != std::string::npos; at = text.find(name)) {
+      text.erase(at, text.find_first_of(flags ? " \"'\n" : "\n", at + name.size() + 1) - at);
+      dropped = true;
     }
   }
-  return DocumentText(ours, config);
+  return dropped;
 }
 
 }  // namespace recover

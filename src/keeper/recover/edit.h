@@ -1,5 +1,6 @@
-// Changes to a host's configuration files: other flags, addresses, names and keys. A file that is
-// rewritten as a whole loses its comments. Thread-safe; pure, but for certificates' serial numbers.
+// Changes to a host's configuration files: other flags, addresses, names and certificates. A file
+// that is rewritten as a whole loses its comments. Thread-safe; pure, but for certificates' serial
+// numbers.
 #pragma once
 
 #include <map>
@@ -41,7 +42,11 @@ struct Move {
 // keeper's configuration is left as it is.
 absl::StatusOr<FileSet> Readdress(FileSet files, const Move& move);
 
-// An encryption configuration that also decrypts with the providers of `other`.
-absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std::string& other);
+// The file with a new certificate if its own has expired, or is about to. Errors as Readdress's.
+absl::StatusOr<std::string> Renewed(const FileSet& files, const std::string& path,
+                                    base::Duration now);
+
+// Removes the cloud's id of the old machine from the kubelet's files. Returns whether they had one.
+bool DropProviderId(FileSet* files);
 
 }  // namespace recover

@@ -11,6 +11,7 @@
 #include "bundle/check.h"
 #include "config/units.h"
 #include "recover/edit.h"
+#include "recover/encryption.h"
 #include "restore/members.h"
 
 namespace recover {
@@ -22,17 +23,23 @@ bool LacksAddress(const Host& host, const std::string& address) {
          std::ranges::count(host.addresses, address) == 0;
 }
 
-// The one by which the operator named the host, else its first of the old one's family.
+// How many leading parts two addresses share, from two (a /16 of IPv4) to three; else 0.
+int Nearness(const std::string& a, const std::string& b) {
+  const auto parts = std::count_if(a.begin(), std::ranges::mismatch(a, b).in1,
+                                   [](char c) { return c == '.' || c == ':'; });
+  return parts < 2 ? 0 : std::min(static_cast<int>(parts), 3);
+}
+
+// One in the old one's network, else that by which the operator named the host, else the first.
 std::string NewAddress(const Host& host, const std::string& destination, const std::string& old) {
   const std::string named = destination.substr(destination.rfind('@') + 1);
   const auto is_v6 = [](const std::string& one) { return one.find(':') != std::string::npos; };
-  std::string first;
-  for (const std::string& address : host.addresses) {
-    if (is_v6(address) != is_v6(old)) continue;
-    if (address == named) return address;
-    if (first.empty()) first = address;
-  }
-  return first;
+  std::vector<std::string> family = host.addresses;
+  std::erase_if(family, [&](const std::string& one) { return is_v6(one) != is_v6(old); });
+  const auto best = std::ranges::max_element(family, {}, [&](const std::string& one) {
+    return std::pair(Nearness(one, old), one == named);
+  });
+  return best == family.end() ? "" : *best;
 }
 
 // Certificates may be added to a CA's file while it is rotated.
@@ -59,20 +66,17 @@ bool HasPath(const FileSet& files, const std::string& path) {
   return files.contains(path) || (below != files.end() && below->first.starts_with(path + "/"));
 }
 
-Renames MovedAddresses(const std::vector<Member>& members) {
-  Renames moved;
-  for (const Member& member : members) {
-    for (const std::string& address : member.seat.former_addresses) {
-      moved[address] = HostOf(member.seat.peer_urls);
-    }
-  }
-  for (const Member& member : members) moved.erase(HostOf(member.seat.peer_urls));
-  return moved;
-}
-
 void Install(const Put& put, Member* member) {
   member->files[put.path] = put.file;
   member->install.push_back(put);
+}
+
+// Of a file that the member has or gets. A link becomes a file.
+void Rewrite(const std::string& path, const std::string& content, Member* member) {
+  File file = member->files.at(path);
+  file.content = content;
+  if (!std::exchange(file.link, "").empty()) file.mode = 0600;
+  Install({path, file, /*replace=*/true}, member);
 }
 
 // A manifest is held until its member is started.
@@ -99,6 +103,40 @@ absl::Status TurnOffForceNewCluster(Member* member, Plan* plan) {
   return absl::OkStatus();
 }
 
+// The kubelet's package brings a file for extra arguments that has none.
+bool IsPlaceholder(const std::string& path, const File& file) {
+  return IsKubeletArguments(path) &&
+         std::ranges::all_of(bundle::ParseEnvironmentFile(file.content),
+                             [](const bundle::Assignment& one) { return one.value.empty(); });
+}
+
+// Only certificates that the host's programs use: another may have been meant to expire.
+absl::Status RenewCertificates(catalog::Time now, Member* member, Plan* plan) {
+  const std::set<std::string> needed = NeededPaths(member->files);
+  std::set<std::string> paths = needed;
+  paths.insert({"/etc/kubernetes/admin.conf", "/etc/kubernetes/kubelet.conf",
+                "/etc/kubernetes/pki/etcd/healthcheck-client.crt"});
+  for (const Put& put : member->install) {
+    if (put.path.starts_with("/var/lib/kubelet/pki/kubelet-client") && put.file.link.empty())
+      paths.insert(put.path);
+  }
+  if (const auto config = KeeperConfigOf(member->files, member->setup)) {
+    for (const config::Cluster& cluster : config->clusters) paths.insert(cluster.tls.cert_file);
+  }
+
+  for (const std::string& path : paths) {
+    if (!member->files.contains(path)) continue;
+    const absl::StatusOr<std::string> renewed = Renewed(member->files, path, now);
+    if (!renewed.ok() && needed.contains(path)) return base::Annotate(renewed.status(), path);
+    if (renewed.ok() && *renewed == ContentOf(member->files, path)) continue;
+    plan->warnings.push_back(fmt::format(
+        "{}: {}: {}", member->seat.name, path,
+        renewed.ok() ? "its certificate is renewed for a year" : base::Message(renewed.status())));
+    if (renewed.ok()) Rewrite(path, *renewed, member);
+  }
+  return absl::OkStatus();
+}
+
 // A manifest that the operator deleted stays deleted, unless the host has lost its member's too.
 void InstallMissing(const FileSet& files, bool bare, Member* member) {
   const Setup setup = SetupOf(files, member->seat.peer_urls);
@@ -110,6 +148,8 @@ void InstallMissing(const FileSet& files, bool bare, Member* member) {
     const bool is_manifest = base::BaseName(base::DirName(path)) == "manifests";
     if (path == setup.Definition() && bare) {
       InstallDefinition(setup, file, member);
+    } else if (bare && IsKubeletArguments(path) && !there.contains(path)) {
+      Install({path, file, /*replace=*/true}, member);
     } else if (HasPath(there, path) || HasPath(there, HeldPath(path))) {
       continue;
     } else if (!is_manifest) {
@@ -188,11 +228,8 @@ void UpdateEndpoints(const Plan& plan, Member* member) {
     }
   }
   const std::string before = ContentOf(member->files, path);
-  File file = member->files.at(path);
-  file.content = WithAddresses(before, endpoints);
-  if (file.content == before) return;
-  if (!std::exchange(file.link, "").empty()) file.mode = 0600;
-  Install({path, file, /*replace=*/true}, member);
+  if (const std::string after = WithAddresses(before, endpoints); after != before)
+    Rewrite(path, after, member);
 }
 
 Move MoveOf(const Observations& seen, const Bundle& bundle, const Member& member, const Plan& plan,
@@ -227,11 +264,21 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
   const bool untouched = member->treatment == Treatment::kKeep && !bare;
   const Bundle* const bundle = BundleFor(seen.known, seat);
   member->files = host.files;
+  if (bare)
+    std::erase_if(member->files,
+                  [](const auto& one) { return IsPlaceholder(one.first, one.second); });
   // Another member's files are for a host that has none of its own.
   if (bundle != nullptr && !untouched &&
       (bare || SameUrls(bundle->setup.member.peer_urls, seat.peer_urls))) {
-    ASSIGN_OR_RETURN(const FileSet files,
-                     Readdress(bundle->files, MoveOf(seen, *bundle, *member, *plan, request.now)));
+    const Move move = MoveOf(seen, *bundle, *member, *plan, request.now);
+    ASSIGN_OR_RETURN(FileSet files, Readdress(bundle->files, move));
+    const bool other_machine =
+        member->moves || move.from_address != move.to_address || move.from_name != move.to_name;
+    if (other_machine && DropProviderId(&files)) {
+      plan->warnings.push_back(seat.name +
+                               ": its kubelet does not get the old machine's providerID; set its "
+                               "own, unless the cloud controller does");
+    }
     InstallMissing(files, bare, member);
   }
 
@@ -267,6 +314,7 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
   }
   RETURN_IF_ERROR(TurnOffForceNewCluster(member, plan));
   RETURN_IF_ERROR(InstallKeeper(seen, request, bundle, member, plan));
+  RETURN_IF_ERROR(RenewCertificates(request.now, member, plan));
   // A host that has its member's definition has the rest as well, also after a kill.
   std::stable_partition(member->install.begin(), member->install.end(), [&](const Put& put) {
     return RunningPath(put.path) != setup.Definition();
@@ -281,6 +329,17 @@ std::vector<std::string> UndecryptableBy(const FileSet& files, const std::set<st
 }
 
 }  // namespace
+
+Renames MovedAddresses(const std::vector<Member>& members) {
+  Renames moved;
+  for (const Member& member : members) {
+    for (const std::string& address : member.seat.former_addresses) {
+      moved[address] = HostOf(member.seat.peer_urls);
+    }
+  }
+  for (const Member& member : members) moved.erase(HostOf(member.seat.peer_urls));
+  return moved;
+}
 
 Setup OwnSetup(const Host& host, const Seat& seat) {
   Setup own = SetupOf(host.files, seat.peer_urls);
@@ -347,6 +406,25 @@ absl::Status Equip(const Observations& seen, const Request& request, Plan* plan)
   return absl::OkStatus();
 }
 
+absl::Status AllowPlainText(const FileSet& then, Plan* plan) {
+  const std::optional<ApiServer> old = SetupOf(then).api_server;
+  for (Member& member : plan->members) {
+    const std::string path = member.setup.api_server.value_or(ApiServer()).encryption_config;
+    if (!old.has_value() || !member.files.contains(path)) continue;
+    const std::string config = ContentOf(member.files, path);
+    const auto both = WithPlainTextOf(config, ContentOf(then, old->encryption_config));
+    if (!both.ok()) return base::Annotate(both.status(), member.seat.name + ": " + path);
+    if (*both == config) continue;
+    Rewrite(path, *both, &member);
+    plan->warnings.push_back(
+        fmt::format("{}: {} gets the provider `identity`, since restored values may be in plain "
+                    "text: rewrite them, and remove it again",
+                    member.seat.name, path));
+  }
+  plan->steps = StepsOf(*plan);
+  return absl::OkStatus();
+}
+
 void AddDecryptionKeys(const std::set<std::string>& prefixes, const std::vector<FileSet>& bundles,
                        Plan* plan) {
   for (Member& member : plan->members) {
@@ -360,14 +438,11 @@ void AddDecryptionKeys(const std::set<std::string>& prefixes, const std::vector<
           WithProvidersOf(ContentOf(member.files, path), ContentOf(bundle, old->encryption_config));
       if (!both.ok()) continue;  // the warning below says what is lacking
       FileSet with = member.files;
-      with[path] = {.content = *both,
-                    .mode = with[path].mode & 0666,
-                    .user = with[path].user,
-                    .group = with[path].group};
+      with[path] = {.content = *both};
       std::vector<std::string> still = UndecryptableBy(with, prefixes);
       if (still.size() >= lacks.size()) continue;
       lacks = std::move(still);
-      Install({path, with[path], /*replace=*/true}, &member);
+      Rewrite(path, *both, &member);
       plan->warnings.push_back(fmt::format(
           "{}: {} gets earlier keys from a bundle, for decryption only", member.seat.name, path));
     }

@@ -9,6 +9,9 @@
 
 namespace recover {
 
+// From each former address that no member has now to the present one.
+Renames MovedAddresses(const std::vector<Member>& members);
+
 // The setup that the host has for this seat; Service::kUnknown if it has none.
 Setup OwnSetup(const Host& host, const Seat& seat);
 

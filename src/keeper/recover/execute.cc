@@ -218,13 +218,17 @@ class Executor {
     const Roster roster = RosterOf(seen_, {});
     std::atomic<const Member*> misfit = nullptr;
     absl::Status awaited = Each(step, "healthy", [&](const Member& member) {
-      return fleet_.Await([&] {
+      absl::Status served = fleet_.Await([&] {
         const auto response = CheckMember(fleet_, member, plan_.journal.cluster_id);
         const bool fits = response.ok() ? roster.Counts(seen_.known, *response)
                                         : !absl::IsAlreadyExists(response.status());
         if (member.unproven && !fits) misfit = &member;
         return misfit == nullptr ? response.status() : absl::AlreadyExistsError("given up");
       });
+      if (!absl::IsUnavailable(served)) return served;
+      // This takes the time to find out whether certificates are to blame.
+      served = CompareServing(fleet_, {&member}, plan_.journal.cluster_id, 1).front().status();
+      return served.ok() ? absl::UnavailableError("its member came up too late") : served;
     });
     if (const Member* member = misfit) {
       return absl::AbortedError(

@@ -1,6 +1,7 @@
 #include "recover/files.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <filesystem>
 
 #include "base/files.h"
@@ -10,6 +11,7 @@
 #include "bundle/needs.h"
 #include "bundle/static_pods.h"
 #include "bundle/tar.h"
+#include "config/kubeadm.h"
 
 namespace recover {
 namespace {
@@ -27,6 +29,8 @@ void TakeMember(const bundle::StaticPod& pod, Setup* setup) {
                    .data_dir = path("data-dir"),
                    .wal_dir = path("wal-dir"),
                    .owner = pod.run_as};
+  const int64_t quota = std::strtoll(pod.Flag("quota-backend-bytes").c_str(), nullptr, 0);
+  setup->quota_bytes = static_cast<uint64_t>(std::max(quota, int64_t{0}));
   setup->forces_new_cluster = pod.Flag("force-new-cluster").find_first_of("1tT") == 0;
   setup->tls = {.ca_file = path("trusted-ca-file"),
                 .cert_file = path("cert-file"),
@@ -266,8 +270,19 @@ bool SameUrls(std::vector<std::string> a, std::vector<std::string> b) {
   return a == b;
 }
 
+bool IsKubeletArguments(const std::string& path) {
+  return path == kKubeletFlags || std::ranges::count(config::kKubeletExtraArguments, path) > 0;
+}
+
 std::string NodeNameOverride(const FileSet& files) {
-  return TextAfter(ContentOf(files, kKubeletFlags), "--hostname-override=", " \"\n");
+  // The operator's come first here, and last on the kubelet's command line.
+  std::string flags;
+  for (const auto& [path, file] : files) {
+    if (!IsKubeletArguments(path)) continue;
+    for (const auto& one : bundle::ParseEnvironmentFile(ContentOf(files, path)))
+      flags += one.value + " ";
+  }
+  return TextAfter(flags, "--hostname-override=", " \"\n");
 }
 
 }  // namespace recover

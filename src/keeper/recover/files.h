@@ -74,6 +74,7 @@ struct Setup {
   config::Tls tls;  // with which a client reaches the member
   std::optional<ApiServer> api_server;
   std::set<std::string> controllers;  // "kube-controller-manager", "kube-scheduler"
+  uint64_t quota_bytes = 0;           // 0: its definition names none
   bool forces_new_cluster = false;    // each start of the member drops the others from its list
   bool kubelet = false;               // has the credentials of a node
   // Such as etcd.yaml.bak: the kubelet would run one as soon as the manifest itself is held.
@@ -94,6 +95,8 @@ Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls = 
 // The host of the first URL; empty if there is none.
 std::string HostOf(const std::vector<std::string>& urls);
 bool SameUrls(std::vector<std::string> a, std::vector<std::string> b);
+// Whether the file has flags for the kubelet: kubeadm's, or the operator's KUBELET_EXTRA_ARGS.
+bool IsKubeletArguments(const std::string& path);
 // The kubelet's --hostname-override; empty if it has none.
 std::string NodeNameOverride(const FileSet& files);
 

@@ -50,6 +50,7 @@ void JournalFields(J& journal, Field field) {
   field("source", journal.source);
   field("lost", journal.lost);
   field("set_aside", journal.set_aside);
+  field("nodes", journal.nodes);
 }
 
 template <typename T>
@@ -123,8 +124,8 @@ absl::StatusOr<Journal> ParseJournal(std::string_view text) {
   std::string fault;
   JournalFields(journal, [&](const char* name, auto& value) {
     const std::string_view key = name;
-    const bool optional =
-        key == "closes" || key == "outvoted" || key == "vacant" || key == "set_aside";
+    const bool optional = key == "closes" || key == "outvoted" || key == "vacant" ||
+                          key == "set_aside" || key == "nodes";
     if (optional && !stored.contains(name)) return;
     if (fault.empty() && !(stored.contains(name) && Load(stored[name], &value))) fault = name;
   });

@@ -66,6 +66,7 @@ struct Journal {
   std::string source;                  // for people: the stores, or a member
   std::string lost;                    // for people
   std::vector<std::string> set_aside;  // for people: writes of other clusters on the hosts
+  std::vector<std::string> nodes;      // of Kubernetes before a restore, until the checks begin
 };
 
 // All that the recovery discards; empty: nothing.

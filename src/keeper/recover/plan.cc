@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <initializer_list>
 #include <set>
+#include <utility>
 
 #include "base/check.h"
 #include "base/status.h"
@@ -424,6 +425,18 @@ class Planner {
     return {ids.begin(), ids.end()};
   }
 
+  std::vector<std::string> KnownNodes() const {
+    std::set<std::string> names;
+    if (unfinished_ != nullptr && !Committed())
+      names.insert(unfinished_->nodes.begin(), unfinished_->nodes.end());
+    for (size_t i = 0; i < states_.size(); ++i) {
+      const std::optional<Response>& response = HostAt(i).response;
+      if (response && states_[i] == State::kHealthy)
+        names.insert(response->nodes.begin(), response->nodes.end());
+    }
+    return {names.begin(), names.end()};
+  }
+
   void WriteJournal(bool anew) {
     Journal journal{.action = Action::kRepair,
                     .token = request_.token,
@@ -434,6 +447,7 @@ class Planner {
     if (anew) {
       journal.action = RollsBack() ? Action::kRollBack : Action::kRestore;
       journal.to = request_.to;
+      journal.nodes = KnownNodes();
       plan_.resumed = RollsBack() ? RepeatsRequest() : IsRecent(journal.action);
       if (plan_.resumed && RollsBack()) {
         journal.point = unfinished_->point;
@@ -441,7 +455,8 @@ class Planner {
       }
     } else if (Committed()) {
       journal = *unfinished_;
-      journal.closes = {};
+      // A node that the checks have named may be gone for good.
+      if (std::exchange(journal.closes, {}) != catalog::Time(0)) journal.nodes.clear();
       plan_.resumed = true;
     } else {
       plan_.resumed = IsRecent(Action::kRepair);
@@ -567,7 +582,9 @@ std::vector<Step> StepsOf(const Plan& plan) {
     return (restarts(one) || reconfigured) && one.setup.keeper != Service::kUnknown;
   });
   add_if(Kind::kAdoptNodes, [&](const Member& one) {
-    return !one.node.empty() && (!one.seat.former_names.empty() || !plan.journal.retired.empty());
+    return !one.node.empty() && (!one.seat.former_names.empty() ||
+                                 (!one.seat.former_addresses.empty() && one.treatment != kKeep) ||
+                                 !plan.journal.retired.empty());
   });
   return steps;
 }

@@ -102,6 +102,9 @@ std::vector<Step> StepsOf(const Plan& plan);
 void AddDecryptionKeys(const std::set<std::string>& prefixes, const std::vector<FileSet>& bundles,
                        Plan* plan);
 
+// Makes each API server read the plain text that the one in `then` may have written.
+absl::Status AllowPlainText(const FileSet& then, Plan* plan);
+
 // For people: what was found, what is lost, and the steps.
 std::string PlanText(const Plan& plan, const std::string& cluster);
 nlohmann::json MembersJson(const std::vector<Member>& members);

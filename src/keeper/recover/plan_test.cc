@@ -5,11 +5,13 @@
 #include <gtest/gtest.h>
 
 #include <chrono>
+#include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
 
 #include "base/status.h"
 #include "recover/edit.h"
+#include "recover/encryption.h"
 #include "recover/runbook.h"
 
 namespace recover {
@@ -382,6 +384,45 @@ TEST(WithProvidersOf, TheWritingKeyStaysFirst) {
   const std::string both = WithProvidersOf(config("young"), config("old")).value_or("");
   EXPECT_THAT(both, HasSubstr("old"));
   EXPECT_LT(both.find("young"), both.find("old"));
+}
+
+TEST(WithProvidersOf, NoRuleIsMaskedAndWhatWasPlainStaysReadable) {
+  const auto rule = [](const char* resource, const char* providers) {
+    return fmt::format(R"({{"providers":[{}],"resources":["{}"]}})", providers, resource);
+  };
+  const auto config = [](const std::string& rules) { return R"({"resources":[)" + rules + "]}"; };
+  const auto dense = [](const absl::StatusOr<std::string>& text) {
+    return nlohmann::json::parse(text.value_or("0")).dump();
+  };
+  const std::string all = config(rule("*.*", R"({"aescbc":"a"})")),
+                    secrets = config(rule("secrets", R"({"aescbc":"s"})"));
+  EXPECT_EQ(dense(WithProvidersOf(all, secrets)),
+            config(rule("*.*", R"({"aescbc":"a"},{"aescbc":"s"},{"identity":{}})")));
+  EXPECT_EQ(dense(WithProvidersOf(secrets, all)),
+            config(rule("secrets", R"({"aescbc":"s"},{"aescbc":"a"})") + "," +
+                   rule("*.*", R"({"identity":{}},{"aescbc":"a"})")));
+  EXPECT_EQ(dense(WithPlainTextOf(secrets, "")),
+            config(rule("secrets", R"({"aescbc":"s"},{"identity":{}})")));
+  EXPECT_EQ(dense(WithPlainTextOf(secrets, all)), secrets);
+  EXPECT_FALSE(
+      WithProvidersOf(secrets, config(rule("*.*", R"({"kms":{"apiVersion":"v2","name":"k"}})")))
+          .ok());
+}
+
+TEST_F(DecideTest, ANewHostInACloudGetsTheMembersNetworkAndNotTheOldMachinesId) {
+  const std::string extra = "/etc/default/kubelet";
+  FileSet& bundled = seen_.known.bundles[2].files;
+  bundled[extra] = {.content = "KUBELET_EXTRA_ARGS=--provider-id=c://3 --node-ip=10.0.0.3\n"};
+  bundled[kKubeletConfig] = {.content = "kind: K\nproviderID: c://3\nport: 1\n"};
+  seen_.hosts.erase(AddressOf(3));
+  seen_.hosts["203.0.113.9"] = {.addresses = {"203.0.113.9", "10.0.0.9"},
+                                .files = {{extra, File{.content = "KUBELET_EXTRA_ARGS=\n"}}}};
+  request_.placement.hosts = {{"m3", "203.0.113.9"}};
+  ASSERT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+  const Member& moved = plan_.members[2];
+  EXPECT_THAT(moved.seat.peer_urls, ElementsAre(PeerUrlOf(9)));
+  EXPECT_EQ(ContentOf(moved.files, extra), "KUBELET_EXTRA_ARGS= --node-ip=10.0.0.9\n");
+  EXPECT_EQ(ContentOf(moved.files, kKubeletConfig), "kind: K\nport: 1\n");
 }
 
 TEST(Runbook, ANameCannotBecomeACommand) {

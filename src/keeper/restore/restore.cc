@@ -16,11 +16,13 @@
 #include "restore/members.h"
 #include "snapshot/origin.h"
 #include "snapshot/restore.h"
+#include "snapshot/shrink.h"
 
 namespace restore {
 namespace {
 
 constexpr int64_t kRevisionMax = int64_t{1} << 62;
+constexpr uint64_t kGrowthIgnoredBytes = uint64_t{1} << 20;
 
 size_t MemberCount(const std::string& initial_cluster) {
   const auto members = ParseMembers(initial_cluster);
@@ -127,6 +129,10 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
                          "no proof: the log records no HashKV of {}; --unproven restores it anyway",
                          plan.materials.base.name));
   }
+  // The quota is not known here, but the snapshot was within it.
+  if (const uint64_t before = plan.materials.base.plain_bytes; options.bump)
+    RETURN_IF_ERROR(
+        snapshot::ShrinkTo(files, clock, db, before + std::max(before / 16, kGrowthIgnoredBytes)));
   ASSIGN_OR_RETURN(const DbFacts facts, ReadDbFacts(files, clock, db));
   report.recorded = facts.members;
   report.auth_enabled = facts.auth_enabled;

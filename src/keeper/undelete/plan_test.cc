@@ -113,6 +113,15 @@ TEST(Reverting, KeepsTheReplicasOfAnAutoscalerButNotOfAPerson) {
   }
 }
 
+TEST(RevertedObject, ANodeThatRegisteredAgainKeepsItsNetwork) {
+  const Json backup = Json::parse(
+      R"({"spec":{"podCIDR":"a","podCIDRs":["a"],"providerID":"old","taints":[{"key":"k"}]}})");
+  Json live = Json::parse(R"({"spec":{"podCIDR":"b","podCIDRs":["b"]}})");
+  const Json reverted = RevertedObject(KeyAt("minions/n"), backup, live);
+  live["spec"]["taints"] = backup["spec"]["taints"];
+  EXPECT_EQ(reverted["spec"], live["spec"]);
+}
+
 // The JSON library throws where a value has another type than is assumed.
 TEST_F(Planning, NoShapeOfAnObjectBreaksIt) {
   const Json whole =

@@ -92,6 +92,7 @@ void KeepAssigned(const kube::ObjectKey& key, const Json& live, Json& backup) {
     keep({"clusterIP", "clusterIPs"});
   }
   if (IsPod(key)) keep({"nodeName", "ephemeralContainers"});
+  if (key.Is("", "nodes")) keep({"podCIDR", "podCIDRs", "providerID"});
   if (IsClaim(key)) keep({"volumeName", "resources"});
   if (IsVolume(key)) {
     keep({"claimRef", "capacity"});

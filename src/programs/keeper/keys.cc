@@ -20,6 +20,7 @@ constexpr FlagSpec kGenerateFlags[] = {
 
 constexpr FlagSpec kRewrapFlags[] = {
     {.name = "yes", .type = FlagType::kBool, .help = "rewrap; without it, only show the plan"},
+    {.name = "identity", .help = "another identity that decrypts the old backups (repeatable)"},
 };
 
 int RunGenerate(const Invocation& invocation) {
@@ -97,6 +98,8 @@ int RunRewrap(const Invocation& invocation) {
   Session session;
   const int opened = OpenForCluster(invocation, &session);
   if (opened != kOk) return opened;
+  for (const std::string& path : AllValues(invocation, "identity"))
+    session.config.encryption.more_identity_files.push_back(path);
   Progress progress(session, "rewrap");
   const auto result = ops::Rewrap(session.context(), {.execute = session.flags().Bool("yes"),
                                                       .on_progress = progress.Callback()});

@@ -34,7 +34,7 @@ def main():
         with contextlib.suppress(BlockingIOError):
             if not os.read(0, 1):
                 return  # the test has ended
-        if Path("/run/kubelet.active").exists():
+        if kubelet := Path("/run/kubelet.active").exists():
             wanted = pods()
         commands = wanted | {command for unit, command in UNITS.items() if Path(f"/run/{unit}.active").exists()}
         for command, process in list(running.items()):
@@ -52,7 +52,7 @@ def main():
             Path("/run/engram.active").unlink(missing_ok=True)
             failures = 0
             continue
-        for command in commands - running.keys():
+        for command in commands - running.keys() - (set() if kubelet else wanted):
             if time.monotonic() - started.get(command, -RESTART_SECONDS) >= RESTART_SECONDS:
                 started[command] = time.monotonic()
                 with open(f"/var/log/{command[0]}.log", "ab") as log:

@@ -88,7 +88,10 @@ def come_back(plane: Plane, *, back_up: bool) -> None:
 def test_members_that_were_declared_gone_and_return_never_become_latest(new_plane: NewPlane, daemons: bool) -> None:
     plane = backed_up(new_plane().create(keeper_pods=daemons))
     first, second, third = plane.members
+    for host in (second, third) if daemons else ():  # or they may follow the recovered member before their own have started
+        edit(host, f"{KEEPER}/keeper.yaml", f'"{first.client_url}", ', "")
     come_back(plane, back_up=True)
+    assert "the cluster is split" in first.run("engram-keeper status").stdout
     wait_for("a suspect backup", lambda: second.run("engram-keeper backup").returncode == UNPROVEN)
     first.run("engram-keeper backup")
     refused = first.run("engram-keeper export")

@@ -1,6 +1,7 @@
 """undelete against a fake API server. test_undelete_kube.py has the real one."""
 import json
 import sys
+from datetime import UTC, datetime
 
 from fake_kube import HANG_UP, key_of, refusal
 from rig import HOLE, KEY, UNREACHABLE, UNSAFE, USAGE, Tls, b64, wait_for
@@ -265,14 +266,17 @@ def test_an_earlier_deletion_is_named_and_old_snapshots_are_not_needed(new_fake_
 def test_a_deletion_before_a_restore_is_in_an_earlier_timeline(new_fake_kube):
     kube = new_fake_kube()
     kube.add("Secret", "db")
+    created = kube.archive()
     kube.remove(key_of("Secret", "db"))
     kube.archive()
     kube.keeper.stop()
-    old = kube.keeper.living()["timeline"]
+    old, until = kube.keeper.living()["timeline"], datetime.now(UTC).isoformat()
     kube.rig.replace(kube.keeper.restore("latest", "restored")[0])
     kube.keeper.ok("backup")
     words = ["undelete", "secret/db", "-n", "shop"]
-    assert "give a --timeline" in kube.keeper.fails(USAGE, *words).err
+    found = kube.keeper.ok(*words)
+    assert "secret/db" in found.out and old in found.err
+    assert "secret/db" in kube.keeper.ok(*words, "--since", str(created + 1), "--until", until).out
     assert "secret/db" in kube.keeper.ok(*words, "--timeline", old).out
 
 

@@ -1,0 +1,117 @@
+#include "recover/encryption.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <set>
+#include <vector>
+
+#include "absl/functional/function_ref.h"
+#include "base/status.h"
+#include "kube/object.h"
+#include "recover/edit.h"
+
+namespace recover {
+namespace {
+
+using nlohmann::json;
+
+struct EncryptionRule {
+  std::vector<std::string> resources;  // "secrets", "widgets.example.com", "*.apps", "*." or "*.*"
+  std::vector<json> providers;
+  bool operator==(const EncryptionRule&) const = default;
+};
+using EncryptionRules = std::vector<EncryptionRule>;
+
+json IdentityProvider() { return {{"identity", json::object()}}; }
+
+absl::StatusOr<EncryptionRules> RulesOf(const std::string& config) {
+  EncryptionRules rules;
+  if (config.empty()) return rules;
+  ASSIGN_OR_RETURN(const json document, ParseDocument(config));
+  for (const json& item : kube::ListAt(document, "resources")) {
+    EncryptionRule& rule = rules.emplace_back();
+    for (const json& name : kube::ListAt(item, "resources")) {
+      if (name.is_string()) rule.resources.push_back(name.get<std::string>());
+    }
+    for (const json& provider : kube::ListAt(item, "providers")) rule.providers.push_back(provider);
+  }
+  if (rules.empty()) return absl::InvalidArgumentError("it is no encryption configuration");
+  return rules;
+}
+
+bool CoversResource(const std::string& pattern, const std::string& resource) {
+  const size_t dot = resource.find('.');
+  return pattern == resource || pattern == "*.*" ||
+         pattern == (dot == std::string::npos ? "*." : "*" + resource.substr(dot));
+}
+
+// The first one that covers all of `resource`; nullptr if none does.
+EncryptionRule* RuleFor(EncryptionRules& rules, const std::string& resource) {
+  for (EncryptionRule& rule : rules) {
+    for (const std::string& pattern : rule.resources) {
+      if (CoversResource(pattern, resource)) return &rule;
+    }
+  }
+  return nullptr;
+}
+
+void AddProvider(const json& provider, EncryptionRule* rule) {
+  const std::string name = kube::TextAt(provider, "kms.name");
+  const auto is_same = [&](const json& one) {
+    return one == provider || (!name.empty() && kube::TextAt(one, "kms.name") == name);
+  };
+  if (std::ranges::none_of(rule->providers, is_same)) rule->providers.push_back(provider);
+}
+
+absl::Status CheckKmsNames(const EncryptionRules& rules) {
+  std::set<std::string> names;
+  for (const EncryptionRule& rule : rules) {
+    for (const json& provider : rule.providers) {
+      const std::string name = kube::TextAt(provider, "kms.name");
+      if (kube::TextAt(provider, "kms.apiVersion") == "v2" && !names.insert(name).second)
+        return absl::InvalidArgumentError("two rules would need the KMS provider " + name);
+    }
+  }
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::string> MergeRules(const std::string& config, const std::string& earlier,
+                                       absl::FunctionRef<bool(const json&)> wanted) {
+  ASSIGN_OR_RETURN(const EncryptionRules before, RulesOf(config));
+  ASSIGN_OR_RETURN(EncryptionRules theirs, RulesOf(earlier));
+  EncryptionRules ours = before, both = theirs;
+  both.insert(both.end(), before.begin(), before.end());
+  const EncryptionRule plain{.providers = {IdentityProvider()}};
+  for (const EncryptionRule& naming : both) {
+    // A rule that an earlier one covers would be refused, so only the rest gets a new one.
+    EncryptionRule rest = plain;
+    for (const std::string& resource : naming.resources) {
+      const EncryptionRule* const old = RuleFor(theirs, resource);
+      EncryptionRule* const rule = RuleFor(ours, resource);
+      if (rule == nullptr) rest.resources.push_back(resource);
+      for (const json& provider : (old != nullptr ? *old : plain).providers) {
+        if (wanted(provider)) AddProvider(provider, rule != nullptr ? rule : &rest);
+      }
+    }
+    if (rest.providers.size() > 1) ours.push_back(rest);
+  }
+  if (ours == before) return config;
+  RETURN_IF_ERROR(CheckKmsNames(ours));
+  ASSIGN_OR_RETURN(json document, ParseDocument(config));
+  document["resources"] = json::array();
+  for (const EncryptionRule& rule : ours)
+    document["resources"].push_back({{"resources", rule.resources}, {"providers", rule.providers}});
+  return DocumentText(document, config);
+}
+
+}  // namespace
+
+absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std::string& earlier) {
+  return MergeRules(config, earlier, [](const json&) { return true; });
+}
+
+absl::StatusOr<std::string> WithPlainTextOf(const std::string& config, const std::string& earlier) {
+  return MergeRules(config, earlier, [](const json& one) { return one.contains("identity"); });
+}
+
+}  // namespace recover

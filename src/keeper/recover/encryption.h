@@ -1,0 +1,19 @@
+// Makes an API server's encryption configuration read what an earlier one wrote. What it writes
+// stays the same. Pure functions, thread-safe.
+#pragma once
+
+#include <string>
+
+#include "absl/status/statusor.h"
+
+namespace recover {
+
+// Both return `config` itself if nothing has to change, and InvalidArgument if a text is no such
+// configuration or the API server would refuse the result.
+
+// With each provider of `earlier` in the rules that now apply to its resources.
+absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std::string& earlier);
+// With `identity` wherever `earlier`, which may be empty, allowed values in plain text.
+absl::StatusOr<std::string> WithPlainTextOf(const std::string& config, const std::string& earlier);
+
+}  // namespace recover
