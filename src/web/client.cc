@@ -114,7 +114,8 @@ class Transfer {
 
   absl::StatusOr<Response> Run(const Target& target) {
     std::vector<std::string> lines = request_.headers;
-    if (!request_.upload) lines.emplace_back("expect:");  // small bodies need not wait for a 100
+    // Waiting for "100 Continue" costs a round trip, which pays only before a large body.
+    if (request_.upload_bytes <= (uint64_t{1} << 20)) lines.emplace_back("expect:");
     const List headers = ListOf(lines);
     const List connect_to = ListOf(target.connect_to);
     char detail[CURL_ERROR_SIZE] = "";

@@ -54,8 +54,8 @@ ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& 
       last_revision_at_(entered_at_) {
   const base::MutexLock lock(mutex_);
   coverage_.Submitted(std::string(kBacklog));
-  CoverLocked(state_.watched_at);
-  if (state_.last_full.has_value()) CoverLocked(NewestAt(*state_.last_full));
+  CoverLocked(state_.watched_at, coverage_);
+  if (state_.last_full.has_value()) CoverLocked(NewestAt(*state_.last_full), coverage_);
 }
 
 StateFile ActiveTimeline::state() const {
@@ -73,7 +73,8 @@ void ActiveTimeline::Report(AgentState* out) {
   out->archived_revision = state_.archive.revision;
   SettleCoverageLocked();
   if (!state_.last_full.has_value()) return;
-  if (const auto covered = coverage_.covered()) out->uncovered_for = clock_.Monotonic() - *covered;
+  if (const auto covered = std::max(coverage_.covered(), snapshot_coverage_.covered()))
+    out->uncovered_for = clock_.Monotonic() - *covered;
   const catalog::Object& snapshot = *state_.last_full;
   out->last_full_name = snapshot.name;
   out->last_full_at = snapshot.last_seen.to;
@@ -200,7 +201,7 @@ bool ActiveTimeline::OnWatched(const capture::ArchivePosition& position, catalog
 
 void ActiveTimeline::OnCovered(catalog::Time at) {
   const base::MutexLock lock(mutex_);
-  CoverLocked(at);
+  CoverLocked(at, coverage_);
 }
 
 std::optional<catalog::Hole> ActiveTimeline::SkipArchiveTo(int64_t revision,
@@ -215,6 +216,7 @@ std::optional<catalog::Hole> ActiveTimeline::SkipArchiveTo(int64_t revision,
       .why = fmt::format("compacted at {} before it was archived", snapshot.compact_revision)};
   state_.archive.revision = std::max(state_.archive.revision, revision);
   state_.archive.digest.reset();
+  coverage_.Submitted(snapshot.name);
   // What the snapshot has after `revision` may have come at any time since the gap began.
   state_.archive.at =
       revision < snapshot.last_revision ? gap.from : std::max(gap.from, NewestAt(snapshot));
@@ -233,17 +235,44 @@ void ActiveTimeline::OnAuthVersion(const std::string& version) {
   if (version != state_.auth_version) triggers_.Want("users or roles changed");
 }
 
-bool ActiveTimeline::SnapshotIsDue() const {
-  if (writer_->depot->SnapshotWanted()) return true;
+ActiveTimeline::SnapshotNeed ActiveTimeline::NeedForSnapshot() const {
+  if (writer_->depot->SnapshotWanted()) return SnapshotNeed::kRequired;
   const catalog::Time now = clock_.Wall();
   const base::MutexLock lock(mutex_);
-  if (!triggers_.why().empty() || !state_.last_full.has_value()) return true;
+  if (!triggers_.why().empty() || !state_.last_full.has_value()) return SnapshotNeed::kRequired;
   const catalog::Object& last = *state_.last_full;
-  if (catalog::IsDistrusted(last)) return true;
-  if (catalog::NextDue(now, last.first_seen.from, policy_.full_every) <= now) return true;
   // What only a survivor has is saved at once, and its snapshot replaced when the quorum is back.
-  if (state_.mark.quorum) return catalog::TakenWithoutQuorum(last);
-  return state_.mark.revision > std::max(last.last_revision, state_.archive.revision);
+  const bool for_quorum =
+      state_.mark.quorum
+          ? catalog::TakenWithoutQuorum(last)
+          : state_.mark.revision > std::max(last.last_revision, state_.archive.revision);
+  if (for_quorum || catalog::IsDistrusted(last)) return SnapshotNeed::kRequired;
+  const bool due = catalog::NextDue(now, last.first_seen.from, policy_.full_every) <= now;
+  return due ? SnapshotNeed::kScheduled : SnapshotNeed::kNone;
+}
+
+bool ActiveTimeline::MaySkipSnapshot() const {
+  const base::MutexLock lock(mutex_);
+  const auto sound = [](const std::optional<catalog::Object>& snapshot) {
+    return snapshot.has_value() && snapshot->suspect.empty() && snapshot->damaged.empty();
+  };
+  return state_.mark.quorum && !state_.alarm.has_value() && !state_.history_break.has_value() &&
+         state_.archive.revision != 0 && sound(state_.last_full) && sound(newest_stored_);
+}
+
+void ActiveTimeline::AdoptSnapshot(const catalog::Object& snapshot) {
+  const base::MutexLock lock(mutex_);
+  const std::optional<catalog::Object>& last = state_.last_full;
+  // One that is ahead of this keeper's archive may be of a history that it has not seen.
+  if (!last.has_value() || snapshot.last_revision < last->last_revision ||
+      snapshot.first_seen.from <= last->first_seen.from ||
+      snapshot.last_revision > state_.mark.revision) {
+    return;
+  }
+  state_.last_full = snapshot;
+  triggers_.ForgetKeys();
+  archive_rows_.checksums().ForgetThrough(snapshot.last_revision);
+  writer_->depot->AdoptSnapshot(snapshot.name);
 }
 
 bool ActiveTimeline::has_quorum() const {
@@ -283,6 +312,8 @@ bool ActiveTimeline::WithArchiveWitness(absl::FunctionRef<bool(const Witness&)> 
 
 void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::string& auth_version) {
   const base::MutexLock lock(mutex_);
+  const bool only_scheduled =
+      state_.last_full.has_value() && state_.archive.revision != 0 && !triggers_.was_requested();
   state_.last_full = snapshot;
   archive_rows_.checksums().ForgetThrough(snapshot.last_revision);
   state_.auth_version = auth_version;
@@ -293,16 +324,17 @@ void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::stri
   // Otherwise only the leader tells it, which may not be among the endpoints.
   state_.mark.raft_index = std::max(state_.mark.raft_index, snapshot.raft_index);
   SettleCoverageLocked();
-  coverage_.Submitted(snapshot.name);
-  CoverLocked(NewestAt(snapshot));
+  StoredCoverage& coverage = only_scheduled ? snapshot_coverage_ : coverage_;
+  coverage.Submitted(snapshot.name);
+  CoverLocked(NewestAt(snapshot), coverage);
 }
 
-void ActiveTimeline::CoverLocked(catalog::Time at) {
+void ActiveTimeline::CoverLocked(catalog::Time at, StoredCoverage& coverage) {
   // The archive restores nothing before there is a snapshot below it.
   if (at == catalog::Time(0) || !state_.last_full.has_value()) return;
   // What is ahead of a clock that was set back was just now, as far as anybody can tell.
   const base::Instant now = base::Now(clock_);
-  coverage_.Captured(now.steady - std::max(base::Duration(0), now.wall - at));
+  coverage.Captured(now.steady - std::max(base::Duration(0), now.wall - at));
 }
 
 void ActiveTimeline::SettleCoverageLocked() {
@@ -313,12 +345,14 @@ void ActiveTimeline::SettleCoverageLocked() {
     return std::ranges::any_of(spool.states(), &depot::StoreState::up);
   };
   if (!any_is_up()) return;
-  coverage_.Settle([&](const std::string& name) {
+  const auto stored = [&](const std::string& name) {
     if (name != kBacklog) return !spool.AwaitsFirstCopy(name) && any_is_up();
     return std::any_of(stores.begin(), stores.end(), [&](const depot::StoreState& store) {
       return store.objects_waiting == 0 || store.behind < since_entered;
     });
-  });
+  };
+  coverage_.Settle(stored);
+  snapshot_coverage_.Settle(stored);
 }
 
 }  // namespace agent

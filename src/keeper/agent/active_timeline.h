@@ -79,7 +79,12 @@ class ActiveTimeline {
 
   void RequestSnapshot(std::string why);
   void OnAuthVersion(const std::string& version);
-  bool SnapshotIsDue() const;
+  enum class SnapshotNeed { kNone, kScheduled, kRequired };
+  SnapshotNeed NeedForSnapshot() const;
+  // Whether nothing casts doubt on the backups, so that another keeper's snapshot would do.
+  bool MaySkipSnapshot() const;
+  // Takes that snapshot for the last one, if it is later.
+  void AdoptSnapshot(const catalog::Object& snapshot);
   bool has_quorum() const;
   // Returns the snapshot to compare the new one with. Requests that come between the two calls
   // stay open, and so do earlier ones unless it was `taken`.
@@ -94,7 +99,8 @@ class ActiveTimeline {
   void OnSnapshot(const catalog::Object& snapshot, const std::string& auth_version);
 
  private:
-  void CoverLocked(catalog::Time at) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CoverLocked(catalog::Time at, StoredCoverage& coverage)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SetAlarmLocked(std::optional<OpenAlarm> alarm) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SettleCoverageLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
@@ -107,6 +113,8 @@ class ActiveTimeline {
   mutable base::Mutex mutex_;
   StateFile state_ ABSL_GUARDED_BY(mutex_);
   StoredCoverage coverage_ ABSL_GUARDED_BY(mutex_);  // by the steady clock
+  // Of the snapshots that the archive does not need, and so does not wait for.
+  StoredCoverage snapshot_coverage_ ABSL_GUARDED_BY(mutex_);
   SnapshotTriggers triggers_ ABSL_GUARDED_BY(mutex_);
   std::optional<catalog::Object> newest_stored_ ABSL_GUARDED_BY(mutex_);
   SnapshotMarks stored_marks_ ABSL_GUARDED_BY(mutex_);

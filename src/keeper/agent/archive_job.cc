@@ -26,10 +26,11 @@ bool CanRestore(const catalog::Inventory& stored, const catalog::Hole& gap) {
 }  // namespace
 
 ArchiveJob::ArchiveJob(const Context& context, TimelineTracker& tracker, SnapshotJob& snapshots,
-                       RevisionObserver observer)
+                       const WorkSharing& sharing, RevisionObserver observer)
     : context_(context),
       tracker_(tracker),
       snapshots_(snapshots),
+      sharing_(sharing),
       observer_(std::move(observer)),
       error_(context) {}
 
@@ -166,8 +167,15 @@ void ArchiveJob::Watched(const capture::ArchivePosition& position, base::Duratio
 
 void ArchiveJob::Covered(base::Duration at) { timeline_->OnCovered(at); }
 
+base::Duration ArchiveJob::LongerInterval() {
+  if (sharing_.ArchiveIsCovered()) return kLongSegmentInterval;
+  return IntervalForBacklog(context_.cluster.policy.segment_every,
+                            timeline_->writer()->depot->states());
+}
+
 void ArchiveJob::Report(AgentState* out) const {
   error_.AppendTo(&out->error);
+  out->stands_by = sharing_.ArchiveIsCovered();
   out->holes = gaps_;
   out->events = events_;
 }

@@ -14,6 +14,7 @@
 #include "agent/results.h"
 #include "agent/snapshot_job.h"
 #include "agent/timeline_tracker.h"
+#include "agent/work_sharing.h"
 #include "capture/archiver.h"
 
 namespace agent {
@@ -27,7 +28,7 @@ class ArchiveJob final : private capture::ArchiveSink {
  public:
   // `observer` may be empty.
   ArchiveJob(const Context& context, TimelineTracker& tracker, SnapshotJob& snapshots,
-             RevisionObserver observer);
+             const WorkSharing& sharing, RevisionObserver observer);
 
   // Waits for the watch for up to a second.
   base::Duration Step();
@@ -51,10 +52,12 @@ class ArchiveJob final : private capture::ArchiveSink {
   void Seen(const capture::WholeRevision& revision, uint64_t member_id) override;
   void Watched(const capture::ArchivePosition& position, base::Duration at) override;
   void Covered(base::Duration at) override;
+  base::Duration LongerInterval() override;
 
   const Context& context_;
   TimelineTracker& tracker_;
   SnapshotJob& snapshots_;
+  const WorkSharing& sharing_;
   const RevisionObserver observer_;
   JobError error_;
   std::atomic<uint64_t> gaps_ = 0;

@@ -30,10 +30,12 @@ class ClusterAgent::Impl {
         context{env, config, cluster, std::move(keys), scheduler},
         writers(context),
         tracker(context, writers),
-        snapshots(context, tracker, writers, [this] { return bundles.kubernetes_version(); }),
+        sharing(context),
+        snapshots(context, tracker, writers, sharing,
+                  [this] { return bundles.kubernetes_version(); }),
         bundles(context, tracker, writers, [this] { return snapshots.encryptions(); }),
-        archive(context, tracker, snapshots, std::move(options.on_revision)),
-        monitor(context, tracker, [this] { return State(); }),
+        archive(context, tracker, snapshots, sharing, std::move(options.on_revision)),
+        monitor(context, tracker, sharing, [this] { return State(); }),
         clock_watch_(env.clock, cluster.name, maintenance::ConfirmedAfter(cluster.retention)),
         heartbeat_(context, tracker, clock_watch_),
         retention_(context, tracker, writers, clock_watch_),
@@ -97,6 +99,7 @@ class ClusterAgent::Impl {
   const Context context;
   TimelineWriters writers;
   TimelineTracker tracker;
+  WorkSharing sharing;
   SnapshotJob snapshots;
   BundleJob bundles;
   ArchiveJob archive;
@@ -121,6 +124,10 @@ class ClusterAgent::Impl {
     if (context.cluster.policy.archive()) {
       scheduler.Add(
           {.step = [this] { return archive.Step(); }, .on_stop = [this] { archive.Finish(); }});
+    }
+    if (context.cluster.policy.archive() &&
+        context.cluster.policy.segment_every < kLongSegmentInterval) {
+      scheduler.Add({.step = [this] { return sharing.Step(*tracker.current()); }});
     }
     // The bundle comes first, because a snapshot records its Kubernetes version.
     const auto capture_step = [this] {

@@ -23,12 +23,19 @@ constexpr base::Duration kListedWithin = std::chrono::seconds(15);
 constexpr base::Duration kReadingAllowance = std::chrono::seconds(30);
 constexpr int kReadingAllowanceFactor = 4;
 
-std::vector<std::string> ProblemsOf(const AgentState& state) {
+std::vector<std::string> ProblemsOf(const config::Policy& policy, const AgentState& state) {
   std::vector<std::string> problems;
   if (!state.error.empty()) problems.push_back("the daemon reports: " + state.error);
   for (const depot::StoreState& store : state.stores) {
-    if (store.up) continue;
-    problems.push_back(fmt::format("store {} cannot be written: {}", store.name, store.error));
+    if (!store.up) {
+      problems.push_back(fmt::format("store {} cannot be written: {}", store.name, store.error));
+    } else if (store.segments_behind + policy.segment_every > RpoLimit(policy) ||
+               store.behind > std::max(RpoLimit(policy), 2 * policy.full_every)) {
+      problems.push_back(
+          fmt::format("store {} is too slow for the policy, and its backups wait in the spool: "
+                      "check the link and its `bandwidth`",
+                      store.name));
+    }
   }
   return problems;
 }
@@ -39,10 +46,25 @@ bool HasSeenLastSnapshot(const absl::StatusOr<StoreSummary>& stores, const Agent
          stores->newest_snapshot->last_revision >= state.last_full_revision;
 }
 
+// A distant store always has a segment on its way.
+bool IsCurrent(const depot::StoreState& store) {
+  return store.up && store.objects_waiting == store.segments_waiting;
+}
+
+// Up to where some store has all of this keeper's segments. Later ones may arrive in any order.
+int64_t UploadedRevision(const AgentState& state) {
+  int64_t revision = 0;
+  for (const depot::StoreState& store : state.stores) {
+    revision = std::max(revision, store.segments_waiting == 0 ? state.archived_revision
+                                                              : store.first_revision_waiting - 1);
+  }
+  return revision;
+}
+
 // Whether the stores cannot restore the newest revision that they were given.
-bool LacksNewestData(const StoreSummary& stores) {
+bool LacksNewestData(const StoreSummary& stores, const AgentState& before) {
   return !stores.newest_snapshot.has_value() || !catalog::Usable(*stores.newest_snapshot) ||
-         stores.delivered_revision > stores.restorable_revision;
+         std::min(stores.delivered_revision, UploadedRevision(before)) > stores.restorable_revision;
 }
 
 // Nothing after a lost segment can be restored until there is a snapshot past it. One that was lost
@@ -94,9 +116,9 @@ std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedSto
   return names;
 }
 
-Monitor::Monitor(const Context& context, TimelineTracker& tracker,
+Monitor::Monitor(const Context& context, TimelineTracker& tracker, WorkSharing& sharing,
                  std::function<AgentState()> state)
-    : context_(context), tracker_(tracker), state_(std::move(state)) {
+    : context_(context), tracker_(tracker), sharing_(sharing), state_(std::move(state)) {
   evidence_.scheduled_drill =
       LoadDrillRecord(context.env, context.config.state_dir, context.cluster.name).last;
 }
@@ -104,7 +126,7 @@ Monitor::Monitor(const Context& context, TimelineTracker& tracker,
 base::Duration Monitor::Step() {
   const base::Clock& clock = context_.env.clock;
   const AgentReport before = report();
-  PublishProblems(ProblemsOf(before.state));
+  PublishProblems(ProblemsOf(context_.cluster.policy, before.state));
   NoteDelivered(before.state);
   NoteEvent(before);
 
@@ -138,7 +160,8 @@ base::Duration Monitor::Step() {
   if (!read) return kStepEvery;
   reading_due_.reset();
   if (stores.ok()) {
-    stores_lost_data_ = before.state.uncovered_for.has_value() && LacksNewestData(*stores);
+    stores_lost_data_ =
+        before.state.uncovered_for.has_value() && LacksNewestData(*stores, before.state);
   }
   evidence_.stores = std::move(stores);
   return kStepEvery;
@@ -156,6 +179,7 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
   StoreSummary summary = Summarize(context_.cluster, known, NamesOfUnopened(stored.stores()),
                                    env.clock.Wall(), context_.config.encryption.recipients);
   if (timeline != nullptr) {
+    sharing_.OnStoresRead(stored, *timeline);
     RequestSufficientSnapshot(summary, *timeline);
     RequestSnapshotPastLoss(known, summary, due_revision, *timeline);
   }
@@ -186,9 +210,10 @@ void Monitor::NoteEvent(const AgentReport& now) {
 }
 
 void Monitor::NoteDelivered(const AgentState& state) {
-  const auto has_all = [](const depot::StoreState& s) { return s.up && s.objects_waiting == 0; };
-  if (delivered_.has_value() || std::ranges::none_of(state.stores, has_all)) return;
-  delivered_ = {state.timeline, state.archived_revision, context_.env.clock.Monotonic()};
+  if (delivered_.has_value() || std::ranges::none_of(state.stores, IsCurrent)) return;
+  AgentState current = state;
+  std::erase_if(current.stores, std::not_fn(IsCurrent));
+  delivered_ = {state.timeline, UploadedRevision(current), context_.env.clock.Monotonic()};
 }
 
 // A revision that the stores must show by now, or 0.
@@ -230,7 +255,7 @@ AgentReport Monitor::report() {
     out.state.newest_proven_at = evidence.stores->newest_proven->last_seen.to;
     out.state.newest_proven_revision = evidence.stores->newest_proven->last_revision;
   }
-  evidence.daemon_problems = ProblemsOf(state);
+  evidence.daemon_problems = ProblemsOf(context_.cluster.policy, state);
   if (reading_overdue) {
     evidence.daemon_problems.emplace_back(
         "a store does not respond: check the stores' mounts and servers");

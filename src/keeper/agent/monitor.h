@@ -12,6 +12,7 @@
 #include "agent/results.h"
 #include "agent/timeline_tracker.h"
 #include "agent/verdict.h"
+#include "agent/work_sharing.h"
 #include "base/mutex.h"
 #include "capture/cluster.h"
 #include "config/config.h"
@@ -41,7 +42,8 @@ class Monitor {
   static constexpr base::Duration kStepEvery = std::chrono::milliseconds(500);
 
   // `state` is thread-safe and waits for no I/O.
-  Monitor(const Context& context, TimelineTracker& tracker, std::function<AgentState()> state);
+  Monitor(const Context& context, TimelineTracker& tracker, WorkSharing& sharing,
+          std::function<AgentState()> state);
 
   base::Duration Step();
   // Withdraws the problems that `status` was told of.
@@ -64,6 +66,7 @@ class Monitor {
 
   const Context& context_;
   TimelineTracker& tracker_;
+  WorkSharing& sharing_;
   const std::function<AgentState()> state_;
 
   // Of the thread in Step(); times by the steady clock.
@@ -76,7 +79,7 @@ class Monitor {
   std::unique_ptr<capture::Cluster> opened_;
   std::optional<std::vector<std::string>> published_;  // none: the file is an earlier process's
   base::Duration published_at_{0};
-  // How far the archive had got at a time when a store had all that was spooled.
+  // How far a store had the archive at a time when it had all snapshots.
   struct Delivered {
     catalog::Timeline timeline;
     int64_t revision = 0;

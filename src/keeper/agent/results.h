@@ -55,6 +55,7 @@ struct AgentState {
   uint64_t spool_bytes = 0;
 
   // The jobs.
+  bool stands_by = false;  // another keeper keeps the stores current
   uint64_t holes = 0;
   uint64_t events = 0;
   std::optional<int64_t> certificate_expiry_days;

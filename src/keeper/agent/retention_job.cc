@@ -36,6 +36,22 @@ std::string RefusalsOf(const maintenance::PruneResult& result) {
   return refusals;
 }
 
+absl::Status ReportFreedRoom(const Context& context, const maintenance::FreedRoom& freed) {
+  for (const std::string& name : freed.last_copies) {
+    LOG_WARN("deleted the last copy of an expired object to make room",
+             {"cluster", context.cluster.name}, {"object", name});
+  }
+  if (freed.objects == 0) return freed.failure;
+  LOG_WARN(
+      "a store is unreachable and a disk is short of room: deleted expired objects from that disk",
+      {"cluster", context.cluster.name}, {"objects", freed.objects}, {"bytes", freed.bytes});
+  RETURN_IF_ERROR(repository::Audit(
+      context.env, context.config, fmt::format("(retention of {})", context.cluster.name),
+      fmt::format("deleted {} from a full disk, {} bytes", text::Counted(freed.objects, "object"),
+                  freed.bytes)));
+  return freed.failure;
+}
+
 }  // namespace
 
 base::Duration RetentionJob::Step() {
@@ -85,7 +101,10 @@ absl::StatusOr<RetentionRun> RetentionJob::Prune() {
       now, clocks, clock_watch_.state(), cluster.retention, stores, repository.catalog());
   if (!plan.stopped.empty()) {
     recheck_after_ = std::min(std::max(2 * recheck_after_, kFirstRecheck), cluster.retention.every);
-    return RetentionRun{.stopped = plan.stopped};
+    const maintenance::FreedRoom freed = maintenance::FreeRoom(
+        repository, now, clocks, clock_watch_.state(), /*clock_is_right=*/false);
+    RETURN_IF_ERROR(ReportFreedRoom(context_, freed));
+    return RetentionRun{.objects = freed.objects, .bytes = freed.bytes, .stopped = plan.stopped};
   }
   recheck_after_ = {};
 

@@ -42,10 +42,11 @@ bool IsOfCluster(const capture::MemberState& source, const capture::HistoryMark&
 }  // namespace
 
 SnapshotJob::SnapshotJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers,
-                         std::function<std::string()> kubernetes_version)
+                         WorkSharing& sharing, std::function<std::string()> kubernetes_version)
     : context_(context),
       tracker_(tracker),
       writers_(writers),
+      sharing_(sharing),
       kubernetes_version_(std::move(kubernetes_version)),
       error_(context),
       throttle_(context),
@@ -56,11 +57,11 @@ base::Duration SnapshotJob::Step() {
   // One that is under way may be the one that is due.
   if (!taking_mutex_.try_lock()) return kPollEvery;
   const base::MutexLock taking(taking_mutex_, std::adopt_lock);
-  if (clock.Monotonic() >= poll_at_ && !tracker_.current()->SnapshotIsDue()) {
+  if (clock.Monotonic() >= poll_at_ && !IsDue(*tracker_.current())) {
     PollCluster();
     poll_at_ = clock.Monotonic() + kPollClusterEvery;
   }
-  if (const auto timeline = tracker_.current(); !timeline->SnapshotIsDue()) {
+  if (const auto timeline = tracker_.current(); !IsDue(*timeline)) {
     error_.Set(timeline->has_quorum() ? "" : kNoQuorumError);
     return kPollEvery;
   }
@@ -74,6 +75,13 @@ base::Duration SnapshotJob::Step() {
     retry_at_ = clock.Monotonic() + kSnapshotRetryAfter;
   }
   return kPollEvery;
+}
+
+bool SnapshotJob::IsDue(ActiveTimeline& timeline) {
+  using Need = ActiveTimeline::SnapshotNeed;
+  const Need need = timeline.NeedForSnapshot();
+  return need == Need::kRequired ||
+         (need == Need::kScheduled && !sharing_.SnapshotIsCovered(timeline));
 }
 
 // Looks for reasons to take one early. Users and roles are not in the archive: only a snapshot

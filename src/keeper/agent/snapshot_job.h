@@ -15,6 +15,7 @@
 #include "agent/results.h"
 #include "agent/source_throttle.h"
 #include "agent/timeline_tracker.h"
+#include "agent/work_sharing.h"
 #include "base/mutex.h"
 #include "capture/full.h"
 
@@ -24,7 +25,7 @@ class SnapshotJob {
  public:
   // `kubernetes_version` is called for each snapshot's record.
   SnapshotJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers,
-              std::function<std::string()> kubernetes_version);
+              WorkSharing& sharing, std::function<std::string()> kubernetes_version);
 
   base::Duration Step();
   // Begins after the call.
@@ -49,6 +50,7 @@ class SnapshotJob {
     base::Duration pause{0};
     base::Duration until{0};  // by the steady clock
   };
+  bool IsDue(ActiveTimeline& timeline);
   void PollCluster();
   uint64_t RoomBytes() const;
   absl::StatusOr<BackupResult> TakeIfThereIsRoom();
@@ -70,6 +72,7 @@ class SnapshotJob {
   const Context& context_;
   TimelineTracker& tracker_;
   TimelineWriters& writers_;
+  WorkSharing& sharing_;
   const std::function<std::string()> kubernetes_version_;
   JobError error_;
   std::atomic<int> urgent_ = 0;  // calls of TakeUrgently

@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "repository/guard_names.h"
 #include "repository/notes.h"
+#include "repository/reserving_files.h"
 #include "repository/writer.h"
 
 namespace agent {
@@ -76,6 +77,7 @@ absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Of(
   }
   const depot::Options options{.spool_dir = SpoolOf(timeline),
                                .spool_bytes_max = context_.config.spool_bytes_max,
+                               .keep_free_bytes = repository::KubeletShareOfDisk(context_.Dir()),
                                .threads = env.threads};
   ASSIGN_OR_RETURN(writer->depot, depot::Depot::Open(env.files, env.clock, options,
                                                      std::move(stores), *writer->log));

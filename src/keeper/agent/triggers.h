@@ -26,6 +26,11 @@ class SnapshotTriggers {
   // Empty: none is wanted.
   const std::string& why() const { return why_; }
 
+  // Whether the snapshot that has begun had a reason other than the schedule.
+  bool was_requested() const { return !begun_why_.empty(); }
+  // Counts lost keys from here on.
+  void ForgetKeys() { keys_added_ = 0; }
+
  private:
   const double suspect_share_;
   std::string why_;

@@ -32,6 +32,7 @@ constexpr base::Duration kMeasurementLasts = 2 * kProgressEvery;
 // there is none, for a new connection.
 constexpr base::Duration kLagMax = std::chrono::seconds(3);
 constexpr base::Duration kLagMaxAlone = std::chrono::seconds(10);
+constexpr base::Duration kPromptResponse = std::chrono::milliseconds(500);
 // A stream that owes revisions and sends nothing is dead, whatever TCP says.
 constexpr base::Duration kSilenceMax = std::chrono::seconds(20);
 // A wall clock that moves by more than this against the steady one was set; what is less is taken
@@ -166,7 +167,7 @@ class Archiver::Session {
   base::Duration UntilNextTimer() const {
     const base::Duration now = s_.clock.Monotonic();
     base::Duration next = progress_asked_ + kProgressEvery;
-    if (writer_.has_value()) next = std::min(next, segment_opened_ + options_.segment_every);
+    if (writer_.has_value()) next = std::min(next, segment_opened_ + interval_);
     return std::max(next - now, base::Duration(std::chrono::milliseconds(1)));
   }
 
@@ -174,11 +175,22 @@ class Archiver::Session {
     const base::Duration now = s_.clock.Monotonic();
     const bool measure = now - progress_asked_ >= kProgressEvery;
     const base::Duration early = measure ? kCloseBeforeMeasuring : base::Duration(0);
-    if (now - segment_opened_ >= options_.segment_every - early) CloseSegment();
+    if (now - segment_opened_ >= interval_ - early) CloseSegment();
     if (!measure) return std::nullopt;
     std::optional<ArchiveEnd> end = MeasureLag();
     progress_asked_ = s_.clock.Monotonic();
     return end;
+  }
+
+  absl::StatusOr<int64_t> AskQuorumRevision() {
+    // A cluster that hangs may be about to take this host with it, so the open segment does not
+    // wait.
+    if (writer_.has_value() && interval_ > options_.segment_every) {
+      absl::StatusOr<int64_t> newest = QuorumRevision(*client_, kPromptResponse);
+      if (newest.ok()) return newest;
+      CloseSegment();
+    }
+    return QuorumRevision(*client_, s_.cluster.endpoints().size() > 1 ? kLagMax : kLagMaxAlone);
   }
 
   // Compares what has come with the quorum's revision. The watch's own progress notifications would
@@ -186,8 +198,7 @@ class Archiver::Session {
   std::optional<ArchiveEnd> MeasureLag() {
     const base::Instant asked = base::Now(s_.clock);
     FollowClock(asked);
-    const auto newest =
-        QuorumRevision(*client_, s_.cluster.endpoints().size() > 1 ? kLagMax : kLagMaxAlone);
+    const auto newest = AskQuorumRevision();
     if (!newest.ok()) {
       return Failed(fmt::format("{}: {}", source_.endpoint, client::ErrorText(newest.status())));
     }
@@ -328,6 +339,7 @@ class Archiver::Session {
                                           .first_revision = first_revision,
                                           .previous_sha256 = previous});
     segment_opened_ = s_.clock.Monotonic();
+    interval_ = std::max(options_.segment_every, s_.sink.LongerInterval());
   }
 
   std::vector<events::LeaseGrant> LookUpLeases() {
@@ -418,6 +430,7 @@ class Archiver::Session {
   absl::Status stalled_;       // OK exactly while closed_ is empty between calls
   std::optional<events::SegmentWriter> writer_;
   base::Duration segment_opened_{0};
+  base::Duration interval_{0};  // of the open segment
   RowDigest last_digest_{};
   std::vector<int64_t> met_leases_;
   base::Duration not_yet_seen_{0};  // wall clock: what comes next was not there then

@@ -57,6 +57,8 @@ class ArchiveSink {
   // All that the quorum had at `at` is archived. While the watch lags, that is long before the time
   // at which the newest revision came.
   virtual void Covered(base::Duration at) = 0;
+  // How long a new segment may stay open while the cluster responds, if that is over segment_every.
+  virtual base::Duration LongerInterval() { return base::Duration(0); }
 };
 
 // How a watch ended.

@@ -234,6 +234,11 @@ Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
   cluster.retention = ReadRetention(fields, cluster.policy);
   ReadDrill(fields, surroundings, &cluster);
   ReadVerify(fields, &cluster);
+  fields->SecretOf("heartbeat_url", &cluster.heartbeat_url);
+  if (fields->Has("heartbeat_url")) {
+    fields->Fault("heartbeat_url",
+                  "the URL is a secret: write it to a separate file and set heartbeat_url_file");
+  }
   fields->Flag("hashkv_by_rpc", &cluster.hashkv_by_rpc);
   cluster.lease_ttl_default = hours(1);
   fields->Time("lease_ttl_default", {.min = seconds(1), .max = kTenYears},

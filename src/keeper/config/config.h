@@ -44,6 +44,7 @@ struct Store {
   std::string prune_credentials_file;
   std::string ca_file;                 // empty: the system's
   bool virtual_hosted = false;         // the bucket is part of the host name
+  bool md5_checksums = false;          // uploads carry Content-MD5 in place of SHA-256
   std::string server_side_encryption;  // "AES256", "aws:kms", "aws:kms:dsse" or empty
   std::string kms_key_id;
   bool include_deleted = false;  // no key of the file: set by --include-deleted
@@ -162,6 +163,9 @@ struct Cluster {
   // Bytes a second of the Snapshot RPC; 0: as fast as it comes; nothing: it yields to those who
   // write (capture/pace.h).
   std::optional<uint64_t> snapshot_bandwidth;
+  // Called once a minute while the cluster is protected.
+  Secret heartbeat_url;
+
   friend bool operator==(const Cluster&, const Cluster&) = default;
 };
 

@@ -83,6 +83,7 @@ void DescribeStore(const Store& store, Lines* lines) {
   lines->Text("prune_credentials_file", store.prune_credentials_file);
   lines->Text("ca_file", store.ca_file);
   if (store.virtual_hosted) lines->Raw("addressing", "virtual-hosted");
+  if (store.md5_checksums) lines->Raw("checksum", "md5");
   lines->Text("server_side_encryption", store.server_side_encryption);
   lines->Text("kms_key_id", store.kms_key_id);
   if (store.bandwidth > 0) lines->Raw("bandwidth", RateText(store.bandwidth));
@@ -146,6 +147,7 @@ void DescribeCluster(const Cluster& cluster, std::string* out) {
     lines.Raw("verify", fmt::format("{{every: {}, bandwidth: {}}}", OrWord(verify->every, "never"),
                                     RateText(verify->bandwidth)));
   }
+  lines.SecretOf("heartbeat_url", cluster.heartbeat_url);
   lines.Raw("hashkv_by_rpc", cluster.hashkv_by_rpc ? "true" : "false");
   lines.Raw("lease_ttl_default", DurationText(cluster.lease_ttl_default));
   lines.Raw("suspect_share", fmt::format("{}", cluster.suspect_share));

@@ -81,7 +81,7 @@ std::optional<Policy> NamedPolicy(const std::string& name) {
   Policy policy{.like = name,
                 .segment_bytes_max = kSegmentBytes,
                 .roll_ups = {minutes(10), hours(6)},
-                .parts_stay = hours(1),
+                .parts_stay = minutes(10),
                 .adopt_after = hours(24)};
   if (name == "dev") {
     policy.full_every = hours(1);

@@ -17,6 +17,7 @@ constexpr std::string_view kS3Keys[] = {"endpoint",
                                         "prefix",
                                         "region",
                                         "addressing",
+                                        "checksum",
                                         "credentials_file",
                                         "credentials_env",
                                         "credentials_command",
@@ -79,7 +80,7 @@ std::string EndpointFault(std::string_view endpoint) {
 }
 
 bool IsBucket(std::string_view name) {
-  return name.size() >= 3 && name.size() <= 63 && AllOf(name, "-.") && name.front() != '-' &&
+  return name.size() >= 3 && name.size() <= 255 && AllOf(name, "-._:") && name.front() != '-' &&
          name.front() != '.' && name.back() != '-' && name.back() != '.';
 }
 
@@ -142,9 +143,10 @@ void ReadS3(Fields* fields, Store* store) {
   }
   if (fields->RequiredText("bucket", "the name of the bucket", &store->bucket) &&
       !IsBucket(store->bucket)) {
-    fields->Fault("bucket",
-                  fmt::format("`{}` is not a valid bucket name: use 3 to 63 of a-z, 0-9, - and .",
-                              store->bucket));
+    fields->Fault(
+        "bucket",
+        fmt::format("`{}` is not a valid bucket name: use 3 to 255 of a-z, 0-9, -, _, : and .",
+                    store->bucket));
   }
   fields->Text("prefix", &store->prefix);
   store->prefix = WithoutOuterSlashes(store->prefix);
@@ -160,6 +162,12 @@ void ReadS3(Fields* fields, Store* store) {
   store->virtual_hosted = addressing == "virtual-hosted" || addressing == "virtual";
   if (!store->virtual_hosted && addressing != "path") {
     fields->Fault("addressing", fmt::format("`{}` is neither path nor virtual-hosted", addressing));
+  }
+  std::string checksum = "sha256";
+  fields->Word("checksum", &checksum);
+  store->md5_checksums = checksum == "md5";
+  if (!store->md5_checksums && checksum != "sha256") {
+    fields->Fault("checksum", fmt::format("`{}` is neither sha256 nor md5", checksum));
   }
   ReadCredentials(fields, store);
   ReadServerSideEncryption(fields, store);

@@ -140,7 +140,9 @@ absl::StatusOr<nlohmann::json> Search(const ops::Context& context, const ops::Ba
   const changes::FetchSegment fetch = history::SegmentFetcher(context, fetcher);
   const auto add = [&](const changes::Event& event) { matches.Add(event); };
   const auto read_archive = [&](const catalog::Range& range) -> absl::Status {
-    for (const catalog::Piece& piece : catalog::Cover(parts.segments, range)) {
+    const std::vector<catalog::Piece> pieces = catalog::Cover(parts.segments, range);
+    fetcher.Expect(pieces);
+    for (const catalog::Piece& piece : pieces) {
       RETURN_IF_ERROR(changes::ForEachEvent(fetch, piece, add));
     }
     return absl::OkStatus();

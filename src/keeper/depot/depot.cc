@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <condition_variable>
 #include <deque>
@@ -17,6 +18,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "depot/lane.h"
 #include "depot/upload.h"
 #include "ledger/sidecars.h"
 
@@ -30,6 +32,11 @@ constexpr size_t kFactsBytesMax = size_t{1} << 20;
 constexpr size_t kDroppedMax = 64;
 // A reader fetches the manifests of the segments whose records are not shipped yet.
 constexpr base::Duration kShipSegmentsEvery = std::chrono::seconds(10);
+// A remote store bills each chunk, so fewer records than this wait for the next head.
+constexpr uint64_t kRemoteChunkRecordsMin = 32;
+// A folder may be a share, whose syncs are round trips too.
+constexpr size_t kSegmentUploadsMin = 4;
+constexpr uint64_t kSpoolBytesMin = uint64_t{64} << 20;
 constexpr base::Duration kRoomTimeout = std::chrono::seconds(20);
 
 // Makes facts that an earlier writer of this state directory spooled those of `place`.
@@ -64,20 +71,19 @@ class Depot::Impl {
       cancelled_ = true;
       changed_.notify_all();
     }
-    for (const auto& worker : workers_) {
-      if (worker->thread.joinable()) worker->thread.join();
-    }
+    for (std::thread& thread : threads_) thread.join();
   }
 
   absl::Status Start(std::vector<NamedStore> stores) {
     RETURN_IF_ERROR(base::MakeDirectoriesDurably(files_, options_.spool_dir, 0700));
     for (NamedStore& store : stores) {
-      workers_.push_back(std::make_unique<Worker>(std::move(store)));
+      workers_.push_back(std::make_unique<Worker>(std::move(store), options_));
     }
     RETURN_IF_ERROR(TakeUpSpool());
     if (!options_.threads) return absl::OkStatus();
+    const std::lock_guard lock(mutex_);
     for (const auto& worker : workers_) {
-      worker->thread = std::thread([this, w = worker.get()] { Work(*w); });
+      for (Queue* queue : worker->queues()) AddThread(*worker, *queue);
     }
     return absl::OkStatus();
   }
@@ -85,8 +91,9 @@ class Depot::Impl {
   void Step() {
     CHECK(!options_.threads);
     for (const auto& worker : workers_) {
-      while (const std::shared_ptr<Item> item = Next(*worker)) {
-        if (!Attempt(*worker, item)) break;
+      for (Queue* queue : worker->queues()) {
+        while (UploadNext(*worker, *queue)) {
+        }
       }
     }
   }
@@ -102,16 +109,15 @@ class Depot::Impl {
           "a backup of {} bytes is larger than spool_max, {} bytes: raise that setting",
           object.stored_bytes, options_.spool_bytes_max);
     }
-    WaitForRoom(object.stored_bytes);
-    while (const std::shared_ptr<Item> dropped = DropOldest(object.stored_bytes)) Release(*dropped);
-    {
-      const std::lock_guard lock(mutex_);
-      if (spool_bytes_ + object.stored_bytes > options_.spool_bytes_max) {
-        return base::MakeStatus(absl::StatusCode::kResourceExhausted,
-                                "the spool {} is full ({} of {} bytes): the stores are down or too "
-                                "slow",
-                                options_.spool_dir, spool_bytes_, options_.spool_bytes_max);
-      }
+    const uint64_t limit = SpoolLimit(object.stored_bytes);
+    const uint64_t others_max = limit - object.stored_bytes;
+    WaitForRoom(others_max);
+    while (const std::shared_ptr<Item> dropped = DropOldest(others_max)) Release(*dropped);
+    if (const uint64_t used = spool_bytes(); used > others_max) {
+      return base::MakeStatus(
+          absl::StatusCode::kResourceExhausted,
+          "the spool {} is full ({} of {} bytes): the stores are down or too slow",
+          options_.spool_dir, used, limit);
     }
     object.stores.clear();
     const std::string facts = ledger::EncodeObject(object) + "\n";
@@ -163,7 +169,7 @@ class Depot::Impl {
     for (const auto& worker : workers_) {
       if (item->confirmed.contains(worker->store.name)) continue;
       const std::string& store = worker->store.name;
-      std::string why = item->refused.contains(store) ? item->refused.at(store) : worker->error;
+      std::string why = item->refused.contains(store) ? item->refused.at(store) : worker->Error();
       if (why.empty()) why = item->leaving ? "the spool was full" : "not done yet";
       missing += fmt::format("{}{}: {}", missing.empty() ? "" : "; ", store, why);
     }
@@ -191,7 +197,7 @@ class Depot::Impl {
     for (const auto& worker : workers_) {
       absl::Status status =
           log_.SignHead(worker->store.name, *worker->store.store, watched(), Soon());
-      NoticeLoss(*worker);
+      NoticeLosses(*worker);
       if (status.ok()) status = CheckNewestSnapshot(*worker);
       Report(*worker, status);
     }
@@ -202,12 +208,18 @@ class Depot::Impl {
     if (newest_snapshot_.empty()) newest_snapshot_ = name;
   }
 
+  void AdoptSnapshot(const std::string& name) {
+    const std::lock_guard lock(mutex_);
+    newest_snapshot_ = name;
+  }
+
   bool SnapshotWanted() const {
     const std::lock_guard lock(mutex_);
     return std::any_of(workers_.begin(), workers_.end(), [](const auto& worker) {
-      return worker->lost_up_to.has_value() && worker->error.empty() &&
-             std::none_of(worker->queue.begin(), worker->queue.end(),
-                          [&](const auto& item) { return Restarts(*item, *worker); });
+      return worker->lost_up_to.has_value() && worker->Error().empty() &&
+             std::ranges::none_of(worker->others.entries(), [&](const auto& entry) {
+               return Restarts(*entry.item, *worker);
+             });
     });
   }
 
@@ -221,16 +233,25 @@ class Depot::Impl {
     std::vector<StoreState> states;
     for (const auto& worker : workers_) {
       StoreState state{.name = worker->store.name,
-                       .up = worker->error.empty(),
-                       .error = worker->error,
-                       .objects_waiting = worker->queue.size(),
-                       .lacks_snapshot = worker->lost_up_to.has_value()};
+                       .up = worker->Error().empty(),
+                       .error = worker->Error(),
+                       .objects_waiting = worker->Waiting(),
+                       .lacks_snapshot = worker->lost_up_to.has_value(),
+                       .remote = worker->traits.remote,
+                       .segments_waiting = worker->segments.entries().size()};
       if (state.up && state.lacks_snapshot) {
         state.up = false;
         state.error = "it lacks backups and has no new snapshot yet";
       }
-      for (const auto& item : worker->queue) {
-        state.behind = std::max(state.behind, clock_.Monotonic() - item->submitted);
+      const base::Duration now = clock_.Monotonic();
+      for (const auto& entry : worker->segments.entries()) {
+        const int64_t first = entry.item->object.first_revision;
+        if (state.first_revision_waiting == 0 || first < state.first_revision_waiting)
+          state.first_revision_waiting = first;
+        state.behind = state.segments_behind = std::max(state.behind, now - entry.item->submitted);
+      }
+      for (const auto& entry : worker->others.entries()) {
+        state.behind = std::max(state.behind, now - entry.item->submitted);
       }
       states.push_back(std::move(state));
     }
@@ -254,19 +275,42 @@ class Depot::Impl {
     bool damaged = false;                        // in the spool
     bool leaving = false;                        // it is in no queue any more
   };
+  struct Queue : Lane<std::shared_ptr<Item>> {
+    using Lane::Lane;
+    size_t threads = 0;
+  };
+
   struct Worker {
-    explicit Worker(NamedStore s) : store(std::move(s)) {}
+    Worker(NamedStore named, const Options& options)
+        : store(std::move(named)),
+          traits(store.store->traits()),
+          segments(std::max(kSegmentUploadsMin, traits.parallel_calls), options.retry_min,
+                   options.retry_max),
+          others(1, options.retry_min, options.retry_max) {}
+
+    std::array<Queue*, 2> queues() { return {&others, &segments}; }
+    Queue& QueueOf(const Item& item) {
+      return item.object.kind == catalog::Kind::kSegment ? segments : others;
+    }
+    size_t Waiting() const { return segments.entries().size() + others.entries().size(); }
+    // The success of one lane does not hide the failure of the other.
+    const std::string& Error() const {
+      if (!error.empty()) return error;
+      return others.error().empty() ? segments.error() : others.error();
+    }
+
     const NamedStore store;
-    std::deque<std::shared_ptr<Item>> queue;  // guarded by mutex_, as is error
-    std::string error;                        // of the last attempt
-    bool head_signed = false;                 // by the worker's own thread, which alone uses this
-    base::Duration log_shipped{0};            // and this
+    const stores::Traits traits;
+    std::atomic<bool> head_signed = false;
     // Guarded by mutex_:
+    Queue segments, others;
+    std::string error;  // of the last call
+    base::Duration log_checked{0};
+    uint64_t unshipped = 0;              // records of segments, at most
     uint64_t newest_confirmed = 0;       // an item's number
     uint64_t log_losses = 0;             // that were noticed
     std::optional<uint64_t> lost_up_to;  // it may lack any item up to this number
     int64_t lost_revision = 0;  // a snapshot that was under way may be older than a lost segment
-    std::thread thread;
   };
 
   // Whether an item is a snapshot from which the store can restore what follows.
@@ -290,14 +334,16 @@ class Depot::Impl {
     worker.lost_revision = std::max(worker.lost_revision, item.object.last_revision);
   }
 
-  // Whether the store lost part of the log since the last call.
-  bool NoticeLoss(Worker& worker) {
+  // How often the store has lost part of the log.
+  uint64_t NoticeLosses(Worker& worker) {
     const uint64_t losses = log_.Losses(worker.store.name);
     const std::lock_guard lock(mutex_);
-    if (losses <= worker.log_losses) return false;
-    worker.log_losses = losses;
-    MarkLost(worker, worker.newest_confirmed, "it was emptied or swapped");
-    return true;
+    if (losses > worker.log_losses) {
+      worker.log_losses = losses;
+      worker.head_signed = false;
+      MarkLost(worker, worker.newest_confirmed, "it was emptied or swapped");
+    }
+    return losses;
   }
 
   absl::Status CheckNewestSnapshot(Worker& worker) {
@@ -318,39 +364,55 @@ class Depot::Impl {
     return absl::OkStatus();
   }
 
-  // Whether `bytes` more fit beside the items that no store has. With mutex_ held.
-  bool CanMakeRoom(uint64_t bytes) const {
-    if (spool_bytes_ + bytes <= options_.spool_bytes_max) return true;
+  // How large the spool may be with a new object, whose file is on the disk already.
+  uint64_t SpoolLimit(uint64_t new_bytes) const {
+    if (options_.keep_free_bytes == 0) return options_.spool_bytes_max;
+    const absl::StatusOr<uint64_t> free = files_.FreeBytes(options_.spool_dir);
+    if (!free.ok()) return options_.spool_bytes_max;
+    const std::lock_guard lock(mutex_);
+    const uint64_t room = spool_bytes_ + new_bytes + *free;
+    const uint64_t needed = kSpoolBytesMin + 2 * std::max(new_bytes, snapshot_bytes_);
+    return std::min(options_.spool_bytes_max,
+                    std::max(needed, room - std::min(room, options_.keep_free_bytes)));
+  }
+
+  // Whether the items that no store has fit into `bytes_max`. With mutex_ held.
+  bool CanShrinkTo(uint64_t bytes_max) const {
+    if (spool_bytes_ <= bytes_max) return true;
+    uint64_t bytes = 0;
     for (const auto& [name, item] : items_) {
       if (item->confirmed.empty()) bytes += item->object.stored_bytes;
     }
-    return bytes <= options_.spool_bytes_max;
+    return bytes <= bytes_max;
   }
 
   // A process that starts on a full spool does not know yet which items a store has.
-  void WaitForRoom(uint64_t bytes) {
+  void WaitForRoom(uint64_t bytes_max) {
     std::unique_lock lock(mutex_);
-    Await(lock, kRoomTimeout, [&] { return CanMakeRoom(bytes) || IsIdle(); });
+    Await(lock, kRoomTimeout, [&] { return CanShrinkTo(bytes_max) || IsIdle(); });
   }
 
   // Whether every store that does not fail has all objects. With mutex_ held.
   bool IsIdle() const {
     return std::all_of(workers_.begin(), workers_.end(), [](const auto& worker) {
-      return worker->queue.empty() || !worker->error.empty();
+      const auto rests = [](const Queue* queue) {
+        return queue->entries().empty() || !queue->error().empty();
+      };
+      return !worker->error.empty() || std::ranges::all_of(worker->queues(), rests);
     });
   }
 
-  // Takes the oldest item that some store has out of the queues, if `bytes` more do not fit. So a
+  // Takes the oldest item that some store has out of the queues, if the spool is too large. So a
   // store that stays down does not stop the others.
-  std::shared_ptr<Item> DropOldest(uint64_t bytes) {
+  std::shared_ptr<Item> DropOldest(uint64_t bytes_max) {
     const std::lock_guard lock(mutex_);
-    if (spool_bytes_ + bytes <= options_.spool_bytes_max) return nullptr;
+    if (spool_bytes_ <= bytes_max) return nullptr;
     std::shared_ptr<Item> oldest;
     for (const auto& [name, item] : items_) {
       if (item->leaving || item->confirmed.empty()) continue;
       if (oldest == nullptr || item->number < oldest->number) oldest = item;
     }
-    if (oldest == nullptr || !CanMakeRoom(bytes)) return nullptr;
+    if (oldest == nullptr || !CanShrinkTo(bytes_max)) return nullptr;
     Drop(oldest);
     return oldest;
   }
@@ -360,7 +422,7 @@ class Depot::Impl {
     const std::lock_guard lock(mutex_);
     std::vector<std::string> working;
     for (const auto& worker : workers_) {
-      if (worker->error.empty()) working.push_back(worker->store.name);
+      if (worker->Error().empty()) working.push_back(worker->store.name);
     }
     if (working.empty() || working.size() == workers_.size()) return nullptr;
     const uint64_t free = files_.FreeBytes(options_.spool_dir).value_or(UINT64_MAX);
@@ -381,7 +443,7 @@ class Depot::Impl {
   void Drop(const std::shared_ptr<Item>& item) {
     item->leaving = true;
     for (const auto& worker : workers_) {
-      if (std::erase(worker->queue, item) == 0) continue;
+      if (!worker->QueueOf(*item).Remove(item)) continue;
       MarkLost(*worker, *item, "it was down or slow until the spool was full");
     }
     if (item->object.kind != catalog::Kind::kSegment) RememberDropped(item);
@@ -440,10 +502,11 @@ class Depot::Impl {
     item->number = ++submitted_;
     if (item->object.kind == catalog::Kind::kFull) {
       newest_snapshot_ = item->object.name;
+      snapshot_bytes_ = item->object.stored_bytes;
       snapshot_work_bytes_ = item->object.plain_bytes + item->object.stored_bytes;
     }
     items_[item->object.name] = item;
-    for (const auto& worker : workers_) worker->queue.push_back(item);
+    for (const auto& worker : workers_) worker->QueueOf(*item).Add(item, item->object.stored_bytes);
     changed_.notify_all();
   }
 
@@ -458,52 +521,58 @@ class Depot::Impl {
     }
   }
 
-  void Work(Worker& worker) {
-    base::Duration pause = options_.retry_min;
-    while (const std::shared_ptr<Item> item = Next(worker)) {
-      if (Attempt(worker, item)) {
-        pause = options_.retry_min;
-        continue;
-      }
-      std::unique_lock lock(mutex_);
-      if (changed_.wait_for(lock, pause, [&] { return stopping_; })) return;
-      pause = std::min(pause * 2, options_.retry_max);
-    }
+  // With mutex_ held.
+  void AddThread(Worker& worker, Queue& queue) {
+    ++queue.threads;
+    threads_.emplace_back([this, &worker, &queue] {
+      while (!cancelled_) UploadNext(worker, queue);
+    });
   }
 
-  // With threads it waits for one. Null: there is none, or the depot stops.
-  std::shared_ptr<Item> Next(Worker& worker) {
+  // Whether an item left the queue. With threads it waits for one, and pauses after a failure.
+  bool UploadNext(Worker& worker, Queue& queue) {
     std::unique_lock lock(mutex_);
-    if (options_.threads) changed_.wait(lock, [&] { return stopping_ || !worker.queue.empty(); });
-    return stopping_ || worker.queue.empty() ? nullptr : worker.queue.front();
+    std::shared_ptr<Item> item;
+    while (!stopping_ && (item = queue.Start().value_or(nullptr)) == nullptr && options_.threads)
+      changed_.wait(lock);
+    if (item == nullptr) return false;
+    if (queue.threads == queue.started() && queue.threads < queue.width()) AddThread(worker, queue);
+    lock.unlock();
+
+    const absl::Status status = Attempt(worker, item);
+    lock.lock();
+    const base::Duration pause =
+        status.ok() ? base::Duration(0) : queue.Fail(item, std::string(base::Message(status)));
+    lock.unlock();
+    GiveWay(/*all=*/false);
+
+    lock.lock();
+    if (!status.ok() && options_.threads) changed_.wait_for(lock, pause, [&] { return stopping_; });
+    queue.Finish(item);
+    changed_.notify_all();
+    return status.ok();
   }
 
-  // False when the store failed.
-  bool Attempt(Worker& worker, const std::shared_ptr<Item>& item) {
+  // The store's error, if the item still waits for it.
+  absl::Status Attempt(Worker& worker, const std::shared_ptr<Item>& item) {
+    const uint64_t losses = NoticeLosses(worker);
     const UploadResult uploaded = Upload(
         files_, item->path, item->object, *worker.store.store, log_.key().verifying_key(),
         [this](uint64_t bytes) { return stores::Deadline::ForBytes(clock_, bytes, &cancelled_); });
     if (uploaded.obstacle != UploadResult::Obstacle::kNone) {
       GiveUp(worker, item, uploaded);
-      return true;
+      return absl::OkStatus();
     }
-    if (Report(worker, uploaded.status.ok() ? Record(worker, *item) : uploaded.status)) {
-      Done(worker, item);
-      GiveWay(/*all=*/false);
-      return true;
-    }
-    GiveWay(/*all=*/false);
-    // What fails for a reason of its own must not hold up what stands behind it.
-    const std::lock_guard lock(mutex_);
-    if (std::erase(worker.queue, item) > 0) worker.queue.push_back(item);
-    return false;
+    absl::Status status = uploaded.status.ok() ? Record(worker, *item, losses) : uploaded.status;
+    if (Report(worker, status, &worker.QueueOf(*item))) Done(worker, item);
+    return status;
   }
 
   // The store gets a new snapshot in the place of an item that can never reach it.
   void GiveUp(Worker& worker, const std::shared_ptr<Item>& item, const UploadResult& why) {
     {
       const std::lock_guard lock(mutex_);
-      if (std::erase(worker.queue, item) == 0) return;  // dropped before it was opened
+      if (!worker.QueueOf(*item).Remove(item)) return;  // dropped before it was opened
       LOG_ERROR("a spooled object cannot be uploaded", {"store", worker.store.name},
                 {"error", why.status});
       MarkLost(worker, *item, "an object could not be uploaded");
@@ -515,34 +584,45 @@ class Depot::Impl {
     ReleaseIfSettled(item);
   }
 
-  // Of an item that the store has.
-  absl::Status Record(Worker& worker, Item& item) {
+  // Of an item that the store has. `losses` is from before its upload.
+  absl::Status Record(Worker& worker, Item& item, uint64_t losses) {
     stores::Store& store = *worker.store.store;
     RETURN_IF_ERROR(PutManifest(worker, item.object));
     RETURN_IF_ERROR(NoteStored(worker.store.name, item));
-
-    const bool had_head = worker.head_signed;
-    const base::Duration now = clock_.Monotonic();
-    if (item.object.kind != catalog::Kind::kSegment ||
-        now - worker.log_shipped >= kShipSegmentsEvery) {
-      if (had_head) RETURN_IF_ERROR(log_.Ship(worker.store.name, store, Soon()));
-      worker.log_shipped = now;
-    }
-    const bool lost = NoticeLoss(worker);
-    if (had_head && !lost) return absl::OkStatus();
-
+    RETURN_IF_ERROR(ShipIfDue(worker, item.object));
+    const bool lost = NoticeLosses(worker) != losses;
     // A log without a head looks like one whose tail was cut.
-    worker.head_signed = false;
-    RETURN_IF_ERROR(log_.SignHead(worker.store.name, store, watched(), Soon()));
-    worker.head_signed = true;
+    if (!worker.head_signed) {
+      RETURN_IF_ERROR(log_.SignHead(worker.store.name, store, watched(), Soon()));
+      worker.head_signed = true;
+    }
     return lost ? ConfirmSize(store, item.object, Soon()) : absl::OkStatus();
+  }
+
+  absl::Status ShipIfDue(Worker& worker, const catalog::Object& stored) {
+    bool ship = stored.kind != catalog::Kind::kSegment;
+    {
+      const std::lock_guard lock(mutex_);
+      ++worker.unshipped;
+      const base::Duration now = clock_.Monotonic();
+      if (!ship && now - worker.log_checked < kShipSegmentsEvery) return absl::OkStatus();
+      worker.log_checked = now;
+      ship = ship || !worker.traits.remote || worker.unshipped >= kRemoteChunkRecordsMin;
+      if (ship) worker.unshipped = 0;
+    }
+    if (!worker.head_signed) return absl::OkStatus();  // the records go with the head
+    // Either call finds out whether the store was emptied.
+    return ship ? log_.Ship(worker.store.name, *worker.store.store, Soon())
+                : log_.Shipped(worker.store.name, *worker.store.store, Soon()).status();
   }
 
   absl::Status PutManifest(const Worker& worker, const catalog::Object& object) {
     stores::Store& store = *worker.store.store;
-    ASSIGN_OR_RETURN(const uint64_t shipped, log_.Shipped(worker.store.name, store, Soon()));
-    // Manifests without a log look like a log that was removed.
-    if (shipped == 0) RETURN_IF_ERROR(log_.SignHead(worker.store.name, store, watched(), Soon()));
+    if (!worker.head_signed || !IsRemoteSegment(store, object)) {
+      ASSIGN_OR_RETURN(const uint64_t shipped, log_.Shipped(worker.store.name, store, Soon()));
+      // Manifests without a log look like a log that was removed.
+      if (shipped == 0) RETURN_IF_ERROR(log_.SignHead(worker.store.name, store, watched(), Soon()));
+    }
     ASSIGN_OR_RETURN(const ledger::Beginning beginning, log_.beginning());
     const std::string manifest = ledger::EncodeManifest(
         {.object = object, .timeline = beginning, .at = object.last_seen.to}, log_.key());
@@ -574,7 +654,7 @@ class Depot::Impl {
   void Done(Worker& worker, const std::shared_ptr<Item>& item) {
     {
       const std::lock_guard lock(mutex_);
-      std::erase(worker.queue, item);
+      worker.QueueOf(*item).Remove(item);
       item->confirmed.insert(worker.store.name);
       worker.newest_confirmed = std::max(worker.newest_confirmed, item->number);
       if (Restarts(*item, worker)) worker.lost_up_to.reset();
@@ -612,16 +692,19 @@ class Depot::Impl {
   }
 
   // Notes how an attempt went; whether it succeeded.
-  bool Report(Worker& worker, const absl::Status& status) {
+  bool Report(Worker& worker, const absl::Status& status, Queue* queue = nullptr) {
     const std::lock_guard lock(mutex_);
+    const bool was_up = worker.Error().empty();
     if (status.ok()) {
-      if (!worker.error.empty()) LOG_INFO("a store is back", {"store", worker.store.name});
       worker.error.clear();
+      if (queue != nullptr) queue->Succeed();
+      if (!was_up && worker.Error().empty())
+        LOG_INFO("a store is back", {"store", worker.store.name});
       return true;
     }
     if (absl::IsCancelled(status) && stopping_) return false;
     if (ledger::IsDiverged(status)) diverged_ = status;
-    if (worker.error.empty()) {
+    if (was_up) {
       LOG_WARN("a store failed; its copies wait in the spool", {"store", worker.store.name},
                {"error", status});
     }
@@ -643,11 +726,13 @@ class Depot::Impl {
   std::deque<std::shared_ptr<Item>> dropped_;           // that somebody may wait for
   uint64_t submitted_ = 0;
   std::string newest_snapshot_;
+  uint64_t snapshot_bytes_ = 0;
   uint64_t snapshot_work_bytes_ = 0;  // of the disk, while it was taken
   absl::Status diverged_;
   uint64_t spool_bytes_ = 0;
   ledger::Watched watched_;
   bool stopping_ = false;
+  std::vector<std::thread> threads_;  // none is added once it is stopping
   std::atomic<bool> cancelled_ = false;
 };
 
@@ -680,6 +765,7 @@ void Depot::WaitIdle(base::Duration timeout) { impl_->WaitIdle(timeout); }
 void Depot::SetWatched(const ledger::Watched& watched) { impl_->SetWatched(watched); }
 void Depot::SignHeads() { impl_->SignHeads(); }
 void Depot::SetNewestSnapshot(const std::string& name) { impl_->SetNewestSnapshot(name); }
+void Depot::AdoptSnapshot(const std::string& name) { impl_->AdoptSnapshot(name); }
 bool Depot::SnapshotWanted() const { return impl_->SnapshotWanted(); }
 absl::Status Depot::Diverged() const { return impl_->Diverged(); }
 std::vector<StoreState> Depot::states() const { return impl_->states(); }

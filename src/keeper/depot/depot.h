@@ -7,7 +7,8 @@
 // goes on with what is there. A store has an object once it confirmed its size and has its
 // manifest. The log follows at once, but for the records of segments, which go in batches.
 //
-// Thread-safe. One thread for each store moves the objects.
+// Thread-safe. Each store has two lanes (lane.h) with threads of their own, so that segments never
+// wait behind a snapshot.
 #pragma once
 
 #include <cstdint>
@@ -33,9 +34,11 @@ struct NamedStore {
 struct Options {
   std::string spool_dir;
   uint64_t spool_bytes_max = uint64_t{8} << 30;
+  // A backlog leaves so much of the disk free. Two snapshots always have room in the spool.
+  uint64_t keep_free_bytes = 0;
   // Between two attempts at a store that failed: from the first, doubled up to the second.
   base::Duration retry_min = std::chrono::milliseconds(200);
-  base::Duration retry_max = std::chrono::seconds(30);
+  base::Duration retry_max = std::chrono::seconds(10);
   // False: objects move only in Step(), which calls that would wait make once instead.
   bool threads = true;
 };
@@ -49,6 +52,10 @@ struct StoreState {
   // It was emptied or swapped, or missed objects for good, and has got no snapshot
   // since: the newest state cannot be restored from it. It is not `up` then.
   bool lacks_snapshot = false;
+  bool remote = false;  // as stores::Traits
+  uint64_t segments_waiting = 0;
+  base::Duration segments_behind{0};
+  int64_t first_revision_waiting = 0;  // in those segments; 0: none
 };
 
 class Depot {
@@ -98,6 +105,8 @@ class Depot {
 
   // The newest snapshot of an earlier process. SignHeads looks whether the stores still have it.
   void SetNewestSnapshot(const std::string& name);
+  // The same for a later one that another keeper put into all stores.
+  void AdoptSnapshot(const std::string& name);
   // Whether a store that answers lacks a snapshot (StoreState), and none is on its way there.
   bool SnapshotWanted() const;
   // Not OK once a store was found to have another log under this writer's id. Nothing more reaches

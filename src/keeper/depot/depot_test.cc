@@ -424,5 +424,25 @@ TEST_F(DepotTest, KilledAnywhereItGoesOn) {
   EXPECT_GT(kills, 20u);
 }
 
+TEST_F(DepotTest, ABacklogLeavesTheKubeletsShareButNeverPreventsTwoSnapshots) {
+  constexpr uint64_t kMiB = 1 << 20;
+  ASSERT_OK(Open());
+  depot_.reset();
+  files_.SetCapacity(1000 * kMiB);
+  // The objects only claim their sizes, so the disk stays empty.
+  for (const auto& [keep_free, fitting] : {std::pair(1100 * kMiB, 2), std::pair(900 * kMiB, 5)}) {
+    ASSERT_OK_AND_ASSIGN(const auto spool,
+                         Depot::Open(files_, base::SystemClock(),
+                                     {.spool_dir = fmt::format("/spool{}", fitting),
+                                      .keep_free_bytes = keep_free,
+                                      .threads = false},
+                                     {}, *log_));
+    for (int n = 0; n < 5; ++n) {
+      const catalog::Object snapshot{.name = Name(n), .stored_bytes = 100 * kMiB};
+      EXPECT_EQ(spool->Submit(snapshot, spool->NewPath(snapshot.name)).ok(), n < fitting) << n;
+    }
+  }
+}
+
 }  // namespace
 }  // namespace depot

@@ -205,14 +205,27 @@ class Worker {
         continue;
       }
       RETURN_IF_ERROR(read);
-      for (const std::string& part : names) {
-        const catalog::Object& moved = *by_name_.at(ledger::ObjectOfSidecar(part).value_or(part));
-        RETURN_IF_ERROR(ledger::Remove(*store.pruning, part,
-                                       ledger::evidence::Moved{moved, container.name}, Soon()));
-      }
+      RETURN_IF_ERROR(RemoveParts(store, container, names));
     }
     return absl::OkStatus();
   }
+
+  // `names` has the manifests first, and they go first.
+  absl::Status RemoveParts(const RollUpStore& store, const catalog::Object& container,
+                           std::span<const std::string> names) const {
+    const auto data = std::ranges::find_if(
+        names, [](const std::string& name) { return !ledger::ObjectOfSidecar(name).has_value(); });
+    for (const auto group : {std::span(names.begin(), data), std::span(data, names.end())}) {
+      RETURN_IF_ERROR(stores::ForEachInParallel(*store.pruning, group.size(), [&](size_t i) {
+        const catalog::Object& moved =
+            *by_name_.at(ledger::ObjectOfSidecar(group[i]).value_or(group[i]));
+        return ledger::Remove(*store.pruning, group[i],
+                              ledger::evidence::Moved{moved, container.name}, Soon());
+      }));
+    }
+    return absl::OkStatus();
+  }
+
   // The container for which an object may go from a store now; null: it stays.
   const catalog::Object* Replacing(const std::string& name, const std::string& store) const {
     const auto at = by_name_.find(name);
@@ -382,8 +395,13 @@ class Worker {
     Assembled made;
     ASSIGN_OR_RETURN(made.file, files_.Open(options_.scratch_path,
                                             {.write = true, .create = true, .truncate = true}));
+    const ledger::StoresAhead from(clock_, readable_);
     for (const catalog::Object* part : parts) {
-      const absl::Status fetched = Fetch(*part, *made.file, made.bytes);
+      // A larger one is read in a single request.
+      if (part->stored_bytes <= stores::ReadAhead::kRequestBytesMax) from.Expect(*part);
+    }
+    for (const catalog::Object* part : parts) {
+      const absl::Status fetched = Fetch(from, *part, *made.file, made.bytes);
       if (ledger::IsDamage(fetched)) continue;
       RETURN_IF_ERROR(fetched);
       made.parts.push_back(part);
@@ -394,10 +412,11 @@ class Worker {
   }
 
   // The stored bytes of an object into the file, from the first store that has them right.
-  absl::Status Fetch(const catalog::Object& object, base::File& file, uint64_t at) {
+  absl::Status Fetch(const ledger::StoresAhead& from, const catalog::Object& object,
+                     base::File& file, uint64_t at) {
     absl::Status failure = base::MakeStatus(absl::StatusCode::kNotFound,
                                             "{}: no store has an intact copy", object.name);
-    for (const ledger::ReadableStore& store : readable_) {
+    for (const ledger::ReadableStore& store : from.readable()) {
       if (!object.stores.contains(store.name)) continue;
       absl::Status fetched =
           ledger::Download(store, object, file, at, [&] { return Soon(object.stored_bytes); });

@@ -52,7 +52,8 @@ UploadResult Upload(base::Files& files, const std::string& path, const catalog::
     put = ReplaceDamagedCopy(store, object, content, signer, deadline(object.stored_bytes));
     if (absl::IsAlreadyExists(put)) return {put, Obstacle::kNameTaken};
   }
-  return {put.ok() ? ConfirmSize(store, object, deadline(0)) : put};
+  return {put.ok() && !IsRemoteSegment(store, object) ? ConfirmSize(store, object, deadline(0))
+                                                      : put};
 }
 
 absl::Status ConfirmSize(stores::Store& store, const catalog::Object& object,

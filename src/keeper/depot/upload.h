@@ -27,6 +27,11 @@ UploadResult Upload(base::Files& files, const std::string& path, const catalog::
                     stores::Store& store, const vault::VerifyingKey& signer,
                     absl::FunctionRef<stores::Deadline(uint64_t bytes)> deadline);
 
+// Such an object costs two requests, itself and its manifest. The rarer ones are checked once more.
+inline bool IsRemoteSegment(stores::Store& store, const catalog::Object& object) {
+  return object.kind == catalog::Kind::kSegment && store.traits().remote;
+}
+
 // DataLoss unless the store has an object of that name and size.
 absl::Status ConfirmSize(stores::Store& store, const catalog::Object& object,
                          const stores::Deadline& deadline);

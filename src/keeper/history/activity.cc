@@ -53,8 +53,9 @@ auto WithIndex(const Context& context, const Backups& backups, const catalog::Ti
                const Use& use) {
   RecordingFetcher fetcher(context, backups);
   const changes::Cache cache = CacheOf(context, backups, timeline.Name());
-  changes::Index index(changes::ArchivedPieces(backups.inventory(), timeline),
-                       SegmentFetcher(context, fetcher), cache);
+  const std::vector<catalog::Piece> pieces = changes::ArchivedPieces(backups.inventory(), timeline);
+  fetcher.Expect(pieces);
+  changes::Index index(pieces, SegmentFetcher(context, fetcher), cache);
   auto result = use(index);
   WarnOfCache(context, index.warning());
   return result;

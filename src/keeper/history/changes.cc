@@ -167,6 +167,9 @@ class ChangeReader {
   absl::Status Scan(const ChangeRange& range, ChangesResult* result, changes::OnEvent each) {
     const changes::FetchSegment fetch = SegmentFetcher(context_, fetcher_);
     for (const catalog::Piece& piece : pieces_) {
+      if (range.Overlaps(piece)) fetcher_.Expect(*piece.segment);
+    }
+    for (const catalog::Piece& piece : pieces_) {
       if (!range.Overlaps(piece)) continue;
       const absl::Status read =
           changes::ForEachEvent(fetch, piece, [&](const changes::Event& event) {

@@ -360,9 +360,13 @@ class DeletionFinder {
     };
 
     RecordingFetcher fetcher(context_, backups_);
-    for (const catalog::Piece& piece : changes::ArchivedPieces(backups_.inventory(), timeline_)) {
-      if (piece.first > result_->first_revision || piece.segment->last_seen.to < began - kLeadTime)
-        continue;
+    std::vector<catalog::Piece> pieces = changes::ArchivedPieces(backups_.inventory(), timeline_);
+    std::erase_if(pieces, [&](const catalog::Piece& piece) {
+      return piece.first > result_->first_revision ||
+             piece.segment->last_seen.to < began - kLeadTime;
+    });
+    fetcher.Expect(pieces);
+    for (const catalog::Piece& piece : pieces) {
       const absl::Status read =
           changes::ForEachEvent(SegmentFetcher(context_, fetcher), piece, examine);
       if (read.ok()) continue;
@@ -515,7 +519,9 @@ class DeletionFinder {
     removals_.clear();
     undelete::DeletionTracker tracker(std::move(found_.versions), read_);
     RecordingFetcher fetcher(context_, backups_);
-    for (const catalog::Piece& piece : catalog::Cover(parts.segments, needed)) {
+    const std::vector<catalog::Piece> pieces = catalog::Cover(parts.segments, needed);
+    fetcher.Expect(pieces);
+    for (const catalog::Piece& piece : pieces) {
       ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(*piece.segment));
       RETURN_IF_ERROR(
           events::ReadSegment(bytes, [&](const events::RevisionView& view) -> absl::Status {

@@ -97,4 +97,24 @@ absl::Status Download(const ReadableStore& from, const catalog::Object& object, 
   return first_failure;
 }
 
+StoresAhead::StoresAhead(const base::Clock& clock, const std::vector<ReadableStore>& stores) {
+  for (const ReadableStore& store : stores) {
+    auto view = std::make_shared<stores::ReadAhead>(store.store, clock);
+    views_.push_back(view.get());
+    stores_.push_back({store.name, std::move(view)});
+  }
+}
+
+void StoresAhead::Expect(const catalog::Object& object) const {
+  for (size_t i = 0; i < stores_.size(); ++i) {
+    if (!object.stores.contains(stores_[i].name)) continue;
+    const catalog::Extent extent = object.In(stores_[i].name);
+    if (extent.name == object.name) {
+      views_[i]->ExpectObject(object.name, object.stored_bytes);
+    } else {
+      views_[i]->ExpectRange(extent.name, extent.offset, object.stored_bytes);
+    }
+  }
+}
+
 }  // namespace ledger

@@ -9,6 +9,7 @@
 #include "base/files.h"
 #include "base/sha256.h"
 #include "ledger/load.h"
+#include "stores/read_ahead.h"
 #include "vault/stream.h"
 
 namespace ledger {
@@ -49,5 +50,20 @@ absl::Status ReadExtent(stores::Store& store, const catalog::Object& object,
 // The same into a file from `at` on, from the first of ExtentsOf that is intact.
 absl::Status Download(const ReadableStore& from, const catalog::Object& object, base::File& file,
                       uint64_t at, const NextDeadline& deadline);
+
+// Stores for one reading of many objects. Thread-safe.
+class StoresAhead {
+ public:
+  StoresAhead(const base::Clock& clock, const std::vector<ReadableStore>& stores);
+
+  // Announces the next object that will be read from readable().
+  void Expect(const catalog::Object& object) const;
+
+  const std::vector<ReadableStore>& readable() const { return stores_; }
+
+ private:
+  std::vector<ReadableStore> stores_;
+  std::vector<stores::ReadAhead*> views_;  // of each
+};
 
 }  // namespace ledger

@@ -26,8 +26,9 @@ namespace {
 
 // One copy of a log.
 struct FoundCopy {
-  size_t store = 0;                  // place in the list of stores
-  std::vector<std::string> objects;  // of the log's folder
+  size_t store = 0;                        // place in the list of stores
+  std::vector<std::string> objects;        // of the log's folder
+  std::vector<stores::ObjectInfo> chunks;  // among them
 };
 struct FoundLog {
   Place place;
@@ -58,7 +59,8 @@ class Loader {
   Loader(base::Clock& clock, const std::vector<ReadableStore>& stores, const std::string& cluster,
          const LoadOptions& options, Trust& trust)
       : clock_(clock), cluster_(cluster), options_(options), trust_(trust), gatherer_(cluster) {
-    for (const ReadableStore& store : stores) stores_.push_back({store.name, store.store.get()});
+    for (const ReadableStore& store : stores)
+      stores_.push_back({store.name, std::make_unique<stores::ReadAhead>(store.store, clock)});
     catalog_.inventory.cluster = cluster;
     catalog_.own_writer = options.own_writer;
   }
@@ -71,7 +73,9 @@ class Loader {
     SetRetiredLogsAside();
 
     keys_of_logs_ = trust_.keys().size();
-    for (FoundLog* log : InOrder()) Read(*log);
+    const std::vector<FoundLog*> logs = InOrder();
+    for (const FoundLog* log : logs) ExpectChunks(*log);
+    for (FoundLog* log : logs) Read(*log);
     RecoverObjects(stores_, Deadlines(), trust_, gatherer_, &catalog_);
     CheckCheckpoints(unusable);
     if (options_.thorough) CheckStoreIds();
@@ -124,7 +128,13 @@ class Loader {
         }
       }
       if (place.has_value() && object.name.starts_with(log)) {
-        return CopyOf(*place, number).objects.push_back(object.name);
+        FoundCopy& copy = CopyOf(*place, number);
+        const std::optional<SeqRange> range = ChunkRange(object.name);
+        if (range.has_value()) copy.chunks.push_back(object);
+        if (!range.has_value()) store.store->ExpectObject(object.name, kHeadBytesMax);
+        if (range.has_value() && range->first == 1)
+          store.store->ExpectObject(object.name, object.bytes);
+        return copy.objects.push_back(object.name);
       }
       store.listing.Add(object);
       if (GenerationOf(object.name).has_value()) checkpoints_.insert(object.name);
@@ -408,21 +418,36 @@ class Loader {
     }
   }
 
+  // See ReadOptions::floor.
+  uint64_t FloorOf(const Place& place) const {
+    if (options_.thorough && !fell_back_) return CollectableSeq(catalog_, place);
+    const auto covered = catalog_.checkpoint.logs.find(place.Folder());
+    return covered == catalog_.checkpoint.logs.end() ? 0 : covered->second.end.seq;
+  }
+
+  void ExpectChunks(const FoundLog& log) {
+    const uint64_t floor = FloorOf(log.place);
+    for (const FoundCopy& copy : log.copies) {
+      for (const stores::ObjectInfo& chunk : copy.chunks) {
+        if (ChunkRange(chunk.name).value_or(SeqRange()).last > floor)
+          stores_[copy.store].store->ExpectObject(chunk.name, chunk.bytes);
+      }
+    }
+  }
+
   void Read(FoundLog& log) {
     const std::string folder = log.place.Folder();
     std::erase_if(log.copies, [&](const auto& copy) { return !stores_[copy.store].failure.ok(); });
     std::vector<LogSource> sources;
     for (FoundCopy& copy : log.copies) {
       std::ranges::move(decisions_[{folder, copy.store}], std::back_inserter(copy.objects));
-      sources.push_back({stores_[copy.store].store, std::move(copy.objects)});
+      sources.push_back({stores_[copy.store].store.get(), std::move(copy.objects)});
     }
 
     const auto found = catalog_.checkpoint.logs.find(folder);
     const Checkpoint::Covered covered =
         found == catalog_.checkpoint.logs.end() ? Checkpoint::Covered() : found->second;
-    StoredLog stored{.place = log.place,
-                     .floor = options_.thorough && !fell_back_ ? CollectableSeq(catalog_, log.place)
-                                                               : covered.end.seq};
+    StoredLog stored{.place = log.place, .floor = FloorOf(log.place)};
     stored.alone = !inhabited_.contains(folder);
     std::optional<Time> last_record;
     std::vector<LogCopy> copies = ReadLog(log.place, sources,

@@ -164,10 +164,7 @@ struct LogWriter::State {
     const std::string name = ChunkName(place, range);
     ASSIGN_OR_RETURN(const std::string bytes, ChunkBytes(range));
     RETURN_IF_ERROR(store.Put(name, stores::BytesContent(bytes), deadline));
-    const absl::StatusOr<uint64_t> size = store.Stat(name, deadline);
-    if (size.ok() ? *size == bytes.size() : !absl::IsNotFound(size.status())) return size.status();
-    return base::MakeStatus(absl::StatusCode::kUnavailable,
-                            "{}: the store accepted it but does not have it", name);
+    return stores::ConfirmWritten(store, name, bytes.size(), deadline);
   }
 
   // Stores the records of `range`, or at least the first one; returns the chunk that it made.
@@ -421,9 +418,11 @@ absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
   if (head.seq > *to.seq) RETURN_IF_ERROR(state_->ShipLocked(name, to, store, deadline));
   while (to.newest.size() > kHeadChunksMax) to.newest.pop_front();
   head.chunks.assign(to.newest.begin(), to.newest.end());
-  return base::Annotate(store.Replace(HeadName(state_->place),
-                                      EncodeHead(state_->place, head, state_->key), deadline),
-                        fmt::format("log to store {}", name));
+  const absl::Status replaced = store.Replace(
+      HeadName(state_->place), EncodeHead(state_->place, head, state_->key), deadline);
+  // A write-once bucket keeps the first head. Readers accept records beyond it.
+  if (absl::IsAlreadyExists(replaced)) return absl::OkStatus();
+  return base::Annotate(replaced, fmt::format("log to store {}", name));
 }
 
 absl::Status LogWriter::ForEachRecord(uint64_t first,

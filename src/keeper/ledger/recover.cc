@@ -66,7 +66,11 @@ class Recovery {
   template <typename T, typename Decode>
   absl::StatusOr<T> ReadSidecar(const std::string& name, size_t bytes_max, Decode decode) {
     absl::Status failure = absl::NotFoundError("no store has it");
-    for (ListedStore& store : stores_) {
+    // Stores that list it come first: asking the others costs a round trip each time.
+    std::vector<std::reference_wrapper<ListedStore>> ordered(stores_.begin(), stores_.end());
+    std::stable_partition(ordered.begin(), ordered.end(),
+                          [&](const ListedStore& store) { return store.listing.Has(name); });
+    for (ListedStore& store : ordered) {
       if (!store.failure.ok()) continue;
       const auto bytes = stores::GetBytes(*store.store, name, bytes_max, deadline_());
       if (absl::IsNotFound(bytes.status())) continue;
@@ -119,6 +123,13 @@ class Recovery {
       blocks[object.container].push_back(object);
     }
 
+    for (const ListedStore& store : stores_) {
+      for (const auto& [roll_up, of_roll_up] : blocks) {
+        const std::string index = IndexName(roll_up);
+        if (const auto bytes = store.listing.BytesOf(index))
+          store.store->ExpectObject(index, *bytes);
+      }
+    }
     for (const auto& [roll_up, of_roll_up] : blocks) {
       const auto index = IndexOf(roll_up);
       for (const catalog::Object& block : of_roll_up) {
@@ -168,6 +179,14 @@ class Recovery {
   }
 
   void AdoptManifests(const std::set<std::string>& unstated) {
+    for (const ListedStore& store : stores_) {
+      for (const std::string& name : unstated) {
+        const std::string manifest = ManifestName(name);
+        const std::optional<uint64_t> bytes = store.listing.BytesOf(manifest);
+        if (bytes.has_value() && !gatherer_.States(name))
+          store.store->ExpectObject(manifest, *bytes);
+      }
+    }
     std::vector<Manifest> manifests;
     std::set<std::string> warned;  // of one manifest in each folder
     for (const std::string& name : unstated) {

@@ -2,6 +2,7 @@
 // their manifests. For this layer's own use; blocking, one thread.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -10,6 +11,7 @@
 #include "ledger/gatherer.h"
 #include "ledger/load.h"
 #include "ledger/locate.h"
+#include "stores/read_ahead.h"
 
 namespace ledger {
 
@@ -34,7 +36,7 @@ class Trust {
 
 struct ListedStore {
   std::string name;
-  stores::Store* store = nullptr;
+  std::unique_ptr<stores::ReadAhead> store;
   absl::Status failure;                // it cannot be read; the rest is incomplete then
   Listing listing;                     // of all but the logs
   std::vector<std::string> described;  // the objects whose manifests it lists

@@ -74,10 +74,7 @@ absl::Status PutOver(stores::Store& store, const std::string& name, std::string_
   }
   RETURN_IF_ERROR(put);
 
-  const absl::StatusOr<uint64_t> size = store.Stat(name, deadline);
-  if (size.ok() ? *size == bytes.size() : !absl::IsNotFound(size.status())) return size.status();
-  return base::MakeStatus(absl::StatusCode::kUnavailable,
-                          "{}: the store accepted it but does not have it", name);
+  return stores::ConfirmWritten(store, name, bytes.size(), deadline);
 }
 
 absl::Status PutSidecars(stores::Store& store, std::string_view object, const Sidecars& sidecars,

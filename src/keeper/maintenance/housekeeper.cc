@@ -25,6 +25,7 @@ constexpr base::Duration kRestMax = std::chrono::seconds(30);
 // The objects of other logs are looked at so many times while a writer counts as living that signs
 // nothing.
 constexpr int kLooksAtOthers = 4;
+constexpr uint64_t kPassesBetweenManifestChecks = 6;
 
 }  // namespace
 
@@ -99,7 +100,11 @@ absl::Status Housekeeper::Pass() {
       CollectLogs(repository_, Compaction(), known, own.writer, log->key()).status();
   status.Update(RollUp(*log, &known));
   if (cancelled_) return status;
-  status.Update(WriteMissingManifests(*log, known));
+  // It lists every store once more, which a bucket bills.
+  const auto remote = [](const ledger::ReadableStore& one) { return one.store->traits().remote; };
+  if (passes_++ % kPassesBetweenManifestChecks == 0 || std::ranges::none_of(readable_, remote)) {
+    status.Update(WriteMissingManifests(*log, known));
+  }
   if (!ledger::CheckpointIsDue(known) && !ledger::RetirementIsDue(Compaction(), known))
     return status;
   const absl::StatusOr<std::string> checkpoint =

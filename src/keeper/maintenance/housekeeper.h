@@ -60,6 +60,7 @@ class Housekeeper {
   const OpenLog open_log_;
   const std::atomic<bool>& cancelled_;
   const std::function<bool(base::Duration)> pause_;
+  uint64_t passes_ = 0;
   bool old_heads_signed_ = false;
   std::optional<base::Duration> others_at_;      // when others' segments were last looked at
   std::vector<depot::RollUpStore> stores_;       // once all of them were opened

@@ -18,6 +18,7 @@
 #include "ledger/copies.h"
 #include "ledger/names.h"
 #include "ledger/removal.h"
+#include "repository/guard_names.h"
 
 namespace maintenance {
 namespace {
@@ -118,6 +119,12 @@ class ReplacementReader {
 
   const std::map<catalog::Timeline, std::vector<ledger::Fact>>& damage() const { return damage_; }
 
+  uint64_t RoomIn(stores::Store& store) const {
+    const auto described = store.Describe(stores::Deadline::In(clock_, kPruneTimeout));
+    if (absl::IsResourceExhausted(described.status())) return 0;
+    return described.ok() ? described->free_bytes.value_or(UINT64_MAX) : UINT64_MAX;
+  }
+
  private:
   // A full store gets what replaces an object only after something was deleted, and this host's
   // disk never gets it from another keeper. There the store's own newest snapshot replaces the
@@ -148,12 +155,6 @@ class ReplacementReader {
       if (one.suspect.empty() && order(*newest) < order(one)) newest = &one;
     }
     return newest == &object && expected ? nullptr : newest;
-  }
-
-  uint64_t RoomIn(stores::Store& store) const {
-    const auto described = store.Describe(stores::Deadline::In(clock_, kPruneTimeout));
-    if (absl::IsResourceExhausted(described.status())) return 0;
-    return described.ok() ? described->free_bytes.value_or(UINT64_MAX) : UINT64_MAX;
   }
 
   absl::Status ReadBack(const ledger::ReadableStore& store, const catalog::Object& object) {
@@ -412,20 +413,10 @@ class Pruner {
   PruneResult result_;
 };
 
-}  // namespace
-
-catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
-                                   const ClockState& clock, const config::Retention& retention,
-                                   const std::vector<repository::OpenedStore>& stores,
-                                   const ledger::Catalog& known, bool clock_is_right) {
-  for (const repository::OpenedStore& store : stores) {
-    if (store.store != nullptr) continue;
-    return {.stopped = "store " + store.name +
-                       " is unreachable: " + std::string(base::Message(store.status))};
-  }
-  for (const auto& [store, why] : known.unreadable) {
-    return {.stopped = "store " + store + " cannot be read: " + std::string(base::Message(why))};
-  }
+catalog::RetentionPlan PlanByReadableStores(catalog::Time now, const StoreClocks& clocks,
+                                            const ClockState& clock,
+                                            const config::Retention& retention,
+                                            const ledger::Catalog& known, bool clock_is_right) {
   if (!known.findings.empty())
     return {.stopped = "a log is damaged: " + known.findings[0].Text() + "; see `verify`"};
   if (std::string objection = ClockObjection(clocks); !objection.empty()) {
@@ -448,6 +439,62 @@ catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
   return plan;
 }
 
+// Room for what is written until the run after the next, if the archive is as large as the
+// snapshots.
+uint64_t RoomNeeded(const config::Cluster& cluster, const catalog::Inventory& inventory) {
+  const catalog::Object* newest =
+      inventory.timelines.empty() ? nullptr
+                                  : catalog::NewestSnapshot(inventory, inventory.timelines.back());
+  const auto snapshots =
+      static_cast<uint64_t>(2 + 4 * cluster.retention.every / cluster.policy.full_every);
+  return kLogRoomBytes + (newest == nullptr ? 0 : snapshots * newest->stored_bytes);
+}
+
+absl::Status FreeStore(const repository::Repository& repository, const std::string& store,
+                       const catalog::RetentionPlan& plan, ReplacementReader& reader,
+                       FreedRoom* freed) {
+  ASSIGN_OR_RETURN(const auto deleting, repository.ForDeleting(store));
+  for (const catalog::Deletion& deletion : plan.deletions) {
+    const catalog::Object& outermost = *deletion.objects.front();
+    // Bundles are small, and a snapshot in the absent store may need one.
+    if (!outermost.stores.contains(store) || outermost.kind == catalog::Kind::kBundle) continue;
+    ASSIGN_OR_RETURN(const std::optional<Objects> read_back,
+                     reader.Replacing(outermost, true, store));
+    if (!read_back.has_value()) continue;
+    for (const auto& [name, object] : NamesOf(deletion)) {
+      RETURN_IF_ERROR(ledger::Remove(*deleting, name,
+                                     ledger::evidence::Expired{*object, *read_back},
+                                     repository.Deadlines()()));
+    }
+    ++freed->objects;
+    freed->bytes += deletion.stored_bytes;
+    if (outermost.stores.size() == 1) freed->last_copies.push_back(deletion.name);
+    // It may still wait for the absent store, and the next start would upload it here again.
+    const absl::Status unspooled = repository.env().files.Remove(fmt::format(
+        "{}/clusters/{}/{}/{}/{}", repository.config().state_dir, repository.cluster().name,
+        repository::kSpoolName, outermost.timeline.Name(), base::BaseName(outermost.name)));
+    if (!absl::IsNotFound(unspooled)) RETURN_IF_ERROR(unspooled);
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+catalog::RetentionPlan PlanPruning(catalog::Time now, const StoreClocks& clocks,
+                                   const ClockState& clock, const config::Retention& retention,
+                                   const std::vector<repository::OpenedStore>& stores,
+                                   const ledger::Catalog& known, bool clock_is_right) {
+  for (const repository::OpenedStore& store : stores) {
+    if (store.store != nullptr) continue;
+    return {.stopped = "store " + store.name +
+                       " is unreachable: " + std::string(base::Message(store.status))};
+  }
+  for (const auto& [store, why] : known.unreadable) {
+    return {.stopped = "store " + store + " cannot be read: " + std::string(base::Message(why))};
+  }
+  return PlanByReadableStores(now, clocks, clock, retention, known, clock_is_right);
+}
+
 absl::StatusOr<PruneResult> Prune(const repository::Repository& repository,
                                   const catalog::RetentionPlan& plan, const Noting& note) {
   ReplacementReader reader(repository.env().clock, repository.stores(), repository.catalog(), plan);
@@ -455,6 +502,25 @@ absl::StatusOr<PruneResult> Prune(const repository::Repository& repository,
   for (const repository::OpenedStore& store : repository.stores()) pruner.Open(store.name);
   RETURN_IF_ERROR(pruner.Run(plan));
   return pruner.Take();
+}
+
+FreedRoom FreeRoom(const repository::Repository& repository, catalog::Time now,
+                   const StoreClocks& clocks, const ClockState& clock, bool clock_is_right) {
+  const ledger::Catalog& known = repository.catalog();
+  const catalog::RetentionPlan plan = PlanByReadableStores(
+      now, clocks, clock, repository.cluster().retention, known, clock_is_right);
+  FreedRoom freed;
+  if (plan.deletions.empty()) return freed;
+  ReplacementReader reader(repository.env().clock, repository.stores(), known, plan);
+  for (const ledger::ReadableStore& store : repository.readable()) {
+    if (store.store->traits().remote ||
+        reader.RoomIn(*store.store) >= RoomNeeded(repository.cluster(), known.inventory))
+      continue;
+    freed.failure.Update(FreeStore(repository, store.name, plan, reader, &freed));
+    // Of two folders, the second may hold the last copies now. It is looked at by the next run.
+    if (freed.objects > 0) break;
+  }
+  return freed;
 }
 
 }  // namespace maintenance

@@ -60,4 +60,17 @@ struct PruneResult {
 absl::StatusOr<PruneResult> Prune(const repository::Repository& repository,
                                   const catalog::RetentionPlan& plan, const Noting& note);
 
+struct FreedRoom {
+  uint64_t objects = 0;
+  uint64_t bytes = 0;
+  std::vector<std::string> last_copies;  // objects that no store is known to have any more
+  absl::Status failure;                  // that ended it early
+};
+
+// For when PlanPruning stops because a store is unreachable: deletes expired objects from folders
+// that are short of room, after reading back a replacement there. The absent store may hold a pin,
+// so nothing is recorded as pruned until it is back. Every other reason to stop holds.
+FreedRoom FreeRoom(const repository::Repository& repository, catalog::Time now,
+                   const StoreClocks& clocks, const ClockState& clock, bool clock_is_right);
+
 }  // namespace maintenance

@@ -4,10 +4,12 @@
 
 #include <algorithm>
 #include <map>
+#include <mutex>
 #include <optional>
 #include <set>
 #include <utility>
 
+#include "base/check.h"
 #include "base/status.h"
 #include "events/segment.h"
 #include "ledger/copies.h"
@@ -18,6 +20,8 @@
 
 namespace maintenance {
 namespace {
+
+constexpr uint64_t kInspectedAloneBytes = uint64_t{1} << 20;
 
 absl::Status OpenDeep(base::Clock& clock, const ledger::ReadableStore& store,
                       const catalog::Object& object,
@@ -115,6 +119,28 @@ void StateAllDamage(base::Clock& clock, const ledger::Catalog& known,
   std::erase_if(result->facts, [](const auto& entry) { return entry.second.empty(); });
 }
 
+// One look at a stored object or sidecar.
+struct Inspection {
+  std::string name;
+  std::function<absl::Status()> run;
+  absl::Status status;
+};
+
+void Inspect(const ledger::ReadableStore& store, std::vector<Inspection>& inspections,
+             VerifyResult* result, absl::FunctionRef<void()> after_each) {
+  std::mutex mutex;
+  const auto inspect = [&](size_t i) {
+    inspections[i].status = inspections[i].run();
+    const std::lock_guard lock(mutex);
+    after_each();
+    return absl::OkStatus();
+  };
+  CHECK(stores::ForEachInParallel(*store.store, inspections.size(), inspect).ok());
+  for (const Inspection& one : inspections) {
+    if (!one.status.ok()) result->bad.push_back({one.name, store.name, one.status});
+  }
+}
+
 // Every manifest and index that a store should have is looked for, and `percent` of them are read.
 // Objects whose copy is missing itself are passed over.
 void CheckSidecars(base::Clock& clock, base::Random& random, const ledger::Catalog& known,
@@ -130,6 +156,7 @@ void CheckSidecars(base::Clock& clock, base::Random& random, const ledger::Catal
   }
 
   const auto soon = [&] { return stores::Deadline::ForBytes(clock, ledger::kBlockPlainBytesMax); };
+  std::vector<Inspection> inspections;
   for (const catalog::Object& object : known.inventory.objects) {
     const std::string manifest = ledger::ManifestName(object.name);
     if (!ledger::NeedsManifest(object, store.name) || missing.contains(object.In(store.name).name))
@@ -137,17 +164,20 @@ void CheckSidecars(base::Clock& clock, base::Random& random, const ledger::Catal
     if (!object.has_manifest && !listed.contains(manifest)) continue;  // of format 1
     const bool chosen = static_cast<int>(random.Below(100)) < percent;
     if (chosen || !listed.contains(manifest)) {
-      absl::Status read =
-          ledger::ReadManifest(*store.store, object, known.trusted, soon()).status();
-      if (!read.ok()) result->bad.push_back({manifest, store.name, std::move(read)});
+      inspections.push_back(
+          {manifest, [&] {
+             return ledger::ReadManifest(*store.store, object, known.trusted, soon()).status();
+           }});
     }
     const std::string index = ledger::IndexName(object.name);
     if (indexed.contains(object.name) && (chosen || !listed.contains(index))) {
-      absl::Status read =
-          ledger::ReadIndex(*store.store, object.name, known.trusted, soon()).status();
-      if (!read.ok()) result->bad.push_back({index, store.name, std::move(read)});
+      inspections.push_back(
+          {index, [&] {
+             return ledger::ReadIndex(*store.store, object.name, known.trusted, soon()).status();
+           }});
     }
   }
+  Inspect(store, inspections, result, [] {});
 }
 
 // Why nothing can be restored from a store alone, damage aside; empty: something can.
@@ -204,33 +234,43 @@ VerifyResult Verify(base::Clock& clock, base::Random& random, const ledger::Cata
       }
     }
 
-    const uint64_t before = result.objects;
+    std::vector<Inspection> inspections;
+    std::mutex mutex;  // of `result`
+    std::mutex large;  // parallel downloads would share the link, and miss their deadlines
     for (const catalog::Object& object : objects) {
-      if (progress) progress(++done, total);
       const bool again = doubtful.contains(object.name);
       if (object.pruned || !(again || object.stores.contains(store.name))) continue;
       // What lies in a container is looked at with it; opening it is another matter.
       if (object.held.contains(store.name) && !options.deep) continue;
-      ++result.objects;
-      absl::Status status = ledger::CheckCopy(clock, store, object, false);
       const bool chosen =
           again || &object == newest_full || static_cast<int>(random.Below(100)) < options.percent;
-      if (status.ok() && chosen) {
+      const auto inspect = [&, again, chosen] {
+        absl::Status status = ledger::CheckCopy(clock, store, object, false);
+        if (!status.ok() || !chosen) return status;
+        std::unique_lock alone(large, std::defer_lock);
+        if (object.stored_bytes > kInspectedAloneBytes) alone.lock();
         // Reports of drills are stored as they are, and containers of what is opened for itself.
         const bool open = options.deep && object.kind != catalog::Kind::kDrill &&
                           object.kind != catalog::Kind::kRollUp;
         status = open ? OpenDeep(clock, store, object, identities)
                       : ledger::CheckCopy(clock, store, object, true);
+        const std::lock_guard lock(mutex);
         ++result.read_back;
         result.bytes_read += object.stored_bytes;
-      }
-      if (status.ok() && again) {
-        result.facts[object.timeline].emplace_back(
-            ledger::Healed{.name = object.name, .store = store.name, .from = store.name});
-      }
-      if (!status.ok()) result.bad.push_back({object.name, store.name, std::move(status)});
+        if (status.ok() && again) {
+          result.facts[object.timeline].emplace_back(
+              ledger::Healed{.name = object.name, .store = store.name, .from = store.name});
+        }
+        return status;
+      };
+      inspections.push_back({object.name, inspect});
     }
-    std::string empty = WhyEmpty(catalog, store.name, result.objects - before);
+    result.objects += inspections.size();
+    done += objects.size() - inspections.size();
+    Inspect(store, inspections, &result, [&] {
+      if (progress) progress(++done, total);
+    });
+    std::string empty = WhyEmpty(catalog, store.name, inspections.size());
     if (!empty.empty()) result.empty.push_back(std::move(empty));
 
     std::set<std::string> sidecars;

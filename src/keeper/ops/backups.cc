@@ -108,9 +108,9 @@ void FindHiddenLogs(const Context& context, Backups* backups) {
 }
 
 RecordingFetcher::RecordingFetcher(const Context& context, const Backups& backups,
-                                   std::vector<ledger::ReadableStore> stores)
+                                   const std::vector<ledger::ReadableStore>& stores)
     : Fetcher(
-          context.env.clock, std::move(stores), backups.keys().identities,
+          context.env.clock, stores, backups.keys().identities,
           [&backups] { return backups.Load(); },
           [&messages = context.messages](const std::string& line) { messages.Warn(line); }),
       messages_(context.messages),

@@ -37,7 +37,7 @@ class RecordingFetcher final : public repository::Fetcher {
       : RecordingFetcher(context, backups, backups.readable()) {}
   // Reads only from `stores`.
   RecordingFetcher(const Context& context, const Backups& backups,
-                   std::vector<ledger::ReadableStore> stores);
+                   const std::vector<ledger::ReadableStore>& stores);
   ~RecordingFetcher();
 
  private:

@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "capture/cluster.h"
 #include "capture/quorum.h"
+#include "config/requests.h"
 #include "maintenance/clock_watch.h"
 #include "ops/error.h"
 #include "ops/status.h"
@@ -112,16 +113,51 @@ void CheckMembers(repository::Environment env, const config::Cluster& cluster,
   checks.Status(what, repository::ProbeSnapshot(**source), "snapshots are permitted");
 }
 
+absl::StatusOr<stores::S3ProbeResult> ProbeBucket(repository::Environment env,
+                                                  const config::Store& store) {
+  ASSIGN_OR_RETURN(const auto bucket, repository::OpenBucket(env, store));
+  return bucket->Probe(stores::Deadline::In(env.clock, kBucketProbeTimeout));
+}
+
+// Services refuse SHA-256 checksums with all kinds of errors, so only trying without them tells.
+std::string FailureOfBucket(repository::Environment env, config::Store store,
+                            const absl::Status& failure) {
+  const bool md5_helps = !absl::IsDeadlineExceeded(failure) &&
+                         !std::exchange(store.md5_checksums, true) && ProbeBucket(env, store).ok();
+  return fmt::format(
+      "{}{}", base::Message(failure),
+      md5_helps ? "; uploads work with MD5: set `checksum: md5` (--store-option checksum=md5)"
+                : "");
+}
+
+std::string RequestsText(const config::Policy& policy) {
+  const config::MonthlyRequests first = config::RequestsOfKeeper(policy, true);
+  const config::MonthlyRequests further = config::RequestsOfKeeper(policy, false);
+  return fmt::format(
+      "the policy makes about {:.1f} million PUT and LIST requests and {:.1f} million reads a "
+      "month; each further keeper adds {:.1f} and {:.1f} million",
+      first.writes / 1e6, first.reads / 1e6, further.writes / 1e6, further.reads / 1e6);
+}
+
 // Tries what backups will need of an S3 service.
-void CheckBucket(repository::Environment env, const config::Store& store, CheckResult& checks) {
+void CheckBucket(repository::Environment env, const config::Store& store,
+                 const config::Policy& policy, CheckResult& checks) {
   const std::string what = "store " + store.name;
-  const auto bucket = repository::OpenBucket(env, store);
-  if (!bucket.ok()) return checks.Failed(what, base::Message(bucket.status()));
-  const auto probed = (*bucket)->Probe(stores::Deadline::In(env.clock, kBucketProbeTimeout));
-  if (!probed.ok()) return checks.Failed(what, base::Message(probed.status()));
+  const auto probed = ProbeBucket(env, store);
+  if (!probed.ok()) return checks.Failed(what, FailureOfBucket(env, store, probed.status()));
   const auto by = [](bool sha256) { return sha256 ? "SHA-256" : "MD5"; };
   checks.Ok(what, fmt::format("uploads ({}), multipart uploads ({}) and ranged reads work",
                               by(probed->features.checksums), by(probed->features.part_checksums)));
+  checks.Ok(what,
+            fmt::format("a request takes {} ms",
+                        std::chrono::ceil<std::chrono::milliseconds>(probed->round_trip).count()));
+  checks.Ok(what, RequestsText(policy));
+  if (!probed->overwrites) {
+    checks.Warning(
+        what,
+        "objects cannot be overwritten, so a removed end of a log goes unnoticed, and `status` "
+        "takes an idle cluster for unprotected: allow overwriting */log/head.json");
+  }
   if (!probed->sweep.ok()) {
     checks.Warning(what, fmt::format("abandoned multipart uploads cannot be removed, so give the "
                                      "bucket a lifecycle rule for them: {}",
@@ -130,10 +166,17 @@ void CheckBucket(repository::Environment env, const config::Store& store, CheckR
 }
 
 void CheckStore(repository::Environment env, const config::Config& config,
-                const repository::OpenedStore& store, CheckResult& checks) {
+                const config::Policy& policy, const repository::OpenedStore& store,
+                CheckResult& checks) {
   const std::string what = "store " + store.name;
   if (store.store == nullptr) return checks.Failed(what, base::Message(store.status));
   const auto description = store.store->Describe(stores::Deadline::In(env.clock, kCheckTimeout));
+  // A host that only reads needs no right to write.
+  const config::Store& configured = *config.FindStore(store.name);
+  const bool writes_to_bucket =
+      configured.type == config::Store::Type::kS3 && !config.signing_key_file.empty();
+  if (!description.ok() && writes_to_bucket)
+    return checks.Failed(what, FailureOfBucket(env, configured, description.status()));
   if (!description.ok()) return checks.Failed(what, base::Message(description.status()));
   std::string where = description->where;
   if (description->free_bytes.has_value())
@@ -141,11 +184,7 @@ void CheckStore(repository::Environment env, const config::Config& config,
   checks.Ok(what, where);
   for (const std::string& warning : description->warnings) checks.Warning(what, warning);
 
-  // A host that only reads needs no right to write.
-  const config::Store& configured = *config.FindStore(store.name);
-  if (configured.type == config::Store::Type::kS3 && !config.signing_key_file.empty()) {
-    CheckBucket(env, configured, checks);
-  }
+  if (writes_to_bucket) CheckBucket(env, configured, policy, checks);
   const base::Duration skew = description->clock_skew.value_or(base::Duration(0));
   if (std::chrono::abs(skew) > kStoreSkewMax) {
     checks.Failed(what, fmt::format("this machine's clock is {} {} the store's: synchronize it",
@@ -197,10 +236,14 @@ CheckResult Check(repository::Environment env, const config::Config& config,
     CheckClock(SavedState(env, config, *cluster).clock, *cluster, checks);
     CheckRetention(*cluster, checks);
     CheckSelfChecks(*cluster, checks);
+    if (cluster->heartbeat_url.given()) {
+      checks.Status("heartbeat URL", repository::ReadHeartbeatUrl(env, *cluster).status(),
+                    "it can be read; only the daemon calls it");
+    }
     CheckMembers(env, *cluster, checks);
     for (const repository::OpenedStore& store :
          repository::Repository::Of(env, config, *cluster).Connect()) {
-      CheckStore(env, config, store, checks);
+      CheckStore(env, config, cluster->policy, store, checks);
     }
   }
   return checks;

@@ -219,9 +219,14 @@ absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& req
     RETURN_IF_ERROR(
         base::MakeDirectoriesDurably(env.files, base::DirName(result->daemon_path), 0755));
     const std::string program = FindProgram("engram-keeper");
-    return WriteNewFile(env, result->daemon_path,
-                        config::UnitDropInText(config, result->config_path,
-                                               program.empty() ? "engram-keeper" : program));
+    std::string text = config::UnitDropInText(config, result->config_path,
+                                              program.empty() ? "engram-keeper" : program);
+    if (std::ranges::any_of(config.stores, stores::IsOnShare, &config::Store::path)) {
+      text +=
+          "# A share ignores CAP_DAC_OVERRIDE, and user ids may differ between its "
+          "hosts.\nUser=root\nGroup=root\n";
+    }
+    return WriteNewFile(env, result->daemon_path, text);
   }
   result->image = request.image.empty() ? KeeperImageFor(first.plane->etcd_image) : request.image;
   return WriteNewFile(env, result->daemon_path,

@@ -12,6 +12,7 @@
 #include "ops/status.h"
 #include "repository/audit_copies.h"
 #include "text/escape.h"
+#include "text/format.h"
 
 namespace ops {
 namespace {
@@ -44,17 +45,36 @@ absl::Status ExecutePruning(const Context& context, const Backups& backups,
   return absl::OkStatus();
 }
 
+absl::Status Stopped(const Context& context, const std::string& why,
+                     const maintenance::FreedRoom& freed) {
+  for (const std::string& name : freed.last_copies)
+    context.messages.Warn("deleted the last copy of " + name);
+  if (!freed.failure.ok())
+    context.messages.Warn(fmt::format("cannot make more room: {}", base::Message(freed.failure)));
+  if (freed.objects == 0) return Failure(kUnsafe, "nothing is pruned: " + text::Escape(why));
+  return Failure(
+      kUnsafe,
+      fmt::format("deleted {} from a disk that is short of room; nothing else is pruned: {}",
+                  text::Counted(freed.objects, "expired object"), text::Escape(why)));
+}
+
 }  // namespace
 
 absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& request) {
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kPrune));
   const maintenance::ClockState clock =
       SavedState(context.env, context.config, context.cluster).clock;
-  const catalog::RetentionPlan plan = maintenance::PlanPruning(
-      context.env.clock.Wall(), maintenance::AskClocks(context.env, backups.stores()), clock,
-      context.cluster.retention, backups.stores(), backups.catalog(), request.clock_is_right);
-  if (!plan.stopped.empty())
-    return Failure(kUnsafe, "nothing is pruned: " + text::Escape(plan.stopped));
+  const catalog::Time now = context.env.clock.Wall();
+  const maintenance::StoreClocks clocks = maintenance::AskClocks(context.env, backups.stores());
+  const catalog::RetentionPlan plan =
+      maintenance::PlanPruning(now, clocks, clock, context.cluster.retention, backups.stores(),
+                               backups.catalog(), request.clock_is_right);
+  if (!plan.stopped.empty()) {
+    return Stopped(context, plan.stopped,
+                   request.execute
+                       ? maintenance::FreeRoom(backups, now, clocks, clock, request.clock_is_right)
+                       : maintenance::FreedRoom());
+  }
 
   PruneResult result{.kept = plan.keeps.size(), .executed = request.execute};
   for (const catalog::Deletion& deletion : plan.deletions) {

@@ -48,7 +48,7 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
       above_own, restore::SafeRevision(backups.inventory(), context.env.clock.Wall(), live));
   if (request.on_plan) request.on_plan(result.plan, result.loss);
 
-  RecordingFetcher fetcher(context, backups, std::move(sources));
+  RecordingFetcher fetcher(context, backups, sources);
   auto report = restore::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                              result.plan, options, {.fetched = request.on_progress});
   if (!report.ok()) {

@@ -15,14 +15,17 @@
 namespace repository {
 namespace {
 
-constexpr size_t kPieceBytes = size_t{4} << 20;
+constexpr size_t kPieceBytes = stores::ReadAhead::kRequestBytesMax;
 
 }  // namespace
 
 absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog::Object& object,
                                 const catalog::Extent& extent, vault::Sink& to, bool* wrong_key) {
   const stores::Deadline deadline = stores::Deadline::ForBytes(clock_, object.stored_bytes);
-  RETURN_IF_ERROR(ledger::CheckExtent(clock_, from, object, extent, false));
+  // A roll-up that is too short fails the read itself.
+  if (extent.name == object.name || !from.store->traits().remote) {
+    RETURN_IF_ERROR(ledger::CheckExtent(clock_, from, object, extent, false));
+  }
   if (object.IsBlock()) {
     ASSIGN_OR_RETURN(const std::string bytes, ReadBlock(*from.store, object, extent, deadline));
     const absl::StatusOr<std::string> joined = JoinBlock(object, bytes, identities_);
@@ -56,12 +59,13 @@ absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog
 Fetcher::Attempt Fetcher::FetchAsStated(
     const catalog::Object& object,
     absl::FunctionRef<absl::StatusOr<std::unique_ptr<vault::Sink>>()> make) {
+  Expect(object);
   Attempt attempt{
       .status = base::MakeStatus(absl::StatusCode::kNotFound,
                                  "{}: it is in none of the stores that can be read", object.name),
       .missing = true,
       .bad_copies = {}};
-  for (const ledger::ReadableStore& store : stores_) {
+  for (const ledger::ReadableStore& store : stores_.readable()) {
     if (!object.stores.contains(store.name) && !object.damaged.contains(store.name)) continue;
     const std::vector<catalog::Extent> extents = ledger::ExtentsOf(object, store.name);
     auto sink = make();
@@ -74,7 +78,7 @@ Fetcher::Attempt Fetcher::FetchAsStated(
     if (absl::IsPermissionDenied(status) && !wrong_key) {
       status = absl::UnavailableError(status.message());
     }
-    if (lacks) status = absl::DataLossError(status.message());
+    if (lacks || absl::IsOutOfRange(status)) status = absl::DataLossError(status.message());
     attempt.status = base::Annotate(status, fmt::format("{} in store {}", object.name, store.name));
     // A wrong key is wrong for every copy.
     if (status.ok() || wrong_key) return attempt;
@@ -157,7 +161,7 @@ absl::StatusOr<ledger::Catalog> Fetcher::LoadCatalog() {
 
 absl::Status Fetcher::OpenBlock(const std::string& name, ledger::Catalog* known) const {
   return ledger::OpenBlocks(
-      stores_, [this] { return stores::Deadline::ForBytes(clock_, kPieceBytes); },
+      stores_.readable(), [this] { return stores::Deadline::ForBytes(clock_, kPieceBytes); },
       [&](const catalog::Object& block) { return block.name == name; }, known);
 }
 

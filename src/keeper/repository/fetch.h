@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/status.h"
+#include "catalog/coverage.h"
 #include "catalog/inventory.h"
 #include "ledger/copies.h"
 #include "vault/age_keys.h"
@@ -50,14 +51,21 @@ class Fetcher {
   // The stores in the order in which they are asked. `reload` may be empty: who reads for long may
   // find that a daemon rolled up or re-wrapped objects meanwhile. What is not where it was is then
   // looked for where the logs have it now, once, before it counts as missing.
-  Fetcher(base::Clock& clock, std::vector<ledger::ReadableStore> stores,
+  Fetcher(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
           std::vector<vault::Identity> identities, Reload reload = nullptr,
           std::function<void(const std::string&)> warn = nullptr)
       : clock_(clock),
-        stores_(std::move(stores)),
+        stores_(clock, stores),
         identities_(std::move(identities)),
         reload_(std::move(reload)),
         warn_(std::move(warn)) {}
+
+  // Announces objects in the order in which they will be fetched, so that a distant store is read
+  // ahead. It costs no request until one of them is.
+  void Expect(const catalog::Object& object) const { stores_.Expect(object); }
+  void Expect(const std::vector<catalog::Piece>& pieces) const {
+    for (const catalog::Piece& piece : pieces) Expect(*piece.segment);
+  }
 
   // A stage for each attempt: `make` is called for every store that is tried and begins anew. The
   // plain bytes are right only if Fetch returns OK: both digests and the length are those that the
@@ -99,7 +107,7 @@ class Fetcher {
                          const catalog::Extent& extent, vault::Sink& to, bool* wrong_key);
 
   base::Clock& clock_;
-  const std::vector<ledger::ReadableStore> stores_;
+  const ledger::StoresAhead stores_;
   const std::vector<vault::Identity> identities_;
   const Reload reload_;
   const std::function<void(const std::string&)> warn_;

@@ -65,13 +65,19 @@ class ReservingFile final : public base::File {
   const uint64_t reserve_bytes_;
 };
 
+// 0: unknown.
+uint64_t BytesOfDisk(const std::string& path) {
+  struct statvfs disk {};
+  return ::statvfs(path.c_str(), &disk) == 0 ? uint64_t{disk.f_blocks} * disk.f_frsize : 0;
+}
+
 }  // namespace
 
 uint64_t ReserveOfDisk(const std::string& path) {
-  struct statvfs disk {};
-  if (::statvfs(path.c_str(), &disk) != 0) return 0;
-  return std::min(uint64_t{disk.f_blocks} * disk.f_frsize / 10, uint64_t{1} << 30);
+  return std::min(BytesOfDisk(path) / 10, uint64_t{1} << 30);
 }
+
+uint64_t KubeletShareOfDisk(const std::string& path) { return BytesOfDisk(path) / 100 * 15; }
 
 void ReservingFiles::Guard(std::vector<std::string> prefixes) {
   const base::MutexLock lock(mutex_);

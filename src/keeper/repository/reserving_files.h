@@ -17,6 +17,9 @@ namespace repository {
 // What stays free on the disk of a path: a tenth of it, and 1 GiB at most.
 uint64_t ReserveOfDisk(const std::string& path);
 
+// With less free space than this, 15% of the disk, a kubelet evicts pods by default.
+uint64_t KubeletShareOfDisk(const std::string& path);
+
 class ReservingFiles : public base::Files {
  public:
   // Files up to this size may use half of the reserve, so that the archive and the logs go on when

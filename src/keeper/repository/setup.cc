@@ -265,6 +265,18 @@ absl::StatusOr<std::string> WriterId(Environment env, const std::string& state_d
   return id;
 }
 
+absl::StatusOr<std::string> ReadHeartbeatUrl(Environment env, const config::Cluster& cluster) {
+  ASSIGN_OR_RETURN(const vault::Secret saved, ReadSecretOf(env, cluster.heartbeat_url));
+  std::string url(vault::Unquoted(vault::Trimmed(vault::AsUtf8(saved.view()).view())));
+  const bool one_word = std::ranges::all_of(url, [](char c) { return c > ' ' && c < 0x7f; });
+  if (one_word && url.size() <= 2048 && (url.starts_with("https://") || url.starts_with("http://")))
+    return url;
+  return base::MakeStatus(
+      absl::StatusCode::kInvalidArgument,
+      "{}: expected one URL that begins with https:// or http://, of 2,048 characters at most",
+      cluster.heartbeat_url.where.empty() ? "heartbeat_url_command" : cluster.heartbeat_url.where);
+}
+
 std::string HostName() {
   char name[256] = {};
   return ::gethostname(name, sizeof name - 1) == 0 ? name : "";

@@ -101,6 +101,9 @@ absl::Status ProbeSnapshot(client::Client& client);
 // The id of the keeper process that owns a state directory: made at the first call. 16 hex digits.
 absl::StatusOr<std::string> WriterId(Environment env, const std::string& state_dir);
 
+// Requires that the cluster has one. Errors do not repeat it.
+absl::StatusOr<std::string> ReadHeartbeatUrl(Environment env, const config::Cluster& cluster);
+
 // This machine's host name.
 std::string HostName();
 

@@ -68,6 +68,8 @@ class Builder {
 
   absl::Status RunSteps() {
     const base::Duration began = clock_.Monotonic();
+    fetcher_.Expect(materials_.base);
+    for (const catalog::Object& segment : materials_.segments) fetcher_.Expect(segment);
     RETURN_IF_ERROR(Fetched(materials_.base, FetchBase()));
     built_.fetch_time = clock_.Monotonic() - began;
     return ReplayRows();

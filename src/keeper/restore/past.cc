@@ -250,6 +250,9 @@ absl::StatusOr<Histories> HistoriesOf(base::Files& files, base::Clock& clock, ba
     RETURN_IF_ERROR(base::Annotate(gatherer.TakeFull(full, times), full.name));
   }
   for (const catalog::Object* segment : parts.segments) {
+    if (MayHoldChanges(*segment, query)) fetcher.Expect(*segment);
+  }
+  for (const catalog::Object* segment : parts.segments) {
     if (!MayHoldChanges(*segment, query)) continue;
     RETURN_IF_ERROR(base::Annotate(gatherer.TakeSegment(*segment), segment->name));
   }

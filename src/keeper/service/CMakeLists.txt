@@ -1,1 +1,1 @@
-engram_library(service DEPS net agent changes ops history dashboard http_api)
+engram_library(service DEPS net web agent changes ops history dashboard http_api)

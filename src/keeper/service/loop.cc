@@ -23,6 +23,7 @@
 #include "net/server.h"
 #include "ops/error.h"
 #include "service/audit_job.h"
+#include "service/dead_man_job.h"
 #include "service/deletion_alarm.h"
 #include "service/index_job.h"
 #include "service/recovery_job.h"
@@ -130,6 +131,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
       (*created)->AddJob(*std::move(job));
     }
     (*created)->AddJob(RecoveryJob(env, config, cluster));
+    if (cluster.heartbeat_url.given()) (*created)->AddJob(DeadManJob(**created, stopping));
     agents.push_back(*std::move(created));
   }
 

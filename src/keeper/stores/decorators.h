@@ -20,7 +20,7 @@ namespace stores {
 // Passes everything on. What decorators have in common.
 class Decorator : public Store {
  public:
-  explicit Decorator(std::unique_ptr<Store> inner) : inner_(std::move(inner)) {}
+  explicit Decorator(std::shared_ptr<Store> inner) : inner_(std::move(inner)) {}
   absl::Status Put(std::string_view name, const Content& content,
                    const Deadline& deadline) override;
   absl::Status Replace(std::string_view name, std::string_view bytes,
@@ -34,12 +34,13 @@ class Decorator : public Store {
   absl::StatusOr<Description> Describe(const Deadline& deadline) override;
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
   std::string Location() override { return inner_->Location(); }
+  Traits traits() override { return inner_->traits(); }
 
  protected:
   Store& inner() { return *inner_; }
 
  private:
-  const std::unique_ptr<Store> inner_;
+  const std::shared_ptr<Store> inner_;
 };
 
 struct RetryPolicy {

@@ -338,7 +338,17 @@ absl::StatusOr<Description> FileStore::Describe(const Deadline& deadline) {
   RETURN_IF_ERROR(Explain(EnsureDirectory(PathOf(kIncoming))));
   const std::string probe = NewIncomingPath();
   RETURN_IF_ERROR(WriteIncoming(probe, BytesContent("probe"), deadline));
-  RETURN_IF_ERROR(Explain(files_.Remove(probe)));
+  const std::string renamed = NewIncomingPath();
+  const absl::Status published = files_.RenameNew(probe, renamed);
+  const absl::Status removed = files_.Remove(published.ok() ? renamed : probe);
+  if (absl::IsResourceExhausted(published)) return Explain(published);
+  if (!published.ok()) {
+    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                            "store folder {} needs hard links or RENAME_NOREPLACE ({}): use "
+                            "another file system, or for a mounted bucket a store of type s3",
+                            options_.root, base::Message(published));
+  }
+  RETURN_IF_ERROR(Explain(removed));
   for (const std::string& path : options_.apart_from) {
     const auto other = files_.Stat(path);
     if (other.ok() && other->device == root->device) {

@@ -1,6 +1,15 @@
 #include "stores/mount_point.h"
 
+#include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+
+#include <algorithm>
 #include <cstdint>
+#include <fstream>
+#include <optional>
+#include <sstream>
 
 #include "base/status.h"
 
@@ -28,18 +37,53 @@ absl::StatusOr<bool> SharesFileSystem(base::Files& files, const std::string& pat
   return false;
 }
 
+struct MountOfPath {
+  uint64_t id = 0;
+  bool is_root = false;
+};
+
+// Nothing where the path does not exist, and before Linux 5.8.
+std::optional<MountOfPath> MountOf(const std::string& path) {
+  struct statx info {};
+  if (::statx(AT_FDCWD, (path + "/.").c_str(), 0, STATX_MNT_ID, &info) != 0 ||
+      (info.stx_mask & STATX_MNT_ID) == 0) {
+    return std::nullopt;
+  }
+  return MountOfPath{info.stx_mnt_id, (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0};
+}
+
+// Whether another folder of the surrounding file system is mounted there. A unit or a pod binds a
+// folder onto its own path, which is not that.
+bool IsBindMount(base::Files& files, const std::string& point) {
+  const std::optional<MountOfPath> mount = MountOf(point);
+  if (!mount.has_value() || !mount->is_root ||
+      !SharesFileSystem(files, point, {base::DirName(point)}).value_or(false)) {
+    return false;
+  }
+  std::ifstream mounts("/proc/self/mountinfo");
+  for (std::string line; std::getline(mounts, line);) {
+    uint64_t id = 0;
+    std::string parent, device, source, target;
+    std::istringstream(line) >> id >> parent >> device >> source >> target;
+    if (id == mount->id) return !source.ends_with(target) && !target.ends_with(source);
+  }
+  return false;
+}
+
 }  // namespace
 
 absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& path,
                                          const std::string& state_dir) {
-  const absl::StatusOr<bool> own = SharesFileSystem(files, path, {"/", kConfigFolder, state_dir});
-  RETURN_IF_ERROR(own.status());
-  if (*own) return std::string();
-  for (std::string point = path;; point = base::DirName(point)) {
-    const absl::StatusOr<bool> below = SharesFileSystem(files, path, {base::DirName(point)});
-    RETURN_IF_ERROR(below.status());
-    if (!*below) return point;
+  for (std::string point = path; point != base::DirName(point); point = base::DirName(point)) {
+    // A btrfs subvolume has a device number of its own without being mounted.
+    const std::optional<MountOfPath> mount = MountOf(point);
+    ASSIGN_OR_RETURN(const bool below, SharesFileSystem(files, point, {base::DirName(point)}));
+    if (mount.has_value() ? !mount->is_root : below) continue;
+    const absl::Status mounted = CheckMounted(files, path, point, {"/", state_dir});
+    if (mounted.ok()) return point;
+    if (!absl::IsFailedPrecondition(mounted)) return mounted;
   }
+  return std::string();
 }
 
 absl::Status CheckMounted(base::Files& files, const std::string& path,
@@ -47,11 +91,19 @@ absl::Status CheckMounted(base::Files& files, const std::string& path,
   if (mount_point.empty()) return absl::OkStatus();
   local.insert(local.end(), {base::DirName(mount_point), kConfigFolder});
   const absl::StatusOr<bool> beneath = SharesFileSystem(files, path, local);
-  if (!beneath.ok() || !*beneath) return beneath.status();
+  if (!beneath.ok() || !*beneath || IsBindMount(files, mount_point)) return beneath.status();
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                           "nothing is mounted at {}: mount the store there, or correct its "
                           "mount point",
                           mount_point);
+}
+
+bool IsOnShare(const std::string& path) {
+  constexpr uint32_t kShares[] = {NFS_SUPER_MAGIC,  CIFS_SUPER_MAGIC, SMB2_SUPER_MAGIC,
+                                  CEPH_SUPER_MAGIC, FUSE_SUPER_MAGIC, V9FS_MAGIC};
+  struct statfs info {};
+  return ::statfs(path.c_str(), &info) == 0 &&
+         std::ranges::count(kShares, static_cast<uint32_t>(info.f_type)) > 0;
 }
 
 }  // namespace stores

@@ -1,4 +1,4 @@
-// Tells a mounted store from the empty folder beneath it, by device numbers. A path that does not
+// Tells a mounted store from the empty folder beneath it. A path that does not
 // exist yet is on the file system of its nearest parent. Blocking; any thread.
 #pragma once
 
@@ -19,5 +19,8 @@ absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& 
 // A pod may not see that one, so those of the keeper's configuration and of `local` count too.
 absl::Status CheckMounted(base::Files& files, const std::string& path,
                           const std::string& mount_point, std::vector<std::string> local);
+
+// Whether a server decides who may write below `path`, whatever capabilities a process has.
+bool IsOnShare(const std::string& path);
 
 }  // namespace stores

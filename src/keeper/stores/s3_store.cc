@@ -17,10 +17,14 @@ namespace {
 // Not names (names.h), so no listing shows them.
 constexpr std::string_view kWriteOnceProbeName = ".write-once-probe";
 constexpr std::string_view kUploadProbeName = ".upload-probe";
+// The probe pays only for a writer that stays. One that fails is repeated.
+constexpr uint64_t kPutsBeforeProbe = 8;
+constexpr uint64_t kPutsBetweenProbes = 256;
 constexpr size_t kPageMax = 1'000;  // S3's
 
 S3WriterOptions WriterOptions(const S3StoreOptions& options) {
   S3WriterOptions writer{.conditional_writes = options.conditional_writes,
+                         .sha256_checksums = options.sha256_checksums,
                          .parts_in_parallel = options.parts_in_parallel,
                          .part_retry_delay = options.part_retry_delay};
   if (!options.server_side_encryption.empty()) {
@@ -60,6 +64,7 @@ absl::Status CheckRange(const S3Answer& answer, uint64_t offset, uint64_t length
 S3Store::S3Store(const base::Clock& clock, Sleeper& sleeper, S3StoreOptions options,
                  std::unique_ptr<S3Client> client)
     : clock_(clock),
+      sleeper_(sleeper),
       options_(std::move(options)),
       key_prefix_(options_.prefix.empty() ? "" : options_.prefix + "/"),
       client_(std::move(client)),
@@ -116,14 +121,45 @@ absl::StatusOr<uint64_t> S3Store::SizeOf(std::string_view name, const Deadline& 
 absl::Status S3Store::Put(std::string_view name, const Content& content, const Deadline& deadline) {
   RETURN_IF_ERROR(CheckName(name));
   RETURN_IF_ERROR(CheckWritable());
-  return writer_.Put(KeyOf(name), content, deadline);
+  absl::Status put = writer_.Put(KeyOf(name), content, deadline);
+  if (!absl::IsAlreadyExists(put)) took_new_object_ = put.ok();
+  if (put.ok() && ++puts_ % kPutsBetweenProbes == kPutsBeforeProbe) {
+    // Without a result, each upload is still looked up before and after.
+    writer_.ProbeWriteOnce(KeyOf(kWriteOnceProbeName), deadline).IgnoreError();
+  }
+  return put;
 }
 
 absl::Status S3Store::Replace(std::string_view name, std::string_view bytes,
                               const Deadline& deadline) {
   RETURN_IF_ERROR(CheckReplace(name, bytes));
   RETURN_IF_ERROR(CheckWritable());
-  return writer_.Replace(KeyOf(name), BytesContent(bytes), deadline);
+  const BytesContent content(bytes);
+  absl::Status replaced = writer_.Replace(KeyOf(name), content, deadline);
+  if (!absl::IsPermissionDenied(replaced) && !absl::IsAlreadyExists(replaced)) return replaced;
+  // The bucket may take only conditional writes, or only new names.
+  absl::Status put = writer_.Put(KeyOf(name), content, deadline);
+  if (put.ok() || took_new_object_) return put;
+  if (!absl::IsAlreadyExists(put)) return replaced;
+  // Credentials that may only read get this far too.
+  const std::string probe = NewProbeName("new");
+  if (!writer_.Put(KeyOf(probe), BytesContent(probe), deadline).ok()) return replaced;
+  took_new_object_ = true;
+  RETURN_IF_ERROR(DeleteProbe(probe, deadline));
+  return put;
+}
+
+// Never the same twice: what an earlier probe left confirms nothing, and some services take one
+// write a second to a name.
+std::string S3Store::NewProbeName(std::string_view kind) const {
+  return fmt::format("{}-{}-{:x}", kUploadProbeName, kind, clock_.Wall().count());
+}
+
+// Writing backups needs no right to delete.
+absl::Status S3Store::DeleteProbe(const std::string& name, const Deadline& deadline) {
+  const absl::Status deleted =
+      client_->SendOk({.method = "DELETE", .key = KeyOf(name)}, deadline).status();
+  return absl::IsPermissionDenied(deleted) ? absl::OkStatus() : base::Annotate(deleted, "deleting");
 }
 
 absl::Status S3Store::Get(std::string_view name, uint64_t offset, uint64_t length,
@@ -309,7 +345,8 @@ absl::StatusOr<Description> S3Store::Describe(const Deadline& deadline) {
       description.write_once = *write_once;
     } else if (absl::IsPermissionDenied(write_once.status())) {
       description.warnings.push_back(
-          fmt::format("these credentials may only read: {}", base::Message(write_once.status())));
+          fmt::format("these credentials may only read, or not overwrite: {}",
+                      base::Message(write_once.status())));
     } else {
       return write_once.status();
     }
@@ -329,7 +366,7 @@ absl::StatusOr<uint64_t> S3Store::Sweep(base::Duration older_than, const Deadlin
   RETURN_IF_ERROR(CheckWritable());
   const auto old = [&](const S3Uploads::Upload& upload) {
     const std::string_view name = std::string_view(upload.key).substr(key_prefix_.size());
-    if (options_.is_own_name && !options_.is_own_name(name) && name != kUploadProbeName)
+    if (options_.is_own_name && !options_.is_own_name(name) && !name.starts_with(kUploadProbeName))
       return false;
     // By the service's clock: ours may be ahead, and another keeper may be uploading.
     const base::Duration now = clock_.Wall() + client_->clock_skew().value_or(base::Duration(0));
@@ -340,26 +377,41 @@ absl::StatusOr<uint64_t> S3Store::Sweep(base::Duration older_than, const Deadlin
 
 absl::StatusOr<S3ProbeResult> S3Store::Probe(const Deadline& deadline) {
   RETURN_IF_ERROR(CheckWritable());
-  const std::string key = KeyOf(kUploadProbeName);
-  // Never the same twice, so that what an earlier probe left confirms nothing.
-  const std::string whole = fmt::format("whole {}", clock_.Wall().count());
-  const std::string parts = fmt::format("parts {}", clock_.Wall().count());
-  RETURN_IF_ERROR(base::Annotate(writer_.Replace(key, BytesContent(whole), deadline), "upload"));
-  RETURN_IF_ERROR(base::Annotate(writer_.ReplaceInParts(key, BytesContent(parts), deadline),
+  const std::string whole = NewProbeName("whole"), parts = NewProbeName("parts");
+  RETURN_IF_ERROR(
+      base::Annotate(writer_.Put(KeyOf(whole), BytesContent(whole), deadline), "upload"));
+  RETURN_IF_ERROR(base::Annotate(writer_.PutInParts(KeyOf(parts), BytesContent(parts), deadline),
                                  "multipart upload, which objects over 16 MiB need"));
 
-  std::string range;
-  vault::StringSink sink(&range, parts.size());
-  absl::Status read = GetRange(kUploadProbeName, 1, 4, sink, deadline);
-  if (read.ok() && range != parts.substr(1, 4)) read = absl::DataLossError("other bytes came");
-  RETURN_IF_ERROR(base::Annotate(read, "reading a range"));
+  S3ProbeResult result{.features = writer_.features(), .round_trip = base::Duration::max()};
+  for (const std::string& name : {whole, parts}) {
+    std::string range;
+    vault::StringSink sink(&range, name.size());
+    const base::Duration began = clock_.Monotonic();
+    absl::Status read = GetRange(name, 1, 4, sink, deadline);
+    result.round_trip = std::min(result.round_trip, clock_.Monotonic() - began);
+    if (read.ok() && range != name.substr(1, 4)) read = absl::DataLossError("other bytes came");
+    RETURN_IF_ERROR(base::Annotate(read, "reading a range"));
+  }
 
-  // Writing backups needs no right to delete; the next probe replaces what stays.
-  const absl::Status deleted = client_->SendOk({.method = "DELETE", .key = key}, deadline).status();
-  if (!absl::IsPermissionDenied(deleted)) RETURN_IF_ERROR(base::Annotate(deleted, "deleting"));
+  // Some services take one write a second to a name, and count a deletion as one.
+  const auto paced = [&](absl::FunctionRef<absl::Status()> write) {
+    absl::Status status = write();
+    if (!absl::IsUnavailable(status)) return status;
+    sleeper_.Sleep(std::chrono::milliseconds(1100), deadline);
+    return write();
+  };
+  const absl::Status replaced =
+      paced([&] { return writer_.Replace(KeyOf(whole), BytesContent(parts), deadline); });
+  result.overwrites = !absl::IsPermissionDenied(replaced) && !absl::IsAlreadyExists(replaced);
+  if (result.overwrites) RETURN_IF_ERROR(base::Annotate(replaced, "replacing an object"));
+  for (const std::string& name : {whole, parts}) {
+    RETURN_IF_ERROR(paced([&] { return DeleteProbe(name, deadline); }));
+  }
+
   const auto none = [](const S3Uploads::Upload&) { return false; };
-  return S3ProbeResult{.features = writer_.features(),
-                       .sweep = AbortUploads(*client_, key_prefix_, none, deadline).status()};
+  result.sweep = AbortUploads(*client_, key_prefix_, none, deadline).status();
+  return result;
 }
 
 }  // namespace stores

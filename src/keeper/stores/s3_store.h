@@ -27,6 +27,8 @@ struct S3StoreOptions {
   // Few S3 services lack If-None-Match; without it, Put looks before it writes, and two writers of
   // one name are not kept apart.
   bool conditional_writes = true;
+  // False: Content-MD5, for a service that refuses SHA-256 without saying so.
+  bool sha256_checksums = true;
   int parts_in_parallel = 4;
   // Pauses between the attempts to send one part.
   base::Duration part_retry_delay = std::chrono::seconds(1);
@@ -41,7 +43,9 @@ struct S3StoreOptions {
 // What trying a service out showed.
 struct S3ProbeResult {
   S3Features features;
-  absl::Status sweep;  // why unfinished uploads cannot be listed
+  bool overwrites = true;        // false: the bucket lets no object be replaced
+  base::Duration round_trip{0};  // of the fastest small read
+  absl::Status sweep;            // why unfinished uploads cannot be listed
 };
 
 class S3Store final : public Store {
@@ -63,9 +67,10 @@ class S3Store final : public Store {
   absl::Status Delete(std::string_view name, const Deadline& deadline) override;
   absl::StatusOr<Description> Describe(const Deadline& deadline) override;
   std::string Location() override;
+  Traits traits() override { return {.remote = true, .parallel_calls = 16}; }
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
 
-  // Stores a few bytes in one request and by a multipart upload, under a key that no listing shows,
+  // Stores a few bytes in one request and by a multipart upload, under keys that no listing shows,
   // and reads a range of them. An error means that backups would fail; it names the step.
   absl::StatusOr<S3ProbeResult> Probe(const Deadline& deadline);
 
@@ -74,6 +79,8 @@ class S3Store final : public Store {
           std::unique_ptr<S3Client> client);
   std::string KeyOf(std::string_view name) const;
   absl::Status CheckWritable() const;
+  std::string NewProbeName(std::string_view kind) const;
+  absl::Status DeleteProbe(const std::string& name, const Deadline& deadline);
   // A request for the version of an object that this view shows.
   absl::StatusOr<S3Request> RequestFor(std::string method, std::string_view name,
                                        const Deadline& deadline);
@@ -94,10 +101,13 @@ class S3Store final : public Store {
                                                 const Deadline& deadline);
 
   const base::Clock& clock_;
+  Sleeper& sleeper_;
   const S3StoreOptions options_;
   const std::string key_prefix_;  // "" or "prefix/"
   const std::unique_ptr<S3Client> client_;
   S3Writer writer_;
+  std::atomic<uint64_t> puts_{0};
+  std::atomic<bool> took_new_object_{false};  // the last time that it was sent one
   std::atomic<bool> bucket_seen_{false};
   std::atomic<bool> object_listed_{false};
   enum class Order { kUnknown, kByKey, kOther };

@@ -48,6 +48,7 @@ class S3Writer::Upload {
   const Deadline& deadline;
   const bool in_parts;
   std::vector<S3Part> parts;  // after Hash
+  bool confirmed = false;     // by the response to the last attempt
 
  private:
   bool has_md5_ = false;
@@ -59,7 +60,9 @@ S3Writer::S3Writer(S3Client& client, const base::Clock& clock, Sleeper& sleeper,
       clock_(clock),
       sleeper_(sleeper),
       options_(std::move(options)),
-      features_{.conditional_writes = options_.conditional_writes} {}
+      features_{.conditional_writes = options_.conditional_writes,
+                .checksums = options_.sha256_checksums,
+                .part_checksums = options_.sha256_checksums} {}
 
 S3Features S3Writer::features() const {
   const std::lock_guard lock(mutex_);
@@ -69,6 +72,11 @@ S3Features S3Writer::features() const {
 absl::Status S3Writer::Put(const std::string& key, const Content& content,
                            const Deadline& deadline) {
   Upload upload(key, content, deadline, content.bytes() > kPartBytesMin);
+  return Create(upload);
+}
+
+absl::Status S3Writer::Create(Upload& upload) {
+  const std::string& key = upload.key;
   absl::Status sent = Send(upload, /*if_absent=*/true);
   if (!sent.ok() && !absl::IsAlreadyExists(sent)) return sent;
 
@@ -93,7 +101,7 @@ absl::Status S3Writer::Put(const std::string& key, const Content& content,
     // What a killed process left of this very object. Failing is no failure of the Put: Sweep meets
     // the same uploads later, and reports.
     const auto same_key = [&](const S3Uploads::Upload& other) { return other.key == key; };
-    AbortUploads(client_, key, same_key, deadline).status().IgnoreError();
+    AbortUploads(client_, key, same_key, upload.deadline).status().IgnoreError();
   }
   return absl::OkStatus();
 }
@@ -104,10 +112,10 @@ absl::Status S3Writer::Replace(const std::string& key, const Content& content,
   return Overwrite(upload);
 }
 
-absl::Status S3Writer::ReplaceInParts(const std::string& key, const Content& content,
-                                      const Deadline& deadline) {
+absl::Status S3Writer::PutInParts(const std::string& key, const Content& content,
+                                  const Deadline& deadline) {
   Upload upload(key, content, deadline, true);
-  return Overwrite(upload);
+  return Create(upload);
 }
 
 absl::Status S3Writer::Overwrite(Upload& upload) {
@@ -189,7 +197,13 @@ absl::Status S3Writer::SendAs(Upload& upload, bool if_absent, bool sha256_checks
                           .content = &upload.content,
                           .bytes = upload.content.bytes(),
                           .sha256 = upload.content.sha256()};
-  return client_.SendOk(request, upload.deadline).status();
+  ASSIGN_OR_RETURN(const S3Answer answer, client_.SendOk(request, upload.deadline));
+  const bool repeated = sha256_checksums
+                            ? ChecksumMatches(answer.Header("x-amz-checksum-sha256"), upload.parts)
+                            : EtagMatches(answer.Header("etag"), upload.parts);
+  const std::lock_guard lock(mutex_);
+  upload.confirmed = repeated && write_once_ == true;
+  return absl::OkStatus();
 }
 
 absl::StatusOr<S3Answer> S3Writer::Head(const Upload& upload) {
@@ -231,6 +245,7 @@ absl::StatusOr<S3Writer::Found> S3Writer::Look(Upload& upload) {
 }
 
 absl::StatusOr<S3Writer::Found> S3Writer::Await(Upload& upload, bool replaced) {
+  if (upload.confirmed) return Found::kSame;
   base::Duration delay = kLookDelay;
   for (int look = 1;; ++look) {
     ASSIGN_OR_RETURN(const Found found, Look(upload));
@@ -264,7 +279,7 @@ absl::StatusOr<bool> S3Writer::ProbeWriteOnce(const std::string& key, const Dead
   const auto put = [&](std::string_view body) {
     const BytesContent content(body);
     Upload upload(key, content, deadline, false);
-    const absl::Status status = SendAs(upload, /*if_absent=*/true, /*sha256_checksums=*/true);
+    const absl::Status status = SendAs(upload, /*if_absent=*/true, features().checksums);
     return absl::IsUnimplemented(status) ? SendAs(upload, true, false) : status;
   };
   // The first makes sure that there is something to refuse the second for.

@@ -1,7 +1,8 @@
 // Writes objects to an S3 service and confirms that it has them. Thread-safe.
 //
-// A response of 200 is no evidence. After each upload the object is looked up: its size must be
-// right, and its SHA-256 checksum or its MD5 ETag; where the service shows neither, it is read
+// A status of 200 alone is no evidence. A response that repeats the upload's checksum is, from a
+// service that is known to honour If-None-Match. Otherwise the object is looked up: its size must
+// be right, and its SHA-256 checksum or its MD5 ETag; where the service shows neither, it is read
 // back. The content's SHA-256 also goes into the metadata (x-amz-meta-sha256), which tells a
 // damaged copy of this content from another object.
 //
@@ -29,6 +30,7 @@ namespace stores {
 
 struct S3WriterOptions {
   bool conditional_writes = true;
+  bool sha256_checksums = true;
   std::vector<std::string> encryption_headers;  // of every new object
   int parts_in_parallel = 4;
   base::Duration part_retry_delay{};
@@ -51,9 +53,8 @@ class S3Writer {
   absl::Status Put(const std::string& key, const Content& content, const Deadline& deadline);
   // The same over whatever is there.
   absl::Status Replace(const std::string& key, const Content& content, const Deadline& deadline);
-  // Replace by a multipart upload, however small the content.
-  absl::Status ReplaceInParts(const std::string& key, const Content& content,
-                              const Deadline& deadline);
+  // Put by a multipart upload, however small the content.
+  absl::Status PutInParts(const std::string& key, const Content& content, const Deadline& deadline);
 
   // Whether the service itself refuses a second Put; tried once, on `key`.
   absl::StatusOr<bool> ProbeWriteOnce(const std::string& key, const Deadline& deadline);
@@ -63,6 +64,7 @@ class S3Writer {
   class Upload;
   enum class Found { kNothing, kSame, kDamaged, kOther };
 
+  absl::Status Create(Upload& upload);
   absl::Status Overwrite(Upload& upload);
   // Sends with the features that are known to work, and with fewer where they are refused.
   absl::Status Send(Upload& upload, bool if_absent);

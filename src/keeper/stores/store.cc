@@ -1,5 +1,9 @@
 #include "stores/store.h"
 
+#include <algorithm>
+#include <mutex>
+#include <thread>
+
 #include "base/status.h"
 #include "stores/names.h"
 #include "stores/unreadable.h"
@@ -94,6 +98,37 @@ absl::StatusOr<std::vector<std::string>> ListFolders(Store& store, std::string_v
     // '0' follows '/', so this sorts behind everything in the folder and before any other.
     request.after = name.substr(0, slash) + "0";
   }
+}
+
+absl::Status ConfirmWritten(Store& store, std::string_view name, uint64_t bytes,
+                            const Deadline& deadline) {
+  if (store.traits().remote) return absl::OkStatus();
+  const absl::StatusOr<uint64_t> size = store.Stat(name, deadline);
+  if (size.ok() ? *size == bytes : !absl::IsNotFound(size.status())) return size.status();
+  return base::MakeStatus(absl::StatusCode::kUnavailable,
+                          "{}: the store accepted it but does not have it", name);
+}
+
+absl::Status ForEachInParallel(Store& store, size_t count,
+                               absl::FunctionRef<absl::Status(size_t)> each) {
+  std::mutex mutex;
+  size_t next = 0;
+  absl::Status failure;
+  const auto work = [&] {
+    for (std::unique_lock lock(mutex); next < count && failure.ok();) {
+      const size_t own = next++;
+      lock.unlock();
+      const absl::Status status = each(own);
+      lock.lock();
+      failure.Update(status);
+    }
+  };
+  std::vector<std::thread> threads;
+  while (threads.size() + 1 < std::min(count, store.traits().parallel_calls))
+    threads.emplace_back(work);
+  work();
+  for (std::thread& thread : threads) thread.join();
+  return failure;
 }
 
 absl::Status ProbeDelete(Store& store, std::string_view prefix, const Deadline& deadline) {

@@ -57,6 +57,14 @@ struct Description {
   std::vector<std::string> warnings;  // one line each
 };
 
+struct Traits {
+  // Each call is a round trip and may be billed. Put then succeeds only on evidence that the store
+  // has the bytes, so a Stat after it adds nothing.
+  bool remote = false;
+  // How many calls are worth making at once.
+  size_t parallel_calls = 1;
+};
+
 class Store {
  public:
   virtual ~Store() = default;
@@ -69,6 +77,7 @@ class Store {
 
   // Stores or replaces a small object (the head of a log): readers see the old bytes or the new.
   // Repeating it is safe as long as one caller at a time replaces a name. At most kReplaceBytesMax.
+  // AlreadyExists from a store that takes new objects but lets none be overwritten.
   virtual absl::Status Replace(std::string_view name, std::string_view bytes,
                                const Deadline& deadline) = 0;
 
@@ -98,6 +107,9 @@ class Store {
   // Makes no request.
   virtual std::string Location() { return ""; }
 
+  // Makes no request.
+  virtual Traits traits() { return {}; }
+
   // Removes what interrupted Puts older than `older_than` left behind; returns how many. Objects
   // are never touched. Repeating is safe.
   virtual absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) = 0;
@@ -115,6 +127,15 @@ absl::StatusOr<std::string> GetBytes(Store& store, std::string_view name, size_t
 // each, however many objects they hold.
 absl::StatusOr<std::vector<std::string>> ListFolders(Store& store, std::string_view prefix,
                                                      const Deadline& deadline);
+
+// After a write that succeeded: Unavailable unless the store has an object of that size.
+absl::Status ConfirmWritten(Store& store, std::string_view name, uint64_t bytes,
+                            const Deadline& deadline);
+
+// Calls `each` with 0 to count - 1, on as many threads as suit the store. No call begins after the
+// first error, which is returned.
+absl::Status ForEachInParallel(Store& store, size_t count,
+                               absl::FunctionRef<absl::Status(size_t)> each);
 
 // Reads what lies at `offset` back: DataLoss unless those `bytes` have that digest, or the object
 // ends before; NotFound when it is gone.

@@ -123,6 +123,7 @@ class LoopbackServer:
                 pass
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.server.socket.listen(128)
         self.port = self.server.server_port
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.port}"
         if tls:
@@ -186,7 +187,10 @@ class FakeS3(LoopbackServer):
         if "if-none-match" in request.headers and request.key in self.objects():
             return error(412, "PreconditionFailed")
         self.versions.setdefault(request.key, []).append(version)
-        return Response(body=b"<CompleteMultipartUploadResult/>" if version.part_sizes else b"")
+        if version.part_sizes:
+            return Response(body=b"<CompleteMultipartUploadResult/>")
+        checksum = {name: value for name, value in request.headers.items() if name == "x-amz-checksum-sha256"}
+        return Response(headers={"etag": f'"{version.digest("md5")[0].hex()}"', **checksum})
 
     def of_upload(self, request: Request) -> Response:
         upload = self.uploads.get(request.query["uploadId"])

@@ -110,3 +110,29 @@ def test_runs_with_new_state_directories_leave_no_logs_behind(new_keeper, member
     monkeypatch.setattr(rig, "KEEPER", release_program("e091f35", "engram-keeper"))
     for command in (["verify", "--all", "--deep"], ["backup"], ["repair"], ["verify", "--all", "--deep"]):
         keeper.ok(*command)
+
+
+def test_a_full_disk_is_freed_while_the_shared_store_with_its_pins_is_away(new_keeper, member, small_disk, store, tmp_path):
+    disk, shared = small_disk(5), Path(store["path"])
+    keeper, other = new_keeper([member], segment=0, cluster_more=KEEP_ONE), new_keeper([member], segment=0)
+    keeper.configure(stores=[store, {"name": "own", "type": "file", "path": str(disk)}])
+    other.configure(stores=[store], sign=keeper.sign)
+    fill_cluster(member)
+    pinned = keeper.json("backup")
+    other.ok("keep", pinned["name"])
+
+    shared.rename(tmp_path / "away")
+    reports = ""
+    for i in range(10):
+        member.put("/a", str(i))
+        assert "no space left" not in keeper.fails(UNREACHABLE, "backup", "--timeout=30s").err
+        reports += keeper.fails(rig.UNSAFE, "prune", "--yes").err
+    assert "deleted the last copy of" in reports and pinned["name"] not in reports and not (disk / pinned["name"]).exists()
+    assert keeper.restore("latest", "newest")[1]["revision"] == pinned["revision"] + 10
+
+    (tmp_path / "away").rename(shared)
+    keeper.ok("backup")
+    keeper.ok("prune", "--yes")
+    keeper.ok("copy")
+    keeper.ok("verify", "--all")
+    assert keeper.json("describe", pinned["name"])["pinned"] and (shared / pinned["name"]).exists()

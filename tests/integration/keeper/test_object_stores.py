@@ -1,10 +1,13 @@
 """The keeper on S3 services that lose uploads or refuse features, as mocks."""
+import re
 import time
 
+import fake_s3
 import pytest
 from bucket_rig import back_up_verify_prune_restore, fill_past_one_part, use_bucket
 from fake_s3 import Response, Upload, error
 from rig import UNREACHABLE
+from test_nodes import Node
 
 
 @pytest.fixture
@@ -125,3 +128,60 @@ def test_abandoned_uploads_are_swept(r, s3):
                       other_store=Upload(f"site2/{ours}", initiated=two_days_ago), other_program=Upload("site/video/x", initiated=two_days_ago))
     r.keeper.ok("backup")
     assert set(s3.uploads) == {"running", "other_store", "other_program"}
+
+
+def init_on(r, s3, *flags, code=0):
+    node = Node(r, f"node{code}")
+    node.env.update(AWS_ACCESS_KEY_ID="tester", AWS_SECRET_ACCESS_KEY=fake_s3.SECRET_KEY)
+    return node, node.init(f"--store=s3://{fake_s3.BUCKET}/site", f"--store-option=endpoint={s3.url}", *flags, code=code).out
+
+
+def assert_backups_work(r, node):
+    for value in "23":
+        revision = r.client.put("/a", value)
+        node.run("backup")
+    node.run("check")
+    node.run("verify", "--all", "--deep")
+    assert node.run("restore", "--data-dir", node.root / "restored", "-o", "json").json["revision"] == revision
+
+
+def test_a_bucket_that_takes_one_write_a_second_to_a_name(r, s3):
+    written = {}
+
+    def quirk(request):
+        if request.method in ("PUT", "DELETE") and "uploadId" not in request.query or completes(request):
+            if time.monotonic() < written.get(request.key, 0) + 1:
+                return error(429, "TooManyRequests")
+            written[request.key] = time.monotonic()
+    s3.quirk = quirk
+    assert_backups_work(r, init_on(r, s3)[0])
+
+
+@pytest.mark.parametrize("by", ["name", "policy"])
+def test_a_bucket_that_forbids_overwriting(r, s3, by):
+    def quirk(request):
+        writes = request.method == "PUT" and "uploadId" not in request.query or completes(request)
+        if request.method == "DELETE" or writes and (request.key in s3.objects() if by == "name" else "if-none-match" not in request.headers):
+            return error(403, "AccessDenied")
+    s3.quirk = quirk
+    node, output = init_on(r, s3)
+    assert "objects cannot be overwritten" in output
+    assert_backups_work(r, node)
+
+    s3.quirk = lambda request: None if request.method in ("GET", "HEAD") else error(403, "AccessDenied")
+    node.run("backup", "--timeout=2s", code=UNREACHABLE)
+
+
+@pytest.mark.parametrize("refusal", [pytest.param((500, "InternalError"), marks=pytest.mark.slow), (412, "PreconditionFailed"), (400, "MissingContentMD5")])
+def test_init_names_the_setting_for_a_service_that_needs_md5(r, s3, refusal):
+    s3.quirk = lambda request: error(*refusal) if request.method == "PUT" and "content-md5" not in request.headers else None
+    flag, = re.findall(r"\((--store-option \S+)\)", init_on(r, s3, code=UNREACHABLE)[1])
+    assert_backups_work(r, init_on(r, s3, *flag.split())[0])
+
+
+@pytest.mark.parametrize("name", ["etcd_backups", "tenant:backups"])
+def test_init_takes_the_bucket_names_of_other_services_and_states_the_cost(r, s3, monkeypatch, name):
+    monkeypatch.setattr(fake_s3, "BUCKET", name)
+    node, output = init_on(r, s3)
+    assert re.search(r"a request takes \d+ ms", output) and re.search(r"about [\d.]+ million PUT and LIST", output)
+    assert_backups_work(r, node)

@@ -363,7 +363,8 @@ void Checker::CheckVerdict(const std::string& who, size_t keeper, const agent::V
 
   ++probes_["verdicts of protected"];
   const base::Duration allowed =
-      2 * (world_.shape().archive ? kSegmentEvery : kSnapshotEvery) + std::chrono::seconds(10);
+      2 * (world_.shape().archive ? world_.shape().SegmentEvery() : kSnapshotEvery) +
+      std::chrono::seconds(10);
   const auto refute = [&](int guarantee, bool condition, std::string_view why) {
     if (condition) Fail(guarantee, fmt::format("{} says protected, but {}", who, why));
   };

@@ -45,6 +45,7 @@ class Checker {
   const std::map<std::string, uint64_t>& probes() const { return probes_; }
 
   void AfterStep();
+  void Probe(const std::string& what) { ++probes_[what]; }
   void RestoreEveryPoint();
   // `backup` has exited 0.
   void OnBackupSucceeded(size_t keeper, const catalog::Object& snapshot);

@@ -70,6 +70,8 @@ bool ParseFlags(const std::vector<std::string_view>& words, Flags* flags) {
       flags->plant = words[++i];
     } else if (flag == "--wide") {
       flags->run.wide = true;
+    } else if (flag == "--offsite") {
+      flags->run.offsite = flags->run.wide = true;
     } else if (flag == "--thorough") {
       flags->run.thorough = true;
     } else if (flag == "--twice") {
@@ -149,10 +151,10 @@ int Main(const std::vector<std::string_view>& words) {
   };
   if (!ParseFlags(words, &flags) ||
       (!flags.plant.empty() && std::ranges::none_of(kPlants, is_meant))) {
-    fmt::print(
-        stderr,
-        "usage: keeper_sim [--seed FIRST] [--seeds COUNT | --all] [--jobs N] [--steps N]\n"
-        "                  [--wide] [--thorough] [--twice] [--verbose] [--plant NAME|all]\n");
+    fmt::print(stderr,
+               "usage: keeper_sim [--seed FIRST] [--seeds COUNT | --all] [--jobs N] [--steps N]\n"
+               "                  [--wide | --offsite] [--thorough] [--twice] [--verbose] [--plant "
+               "NAME|all]\n");
     return 2;
   }
   base::SetLogLevel(flags.run.verbose ? base::LogLevel::kDebug : base::LogLevel::kPanic);

@@ -76,9 +76,14 @@ uint64_t Bucket::UsedBytes() const {
   return used;
 }
 
-absl::Status BucketView::Reach() {
+absl::Status BucketView::Reach(uint64_t bytes) {
   RETURN_IF_ERROR(options_.gate());
   if (faults().down) return absl::UnavailableError("the store is down");
+  if (const std::optional<Link>& link = bucket_.link;
+      link.has_value() && options_.sees_faults && options_.may_take_time()) {
+    bucket_.time_.Advance(link->latency +
+                          std::chrono::microseconds(bytes * 1'000'000 / link->bytes_per_second));
+  }
   if (faults().slow && options_.may_take_time()) {
     bucket_.time_.Advance(++bucket_.slow_calls_ % kStallEvery == 0 ? kStalledCall : kSlowCall);
   }
@@ -87,11 +92,13 @@ absl::Status BucketView::Reach() {
 
 absl::Status BucketView::Store(std::string_view name, uint64_t bytes,
                                const std::function<absl::Status()>& write) {
-  RETURN_IF_ERROR(Reach());
+  RETURN_IF_ERROR(Reach(bytes));
   const std::optional<uint64_t> capacity = faults().capacity_bytes;
   if (faults().full || (capacity.has_value() && bucket_.UsedBytes() + bytes > *capacity)) {
     return absl::ResourceExhaustedError("the store is full");
   }
+  if (faults().lying && traits().remote)
+    return absl::UnavailableError("the upload was not confirmed");
   if (faults().lying) return absl::OkStatus();
   const std::string key(name);
   const bool is_new = !bucket_.Has(key);

@@ -27,12 +27,20 @@ struct StoreFaults {
   bool lying = false;                      // writes are acknowledged and dropped
 };
 
+// Of a remote store. All calls of all keepers run one after another, so 20 ms here are as much as
+// 300 ms with sixteen at a time.
+struct Link {
+  base::Duration latency{0};
+  uint64_t bytes_per_second = 1;
+};
+
 class Bucket {
  public:
   explicit Bucket(stores::ManualClock& time)
       : time_(time), objects_(std::make_unique<stores::MemoryStore>(time)) {}
 
   StoreFaults faults;
+  std::optional<Link> link;
 
   void Flip(const std::string& name, uint64_t bit);
   void Remove(const std::string& name);
@@ -93,12 +101,13 @@ class BucketView final : public stores::Store {
   absl::Status Delete(std::string_view name, const stores::Deadline& deadline) override;
   absl::StatusOr<stores::Description> Describe(const stores::Deadline& deadline) override;
   std::string Location() override { return options_.location; }
+  stores::Traits traits() override { return {.remote = bucket_.link.has_value()}; }
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than,
                                  const stores::Deadline& deadline) override;
 
  private:
   StoreFaults faults() const { return options_.sees_faults ? bucket_.faults : StoreFaults(); }
-  absl::Status Reach();
+  absl::Status Reach(uint64_t bytes = 0);
   absl::Status Store(std::string_view name, uint64_t bytes,
                      const std::function<absl::Status()>& write);
 

@@ -33,8 +33,8 @@ constexpr base::Duration kCompactEvery = std::chrono::minutes(5);
 
 Shape DrawShape(uint64_t seed, const RunOptions& options, base::Random& random) {
   const bool wide = options.wide;
-  Shape shape{.wide = wide};
-  shape.keepers = random.OneIn(3) ? 2 + random.Below(2) : 1;
+  Shape shape{.wide = wide, .offsite = options.offsite};
+  shape.keepers = random.OneIn(3) || options.offsite ? 2 + random.Below(2) : 1;
   shape.stores = random.OneIn(3) ? 1 : 2;
   shape.archive = !random.OneIn(6);
   shape.stores_have_clocks = random.OneIn(2);
@@ -154,6 +154,18 @@ class Simulation {
     compact_at_ = now + kCompactEvery;
   }
 
+  // Long enough for keepers to see each other's work.
+  void WriteSteadily() {
+    for (int i = 0; i < 20; ++i) {
+      world_.site.cluster.Write();
+      world_.Tick(std::chrono::milliseconds(500));
+    }
+    for (const auto& keeper : world_.keepers) {
+      if (keeper->daemon() != nullptr && keeper->daemon()->report().state.stands_by)
+        checker_.Probe("keepers that stand by");
+    }
+  }
+
   void Step() {
     if (!random_.OneIn(5)) {
       const Fault& fault = *enabled_[random_.Below(enabled_.size())];
@@ -167,6 +179,7 @@ class Simulation {
     WriteSome(3);
     world_.Tick(seconds(1 + random_.Below(40)));
     if (random_.OneIn(2)) world_.Tick(kSegmentEvery);
+    if (options_.offsite && random_.OneIn(8)) WriteSteadily();
     ModelCluster& cluster = world_.site.cluster;
     if (random_.OneIn(8)) cluster.Compact(cluster.committed().revision - 3);
     if (options_.wide) CompactAsKubernetesDoes();

@@ -15,6 +15,7 @@ namespace keeper_sim {
 
 struct RunOptions {
   int steps = 24;
+  bool offsite = false;
   bool wide = false;      // see Shape
   bool thorough = false;  // see Checker
   bool verbose = false;   // prints each step

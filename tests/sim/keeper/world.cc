@@ -26,8 +26,8 @@ config::Config BaseConfig(const Shape& shape, std::string_view store_prefix,
   cluster.endpoints = ModelEndpoints();
   cluster.policy = {.like = "production",
                     .full_every = kSnapshotEvery,
-                    .segment_every = shape.archive ? kSegmentEvery : base::Duration(0),
-                    .segment_bytes_max = 400,
+                    .segment_every = shape.archive ? shape.SegmentEvery() : base::Duration(0),
+                    .segment_bytes_max = shape.offsite ? 4000U : 400U,
                     .roll_ups = {minutes(1), minutes(3)},
                     .parts_stay = seconds(40),
                     .adopt_after = minutes(4)};
@@ -72,6 +72,10 @@ World::World(uint64_t seed, const Shape& shape, Plant plant)
   site.stores_have_clocks = shape.stores_have_clocks;
   for (size_t i = 0; i < shape.stores; ++i) {
     site.buckets.push_back(std::make_unique<Bucket>(site.time));
+  }
+  if (shape.offsite) {
+    site.buckets[0]->link = {.latency = std::chrono::milliseconds(1 + random_.Below(20)),
+                             .bytes_per_second = (64 << 10) * (1 + random_.Below(16))};
   }
   // It does not even know what the keepers call the stores.
   recovery.config = BaseConfig(shape, "found", AllBuckets(shape));

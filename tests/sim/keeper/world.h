@@ -23,6 +23,8 @@ inline constexpr base::Duration kWindow = std::chrono::minutes(5);
 struct Shape {
   // Only then do members change and keepers differ. Seeds that once found a fault are not wide.
   bool wide = false;
+  bool offsite =
+      false;  // store 0 is a distant bucket, and segments are as short as under `critical`
   size_t keepers = 1;
   size_t stores = 2;
   bool archive = true;
@@ -36,6 +38,10 @@ struct Shape {
   bool one_clock_step = false;   // two days back; after any other, the window is not promised
   bool stores_have_clocks = false;
   uint64_t spool_bytes = uint64_t{1} << 30;
+
+  base::Duration SegmentEvery() const {
+    return offsite ? std::chrono::milliseconds(500) : kSegmentEvery;
+  }
 };
 
 class World {

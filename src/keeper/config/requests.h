@@ -1,0 +1,20 @@
+// What a policy costs in requests to a bucket. Pure functions; any thread.
+#pragma once
+
+#include "config/config.h"
+
+namespace config {
+
+// No segment is kept open for longer than this, unless the policy says so.
+inline constexpr Duration kLongSegmentInterval = std::chrono::seconds(5);
+
+struct MonthlyRequests {
+  double writes = 0;  // PUT and LIST, which services price alike
+  double reads = 0;   // GET and HEAD
+};
+
+// Of one keeper in 30 days, for a cluster that is never idle. `first`: no other keeper keeps the
+// bucket current. bench/keeper/offsite compares this estimate with a count.
+MonthlyRequests RequestsOfKeeper(const Policy& policy, bool first);
+
+}  // namespace config

@@ -1,0 +1,56 @@
+#include "service/dead_man_job.h"
+
+#include <string>
+#include <utility>
+
+#include "agent/context.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "repository/setup.h"
+#include "web/client.h"
+
+namespace service {
+namespace {
+
+constexpr base::Duration kCallUrlEvery = std::chrono::minutes(1);
+constexpr base::Duration kAwaitProtectionEvery = std::chrono::seconds(1);
+
+// No error has any part of the URL. libcurl's own would name the host, which may be the secret.
+absl::Status CallHeartbeatUrl(const agent::Context& context, const std::atomic<bool>& stopping) {
+  ASSIGN_OR_RETURN(std::string url, repository::ReadHeartbeatUrl(context.env, context.cluster));
+  const auto response = web::Client().Send({.url = std::move(url),
+                                            .body_bytes_max = size_t{1} << 20,
+                                            .timeout = std::chrono::seconds(20),
+                                            .cancelled = [&] { return stopping.load(); }});
+  if (absl::IsFailedPrecondition(response.status())) {
+    return absl::UnavailableError(
+        "the receiver's certificate is not trusted: check the URL, or set SSL_CERT_FILE");
+  }
+  if (!response.ok())
+    return absl::UnavailableError("no valid response: check the URL and the network");
+  if (response->ok()) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kUnavailable, "HTTP status {}: check the URL",
+                          response->status);
+}
+
+}  // namespace
+
+agent::Job DeadManJob(agent::ClusterAgent& keeper, const std::atomic<bool>& stopping) {
+  return {.step = [&keeper, &stopping, last = absl::OkStatus()]() mutable {
+    if (!keeper.report().verdict.Protected()) return kAwaitProtectionEvery;
+    const agent::Context& context = keeper.context();
+    const base::Duration began = context.env.clock.Monotonic();
+    const absl::Status called = CallHeartbeatUrl(context, stopping);
+    if (std::exchange(last, called) != called && !stopping) {
+      if (called.ok()) {
+        LOG_INFO("the heartbeat URL responds again", {"cluster", context.cluster.name});
+      } else {
+        LOG_WARN("cannot call the heartbeat URL", {"cluster", context.cluster.name},
+                 {"error", called});
+      }
+    }
+    return std::max(kAwaitProtectionEvery, began + kCallUrlEvery - context.env.clock.Monotonic());
+  }};
+}
+
+}  // namespace service

@@ -1,0 +1,16 @@
+// Calls a cluster's heartbeat URL once a minute while the cluster is protected, so that a receiver
+// outside the cluster notices when it is not, or when the keeper has died.
+#pragma once
+
+#include <atomic>
+
+#include "agent/cluster_agent.h"
+#include "agent/scheduler.h"
+
+namespace service {
+
+// The arguments outlive the job. Like every job it has its own thread, so a receiver that hangs
+// delays nothing.
+agent::Job DeadManJob(agent::ClusterAgent& keeper, const std::atomic<bool>& stopping);
+
+}  // namespace service

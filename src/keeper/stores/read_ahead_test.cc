@@ -1,0 +1,98 @@
+#include "stores/read_ahead.h"
+
+#include <fmt/format.h>
+
+#include "base/random.h"
+#include "base/testing.h"
+#include "stores/testing/memory_store.h"
+
+namespace stores {
+namespace {
+
+class CountingStore final : public Decorator {
+ public:
+  CountingStore() : Decorator(std::make_unique<MemoryStore>(base::SystemClock())) {}
+  Traits traits() override { return {.remote = true, .parallel_calls = 4}; }
+  absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
+                   const Deadline& deadline) override {
+    ++gets;
+    return down ? absl::UnavailableError("down")
+                : inner().Get(name, offset, length, sink, deadline);
+  }
+
+  std::atomic<uint64_t> gets = 0;
+  std::atomic<bool> down = false;
+};
+
+class ReadAheadTest : public testing::Test {
+ protected:
+  static Deadline Later() { return Deadline::In(base::SystemClock(), std::chrono::minutes(1)); }
+  void Put(const std::string& name, const std::string& bytes) {
+    ASSERT_OK(store_->Put(name, BytesContent(bytes), Later()));
+  }
+  static absl::StatusOr<std::string> Read(Store& from, const std::string& name, uint64_t offset = 0,
+                                          uint64_t length = kToTheEnd) {
+    std::string bytes;
+    vault::StringSink sink(&bytes, SIZE_MAX);
+    RETURN_IF_ERROR(from.Get(name, offset, length, sink, Later()));
+    return bytes;
+  }
+
+  const std::shared_ptr<CountingStore> store_ = std::make_shared<CountingStore>();
+  ReadAhead ahead_{store_, base::SystemClock()};
+};
+
+TEST_F(ReadAheadTest, AdjacentRangesAndASecondPassShareOneRequest) {
+  Put("a", "0123456789");
+  for (int pass = 0; pass < 2; ++pass) {
+    for (uint64_t at = 0; at < 10; ++at) ahead_.ExpectRange("a", at, 1);
+    for (uint64_t at = 0; at < 10; ++at)
+      EXPECT_THAT(Read(ahead_, "a", at, 1), base::IsOkAndHolds(std::to_string(at)));
+  }
+  EXPECT_EQ(store_->gets, 1);
+}
+
+TEST_F(ReadAheadTest, HoldsNoMoreThanItsLimit) {
+  constexpr uint64_t kHeld = ReadAhead::kHeldBytesMax / ReadAhead::kRequestBytesMax;
+  for (uint64_t i = 0; i < 20; ++i) {
+    Put(std::to_string(i), "x");
+    ahead_.ExpectObject(std::to_string(i), ReadAhead::kRequestBytesMax);
+  }
+  for (uint64_t i = 0; i < 20; ++i) {
+    ASSERT_OK(Read(ahead_, std::to_string(i)).status());
+    EXPECT_LE(store_->gets, i + kHeld);
+  }
+  ASSERT_OK(Read(ahead_, "0").status());
+  EXPECT_GT(store_->gets, 20);
+}
+
+TEST_F(ReadAheadTest, AFailureIsReportedOnceAndNotRemembered) {
+  Put("a", "x");
+  ahead_.ExpectObject("a", 1);
+  store_->down = true;
+  EXPECT_THAT(Read(ahead_, "a"), base::StatusIs(absl::StatusCode::kUnavailable));
+  EXPECT_EQ(store_->gets, 1);
+  store_->down = false;
+  EXPECT_THAT(Read(ahead_, "a"), base::IsOkAndHolds("x"));
+}
+
+TEST_F(ReadAheadTest, WrongExpectationsChangeNoResult) {
+  for (size_t i = 0; i < 3; ++i) Put(std::to_string(i), std::string("0123456789", 5 * i));
+  for (uint64_t seed = 1; seed <= 100; ++seed) {
+    SCOPED_TRACE(fmt::format("seed {}", seed));
+    base::SeededRandom random(seed);
+    ReadAhead view(store_, base::SystemClock());
+    for (int step = 0; step < 40; ++step) {
+      const std::string name = std::to_string(random.Below(4));
+      if (random.OneIn(4)) view.ExpectObject(name, random.Below(13));
+      if (random.OneIn(2)) view.ExpectRange(name, random.Below(12), random.Below(6));
+      const uint64_t offset = random.Below(12);
+      const uint64_t length = random.OneIn(3) ? kToTheEnd : random.Below(6);
+      ASSERT_TRUE(Read(view, name, offset, length) == Read(*store_, name, offset, length));
+      ASSERT_TRUE(view.Stat(name, Later()) == store_->Stat(name, Later()));
+    }
+  }
+}
+
+}  // namespace
+}  // namespace stores

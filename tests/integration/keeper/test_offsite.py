@@ -1,0 +1,197 @@
+"""Backups to a distant bucket. These tests count requests and hold them back; bench/keeper/offsite measures the times."""
+import contextlib
+import os
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import fake_s3
+import pytest
+import rig
+from engram_testing import wait_for
+from harness.offsite import Offsite
+from harness.traffic import Traffic
+
+STANDS_BY, WORKS_AGAIN = "another keeper keeps the stores current", "no other keeper is seen"
+
+
+@pytest.fixture
+def traffic(member, cleanup, seed):
+    made = Traffic(lambda: rig.Client(member.endpoint)).start()
+    cleanup.callback(made.stop)
+    return made
+
+
+@pytest.fixture
+def new_site(tmp_path, cleanup, member, s3, monkeypatch):
+    monkeypatch.setattr(fake_s3, "PAGE", 1000)
+
+    def make(count=1, segment=0.1, **options):
+        site = cleanup.enter_context(Offsite(tmp_path, [member.url], s3.port, count=count, segment=segment, **options))
+        cleanup.callback(lambda: print(*(keeper.log()[-2500:] for keeper in site.keepers if keeper.daemon), sep="\n---\n"))
+        return site
+    return make
+
+
+@contextlib.contextmanager
+def holding(relay, wanted_method, part):
+    """Holds back such requests, and yields the list of their targets."""
+    held, released = [], threading.Event()
+
+    def fault(method, target):
+        if method == wanted_method and part in target:
+            held.append(target)
+            released.wait()
+    relay.fault = fault
+    try:
+        yield held
+    finally:
+        relay.heal()
+        released.set()
+
+
+def await_segments(site, count):
+    wanted = len(site.stored_segments()) + count
+    wait_for(f"{count} more segments", lambda: len(site.stored_segments()) >= wanted, seconds=120)
+
+
+def assert_nothing_is_lost(site, traffic):
+    traffic.stop()
+    site.await_stored(traffic.acknowledged[-1].revision)
+    site.lose_all_hosts()
+    assert not traffic.check(*site.restored_keys())
+    timeline, = site.on_new_machine("windows", "-o", "json").json
+    assert len(timeline["windows"]) == 1, timeline
+    site.on_new_machine("verify", "--all", "--deep")
+
+
+def risks_of(keeper):
+    return "; ".join(keeper.json("status")[0]["risks"])
+
+
+@pytest.mark.parametrize("service", ["exact", "no checksum in the response", "ignores If-None-Match"])
+def test_a_segment_costs_two_requests_only_where_the_response_is_evidence(new_site, s3, traffic, service):
+    def quirk(request):
+        if service == "ignores If-None-Match":
+            request.headers.pop("if-none-match", None)
+        response = s3.serve(request)
+        if service == "no checksum in the response" and request.method == "PUT":
+            response.headers.clear()
+        return response
+    s3.quirk = quirk
+    site = new_site().start()
+    await_segments(site, 20)
+    assert_nothing_is_lost(site, traffic)
+    _, first, last = site.stored_segments()[-3]
+    methods = [one.method for one in site.keepers[0].relay.exchanges if f"{first:016x}-{last:016x}-" in one.target and one.method != "GET"]
+    assert methods.count("PUT") == 2 and methods.count("HEAD") // 2 == ["exact", "no checksum in the response", "ignores If-None-Match"].index(service)
+
+
+def test_uploads_overlap_and_a_store_that_lags_is_named(new_site, traffic):
+    site = new_site(own_disks=True).start()
+    keeper, = site.keepers
+    await_segments(site, 2)
+    with holding(keeper.relay, "PUT", "/archive/live/") as held:
+        wait_for("uploads side by side", lambda: len(held) >= 8)
+        wait_for("the verdict", lambda: keeper.metric("protected") == 0)
+        wait_for("`status` to name the store", lambda: "store bucket is too slow" in risks_of(keeper))
+    wait_for("the verdict to recover", lambda: keeper.metric("protected") == 1)
+    assert_nothing_is_lost(site, traffic)
+
+
+def test_segments_do_not_wait_for_a_snapshot(new_site, traffic):
+    site = new_site().start()
+    keeper, = site.keepers
+    with holding(keeper.relay, "PUT", "/fulls/") as held:
+        backup = keeper.begin("backup")
+        wait_for("the snapshot's upload", lambda: held)
+        site.await_stored(traffic.await_writes(60))
+        wait_for("an RPO that is shorter than the upload", lambda: keeper.metric("rpo_seconds") < 2)
+        assert backup.poll() is None
+    assert backup.wait(timeout=60) == rig.OK
+    assert_nothing_is_lost(site, traffic)
+
+
+@pytest.mark.parametrize("fault", ["throttle", "lose response", "down"])
+def test_the_backlog_drains_without_a_gap(new_site, traffic, fault):
+    site, draw = new_site(latency=0.02).start(), rig.rng(fault)
+    relay = site.keepers[0].relay
+    relay.fault = lambda method, target: fault if fault == "down" or draw.random() < 0.4 else None
+    traffic.await_writes(80)
+    relay.heal()
+    assert_nothing_is_lost(site, traffic)
+
+
+def test_readers_fetch_ahead(new_site, traffic):
+    site = new_site().start()
+    await_segments(site, 20)
+    site.lose_all_hosts()
+    for words in (["changes"], ["verify", "--all"], ["restore", f"--data-dir={site.folder}/ahead"]):
+        with ThreadPoolExecutor() as pool, holding(site.relay, "GET", "/archive/live/") as held:
+            command = pool.submit(site.on_new_machine, *words)
+            wait_for(f"requests of {words[0]} side by side", lambda held=held: len(held) >= 8)
+        command.result()
+
+
+@pytest.mark.parametrize("fate", ["killed", pytest.param("frozen", marks=pytest.mark.slow), pytest.param("cut off", marks=pytest.mark.slow)])
+def test_a_keeper_stands_by_only_while_another_does_the_work(new_site, traffic, fate):
+    site = new_site(count=2, segment=0.5, full="10s").start()
+    first, second = site.keepers
+    wait_for("the second keeper to stand by", lambda: STANDS_BY in second.log(), seconds=180)
+    wait_for("a long segment", lambda: any(last - begin > 40 for _, begin, last in site.stored_segments(second)), seconds=120)
+    wait_for("snapshots of the first alone", lambda: first.log().count("snapshot taken") >= second.log().count("snapshot taken") + 2)
+    assert STANDS_BY not in first.log()
+
+    {"killed": first.kill, "frozen": lambda: first.daemon.send_signal(signal.SIGSTOP), "cut off": first.relay.cut}[fate]()
+    taken = second.log().count("snapshot taken")
+    wait_for("the second keeper to take over", lambda: second.log().rfind(WORKS_AGAIN) > second.log().rfind(STANDS_BY), seconds=120)
+    wait_for("its own snapshot", lambda: second.log().count("snapshot taken") > taken, seconds=120)
+    wait_for("the verdict", lambda: second.metric("protected") == 1)
+    assert_nothing_is_lost(site, traffic)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("doubt", ["other recipients", "a bucket of its own"])
+def test_in_doubt_a_keeper_does_the_work(new_site, traffic, doubt):
+    site = new_site(count=2, segment=0.5, full="10s")
+    second = site.keepers[1]
+    if doubt == "other recipients":
+        second.configure(recipients=second.recipients[1:], identity=None)
+    else:
+        second.configure(stores=[*second.stores, {**second.stores[0], "name": "more", "prefix": "more"}])
+    site.start()
+    wait_for("snapshots over two looks at the other keeper", lambda: second.log().count("snapshot taken") >= 5, seconds=120)
+    assert STANDS_BY not in second.log()
+
+
+def test_the_heartbeat_url_is_called_only_while_protected_and_delays_nothing(new_site, member, cleanup, tmp_path):
+    calls, released = [], threading.Event()
+
+    def hang(request):
+        calls.append(request)
+        released.wait()
+        return fake_s3.Response(404)
+    receiver = cleanup.enter_context(contextlib.closing(fake_s3.LoopbackServer(hang)))
+    cleanup.callback(released.set)
+    secret, file = os.urandom(8).hex(), tmp_path / "url"
+    file.write_text(f"\ufeff {receiver.url}/{secret} \r\n")
+    file.chmod(0o600)
+    site = new_site(cluster_more=f"heartbeat_url_file: {file}")
+    keeper, = site.keepers
+    checked = keeper.ok("check")
+
+    with holding(keeper.relay, "PUT", "/fulls/") as held:
+        keeper.start()
+        wait_for("the snapshot's upload", lambda: held)
+        for i in range(8):
+            site.await_stored(rig.Client(member.endpoint).put("/a", str(i)))
+        assert not calls
+    wait_for("the call", lambda: calls)
+    keeper.ok("backup")
+    released.set()
+    wait_for("the warning", lambda: "HTTP status 404" in keeper.log())
+    assert [(call.method, call.key) for call in calls] == [("GET", f"/{secret}")]
+
+    file.write_text(f"{secret}\n")
+    refused = keeper.fails(rig.UNREACHABLE, "check")
+    assert "expected one URL" in refused.out and secret not in checked.out + refused.out + refused.err + keeper.log()
