@@ -23,11 +23,12 @@ struct View {
   std::optional<Time> as_of;
 };
 
-View Look(const Inventory& inventory, const Timeline& timeline, bool living) {
+View Look(const Inventory& inventory, const Timeline& timeline, bool living, const Time* time) {
   View view{.inventory = inventory,
             .timeline = timeline,
             .living = living,
-            .times = Timetable(inventory, timeline),
+            .times = time == nullptr ? Timetable(inventory, timeline)
+                                     : Timetable::AsOf(inventory, timeline, *time),
             .windows = FindWindows(inventory, timeline),
             .parts = PartsOf(inventory, timeline)};
   view.archived = Archived(view.parts.segments);
@@ -156,8 +157,10 @@ absl::StatusOr<Found> FindRevision(const View& view, int64_t revision) {
 void SetErrorBar(const View& view, Time time, RestorePoint* point) {
   point->possibly = view.times.PossiblyAt(time);
   point->shown_twice = view.times.ShownTwice(time);
+  point->clocks_differ_by = view.times.clocks_differ_by();
   for (const Object* segment : view.parts.segments) {
     if (segment->first_revision > point->revision) break;
+    if (view.times.Ignores(*segment)) continue;
     if (segment->last_revision <= point->revision || point->possibly <= point->revision) continue;
     const int64_t last = std::min(segment->last_revision, point->possibly);
     if (!point->refine || last > point->refine->last) {
@@ -253,7 +256,7 @@ absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
   if (!timeline) {
     timeline = time != nullptr ? LivingAt(inventory, timelines, *time) : timelines.back();
   }
-  View view = Look(inventory, *timeline, *timeline == timelines.back());
+  View view = Look(inventory, *timeline, *timeline == timelines.back(), time);
   view.as_of = time != nullptr ? *time : as_of;
   if (time != nullptr) return FindTime(view, *time);
   if (const int64_t* revision = std::get_if<int64_t>(&target)) return FindRevision(view, *revision);

@@ -38,6 +38,8 @@ struct RestorePoint {
   // For a moment that was shown twice, since a clock was set back: `revision` was there the first
   // time, and `possibly` spans both.
   bool shown_twice = false;
+  // For a moment about which keepers' clocks disagree; the one that is ahead was used.
+  Time clocks_differ_by{0};
 
   // What came after and is not restored, as far as is known.
   int64_t revisions_after = 0;

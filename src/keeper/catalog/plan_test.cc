@@ -324,5 +324,26 @@ TEST(Plan, ATimeNeverRestoresWhatCameLater) {
   }
 }
 
+TEST(Find, AKeeperWhoseClockIsBehindPutsNoLaterRevisionBeforeATime) {
+  // Idle until a mistake at 5000, then a revision a second. Two more keepers are 300 and 100 s
+  // behind.
+  Inventory inventory = Of({Full(1, 10, 1000)});
+  for (const int64_t behind : {300, 0, 100}) {
+    for (Object segment : {Segment(11, 11, 5000 - behind, 5000 - behind),
+                           Segment(12, 500, 5001 - behind, 5489 - behind)}) {
+      segment.writer = behind == 0 ? std::string("w1") : std::to_string(behind);
+      inventory.objects.push_back(segment);
+    }
+  }
+  const auto at = [&](int64_t seconds) {
+    return std::get<RestorePoint>(Find(inventory, At(seconds)).value());
+  };
+  EXPECT_EQ(at(4990).revision, 10);
+  EXPECT_EQ(at(4990).clocks_differ_by, At(299));
+  EXPECT_EQ(at(5400).revision, 12);
+  EXPECT_EQ(*at(5400).refine.value().segment->writer, "w1");
+  EXPECT_EQ(at(2000).clocks_differ_by, At(0));
+}
+
 }  // namespace
 }  // namespace catalog

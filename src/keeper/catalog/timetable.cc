@@ -10,6 +10,12 @@ namespace {
 // Clocks of two keepers may differ by so much without one of them having been set.
 constexpr Time kClocksApart = std::chrono::seconds(1);
 
+// This covers every time zone. A clock that is further ahead says nothing of any time that is
+// meant.
+constexpr Time kWriterSkewMax = std::chrono::hours(26);
+// Only the ends of segments and blocks show a difference, so it counts for a while before.
+constexpr Time kSkewLasts = std::chrono::minutes(10);
+
 bool Given(const Seen& seen) { return seen.to > Time(0); }
 
 }  // namespace
@@ -24,15 +30,42 @@ std::string TimeText(Time time) {
 }
 
 Timetable::Timetable(const Inventory& inventory, const Timeline& timeline,
-                     bool (*is_left_out)(const Object&)) {
+                     bool (*is_left_out)(const Object&))
+    : Timetable(inventory, timeline, is_left_out, {}) {}
+
+Timetable Timetable::AsOf(const Inventory& inventory, const Timeline& timeline, Time time) {
+  Timetable times(inventory, timeline);
+  while (true) {
+    const auto skew = std::ranges::find_if(times.skews_, [&](const Skew& one) {
+      return time <= one.at && one.at - one.by - kSkewLasts <= time;
+    });
+    if (skew == times.skews_.end()) return times;
+    std::set<std::string> behind = times.writers_behind_;
+    behind.insert(*skew->behind);
+    Timetable without(inventory, timeline, nullptr, std::move(behind));
+    // The clock that is ahead saw nothing of that time.
+    if (without.begin().value_or(Time::max()) > time) {
+      times.clocks_differ_by_ = std::max(times.clocks_differ_by_, skew->by);
+      return times;
+    }
+    without.clocks_differ_by_ = std::max(times.clocks_differ_by_, skew->by);
+    without.newest_revision_ = times.newest_revision_;
+    times = std::move(without);
+  }
+}
+
+Timetable::Timetable(const Inventory& inventory, const Timeline& timeline,
+                     bool (*is_left_out)(const Object&), std::set<std::string> writers_behind)
+    : writers_behind_(std::move(writers_behind)) {
   for (const Object& object : inventory.objects) {
     if (object.timeline != timeline || (is_left_out != nullptr && is_left_out(object))) continue;
-    AddObject(object);
+    if (!Ignores(object)) AddObject(object);
   }
   if (const auto watched = inventory.watched.find(timeline); watched != inventory.watched.end()) {
     const auto& [revision, time] = watched->second;
     const Seen seen{.from = time, .to = time};
-    if (revision > 0) looks_.push_back({revision, revision + 1, seen, revision, seen});
+    if (revision > 0 && writers_behind_.empty())
+      looks_.push_back({revision, revision + 1, seen, revision, seen});
   }
   if (const auto up_to = inventory.pruned_up_to.find(timeline);
       up_to != inventory.pruned_up_to.end()) {
@@ -51,15 +84,17 @@ void Timetable::AddObject(const Object& object) {
   if (object.kind == Kind::kFull && object.last_revision > 0) {
     newest_revision_ = std::max(newest_revision_, object.last_revision);
     const int64_t own = object.last_revision;
-    if (Given(last)) looks_.push_back({own, own + 1, last, own, last});
+    if (Given(last)) looks_.push_back({own, own + 1, last, own, last, object.writer});
   } else if (object.kind == Kind::kSegment && object.first_revision > 0 &&
              object.first_revision <= object.last_revision) {
     newest_revision_ = std::max(newest_revision_, object.last_revision);
     const int64_t first = object.first_revision;
     const Seen began = Given(object.first_seen) ? object.first_seen : last;
-    if (Given(object.first_seen)) looks_.push_back({first, first, began, first, began});
+    if (Given(object.first_seen))
+      looks_.push_back({first, first, began, first, began, object.writer});
     if (Given(last)) {
-      looks_.push_back({object.last_revision, object.last_revision, last, first, began});
+      looks_.push_back(
+          {object.last_revision, object.last_revision, last, first, began, object.writer});
     }
   }
 }
@@ -70,11 +105,12 @@ void Timetable::Settle() {
   };
   for (const Look& look : looks_) {
     newest_revision_ = std::max(newest_revision_, look.there);
-    there_.push_back({look.there, look.seen.to});
+    there_.push_back({look.there, look.seen.to, look.writer});
   }
   std::sort(there_.begin(), there_.end(), by_revision);
   for (size_t i = there_.size(); i-- > 1;) {
-    there_[i - 1].time = std::min(there_[i - 1].time, there_[i].time);
+    if (there_[i].time < there_[i - 1].time)
+      there_[i - 1] = {there_[i - 1].revision, there_[i].time, there_[i].writer};
   }
   std::sort(looks_.begin(), looks_.end(), [](const Look& a, const Look& b) {
     return a.not_there != b.not_there ? a.not_there < b.not_there : a.seen.from < b.seen.from;
@@ -90,6 +126,11 @@ void Timetable::Settle() {
     if (differ) not_there_.back().by = look.seen.to;
     if (differ && look.seen.from - there->time > kClocksApart) {
       set_back.push_back(look);
+      const Time by = look.seen.from - there->time;
+      if (!look.writer.empty() && !there->writer.empty() && *look.writer != *there->writer &&
+          by <= kWriterSkewMax) {
+        skews_.push_back({look.seen.from, by, there->writer});
+      }
       continue;
     }
     // A look may have begun by the right clock and ended by one that was ahead for a while.

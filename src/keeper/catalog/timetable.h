@@ -27,6 +27,12 @@ class Timetable {
   Timetable(const Inventory& inventory, const Timeline& timeline,
             bool (*is_left_out)(const Object&) = nullptr);
 
+  // For resolving `time`. Where keepers' clocks disagree about it, those that are behind would
+  // place later revisions before it, so their objects are left out.
+  static Timetable AsOf(const Inventory& inventory, const Timeline& timeline, Time time);
+  bool Ignores(const Object& object) const { return writers_behind_.contains(*object.writer); }
+  Time clocks_differ_by() const { return clocks_differ_by_; }  // at least
+
   // When `revision` came, by any clock that said so. `from` is Time(0) where nothing bounds it
   // below; `to` is Time::max() where it is newer than all that is known.
   Seen Of(int64_t revision) const;
@@ -53,16 +59,27 @@ class Timetable {
     // Up to this look the clock went on without a step from the one at the segment's beginning.
     int64_t began_there;
     Seen began;
+    Shared<std::string> writer;  // empty: not recorded
   };
   struct There {
     int64_t revision;
-    Time time;  // the earliest by which it was there
+    Time time;                   // the earliest by which it was there
+    Shared<std::string> writer;  // who says so
   };
   struct NotThere {
     int64_t revision;
     Time time;               // the latest at which it was not, by what nothing contradicts
     std::optional<Time> by;  // when it was there by this fact, where that is contradicted
   };
+  // One writer had not seen a revision at `at` that another dates earlier, `by` so much.
+  struct Skew {
+    Time at;
+    Time by;
+    Shared<std::string> behind;
+  };
+
+  Timetable(const Inventory& inventory, const Timeline& timeline,
+            bool (*is_left_out)(const Object&), std::set<std::string> writers_behind);
   void AddObject(const Object& object);
   void Settle();
   std::optional<int64_t> SurelyBySetBackClock(Time time) const;
@@ -70,6 +87,9 @@ class Timetable {
   std::vector<There> there_;         // by revision
   std::vector<NotThere> not_there_;  // by revision
   std::vector<Look> looks_;  // by revision; once settled, those by clocks that were set back
+  std::vector<Skew> skews_;
+  std::set<std::string> writers_behind_;
+  Time clocks_differ_by_{0};
   int64_t newest_revision_ = 0;
   std::optional<Time> end_;
 };

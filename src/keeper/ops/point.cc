@@ -304,6 +304,13 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
                                   target, timeline));
 
   const auto* time = std::get_if<catalog::Time>(&target);
+  if (point.clocks_differ_by > catalog::Time(0)) {
+    context.messages.Warn(
+        fmt::format("the keepers' clocks differed by {} or more at that time, so the earliest "
+                    "revision that fits is used: "
+                    "`changes` shows the revisions, and --to takes one",
+                    text::SpanText(point.clocks_differ_by)));
+  }
   if (time != nullptr && point.refine.has_value() &&
       (point.refine->segment->recipients.empty() || !backups.keys().identities.empty())) {
     ASSIGN_OR_RETURN(

@@ -80,7 +80,8 @@ catalog::RestorePoint ReadablePoint(const Context& context, const Backups& backu
 catalog::Piece ReadableRefinement(const Backups& backups, const catalog::RestorePoint& point) {
   const IsReadable readable(backups);
   const catalog::Piece& piece = *point.refine;
-  if (readable(*piece.segment)) return piece;
+  // Another keeper's segment may have the times of a clock that is behind.
+  if (readable(*piece.segment) || point.clocks_differ_by > catalog::Time(0)) return piece;
   const catalog::Parts parts =
       catalog::Only(catalog::PartsOf(backups.inventory(), point.timeline), readable);
   const std::vector<catalog::Piece> pieces =
