@@ -135,6 +135,8 @@ class Salvager {
     revision_ += kSalvageRevisionBump;
     const mvcc::RevisionKeyBytes last({revision_, 0});
     RETURN_IF_ERROR(Put("key", last.view(), ""));  // as a restore bumps it
+    // Tells a keeper that keys may be missing from here on; see snapshot::Origin.
+    RETURN_IF_ERROR(Put("meta", "engramSalvagedAt", last.view()));
     return Put("meta", "scheduledCompactRev", last.view());
   }
 

@@ -10,6 +10,7 @@ namespace snapshot {
 namespace {
 
 constexpr std::string_view kRestoreMarkKey = "engramRestoreMark";
+constexpr std::string_view kSalvagedAtKey = "engramSalvagedAt";  // written by member/db_damage.cc
 
 }  // namespace
 
@@ -17,6 +18,9 @@ absl::StatusOr<Origin> ReadOrigin(const bolt::ReadTx& tx) {
   Origin origin;
   ASSIGN_OR_RETURN(const auto mark, MetaValue(tx, kRestoreMarkKey));
   origin.restore_mark = mark.value_or("");
+  ASSIGN_OR_RETURN(const auto salvaged, MetaValue(tx, kSalvagedAtKey));
+  if (const auto key = mvcc::ParseRevisionKey(salvaged.value_or("")))
+    origin.salvaged_at = key->revision.main;
 
   ASSIGN_OR_RETURN(const auto members, FindBucket(tx, kMembersBucket));
   if (!members.has_value()) return origin;

@@ -18,6 +18,7 @@ namespace snapshot {
 
 struct Origin {
   size_t voters = 0;         // members that are not learners
+  int64_t salvaged_at = 0;   // the first revision after the last salvage that lost data; 0: none
   std::string restore_mark;  // as WriteRestoreMark left it; empty: there is none
 };
 absl::StatusOr<Origin> ReadOrigin(const bolt::ReadTx& tx);

@@ -38,8 +38,9 @@ SnapshotMarks MarksOfSnapshots(const catalog::Inventory& stored,
 }
 
 std::string FollowsSuspectText(const std::string& why) {
-  constexpr std::string_view kFollows = "it follows a suspect snapshot: ";
-  return why.starts_with(kFollows) ? why : std::string(kFollows) + why;
+  return catalog::HasCause<catalog::cause::Follows>(why)
+             ? why
+             : std::string(catalog::kFollowsSuspect) + why;
 }
 
 ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& cluster,

@@ -42,8 +42,8 @@ std::string SuspicionToRelay(const catalog::Alarm& alarm, const std::vector<std:
 void AlarmRelay::Consult(ActiveTimeline& timeline, const std::optional<catalog::Object>& previous,
                          catalog::Object* snapshot) {
   const catalog::SuspicionLimits limits{.share = context_.cluster.suspect_share};
-  const bool lost_keys = previous.has_value() && !snapshot->suspect.empty() &&
-                         snapshot->suspect == catalog::Suspicion(*previous, *snapshot, limits);
+  const bool lost_keys =
+      previous.has_value() && catalog::HasCause<catalog::cause::KeysLost>(snapshot->suspect);
   const std::optional<catalog::Object> own = timeline.state().last_full;
   const bool news = timeline.stored_marks() != relayed_ || (own.has_value() && RaisesAlarm(*own));
   const bool several_stores = context_.cluster.stores.size() > 1;

@@ -105,6 +105,11 @@ bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
                             .hash = hash.hash,
                             .at = evidence.now});
 
+  if (evidence.previous.has_value() && evidence.previous->last_revision < full.origin.salvaged_at &&
+      full.origin.salvaged_at <= object->last_revision) {
+    object->suspect = catalog::kSalvaged;
+    return false;
+  }
   const uint64_t member = full.member.member_id;
   bool disputed = false;
   if (evidence.previous.has_value() && CompareEarlierHash(full, *evidence.previous, object)) {

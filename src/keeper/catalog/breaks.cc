@@ -48,11 +48,14 @@ Turn TurnOf(const Inventory& inventory, const Timeline& timeline) {
   return turn;
 }
 
-// Whether a timeline is suspect only because snapshots of its members differ.
-bool OnlySnapshotsDisagree(const Inventory& inventory, const Timeline& timeline) {
+// Whether nothing that makes a timeline suspect speaks against its archive. A salvage leaves a gap
+// in the revisions, at which the archive ends.
+bool ArchiveIsSound(const Inventory& inventory, const Timeline& timeline) {
   return std::ranges::all_of(SnapshotsOf(inventory, timeline), [](const Object* snapshot) {
-    return snapshot->suspect.empty() || IsDistrusted(*snapshot) ||
-           (IsDisputed(*snapshot) && snapshot->suspect.find("the archive") == std::string::npos);
+    const SuspicionCause parsed = ParseSuspicion(snapshot->suspect);
+    if (const auto* dispute = std::get_if<cause::Dispute>(&parsed)) return !dispute->with_archive;
+    return HasCause<cause::None, cause::Distrusted, cause::CorruptSource, cause::Salvage>(
+        snapshot->suspect);
   });
 }
 
@@ -66,7 +69,7 @@ std::optional<GoodPoint> LastGoodOf(const Inventory& inventory, const Timeline& 
     const std::vector<Window> windows = FindWindows(inventory, timeline).windows;
     if (windows.empty()) return std::nullopt;
     good = {timeline, windows.back().last_revision, windows.back().to};
-  } else if (OnlySnapshotsDisagree(inventory, timeline)) {
+  } else if (ArchiveIsSound(inventory, timeline)) {
     const int64_t reach =
         Restorable({&turn.last_good, 1}, Archived(PartsOf(inventory, timeline).segments))
             .back()
@@ -84,11 +87,10 @@ std::string SuspectSnapshotText(const Object& snapshot) {
 }
 
 bool Disputes(const Object& disputed, const Object& other) {
-  const auto names = [&](const std::string& name) {
-    return disputed.suspect.find(name) != std::string::npos;
-  };
-  return IsDisputed(disputed) &&
-         (names(other.name) || std::ranges::any_of(other.former_names, names));
+  const SuspicionCause parsed = ParseSuspicion(disputed.suspect);
+  const auto* dispute = std::get_if<cause::Dispute>(&parsed);
+  return dispute != nullptr && (dispute->with_snapshot == other.name ||
+                                std::ranges::count(other.former_names, dispute->with_snapshot) > 0);
 }
 
 // Empty: a restore of the revision begins with a snapshot that no member contradicts, or with none.
@@ -108,11 +110,8 @@ std::string WhyBaseIsDistrusted(const Inventory& inventory, const Timeline& time
 
 }  // namespace
 
-// The texts are those of agent/proofs.cc and agent/snapshot_job.cc, in every release.
 bool IsDisputed(const Object& snapshot) {
-  const std::string& why = snapshot.suspect;
-  return why.starts_with("HashKV at revision ") || why == kCorruptAlarm ||
-         (why.starts_with("revision ") && why.find(" is not what ") != std::string::npos);
+  return HasCause<cause::Dispute, cause::CorruptSource>(snapshot.suspect);
 }
 
 std::vector<const Object*> EvidenceAgainst(const Inventory& inventory, const Timeline& timeline,
@@ -211,8 +210,7 @@ std::string JudgeBreak(const Break& history_break, uint64_t cluster_id, std::str
     // This cluster has run before: a mark from before that run was used up by it.
     if (timeline.cluster_id == cluster_id) break;
   }
-  return fmt::format("the cluster's history broke, and not by a restore of engram-keeper: {}",
-                     history_break.why);
+  return std::string(kHistoryBroke) + history_break.why;
 }
 
 bool IsUnaccepted(const Inventory& inventory, const Timeline& timeline) {

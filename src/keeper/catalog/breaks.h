@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "catalog/inventory.h"
+#include "catalog/suspicion_cause.h"
 
 namespace catalog {
 
@@ -39,9 +40,6 @@ std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object);
 // suspect one, or only a distrusted snapshot leads to it. Empty: it is not.
 std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision);
 
-// The `suspect` of a snapshot from a member that the cluster itself has found to differ.
-inline constexpr std::string_view kCorruptAlarm = "the member that sent it has a CORRUPT alarm";
-
 // Whether a snapshot is suspect because it differs from another member's data: from the archive, an
 // earlier snapshot or a member's HashKV. Which side is wrong is not known.
 bool IsDisputed(const Object& snapshot);
@@ -52,11 +50,8 @@ bool IsDisputed(const Object& snapshot);
 std::vector<const Object*> EvidenceAgainst(const Inventory& inventory, const Timeline& timeline,
                                            const std::function<bool(const Object&)>& stays);
 
-// After a dispute was accepted, the `suspect` of each side begins with this text. Such a snapshot
-// raises no alarm, but proves nothing, and is restored only where no other one serves.
-inline constexpr std::string_view kDistrusted = "not trusted, because members disagreed: ";
 inline bool IsDistrusted(const Object& snapshot) {
-  return snapshot.suspect.starts_with(kDistrusted);
+  return HasCause<cause::Distrusted>(snapshot.suspect);
 }
 
 // What accepting an alarm makes of a snapshot.

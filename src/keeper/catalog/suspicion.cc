@@ -64,9 +64,17 @@ std::string Lost(const std::string& what, uint64_t before, uint64_t now) {
   return fmt::format("{}: {} keys of {} are gone", what, before - now, before);
 }
 
+uint64_t KeysOf(const Object& full, std::string_view resource) {
+  for (const auto& [prefix, count] : full.prefix_counts) {
+    if (ResourceOfPrefix(prefix) == resource) return count;
+  }
+  return 0;
+}
+
 // The keys of a snapshot, but for the expiring resources and the `leased` keys.
-uint64_t LastingKeys(const Object& full, const std::map<std::string, uint64_t>& leased) {
-  uint64_t expiring = 0;
+uint64_t LastingKeys(const Object& full, const std::map<std::string, uint64_t>& leased,
+                     bool without_jobs) {
+  uint64_t expiring = without_jobs ? KeysOf(full, "jobs") + KeysOf(full, "pods") : 0;
   for (const auto& [prefix, count] : full.prefix_counts) {
     expiring +=
         IsAmong(kExpiringResources, ResourceOfPrefix(prefix)) ? count : CountIn(leased, prefix);
@@ -79,10 +87,12 @@ uint64_t LastingKeys(const Object& full, const std::map<std::string, uint64_t>& 
 std::string Suspicion(const Object& before, const Object& full, const SuspicionLimits& limits) {
   if (before.timeline != full.timeline || before.last_revision > full.last_revision) return "";
   std::vector<std::string> reasons;
-  const uint64_t keys_before = LastingKeys(before, before.leased_counts);
+  // Finished Jobs are cleaned up in bulk, with their pods.
+  const bool jobs_went = KeysOf(full, "jobs") < KeysOf(before, "jobs");
+  const uint64_t keys_before = LastingKeys(before, before.leased_counts, jobs_went);
   // Earlier releases did not count leased keys, which must then be counted on both sides.
   const auto& leased_now = before.leased_counts.empty() ? before.leased_counts : full.leased_counts;
-  const uint64_t keys_now = LastingKeys(full, leased_now);
+  const uint64_t keys_now = LastingKeys(full, leased_now, jobs_went);
   const bool most =
       keys_before >= limits.keys_min && LostShare(keys_before, keys_now, limits.share);
   if (most) reasons.push_back(Lost("in all", keys_before, keys_now));

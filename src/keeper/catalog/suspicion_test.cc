@@ -26,6 +26,14 @@ TEST(Suspicion, NothingLostIsFine) {
             "");
 }
 
+TEST(Suspicion, JobsThatAreCleanedUpWithTheirPodsHideNoOtherLoss) {
+  const Object before =
+      With(10, {{"/registry/jobs/", 900}, {"/registry/pods/", 2000}, {"/registry/secrets/", 50}});
+  EXPECT_EQ(Suspicion(before, With(20, {{"/registry/pods/", 30}, {"/registry/secrets/", 50}})), "");
+  EXPECT_THAT(Suspicion(before, With(20, {{"/registry/secrets/", 20}})),
+              HasSubstr("30 keys of 50"));
+}
+
 TEST(Suspicion, MoreThanHalfOfAllKeys) {
   const Object before = With(10, {{"a/", 60}, {"b/", 60}});
   EXPECT_EQ(Suspicion(before, With(20, {{"a/", 30}, {"b/", 30}})), "");

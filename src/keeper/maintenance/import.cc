@@ -26,6 +26,7 @@
 namespace maintenance {
 namespace {
 
+constexpr base::Duration kCopiedTogether = std::chrono::minutes(10);
 constexpr size_t kUnpackPieceBytes = size_t{256} << 10;
 
 absl::Status UnpackFailure(archive* reader) {
@@ -123,10 +124,17 @@ void OrderImportsByTime(catalog::Inventory* inventory) {
     if (object.member_id != 0) return;  // a keeper took it from a member
     taken_at[object.timeline] = object.last_seen.to;
   }
-  // Files that were copied together have the same time.
-  std::ranges::stable_sort(inventory->timelines, {}, [&](const catalog::Timeline& timeline) {
-    return std::pair(taken_at[timeline], timeline.number);
-  });
+  std::vector<catalog::Timeline>& order = inventory->timelines;
+  std::ranges::stable_sort(order, {}, [&](const catalog::Timeline& one) { return taken_at[one]; });
+  // Times that lie close together may be those of a download, so there the revisions decide.
+  const auto apart = [&](const catalog::Timeline& a, const catalog::Timeline& b) {
+    return taken_at[b] - taken_at[a] > kCopiedTogether;
+  };
+  for (auto first = order.begin(); first != order.end();) {
+    const auto end =
+        std::ranges::next(std::adjacent_find(first, order.end(), apart), 1, order.end());
+    std::ranges::stable_sort(std::exchange(first, end), end, {}, &catalog::Timeline::number);
+  }
 }
 
 absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
