@@ -31,10 +31,8 @@ std::vector<std::string> ProblemsOf(const config::Policy& policy, const AgentSta
       problems.push_back(fmt::format("store {} cannot be written: {}", store.name, store.error));
     } else if (store.segments_behind + policy.segment_every > RpoLimit(policy) ||
                store.behind > std::max(RpoLimit(policy), 2 * policy.full_every)) {
-      problems.push_back(
-          fmt::format("store {} is too slow for the policy, and its backups wait in the spool: "
-                      "check the link and its `bandwidth`",
-                      store.name));
+      problems.push_back(fmt::format(
+          "store {} is too slow for the policy (see its link and its `bandwidth`)", store.name));
     }
   }
   return problems;

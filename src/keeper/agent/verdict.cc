@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "catalog/bundles.h"
 #include "catalog/coverage.h"
+#include "catalog/drills.h"
 #include "catalog/expected_copies.h"
 #include "catalog/rollup.h"
 #include "catalog/windows.h"
@@ -19,6 +20,10 @@
 
 namespace agent {
 namespace {
+
+using catalog::Remedy;
+using catalog::Risk;
+using catalog::RiskKind;
 
 // The newest time that a record tells may be ahead of our clock by so much.
 constexpr base::Duration kClockSkewMax = std::chrono::minutes(1);
@@ -49,11 +54,10 @@ void KeepLaterDrill(const std::optional<DrillResult>& drill, catalog::Time now,
 std::optional<DrillResult> LastDrill(const catalog::Inventory& inventory, catalog::Time now) {
   std::map<std::string, DrillResult> by_writer;
   for (const catalog::Object& o : inventory.objects) {
-    if (o.pruned || o.kind != catalog::Kind::kDrill) continue;
-    if (o.note != "passed" && o.note != "failed") continue;
-    const DrillResult drill{.began = o.last_seen.from,
-                            .took = o.last_seen.to - o.last_seen.from,
-                            .passed = o.note == "passed"};
+    const std::optional<bool> passed = catalog::DrillPassed(o);
+    if (o.pruned || !passed.has_value()) continue;
+    const DrillResult drill{
+        .began = o.last_seen.from, .took = o.last_seen.to - o.last_seen.from, .passed = *passed};
     // The order of a writer's log counts for more than a date in the future.
     DrillResult& last = by_writer.try_emplace(*o.writer, drill).first->second;
     if (IsInFuture(last.began, now) || last.began <= drill.began) last = drill;
@@ -105,7 +109,10 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
       continue;
     }
     for (const std::string& store : cluster.stores) {
-      if (!o.stores.contains(store) && expected.In(store, o)) ++summary->copies_missing;
+      if (!o.stores.contains(store) && expected.In(store, o)) {
+        ++summary->copies_missing;
+        summary->lacking.insert(store);
+      }
       summary->copies_damaged += o.damaged.contains(store);
     }
   }
@@ -113,8 +120,8 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
 }
 
 // Any host's will do: a recovery makes the files of other hosts from it.
-std::string BundleAgeRisk(const config::Cluster& cluster, const catalog::Inventory& inventory,
-                          catalog::Time now) {
+std::optional<Risk> BundleAgeRisk(const config::Cluster& cluster,
+                                  const catalog::Inventory& inventory, catalog::Time now) {
   // Without an archive there need be no daemon: bundles then come with each `backup`.
   const base::Duration every = cluster.policy.archive()
                                    ? cluster.bundle.every
@@ -122,11 +129,13 @@ std::string BundleAgeRisk(const config::Cluster& cluster, const catalog::Invento
   bool any = false;
   for (const catalog::Object& o : inventory.objects) {
     if (o.kind != catalog::Kind::kBundle || !catalog::Usable(o)) continue;
-    if (!IsOverdue(o.last_seen.to, every, now)) return "";
+    if (!IsOverdue(o.last_seen.to, every, now)) return std::nullopt;
     any = true;
   }
-  return fmt::format("{}: run `engram-keeper bundle take`",
-                     any ? "the next bundle is overdue" : "there is no bundle");
+  return Risk{RiskKind::kBundleOverdue,
+              any ? "the next bundle is overdue" : "there is no bundle",
+              "",
+              {Remedy::kTakeBundle}};
 }
 
 void SummarizeDelivered(const ledger::Catalog& known, const catalog::Timeline& timeline,
@@ -159,14 +168,21 @@ std::optional<catalog::Time> CompleteUntil(const catalog::Inventory& inventory,
   return std::min(until, newest.to);
 }
 
-void JudgeHistory(const config::Cluster& cluster, const StoreSummary& stores,
-                  const absl::StatusOr<capture::HistoryMark>& now, Verdict* verdict) {
-  if (!stores.alarm.empty()) {
-    verdict->suspect = true;
-    verdict->risks.push_back(
-        fmt::format("{}; restore the last good point, or run `engram-keeper accept {}` if this "
-                    "was intended",
-                    stores.alarm, cluster.name));
+void JudgeHistory(const StoreSummary& stores, const absl::StatusOr<capture::HistoryMark>& now,
+                  Verdict* verdict) {
+  verdict->suspect = !stores.alarm.empty();
+  if (stores.alarm_is_dispute) {
+    verdict->risks.push_back({RiskKind::kMembersDisagree,
+                              stores.alarm,
+                              "replace the member that differs, and run",
+                              {Remedy::kAccept, Remedy::kBackup}});
+  } else if (!stores.alarm.empty()) {
+    verdict->risks.push_back({RiskKind::kAlarm,
+                              stores.alarm,
+                              "restore the last good point, or if this was intended, run",
+                              {Remedy::kAccept}});
+    if (stores.alarm_awaits_snapshot)
+      verdict->risks.back().remedies = {Remedy::kBackup, Remedy::kAccept};
   }
   if (now.ok() && !now->split.empty()) {
     verdict->suspect = true;
@@ -176,8 +192,11 @@ void JudgeHistory(const config::Cluster& cluster, const StoreSummary& stores,
   const std::string why = capture::WhyAnotherHistory(stores.mark, *now);
   if (why.empty()) return;
   verdict->suspect = true;
-  verdict->risks.push_back("the cluster is suspect: its history has diverged from the backups: " +
-                           why);
+  verdict->risks.push_back(
+      {RiskKind::kHistoryDiverged,
+       "the cluster is suspect: its history has diverged from the backups: " + why,
+       "restore a backup, or to keep this history too, run",
+       {Remedy::kBackup}});
 }
 
 // Whether the quorum confirms that the stores have its newest revision.
@@ -202,86 +221,112 @@ void JudgeRpo(const config::Cluster& cluster, const Evidence& evidence, catalog:
     const std::optional<catalog::Time>& until =
         NothingIsUnsaved(evidence) ? stores.restorable_until : stores.complete_until;
     if (!stores.restorable_until.has_value()) {
-      verdict->risks.emplace_back(
-          "the current timeline has no backup that can be restored: run `engram-keeper backup`");
+      verdict->risks.push_back({RiskKind::kNoRestorePoint,
+                                "the current timeline has no backup that can be restored",
+                                "",
+                                {Remedy::kBackup}});
     } else if (!until.has_value()) {
       if (!verdict->rpo.has_value()) {
-        verdict->risks.emplace_back(
-            "the age of the newest restore point is unknown: run `engram-keeper backup`");
+        verdict->risks.push_back({RiskKind::kRestorePointOverdue,
+                                  "the age of the newest restore point is unknown",
+                                  "",
+                                  {Remedy::kBackup}});
       }
     } else if (*until <= now + kClockSkewMax) {
       verdict->rpo = evidence.daemon_rpo.value_or(std::max(base::Duration(0), now - *until));
     } else if (!verdict->rpo.has_value()) {
       verdict->risks.push_back(
-          fmt::format("the newest record is {} ahead of this machine's clock, which was set back "
-                      "or is wrong: how old it is cannot be told",
-                      WholeSeconds(*until - now)));
+          {RiskKind::kRecordInFuture,
+           fmt::format(
+               "the newest record is {} ahead of this machine's clock, so its age cannot be told",
+               WholeSeconds(*until - now)),
+           "synchronize the clocks of this machine and the keepers; if one was set back, wait that "
+           "long"});
     }
   }
   const base::Duration limit = RpoLimitFor(cluster.policy, evidence);
   if (verdict->rpo.has_value() && *verdict->rpo > limit + evidence.stores_read_in) {
     verdict->restore_point_overdue = true;
     verdict->risks.push_back(
-        fmt::format("the newest restore point is {} old, and the policy allows {}{}",
-                    WholeSeconds(*verdict->rpo), WholeSeconds(limit),
-                    verdict->quorum ? ": is the daemon running?" : ""));
+        {RiskKind::kRestorePointOverdue,
+         fmt::format("the newest restore point is {} old, and the policy allows {}",
+                     WholeSeconds(*verdict->rpo), WholeSeconds(limit)),
+         verdict->quorum && evidence.daemon_problems.empty()
+             ? "is the daemon running? Start it, or run"
+             : "end the other risks, and run",
+         {Remedy::kBackup}});
   }
 }
 
-void JudgeSufficiency(const StoreSummary& stores, std::vector<std::string>* risks) {
+void JudgeSufficiency(const StoreSummary& stores, std::vector<Risk>* risks) {
   const Sufficiency& found = stores.sufficiency;
   if (found.no_common_recipient || found.own_recipients_lag) {
-    risks->push_back(fmt::format(
-        "{}: put the same recovery recipient into encryption.recipients of every keeper, restart "
-        "them, and run `engram-keeper backup`",
-        found.no_common_recipient
-            ? "no single identity decrypts all that the newest restore point needs"
-            : "no recipient of this keeper decrypts the newest restore point"));
+    risks->push_back({RiskKind::kRecipientsDiffer,
+                      found.no_common_recipient
+                          ? "no single identity decrypts all that the newest restore point needs"
+                          : "no recipient of this keeper decrypts the newest restore point",
+                      "put the same recovery recipient into encryption.recipients of every keeper, "
+                      "restart them, and run",
+                      {Remedy::kBackup}});
   }
   // These have risks of their own, which say more.
   if (stores.copies_missing > 0 || !stores.unreadable.empty()) return;
   for (const std::string& store : found.lagging_stores) {
-    risks->push_back(
-        fmt::format("the newest restore point is missing in store {}: run `engram-keeper backup` "
-                    "or `engram-keeper copy`",
-                    store));
+    risks->push_back({RiskKind::kStoreLags,
+                      "the newest restore point is missing in store " + store,
+                      "",
+                      {Remedy::kBackup}});
   }
 }
 
-void JudgeStores(const StoreSummary& stores, std::vector<std::string>* risks) {
+void JudgeStores(const StoreSummary& stores, std::vector<Risk>* risks) {
   if (const std::optional<catalog::Object>& newest = stores.newest_snapshot; newest.has_value()) {
     if (!catalog::Usable(*newest) || !newest->damaged.empty()) {
-      risks->push_back(
-          fmt::format("the newest snapshot is damaged or missing: {}; run `engram-keeper copy` or "
-                      "`engram-keeper backup`",
-                      newest->name));
+      risks->push_back({RiskKind::kSnapshotDamaged,
+                        "the newest snapshot is damaged or missing: " + newest->name,
+                        "",
+                        {Remedy::kBackup}});
     }
     if (catalog::IsDistrusted(*newest)) {
-      risks->emplace_back(
-          "the newest snapshot may hold a wrong value: replace the member that disagreed, and run "
-          "`engram-keeper backup`");
+      risks->push_back({RiskKind::kSnapshotDistrusted,
+                        "the newest snapshot may hold a wrong value",
+                        "replace the member that disagreed, and run",
+                        {Remedy::kBackup}});
     }
     if (catalog::TakenWithoutQuorum(*newest)) {
-      risks->emplace_back("the newest snapshot was taken without a quorum and may lack writes");
+      risks->push_back({RiskKind::kSnapshotWithoutQuorum,
+                        "the newest snapshot was taken without a quorum and may lack writes",
+                        "once the quorum is back, run",
+                        {Remedy::kBackup}});
     }
   }
   risks->insert(risks->end(), stores.bundle_risks.begin(), stores.bundle_risks.end());
   for (const std::string& store : stores.unreadable) {
-    risks->push_back(fmt::format("store {} cannot be read", store));
+    risks->push_back({RiskKind::kStoreUnreadable,
+                      fmt::format("store {} cannot be read", store),
+                      "make it reachable; to see why it is not, run",
+                      {Remedy::kCheck}});
   }
   if (stores.copies_missing > 0) {
-    risks->push_back(fmt::format("{} missing in a store: run `engram-keeper copy`",
-                                 text::Counted(stores.copies_missing, "copy", "copies")));
+    risks->push_back(
+        {RiskKind::kCopiesMissing,
+         text::Counted(stores.copies_missing, "copy", "copies") + " missing in a store",
+         "",
+         {Remedy::kCopy}});
   }
   if (stores.objects_lost > 0) {
     risks->push_back(
-        fmt::format("{} no intact copy: put the files back, or accept the loss with "
-                    "`engram-keeper verify --acknowledge`",
-                    text::Counted(stores.objects_lost, "object has", "objects have")));
+        {RiskKind::kObjectsLost,
+         text::Counted(stores.objects_lost, "object has", "objects have") + " no intact copy",
+         "put the files back, or accept the loss with",
+         {Remedy::kAcknowledge}});
   }
   if (stores.findings > 0) {
-    risks->push_back(fmt::format("{} in the logs: run `engram-keeper verify`",
-                                 text::Counted(stores.findings, "finding")));
+    risks->push_back(
+        {RiskKind::kLogFindings,
+         text::Counted(stores.findings, "finding") + " in the logs",
+         "find out who changed the store. To rebuild what can be rebuilt and accept the rest, run",
+         {Remedy::kRepair, Remedy::kAcknowledge}});
   }
 }
 
@@ -302,9 +347,11 @@ void JudgeSchedules(const config::Cluster& cluster, const Evidence& evidence, ca
   verdict->drill_overdue = overdue(drilled, cluster.drill.every);
   if (!cluster.verify.has_value()) return;
   if (verdict->drill_overdue) {
-    verdict->risks.push_back(fmt::format(
-        "the drill that is scheduled every {} is overdue: run `engram-keeper drill run {}`",
-        config::DurationText(cluster.drill.every), cluster.name));
+    verdict->risks.push_back({RiskKind::kDrillOverdue,
+                              fmt::format("the drill that is scheduled every {} is overdue",
+                                          config::DurationText(cluster.drill.every)),
+                              "",
+                              {Remedy::kDrill}});
   }
   for (const std::string& store : cluster.stores) {
     const auto found = evidence.schedules.verify.find(store);
@@ -312,9 +359,11 @@ void JudgeSchedules(const config::Cluster& cluster, const Evidence& evidence, ca
     if (!overdue(known ? past(found->second) : std::nullopt, cluster.verify->every)) continue;
     verdict->verification_overdue = true;
     verdict->risks.push_back(
-        fmt::format("the verification of store {} that is scheduled every {} is overdue: see the "
-                    "daemon's log, or run `engram-keeper verify --all`",
-                    store, config::DurationText(cluster.verify->every)));
+        {RiskKind::kVerificationOverdue,
+         fmt::format("the verification of store {} that is scheduled every {} is overdue", store,
+                     config::DurationText(cluster.verify->every)),
+         "see the daemon's log, or run",
+         {Remedy::kVerify}});
   }
 }
 
@@ -359,6 +408,11 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
   const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
   if (alarm.has_value()) {
     summary.alarm = alarm->why;
+    summary.alarm_is_dispute = !alarm->suspects.empty() &&
+                               std::ranges::all_of(alarm->suspects, [](const catalog::Object* one) {
+                                 return catalog::IsDisputed(*one);
+                               });
+    summary.alarm_awaits_snapshot = alarm->suspects.empty();
     summary.last_good = alarm->last_good;
   }
   SummarizeObjects(cluster, known, alarm, now, &summary);
@@ -366,8 +420,9 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.bundle_risks = catalog::BundleRisks(
         inventory, summary.newest_snapshot ? &*summary.newest_snapshot : nullptr,
         cluster.bundle.every);
-    std::string age = cluster.verify.has_value() ? BundleAgeRisk(cluster, inventory, now) : "";
-    if (!age.empty()) summary.bundle_risks.push_back(std::move(age));
+    const auto age =
+        cluster.verify.has_value() ? BundleAgeRisk(cluster, inventory, now) : std::nullopt;
+    if (age.has_value()) summary.bundle_risks.push_back(*age);
   }
   summary.drill = LastDrill(inventory, now);
   return summary;
@@ -381,21 +436,30 @@ std::optional<DrillResult> JudgeDrill(const Evidence& evidence, catalog::Time no
 
 Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now) {
   Verdict verdict{.quorum = evidence.cluster.ok() && evidence.cluster->quorum};
-  std::vector<std::string>& risks = verdict.risks;
+  std::vector<Risk>& risks = verdict.risks;
   if (evidence.stores.ok()) {
-    JudgeHistory(cluster, *evidence.stores, evidence.cluster, &verdict);
+    JudgeHistory(*evidence.stores, evidence.cluster, &verdict);
   } else {
     risks.push_back(
-        fmt::format("the backups are unknown: {}", base::Message(evidence.stores.status())));
+        {RiskKind::kStoreUnreadable,
+         fmt::format("the backups are unknown: {}", base::Message(evidence.stores.status())),
+         "make a store reachable; to see why none is, run",
+         {Remedy::kCheck}});
   }
   if (cluster.endpoints.empty()) {
-    risks.emplace_back("the state of the cluster is unknown: give --endpoints");
+    risks.push_back(
+        {RiskKind::kClusterUnknown, "the state of the cluster is unknown", "give --endpoints"});
   } else if (!evidence.cluster.ok()) {
     risks.push_back(
-        fmt::format("the cluster does not respond: {}", base::Message(evidence.cluster.status())));
+        {RiskKind::kClusterSilent,
+         fmt::format("the cluster does not respond: {}", base::Message(evidence.cluster.status())),
+         "start its members, or run",
+         {Remedy::kRecover}});
   } else if (!evidence.cluster->quorum) {
-    risks.emplace_back(
-        "the cluster has no quorum: start its members, or run `engram-keeper recover`");
+    risks.push_back({RiskKind::kNoQuorum,
+                     "the cluster has no quorum",
+                     "start its members, or run",
+                     {Remedy::kRecover}});
   }
   JudgeRpo(cluster, evidence, now, &verdict);
   if (evidence.stores.ok()) {
@@ -405,17 +469,31 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
 
   verdict.drill = JudgeDrill(evidence, now);
   if (verdict.drill.has_value() && !verdict.drill->passed) {
-    risks.push_back(fmt::format(
-        "the last drill failed: run `engram-keeper drill run {}` to see why", cluster.name));
+    risks.push_back({RiskKind::kDrillFailed,
+                     "the last drill failed",
+                     "to see why, and again once that is fixed, run",
+                     {Remedy::kDrill}});
   }
   if (evidence.stores.ok()) JudgeSchedules(cluster, evidence, now, &verdict);
   // An outage only makes retention wait.
   if (std::string text = maintenance::ClockText(evidence.clock, cluster.retention);
       !text.empty() && !evidence.clock.while_away) {
-    risks.push_back(std::move(text));
+    risks.push_back({RiskKind::kClockChanged, std::move(text),
+                     "correct the clock, or if it is right now, wait"});
   }
-  risks.insert(risks.end(), evidence.daemon_problems.begin(), evidence.daemon_problems.end());
+  for (const std::string& problem : evidence.daemon_problems) {
+    risks.push_back({RiskKind::kDaemonProblem,
+                     problem,
+                     "the daemon goes on once that is fixed; for details, run",
+                     {Remedy::kCheck}});
+  }
   return verdict;
+}
+
+std::vector<std::string> Verdict::Sentences() const {
+  std::vector<std::string> sentences(risks.size());
+  std::ranges::transform(risks, sentences.begin(), &Risk::Sentence);
+  return sentences;
 }
 
 }  // namespace agent

@@ -11,6 +11,7 @@
 #include <cstddef>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -19,6 +20,7 @@
 #include "capture/timeline.h"
 #include "catalog/breaks.h"
 #include "catalog/inventory.h"
+#include "catalog/risk.h"
 #include "config/config.h"
 #include "ledger/load.h"
 #include "maintenance/clock_watch.h"
@@ -51,15 +53,18 @@ struct StoreSummary {
 
   std::optional<catalog::Time> oldest_snapshot_at;  // of any timeline
   std::optional<catalog::Object> newest_proven;
-  std::string alarm;  // empty: there is none
+  std::string alarm;                   // empty: there is none
+  bool alarm_is_dispute = false;       // members disagree, which nobody can intend
+  bool alarm_awaits_snapshot = false;  // it cannot be accepted yet
   std::optional<catalog::GoodPoint> last_good;
   std::optional<DrillResult> drill;
   size_t holes = 0;
-  size_t copies_missing = 0;  // of objects that another store has
-  size_t copies_damaged = 0;  // of those, the ones that were there
-  size_t objects_lost = 0;    // without any intact copy, and not acknowledged
+  size_t copies_missing = 0;      // of objects that another store has
+  size_t copies_damaged = 0;      // of those, the ones that were there
+  std::set<std::string> lacking;  // the stores that miss them
+  size_t objects_lost = 0;        // without any intact copy, and not acknowledged
   size_t findings = 0;
-  std::vector<std::string> bundle_risks;
+  std::vector<catalog::Risk> bundle_risks;
   std::vector<std::string> unreadable;  // stores, by name
 };
 // `unopened` names the stores that could not even be opened. `recipients` are this keeper's.
@@ -89,7 +94,7 @@ struct Evidence {
 };
 
 struct Verdict {
-  std::vector<std::string> risks;  // for people, the gravest first
+  std::vector<catalog::Risk> risks;  // the gravest first
   // None where nothing can be restored, or this machine's clock is behind the newest record.
   std::optional<base::Duration> rpo;
   bool suspect = false;  // the history broke, or a snapshot is suspect
@@ -99,6 +104,7 @@ struct Verdict {
   bool restore_point_overdue = false;
   bool drill_overdue = false;
   bool verification_overdue = false;
+  std::vector<std::string> Sentences() const;  // of the risks
   bool Protected() const { return risks.empty(); }
 };
 Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now);

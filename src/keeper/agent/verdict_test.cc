@@ -43,32 +43,32 @@ class VerdictTest : public testing::Test {
 };
 
 TEST_F(VerdictTest, OneFreshSnapshotProtects) {
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
   EXPECT_EQ(Judged().rpo, At(10));
 }
 
 TEST_F(VerdictTest, KnowingNothingIsNotProtected) {
   EXPECT_FALSE(Judge(cluster_, {}, now_).Protected());
   known_.inventory = {};
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no backup that can be restored")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("no backup that can be restored")));
 }
 
 TEST_F(VerdictTest, AnOldRestorePointIsARiskUnlessTheDaemonKnowsANewerOne) {
   now_ = At(1181);
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the policy allows 3m")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("the policy allows 3m")));
   evidence_.daemon_rpo = At(2);
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
 }
 
 TEST_F(VerdictTest, WritesThatNoStoreHasMustBeYoungerThanThePolicyAllows) {
   now_ = At(1012);
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
   evidence_.cluster->revision = 201;
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("13s old, and the policy allows 12s")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("13s old, and the policy allows 12s")));
   cluster_.policy.segment_every = At(10);
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
   evidence_.daemon_rpo = At(31);
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the policy allows 30s")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("the policy allows 30s")));
 }
 
 TEST_F(VerdictTest, ASegmentThatCaughtUpOnlyPartlyIsAsOldAsItsRevisions) {
@@ -84,7 +84,7 @@ TEST_F(VerdictTest, ASegmentThatCaughtUpOnlyPartlyIsAsOldAsItsRevisions) {
 TEST_F(VerdictTest, WithoutAnArchiveTheLimitFollowsTheSnapshotInterval) {
   cluster_.policy = {.full_every = At(600)};
   now_ = At(2200);
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
   now_ = At(2220);
   EXPECT_FALSE(Judged().Protected());
 }
@@ -92,23 +92,24 @@ TEST_F(VerdictTest, WithoutAnArchiveTheLimitFollowsTheSnapshotInterval) {
 TEST_F(VerdictTest, AClusterThatIsDownOrHasNoQuorumIsNotProtected) {
   evidence_.cluster->quorum = false;
   EXPECT_THAT(
-      Judged().risks,
+      Judged().Sentences(),
       ElementsAre("the cluster has no quorum: start its members, or run `engram-keeper recover`"));
   evidence_.cluster = absl::UnavailableError("refused");
-  EXPECT_THAT(Judged().risks, ElementsAre("the cluster does not respond: refused"));
+  EXPECT_THAT(Judged().Sentences(),
+              ElementsAre(HasSubstr("the cluster does not respond: refused")));
 }
 
 TEST_F(VerdictTest, AWipeIsSeenBeforeAnyKeeperHasRecordedIt) {
   evidence_.cluster->revision = 2;
   EXPECT_TRUE(Judged().suspect);
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("from 200 to 2")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("from 200 to 2")));
 }
 
 TEST_F(VerdictTest, ASuspectSnapshotOutlastsTheNextOne) {
   known_.inventory.objects.push_back(catalog::Full(1, 150, 900));
   known_.inventory.objects.back().suspect = "keys are gone";
   EXPECT_TRUE(Judged().suspect);
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("engram-keeper accept prod")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("engram-keeper accept")));
 }
 
 TEST_F(VerdictTest, ADamagedNewestSnapshotOrASilentStoreIsARisk) {
@@ -116,8 +117,8 @@ TEST_F(VerdictTest, ADamagedNewestSnapshotOrASilentStoreIsARisk) {
   known_.inventory.objects[0].stores.clear();
   known_.inventory.objects[0].damaged = {"disk"};
   known_.unreadable.emplace_back("offsite", absl::UnavailableError("down"));
-  EXPECT_THAT(Judged().risks, Contains(HasSubstr("the newest snapshot is damaged")));
-  EXPECT_THAT(Judged().risks, Contains("store offsite cannot be read"));
+  EXPECT_THAT(Judged().Sentences(), Contains(HasSubstr("the newest snapshot is damaged")));
+  EXPECT_THAT(Judged().Sentences(), Contains(HasSubstr("store offsite cannot be read")));
 }
 
 TEST_F(VerdictTest, ALostSegmentIsARiskUntilItOrItsRollUpIsAcknowledged) {
@@ -125,25 +126,25 @@ TEST_F(VerdictTest, ALostSegmentIsARiskUntilItOrItsRollUpIsAcknowledged) {
   lost.stores.clear();
   lost.damaged = {"disk"};
   lost.held["disk"] = {.name = std::string("roll-up")};
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no intact copy")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("no intact copy")));
   for (const ledger::Fact& fact :
        ledger::Acknowledgement(known_, ledger::Finding::LostCopy("disk", "roll-up"))) {
     known_.acknowledgements.insert(std::get<ledger::Annotated>(fact).name);
   }
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
 }
 
 TEST_F(VerdictTest, ASurvivorsSnapshotIsARisk) {
   known_.inventory.objects[0].strain = catalog::kNoQuorum;
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("without a quorum")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("without a quorum")));
 }
 
 TEST_F(VerdictTest, TheLastDrillCountsWhereverItIsRecorded) {
   AddDrill(1005, "failed");
   AddDrill(1003, "passed");
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the last drill failed")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("the last drill failed")));
   AddDrill(1007, "passed");
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
   evidence_.scheduled_drill = DrillResult{.began = At(1008), .passed = false};
   EXPECT_FALSE(Judged().Protected());
 }
@@ -151,19 +152,19 @@ TEST_F(VerdictTest, TheLastDrillCountsWhereverItIsRecorded) {
 TEST_F(VerdictTest, ADrillDatedInTheFutureHidesNoFailure) {
   AddDrill(9000, "passed");
   AddDrill(1005, "failed");
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the last drill failed")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("the last drill failed")));
   known_.inventory.objects.back().writer = "another";
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the last drill failed")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("the last drill failed")));
   known_.inventory.objects.pop_back();
   evidence_.scheduled_drill = DrillResult{.began = At(1008), .passed = false};
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("the last drill failed")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("the last drill failed")));
 }
 
 TEST_F(VerdictTest, AFailedDrillDatedInTheFutureIsSupersededByItsWritersNextOne) {
   AddDrill(9000, "failed");
   EXPECT_FALSE(Judged().Protected());
   AddDrill(1005, "passed");
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
 }
 
 class SchedulesTest : public VerdictTest {
@@ -177,27 +178,27 @@ class SchedulesTest : public VerdictTest {
 };
 
 TEST_F(SchedulesTest, NothingIsOverdueWithoutTheVerifySection) {
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
 }
 
 TEST_F(SchedulesTest, AnOverdueDrillIsARiskWhateverIsDatedInTheFuture) {
   cluster_.verify.emplace();
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("drill that is scheduled every")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("drill that is scheduled every")));
   AddDrill(100 * kDay, "passed");
   evidence_.schedules.drill = At(100 * kDay);
   EXPECT_FALSE(Judged().Protected());
   AddDrill(2 * kDay, "passed");
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
 }
 
 TEST_F(SchedulesTest, AnOverdueVerificationIsARisk) {
   cluster_.verify = config::DefaultVerify();
   evidence_.schedules = {.drill = now_, .verify = {{"disk", At(kDay / 2)}}};
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("verification of store disk")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("verification of store disk")));
   evidence_.schedules.verify["disk"] = At(100 * kDay);
   EXPECT_FALSE(Judged().Protected());
   evidence_.schedules.verify["disk"] = At(2 * kDay);
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
 }
 
 // A second keeper has archived revisions 201 to 210.
@@ -221,18 +222,18 @@ class TwoKeepersTest : public VerdictTest {
 
 TEST_F(TwoKeepersTest, OneRecipientMustOpenAllThatTheNewestPointNeeds) {
   Theirs().recipients = {"two", "another recovery"};
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no single identity")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("no single identity")));
   Theirs().recipients = {"two", "recovery"};
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
 }
 
 TEST_F(TwoKeepersTest, AnotherKeepersRecipientsDoNotProtectForLong) {
   Theirs().recipients = {"two"};
   known_.inventory.objects.push_back(catalog::Full(1, 200, 1001));
   known_.inventory.objects.back().recipients = {"two"};
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
   WaitUntil(1100);
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("no recipient of this keeper")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("no recipient of this keeper")));
 }
 
 TEST_F(TwoKeepersTest, AStoreLagsByTheAgeOfItsRevisionsNotOfTheObjectsThatHaveThem) {
@@ -242,9 +243,9 @@ TEST_F(TwoKeepersTest, AStoreLagsByTheAgeOfItsRevisionsNotOfTheObjectsThatHaveTh
   known_.own_writer = "w1";
   WaitUntil(1200);
   Theirs().first_seen = Theirs().last_seen = catalog::SeenAt(1199);  // idle until then
-  EXPECT_THAT(Judged().risks, IsEmpty());
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
   Theirs().first_seen.from = Theirs().last_seen.from = At(1000);  // that keeper was away
-  EXPECT_THAT(Judged().risks, ElementsAre(HasSubstr("missing in store disk")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("missing in store disk")));
 }
 
 }  // namespace

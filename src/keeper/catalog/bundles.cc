@@ -161,8 +161,7 @@ std::vector<const Object*> BundlesToTry(const HostBundles& host, const KeyNames&
   return bundles;
 }
 
-std::vector<std::string> BundleRisks(const Inventory& inventory, const Object* snapshot,
-                                     Time every) {
+std::vector<Risk> BundleRisks(const Inventory& inventory, const Object* snapshot, Time every) {
   const std::vector<HostBundles> hosts = BundlesByHost(inventory);
   KeyNames lacking = snapshot == nullptr ? KeyNames() : *snapshot->encryptions;
   Time newest{0};
@@ -172,18 +171,20 @@ std::vector<std::string> BundleRisks(const Inventory& inventory, const Object* s
     for (const Object* bundle : host.all) lacking = KeysNotIn(*bundle, std::move(lacking));
   }
 
-  std::vector<std::string> risks;
+  std::vector<Risk> risks;
   for (const HostBundles& host : hosts) {
     const Object* const last = host.all.back();
     if (host.Whole(last) || newest - DateOfBundle(*last) > 2 * every) continue;
-    risks.push_back(fmt::format("the newest bundle of host {} is incomplete: {}", *last->host,
-                                host.incomplete.at(last)));
+    risks.push_back({RiskKind::kBundleIncomplete,
+                     fmt::format("the newest bundle of host {} is incomplete", *last->host),
+                     host.incomplete.at(last)});
   }
   if (!lacking.empty()) {
     risks.push_back(
-        fmt::format("no bundle has the key for values that begin with `{}`: add the encryption "
-                    "configuration to `bundle.paths`, and run `engram-keeper bundle take`",
-                    *lacking.begin()));
+        {RiskKind::kBundleLacksKey,
+         fmt::format("no bundle has the key for values that begin with `{}`", *lacking.begin()),
+         "add the encryption configuration to `bundle.paths`, and run",
+         {Remedy::kTakeBundle}});
   }
   return risks;
 }

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "catalog/inventory.h"
+#include "catalog/risk.h"
 
 namespace catalog {
 
@@ -46,9 +47,8 @@ std::set<const Object*> BundlesFor(const HostBundles& host, const KeyNames& keys
 std::vector<const Object*> BundlesToTry(const HostBundles& host, const KeyNames& keys,
                                         std::optional<Time> replayed_to = std::nullopt);
 
-// Why the bundles would not serve a recovery from `snapshot`, which may be null; a line each. A
+// Why the bundles would not serve a recovery from `snapshot`, which may be null. A
 // host that took no bundle during two intervals `every` of another host's is gone.
-std::vector<std::string> BundleRisks(const Inventory& inventory, const Object* snapshot,
-                                     Time every);
+std::vector<Risk> BundleRisks(const Inventory& inventory, const Object* snapshot, Time every);
 
 }  // namespace catalog

@@ -396,10 +396,11 @@ TEST(Retention, AnIncompleteBundleReplacesNoWholeOne) {
     EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), ElementsAre("shrunk"));
     EXPECT_EQ(BundlesToTry(BundlesByHost(inventory)[0], {})[0]->name, "whole");
     EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)),
-                ElementsAre(HasSubstr("does not exist")));
+                ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("does not exist"))));
   }
   inventory.objects[2].pruned = true;
-  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)), ElementsAre(HasSubstr("2 of 30 files")));
+  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)),
+              ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("2 of 30 files"))));
   inventory.objects[1].note = "intended";
   EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)), IsEmpty());
 }
@@ -426,7 +427,7 @@ TEST(Retention, AKeyThatNoBundleHasIsARisk) {
   EXPECT_THAT(BundleRisks(inventory, &inventory.objects[5], hours(1)), IsEmpty());
   inventory.objects[4].damaged = {"disk"};
   EXPECT_THAT(BundleRisks(inventory, &inventory.objects[5], hours(1)),
-              ElementsAre(HasSubstr("key3")));
+              ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("key3"))));
 }
 
 TEST(Retention, ThePolicyAppliesToAnIdleCluster) {

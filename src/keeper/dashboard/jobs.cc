@@ -77,7 +77,9 @@ JobState BundleState(const config::Cluster& cluster, const catalog::Inventory& i
   if (const catalog::Object* newest = ops::FindBundle(inventory, "")) {
     job.last = newest->last_seen.to;
     job.note = text::Counted(newest->key_count, "file");
-    job.failure = fmt::format("{}", fmt::join(stores.bundle_risks, "; "));
+    for (const catalog::Risk& risk : stores.bundle_risks) {
+      job.failure += (job.failure.empty() ? "" : "; ") + risk.Sentence();
+    }
   }
   return job;
 }

@@ -36,8 +36,8 @@ TEST_F(JobsTest, ADrillIsOverdueExactlyWhenThatIsARisk) {
         .oldest_snapshot_at = status_.now - hours(100),
         .drill = agent::DrillResult{.began = status_.now - age, .passed = passed}};
     status_.verdict = agent::Judge(cluster_, {.stores = stores}, status_.now);
-    const bool risk = std::ranges::any_of(status_.verdict.risks, [](const std::string& one) {
-      return one.find("overdue") != std::string::npos;
+    const bool risk = std::ranges::any_of(status_.verdict.risks, [](const catalog::Risk& one) {
+      return one.kind == catalog::RiskKind::kDrillOverdue;
     });
     EXPECT_EQ(risk, ResultOf("drill") == "overdue");
     return ResultOf("drill");

@@ -84,7 +84,7 @@ absl::StatusOr<Json> GetStatus(const Call& call) {
 }
 
 absl::StatusOr<Json> GetOverview(const Call& call) {
-  return OverviewJson(call.Target(), call.context.cluster, call.backups.inventory(),
+  return OverviewJson(call.context.cluster, call.backups.inventory(),
                       ops::Status(call.context, call.backups, call.catalog_age));
 }
 
@@ -354,9 +354,11 @@ Response JsonApi::Get(std::string_view path, std::string_view query,
   const std::shared_ptr<const Loaded> loaded = Load(*cluster);
   if (!loaded->backups.ok()) {
     if (route->get != GetOverview) return ResponseOf(loaded->backups.status(), {});
-    return ResponseOf(UnknownOverviewJson({name, source_.flags}, *cluster, loaded->backups.status(),
-                                          source_.env.clock.Wall()),
-                      {});
+    ops::Messages none;
+    return ResponseOf(
+        UnknownOverviewJson(ops::ConfiguredCommand(ContextOf(*cluster, none), "check"), *cluster,
+                            loaded->backups.status(), source_.env.clock.Wall()),
+        {});
   }
   ops::Messages messages;
   ops::Context context = ContextOf(*cluster, messages);

@@ -19,40 +19,14 @@ namespace {
 constexpr int kDaysShown = 30;
 constexpr base::Duration kDay = std::chrono::hours(24);
 
-// Risks are sentences. The first of these parts that one contains decides.
-struct Remedy {
-  std::string_view part;
-  std::string_view verb;
-};
-constexpr Remedy kRemedies[] = {
-    {"engram-keeper accept", "status"},  // which prints the last good point; never accept blindly
-    {"is suspect", "plan"},
-    {"drill", "drill run"},
-    {"engram-keeper backup", "backup"},
-    {"newest snapshot", "backup"},
-    {"newest restore point", "backup"},
-    {"engram-keeper repair", "repair"},
-    {"copies", "verify"},
-    {"finding", "verify"},
-    {"no quorum", "plan"},
-};
-
 nlohmann::json StoresJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
                           const ops::StatusResult& status) {
-  std::set<std::string> damaged, behind;
+  std::set<std::string> damaged, behind = status.stores.lacking;
+  const std::vector<std::string>& lagging = status.stores.sufficiency.lagging_stores;
+  behind.insert(lagging.begin(), lagging.end());
   for (const catalog::Object& object : inventory.objects) {
-    if (object.pruned) continue;
-    damaged.insert(object.damaged.begin(), object.damaged.end());
-    // What is newer may be on its way.
-    if (object.kind == catalog::Kind::kRollUp ||
-        status.now - object.last_seen.to < std::chrono::minutes(1)) {
-      continue;
-    }
-    for (const std::string& store : cluster.stores) {
-      if (!object.stores.contains(store)) behind.insert(store);
-    }
+    if (!object.pruned) damaged.insert(object.damaged.begin(), object.damaged.end());
   }
-
   nlohmann::json out = nlohmann::json::array();
   for (const std::string& store : cluster.stores) {
     const char* state = std::ranges::count(status.stores.unreadable, store) > 0 ? "down"
@@ -64,28 +38,7 @@ nlohmann::json StoresJson(const config::Cluster& cluster, const catalog::Invento
   return out;
 }
 
-nlohmann::json RiskJson(const changes::CommandTarget& target, const std::string& risk) {
-  return {{"text", risk}, {"command", RemedyFor(target, risk)}};
-}
-
 }  // namespace
-
-std::string RemedyFor(const changes::CommandTarget& target, std::string_view risk) {
-  // Without a configuration file, only the commands that read can run.
-  const bool configured = std::ranges::count(target.flags, "--store") == 0 &&
-                          std::ranges::count(target.flags, "--kit") == 0;
-  if (!configured) return changes::CommandLine(target, "status", "");
-  // The flags of reading commands are unknown to the others.
-  changes::CommandTarget with_config{.cluster = target.cluster};
-  if (target.flags.size() >= 2 && target.flags[0] == "--config") {
-    with_config.flags.assign(target.flags.begin(), target.flags.begin() + 2);
-  }
-  for (const Remedy& remedy : kRemedies) {
-    if (risk.find(remedy.part) == std::string_view::npos) continue;
-    return changes::CommandLine(with_config, remedy.verb, "");
-  }
-  return changes::CommandLine(with_config, "check", "");
-}
 
 std::vector<Day> RecentDays(const catalog::Inventory& inventory, catalog::Time now) {
   const catalog::Time first = (now / kDay - (kDaysShown - 1)) * kDay;
@@ -121,18 +74,20 @@ std::vector<Day> RecentDays(const catalog::Inventory& inventory, catalog::Time n
   return days;
 }
 
-nlohmann::json OverviewJson(const changes::CommandTarget& target, const config::Cluster& cluster,
-                            const catalog::Inventory& inventory, const ops::StatusResult& status) {
+nlohmann::json OverviewJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
+                            const ops::StatusResult& status) {
   nlohmann::json out = {{"now", base::Rfc3339(status.now)},
                         {"status", ops::ToJson(status)},
                         {"risks", nlohmann::json::array()},
                         {"stores", StoresJson(cluster, inventory, status)},
                         {"days", nlohmann::json::array()}};
-  for (const std::string& risk : status.verdict.risks)
-    out["risks"].push_back(RiskJson(target, risk));
-  // The verdict puts a break in history first.
-  if (!status.restore_last_good.empty() && !out["risks"].empty()) {
-    out["risks"][0]["command"] = status.restore_last_good;
+  for (size_t i = 0; i < status.verdict.risks.size(); ++i) {
+    const catalog::Risk& risk = status.verdict.risks[i];
+    // Of the two ways out of an alarm, the one to copy is the one that loses nothing.
+    const bool restores =
+        risk.kind == catalog::RiskKind::kAlarm && !status.restore_last_good.empty();
+    out["risks"].push_back({{"text", risk.Sentence()},
+                            {"command", restores ? status.restore_last_good : status.remedies[i]}});
   }
   for (const Day& day : RecentDays(inventory, status.now)) {
     out["days"].push_back({{"date", base::Rfc3339(day.start).substr(0, 10)}, {"state", day.state}});
@@ -149,16 +104,15 @@ nlohmann::json OverviewJson(const changes::CommandTarget& target, const config::
   return out;
 }
 
-nlohmann::json UnknownOverviewJson(const changes::CommandTarget& target,
-                                   const config::Cluster& cluster, const absl::Status& why,
-                                   catalog::Time now) {
+nlohmann::json UnknownOverviewJson(const std::string& check_command, const config::Cluster& cluster,
+                                   const absl::Status& why, catalog::Time now) {
   nlohmann::json stores = nlohmann::json::array();
   for (const std::string& store : cluster.stores) {
     stores.push_back({{"name", store}, {"state", "unknown"}});
   }
   const nlohmann::json risk = {
       {"text", fmt::format("the backups are unknown: {}", base::Message(why))},
-      {"command", RemedyFor(target, "")}};
+      {"command", check_command}};
   return {{"now", base::Rfc3339(now)},
           {"status", ops::UnknownStatusJson(cluster.name)},
           {"risks", nlohmann::json::array({risk})},

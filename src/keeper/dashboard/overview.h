@@ -14,9 +14,6 @@
 
 namespace dashboard {
 
-// The command that fixes a risk of the verdict, or else the one that says more about it.
-std::string RemedyFor(const changes::CommandTarget& target, std::string_view risk);
-
 struct Day {
   catalog::Time start{0};  // midnight, UTC
   // "gap": some of its revisions cannot be restored. "continuous": the archive covers it.
@@ -26,12 +23,11 @@ struct Day {
 // The last 30 days, oldest first.
 std::vector<Day> RecentDays(const catalog::Inventory& inventory, catalog::Time now);
 
-nlohmann::json OverviewJson(const changes::CommandTarget& target, const config::Cluster& cluster,
-                            const catalog::Inventory& inventory, const ops::StatusResult& status);
+nlohmann::json OverviewJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
+                            const ops::StatusResult& status);
 // Of a cluster whose backups cannot be opened.
-nlohmann::json UnknownOverviewJson(const changes::CommandTarget& target,
-                                   const config::Cluster& cluster, const absl::Status& why,
-                                   catalog::Time now);
+nlohmann::json UnknownOverviewJson(const std::string& check_command, const config::Cluster& cluster,
+                                   const absl::Status& why, catalog::Time now);
 
 nlohmann::json SnapshotsJson(const catalog::Inventory& inventory);
 

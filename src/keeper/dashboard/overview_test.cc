@@ -38,15 +38,5 @@ TEST(RecentDays, TellsAGapFromWhatRetentionThinnedOut) {
                                          "continuous", "none"));
 }
 
-TEST(RemedyFor, NamesACommandThatTakesItsFlags) {
-  const changes::CommandTarget target{"prod", {"--config", "/k.yaml", "--identity", "/id"}};
-  EXPECT_EQ(RemedyFor(target, "the last drill failed"),
-            "engram-keeper drill run prod --config /k.yaml");
-  EXPECT_EQ(RemedyFor(target, "store s3 cannot be read"),
-            "engram-keeper check prod --config /k.yaml");
-  EXPECT_EQ(RemedyFor({"prod", {"--store", "/b"}}, "the newest snapshot is damaged"),
-            "engram-keeper status prod --store /b");
-}
-
 }  // namespace
 }  // namespace dashboard

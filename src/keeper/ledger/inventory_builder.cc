@@ -7,6 +7,7 @@
 
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/drills.h"
 
 namespace ledger {
 namespace {
@@ -299,7 +300,8 @@ struct FactApplier {
     return Decide(f.name, Matter::kPin, f.pinned, [&](catalog::Object& o) { o.pinned = f.pinned; });
   }
   absl::Status operator()(const Annotated& f) const {
-    return Decide(f.name, Matter::kNote, false, [&](catalog::Object& o) { o.note = f.note; });
+    return Decide(f.name, Matter::kNote, false,
+                  [&](catalog::Object& o) { o.note = catalog::NoteAfter(o, f.note); });
   }
   absl::Status operator()(const Pruned& f) const {
     return Change(f.name, [&](catalog::Object& o) {

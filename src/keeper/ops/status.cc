@@ -64,6 +64,19 @@ nlohmann::json MassDeletionsJson(const std::vector<StatusResult::MassDeletion>& 
   return out;
 }
 
+// A later command runs whatever an earlier one returns: `repair` fails if it leaves anything.
+std::string CommandFor(const Context& context, const catalog::Risk& risk) {
+  std::string line;
+  for (const catalog::Remedy remedy : risk.remedies) {
+    if (!line.empty()) line += "; ";
+    // Only `recover` needs the identity, and runs on any machine.
+    line += remedy == catalog::Remedy::kRecover
+                ? changes::CommandLine(TargetOf(context), catalog::WordsOf(remedy), "")
+                : ConfiguredCommand(context, catalog::WordsOf(remedy));
+  }
+  return line;
+}
+
 }  // namespace
 
 agent::StateFile SavedState(repository::Environment env, const config::Config& config,
@@ -109,6 +122,8 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
   if (result.stores.last_good.has_value()) {
     result.restore_last_good = RestoreCommandFor(context, *result.stores.last_good);
   }
+  for (const catalog::Risk& risk : result.verdict.risks)
+    result.remedies.push_back(CommandFor(context, risk));
   if (evidence.cluster.ok()) result.passed_over = opened->PassedOver();
   result.mass_deletions = RecentMassDeletions(context, result);
   return result;
@@ -120,7 +135,8 @@ nlohmann::json ToJson(const StatusResult& result) {
   nlohmann::json out = {{"cluster", result.cluster},
                         {"holes", summary.holes},
                         {"window_seconds", std::chrono::duration<double>(summary.window).count()},
-                        {"risks", verdict.risks},
+                        {"risks", verdict.Sentences()},
+                        {"remedies", result.remedies},
                         {"protected", verdict.Protected()},
                         {"suspect", verdict.suspect},
                         {"quorum", verdict.quorum},

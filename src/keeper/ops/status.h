@@ -21,6 +21,8 @@ struct StatusResult {
   std::vector<std::string> store_names;
   agent::StoreSummary stores;
   agent::Verdict verdict;
+  std::vector<std::string>
+      remedies;  // a shell command for each risk; empty where only a person can act
   agent::Schedules schedules;
   base::Duration retention_every{0};  // 0: only `prune` deletes
   agent::RetentionRun retention;

@@ -50,8 +50,17 @@ std::vector<std::string> StatusRow(const ops::StatusResult& status) {
                       summary.holes == 1 ? "" : "s"),
           stores,
           RetentionText(status),
-          verdict.Protected() ? "protected"
-                              : fmt::format("at risk: {}", fmt::join(verdict.risks, "; "))};
+          verdict.Protected() ? "protected" : "at risk"};
+}
+
+std::string RisksText(const ops::StatusResult& status) {
+  if (status.verdict.Protected()) return "";
+  std::string lines = fmt::format("\n{} is at risk:\n", status.cluster);
+  for (size_t i = 0; i < status.verdict.risks.size(); ++i) {
+    lines += fmt::format("- {}\n", text::Escape(status.verdict.risks[i].Text()));
+    if (!status.remedies[i].empty()) lines += fmt::format("    {}\n", status.remedies[i]);
+  }
+  return lines;
 }
 
 int RunStatus(const Invocation& invocation) {
@@ -78,6 +87,7 @@ int RunStatus(const Invocation& invocation) {
     rows.push_back(StatusRow(*status));
     json.push_back(ops::ToJson(*status));
     if (!status->verdict.Protected()) at_risk.push_back(cluster->name);
+    advice += RisksText(*status);
     for (const std::string& line : status->passed_over) {
       advice +=
           fmt::format("\nEndpoint of {} passed over: {}\n", cluster->name, text::Escape(line));

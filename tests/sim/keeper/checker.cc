@@ -480,7 +480,7 @@ void Checker::AfterStep() {
       world_.site.plant == Plant::kLateStatusClock ? std::chrono::seconds(45) : base::Duration(0);
   asked.clock.shift -= late;
   if (const auto status = StatusOn(asked, world_.site.plant); status.ok()) {
-    LOG_DEBUG("status", {"risks", status->verdict.risks});
+    LOG_DEBUG("status", {"risks", status->verdict.Sentences()});
     CheckVerdict("`status`", asked_host, status->verdict, /*reads_stores_now=*/true);
   }
   asked.clock.shift += late;

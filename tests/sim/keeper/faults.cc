@@ -385,6 +385,42 @@ constexpr Fault kFaults[] = {
     {"operator: restore", 1, RestoreByKeeper},
 };
 
+void RunRemedy(Scene& s, Machine& keeper, catalog::Remedy remedy) {
+  using enum catalog::Remedy;
+  switch (remedy) {
+    case kAccept:
+      s.checker.OnAccept();
+      OnKeeper(keeper, [](const auto& context) { return ops::Accept(context); });
+      break;
+    case kAcknowledge:
+      OnKeeper(keeper,
+               [](const auto& context) { return ops::Verify(context, {.acknowledge = true}); });
+      break;
+    case kVerify:
+      OnKeeper(keeper, [](const auto& context) { return ops::Verify(context, {.percent = 100}); });
+      break;
+    case kCopy:
+      OnKeeper(keeper, [](const auto& context) { return ops::Copy(context, {}); });
+      break;
+    case kRepair:
+      OnKeeper(keeper, [](const auto& context) { return ops::Repair(context); });
+      break;
+    case kBackup:
+      if (keeper.daemon() != nullptr) keeper.daemon()->RequestSnapshot("the operator ran `backup`");
+      break;
+    case kTakeBundle:
+      if (keeper.daemon() != nullptr)
+        OnKeeper(keeper, [&](const auto&) { return keeper.daemon()->TakeBundle(); });
+      break;
+    case kDrill:  // the model has only the daemon's
+      s.world.Tick(keeper.config.clusters.front().drill.every);
+      break;
+    case kCheck:    // changes nothing
+    case kRecover:  // the members are running
+      break;
+  }
+}
+
 }  // namespace
 
 std::span<const Fault> AllFaults() { return kFaults; }
@@ -412,23 +448,14 @@ void EndFaults(Scene& s, uint64_t one_in) {
   }
 }
 
-void RepairByHand(Scene& s) {
-  s.world.ShareRecoveryRecipient();
-  s.world.site.cluster.ReplaceCorruptMembers();
-  s.checker.OnAccept();
-  for (Machine* keeper : s.world.KeepersToAsk()) {
-    OnKeeper(*keeper, [](const auto& context) { return ops::Accept(context); });
-    OnKeeper(*keeper, [](const auto& context) { return ops::Copy(context, {.check = true}); });
-    OnKeeper(*keeper, [](const auto& context) { return ops::Repair(context); });
-    OnKeeper(*keeper, [](const auto& context) {
-      return ops::Verify(context, {.percent = 100, .acknowledge = true});
-    });
-    if (keeper->daemon() == nullptr) continue;
-    keeper->daemon()->RequestSnapshot("the operator ran `backup`");
-    if (!s.world.shape().bundles) continue;
-    const absl::Status bundled = keeper->daemon()->TakeBundle().status();
-    LOG_DEBUG("bundle taken", {"status", bundled});
-  }
+void FollowRemedy(Scene& s, Machine& keeper, const catalog::Risk& risk) {
+  using enum catalog::RiskKind;
+  if (risk.kind == kRecipientsDiffer) s.world.ShareRecoveryRecipient();
+  if (risk.kind == kSnapshotDistrusted || risk.kind == kMembersDisagree)
+    s.world.site.cluster.ReplaceCorruptMembers();
+  // The clocks are right again, so the advice is to wait: for longer than any step.
+  if (risk.kind == kClockChanged || risk.kind == kRecordInFuture) IdleForDays(s);
+  for (const catalog::Remedy remedy : risk.remedies) RunRemedy(s, keeper, remedy);
 }
 
 }  // namespace keeper_sim

@@ -35,7 +35,7 @@ std::span<const Fault> AllFaults();
 
 // Ends each passing fault with a chance of one in `one_in`.
 void EndFaults(Scene& scene, uint64_t one_in);
-// What the manual tells a person to do about any risk that `status` names.
-void RepairByHand(Scene& scene);
+// Does what `status` on that machine prints for the risk, and nothing else.
+void FollowRemedy(Scene& scene, Machine& keeper, const catalog::Risk& risk);
 
 }  // namespace keeper_sim

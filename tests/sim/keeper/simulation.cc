@@ -26,8 +26,8 @@ constexpr char kOwnIdentities[] = "keeper: an identity of its own";
 constexpr char kOwnRecovery[] = "keeper: a recovery identity of its own";
 constexpr char kVerifies[] = "keeper: scheduled verification";
 constexpr char kSmallSpool[] = "keeper: a small spool";
-// An accepted alarm may be followed by one more, of the snapshot that was under way.
-constexpr int kRepairRounds = 3;
+// A remedy may bring another risk to light: a snapshot raises an alarm, or a copy finds damage.
+constexpr int kRepairRounds = 4;
 constexpr size_t kFavouredWeight = 40;
 constexpr base::Duration kCompactEvery = std::chrono::minutes(5);
 
@@ -61,12 +61,6 @@ Shape DrawShape(uint64_t seed, const RunOptions& options, base::Random& random) 
     shape.own_identities = shape.own_recovery = true;
   }
   return shape;
-}
-
-// A risk that passes by itself at a stated time, or when a person sets the clock.
-bool IsOfClock(const std::string& risk) { return risk.find("clock") != std::string::npos; }
-bool NamesAnAction(const std::string& risk) {
-  return IsOfClock(risk) || risk.find("`engram-keeper ") != std::string::npos;
 }
 
 class Simulation {
@@ -205,7 +199,8 @@ class Simulation {
     checker_.AfterStep();
   }
 
-  std::vector<std::string> Risks() {
+  // The risks that `status` prints on each machine. With `follow`, the operator acts on them.
+  std::vector<std::string> Risks(bool follow) {
     std::vector<std::string> risks;
     for (Machine* keeper : world_.KeepersToAsk()) {
       const auto status = ops::Status(keeper->context());
@@ -213,7 +208,13 @@ class Simulation {
         risks.emplace_back(base::Message(status.status()));
         continue;
       }
-      risks.insert(risks.end(), status->verdict.risks.begin(), status->verdict.risks.end());
+      for (const catalog::Risk& risk : status->verdict.risks) {
+        risks.push_back(risk.Sentence());
+        if (!follow) continue;
+        Trace("the operator acts on: " + risks.back());
+        checker_.Probe("remedies followed");
+        FollowRemedy(scene_, *keeper, risk);
+      }
     }
     return risks;
   }
@@ -234,28 +235,17 @@ class Simulation {
     Trace("all faults end");
     PassTwoSnapshotIntervals();
     checker_.ExpectOwnTimelineIsCurrent();
-    std::vector<std::string> risks = Risks();
-    if (!std::ranges::all_of(risks, NamesAnAction)) {
-      return checker_.Fail(9,
-                           fmt::format("the faults have ended, and `status` does not say what to "
-                                       "do: {}",
-                                       fmt::join(risks, "; ")));
-    }
-
-    for (int round = 0; round < kRepairRounds && !std::ranges::all_of(risks, IsOfClock); ++round) {
-      Trace(fmt::format("the operator repairs: {}", fmt::join(risks, "; ")));
-      RepairByHand(scene_);
+    for (int round = 0; round < kRepairRounds && !Risks(/*follow=*/true).empty(); ++round) {
       world_.Tick(kSegmentEvery);
       world_.Tick(kSegmentEvery);
       checker_.AfterStep();
-      risks = Risks();
     }
-    if (!std::ranges::all_of(risks, IsOfClock)) {
+    if (const std::vector<std::string> risks = Risks(/*follow=*/false); !risks.empty()) {
       return checker_.Fail(
           9, fmt::format("the advice of `status` does not help: {}", fmt::join(risks, "; ")));
     }
 
-    if (risks.empty() && world_.shape().own_disks) checker_.ExpectPruneFreesEachDisk();
+    if (world_.shape().own_disks) checker_.ExpectPruneFreesEachDisk();
 
     std::set<catalog::Timeline> timelines;
     for (const auto& keeper : world_.keepers) {

@@ -1,0 +1,71 @@
+// One reason why a cluster is not protected, and what ends it. Plain values; any thread.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace catalog {
+
+enum class RiskKind {
+  kAlarm,
+  kMembersDisagree,
+  kHistoryDiverged,
+  kClusterSplit,
+  kClusterUnknown,
+  kClusterSilent,
+  kNoQuorum,
+  kNoRestorePoint,
+  kRestorePointOverdue,
+  kRecordInFuture,
+  kClockChanged,
+  kStoreUnreadable,
+  kStoreLags,
+  kRecipientsDiffer,
+  kSnapshotDamaged,
+  kSnapshotDistrusted,
+  kSnapshotWithoutQuorum,
+  kCopiesMissing,
+  kObjectsLost,
+  kLogFindings,
+  kBundleIncomplete,
+  kBundleLacksKey,
+  kBundleOverdue,
+  kDrillFailed,
+  kDrillOverdue,
+  kVerificationOverdue,
+  kDaemonProblem,
+};
+
+// A command of engram-keeper.
+enum class Remedy {
+  kAccept,
+  kAcknowledge,
+  kBackup,
+  kCheck,
+  kCopy,
+  kDrill,
+  kRecover,
+  kRepair,
+  kTakeBundle,
+  kVerify
+};
+
+// Its words, such as "bundle take".
+std::string_view WordsOf(Remedy remedy);
+
+struct Risk {
+  RiskKind kind;
+  std::string what;
+  // What only a person can do or decide; may be empty. It leads up to the commands, if there are
+  // any.
+  std::string advice;
+  std::vector<Remedy> remedies;  // in order
+
+  // "WHAT: ADVICE".
+  std::string Text() const;
+  // The same, followed by the commands in short.
+  std::string Sentence() const;
+};
+
+}  // namespace catalog
