@@ -84,8 +84,9 @@ class Node(Server):
 class Cluster(contextlib.AbstractContextManager):
     """With `proxied` set before members are added, peer traffic goes through proxies, which isolate() needs."""
 
-    def __init__(self, folder, proxied=False):
-        self.folder, self.proxied = folder, proxied
+    def __init__(self, folder, proxied=False, node_type=Node):
+        self.folder, self.proxied, self.node_type = folder, proxied, node_type
+        self.peer_latency = 0  # seconds each way, for the proxies of members that are added from now on
         self.nodes = []
         self.started = []  # also those that a test has taken out of `nodes`
         self.isolated = set()
@@ -98,9 +99,9 @@ class Cluster(contextlib.AbstractContextManager):
                 node.proxy.close()
 
     def add_node(self, name, **more):
-        node = Node(self.folder, name, **more)
+        node = self.node_type(self.folder, name, **more)
         if self.proxied:
-            node.proxy = PeerProxy(node, self.isolated)
+            node.proxy = PeerProxy(node, self.isolated, self.peer_latency)
         self.nodes.append(node)
         self.started.append(node)
         return node

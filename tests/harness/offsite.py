@@ -31,6 +31,7 @@ class Offsite(contextlib.ExitStack):
             keeper.configure(stores=[store, *keeper.stores], env=dict(self.env), **shared)
             keeper.state_dir.mkdir(mode=0o700)
             (keeper.state_dir / "writer").write_text(f"{number + 1:016x}\n")
+        self.signers = [self.keepers[0].signer]
 
     def start(self):
         for keeper in self.keepers:
@@ -50,7 +51,7 @@ class Offsite(contextlib.ExitStack):
     def on_new_machine(self, *words):
         first = self.keepers[0]
         run = first.plain(*words, f"--store=s3://{self.bucket}/site", f"--store-option=endpoint={self.relay.url}", f"--identity={first.recovery}",
-                          f"--trusted-signer={first.signer}", seconds=900)
+                          *(f"--trusted-signer={signer}" for signer in self.signers), seconds=900)
         assert run.code == rig.OK, str(run)
         return run
 
@@ -59,9 +60,9 @@ class Offsite(contextlib.ExitStack):
         folder = self.folder / f"restored{next(self.numbers)}"
         self.on_new_machine("restore", f"--data-dir={folder}", "--no-bump")
         member = rig.Member("engram", folder)
-        member.name = "default"
+        member.name, member.client = "default", lambda: connect(member)
         try:
-            return read_keys(connect(member.start()))
+            return read_keys(member.start().client())
         finally:
             member.kill()
             shutil.rmtree(folder)

@@ -11,8 +11,8 @@ from engram_testing import free_port
 class PeerProxy:
     """Forwards connections to `node`, and holds back their bytes while either end is in `isolated`, a set of hex member ids."""
 
-    def __init__(self, node, isolated):
-        self.node, self.isolated = node, isolated
+    def __init__(self, node, isolated, latency=0):
+        self.node, self.isolated, self.latency = node, isolated, latency
         self.port = free_port()
         self.connections = set()
         self.listener = None
@@ -55,6 +55,8 @@ class PeerProxy:
             while data := source.recv(65536):
                 while self.isolated.intersection([self.node.hex_id, *senders]):
                     time.sleep(0.02)
+                if self.latency:
+                    time.sleep(self.latency)
                 sink.sendall(self.change(data))
         for end in (source, sink):
             with contextlib.suppress(OSError):
