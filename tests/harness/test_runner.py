@@ -5,11 +5,11 @@ from pathlib import Path
 from engram_testing import ROOT, wait_for
 
 
-def start(root: Path, steps: str) -> subprocess.Popen[str]:
+def start(root: Path, steps: str, *flags: str) -> subprocess.Popen[str]:
     functions, end, _ = (ROOT / "scripts/test").read_text().partition("# Compilers yield")
     assert end
     (root / "scripts").mkdir(exist_ok=True)
-    return subprocess.Popen(["bash", "-c", f"{functions}\nlane() {{ {steps}; }}\ntogether lane\nfinish", root / "scripts/test"],
+    return subprocess.Popen(["bash", "-c", f"{functions}\nlane() {{ {steps}; }}\ntogether lane\nfinish", root / "scripts/test", *flags],
                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
@@ -35,3 +35,21 @@ def test_a_second_run_is_refused_and_a_terminated_one_leaves_nothing(tmp_path: P
     command_line = Path("/proc", (tmp_path / "pid").read_text().strip(), "cmdline")
     wait_for("the step's end", lambda: not subprocess.run(["cat", command_line], capture_output=True, check=False).stdout)
     assert first.returncode == 1 and not (tmp_path / "later").exists()
+
+
+def test_all_continues_on_the_same_commit_only_and_remembers_failures(tmp_path: Path) -> None:
+    def commit() -> None:
+        subprocess.run("git init -q; git add -A; git -c user.name=test -c user.email=test@example.org commit -qm x", shell=True, cwd=tmp_path, check=True)
+
+    def runs_of_first_step(second: str) -> tuple[int, str]:
+        output = start(tmp_path, f"check a sh -c 'echo >>build/runs; echo SKIPPED test_x'; check b {second}", "--all").communicate()[0]
+        return len((tmp_path / "build/runs").read_text()), output
+    (tmp_path / ".gitignore").write_text("build\n")
+    commit()
+    assert runs_of_first_step("false")[0] == 1
+    runs, output = runs_of_first_step("true")
+    assert runs == 1 and "earlier FAILED  b" in output and output.endswith("2 passed, 0 failed, 1 skipped\n")
+    (tmp_path / "change").touch()
+    assert [runs_of_first_step("true")[0] for _ in range(2)] == [2, 3]
+    commit()
+    assert runs_of_first_step("true")[0] == 4

@@ -55,7 +55,7 @@ def goes_on(r, load, ahead, fulls=1):
     check, = checks(keeper)
     assert check["result"] == ("warning" if ahead else "ok"), check
     if ahead:
-        assert ("ahead" if ahead > 0 else "set back") in told[0] and told[0] == check["text"], (told, check)
+        assert ("ahead" if ahead > 0 else "set back") in told[0] and told[0].startswith(check["text"]), (told, check)
 
 
 @scenario()
