@@ -113,7 +113,7 @@ def restore(site):
     for node in nodes:
         node.cluster = site.cluster.names()
         site.offsite.on_new_machine("restore", f"--data-dir={node.data_dir}", f"--name={node.name}", f"--initial-cluster={node.cluster}",
-                                    f"--initial-advertise-peer-urls={node.peer_url}")
+                                    f"--initial-advertise-peer-urls={node.peer_url}", f"--initial-cluster-token={nodes[0].name}")
     start(site, *nodes)
     site.oldest_revision = site.await_serving(nodes[0])[0]
     tell_keeper(site)

@@ -63,7 +63,6 @@ def run(request, tmp_path, s3, seed, monkeypatch):
     return beside_etcd
 
 
-@pytest.mark.slow
 def test_a_sample(run):
     run(Conditions(store_latency=0.02, sync_ms=2, free_mib=215, auth=True), ["power_cut", "compact", "restore"])
 

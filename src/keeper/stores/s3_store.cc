@@ -18,7 +18,7 @@ namespace {
 constexpr std::string_view kWriteOnceProbeName = ".write-once-probe";
 constexpr std::string_view kUploadProbeName = ".upload-probe";
 // The probe pays only for a writer that stays. One that fails is repeated.
-constexpr uint64_t kPutsBeforeProbe = 8;
+constexpr uint64_t kPutsBeforeProbe = 4;
 constexpr uint64_t kPutsBetweenProbes = 256;
 constexpr size_t kPageMax = 1'000;  // S3's
 
