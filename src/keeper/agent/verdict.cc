@@ -186,7 +186,8 @@ void JudgeHistory(const StoreSummary& stores, const absl::StatusOr<capture::Hist
   }
   if (now.ok() && !now->split.empty()) {
     verdict->suspect = true;
-    verdict->risks.push_back(now->split + "; only the first is backed up: stop the wrong members");
+    verdict->risks.push_back({RiskKind::kClusterSplit, now->split + "; only the first is backed up",
+                              "stop the wrong members"});
   }
   if (!now.ok() || !now->quorum || !stores.timeline.has_value()) return;
   const std::string why = capture::WhyAnotherHistory(stores.mark, *now);
