@@ -6,6 +6,7 @@
 #include "base/status.h"
 #include "member/db_check.h"
 #include "member/fault.h"
+#include "member/lost_log.h"
 #include "wal/scan.h"
 #include "wal/snap_file.h"
 
@@ -142,6 +143,13 @@ absl::StatusOr<StoredLog> ReadStoredLog(const MemberOptions& options, DbFacts ow
   RETURN_IF_ERROR(AsDamagedLog(ReadFrom(options, start, &stored)));
   RETURN_IF_ERROR(CheckDbMatchesLog(stored));
   return stored;
+}
+
+absl::Status Inspect(const MemberOptions& options) {
+  RETURN_IF_ERROR(WithFault(Fault::kLostLog, CheckLogNotLost(options)));
+  absl::StatusOr<DbFacts> db = ReadDbFacts(options, PathsOf(options).db, [] {});
+  RETURN_IF_ERROR(AsUnusableDb(db.status()));
+  return ReadStoredLog(options, *std::move(db)).status();
 }
 
 }  // namespace member

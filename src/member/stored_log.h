@@ -41,4 +41,8 @@ struct StoredLog {
 // DataLoss, with the file and what to do, when the two cannot be started from.
 absl::StatusOr<StoredLog> ReadStoredLog(const MemberOptions& options, DbFacts own_db);
 
+// What a start finds in the files of a member that has a log, for `engramutl check`. An error about
+// the data has a Fault. Like a start, it needs to lock the WAL.
+absl::Status Inspect(const MemberOptions& options);
+
 }  // namespace member

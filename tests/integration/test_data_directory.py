@@ -129,3 +129,25 @@ def test_a_db_file_that_root_defragments_keeps_its_owner(member):
     run("engramutl", "defrag", f"--data-dir={member.data_dir}")
     after = member.db.stat()
     assert after.st_ino != before.st_ino and (after.st_uid, after.st_gid) == (1234, 5678)
+
+
+@pytest.mark.parametrize("fault", ["lost part of its log", "different histories"])
+def test_check_passes_no_directory_that_a_start_refuses(member, fault):
+    for i in range(10):
+        member.put("k", str(i))
+    member.stop()
+    assert run("engramutl", "check", member.data_dir).returncode == 0
+    if fault == "different histories":
+        db = member.db.read_bytes()
+        member.wipe()
+        member.start().restart()
+        for i in range(20):
+            member.put("k", str(i))
+        member.stop()
+        member.db.write_bytes(db)
+    else:
+        Path(member.data_dir, "member/log-lost").touch()
+    with pytest.raises(subprocess.CalledProcessError) as refused:
+        run("engramutl", "check", member.data_dir)
+    assert fault.encode() in refused.value.stdout
+    assert member.start(wait=False).process.wait(60) == 1 and member.says(fault)

@@ -408,7 +408,7 @@ def test_a_db_that_is_ahead_of_the_others_stays(cluster: Cluster) -> None:
         node.start(wait=False)
     before = members(wiped[0].await_ready())
     assert survivor.start(wait=False).process.wait(60) == 1
-    assert survivor.says("is ahead of the other members") and survivor.db.exists()
+    assert survivor.says("may hold writes that they") and survivor.db.exists()
     assert members(wiped[0]).keys() == before.keys() and not Path(survivor.data_dir, "replaced").exists()
 
 

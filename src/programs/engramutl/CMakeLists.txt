@@ -12,6 +12,6 @@ engram_compile(engramutl_snapshot)
 
 add_executable(engramutl main.cc check.cc completion.cc defrag.cc hashkv.cc migrate.cc)
 target_include_directories(engramutl PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
-target_link_libraries(engramutl PRIVATE engramutl_snapshot snapshot)
+target_link_libraries(engramutl PRIVATE engramutl_snapshot snapshot member)
 target_compile_definitions(engramutl PRIVATE ENGRAM_VERSION="${PROJECT_VERSION}")
 engram_compile(engramutl)

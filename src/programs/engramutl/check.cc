@@ -6,6 +6,8 @@
 #include "base/files.h"
 #include "base/status.h"
 #include "commands.h"
+#include "member/fault.h"
+#include "member/stored_log.h"
 #include "print.h"
 #include "text.h"
 
@@ -24,6 +26,22 @@ std::string JsonList(const std::vector<std::string>& texts) {
   return "[" + out + "]";
 }
 
+void AddVerdictOfAStart(const std::string& path, const std::string& wal_dir,
+                        snapshot::CheckResult* result) {
+  const member::MemberOptions options{.data_dir = path,
+                                      .wal_dir = wal_dir,
+                                      .files = &base::PosixFiles(),
+                                      .clock = &base::SystemClock()};
+  if (!base::Exists(*options.files, member::PathsOf(options).db)) return;  // a single file
+  const absl::Status verdict = member::Inspect(options);
+  if (member::FaultOf(verdict).has_value()) {
+    result->findings.emplace_back(base::Message(verdict));
+  } else if (!verdict.ok()) {
+    result->facts.push_back(
+        fmt::format("the checks of a start did not finish: {}", base::Message(verdict)));
+  }
+}
+
 int RunCheck(const Invocation& invocation) {
   if (invocation.words.size() != 1) {
     return FailUsage(invocation,
@@ -34,10 +52,12 @@ int RunCheck(const Invocation& invocation) {
     return engramctl::Fail(engramctl::kExitBadFeature,
                            "check supports only the output formats simple and json");
   }
-  const auto result = snapshot::Check(
+  auto result = snapshot::Check(
       base::PosixFiles(), base::SystemClock(), invocation.words[0],
       {.lock_timeout = LockTimeout(invocation), .wal_dir = invocation.flags->String("wal-dir")});
   if (!result.ok()) return FailWith(result.status());
+  if (result->findings.empty())
+    AddVerdictOfAStart(invocation.words[0], invocation.flags->String("wal-dir"), &*result);
   if (format == "json") {
     Emit(fmt::format("{{\"ok\":{},\"findings\":{},\"facts\":{}}}\n", result->findings.empty(),
                      JsonList(result->findings), JsonList(result->facts)));
