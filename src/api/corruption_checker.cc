@@ -31,6 +31,8 @@ constexpr base::Duration kWatchPeriod = std::chrono::seconds(1);
 constexpr base::Duration kConfirmPauseMax = std::chrono::minutes(10);
 // A dispute that lasts keeps the members hashing for at most this part of the time.
 constexpr int kDisputeTimeShare = 50;
+// A peer may need this many times as long for a hash as this member.
+constexpr int kPeerHashSlowness = 10;
 constexpr size_t kHashResponseBytesMax = 4096;
 constexpr const char* kCorruptionAdvice =
     "restart the corrupt member with --engram-auto-repair, or remove it from the cluster, delete "
@@ -435,7 +437,8 @@ bool CorruptionChecker::JudgeOwnData() {
   const base::Duration begun = clock_.Monotonic();
   if (begun < judge_due_) return false;
   const absl::StatusOr<mvcc::HashKv> local = HashStore();
-  judge_due_ = begun + std::max(kWatchPeriod, kDisputeTimeShare * (clock_.Monotonic() - begun));
+  own_hash_took_ = clock_.Monotonic() - begun;
+  judge_due_ = begun + std::max(kWatchPeriod, kDisputeTimeShare * own_hash_took_);
   if (!local.ok()) {
     if (!stop_.is_set()) LOG_WARN("failed to check hash KV", {"error", local.status()});
     return false;
@@ -451,9 +454,7 @@ bool CorruptionChecker::JudgeOwnData() {
     return true;
   }
   NoteDispute(round);
-  return !dispute_.peers.empty() || PeersThatAre(round, PeerAgreement::kBehind) +
-                                            PeersThatAre(round, PeerAgreement::kNotComparable) ==
-                                        0;
+  return !dispute_.peers.empty() || PeersThatAre(round, PeerAgreement::kSame) == round.peers.size();
 }
 
 void CorruptionChecker::NoteDispute(const HashRound& round) {
@@ -544,7 +545,8 @@ CorruptionChecker::PendingHash CorruptionChecker::AskPeer(const cluster::Member&
     set.set_value(std::move(result));
   };
   member_.peer_client().Call(peer, HashRequest(member_.cluster_id(), revision),
-                             member_.request_timeout(), std::move(done));
+                             member_.request_timeout() + kPeerHashSlowness * own_hash_took_,
+                             std::move(done));
   return hash;
 }
 

@@ -118,6 +118,7 @@ class CorruptionChecker {
   base::Duration confirm_pause_{};  // doubles with each attempt that fails
   Dispute dispute_;
   base::Duration judge_due_{};
+  base::Duration own_hash_took_{};  // in JudgeOwnData
   std::thread thread_;
 };
 

@@ -52,7 +52,7 @@ class Others {
 
   // The views of those that respond.
   virtual std::vector<PeerView> Views(const std::set<std::string>& peer_urls) = 0;
-  // The same, of those that respond at once.
+  // The same, of those that respond at once, if any does.
   virtual std::vector<PeerView> PromptViews(const std::set<std::string>& peer_urls) {
     return Views(peer_urls);
   }

@@ -50,7 +50,8 @@ class Remote final : public Others {
     return ViewsWithin(kReadTimeout, peer_urls);
   }
   std::vector<PeerView> PromptViews(const std::set<std::string>& peer_urls) override {
-    return ViewsWithin(kPromptTimeout, peer_urls);
+    std::vector<PeerView> views = ViewsWithin(kPromptTimeout, peer_urls);
+    return views.empty() ? Views(peer_urls) : views;
   }
 
   std::vector<PeerView> ViewsWithin(base::Duration timeout,
