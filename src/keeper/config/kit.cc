@@ -1,7 +1,9 @@
 #include "config/kit.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
+#include <algorithm>
 #include <charconv>
 #include <cstdint>
 #include <optional>
@@ -100,12 +102,13 @@ absl::Status ReadKitField(std::string_view comment, Kit* kit) {
     kit->stores.push_back({.location = value});
   } else if (key == "store-option") {
     // A kit must not make the keeper run a program or read a file.
+    constexpr std::string_view kOptions[] = {
+        "endpoint=",  "region=", "addressing=", "checksum=", "server_side_encryption=",
+        "kms_key_id="};
     const std::string name = value.substr(0, value.find('=') + 1);
-    if (kit->stores.empty() || (name != "endpoint=" && name != "region=" && name != "addressing=" &&
-                                name != "server_side_encryption=" && name != "kms_key_id=")) {
+    if (kit->stores.empty() || std::ranges::count(kOptions, std::string_view(name)) == 0) {
       return absl::InvalidArgumentError(
-          "expected endpoint=, region=, addressing=, server_side_encryption= or kms_key_id= "
-          "below a store");
+          fmt::format("expected one of {} below a store", fmt::join(kOptions, " ")));
     }
     kit->stores.back().options.push_back(value);
   } else if (key == "signer") {
@@ -187,6 +190,7 @@ StoreLocation PortableLocation(const Store& store) {
   add("region", store.region);
   add("addressing", store.virtual_hosted ? "virtual-hosted" : "");
   add("server_side_encryption", store.server_side_encryption);
+  add("checksum", store.md5_checksums ? "md5" : "");
   add("kms_key_id", store.kms_key_id);
   return where;
 }

@@ -89,7 +89,10 @@ std::string KitAdviceText(const ops::InitRequest& request, const ops::InitResult
       "\nStore the recovery kit outside the cluster, for example in a password manager, with the "
       "credentials of the stores{}.\nIf the nodes are lost, nothing else can decrypt the backups. "
       "Then delete it here:\n  rm {}{}\n",
-      text::Escape(result.kit_path), has_identity ? "" : " and the identity of a --recipient",
+      text::Escape(result.kit_path),
+      has_identity ? ""
+                   : ".\nIt has NO private key: also keep your recovery identity, or the earlier "
+                     "kit that has it",
       text::ShellQuote(result.kit_path), identity.empty() ? "" : " " + text::ShellQuote(identity));
 }
 

@@ -25,7 +25,8 @@ def refusal(host, code, *words):
 
 
 def test_the_kit_and_the_credentials_restore_from_a_bucket(host, s3):
-    kit = keep_only_the_kit(host, "s3://backups/site")
+    kit = keep_only_the_kit(host, "s3://backups/site", "--store-option", "checksum=md5")
+    assert "checksum=md5" in kit.read_text()
     assert kit.stat().st_mode & 0o777 == 0o600 and "not-a-secret" not in kit.read_text()
     host.env["AWS_ENDPOINT_URL"] = host.r.member.url  # the kit's endpoint counts
     kit.write_bytes(b"\xef\xbb\xbf" + kit.read_bytes().replace(b" ", b"\xc2\xa0").replace(b"\n", b" \r\n\r\n\t"))
