@@ -71,11 +71,7 @@ def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
     unread = host.run(*configured, "verify", "--all", "--deep", code=KEY).out
     assert "UNREAD" in unread and "DAMAGED" not in unread, unread
 
-    config = host.folder / "new/keeper.yaml"
-    usual = config.read_text()
-    config.write_text(usual.replace("new/identity", "new/recovery-kit"))
-    host.run(*configured, "keys", "rewrap", "--yes")
-    config.write_text(usual)
+    host.run(*configured, "keys", "rewrap", "--yes", "--identity", "recovery-kit")
     host.run("verify", "--all", "--deep", "--kit", "new/recovery-kit")
     host.assert_restores("--kit", "new/recovery-kit")
     host.run(*configured, "verify", "--all", "--deep")
