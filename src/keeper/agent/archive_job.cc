@@ -168,7 +168,7 @@ void ArchiveJob::Watched(const capture::ArchivePosition& position, base::Duratio
 void ArchiveJob::Covered(base::Duration at) { timeline_->OnCovered(at); }
 
 base::Duration ArchiveJob::LongerInterval() {
-  if (sharing_.ArchiveIsCovered()) return kLongSegmentInterval;
+  if (sharing_.ArchiveIsCovered()) return config::StandbyInterval(context_.cluster.policy);
   return IntervalForBacklog(context_.cluster.policy.segment_every,
                             timeline_->writer()->depot->states());
 }

@@ -125,8 +125,7 @@ class ClusterAgent::Impl {
       scheduler.Add(
           {.step = [this] { return archive.Step(); }, .on_stop = [this] { archive.Finish(); }});
     }
-    if (context.cluster.policy.archive() &&
-        context.cluster.policy.segment_every < kLongSegmentInterval) {
+    if (context.cluster.policy.segment_every < config::StandbyInterval(context.cluster.policy)) {
       scheduler.Add({.step = [this] { return sharing.Step(*tracker.current()); }});
     }
     // The bundle comes first, because a snapshot records its Kubernetes version.

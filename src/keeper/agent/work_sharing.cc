@@ -16,7 +16,7 @@ namespace agent {
 namespace {
 
 // Each look is a billed listing. Until the next one, a peer's death costs one long segment at most.
-constexpr base::Duration kLookAtPeersEvery = std::chrono::seconds(15);
+constexpr int kSegmentsBetweenLooks = 3;
 constexpr base::Duration kPeerUploadAllowance = std::chrono::seconds(1);
 constexpr base::Duration kPeerRequestTimeout = std::chrono::seconds(5);
 constexpr base::Duration kPeerIsGoneAfter = 5 * kHeartbeatEvery;
@@ -120,6 +120,7 @@ absl::StatusOr<catalog::Object> WorkSharing::Confirmed(const Peer& peer, stores:
 }
 
 bool WorkSharing::KeepsUp(const Peer& peer, int64_t since, int64_t revision) const {
+  const config::Policy& policy = context_.cluster.policy;
   return peer.in_all_remote_stores &&
          std::ranges::all_of(peer.stores, [&](const ledger::ReadableStore& shared) {
            const auto names = Described(peer, *shared.store, "archive/live", since);
@@ -134,7 +135,7 @@ bool WorkSharing::KeepsUp(const Peer& peer, int64_t since, int64_t revision) con
            // One with long segments is current only by chance.
            const auto segment = Confirmed(peer, *shared.store, *newest);
            return segment.ok() && segment->last_seen.to - segment->first_seen.to <=
-                                      2 * context_.cluster.policy.segment_every;
+                                      (policy.segment_every + config::StandbyInterval(policy)) / 2;
          });
 }
 
@@ -149,24 +150,26 @@ base::Duration WorkSharing::Step(const ActiveTimeline& timeline) {
   awaited_revision_.reset();
   const int64_t since = std::exchange(checked_revision_, revision);
 
+  const base::Duration pause =
+      kSegmentsBetweenLooks * config::StandbyInterval(context_.cluster.policy);
   // An idle cluster shows nothing of a peer.
   std::string followed;
   for (const Peer& peer : PeersOn(timeline.id())) {
     if (followed.empty() && since > 0 && since < revision && KeepsUp(peer, since, revision))
       followed = peer.place.writer;
   }
-  covered_until_ = followed.empty() ? base::Duration::min()
-                                    : context_.env.clock.Monotonic() + 2 * kLookAtPeersEvery;
-  if (std::exchange(followed_, followed) == followed) return kLookAtPeersEvery;
+  covered_until_ =
+      followed.empty() ? base::Duration::min() : context_.env.clock.Monotonic() + 2 * pause;
+  if (std::exchange(followed_, followed) == followed) return pause;
   if (followed.empty()) {
     LOG_INFO(
         "no other keeper is seen to keep the stores current: closing segments as the policy says",
         {"cluster", context_.cluster.name});
   } else {
-    LOG_INFO("another keeper keeps the stores current: closing segments every 5 s",
+    LOG_INFO("another keeper keeps the stores current: closing segments less often",
              {"cluster", context_.cluster.name}, {"writer", followed});
   }
-  return kLookAtPeersEvery;
+  return pause;
 }
 
 std::optional<catalog::Object> WorkSharing::FreshSnapshotOf(const Peer& peer) const {

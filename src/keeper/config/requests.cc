@@ -4,9 +4,15 @@
 
 namespace config {
 
+Duration StandbyInterval(const Policy& policy) {
+  if (!policy.archive() || policy.segment_every > std::chrono::seconds(10))
+    return policy.segment_every;
+  return std::max(kLongSegmentInterval, 2 * policy.segment_every);
+}
+
 MonthlyRequests RequestsOfKeeper(const Policy& policy, bool first) {
   using std::chrono::minutes;
-  using std::chrono::seconds;
+
   MonthlyRequests month;
   const auto add = [&](Duration every, double writes, double reads) {
     const double times = std::chrono::duration<double>(std::chrono::days(30)) / every;
@@ -16,14 +22,14 @@ MonthlyRequests RequestsOfKeeper(const Policy& policy, bool first) {
   add(minutes(1), 2, 3);  // the log and its head
   add(policy.full_every, 8, 6);
   // Reading the catalog for the verdict, roll-ups and retention.
-  add(minutes(10), policy.archive() ? 50 : 15, 300);
+  add(minutes(10), policy.archive() ? 35 : 15, policy.archive() ? 300 : 50);
   if (!policy.archive()) return month;
 
-  const Duration segment_every =
-      first ? policy.segment_every : std::max(policy.segment_every, kLongSegmentInterval);
-  add(segment_every, 2, 1);  // itself, its manifest, and reading it for a roll-up
-  // The first keeper's log, or the others' looks at it.
-  if (policy.segment_every < kLongSegmentInterval) add(seconds(16), 1, 3);
+  const Duration segment_every = first ? policy.segment_every : StandbyInterval(policy);
+  add(segment_every, 2, 1);              // itself, its manifest, and reading it for a roll-up
+  add(40 * segment_every, 1, 1);         // a chunk of the log
+  add(60 * policy.segment_every, 2, 8);  // the first keeper's segments in each listing and reading
+  if (!first) add(3 * segment_every, 1, 2);  // a look at that keeper
   return month;
 }
 

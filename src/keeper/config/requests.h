@@ -5,8 +5,12 @@
 
 namespace config {
 
-// No segment is kept open for longer than this, unless the policy says so.
+// A backlog keeps no segment open for longer than this.
 inline constexpr Duration kLongSegmentInterval = std::chrono::seconds(5);
+
+// Between the segments of a keeper while another keeps the bucket current. It stays within the RPO
+// that counts as protected. Longer intervals than `production`'s cost too little to be stretched.
+Duration StandbyInterval(const Policy& policy);
 
 struct MonthlyRequests {
   double writes = 0;  // PUT and LIST, which services price alike

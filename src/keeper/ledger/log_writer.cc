@@ -25,6 +25,8 @@ namespace ledger {
 namespace {
 
 constexpr MergeRules kMergeRules{.bytes_max = kShippedChunkBytes};
+// Each load of the catalog pays for each chunk there.
+constexpr MergeRules kRemoteMergeRules{.fan = 8, .bytes_max = kShippedChunkBytes};
 constexpr int kMergesAtOnce = 256;
 constexpr base::StatusMark kDiverged{"engram-keeper/diverged"};
 
@@ -304,7 +306,8 @@ struct LogWriter::State {
     RETURN_IF_ERROR(DeleteCovered(chunks, store, pruning, deadline));
     // What is planned next takes what was made for what it holds.
     for (int made = 0; made < kMergesAtOnce; ++made) {
-      const std::optional<SeqRange> merge = NextMerge(chunks, kMergeRules);
+      const std::optional<SeqRange> merge =
+          NextMerge(chunks, store.traits().remote ? kRemoteMergeRules : kMergeRules);
       if (!merge.has_value()) break;
       ASSIGN_OR_RETURN(const std::string bytes, ChunkBytes(*merge));
       const std::string name = ChunkName(place, *merge);
