@@ -21,7 +21,8 @@ from test_recover_evidence import backed_up, edit
 
 LEASE = "/registry/leases/kube-node-lease/worker"
 ENCRYPTION = "/etc/kubernetes/encryption.json"
-ENCRYPTED = {"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [{"name": "k", "secret": "a" * 32}]}}]}]}
+ENCRYPTED = {"kind": "EncryptionConfiguration",
+             "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [{"name": "k", "secret": "a" * 32}]}}]}]}
 
 
 @pytest.fixture
