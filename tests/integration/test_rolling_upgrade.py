@@ -37,9 +37,10 @@ class Client:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("leader_first", [True, False])
-def test_a_rolling_upgrade_and_back_fails_no_write(leader_first, cluster):
-    previous = release_program("e091f35", "engram")
-    nodes = cluster.start_new(3, programs=[previous] * 3, args=ARGS).nodes
+@pytest.mark.parametrize(("release", "flags"), [("e091f35", []), ("4f92a9c7", ["--engram-autopilot"])])
+def test_a_rolling_upgrade_and_back_fails_no_write(release, flags, leader_first, cluster):
+    previous = release_program(release, "engram")
+    nodes = cluster.start_new(3, programs=[previous] * 3, args=[*ARGS, *flags]).nodes
     lease = nodes[0].ok("/v3/lease/grant", {"TTL": 30})["ID"]
     clients = {node: Client(node, lease) for node in nodes}
     done = threading.Event()
