@@ -457,7 +457,7 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
          "start its members, or run",
          {Remedy::kRecover}});
   } else if (!evidence.cluster->quorum) {
-    risks.push_back({RiskKind::kNoQuorum,
+    risks.push_back({RiskKind::kQuorumLost,
                      "the cluster has no quorum",
                      "start its members, or run",
                      {Remedy::kRecover}});

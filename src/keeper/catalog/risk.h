@@ -14,7 +14,7 @@ enum class RiskKind {
   kClusterSplit,
   kClusterUnknown,
   kClusterSilent,
-  kNoQuorum,
+  kQuorumLost,
   kNoRestorePoint,
   kRestorePointOverdue,
   kRecordInFuture,
