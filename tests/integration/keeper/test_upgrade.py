@@ -1,4 +1,4 @@
-"""A rolling upgrade: the keeper of the last release and this one share a store, and take over each other's state directories."""
+"""A rolling upgrade: the keeper of an earlier release and this one share a store, and take over each other's state directories."""
 import contextlib
 import json
 import shutil
@@ -13,8 +13,8 @@ ONE_SNAPSHOT = "retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthl
 class Upgrade:
     """Two hosts that trust each other, and what the cluster held after each change."""
 
-    def __init__(self, member, first, second, store, monkeypatch):
-        self.programs = {"old": release_program("e091f35", "engram-keeper"), "new": rig.KEEPER}
+    def __init__(self, release, member, first, second, store, monkeypatch):
+        self.programs = {"old": release_program(release, "engram-keeper"), "new": rig.KEEPER}
         self.monkeypatch, self.client, self.hosts = monkeypatch, rig.Client(member.url.removeprefix("http://")), (first, second)
         self.states = {}
         recipients = first.recipients + second.recipients
@@ -49,9 +49,9 @@ class Upgrade:
                     shutil.rmtree(folder)
 
 
-@pytest.fixture
-def upgrade(member, new_keeper, store, monkeypatch):
-    return Upgrade(member, new_keeper([member], stores=0), new_keeper([member], stores=0), store, monkeypatch)
+@pytest.fixture(params=["e091f35", "4f92a9c7"])
+def upgrade(request, member, new_keeper, store, monkeypatch):
+    return Upgrade(request.param, member, new_keeper([member], stores=0), new_keeper([member], stores=0), store, monkeypatch)
 
 
 def test_daemons_of_both_releases_share_a_store_and_change_places(upgrade):
