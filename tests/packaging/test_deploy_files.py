@@ -136,3 +136,9 @@ def test_alerts_come_before_a_refusal_or_a_full_disk_under_any_job(promtool, tmp
 def test_needrestart_leaves_only_the_server_alone():
     script = (ROOT / "packaging/debian/needrestart.conf").read_text() + "($rule, $restart) = %{$nrconf{override_rc}}; print $restart, grep /$rule/, @ARGV"
     assert run("perl", "-e", script, "engram.service", "engram-keeper.service") == "0engram.service"
+
+
+def test_the_unit_waits_for_the_mount_of_etcd_but_does_not_depend_on_it():
+    unit = (DEPLOY / "systemd/engram.service").read_text()
+    assert re.findall(r"^RequiresMountsFor=(.*)", unit, re.M) == ["/var/lib/engram"]
+    assert "\nAfter=var-lib-etcd.mount\n" in unit
