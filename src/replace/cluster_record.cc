@@ -1,6 +1,8 @@
 #include "replace/cluster_record.h"
 
+#include <filesystem>
 #include <sstream>
+#include <system_error>
 
 #include "base/bytes.h"
 #include "base/crc32c.h"
@@ -22,7 +24,10 @@ absl::StatusOr<std::string> ReadRecordFile(const member::MemberOptions& options)
   ASSIGN_OR_RETURN(const base::FileInfo info, options.files->Stat(options.cluster_record));
   if (info.is_directory || info.size_bytes > kRecordBytesMax)
     return absl::FailedPreconditionError("it is a directory, or larger than 1 MiB");
-  if (info.size_bytes == 0) return "";  // to open a pipe would block
+  if (std::error_code unknown; std::filesystem::is_other(options.cluster_record, unknown))
+    return absl::FailedPreconditionError("it is a device, a pipe or a socket");
+  // A record is written atomically, so an empty file is somebody's placeholder.
+  if (info.size_bytes == 0) return absl::NotFoundError("it is empty");
   return base::ReadFile(*options.files, options.cluster_record);
 }
 

@@ -225,7 +225,7 @@ TEST(ClusterRecordTest, DecidesWhetherAnIsolatedEmptyMemberFounds) {
   const std::map<std::string, bool> founds = {
       {std::string(kGoldenRecord), false},
       {std::string(kGoldenRecord.substr(0, 40)), false},
-      {"", false},
+      {"", true},
       {EncodeClusterRecord(RecordWith("m1", kCluster + 1, 3)), false},
       {EncodeClusterRecord(RecordWith("m1", kCluster, 1)), true},
       {EncodeClusterRecord(RecordWith("another", kCluster, 3)), true}};

@@ -1,4 +1,5 @@
 """A cluster is founded once, and flags that contradict its membership are reported."""
+import os
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -71,6 +72,28 @@ def test_a_record_that_cannot_be_written_is_only_an_alert(member: Node, tmp_path
     member.stop()
     member.args = [f"--engram-cluster-record={member.data_dir}/record"]
     assert member.start(wait=False).process.wait(60) == 1 and member.says("outside the data directory")
+
+
+def test_an_empty_file_becomes_the_record_but_a_pipe_does_not(cluster: Cluster) -> None:
+    node, record = recorded(cluster, "m1")
+    record.touch()
+    cluster.start_new()
+    assert record.read_text().startswith("engram-cluster-record")
+    node.stop()
+    record.unlink()
+    os.mkfifo(record)
+    assert b"engram_cluster_record_failing 1" in node.start().http("GET", "/metrics")[2] and record.is_fifo()
+
+
+@pytest.mark.parametrize("override", ["", "engram-autopilot: false"])
+def test_the_variables_of_the_unit_apply_beside_a_configuration_file(member: Node, tmp_path: Path, override: str) -> None:
+    member.stop()
+    config, record = tmp_path / "config.yaml", tmp_path / "record"
+    config.write_text("".join(flag[2:].replace("=", ": ", 1) + "\n" for flag in member.command()[1:]) + override)
+    member.args = [f"--config-file={config}"]
+    member.env = {**os.environ, "ETCD_ENGRAM_AUTOPILOT": "true", "ETCD_ENGRAM_CLUSTER_RECORD": str(record), "ETCD_NAME": "ignored"}
+    assert (b"engram_autopilot" in member.start().http("GET", "/metrics")[2]) == (not override)
+    assert record.exists()
 
 
 def test_a_bundle_omits_the_record(new_member: Callable[..., Node], new_keeper: Callable[..., Any], tmp_path: Path) -> None:

@@ -618,7 +618,8 @@ std::string SynopsisText(std::string_view program) {
       "  {0} --version\n    Show the version.\n\n"
       "  {0} -h | --help\n    Show all flags.\n\n"
       "  {0} --config-file\n    Path to a configuration file; other flags and environment "
-      "variables are ignored then.\n",
+      "variables are ignored then,\n"
+      "    except ETCD_ENGRAM_AUTOPILOT and ETCD_ENGRAM_CLUSTER_RECORD.\n",
       program);
 }
 

@@ -145,7 +145,13 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
       return kExitFailure;
     }
     if (!loaded.ok()) return refuse(loaded);
-  } else if (const absl::Status applied = ApplyEnvironment(environment, &config); !applied.ok()) {
+    // The shipped files set these two. They apply unless the file has their keys.
+    std::erase_if(environment, [](const std::string& entry) {
+      return !entry.starts_with("ETCD_ENGRAM_AUTOPILOT=") &&
+             !entry.starts_with("ETCD_ENGRAM_CLUSTER_RECORD=");
+    });
+  }
+  if (const absl::Status applied = ApplyEnvironment(environment, &config); !applied.ok()) {
     return applied.message().empty() ? kExitFailure : refuse(applied);
   }
   absl::Status valid = ValidateLogging(config);
