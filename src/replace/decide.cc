@@ -80,7 +80,7 @@ Decision StayOut(const Self& self) {
       Step::kGiveUp,
       "its peer URL is not that of a member, and a member that was removed stays out. "
       "To bring it back, run 'engramctl member add'. If all members have lost their data, "
-      "restore a backup{}",
+      "empty the data directory and restore a backup{}",
       HowToFound(self));
 }
 
@@ -107,7 +107,7 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   if (!history && !HowToFound(self).empty()) {
     return Because(Step::kWait,
                    "no other member responds with the cluster's data. Start them, check the "
-                   "network, or restore a backup{}",
+                   "network, or stop it, empty its data directory and restore a backup{}",
                    HowToFound(self));
   }
   if (seen.views.empty()) {
@@ -127,7 +127,8 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
       Step::kWait,
       "the other members have no quorum, or their client URLs cannot be used ({}). "
       "Start those that are down. If a majority has lost its data, run 'engram-keeper recover'; "
-      "or stop all members, and restore a backup or start a survivor with --force-new-cluster",
+      "or stop all members, and start a survivor with --force-new-cluster, or empty each data "
+      "directory (keep a copy) and restore a backup",
       base::Message(error));
 }
 
