@@ -194,7 +194,10 @@ absl::Status JudgeRestart(const MemberOptions& options, StoredLog& stored,
 // Returns the db that the member will run on.
 absl::StatusOr<DbFacts> Judge(const MemberOptions& options, const DbFacts& own_db,
                               peer::Transport& transport, Bootstrapped* b) {
-  if (!options.force_new_cluster) RETURN_IF_ERROR(CheckLogNotLost(options));
+  if (!options.force_new_cluster) {
+    RETURN_IF_ERROR(CheckLogNotLost(options));
+    RETURN_IF_ERROR(CheckNoOtherHistory(options));
+  }
   ASSIGN_OR_RETURN(const bool has_log, wal::HasLog(*options.files, b->paths.wal_dir));
   if (!has_log) {
     // A db that was in use is worth nothing without its log, and a new log would never reach it.
@@ -347,9 +350,11 @@ absl::Status FinishBootstrap(const MemberOptions& options, const Bootstrapped& b
         "the log ended in an incomplete record: cut {} bytes off {} at offset {}, kept {}",
         torn->cut_bytes, torn->path, torn->offset, torn->broken_path));
   }
-  if (!b.forced.has_value()) return absl::OkStatus();
-  RETURN_IF_ERROR(SaveForcedEntries(b, log));
-  return ForgetLostLog(options);
+  if (b.forced.has_value()) {
+    RETURN_IF_ERROR(SaveForcedEntries(b, log));
+    RETURN_IF_ERROR(ForgetLostLog(options));
+  }
+  return ForgetOtherHistory(options);  // only a new or forced log gets here with that marker
 }
 
 }  // namespace member

@@ -8,6 +8,7 @@
 #include "member/join.h"
 #include "member/peer_responses.h"
 #include "member/stored_log.h"
+#include "wal/scan.h"
 
 namespace member {
 namespace {
@@ -16,6 +17,11 @@ constexpr raft::Term kFirstLeaderTerm = 2;
 
 std::string MarkerPath(const MemberOptions& options) {
   return base::JoinPath(PathsOf(options).member_dir, "log-lost");
+}
+
+// It stays with the log, also in a --wal-dir.
+std::string HistoryMarkerPath(const MemberOptions& options) {
+  return base::JoinPath(PathsOf(options).wal_dir, "other-history");
 }
 
 }  // namespace
@@ -111,6 +117,34 @@ absl::Status ForgetLostLog(const MemberOptions& options) {
   if (absl::IsNotFound(removed)) return absl::OkStatus();
   RETURN_IF_ERROR(removed);
   return options.files->SyncDirectory(PathsOf(options).member_dir);
+}
+
+absl::Status RememberOtherHistory(const MemberOptions& options) {
+  return base::WriteFileAtomically(*options.files, HistoryMarkerPath(options),
+                                   "the cluster was restored or founded anew without this log\n",
+                                   0600);
+}
+
+absl::Status CheckNoOtherHistory(const MemberOptions& options) {
+  const std::string marker = HistoryMarkerPath(options);
+  if (!base::Exists(*options.files, marker)) return absl::OkStatus();
+  const DataPaths paths = PathsOf(options);
+  ASSIGN_OR_RETURN(const bool has_log, wal::HasLog(*options.files, paths.wal_dir));
+  if (!has_log) return absl::OkStatus();
+  return base::MakeStatus(
+      absl::StatusCode::kFailedPrecondition,
+      "the other members were restored or founded anew without it, so its files may hold writes "
+      "that they lack. To join them, stop it, move the whole directory {}{} away, and start it "
+      "with --initial-cluster-state=existing. To keep its data instead, stop the others and start "
+      "it with --force-new-cluster. If they have their old data again, delete {}",
+      paths.member_dir, options.wal_dir.empty() ? "" : " and the files of --wal-dir", marker);
+}
+
+absl::Status ForgetOtherHistory(const MemberOptions& options) {
+  const std::string marker = HistoryMarkerPath(options);
+  if (!base::Exists(*options.files, marker)) return absl::OkStatus();
+  RETURN_IF_ERROR(options.files->Remove(marker));
+  return options.files->SyncDirectory(PathsOf(options).wal_dir);
 }
 
 }  // namespace member

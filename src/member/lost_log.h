@@ -61,4 +61,10 @@ absl::Status RememberLostLog(const MemberOptions& options, const absl::Status& e
 absl::Status CheckLogNotLost(const MemberOptions& options);
 absl::Status ForgetLostLog(const MemberOptions& options);
 
+// The opposite case: the cluster has lost the history that this member's log belongs to.
+absl::Status RememberOtherHistory(const MemberOptions& options);
+// FailedPrecondition after RememberOtherHistory, while that log is there.
+absl::Status CheckNoOtherHistory(const MemberOptions& options);
+absl::Status ForgetOtherHistory(const MemberOptions& options);
+
 }  // namespace member

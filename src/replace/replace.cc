@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "member/lost_log.h"
 #include "member/member.h"
 #include "member/stored_log.h"
 #include "replace/cluster_record.h"
@@ -359,10 +360,10 @@ absl::Status CheckSameHistory(const member::MemberOptions& options, Others& othe
       // Without a quorum, they may only be behind.
       const absl::StatusOr<Quorum> quorum = others.AskQuorum(url);
       if (!quorum.ok() || !has_forgotten(quorum->cluster)) continue;
-      return absl::FailedPreconditionError(
-          "the other members were restored or founded anew without it, so its files may hold "
-          "writes that they lack. Save its db. To join them, move the files away and start it with "
-          "--initial-cluster-state=existing");
+      // A later start may be unable to tell.
+      RETURN_IF_ERROR(base::Annotate(member::RememberOtherHistory(options),
+                                     "keep it stopped: the others have another history"));
+      return member::CheckNoOtherHistory(options);
     }
   }
   return absl::OkStatus();
@@ -424,6 +425,7 @@ absl::Status AwaitVote(const member::MemberOptions& options, uint64_t id, Others
 absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& others,
                                        member::MemberOptions* options,
                                        std::optional<base::Duration> patience) {
+  RETURN_IF_ERROR(member::CheckNoOtherHistory(*options));
   std::set<std::string> urls;
   const std::optional<OwnData> data = InspectOwnData(*options, found, &urls);
   const absl::StatusOr<Journal> journal = ReadJournal(*options->files, options->data_dir);

@@ -121,7 +121,8 @@ def test_a_restore_without_flags_is_reported(member: Node, tmp_path: Path) -> No
     wait_for("one warning less", lambda: status(member).stdout.count("contradicts") == 1)
 
 
-def test_a_member_that_was_not_restored_with_the_others_does_not_undo_that(cluster: Cluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize("then", ["join", "keep its data"])
+def test_a_member_that_was_not_restored_with_the_others_does_not_undo_that(cluster: Cluster, tmp_path: Path, then: str) -> None:
     old, *restored = cluster.start_new(3, args=[*QUICK, AUTOPILOT]).nodes
     old.put("kept", "v")
     snapshot = save(old, tmp_path / "snapshot.db")
@@ -138,6 +139,18 @@ def test_a_member_that_was_not_restored_with_the_others_does_not_undo_that(clust
     assert old.start(wait=False).process.wait(60) == 1
     assert old.says("restored or founded anew without it") and old.db.read_bytes() == db
 
+    if then == "keep its data":
+        cluster.kill_all()
+        old.args = []
+        assert old.start(wait=False).process.wait(60) == 1 and old.says("move the whole directory")
+        old.args = ["--force-new-cluster"]
+        old.start().stop()
+        old.args = [AUTOPILOT]
+        assert "count" in old.start().get("undone")
+        return
+
+    old.db.unlink()
+    assert old.start(wait=False).process.wait(60) == 1 and old.says("move the whole directory")
     old.wipe()
     old.state = "existing"
     assert "count" in old.start().get("kept") and "count" not in old.get("undone")
