@@ -24,7 +24,12 @@ std::vector<Agreement> CompareDigests(const std::vector<std::optional<Digest>>& 
     return static_cast<size_t>(
         std::ranges::count_if(digests, [&](const auto& other) { return SameData(digest, other); }));
   };
-  const auto has_majority = [&](const auto& digest) { return 2 * holders(digest) > voters; };
+  const auto has_majority = [&](const auto& digest) {
+    const auto votes = std::ranges::count_if(digests, [&](const auto& other) {
+      return other && !other->disputed && SameData(digest, other);
+    });
+    return 2 * static_cast<size_t>(votes) > voters;
+  };
   std::vector<Agreement> agreements(digests.size(), Agreement::kUndisputed);
   for (size_t i = 0; i < digests.size(); ++i) {
     if (has_majority(digests[i])) continue;

@@ -15,6 +15,7 @@ struct Digest {
   int64_t revision = 0;
   int64_t compact_revision = 0;
   uint32_t hash = 0;
+  bool disputed = false;  // by its own report: it may be a copy of another, so it has no vote
 };
 
 enum class Agreement {

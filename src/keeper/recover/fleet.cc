@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "base/urls.h"
 #include "capture/cluster.h"
+#include "cluster/alarm_text.h"
 #include "proto/rpc.pb.h"
 #include "recover/equip.h"
 #include "recover/scripts.h"
@@ -89,9 +90,12 @@ absl::StatusOr<Digest> MemberClient::DigestAt(int64_t newest, int64_t usual) con
     if (now.ok() && now->header().revision() == revision) hashed = std::move(now);
   }
   RETURN_IF_ERROR(hashed.status());
+  ASSIGN_OR_RETURN(const auto status,
+                   client_->Call(client::kStatus, etcdserverpb::StatusRequest(), kMemberCall));
   return Digest{.revision = revision,
                 .compact_revision = std::max(int64_t{0}, hashed->compact_revision()),
-                .hash = hashed->hash()};
+                .hash = hashed->hash(),
+                .disputed = std::ranges::count(status.errors(), cluster::kDisputedError) > 0};
 }
 
 std::string MemberClient::WhyShutOut(const absl::Status& failure) const {

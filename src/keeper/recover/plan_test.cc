@@ -152,6 +152,10 @@ TEST(CompareDigestsTest, OnlyAMajorityAtOneCompactionOutvotes) {
   EXPECT_THAT(CompareDigests({right, right, ahead}, 3), ElementsAre(kFine, kFine, kOut));
   EXPECT_THAT(CompareDigests({right, wrong, std::nullopt}, 3), ElementsAre(kOpen, kOpen, kAlone));
   EXPECT_THAT(CompareDigests({right, wrong, right}, 5), ElementsAre(kOpen, kOpen, kOpen));
+  const Digest copy{.hash = 2, .disputed = true};
+  EXPECT_THAT(CompareDigests({right, copy, copy}, 3), ElementsAre(kOpen, kOpen, kOpen));
+  EXPECT_THAT(CompareDigests({right, wrong, copy}, 3), ElementsAre(kOpen, kOpen, kOpen));
+  EXPECT_THAT(CompareDigests({right, right, copy}, 3), ElementsAre(kFine, kFine, kOut));
 }
 
 TEST_F(DecideTest, AMajorityThatHasItsDataIsNeverRestoredUnasked) {
