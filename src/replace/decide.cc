@@ -196,6 +196,11 @@ std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen,
                    "the cluster has a CORRUPT alarm, so it might send wrong data. See 'engramctl "
                    "alarm list'");
   }
+  if (seen.quorum->disputed) {
+    return Because(Step::kWait,
+                   "the cluster's data is disputed, so it might send wrong data. See 'engramctl "
+                   "cluster status'. If only this member differed, restart the others one by one");
+  }
   return CheckDiskRoom(self, seen.quorum->db_bytes);
 }
 

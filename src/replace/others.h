@@ -38,6 +38,7 @@ struct Quorum {
   uint64_t commit_index = 0;
   uint64_t term = 0;
   std::set<uint64_t> future_voters;  // the learners that have a promotion lease
+  bool disputed = false;             // the member at client_url reports that
 };
 
 // A lease without keys has this id while learner `member_id` replaces a voter. Unlike the journal,

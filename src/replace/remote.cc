@@ -83,6 +83,7 @@ class Remote final : public Others {
                   .commit_index = status.raftindex(),
                   .term = status.raftterm()};
     for (const std::string& error : status.errors()) {
+      if (error == cluster::kDisputedError) quorum.disputed = true;
       const auto alarm = cluster::AlarmInError(error);
       if (alarm.has_value() && alarm->is_corrupt()) quorum.corrupt.insert(alarm->member_id);
     }
