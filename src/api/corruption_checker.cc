@@ -298,11 +298,12 @@ absl::Status CorruptionChecker::CheckAgainstWal(bool disputed) {
   }
   const std::optional<member::ChangedRecord>& changed = *found;
   if (!changed.has_value() || !(changed->certain || disputed)) return absl::OkStatus();
-  return WrongDbError(
+  const absl::Status wrong = WrongDbError(
       "{} found data inconsistency with {}its own WAL, which has another value "
       "for revision {} than its db: {}",
       base::IdToHex(member_.id()), disputed ? "peers and with " : "", changed->revision,
       kCorruptionAdvice);
+  return changed->certain ? member::kDbContradictsWal.On(wrong) : wrong;
 }
 
 void CorruptionChecker::ConfirmDb() {
@@ -460,7 +461,7 @@ bool CorruptionChecker::JudgeOwnData() {
 void CorruptionChecker::NoteDispute(const HashRound& round) {
   const Dispute before = std::exchange(dispute_, DisputeAfter(dispute_, round));
   if (dispute_ == before) return;
-  member_.trust().set_disputed(dispute_.own);
+  member_.trust().SetDisputedBy(dispute_.own ? dispute_.peers : std::set<uint64_t>());
   ExportDisputed(member_.id(), dispute_.own);
   for (const uint64_t id : before.peers) ExportDisputed(id, dispute_.peers.contains(id));
   for (const uint64_t id : dispute_.peers) ExportDisputed(id, true);

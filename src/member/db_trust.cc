@@ -1,22 +1,82 @@
 #include "member/db_trust.h"
 
+#include <string>
+
+#include "base/bytes.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "member/stored_log.h"
+
 namespace member {
+namespace {
+
+std::string CopyMarkerPath(const MemberOptions& options) {
+  return base::JoinPath(PathsOf(options).member_dir, "db-copy-of");
+}
+
+DbStanding StandingAtStart(const MemberOptions& options) {
+  const std::string path = CopyMarkerPath(options);
+  DbStanding standing{.unconfirmed = options.checks_db_at_start};
+  if (!options.confirms_db_copies || !base::Exists(*options.files, path)) return standing;
+  const absl::StatusOr<std::string> text = base::ReadFile(*options.files, path);
+  if (text.ok() && base::ParseHexId(*text, &standing.copy_of)) return standing;
+  LOG_WARN("cannot tell which member this db was copied from; it counts as this member's own",
+           {"path", path},
+           {"error", text.ok() ? absl::DataLossError("it holds no member id") : text.status()});
+  return {.unconfirmed = true};
+}
+
+}  // namespace
+
+absl::Status RememberDbCopy(const MemberOptions& options, raft::NodeId source) {
+  return base::WriteFileAtomically(*options.files, CopyMarkerPath(options), base::IdToHex(source),
+                                   0600);
+}
+
+// Not synced: a file that returns after a crash only costs another confirmation.
+absl::Status ForgetDbCopy(const MemberOptions& options) {
+  const std::string path = CopyMarkerPath(options);
+  return base::Exists(*options.files, path) ? options.files->Remove(path) : absl::OkStatus();
+}
 
 DbTrust::DbTrust(const MemberOptions& options)
     : options_(options),
       verified_(!options.checks_db_at_start),
-      standing_{.unconfirmed = options.checks_db_at_start} {}
+      standing_(StandingAtStart(options)) {}
+
+void DbTrust::SetDisputedBy(std::set<raft::NodeId> peers) {
+  const base::MutexLock lock(mutex_);
+  disputed_by_ = std::move(peers);
+}
+
+bool DbTrust::disputed() const {
+  const base::MutexLock lock(mutex_);
+  return !disputed_by_.empty();
+}
+
+bool DbTrust::MayRepair(raft::NodeId peer) const {
+  const base::MutexLock lock(mutex_);
+  // A copy and its source would pass for a majority.
+  return disputed_by_.empty() ||
+         (disputed_by_ == std::set{peer} && standing_.copy_of == raft::kNoNode);
+}
 
 void DbTrust::Confirm(raft::Index applied_index) {
   const base::MutexLock lock(mutex_);
-  if (applied_index >= copied_index_) standing_ = {};
+  if (applied_index < copied_index_) return;
+  standing_ = {};
+  if (const absl::Status forgotten = ForgetDbCopy(options_); !forgotten.ok())
+    LOG_WARN("this db will count as a copy again after a restart", {"error", forgotten});
 }
 
-void DbTrust::OnCopyReceived(raft::NodeId from, raft::Index index) {
-  if (!options_.confirms_db_copies) return;
-  const base::MutexLock lock(mutex_);
-  standing_.copy_of = from;
-  copied_index_ = index;
+absl::Status DbTrust::OnCopyReceived(raft::NodeId from, raft::Index index) {
+  if (!options_.confirms_db_copies) return absl::OkStatus();
+  {
+    const base::MutexLock lock(mutex_);
+    standing_.copy_of = from;
+    copied_index_ = index;  // from here on, Confirm leaves the file alone
+  }
+  return RememberDbCopy(options_, from);
 }
 
 DbStanding DbTrust::standing() const {

@@ -4,9 +4,11 @@
 #include <atomic>
 #include <cstdint>
 #include <map>
+#include <set>
 #include <utility>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "base/clock.h"
 #include "base/mutex.h"
 #include "member/options.h"
@@ -29,6 +31,10 @@ struct RestorePoint {
   std::vector<raft::NodeId> peers;  // those that were to be restored from the same snapshot
 };
 
+// Keep DbStanding::copy_of across restarts. The first is called before the copy is installed.
+absl::Status RememberDbCopy(const MemberOptions& options, raft::NodeId source);
+absl::Status ForgetDbCopy(const MemberOptions& options);
+
 class DbTrust {
  public:
   explicit DbTrust(const MemberOptions& options);
@@ -39,16 +45,18 @@ class DbTrust {
   // The scrub has found a damaged page, whose next reader would end the member.
   void set_damaged(bool damaged) { damaged_ = damaged; }
   bool damaged() const { return damaged_; }
-  // A peer has other data, and no majority tells which is right.
-  void set_disputed(bool disputed) { disputed_ = disputed; }
-  bool disputed() const { return disputed_; }
+  // These peers have other data, and no majority tells which is right.
+  void SetDisputedBy(std::set<raft::NodeId> peers);
+  bool disputed() const;
+  // A peer that asks for a repair has given up its side of a dispute.
+  bool MayRepair(raft::NodeId peer) const;
   // A majority has the data that this member had at `applied_index` or later.
   void Confirm(raft::Index applied_index);
   // Before the db of a snapshot at `index` is installed.
-  void OnCopyReceived(raft::NodeId from, raft::Index index);
+  absl::Status OnCopyReceived(raft::NodeId from, raft::Index index);
   DbStanding standing() const;
 
-  // Raft wants to send `to` a snapshot, and this member may not send its db.
+  // `to` needs a raft snapshot or a repair, and this member may not send its db.
   void OnSnapshotWithheld(raft::NodeId to);
   // Whether that has happened within the last request timeout.
   bool IsAwaitedBy(raft::NodeId id) const;
@@ -62,9 +70,9 @@ class DbTrust {
   RestorePoint restore_point_;
   std::atomic<bool> verified_;
   std::atomic<bool> damaged_ = false;
-  std::atomic<bool> disputed_ = false;
   mutable base::Mutex mutex_;
   DbStanding standing_ ABSL_GUARDED_BY(mutex_);
+  std::set<raft::NodeId> disputed_by_ ABSL_GUARDED_BY(mutex_);
   raft::Index copied_index_ ABSL_GUARDED_BY(mutex_) = 0;
   std::map<raft::NodeId, base::Duration> withheld_at_ ABSL_GUARDED_BY(mutex_);
 };

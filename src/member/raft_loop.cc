@@ -294,7 +294,10 @@ void RaftLoop::Dispatch(raft::Ready ready) {
   // A request for votes speaks of a term and a log that a restart must not take back: the response
   // may reach the next process. It goes first, or a granted pre-vote would bring on a rival.
   append.responses.insert(append.responses.begin(), votes.begin(), votes.end());
-  if (ready.snapshot != nullptr) SaveSnapshot(ready.snapshot, ready.hard_state);
+  if (ready.snapshot != nullptr) {
+    SaveSnapshot(ready.snapshot, ready.hard_state);
+    if (failed()) return;
+  }
   if (append.must_sync || !append.state.empty() || !append.responses.empty())
     parts_.writer.Append(std::move(append));
 
@@ -309,7 +312,8 @@ void RaftLoop::Dispatch(raft::Ready ready) {
 void RaftLoop::SaveSnapshot(const raft::SnapshotPtr& snapshot, const raft::HardState& state) {
   const raft::Index index = snapshot->metadata.index;
   restored_index_ = index;
-  parts_.trust.OnCopyReceived(node_->lead(), index);
+  if (const absl::Status noted = parts_.trust.OnCopyReceived(node_->lead(), index); !noted.ok())
+    return parts_.on_fatal(noted);
   parts_.snapshotter.SaveReceived(snapshot, state, [this, index, term = snapshot->metadata.term] {
     parts_.apply.PushSnapshot(index, term, parts_.snapshotter.ReceivedDbPath(index));
   });

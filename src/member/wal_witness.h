@@ -8,6 +8,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/files.h"
+#include "base/status_mark.h"
 #include "mvcc/backend.h"
 
 namespace member {
@@ -19,6 +20,9 @@ struct ChangedRecord {
   // wrong.
   bool certain = false;
 };
+
+// On an error that reports a certain finding.
+inline constexpr base::StatusMark kDbContradictsWal{"engram/db-contradicts-wal"};
 
 // Returns a record that is not what the WAL's put of it has written. Nothing if there is none among
 // those that the WAL still covers.

@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "member/bootstrap.h"
 #include "member/db_damage.h"
+#include "member/db_trust.h"
 #include "repair/own_log.h"
 #include "repair/peers.h"
 #include "snapshot/inspect.h"
@@ -68,6 +69,7 @@ class Repair {
         log_(std::move(log)),
         peers_(options.connect(log_.identity())),
         launch_(options.calls),
+        is_lost_(is_damaged_ || options.db_contradicts_wal),
         urls_(log_.peer_urls()) {
     for (const auto& entry : member.initial_cluster)
       urls_.insert(entry.second.begin(), entry.second.end());
@@ -106,7 +108,7 @@ class Repair {
   // beside an old copy of its WAL. The member would then have forgotten votes and acknowledged
   // entries.
   absl::Status CheckLogIsCurrent(const Candidate& good) const {
-    if (is_lost_) return absl::OkStatus();  // its index may be wrong
+    if (is_damaged_) return absl::OkStatus();  // its index may be wrong
     const auto opened =
         snapshot::OpenChecked(*member_.files, *member_.clock, paths_.db, kReadOptions);
     if (absl::IsDataLoss(opened.status()) || absl::IsNotFound(opened.status()))
@@ -135,7 +137,9 @@ class Repair {
     if (OwnDbIsBlank()) RETURN_IF_ERROR(member_.files->Remove(paths_.db));
     const std::string old_db =
         base::Exists(*member_.files, paths_.db) ? ReplacedDbPath(*member_.files, paths_) : "none";
+    if (good.copy_of != 0) RETURN_IF_ERROR(member::RememberDbCopy(member_, good.copy_of));
     RETURN_IF_ERROR(log_.Install(good.db));
+    if (good.copy_of == 0) RETURN_IF_ERROR(member::ForgetDbCopy(member_));
     LOG_WARN(good.copy_of == 0
                  ? "replaced the db with one that a majority of the voters confirmed"
                  : "replaced the db with a voter's, which no majority has confirmed yet",
@@ -254,10 +258,11 @@ class Repair {
   OwnLog log_;
   const std::unique_ptr<Peers> peers_;
   const std::launch launch_;
-  // The own db cannot be the right one, so no majority has to outvote it. A crash in the middle of
-  // a repair leaves none.
-  const bool is_lost_ =
+  // A crash in the middle of a repair leaves no db.
+  const bool is_damaged_ =
       !base::Exists(*member_.files, paths_.db) || !member::FindDbDamage(member_).ok();
+  // The own db cannot be the right one, so no majority has to outvote it.
+  const bool is_lost_;
   std::set<std::string> urls_;  // where other members may be
 };
 

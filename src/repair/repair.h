@@ -20,6 +20,7 @@ struct Options {
   std::launch calls = std::launch::async;  // deferred in the simulator
   // No new attempt begins after this time.
   base::Duration patience = std::chrono::seconds(30);
+  bool db_contradicts_wal = false;  // for certain; see member/wal_witness.h
 };
 
 // Returns the member that the db is a mere copy of, or 0 if a majority has confirmed it. The error

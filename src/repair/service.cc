@@ -115,11 +115,14 @@ void Service::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
         return known;
       },
       [this, exchange, from](bool /*known*/) {
-        if (member_.trust().disputed())
+        if (!member_.trust().MayRepair(from))
           return RespondWithError(*exchange, 503, "its data is disputed");
         if (exchange->path() == kStatePath) return SendState(exchange);
-        if (const member::Fitness fitness = member_.status().fitness; !member::MaySendDb(fitness))
+        if (const member::Fitness fitness = member_.status().fitness; !member::MaySendDb(fitness)) {
+          // Otherwise the check at start waits for a quorum, which may need the caller.
+          member_.trust().OnSnapshotWithheld(from);
           return RespondWithError(*exchange, 503, member::FitnessText(fitness));
+        }
         LOG_INFO("sending the db to a member that is repairing itself",
                  {"remote-peer-id", base::IdToHex(from)},
                  {"remote-addr", exchange->connection().remote_address},

@@ -153,6 +153,19 @@ def test_a_damaged_member_heals_from_one_voter_and_completes_the_quorum(cluster:
     wait_for("the third member's word", lambda: victim.says("a majority has confirmed"))
 
 
+@SLOW
+def test_a_voter_that_has_restarted_without_a_quorum_repairs_a_damaged_member(cluster: Cluster) -> None:
+    donor, victim, _ = cluster.start_new(3, args=[*QUICK, "--engram-autopilot"]).nodes
+    fill(donor)
+    cluster.check_equal()
+    victim.stop()
+    cluster.kill_all()
+    flip_value(victim, "key-050")
+    donor.start(wait=False)
+    assert served(victim.start()) == DATA
+    donor.await_ready().put("goes", "on")
+
+
 def test_the_scrub_stops_no_member_that_the_quorum_needs(cluster: Cluster) -> None:
     fill(cluster.start_new(3, args=[*QUICK, SCRUB, "--engram-autopilot"]).leader())
     cluster.check_equal()

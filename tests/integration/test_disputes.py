@@ -1,5 +1,6 @@
 """Autopilot's hash checks stop only a member that a majority contradicts, and raise no alarm."""
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -17,11 +18,12 @@ def fill(cluster: Cluster) -> list[Node]:
     for i in range(10):
         cluster.nodes[0].put(f"k{i}", f"precious-{i}")
     cluster.check_equal()
+    # It is set only while all members run.
+    wait_for("the storage version", lambda: all(node.status().get("storageVersion") for node in cluster.nodes))
     return list(cluster.nodes)
 
 
 def change_while_it_runs(node: Node) -> None:
-    wait_for("the storage version", lambda: node.status().get("storageVersion"))
     node.ok("/v3/maintenance/hash")  # which commits the db
     replace_unnoticed(node.db, b"precious-3", b"precious-X")
 
@@ -96,3 +98,45 @@ def test_a_member_starts_beside_one_peer_that_differs(cluster: Cluster) -> None:
     right.args = CHECKS
     assert disputed(right.restart()) == {right.name, wrong.name}
     right.put("goes", "on")
+
+
+def start_dispute(cluster: Cluster) -> tuple[Node, Node, Node]:
+    """Returns the leader, which is wrong, the right member, and a stopped one that needs a raft snapshot."""
+    fill(cluster.start_new(3, args=[*CHECKS, "--snapshot-count=20", "--snapshot-catchup-entries=5"]))
+    wrong, (right, absent) = cluster.leader(), cluster.followers()
+    absent.stop()
+    change_while_it_runs(wrong)
+    for _ in range(150):
+        wrong.put("other", "v")
+    put_and_compact(wrong, "other")
+    for node in (right, wrong):
+        wait_for("the dispute", lambda node=node: node.status().get("errors") == ["engram: disputed"])
+    return wrong, right, absent
+
+
+@pytest.mark.slow
+def test_a_copy_of_a_disputed_db_gets_no_vote_by_a_restart(cluster: Cluster) -> None:
+    _, right, third = start_dispute(cluster)
+    assert third.start().get("k3")["kvs"][0]["value"] == b64("precious-X")
+    assert third.restart().status().get("errors") == ["engram: disputed"]
+    assert right.get("k3")["kvs"][0]["value"] == b64("precious-3") and not right.says("closing etcd server")
+
+
+@pytest.mark.slow
+def test_a_wiped_member_does_not_join_a_dispute(cluster: Cluster) -> None:
+    _, _, third = start_dispute(cluster)
+    third.wipe()
+    third.start(wait=False)
+    wait_for("its reason to wait", lambda: third.says("data is disputed"))
+    assert not third.db.exists()
+
+
+@pytest.mark.slow
+def test_a_member_that_its_wal_proves_wrong_is_repaired_by_its_opponent(cluster: Cluster) -> None:
+    wrong, right, third = start_dispute(cluster)
+    assert wrong.restart().get("k3")["kvs"][0]["value"] == b64("precious-3")
+    right.put("goes", "on")
+    marker = Path(wrong.data_dir, "member/db-copy-of")
+    assert marker.exists()
+    third.start()
+    wait_for("the confirmation", lambda: not marker.exists())

@@ -79,7 +79,6 @@ absl::Status Autopilot::Repair() {
       options_, {.connect = connect, .calls = std::launch::deferred, .patience = seconds(10)});
   machine_.OnRepair(copy_of.status());
   RETURN_IF_ERROR(copy_of.status());
-  db_copy_of_ = *copy_of;
   cluster_.world().Note(*copy_of == 0 ? Count::kRepairs : Count::kRepairsWithoutMajority);
   return absl::OkStatus();
 }
@@ -96,7 +95,6 @@ void Autopilot::Run() {
 
 void Autopilot::OnOpened(member::Member& member) {
   member_ = &member;
-  if (db_copy_of_ != 0) member.trust().OnCopyReceived(db_copy_of_, 0);
   pilot_ = std::make_unique<space::Pilot>(member, meter_, metrics_);
   fiber_ = std::make_unique<Fiber>(cluster_.world(), [this] {
     const absl::Status finished = Finish();

@@ -60,7 +60,6 @@ class Autopilot {
   std::optional<absl::StatusOr<replace::StartKind>> prepared_;
   member::Member* member_ = nullptr;
   bool serving_ = false;
-  uint64_t db_copy_of_ = 0;
   Duration next_tick_{};
   replace::ClusterRecord recorded_;
   base::Metrics metrics_;

@@ -18,6 +18,7 @@
 #include "ineffective_flags.h"
 #include "listeners.h"
 #include "member/db_damage.h"
+#include "member/wal_witness.h"
 #include "membership_watch.h"
 #include "net/held_bytes.h"
 #include "net/http_route.h"
@@ -135,7 +136,7 @@ absl::Status AwaitRoomFromCompactions(member::Member& member, const net::Interru
 }
 
 absl::StatusOr<uint64_t> RepairDb(const Config& config, const TlsServers& tls,
-                                  const member::MemberOptions& member,
+                                  const member::MemberOptions& member, const absl::Status& cause,
                                   const net::Interrupt& interrupt) {
   repair::Voucher voucher;
   net::LoopPool loop(1, "peer");
@@ -145,7 +146,8 @@ absl::StatusOr<uint64_t> RepairDb(const Config& config, const TlsServers& tls,
   const auto connect = [&](const wal::Metadata& own) {
     return repair::NewHttpPeers(own, voucher.token(), PeerClientOptions(config), interrupt);
   };
-  return repair::ReplaceDb(member, {.connect = connect});
+  return repair::ReplaceDb(
+      member, {.connect = connect, .db_contradicts_wal = member::kDbContradictsWal.IsOn(cause)});
 }
 
 }  // namespace
@@ -253,9 +255,8 @@ absl::Status Server::Repair(const absl::Status& cause) {
     if (interrupted_.WaitFor(pause)) return absl::CancelledError("interrupted");
   }
   const absl::StatusOr<uint64_t> replaced =
-      RepairDb(config_, parts_->tls, *parts_->member_options, interrupted_);
+      RepairDb(config_, parts_->tls, *parts_->member_options, cause, interrupted_);
   repairs_.Note(clock, replaced.ok());
-  db_copy_of_ = replaced.value_or(0);
   if (replaced.ok()) return absl::OkStatus();
   return base::MakeStatus(cause.code(), "automatic repair failed: {}. It was needed because: {}",
                           base::Message(replaced.status()), base::Message(cause));
@@ -332,7 +333,6 @@ absl::Status Server::Start() {
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
   if (config_.autopilot) p.member_options->usage_meter = &p.usage_meter;
   RETURN_IF_ERROR(OpenMember());
-  if (db_copy_of_ != 0) p.member->trust().OnCopyReceived(std::exchange(db_copy_of_, 0), 0);
   // It may lead from now on, but serves no client until it has been defragmented and checked.
   p.member->lessor().HoldAll();
   ASSIGN_OR_RETURN(p.data_watch, WatchDataFiles(member::PathsOf(*p.member_options), p.member->wal(),

@@ -56,7 +56,6 @@ class Server {
   replace::Supervisor supervisor_;
   const std::unique_ptr<DamageRecord> damage_;
   repair::History repairs_;
-  uint64_t db_copy_of_ = 0;  // from a repair, for the next start
   std::unique_ptr<Parts> parts_;
 };
 
