@@ -9,6 +9,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "base/clock.h"
 
@@ -23,12 +24,14 @@ class Lane {
   struct Entry {
     Item item;
     uint64_t bytes = 0;
+    uint64_t place = 0;         // in the order of uploads while the store works
+    bool failed_first = false;  // its failure has once ended a run of successes
   };
 
   Lane(size_t width, base::Duration retry_min, base::Duration retry_max)
       : width_(width), retry_min_(retry_min), retry_max_(retry_max) {}
 
-  void Add(Item item, uint64_t bytes) { entries_.push_back({std::move(item), bytes}); }
+  void Add(Item item, uint64_t bytes) { entries_.push_back({std::move(item), bytes, ++places_}); }
 
   // Whether it was waiting. An upload of it that has started still needs Finish().
   bool Remove(const Item& item) {
@@ -54,7 +57,11 @@ class Lane {
   // Of a started item. Returns how long to pause before Finish().
   base::Duration Fail(const Item& item, std::string error) {
     // What fails for a reason of its own must not hold up what stands behind it.
-    if (Remove(item)) Add(item, started_.at(item));
+    if (const auto entry = std::ranges::find(entries_, item, &Entry::item);
+        entry != entries_.end()) {
+      if (works_ && std::exchange(entry->failed_first, true)) entry->place = ++places_;
+      std::rotate(entry, entry + 1, entries_.end());
+    }
     if (!entries_.empty()) error_ = std::move(error);
     works_ = false;
     // Uploads that fail together count once.
@@ -63,6 +70,8 @@ class Lane {
   }
 
   void Succeed() {
+    // Nothing after the oldest missing segment can be restored.
+    if (!works_) std::ranges::sort(entries_, {}, &Entry::place);
     works_ = true;
     error_.clear();
     pause_ = {};
@@ -80,6 +89,7 @@ class Lane {
   const base::Duration retry_min_, retry_max_;
   std::deque<Entry> entries_;
   std::map<Item, uint64_t> started_;  // with their sizes
+  uint64_t places_ = 0;
   bool works_ = false;
   std::string error_;
   base::Duration pause_{0};

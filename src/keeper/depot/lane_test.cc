@@ -43,6 +43,25 @@ TEST_F(LaneTest, UploadsOverlapOnlyWhileTheStoreWorks) {
   EXPECT_EQ(lane_.error(), "down");
 }
 
+TEST_F(LaneTest, TheOldestGoFirstAfterAnOutage) {
+  for (int item = 1; item <= 3; ++item) {
+    EXPECT_THAT(StartAll(), testing::ElementsAre(item));
+    PauseAfterFailure(item);
+  }
+  Store(4);
+  EXPECT_THAT(StartAll(), testing::ElementsAre(1, 2, 3));
+}
+
+TEST_F(LaneTest, WhatAloneFailsLosesItsPlace) {
+  for (int other = 2; other <= 3; ++other) {
+    Store(other);
+    EXPECT_EQ(lane_.Start(), 1);
+    PauseAfterFailure(1);
+  }
+  Store(4);
+  EXPECT_THAT(StartAll(), testing::ElementsAre(5, 1));
+}
+
 TEST_F(LaneTest, ALargeObjectGoesAlone) {
   for (int item = 1; item <= 4; ++item) Store(item);
   lane_.Add(6, Lane<int>::kOverlapBytesMax);
