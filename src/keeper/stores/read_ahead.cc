@@ -6,6 +6,11 @@
 #include "base/status.h"
 
 namespace stores {
+namespace {
+
+constexpr uint64_t kSuccessesToWiden = 32;
+
+}  // namespace
 
 ReadAhead::ReadAhead(std::shared_ptr<Store> store, const base::Clock& clock)
     : Decorator(std::move(store)), clock_(clock), threads_max_(inner().traits().parallel_calls) {}
@@ -86,10 +91,13 @@ void ReadAhead::StartFrom(size_t first, base::Duration timeout) {
 void ReadAhead::Work() {
   std::unique_lock lock(mutex_);
   while (true) {
-    queued_.wait(lock, [&] { return stopping_ || !queue_.empty(); });
+    queued_.wait(lock, [&] { return stopping_ || (!queue_.empty() && running_ < width_); });
     if (stopping_) return;
-    Request& request = requests_[queue_.front()];
+    const size_t index = queue_.front();
+    Request& request = requests_[index];
     queue_.pop_front();
+    ++running_;
+    const bool alone = width_ == 1;
     // The requests share the link, so each gets the time for the bytes of all.
     const base::Duration transfer =
         Deadline::ForBytes(clock_, held_bytes_).at - Deadline::ForBytes(clock_, 0).at;
@@ -103,6 +111,20 @@ void ReadAhead::Work() {
                     Deadline::In(clock_, request.timeout + transfer, &stopping_));
 
     lock.lock();
+    --running_;
+    // A store that has responded may limit its rate, and then the requests use up each other's
+    // attempts.
+    if (absl::IsUnavailable(got) && !alone && (successes_ > 0 || width_ == 1)) {
+      width_ = 1;
+      successes_ = 0;
+      queue_.push_front(index);
+      std::ranges::sort(queue_);
+      continue;
+    }
+    if (got.ok() && ++successes_ % kSuccessesToWiden == 0 && width_ < threads_max_) {
+      ++width_;
+      queued_.notify_one();
+    }
     request.response = got.ok()
                            ? std::make_shared<const absl::StatusOr<std::string>>(std::move(bytes))
                            : std::make_shared<const absl::StatusOr<std::string>>(got);

@@ -74,6 +74,9 @@ class ReadAhead final : public Decorator {
   std::deque<size_t> queue_;                                          // started, and not sent yet
   std::deque<size_t> held_;                                           // started, oldest first
   uint64_t held_bytes_ = 0;
+  size_t running_ = 0;
+  size_t width_ = threads_max_;  // how many may run
+  uint64_t successes_ = 0;       // since `width_` was cut
   std::vector<std::thread> threads_;
 };
 

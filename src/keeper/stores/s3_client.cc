@@ -15,6 +15,13 @@ namespace {
 
 constexpr size_t kBodyBytesMax = size_t{8} << 20;  // a list of 1000 long keys is far below
 constexpr base::Duration kStallTimeout = std::chrono::minutes(1);  // whatever the deadline
+// A small request that hangs is better repeated on another connection. Once one has taken this
+// long, the store or the link may be slow, and requests get the long timeout for a while.
+constexpr base::Duration kShortStallTimeout = std::chrono::seconds(5);
+
+bool IsSmall(const S3Request& request) {
+  return request.query.empty() && request.bytes <= (uint64_t{1} << 20);
+}
 
 bool IsHostCharacter(char c) {
   return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' ||
@@ -146,7 +153,14 @@ absl::StatusOr<S3Answer> S3Client::SendAs(const S3Credentials& credentials,
     };
   }
 
+  const base::Duration began = clock_.Monotonic();
+  if (const base::MutexLock lock(mutex_); IsSmall(request) && began >= slow_until_)
+    sent.stall_timeout = kShortStallTimeout;
   absl::StatusOr<web::Response> response = http_->Send(sent);
+  if (IsSmall(request) && clock_.Monotonic() - began >= kShortStallTimeout) {
+    const base::MutexLock lock(mutex_);
+    slow_until_ = clock_.Monotonic() + kStallTimeout;
+  }
   RETURN_IF_ERROR(ours);
   if (response.ok()) {
     S3Answer answer{response->status, std::move(response->headers), std::move(response->body)};

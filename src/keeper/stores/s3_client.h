@@ -99,6 +99,7 @@ class S3Client {
   const std::unique_ptr<web::Client> http_;
   mutable base::Mutex mutex_;
   std::optional<base::Duration> clock_skew_ ABSL_GUARDED_BY(mutex_);
+  base::Duration slow_until_ ABSL_GUARDED_BY(mutex_){0};  // monotonic
   S3CredentialsCache credentials_;
 };
 
