@@ -80,6 +80,23 @@ bool LossIsAcknowledged(const ledger::Catalog& known, const catalog::Containers&
   return false;
 }
 
+// The upload of the newest snapshot may take as long as its interval, if later segments arrive
+// meanwhile and each store alone restores a recent revision.
+bool IsSnapshotUnderWay(const catalog::Object& object, const std::string& store,
+                        const config::Policy& policy, const catalog::Inventory& inventory,
+                        const StoreSummary& summary, catalog::Time now) {
+  if (!summary.newest_snapshot.has_value() || summary.newest_snapshot->name != object.name ||
+      !object.damaged.empty() || !summary.sufficiency.Enough() ||
+      std::chrono::abs(now - object.last_seen.to) >= policy.full_every) {
+    return false;
+  }
+  return std::ranges::any_of(inventory.objects, [&](const catalog::Object& o) {
+    return o.kind == catalog::Kind::kSegment && o.timeline == object.timeline &&
+           o.writer == object.writer && o.last_revision > object.last_revision &&
+           o.stores.contains(store);
+  });
+}
+
 void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& known,
                       const std::optional<catalog::Alarm>& alarm, catalog::Time now,
                       StoreSummary* summary) {
@@ -109,7 +126,8 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
       continue;
     }
     for (const std::string& store : cluster.stores) {
-      if (!o.stores.contains(store) && expected.In(store, o)) {
+      if (!o.stores.contains(store) && expected.In(store, o) &&
+          !IsSnapshotUnderWay(o, store, cluster.policy, known.inventory, *summary, now)) {
         ++summary->copies_missing;
         summary->lacking.insert(store);
       }

@@ -506,8 +506,9 @@ class Loader {
       return std::ranges::any_of(
           listings, [&](const auto& store) { return store.second->Has(o.In(store.first).name); });
     });
-    if (!options_.mark_missing) return;
+
     catalog_.undelivered = UndeliveredObjects(names, options_.own_writer, catalog_.inventory);
+    if (!options_.mark_missing) return;
     // Only then does it show which objects are left in no store of this reader.
     MarkMissing();
     ExpectInOwnStores(names, &catalog_.inventory);

@@ -10,6 +10,8 @@ namespace {
 // A listing may lag, so an object that it lacks is asked for. Once so many were really missing the
 // listing is trusted: an emptied store must not cost a request for each object.
 constexpr int kMissingConfirmedMax = 32;
+// Uploads of segments overlap, so one may be overtaken for as long as its attempts take.
+constexpr catalog::Time kOvertakenMax = std::chrono::minutes(10);
 
 // Places the copy that the logs have in store `from` in store `to`.
 void AddCopyAs(const std::string& from, const std::string& to, catalog::Object* object) {
@@ -47,6 +49,8 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
                         catalog::Inventory* inventory) {
   catalog::SharedPool<std::set<std::string>> pool;
   std::map<std::string, std::set<std::string>> successors;  // by old name
+  // A store that held an object beside one of the reader's is not that store under an old name.
+  std::map<std::string, std::set<std::string>> beside;
   for (catalog::Object& object : inventory->objects) {
     const catalog::Shared<std::set<std::string>> stated = object.stores;
     for (const std::string& old : stated) {
@@ -59,7 +63,10 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
         const bool moved = object.held.contains(old) && object.stores.contains(name) &&
                            !listing->Has(object.In(name).name) && listing->Has(object.In(old).name);
         if (moved) AddCopyAs(old, name, &object);
-        if (stated.contains(name) && !restated && !moved) continue;
+        if (stated.contains(name) && !restated && !moved) {
+          beside[old].insert(name);
+          continue;
+        }
         if (object.stores.contains(name)) {
           adopted = true;
         } else if (!object.damaged.contains(name) && listing->Has(object.In(old).name)) {
@@ -73,6 +80,10 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
       object.held.erase(old);
       pool.Join(&object.stores);
     }
+  }
+  for (const auto& [old, others] : beside) {
+    for (const std::string& name : others) successors[old].erase(name);
+    if (successors[old].empty()) successors.erase(old);
   }
   if (!successors.empty()) ExpectInSuccessors(names, successors, inventory);
 }
@@ -95,7 +106,10 @@ std::set<std::string> UndeliveredObjects(const std::set<std::string>& names,
   }
   std::set<std::string> undelivered;
   for (const catalog::Object* o : elsewhere) {
-    if (o->last_seen.to > newest_delivered[{*o->writer, o->kind}]) undelivered.insert(o->name);
+    const catalog::Time slack =
+        o->kind == catalog::Kind::kSegment ? kOvertakenMax : catalog::Time(0);
+    if (o->last_seen.to + slack > newest_delivered[{*o->writer, o->kind}])
+      undelivered.insert(o->name);
   }
   return undelivered;
 }

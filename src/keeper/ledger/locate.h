@@ -41,7 +41,8 @@ void AdoptRenamedCopies(const std::set<std::string>& names,
                         catalog::Inventory* inventory);
 
 // The objects of other writers than `own_writer` that no record places in one of `names`, nor a
-// later one of the same writer and kind. A log may reach a shared store before such an object does.
+// later one of the same writer and kind that cannot have overtaken it. A log may reach a shared
+// store before such an object does.
 std::set<std::string> UndeliveredObjects(const std::set<std::string>& names,
                                          const std::string& own_writer,
                                          const catalog::Inventory& inventory);
