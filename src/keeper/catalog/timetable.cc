@@ -7,12 +7,6 @@
 namespace catalog {
 namespace {
 
-// Clocks of two keepers may differ by so much without one of them having been set.
-constexpr Time kClocksApart = std::chrono::seconds(1);
-
-// This covers every time zone. A clock that is further ahead says nothing of any time that is
-// meant.
-constexpr Time kWriterSkewMax = std::chrono::hours(26);
 // Only the ends of segments and blocks show a difference, so it counts for a while before.
 constexpr Time kSkewLasts = std::chrono::minutes(10);
 

@@ -22,6 +22,12 @@
 
 namespace catalog {
 
+// Clocks of two keepers may differ by so much without one of them having been set.
+inline constexpr Time kClocksApart = std::chrono::seconds(1);
+// This covers every time zone. A clock that is further ahead says nothing of any time that is
+// meant.
+inline constexpr Time kWriterSkewMax = std::chrono::hours(26);
+
 class Timetable {
  public:
   Timetable(const Inventory& inventory, const Timeline& timeline,

@@ -230,6 +230,74 @@ absl::StatusOr<catalog::Found> RefineByTime(const Context& context, const Backup
   return found;
 }
 
+struct Dating {
+  int64_t certainly = 0;   // the newest revision that was there at the time
+  catalog::Time later{0};  // how long after it `revision` was not there yet
+};
+
+absl::StatusOr<Dating> DateBy(repository::Fetcher& fetcher, const catalog::Object& segment,
+                              int64_t revision, catalog::Time time) {
+  ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(segment));
+  Dating dating{.certainly = segment.first_revision - 1};
+  const auto visit = [&](const events::RevisionView& one) {
+    if (one.seen_to <= time) dating.certainly = one.revision;
+    if (one.revision == revision) dating.later = one.seen_from - time;
+    return absl::OkStatus();
+  };
+  RETURN_IF_ERROR(events::ReadSegment(bytes, visit).status());
+  return dating;
+}
+
+// The ends of segments need not show that keepers' clocks differed, so each keeper is asked when
+// the point's revision came. The earliest result is used.
+absl::StatusOr<catalog::Found> CheckByOtherClocks(const Context& context, const Backups& backups,
+                                                  const catalog::RestorePoint& point,
+
+                                                  catalog::Time time, catalog::Time* differ_by) {
+  RecordingFetcher fetcher(context, backups);
+  int64_t earliest = point.revision;
+  for (const Witness& witness : WitnessesOf(backups, point, time)) {
+    const absl::StatusOr<Dating> dating =
+        DateBy(fetcher, *witness.of_revision, point.revision, time);
+    if (!dating.ok()) {
+      context.messages.Warn(
+          fmt::format("the keepers' clocks were not compared: {}", base::Message(dating.status())));
+      continue;
+    }
+    if (dating->later <= catalog::kClocksApart || dating->later > catalog::kWriterSkewMax) continue;
+    ASSIGN_OR_RETURN(const Dating then, DateBy(fetcher, *witness.of_time, point.revision, time));
+    earliest = std::min(earliest, then.certainly);
+    *differ_by = std::max(*differ_by, dating->later);
+  }
+  if (earliest == point.revision) return catalog::Found(point);
+  return catalog::Find(backups.inventory(), earliest, point.timeline, time);
+}
+
+absl::StatusOr<catalog::RestorePoint> SettleTime(const Context& context, const Backups& backups,
+                                                 catalog::RestorePoint point, catalog::Time time,
+                                                 const std::optional<catalog::Timeline>& timeline) {
+  catalog::Time differ_by = point.clocks_differ_by;
+
+  if (point.refine.has_value() &&
+      (point.refine->segment->recipients.empty() || !backups.keys().identities.empty())) {
+    const catalog::Piece piece = ReadableRefinement(backups, point);
+
+    ASSIGN_OR_RETURN(const catalog::Found fine, RefineByTime(context, backups, point, piece, time));
+    ASSIGN_OR_RETURN(point, PointOrFailure(fine, backups.inventory(), time, timeline));
+  }
+  if (!point.shown_twice && differ_by == catalog::Time(0)) {
+    const auto checked = CheckByOtherClocks(context, backups, point, time, &differ_by);
+    ASSIGN_OR_RETURN(point, PointOrFailure(checked, backups.inventory(), time, timeline));
+  }
+  if (differ_by > catalog::Time(0)) {
+    context.messages.Warn(
+        fmt::format("the keepers' clocks differed by {} or more at that time, so the earliest "
+                    "revision that fits is used: `changes` shows the revisions, and --to takes one",
+                    text::SpanText(differ_by)));
+  }
+  return point;
+}
+
 void WarnOfDoubts(Messages& messages, const catalog::Inventory& inventory,
                   const catalog::RestorePoint& point) {
   const std::string why = catalog::WhySuspect(inventory, point.timeline, point.revision);
@@ -303,20 +371,13 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
                    PointOrFailure(FindInCatalog(context, inventory, target, timeline), inventory,
                                   target, timeline));
 
-  const auto* time = std::get_if<catalog::Time>(&target);
-  if (point.clocks_differ_by > catalog::Time(0)) {
-    context.messages.Warn(
-        fmt::format("the keepers' clocks differed by {} or more at that time, so the earliest "
-                    "revision that fits is used: "
-                    "`changes` shows the revisions, and --to takes one",
-                    text::SpanText(point.clocks_differ_by)));
-  }
-  if (time != nullptr && point.refine.has_value() &&
-      (point.refine->segment->recipients.empty() || !backups.keys().identities.empty())) {
-    ASSIGN_OR_RETURN(
-        const catalog::Found fine,
-        RefineByTime(context, backups, point, ReadableRefinement(backups, point), *time));
-    ASSIGN_OR_RETURN(point, PointOrFailure(fine, inventory, target, timeline));
+  if (const auto* time = std::get_if<catalog::Time>(&target)) {
+    ASSIGN_OR_RETURN(point, SettleTime(context, backups, point, *time, timeline));
+  } else if (std::holds_alternative<catalog::Latest>(target)) {
+    if (const int64_t newest = NewestDelivered(context, backups, point); newest < point.revision) {
+      const auto found = catalog::Find(inventory, newest, point.timeline);
+      ASSIGN_OR_RETURN(point, PointOrFailure(found, inventory, newest, point.timeline));
+    }
   }
   point = ReadablePoint(context, backups, point);
   WarnOfDoubts(context.messages, inventory, point);

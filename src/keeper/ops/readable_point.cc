@@ -3,12 +3,15 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "catalog/coverage.h"
 #include "catalog/reach.h"
+#include "catalog/timetable.h"
 
 namespace ops {
 namespace {
@@ -87,6 +90,52 @@ catalog::Piece ReadableRefinement(const Backups& backups, const catalog::Restore
   const std::vector<catalog::Piece> pieces =
       catalog::Cover(parts.segments, {.first = piece.first, .last = piece.last});
   return !pieces.empty() && pieces.front().first == piece.first ? pieces.front() : piece;
+}
+
+int64_t NewestDelivered(const Context& context, const Backups& backups,
+                        const catalog::RestorePoint& latest) {
+  const auto delivered = [&](const catalog::Object& o) {
+    return !backups.catalog().undelivered.contains(o.name);
+  };
+  if (AllObjectsOf(latest, delivered)) return latest.revision;
+  const int64_t newest = catalog::NewestRestorable(
+      catalog::Only(catalog::PartsOf(backups.inventory(), latest.timeline), delivered));
+  if (newest == 0 || newest == latest.revision) return latest.revision;
+  context.messages.Warn(
+      fmt::format("the given stores end at revision {}; the revisions up to {} need backups that "
+                  "reached only other stores: add those with --store, if they still exist",
+                  newest, latest.revision));
+  return newest;
+}
+
+std::vector<Witness> WitnessesOf(const Backups& backups, const catalog::RestorePoint& point,
+                                 catalog::Time time) {
+  const IsReadable readable(backups);
+  const auto can_read = [&](const catalog::Object& o) {
+    return readable(o) && (o.recipients.empty() || !backups.keys().identities.empty());
+  };
+  std::map<std::string, Witness> by_writer;
+  std::set<std::string> date_it_earlier;
+  const catalog::Parts parts = catalog::PartsOf(backups.inventory(), point.timeline);
+  for (const catalog::Object* segment : parts.segments) {
+    if (segment->first_revision > point.revision) break;
+    const bool holds = segment->last_revision >= point.revision;
+    const bool had_begun = segment->first_seen.to <= time;
+    if (holds && had_begun) date_it_earlier.insert(*segment->writer);
+    if (!can_read(*segment)) continue;
+    if (had_begun) by_writer[*segment->writer].of_time = segment;
+    if (holds && segment->last_seen.from > time + catalog::kClocksApart)
+      by_writer[*segment->writer].of_revision = segment;
+  }
+
+  std::vector<Witness> witnesses;
+  for (auto& [writer, witness] : by_writer) {
+    if (witness.of_revision == nullptr || date_it_earlier.size() == date_it_earlier.count(writer))
+      continue;
+    if (witness.of_time == nullptr) witness.of_time = witness.of_revision;
+    witnesses.push_back(witness);
+  }
+  return witnesses;
 }
 
 }  // namespace ops

@@ -2,6 +2,8 @@
 // These functions choose the objects that this reader can fetch and decrypt.
 #pragma once
 
+#include <vector>
+
 #include "catalog/plan.h"
 #include "ops/backups.h"
 #include "ops/context.h"
@@ -15,5 +17,19 @@ catalog::RestorePoint ReadablePoint(const Context& context, const Backups& backu
 
 // Returns such a segment in place of `point.refine`, which must be set, or else that one.
 catalog::Piece ReadableRefinement(const Backups& backups, const catalog::RestorePoint& point);
+
+// The newest revision without what never reached this reader's stores, as when the hosts were lost
+// during an upload. Warns if that is before `latest`.
+int64_t NewestDelivered(const Context& context, const Backups& backups,
+                        const catalog::RestorePoint& latest);
+
+// Readable segments of a keeper by whose clock a point's revision may have come after `time`,
+// although another keeper's has it earlier.
+struct Witness {
+  const catalog::Object* of_revision = nullptr;
+  const catalog::Object* of_time = nullptr;  // its last one to begin by then; else `of_revision`
+};
+std::vector<Witness> WitnessesOf(const Backups& backups, const catalog::RestorePoint& point,
+                                 catalog::Time time);
 
 }  // namespace ops

@@ -2,7 +2,9 @@
 import contextlib
 import os
 import signal
+import struct
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import fake_s3
@@ -47,6 +49,25 @@ def holding(relay, wanted_method, part):
         yield held
     finally:
         relay.heal()
+        released.set()
+
+
+@contextlib.contextmanager
+def holding_one_segment(relay, wanted_method, attempts):
+    """Holds back so many attempts at the next segment, and yields the list of their targets."""
+    held, released, lock = [], threading.Event(), threading.Lock()
+
+    def fault(method, target):
+        with lock:
+            if method != wanted_method or "/archive/live/" not in target or len(held) >= attempts or held[:1] not in ([], [target]):
+                return None
+            held.append(target)
+        released.wait()
+        return "down"
+    relay.fault = fault
+    try:
+        yield held
+    finally:
         released.set()
 
 
@@ -120,6 +141,84 @@ def test_the_backlog_drains_without_a_gap(new_site, traffic, fault):
     traffic.await_writes(80)
     relay.heal()
     assert_nothing_is_lost(site, traffic)
+
+
+def test_the_upload_of_a_snapshot_is_no_risk_while_segments_arrive(new_site, traffic):
+    site = new_site(own_disks=True).start()
+    keeper, = site.keepers
+    with holding(keeper.relay, "PUT", "/fulls/") as held:
+        backup = keeper.begin("backup")
+        wait_for("the snapshot's upload", lambda: held)
+        site.await_stored(traffic.await_writes(40))
+        wait_for("no risk", lambda: not risks_of(keeper))
+        assert backup.poll() is None
+    assert backup.wait(timeout=60) == rig.OK
+
+
+def test_a_request_that_hangs_is_repeated(new_site, traffic):
+    site = new_site().start()
+    with holding_one_segment(site.keepers[0].relay, "PUT", 1) as put, holding_one_segment(site.relay, "GET", 1) as get:
+        await_segments(site, 10)
+        assert_nothing_is_lost(site, traffic)
+    assert put and get and "a store failed" not in site.keepers[0].log()
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_host_dies_while_one_segment_is_overtaken(new_site, traffic, count):
+    site = new_site(count=count, own_disks=True).start()
+    keeper = site.keepers[0]
+    await_segments(site, 5)
+    with holding_one_segment(keeper.relay, "PUT", 100) as held:
+        wait_for("the segment", lambda: held)
+        await_segments(site, 10)
+        seen = len(keeper.relay.exchanges)
+        wait_for("the log to name it", lambda: any(one.method == "PUT" and "/log/" in one.target for one in keeper.relay.exchanges[seen:]), seconds=120)
+        keeper.kill()
+    if count == 2:
+        wait_for("no risk", lambda: not risks_of(site.keepers[1]))
+        return
+    assert "reached only other stores" in site.on_new_machine("restore", f"--data-dir={site.folder}/short").err
+    assert site.restored_keys()[0] == int(held[0].rsplit("/", 1)[1][:16], 16) - 1
+
+
+@pytest.mark.slow
+def test_a_reader_slows_down_for_a_bucket_that_limits_its_rate(new_site, traffic):
+    site = new_site().start()
+    await_segments(site, 60)
+    traffic.stop()
+    site.await_stored(traffic.acknowledged[-1].revision)
+    site.lose_all_hosts()
+    served = []
+
+    def four_a_second(method, target):
+        if len(served) >= 4 and time.monotonic() - served[-4] < 1:
+            return "throttle"
+        served.append(time.monotonic())
+        return None
+    site.relay.fault = four_a_second
+    assert not traffic.check(*site.restored_keys())
+
+
+@pytest.mark.slow
+def test_roll_ups_do_not_hide_that_a_clock_was_behind(new_site, traffic):
+    site = new_site(count=2, segment=0.5, policy_more=", roll_ups: [20s], parts_stay: 5s")
+    behind, right = site.keepers
+    clock = site.folder / "clock"
+    clock.write_bytes(struct.pack("q", -8 * 10**9))
+    behind.env.update(LD_PRELOAD=rig.SHIFTED_CLOCK, ENGRAM_CLOCK_FILE=str(clock))
+    site.start()
+    began, offset = int(time.time()) + 5, time.time() - time.monotonic()
+    traffic.await_writes(900, seconds=200)
+    with clock.open("r+b") as file:
+        file.write(struct.pack("q", 0))
+    wait_for("the roll-ups", lambda: all(keeper.log().count("segments were rolled up") >= 5 for keeper in site.keepers), seconds=400)
+    behind.stop()
+    right.stop()
+    assert right.json("repair")["checkpoint"]
+    for moment in range(began, began + 25, 3):
+        _, restored = right.restore(f"@{moment}", f"at{moment}", "--no-bump")
+        at, = (write.at + offset for write in traffic.acknowledged if write.revision == restored["revision"])
+        assert abs(at - moment) < 3, restored
 
 
 def test_readers_fetch_ahead(new_site, traffic):
