@@ -15,8 +15,8 @@ namespace {
 
 constexpr size_t kBodyBytesMax = size_t{8} << 20;  // a list of 1000 long keys is far below
 constexpr base::Duration kStallTimeout = std::chrono::minutes(1);  // whatever the deadline
-// A small request that hangs is better repeated on another connection. Once one has taken this
-// long, the store or the link may be slow, and requests get the long timeout for a while.
+// A small request that hangs is repeated on another connection, with a longer timeout. Once a
+// response has taken this long, all requests get the long timeout for a while.
 constexpr base::Duration kShortStallTimeout = std::chrono::seconds(5);
 
 bool IsSmall(const S3Request& request) {
@@ -153,13 +153,22 @@ absl::StatusOr<S3Answer> S3Client::SendAs(const S3Credentials& credentials,
     };
   }
 
-  const base::Duration began = clock_.Monotonic();
-  if (const base::MutexLock lock(mutex_); IsSmall(request) && began >= slow_until_)
+  if (const base::MutexLock lock(mutex_); IsSmall(request) && clock_.Monotonic() >= slow_until_)
     sent.stall_timeout = kShortStallTimeout;
-  absl::StatusOr<web::Response> response = http_->Send(sent);
-  if (IsSmall(request) && clock_.Monotonic() - began >= kShortStallTimeout) {
-    const base::MutexLock lock(mutex_);
-    slow_until_ = clock_.Monotonic() + kStallTimeout;
+  absl::StatusOr<web::Response> response;
+  while (true) {
+    const base::Duration began = clock_.Monotonic();
+    response = http_->Send(sent);
+    const base::Duration took = clock_.Monotonic() - began;
+    const bool responded = response.ok() || begun;
+    if (responded && IsSmall(request) && took >= kShortStallTimeout) {
+      const base::MutexLock lock(mutex_);
+      slow_until_ = began + took + kStallTimeout;
+    }
+    const bool stalled = !responded && ours.ok() && took >= sent.stall_timeout;
+    if (!stalled || sent.stall_timeout == kStallTimeout || !deadline.Check(clock_).ok()) break;
+    sent.stall_timeout = std::min(4 * sent.stall_timeout, kStallTimeout);
+    sent.timeout = deadline.Left(clock_);
   }
   RETURN_IF_ERROR(ours);
   if (response.ok()) {
