@@ -12,6 +12,7 @@
 #include "catalog/coverage.h"
 #include "catalog/drills.h"
 #include "catalog/expected_copies.h"
+#include "catalog/reach.h"
 #include "catalog/rollup.h"
 #include "catalog/windows.h"
 #include "config/units.h"
@@ -80,8 +81,8 @@ bool LossIsAcknowledged(const ledger::Catalog& known, const catalog::Containers&
   return false;
 }
 
-// The upload of the newest snapshot may take as long as its interval, if later segments arrive
-// meanwhile and each store alone restores a recent revision.
+// The upload of the newest snapshot may take as long as its interval, if the store restores later
+// revisions without it.
 bool IsSnapshotUnderWay(const catalog::Object& object, const std::string& store,
                         const config::Policy& policy, const catalog::Inventory& inventory,
                         const StoreSummary& summary, catalog::Time now) {
@@ -90,11 +91,9 @@ bool IsSnapshotUnderWay(const catalog::Object& object, const std::string& store,
       std::chrono::abs(now - object.last_seen.to) >= policy.full_every) {
     return false;
   }
-  return std::ranges::any_of(inventory.objects, [&](const catalog::Object& o) {
-    return o.kind == catalog::Kind::kSegment && o.timeline == object.timeline &&
-           o.writer == object.writer && o.last_revision > object.last_revision &&
-           o.stores.contains(store);
-  });
+  const auto is_there = [&](const catalog::Object& o) { return o.stores.contains(store); };
+  return catalog::NewestRestorable(catalog::Only(catalog::PartsOf(inventory, object.timeline),
+                                                 is_there)) > object.last_revision;
 }
 
 void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& known,

@@ -97,14 +97,21 @@ int64_t NewestDelivered(const Context& context, const Backups& backups,
   const auto delivered = [&](const catalog::Object& o) {
     return !backups.catalog().undelivered.contains(o.name);
   };
-  if (AllObjectsOf(latest, delivered)) return latest.revision;
-  const int64_t newest = catalog::NewestRestorable(
-      catalog::Only(catalog::PartsOf(backups.inventory(), latest.timeline), delivered));
-  if (newest == 0 || newest == latest.revision) return latest.revision;
-  context.messages.Warn(
-      fmt::format("the given stores end at revision {}; the revisions up to {} need backups that "
-                  "reached only other stores: add those with --store, if they still exist",
-                  newest, latest.revision));
+  const catalog::Parts parts = catalog::PartsOf(backups.inventory(), latest.timeline);
+  int64_t newest = AllObjectsOf(latest, delivered)
+                       ? 0
+                       : catalog::NewestRestorable(catalog::Only(parts, delivered));
+  if (newest == 0) newest = latest.revision;
+
+  int64_t backed_up = latest.revision;
+  for (const catalog::Object* segment : parts.segments)
+    backed_up = std::max(backed_up, segment->last_revision);
+  if (newest < backed_up) {
+    context.messages.Warn(fmt::format(
+        "`latest` is revision {}, although the backups go on to {}: what follows it did not reach "
+        "the given stores, or was lost there. If another store has it, add that with --store",
+        newest, backed_up));
+  }
   return newest;
 }
 

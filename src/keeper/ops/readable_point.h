@@ -19,7 +19,7 @@ catalog::RestorePoint ReadablePoint(const Context& context, const Backups& backu
 catalog::Piece ReadableRefinement(const Backups& backups, const catalog::RestorePoint& point);
 
 // The newest revision without what never reached this reader's stores, as when the hosts were lost
-// during an upload. Warns if that is before `latest`.
+// during an upload. Warns if any backup is newer.
 int64_t NewestDelivered(const Context& context, const Backups& backups,
                         const catalog::RestorePoint& latest);
 

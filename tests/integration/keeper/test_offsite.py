@@ -155,17 +155,30 @@ def test_the_upload_of_a_snapshot_is_no_risk_while_segments_arrive(new_site, tra
     assert backup.wait(timeout=60) == rig.OK
 
 
-def test_a_request_that_hangs_is_repeated(new_site, traffic):
+def test_the_upload_of_a_snapshot_that_ends_a_gap_is_a_risk(new_site, traffic, member):
+    site = new_site(own_disks=True).start()
+    keeper, = site.keepers
+    keeper.stop()
+    rig.Client(member.endpoint).compact(traffic.await_writes(10))
+    with holding(keeper.relay, "PUT", "/fulls/") as held:
+        keeper.start()
+        wait_for("the snapshot's upload", lambda: held)
+        await_segments(site, 30)
+        assert risks_of(keeper)
+
+
+@pytest.mark.parametrize("hangs", [1, pytest.param(2, marks=pytest.mark.slow)])
+def test_a_request_that_hangs_is_repeated(new_site, traffic, hangs):
     site = new_site().start()
-    with holding_one_segment(site.keepers[0].relay, "PUT", 1) as put, holding_one_segment(site.relay, "GET", 1) as get:
+    with holding_one_segment(site.keepers[0].relay, "PUT", hangs) as put, holding_one_segment(site.relay, "GET", hangs) as get:
         await_segments(site, 10)
         assert_nothing_is_lost(site, traffic)
     assert put and get and "a store failed" not in site.keepers[0].log()
 
 
-@pytest.mark.parametrize("count", [1, 2])
-def test_a_host_dies_while_one_segment_is_overtaken(new_site, traffic, count):
-    site = new_site(count=count, own_disks=True).start()
+@pytest.mark.parametrize(("count", "own_disks"), [(1, True), (2, True), pytest.param(1, False, marks=pytest.mark.slow)])
+def test_a_host_dies_while_one_segment_is_overtaken(new_site, traffic, count, own_disks):
+    site = new_site(count=count, own_disks=own_disks).start()
     keeper = site.keepers[0]
     await_segments(site, 5)
     with holding_one_segment(keeper.relay, "PUT", 100) as held:
@@ -177,7 +190,7 @@ def test_a_host_dies_while_one_segment_is_overtaken(new_site, traffic, count):
     if count == 2:
         wait_for("no risk", lambda: not risks_of(site.keepers[1]))
         return
-    assert "reached only other stores" in site.on_new_machine("restore", f"--data-dir={site.folder}/short").err
+    assert "did not reach the given stores" in site.on_new_machine("restore", f"--data-dir={site.folder}/short").err
     assert site.restored_keys()[0] == int(held[0].rsplit("/", 1)[1][:16], 16) - 1
 
 
