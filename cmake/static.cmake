@@ -23,7 +23,7 @@ endfunction()
 set(grpc grpc++ grpc gpr upb address_sorting re2 cares protobuf)
 engram_link_statically(engram absl_* protobuf nghttp2 z yaml crypt)
 engram_link_statically(engramctl absl_* ${grpc} nghttp2 z)
-engram_link_statically(engramutl absl_*)
+engram_link_statically(engramutl absl_* protobuf nghttp2 z crypt)
 # libcurl loads zlib, zstd, nettle and nghttp2 anyway.
 engram_link_statically(engram-keeper absl_* ${grpc} yaml-cpp pugixml sodium archive bz2 lzma)
 target_link_libraries(engram-keeper PRIVATE -lnettle -lz)
