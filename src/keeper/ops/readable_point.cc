@@ -107,10 +107,11 @@ int64_t NewestDelivered(const Context& context, const Backups& backups,
   for (const catalog::Object* segment : parts.segments)
     backed_up = std::max(backed_up, segment->last_revision);
   if (newest < backed_up) {
-    context.messages.Warn(fmt::format(
-        "`latest` is revision {}, although the backups go on to {}: what follows it did not reach "
-        "the given stores, or was lost there. If another store has it, add that with --store",
-        newest, backed_up));
+    context.messages.Warn(
+        fmt::format("`latest` is revision {}, although the backups go on to {}: what follows it "
+                    "has not reached the given stores, or was lost there. If another store has it, "
+                    "add that with --store",
+                    newest, backed_up));
   }
   return newest;
 }

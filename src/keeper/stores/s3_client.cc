@@ -16,7 +16,7 @@ namespace {
 constexpr size_t kBodyBytesMax = size_t{8} << 20;  // a list of 1000 long keys is far below
 constexpr base::Duration kStallTimeout = std::chrono::minutes(1);  // whatever the deadline
 // A small request that hangs is repeated on another connection, with a longer timeout. Once a
-// response has taken this long, all requests get the long timeout for a while.
+// response or a last attempt has taken this long, all requests get the long timeout for a while.
 constexpr base::Duration kShortStallTimeout = std::chrono::seconds(5);
 
 bool IsSmall(const S3Request& request) {
@@ -161,12 +161,13 @@ absl::StatusOr<S3Answer> S3Client::SendAs(const S3Credentials& credentials,
     response = http_->Send(sent);
     const base::Duration took = clock_.Monotonic() - began;
     const bool responded = response.ok() || begun;
-    if (responded && IsSmall(request) && took >= kShortStallTimeout) {
+    const bool had_full_time = sent.stall_timeout == kStallTimeout;
+    if ((responded || had_full_time) && IsSmall(request) && took >= kShortStallTimeout) {
       const base::MutexLock lock(mutex_);
       slow_until_ = began + took + kStallTimeout;
     }
     const bool stalled = !responded && ours.ok() && took >= sent.stall_timeout;
-    if (!stalled || sent.stall_timeout == kStallTimeout || !deadline.Check(clock_).ok()) break;
+    if (!stalled || had_full_time || !deadline.Check(clock_).ok()) break;
     sent.stall_timeout = std::min(4 * sent.stall_timeout, kStallTimeout);
     sent.timeout = deadline.Left(clock_);
   }

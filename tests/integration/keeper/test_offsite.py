@@ -190,7 +190,7 @@ def test_a_host_dies_while_one_segment_is_overtaken(new_site, traffic, count, ow
     if count == 2:
         wait_for("no risk", lambda: not risks_of(site.keepers[1]))
         return
-    assert "did not reach the given stores" in site.on_new_machine("restore", f"--data-dir={site.folder}/short").err
+    assert "has not reached the given stores" in site.on_new_machine("restore", f"--data-dir={site.folder}/short").err
     assert site.restored_keys()[0] == int(held[0].rsplit("/", 1)[1][:16], 16) - 1
 
 
