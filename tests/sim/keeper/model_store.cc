@@ -79,7 +79,7 @@ uint64_t Bucket::UsedBytes() const {
 absl::Status BucketView::Reach(uint64_t bytes) {
   RETURN_IF_ERROR(options_.gate());
   if (faults().down) return absl::UnavailableError("the store is down");
-  if (const std::optional<Link>& link = bucket_.link;
+  if (const std::optional<StoreLink>& link = bucket_.link;
       link.has_value() && options_.sees_faults && options_.may_take_time()) {
     bucket_.time_.Advance(link->latency +
                           std::chrono::microseconds(bytes * 1'000'000 / link->bytes_per_second));

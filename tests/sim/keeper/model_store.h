@@ -29,7 +29,7 @@ struct StoreFaults {
 
 // Of a remote store. All calls of all keepers run one after another, so 20 ms here are as much as
 // 300 ms with sixteen at a time.
-struct Link {
+struct StoreLink {
   base::Duration latency{0};
   uint64_t bytes_per_second = 1;
 };
@@ -40,7 +40,7 @@ class Bucket {
       : time_(time), objects_(std::make_unique<stores::MemoryStore>(time)) {}
 
   StoreFaults faults;
-  std::optional<Link> link;
+  std::optional<StoreLink> link;
 
   void Flip(const std::string& name, uint64_t bit);
   void Remove(const std::string& name);
