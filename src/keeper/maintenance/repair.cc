@@ -49,6 +49,19 @@ absl::StatusOr<std::vector<catalog::Object>> ScanAnyCopy(const repository::Repos
   return base::Annotate(failure, block.name);
 }
 
+// An object that could not be copied may be damaged at its source. Until that is recorded, `status`
+// advises another copy.
+std::vector<repository::BadCopy> CopiesInDoubt(const repository::Repository& repository,
+                                               const std::vector<repository::BadCopy>& failed) {
+  std::vector<repository::BadCopy> copies;
+  for (const ledger::ReadableStore& store : repository.readable()) {
+    for (const repository::BadCopy& bad : failed) {
+      if (bad.store != store.name) copies.push_back({bad.name, store.name, bad.why});
+    }
+  }
+  return copies;
+}
+
 }  // namespace
 
 absl::StatusOr<Restored> RestoreCopies(repository::Repository& repository, bool check,
@@ -66,6 +79,7 @@ absl::StatusOr<Restored> RestoreCopies(repository::Repository& repository, bool 
       repository::RepairLogs(env, config, repository.readable(), repository.catalog()));
   RETURN_IF_ERROR(repository::NoteAllFacts(env, config, repository.cluster(), repository.readable(),
                                            objects.facts));
+  RETURN_IF_ERROR(repository.RecordDamage(CopiesInDoubt(repository, objects.failed)));
 
   Restored result{.copied = objects.copied,
                   .replaced = objects.healed,
