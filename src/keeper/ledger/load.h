@@ -101,7 +101,7 @@ struct Catalog {
   // By store: what it still has of retired logs, which are not among `stored_logs`.
   std::map<std::string, std::set<std::string>> retired_objects;
   std::set<std::string> revived;  // objects that a record prunes, and that stay for a pin
-  // With mark_missing: other keepers' newest objects, which have reached only stores that this
+  // Other keepers' newest objects, which have reached only stores that this
   // reader lacks. They restore nothing here, but are not lost.
   std::set<std::string> undelivered;
 
