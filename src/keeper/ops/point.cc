@@ -252,7 +252,6 @@ absl::StatusOr<Dating> DateBy(repository::Fetcher& fetcher, const catalog::Objec
 // the point's revision came. The earliest result is used.
 absl::StatusOr<catalog::Found> CheckByOtherClocks(const Context& context, const Backups& backups,
                                                   const catalog::RestorePoint& point,
-
                                                   catalog::Time time, catalog::Time* differ_by) {
   RecordingFetcher fetcher(context, backups);
   int64_t earliest = point.revision;
