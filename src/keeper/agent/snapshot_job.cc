@@ -267,6 +267,7 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
   object.members = full.members;
   if (full.member.quorum.ok()) object.outlives = timeline.outlived();
   object.raft_index = full.member.raft_index;
+  object.quota_bytes = full.member.quota_bytes;
   object.server_version = full.member.version;
   object.storage_version = examination.storage_version;
   object.keeper_version = ENGRAM_VERSION;

@@ -43,6 +43,7 @@ absl::Status ReadStatus(client::Client& client, base::Duration timeout, MemberSt
   state->version = answer.version();
   state->storage_version = answer.storageversion();
   state->db_bytes = answer.dbsize();
+  state->quota_bytes = static_cast<uint64_t>(std::max<int64_t>(0, answer.dbsizequota()));
   state->is_learner = answer.islearner();
   state->errors.assign(answer.errors().begin(), answer.errors().end());
   ReadAlarms(state);

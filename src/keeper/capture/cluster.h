@@ -44,6 +44,7 @@ struct MemberState {
   std::string version;
   std::string storage_version;
   int64_t db_bytes = 0;
+  uint64_t quota_bytes = 0;  // 0: it has none, or does not report it
   bool is_learner = false;
   std::vector<std::string> errors;  // alarms, "etcdserver: no leader"
   bool configured = true;           // false: called at the URL that a known voter advertised

@@ -151,6 +151,7 @@ struct Object {
 
   uint64_t member_id = 0;               // kFull: who sent it
   uint64_t raft_index = 0;              // kFull: of that member, just before
+  uint64_t quota_bytes = 0;             // kFull: of that member; 0: unknown
   Shared<std::string> server_version;   // "3.7.3"
   Shared<std::string> storage_version;  // kFull: "3.7.0"; empty before 3.6
   Shared<std::string> keeper_version;

@@ -110,6 +110,7 @@ catalog::Object ReadObject(Fields& in, bool with_parts) {
   o.events = in.Count("events", false);
   o.member_id = in.Id("member_id", false);
   o.raft_index = in.Count("raft_index", false);
+  o.quota_bytes = in.Count("quota_bytes", false);
   o.server_version = in.Text("server_version", false);
   o.storage_version = in.Text("storage_version", false);
   o.keeper_version = in.Text("keeper_version", false);

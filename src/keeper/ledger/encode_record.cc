@@ -57,6 +57,7 @@ json ObjectJson(const catalog::Object& o) {
   }
   Put(out, "member_id", o.member_id == 0 ? std::string() : fmt::format("{:016x}", o.member_id));
   Put(out, "raft_index", o.raft_index);
+  Put(out, "quota_bytes", o.quota_bytes);
   Put(out, "server_version", o.server_version);
   Put(out, "storage_version", o.storage_version);
   Put(out, "keeper_version", o.keeper_version);

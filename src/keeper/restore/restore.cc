@@ -29,6 +29,13 @@ size_t MemberCount(const std::string& initial_cluster) {
   return members.ok() ? members->size() : 1;
 }
 
+// A replay keeps history that the members had compacted. Where their quota is unknown, only the
+// snapshot's own size is known to fit.
+uint64_t SizeThatFits(const catalog::Object& snapshot) {
+  if (snapshot.quota_bytes > 0) return snapshot.quota_bytes / 4 * 3;
+  return snapshot.plain_bytes + std::max(snapshot.plain_bytes / 16, kGrowthIgnoredBytes);
+}
+
 // 0: the revision is kept.
 absl::StatusOr<int64_t> BumpTarget(const Plan& plan, const Options& options) {
   if (!options.bump) return 0;
@@ -129,10 +136,8 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
                          "no proof: the log records no HashKV of {}; --unproven restores it anyway",
                          plan.materials.base.name));
   }
-  // The quota is not known here, but the snapshot was within it.
-  if (const uint64_t before = plan.materials.base.plain_bytes; options.bump)
-    RETURN_IF_ERROR(
-        snapshot::ShrinkTo(files, clock, db, before + std::max(before / 16, kGrowthIgnoredBytes)));
+  if (options.bump)
+    RETURN_IF_ERROR(snapshot::ShrinkTo(files, clock, db, SizeThatFits(plan.materials.base)));
   ASSIGN_OR_RETURN(const DbFacts facts, ReadDbFacts(files, clock, db));
   report.recorded = facts.members;
   report.auth_enabled = facts.auth_enabled;

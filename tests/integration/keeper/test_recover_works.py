@@ -125,17 +125,33 @@ def test_the_restored_data_fits_the_quota_or_nothing_is_stopped(plane: Plane) ->
 
 @pytest.mark.parametrize("kind", ["engram", "etcd"])
 def test_a_replay_does_not_outgrow_the_quota(new_rig: Callable[..., Any], kind: str) -> None:
-    rig = new_rig(kind)
+    quota = [f"--quota-backend-bytes={3 * MIB}"]
+    rig = new_rig(kind, args=quota)
     rig.client.put("/deleted", "x")
     rig.keeper.start()
-    for number in range(30):
-        rig.client.put("/big", f"{number:100000}")
+    for _ in range(8):
+        for number in range(5):
+            rig.client.put("/big", f"{number:100000}")
+        rig.keeper.archived(rig.client.revision())
+        rig.client.compact(rig.client.revision())
+        rig.client.call("/v3/maintenance/defragment")
     rig.client.delete("/deleted")
     rig.keeper.archived(rig.client.revision())
     rig.keeper.stop()
-    restored = rig.on(rig.keeper.restore("latest", "restored")[0], args=[f"--quota-backend-bytes={MIB}"]).client()
+    restored = rig.on(rig.keeper.restore("latest", "restored")[0], args=quota).client()
     assert restored.state()[1] == rig.client.state()[1]
     assert restored.put("/works", "x")
+
+
+def test_a_restore_far_below_the_quota_is_not_defragmented(new_rig: Callable[..., Any]) -> None:
+    rig = new_rig("engram")
+    rig.keeper.start()
+    for number in range(30):
+        rig.client.put("/big", f"{number:100000}")
+    rig.keeper.archived(rig.client.revision())
+    rig.keeper.stop()
+    db = (rig.keeper.restore("latest", "restored")[0] / "member/snap/db").read_bytes()
+    assert [number for number in range(30) if f"{number:100}".encode() not in db] == []
 
 
 def test_plan_needs_no_room_in_the_state_directory(new_keeper: Callable[..., Any], member: Any, request: pytest.FixtureRequest) -> None:
