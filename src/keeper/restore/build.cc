@@ -11,6 +11,7 @@
 #include <variant>
 
 #include "base/status.h"
+#include "catalog/breaks.h"
 #include "catalog/plan.h"
 #include "events/segment.h"
 #include "ledger/copies.h"
@@ -237,14 +238,16 @@ void LeaveOut(const catalog::Object& unreadable, catalog::Inventory* inventory) 
   }
 }
 
-// Other materials for the same revision. A suspect snapshot never stands in for a sound one.
+// Other materials for the same revision. A suspect snapshot stands in for a sound one only if the
+// revision is in doubt itself, which the user was told before the restore began.
 std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
                                         const Materials& wanted) {
   const auto found = catalog::Find(inventory, wanted.revision, wanted.base.timeline);
   const auto* point = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr;
-  if (point == nullptr || (wanted.base.suspect.empty() && !point->base->suspect.empty())) {
-    return std::nullopt;
-  }
+  if (point == nullptr) return std::nullopt;
+  const bool in_doubt = !wanted.base.suspect.empty() ||
+                        !catalog::WhySuspect(inventory, point->timeline, point->revision).empty();
+  if (!point->base->suspect.empty() && !in_doubt) return std::nullopt;
   Materials other = wanted;
   other.base = *point->base;
   other.segments.clear();
@@ -303,6 +306,7 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
         "roles",
         base::Message(built.status()), materials.revision, other->base.name,
         text::Counted(other->segments.size(), "segment")));
+    if (!other->base.suspect.empty()) notes.back() += "; that snapshot is suspect";
     fetcher.Warn(notes.back());
   }
 }

@@ -20,7 +20,7 @@ if(NOT ENGRAM_FUZZ)
   endfunction()
   keeper_sim_test(keeper_sim_test --seeds 100 --jobs 4)
   # Seeds beyond the first 100 that once found a fault.
-  foreach(seed 232 605 683 697 1212 1611 4369 827)
+  foreach(seed 232 605 683 697 1212 1611 4369 827 2856)
     keeper_sim_test(keeper_sim_seed_${seed}_test --seed ${seed})
   endforeach()
   keeper_sim_test(keeper_sim_wide_test --wide --seeds 24 --jobs 4)
