@@ -169,6 +169,30 @@ void FillTimes(const std::vector<Window>& windows, Gap* gap) {
   if (gap->to == Time(0) && above != windows.end()) gap->to = above->from;
 }
 
+// Keepers that start together may give one history two names. One of them is left before its first
+// snapshot, and its segments connect to nothing.
+bool IsAbandonedNameOf(const Inventory& inventory, const Timeline& left, const Timeline& other) {
+  constexpr Time kStartedTogether = std::chrono::minutes(1);
+  const auto is_its_snapshot = [&](const Object& o) {
+    return o.kind == Kind::kFull && o.timeline == left;
+  };
+  if (left.cluster_id != other.cluster_id ||
+      std::ranges::any_of(inventory.objects, is_its_snapshot))
+    return false;
+  const std::optional<Time> began = Timetable(inventory, left).begin();
+  const std::optional<Time> other_began = Timetable(inventory, other).begin();
+  return began && other_began && std::chrono::abs(*began - *other_began) < kStartedTogether;
+}
+
+void DropCoveredGaps(const std::vector<Window>& windows, std::vector<Gap>* gaps) {
+  std::erase_if(*gaps, [&](const Gap& gap) {
+    return std::ranges::any_of(windows, [&](const Window& window) {
+      return window.first_revision <= gap.first_revision &&
+             gap.last_revision <= window.last_revision;
+    });
+  });
+}
+
 }  // namespace
 
 std::vector<Timeline> TimelinesOf(const Inventory& inventory) {
@@ -231,6 +255,13 @@ std::vector<TimelineWindows> FindWindows(const Inventory& inventory) {
   std::vector<TimelineWindows> all;
   for (const Timeline& timeline : TimelinesOf(inventory)) {
     all.push_back(FindWindows(inventory, timeline));
+  }
+  for (auto left = all.begin(); left != all.end(); ++left) {
+    for (auto later = left + 1; later != all.end() && left->windows.empty() && !left->holes.empty();
+         ++later) {
+      if (IsAbandonedNameOf(inventory, left->timeline, later->timeline))
+        DropCoveredGaps(later->windows, &left->holes);
+    }
   }
   if (!all.empty()) all.back().living = true;
   return all;

@@ -280,5 +280,19 @@ TEST(Timetable, NeverContradictsWhatHappened) {
   }
 }
 
+TEST(Windows, KeepersThatStartTogetherLeaveNoGapThatAWindowCovers) {
+  const auto gaps_beside = [](Object snapshot, const Timeline& timeline) {
+    snapshot.timeline = timeline;
+    Inventory inventory = Of({Segment(5, 7, 100, 101), snapshot});
+    inventory.timelines.push_back(timeline);
+    return FindWindows(inventory).front().holes.size();
+  };
+  const Timeline other_name{.cluster_id = kFirst.cluster_id, .number = 2};
+  EXPECT_EQ(gaps_beside(Full(1, 8, 102), other_name), 0u);
+  EXPECT_EQ(gaps_beside(Full(6, 8, 102), other_name), 1u);
+  EXPECT_EQ(gaps_beside(Full(1, 8, 900), other_name), 1u);
+  EXPECT_EQ(gaps_beside(Full(1, 8, 102), kSecond), 1u);
+}
+
 }  // namespace
 }  // namespace catalog
