@@ -14,10 +14,6 @@ namespace stores {
 namespace {
 
 constexpr size_t kBodyBytesMax = size_t{8} << 20;  // a list of 1000 long keys is far below
-constexpr base::Duration kStallTimeout = std::chrono::minutes(1);  // whatever the deadline
-// A small request that hangs is repeated on another connection, with a longer timeout. Once a
-// response or a last attempt has taken this long, all requests get the long timeout for a while.
-constexpr base::Duration kShortStallTimeout = std::chrono::seconds(5);
 
 bool IsSmall(const S3Request& request) {
   return request.query.empty() && request.bytes <= (uint64_t{1} << 20);
@@ -126,7 +122,8 @@ absl::StatusOr<S3Answer> S3Client::SendAs(const S3Credentials& credentials,
                     .url = UrlOf(request),
                     .body_bytes_max = kBodyBytesMax,
                     .timeout = deadline.Left(clock_),
-                    .stall_timeout = kStallTimeout,
+                    .stall_timeout = IsSmall(request) ? stall_timeouts_.First(clock_.Monotonic())
+                                                      : StallTimeouts::kLongest,
                     .cancelled = [&] { return deadline.Cancelled(); },
                     .tls = {.ca_file = endpoint_.ca_file, .ca_setting = "the store's ca_file"}};
   sent.headers = SignedHeaders({.method = request.method,
@@ -153,22 +150,15 @@ absl::StatusOr<S3Answer> S3Client::SendAs(const S3Credentials& credentials,
     };
   }
 
-  if (const base::MutexLock lock(mutex_); IsSmall(request) && clock_.Monotonic() >= slow_until_)
-    sent.stall_timeout = kShortStallTimeout;
   absl::StatusOr<web::Response> response;
   while (true) {
     const base::Duration began = clock_.Monotonic();
     response = http_->Send(sent);
-    const base::Duration took = clock_.Monotonic() - began;
-    const bool responded = response.ok() || begun;
-    const bool had_full_time = sent.stall_timeout == kStallTimeout;
-    if ((responded || had_full_time) && IsSmall(request) && took >= kShortStallTimeout) {
-      const base::MutexLock lock(mutex_);
-      slow_until_ = began + took + kStallTimeout;
-    }
-    const bool stalled = !responded && ours.ok() && took >= sent.stall_timeout;
-    if (!stalled || had_full_time || !deadline.Check(clock_).ok()) break;
-    sent.stall_timeout = std::min(4 * sent.stall_timeout, kStallTimeout);
+    if (!IsSmall(request) || !ours.ok()) break;
+    const std::optional<base::Duration> longer = stall_timeouts_.After(
+        {sent.stall_timeout, began, clock_.Monotonic(), response.ok() || begun});
+    if (!longer.has_value() || !deadline.Check(clock_).ok()) break;
+    sent.stall_timeout = *longer;
     sent.timeout = deadline.Left(clock_);
   }
   RETURN_IF_ERROR(ours);

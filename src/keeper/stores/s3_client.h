@@ -19,6 +19,7 @@
 #include "stores/content.h"
 #include "stores/deadline.h"
 #include "stores/s3_credentials.h"
+#include "stores/stall_timeouts.h"
 #include "vault/stream.h"
 
 namespace web {
@@ -99,7 +100,7 @@ class S3Client {
   const std::unique_ptr<web::Client> http_;
   mutable base::Mutex mutex_;
   std::optional<base::Duration> clock_skew_ ABSL_GUARDED_BY(mutex_);
-  base::Duration slow_until_ ABSL_GUARDED_BY(mutex_){0};  // monotonic
+  StallTimeouts stall_timeouts_;
   S3CredentialsCache credentials_;
 };
 

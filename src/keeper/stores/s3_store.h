@@ -67,7 +67,7 @@ class S3Store final : public Store {
   absl::Status Delete(std::string_view name, const Deadline& deadline) override;
   absl::StatusOr<Description> Describe(const Deadline& deadline) override;
   std::string Location() override;
-  Traits traits() override { return {.remote = true, .parallel_calls = 16}; }
+  Traits traits() override { return {.remote = true, .parallel_calls = 24}; }
   absl::StatusOr<uint64_t> Sweep(base::Duration older_than, const Deadline& deadline) override;
 
   // Stores a few bytes in one request and by a multipart upload, under keys that no listing shows,
