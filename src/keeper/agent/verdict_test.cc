@@ -95,8 +95,8 @@ TEST_F(VerdictTest, AClusterThatIsDownOrHasNoQuorumIsNotProtected) {
       Judged().Sentences(),
       ElementsAre("the cluster has no quorum: start its members, or run `engram-keeper recover`"));
   evidence_.cluster = absl::UnavailableError("refused");
-  EXPECT_THAT(Judged().Sentences(),
-              ElementsAre(HasSubstr("the cluster does not respond: refused")));
+  EXPECT_THAT(Judged().Sentences(), ElementsAre("the cluster does not respond: refused: start its "
+                                                "members, or run `engram-keeper recover`"));
 }
 
 TEST_F(VerdictTest, AWipeIsSeenBeforeAnyKeeperHasRecordedIt) {
@@ -109,7 +109,9 @@ TEST_F(VerdictTest, ASuspectSnapshotOutlastsTheNextOne) {
   known_.inventory.objects.push_back(catalog::Full(1, 150, 900));
   known_.inventory.objects.back().suspect = "keys are gone";
   EXPECT_TRUE(Judged().suspect);
-  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("engram-keeper accept")));
+  EXPECT_THAT(Judged().Sentences(),
+              ElementsAre("the snapshot at revision 150 is suspect: keys are gone: restore the "
+                          "last good point, or if this was intended, run `engram-keeper accept`"));
 }
 
 TEST_F(VerdictTest, ADamagedNewestSnapshotOrASilentStoreIsARisk) {
@@ -118,7 +120,8 @@ TEST_F(VerdictTest, ADamagedNewestSnapshotOrASilentStoreIsARisk) {
   known_.inventory.objects[0].damaged = {"disk"};
   known_.unreadable.emplace_back("offsite", absl::UnavailableError("down"));
   EXPECT_THAT(Judged().Sentences(), Contains(HasSubstr("the newest snapshot is damaged")));
-  EXPECT_THAT(Judged().Sentences(), Contains(HasSubstr("store offsite cannot be read")));
+  EXPECT_THAT(Judged().Sentences(), Contains("store offsite cannot be read: make it reachable; to "
+                                             "see why it is not, run `engram-keeper check`"));
 }
 
 TEST_F(VerdictTest, ALostSegmentIsARiskUntilItOrItsRollUpIsAcknowledged) {

@@ -177,7 +177,8 @@ std::vector<Risk> BundleRisks(const Inventory& inventory, const Object* snapshot
     if (host.Whole(last) || newest - DateOfBundle(*last) > 2 * every) continue;
     risks.push_back({RiskKind::kBundleIncomplete,
                      fmt::format("the newest bundle of host {} is incomplete", *last->host),
-                     host.incomplete.at(last)});
+                     host.incomplete.at(last) + "; then, on that host, run",
+                     {Remedy::kTakeBundle}});
   }
   if (!lacking.empty()) {
     risks.push_back(

@@ -55,7 +55,8 @@ def goes_on(r, load, ahead, fulls=1):
     check, = checks(keeper)
     assert check["result"] == ("warning" if ahead else "ok"), check
     if ahead:
-        assert ("ahead" if ahead > 0 else "set back") in told[0] and told[0].startswith(check["text"]), (told, check)
+        assert ("ahead" if ahead > 0 else "set back") in told[0], told
+        assert told == [check["text"] + ": correct the clock, or if it is right now, wait"], (told, check)
 
 
 @scenario()
