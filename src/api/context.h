@@ -46,7 +46,7 @@ struct ApiOptions {
   size_t watch_stream_bytes_max = 4 << 20;
   // Ranges of more keys than this are read by a helper (long_range.h).
   size_t inline_keys_max = 1000;
-  // A client that takes nothing of a long answer for this long loses it.
+  // A client that takes nothing of a long answer for this long may lose it.
   base::Duration range_stall_max = std::chrono::minutes(1);
   // What long ranges built as a whole may hold together.
   uint64_t answer_bytes_max = 128 << 20;

@@ -94,16 +94,25 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
         });
   }
 
-  // A client that takes nothing for long would keep the pages it may still read from being reused.
+  uint64_t DbBytes() const { return context_.member.backend().sizes().file_bytes; }
+
+  // A client that takes nothing keeps the pages it may still read from being reused. That does harm
+  // once the db has to grow, or a defragmentation has replaced the file.
+  void WatchStall(uint64_t db_bytes) {
+    stalled_ = call_->loop().RunAfter(
+        context_.options.range_stall_max, [weak = weak_from_this(), db_bytes] {
+          // Gone with its call, whose end nobody else tells it.
+          const auto self = weak.lock();
+          if (self == nullptr) return;
+          if (self->DbBytes() == db_bytes) return self->WatchStall(db_bytes);
+          self->stalled_ = {};
+          self->call_->Finish(absl::StatusCode::kResourceExhausted,
+                              "etcdserver: the client does not read the range response");
+        });
+  }
+
   void WaitForRoom() {
-    stalled_ = call_->loop().RunAfter(context_.options.range_stall_max, [weak = weak_from_this()] {
-      // Gone with its call, whose end nobody else tells it.
-      const auto self = weak.lock();
-      if (self == nullptr) return;
-      self->stalled_ = {};
-      self->call_->Finish(absl::StatusCode::kResourceExhausted,
-                          "etcdserver: the client does not read the range response");
-    });
+    WatchStall(DbBytes());
     call_->NotifyWhenWritable(kQueuedBytes, [self = shared_from_this()] {
       self->call_->loop().Cancel(&self->stalled_);
       self->ReadPiece();

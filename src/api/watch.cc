@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <map>
 #include <utility>
 #include <vector>
 
@@ -38,6 +39,14 @@ constexpr size_t kEventHeadBytes = 8;
 // mostly per response, so it is better served by fewer and larger ones.
 constexpr size_t kBacklogBytes = 64 << 10;
 constexpr size_t kBacklogResponses = 128;
+
+// A client's library may read megabytes ahead, which hides that it is behind. So a stream whose
+// watchers get the same revisions more often than once in kRepeatCost, beyond a burst, has small
+// events gathered into fewer responses.
+constexpr base::Duration kRepeatCost = std::chrono::microseconds(200);
+constexpr base::Duration kRepeatBurst = 2000 * kRepeatCost;
+constexpr base::Duration kGatherTime = std::chrono::milliseconds(20);
+constexpr size_t kGatheredBytesMax = 256 << 10;
 
 // A stream's first requests get only their response, as from etcd. See
 // docs/decisions/0095-progress-is-sent-unasked.md.
@@ -155,6 +164,11 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     Entry& entry = *static_cast<Entry*>(watcher.user);
     entry.told_since_tick = true;
     if (!delivery.events.empty()) entry.told_revision = delivery.events.back()->mod_revision;
+    if (ShouldGather(delivery)) {
+      Gather(watcher.id, delivery);
+      return HasRoom();
+    }
+    SendGathered();
     const size_t limit = context_.options.max_request_bytes + 512 * 1024;
     size_t copied_bytes = 0;
     for (const mvcc::Event* event : delivery.events) {
@@ -185,6 +199,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
 
   void OnCompacted(mvcc::Watcher& watcher, int64_t compact_revision) override {
     ++loop_.compacted_watchers;
+    SendGathered();
     // The revision of this header is 0: clients take it as no statement about progress.
     rpc::Message message = context_.WithHeader(0);
     wire::AppendNonZero(message.bytes(), kWatchId, static_cast<uint64_t>(watcher.id));
@@ -220,6 +235,51 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     int64_t told_revision = 0;  // of its last event or progress
     std::shared_ptr<ReadHooks::Hook> read_hook;
   };
+
+  struct Gathered {
+    int64_t header_revision = 0;
+    std::string events;  // encoded
+  };
+
+  bool ShouldGather(const mvcc::WatchDelivery& delivery) {
+    if (delivery.events.size() != 1) return false;
+    const mvcc::Event& event = *delivery.events.front();
+    if (delivery.Body(event).size() >= kShareBytes) return false;
+    if (std::exchange(last_revision_, event.mod_revision) != event.mod_revision)
+      return !gathered_.empty();
+    const base::Duration now = loop_.loop().Now();
+    repeats_paid_at_ = std::clamp(repeats_paid_at_ + kRepeatCost, now, now + 2 * kRepeatBurst);
+    return repeats_paid_at_ > now + kRepeatBurst;
+  }
+
+  void Gather(int64_t id, const mvcc::WatchDelivery& delivery) {
+    if (gathered_.empty()) {
+      gather_timer_ = loop_.loop().RunAfter(kGatherTime, [this] {
+        gather_timer_ = {};
+        SendGathered();
+      });
+    }
+    const std::string_view body = delivery.Body(*delivery.events.front());
+    Gathered& gathered = gathered_[id];
+    gathered.header_revision = delivery.header_revision;
+    wire::AppendNonEmpty(&gathered.events, kEvents, body);
+    gathered_bytes_ += body.size();
+    if (gathered_bytes_ >= kGatheredBytesMax) SendGathered();
+  }
+
+  // Precedes every other response about an existing watcher.
+  void SendGathered() {
+    if (gathered_.empty() || call_ == nullptr) return;
+    loop_.loop().Cancel(&gather_timer_);
+    gathered_bytes_ = 0;
+    for (const auto& [id, gathered] : std::exchange(gathered_, {})) {
+      rpc::Message message = context_.WithHeader(gathered.header_revision);
+      wire::AppendNonZero(message.bytes(), kWatchId, static_cast<uint64_t>(id));
+      message.bytes()->append(gathered.events);
+      call_->Send(std::move(message));
+      ++backlog_responses_;
+    }
+  }
 
   // The batch of `delivery` whose buffer holds `body`; null when none does.
   static std::shared_ptr<const void> Holder(const mvcc::WatchDelivery& delivery,
@@ -302,6 +362,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
   }
 
   void SendCanceled(int64_t id, std::string_view reason) {
+    SendGathered();
     rpc::Message message = context_.WithHeader(context_.member.store().current_revision());
     wire::AppendNonZero(message.bytes(), kWatchId, static_cast<uint64_t>(id));
     wire::AppendUint(message.bytes(), kCanceled, 1);
@@ -351,6 +412,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
   }
 
   void SendProgress(int64_t id) {
+    SendGathered();
     rpc::Message message = context_.WithHeader(loop_.group().revision());
     wire::AppendNonZero(message.bytes(), kWatchId, static_cast<uint64_t>(id));
     call_->Send(std::move(message));
@@ -386,6 +448,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
 
   void RemoveAll() {
     loop_.loop().Cancel(&timer_);
+    loop_.loop().Cancel(&gather_timer_);
     for (const auto& [id, entry] : entries_) loop_.group().Remove(entry->watcher);
     entries_.clear();
   }
@@ -400,6 +463,11 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
   size_t backlog_responses_ = 0;  // sent since less than kBacklogBytes were last seen queued
   uint64_t judged_at_drain_ = 0;
   bool behind_ = false;
+  int64_t last_revision_ = 0;  // of any watcher's single event
+  base::Duration repeats_paid_at_{};
+  std::map<int64_t, Gathered> gathered_;  // by watch id
+  size_t gathered_bytes_ = 0;
+  net::TimerId gather_timer_;
   base::Duration progress_interval_{};
   net::TimerId timer_;
   uint64_t progress_requests_ = 0;

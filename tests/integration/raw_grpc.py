@@ -21,6 +21,28 @@ def field(number, value):
     return varint(number << 3) + varint(value)
 
 
+def fields(message):
+    """(number, value) of each varint and length-delimited field of a protobuf message."""
+    at = 0
+
+    def next_varint():
+        nonlocal at
+        value = shift = 0
+        while True:
+            byte = message[at]
+            at += 1
+            value |= (byte & 0x7F) << shift
+            shift += 7
+            if byte < 0x80:
+                return value
+
+    while at < len(message):
+        tag, value = next_varint(), next_varint()
+        if tag & 7 == 2:
+            value, at = message[at:at + value], at + value
+        yield tag >> 3, value
+
+
 def frame(kind, flags, stream, payload=b""):
     return struct.pack(">I", len(payload))[1:] + struct.pack(">BBI", kind, flags, stream) + payload
 

@@ -1,9 +1,11 @@
 """Watch and keep-alive streams: without a leader, after a compaction, and with a slow client."""
 import socket
 import struct
+import time
 
 import pytest
 from engram_testing import b64, wait_for
+from raw_grpc import field, fields, head_and_message, successes
 from server_testing import Stream, http_get, server_program
 
 HAS_LEADER = {"Grpc-Metadata-hasleader": "true"}
@@ -59,28 +61,6 @@ def frame(kind, flags, stream, payload):
     return struct.pack(">I", len(payload))[1:] + bytes([kind, flags]) + struct.pack(">I", stream) + payload
 
 
-def fields(message):
-    """(number, value) of each varint and length-delimited field of a protobuf message."""
-    at = 0
-
-    def varint():
-        nonlocal at
-        value = shift = 0
-        while True:
-            byte = message[at]
-            at += 1
-            value |= (byte & 0x7F) << shift
-            shift += 7
-            if byte < 0x80:
-                return value
-
-    while at < len(message):
-        tag, value = varint(), varint()
-        if tag & 7 == 2:
-            value, at = message[at:at + value], at + value
-        yield tag >> 3, value
-
-
 def grpc_messages(connection):
     """The messages of HTTP/2 stream 1. The flow-control window of 64 KiB opens only as they are taken."""
     reader, pending = connection.makefile("rb"), b""
@@ -120,3 +100,52 @@ def test_a_client_that_is_behind_gets_its_events_in_batches(new_member):
             received[dict(response).get(2, 0)] += [dict(fields(event[2]))[3] for event in events]
         assert all(revisions == written for revisions in received)
         assert responses < watchers * puts / 5
+
+
+def open_call(server, method, message, count=1, window=65535):
+    head, body = head_and_message(method, message)
+    connection = socket.create_connection(("127.0.0.1", server.client_port), timeout=90)
+    size = struct.pack(">I", window)
+    connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"\0\4" + size) + frame(8, 0, 0, size) + frame(1, 4, 1, head)
+                       + frame(0, 0, 1, body * count))
+    return connection
+
+
+def test_many_watchers_of_a_busy_key_get_batches_though_a_large_window_hides_the_lag(member):
+    watchers, puts = 80, 200
+    with open_call(member, "Watch/Watch", field(1, field(1, b"k")), watchers, window=1 << 30) as connection:
+        messages = grpc_messages(connection)
+        for _ in range(watchers):
+            assert dict(fields(next(messages)))[3] == 1  # created
+        assert successes(member, "KV/Put", field(1, b"k"), puts) == puts
+        connection.sendall(frame(0, 0, 1, head_and_message("Watch/Watch", field(3, b""))[1]))
+
+        received, responses = [[] for _ in range(watchers)], 0
+        while sum(map(len, received)) < watchers * puts:
+            response = list(fields(next(messages)))
+            responses += 1
+            revisions = [dict(fields(dict(fields(value))[2]))[3] for number, value in response if number == 11]
+            assert revisions, "the progress notification has overtaken events"
+            assert dict(fields(dict(response)[1]))[3] >= revisions[-1]
+            received[dict(response).get(2, 0)] += revisions
+    assert all(revisions == list(range(2, 2 + puts)) for revisions in received)
+    assert responses < watchers * puts / 3.2  # etcd's best
+
+
+@pytest.mark.slow
+def test_a_reader_that_pauses_loses_its_range_only_if_the_db_grows(new_member, cleanup):
+    quiet, growing = new_member(), new_member()
+    calls = []
+    for node in (quiet, growing):
+        for i in range(10):
+            node.put(f"k{i}", "v" * 1_000_000)
+        node.ok("/v3/maintenance/hash")  # which commits the db
+        calls.append(cleanup.enter_context(open_call(node, "KV/Range", field(1, b"k") + field(2, b"l"))))
+        calls[-1].sendall(frame(0, 1, 1, b""))
+
+    def was_dropped():
+        growing.put("more", "v" * 100_000)
+        time.sleep(1)
+        return any('"ResourceExhausted"' in line and line.endswith(" 1") for line in http_get(growing.client_port, "/metrics")[1].splitlines())
+    wait_for("the end of the later call", was_dropped, 150)
+    assert len(next(grpc_messages(calls[0]))) > 10_000_000
