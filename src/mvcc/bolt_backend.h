@@ -101,6 +101,7 @@ class BoltBackend final : public Backend {
     size_t callers = 0;       // the requests that came before it began
     uint64_t step_bytes = 0;  // of the last step of the copy
     uint64_t step_index = 0;  // the last entry before that step
+    std::optional<base::Duration> quickest_step;
     base::Duration started{};
     int rounds = 0;  // replays that met new batches at their end
   };
@@ -135,6 +136,7 @@ class BoltBackend final : public Backend {
   absl::Status StepLocked(base::Duration now, base::Duration* next);
   absl::Status StepDefragmentation(base::Duration now);
   absl::Status BeginDefragmentation(base::Duration now);
+  uint64_t BusyStepBytes() const;
   absl::Status CopyOnce();
   void KeepForReplay(Changes changes);
   absl::Status ReplayOnce();

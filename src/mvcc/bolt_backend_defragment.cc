@@ -21,6 +21,9 @@ constexpr size_t kDefragmentRequestsMax = 1024;
 // Small steps keep the WAL's syncs quick. While nothing is written, each is this much larger than
 // the last, up to its square.
 constexpr uint64_t kIdleStepGrowth = 8;
+constexpr uint64_t kStepGrowthMax = kIdleStepGrowth * kIdleStepGrowth;
+// What the smallest step takes on a fast disk.
+constexpr base::Duration kQuickStep = std::chrono::milliseconds(2);
 constexpr base::Duration kRetirePause = std::chrono::milliseconds(10);
 // What a file grows by beyond need, and so the least room to ask for.
 constexpr uint64_t kGrowthBytes = 16u << 20;
@@ -130,8 +133,7 @@ absl::Status BoltBackend::StepDefragmentation(base::Duration now) {
     if (deletions_ != nullptr) RETURN_IF_ERROR(CommitDeletions({}, {}));
     // A large remainder is replayed in paced steps first; a small one now, so that the two files
     // are equal.
-    if (defragmentation_->replay_bytes <= options_.defragment_step_bytes ||
-        defragmentation_->rounds >= 1000) {
+    if (defragmentation_->replay_bytes <= BusyStepBytes() || defragmentation_->rounds >= 1000) {
       while (status.ok() && !defragmentation_->replay.empty()) status = ReplayOnce();
       if (status.ok()) {
         RETURN_IF_ERROR(SwapFiles());
@@ -155,14 +157,25 @@ absl::Status BoltBackend::StepDefragmentation(base::Duration now) {
   return absl::OkStatus();
 }
 
+// Slow syncs must not limit the rate of the copy, nor a writer outrun it.
+uint64_t BoltBackend::BusyStepBytes() const {
+  const Defragmentation& job = *defragmentation_;
+  const auto for_syncs = static_cast<uint64_t>(job.quickest_step.value_or(kQuickStep) / kQuickStep);
+  const uint64_t for_writes = kStepGrowthMax * job.replay_bytes / (kReplayBytesMax / 4);
+  return options_.defragment_step_bytes *
+         std::clamp<uint64_t>(std::max(for_syncs, for_writes), 1, kStepGrowthMax);
+}
+
 absl::Status BoltBackend::CopyOnce() {
   Defragmentation& job = *defragmentation_;
   const uint64_t index = consistent_index();
-  const uint64_t least = options_.defragment_step_bytes;
   if (std::exchange(job.step_index, index) != index) job.step_bytes = 0;
-  job.step_bytes = std::clamp(job.step_bytes * kIdleStepGrowth, least,
-                              least * kIdleStepGrowth * kIdleStepGrowth);
+  job.step_bytes = std::clamp(job.step_bytes * kIdleStepGrowth, BusyStepBytes(),
+                              options_.defragment_step_bytes * kStepGrowthMax);
+  const base::Duration begun = options_.clock->Monotonic();
   ASSIGN_OR_RETURN(const bool done, job.copier->Step(job.step_bytes));
+  const base::Duration took = options_.clock->Monotonic() - begun;
+  job.quickest_step = std::min(job.quickest_step.value_or(took), took);
   if (done) {
     job.copier.reset();
     job.source.reset();
@@ -193,7 +206,7 @@ absl::Status BoltBackend::ReplayOnce() {
   uint64_t bytes = 0;
   std::ptrdiff_t taken = 0;
   for (const Changes& changes : job.replay) {
-    if (taken >= 2 && bytes >= options_.defragment_step_bytes) break;
+    if (taken >= 2 && bytes >= BusyStepBytes()) break;
     for (const RecordRun& run : changes.deleted) RETURN_IF_ERROR(DeleteRun(*tx, run).status());
     RETURN_IF_ERROR(WriteBatches(*tx, changes.batches, &operations));
     RETURN_IF_ERROR(PutMeta(*tx, changes.meta_key, changes.meta_value));

@@ -1,8 +1,10 @@
 """Limits and counters that the kernel applies to a server, whichever program it is."""
 import contextlib
 import os
+import shlex
 import signal
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -56,9 +58,9 @@ def evict_from_cache(folder: Path) -> None:
 
 @contextlib.contextmanager
 def traced_syncs(pid: int, log: Path, delay_seconds: int = 0) -> Iterator[None]:
-    """Each sync of the process adds "sync(" to `log`, and is delayed."""
+    """Each sync of the process adds "sync(" and its file to `log`, and is delayed."""
     delay = [f"--inject=fsync,fdatasync:delay_enter={delay_seconds}s"] if delay_seconds else []
-    with subprocess.Popen(["strace", "-f", "--trace=fsync,fdatasync", *delay, f"--output={log}", f"--attach={pid}"],
+    with subprocess.Popen(["strace", "-f", "-y", "--trace=fsync,fdatasync", *delay, f"--output={log}", f"--attach={pid}"],
                           stderr=subprocess.PIPE, text=True) as strace:
         try:
             said = strace.stderr.readline() if strace.stderr else ""
@@ -68,3 +70,11 @@ def traced_syncs(pid: int, log: Path, delay_seconds: int = 0) -> Iterator[None]:
         finally:
             strace.send_signal(signal.SIGINT)
             strace.communicate()
+
+
+def with_slow_syncs(program: str, script: Path, delay_ms: int, every: int = 1) -> str:
+    """Writes a script that becomes `program`, with a delay in `every` so many syncs."""
+    command = [sys.executable, "-I", str(Path(__file__).with_name("slow_syncs.py")), str(delay_ms), str(every), os.path.abspath(program)]
+    script.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
+    script.chmod(0o755)
+    return str(script)

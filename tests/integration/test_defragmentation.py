@@ -5,6 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from engram_testing import open_files, wait_for
+from harness.disks import Syncs
+from harness.limits import traced_syncs
 from raw_grpc import field, successes
 
 DEFRAGMENT_AT_START = "--bootstrap-defrag-threshold-megabytes=1"
@@ -127,3 +129,16 @@ def test_a_second_caller_waits_for_its_turn(member):
     assert successes(member, "KV/Put", field(1, b"large") + field(2, b"v" * 10_000), 1000) == 1000
     with ThreadPoolExecutor(3) as callers:
         assert [status for status, _ in callers.map(member.call, ["/v3/maintenance/defragment"] * 3)] == [200] * 3
+
+
+def test_slow_syncs_make_the_steps_larger_also_under_writes(new_member, tmp_path):
+    member = new_member(env=Syncs(tmp_path / "syncs", delay_ms=20).env)
+    for _ in range(3):
+        assert successes(member, "KV/Put", field(1, b"large") + field(2, b"v" * 10_000), 1000) == 1000
+    member.ok("/v3/maintenance/hash")  # which commits the db
+    with traced_syncs(member.process.pid, tmp_path / "trace"), ThreadPoolExecutor() as caller:
+        defragmentation = caller.submit(member.ok, "/v3/maintenance/defragment")
+        while not defragmentation.done():
+            member.put("k", "v")
+        defragmentation.result()
+    assert 0 < (tmp_path / "trace").read_text().count("/db.tmp") <= 2 * 30
