@@ -27,10 +27,15 @@ constexpr int kInlineRoundsMax = 3;
 }  // namespace
 
 IncomingStream::IncomingStream(const Link& link, raft::NodeId remote, StreamKind kind,
-                               UrlPicker& urls, Activity& activity)
-    : link_(link), remote_(remote), kind_(kind), urls_(urls), activity_(activity), thread_([this] {
-        ThreadMain();
-      }) {}
+                               UrlPicker& urls, Activity& activity,
+                               std::function<bool()> remote_listens)
+    : link_(link),
+      remote_(remote),
+      kind_(kind),
+      urls_(urls),
+      activity_(activity),
+      remote_listens_(std::move(remote_listens)),
+      thread_([this] { ThreadMain(); }) {}
 
 IncomingStream::~IncomingStream() {
   interrupt_.Set();
@@ -43,6 +48,7 @@ void IncomingStream::Wait() {
 
 void IncomingStream::ThreadMain() {
   int quick_retries = 0;
+  bool down_unreported = false;
   while (!interrupt_.is_set()) {
     if (const auto url = urls_.Pick()) {
       const absl::Status ended = Run(*url);
@@ -55,8 +61,11 @@ void IncomingStream::ThreadMain() {
         activity_.CountFailure(PeerMetrics::Direction::kReceive);
         activity_.On(ActiveState::Event::kReaderClosed, "reading a stream", base::Message(ended));
         quick_retries = kQuickRetries;
-      } else if (quick_retries > 0 && net::kConnectionRefused.IsOn(ended)) {
+        down_unreported = true;
+      } else if (down_unreported && net::kConnectionRefused.IsOn(ended) && !remote_listens_()) {
+        // While it listens, only a proxy or a firewall in front of it refuses.
         quick_retries = 0;
+        down_unreported = false;
         link_.host->OnPeerDown(remote_);
       } else if (quick_retries > 0) {
         --quick_retries;

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <atomic>
+#include <functional>
 #include <thread>
 
 #include "base/mutex.h"
@@ -14,9 +15,10 @@ namespace peer {
 
 class IncomingStream {
  public:
-  // All references outlive the stream. Starts the thread.
+  // All references outlive the stream. Starts the thread, on which `remote_listens` is asked
+  // whether the other member still holds a stream from this one open.
   IncomingStream(const Link& link, raft::NodeId remote, StreamKind kind, UrlPicker& urls,
-                 Activity& activity);
+                 Activity& activity, std::function<bool()> remote_listens);
   // Waits for the thread.
   ~IncomingStream();
   // Lets the thread end, soon.
@@ -49,6 +51,7 @@ class IncomingStream {
   const StreamKind kind_;
   UrlPicker& urls_;
   Activity& activity_;
+  const std::function<bool()> remote_listens_;
   net::Interrupt interrupt_;
   bool working_ = false;  // the thread's: a stream was established and has not been lost since
 

@@ -24,7 +24,9 @@ RemoteMember::RemoteMember(const Link& link, raft::NodeId id, const std::vector<
   if (link.options.metrics.enabled())
     prober_ = std::make_unique<Prober>(link, id, urls_, *activity_);
   for (const StreamKind kind : {StreamKind::kMessage, StreamKind::kMsgApp}) {
-    incoming_[SlotOf(kind)] = std::make_unique<IncomingStream>(link, id, kind, urls_, *activity_);
+    incoming_[SlotOf(kind)] = std::make_unique<IncomingStream>(
+        link, id, kind, urls_, *activity_,
+        [this] { return StreamFor(raft::MessageType::kHeartbeatResp) != nullptr; });
   }
 }
 

@@ -258,6 +258,17 @@ def test_followers_notice_a_crashed_leader_by_its_closed_port(cluster):
     assert any(node.says("starting an election early") for node in followers)
 
 
+def test_a_leader_stays_while_only_the_proxy_in_front_of_it_is_down(new_cluster):
+    cluster = new_cluster(proxied=True).start_new(3, args=STEADY)
+    leader, followers = cluster.leader(), cluster.followers()
+    wait_for("the streams", lambda: all(node.output().count("established TCP streaming") >= 8 for node in followers))
+    leader.proxy.close()
+    wait_for("their end", lambda: all(node.says("lost TCP streaming") for node in followers))
+    for _ in range(50):
+        leader.put("k", "v")
+    assert not any(node.says("starting an election early") for node in followers)
+
+
 @pytest.mark.parametrize("writes", [[], [{"request_put": {"key": b64("other")}}]], ids=["read-only", "writing"])
 def test_a_txn_whose_response_is_too_large_is_refused_without_building_it(writes, new_member):
     server = new_member()

@@ -37,6 +37,9 @@ def test_a_lease_lives_as_promised_by_a_leader_whose_peer_port_refuses(kind, new
     assert renew(old, 7) == ttl
 
     cluster.isolate(old)
+    for node in cluster.nodes[1:]:  # they suspect it only once its own connections have ended too
+        node.proxy.close()
+        node.proxy.open()
     old.proxy.close()
     ended = None
     with socket.create_connection(("127.0.0.1", old.client_port), timeout=0.2) as client:
