@@ -14,6 +14,10 @@ constexpr uint64_t kBulkShareFactor = 8;
 constexpr base::Duration kCommitTimePerShare = std::chrono::milliseconds(20);
 constexpr int64_t kBulkSharesMax = 16;
 constexpr base::Duration kCommitTimeKept = std::chrono::seconds(5);
+// A write crosses the link to the leader, the one back, and a disk. If these are slow, each needs a
+// write of its own to stay busy.
+constexpr base::Duration kSlowStage = std::chrono::milliseconds(100);
+constexpr int64_t kWriteStages = 3;
 // A write that takes longer is lost, or waits for a disk. Holding others back helps nobody then.
 constexpr base::Duration kBulkFlightMax = std::chrono::seconds(1);
 
@@ -34,8 +38,11 @@ void BulkBudget::Observe(const Waiters& waiters, base::Duration now) {
 
 void BulkBudget::BeginPass(const std::vector<ProposalPtr>& held, const Waiters& waiters,
                            base::Duration now) {
+  if (exhausted_ && !waiters.Has(in_flight_.front().request_id))
+    last_flight_ = now - in_flight_.front().at;
   std::erase_if(in_flight_, [&](const Admitted& write) { return !waiters.Has(write.request_id); });
   if (exhausted_ && now < commit_time_until_) commit_time_until_ = now + kCommitTimeKept;
+  if (!exhausted_ && in_flight_.empty()) last_flight_ = {};
   in_flight_bytes_ = 0;
   for (const Admitted& write : in_flight_) in_flight_bytes_ += write.bytes;
   held_bytes_ = 0;
@@ -65,7 +72,10 @@ bool BulkBudget::Admit(Proposal& proposal, base::Duration now) {
 bool BulkBudget::HasToWait(const Proposal& proposal, base::Duration now) const {
   const auto shares = static_cast<uint64_t>(
       std::clamp<int64_t>(commit_time_ / kCommitTimePerShare, 1, kBulkSharesMax));
-  if (in_flight_bytes_ < shares * kBulkShareFactor * options_.write_bytes_min) return false;
+  const auto stages = static_cast<uint64_t>(std::min(1 + last_flight_ / kSlowStage, kWriteStages));
+  if (in_flight_.size() < stages ||
+      in_flight_bytes_ < std::max(shares, stages) * kBulkShareFactor * options_.write_bytes_min)
+    return false;
   const base::Duration end =
       std::min(proposal.deadline, proposal.started + options_.request_timeout);
   return now - in_flight_.front().at < kBulkFlightMax &&

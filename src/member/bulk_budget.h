@@ -41,6 +41,7 @@ class BulkBudget {
   const Options options_;
   std::vector<Admitted> in_flight_;  // oldest first
   uint64_t in_flight_bytes_ = 0;
+  base::Duration last_flight_{};  // of a large write that others waited for
   uint64_t held_bytes_ = 0;
   bool exhausted_ = false;
 

@@ -55,6 +55,15 @@ TEST_F(BulkBudgetTest, NoWriteTimesOutOnASlowLink) {
   EXPECT_EQ(AwaitLargePuts().size(), 100u);
 }
 
+TEST_F(ClusterTest, ABurstThatANarrowLinkCarriesInTimeDoesNotTimeOut) {
+  for (auto& node : nodes_) node->options.snapshot_count = 1000;
+  Start();
+  network_.set_link_bytes(40 << 10);  // 2 MiB/s
+  std::vector<Result> puts(22);
+  for (Result& put : puts) put = BeginPut(Follower(), "k", std::string(512 << 10, 'v'));
+  for (const Result& put : puts) EXPECT_OK(Await(put).status);
+}
+
 TEST_F(BulkBudgetTest, NoWriteMissesItsClientsDeadline) {
   Start();
   std::vector<Result> puts(40);

@@ -48,6 +48,9 @@ class Network {
   void set_loss_percent(uint64_t percent) { loss_percent_ = percent; }
   // Messages take so many further calls of Deliver.
   void set_delay_steps(size_t steps) { delay_steps_ = steps; }
+  // Each link carries so many bytes of entries at each call of Deliver, one message after the
+  // other.
+  void set_link_bytes(uint64_t bytes) { link_bytes_ = bytes; }
   // Tells the others that the port of `id` refuses connections.
   void ReportDown(raft::NodeId id) {
     for (const auto& [other, host] : hosts_) {
@@ -59,6 +62,12 @@ class Network {
   void Send(raft::Message message) {
     if (message.type == raft::MessageType::kSnap) {
       snapshots_.push_back(std::move(message));
+    } else if (link_bytes_ > 0 &&
+               (message.type == raft::MessageType::kApp || !message.entries.empty())) {
+      uint64_t& end = link_ends_[{message.from, message.to}];
+      end = std::max(end, link_position_);
+      for (const raft::Entry& entry : message.entries) end += entry.data.size();
+      on_links_.emplace(end, std::move(message));
     } else {
       messages_.push_back(std::move(message));
     }
@@ -66,6 +75,9 @@ class Network {
 
   void Deliver() {
     for (auto& message : std::exchange(snapshots_, {})) Transfer(std::move(message));
+    link_position_ += link_bytes_;
+    while (!on_links_.empty() && on_links_.begin()->first <= link_position_)
+      messages_.push_back(std::move(on_links_.extract(on_links_.begin()).mapped()));
     delayed_.push_back(std::exchange(messages_, {}));
     std::deque<raft::Message> due;
     for (; delayed_.size() > delay_steps_; delayed_.pop_front())
@@ -148,6 +160,10 @@ class Network {
   std::map<raft::NodeId, peer::Host*> hosts_;
   std::set<raft::NodeId> parted_;  // cut off from all others
   std::set<raft::NodeId> held_;
+  uint64_t link_bytes_ = 0;
+  uint64_t link_position_ = 0;  // what each link could have carried by now
+  std::map<std::pair<raft::NodeId, raft::NodeId>, uint64_t> link_ends_;
+  std::multimap<uint64_t, raft::Message> on_links_;  // by the position of their end
   std::deque<raft::Message> messages_;
   std::deque<std::deque<raft::Message>> delayed_;
   size_t delay_steps_ = 0;

@@ -11,6 +11,12 @@
 #include "raft/codec.h"
 
 namespace member {
+namespace {
+
+// The leader can append nothing of a forwarded batch until all of it has arrived.
+constexpr uint64_t kProposalBatchBytes = 512 << 10;
+
+}  // namespace
 
 ProposalRouter::ProposalRouter(Parts parts, ProposalRouterOptions options)
     : node_(parts.node),
@@ -78,6 +84,7 @@ absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Durati
 
 void ProposalRouter::FlushOwn(base::Duration now, bool hold) {
   std::vector<ProposalPtr> batch;
+  uint64_t batch_bytes = 0;
   uint64_t held_bytes = 0;
   bulk_.BeginPass(held_, waiters_, now);
   for (ProposalPtr& proposal : std::exchange(held_, {})) {
@@ -100,7 +107,12 @@ void ProposalRouter::FlushOwn(base::Duration now, bool hold) {
     if (!hold && CanPropose() &&
         (is_change ? !HoldChange(proposal->data, now) : bulk_.Admit(*proposal, now))) {
       if (is_change && RemovesSelf(proposal->data)) own_removal_id_ = proposal->request_id;
+      batch_bytes += proposal->data.size();
       batch.push_back(std::move(proposal));
+      if (batch_bytes >= kProposalBatchBytes && node_.role() != raft::Role::kLeader) {
+        ProposeBatch(std::exchange(batch, {}));
+        batch_bytes = 0;
+      }
     } else if (proposal->withheld || held_bytes <= options_.held_bytes_max) {
       if (!proposal->withheld) held_bytes += proposal->data.size();
       held_.push_back(std::move(proposal));

@@ -255,7 +255,7 @@ TEST_F(RaftLoopTest, ASnapshotThatDoesNotFitIsNotSentAgainAtOnce) {
   full.disk.SetCapacity(full.disk.used_bytes() + 8192);
   network_.Part({});
   RunFor(40);
-  EXPECT_EQ(network_.snapshots_begun, 6u);  // after 0, 1, 3, 7, 15 and 31 s
+  EXPECT_EQ(network_.snapshots_begun, 37u);  // a second and a heartbeat apart
   EXPECT_EQ(network_.snapshots_sent, 0u);
 
   full.disk.SetCapacity(UINT64_MAX);

@@ -1,15 +1,12 @@
 #include "member/controllers/snapshot_backoff.h"
 
-#include <algorithm>
-
 #include "base/bytes.h"
 #include "base/log.h"
 
 namespace member {
 namespace {
 
-constexpr base::Duration kSnapshotDelayMin = std::chrono::seconds(1);
-constexpr base::Duration kSnapshotDelayMax = std::chrono::seconds(30);
+constexpr base::Duration kSnapshotDelay = std::chrono::seconds(1);
 
 }  // namespace
 
@@ -18,12 +15,9 @@ void SnapshotBackoff::OnSnapshotSent(raft::NodeId to, bool ok) {
     failures_.erase(to);
     return context_.node.ReportSnapshot(to, true);
   }
-  Failure& failure = failures_[to];
-  failure.delay = std::clamp(2 * failure.delay, kSnapshotDelayMin, kSnapshotDelayMax);
-  failure.report_at = context_.Now() + failure.delay;
-  failure.term = context_.node.term();
+  failures_[to] = {.report_at = context_.Now() + kSnapshotDelay, .term = context_.node.term()};
   LOG_INFO("waiting before another snapshot is sent", {"remote-peer-id", base::IdToHex(to)},
-           {"delay", base::DurationText(failure.delay)});
+           {"delay", base::DurationText(kSnapshotDelay)});
 }
 
 void SnapshotBackoff::Tick(base::Duration now) {

@@ -1,6 +1,6 @@
 // Keeps a follower that failed to take a snapshot, because its disk is full for example, from being
 // sent the whole db again at once. Raft sends no other snapshot until it is told of the failure, so
-// that report is delayed: by 1 s at first, doubling up to 30 s. Heartbeats go on meanwhile.
+// that report is delayed by a second. Heartbeats go on meanwhile.
 #pragma once
 
 #include <map>
@@ -18,7 +18,6 @@ class SnapshotBackoff final : public Controller {
 
  private:
   struct Failure {
-    base::Duration delay{};
     base::Duration report_at = base::Duration::max();
     raft::Term term = 0;
   };
