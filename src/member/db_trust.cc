@@ -62,21 +62,22 @@ bool DbTrust::MayRepair(raft::NodeId peer) const {
 }
 
 void DbTrust::Confirm(raft::Index applied_index) {
-  const base::MutexLock lock(mutex_);
+  const base::MutexLock file_lock(file_mutex_);
   if (applied_index < copied_index_) return;
-  standing_ = {};
   if (const absl::Status forgotten = ForgetDbCopy(options_); !forgotten.ok())
     LOG_WARN("this db will count as a copy again after a restart", {"error", forgotten});
+  const base::MutexLock lock(mutex_);
+  standing_ = {};
 }
 
 absl::Status DbTrust::OnCopyReceived(raft::NodeId from, raft::Index index) {
   if (!options_.confirms_db_copies) return absl::OkStatus();
-  {
-    const base::MutexLock lock(mutex_);
-    standing_.copy_of = from;
-    copied_index_ = index;  // from here on, Confirm leaves the file alone
-  }
-  return RememberDbCopy(options_, from);
+  const base::MutexLock file_lock(file_mutex_);
+  copied_index_ = index;
+  RETURN_IF_ERROR(RememberDbCopy(options_, from));
+  const base::MutexLock lock(mutex_);
+  standing_.copy_of = from;
+  return absl::OkStatus();
 }
 
 DbStanding DbTrust::standing() const {

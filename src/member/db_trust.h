@@ -52,7 +52,7 @@ class DbTrust {
   bool MayRepair(raft::NodeId peer) const;
   // A majority has the data that this member had at `applied_index` or later.
   void Confirm(raft::Index applied_index);
-  // Before the db of a snapshot at `index` is installed.
+  // Before the db of a snapshot at `index` is installed. It waits for the disk, as Confirm does.
   absl::Status OnCopyReceived(raft::NodeId from, raft::Index index);
   DbStanding standing() const;
 
@@ -70,10 +70,11 @@ class DbTrust {
   RestorePoint restore_point_;
   std::atomic<bool> verified_;
   std::atomic<bool> damaged_ = false;
+  base::Mutex file_mutex_;  // taken first; the raft loop takes only the other
   mutable base::Mutex mutex_;
   DbStanding standing_ ABSL_GUARDED_BY(mutex_);
   std::set<raft::NodeId> disputed_by_ ABSL_GUARDED_BY(mutex_);
-  raft::Index copied_index_ ABSL_GUARDED_BY(mutex_) = 0;
+  raft::Index copied_index_ ABSL_GUARDED_BY(file_mutex_) = 0;
   std::map<raft::NodeId, base::Duration> withheld_at_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -124,6 +124,58 @@ TEST_F(FitnessTest, AnUnverifiedLeaderSendsNoDb) {
   EXPECT_TRUE(behind.member->trust().standing().settled());
 }
 
+TEST_F(FitnessTest, ADisputedLeaderSendsItsDbOnlyIfTheQuorumNeedsTheReceiver) {
+  Start();
+  MakeLeader(*nodes_[0]);
+  Node& leader = *nodes_[0];
+  Node& opponent = *nodes_[1];
+  Node& behind = *nodes_[2];
+  behind.Kill(nullptr);
+  PutMany(leader, 100);
+  leader.member->trust().SetDisputedBy({opponent.member->id()});
+  ASSERT_OK(behind.Start());
+  RunFor(10);
+  PutMany(leader, 100);
+  EXPECT_EQ(network_.snapshots_begun, 0U);
+
+  opponent.Kill(nullptr);
+  Put(leader, "needs the third");
+  EXPECT_EQ(network_.snapshots_sent, 1U);
+}
+
+TEST_F(FitnessTest, ACopyIsMarkedOffTheRaftLoopAndBeforeAnyPowerCutCanLeaveIt) {
+  for (auto& node : nodes_) node->options.confirms_db_copies = true;
+  Start();
+  Node& leader = Leader();
+  Node& copy = Follower();
+  bool was_cut = true;
+  for (uint64_t step = 1; was_cut; ++step) {
+    SCOPED_TRACE(step);
+    copy.member->trust().Confirm(copy.member->applied_index());
+    ASSERT_OK(copy.disk.SyncDirectory("/data/member"));
+    network_.Part({copy.member->id()});
+    const int64_t revision = PutMany(leader, 5);
+    ASSERT_OK(leader.member->backend().ForceCommit());
+    copy.runtime->wal().set_busy(true);
+    ASSERT_OK(network_.SendSnapshot(*leader.member, *copy.member));
+    Step();
+    ASSERT_FALSE(base::Exists(copy.disk, "/data/member/db-copy-of"));
+
+    copy.runtime->wal().set_busy(false);
+    copy.disk.FailAt(step, absl::InternalError("power cut"));
+    copy.doomed = true;
+    const auto has_copy = [&] { return copy.member->store().current_revision() >= revision; };
+    ASSERT_TRUE(Until([&] { return copy.member == nullptr || has_copy(); }));
+    was_cut = copy.member == nullptr;
+    copy.Kill(&random_);
+    ASSERT_OK(copy.Start());
+    EXPECT_TRUE(was_cut || has_copy());
+    EXPECT_TRUE(!has_copy() || copy.member->trust().standing().copy_of == leader.member->id());
+    network_.Part({});
+    ExpectEqual();
+  }
+}
+
 TEST_F(FitnessTest, AnIdleMemberStaysFit) {
   Start();
   RunFor(1);

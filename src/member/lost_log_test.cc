@@ -56,6 +56,49 @@ TEST_F(LostLogTest, AWipedFounderThatStartsFirstElectsNobodyWhoLacksAWrite) {
                                             testing::HasSubstr("has lost part of its log")));
 }
 
+TEST(OtherHistory, StopsEveryStartOnceItIsRecorded) {
+  for (const bool power : {false, true}) {
+    bool recorded = false;
+    for (uint64_t step = 1; !recorded; ++step) {
+      TestMember t;
+      ASSERT_OK(t.StartReady());
+      t.Kill();
+      t.disk.FailAt(step, absl::InternalError("crash"));
+      recorded = RememberOtherHistory(t.options).ok();
+      t.Kill(power);
+      const absl::Status marked = CheckNoOtherHistory(t.options);
+      EXPECT_FALSE(recorded && marked.ok());
+      EXPECT_EQ(t.StartReady(), marked) << step;
+    }
+  }
+}
+
+TEST(OtherHistory, IsForgottenOnlyOnceAForcedMemberStandsAlone) {
+  struct Forced : TestCluster {
+    using TestCluster::nodes_;
+    using TestCluster::random_;
+    using TestCluster::TestCluster;
+  };
+  bool was_cut = true;
+  for (uint64_t step = 1; was_cut; ++step) {
+    SCOPED_TRACE(step);
+    Forced cluster(step);
+    cluster.StartAll();
+    ASSERT_TRUE(cluster.Until([&] { return cluster.AllReady(); }));
+    for (auto& other : cluster.nodes_) other->Kill(nullptr);
+    Node& node = *cluster.nodes_[0];
+    ASSERT_OK(RememberOtherHistory(node.options));
+    node.options.force_new_cluster = true;
+    node.disk.FailAt(step, absl::InternalError("power cut"));
+    was_cut = !node.Start().ok();
+    node.Kill(&cluster.random_);
+
+    node.options.force_new_cluster = was_cut && !CheckNoOtherHistory(node.options).ok();
+    ASSERT_OK(node.Start());
+    EXPECT_TRUE(cluster.Until([&] { return node.member->ready(); }));
+  }
+}
+
 TEST_F(LostLogTest, AFounderThatStartsLateVotes) {
   ASSERT_OK(nodes_[0]->Start());
   ASSERT_OK(nodes_[1]->Start());

@@ -115,9 +115,17 @@ def start_dispute(cluster: Cluster) -> tuple[Node, Node, Node]:
 
 
 @pytest.mark.slow
-def test_a_copy_of_a_disputed_db_gets_no_vote_by_a_restart(cluster: Cluster) -> None:
-    _, right, third = start_dispute(cluster)
-    assert third.start().get("k3")["kvs"][0]["value"] == b64("precious-X")
+def test_a_disputed_db_is_sent_only_for_a_quorum_and_its_copy_gets_no_vote(cluster: Cluster) -> None:
+    wrong, right, third = start_dispute(cluster)
+    third.start(wait=False)
+    wait_for("the leader's refusal", lambda: wrong.says("its data is disputed"))
+    wrong.put("goes", "on")
+    assert b"precious-X" not in third.db.read_bytes()
+
+    right.pause()
+    wait_for("a quorum with the third", lambda: wrong.try_put("goes", "on"))
+    right.resume()
+    assert third.await_ready().get("k3")["kvs"][0]["value"] == b64("precious-X")
     assert third.restart().status().get("errors") == ["engram: disputed"]
     assert right.get("k3")["kvs"][0]["value"] == b64("precious-3") and not right.says("closing etcd server")
 
