@@ -21,7 +21,7 @@ namespace sim {
 
 // What outlasts the starts of a member within one process of the server.
 struct Supervision {
-  replace::Supervisor supervisor{{.repairs = true, .autopilot = true}};
+  replace::Supervisor supervisor{replace::Policy()};
   std::optional<replace::Ending> to_repair = std::nullopt;
 };
 

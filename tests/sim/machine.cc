@@ -57,6 +57,8 @@ void Machine::Start() {
   if (joins_ && first_start && !cluster_.IsMember(*this)) return StartIn(milliseconds(200));
   VerifyDbFile();
 
+  if (!std::exchange(starts_over_, false))
+    supervision = {replace::Supervisor({.repairs = has_autopilot, .autopilot = has_autopilot})};
   ++run_;
   started_ = world_.now();
   process_ = std::make_unique<Process>(cluster_, *this);
@@ -75,16 +77,14 @@ void Machine::OnPrepared(const absl::StatusOr<replace::StartKind>& kind) {
 }
 
 bool Machine::StartsOver(const absl::Status& error) {
-  if (process_->autopilot() == nullptr) return false;
   const replace::Ending ending{.fault = member::FaultOf(error), .served = process_->serves()};
-  Supervision kept = supervision;
-  const replace::Action action = kept.supervisor.OnEnd(ending);
+  const replace::Action action = supervision.supervisor.OnEnd(ending);
   if (action == replace::Action::kRefuse) return false;
-  if (action == replace::Action::kRepairDb) kept.to_repair = ending;
+  if (action == replace::Action::kRepairDb) supervision.to_repair = ending;
   if (!lost_data_ && !db_changed_ && ending.fault != member::Fault::kRemoved)
     world_.Fail("{} finds a fault in intact files: {}", name_, base::Message(error));
   Crash(power_goes_at_end_ && disk_.failure_reached());
-  supervision = kept;
+  starts_over_ = true;
   StartIn({});
   return true;
 }
@@ -198,7 +198,6 @@ void Machine::Crash(bool power_cut) {
   const uint64_t changes_left = fail_in_ - disk_.ChangesSinceFailAt();
 
   process_->Kill();
-  supervision = {};
   if (power_cut) {
     world_.Note(Count::kPowerCuts);
     disk_.Crash(world_.random());
@@ -285,7 +284,7 @@ void Machine::ReplaceDisk(const DiskImage& image, bool unnoticed) {
   disk_.CrashAll(/*keep=*/true);
   for (const auto& [path, contents] : image) disk_.Put(path, contents);
   lost_data_ = true;
-  supervision = {};
+  starts_over_ = false;
   refusal_.clear();
   counts_as_failed_ = unnoticed;
   stopped_at_ = 0;

@@ -152,6 +152,7 @@ class Machine final : public Actor {
   bool counts_as_failed_ = false;
   bool db_changed_ = false;
   bool retired_ = false;
+  bool starts_over_ = false;  // the next start is within the same process of a server
   std::string refusal_;
 
   bool armed_ = false;

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <poll.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -25,8 +26,10 @@ struct Frame {
   uint64_t text_bytes = 0;
 };
 
-// A task that takes longer hangs; SIGALRM ends it and its child.
-constexpr unsigned kTaskSecondsMax = 300;
+// A task that takes longer hangs; a signal ends it and its child. On a busy machine it may get
+// little of the time that passes.
+constexpr itimerval kTaskCpuMax{.it_interval = {}, .it_value = {.tv_sec = 300, .tv_usec = 0}};
+constexpr unsigned kTaskSecondsMax = 1800;
 
 bool WriteAll(int fd, const void* data, size_t n) {
   const char* at = static_cast<const char*>(data);
@@ -73,6 +76,7 @@ Child Spawn(uint64_t next, uint64_t end, uint64_t step,
   ::close(fds[0]);
   for (uint64_t number = next; number < end; number += step) {
     ::alarm(kTaskSecondsMax);
+    CHECK(::setitimer(ITIMER_PROF, &kTaskCpuMax, nullptr) == 0);
     const Outcome outcome = task(number);
     const Frame frame{.number = number,
                       .digest = outcome.digest,
