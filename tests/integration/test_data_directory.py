@@ -151,3 +151,19 @@ def test_check_passes_no_directory_that_a_start_refuses(member, fault):
         run("engramutl", "check", member.data_dir)
     assert fault.encode() in refused.value.stdout
     assert member.start(wait=False).process.wait(60) == 1 and member.says(fault)
+
+
+def test_a_copy_whose_wal_is_older_than_its_db_is_refused_with_a_restore_that_works(member, tmp_path):
+    copy = tmp_path / "copy"
+    shutil.copytree(f"{member.data_dir}/member/wal", copy / "member/wal", ignore=shutil.ignore_patterns("*.tmp"))
+    member.put("late", "write")
+    member.stop()
+    shutil.copytree(member.db.parent, copy / "member/snap")
+    member.data_dir = str(copy)
+    assert member.start(wait=False).process.wait(60) == 1
+    advice = "snapshot restore --bump-revision 1000000000 --mark-compacted"
+    assert member.says("not of the same time") and member.says(advice) and member.says("--skip-hash-check")
+
+    subprocess.run([f"{BIN}/engramutl", *advice.split(), "--skip-hash-check", member.db, f"--data-dir={tmp_path}/restored"], check=True)
+    member.data_dir = f"{tmp_path}/restored"
+    assert member.start().get("late")["count"] == "1"

@@ -138,6 +138,12 @@ def test_needrestart_leaves_only_the_server_alone():
     assert run("perl", "-e", script, "engram.service", "engram-keeper.service") == "0engram.service"
 
 
+def test_the_unit_ends_no_long_replacement_and_the_move_masks_etcd():
+    unit = (DEPLOY / "systemd/engram.service").read_text()
+    assert "\nTimeoutStartSec=infinity\n" in unit
+    assert "\nConflicts=etcd.service\n" in unit and "systemctl mask etcd" in (DEPLOY.parent / "docs/operations.md").read_text()
+
+
 def test_the_unit_waits_for_the_mount_of_etcd_but_does_not_depend_on_it():
     unit = (DEPLOY / "systemd/engram.service").read_text()
     assert re.findall(r"^RequiresMountsFor=(.*)", unit, re.M) == ["/var/lib/engram"]
