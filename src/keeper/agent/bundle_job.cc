@@ -139,6 +139,7 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
     object.encryptions = result.report.keys;
     object.encryptions.insert(std::string(catalog::kNoEncryption));
     object.key_count = result.taken.files;
+    object.renew_by_seconds = result.report.renew_by_seconds;
     object.strain = LackOf(result.taken, result.report);
     for (const bundle::KmsPlugin& plugin : result.report.kms) {
       object.kms.push_back({.provider = plugin.name,

@@ -437,7 +437,7 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
   if (!cluster.bundle.paths.empty()) {
     summary.bundle_risks = catalog::BundleRisks(
         inventory, summary.newest_snapshot ? &*summary.newest_snapshot : nullptr,
-        cluster.bundle.every);
+        cluster.bundle.every, now);
     const auto age =
         cluster.verify.has_value() ? BundleAgeRisk(cluster, inventory, now) : std::nullopt;
     if (age.has_value()) summary.bundle_risks.push_back(*age);

@@ -6,11 +6,13 @@
 
 #include <algorithm>
 #include <array>
+#include <ctime>
 #include <optional>
 #include <set>
 #include <utility>
 
 #include "bundle/contents.h"
+#include "bundle/needs.h"
 #include "bundle/static_pods.h"
 
 namespace bundle {
@@ -23,6 +25,7 @@ struct Material {
   std::string subject;  // how findings call it
   std::string path;     // of the file, where its key lies beside it; empty for embedded ones
   Pem pem;
+  std::string file;  // that has it
 };
 
 struct FreeTime {
@@ -46,7 +49,8 @@ std::string Embedded(const yaml::Value* map, std::string_view key) {
 void AddEmbedded(const std::string& path, std::string_view what, const std::string& text,
                  std::vector<Material>* all) {
   if (text.empty()) return;
-  all->push_back({.subject = fmt::format("{} ({})", path, what), .pem = ParsePem(text)});
+  all->push_back(
+      {.subject = fmt::format("{} ({})", path, what), .pem = ParsePem(text), .file = path});
   Pem& pem = all->back().pem;
   if (pem.certificates.empty() && pem.faults.empty()) {
     pem.faults.emplace_back("it contains no certificate");
@@ -78,7 +82,7 @@ std::vector<Material> Gather(const Contents& contents) {
   std::vector<Material> all;
   for (const auto& [path, file] : contents.files()) {
     if (file.content.find("-----BEGIN ") != std::string::npos) {
-      all.push_back({.subject = path, .path = path, .pem = ParsePem(file.content)});
+      all.push_back({.subject = path, .path = path, .pem = ParsePem(file.content), .file = path});
     } else if (path.ends_with(".crt") || path.ends_with(".pem")) {
       if (file.entry.type != Entry::Type::kFile) continue;
       all.push_back({.subject = path, .path = path});
@@ -289,11 +293,58 @@ const Material* RenewalOf(const Material& material, const std::vector<Material>&
   return nullptr;
 }
 
+// A week before it expires, or a tenth of its life if that is shorter. In seconds since 1970.
+int64_t RenewalTimeOf(const Certificate& certificate) {
+  constexpr int64_t kWeekSeconds = int64_t{7} * 86400;
+  const auto seconds = [](const ASN1_TIME* time) -> int64_t {
+    std::tm parts{};
+    return ASN1_TIME_to_tm(time, &parts) == 1 ? ::timegm(&parts) : 0;
+  };
+  const int64_t end = seconds(X509_get0_notAfter(certificate.get()));
+  const int64_t life = end - seconds(X509_get0_notBefore(certificate.get()));
+  return std::max<int64_t>(1, end - std::clamp<int64_t>(life / 10, 0, kWeekSeconds));
+}
+
+// A list of CAs lasts as long as its last one, and a certificate as long as a CA that can renew it.
+int64_t RenewalTimeOf(const Material& material, const std::vector<Material>& materials) {
+  const Certificate& own = material.pem.certificates.front();
+  int64_t time = RenewalTimeOf(own);
+  for (const Material& other : materials) {
+    const Material* const key =
+        other.path.ends_with(".crt") ? KeyBeside(other.path, materials) : nullptr;
+    const bool extends = IsAuthority(own.get())
+                             ? &other == &material
+                             : key != nullptr && key->path.ends_with(".key") &&
+                                   key->pem.private_key != nullptr &&
+                                   X509_verify(own.get(), key->pem.private_key.get()) == 1;
+    ERR_clear_error();
+    if (!extends) continue;
+    for (const Certificate& one : other.pem.certificates) time = std::max(time, RenewalTimeOf(one));
+  }
+  return time;
+}
+
+uint64_t FirstRenewalTime(const Contents& contents, const std::vector<Material>& materials) {
+  std::set<std::string> needed;
+  for (const StaticPod& program : ProgramsOf(contents)) {
+    for (const Need& need : NeedsOf(program, contents)) {
+      if (const File* file = contents.At(need.path)) needed.insert(file->entry.path);
+    }
+  }
+  std::set<int64_t> times;
+  for (const Material& material : materials) {
+    if (needed.contains(material.file) && !material.pem.certificates.empty())
+      times.insert(RenewalTimeOf(material, materials));
+  }
+  return times.empty() ? 0 : static_cast<uint64_t>(*times.begin());
+}
+
 }  // namespace
 
 void CheckCertificates(const Contents& contents, const CheckOptions& options, Report* report) {
   const std::vector<Material> materials = Gather(contents);
   const std::set<const File*> named = NamedFiles(contents);
+  report->renew_by_seconds = FirstRenewalTime(contents, materials);
   for (const Material& material : materials) {
     report->certificates += material.pem.certificates.size();
     const Material* renewal = RenewalOf(material, materials);

@@ -39,6 +39,9 @@ struct Report {
   // Of the certificate that expires first; negative: it has.
   std::optional<int64_t> first_expiry_days;
   std::string first_expiring;
+  // Since 1970; 0: never. Then a certificate in use is about to expire, and a recovery could not
+  // renew it: it is a CA's, or the bundle lacks its CA's key.
+  uint64_t renew_by_seconds = 0;
   std::vector<KmsPlugin> kms;
   std::set<std::string> keys;        // the prefixes of the values that it decrypts
   std::vector<std::string> missing;  // files that the API server needs

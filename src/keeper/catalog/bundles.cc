@@ -161,7 +161,8 @@ std::vector<const Object*> BundlesToTry(const HostBundles& host, const KeyNames&
   return bundles;
 }
 
-std::vector<Risk> BundleRisks(const Inventory& inventory, const Object* snapshot, Time every) {
+std::vector<Risk> BundleRisks(const Inventory& inventory, const Object* snapshot, Time every,
+                              Time now) {
   const std::vector<HostBundles> hosts = BundlesByHost(inventory);
   KeyNames lacking = snapshot == nullptr ? KeyNames() : *snapshot->encryptions;
   Time newest{0};
@@ -174,7 +175,17 @@ std::vector<Risk> BundleRisks(const Inventory& inventory, const Object* snapshot
   std::vector<Risk> risks;
   for (const HostBundles& host : hosts) {
     const Object* const last = host.all.back();
-    if (host.Whole(last) || newest - DateOfBundle(*last) > 2 * every) continue;
+    if (newest - DateOfBundle(*last) > 2 * every) continue;
+    if (last->renew_by_seconds > 0 &&
+        std::cmp_less_equal(last->renew_by_seconds, now / std::chrono::seconds(1))) {
+      risks.push_back({RiskKind::kBundleExpires,
+                       fmt::format("a certificate of host {} has expired or is about to, and a "
+                                   "recovery could not renew it",
+                                   *last->host),
+                       "renew what `bundle check` names; then, on that host, run",
+                       {Remedy::kTakeBundle}});
+    }
+    if (host.Whole(last)) continue;
     risks.push_back({RiskKind::kBundleIncomplete,
                      fmt::format("the newest bundle of host {} is incomplete", *last->host),
                      host.incomplete.at(last) + "; then, on that host, run",

@@ -49,6 +49,7 @@ std::vector<const Object*> BundlesToTry(const HostBundles& host, const KeyNames&
 
 // Why the bundles would not serve a recovery from `snapshot`, which may be null. A
 // host that took no bundle during two intervals `every` of another host's is gone.
-std::vector<Risk> BundleRisks(const Inventory& inventory, const Object* snapshot, Time every);
+std::vector<Risk> BundleRisks(const Inventory& inventory, const Object* snapshot, Time every,
+                              Time now);
 
 }  // namespace catalog

@@ -169,6 +169,7 @@ struct Object {
   // Usually empty. kFull: how the member that sent it suffered, and what was done. kBundle: what it
   // lacks.
   std::string strain;
+  uint64_t renew_by_seconds = 0;  // kBundle: as in bundle::Report
 
   std::vector<Proof> proofs;
   std::string suspect;  // why it is not trusted as a successor of the one before; empty: it is

@@ -395,14 +395,14 @@ TEST(Retention, AnIncompleteBundleReplacesNoWholeOne) {
     inventory.objects[2].writer = writer;
     EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), ElementsAre("shrunk"));
     EXPECT_EQ(BundlesToTry(BundlesByHost(inventory)[0], {})[0]->name, "whole");
-    EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)),
+    EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1), {}),
                 ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("does not exist"))));
   }
   inventory.objects[2].pruned = true;
-  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)),
+  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1), {}),
               ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("2 of 30 files"))));
   inventory.objects[1].note = "intended";
-  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1)), IsEmpty());
+  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1), {}), IsEmpty());
 }
 
 TEST(Retention, NoDeletionMakesAWholeBundleLookIncomplete) {
@@ -424,9 +424,9 @@ TEST(Retention, TheSameBundleOfManyStateDirectoriesIsKeptOnce) {
 
 TEST(Retention, AKeyThatNoBundleHasIsARisk) {
   Inventory inventory = RotatedTwice();
-  EXPECT_THAT(BundleRisks(inventory, &inventory.objects[5], hours(1)), IsEmpty());
+  EXPECT_THAT(BundleRisks(inventory, &inventory.objects[5], hours(1), {}), IsEmpty());
   inventory.objects[4].damaged = {"disk"};
-  EXPECT_THAT(BundleRisks(inventory, &inventory.objects[5], hours(1)),
+  EXPECT_THAT(BundleRisks(inventory, &inventory.objects[5], hours(1), {}),
               ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("key3"))));
 }
 

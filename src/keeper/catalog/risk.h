@@ -30,6 +30,7 @@ enum class RiskKind {
   kLogFindings,
   kBundleIncomplete,
   kBundleLacksKey,
+  kBundleExpires,
   kBundleOverdue,
   kDrillFailed,
   kDrillOverdue,

@@ -128,6 +128,7 @@ catalog::Object ReadObject(Fields& in, bool with_parts) {
   o.outlives = in.SetOfTexts("outlives", false);
   o.encryptions = in.SetOfTexts("encryptions", false);
   o.strain = in.Text("strain", false);
+  o.renew_by_seconds = in.Count("renew_by_seconds", false);
   o.suspect = in.Text("suspect", false);
   o.note = in.Text("note", false);
   in.Objects("proofs", [&](Fields& f) { o.proofs.push_back(ReadProof(f)); });
