@@ -132,9 +132,10 @@ class Drill {
     ASSIGN_OR_RETURN(const int client_port, FreePort());
     endpoint_ = fmt::format("http://127.0.0.1:{}", client_port);
     ASSIGN_OR_RETURN(
-        server_, RestoredServer::Start(
-                     files_, clock_, options_.server, restored_, {.endpoint = endpoint_},
-                     base::JoinPath(options_.scratch_dir, "server.log"), options_.start_timeout));
+        server_,
+        RestoredServer::Start(files_, clock_, options_.server, restored_, {.endpoint = endpoint_},
+                              base::JoinPath(options_.scratch_dir, "server.log"),
+                              options_.start_timeout, point_.base->quota_bytes));
     return fmt::format("{} {}, loopback, an isolated cluster{}", base::BaseName(options_.server),
                        server_->version(),
                        restored_.auth_enabled ? ", with authentication turned off" : "");
@@ -228,9 +229,15 @@ class Drill {
     etcdserverpb::PutRequest put;
     put.set_key("/engram-keeper/drill");
     put.set_value("a drill wrote this");
-    ASSIGN_OR_RETURN(const auto answer,
-                     server_->client().Call(client::kPut, put, {.timeout = kCallTimeout}));
-    return fmt::format("accepted at rev {}", answer.header().revision());
+    const auto answer = server_->client().Call(client::kPut, put, {.timeout = kCallTimeout});
+    if (absl::IsResourceExhausted(answer.status()) && point_.base->quota_bytes > 0) {
+      return base::MakeStatus(absl::StatusCode::kResourceExhausted,
+                              "the restored data fills the cluster's quota of {}: delete keys or "
+                              "raise --quota-backend-bytes, then take a snapshot",
+                              text::SizeText(point_.base->quota_bytes));
+    }
+    RETURN_IF_ERROR(answer.status());
+    return fmt::format("accepted at rev {}", answer->header().revision());
   }
 
   // What etcd does not hold and the API server needs. Whether it could decrypt what is there.

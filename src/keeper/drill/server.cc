@@ -11,6 +11,7 @@ namespace drill {
 namespace {
 
 constexpr base::Duration kServerPoll = std::chrono::milliseconds(50);
+constexpr uint64_t kAmpleQuotaBytes = uint64_t{16} << 30;
 constexpr size_t kLineBytesMax = 300;
 
 std::string LastLine(base::Files& files, const std::string& path) {
@@ -26,30 +27,31 @@ std::string LastLine(base::Files& files, const std::string& path) {
 absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
     base::Files& files, base::Clock& clock, const std::string& program,
     const restore::Report& restored, const Addresses& addresses, const std::string& log_path,
-    base::Duration timeout) {
+    base::Duration timeout, uint64_t quota_bytes) {
   const std::string& endpoint = addresses.endpoint;
   const auto given_or = [](const std::string& given, const std::string& other) {
     return given.empty() ? other : given;
   };
   std::unique_ptr<RestoredServer> server(new RestoredServer());
-  std::vector<std::string> flags = {"--name",
-                                    restored.name,
-                                    "--data-dir",
-                                    restored.data_dir,
-                                    "--listen-client-urls",
-                                    given_or(addresses.listen, endpoint),
-                                    "--advertise-client-urls",
-                                    given_or(addresses.advertise, endpoint),
-                                    "--listen-peer-urls",
-                                    given_or(addresses.listen_peers, restored.peer_urls),
-                                    "--initial-advertise-peer-urls",
-                                    restored.peer_urls,
-                                    "--initial-cluster",
-                                    restored.initial_cluster,
-                                    "--initial-cluster-token",
-                                    restored.token,
-                                    "--quota-backend-bytes",
-                                    "17179869184"};
+  std::vector<std::string> flags = {
+      "--name",
+      restored.name,
+      "--data-dir",
+      restored.data_dir,
+      "--listen-client-urls",
+      given_or(addresses.listen, endpoint),
+      "--advertise-client-urls",
+      given_or(addresses.advertise, endpoint),
+      "--listen-peer-urls",
+      given_or(addresses.listen_peers, restored.peer_urls),
+      "--initial-advertise-peer-urls",
+      restored.peer_urls,
+      "--initial-cluster",
+      restored.initial_cluster,
+      "--initial-cluster-token",
+      restored.token,
+      "--quota-backend-bytes",
+      std::to_string(quota_bytes > 0 ? quota_bytes : kAmpleQuotaBytes)};
   // It serves Secrets without authentication, which no web page may read through a local browser.
   if (endpoint.starts_with("http://")) {
     flags.insert(flags.end(), {"--host-whitelist", "localhost,127.0.0.1", "--cors", endpoint});

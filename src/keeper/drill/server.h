@@ -27,11 +27,12 @@ class RestoredServer {
 
   // Starts `program`, any etcd-compatible server, as the member that was restored, and waits until
   // it leads its cluster of one and raises no alarm. Unavailable, with its last log line, if it
-  // exits; DeadlineExceeded after `timeout`; NotFound if there is no such program.
+  // exits; DeadlineExceeded after `timeout`; NotFound if there is no such program. A `quota_bytes`
+  // of 0 is one that any db fits.
   static absl::StatusOr<std::unique_ptr<RestoredServer>> Start(
       base::Files& files, base::Clock& clock, const std::string& program,
       const restore::Report& restored, const Addresses& addresses, const std::string& log_path,
-      base::Duration timeout);
+      base::Duration timeout, uint64_t quota_bytes = 0);
 
   client::Client& client() { return *client_; }
   // The etcd version that it says it is.
