@@ -1,17 +1,22 @@
 #include "ops/first_config.h"
 
 #include <fmt/format.h>
+#include <ifaddrs.h>
+#include <netdb.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <chrono>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <set>
 #include <sstream>
 #include <system_error>
 
 #include "base/status.h"
+#include "base/urls.h"
 #include "bundle/needs.h"
 #include "config/flags.h"
 #include "config/keys.h"
@@ -145,6 +150,40 @@ std::string RunningApiServer(base::Files& files, const FirstConfig& first) {
   return "";
 }
 
+std::set<std::string> AddressesOfThisHost() {
+  std::set<std::string> addresses;
+  ifaddrs* all = nullptr;
+  if (::getifaddrs(&all) != 0) return addresses;
+  for (const ifaddrs* one = all; one != nullptr; one = one->ifa_next) {
+    std::array<char, NI_MAXHOST> text{};
+    if (one->ifa_addr != nullptr && ::getnameinfo(one->ifa_addr, sizeof(sockaddr_in6), text.data(),
+                                                  text.size(), nullptr, 0, NI_NUMERICHOST) == 0)
+      addresses.insert(text.data());
+  }
+  ::freeifaddrs(all);
+  return addresses;
+}
+
+// A join command has the first node's --listen. This node listens at its own member's address.
+absl::StatusOr<std::string> ListenOfJoiner(const std::string& listen,
+                                           const config::Cluster& cluster) {
+  const auto url = base::ParseUrl("http://" + listen);
+  const std::set<std::string> own = AddressesOfThisHost();
+  const auto is_everywhere = [](const std::string& host) {
+    return host == "0.0.0.0" || host == "::" || host == "::1" || host.starts_with("127.");
+  };
+  if (!url.ok() || !base::IsIpLiteral(url->host) || is_everywhere(url->host) ||
+      own.contains(url->host))
+    return listen;
+  for (const std::string& endpoint : cluster.endpoints) {
+    const std::string host = base::ParseUrl(endpoint).value_or(base::Url()).host;
+    if (own.contains(host) && !is_everywhere(host))
+      return (host.find(':') == std::string::npos ? host : "[" + host + "]") + ":" + url->port;
+  }
+  return absl::InvalidArgumentError(
+      fmt::format("--listen {}: give an address of this host", listen));
+}
+
 void ScheduleChecks(base::Files& files, const InitRequest& request, FirstConfig* first) {
   config::Cluster& cluster = first->config.clusters.front();
   cluster.verify = config::DefaultVerify();
@@ -200,6 +239,9 @@ absl::StatusOr<FirstConfig> MakeFirstConfig(repository::Environment env, const I
   RETURN_IF_ERROR(AddMountPoints(env.files, request, &first.config));
   ASSIGN_OR_RETURN(const config::Cluster cluster, FirstCluster(env, request, &first));
   first.config.clusters = {cluster};
+  if (!request.join.empty()) {
+    ASSIGN_OR_RETURN(first.config.listen, ListenOfJoiner(request.listen, cluster));
+  }
   ScheduleChecks(env.files, request, &first);
   return first;
 }
