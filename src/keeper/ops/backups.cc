@@ -79,8 +79,8 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
       ledger::AddFinding(
           {.what = fmt::format(
                "this host stored {}, which is gone with the end of its log: the store was "
-               "put back from a copy; run `engram-keeper backup`",
-               name)},
+               "put back from a copy; run `{}`",
+               name, ConfiguredCommand(context, "backup"))},
           &backups.catalog());
     }
   }
@@ -114,13 +114,14 @@ RecordingFetcher::RecordingFetcher(const Context& context, const Backups& backup
           [&backups] { return backups.Load(); },
           [&messages = context.messages](const std::string& line) { messages.Warn(line); }),
       messages_(context.messages),
-      backups_(backups) {}
+      backups_(backups),
+      verify_command_(ConfiguredCommand(context, "verify")) {}
 
 RecordingFetcher::~RecordingFetcher() {
   const absl::Status recorded = backups_.RecordDamage(bad_copies());
   if (recorded.ok()) return;
-  messages_.Warn(fmt::format("the damage was not recorded ({}): run `engram-keeper verify`",
-                             base::Message(recorded)));
+  messages_.Warn(fmt::format("the damage was not recorded ({}): run `{}`", base::Message(recorded),
+                             verify_command_));
 }
 
 void TellAgeOfNewestHead(const Context& context, const Backups& backups) {

@@ -43,6 +43,7 @@ class RecordingFetcher final : public repository::Fetcher {
  private:
   Messages& messages_;
   const Backups& backups_;
+  const std::string verify_command_;
 };
 
 // Adds a note. A store that was put back as a whole is consistent: only this age shows that.

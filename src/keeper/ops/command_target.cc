@@ -34,6 +34,11 @@ changes::CommandTarget TargetOf(const Context& context) {
           .kubeconfig = LikelyKubeconfig(context)};
 }
 
+std::string ReadingCommand(const Context& context, std::string_view verb) {
+  return changes::CommandLine({.cluster = context.cluster.name, .flags = context.source_flags},
+                              verb, "");
+}
+
 changes::CommandTarget ConfiguredTargetOf(const Context& context) {
   const std::vector<std::string>& flags = context.source_flags;
   changes::CommandTarget target{.cluster = context.cluster.name};

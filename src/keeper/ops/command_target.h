@@ -13,6 +13,9 @@ namespace ops {
 // one that kubectl would use. A wrong guess does no harm: `undelete` refuses another cluster.
 changes::CommandTarget TargetOf(const Context& context);
 
+// With the flags by which the running command found its backups.
+std::string ReadingCommand(const Context& context, std::string_view verb);
+
 // For commands that need a configuration, such as `backup`: of all flags, only --config. If
 // `context` has none, the command is one for a keeper's host.
 changes::CommandTarget ConfiguredTargetOf(const Context& context);

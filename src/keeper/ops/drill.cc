@@ -14,6 +14,7 @@
 #include "drill/drill.h"
 #include "ledger/log.h"
 #include "maintenance/scratch.h"
+#include "ops/command_target.h"
 #include "ops/host.h"
 #include "repository/writer.h"
 #include "restore/recovery.h"
@@ -84,9 +85,8 @@ absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& b
 }
 
 // A restorable revision of a timeline (by default the current one), all equally likely.
-absl::StatusOr<int64_t> RandomRevision(const catalog::Inventory& inventory,
-                                       const std::optional<catalog::Timeline>& wanted,
-                                       base::Random& random) {
+absl::StatusOr<int64_t> RandomRevision(const Context& context, const catalog::Inventory& inventory,
+                                       const std::optional<catalog::Timeline>& wanted) {
   std::vector<catalog::Window> windows;
   for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
     if (wanted.has_value() ? timeline.timeline == *wanted : timeline.living)
@@ -97,9 +97,11 @@ absl::StatusOr<int64_t> RandomRevision(const catalog::Inventory& inventory,
   };
   uint64_t total = 0;
   for (const catalog::Window& w : windows) total += size(w);
-  if (total == 0) return Failure(kGap, "nothing can be restored yet: run `engram-keeper backup`");
+  if (total == 0)
+    return Failure(kGap, fmt::format("nothing can be restored yet: run `{}`",
+                                     ConfiguredCommand(context, "backup")));
 
-  uint64_t at = random.Below(total);
+  uint64_t at = context.env.random.Below(total);
   auto window = windows.begin();
   for (; at >= size(*window); ++window) at -= size(*window);
   return window->first_revision + static_cast<int64_t>(at);
@@ -109,8 +111,7 @@ absl::StatusOr<catalog::RestorePoint> FindDrillPoint(const Context& context, con
                                                      const PointRequest& request) {
   if (request.at != "random") return FindPoint(context, backups, request);
   ASSIGN_OR_RETURN(const auto timeline, ParseTimeline(request.timeline));
-  ASSIGN_OR_RETURN(const int64_t revision,
-                   RandomRevision(backups.inventory(), timeline, context.env.random));
+  ASSIGN_OR_RETURN(const int64_t revision, RandomRevision(context, backups.inventory(), timeline));
   return FindPoint(context, backups, revision, timeline);
 }
 

@@ -58,7 +58,9 @@ absl::Status CheckRewrappable(const Context& context, const Backups& backups) {
       backups.readable().size() != backups.stores().size()) {
     return Failure(
         kUnsafe,
-        "nothing is rewrapped while a log is damaged or a store cannot be read: run `verify`");
+        fmt::format(
+            "nothing is rewrapped while a log is damaged or a store cannot be read: run `{}`",
+            ConfiguredCommand(context, "verify")));
   }
   return absl::OkStatus();
 }
@@ -87,7 +89,8 @@ std::vector<ledger::ReadableStore> StoresThatMayDelete(const Backups& backups) {
   return deleting;
 }
 
-absl::Status OutcomeOfRewrap(const std::vector<repository::BadCopy>& failed) {
+absl::Status OutcomeOfRewrap(const Context& context,
+                             const std::vector<repository::BadCopy>& failed) {
   if (failed.empty()) return absl::OkStatus();
   Exit exit = kUnreachable;
   for (const repository::BadCopy& bad : failed) {
@@ -98,7 +101,9 @@ absl::Status OutcomeOfRewrap(const std::vector<repository::BadCopy>& failed) {
     }
     exit = absl::IsDataLoss(bad.why) ? kDamaged : kUnreachable;
   }
-  return Failure(exit, "some objects were not rewrapped: run `verify`, then repeat the command");
+  return Failure(exit,
+                 fmt::format("some objects were not rewrapped: run `{}`, then repeat the command",
+                             ConfiguredCommand(context, "verify")));
 }
 
 }  // namespace
@@ -183,7 +188,7 @@ absl::StatusOr<RewrapResult> Rewrap(const Context& context, const RewrapRequest&
   // Those of an earlier run that was interrupted.
   RETURN_IF_ERROR(backups.Reload());
   RETURN_IF_ERROR(maintenance::RestoreSidecars(backups, /*check=*/false, &done.failed).status());
-  result.outcome = OutcomeOfRewrap(done.failed);
+  result.outcome = OutcomeOfRewrap(context, done.failed);
   result.done = std::move(done);
   return result;
 }

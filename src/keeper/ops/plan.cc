@@ -1,6 +1,7 @@
 #include "ops/plan.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
@@ -9,16 +10,18 @@
 #include "agent/history.h"
 #include "base/status.h"
 #include "capture/membership.h"
+#include "capture/quorum.h"
 #include "catalog/breaks.h"
-#include "catalog/timetable.h"
 #include "maintenance/scratch.h"
 #include "ops/backup.h"
 #include "ops/backups.h"
 #include "ops/command_target.h"
 #include "ops/host.h"
 #include "ops/import.h"
+#include "ops/recover_stores.h"
 #include "ops/remains.h"
 #include "ops/survey.h"
+#include "recover/endpoints.h"
 #include "restore/database.h"
 #include "restore/host_bundles.h"
 #include "restore/members.h"
@@ -55,26 +58,51 @@ recover::Access RunbookAccess(const Context& context, const catalog::RestorePoin
 }
 
 // Empty unless they have distinct names.
-std::vector<cluster::Member> VotersListedBy(const capture::MemberState& state) {
+std::vector<cluster::Member> VotersAmong(const std::vector<catalog::Member>& listed) {
   std::vector<cluster::Member> members;
-  for (const catalog::Member& one : state.members) {
+  for (const catalog::Member& one : listed) {
     members.push_back({one.id, one.peer_urls, one.learner, one.name, one.client_urls});
   }
   return restore::VotersOf(members).value_or(std::vector<cluster::Member>());
 }
 
-// Empty if no member is known to have failed.
-absl::StatusOr<std::vector<recover::RunbookStep>> ReplacementSteps(
-    const Context& context, const absl::StatusOr<Backups>& backups,
-    const capture::MemberState& best, const restore::HostFlags& host_flags) {
-  std::map<std::string, uint64_t> failed;
-  for (const catalog::Member& member : FailedMembers(context, best))
-    failed[member.name] = member.id;
-  const std::vector<cluster::Member> voters = VotersListedBy(best);
-  // The cluster has a quorum, so of that many some are only out of this host's reach.
-  if (failed.empty() || 2 * failed.size() >= voters.size()) {
-    return std::vector<recover::RunbookStep>();
+recover::Observations ObservationsOf(const Context& context, const absl::StatusOr<Backups>& backups,
+                                     const Survey& survey) {
+  recover::Known known = backups.ok() ? KnownHistory(backups->inventory()) : recover::Known();
+  TakeLiveMembers(survey.view, &known);
+  std::vector<std::string> silent = context.cluster.endpoints;
+  std::erase(silent, survey.refusing);
+  for (const capture::MemberState& member : survey.answering) std::erase(silent, member.endpoint);
+  return recover::ObserveEndpoints(std::move(known), survey.view, silent);
+}
+
+void NoteUnseenHosts(const Context& context, const recover::Observations& seen,
+                     const recover::Plan& decided) {
+  std::vector<std::string> names;
+  for (const recover::Member& member : decided.members) {
+    if (!seen.hosts.at(member.destination).response) names.push_back(member.seat.name);
   }
+  if (names.empty()) return;
+  context.messages.Note(fmt::format(
+      "this plan assumes that the data of {} is lost, since {}. If a member is only stopped, start "
+      "it; `{} --ssh ssh` looks at the hosts",
+      fmt::join(names, ", "),
+      context.cluster.endpoints.empty() ? "no endpoints are given" : "nothing responds there",
+      ReadingCommand(context, "plan")));
+}
+
+// Empty if no member is to be replaced.
+absl::StatusOr<std::vector<recover::RunbookStep>> ReplacementSteps(
+    const Context& context, const absl::StatusOr<Backups>& backups, const recover::Plan& decided,
+    const std::vector<catalog::Member>& listed, const restore::HostFlags& host_flags) {
+  const std::vector<cluster::Member> voters = VotersAmong(listed);
+  std::map<std::string, uint64_t> failed;
+  for (const recover::Member& member : decided.members) {
+    const auto voter = std::ranges::find(listed, member.seat.name, &catalog::Member::name);
+    if (member.treatment == recover::Treatment::kReplace && voter != listed.end())
+      failed[voter->name] = voter->id;
+  }
+  if (failed.empty() || voters.empty()) return std::vector<recover::RunbookStep>();
 
   restore::RecoveryPlan plan{
       .agreement = {.cluster = context.cluster.name,
@@ -95,38 +123,16 @@ ClusterAlive AliveCluster(const Context& context, const Survey& survey) {
   for (const capture::MemberState& member : survey.answering) endpoints.push_back(member.endpoint);
   return {.answering = endpoints.size(),
           .endpoints = context.cluster.endpoints.size(),
+          .recover_command = ReadingCommand(context, "recover"),
           .ctl_command = recover::EtcdctlCommand(endpoints, RunbookAccess(context))};
-}
-
-// For a cluster that was wiped or replaced while no keeper was running.
-void WarnOfAnotherHistory(const Context& context, const catalog::Inventory& inventory,
-                          const Survey& survey) {
-  if (inventory.timelines.empty() || !survey.confirmed.has_value()) return;
-  const catalog::Timeline& current = inventory.timelines.back();
-  const int64_t backed_up = catalog::Timetable(inventory, current).newest_revision();
-  const restore::LiveMember& live = *survey.confirmed;
-  if (live.cluster_id == current.cluster_id && live.revision >= backed_up) return;
-  context.messages.Warn(
-      fmt::format("the running cluster ({:x}, revision {}) does not continue the backups ({:x}, "
-                  "revision {}); to bring those back, add --to {}",
-                  live.cluster_id, live.revision, current.cluster_id, backed_up, backed_up));
-}
-
-// The member that outlived the quorum with the most revisions, if the stores lack some of them.
-const capture::MemberState* SurvivorAhead(const catalog::Inventory& inventory,
-                                          const Survey& survey) {
-  const auto newest =
-      std::ranges::max_element(survey.answering, {}, &capture::MemberState::revision);
-  const bool ahead = newest != survey.answering.end() &&
-                     restore::IsAheadOfBackups(inventory, {.cluster_id = newest->cluster_id,
-                                                           .revision = newest->revision});
-  return ahead ? &*newest : nullptr;
 }
 
 void SaveSurvivor(const Context& context, const PlanRequest& request, const Survey& survey,
                   Backups* backups) {
-  const capture::MemberState* survivor = SurvivorAhead(backups->inventory(), survey);
-  if (survivor == nullptr) return;
+  const auto survivor = capture::ChooseSnapshotSource(survey.view.members, 0, {});
+  if (!survivor.ok() ||
+      !restore::IsAheadOfBackups(backups->inventory(), capture::MarkOf(*survivor)))
+    return;
   const std::string found = fmt::format("{} has revision {}, which is newer than the backups",
                                         survivor->endpoint, survivor->revision);
   if (!request.save_survivor)
@@ -137,9 +143,10 @@ void SaveSurvivor(const Context& context, const PlanRequest& request, const Surv
   const absl::StatusOr<BackupResult> saved = Backup(context, {});
   if (!saved.ok() || !saved->restorable) {
     context.messages.Warn(
-        fmt::format("the survivor's snapshot failed: {}. Do not continue until `engram-keeper "
-                    "backup` or `etcdctl snapshot save` has saved it",
-                    base::Message(saved.ok() ? saved->outcome : saved.status())));
+        fmt::format("the survivor's snapshot failed: {}. Do not continue until `{}` or `etcdctl "
+                    "snapshot save` has saved it",
+                    base::Message(saved.ok() ? saved->outcome : saved.status()),
+                    ConfiguredCommand(context, "backup")));
   }
   // One store may have it although another one failed.
   const absl::Status reloaded = backups->Reload();
@@ -205,7 +212,7 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
       context.messages.Warn(fmt::format(
           "the restore point is not tried, since the state directory {} lacks room for it",
           context.config.state_dir));
-      recorded = listed.empty() ? VotersListedBy({.members = point.base->members}) : listed;
+      recorded = listed.empty() ? VotersAmong(point.base->members) : listed;
       if (recorded->empty())
         return Failure(kUsage, "make room, or give --members name=peer-url,...");
     }
@@ -213,7 +220,8 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
     members = *std::move(recorded);
   }
   ASSIGN_OR_RETURN(const int64_t above_own, SafeRevisionAboveOwnBackups(context, backups));
-  const int64_t safe = restore::SafeRevision(inventory, context.env.clock.Wall(), survey.Live());
+  const restore::Live live = LiveOf(survey.view);
+  const int64_t safe = restore::SafeRevision(inventory, context.env.clock.Wall(), live);
 
   restore::RecoveryPlan plan{
       .agreement = {.cluster = context.cluster.name,
@@ -224,8 +232,7 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
                     .initial_cluster = restore::InitialCluster(members)},
       .seen = point.seen.to,
       .snapshot_time = point.base->last_seen.to,
-      .loss = restore::CountLoss(inventory, point, survey.Live()),
-      .rollback = survey.has_quorum,
+      .loss = restore::CountLoss(inventory, point, live),
       .bundles = restore::ReadHostBundles(fetcher, inventory, point),
       .bytes_to_fetch = materials.bytes_to_fetch,
       .proof_revision = point.proven == nullptr ? 0 : point.proof.to};
@@ -234,6 +241,36 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
   plan.bundles = restore::BundlesInUse(std::move(plan.bundles), plan.members);
   plan.undecryptable = CheckDecryption(context.messages, plan.bundles, *point.base);
   return plan;
+}
+
+// For `latest`. Nothing: the members have to be restored.
+absl::StatusOr<std::optional<ClusterAlive>> PlanWithoutRestore(
+    const Context& context, const PlanRequest& request, const absl::StatusOr<Backups>& backups,
+    const Survey& survey, const recover::Observations& seen) {
+  const auto decided = recover::Decide(seen, {.to = request.point_given ? "latest" : ""});
+  const bool refused = absl::IsAlreadyExists(decided.status());
+  if (refused && !survey.has_quorum) return WithExit(kUnsafe, decided.status());
+  const bool restores = decided.ok() && decided->journal.action == recover::Action::kRestore;
+  // A member that knows a leader may have been too slow to show its quorum.
+  const std::optional<capture::HistoryMark> live = LiveOf(survey.view).cluster;
+  const bool proven = live.has_value() && live->quorum && !live->members.empty();
+  const bool alive = survey.has_quorum && !(restores && proven);
+  if (decided.ok() && restores != alive) NoteUnseenHosts(context, seen, *decided);
+  if (decided.ok() && restores != alive && !decided->journal.set_aside.empty())
+    context.messages.Warn("this plan gives up " + recover::LossText(decided->journal));
+  // After a break in history, FindPoint says what to do.
+  if (!alive || (backups.ok() && catalog::FindAlarm(backups->inventory()))) return std::nullopt;
+
+  if (!backups.ok())
+    context.messages.Warn(
+        fmt::format("the backups cannot be read: {}", base::Message(backups.status())));
+  if (refused) context.messages.Warn(std::string(base::Message(decided.status())));
+  ClusterAlive result = AliveCluster(context, survey);
+  if (decided.ok() && proven) {
+    ASSIGN_OR_RETURN(result.steps,
+                     ReplacementSteps(context, backups, *decided, live->members, request.host));
+  }
+  return result;
 }
 
 }  // namespace
@@ -245,7 +282,7 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
     if (!parsed.ok()) return base::Annotate(parsed.status(), "--members");
     members = *std::move(parsed);
   }
-  // Replacing a member needs no backups. After a break in history, FindPoint says what to do.
+  // Replacing a member needs no backups.
   const bool latest = request.point.at == "latest" && request.point.timeline.empty();
   absl::StatusOr<Backups> backups = OpenBackups(context);
   const capture::ExpectedHistory expected =
@@ -254,43 +291,36 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   const Survey survey = SurveyCluster(context, expected);
   WarnOfSilent(context, survey);
   if (!survey.has_quorum && !survey.refusing.empty()) return Failure(kUnsafe, RefusingText(survey));
-  const auto best = BestMember(survey, expected.accepted);
   if (const auto* split = std::get_if<capture::Ambiguous>(&survey.view.state)) {
     if (latest)
       return Failure(kUnsafe,
                      split->why + "; stop the wrong members, or give --to a revision or a time");
     context.messages.Warn(split->why + "; the backups hold only one part");
   }
-  if (survey.has_quorum && latest && !(backups.ok() && catalog::FindAlarm(backups->inventory()))) {
-    if (backups.ok()) {
-      WarnOfAnotherHistory(context, backups->inventory(), survey);
-    } else {
-      context.messages.Warn(
-          fmt::format("the backups cannot be read: {}", base::Message(backups.status())));
-    }
-    ClusterAlive alive = AliveCluster(context, survey);
-    if (best.has_value() && best->quorum.ok()) {
-      ASSIGN_OR_RETURN(alive.steps, ReplacementSteps(context, backups, *best, request.host));
-    }
-    return PlanResult(alive);
+  const recover::Observations seen = ObservationsOf(context, backups, survey);
+  if (latest) {
+    ASSIGN_OR_RETURN(const auto alive, PlanWithoutRestore(context, request, backups, survey, seen));
+    if (alive.has_value()) return PlanResult(*alive);
   }
   RETURN_IF_ERROR(backups.status());
 
   if (latest && !survey.has_quorum) SaveSurvivor(context, request, survey, &*backups);
   ASSIGN_OR_RETURN(const catalog::RestorePoint point, FindPoint(context, *backups, request.point));
   // The members may have changed since the point's snapshot.
-  std::vector<cluster::Member> listed;
-  if (best.has_value() && best->cluster_id == expected.accepted.cluster_id &&
-      best->revision >= point.base->last_revision) {
-    listed = VotersListedBy(*best);
-  }
-  const auto plan =
+  const std::vector<cluster::Member> listed = VotersAmong(recover::RosterOf(seen, {}).listed);
+  auto plan =
       MakeRecoveryPlan(context, *backups, point, survey, std::move(members), listed, request.host);
   if (!plan.ok()) return RestoreFailure(plan.status());
+  plan->rollback = survey.has_quorum && !latest;
   TellAgeOfNewestHead(context, *backups);
-  PlanResult result = Recovery{.plan = *plan,
-                               .steps = recover::MakeRunbook(*plan, RunbookAccess(context, point)),
-                               .file = request.out_file};
+  PlanResult result = Recovery{
+      .plan = *plan,
+      .steps = recover::MakeRunbook(*plan, RunbookAccess(context, point)),
+      .recover_command =
+          ReadingCommand(context, "recover") +
+          (latest ? ""
+                  : fmt::format(" --to {} --timeline {}", point.revision, point.timeline.Name())),
+      .file = request.out_file};
 
   if (!request.out_file.empty()) {
     const std::string json =
@@ -317,25 +347,25 @@ nlohmann::json ToJson(const PlanResult& result) {
 
 std::string ToText(const PlanResult& result) {
   if (const auto* recovery = std::get_if<Recovery>(&result)) {
-    return recover::RunbookText(recovery->plan, recovery->steps);
+    return recover::RunbookText(recovery->plan, recovery->steps, recovery->recover_command);
   }
   const ClusterAlive& alive = std::get<ClusterAlive>(result);
   if (!alive.steps.empty()) {
     return "# The cluster is alive. Do not restore: these steps replace the members that "
            "failed.\n" +
-           recover::StepsText(alive.steps);
+           recover::StepsText(alive.steps, alive.recover_command);
   }
   return fmt::format(
       "The cluster is alive: {1} of {2} endpoints respond and there is a leader. Do not "
       "restore.\nTo roll it back anyway, give --to a revision or a time.\n"
-      "If a member has failed, `engram-keeper recover` replaces it. By hand:\n"
+      "If a member has failed, `{3}` replaces it. By hand:\n"
       "  1. {0} member list -w table        # shows its ID, NAME and PEER-URL\n"
       "  2. {0} member remove ID\n"
       "  3. {0} member add NAME --peer-urls PEER-URL --learner\n"
       "  4. on its host: move the old data directory away, then start the server with\n"
       "     --initial-cluster-state existing and the --initial-cluster that step 3 printed\n"
       "  5. {0} member promote ID           # the new ID, once it has caught up\n",
-      alive.ctl_command, alive.answering, alive.endpoints);
+      alive.ctl_command, alive.answering, alive.endpoints, alive.recover_command);
 }
 
 }  // namespace ops

@@ -17,7 +17,8 @@ namespace ops {
 
 struct PlanRequest {
   PointRequest point;
-  std::string members;  // "name=peer-url,..."; empty: those recorded in the backup
+  bool point_given = false;  // as with `recover --to`, even `latest` then restores in case of doubt
+  std::string members;       // "name=peer-url,..."; empty: those recorded in the backup
   restore::HostFlags host;
   // Back up a member that outlived the quorum and is ahead of the stores. Without this, Plan
   // writes to no store, and warns of such a member instead.
@@ -29,17 +30,20 @@ struct PlanRequest {
 struct ClusterAlive {
   size_t answering = 0;
   size_t endpoints = 0;
+  std::string recover_command;
   std::string ctl_command;                  // etcdctl for the members that respond
   std::vector<recover::RunbookStep> steps;  // that replace the members which have failed
 };
 struct Recovery {
   restore::RecoveryPlan plan;
   std::vector<recover::RunbookStep> steps;
+  std::string recover_command;
   std::string file;  // PlanRequest::out_file
 };
 using PlanResult = std::variant<ClusterAlive, Recovery>;
 
-// Fails as FindPoint does, and with kUnsafe if a member is running but rejects this keeper.
+// The plan is that of recover::Decide() for what the endpoints show. Fails as FindPoint does, and
+// with kUnsafe if that refuses to restore, or a member is running but rejects this keeper.
 absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& request);
 nlohmann::json ToJson(const PlanResult& result);
 // For people. For a Recovery, every line is a comment, blank or a shell command.

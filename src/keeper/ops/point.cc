@@ -73,22 +73,21 @@ absl::Status RefuseLatest(const Context& context, const catalog::Alarm& alarm) {
 absl::Status RefuseLatestOfCopy(const Context& context, const catalog::Inventory& inventory) {
   const std::vector<catalog::Timeline>& timelines = inventory.timelines;
   if (timelines.size() < 2 || context.cluster.endpoints.empty()) return absl::OkStatus();
-  for (const restore::LiveMember& live : LiveMembers(context)) {
-    if (!live.has_quorum || timelines.back().cluster_id == live.cluster_id) continue;
-    // A wiped member's timeline has the same cluster id, and may lie in between.
-    const auto own = std::find_if(timelines.rbegin(), timelines.rend(), [&](const auto& timeline) {
-      return timeline.cluster_id == live.cluster_id &&
-             live.revision >= agent::MarkOf(inventory, timeline).revision;
-    });
-    if (own == timelines.rend()) continue;
-    return Failure(
-        kUnproven,
-        fmt::format("refusing `latest`: the newest timeline is of another cluster than the running "
-                    "one; run `{}`, or add --timeline {} for the running "
-                    "cluster or --timeline {} for the other",
-                    ConfiguredCommand(context, "backup"), own->Name(), timelines.back().Name()));
-  }
-  return absl::OkStatus();
+  const std::optional<capture::HistoryMark> live = LiveMembers(context).cluster;
+  if (!live || !live->quorum || timelines.back().cluster_id == live->cluster_id)
+    return absl::OkStatus();
+  // A wiped member's timeline has the same cluster id, and may lie in between.
+  const auto own = std::find_if(timelines.rbegin(), timelines.rend(), [&](const auto& timeline) {
+    return timeline.cluster_id == live->cluster_id &&
+           live->revision >= agent::MarkOf(inventory, timeline).revision;
+  });
+  if (own == timelines.rend()) return absl::OkStatus();
+  return Failure(
+      kUnproven,
+      fmt::format("refusing `latest`: the newest timeline is of another cluster than the running "
+                  "one; run `{}`, or add --timeline {} for the running "
+                  "cluster or --timeline {} for the other",
+                  ConfiguredCommand(context, "backup"), own->Name(), timelines.back().Name()));
 }
 
 // The newest restorable revision, if the cluster confirms that it is still its newest. The stores

@@ -13,8 +13,11 @@
 #include "base/status.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
+#include "ops/command_target.h"
 #include "ops/recover_stores.h"
 #include "recover/checks.h"
+#include "recover/inspect.h"
+#include "recover/quota.h"
 #include "recover/scripts.h"
 #include "repository/recoveries.h"
 #include "repository/store_setup.h"
@@ -118,6 +121,10 @@ class RecoveryRun {
     }
     fleet_.CompareMembers(request_.placement, &seen_);
     request.may_wait = false;
+    absl::StatusOr<recover::Plan> plan = recover::Decide(seen_, request);
+    if (!absl::IsAlreadyExists(plan.status())) return plan;
+    for (const absl::Status& inspected : recover::InspectLogs(fleet_, request_.placement, &seen_))
+      context_.messages.Warn(std::string(base::Message(inspected)));
     return recover::Decide(seen_, request);
   }
 
@@ -195,10 +202,10 @@ class RecoveryRun {
   absl::Status Attempt(catalog::Time began, bool is_last) {
     auto decided = Decide(began);
     if (absl::IsUnimplemented(decided.status()) && MayServeUnseen()) {
-      return Failure(kUsage,
-                     fmt::format("{}; nothing was changed. Most members run, so do not restore: "
-                                 "`plan --endpoints` prints the steps that replace one",
-                                 base::Message(decided.status())));
+      return Failure(
+          kUsage, fmt::format("{}; nothing was changed. Most members run, so do not restore: "
+                              "`{} --endpoints URLS` prints the steps that replace one",
+                              base::Message(decided.status()), ReadingCommand(context_, "plan")));
     }
     if (!decided.ok()) return RecoveryFailure(decided.status());
     recover::Plan& plan = result_.plan = *std::move(decided);
@@ -213,6 +220,8 @@ class RecoveryRun {
       RETURN_IF_ERROR(backups_.status());
       point.emplace(context_, *backups_, seen_);
       RETURN_IF_ERROR(point->Choose(request_.point.value_or(PointRequest()), &plan));
+      RETURN_IF_ERROR(
+          RecoveryFailure(recover::CheckQuota(fleet_, point->Reader(), point->db_bytes(), &plan)));
     }
     RETURN_IF_ERROR(
         RecoveryFailure(recover::Preflight(fleet_, plan, point ? point->db_bytes() : 0)));
@@ -262,11 +271,11 @@ class RecoveryRun {
     recover::CheckKeepers(fleet_, plan.members, context_.cluster.name, executed.keepers, OnCheck());
     FindNewSigners();
     if (!result_.new_signers.empty()) {
-      context_.messages.Note(
-          fmt::format("so that the new keepers can read the earlier backups, run this on one of "
-                      "their hosts, with a copy of the recovery kit or identity: engram-keeper "
-                      "keys rewrap {} --yes --identity FILE",
-                      context_.cluster.name));
+      context_.messages.Note(fmt::format(
+          "so that the new keepers can read the earlier backups, run this on one of "
+          "their hosts, with a copy of the recovery kit or identity: {} --yes --identity FILE",
+          recover::KeeperCommand(plan.members.front().setup, "keys rewrap",
+                                 context_.cluster.name)));
     }
     Record(report);
     if (!report.Passed()) return absl::OkStatus();

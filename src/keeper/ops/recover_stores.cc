@@ -170,35 +170,47 @@ std::string BucketCredentials(const Context& context, const config::Store& store
 
 }  // namespace
 
+recover::Known KnownHistory(const catalog::Inventory& inventory) {
+  if (catalog::TimelinesOf(inventory).empty()) return {};
+  const catalog::Timeline timeline = TrustedTimeline(inventory);
+  const capture::HistoryMark mark = agent::MarkOf(inventory, timeline);
+  recover::Known known{.timeline = timeline.Name(),
+                       .cluster_id = timeline.cluster_id,
+                       .revision = mark.revision,
+                       .members = mark.members,
+                       .timelines = catalog::TimelinesOf(inventory)};
+  for (const catalog::Timeline& one : inventory.timelines) known.cluster_ids.insert(one.cluster_id);
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.timeline != timeline || object.last_revision != mark.revision) continue;
+    const catalog::Time seen = catalog::SeenOf(object).to;
+    known.changed = known.changed == catalog::Time(0) ? seen : std::min(known.changed, seen);
+  }
+  if (const catalog::Object* snapshot = catalog::NewestSnapshot(inventory, timeline)) {
+    known.snapshot_revision = snapshot->last_revision;
+    known.keys = snapshot->key_count;
+    known.snapshot_time = snapshot->first_seen.from;
+  }
+  return known;
+}
+
+void TakeLiveMembers(const capture::ClusterView& view, recover::Known* known) {
+  const std::optional<capture::HistoryMark> live = LiveOf(view).cluster;
+  if (!known->members.empty() || !live.has_value()) return;
+  if (known->cluster_id == 0) known->cluster_id = live->cluster_id;
+  known->members = live->members;
+}
+
 absl::StatusOr<recover::Known> KnownOf(const Context& context, const Backups* backups) {
   recover::Known known;
   if (backups != nullptr && !catalog::TimelinesOf(backups->inventory()).empty()) {
     const catalog::Inventory& inventory = backups->inventory();
-    const catalog::Timeline timeline = TrustedTimeline(inventory);
-    const capture::HistoryMark mark = agent::MarkOf(inventory, timeline);
-    known = {.timeline = timeline.Name(),
-             .cluster_id = timeline.cluster_id,
-             .revision = mark.revision,
-             .members = mark.members,
-             .bundles = NewestBundles(context, *backups),
-             .timelines = catalog::TimelinesOf(inventory)};
+    known = KnownHistory(inventory);
+    known.bundles = NewestBundles(context, *backups);
     if (const catalog::Timeline& last = known.timelines.back();
-        last.cluster_id != timeline.cluster_id) {
+        last.cluster_id != known.cluster_id) {
       ASSIGN_OR_RETURN(const auto ended, agent::ReadEnded(*backups));
       known.contested = agent::HasReturned(inventory, ended, last,
                                            agent::KnownMark(inventory, std::nullopt, last));
-    }
-    for (const catalog::Timeline& one : inventory.timelines)
-      known.cluster_ids.insert(one.cluster_id);
-    for (const catalog::Object& object : inventory.objects) {
-      if (object.timeline != timeline || object.last_revision != mark.revision) continue;
-      const catalog::Time seen = catalog::SeenOf(object).to;
-      known.changed = known.changed == catalog::Time(0) ? seen : std::min(known.changed, seen);
-    }
-    if (const catalog::Object* snapshot = catalog::NewestSnapshot(inventory, timeline)) {
-      known.snapshot_revision = snapshot->last_revision;
-      known.keys = snapshot->key_count;
-      known.snapshot_time = snapshot->first_seen.from;
     }
   }
   // No list of members leads to the copies of a lone member.
@@ -208,14 +220,9 @@ absl::StatusOr<recover::Known> KnownOf(const Context& context, const Backups* ba
     if (split != nullptr && split->twins)
       return Failure(kUnsafe, split->why + "; stop all but one");
   }
+  if (known.members.empty())
+    TakeLiveMembers(SurveyCluster(context, capture::ExpectedHistory()).view, &known);
   if (!known.members.empty()) return known;
-
-  if (const std::optional<capture::MemberState> live =
-          BestMember(SurveyCluster(context, capture::ExpectedHistory()))) {
-    if (known.cluster_id == 0) known.cluster_id = live->cluster_id;
-    known.members = live->members;
-    return known;
-  }
   return Failure(kGap,
                  "no trusted backup lists the members, and no endpoint does: check --store "
                  "and --trusted-signer, or use `plan --members`");
@@ -280,7 +287,7 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
   }
   journal.source = "the backups";
   journal.lost = stored.lost;
-  AddKeys(plan);
+  RETURN_IF_ERROR(AddKeys(plan));
   if (!rolls_back_ || !plan->members.front().setup.api_server.has_value()) return absl::OkStatus();
   if (journal.nodes.empty()) journal.nodes = LastLiveNodes(context_, backups_);
   return AllowPlainText(plan);
@@ -289,14 +296,8 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
 absl::StatusOr<recover::StoredPoint> RecoveryPoint::Find() {
   const catalog::Inventory& inventory = backups_.inventory();
   ASSIGN_OR_RETURN(point_, FindPoint(context_, backups_, request_));
-  std::vector<restore::LiveMember> live;
-  for (const auto& [destination, host] : seen_.hosts) {
-    if (!host.response.has_value()) continue;
-    live.push_back({.cluster_id = host.response->cluster_id,
-                    .revision = host.response->revision,
-                    .has_quorum = host.response->quorum && rolls_back_,
-                    .raft_index = host.response->raft_index});
-  }
+  restore::Live live = LiveOf(recover::ViewOf(seen_, recover::RosterOf(seen_, {})));
+  if (live.cluster && !rolls_back_) live.cluster->quorum = false;
   ASSIGN_OR_RETURN(const int64_t above_own, SafeRevisionAboveOwnBackups(context_, backups_));
   recover::StoredPoint stored{
       .revision = point_->revision,
@@ -321,7 +322,7 @@ absl::StatusOr<recover::StoredPoint> RecoveryPoint::Find() {
 }
 
 // A key that was in use at the restore point may have been retired since.
-void RecoveryPoint::AddKeys(recover::Plan* plan) const {
+absl::Status RecoveryPoint::AddKeys(recover::Plan* plan) const {
   catalog::KeyNames needed = *point_->base->encryptions;
   const auto replayed_to = point_->segments.empty() ? std::nullopt : std::optional(point_->seen.to);
   RecordingFetcher fetcher(context_, backups_);
@@ -340,6 +341,11 @@ void RecoveryPoint::AddKeys(recover::Plan* plan) const {
   }
   needed.erase(std::string(catalog::kNoEncryption));
   recover::AddDecryptionKeys(needed, bundles, plan);
+  // A cluster that is down gains from a restore even if some values stay unreadable.
+  const capture::ClusterView view = recover::ViewOf(seen_, recover::RosterOf(seen_, {}));
+  if (!rolls_back_ || !std::holds_alternative<capture::Quorate>(view.state))
+    return absl::OkStatus();
+  return WithExit(kUnsafe, recover::CheckDecrypts(*point_->base->encryptions, *plan));
 }
 
 // By the last bundle before the restore point, or else the first one after it.

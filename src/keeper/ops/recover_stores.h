@@ -14,6 +14,10 @@
 
 namespace ops {
 
+// All but the bundles and `contested`.
+recover::Known KnownHistory(const catalog::Inventory& inventory);
+// Where the backups list no members, takes those of the view.
+void TakeLiveMembers(const capture::ClusterView& view, recover::Known* known);
 // `backups` may be null. Where it lists no members, those of the configured endpoints count.
 absl::StatusOr<recover::Known> KnownOf(const Context& context, const Backups* backups);
 
@@ -36,7 +40,7 @@ class RecoveryPoint {
 
  private:
   absl::StatusOr<recover::StoredPoint> Find();
-  void AddKeys(recover::Plan* plan) const;
+  absl::Status AddKeys(recover::Plan* plan) const;
   absl::Status AllowPlainText(recover::Plan* plan) const;
 
   const Context& context_;

@@ -10,18 +10,19 @@
 #include "ledger/findings.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
+#include "ops/command_target.h"
 #include "ops/copy.h"
 
 namespace ops {
 namespace {
 
-absl::Status OutcomeOfRepair(const RepairResult& result) {
+absl::Status OutcomeOfRepair(const Context& context, const RepairResult& result) {
   const std::vector<repository::BadCopy>& failed = result.restored.failed;
   const auto lost = [](const repository::BadCopy& copy) { return ledger::IsDamage(copy.why); };
   if (!result.log_findings.empty() || std::ranges::any_of(failed, lost)) {
-    return Failure(kDamaged,
-                   "some damage has no intact copy to be repaired from: `verify --all "
-                   "--acknowledge` accepts it, and deletion resumes");
+    return Failure(kDamaged, fmt::format("some damage has no intact copy to be repaired from: `{}` "
+                                         "accepts it, and deletion resumes",
+                                         ConfiguredCommand(context, "verify --all --acknowledge")));
   }
   if (failed.empty()) return absl::OkStatus();
   return Failure(absl::IsPermissionDenied(failed.front().why) ? kKey : kUnreachable,
@@ -49,7 +50,7 @@ absl::StatusOr<RepairResult> Repair(const Context& context) {
     return ledger::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss);
   });
   result.log_findings = ledger::TextsOf(backups.catalog().findings);
-  result.outcome = OutcomeOfRepair(result);
+  result.outcome = OutcomeOfRepair(context, result);
   if (!result.outcome.ok()) return result;
   if (backups.inventory().objects.empty()) {
     return Failure(kDamaged, fmt::format("no store holds a backup of cluster {}: check the "

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "agent/history.h"
 #include "base/status.h"
 #include "ops/host.h"
 #include "ops/import.h"
@@ -39,7 +40,8 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
   ASSIGN_OR_RETURN(const catalog::RestorePoint point,
                    FindPoint(context, backups, target, timeline));
 
-  const std::vector<restore::LiveMember> live = LiveMembers(context);
+  const restore::Live live =
+      LiveMembers(context, agent::ExpectedMarks(backups.inventory(), std::nullopt));
   RestoreResult result{.plan = PlanFor(context, backups, point),
                        .loss = restore::CountLoss(backups.inventory(), point, live),
                        .owner = options.owner};

@@ -8,7 +8,6 @@
 
 #include "base/status.h"
 #include "base/urls.h"
-#include "capture/membership.h"
 #include "capture/quorum.h"
 #include "net/http_client.h"
 
@@ -77,25 +76,20 @@ Survey AskMembers(const Context& context, base::Duration connect_timeout,
   } else if (!std::holds_alternative<capture::Silent>(survey.view.state)) {
     survey.has_quorum = true;
   }
-  const auto* const split = std::get_if<capture::Ambiguous>(&survey.view.state);
-  if (split != nullptr && split->twins) return survey;
-  if (const auto now = capture::HistoryOf(survey.view.members); now.ok() && now->quorum) {
-    survey.confirmed = {.cluster_id = now->cluster_id,
-                        .revision = now->revision,
-                        .has_quorum = true,
-                        .raft_index = now->raft_index};
-  }
   return survey;
 }
 
 }  // namespace
 
-std::vector<restore::LiveMember> Survey::Live() const {
-  std::vector<restore::LiveMember> live;
-  for (const capture::MemberState& member : answering) {
-    live.push_back({.cluster_id = member.cluster_id, .revision = member.revision});
+restore::Live LiveOf(const capture::ClusterView& view) {
+  restore::Live live;
+  for (const capture::MemberState& member : view.members)
+    live.highest_revision = std::max(live.highest_revision, member.revision);
+  if (auto now = capture::HistoryOf(view.members); now.ok()) {
+    const auto* const split = std::get_if<capture::Ambiguous>(&view.state);
+    if (split != nullptr && split->twins) now->quorum = false;
+    live.cluster = *std::move(now);
   }
-  if (confirmed.has_value()) live.push_back(*confirmed);
   return live;
 }
 
@@ -113,47 +107,11 @@ Survey SurveyCluster(const Context& context,
   return survey;
 }
 
-std::vector<restore::LiveMember> LiveMembers(const Context& context) {
-  const Survey survey = AskMembers(context, kQuickConnectTimeout, std::nullopt);
+restore::Live LiveMembers(const Context& context, const capture::ExpectedHistory& expected) {
+  const Survey survey = AskMembers(context, kQuickConnectTimeout, expected);
   if (const auto* split = std::get_if<capture::Ambiguous>(&survey.view.state))
     context.messages.Warn(split->why + "; the backups hold only one part");
-  return survey.Live();
-}
-
-std::optional<capture::MemberState> BestMember(const Survey& survey,
-                                               const capture::HistoryMark& known) {
-  std::optional<capture::MemberState> best;
-  const auto rank = [](const capture::MemberState& m) {
-    return std::pair(m.quorum.ok(), m.raft_index);
-  };
-  for (const capture::MemberState& member : survey.view.members) {
-    if (!member.status.ok() || member.members.empty()) continue;
-    if (!known.members.empty() && !capture::HasMajorityOf(known.members, member.members)) continue;
-    if (!best.has_value() || rank(member) > rank(*best)) best = member;
-  }
-  return best;
-}
-
-std::vector<catalog::Member> FailedMembers(const Context& context,
-                                           const capture::MemberState& best) {
-  std::vector<catalog::Member> failed;
-  for (const catalog::Member& member : best.members) {
-    if (member.learner || member.id == best.member_id) continue;
-    // Only an endpoint of the configuration is known to be reachable from here.
-    const auto url = std::ranges::find_first_of(member.client_urls, context.cluster.endpoints);
-    const auto sharing =
-        std::ranges::count(best.members, member.client_urls, &catalog::Member::client_urls);
-    if (url == member.client_urls.end() || sharing > 1) continue;
-    config::Cluster alone = context.cluster;
-    alone.endpoints = {*url};
-    const Context at{context.env, context.config, alone, context.messages};
-    const std::optional<capture::MemberState> own =
-        BestMember(AskMembers(at, kSurveyTimeout, capture::ExpectedHistory()));
-    if (!own || !own->quorum.ok() || !capture::HasMajorityOf(best.members, own->members)) {
-      failed.push_back(member);
-    }
-  }
-  return failed;
+  return LiveOf(survey.view);
 }
 
 void WarnOfSilent(const Context& context, const Survey& survey) {

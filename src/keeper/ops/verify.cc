@@ -13,6 +13,7 @@
 #include "ledger/findings.h"
 #include "maintenance/verify.h"
 #include "ops/backups.h"
+#include "ops/command_target.h"
 #include "ops/copy.h"
 #include "ops/put_back.h"
 #include "repository/notes.h"
@@ -121,7 +122,7 @@ std::map<std::string, std::string> UnreachableStores(const Backups& backups) {
   return unreachable;
 }
 
-absl::Status OutcomeOfVerify(const VerifyResult& result) {
+absl::Status OutcomeOfVerify(const Context& context, const VerifyResult& result) {
   const auto lacks_key = [](const repository::BadCopy& c) {
     return absl::IsPermissionDenied(c.why) && !WasNotRead(c);
   };
@@ -130,14 +131,16 @@ absl::Status OutcomeOfVerify(const VerifyResult& result) {
                    "verification failed: a key or permission to read some objects is missing");
   }
   if (!result.log_findings.empty() || !std::ranges::all_of(result.bad, WasNotRead)) {
-    return Failure(
-        kDamaged,
-        "verification found damage: `repair` restores it from intact copies, and `verify "
-        "--acknowledge` accepts the rest");
+    return Failure(kDamaged, fmt::format("verification found damage: `{}` restores it from intact "
+                                         "copies, and `{}` accepts the rest",
+                                         ConfiguredCommand(context, "repair"),
+                                         ConfiguredCommand(context, "verify --acknowledge")));
   }
   if (!result.empty.empty()) {
-    return Failure(kDamaged,
-                   "verification failed: a store holds no backup; run `backup` or `copy`");
+    return Failure(
+        kDamaged,
+        fmt::format("verification failed: a store holds no backup; run `{}` or `{}`",
+                    ConfiguredCommand(context, "backup"), ConfiguredCommand(context, "copy")));
   }
   if (result.bad.empty() && result.unreachable.empty()) return absl::OkStatus();
   return Failure(kUnreachable, "verification is incomplete: a store could not be read");
@@ -191,7 +194,7 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
       result.bad.push_back(copy);
     }
   }
-  result.outcome = OutcomeOfVerify(result);
+  result.outcome = OutcomeOfVerify(context, result);
   if (request.percent == 100 && result.outcome.ok()) CountAsScheduledPass(context);
   return result;
 }

@@ -1,5 +1,5 @@
 engram_library(
   recover
-  DEPS base text web client snapshot vault yaml config bundle catalog capture repository restore drill kube undelete
+  DEPS base text web client snapshot member vault yaml config bundle catalog capture repository restore drill kube undelete
   EXTERNAL engram_proto nlohmann_json::nlohmann_json
   TEST_DEPS test_support)

@@ -351,12 +351,14 @@ absl::Status CorrectEndpoint(const drill::KubeApi& api, const Seat& seat, const 
   return absl::OkStatus();
 }
 
-absl::Status IsProtected(const Tunnel& tunnel, web::Client& client, const std::string& cluster) {
+absl::Status IsProtected(const Tunnel& tunnel, web::Client& client, const Setup& setup,
+                         const std::string& cluster) {
   const auto page = client.Send({.url = "http://" + tunnel.address() + "/metrics"});
   if (!page.ok()) return absl::UnavailableError("its keeper does not respond: read its log");
   const std::string line = fmt::format("\nengram_keeper_protected{{cluster=\"{}\"}} 1\n", cluster);
   if (page->body.find(line) != std::string::npos) return absl::OkStatus();
-  return absl::UnavailableError("not protected: `engram-keeper status` there says why");
+  return absl::UnavailableError(
+      fmt::format("not protected: `{}` there says why", KeeperCommand(setup, "status", cluster)));
 }
 
 }  // namespace
@@ -499,7 +501,7 @@ void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,
                          Tunnel::Open(fleet.remote(member.destination),
                                       everywhere ? "127.0.0.1" : url.host, url.port));
         web::Client client;
-        return fleet.Await([&] { return IsProtected(*tunnel, client, cluster); });
+        return fleet.Await([&] { return IsProtected(*tunnel, client, member.setup, cluster); });
       });
 }
 

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <cctype>
 #include <nlohmann/json.hpp>
+#include <sstream>
+#include <utility>
 #include <vector>
 
 #include "base/base64.h"
@@ -61,21 +63,26 @@ absl::StatusOr<std::string> ManifestWithFlags(const std::string& text,
   return absl::FailedPreconditionError("no container's command is etcd or engram");
 }
 
+std::string WithSetting(std::string text, const std::string& setting, const std::string& value) {
+  const std::vector<bundle::Assignment> all = bundle::ParseEnvironmentFile(text);
+  for (auto one = all.rbegin(); one != all.rend(); ++one) {
+    if (one->name == setting) text.erase(one->begin, one->end - one->begin);
+  }
+  while (!text.ends_with('\n') || text.ends_with("\\\n")) text += '\n';
+  text += setting + "=\"";
+  for (const char c : value) {
+    if (std::string_view("\"\\`$").find(c) != std::string_view::npos) text += '\\';
+    text += c;
+  }
+  text += "\"\n";
+  return text;
+}
+
 std::string SettingsWithFlags(std::string text, const std::map<std::string, std::string>& flags) {
   for (const auto& [name, value] : flags) {
     std::string setting = "ETCD_" + name;
     for (char& c : setting) c = c == '-' ? '_' : static_cast<char>(std::toupper(c));
-    const std::vector<bundle::Assignment> all = bundle::ParseEnvironmentFile(text);
-    for (auto one = all.rbegin(); one != all.rend(); ++one) {
-      if (one->name == setting) text.erase(one->begin, one->end - one->begin);
-    }
-    while (!text.ends_with('\n') || text.ends_with("\\\n")) text += '\n';
-    text += setting + "=\"";
-    for (const char c : value) {
-      if (std::string_view("\"\\`$").find(c) != std::string_view::npos) text += '\\';
-      text += c;
-    }
-    text += "\"\n";
+    text = WithSetting(std::move(text), setting, value);
   }
   return text;
 }
@@ -204,6 +211,26 @@ absl::StatusOr<std::string> Renewed(const FileSet& files, const std::string& pat
                                     base::Duration now) {
   return WithNewCertificate(ContentOf(files, path),
                             {.authorities = AuthoritiesIn(files), .now = now, .renew = true});
+}
+
+std::string WithExtraArgumentsOf(const std::string& own, const std::string& other) {
+  const std::string setting = "KUBELET_EXTRA_ARGS";
+  const auto arguments_in = [&](const std::string& text) {
+    std::string last;
+    for (const bundle::Assignment& one : bundle::ParseEnvironmentFile(text)) {
+      if (one.name == setting) last = one.value;
+    }
+    return last;
+  };
+  std::set<std::string> set;
+  std::istringstream own_words(arguments_in(own)), other_words(arguments_in(other));
+  for (std::string word; own_words >> word;) set.insert(word.substr(0, word.find('=')));
+  std::string added, flag;
+  for (std::string word; other_words >> word;) {
+    if (word.starts_with('-')) flag = word.substr(0, word.find('='));
+    if (!set.contains(flag)) added += word + " ";
+  }
+  return added.empty() ? own : WithSetting(own, setting, added + arguments_in(own));
 }
 
 bool DropProviderId(FileSet* files) {

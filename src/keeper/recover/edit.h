@@ -46,6 +46,9 @@ absl::StatusOr<FileSet> Readdress(FileSet files, const Move& move);
 absl::StatusOr<std::string> Renewed(const FileSet& files, const std::string& path,
                                     base::Duration now);
 
+// A machine's own KUBELET_EXTRA_ARGS file, with those flags of `other` that it does not set.
+std::string WithExtraArgumentsOf(const std::string& own, const std::string& other);
+
 // Removes the cloud's id of the old machine from the kubelet's files. Returns whether they had one.
 bool DropProviderId(FileSet* files);
 

@@ -86,20 +86,26 @@ void InstallDefinition(const Setup& setup, const File& file, Member* member) {
   Install({setup.service == Service::kUnit ? path : HeldPath(path), file, true}, member);
 }
 
+absl::Status SetFlag(const std::string& flag, const std::string& value, Member* member) {
+  const Setup& setup = member->setup;
+  const std::string path = setup.Definition();
+  const std::string source = member->files.contains(path) ? path : HeldPath(path);
+  File file = member->files.at(source);
+  ASSIGN_OR_RETURN(file.content,
+                   WithFlags(ContentOf(member->files, source), setup.service, {{flag, value}}));
+  file.link.clear();
+  InstallDefinition(setup, file, member);
+  return absl::OkStatus();
+}
+
 // With it, the member would leave the others at its start, and serve beside them.
 absl::Status TurnOffForceNewCluster(Member* member, Plan* plan) {
   const Setup& setup = member->setup;
   if (!setup.forces_new_cluster || member->treatment == Treatment::kPromote)
     return absl::OkStatus();
-  const std::string path = setup.Definition();
-  const std::string source = member->files.contains(path) ? path : HeldPath(path);
-  File file = member->files.at(source);
-  ASSIGN_OR_RETURN(file.content, WithFlags(ContentOf(member->files, source), setup.service,
-                                           {{"force-new-cluster", "false"}}));
-  file.link.clear();
-  InstallDefinition(setup, file, member);
-  plan->warnings.push_back(
-      fmt::format("{}: --force-new-cluster is turned off in {}", member->seat.name, path));
+  RETURN_IF_ERROR(SetFlag("force-new-cluster", "false", member));
+  plan->warnings.push_back(fmt::format("{}: --force-new-cluster is turned off in {}",
+                                       member->seat.name, setup.Definition()));
   return absl::OkStatus();
 }
 
@@ -150,6 +156,10 @@ void InstallMissing(const FileSet& files, bool bare, Member* member) {
       InstallDefinition(setup, file, member);
     } else if (bare && IsKubeletArguments(path) && !there.contains(path)) {
       Install({path, file, /*replace=*/true}, member);
+    } else if (bare && IsKubeletArguments(path) && path != kKubeletFlags) {
+      const std::string own = ContentOf(there, path);
+      if (const std::string both = WithExtraArgumentsOf(own, file.content); both != own)
+        Rewrite(path, both, member);
     } else if (HasPath(there, path) || HasPath(there, HeldPath(path))) {
       continue;
     } else if (!is_manifest) {
@@ -232,6 +242,24 @@ void UpdateEndpoints(const Plan& plan, Member* member) {
     Rewrite(path, after, member);
 }
 
+// The others may have rotated the encryption key since this host's last bundle.
+void TakeNewerKeys(const Known& known, const Bundle& bundle, FileSet* files) {
+  const auto path_of = [](const Bundle& one) {
+    return one.setup.api_server.value_or(ApiServer()).encryption_config;
+  };
+  const std::string path = path_of(bundle);
+  for (const Bundle& other : known.bundles) {
+    if (other.taken <= bundle.taken || !files->contains(path) || path_of(other).empty()) continue;
+    const std::string own = ContentOf(*files, path), newer = ContentOf(other.files, path_of(other));
+    if (WithProvidersOf(own, newer).value_or(own) == own) continue;
+    // It writes as the others do, who may have dropped its old key.
+    File& file = files->at(path);
+    file.content = WithProvidersOf(newer, own).value_or(newer);
+    if (!std::exchange(file.link, "").empty()) file.mode = 0600;
+    return;
+  }
+}
+
 Move MoveOf(const Observations& seen, const Bundle& bundle, const Member& member, const Plan& plan,
             catalog::Time now) {
   const restore::MemberPlan& from = bundle.setup.member;
@@ -274,11 +302,14 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
     ASSIGN_OR_RETURN(FileSet files, Readdress(bundle->files, move));
     const bool other_machine =
         member->moves || move.from_address != move.to_address || move.from_name != move.to_name;
-    if (other_machine && DropProviderId(&files)) {
+    FileSet own = host.files;
+    const bool has_own_id = DropProviderId(&own);
+    if ((other_machine || has_own_id) && DropProviderId(&files) && !has_own_id) {
       plan->warnings.push_back(seat.name +
                                ": its kubelet does not get the old machine's providerID; set its "
                                "own, unless the cloud controller does");
     }
+    TakeNewerKeys(seen.known, *bundle, &files);
     InstallMissing(files, bare, member);
   }
 
@@ -293,7 +324,11 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
                     seat.peer_urls.front()));
   }
   setup.member.peer_urls = seat.peer_urls;
-  if (setup.keeper == Service::kUnknown && host.keeper_unit) setup.keeper = Service::kUnit;
+  // The packaged unit needs no drop-in, so only its configuration shows that a wiped host ran it.
+  const bool had_keeper = bare && host.keeper_installed && bundle != nullptr &&
+                          bundle->files.contains(setup.keeper_config);
+  if (setup.keeper == Service::kUnknown && (host.keeper_unit || had_keeper))
+    setup.keeper = Service::kUnit;
   if (setup.kubelet) {
     member->node = NodeNameOverride(member->files);
     if (member->node.empty()) member->node = config::LowerCase(host.hostname);
@@ -402,6 +437,36 @@ std::vector<Bundle> BorrowedBundles(const Observations& seen, const Roster& rost
 absl::Status Equip(const Observations& seen, const Request& request, Plan* plan) {
   for (Member& member : plan->members) {
     RETURN_IF_ERROR(base::Annotate(EquipMember(seen, request, &member, plan), member.seat.name));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status RaiseQuotas(uint64_t db_bytes, Plan* plan) {
+  for (Member& member : plan->members) {
+    uint64_t& quota = member.setup.quota_bytes;
+    const auto is_definition = [&](const Put& put) {
+      return RunningPath(put.path) == member.setup.Definition();
+    };
+    if (quota == 0 || quota > db_bytes || std::ranges::none_of(member.install, is_definition))
+      continue;
+    quota = 2 * db_bytes;
+    RETURN_IF_ERROR(SetFlag("quota-backend-bytes", std::to_string(quota), &member));
+    plan->warnings.push_back(
+        fmt::format("{}: its --quota-backend-bytes is raised to {}, so that the restored data fits",
+                    member.seat.name, quota));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckDecrypts(const std::set<std::string>& prefixes, const Plan& plan) {
+  for (const Member& member : plan.members) {
+    if (!member.setup.api_server.has_value()) continue;
+    const std::vector<std::string> lacks = UndecryptableBy(member.files, prefixes);
+    if (lacks.empty()) continue;
+    return absl::AlreadyExistsError(
+        fmt::format("{} could not decrypt the restored values ({}): give its API server that key, "
+                    "or stop the members to roll back without it",
+                    member.seat.name, lacks.front()));
   }
   return absl::OkStatus();
 }

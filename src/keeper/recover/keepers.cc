@@ -1,11 +1,14 @@
 #include "recover/keepers.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "base/files.h"
 #include "base/status.h"
 #include "config/load.h"
+#include "text/escape.h"
 #include "vault/signing.h"
 
 namespace recover {
@@ -49,6 +52,12 @@ std::vector<std::string> SecretFilesOf(const config::Config& config) {
 std::optional<config::Config> KeeperConfigOf(const FileSet& files, const Setup& setup) {
   const auto loaded = config::Parse(ContentOf(files, setup.keeper_config), setup.keeper_config);
   return loaded.ok() ? std::optional(loaded->config) : std::nullopt;
+}
+
+std::string KeeperCommand(const Setup& setup, const std::string& verb, const std::string& cluster) {
+  const bool usual = setup.keeper_config == Setup().keeper_config;
+  return fmt::format("engram-keeper {} {}{}", verb, text::ShellQuote(cluster),
+                     usual ? "" : " --config " + text::ShellQuote(setup.keeper_config));
 }
 
 std::string SignerOf(const FileSet& files, const Setup& setup) {

@@ -36,4 +36,7 @@ absl::StatusOr<KeeperFiles> KeeperFilesFrom(const FileSet& source, const Setup& 
                                             const Renames& addresses, const std::string& listen,
                                             const KeeperKeys& keys);
 
+// A command for the host with this setup.
+std::string KeeperCommand(const Setup& setup, const std::string& verb, const std::string& cluster);
+
 }  // namespace recover

@@ -25,6 +25,7 @@ enum class State {
   kSilent,   // has data and runs, but does not respond
   kFailing,  // has data, and does not stay up
   kOutvoted,
+  kLogUnusable,
 };
 
 const char* StateText(State state) {
@@ -32,7 +33,8 @@ const char* StateText(State state) {
                                     "is a learner",     "runs another cluster",
                                     "has no data",      "has restored data ready",
                                     "is stopped",       "runs, but does not respond",
-                                    "does not stay up", "has other data than the majority"};
+                                    "does not stay up", "has other data than the majority",
+                                    "has a damaged WAL"};
   return kTexts[static_cast<size_t>(state)];
 }
 
@@ -64,7 +66,7 @@ class Planner {
     SettleContest();
     for (const Roster::Entry& entry : roster_.entries) RETURN_IF_ERROR(AddMember(entry));
     // Members that cannot be told from their files cannot be judged either.
-    RETURN_IF_ERROR(CheckSetups());
+    if (!seen_.by_endpoints) RETURN_IF_ERROR(CheckSetups());
     ASSIGN_OR_RETURN(const bool anew, NeedsNewCluster());
     if (anew && request_.to.empty()) RETURN_IF_ERROR(CheckQuorumIsSeen());
     for (size_t i = 0; i < states_.size(); ++i) {
@@ -76,7 +78,7 @@ class Planner {
     }
     RETURN_IF_ERROR(CheckDefinitions());
     RetireIdleLearners();
-    RETURN_IF_ERROR(Equip(seen_, request_, &plan_));
+    if (!seen_.by_endpoints) RETURN_IF_ERROR(Equip(seen_, request_, &plan_));
     WriteJournal(anew);
     plan_.ends_others |= plan_.journal.action != Action::kRepair;
     for (size_t i = 0; i < states_.size() && plan_.journal.action == Action::kNothing; ++i) {
@@ -152,6 +154,7 @@ class Planner {
       if (host.response->agreement == Agreement::kOutvoted) return State::kOutvoted;
       return host.response->quorum ? State::kHealthy : State::kSurvivor;
     }
+    if (host.log_unusable) return State::kLogUnusable;
     // The old data of a host that a restore left out must never start again.
     if (Committed()) return host.restored == unfinished_->token ? State::kStopped : State::kEmpty;
     if (!host.running && !IsMeantToRun(host, seat)) return State::kStopped;
@@ -345,7 +348,9 @@ class Planner {
         IsMajority({State::kSurvivor, State::kSilent, State::kStopped, State::kFailing})) {
       return absl::AbortedError("members may be starting");
     }
-    if (Count({State::kEmpty, State::kStranger}) > 0 || !plan_.journal.retired.empty()) return true;
+    if (Count({State::kEmpty, State::kStranger, State::kLogUnusable}) > 0 ||
+        !plan_.journal.retired.empty())
+      return true;
     return absl::AlreadyExistsError(
         "every member has its data, but too few stay up: read their logs, check the kubelet and "
         "the container runtime, or add --to latest to restore anyway");
@@ -373,7 +378,8 @@ class Planner {
     const bool stays = states_[i] == State::kHealthy || states_[i] == State::kSurvivor ||
                        (states_[i] == State::kSilent && !HasQuorum());
     const Setup own = OwnSetup(HostAt(i), plan_.members[i].seat);
-    if (stays && !HostAt(i).files.contains(own.Definition())) return Treatment::kStart;
+    if (stays && !seen_.by_endpoints && !HostAt(i).files.contains(own.Definition()))
+      return Treatment::kStart;
     switch (states_[i]) {
       case State::kHealthy:
         return Treatment::kKeep;

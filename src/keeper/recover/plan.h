@@ -102,6 +102,13 @@ std::vector<Step> StepsOf(const Plan& plan);
 void AddDecryptionKeys(const std::set<std::string>& prefixes, const std::vector<FileSet>& bundles,
                        Plan* plan);
 
+// AlreadyExists if an API server could not decrypt values with these prefixes.
+absl::Status CheckDecrypts(const std::set<std::string>& prefixes, const Plan& plan);
+
+// Raises a quota that is too small for this db, where the plan writes the member's definition
+// anyway: on a wiped host the operator has no file in which to raise it.
+absl::Status RaiseQuotas(uint64_t db_bytes, Plan* plan);
+
 // Makes each API server read the plain text that the one in `then` may have written.
 absl::Status AllowPlainText(const FileSet& then, Plan* plan);
 

@@ -433,7 +433,8 @@ TEST(Runbook, ANameCannotBecomeACommand) {
   const restore::RecoveryPlan plan{
       .members = {{.name = "m\nreboot", .peer_urls = {"https://a:2380"}}},
       .undecryptable = {"key\nreboot"}};
-  EXPECT_THAT(RunbookText(plan, MakeRunbook(plan, {})), testing::Not(HasSubstr("\nreboot")));
+  EXPECT_THAT(RunbookText(plan, MakeRunbook(plan, {}), "\nreboot"),
+              testing::Not(HasSubstr("\nreboot")));
 }
 
 }  // namespace

@@ -16,6 +16,7 @@
 
 namespace recover {
 
+inline constexpr base::Duration kCopyTimeout = std::chrono::hours(6);  // of a db or WAL file
 inline constexpr char kDefaultSsh[] =
     "ssh -T -o BatchMode=yes -o ConnectTimeout=10 -o ServerAliveInterval=5 -o "
     "ServerAliveCountMax=4";

@@ -60,16 +60,25 @@ nlohmann::json ReportJson(const Report& report) {
   return out;
 }
 
-std::string ReportText(const Report& report) {
+std::string ReportText(const Report& report, const std::string& recover_command) {
   const Journal& journal = report.journal;
-  if (journal.action == Action::kNothing) return report.Passed() ? "Every check passed.\n" : "";
   std::string out;
+  if (std::ranges::none_of(report.members,
+                           [](const Member& one) { return one.setup.api_server.has_value(); })) {
+    out =
+        fmt::format("Kubernetes is not checked, since no API server was found on these hosts.{}\n",
+                    report.Rpo() ? " Restart any that runs elsewhere." : "");
+  }
+  if (journal.action == Action::kNothing)
+    return report.Passed() ? out + "Every check passed.\n" : "";
+  if (std::ranges::all_of(report.members,
+                          [](const Member& one) { return one.setup.keeper == Service::kUnknown; }))
+    out += "Backups are not checked, since no keeper runs on these hosts.\n";
   // In a larger cluster, a node that joined by hand may have taken a vacant seat.
   if (journal.seats.size() < 3) {
     for (const Seat& seat : journal.vacant) {
-      out += fmt::format(
-          "{0} is still left out: `engram-keeper recover --host {0}=NEW-HOST` brings it back.\n",
-          text::Escape(seat.name));
+      out += fmt::format("{0} is still left out: `{1} --host {0}=NEW-HOST` brings it back.\n",
+                         text::Escape(seat.name), text::Escape(recover_command));
     }
   }
   if (const auto rpo = report.Rpo()) {

@@ -28,7 +28,7 @@ struct Report {
 // The stored form: docs/keeper/formats.md.
 nlohmann::json ReportJson(const Report& report);
 // The last lines of a run.
-std::string ReportText(const Report& report);
+std::string ReportText(const Report& report, const std::string& recover_command);
 // "20260810T021406Z-TOKEN.json".
 std::string ReportName(const Report& report);
 

@@ -10,6 +10,7 @@
 
 #include "base/status.h"
 #include "capture/membership.h"
+#include "capture/quorum.h"
 
 namespace recover {
 namespace {
@@ -29,6 +30,17 @@ std::vector<catalog::Member> VotersWithIds(const std::vector<uint64_t>& ids) {
   std::vector<catalog::Member> voters;
   for (const uint64_t id : ids) voters.push_back({.id = id});
   return voters;
+}
+
+capture::MemberState AsMemberState(const std::string& destination, const Response& one) {
+  return {.endpoint = destination,
+          .cluster_id = one.cluster_id,
+          .member_id = one.member_id,
+          .revision = one.revision,
+          .raft_index = one.raft_index,
+          .is_learner = one.learner,
+          .members = one.members,
+          .quorum = one.quorum ? absl::OkStatus() : absl::UnavailableError("no quorum")};
 }
 
 const Journal* NewestJournal(const Observations& seen) {
@@ -65,32 +77,31 @@ bool IsNewerThanStores(const Journal& journal, const Observations& seen) {
          !old_cluster_lives;
 }
 
-// The list of the member that knows most, unless the newest snapshot has a newer one. The backups
-// may be from when the first member was alone, as it is again when it is wiped.
-const Response* BestResponse(const Observations& seen, const Roster& roster) {
+// The members as the cluster lists them, unless the newest snapshot has a newer list.
+std::optional<std::vector<catalog::Member>> ListedMembers(const Observations& seen,
+                                                          const Roster& roster) {
   const Known& known = seen.known;
-  const Response* best = nullptr;
-  const auto rank = [&](const Response& one) {
-    return std::tuple(VoterIds(one.members).size() > 1, roster.Counts(known, one), one.quorum,
-                      one.raft_index);
-  };
+  std::vector<capture::MemberState> candidates;
   for (const auto& [destination, host] : seen.hosts) {
     const std::optional<Response>& response = host.response;
     if (!response || response->learner || response->revision < known.snapshot_revision) continue;
     const bool succeeds = response->cluster_id == roster.cluster_id &&
                           MayBeSuccessors(known, response->members, response->revision) &&
                           2 * response->keys.value_or(known.keys) >= known.keys;
-    if (!succeeds && !roster.Counts(known, *response)) continue;
-    if (best == nullptr || rank(*response) > rank(*best)) best = &*response;
+    if (succeeds || roster.Counts(known, *response))
+      candidates.push_back(AsMemberState(destination, *response));
   }
-  return best;
+  const capture::ClusterView view = capture::Identify(
+      {.cluster_id = roster.cluster_id, .members = VotersWithIds(roster.member_ids)},
+      std::move(candidates));
+  const auto now = capture::HistoryOf(view.members);
+  return now.ok() ? std::optional(now->members) : std::nullopt;
 }
 
 // Of an attempt that was given up long ago, only a member that is still missing is worth finishing.
 bool IsSuperseded(const Journal& journal, const Observations& seen, const Roster& of_stores) {
   if (journal.phase == Journal::Phase::kDone || !IsOutlived(journal, seen.known)) return false;
-  const Response* const best = BestResponse(seen, of_stores);
-  return VoterIds(best != nullptr ? best->members : seen.known.members).size() >=
+  return VoterIds(ListedMembers(seen, of_stores).value_or(seen.known.members)).size() >=
          journal.seats.size();
 }
 
@@ -220,6 +231,28 @@ void WarnOfOthers(const Known& known, const Journal* newest, Roster* roster) {
   }
 }
 
+// While a key is rotated, its file has the old one and the new one.
+bool HaveOtherKeys(const Bundle& a, const Bundle& b) {
+  const std::string paths[] = {a.setup.tls.ca_file, "/etc/kubernetes/pki/ca.crt",
+                               "/etc/kubernetes/pki/sa.pub"};
+  return std::ranges::any_of(paths, [&](const std::string& path) {
+    const std::string one = ContentOf(a.files, path), other = ContentOf(b.files, path);
+    return one.find(other) == std::string::npos && other.find(one) == std::string::npos;
+  });
+}
+
+// Whether most members have made a bundle with other CAs or service account keys since.
+bool IsOutdated(const Known& known, const Bundle& bundle) {
+  const auto has_rotated = [&](const catalog::Member& member) {
+    return std::ranges::any_of(known.bundles, [&](const Bundle& other) {
+      return other.taken > bundle.taken &&
+             SameUrls(other.setup.member.peer_urls, member.peer_urls) &&
+             HaveOtherKeys(bundle, other);
+    });
+  };
+  return 2 * std::ranges::count_if(known.members, has_rotated) > std::ssize(known.members);
+}
+
 }  // namespace
 
 bool IsOutlived(const Journal& journal, const Known& known) {
@@ -243,18 +276,22 @@ std::string UncomparedText(const Response& response) {
 }
 
 bool Roster::Counts(const Known& known, const std::vector<catalog::Member>& members) const {
-  using capture::HasMajorityOf;
-  if (VoterIds(members).size() == 1 && member_ids.size() > 1) return false;
-  return HasMajorityOf(VotersWithIds(member_ids), members) ||
-         (journal.has_value() && HasMajorityOf(VotersWithIds(journal->member_ids), members)) ||
-         (cluster_id == known.cluster_id && HasMajorityOf(known.members, members));
+  return Counts(known, Response{.cluster_id = cluster_id, .members = members});
 }
 
 bool Roster::Counts(const Known& known, const Response& response) const {
   if (response.cluster_id != cluster_id) return false;
   if (response.learner) return true;
-  return Counts(known, response.members) &&
-         !(response.quorum && response.revision < known.revision);
+  // An earlier list may be from when the first member was alone, as it is again when it is wiped.
+  if (VoterIds(response.members).size() == 1 && member_ids.size() > 1) return false;
+  const auto continues = [&](const std::vector<uint64_t>& voters) {
+    return !voters.empty() && !capture::IsInDoubt({.cluster_id = cluster_id,
+                                                   .revision = known.revision,
+                                                   .members = VotersWithIds(voters)},
+                                                  {AsMemberState("", response)});
+  };
+  return continues(member_ids) || (journal.has_value() && continues(journal->member_ids)) ||
+         (cluster_id == known.cluster_id && continues(VoterIds(known.members)));
 }
 
 std::string AlarmText(const std::string& alarm) {
@@ -276,15 +313,16 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
     roster.cluster_id = newest->cluster_id;
     roster.member_ids = newest->member_ids;
   }
-  const Response* const best = BestResponse(seen, roster);
+  const auto live = ListedMembers(seen, roster);
   const bool unfinished = roster.journal && roster.journal->phase != Journal::Phase::kDone;
 
   std::vector<Seat> seats;
-  if (unfinished || (roster.journal && best == nullptr)) seats = newest->seats;
+  if (unfinished || (roster.journal && !live)) seats = newest->seats;
   if (unfinished) roster.retired = newest->retired;
-  if (best != nullptr) {
-    AddVoters(best->members, roster.retired, &seats);
-    roster.member_ids = VoterIds(best->members);
+  if (live) {
+    AddVoters(*live, roster.retired, &seats);
+    roster.member_ids = VoterIds(*live);
+    roster.listed = *live;
   } else {
     if (!roster.journal) AddVoters(seen.known.members, {}, &seats);
     std::vector<Seat> listed = seats;
@@ -293,8 +331,8 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
     seats.insert(seats.end(), late.begin(), late.end());
     roster.late_voters = late.size();
   }
-  if (best != nullptr || !roster.journal) {
-    roster.learners = best != nullptr ? best->members : seen.known.members;
+  if (live || !roster.journal) {
+    roster.learners = live.value_or(seen.known.members);
     std::erase_if(roster.learners,
                   [](const auto& one) { return !one.learner || one.peer_urls.empty(); });
   }
@@ -308,7 +346,7 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
     }
     roster.entries.push_back(
         {.seat = seat,
-         .destination = HostOf(seat.peer_urls),
+         .destination = seen.by_endpoints ? seat.peer_urls.front() : HostOf(seat.peer_urls),
          .joining = unfinished && std::ranges::count(newest->joining, seat.name) > 0});
   }
   Place(seen.known, newest, placement, &roster);
@@ -319,16 +357,7 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
 capture::ClusterView ViewOf(const Observations& seen, const Roster& roster) {
   std::vector<capture::MemberState> members;
   for (const auto& [destination, host] : seen.hosts) {
-    if (!host.response.has_value()) continue;
-    const Response& one = *host.response;
-    members.push_back(
-        {.endpoint = destination,
-         .cluster_id = one.cluster_id,
-         .member_id = one.member_id,
-         .revision = one.revision,
-         .is_learner = one.learner,
-         .members = one.members,
-         .quorum = one.quorum ? absl::OkStatus() : absl::UnavailableError("no quorum")});
+    if (host.response) members.push_back(AsMemberState(destination, *host.response));
   }
   return capture::Identify({.cluster_id = roster.cluster_id,
                             .revision = seen.known.revision,
@@ -339,7 +368,7 @@ capture::ClusterView ViewOf(const Observations& seen, const Roster& roster) {
 const Bundle* BundleFor(const Known& known, const Seat& seat) {
   const auto rank = [&](const Bundle& bundle) {
     const restore::MemberPlan& member = bundle.setup.member;
-    return std::tuple(bundle.setup.service != Service::kUnknown,
+    return std::tuple(bundle.setup.service != Service::kUnknown, !IsOutdated(known, bundle),
                       SameUrls(member.peer_urls, seat.peer_urls), member.name == seat.name,
                       std::ranges::count(seat.former_names, member.name) > 0);
   };

@@ -66,11 +66,14 @@ struct Host {
   std::vector<std::string> addresses;  // that of its default route first
   FileSet files;
   std::optional<Journal> journal;
-  bool keeper_unit = false;  // is enabled
+  bool keeper_unit = false;       // is enabled
+  bool keeper_installed = false;  // that unit exists
 
   // Of its member.
   bool has_data = false;
+  bool log_unusable = false;  // by the checks of a start; only InspectLogs() sets it
   bool inspected = false;     // its server was found, and its open files were listed
+  bool wal_open = false;      // its server is using the WAL, whatever a new start would make of it
   bool data_deleted = false;  // its server has files open that were deleted
   std::string mismatch;       // how its server or systemd contradict its definition as we read it
   bool running = false;
@@ -86,6 +89,7 @@ struct Host {
 struct Observations {
   Known known;
   std::map<std::string, Host> hosts;  // by ssh destination
+  bool by_endpoints = false;          // no host was looked at, and each goes by its first peer URL
 };
 
 // Where the operator says that members are.
@@ -109,8 +113,9 @@ struct Roster {
   bool left_open = false;          // an earlier run may have left things stopped
   int64_t generation = 0;          // the highest of any journal
   uint64_t cluster_id = 0;
-  std::vector<uint64_t> member_ids;       // of the voters
-  size_t late_voters = 0;                 // more of them, which only their bundles show
+  std::vector<uint64_t> member_ids;     // of the voters
+  size_t late_voters = 0;               // more of them, which only their bundles show
+  std::vector<catalog::Member> listed;  // by the members that respond; empty: none that counts does
   std::vector<catalog::Member> learners;  // that are neither entries nor retired
   std::vector<std::string> warnings;      // of those, and of voters that have left
   absl::Status fault;                     // InvalidArgument for a name that no member has
@@ -146,7 +151,8 @@ Roster RosterOf(const Observations& seen, const Placement& placement);
 // capture::Identify() of the members that responded, each by its destination.
 capture::ClusterView ViewOf(const Observations& seen, const Roster& roster);
 
-// The bundle of that member; else of another, from which its files can be derived; else nullptr.
+// The bundle of that member, unless the cluster's keys have changed since; else of another, from
+// which its files can be derived; else nullptr.
 const Bundle* BundleFor(const Known& known, const Seat& seat);
 
 }  // namespace recover

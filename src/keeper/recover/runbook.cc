@@ -190,7 +190,7 @@ class RunbookWriter {
     if (!access_.folders.empty() && plan_.members.size() > 1) {
       step.hosts.emplace_back().notes.push_back(fmt::format(
           "Every host needs the backups that this one has in {}. If that is this host's own disk, "
-          "copy it to them and give `apply` the copy as --store, or use `engram-keeper recover`.",
+          "copy it to them and give `apply` the copy as --store, or use `recover`.",
           fmt::join(access_.folders, " or ")));
     }
     return step;
@@ -393,9 +393,10 @@ std::vector<RunbookStep> MakeRunbook(const RecoveryPlan& plan, const Access& acc
   return RunbookWriter(plan, access, failed).Write();
 }
 
-std::string StepsText(const std::vector<RunbookStep>& steps) {
+std::string StepsText(const std::vector<RunbookStep>& steps, const std::string& recover_command) {
   std::string out =
-      "# `engram-keeper recover` does all of this over ssh.\n"
+      "# `" + text::Escape(recover_command) +
+      "` does all of this over ssh.\n"
       "# Run the commands as root. Finish each step on all hosts before you begin the next.\n";
   for (size_t i = 0; i < steps.size(); ++i) {
     out += fmt::format("\n# {}. {}\n", i + 1, steps[i].title);
@@ -409,7 +410,8 @@ std::string StepsText(const std::vector<RunbookStep>& steps) {
   return out;
 }
 
-std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>& steps) {
+std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>& steps,
+                        const std::string& recover_command) {
   std::string out;
   const auto comment = [&](const std::string& line) { out += "# " + text::Escape(line) + "\n"; };
   const restore::Agreement& agreed = plan.agreement;
@@ -423,10 +425,12 @@ std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>
                       base::Rfc3339(plan.snapshot_time, 0)));
   comment(fmt::format("The revision is bumped to {} and marked compacted, so clients relist.",
                       agreed.bump_to));
-  out += StepsText(steps) + "\n";
+  out += StepsText(steps, recover_command) + "\n";
   comment("New addresses go into the keeper's `endpoints`. Its next snapshot begins a timeline.");
-  comment("Until then `status` reports a diverged history; `engram-keeper backup` ends that.");
-  comment("If the keeper's host was lost too, run `engram-keeper init --trusted-signer` first.");
+  comment("Until then `status` reports a diverged history, and prints the command that ends it.");
+  comment(
+      "If the keeper's host was lost too, set it up with `init`, and the old key as "
+      "--trusted-signer.");
   comment(fmt::format(
       "To go back, if the members had data: stop them, and swap each one's data with what is in {} "
       "inside its data and WAL directories.",

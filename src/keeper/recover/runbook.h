@@ -41,8 +41,9 @@ std::vector<RunbookStep> MakeRunbook(const restore::RecoveryPlan& plan, const Ac
 
 // Every line is a comment, blank or a command. "## on NAME" and "## on this host" say where the
 // commands below run.
-std::string RunbookText(const restore::RecoveryPlan& plan, const std::vector<RunbookStep>& steps);
-std::string StepsText(const std::vector<RunbookStep>& steps);
+std::string RunbookText(const restore::RecoveryPlan& plan, const std::vector<RunbookStep>& steps,
+                        const std::string& recover_command);
+std::string StepsText(const std::vector<RunbookStep>& steps, const std::string& recover_command);
 nlohmann::json RunbookJson(const std::vector<RunbookStep>& steps);
 
 // etcdctl with endpoints, certificates and user. They are variables, because it refuses a flag

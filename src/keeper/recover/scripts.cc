@@ -11,6 +11,7 @@
 #include "base/files.h"
 #include "base/status.h"
 #include "base/urls.h"
+#include "config/kubeadm.h"
 #include "recover/remote.h"
 #include "restore/destination.h"
 
@@ -36,6 +37,7 @@ else
   for address in $(hostname -I); do fact address "$address"; done
 fi
 if systemctl is-enabled engram-keeper >/dev/null 2>&1; then fact keeper_unit 1; fi
+if systemctl cat engram-keeper >/dev/null 2>&1; then fact keeper_installed 1; fi
 for path do
   [ -e "$path" ] || continue
   set -- "$@" "$path"
@@ -101,7 +103,7 @@ for pid in $pids; do
     open=$(readlink "$fd") || continue
     case $open in
       *' (deleted)') fact data_deleted 1; continue ;;
-      *.wal) expected=${wal:-$data/member/wal}/${open##*/} ;;
+      *.wal) fact wal_open 1; expected=${wal:-$data/member/wal}/${open##*/} ;;
       *) expected=$db ;;
     esac
     # The server may have replaced or closed the file just now.
@@ -261,6 +263,7 @@ std::string ReadHostScript(const std::vector<Bundle>& bundles, const std::set<st
   std::set<std::string> paths = {"/etc/kubernetes", "/etc/engram",  "/etc/engram-keeper",
                                  kKeeperDropIn,     kKubeletConfig, kKubeletFlags,
                                  kJournalPath,      kUnitDropIns};
+  for (const char* path : config::kKubeletExtraArguments) paths.insert(path);
   const auto add = [&](const std::string& path) {
     const auto holds = [&](const std::string& one) { return path.starts_with(one + "/"); };
     if (!path.empty() && std::ranges::none_of(paths, holds)) paths.insert(path);
@@ -300,9 +303,11 @@ absl::Status ParseFacts(std::string_view output, Host* host) {
     if (name == "hostname") host->hostname = value;
     if (name == "address") host->addresses.push_back(value);
     if (name == "keeper_unit") host->keeper_unit = true;
+    if (name == "keeper_installed") host->keeper_installed = true;
     if (name == "has_data") host->has_data = true;
     if (name == "inspected") host->inspected = true;
     if (name == "data_deleted") host->data_deleted = true;
+    if (name == "wal_open") host->wal_open = true;
     if (name == "mismatch") host->mismatch = value;
     if (name == "running") host->running = true;
     if (name == "supervised") host->supervised = true;
@@ -344,6 +349,12 @@ std::string OpenPortsScript(const std::vector<std::string>& urls) {
     script += fmt::format("try {} {} {} &\n", Quote(text), Quote(url->host), Quote(url->port));
   }
   return script + "wait\n";
+}
+
+std::string ListDataScript(const std::string& folder) {
+  return "cd " + Quote(folder) + R"sh(
+for file in log-lost db *.snap.db *.wal; do [ ! -f "$file" ] || stat -L -c '%n %s %y' -- "$file"; done
+)sh";
 }
 
 std::string ReadDbScript(const Setup& setup) {

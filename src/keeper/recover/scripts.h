@@ -31,6 +31,8 @@ absl::Status ParseFacts(std::string_view output, Host* host);
 
 // Prints those of the URLs that accept a connection, a line each.
 std::string OpenPortsScript(const std::vector<std::string>& urls);
+// Prints a line for each file that a start reads in a folder of a member: its name, size and time.
+std::string ListDataScript(const std::string& folder);
 // Prints the db file of a stopped member.
 std::string ReadDbScript(const Setup& setup);
 

@@ -7,20 +7,18 @@
 
 #include "base/sha256.h"
 #include "base/status.h"
+#include "recover/quota.h"
 #include "recover/rows.h"
 #include "recover/scripts.h"
 #include "restore/database.h"
 #include "snapshot/check.h"
 #include "snapshot/replay.h"
-#include "snapshot/shrink.h"
 #include "text/format.h"
 
 namespace recover {
 namespace {
 
-constexpr base::Duration kCopyTimeout = std::chrono::hours(6);
 constexpr int64_t kSurvivorMargin = 1'000'000;
-constexpr uint64_t kDefaultQuotaBytes = uint64_t{2} << 30;
 constexpr size_t kCopyBlockBytes = size_t{1} << 20;
 
 // Returns its revision. Errors say why it is not used.
@@ -127,23 +125,6 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
   staged->lost += unused;
   RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy));
   return taken ? absl::OkStatus() : built;
-}
-
-// Or the new cluster would refuse every write.
-absl::Status FitQuota(const Fleet& fleet, const Plan& plan, const std::string& path) {
-  uint64_t quota = UINT64_MAX;
-  for (const Member& member : plan.members) {
-    if (member.setup.quota_bytes > 0) quota = std::min(quota, member.setup.quota_bytes);
-  }
-  // A quota may be set where we do not look, so the default is no reason to refuse.
-  const uint64_t likely = quota == UINT64_MAX ? kDefaultQuotaBytes : quota;
-  RETURN_IF_ERROR(snapshot::ShrinkTo(fleet.files(), fleet.clock(), path, likely / 4 * 3));
-  ASSIGN_OR_RETURN(const uint64_t bytes, snapshot::SizeOfDb(fleet.files(), fleet.clock(), path));
-  if (bytes < quota) return absl::OkStatus();
-  return base::MakeStatus(
-      absl::StatusCode::kResourceExhausted,
-      "the restored data has {}, and the members' quota is {}: raise their --quota-backend-bytes",
-      text::SizeText(bytes), text::SizeText(quota));
 }
 
 // A WAL segment is mostly zeros, which are cut off here and added again on the host.

@@ -86,7 +86,7 @@ std::optional<catalog::Time> LastConfirmed(const catalog::Inventory& inventory,
 }
 
 Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint& point,
-               const std::vector<LiveMember>& live) {
+               const Live& live) {
   Loss loss;
   catalog::Timeline last = point.timeline;
   int64_t newest = point.revision;
@@ -103,30 +103,19 @@ Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint&
   }
   loss.known_until = LastConfirmed(inventory, last);
 
-  // A cluster that was wiped may have its old id and revision again, but began a new raft log.
-  uint64_t raft_index = 0;
+  capture::HistoryMark backed_up{.cluster_id = last.cluster_id, .revision = newest};
   for (const catalog::Object& o : inventory.objects) {
-    if (o.timeline == last) raft_index = std::max(raft_index, o.raft_index);
+    if (o.timeline == last) backed_up.raft_index = std::max(backed_up.raft_index, o.raft_index);
   }
-  const auto began_anew = [&](const LiveMember& member) {
-    return member.raft_index != 0 && member.raft_index < raft_index;
-  };
-  if (std::ranges::any_of(live, began_anew)) return loss;
-
-  // A member that is behind the backups, or of another cluster, says nothing of this history.
-  int64_t ahead = 0;
-  for (const LiveMember& member : live) {
-    if (member.cluster_id != last.cluster_id || member.revision < newest) continue;
-    ahead = std::max(ahead, member.revision - newest);
-    loss.exact = loss.exact || member.has_quorum;
-  }
-  loss.revisions += ahead;
+  if (!live.cluster || !capture::WhyAnotherHistory(backed_up, *live.cluster).empty()) return loss;
+  loss.revisions += live.cluster->revision - newest;
+  loss.exact = live.cluster->quorum;
   // What a later timeline wrote before the keeper first saw it is not counted.
   if (last != point.timeline) loss.earlier_timeline = std::exchange(loss.exact, false);
   return loss;
 }
 
-bool IsAheadOfBackups(const catalog::Inventory& inventory, const LiveMember& member) {
+bool IsAheadOfBackups(const catalog::Inventory& inventory, const capture::HistoryMark& member) {
   const auto timelines = catalog::TimelinesOf(inventory);
   if (timelines.empty()) return true;
   if (timelines.back().cluster_id != member.cluster_id) return false;
@@ -134,21 +123,17 @@ bool IsAheadOfBackups(const catalog::Inventory& inventory, const LiveMember& mem
   return windows.empty() || windows.back().last_revision < member.revision;
 }
 
-int64_t SafeRevision(const catalog::Inventory& inventory, catalog::Time now,
-                     const std::vector<LiveMember>& live) {
-  int64_t newest = catalog::NewestRevision(inventory);
+int64_t SafeRevision(const catalog::Inventory& inventory, catalog::Time now, const Live& live) {
+  const int64_t newest = std::max(catalog::NewestRevision(inventory), live.highest_revision);
   double rate = PeakRate(inventory);
   double unwatched_seconds = 0;
   if (const auto timelines = catalog::TimelinesOf(inventory); !timelines.empty()) {
     const catalog::Timetable times(inventory, timelines.back());
     const base::Duration unwatched = std::max(base::Duration(0), now - times.end().value_or(now));
     unwatched_seconds = SecondsOf(unwatched);
-    for (const LiveMember& member : live) {
-      if (member.cluster_id != timelines.back().cluster_id) continue;
-      rate = std::max(rate, RateOf(member.revision - times.newest_revision(), unwatched));
-    }
+    if (live.cluster && live.cluster->cluster_id == timelines.back().cluster_id)
+      rate = std::max(rate, RateOf(live.cluster->revision - times.newest_revision(), unwatched));
   }
-  for (const LiveMember& member : live) newest = std::max(newest, member.revision);
 
   const double margin = kRateFactor * (std::max(rate, kUnwatchedRateMin) * unwatched_seconds +
                                        rate * kSwitchOverSeconds);

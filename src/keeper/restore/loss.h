@@ -4,19 +4,17 @@
 #include <cstdint>
 #include <optional>
 #include <string>
-#include <vector>
 
+#include "capture/timeline.h"
 #include "catalog/inventory.h"
 #include "catalog/plan.h"
 
 namespace restore {
 
-// What a member that still answers says of itself.
-struct LiveMember {
-  uint64_t cluster_id = 0;
-  int64_t revision = 0;
-  bool has_quorum = false;
-  uint64_t raft_index = 0;  // the quorum's; 0: unknown
+// What still runs.
+struct Live {
+  std::optional<capture::HistoryMark> cluster;  // as capture::Identify() tells it from strangers
+  int64_t highest_revision = 0;                 // of any server: a client may have seen it
 };
 
 struct Loss {
@@ -31,7 +29,7 @@ struct Loss {
   std::string Text() const;
 };
 Loss CountLoss(const catalog::Inventory& inventory, const catalog::RestorePoint& point,
-               const std::vector<LiveMember>& live);
+               const Live& live);
 
 // The last time that a quorum confirmed what the timeline has. A survivor's snapshot may be taken
 // long after the other members went on without it.
@@ -39,13 +37,12 @@ std::optional<catalog::Time> LastConfirmed(const catalog::Inventory& inventory,
                                            const catalog::Timeline& timeline);
 
 // Whether a member of the cluster that was backed up last has revisions that cannot be restored.
-bool IsAheadOfBackups(const catalog::Inventory& inventory, const LiveMember& member);
+bool IsAheadOfBackups(const catalog::Inventory& inventory, const capture::HistoryMark& member);
 
 // A revision that the old cluster has not reached and will not reach before it is stopped: the
 // newest one known plus a margin. The margin is ten times what the cluster's highest write rate
 // adds from the last time it was seen until an hour from now, and at least a million.
-int64_t SafeRevision(const catalog::Inventory& inventory, catalog::Time now,
-                     const std::vector<LiveMember>& live = {});
+int64_t SafeRevision(const catalog::Inventory& inventory, catalog::Time now, const Live& live = {});
 
 // The revision above `safe` that hosts arrive at without talking to each other, although each
 // computes `safe` at another time: the next multiple of 10^12.

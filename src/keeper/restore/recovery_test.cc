@@ -41,27 +41,27 @@ TEST(CountLoss, CountsSurvivorsAndLaterTimelinesAndOnlyAQuorumIsExact) {
   catalog::Inventory inventory;
   AddSnapshot(inventory, kOldTimeline, 3, 10);
   const catalog::RestorePoint point{.timeline = kOldTimeline, .revision = 3};
-  const auto lost = [&](const std::vector<LiveMember>& live) {
-    return CountLoss(inventory, point, live).Text();
+  using Mark = capture::HistoryMark;
+  const auto lost = [&](const std::optional<capture::HistoryMark>& live) {
+    return CountLoss(inventory, point, {.cluster = live}).Text();
   };
   EXPECT_THAT(lost({}), testing::StartsWith("unknown"));
-  EXPECT_THAT(lost({{1, 103, false}}), testing::StartsWith("at least 100 revisions"));
-  EXPECT_EQ(lost({{1, 103, true}}), "100 revisions");
-  EXPECT_EQ(lost({{1, 3, true}}), "0 revisions");
-  EXPECT_THAT(lost({{1, 2, true}}), testing::StartsWith("unknown")) << "wiped";
-  EXPECT_THAT(lost({{9, 3, true}}), testing::StartsWith("unknown")) << "another cluster";
+  EXPECT_THAT(lost(Mark{1, 103, 0, false}), testing::StartsWith("at least 100 revisions"));
+  EXPECT_EQ(lost(Mark{1, 103, 0, true}), "100 revisions");
+  EXPECT_EQ(lost(Mark{1, 3, 0, true}), "0 revisions");
+  EXPECT_THAT(lost(Mark{1, 2, 0, true}), testing::StartsWith("unknown")) << "wiped";
+  EXPECT_THAT(lost(Mark{9, 3, 0, true}), testing::StartsWith("unknown")) << "another cluster";
   inventory.objects.back().raft_index = 50;
-  EXPECT_EQ(lost({{1, 3, true, 50}}), "0 revisions");
-  EXPECT_THAT(lost({{1, 5, false}, {1, 5, true, 9}}), testing::StartsWith("unknown"))
-      << "wiped, and written to";
+  EXPECT_EQ(lost(Mark{1, 3, 50, true}), "0 revisions");
+  EXPECT_THAT(lost(Mark{1, 5, 9, true}), testing::StartsWith("unknown")) << "wiped, and written to";
   AddSnapshot(inventory, kNewTimeline, 2'000'040, 20);
-  EXPECT_EQ(lost({{2, 2'000'042, true}}), "at least 42 revisions");
+  EXPECT_EQ(lost(Mark{2, 2'000'042, 0, true}), "at least 42 revisions");
 
   const catalog::Timeline hashed{.cluster_id = 3, .number = int64_t{1} << 62};
   AddSnapshot(inventory, hashed, 30, 30);
-  EXPECT_THAT(lost({{3, 32, true}}), testing::StartsWith("at least 42 revisions"));
+  EXPECT_THAT(lost(Mark{3, 32, 0, true}), testing::StartsWith("at least 42 revisions"));
   inventory.starts[hashed].revision = 25;
-  EXPECT_THAT(lost({{3, 32, true}}), testing::StartsWith("at least 47 revisions"));
+  EXPECT_THAT(lost(Mark{3, 32, 0, true}), testing::StartsWith("at least 47 revisions"));
 }
 
 TEST(SafeRevision, StaysAheadOfAClusterThatHasOnlySnapshots) {
@@ -70,7 +70,8 @@ TEST(SafeRevision, StaysAheadOfAClusterThatHasOnlySnapshots) {
   AddSnapshot(inventory, kOldTimeline, 1, 1000);
   // The rate is unknown, and then known from a live member or from a second snapshot.
   EXPECT_GT(SafeRevision(inventory, std::chrono::seconds(4600)), kRate * 3600);
-  EXPECT_GT(SafeRevision(inventory, std::chrono::seconds(1010), {{1, kRate * 10, true}}),
+  EXPECT_GT(SafeRevision(inventory, std::chrono::seconds(1010),
+                         {capture::HistoryMark{1, kRate * 10}, kRate * 10}),
             kRate * 3610);
   AddSnapshot(inventory, kOldTimeline, kRate * 10, 1010);
   EXPECT_GT(SafeRevision(inventory, std::chrono::seconds(1010)), kRate * 3610);

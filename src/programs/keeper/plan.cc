@@ -34,6 +34,7 @@ int RunPlan(const Invocation& invocation) {
     return PrintRecoverPlan(invocation, session);
   }
   const auto result = ops::Plan(session.context(), {.point = PointOfFlags(flags, "to"),
+                                                    .point_given = Given(flags, "to"),
                                                     .members = flags.String("members"),
                                                     .host = {.data_dir = flags.String("data-dir"),
                                                              .wal_dir = flags.String("wal-dir"),

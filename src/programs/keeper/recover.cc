@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
+#include "ops/command_target.h"
 #include "ops/kit.h"
 #include "ops/plan.h"
 #include "restoring.h"
@@ -97,7 +98,9 @@ int PrintHistory(const Session& session) {
 
 int PrintStepsInstead(const Session& session, const absl::Status& why,
                       const ops::PointRequest& point) {
-  const auto plan = ops::Plan(session.context(), {.point = point, .save_survivor = true});
+  const auto plan = ops::Plan(
+      session.context(),
+      {.point = point, .point_given = Given(session.flags(), "to"), .save_survivor = true});
   if (plan.ok()) Print(session, ops::ToJson(*plan), [&] { return ops::ToText(*plan); });
   return Fail(kUsage,
               fmt::format("{}; nothing was changed: {}", base::Message(why),
@@ -108,7 +111,8 @@ std::string RecoverText(const Session& session, const ops::RecoverResult& result
   if (!result.report.has_value()) {
     return result.outcome.ok() ? recover::PlanText(result.plan, session.cluster->name) : "";
   }
-  return "\n" + recover::ReportText(*result.report);
+  return "\n" +
+         recover::ReportText(*result.report, ops::ReadingCommand(session.context(), "recover"));
 }
 
 // Returns the path of the new kit, or nothing.

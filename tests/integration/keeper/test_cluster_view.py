@@ -3,6 +3,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from engram_testing import wait_for
 from rig import UNPROVEN, UNSAFE
 from test_membership import put, restorable_keys
 
@@ -43,3 +44,24 @@ def test_backups_go_on_from_members_that_joined_after_init(cluster: Any, new_kee
     first.kill()
     keeper.archived(put(second, "/after"))
     assert keeper.json("backup")["keys"] == restorable_keys(keeper) == 2
+
+
+def test_plan_refuses_what_recover_refuses_and_names_what_it_assumes(new_cluster: Callable[..., Any], new_keeper: Callable[..., Any]) -> None:
+    cluster = new_cluster(proxied=True).start_new(3)
+    keeper = new_keeper(cluster.nodes, segment=0)
+    keeper.ok("backup")
+    first, second = (node for node in cluster.nodes if node is not cluster.leader())
+    cluster.isolate(first)
+    wait_for("it to lose its leader", lambda: not first.status().get("leader"))
+    cut_off = keeper.ok("plan", "-o", "json")
+    assert cut_off.json["steps"] == [] and "is cut off from the others" in cut_off.err
+
+    first.kill()
+    lost = keeper.ok("plan")
+    assert "member remove" in lost.out and f"assumes that the data of {first.name} is lost" in lost.err
+    assert f"`engram-keeper recover prod --config {keeper.config}`" in lost.out
+
+    cluster.isolate(second)
+    wait_for("the quorum to end", lambda: not any(node.status().get("leader") for node in cluster.nodes if node is not first))
+    assert "a majority of the members runs on its data" in keeper.fails(UNSAFE, "plan").err
+    assert " apply " in keeper.ok("plan", "--to", "latest").out

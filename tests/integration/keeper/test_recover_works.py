@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from engram_testing import free_port, wait_for
+from engram_testing import ENGRAM, free_port, wait_for
 from harness.ssh_hosts import MANIFESTS, PKI, Host, Plane, pod
 from rig import UNPROVEN, UNREACHABLE, UNSAFE
 from test_full_disks import MIB, fill_cluster, small_disk  # noqa: F401
 from test_nodes import Node
-from test_recover import check_whole, move
+from test_recover import check_whole, hold, move
 from test_recover_evidence import backed_up, edit
 
 LEASE = "/registry/leases/kube-node-lease/worker"
@@ -99,6 +99,29 @@ def test_expired_certificates_are_renewed_or_named_before_any_change(plane: Plan
     check_whole(plane.members, ["/backed-up"])
 
 
+def test_a_certificate_that_no_recovery_could_renew_is_a_risk(plane: Plane) -> None:
+    (host,) = backed_up(plane).members
+    host.sh("systemctl stop kubelet")
+    edit(host, f"{MANIFESTS}/etcd.yaml", f"peer-cert-file={PKI}/server.crt", f"peer-cert-file={PKI}/peer.crt")
+    host.sh(f"cd {PKI}; openssl req -new -config /dev/null -key server.key -subj /CN=peer | openssl x509 -req -CA ca.crt -CAkey ca.key -days 0 -out peer.crt")
+    assert "could not renew" not in host.run("engram-keeper bundle take; engram-keeper status").stdout
+    status = host.run(f"rm {PKI}/ca.key; engram-keeper bundle take >&2; engram-keeper status --check")
+    assert status.returncode != 0 and "could not renew" in status.stdout
+    host.sh(f"cp {PKI}/server.crt {PKI}/peer.crt")
+    host.sh(*re.findall(r"engram-keeper bundle take[^`\n]*", status.stdout))
+    host.sh("engram-keeper status --check")
+
+
+def test_a_cluster_that_serves_is_not_rolled_back_to_values_that_no_key_reads(plane: Plane) -> None:
+    (host,) = plane.members
+    add_api_server(host)
+    assert host.ctl("put", "/registry/secrets/a/b", "k8s:enc:aescbc:v1:k:data")
+    plane.back_up()
+    assert "could not decrypt the restored values" in plane.refusal(UNSAFE, "--to", 2) and host.ctl("get", "/")
+    hold(host)
+    assert "is rolled back" in plane.run("--to", 2).stdout
+
+
 def test_plan_prints_what_recover_then_does_even_if_that_is_killed(plane: Plane) -> None:
     backed_up(plane).put("/mistake")
     program, _, *flags = plane.command("--to", 2, "-o", "json")
@@ -109,6 +132,40 @@ def test_plan_prints_what_recover_then_does_even_if_that_is_killed(plane: Plane)
             assert plane.run("--yes", "--to", 2).returncode == -signal.SIGKILL
     plane.recover("--to", 2)
     check_whole(plane.members, ["/backed-up"])
+
+
+@pytest.mark.parametrize("source", ["member m1", pytest.param("the backups", marks=pytest.mark.slow)])
+def test_a_survivor_is_not_stopped_for_data_above_its_quota_and_a_wiped_host_gets_a_larger_one(tmp_path: Path, source: str) -> None:
+    with Plane(tmp_path / "plane") as plane:
+        first, second = backed_up(plane.create(names=("m1", "m2"))).members
+        assert first.ctl("put", "/big", "x" * 120_000) and first.ctl("defrag", parse=str) is not None  # which commits the db
+        for host in plane.members:
+            host.sh("systemctl stop kubelet")
+            edit(host, f"{MANIFESTS}/etcd.yaml", '"etcd", ', '"etcd", "--quota-backend-bytes=100000", ')
+            host.sh("engram-keeper bundle take")
+        if source == "the backups":
+            plane.back_up()
+        second.wipe().start()
+        assert "raise their --quota-backend-bytes" in plane.refusal(UNSAFE)
+        assert first.member_process() and not second.path("/etc/kubernetes").exists()
+        edit(first, f"{MANIFESTS}/etcd.yaml", "bytes=100000", "bytes=900000")
+        if source == "the backups":
+            first.wipe().start()
+        assert plane.recover()["source"] == source
+        assert all(host.ctl("put", "/works", "x") for host in plane.members)
+
+
+def test_a_drill_has_the_quota_of_the_cluster(new_rig: Callable[..., Any]) -> None:
+    rig = new_rig("engram", segment=0)
+    rig.client.put("/big", "x" * MIB)
+    rig.keeper.ok("backup")
+    rig.keeper.ok("drill", "run", "--server", ENGRAM)
+    rig.client.put("/small", "x")
+    rig.member.stop()
+    rig.member.args = [*rig.member.args, f"--quota-backend-bytes={MIB}"]
+    rig.member.start()
+    rig.keeper.ok("backup")
+    assert "fills the cluster's quota of 1" in rig.keeper.fails(UNPROVEN, "drill", "run", "--server", ENGRAM).out
 
 
 def test_the_restored_data_fits_the_quota_or_nothing_is_stopped(plane: Plane) -> None:

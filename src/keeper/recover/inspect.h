@@ -1,0 +1,17 @@
+// Judges the files of members that do not respond as their own start would, by member::Inspect().
+// That runs here on a copy: a host may have no engramutl, and its locks must stay free for a server
+// that is starting. Blocking; one thread.
+#pragma once
+
+#include <vector>
+
+#include "absl/status/status.h"
+#include "recover/fleet.h"
+
+namespace recover {
+
+// Sets Host::log_unusable. Returns why, for each member that could not be judged.
+std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Placement& placement,
+                                      Observations* seen);
+
+}  // namespace recover
