@@ -31,6 +31,14 @@ def new_authority(folder):
                    capture_output=True)
 
 
+def issue(authority, folder, address):
+    """Copies the CA into `folder`, and makes server.crt and server.key there."""
+    shutil.copytree(authority, folder, dirs_exist_ok=True)
+    subprocess.run(["openssl", "req", "-x509", *NEW_KEY, "-keyout", "server.key", "-out", "server.crt", "-subj", "/CN=member", "-CA", "ca.crt",
+                    "-CAkey", "ca.key", "-addext", f"subjectAltName=IP:{address},IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"],
+                   cwd=folder, check=True, capture_output=True)
+
+
 class Host:
     def __init__(self, plane, number, name):
         self.plane, self.number, self.name = plane, number, name
@@ -151,10 +159,7 @@ class Plane(contextlib.AbstractContextManager):
                 print(f"--- {log}", *log.read_text(errors="replace").splitlines()[-15:], sep="\n")
 
     def issue(self, folder, address):
-        shutil.copytree(self.folder / "ca", folder)
-        subprocess.run(["openssl", "req", "-x509", *NEW_KEY, "-keyout", "server.key", "-out", "server.crt", "-subj", "/CN=member", "-CA", "ca.crt",
-                        "-CAkey", "ca.key", "-addext", f"subjectAltName=IP:{address},IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"],
-                       cwd=folder, check=True, capture_output=True)
+        issue(self.folder / "ca", folder, address)
 
     def new_host(self, name=""):
         self.hosts.append(Host(self, len(self.hosts) + 1, name))
