@@ -2,6 +2,8 @@
 import contextlib
 import itertools
 import signal
+import tempfile
+from pathlib import Path
 
 import pytest
 import rig
@@ -171,8 +173,9 @@ def new_control_plane(cleanup):
 @pytest.fixture
 def new_lab(tmp_path, cleanup):
     """Makes a lab without nodes, with the programs of this build or of `bin_dir`: call create()."""
-    def make(**options):
-        made = Lab(cleanup.enter_context(Network(tmp_path / "lab")), **options)
+    def make(in_memory=True, **options):
+        folder = tmp_path if in_memory else Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="engram-lab.", dir="/var/tmp")))
+        made = Lab(cleanup.enter_context(Network(folder / "lab", in_memory)), **options)
         cleanup.callback(lambda: print(made.logs()))
         return made
     return make

@@ -39,12 +39,17 @@ def release_program(commit, name):
     return str(path)
 
 
-def kubernetes(version=KUBERNETES_VERSION):
-    """A folder whose bin/ has kubeadm, kubelet, kubectl and the control plane."""
+def conda_packages(name, *packages):
+    """A folder with these packages of conda-forge."""
     def install(out):
-        subprocess.run([rig.tool("micromamba"), "create", "--quiet", "--yes", "--prefix", out, "--channel", "conda-forge",
-                        f"kubernetes-server={version}", f"kubernetes-client={version}"], check=True, stdout=subprocess.DEVNULL)
-    return once(CACHE / f"kubernetes-{version}", install)
+        subprocess.run([rig.tool("micromamba"), "create", "--quiet", "--yes", "--prefix", out, "--channel", "conda-forge", *packages],
+                       check=True, stdout=subprocess.DEVNULL)
+    return once(CACHE / name, install)
+
+
+def kubernetes(version=KUBERNETES_VERSION):
+    """A folder whose bin/ has kubeadm, kubelet, kubectl, kube-proxy and the control plane."""
+    return conda_packages(f"kubernetes-{version}", f"kubernetes-server={version}", f"kubernetes-client={version}")
 
 
 def debian_packages(*packages):
@@ -59,7 +64,9 @@ def debian_packages(*packages):
 
 def helm(version="4.2.0"):
     """The path of Helm."""
-    def install(out):
-        subprocess.run([rig.tool("micromamba"), "create", "--quiet", "--yes", "--prefix", out, "--channel", "conda-forge", f"kubernetes-helm={version}"],
-                       check=True, stdout=subprocess.DEVNULL)
-    return once(CACHE / f"helm-{version}", install) / "bin/helm"
+    return conda_packages(f"helm-{version}", f"kubernetes-helm={version}") / "bin/helm"
+
+
+def coredns(version="1.8.4"):
+    """The path of CoreDNS."""
+    return conda_packages(f"coredns-{version}", f"coredns={version}") / "bin/coredns"

@@ -43,14 +43,14 @@ def length_in(head):
 class StoreRelay:
     """`fault(method, target)` may return "down", "throttle" or "lose response", and may block. `bandwidth` is in bytes a second, each way."""
 
-    def __init__(self, port, latency=0.0, bandwidth=None):
+    def __init__(self, port, latency=0.0, bandwidth=None, address="127.0.0.1"):
         self.target_port, self.latency, self.bandwidth = port, latency, bandwidth
         self.fault = lambda method, target: None
         self.exchanges = []
         self.links = {"up": 0.0, "down": 0.0}  # when each is free again
         self.lock = threading.Lock()
-        self.listener = socket.create_server(("127.0.0.1", 0), backlog=256)
-        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+        self.listener = socket.create_server((address, 0), backlog=256)
+        self.url = f"http://{address}:{self.listener.getsockname()[1]}"
         threading.Thread(target=self.accept, daemon=True).start()
 
     def cut(self):

@@ -1,4 +1,5 @@
 """Disasters of a lab, each ended by `engram-keeper recover` from a host that has only the store and what is kept offline."""
+import base64
 import json
 import os
 import re
@@ -8,21 +9,23 @@ import subprocess
 import time
 
 import pytest
+import yaml
 from engram_testing import wait_for
 from harness.lab.cluster import ETCDCTL, Lab
 from rig import UNPROVEN
-from traffic import NAMESPACE
+from traffic import CREATE, NAMESPACE
 
 CHECKS = ["members", "API servers", "Secrets", "custom resources", "write", "controllers", "nodes", "keepers"]
+KUBELET_CERTIFICATE = "/var/lib/kubelet/pki/kubelet-client-current.pem"
 WIDGETS = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "widgets.example.com"},
            "spec": {"group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
                     "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]}}
 
 
 class Site:
-    def __init__(self, lab, keepers, traffic):
+    def __init__(self, lab, keepers, traffic, autopilot=False):
         self.lab, self.keepers, self.traffic = lab, keepers, traffic
-        self.autopilot = False
+        self.autopilot = autopilot
 
     def command(self, *flags):
         return shlex.join(["engram-keeper", "recover", *self.keepers.keys, *flags])
@@ -53,7 +56,7 @@ class Site:
     def assert_equal_data(self):
         get = f"{ETCDCTL} --command-timeout=60s get -w json"
         revision = json.loads(self.lab.nodes[0].sh(f"{get} none"))["header"]["revision"]
-        first, *others = (json.loads(node.sh(f"{get} --prefix '' --rev={revision}"))["kvs"] for node in self.lab.nodes)
+        first, *others = (json.loads(node.sh(f"{get} --from-key / --rev={revision}"))["kvs"] for node in self.lab.nodes)
         assert all(other == first for other in others), f"the members differ at revision {revision}"
 
     def version(self):
@@ -102,6 +105,14 @@ def await_empty_cluster(first):
     first.run("engram-keeper backup")
 
 
+def await_empty_member(site, first):
+    """With autopilot it has a cluster record, and waits for its peers."""
+    if site.autopilot:
+        Lab.eventually(first, "grep -qs 'cannot replace this member yet' $(ls -t /var/log/pods/*_etcd-*/*/*.log | head -n 1)")
+    else:
+        await_empty_cluster(first)
+
+
 def treatments(report):
     return {member["name"]: member["treatment"] for member in report["members"]}
 
@@ -113,30 +124,46 @@ def etcd_has_rejoined(site, report):
 
 
 def first_member_is_wiped(site):
+    (first_member_replaces_itself if site.autopilot else first_member_is_replaced)(site)
+
+
+def first_member_is_replaced(site):
     first, *others = site.lab.nodes
     running = [member_process(node) for node in others]
+    # After an election, etcd would take the member back under its old id, and leave nothing to recover.
+    status = json.loads(first.sh(f"{ETCDCTL} --command-timeout=60s endpoint status -w json"))[0]["Status"]
+    if status["leader"] == status["header"]["member_id"]:
+        first.sh(f"{ETCDCTL} --command-timeout=60s move-leader {voters(first)[others[0].name]:x}")
     site.wipe(data_of=[first])
     # It may never serve: Engram stops once the leader's heartbeat shows that its log is lost.
     wait_for("the first member to start without its data", first.path("/var/lib/etcd/member/wal").exists, seconds=300)
     report = site.recover("the first member is wiped")
-    assert treatments(report) == {first.name: "keep" if etcd_has_rejoined(site, report) else "replace", **{node.name: "keep" for node in others}}
+    assert treatments(report) == {first.name: "replace", **{node.name: "keep" for node in others}}
     assert [member_process(node) for node in others] == running
+
+
+def voters(via):
+    members = json.loads(Lab.eventually(via, f"{ETCDCTL} member list -w json"))["members"]
+    return {member["name"]: member["ID"] for member in members if not member.get("isLearner")}
+
+
+def await_replacement(lab, old_id):
+    """Of the first member, by autopilot."""
+    first, second, _ = lab.nodes
+    began = time.monotonic()
+    wait_for("the first member to vote under a new id", lambda: voters(second).get(first.name, old_id) != old_id or time.sleep(1), seconds=300)
+    print(f"the first member votes again {time.monotonic() - began:.0f} s after the last node was turned on")
+    lab.await_healthy()
+    assert len(voters(second)) == 3 and len({cluster_id(node) for node in lab.nodes}) == 1
 
 
 def first_member_replaces_itself(site):
     """With autopilot, and no command."""
-    def voters():
-        members = json.loads(others[0].sh(f"{ETCDCTL} --command-timeout=60s member list -w json"))["members"]
-        return {member["name"]: member["ID"] for member in members if not member.get("isLearner")}
-
     first, *others = site.lab.nodes
-    running, old_id = [member_process(node) for node in others], voters()[first.name]
+    running, old_id = [member_process(node) for node in others], voters(first)[first.name]
     site.wipe(data_of=[first])
-    began = time.monotonic()
-    wait_for("the first member to vote under a new id", lambda: voters().get(first.name, old_id) != old_id or time.sleep(1), seconds=300)
-    print(f"the first member votes again {time.monotonic() - began:.0f} s after its node was turned on")
-    site.lab.await_healthy()
-    assert len(voters()) == 3 and len({cluster_id(node) for node in site.lab.nodes}) == 1
+    await_replacement(site.lab, old_id)
+    site.traffic.check()
     assert [member_process(node) for node in others] == running
 
 
@@ -152,13 +179,12 @@ def two_are_wiped(site):
     first, second, survivor = site.lab.nodes
     version, before, acknowledged = site.version(), old_data(survivor), site.traffic.acknowledged[:]
     site.wipe(data_of=[first], disks_of=[second])
-    if site.autopilot:
-        Lab.eventually(first, "grep -qs 'cannot replace this member yet' $(ls -t /var/log/pods/*_etcd-*/*/*.log | head -n 1)")
-    else:
-        await_empty_cluster(first)
+    await_empty_member(site, first)
     held = survivor.sh(f"{ETCDCTL} --command-timeout=60s get --consistency=s --keys-only --prefix /registry/").split()
-    kept = [(kind, name) for kind, name in site.traffic.acknowledged[:] if f"/registry/{kind}/{NAMESPACE}/{name}" in held]
-    assert set(acknowledged[:-5]) <= set(kept)
+    writes = site.traffic.acknowledged[:]
+    newest = max(index for index, write in enumerate(writes) if write.step == CREATE and write.key in held)
+    kept = writes[:newest + 1]
+    assert {write for write in acknowledged[:-5] if write.step == CREATE} <= set(kept)
     report = site.recover("two are wiped", keep_only=kept)
     if etcd_has_rejoined(site, report):
         assert treatments(report) == {first.name: "keep", second.name: "replace", survivor.name: "keep"}
@@ -180,13 +206,14 @@ def all_are_wiped(site):
     first, second, third = site.lab.nodes
     version, acknowledged = site.version(), old_writes(site)
     site.wipe(data_of=[first, second], disks_of=[third])
-    await_empty_cluster(first)
+    await_empty_member(site, first)
     assert site.recover("all are wiped", keep_only=acknowledged)["source"] == "the backups"
     site.assert_must_list_again(version)
 
 
 def all_hosts_are_new(site):
     lab, old = site.lab, site.lab.nodes
+    workers = old[0].sh("kubectl get nodes -o name -l '!node-role.kubernetes.io/control-plane'").split()
     new = [lab.new_host() for _ in old]
     acknowledged = old_writes(site)
     for node in old:
@@ -199,8 +226,36 @@ def all_hosts_are_new(site):
     assert len(report["new_signers"]) == 1
     nodes = new[0].sh("kubectl get nodes -o name").split(), new[0].sh("kubectl get nodes -o name -l node-role.kubernetes.io/control-plane").split()
     names = sorted(f"node/{host.name}" for host in new)
-    assert nodes == (["node/dead", *names], names)
+    assert nodes == (sorted(workers + names), names)
     assert "kube-apiserver ready" in new[0].sh("engram-keeper drill run")
+
+
+def shorten_certificates(node, seconds):
+    """All that kubeadm renews, and the kubelet's."""
+    config = yaml.safe_load(node.sh("kubectl -n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}"))
+    node.write("/root/short.yaml", yaml.safe_dump({**config, "certificateValidityPeriod": f"{seconds}s"}))
+    kubelet = yaml.safe_load(node.sh(f"kubeadm kubeconfig user --config short.yaml --org system:nodes --client-name system:node:{node.name}"))
+    pem = "".join(base64.b64decode(kubelet["users"][0]["user"][part]).decode() for part in ("client-certificate-data", "client-key-data"))
+    node.write(node.sh(f"realpath {KUBELET_CERTIFICATE}").strip(), pem)
+    node.sh("kubeadm certs renew all --config short.yaml")
+
+
+def certificates_have_expired(site):
+    """All disks are lost, and the newest bundles are older than their certificates last."""
+    nodes, show = site.lab.nodes, "cat /etc/kubernetes/pki/etcd/peer.crt"
+    original = [node.sh(show) for node in nodes]
+    acknowledged = old_writes(site)
+    for node in nodes:
+        shorten_certificates(node, seconds=60)
+    expired = time.time() + 61
+    for node in nodes:
+        node.sh("engram-keeper bundle take")
+    site.wipe(disks_of=nodes)
+    wait_for("the certificates to expire", lambda: time.time() > expired, seconds=120)
+    site.recover("the certificates have expired", keep_only=acknowledged)
+    for node, had in zip(nodes, original, strict=True):
+        node.sh(f"for file in /etc/kubernetes/pki/{{,etcd/}}*.crt {KUBELET_CERTIFICATE}; do openssl x509 -checkend 86400 -in $file; done")
+        assert node.sh(show) != had, "the recovery used an older bundle"
 
 
 def a_mistake_is_rolled_back(site, kill_at=()):

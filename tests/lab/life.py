@@ -19,9 +19,9 @@ CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-sche
 
 
 class Life(disasters.Site):
-    def __init__(self, lab, keepers, traffic, random):
-        super().__init__(lab, keepers, traffic)
-        self.random, self.image = random, KUBEADM_ETCD
+    def __init__(self, lab, keepers, traffic, random, autopilot=False):
+        super().__init__(lab, keepers, traffic, autopilot)
+        self.random, self.image = random, lab.engram_image if autopilot else KUBEADM_ETCD
 
     def any_node(self):
         return self.random.choice(self.lab.nodes)
@@ -72,11 +72,12 @@ class Life(disasters.Site):
         assert not wanted - set(laptop.sh(f"unshare --net --pid --fork bash -ec {shlex.quote(read)} || {{ tail etcd.log; false; }}").split())
 
     def await_bundles(self):
-        """Each node's newest bundle comes to have its present files."""
+        """Each node's newest bundle comes to have its present files, but for the cluster record."""
         for node in self.lab.nodes:
             self.lab.eventually(node, """rm -rf bundled && engram-keeper bundle extract --into /root/bundled &&
-                for folder in /etc/kubernetes/{manifests,pki,encryption}; do diff -rq -x '.*' $folder bundled$folder >&2 || { sleep 3; exit 1; }; done""",
-                                seconds=PATIENCE_SECONDS // 2)
+                [ ! -e bundled/etc/kubernetes/pki/etcd/cluster-record ] && for folder in /etc/kubernetes/{manifests,pki,encryption}; do
+                  diff -rq -x '.*' -x cluster-record $folder bundled$folder >&2 || { sleep 3; exit 1; }
+                done""", seconds=PATIENCE_SECONDS // 2)
 
 
 def move_to_engram(life):
@@ -92,13 +93,6 @@ def move_back_and_forth(life, image=NEWEST_ETCD):
 
 def upgrade_from_the_last_release(life):
     move_back_and_forth(life, RELEASE_IMAGE)
-
-
-def first_member_is_wiped(life):
-    if life.autopilot:
-        disasters.first_member_replaces_itself(life)
-    else:
-        disasters.first_member_is_wiped(life)
 
 
 def renew_certificates(life):
@@ -246,8 +240,8 @@ def delete_a_namespace(life):
 
 
 EVENTS = (move_to_engram, move_back_and_forth, upgrade_from_the_last_release, renew_certificates, rotate_the_encryption_key, upgrade_kubernetes, reboot,
-          replace_a_node, first_member_is_wiped, disasters.one_node_is_wiped, the_store_is_down, the_store_is_full, the_store_is_mounted_late,
-          delete_a_namespace, disasters.two_are_wiped, a_removed_member_starts_empty)
+          replace_a_node, disasters.first_member_is_wiped, disasters.one_node_is_wiped, the_store_is_down, the_store_is_full,
+          the_store_is_mounted_late, delete_a_namespace, disasters.two_are_wiped, a_removed_member_starts_empty)
 
 
 def draw(random):

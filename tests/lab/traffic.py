@@ -1,11 +1,14 @@
-"""Constant writes and a watch through the control plane's endpoint, and the record of what was acknowledged."""
+"""Constant creations, updates and deletions and a watch through the control plane's endpoint, and the record of what was acknowledged."""
 import base64
+import collections
 import contextlib
 import http.client
+import itertools
 import json
 import ssl
 import threading
 import time
+from typing import NamedTuple
 
 import yaml
 from engram_testing import wait_for
@@ -13,6 +16,38 @@ from harness.lab.hub import ADDRESS, API_PORT
 
 NAMESPACE = "life"
 KINDS = ("configmaps", "secrets")
+CREATE, UPDATE, DELETE = STEPS = range(3)
+BACKLOG = 20  # objects that wait for their next step, so that some have it after a disaster
+
+
+class Write(NamedTuple):
+    """A third of the objects is only created, a third is also updated, and the rest is then deleted."""
+    number: int
+    step: int
+
+    @property
+    def kind(self):
+        return KINDS[self.number % len(KINDS)]
+
+    @property
+    def last_step(self):
+        return self.number % len(STEPS)
+
+    @property
+    def name(self):
+        return f"object-{self.number}"
+
+    @property
+    def key(self):
+        return f"/registry/{self.kind}/{NAMESPACE}/{self.name}"
+
+    @property
+    def data(self):
+        return None if self.step == DELETE else {"name": base64.b64encode(f"{self.name} {self.step}".encode()).decode()}
+
+
+def data_by_name(listed):
+    return {item["metadata"]["name"]: item["data"] for item in listed["items"] if "data" in item}
 
 
 class Traffic(contextlib.AbstractContextManager):
@@ -24,11 +59,12 @@ class Traffic(contextlib.AbstractContextManager):
         self.tls = ssl.create_default_context(cadata=base64.b64decode(config["clusters"][0]["cluster"]["certificate-authority-data"]).decode())
         self.tls.load_cert_chain(folder / "admin.pem")
         lab.nodes[0].sh(f"kubectl create namespace {NAMESPACE}")
-        self.acknowledged = []  # (kind, name), in order
+        self.acknowledged = []  # each Write, in order
+        self.sent = {}  # the last step that was sent, by the object's number
         self.times = {}  # of each acknowledgement, on the monotonic clock
-        self.watched = set()  # names of config maps
+        self.watched = {}  # the data of the config maps, by name
         self.faults = []  # of the watch
-        self.writing, self.stopping = threading.Lock(), threading.Event()
+        self.stopping = threading.Event()
         self.threads = [threading.Thread(target=work, daemon=True) for work in (self.write, self.watch)]
         for thread in self.threads:
             thread.start()
@@ -51,21 +87,23 @@ class Traffic(contextlib.AbstractContextManager):
             return json.load(response) if response.status in (200, 201) else None
 
     def write(self):
-        number = 0
+        numbers, backlog = itertools.count(), collections.deque()
         while not self.stopping.wait(0.25):
-            number += 1
-            kind, name = KINDS[number % 2], f"object-{number}"
-            with self.writing:
-                if self.call("POST", kind, {"metadata": {"name": name}, "data": {"name": base64.b64encode(name.encode()).decode()}}):
-                    self.times[kind, name] = time.monotonic()
-                    self.acknowledged.append((kind, name))
+            write = backlog.popleft() if len(backlog) > BACKLOG else Write(next(numbers), CREATE)
+            self.sent[write.number] = write.step
+            path = write.kind if write.step == CREATE else f"{write.kind}/{write.name}"
+            if self.call(("POST", "PUT", "DELETE")[write.step], path, write.data and {"metadata": {"name": write.name}, "data": write.data}):
+                self.times[write] = time.monotonic()
+                self.acknowledged.append(write)
+                if write.step < write.last_step:
+                    backlog.append(Write(write.number, write.step + 1))
 
     def watch(self):
         """As an informer does: it resumes at its last version, and lists again only when told that the version is gone."""
         version = None
         while not self.stopping.wait(0.2):
             if version is None and (listed := self.call("GET", "configmaps")):
-                self.watched |= {item["metadata"]["name"] for item in listed["items"]}
+                self.watched = data_by_name(listed)
                 version = int(listed["metadata"]["resourceVersion"])
             if version is not None:
                 with contextlib.suppress(OSError, http.client.HTTPException), \
@@ -79,22 +117,26 @@ class Traffic(contextlib.AbstractContextManager):
         metadata = event["object"]["metadata"]
         if int(metadata["resourceVersion"]) <= version:
             self.faults.append(f"the watch went from version {version} back to {metadata}")
-        self.watched.add(metadata["name"])
+        self.watched[metadata["name"]] = None if event["type"] == "DELETED" else event["object"].get("data")
         return int(metadata["resourceVersion"])
 
     def keys(self, until):
-        """The etcd keys of what was acknowledged until that time."""
-        return {f"/registry/{kind}/{NAMESPACE}/{name}" for kind, name in self.acknowledged[:] if self.times[kind, name] <= until}
+        """The etcd keys of what was acknowledged until that time, and is never deleted."""
+        return {write.key for write in self.acknowledged[:] if self.times[write] <= until and write.last_step != DELETE}
+
+    def lost(self, writes, kind, found):
+        """The writes whose object, in `found`, is neither as they left it nor as a later request did."""
+        return [write for write in writes if write.kind == kind
+                and found.get(write.name) not in [Write(write.number, step).data for step in range(write.step, self.sent[write.number] + 1)]]
 
     def check(self):
-        """Writes succeed, and every acknowledged object is listed with its data and has reached the watch."""
+        """Writes succeed, and every acknowledged one shows in a list and has reached the watch."""
         count = len(self.acknowledged)
         wait_for("further writes", lambda: len(self.acknowledged) > count + 4, seconds=300)
         acknowledged = self.acknowledged[:]
         for kind in KINDS:
-            items = wait_for(f"a list of {kind}", lambda kind=kind: self.call("GET", kind) or time.sleep(1), seconds=300)["items"]
-            intact = {item["metadata"]["name"] for item in items if item["data"].get("name") == base64.b64encode(item["metadata"]["name"].encode()).decode()}
-            missing = {name for of, name in acknowledged if of == kind} - intact
-            assert not missing, f"acknowledged {kind} are missing: {sorted(missing)}"
-        wait_for("the watch to see every write", lambda: {name for kind, name in acknowledged if kind == "configmaps"} <= self.watched, seconds=180)
+            listed = wait_for(f"a list of {kind}", lambda kind=kind: self.call("GET", kind) or time.sleep(1), seconds=300)
+            lost = self.lost(acknowledged, kind, data_by_name(listed))
+            assert not lost, f"acknowledged writes of {kind} are lost: {lost}"
+        wait_for("the watch to see every write", lambda: not self.lost(acknowledged, "configmaps", self.watched) or time.sleep(0.5), seconds=180)
         assert not self.faults, self.faults

@@ -3,6 +3,7 @@ import base64
 import json
 import os
 import string
+import subprocess
 from pathlib import Path
 
 import rig
@@ -46,21 +47,21 @@ class Lab:
         self.keeper_image, archive = images.engram_image(bin_dir)
         self.add_image("engram", archive)
         for program in PROGRAMS:
-            (self.files / program).write_bytes(Path(bin_dir, program).read_bytes())
+            subprocess.run(["strip", "-o", self.files / program, Path(bin_dir, program)], check=True)  # each host has a copy in memory
 
     def add_image(self, name, archive):
         (self.files / f"{name}.tar").write_bytes(archive)
 
-    def new_host(self):
+    def new_host(self, archives="*"):
         """A host with what a package manager and a registry would bring, and nothing of the cluster."""
-        return self.install(self.network.add_host())
+        return self.install(self.network.add_host(), archives)
 
-    def install(self, host):
-        """Gives a host with an empty disk its packages and images."""
+    def install(self, host, archives="*"):
+        """Gives a host with an empty disk its packages, and the images whose names match `archives`."""
         host.sh(f"""ln -s {self.version}/bin /opt/kubernetes/bin
                     install -t /usr/local/bin /opt/lab/{{{",".join(PROGRAMS)}}}
                     until ctr version &>/dev/null; do sleep 0.2; done
-                    for image in /opt/lab/*.tar; do ctr -n k8s.io images import "$image"; done""")
+                    for image in /opt/lab/{archives}.tar; do ctr -n k8s.io images import "$image"; done""")
         return host
 
     def write_encryption(self, host):
@@ -68,9 +69,9 @@ class Lab:
         host.write(ENCRYPTION_FILE, json.dumps({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
                                                 "resources": [{"resources": ["secrets"], "providers": providers}]}))
 
-    def create(self, server="engram", count=3, request_timeout="1m", autopilot=False):
-        """`kubeadm init` and `kubeadm join`, on Engram or on the etcd that kubeadm installs."""
-        first = self.new_host()
+    def create(self, server="engram", count=3, request_timeout="1m", autopilot=False, hosts=()):
+        """`kubeadm init` and `kubeadm join`, on Engram or on the etcd that kubeadm installs. It takes `hosts`, or `count` new ones."""
+        first, *others = hosts or [self.new_host() for _ in range(count)]
         repository, tag = self.engram_image.split("/etcd:")
         etcd = {"imageRepository": repository, "imageTag": tag} if server == "engram" else {"imageTag": KUBEADM_ETCD.split(":")[1]}
         if autopilot:
@@ -81,17 +82,17 @@ class Lab:
         self.write_encryption(first)
         self.set_nodes([first])
         first.sh("kubeadm init --config /root/kubeadm.yaml")
-        for _ in range(1, count):
-            self.join()
+        for host in others:
+            self.join(host)
         return self.await_healthy()
 
     def set_nodes(self, nodes):
         self.nodes = nodes
         self.network.balance(nodes)
 
-    def join(self):
-        """Adds a new host to the control plane."""
-        via, host = self.nodes[0], self.new_host()
+    def join(self, host=None):
+        """Adds a host to the control plane, by default a new one."""
+        via, host = self.nodes[0], host or self.new_host()
         key = via.sh("kubeadm init phase upload-certs --upload-certs").split()[-1]
         command = via.sh("kubeadm token create --print-join-command").strip()
         self.write_encryption(host)

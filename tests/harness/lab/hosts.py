@@ -48,25 +48,28 @@ def start_init(command, depth):
 
 
 class Network(contextlib.AbstractContextManager):
-    """The hosts' bridge and disks. `folder` is only a mount point: the files are in memory, and `self.files` leads to them."""
+    """The hosts' bridge and disks. `self.files` leads to the files. If they are `in_memory`, `folder` is only a mount point."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, in_memory=True):
         require_namespaces()
         self.packages = debian_packages(*PACKAGES)
         self.folder, self.hosts = folder, []
+        self.at_exit = contextlib.ExitStack()
         folder.mkdir()
         self.hub, self.pid = start_init(["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
-                                         sys.executable, "-B", HERE / "hub.py", folder], depth=1)
+                                         sys.executable, "-B", HERE / "hub.py", folder, "memory" if in_memory else "disk"], depth=1)
         self.files = Path(f"/proc/{self.pid}/root{folder}")
         for name in ("files", "backup", "kubernetes"):
             (self.files / name).mkdir()
         self.in_hub("mount", "-t", "tmpfs", "-o", "mode=755,size=2g", "backup", folder / "backup")
         self.write_skeleton(self.files / "skeleton")
+        self.delay_logins(0)
 
     def __exit__(self, *_):
         self.hub.communicate()
         for host in self.hosts:
             host.reap()
+        self.at_exit.close()
 
     @staticmethod
     def write_skeleton(skeleton):
@@ -106,14 +109,21 @@ class Network(contextlib.AbstractContextManager):
         """Changes the disk that every host has at /mnt/backups. It fails to become read-only while a file is being written."""
         self.in_hub("mount", "-o", f"remount,{options}", self.folder / "backup")
 
-    def connect(self, address, port, timeout):
-        """A connection made inside the lab's network."""
-        def new_socket():  # in a thread of its own, which keeps the namespace
+    def delay_logins(self, seconds):
+        """From now on every sshd takes that long to accept a key, as with a slow directory service."""
+        (self.files / "files/login-seconds").write_text(str(seconds))
+
+    def inside(self, function):
+        """Calls it in a thread of its own in the hub's network. The sockets and threads that it makes stay there."""
+        def call():
             with open(f"/proc/{self.pid}/ns/net") as namespace:
                 assert ctypes.CDLL(None).setns(namespace.fileno(), CLONE_NEWNET) == 0
-            return socket.create_connection((address, port), timeout)
+            return function()
         with ThreadPoolExecutor(1) as thread:
-            return thread.submit(new_socket).result()
+            return thread.submit(call).result()
+
+    def connect(self, address, port, timeout):
+        return self.inside(lambda: socket.create_connection((address, port), timeout))
 
 
 class Host:
@@ -123,6 +133,7 @@ class Host:
         self.disk = network.files / "nodes" / self.name
         self.process = self.pid = None
         self.boots = 0
+        self.environment = []  # NAME=VALUE, for every command
 
     @property
     def link(self):
@@ -137,7 +148,7 @@ class Host:
         self.boots += 1
         mac = f"02:00:00:00:00:{int(self.address.rsplit('.', 1)[1]):02x}"
         network.ip("link", "add", self.link, "up", "master", "br0", "type", "veth", "peer", "name", "eth0", "address", mac, "netns", self.pid)
-        self.sh(f"ip address add {self.address}/24 dev eth0; ip link set eth0 up; ip route add default via {ADDRESS}")
+        self.sh(f"ip address add {self.address}/24 dev eth0; ip link set eth0 up; ip route add default via {ADDRESS}; start-pod-network")
         return self
 
     def stop(self):
@@ -168,7 +179,7 @@ class Host:
     def command(self, *words):
         """The command line that runs `words` on this host, as root."""
         return ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--uts", "--ipc", "env", "--ignore-environment", "--chdir=/root",
-                f"PATH={PATH}", "HOME=/root", "KUBECONFIG=/etc/kubernetes/admin.conf", *words]
+                f"PATH={PATH}", "HOME=/root", "KUBECONFIG=/etc/kubernetes/admin.conf", *self.environment, *words]
 
     def run(self, script, seconds=900):
         """A bash script that has ended."""

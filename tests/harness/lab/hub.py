@@ -1,4 +1,4 @@
-"""hub.py FOLDER: process 1 of the lab. It owns the lab's files and network, and balances the API servers.
+"""hub.py FOLDER memory|disk: process 1 of the lab. It owns the lab's files and network, and balances the API servers.
 
 It ends when its standard input closes, and the kernel then removes every process, mount and network device of the lab.
 FOLDER/backends lists the addresses of the API servers."""
@@ -32,12 +32,12 @@ async def balance(backends, from_client, to_client):
     to_client.close()
 
 
-async def main(folder):
+async def main(folder, medium):
     subprocess.run(["sh", "-ec", f"""
-        mount -t tmpfs -o mode=755,size=90% lab "$0"
+        [ "$1" = disk ] || mount -t tmpfs -o mode=755,size=90% lab "$0"
         ip link set lo up
-        ip link add br0 up type bridge
-        ip address add {ADDRESS}/24 dev br0""", folder], check=True)
+        ip link add br0 address 02:00:00:00:00:fe up type bridge
+        ip address add {ADDRESS}/24 dev br0""", folder, medium], check=True)
     backends = folder / "backends"
     backends.touch()
     await asyncio.start_server(lambda reader, writer: balance(backends, reader, writer), ADDRESS, API_PORT)
@@ -47,4 +47,4 @@ async def main(folder):
 
 
 if __name__ == "__main__":
-    asyncio.run(main(Path(sys.argv[1])))
+    asyncio.run(main(Path(sys.argv[1]), sys.argv[2]))

@@ -4,6 +4,7 @@ import shlex
 
 from engram_testing import wait_for
 
+from harness.lab.bucket import CREDENTIALS
 from harness.lab.cluster import PATIENCE_SECONDS
 
 SHARED_STORE = "/mnt/backups"
@@ -14,17 +15,20 @@ MANIFEST = "/etc/kubernetes/manifests/engram-keeper.yaml"
 class Keepers:
     """`laptop` has the recovery kit, which `init` says to keep offline. With `own_disks`, each node also has the store OWN_STORE.
 
+    A `bucket` takes the place of SHARED_STORE. Only `init` and the laptop are given its credentials.
     `init` is a script that ends with the first node's command, in place of the one that the other options make."""
 
-    def __init__(self, lab, own_disks=False, policy="production", init=None):
+    def __init__(self, lab, own_disks=False, policy="production", init=None, bucket=None):
         self.lab = lab
+        self.credentials = CREDENTIALS if bucket else []
         first, *others = lab.nodes
-        stores = f"--store {SHARED_STORE}" + (f" --store {OWN_STORE}" if own_disks else "")
-        init = init or f"engram-keeper init {stores} --policy {policy} --static-pod"
+        stores = (bucket.flags if bucket else f"--store {SHARED_STORE}") + (f" --store {OWN_STORE}" if own_disks else "")
+        init = init or f"{shlex.join(self.credentials)} engram-keeper init {stores} --policy {policy} --static-pod"
         made = json.loads(first.sh(f"{init.strip()} -o json"))
         self.keys, self.join_command = ["--kit=recovery-kit"], made["join_command"]
         kit = first.sh(f"cat {made['recovery_kit']} && rm {made['recovery_kit']} {made['recovery_identity']}")
-        self.laptop = lab.new_host()
+        self.laptop = lab.new_host(archives="pause")
+        self.laptop.environment = self.credentials
         self.laptop.write("/root/recovery-kit", kit)
         self.laptop.sh("chmod 600 recovery-kit")
         for node in others:
@@ -32,7 +36,7 @@ class Keepers:
 
     def add(self, node):
         """Gives a further node its keeper."""
-        node.sh(self.join_command)
+        node.sh(f"{shlex.join(self.credentials)} {self.join_command}")
 
     @staticmethod
     def status(node):

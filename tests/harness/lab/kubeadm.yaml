@@ -11,6 +11,7 @@ kubernetesVersion: v$version
 controlPlaneEndpoint: api.lab:6443
 imageRepository: localhost/k8s
 encryptionAlgorithm: ECDSA-P256
+dns: {imageTag: lab}
 etcd: {local: $etcd}
 apiServer:
   extraArgs:

@@ -3,6 +3,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 from engram_testing import read_each, wait_for
@@ -27,6 +28,16 @@ def test_hosts_can_be_cut_off_stopped_and_wiped(tmp_path):
         two.wipe()
         two.start()
         wait_for("ssh after the wipe", lambda: "No such file" in one.run(probe).stderr)
+
+
+def test_logins_can_be_slow(tmp_path):
+    with Network(tmp_path / "lab") as network:
+        host = network.add_host()
+        wait_for("ssh", lambda: host.run("ssh node1 true").returncode == 0)
+        network.delay_logins(1)
+        began = time.monotonic()
+        host.sh("ssh node1 true")
+        assert time.monotonic() - began >= 1
 
 
 def test_a_killed_test_leaves_nothing(tmp_path):
