@@ -16,7 +16,7 @@
 namespace agent {
 namespace {
 
-// A keeper that remembers its timeline goes by that when the stores take longer.
+// A keeper that remembers this cluster goes by that when the stores take longer.
 constexpr base::Duration kStoresPatience = std::chrono::seconds(10);
 
 }  // namespace
@@ -104,16 +104,16 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
                                      const std::string& diverged,
                                      const std::optional<capture::HistoryMark>& seen) {
   // A dead cluster costs no reading of the stores. They do tell which of two clusters is meant.
-  if (!seen.has_value()) {
-    const absl::Status called =
-        CallCluster(
-            {.accepted = remembered.has_value() ? remembered->mark : capture::HistoryMark()})
-            .status();
-    if (!absl::IsFailedPrecondition(called)) RETURN_IF_ERROR(called);
-  }
+  const absl::StatusOr<capture::HistoryMark> called =
+      seen.has_value() ? *seen
+                       : CallCluster({.accepted = remembered.has_value() ? remembered->mark
+                                                                         : capture::HistoryMark()});
+  if (!absl::IsFailedPrecondition(called.status())) RETURN_IF_ERROR(called.status());
+  // A restored cluster's mark may name a timeline that only the stores know.
+  const bool needs_stores = !remembered.has_value() ||
+                            (called.ok() && called->cluster_id != remembered->timeline.cluster_id);
   std::set<catalog::Timeline> ended;
-  auto stored =
-      LoadStored(remembered.has_value() ? kStoresPatience : ledger::LoadOptions().timeout, &ended);
+  auto stored = LoadStored(needs_stores ? ledger::LoadOptions().timeout : kStoresPatience, &ended);
   if (!stored.ok()) {
     if (!remembered.has_value()) return stored.status();
     LOG_WARN("cannot read the stores; choosing the timeline from the state directory alone",
