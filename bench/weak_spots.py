@@ -22,7 +22,7 @@ HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(HERE.parent / "tests"), str(HERE.parent / "tests/integration")]
 from clients import built_load, fetched  # noqa: E402
-from engram_testing import ENGRAM, b64, wait_for  # noqa: E402
+from engram_testing import ENGRAM, wait_for  # noqa: E402
 from harness.cluster import Cluster, Node  # noqa: E402
 from harness.limits import control_group, evict_from_cache, traced_syncs, with_slow_syncs  # noqa: E402
 from harness.peer_proxy import PeerProxy  # noqa: E402
@@ -187,11 +187,11 @@ def defragmentation_on_slow_disk(cluster: Cluster, program: str) -> str:
 def mass_expiry_on_slow_disk(cluster: Cluster, program: str) -> str:
     node = start(cluster, with_slow_syncs(program, cluster.folder / "slow", 20))
     grant = channel(node.endpoint).unary_unary("/etcdserverpb.Lease/LeaseGrant")
-    for call in [grant.future(field(1, 3)) for _ in range(400)]:
+    for call in [grant.future(field(1, 3)) for _ in range(1000)]:
         call.result()
     with writing(node) as puts:
-        took = timed(lambda: wait_for("the expiry", lambda: not node.ok("/v3/lease/leases").get("leases")))
-    return f"{took}; {puts}"
+        time.sleep(8)
+    return f"{len(node.ok('/v3/lease/leases').get('leases', []))} leases are left; {puts}"
 
 
 @situation
@@ -217,7 +217,7 @@ def distant_reader(cluster: Cluster, program: str) -> str:
     node = start(cluster, program)
     fill(node, 2000, 2000)
     with contextlib.closing(PeerProxy(SimpleNamespace(peer_port=node.client_port, hex_id=None), set(), latency=0.02)) as relay:
-        return timed(lambda: subprocess.run([fetched("etcd") / "etcdctl", f"--endpoints=127.0.0.1:{relay.port}", "--command-timeout=60s", "get", "", "--prefix"],
+        return timed(lambda: subprocess.run([fetched("etcd") / "etcdctl", f"--endpoints=127.0.0.1:{relay.port}", "--command-timeout=1m", "get", "", "--prefix"],
                                             check=True, stdout=subprocess.DEVNULL))
 
 
@@ -324,7 +324,7 @@ def forced_without_flags(cluster: Cluster, program: str) -> str:
     node.put("key", "v")
     cluster.kill_all()
     command = [word for word in node.command() if not word.startswith("--initial-")]
-    node.command = lambda: [*command, "--force-new-cluster"]  # type: ignore[method-assign]
+    node.command = lambda: [*command, "--force-new-cluster"]
     urls = node.start().ok("/v3/cluster/member/list")["members"][0]["peerURLs"]
     return f"it keeps its peer URL: {urls == [node.peer_url]}; the last put: {'kvs' in node.get('key')}"
 
