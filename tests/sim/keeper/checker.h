@@ -39,7 +39,7 @@ class Checker {
 
   const std::vector<Violation>& violations() const { return violations_; }
   void Fail(int guarantee, std::string text) {
-    if (!met_limit_) violations_.push_back({guarantee, std::move(text)});
+    violations_.push_back({guarantee, std::move(text)});
   }
   // How often a claim was put to the test, by its kind.
   const std::map<std::string, uint64_t>& probes() const { return probes_; }
@@ -60,8 +60,6 @@ class Checker {
 
   // A wiped member or a copy has not kept the place of the real cluster.
   void ExpectOwnTimelineIsCurrent();
-  // The run has met a documented limit, after which nothing is promised.
-  bool met_limit() const { return met_limit_; }
   bool IsOfStranger(const catalog::Timeline& timeline) const { return strange_.contains(timeline); }
   // Whether a stored snapshot lists a present voter other than the first.
   bool StoresKnowTheOtherMembers() const;
@@ -144,8 +142,9 @@ class Checker {
   std::set<std::string> bundled_keys_;  // as of the last AfterStep; none after damage
   bool clock_was_far_behind_ = false;
   bool clocks_differed_at_first_ = false;  // before any restore point was stored
+  bool dates_showed_rollback_ = false;
   bool stores_were_faulty_ = false;
-  bool met_limit_ = false;
+
   // By so much, times in the stores may be wrong; and of that, so much can shorten the window.
   base::Duration clock_error_{0};
   base::Duration window_error_{0};

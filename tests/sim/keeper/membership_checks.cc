@@ -8,6 +8,22 @@
 
 namespace keeper_sim {
 
+namespace {
+
+// Whether a snapshot is dated after a higher revision of another timeline.
+bool DatesShowRollback(const catalog::Inventory& inventory) {
+  return std::ranges::any_of(inventory.objects, [&](const catalog::Object& snapshot) {
+    return snapshot.kind == catalog::Kind::kFull &&
+           std::ranges::any_of(inventory.objects, [&](const catalog::Object& other) {
+             return other.timeline != snapshot.timeline &&
+                    other.last_seen.to < snapshot.last_seen.from &&
+                    other.last_revision > snapshot.last_revision;
+           });
+  });
+}
+
+}  // namespace
+
 bool Checker::StoresKnowTheOtherMembers() const {
   if (!backups_.has_value()) return false;
   const ModelCluster& cluster = world_.site.cluster;
@@ -49,8 +65,6 @@ void Checker::CheckStrangers() {
       wrong = "and not suspect";
     }
     if (wrong == nullptr) continue;
-    // A keeper that can read of no other member takes the wiped one for the cluster.
-    if (stores_were_faulty_ && !std::exchange(met_limit_, true)) ++probes_["runs ended at a limit"];
     Fail(5, fmt::format("{} is of the wiped member, {}", snapshot.name, wrong));
   }
 }
@@ -64,6 +78,10 @@ void Checker::CheckAlarmHasCause() {
   if (alarm.has_value() && alarm->last_good.has_value() && alarm->last_good->revision <= 1) {
     Fail(7, "the last good point is an empty database");
   }
+  // Keepers that start together with different clocks can store just what a reverted machine and a
+  // new keeper would. That calls for an alarm (G14), which the printed remedy must then end.
+  dates_showed_rollback_ |= clocks_differed_at_first_ && DatesShowRollback(inventory);
+  if (dates_showed_rollback_) return;
   // Where the stores have lost the cluster's timeline, a stranger's is all there is to continue.
   if (cluster.era() > 0 || cluster.had_wrong_value() ||
       (stores_were_faulty_ && cluster.had_stranger_backed_up())) {
@@ -71,10 +89,6 @@ void Checker::CheckAlarmHasCause() {
   }
   for (const catalog::Object& snapshot : inventory.objects) {
     if (!PointOf(snapshot).has_value() || snapshot.suspect.empty()) continue;
-    // Only their clocks tell in which order keepers began that could not see each other.
-    const bool began_blind = snapshot.suspect.ends_with("which its keeper could not read");
-    if (began_blind && clocks_differed_at_first_ && !std::exchange(met_limit_, true))
-      ++probes_["runs ended at a limit"];
     Fail(7, fmt::format("nothing broke, but {} is suspect: {}", snapshot.name, snapshot.suspect));
   }
 }

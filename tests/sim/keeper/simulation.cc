@@ -130,7 +130,7 @@ class Simulation {
       outcome_.violation = violation;
       return true;
     }
-    return checker_.met_limit();
+    return false;
   }
 
   void WriteSome(uint64_t bound) {
