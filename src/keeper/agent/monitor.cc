@@ -22,6 +22,8 @@ constexpr base::Duration kListedWithin = std::chrono::seconds(15);
 // this, and so many times what the last one took.
 constexpr base::Duration kReadingAllowance = std::chrono::seconds(30);
 constexpr int kReadingAllowanceFactor = 4;
+constexpr int kSettledPauseFactor = 200;
+constexpr base::Duration kSettledPauseMax = std::chrono::minutes(15);
 
 std::vector<std::string> ProblemsOf(const config::Policy& policy, const AgentState& state) {
   std::vector<std::string> problems;
@@ -84,14 +86,21 @@ void RequestSnapshotPastLoss(const ledger::Catalog& known, const StoreSummary& s
 
 }  // namespace
 
+base::Duration CostOfReading(base::Duration took, const config::Policy& policy,
+                             const AgentState& state) {
+  if (std::ranges::none_of(state.stores, &depot::StoreState::remote)) return took;
+  return std::max(took, std::min(policy.full_every, kSettledPauseMax) / kSettledPauseFactor);
+}
+
 // Reading every log is dear in a large or remote store, so the pause follows what it took: half a
 // percent of the time while all is well, five while a change is awaited. After an event the pauses
 // begin short and double.
 base::Duration PauseAfterReading(base::Duration took, bool settled, base::Duration since_event) {
   using std::chrono::minutes;
   using std::chrono::seconds;
-  const base::Duration pause = std::min((settled ? 200 : 20) * took, std::max(took, since_event));
-  return settled ? std::clamp<base::Duration>(pause, seconds(10), minutes(15))
+  const base::Duration pause =
+      std::min((settled ? kSettledPauseFactor : 20) * took, std::max(took, since_event));
+  return settled ? std::clamp<base::Duration>(pause, seconds(10), kSettledPauseMax)
                  : std::clamp<base::Duration>(pause, seconds(2), minutes(5));
 }
 
@@ -129,9 +138,10 @@ base::Duration Monitor::Step() {
   NoteEvent(before);
 
   const base::Duration now = clock.Monotonic();
-  const bool read = !read_at_.has_value() ||
-                    now - *read_at_ >= PauseAfterReading(read_took_, before.verdict.Protected(),
-                                                         *read_at_ - event_at_);
+  const base::Duration cost = CostOfReading(read_took_, context_.cluster.policy, before.state);
+  const bool read =
+      !read_at_.has_value() ||
+      now - *read_at_ >= PauseAfterReading(cost, before.verdict.Protected(), *read_at_ - event_at_);
   if (!read && now < call_at_) return kStepEvery;
   absl::StatusOr<StoreSummary> stores;
   if (read) {

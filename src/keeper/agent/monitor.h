@@ -28,6 +28,10 @@ absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 std::unique_ptr<capture::Cluster>* opened);
 std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedStore>& stores);
 
+// A bucket bills a reading however fast it is. So it counts as slow enough to be repeated only once
+// in a snapshot's interval.
+base::Duration CostOfReading(base::Duration took, const config::Policy& policy,
+                             const AgentState& state);
 // How long the stores are left alone after a reading that ended `since_event` after the last new
 // timeline, new risk, or snapshot during a risk. `settled`: the cluster is protected.
 base::Duration PauseAfterReading(base::Duration took, bool settled, base::Duration since_event);

@@ -22,7 +22,7 @@ MonthlyRequests RequestsOfKeeper(const Policy& policy, bool first) {
   add(minutes(1), 2, 3);  // the log and its head
   add(policy.full_every, 8, 6);
   // Reading the catalog for the verdict, roll-ups and retention.
-  add(minutes(10), policy.archive() ? 35 : 15, policy.archive() ? 300 : 50);
+  add(minutes(10), policy.archive() ? 30 : 15, policy.archive() ? 200 : 50);
   if (!policy.archive()) return month;
 
   const Duration segment_every = first ? policy.segment_every : StandbyInterval(policy);
