@@ -42,7 +42,8 @@ void FindIncomplete(HostBundles* host) {
           "; put the files back, or correct `bundle.paths` and the mounts of the keeper's pod";
     } else if (whole != nullptr && bundle->note.empty() && LostMostFiles(*bundle, *whole)) {
       host->incomplete[bundle] = fmt::format(
-          "it has {} of {} files; put them back, or run `engram-keeper annotate {} intended`",
+          "it has {} of {} files; put them back, or if that is intended, `annotate` {} with the "
+          "reason",
           bundle->key_count, whole->key_count, bundle->name);
     } else {
       whole = bundle;

@@ -13,7 +13,7 @@ def dashboard(keeper):
     port, token_file = free_port(), keeper.folder / "token"
     token_file.touch(0o600)
     token_file.write_text(TOKEN)
-    keeper.configure(more=f"dashboard: {{listen: '127.0.0.1:{port}', token_file: {token_file}}}")
+    keeper.configure(more=f"{keeper.more}\ndashboard: {{listen: '127.0.0.1:{port}', token_file: {token_file}}}")
     keeper.start()
 
     def get(resource, **parameters):
