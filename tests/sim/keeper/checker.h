@@ -142,7 +142,7 @@ class Checker {
   std::set<std::string> bundled_keys_;  // as of the last AfterStep; none after damage
   bool clock_was_far_behind_ = false;
   bool clocks_differed_at_first_ = false;  // before any restore point was stored
-  bool dates_showed_rollback_ = false;
+  bool was_ambiguous_ = false;
   bool stores_were_faulty_ = false;
 
   // By so much, times in the stores may be wrong; and of that, so much can shorten the window.

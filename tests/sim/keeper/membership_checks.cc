@@ -80,8 +80,13 @@ void Checker::CheckAlarmHasCause() {
   }
   // Keepers that start together with different clocks can store just what a reverted machine and a
   // new keeper would. That calls for an alarm (G14), which the printed remedy must then end.
-  dates_showed_rollback_ |= clocks_differed_at_first_ && DatesShowRollback(inventory);
-  if (dates_showed_rollback_) return;
+  was_ambiguous_ |= clocks_differed_at_first_ && DatesShowRollback(inventory);
+  // So do two clusters with one id and one voter each.
+  was_ambiguous_ |= std::ranges::any_of(inventory.objects, [&](const catalog::Object& object) {
+    const ServedSnapshot* served = cluster.Served(object.plain_sha256);
+    return served != nullptr && served->voters == 1 && served->beside_wiped_member;
+  });
+  if (was_ambiguous_) return;
   // Where the stores have lost the cluster's timeline, a stranger's is all there is to continue.
   if (cluster.era() > 0 || cluster.had_wrong_value() ||
       (stores_were_faulty_ && cluster.had_stranger_backed_up())) {

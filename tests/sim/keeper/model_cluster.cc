@@ -340,6 +340,7 @@ std::string ModelCluster::ServeSnapshot(size_t member) {
     buckets["key"][mvcc::EncodeRevisionKey({row.revision, row.sub}, !row.value.has_value())] =
         StoredRow(row, wrong);
   }
+  served.beside_wiped_member = wiped_ != nullptr;
   for (const Listed& one : replica.members) {
     served.voters += one.learner ? 0 : 1;
     buckets["members"][fmt::format("{:x}", one.id)] =

@@ -89,6 +89,7 @@ struct ServedSnapshot {
   bool wrong_value_is_live = false;
   bool wrong_value_was_served = false;  // in an earlier snapshot
   size_t voters = 0;
+  bool beside_wiped_member = false;
 };
 
 // A snapshot of another cluster that took this one's place.
