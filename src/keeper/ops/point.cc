@@ -17,9 +17,9 @@
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "config/units.h"
-#include "events/segment.h"
 #include "ops/command_target.h"
 #include "ops/readable_point.h"
+#include "ops/revision_times.h"
 #include "ops/survey.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -181,94 +181,6 @@ absl::StatusOr<catalog::RestorePoint> PointOrFailure(
   return Failure(only_damage ? kDamaged : kGap, found.ok()
                                                     ? InGapText(std::get<catalog::InHole>(*found))
                                                     : std::string(base::Message(found.status())));
-}
-
-// Of a damaged block, only the segment in which `time` lies is needed: the index dates the others.
-absl::StatusOr<std::string> FetchSegmentAt(repository::Fetcher& fetcher, const Backups& backups,
-                                           const catalog::Object& segment, catalog::Time time) {
-  absl::StatusOr<std::string> bytes = fetcher.FetchBytes(segment);
-  if (!absl::IsDataLoss(bytes.status()) || !segment.IsBlock()) return bytes;
-  ledger::Catalog opened{.inventory = {.objects = {segment}}, .trusted = backups.catalog().trusted};
-  if (!fetcher.OpenBlock(segment.name, &opened).ok()) return bytes;
-  const catalog::Object* needed = &opened.inventory.objects.front();
-  for (const catalog::Object& part : opened.inventory.objects) {
-    if (part.first_seen.to <= time) needed = &part;
-  }
-  return fetcher.FetchBytes(*needed);
-}
-
-// The catalog dates whole segments; the times of single revisions are inside `coarse.refine`.
-absl::StatusOr<catalog::Found> RefineByTime(const Context& context, const Backups& backups,
-                                            const catalog::RestorePoint& coarse,
-                                            const catalog::Piece& piece, catalog::Time time) {
-  RecordingFetcher fetcher(context, backups);
-  ASSIGN_OR_RETURN(const std::string bytes, FetchSegmentAt(fetcher, backups, *piece.segment, time));
-  int64_t certainly = 0;
-  int64_t possibly = 0;
-  int64_t last_read = 0;
-  RETURN_IF_ERROR(events::ReadSegment(bytes, [&](const events::RevisionView& revision) {
-                    last_read = revision.revision;
-                    if (revision.revision > piece.last) return absl::OkStatus();
-                    if (revision.seen_to <= time) certainly = revision.revision;
-                    if (revision.seen_from <= time) possibly = revision.revision;
-                    return absl::OkStatus();
-                  }).status());
-  // The segment cannot tell of the revisions after it.
-  if (coarse.possibly > piece.last || (last_read < piece.last && possibly == last_read)) {
-    possibly = coarse.possibly;
-  }
-
-  absl::StatusOr<catalog::Found> found = catalog::Found(coarse);
-  if (certainly > coarse.revision)
-    found = catalog::Find(backups.inventory(), certainly, coarse.timeline, time);
-  if (!found.ok()) return WithExit(kGap, found.status());
-  if (auto* fine = std::get_if<catalog::RestorePoint>(&*found)) {
-    fine->possibly = std::max(possibly, fine->revision);
-    fine->shown_twice = coarse.shown_twice;
-  }
-  return found;
-}
-
-struct Dating {
-  int64_t certainly = 0;   // the newest revision that was there at the time
-  catalog::Time later{0};  // how long after it `revision` was not there yet
-};
-
-absl::StatusOr<Dating> DateBy(repository::Fetcher& fetcher, const catalog::Object& segment,
-                              int64_t revision, catalog::Time time) {
-  ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(segment));
-  Dating dating{.certainly = segment.first_revision - 1};
-  const auto visit = [&](const events::RevisionView& one) {
-    if (one.seen_to <= time) dating.certainly = one.revision;
-    if (one.revision == revision) dating.later = one.seen_from - time;
-    return absl::OkStatus();
-  };
-  RETURN_IF_ERROR(events::ReadSegment(bytes, visit).status());
-  return dating;
-}
-
-// The ends of segments need not show that keepers' clocks differed, so each keeper is asked when
-// the point's revision came. The earliest result is used.
-absl::StatusOr<catalog::Found> CheckByOtherClocks(const Context& context, const Backups& backups,
-                                                  const catalog::RestorePoint& point,
-                                                  catalog::Time time, catalog::Time* differ_by) {
-  RecordingFetcher fetcher(context, backups);
-  int64_t earliest = point.revision;
-  for (const Witness& witness : WitnessesOf(backups, point, time)) {
-    const absl::StatusOr<Dating> dating =
-        DateBy(fetcher, *witness.of_revision, point.revision, time);
-    if (!dating.ok()) {
-      context.messages.Warn(
-          fmt::format("the keepers' clocks were not compared: {}", base::Message(dating.status())));
-      continue;
-    }
-    if (dating->later <= catalog::kClocksApart || dating->later > catalog::kWriterSkewMax) continue;
-    ASSIGN_OR_RETURN(const Dating then, DateBy(fetcher, *witness.of_time, point.revision, time));
-    earliest = std::min(earliest, then.certainly);
-    *differ_by = std::max(*differ_by, dating->later);
-  }
-  if (earliest == point.revision) return catalog::Found(point);
-  return catalog::Find(backups.inventory(), earliest, point.timeline, time);
 }
 
 absl::StatusOr<catalog::RestorePoint> SettleTime(const Context& context, const Backups& backups,
