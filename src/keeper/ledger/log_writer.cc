@@ -206,7 +206,9 @@ struct LogWriter::State {
                           const stores::Deadline& deadline) {
     RETURN_IF_ERROR(local.CatchUp());
     RETURN_IF_ERROR(Survey(name, to, store, deadline));
-    while (std::max(*to.seq, local.trimmed_seq()) < local.last_seq()) {
+    // Later records wait for the next call: they may come faster than the store responds.
+    const uint64_t last = local.last_seq();
+    while (std::max(*to.seq, local.trimmed_seq()) < last) {
       const uint64_t first = std::max(*to.seq, local.trimmed_seq()) + 1;
       const SeqRange range{first, local.EndOfChunk(first)};
       RETURN_IF_ERROR(PutDecisions(store, range, deadline));

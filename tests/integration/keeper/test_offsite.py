@@ -120,6 +120,27 @@ def test_uploads_overlap_and_a_store_that_lags_is_named(new_site, traffic):
     assert_nothing_is_lost(site, traffic)
 
 
+def test_an_upload_of_the_log_ends_although_records_keep_coming(new_site, traffic):
+    site = new_site().start()
+    keeper, = site.keepers
+    chunks = []
+
+    def outrun(method, target):
+        if method == "PUT" and target.endswith(".jsonl") and len(chunks) < 20:
+            chunks.append(target)
+            await_segments(site, 3)
+
+    def log_rests():
+        before = len(chunks)
+        await_segments(site, 12)
+        return len(chunks) == before
+    keeper.relay.fault = outrun
+    keeper.ok("backup")
+    wait_for("the upload of the log to end", log_rests, seconds=120)
+    keeper.relay.heal()
+    assert 0 < len(chunks) < 20
+
+
 def test_segments_do_not_wait_for_a_snapshot(new_site, traffic):
     site = new_site().start()
     keeper, = site.keepers
