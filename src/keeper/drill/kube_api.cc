@@ -36,6 +36,7 @@ absl::StatusOr<KubeApi::Answer> KubeApi::Send(const char* method, const std::str
                        .body = body,
                        .body_bytes_max = kAnswerBytesMax,
                        .tls = tls_};
+  request.connect_timeout = request.timeout;  // through a tunnel, it includes an ssh login
   if (!token_.empty()) request.headers.push_back("Authorization: Bearer " + token_);
   if (!body.empty()) request.headers.push_back(fmt::format("Content-Type: {}", content_type));
   absl::StatusOr<web::Response> answer = client_->Send(request);
