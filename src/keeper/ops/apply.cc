@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "absl/functional/function_ref.h"
+#include "agent/history.h"
 #include "base/status.h"
 #include "ops/backups.h"
 #include "ops/host.h"
@@ -125,13 +126,20 @@ absl::StatusOr<ApplyResult> Apply(const Context& context, const ApplyRequest& re
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
   ASSIGN_OR_RETURN(const catalog::RestorePoint point,
                    FindPoint(context, backups, agreed.revision, agreed.timeline));
+  if (const int64_t newest = agent::MarkOf(backups.inventory(), agreed.timeline).revision;
+      newest > agreed.revision) {
+    context.messages.Warn(
+        fmt::format("this plan restores revision {}, and the backups reach {}: unless it is meant "
+                    "to roll back, make a new plan for all hosts",
+                    agreed.revision, newest));
+  }
 
   // New members on the other hosts may be running by now. Their cluster id depends on the data, so
   // it is only known once this member is built.
   options.before_publishing = [&](uint64_t new_id) {
     Survey survey;
     RETURN_IF_ERROR(WaitUntilStopped(context, request.wait, [&] {
-      survey = SurveyCluster(context);
+      survey = SurveyCluster(context, agent::ExpectedMarks(backups.inventory(), std::nullopt));
       return CheckStopped(survey, [&](uint64_t id) { return id != new_id; });
     }));
     WarnOfSilent(context, survey);

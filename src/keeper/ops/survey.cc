@@ -55,7 +55,12 @@ bool UsesRealNetwork(const Context& context) { return context.env.backends == nu
 Survey AskMembers(const Context& context, base::Duration connect_timeout,
                   const std::optional<capture::ExpectedHistory>& expected) {
   Survey survey;
-  if (UsesRealNetwork(context) && !AnyoneListens(context.cluster.endpoints, connect_timeout))
+  // The view asks the other voters when the endpoints are down.
+  const size_t endpoints = context.cluster.endpoints.size();
+  const bool has_others =
+      endpoints > 0 && expected && expected->accepted.members.size() > endpoints;
+  if (!has_others && UsesRealNetwork(context) &&
+      !AnyoneListens(context.cluster.endpoints, connect_timeout))
     return survey;
   // With authentication, opening takes a quorum and the right password; PresenceAt finds the rest.
   const auto cluster = repository::OpenCluster(context.env, context.cluster);
@@ -65,9 +70,13 @@ Survey AskMembers(const Context& context, base::Duration connect_timeout,
     survey.has_quorum = survey.has_quorum || member.leader != 0;
     survey.answering.push_back(std::move(member));
   }
-  if (survey.answering.empty() || (!survey.has_quorum && !expected.has_value())) return survey;
+  if ((survey.answering.empty() && !has_others) || (!survey.has_quorum && !expected.has_value()))
+    return survey;
   (*cluster)->Expect(expected.value_or(capture::ExpectedHistory()));
   survey.view = (*cluster)->View(kSurveyTimeout);
+  for (const capture::MemberState& member : survey.view.members) {
+    if (!member.configured) survey.answering.push_back(member);
+  }
   // A first member that was wiped leads a cluster of its own.
   if (std::holds_alternative<capture::Survivors>(survey.view.state)) {
     survey.has_quorum = std::ranges::any_of(survey.view.members, [](const auto& member) {

@@ -10,6 +10,7 @@
 #include <variant>
 #include <vector>
 
+#include "recover/endpoints.h"
 #include "recover/plan.h"
 
 namespace recover {
@@ -48,8 +49,10 @@ class World {
       if (size == 1 && truths_[0] == Truth::kCutOff) truths_[0] = Truth::kRuns;
       faults_.push_back(random() % 3 > 0 ? Fault::kNone : static_cast<Fault>(random() % 7));
       const std::string url = fmt::format("https://{}:2380", Address(i));
-      seen_.known.members.push_back(
-          {.id = i + 1, .name = fmt::format("m{}", i), .peer_urls = {url}});
+      seen_.known.members.push_back({.id = i + 1,
+                                     .name = fmt::format("m{}", i),
+                                     .peer_urls = {url},
+                                     .client_urls = {Address(i)}});
       const std::string settings = fmt::format(
           "ETCD_NAME=m{}\nETCD_DATA_DIR=/d\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n", i, url);
       const FileSet files = {{kUnitSettings, File{.content = settings}}};
@@ -171,6 +174,36 @@ TEST(Oracle, NoPlanHarmsAHealthyMajorityOrDiscardsWritesInSilence) {
   }
   for (const Action action : {Action::kNothing, Action::kRepair, Action::kRestore})
     EXPECT_GT(planned[action], 50) << "refusing everything would pass";
+}
+
+// Only a host shows whether a member that is down has its data.
+TEST(Oracle, TheEndpointsAloneGiveTheSamePlanUnlessAMemberIsDownWithItsData) {
+  const auto treatments = [](const Observations& seen) {
+    const Plan plan = Decide(seen, {}).value_or(Plan());
+    std::vector<Treatment> all(plan.members.size());
+    std::ranges::transform(plan.members, all.begin(), &Member::treatment);
+    return all;
+  };
+  int compared = 0;
+  for (uint64_t seed = 1; seed <= 2000 && !HasFailure(); ++seed) {
+    const World world(seed);
+    if (!world.SeenClearly() || world.Has(Truth::kStopped) || world.Has(Truth::kCrashes)) continue;
+    Observations seen = world.seen();
+    std::vector<std::string> silent;
+    for (auto& [address, host] : seen.hosts) {
+      if (host.response)
+        host.response->keys.reset();  // a survey does not count them
+      else
+        silent.push_back(address);
+    }
+    capture::ClusterView view = ViewOf(seen, RosterOf(seen, {}));
+    for (capture::MemberState& member : view.members)
+      member.leader = seen.hosts.at(member.endpoint).response->quorum ? 1 : 0;
+    EXPECT_EQ(treatments(ObserveEndpoints(seen.known, view, silent)), treatments(seen))
+        << "seed " << seed;
+    ++compared;
+  }
+  EXPECT_GT(compared, 400);
 }
 
 }  // namespace

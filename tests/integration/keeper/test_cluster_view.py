@@ -65,3 +65,18 @@ def test_plan_refuses_what_recover_refuses_and_names_what_it_assumes(new_cluster
     wait_for("the quorum to end", lambda: not any(node.status().get("leader") for node in cluster.nodes if node is not first))
     assert "a majority of the members runs on its data" in keeper.fails(UNSAFE, "plan").err
     assert " apply " in keeper.ok("plan", "--to", "latest").out
+
+
+def test_plan_and_apply_ask_the_members_that_are_not_among_the_endpoints(cluster: Any, new_keeper: Callable[..., Any], tmp_path: Path) -> None:
+    first, second, _ = cluster.start_new(3).nodes
+    keeper = new_keeper([first], segment=0)
+    for key in ("/a", "/b"):
+        revision = put(first, key)
+        keeper.ok("backup")
+    first.kill()
+    cluster.leader()
+    put(second, "/c")
+    assert "member remove" in keeper.ok("plan").out
+    keeper.ok("plan", "--to", str(revision - 1), "--out", str(tmp_path / "plan"))
+    refused = keeper.fails(UNSAFE, "apply", "--plan", str(tmp_path / "plan"), "--name", first.name, "--data-dir", str(tmp_path / "new"))
+    assert "still responds" in refused.err and f"the backups reach {revision}" in refused.err
