@@ -201,6 +201,17 @@ class CheckTest : public testing::Test {
   CheckOptions options_;
 };
 
+TEST_F(CheckTest, ACertificateInUseMustBeRenewedInTimeUnlessARecoveryCanDoThat) {
+  const auto days_left = [&] {
+    return (static_cast<int64_t>(Run().renew_by_seconds) - kNow) / kDay;
+  };
+  Set("pki/apiserver.crt", Leaf({.from = kNow, .to = kNow + 10 * kDay}));
+  Set("pki/unused.crt", Leaf({.to = kNow}));
+  EXPECT_EQ(days_left(), 293) << "a week before its CA expires";
+  Remove("pki/ca.key");
+  EXPECT_EQ(days_left(), 9);
+}
+
 TEST_F(CheckTest, AnExpiredRootInAListFailsOnlyIfSomethingDependsOnIt) {
   EVP_PKEY* const spare = other_key_.get();
   Set("pki/ca.crt", Ca({}) + Ca({.key = spare, .issuer_key = spare, .to = kNow - 1}));

@@ -99,19 +99,6 @@ def test_expired_certificates_are_renewed_or_named_before_any_change(plane: Plan
     check_whole(plane.members, ["/backed-up"])
 
 
-def test_a_certificate_that_no_recovery_could_renew_is_a_risk(plane: Plane) -> None:
-    (host,) = backed_up(plane).members
-    host.sh("systemctl stop kubelet")
-    edit(host, f"{MANIFESTS}/etcd.yaml", f"peer-cert-file={PKI}/server.crt", f"peer-cert-file={PKI}/peer.crt")
-    host.sh(f"cd {PKI}; openssl req -new -config /dev/null -key server.key -subj /CN=peer | openssl x509 -req -CA ca.crt -CAkey ca.key -days 0 -out peer.crt")
-    assert "could not renew" not in host.run("engram-keeper bundle take; engram-keeper status").stdout
-    status = host.run(f"rm {PKI}/ca.key; engram-keeper bundle take >&2; engram-keeper status --check")
-    assert status.returncode != 0 and "could not renew" in status.stdout
-    host.sh(f"cp {PKI}/server.crt {PKI}/peer.crt")
-    host.sh(*re.findall(r"engram-keeper bundle take[^`\n]*", status.stdout))
-    host.sh("engram-keeper status --check")
-
-
 def test_a_cluster_that_serves_is_not_rolled_back_to_values_that_no_key_reads(plane: Plane) -> None:
     (host,) = plane.members
     add_api_server(host)

@@ -164,6 +164,22 @@ def test_bundle_lost_files(r, intended):
     follow(r.keeper, "is incomplete", *(("annotate", annotate) if intended else ("put them back", put_back)))
 
 
+@raises("kBundleExpires")
+def test_bundle_has_a_certificate_that_no_recovery_could_renew(r):
+    etc = r.folder / "etc"
+
+    def issue(days):
+        subprocess.run(f"openssl req -new -key server.key -subj /CN=m | openssl x509 -req -key server.key -days {days} -out server.crt",
+                       shell=True, cwd=etc, check=True)
+    (etc / "manifests").mkdir(parents=True)
+    (etc / "manifests/etcd.yaml").write_text(json.dumps({"kind": "Pod", "spec": {"containers": [{"command": ["etcd", f"--cert-file={etc}/server.crt"]}]}}))
+    subprocess.run(["openssl", "genpkey", "-algorithm", "ed25519", "-out", etc / "server.key"], check=True)
+    issue(0)
+    r.keeper.configure(cluster_more=f"bundle: {{paths: [{etc}]}}")
+    r.keeper.run("bundle", "take")
+    follow(r.keeper, "a recovery could not renew it", "renew what", lambda: issue(90))
+
+
 @raises("kBundleLacksKey")
 def test_bundle_lacks_the_key(r):
     providers = [{"aescbc": {"keys": [{"name": "k", "secret": "A" * 43 + "="}]}}]
