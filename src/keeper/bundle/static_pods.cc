@@ -6,6 +6,7 @@
 #include "base/files.h"
 #include "base/status.h"
 #include "bundle/contents.h"
+#include "bundle/variables.h"
 
 namespace bundle {
 namespace {
@@ -54,6 +55,10 @@ void ReadCommandLine(const yaml::Value& container, StaticPod* pod) {
 
 StaticPod ReadContainer(const Document& document, const yaml::Value& container) {
   StaticPod pod{.path = "/" + document.path, .image = std::string(container.TextOf("image"))};
+  for (const yaml::Value& variable : Below(container, {"env"}).items) {
+    if (const std::string flag = FlagOfVariable(variable.TextOf("name")); !flag.empty())
+      pod.flags.emplace_back(flag, variable.TextOf("value"));
+  }
   ReadCommandLine(container, &pod);
 
   const yaml::Value& spec = Below(document.value, {"spec"});

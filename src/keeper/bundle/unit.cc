@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "bundle/variables.h"
+
 namespace bundle {
 namespace {
 
@@ -81,14 +83,11 @@ std::vector<Assignment> ParseEnvironmentFile(std::string_view text) {
 }
 
 StaticPod PodOfUnit(std::string_view settings) {
-  constexpr std::string_view kPrefix = "ETCD_";
   StaticPod pod{
       .path = kUnitSettings, .program = "engram", .run_as = fmt::format("{0}:{0}", kUnitUser)};
   for (const Assignment& one : ParseEnvironmentFile(settings)) {
-    if (!one.name.starts_with(kPrefix)) continue;
-    std::string flag = one.name.substr(kPrefix.size());
-    for (char& c : flag) c = c == '_' ? '-' : static_cast<char>(c | 0x20);
-    pod.flags.emplace_back(flag, one.value);
+    if (const std::string flag = FlagOfVariable(one.name); !flag.empty())
+      pod.flags.emplace_back(flag, one.value);
   }
   return pod;
 }

@@ -92,6 +92,7 @@ class RecoveryRun {
         .journal = {.token = restore::NewToken(clock_, context_.env.random), .began = began},
         .members = recover::MembersAsFound(seen_, roster)});
     WarnOfReturned(report.members);
+    WarnOfAlarm();
     recover::CheckCluster(fleet_, report.members, roster.cluster_id, seen_.known.revision,
                           recover::Journal(), OnCheck());
     report.rto = clock_.Wall() - began;
@@ -122,7 +123,13 @@ class RecoveryRun {
     fleet_.CompareMembers(request_.placement, &seen_);
     request.may_wait = false;
     absl::StatusOr<recover::Plan> plan = recover::Decide(seen_, request);
-    if (!absl::IsAlreadyExists(plan.status())) return plan;
+    // A restore would lose what a majority still has in its WALs.
+    const auto with_data =
+        std::ranges::count_if(seen_.hosts, [](const auto& host) { return host.second.has_data; });
+    const bool avoidable = plan.ok() && plan->journal.action == recover::Action::kRestore &&
+                           !plan->resumed && request.to.empty() &&
+                           2 * with_data > std::ssize(plan->journal.member_ids);
+    if (!avoidable && !absl::IsAlreadyExists(plan.status())) return plan;
     for (const absl::Status& inspected : recover::InspectLogs(fleet_, request_.placement, &seen_))
       context_.messages.Warn(std::string(base::Message(inspected)));
     return recover::Decide(seen_, request);
@@ -161,6 +168,15 @@ class RecoveryRun {
     const absl::Status gone = recover::CheckGone(
         fleet_, members, recover::RosterOf(seen_, request_.placement).left_behind);
     if (!gone.ok()) context_.messages.Warn(std::string(base::Message(gone)));
+  }
+
+  // Healthy members may serve the wrong data.
+  void WarnOfAlarm() const {
+    const auto alarm = backups_.ok() ? catalog::FindAlarm(backups_->inventory()) : std::nullopt;
+    if (!alarm.has_value() || alarm->suspects.empty()) return;
+    context_.messages.Warn(
+        fmt::format("the backups have an alarm, so the members may lack data: {}; see `{}`",
+                    alarm->why, ReadingCommand(context_, "status")));
   }
 
   // Each keeper is told, since each may have a store of its own.
@@ -209,6 +225,7 @@ class RecoveryRun {
     }
     if (!decided.ok()) return RecoveryFailure(decided.status());
     recover::Plan& plan = result_.plan = *std::move(decided);
+    if (plan.journal.action <= recover::Action::kRepair) WarnOfAlarm();
     if (plan.journal.action == recover::Action::kNothing) {
       for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
       WarnOfReturned(plan.members);

@@ -13,6 +13,8 @@
 #include "base/files.h"
 #include "base/status.h"
 #include "bundle/reissue.h"
+#include "bundle/variables.h"
+#include "kube/object.h"
 #include "kube/yaml_text.h"
 #include "yaml/yaml.h"
 
@@ -57,6 +59,12 @@ absl::StatusOr<std::string> ManifestWithFlags(const std::string& text,
       RemoveFlag("--" + name, command);
       if (args != nullptr) RemoveFlag("--" + name, args);
       (args != nullptr ? args : command)->push_back(fmt::format("--{}={}", name, value));
+    }
+    // The server refuses a flag whose variable is set too.
+    if (json* const env = ListAt((*containers)[i], "env")) {
+      std::erase_if(env->get_ref<json::array_t&>(), [&](const json& variable) {
+        return flags.contains(bundle::FlagOfVariable(kube::TextAt(variable, "name")));
+      });
     }
     return DocumentText(pod, text);
   }

@@ -224,9 +224,15 @@ std::vector<std::string> Setup::Manifests() const {
 }
 
 Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls) {
+  // Beside kubeadm's folder, any other of that name is somebody's copy.
+  const auto is_usual = [](const std::string& path) {
+    return base::DirName(RunningPath(path)) == "/etc/kubernetes/manifests";
+  };
+  const bool has_usual = std::ranges::any_of(files, is_usual, &FileSet::value_type::first);
   FileSet manifests;
   for (const auto& [path, file] : files) {
     if (base::BaseName(base::DirName(RunningPath(path))) != "manifests") continue;
+    if (has_usual && !is_usual(path)) continue;
     manifests[path] = {.content = ContentOf(files, path)};
   }
   const std::vector<bundle::StaticPod> pods = PodsOfManifests(manifests);

@@ -185,8 +185,8 @@ absl::Status Fleet::Reach(const std::string& destination) {
 
 absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat& seat, Host* host,
                              std::optional<MemberClient>* responding) const {
-  ASSIGN_OR_RETURN(const std::string facts,
-                   from.Run(kRunInput, {.input = ReadHostScript(known.bundles)}));
+  ASSIGN_OR_RETURN(const std::string facts, from.Run(CheckClockScript(clock_.Wall()) + kRunInput,
+                                                     {.input = ReadHostScript(known.bundles)}));
   RETURN_IF_ERROR(ParseFacts(facts, host));
   std::set<std::string> unread = NeededPaths(host->files);
   std::erase_if(unread, [&](const std::string& path) { return host->files.contains(path); });

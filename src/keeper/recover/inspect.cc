@@ -54,6 +54,7 @@ std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Placement& place
       continue;
     absl::Status status = CopyMemberFiles(fleet.remote(entry.destination), setup, copy);
     if (status.ok()) status = member::Inspect(copy);
+    if (status.ok() && !host.running) host.supervised = false;
     // With an intact log, a member may yet repair its db and lose nothing.
     if (const auto fault = member::FaultOf(status)) {
       host.log_unusable = fault == member::Fault::kDamagedLog || fault == member::Fault::kLostLog;

@@ -10,7 +10,8 @@
 
 namespace recover {
 
-// Sets Host::log_unusable. Returns why, for each member that could not be judged.
+// Sets Host::log_unusable. A member that is down on intact files counts as stopped from then on, so
+// that it is started. Returns why, for each member that could not be judged.
 std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Placement& placement,
                                       Observations* seen);
 

@@ -77,6 +77,7 @@ class Planner {
                                   states_[i] == State::kStopped && !Committed();
     }
     RETURN_IF_ERROR(CheckDefinitions());
+    if (anew && !RollsBack()) WarnOfUndoneRollback();
     RetireIdleLearners();
     if (!seen_.by_endpoints) RETURN_IF_ERROR(Equip(seen_, request_, &plan_));
     WriteJournal(anew);
@@ -215,6 +216,8 @@ class Planner {
       set_aside_.insert(fmt::format("what {} wrote in another cluster{}", name,
                                     foreign ? "" : ", unless its data is restored"));
     }
+    if (state == State::kOutvoted)
+      set_aside_.insert(fmt::format("what only the differing data of {} has", name));
     if (!host.response && host.has_data && state != State::kStaged) plan_.doubts = true;
     states_.push_back(state);
     plan_.members.push_back({.seat = *seat,
@@ -229,6 +232,16 @@ class Planner {
                              .db_bytes = host.db_bytes,
                              .free_bytes = host.free_bytes});
     return absl::OkStatus();
+  }
+
+  void WarnOfUndoneRollback() {
+    const std::optional<Journal>& last = roster_.journal;
+    if (!last || last->action != Action::kRollBack || last->cluster_id == seen_.known.cluster_id)
+      return;
+    plan_.warnings.push_back(
+        fmt::format("no backup was taken since the last rollback, so the backups bring back what "
+                    "it discarded: --to {} --timeline {} repeats it",
+                    last->revision, last->timeline));
   }
 
   // One that has never started has no data, and a cluster takes one learner at a time.

@@ -115,6 +115,7 @@ TEST_F(DecideTest, AWipedFirstMemberIsNotTakenForTheCluster) {
 TEST_F(DecideTest, AMemberWithOtherDataIsReplacedOnlyIfAMajorityAgrees) {
   host(1).response->agreement = Agreement::kOutvoted;
   EXPECT_THAT(Treatments(), ElementsAre(kReplace, kKeep, kKeep));
+  EXPECT_THAT(LossText(plan_.journal), HasSubstr("data of m1"));
   Wipe(3);
   host(1).response->agreement = host(2).response->agreement = Agreement::kDisputed;
   EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
@@ -364,6 +365,22 @@ TEST(SetupOfTest, CopiesOfTheManifestAreToldFromItAndFromOtherPods) {
                                                  folder + "etcd_old.yaml"));
 }
 
+TEST(SetupOfTest, ACopyOfTheFolderIsNotTheKubelets) {
+  const File pod = FilesOfMember(1).at(kManifest);
+  const recover::Setup setup =
+      SetupOf({{HeldPath(kManifest), pod}, {"/etc/kubernetes/old/manifests/etcd.yaml", pod}});
+  EXPECT_EQ(setup.Definition(), kManifest);
+  EXPECT_TRUE(setup.manifest_copies.empty());
+}
+
+TEST(SetupOfTest, AVariableOfThePodCountsAsAFlag) {
+  const std::string pod =
+      FilesOfMember(1).at(kManifest).content + "    env: [{name: ETCD_WAL_DIR, value: /wal}]\n";
+  EXPECT_EQ(SetupOf({{kManifest, File{.content = pod}}}).member.wal_dir, "/wal");
+  EXPECT_THAT(WithFlags(pod, Service::kStaticPod, {{"wal-dir", "/w"}}).value_or(pod),
+              testing::Not(HasSubstr("ETCD_WAL_DIR")));
+}
+
 TEST(WithAddresses, ReplacesWholeAddressesOnce) {
   EXPECT_EQ(WithAddresses("a=10.0.0.1:2380,10.0.0.12,10.0.0.2",
                           {{"10.0.0.1", "10.0.0.2"}, {"10.0.0.2", "10.0.0.3"}}),
@@ -427,6 +444,84 @@ TEST_F(DecideTest, ANewHostInACloudGetsTheMembersNetworkAndNotTheOldMachinesId) 
   EXPECT_THAT(moved.seat.peer_urls, ElementsAre(PeerUrlOf(9)));
   EXPECT_EQ(ContentOf(moved.files, extra), "KUBELET_EXTRA_ARGS= --node-ip=10.0.0.9\n");
   EXPECT_EQ(ContentOf(moved.files, kKubeletConfig), "kind: K\nport: 1\n");
+}
+
+TEST_F(DecideTest, AMachineKeepsItsOwnProviderIdAndGetsTheOtherArguments) {
+  const std::string extra = "/etc/default/kubelet";
+  FileSet& bundled = seen_.known.bundles[2].files;
+  bundled[extra] = {.content = "KUBELET_EXTRA_ARGS=--v 1 --provider-id=c://3 --max-pods 9\n"};
+  bundled[kKubeletConfig] = {.content = "kind: K\nproviderID: c://3\n"};
+  Wipe(3);
+  host(3).files[extra] = {.content = "KUBELET_EXTRA_ARGS=--provider-id=c://new --v=2\n"};
+  ASSERT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+  const FileSet& files = plan_.members[2].files;
+  EXPECT_EQ(ContentOf(files, extra),
+            "\nKUBELET_EXTRA_ARGS=\"--max-pods 9 --provider-id=c://new --v=2\"\n");
+  EXPECT_EQ(ContentOf(files, kKubeletConfig), "kind: K\n");
+  EXPECT_THAT(plan_.warnings, testing::IsEmpty());
+}
+
+TEST_F(DecideTest, AWipedHostGetsTheKeysThatTheOthersHaveBundledSince) {
+  const std::string account = "/etc/kubernetes/pki/sa.pub";
+  const auto bundle = [&](size_t i, int hour, const std::string& key, const std::string& signer) {
+    Bundle& one = seen_.known.bundles[i];
+    one.taken = std::chrono::hours(hour);
+    one.setup.api_server = ApiServer{.encryption_config = "/e.json"};
+    one.files["/e.json"].content =
+        R"({"resources": [{"resources": ["secrets"], "providers": [{"aescbc": ")" + key + "\"}]}]}";
+    one.files[account].content = signer;
+  };
+  Wipe(3);
+  bundle(2, 1, "old", "first");
+  bundle(1, 2, "young", "first");
+  bundle(0, 3, "young", "second");
+  ASSERT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+  EXPECT_THAT(ContentOf(plan_.members[2].files, "/e.json"), testing::ContainsRegex("young.*old"));
+  EXPECT_EQ(ContentOf(plan_.members[2].files, account), "first") << "one host may have been reset";
+  bundle(1, 2, "young", "second");
+  ASSERT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
+  EXPECT_EQ(ContentOf(plan_.members[2].files, account), "second");
+}
+
+TEST_F(DecideTest, AMemberWhoseLogIsUnusableHasNoVoteButItsDbMayBeNewest) {
+  host(1).response.reset();
+  host(1).db_bytes = 1;
+  host(2).response->quorum = false;
+  Wipe(3);
+  EXPECT_EQ(Refusal(), absl::StatusCode::kAlreadyExists);
+  host(1).log_unusable = true;
+  ASSERT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+  EXPECT_TRUE(plan_.members[0].may_be_newest);
+}
+
+TEST_F(DecideTest, AWipedClusterThatHasPassedItsOldRevisionIsNotCalledHealthy) {
+  for (uint64_t i = 1; i <= 3; ++i) host(i).response->keys = 1;
+  EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kKeep)) << "the keys may have been deleted";
+  seen_.known.timelines = {{.cluster_id = 7, .number = 2}};
+  EXPECT_THAT(Decide(seen_, request_).status().message(),
+              HasSubstr("does not continue the backups"));
+}
+
+TEST_F(DecideTest, ARollbackIsFinishedWhateverTheClocksSayAndIsNotUndoneInSilence) {
+  request_.to = "5";
+  Treatments();
+  Journal& journal = host(1).journal.emplace(plan_.journal);
+  journal.phase = Journal::Phase::kCommitted;
+  journal.cluster_id = 9;
+  for (uint64_t i = 1; i <= 3; ++i) {
+    Stop(i);
+    host(i).restored = "new";
+  }
+  request_.to = "";
+  seen_.known.changed = request_.now + std::chrono::minutes(15);
+  EXPECT_THAT(Treatments(), ElementsAre(kStart, kStart, kStart));
+  EXPECT_EQ(plan_.journal.cluster_id, 9u);
+
+  journal.phase = Journal::Phase::kDone;
+  Wipe(2);
+  Wipe(3);
+  EXPECT_THAT(Treatments(), ElementsAre(kRestore, kRestore, kRestore));
+  EXPECT_THAT(plan_.warnings, ElementsAre(HasSubstr("since the last rollback")));
 }
 
 TEST(Runbook, ANameCannotBecomeACommand) {

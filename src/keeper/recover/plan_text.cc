@@ -88,7 +88,7 @@ std::string PlanText(const Plan& plan, const std::string& cluster) {
                     text::TimeText(journal.seen),
                     may_find_newer ? ", or a surviving member's data if it is newer" : ""));
     lines.push_back(fmt::format("Lost: {}{}.", journal.lost,
-                                may_find_newer ? "; what a survivor has is kept" : ""));
+                                may_find_newer ? "; what a survivor's db has is kept" : ""));
   }
   for (const std::string& what : journal.set_aside) lines.push_back(fmt::format("Lost: {}.", what));
   lines.push_back(fmt::format("Old data is kept in {}{} inside each data directory.",

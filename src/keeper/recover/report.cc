@@ -82,9 +82,11 @@ std::string ReportText(const Report& report, const std::string& recover_command)
     }
   }
   if (const auto rpo = report.Rpo()) {
-    out += fmt::format("Restored revision {} of {}. Lost: {}.\nRPO at most {}. ", journal.revision,
+    const bool dated_later = journal.seen > journal.written;
+    out += fmt::format("Restored revision {} of {}. Lost: {}.\nRPO {}. ", journal.revision,
                        text::Escape(journal.source), text::Escape(LossText(journal)),
-                       text::SpanText(*rpo));
+                       dated_later ? "unknown, since this machine's clock is behind the keeper's"
+                                   : "at most " + text::SpanText(*rpo));
   } else if (!journal.set_aside.empty()) {
     out += fmt::format("Lost: {}.\n", text::Escape(LossText(journal)));
   } else {

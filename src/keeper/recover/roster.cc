@@ -61,20 +61,21 @@ bool IsNewerThanStores(const Journal& journal, const Observations& seen) {
     return journal.phase != Journal::Phase::kDone || journal.written > known.snapshot_time;
   }
   // While its data is in place nobody has undone it, whatever the hosts that it left behind do.
-  const bool stands = std::ranges::any_of(seen.hosts, [&](const auto& host) {
+  const auto standing = std::ranges::count_if(seen.hosts, [&](const auto& host) {
     const std::optional<Response>& response = host.second.response;
     return response ? response->cluster_id == journal.cluster_id
                     : host.second.restored == journal.token;
   });
-  if (stands && journal.phase == Journal::Phase::kDone && journal.replaces == known.timeline)
+  if (standing > 0 && journal.phase == Journal::Phase::kDone && journal.replaces == known.timeline)
     return true;
   const Roster old{.cluster_id = known.cluster_id};
   const bool old_cluster_lives = std::ranges::any_of(seen.hosts, [&](const auto& host) {
     const std::optional<Response>& response = host.second.response;
     return response && response->quorum && old.Counts(known, *response);
   });
-  return journal.replaces == known.timeline && known.changed < journal.written + kJournalSlack &&
-         !old_cluster_lives;
+  const bool recent =
+      2 * standing > std::ssize(journal.seats) || known.changed < journal.written + kJournalSlack;
+  return journal.replaces == known.timeline && recent && !old_cluster_lives;
 }
 
 // The members as the cluster lists them, unless the newest snapshot has a newer list.
@@ -284,6 +285,10 @@ bool Roster::Counts(const Known& known, const Response& response) const {
   if (response.learner) return true;
   // An earlier list may be from when the first member was alone, as it is again when it is wiped.
   if (VoterIds(response.members).size() == 1 && member_ids.size() > 1) return false;
+  // A cluster that was wiped passes its old revision in time, but a keeper has seen the break.
+  const bool broke = cluster_id == known.cluster_id && !known.timelines.empty() &&
+                     known.timelines.back().Name() != known.timeline;
+  if (broke && 2 * response.keys.value_or(known.keys) < known.keys) return false;
   const auto continues = [&](const std::vector<uint64_t>& voters) {
     return !voters.empty() && !capture::IsInDoubt({.cluster_id = cluster_id,
                                                    .revision = known.revision,

@@ -280,6 +280,12 @@ std::string ReadHostScript(const std::vector<Bundle>& bundles, const std::set<st
   return fmt::format("{{\nset --{}\ngiven=$#\n{}{}}}\n", words, kFactFunction, kReadHost);
 }
 
+std::string CheckClockScript(catalog::Time now) {
+  return fmt::format("skew=$(($(date +%s) - {}))", now / std::chrono::seconds(1)) + R"sh(
+[ "${skew#-}" -le 300 ] || fail "its clock shows $(date -u +%FT%TZ), ${skew#-} s from this machine's: set the one that is wrong"
+)sh";
+}
+
 std::string ReadMemberScript(const Setup& setup) {
   return MemberPrologue(setup) + kFactFunction + kMembersFunction + kAskSystem + kReadMember;
 }

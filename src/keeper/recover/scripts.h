@@ -22,6 +22,9 @@ inline constexpr char kRunInput[] = R"sh(input=$(cat); eval "$input")sh";
 // `bundles`, and `more`.
 std::string ReadHostScript(const std::vector<Bundle>& bundles,
                            const std::set<std::string>& more = {});
+// Fails if the host's clock is more than five minutes from `now`. Journals, new certificates and
+// --to are dated by this machine, and backups by the hosts.
+std::string CheckClockScript(catalog::Time now);
 // Prints the state of the member.
 std::string ReadMemberScript(const Setup& setup);
 // Prints only whether something listens at these peer URLs.

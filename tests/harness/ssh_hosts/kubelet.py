@@ -35,7 +35,7 @@ def main():
             if not os.read(0, 1):
                 return  # the test has ended
         if kubelet := Path("/run/kubelet.active").exists():
-            wanted = pods()
+            wanted = set() if Path("/etc/kubelet.back-off").exists() else pods()
         commands = wanted | {command for unit, command in UNITS.items() if Path(f"/run/{unit}.active").exists()}
         for command, process in list(running.items()):
             if command not in commands and not Path("/run/deaf").exists():

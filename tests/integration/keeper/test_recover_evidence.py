@@ -13,7 +13,7 @@ from engram_testing import free_port, wait_for
 from harness.db_file import without_checksums
 from harness.programs import release_program
 from harness.ssh_hosts import HERE, KEEPER, MANIFESTS, PKI, Host, Plane, pod
-from rig import UNPROVEN, UNREACHABLE, UNSAFE, USAGE
+from rig import DAMAGED, UNPROVEN, UNREACHABLE, UNSAFE, USAGE
 from test_recover import applied, check_whole, damage, hold, treatments
 
 SETTINGS = "/etc/engram/engram.env"
@@ -49,6 +49,44 @@ def test_a_damaged_survivor_is_not_restored_over_the_backup(new_plane: NewPlane,
     done = plane.run("--yes", "--to", "latest")
     assert done.returncode == 0 and f"m1: its data is not used: {why}" in done.stdout and "only the unused data of m1" in done.stdout
     check_whole(plane.members, ["/backed-up"])
+
+
+def test_a_survivor_behind_a_damaged_backup_is_restored_on_request(new_plane: NewPlane) -> None:
+    plane = backed_up(new_plane().create(names=("m1",)))
+    (host,) = plane.members
+    plane.put("/kept")
+    hold(host)
+    host.sh(f"cp {host.data_dir}/member/snap/db /root; mv {MANIFESTS}.stopped/etcd.yaml {MANIFESTS}")
+    plane.put("/lost")
+    plane.back_up()
+    hold(host)
+    host.sh(f"cd {host.data_dir}/member; rm -r wal snap/*; cp /root/db snap")
+    newest = max(plane.folder.glob("store/**/fulls/*.age"), key=lambda path: path.name)
+    newest.write_bytes(newest.read_bytes()[:-30] + bytes(30))
+    assert "--to latest restores the survivor's data" in plane.refusal(DAMAGED)
+    assert "revisions 4 to 4" in plane.recover("--to", "latest")["lost"]
+    check_whole(plane.members, ["/backed-up", "/kept"])
+
+
+@pytest.mark.slow
+def test_a_majority_that_is_down_on_intact_files_is_started(new_plane: NewPlane) -> None:
+    plane = backed_up(new_plane().create())
+    plane.put("/in-the-wal")
+    for host in plane.members:
+        host.stop()
+        host.write("/etc/kubelet.back-off", "")
+    plane.members[2].wipe()
+    for host in plane.members:
+        host.start()
+    assert treatments(plane.recover()) == ["start", "start", "replace"]
+    check_whole(plane.members, ["/backed-up", "/in-the-wal"])
+
+
+def test_a_host_with_another_time_gets_one_line(new_plane: NewPlane) -> None:
+    plane = backed_up(new_plane().create(names=("m1",)))
+    for shift in ("+2", "-2"):
+        plane.members[0].sh(f"""echo 'exec /usr/bin/date -d "{shift} hours" "$@"' >/opt/bin/date; chmod +x /opt/bin/date""")
+        assert "its clock shows" in plane.refusal(UNREACHABLE, "--to", 2)
 
 
 def test_a_survivor_can_be_kept_under_an_alarm(new_plane: NewPlane) -> None:
