@@ -49,6 +49,7 @@ class Site:
                   -e 's|^ETCD_INITIAL_CLUSTER=.*|ETCD_INITIAL_CLUSTER={cluster}|' -e 's/^# ETCD_\\(.*\\)/ETCD_\\1\\nETCD_PEER_\\1/' engram.env
                 systemctl enable --now --no-block engram""")
         self.put("/first")
+        self.check_members()
 
     def start_keepers(self, flags: str) -> None:
         first, *others = self.members
