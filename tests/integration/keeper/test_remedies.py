@@ -317,7 +317,7 @@ def test_members_lost_their_data(tmp_path, cleanup, names, risk):
     keeper.configure(endpoints=[host.client_url for host in plane.members], stores=[{"name": "store", "type": "file", "path": f"{plane.folder}/store"}],
                      segment=0, cluster_more=f"tls: {{ca_file: {pki}/ca.crt, cert_file: {pki}/server.crt, key_file: {pki}/server.key}}")
     (_, command), = printed(keeper.ok("status").out, risk)
-    keyboard, terminal = (cleanup.enter_context(open(fd, "r+b", buffering=0)) for fd in pty.openpty())
+    keyboard, terminal = (cleanup.enter_context(os.fdopen(fd, "r+b", buffering=0)) for fd in pty.openpty())
     keyboard.write(b"yes\n")
     subprocess.run(command, shell=True, stdin=terminal, env={"PATH": f"{plane.folder}/bin:/usr/bin", "TMPDIR": tmp_path}, check=True, timeout=400)
     assert not printed(keeper.ok("status").out, risk) and first.ctl("get", "/kept")["kvs"]
