@@ -93,11 +93,8 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
         fmt::format("the survivors are not compared with the backups: {}", base::Message(built)));
   }
   const std::string copy = path + ".copy";
-  std::string unused;
-  bool taken = false, behind = false;
-  // Less than the plan has promised is restored only on request.
-  const int64_t promised = staged->revision;
-  if (absl::IsDataLoss(built) && !plan.journal.to.empty()) staged->revision = 0;
+  std::string unused, behind;
+  bool taken = false;
   for (const Member& member : plan.members) {
     if (!member.may_be_newest) continue;
     const std::string& name = member.seat.name;
@@ -118,25 +115,23 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
       continue;
     }
     progress(fmt::format("{}: its data has revision {}", name, *revision));
-    behind = *revision < promised;
-    if (!newest) continue;
+    if (!newest) {
+      behind +=
+          fmt::format("; the db of {} has revision {}, and --to does not use it", name, *revision);
+      continue;
+    }
     RETURN_IF_ERROR(fleet.files().Rename(copy, path));
     taken = true;
     staged->revision = *revision;
     staged->source = "member " + name;
     staged->lost = "what was written after the last write in this member's db, if anything";
   }
-  if (taken && staged->revision < promised) {
-    staged->lost = fmt::format("revisions {} to {}, whose backups are damaged, and any later ones",
-                               staged->revision + 1, promised);
-    staged->seen = {};  // a db does not say when it was written
-  }
   staged->lost += unused;
   RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy));
-  if (!taken && behind && absl::IsDataLoss(built))
-    return absl::DataLossError(
-        fmt::format("{}; --to latest restores the survivor's data instead", base::Message(built)));
-  return taken ? absl::OkStatus() : built;
+  if (taken) return absl::OkStatus();
+  return absl::IsDataLoss(built) && !behind.empty()
+             ? absl::DataLossError(std::string(base::Message(built)) + behind)
+             : built;
 }
 
 // A WAL segment is mostly zeros, which are cut off here and added again on the host.

@@ -51,21 +51,22 @@ def test_a_damaged_survivor_is_not_restored_over_the_backup(new_plane: NewPlane,
     check_whole(plane.members, ["/backed-up"])
 
 
-def test_a_survivor_behind_a_damaged_backup_is_restored_on_request(new_plane: NewPlane) -> None:
+def test_a_survivor_behind_a_damaged_backup_is_named_and_never_preferred_to_an_intact_one(new_plane: NewPlane) -> None:
     plane = backed_up(new_plane().create(names=("m1",)))
     (host,) = plane.members
     plane.put("/kept")
     hold(host)
     host.sh(f"cp {host.data_dir}/member/snap/db /root; mv {MANIFESTS}.stopped/etcd.yaml {MANIFESTS}")
-    plane.put("/lost")
-    plane.back_up()
+    for key in ("/intact", "/lost"):
+        plane.put(key)
+        plane.back_up()
     hold(host)
     host.sh(f"cd {host.data_dir}/member; rm -r wal snap/*; cp /root/db snap")
     newest = max(plane.folder.glob("store/**/fulls/*.age"), key=lambda path: path.name)
     newest.write_bytes(newest.read_bytes()[:-30] + bytes(30))
-    assert "--to latest restores the survivor's data" in plane.refusal(DAMAGED)
-    assert "revisions 4 to 4" in plane.recover("--to", "latest")["lost"]
-    check_whole(plane.members, ["/backed-up", "/kept"])
+    assert "the db of m1 has revision 3" in plane.refusal(DAMAGED, "--to", "latest")
+    plane.recover("--to", 4)
+    check_whole(plane.members, ["/backed-up", "/kept", "/intact"])
 
 
 @pytest.mark.slow
