@@ -85,9 +85,9 @@ class Proxy:
                     self.stalled.set()
                     self.over.wait()
                     return
-                sink.sendall(data)
                 if rate := self.rate:
                     self.over.wait(len(data) / rate)
+                sink.sendall(data)
         except OSError:
             pass
         finally:
