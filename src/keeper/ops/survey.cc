@@ -52,15 +52,14 @@ bool AnyoneListens(const std::vector<std::string>& endpoints, base::Duration tim
 
 bool UsesRealNetwork(const Context& context) { return context.env.backends == nullptr; }
 
-Survey AskMembers(const Context& context, base::Duration connect_timeout,
-                  const std::optional<capture::ExpectedHistory>& expected) {
+Survey AskMembers(const Context& context, const std::optional<capture::ExpectedHistory>& expected) {
   Survey survey;
   // The view asks the other voters when the endpoints are down.
   const size_t endpoints = context.cluster.endpoints.size();
   const bool has_others =
       endpoints > 0 && expected && expected->accepted.members.size() > endpoints;
   if (!has_others && UsesRealNetwork(context) &&
-      !AnyoneListens(context.cluster.endpoints, connect_timeout))
+      !AnyoneListens(context.cluster.endpoints, kSurveyTimeout))
     return survey;
   // With authentication, opening takes a quorum and the right password; PresenceAt finds the rest.
   const auto cluster = repository::OpenCluster(context.env, context.cluster);
@@ -104,7 +103,7 @@ restore::Live LiveOf(const capture::ClusterView& view) {
 
 Survey SurveyCluster(const Context& context,
                      const std::optional<capture::ExpectedHistory>& expected) {
-  Survey survey = AskMembers(context, kSurveyTimeout, expected);
+  Survey survey = AskMembers(context, expected);
   if (!UsesRealNetwork(context)) return survey;
   for (const std::string& endpoint : context.cluster.endpoints) {
     const auto answered = [&](const capture::MemberState& m) { return m.endpoint == endpoint; };
@@ -117,7 +116,9 @@ Survey SurveyCluster(const Context& context,
 }
 
 restore::Live LiveMembers(const Context& context, const capture::ExpectedHistory& expected) {
-  const Survey survey = AskMembers(context, kQuickConnectTimeout, expected);
+  if (UsesRealNetwork(context) && !AnyoneListens(context.cluster.endpoints, kQuickConnectTimeout))
+    return {};
+  const Survey survey = AskMembers(context, expected);
   if (const auto* split = std::get_if<capture::Ambiguous>(&survey.view.state))
     context.messages.Warn(split->why + "; the backups hold only one part");
   return LiveOf(survey.view);

@@ -1,4 +1,6 @@
 """Endpoints that are not one cluster, and members that are not among the endpoints."""
+import socket
+import pytest
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -80,3 +82,16 @@ def test_plan_and_apply_ask_the_members_that_are_not_among_the_endpoints(cluster
     keeper.ok("plan", "--to", str(revision - 1), "--out", str(tmp_path / "plan"))
     refused = keeper.fails(UNSAFE, "apply", "--plan", str(tmp_path / "plan"), "--name", first.name, "--data-dir", str(tmp_path / "new"))
     assert "still responds" in refused.err and f"the backups reach {revision}" in refused.err
+
+
+def test_a_restore_waits_for_no_other_member_when_its_endpoints_are_down(cluster: Any, new_keeper: Callable[..., Any]) -> None:
+    first, second = cluster.start_new(2).nodes
+    keeper = new_keeper([first], segment=0)
+    keeper.ok("backup")
+    first.kill()
+    second.kill()
+    with socket.create_server(("127.0.0.1", second.client_port)) as listener:
+        keeper.restore("latest", "restored")
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
