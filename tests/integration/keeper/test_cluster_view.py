@@ -1,10 +1,10 @@
 """Endpoints that are not one cluster, and members that are not among the endpoints."""
 import socket
-import pytest
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
 from engram_testing import wait_for
 from rig import UNPROVEN, UNSAFE
 from test_membership import put, restorable_keys
