@@ -93,13 +93,6 @@ absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, Memb
   return absl::OkStatus();
 }
 
-bool UsesTls(const client::Options& options) {
-  return !options.tls.ca_file.empty() || !options.tls.cert_file.empty() ||
-         std::ranges::any_of(options.endpoints, [](const std::string& endpoint) {
-           return endpoint.starts_with("https:") || endpoint.starts_with("unixs:");
-         });
-}
-
 // Shortens gRPC's text for a closed port. A server that rejects a client certificate only hangs up,
 // so the error has to name it.
 absl::Status ExplainFailure(const absl::Status& status, const client::TlsOptions& tls) {

@@ -170,6 +170,13 @@ bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<Membe
   return best != nullptr && !Continues(known, *best) && IsInDoubt(followed, members);
 }
 
+bool UsesTls(const client::Options& options) {
+  return !options.tls.ca_file.empty() || !options.tls.cert_file.empty() ||
+         std::ranges::any_of(options.endpoints, [](const std::string& endpoint) {
+           return endpoint.starts_with("https:") || endpoint.starts_with("unixs:");
+         });
+}
+
 std::vector<std::string> UrlsOfOtherVoters(const HistoryMark& known,
                                            const std::vector<MemberState>& members, bool tls_only) {
   std::vector<std::string> urls;

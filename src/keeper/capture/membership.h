@@ -31,6 +31,8 @@ bool NeedsStandIn(const HistoryMark& known, const std::vector<MemberState>& memb
 // who the cluster is.
 bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<MemberState>& members);
 
+bool UsesTls(const client::Options& options);
+
 // A client URL of each known voter that has not responded and is not among the endpoints.
 // `tls_only`: those without encryption are left out.
 std::vector<std::string> UrlsOfOtherVoters(const HistoryMark& known,

@@ -33,6 +33,13 @@ absl::StatusOr<restore::PlanFile> PlanOfRequest(const Context& context,
                           plan.ok() ? "it is for another cluster" : base::Message(plan.status())));
 }
 
+std::vector<std::string> PeerUrlsOf(const restore::PlanFile& plan) {
+  std::vector<std::string> urls;
+  for (const restore::MemberPlan& member : plan.members)
+    urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
+  return urls;
+}
+
 // AlreadyExists while a member responds whose cluster `is_old`, or one that cannot be identified.
 absl::Status CheckStopped(const Survey& survey, absl::FunctionRef<bool(uint64_t)> is_old) {
   for (const capture::MemberState& member : survey.answering) {
@@ -139,7 +146,8 @@ absl::StatusOr<ApplyResult> Apply(const Context& context, const ApplyRequest& re
   options.before_publishing = [&](uint64_t new_id) {
     Survey survey;
     RETURN_IF_ERROR(WaitUntilStopped(context, request.wait, [&] {
-      survey = SurveyCluster(context, agent::ExpectedMarks(backups.inventory(), std::nullopt));
+      survey = SurveyForRestore(context, agent::ExpectedMarks(backups.inventory(), std::nullopt),
+                                PeerUrlsOf(plan));
       return CheckStopped(survey, [&](uint64_t id) { return id != new_id; });
     }));
     WarnOfSilent(context, survey);

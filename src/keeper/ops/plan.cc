@@ -66,11 +66,10 @@ std::vector<cluster::Member> VotersAmong(const std::vector<catalog::Member>& lis
   return restore::VotersOf(members).value_or(std::vector<cluster::Member>());
 }
 
-recover::Observations ObservationsOf(const Context& context, const absl::StatusOr<Backups>& backups,
-                                     const Survey& survey) {
+recover::Observations ObservationsOf(const absl::StatusOr<Backups>& backups, const Survey& survey) {
   recover::Known known = backups.ok() ? KnownHistory(backups->inventory()) : recover::Known();
   TakeLiveMembers(survey.view, &known);
-  std::vector<std::string> silent = context.cluster.endpoints;
+  std::vector<std::string> silent = survey.endpoints;
   std::erase(silent, survey.refusing);
   for (const capture::MemberState& member : survey.answering) std::erase(silent, member.endpoint);
   return recover::ObserveEndpoints(std::move(known), survey.view, silent);
@@ -122,7 +121,7 @@ ClusterAlive AliveCluster(const Context& context, const Survey& survey) {
   endpoints.reserve(survey.answering.size());
   for (const capture::MemberState& member : survey.answering) endpoints.push_back(member.endpoint);
   return {.answering = endpoints.size(),
-          .endpoints = context.cluster.endpoints.size(),
+          .endpoints = survey.endpoints.size(),
           .recover_command = ReadingCommand(context, "recover"),
           .ctl_command = recover::EtcdctlCommand(endpoints, RunbookAccess(context))};
 }
@@ -288,7 +287,10 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   const capture::ExpectedHistory expected =
       backups.ok() ? agent::ExpectedMarks(backups->inventory(), std::nullopt)
                    : capture::ExpectedHistory();
-  const Survey survey = SurveyCluster(context, expected);
+  std::vector<std::string> peer_urls;
+  for (const cluster::Member& one : members)
+    peer_urls.insert(peer_urls.end(), one.peer_urls.begin(), one.peer_urls.end());
+  const Survey survey = SurveyForRestore(context, expected, peer_urls);
   WarnOfSilent(context, survey);
   if (!survey.has_quorum && !survey.refusing.empty()) return Failure(kUnsafe, RefusingText(survey));
   if (const auto* split = std::get_if<capture::Ambiguous>(&survey.view.state)) {
@@ -297,7 +299,7 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
                      split->why + "; stop the wrong members, or give --to a revision or a time");
     context.messages.Warn(split->why + "; the backups hold only one part");
   }
-  const recover::Observations seen = ObservationsOf(context, backups, survey);
+  const recover::Observations seen = ObservationsOf(backups, survey);
   if (latest) {
     ASSIGN_OR_RETURN(const auto alive, PlanWithoutRestore(context, request, backups, survey, seen));
     if (alive.has_value()) return PlanResult(*alive);

@@ -8,6 +8,7 @@
 
 #include "base/status.h"
 #include "base/urls.h"
+#include "capture/membership.h"
 #include "capture/quorum.h"
 #include "net/http_client.h"
 
@@ -52,25 +53,21 @@ bool AnyoneListens(const std::vector<std::string>& endpoints, base::Duration tim
 
 bool UsesRealNetwork(const Context& context) { return context.env.backends == nullptr; }
 
-Survey AskMembers(const Context& context, const std::optional<capture::ExpectedHistory>& expected) {
-  Survey survey;
-  // The view asks the other voters when the endpoints are down.
-  const size_t endpoints = context.cluster.endpoints.size();
-  const bool has_others =
-      endpoints > 0 && expected && expected->accepted.members.size() > endpoints;
-  if (!has_others && UsesRealNetwork(context) &&
-      !AnyoneListens(context.cluster.endpoints, kSurveyTimeout))
-    return survey;
+Survey AskMembers(const Context& context, const config::Cluster& asked,
+                  const std::optional<capture::ExpectedHistory>& expected,
+                  base::Duration connect_timeout) {
+  Survey survey{.endpoints = asked.endpoints};
+
+  if (UsesRealNetwork(context) && !AnyoneListens(asked.endpoints, connect_timeout)) return survey;
   // With authentication, opening takes a quorum and the right password; PresenceAt finds the rest.
-  const auto cluster = repository::OpenCluster(context.env, context.cluster);
+  const auto cluster = repository::OpenCluster(context.env, asked);
   if (!cluster.ok()) return survey;
   for (capture::MemberState& member : (*cluster)->Survey(kSurveyTimeout)) {
     if (!member.status.ok()) continue;
     survey.has_quorum = survey.has_quorum || member.leader != 0;
     survey.answering.push_back(std::move(member));
   }
-  if ((survey.answering.empty() && !has_others) || (!survey.has_quorum && !expected.has_value()))
-    return survey;
+  if (survey.answering.empty() || (!survey.has_quorum && !expected.has_value())) return survey;
   (*cluster)->Expect(expected.value_or(capture::ExpectedHistory()));
   survey.view = (*cluster)->View(kSurveyTimeout);
   for (const capture::MemberState& member : survey.view.members) {
@@ -85,6 +82,26 @@ Survey AskMembers(const Context& context, const std::optional<capture::ExpectedH
     survey.has_quorum = true;
   }
   return survey;
+}
+
+Survey SurveyAt(const Context& context, const config::Cluster& asked,
+                const std::optional<capture::ExpectedHistory>& expected) {
+  Survey survey = AskMembers(context, asked, expected, kSurveyTimeout);
+  if (!UsesRealNetwork(context)) return survey;
+  for (const std::string& endpoint : asked.endpoints) {
+    const auto answered = [&](const capture::MemberState& m) { return m.endpoint == endpoint; };
+    if (std::any_of(survey.answering.begin(), survey.answering.end(), answered)) continue;
+    const Presence presence = PresenceAt(endpoint);
+    if (presence == Presence::kAlive) survey.refusing = endpoint;
+    if (presence == Presence::kSilent) survey.silent.push_back(endpoint);
+  }
+  return survey;
+}
+
+bool HasMemberAt(const capture::HistoryMark& known, const std::vector<std::string>& peer_urls) {
+  return std::ranges::any_of(known.members, [&](const catalog::Member& one) {
+    return std::ranges::find_first_of(one.peer_urls, peer_urls) != one.peer_urls.end();
+  });
 }
 
 }  // namespace
@@ -103,22 +120,30 @@ restore::Live LiveOf(const capture::ClusterView& view) {
 
 Survey SurveyCluster(const Context& context,
                      const std::optional<capture::ExpectedHistory>& expected) {
-  Survey survey = AskMembers(context, expected);
-  if (!UsesRealNetwork(context)) return survey;
-  for (const std::string& endpoint : context.cluster.endpoints) {
-    const auto answered = [&](const capture::MemberState& m) { return m.endpoint == endpoint; };
-    if (std::any_of(survey.answering.begin(), survey.answering.end(), answered)) continue;
-    const Presence presence = PresenceAt(endpoint);
-    if (presence == Presence::kAlive) survey.refusing = endpoint;
-    if (presence == Presence::kSilent) survey.silent.push_back(endpoint);
+  return SurveyAt(context, context.cluster, expected);
+}
+
+Survey SurveyForRestore(const Context& context, const capture::ExpectedHistory& expected,
+                        const std::vector<std::string>& peer_urls) {
+  Survey survey = SurveyCluster(context, expected);
+  if (survey.has_quorum || context.cluster.endpoints.empty()) return survey;
+
+  config::Cluster wider = context.cluster;
+  const bool tls_only =
+      capture::UsesTls({.endpoints = wider.endpoints,
+                        .tls = {.cert_file = wider.tls.cert_file, .ca_file = wider.tls.ca_file}});
+  for (const capture::HistoryMark& known : {expected.accepted, expected.followed}) {
+    if (!peer_urls.empty() && !HasMemberAt(known, peer_urls)) continue;
+    for (std::string& url : capture::UrlsOfOtherVoters(known, survey.answering, tls_only)) {
+      if (std::ranges::count(wider.endpoints, url) == 0) wider.endpoints.push_back(std::move(url));
+    }
   }
-  return survey;
+  if (wider.endpoints == context.cluster.endpoints) return survey;
+  return SurveyAt(context, wider, expected);
 }
 
 restore::Live LiveMembers(const Context& context, const capture::ExpectedHistory& expected) {
-  if (UsesRealNetwork(context) && !AnyoneListens(context.cluster.endpoints, kQuickConnectTimeout))
-    return {};
-  const Survey survey = AskMembers(context, expected);
+  const Survey survey = AskMembers(context, context.cluster, expected, kQuickConnectTimeout);
   if (const auto* split = std::get_if<capture::Ambiguous>(&survey.view.state))
     context.messages.Warn(split->why + "; the backups hold only one part");
   return LiveOf(survey.view);

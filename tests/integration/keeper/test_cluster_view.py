@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from engram_testing import wait_for
+from engram_testing import free_port, wait_for
 from rig import UNPROVEN, UNSAFE
 from test_membership import put, restorable_keys
 
@@ -69,19 +69,35 @@ def test_plan_refuses_what_recover_refuses_and_names_what_it_assumes(new_cluster
     assert " apply " in keeper.ok("plan", "--to", "latest").out
 
 
-def test_plan_and_apply_ask_the_members_that_are_not_among_the_endpoints(cluster: Any, new_keeper: Callable[..., Any], tmp_path: Path) -> None:
-    first, second, _ = cluster.start_new(3).nodes
+@pytest.mark.parametrize("setup", ["one endpoint", "a user", "outdated endpoints", "another name"])
+def test_plan_and_apply_ask_the_members_that_are_not_among_the_endpoints(cluster: Any, new_keeper: Callable[..., Any], tmp_path: Path,
+                                                                         setup: str) -> None:
+    first, *_ = cluster.start_new(3).nodes
     keeper = new_keeper([first], segment=0)
     for key in ("/a", "/b"):
         revision = put(first, key)
         keeper.ok("backup")
+    if setup == "a user":
+        first.ok("/v3/auth/user/add", {"name": "root", "password": "secret"})
+        first.ok("/v3/auth/user/grant", {"user": "root", "role": "root"})
+        first.ok("/v3/auth/enable")
+        (tmp_path / "password").touch(0o600)
+        (tmp_path / "password").write_text("secret")
+        keeper.configure(cluster_more=f"user: {{name: root, password_file: {tmp_path}/password}}")
+    elif setup == "outdated endpoints":
+        keeper.configure(endpoints=[first.url, *(f"http://127.0.0.1:{free_port()}" for _ in range(2))])
+    elif setup == "another name":
+        keeper.configure(endpoints=[f"http://localhost:{first.client_port}"])
     first.kill()
-    cluster.leader()
-    put(second, "/c")
+    wait_for("a new leader", lambda: all(node.http("GET", "/health")[0] == 200 for node in cluster.nodes[1:]))
+    assert keeper.json("plan")["alive"]
     assert "member remove" in keeper.ok("plan").out
     keeper.ok("plan", "--to", str(revision - 1), "--out", str(tmp_path / "plan"))
     refused = keeper.fails(UNSAFE, "apply", "--plan", str(tmp_path / "plan"), "--name", first.name, "--data-dir", str(tmp_path / "new"))
     assert "still responds" in refused.err and f"the backups reach {revision}" in refused.err
+
+    keeper.ok("plan", "--members", f"copy=http://127.0.0.1:{free_port()}", "--out", str(tmp_path / "copy.plan"))
+    keeper.ok("apply", "--plan", str(tmp_path / "copy.plan"), "--name", "copy", "--data-dir", str(tmp_path / "copy"))
 
 
 def test_a_restore_waits_for_no_other_member_when_its_endpoints_are_down(cluster: Any, new_keeper: Callable[..., Any]) -> None:
