@@ -67,7 +67,10 @@ base::Duration SnapshotJob::Step() {
   }
   if (clock.Monotonic() < retry_at_) return kPollEvery;
 
+  stepping_ = true;
   const absl::StatusOr<BackupResult> taken = TakeIfThereIsRoom();
+  stepping_ = false;
+
   if (taken.ok()) {
     error_.Set(taken->member.quorum.ok() ? "" : kNoQuorumError);
   } else if (!context_.scheduler.stopping()) {
@@ -203,6 +206,9 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
   const repository::Environment& env = context_.env;
   const std::string scratch = context_.PathOf(repository::kScratchName);
   std::optional<uint64_t> source;
+  // After a restore or a lost host, the daemon archives nothing until it has its first snapshot.
+  const bool resumes_backups =
+      stepping_ && !tracker_.current()->state().last_full.has_value() && tracker_.was_backed_up();
   capture::FullOptions options{
       .scratch_dir = scratch,
       .sealed_path = base::JoinPath(scratch, kSealedName),
@@ -210,8 +216,9 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
       .bytes_per_second = context_.cluster.snapshot_bandwidth,
       .open_max = std::min(capture::kOpenMax, context_.cluster.policy.full_every / 2),
       .urgent =
-          [this] {
-            return (urgent_ > 0 && !context_.cluster.snapshot_bandwidth.has_value()) ||
+          [&] {
+            const bool awaited = urgent_ > 0 || resumes_backups;
+            return (awaited && !context_.cluster.snapshot_bandwidth.has_value()) ||
                    throttle_.short_of_space();
           },
       .on_progress = progress,
@@ -219,7 +226,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
           [&](const capture::MemberState& member) {
             if (context_.scheduler.stopping()) return absl::CancelledError("stopped");
             source = member.member_id;
-            return throttle_.AtPiece(member.endpoint);
+            return resumes_backups ? absl::OkStatus() : throttle_.AtPiece(member.endpoint);
           }};
   if (previous.has_value()) {
     // The rows of this keeper's own last snapshot are the witness, so another member must follow.

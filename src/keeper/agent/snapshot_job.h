@@ -85,6 +85,7 @@ class SnapshotJob {
   base::Mutex taking_mutex_;  // held while one is taken; before the tracker's
   SourceThrottle throttle_;
   AlarmRelay relay_;
+  bool stepping_ = false;          // under taking_mutex_: Step() is taking one
   std::optional<NoRoom> no_room_;  // under taking_mutex_
   mutable base::Mutex mutex_;
   std::set<std::string> encryptions_ ABSL_GUARDED_BY(mutex_);

@@ -197,6 +197,8 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
     const base::MutexLock lock(mutex_);
     expected_ = std::move(real);
   }
+  was_backed_up_ =
+      std::ranges::count(stored.objects, catalog::Kind::kFull, &catalog::Object::kind) > 0;
   if (timeline == nullptr) return;
   timeline->Outlive(catalog::OutlivedBy(stored, timeline->id()), /*recorded=*/true);
   timeline->OnStoredMarks(MarksOfSnapshots(stored, timeline->id()));

@@ -32,6 +32,8 @@ class TimelineTracker {
   // Requires current().
   capture::Cluster& cluster() const { return *cluster_; }
 
+  // Whether the stores held a snapshot, of any timeline, when they were last read.
+  bool was_backed_up() const { return was_backed_up_; }
   // For capture::Cluster::Expect; empty until the stores or the state file were read.
   capture::ExpectedHistory expected() const;
 
@@ -70,6 +72,7 @@ class TimelineTracker {
   TimelineWriters& writers_;
   std::unique_ptr<capture::Cluster> cluster_;  // constant once there is a current timeline
   std::atomic<bool> superseded_ = false;       // the stores have a later timeline
+  std::atomic<bool> was_backed_up_ = false;
   // HasReturned() of the current timeline: its cluster is backed up even beside the recovered one.
   std::atomic<bool> returned_ = false;
 

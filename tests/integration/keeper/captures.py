@@ -1,6 +1,7 @@
 """Fulls alone, holes, leases, the bumped revision, suspicion."""
 import contextlib
 import http.server
+import shutil
 import threading
 import time
 
@@ -313,6 +314,20 @@ def a_full_pauses_while_its_member_suffers(kind):
             return full["strain"]
     finally:
         metrics.close()
+
+
+@scenario(kinds=("engram",))
+def the_first_full_after_a_restore_or_a_lost_host_does_not_pause(kind):
+    for lost in ("the data", "the keeper's host"):
+        with contextlib.closing(FakeMetrics()) as metrics, rig(kind, segment=0) as r:
+            r.keeper.ok("backup")
+            if lost == "the data":
+                r.replace(r.keeper.restore("latest", "restored")[0])
+            else:
+                shutil.rmtree(r.keeper.state_dir)
+            begin_slow_full(r, metrics)
+            wait_for("the full", lambda r=r: "snapshot taken" in r.keeper.log())
+            assert r.keeper.metric("source_pauses_total") == 0, lost
 
 
 def incoming(r):
