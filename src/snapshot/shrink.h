@@ -13,6 +13,9 @@
 
 namespace snapshot {
 
+// The largest restored db that leaves room for writes until its first compaction.
+constexpr uint64_t SizeWithRoom(uint64_t quota_bytes) { return quota_bytes / 4 * 3; }
+
 // Does nothing unless the db is larger than `bytes_max`. Needs room for a copy of its live data.
 absl::Status ShrinkTo(base::Files& files, base::Clock& clock, const std::string& path,
                       uint64_t bytes_max);

@@ -7,7 +7,6 @@
 #include <set>
 #include <utility>
 
-#include "base/check.h"
 #include "base/status.h"
 #include "recover/equip.h"
 
@@ -536,76 +535,6 @@ std::vector<Member> MembersAsFound(const Observations& seen, const Roster& roste
     members.push_back(std::move(member));
   }
   return members;
-}
-
-std::vector<Step> StepsOf(const Plan& plan) {
-  using enum Treatment;
-  using Kind = Step::Kind;
-  const Action action = plan.journal.action;
-  std::vector<Step> steps;
-  if (action == Action::kNothing) return steps;
-  const auto add_if = [&](Kind kind, auto applies) {
-    Step step{.kind = kind};
-    for (size_t i = 0; i < plan.members.size(); ++i) {
-      if (applies(plan.members[i])) step.members.push_back(i);
-    }
-    if (!step.members.empty()) steps.push_back(std::move(step));
-  };
-  const auto add = [&](Kind kind, std::initializer_list<Treatment> whom) {
-    add_if(kind, [&](const Member& one) { return std::ranges::count(whom, one.treatment) > 0; });
-  };
-  const auto count = [&](Treatment treatment) {
-    return static_cast<size_t>(std::ranges::count(plan.members, treatment, &Member::treatment));
-  };
-  CHECK(count(kRestore) == 0 || count(kRestore) == plan.members.size());
-
-  // A rollback prepares while the cluster serves. A restore needs the stopped members' last writes.
-  if (action == Action::kRollBack) add(Kind::kRestore, {kRestore});
-  // No API server may use a member before its data is known to be the cluster's.
-  add_if(Kind::kStop, [](const Member& one) {
-    return one.unproven || one.treatment == kRestore || one.treatment == kSwap ||
-           one.treatment == kReplace;
-  });
-  add_if(Kind::kPutBackFiles, [](const Member& one) { return !one.install.empty(); });
-  if (action != Action::kRollBack) add(Kind::kRestore, {kRestore});
-  add(Kind::kSwap, {kRestore, kSwap});
-  add(Kind::kStart, {kRestore, kSwap, kStart});
-  if (count(kRestore) + count(kSwap) + count(kStart) > 0) {
-    add(Kind::kAwait, {kRestore, kSwap, kStart, kKeep});
-  }
-  add(Kind::kRemove, {kReplace});
-  if (count(kReplace) == 0 && count(kRestore) == 0 && !plan.journal.retired.empty()) {
-    steps.push_back({.kind = Kind::kRemove});
-  }
-  // A cluster takes one learner at a time.
-  for (const Treatment treatment : {kPromote, kReplace}) {
-    for (size_t i = 0; i < plan.members.size(); ++i) {
-      if (plan.members[i].treatment == treatment) steps.push_back({Kind::kJoin, {i}});
-    }
-  }
-
-  // An attempt that was cut off may have left a healthy member's neighbours stopped.
-  const auto restarts = [&](const Member& one) {
-    const auto held = [&](const std::string& path) { return one.files.contains(HeldPath(path)); };
-    return one.treatment != kKeep || std::ranges::any_of(one.setup.Manifests(), held) ||
-           (plan.resumed && one.setup.keeper == Service::kUnit);
-  };
-  add_if(Kind::kStartApiServers, [&](const Member& one) {
-    return restarts(one) && !one.setup.member.other_manifests.empty();
-  });
-  // A running keeper has to read its new endpoints, which an earlier attempt may have written.
-  add_if(Kind::kStartKeepers, [&](const Member& one) {
-    const bool reconfigured =
-        std::ranges::count(one.install, one.setup.keeper_config, &Put::path) > 0 ||
-        (plan.resumed && !plan.journal.retired.empty());
-    return (restarts(one) || reconfigured) && one.setup.keeper != Service::kUnknown;
-  });
-  add_if(Kind::kAdoptNodes, [&](const Member& one) {
-    return !one.node.empty() && (!one.seat.former_names.empty() ||
-                                 (!one.seat.former_addresses.empty() && one.treatment != kKeep) ||
-                                 !plan.journal.retired.empty());
-  });
-  return steps;
 }
 
 }  // namespace recover

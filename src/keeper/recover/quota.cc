@@ -23,7 +23,8 @@ uint64_t SmallestQuota(const Plan& plan) {
 
 absl::StatusOr<uint64_t> ShrunkSize(const Fleet& fleet, uint64_t quota, const std::string& path) {
   const uint64_t likely = quota == UINT64_MAX ? kDefaultQuotaBytes : quota;
-  RETURN_IF_ERROR(snapshot::ShrinkTo(fleet.files(), fleet.clock(), path, likely / 4 * 3));
+  RETURN_IF_ERROR(
+      snapshot::ShrinkTo(fleet.files(), fleet.clock(), path, snapshot::SizeWithRoom(likely)));
   return snapshot::SizeOfDb(fleet.files(), fleet.clock(), path);
 }
 
@@ -43,7 +44,7 @@ absl::Status CheckQuota(const Fleet& fleet, const StoreReader& stores, uint64_t 
   const std::string path = base::JoinPath(fleet.options().scratch_dir, "trial");
   uint64_t largest = 0;
   // Stage() judges and reports a source that is damaged.
-  if (stored_bytes >= quota / 4 * 3 && stores.build(path).ok()) {
+  if (stored_bytes >= snapshot::SizeWithRoom(quota) && stores.build(path).ok()) {
     ASSIGN_OR_RETURN(largest, ShrunkSize(fleet, quota, path));
   }
   for (const Member& member : plan->members) {

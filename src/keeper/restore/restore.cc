@@ -32,7 +32,7 @@ size_t MemberCount(const std::string& initial_cluster) {
 // A replay keeps history that the members had compacted. Where their quota is unknown, only the
 // snapshot's own size is known to fit.
 uint64_t SizeThatFits(const catalog::Object& snapshot) {
-  if (snapshot.quota_bytes > 0) return snapshot.quota_bytes / 4 * 3;
+  if (snapshot.quota_bytes > 0) return snapshot::SizeWithRoom(snapshot.quota_bytes);
   return snapshot.plain_bytes + std::max(snapshot.plain_bytes / 16, kGrowthIgnoredBytes);
 }
 
