@@ -49,11 +49,16 @@ size_t PeersThatAre(const HashRound& round, PeerAgreement agreement) {
       round.peers, [&](const PeerHash& peer) { return Compare(round, peer) == agreement; }));
 }
 
-// Whether members differ, and no peer that responds can complete a majority.
+// Whether members differ, and no peer that responds can complete a majority. One that needs a
+// snapshot cannot: an unchecked leader sends none, and a copy has no vote.
 bool IsTie(const HashRound& round) {
+  const auto may_decide = [&](const PeerHash& peer) {
+    const bool catches_up =
+        Compare(round, peer) == PeerAgreement::kBehind && !peer.stalled && !peer.awaits_db;
+    return catches_up || peer.differs_earlier;
+  };
   return CorruptMembers(round) == std::vector{kUnidentifiedMember} &&
-         PeersThatAre(round, PeerAgreement::kBehind) == 0 &&
-         std::ranges::none_of(round.peers, &PeerHash::differs_earlier);
+         std::ranges::none_of(round.peers, may_decide);
 }
 
 // A line for each peer that differs or could not be compared.

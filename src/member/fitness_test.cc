@@ -124,25 +124,6 @@ TEST_F(FitnessTest, AnUnverifiedLeaderSendsNoDb) {
   EXPECT_TRUE(behind.member->trust().standing().settled());
 }
 
-TEST_F(FitnessTest, ADisputedLeaderSendsItsDbOnlyIfTheQuorumNeedsTheReceiver) {
-  Start();
-  MakeLeader(*nodes_[0]);
-  Node& leader = *nodes_[0];
-  Node& opponent = *nodes_[1];
-  Node& behind = *nodes_[2];
-  behind.Kill(nullptr);
-  PutMany(leader, 100);
-  leader.member->trust().SetDisputedBy({opponent.member->id()});
-  ASSERT_OK(behind.Start());
-  RunFor(10);
-  PutMany(leader, 100);
-  EXPECT_EQ(network_.snapshots_begun, 0U);
-
-  opponent.Kill(nullptr);
-  Put(leader, "needs the third");
-  EXPECT_EQ(network_.snapshots_sent, 1U);
-}
-
 TEST_F(FitnessTest, ACopyIsMarkedOffTheRaftLoopAndBeforeAnyPowerCutCanLeaveIt) {
   for (auto& node : nodes_) node->options.confirms_db_copies = true;
   Start();

@@ -174,7 +174,6 @@ void RaftLoop::OnConfChangeApplied(const AppliedConfChange& applied) {
 }
 
 void RaftLoop::Tick() {
-  NoteCommitProgress(Now());
   const MemberOptions& options = parts_.options;
   for (base::Duration now = Now(); !failed() && next_tick_ <= now; now = Now()) {
     AssessFitness(now);
@@ -344,37 +343,18 @@ void RaftLoop::StepOwn(raft::Message response) {
   if (!stepped.ok() && !absl::IsNotFound(stepped)) parts_.on_fatal(stepped);
 }
 
-void RaftLoop::NoteCommitProgress(base::Duration now) {
-  const raft::Index commit = node_->commit_index();
-  const bool waits = node_->role() == raft::Role::kLeader && commit < node_->last_index();
-  if (std::exchange(commit_seen_, commit) != commit || !waits) commit_waits_since_ = now;
-}
-
-// A disputed db may be wrong, and would replace one that may be right. Only a cluster that commits
-// nothing without the receiver is worse off without it.
-std::optional<std::string_view> RaftLoop::ReasonToWithholdDb() const {
-  if (const Fitness fitness = parts_.status.fitness; !MaySendDb(fitness))
-    return FitnessText(fitness);
-  if (parts_.trust.disputed() &&
-      Now() - commit_waits_since_ < 2 * parts_.options.election_timeout())
-    return "its data is disputed; see 'engramctl cluster status'";
-  return std::nullopt;
-}
-
 void RaftLoop::Send(std::vector<raft::Message> messages) {
   const Fitness fitness = parts_.status.fitness;
   for (auto it = messages.begin(); it != messages.end();) {
     if (it->type == raft::MessageType::kHeartbeatResp)
       it->reject_hint = static_cast<uint64_t>(fitness);
-    const auto withheld =
-        it->type == raft::MessageType::kSnap ? ReasonToWithholdDb() : std::nullopt;
-    if (!withheld.has_value()) {
+    if (it->type != raft::MessageType::kSnap || MaySendDb(fitness)) {
       ++it;
       continue;
     }
     if (!parts_.trust.IsAwaitedBy(it->to)) {
       LOG_WARN("not sending this member's db to a follower that needs a snapshot",
-               {"remote-peer-id", base::IdToHex(it->to)}, {"reason", *withheld});
+               {"remote-peer-id", base::IdToHex(it->to)}, {"reason", FitnessText(fitness)});
     }
     parts_.trust.OnSnapshotWithheld(it->to);
     // Raft tries again after the next heartbeat.

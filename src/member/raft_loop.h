@@ -99,8 +99,6 @@ class RaftLoop {
   void AdaptToWal(base::Duration now);
   void StepNode(raft::Message message);
   void ProcessReady();
-  void NoteCommitProgress(base::Duration now);
-  std::optional<std::string_view> ReasonToWithholdDb() const;
   void Send(std::vector<raft::Message> messages);
   void Dispatch(raft::Ready ready);
   void SaveSnapshot(const raft::SnapshotPtr& snapshot, const raft::HardState& state);
@@ -133,8 +131,6 @@ class RaftLoop {
   raft::Term last_led_term_ = node_->term();  // the last one with a known leader, or the start's
   // Raft's configuration was last set by a snapshot at this index, which covers earlier changes.
   raft::Index restored_index_ = 0;
-  raft::Index commit_seen_ = 0;
-  base::Duration commit_waits_since_{};  // as leader; noted at each tick
   size_t unapplied_conf_changes_ = 0;
   // The leader's request to take over, while raft may not campaign because of those changes.
   std::optional<raft::Message> deferred_take_over_;

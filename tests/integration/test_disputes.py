@@ -1,10 +1,11 @@
 """Autopilot's hash checks stop only a member that a majority contradicts, and raise no alarm."""
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
-from engram_testing import b64, wait_for
+from engram_testing import BIN, b64, wait_for
 from harness.cluster import Cluster, Node
 from harness.db_file import replace_unnoticed
 from harness.programs import server_program
@@ -100,9 +101,20 @@ def test_a_member_starts_beside_one_peer_that_differs(cluster: Cluster) -> None:
     right.put("goes", "on")
 
 
+def start_together(nodes: list[Node]) -> None:
+    for node in nodes:
+        node.start(wait=False)
+    for node in nodes:
+        node.await_ready()
+
+
 def start_dispute(cluster: Cluster) -> tuple[Node, Node, Node]:
-    """Returns the leader, which is wrong, the right member, and a stopped one that needs a raft snapshot."""
     fill(cluster.start_new(3, args=[*CHECKS, "--snapshot-count=20", "--snapshot-catchup-entries=5"]))
+    return cause_dispute(cluster)
+
+
+def cause_dispute(cluster: Cluster) -> tuple[Node, Node, Node]:
+    """Returns the leader, which is wrong, the right member, and a stopped one that needs a raft snapshot."""
     wrong, (right, absent) = cluster.leader(), cluster.followers()
     absent.stop()
     change_while_it_runs(wrong)
@@ -115,17 +127,9 @@ def start_dispute(cluster: Cluster) -> tuple[Node, Node, Node]:
 
 
 @pytest.mark.slow
-def test_a_disputed_db_is_sent_only_for_a_quorum_and_its_copy_gets_no_vote(cluster: Cluster) -> None:
-    wrong, right, third = start_dispute(cluster)
-    third.start(wait=False)
-    wait_for("the leader's refusal", lambda: wrong.says("its data is disputed"))
-    wrong.put("goes", "on")
-    assert b"precious-X" not in third.db.read_bytes()
-
-    right.pause()
-    wait_for("a quorum with the third", lambda: wrong.try_put("goes", "on"))
-    right.resume()
-    assert third.await_ready().get("k3")["kvs"][0]["value"] == b64("precious-X")
+def test_a_copy_of_a_disputed_db_gets_no_vote_by_a_restart(cluster: Cluster) -> None:
+    _, right, third = start_dispute(cluster)
+    assert third.start().get("k3")["kvs"][0]["value"] == b64("precious-X")
     assert third.restart().status().get("errors") == ["engram: disputed"]
     assert right.get("k3")["kvs"][0]["value"] == b64("precious-3") and not right.says("closing etcd server")
 
@@ -148,3 +152,20 @@ def test_a_member_that_its_wal_proves_wrong_is_repaired_by_its_opponent(cluster:
     assert marker.exists()
     third.start()
     wait_for("the confirmation", lambda: not marker.exists())
+
+
+@pytest.mark.slow
+def test_disputed_members_restart_beside_one_that_needs_a_snapshot(cluster: Cluster, tmp_path: Path) -> None:
+    nodes = fill(cluster.start_new(3, args=[*CHECKS, "--snapshot-count=20", "--snapshot-catchup-entries=5"]))
+    # After a restore, no WAL tells which value is right.
+    subprocess.run([f"{BIN}/engramctl", f"--endpoints={nodes[0].url}", "snapshot", "save", tmp_path / "db"], check=True)
+    for node in nodes:
+        node.wipe()
+        subprocess.run([f"{BIN}/engramutl", "snapshot", "restore", tmp_path / "db", f"--data-dir={node.data_dir}", f"--name={node.name}",
+                        f"--initial-cluster={node.cluster}", f"--initial-advertise-peer-urls={node.peer_url}"], check=True)
+    start_together(nodes)
+    cause_dispute(cluster)
+    cluster.kill_all()
+    start_together(nodes)
+    assert {node.get("k3")["kvs"][0]["value"] for node in nodes} == {b64("precious-3"), b64("precious-X")}
+    wait_for("the dispute", lambda: all(node.status().get("errors") == ["engram: disputed"] for node in nodes))
