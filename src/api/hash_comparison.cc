@@ -177,8 +177,8 @@ StartDecision DecideAtStart(HashRound round, bool out_of_time) {
   if (current && (in_favour.size() >= majority || same == MembersOf(round)))
     return StartDecision::kServe;
   if (outweighed && MembersOf(round) - against < majority) return StartDecision::kRefuse;
-  // The source of a copy has waited for the missing members already.
-  if (current && round.local_copy_of != 0 && same >= majority && different + behind == 0)
+  // A majority that includes copies confirms nothing, but the missing members cannot outvote it.
+  if (current && same >= majority && different + behind == 0)
     return StartDecision::kServeUnverified;
   if (!out_of_time) return StartDecision::kAskAgain;
 

@@ -174,6 +174,12 @@ TEST(HashComparison, ACopyIsConfirmedByAnotherDbOrWhenThereIsNone) {
   EXPECT_EQ(DecideAtStart(copy, false), StartDecision::kServe);
 }
 
+TEST(HashComparison, TheSourceOfACopyDoesNotWaitForAMinority) {
+  HashRound source = RoundWith({kLocalHash, PeerDown()});
+  source.peers[0].standing.copy_of = source.local_id;
+  EXPECT_EQ(DecideAtStart(source, false), StartDecision::kServeUnverified);
+}
+
 TEST(HashComparison, OneUnconfirmedPeerRefusesNobody) {
   for (HashRound round : {RoundWith({OtherHash(2)}), RoundWith({OtherHash(2), PeerDown()})}) {
     round.peers[0].standing.unconfirmed = true;

@@ -16,6 +16,7 @@
 namespace api {
 namespace {
 
+constexpr base::Duration kStallCheckPeriod = std::chrono::milliseconds(250);
 // An answer up to this size is built whole.
 constexpr uint64_t kWholeBytes = 1 << 20;
 constexpr uint64_t kPieceBytes = 512 << 10;
@@ -98,21 +99,20 @@ class LongRange : public std::enable_shared_from_this<LongRange> {
 
   // A client that takes nothing keeps the pages it may still read from being reused. That does harm
   // once the db has to grow, or a defragmentation has replaced the file.
-  void WatchStall(uint64_t db_bytes) {
-    stalled_ = call_->loop().RunAfter(
-        context_.options.range_stall_max, [weak = weak_from_this(), db_bytes] {
-          // Gone with its call, whose end nobody else tells it.
-          const auto self = weak.lock();
-          if (self == nullptr) return;
-          if (self->DbBytes() == db_bytes) return self->WatchStall(db_bytes);
-          self->stalled_ = {};
-          self->call_->Finish(absl::StatusCode::kResourceExhausted,
-                              "etcdserver: the client does not read the range response");
-        });
+  void WatchStall(uint64_t db_bytes, base::Duration pause) {
+    stalled_ = call_->loop().RunAfter(pause, [weak = weak_from_this(), db_bytes] {
+      // Gone with its call, whose end nobody else tells it.
+      const auto self = weak.lock();
+      if (self == nullptr) return;
+      if (self->DbBytes() == db_bytes) return self->WatchStall(db_bytes, kStallCheckPeriod);
+      self->stalled_ = {};
+      self->call_->Finish(absl::StatusCode::kResourceExhausted,
+                          "etcdserver: the client does not read the range response");
+    });
   }
 
   void WaitForRoom() {
-    WatchStall(DbBytes());
+    WatchStall(DbBytes(), context_.options.range_stall_max);
     call_->NotifyWhenWritable(kQueuedBytes, [self = shared_from_this()] {
       self->call_->loop().Cancel(&self->stalled_);
       self->ReadPiece();

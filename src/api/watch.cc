@@ -164,11 +164,11 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     Entry& entry = *static_cast<Entry*>(watcher.user);
     entry.told_since_tick = true;
     if (!delivery.events.empty()) entry.told_revision = delivery.events.back()->mod_revision;
-    if (ShouldGather(delivery)) {
+    if (ShouldGather(watcher.id, delivery)) {
       Gather(watcher.id, delivery);
       return HasRoom();
     }
-    SendGathered();
+    if (gathered_.contains(watcher.id)) SendGathered();
     const size_t limit = context_.options.max_request_bytes + 512 * 1024;
     size_t copied_bytes = 0;
     for (const mvcc::Event* event : delivery.events) {
@@ -241,12 +241,12 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     std::string events;  // encoded
   };
 
-  bool ShouldGather(const mvcc::WatchDelivery& delivery) {
+  bool ShouldGather(int64_t id, const mvcc::WatchDelivery& delivery) {
     if (delivery.events.size() != 1) return false;
     const mvcc::Event& event = *delivery.events.front();
     if (delivery.Body(event).size() >= kShareBytes) return false;
     if (std::exchange(last_revision_, event.mod_revision) != event.mod_revision)
-      return !gathered_.empty();
+      return gathered_.contains(id);
     const base::Duration now = loop_.loop().Now();
     repeats_paid_at_ = std::clamp(repeats_paid_at_ + kRepeatCost, now, now + 2 * kRepeatBurst);
     return repeats_paid_at_ > now + kRepeatBurst;
@@ -267,7 +267,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     if (gathered_bytes_ >= kGatheredBytesMax) SendGathered();
   }
 
-  // Precedes every other response about an existing watcher.
+  // Precedes every other response about a watcher that has gathered events.
   void SendGathered() {
     if (gathered_.empty() || call_ == nullptr) return;
     loop_.loop().Cancel(&gather_timer_);

@@ -134,18 +134,19 @@ def test_many_watchers_of_a_busy_key_get_batches_though_a_large_window_hides_the
 
 @pytest.mark.slow
 def test_a_reader_that_pauses_loses_its_range_only_if_the_db_grows(new_member, cleanup):
-    quiet, growing = new_member(), new_member()
+    quiet, growing_later, growing = new_member(), new_member(), new_member()
     calls = []
-    for node in (quiet, growing):
+    for node in (quiet, growing_later, growing):
         for i in range(10):
             node.put(f"k{i}", "v" * 1_000_000)
         node.ok("/v3/maintenance/hash")  # which commits the db
         calls.append(cleanup.enter_context(open_call(node, "KV/Range", field(1, b"k") + field(2, b"l"))))
         calls[-1].sendall(frame(0, 1, 1, b""))
 
-    def was_dropped():
-        growing.put("more", "v" * 100_000)
+    def was_dropped(node):
+        node.put("more", "v" * 100_000)
         time.sleep(1)
-        return any('"ResourceExhausted"' in line and line.endswith(" 1") for line in http_get(growing.client_port, "/metrics")[1].splitlines())
-    wait_for("the end of the later call", was_dropped, 150)
+        return any('"ResourceExhausted"' in line and line.endswith(" 1") for line in http_get(node.client_port, "/metrics")[1].splitlines())
+    wait_for("the end of the later call", lambda: was_dropped(growing), 150)
+    wait_for("a drop without another minute of growth", lambda: was_dropped(growing_later), 40)
     assert len(next(grpc_messages(calls[0]))) > 10_000_000
