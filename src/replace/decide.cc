@@ -96,7 +96,8 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   if (self.data.restored) {
     return Because(Step::kGiveUp,
                    "its data was restored from a snapshot, which autopilot does not undo. Stop the "
-                   "members of the old cluster, or empty this data directory");
+                   "members of the old cluster and restore it again, or empty this data directory "
+                   "to rejoin them");
   }
   if (self.data.ran_alone) {
     return Because(Step::kGiveUp,
