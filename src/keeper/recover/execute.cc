@@ -71,6 +71,18 @@ absl::Status CheckRetiredAreGone(const Fleet& fleet, const Plan& plan) {
   return CheckGone(fleet, plan.members, gone);
 }
 
+// Stage() holds the chosen db, and one member's copy of it with a WAL.
+absl::Status CheckScratchRoom(const Fleet& fleet, uint64_t db_bytes) {
+  const std::string& folder = fleet.options().scratch_dir;
+  const uint64_t needed = 2 * db_bytes + kWalBytes;
+  ASSIGN_OR_RETURN(const uint64_t free, fleet.files().FreeBytes(folder));
+  if (free >= needed) return absl::OkStatus();
+  return base::MakeStatus(
+      absl::StatusCode::kResourceExhausted,
+      "this machine has {} free in {}, and needs {}: make room, or use --kit with another TMPDIR",
+      text::SizeText(free), base::DirName(folder), text::SizeText(needed));
+}
+
 class Executor {
  public:
   Executor(const Fleet& fleet, const Observations& seen, const StoreReader& stores,
@@ -225,6 +237,13 @@ class Executor {
         if (member.unproven && !fits) misfit = &member;
         return misfit == nullptr ? response.status() : absl::AlreadyExistsError("given up");
       });
+      if (absl::IsInvalidArgument(served) && !fleet_.options().user.empty() &&
+          plan_.journal.action != Action::kRepair) {
+        return base::MakeStatus(
+            served.code(),
+            "{}: configure the user and password that were valid at the restore point",
+            base::Message(served));
+      }
       if (!absl::IsUnavailable(served)) return served;
       // This takes the time to find out whether certificates are to blame.
       served = CompareServing(fleet_, {&member}, plan_.journal.cluster_id, 1).front().status();
@@ -443,6 +462,8 @@ absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) 
                             member.seat.name, member.setup.member.data_dir,
                             text::SizeText(member.free_bytes), text::SizeText(needed));
   }
+  if (plan.members.front().treatment == Treatment::kRestore)
+    RETURN_IF_ERROR(CheckScratchRoom(fleet, db_bytes));
   return CheckRetiredAreGone(fleet, plan);
 }
 

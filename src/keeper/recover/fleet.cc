@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "base/urls.h"
 #include "capture/cluster.h"
+#include "capture/quorum.h"
 #include "cluster/alarm_text.h"
 #include "proto/rpc.pb.h"
 #include "recover/equip.h"
@@ -28,6 +29,19 @@ constexpr int kLoginSpread = 3;    // how much longer than the quickest one a lo
 constexpr int kCompareRounds = 3;  // a compaction may come between two members' hashes
 constexpr base::Duration kAwaitEvery = std::chrono::milliseconds(700);
 constexpr size_t kHostsMax = 64;
+
+// Empty unless a handshake has failed.
+std::string HandshakeFault(const absl::Status& failure) {
+  const std::string text(base::Message(failure));
+  const size_t cause = std::min(text.find("tls: "), text.find("x509: "));
+  return cause == std::string::npos ? "" : text.substr(cause);
+}
+
+// A login takes a quorum, so one that times out says nothing against the credentials.
+std::string WhyLoginIsRefused(const absl::Status& failure) {
+  return capture::IsUnreachable(failure) ? HandshakeFault(failure)
+                                         : std::string(base::Message(failure));
+}
 
 }  // namespace
 
@@ -105,9 +119,7 @@ std::string MemberClient::WhyShutOut(const absl::Status& failure) const {
   }
   const auto again = client_->Call(client::kStatus, etcdserverpb::StatusRequest(),
                                    {.timeout = kHandshakesTime + login_});
-  const std::string text(base::Message(again.status()));
-  const size_t cause = std::min(text.find("tls: "), text.find("x509: "));
-  return cause == std::string::npos ? "" : text.substr(cause);
+  return HandshakeFault(again.status());
 }
 
 void CompareData(const std::vector<std::pair<const MemberClient*, Response*>>& serving,
@@ -221,8 +233,8 @@ absl::Status Fleet::ReadHost(const Remote& from, const Known& known, const Seat&
   auto member = Connect(from.destination(), setup, files);
   const auto response = member.ok() ? member->Query() : member.status();
   if (!response.ok()) {
-    host->shut_out = member.ok() ? member->WhyShutOut(response.status())
-                                 : std::string(base::Message(member.status()));
+    host->shut_out =
+        member.ok() ? member->WhyShutOut(response.status()) : WhyLoginIsRefused(member.status());
     return absl::OkStatus();
   }
   host->response = *response;

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/status.h"
+#include "bolt/db.h"
 #include "snapshot/inspect.h"
 #include "snapshot/records.h"
 
@@ -40,11 +41,19 @@ absl::StatusOr<Rows> ReadRows(base::Files& files, base::Clock& clock, const std:
   return out;
 }
 
-std::optional<int64_t> FindDifference(const Rows& earlier, const Rows& later) {
+absl::StatusOr<uint64_t> ReadAppliedIndex(base::Files& files, base::Clock& clock,
+                                          const std::string& path) {
+  ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(files, path, {.read_only = true}, clock));
+  ASSIGN_OR_RETURN(const auto index,
+                   snapshot::MetaNumber(*db->BeginRead(), snapshot::kConsistentIndexKey));
+  return index.value_or(0);
+}
+
+std::optional<int64_t> FindDifference(const Rows& earlier, const Rows& later, bool restored) {
   const int64_t end = earlier.bounds.revision;
   CHECK(later.bounds.revision >= end);
   for (const Rows::Row& row : later.rows) {
-    const bool kept = row.live || row.revision > earlier.bounds.compact_revision;
+    const bool kept = (row.live && !restored) || row.revision > earlier.bounds.compact_revision;
     if (row.revision <= end && kept && !HasRow(earlier, row)) return row.revision;
   }
   const int64_t compacted = later.bounds.compact_revision;

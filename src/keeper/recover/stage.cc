@@ -21,9 +21,21 @@ namespace {
 constexpr int64_t kSurvivorMargin = 1'000'000;
 constexpr size_t kCopyBlockBytes = size_t{1} << 20;
 
-// Returns its revision. Errors say why it is not used.
-absl::StatusOr<int64_t> CheckSurvivor(const Fleet& fleet, const Observations& seen,
-                                      const Plan& plan, const Seat& own, const std::string& path) {
+// Users and leases change without a revision.
+struct DbPosition {
+  int64_t revision = 0;
+  uint64_t raft_index = 0;
+  friend auto operator<=>(const DbPosition&, const DbPosition&) = default;
+};
+
+struct Survivor {
+  DbPosition position;
+  bool restored = false;  // it has none of the backed-up members' ids
+};
+
+// Errors say why it is not used.
+absl::StatusOr<Survivor> CheckSurvivor(const Fleet& fleet, const Observations& seen,
+                                       const Plan& plan, const Seat& own, const std::string& path) {
   // Before anything is written to it, which would drop its checksums.
   ASSIGN_OR_RETURN(const snapshot::CheckResult checked,
                    snapshot::Check(fleet.files(), fleet.clock(), path));
@@ -69,24 +81,43 @@ absl::StatusOr<int64_t> CheckSurvivor(const Fleet& fleet, const Observations& se
       return absl::FailedPreconditionError("it differed from the majority's");
     }
   }
-  return revision;
+  ASSIGN_OR_RETURN(const uint64_t index, ReadAppliedIndex(fleet.files(), fleet.clock(), path));
+  const auto is_backed_up = [&](const catalog::Member& one) {
+    return std::ranges::count(seen.known.members, one.id, &catalog::Member::id) > 0;
+  };
+  return Survivor{{revision, index}, std::ranges::none_of(listed, is_backed_up)};
 }
 
-absl::Status CompareWithBackup(const Fleet& fleet, const Rows& backup, const std::string& path) {
+absl::Status CompareWithBackup(const Fleet& fleet, const Rows& backup, const Survivor& survivor,
+                               const std::string& path) {
   ASSIGN_OR_RETURN(const Rows own, ReadRows(fleet.files(), fleet.clock(), path));
-  const std::optional<int64_t> revision = FindDifference(backup, own);
+  const std::optional<int64_t> revision = FindDifference(backup, own, survivor.restored);
   if (!revision.has_value()) return absl::OkStatus();
   return base::MakeStatus(absl::StatusCode::kDataLoss, "it differs from the backups at revision {}",
                           *revision);
 }
 
+// A db that cannot be copied is not passed over, since the fault may be this machine's.
+absl::Status DownloadDb(const Fleet& fleet, const Member& member, const std::string& path) {
+  const Transfer download{.output_file = path, .timeout = kCopyTimeout};
+  const absl::Status copied =
+      fleet.remote(member.destination).Run(ReadDbScript(member.setup), download).status();
+  if (!absl::IsFailedPrecondition(copied)) return base::Annotate(copied, member.seat.name);
+  return base::MakeStatus(copied.code(),
+                          "{}: its db cannot be copied ({}); to do without it, rename {} there",
+                          member.seat.name, base::Message(copied),
+                          base::JoinPath(member.setup.member.data_dir, "member"));
+}
+
 // `path` has the backups' db, unless that could not be `built`. Leaves there the newest survivor
-// that has all of it, even at the same revision: users and leases change without one.
+// that has all of it.
 absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Plan& plan,
                           const absl::Status& built, const std::string& path,
                           const Progress& progress, Staged* staged) {
   Rows backup;
+  DbPosition best{.revision = staged->revision};
   if (built.ok()) {
+    ASSIGN_OR_RETURN(best.raft_index, ReadAppliedIndex(fleet.files(), fleet.clock(), path));
     ASSIGN_OR_RETURN(backup, ReadRows(fleet.files(), fleet.clock(), path));
   } else {
     progress(
@@ -98,31 +129,33 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
   for (const Member& member : plan.members) {
     if (!member.may_be_newest) continue;
     const std::string& name = member.seat.name;
-    const Transfer download{.output_file = copy, .timeout = kCopyTimeout};
-    RETURN_IF_ERROR(base::Annotate(
-        fleet.remote(member.destination).Run(ReadDbScript(member.setup), download).status(), name));
-    absl::StatusOr<int64_t> revision = CheckSurvivor(fleet, seen, plan, member.seat, copy);
-    const bool newest = revision.ok() && *revision >= staged->revision + (taken ? 1 : 0);
+    RETURN_IF_ERROR(DownloadDb(fleet, member, copy));
+    absl::StatusOr<Survivor> survivor = CheckSurvivor(fleet, seen, plan, member.seat, copy);
+    const bool newest =
+        survivor.ok() && (taken ? survivor->position > best : survivor->position >= best);
     if (newest && built.ok()) {
-      if (absl::Status same = CompareWithBackup(fleet, backup, copy); !same.ok()) revision = same;
+      if (absl::Status same = CompareWithBackup(fleet, backup, *survivor, copy); !same.ok())
+        survivor = same;
     }
-    if (absl::IsAlreadyExists(revision.status()) || absl::IsResourceExhausted(revision.status())) {
-      return base::Annotate(revision.status(), name);
+    if (absl::IsAlreadyExists(survivor.status()) || absl::IsResourceExhausted(survivor.status())) {
+      return base::Annotate(survivor.status(), name);
     }
-    if (!revision.ok()) {
+    if (!survivor.ok()) {
       unused += fmt::format("; also what only the unused data of {} has", name);
-      progress(fmt::format("{}: its data is not used: {}", name, base::Message(revision.status())));
+      progress(fmt::format("{}: its data is not used: {}", name, base::Message(survivor.status())));
       continue;
     }
-    progress(fmt::format("{}: its data has revision {}", name, *revision));
+    const int64_t revision = survivor->position.revision;
+    progress(fmt::format("{}: its data has revision {}", name, revision));
     if (!newest) {
       behind +=
-          fmt::format("; the db of {} has revision {}, and --to does not use it", name, *revision);
+          fmt::format("; the db of {} has revision {}, and --to does not use it", name, revision);
       continue;
     }
     RETURN_IF_ERROR(fleet.files().Rename(copy, path));
     taken = true;
-    staged->revision = *revision;
+    best = survivor->position;
+    staged->revision = revision;
     staged->source = "member " + name;
     staged->lost = "what was written after the last write in this member's db, if anything";
   }

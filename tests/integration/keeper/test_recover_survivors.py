@@ -1,0 +1,118 @@
+"""Which data `recover` restores when a member has survived, and what must not keep it from restoring."""
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from engram_testing import wait_for
+from harness.ssh_hosts import KEEPER, Plane
+from rig import UNREACHABLE, UNSAFE, USAGE
+from test_recover import applied, check_whole, hold
+from test_recover_evidence import backed_up, edit
+
+
+@pytest.fixture
+def plane(tmp_path: Path) -> Iterator[Plane]:
+    with Plane(tmp_path / "plane") as made:
+        yield made
+
+
+def test_the_survivor_of_a_rollback_keeps_rows_that_the_backups_have_compacted(plane: Plane) -> None:
+    (host,) = backed_up(plane.create(names=("m1",))).members
+    deleted = host.ctl("del", "/backed-up")["header"]["revision"]
+    host.ctl("compact", str(plane.put("/mistake")), "--physical", parse=str)
+    plane.back_up()
+    plane.recover("--to", deleted - 1)
+    plane.put("/after")
+    hold(host)
+    assert plane.recover("--to", "latest")["source"] == "member m1"
+    check_whole(plane.members, ["/backed-up", "/after"])
+
+
+@pytest.mark.parametrize("newer", ["the backups", "member m1"])
+def test_at_equal_revisions_the_later_raft_index_wins(plane: Plane, newer: str) -> None:
+    (host,) = backed_up(plane.create(names=("m1",))).members
+    host.ctl("snapshot", "save", str(host.path("/root/db")), parse=str)
+    host.ctl("role", "add", "later", parse=str)
+    if newer == "the backups":
+        plane.back_up()
+    hold(host)
+    if newer == "the backups":
+        host.sh(f"cd {host.data_dir}/member; rm -r wal snap/*; head -c -32 /root/db >snap/db")
+    done = plane.run("--yes", "--to", "latest")
+    assert done.returncode == 0 and "its data has revision 2" in done.stdout and f"restoring revision 2 of {newer}" in done.stdout
+    assert host.ctl("role", "list")["roles"] == ["later"]
+
+
+def test_an_unreadable_survivor_names_the_way_out(plane: Plane) -> None:
+    (host,) = backed_up(plane.create(names=("m1",))).members
+    hold(host)
+    host.write("/root/cat", f"""#!/bin/sh
+        case $1 in {host.data_dir}/member/snap/db) echo "Input/output error" >&2; exit 1;; esac
+        exec /usr/bin/cat "$@"
+        """)
+    host.sh("install /root/cat /opt/bin")
+    assert f"rename {host.data_dir}/member there" in plane.refusal(UNREACHABLE, "--to", "latest")
+    host.sh(f"mv {host.data_dir}/member {host.data_dir}/unreadable")
+    plane.recover("--to", "latest")
+    check_whole(plane.members, ["/backed-up"])
+
+
+def test_too_little_room_on_this_machine_is_found_before_any_step(plane: Plane, tmp_path: Path) -> None:
+    (host,) = backed_up(plane.create(names=("m1",))).members
+    hold(host)
+    (tmp_path / "small").mkdir()
+    mounted = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=100m none "$TMPDIR" && exec "$@"', "sh"]
+    done = subprocess.run([*mounted, *plane.command("--yes", "--to", "latest")], env={**os.environ, "TMPDIR": str(tmp_path / "small")},
+                          capture_output=True, text=True)
+    assert done.returncode == UNSAFE and "this machine has" in done.stderr and "[1/" not in done.stdout, done
+
+
+def log_in_as_root(plane: Plane, folder: Path) -> Path:
+    """Turns auth on, and makes the keeper and `recover` log in. Returns the file from which `recover` reads the password."""
+    host, password = plane.members[0], folder / "password"
+    applied(plane, "/backed-up")
+    for command in ("user add root:old", "user grant-role root root", "auth enable"):
+        host.ctl(*command.split(), parse=str)
+    host.sh("umask 077; printf old >/root/password")
+    edit(host, f"{KEEPER}/keeper.yaml", '"policy"', '"user": {"name": "root", "password_file": "/root/password"}, "policy"')
+    plane.back_up()
+
+    password.touch(0o600)
+    password.write_text("old")
+    text = host.path(f"{KEEPER}/keeper.yaml").read_text().replace('"/etc/', f'"{host.disk}/etc/').replace("/root/password", str(password))
+    config = json.loads(text.replace("/mnt/backups", f"{plane.folder}/store"))
+    (folder / "keeper.yaml").write_text(json.dumps({**config, "state_dir": str(folder / "state")}))
+    program, verb, *_, ssh = plane.command()
+    plane.command = lambda *words: [program, verb, f"--config={folder}/keeper.yaml", ssh, *map(str, words)]
+    return password
+
+
+@pytest.mark.slow
+def test_a_survivor_is_kept_although_no_login_works_without_a_quorum(plane: Plane, tmp_path: Path) -> None:
+    survivor, lost = plane.create(names=("m1", "m2")).members
+    log_in_as_root(plane, tmp_path)
+    wait_for("a write", lambda: survivor.ctl("--user=root:old", "put", "/later", "x"))
+    lost.wipe().start()
+    planned = survivor.run("engram-keeper plan")
+    assert planned.returncode == UNSAFE and "keeps that member's data" in planned.stderr, planned
+    assert plane.recover()["source"] == "member m1"
+    assert lost.ctl("--user=root:old", "get", "--prefix", "/")["count"] == 2
+
+
+@pytest.mark.slow
+def test_a_rollback_across_a_password_change_asks_for_the_old_one(plane: Plane, tmp_path: Path) -> None:
+    (host,) = plane.create(names=("m1",)).members
+    password = log_in_as_root(plane, tmp_path)
+    for command in ("user add other:new", "user grant-role other root"):
+        host.ctl("--user=root:old", *command.split(), parse=str)
+    config = (tmp_path / "keeper.yaml").read_text()
+    (tmp_path / "keeper.yaml").write_text(config.replace('"root"', '"other"'))
+    assert "check the credentials" in plane.refusal(UNSAFE, "--to", 2)
+    password.write_text("new")
+    assert "valid at the restore point" in plane.refusal(USAGE, "--to", 2, "--timeout=15s")
+    (tmp_path / "keeper.yaml").write_text(config)
+    password.write_text("old")
+    plane.recover("--to", 2)
