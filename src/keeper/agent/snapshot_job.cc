@@ -209,6 +209,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
   // After a restore or a lost host, the daemon archives nothing until it has its first snapshot.
   const bool resumes_backups =
       stepping_ && !tracker_.current()->state().last_full.has_value() && tracker_.was_backed_up();
+  const auto is_awaited = [&] { return urgent_ > 0 || resumes_backups; };
   capture::FullOptions options{
       .scratch_dir = scratch,
       .sealed_path = base::JoinPath(scratch, kSealedName),
@@ -217,8 +218,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
       .open_max = std::min(capture::kOpenMax, context_.cluster.policy.full_every / 2),
       .urgent =
           [&] {
-            const bool awaited = urgent_ > 0 || resumes_backups;
-            return (awaited && !context_.cluster.snapshot_bandwidth.has_value()) ||
+            return (is_awaited() && !context_.cluster.snapshot_bandwidth.has_value()) ||
                    throttle_.short_of_space();
           },
       .on_progress = progress,
@@ -226,7 +226,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
           [&](const capture::MemberState& member) {
             if (context_.scheduler.stopping()) return absl::CancelledError("stopped");
             source = member.member_id;
-            return resumes_backups ? absl::OkStatus() : throttle_.AtPiece(member.endpoint);
+            return is_awaited() ? absl::OkStatus() : throttle_.AtPiece(member.endpoint);
           }};
   if (previous.has_value()) {
     // The rows of this keeper's own last snapshot are the witness, so another member must follow.
