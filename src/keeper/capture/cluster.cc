@@ -260,6 +260,15 @@ ClusterView Cluster::AskMembership(const HistoryMark& known, base::Duration roun
   return Identify(known, std::move(members));
 }
 
+HistoryMark Cluster::WithAliases(HistoryMark known) {
+  const base::MutexLock lock(mutex_);
+  for (const auto& [endpoint, id] : member_at_) {
+    const auto member = std::ranges::find(known.members, id, &catalog::Member::id);
+    if (member != known.members.end()) member->client_urls.push_back(endpoint);
+  }
+  return known;
+}
+
 ClusterView Cluster::View(base::Duration timeout) {
   const base::Duration began = network_.Monotonic();
   bool once = false;
@@ -271,7 +280,7 @@ ClusterView Cluster::View(base::Duration timeout) {
   }
   base::Duration round = once || endpoints().size() == 1 ? timeout : std::min(timeout, kFirstRound);
   while (true) {
-    ClusterView view = AskMembership(expected.accepted, round, timeout);
+    ClusterView view = AskMembership(WithAliases(expected.accepted), round, timeout);
     if (IsSuccessorInDoubt(expected, view.members))
       view = AskMembership(expected.followed, round, timeout);
     const std::vector<MemberState>& members = view.members;
@@ -292,6 +301,7 @@ ClusterView Cluster::View(base::Duration timeout) {
     quorum_missed_at_ = missed ? std::optional(network_.Monotonic()) : std::nullopt;
     passed_over_.clear();
     for (const MemberState& member : members) {
+      if (member.configured && member.status.ok()) member_at_[member.endpoint] = member.member_id;
       if (member.quorum.ok()) continue;
       passed_over_.push_back(fmt::format("{}: {}", member.endpoint, base::Message(member.quorum)));
     }

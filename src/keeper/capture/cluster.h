@@ -125,6 +125,8 @@ class Cluster {
                                   bool read);
   void RereadNamesakes(base::Duration timeout, std::vector<MemberState>* members);
   ClusterView AskMembership(const HistoryMark& known, base::Duration round, base::Duration timeout);
+  // Adds to each member's client URLs the endpoints at which it has last responded.
+  HistoryMark WithAliases(HistoryMark known);
   MemberState Ask(const std::string& endpoint, base::Duration timeout, bool read);
 
   Network& network_;
@@ -134,6 +136,7 @@ class Cluster {
   base::Mutex mutex_;
   std::string password_ ABSL_GUARDED_BY(mutex_);
   std::map<std::string, std::shared_ptr<client::Client>> clients_ ABSL_GUARDED_BY(mutex_);
+  std::map<std::string, uint64_t> member_at_ ABSL_GUARDED_BY(mutex_);  // by endpoint
   ExpectedHistory expected_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::string> passed_over_ ABSL_GUARDED_BY(mutex_);
   std::string quorum_endpoint_ ABSL_GUARDED_BY(mutex_);  // empty: the last survey found no quorum

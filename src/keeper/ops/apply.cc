@@ -41,7 +41,8 @@ std::vector<std::string> PeerUrlsOf(const restore::PlanFile& plan) {
 }
 
 // AlreadyExists while a member responds whose cluster `is_old`, or one that cannot be identified.
-absl::Status CheckStopped(const Survey& survey, absl::FunctionRef<bool(uint64_t)> is_old) {
+absl::Status CheckStopped(const Context& context, const Survey& survey,
+                          absl::FunctionRef<bool(uint64_t)> is_old) {
   for (const capture::MemberState& member : survey.answering) {
     if (!is_old(member.cluster_id)) continue;
     return base::MakeStatus(
@@ -51,7 +52,7 @@ absl::Status CheckStopped(const Survey& survey, absl::FunctionRef<bool(uint64_t)
         member.endpoint);
   }
   return survey.refusing.empty() ? absl::OkStatus()
-                                 : absl::AlreadyExistsError(RefusingText(survey));
+                                 : absl::AlreadyExistsError(RefusingText(context, survey));
 }
 
 // Repeats `check` while it returns AlreadyExists, for at most `timeout`.
@@ -126,7 +127,7 @@ absl::StatusOr<ApplyResult> Apply(const Context& context, const ApplyRequest& re
 
   RETURN_IF_ERROR(RestoreFailure(WaitUntilStopped(context, request.wait, [&] {
     const auto is_old = [&](uint64_t id) { return id == agreed.timeline.cluster_id; };
-    const absl::Status stopped = CheckStopped(SurveyCluster(context), is_old);
+    const absl::Status stopped = CheckStopped(context, SurveyCluster(context), is_old);
     const std::string& owner = request.owner.empty() ? member->owner : request.owner;
     return stopped.ok() ? PrepareDirectories(context, owner, &options) : stopped;
   })));
@@ -148,9 +149,9 @@ absl::StatusOr<ApplyResult> Apply(const Context& context, const ApplyRequest& re
     RETURN_IF_ERROR(WaitUntilStopped(context, request.wait, [&] {
       survey = SurveyForRestore(context, agent::ExpectedMarks(backups.inventory(), std::nullopt),
                                 PeerUrlsOf(plan));
-      return CheckStopped(survey, [&](uint64_t id) { return id != new_id; });
+      return CheckStopped(context, survey, [&](uint64_t id) { return id != new_id; });
     }));
-    WarnOfSilent(context, survey);
+    WarnOfPossibleMembers(context, survey);
     return CheckBump(backups.inventory(), agreed, new_id);
   };
   RecordingFetcher fetcher(context, backups);

@@ -86,7 +86,7 @@ void NoteUnseenHosts(const Context& context, const recover::Observations& seen,
       "this plan assumes that the data of {} is lost, since {}. If a member is only stopped, start "
       "it; `{} --ssh ssh` looks at the hosts",
       fmt::join(names, ", "),
-      context.cluster.endpoints.empty() ? "no endpoints are given" : "nothing responds there",
+      context.cluster.endpoints.empty() ? "no endpoints are given" : "no endpoint shows it",
       ReadingCommand(context, "plan")));
 }
 
@@ -139,13 +139,24 @@ void SaveSurvivor(const Context& context, const PlanRequest& request, const Surv
         fmt::format("{}: run `{}` first", found, ConfiguredCommand(context, "backup")));
 
   context.messages.Note(found + ": taking its snapshot");
-  const absl::StatusOr<BackupResult> saved = Backup(context, {});
-  if (!saved.ok() || !saved->restorable) {
+  config::Cluster surveyed = context.cluster;
+  surveyed.endpoints = survey.endpoints;
+  const absl::StatusOr<BackupResult> saved = Backup({.env = context.env,
+                                                     .config = context.config,
+                                                     .cluster = surveyed,
+                                                     .messages = context.messages,
+                                                     .source_flags = context.source_flags},
+                                                    {});
+  absl::Status failure = saved.status();
+  if (saved.ok() && !saved->restorable) failure = saved->outcome;
+  // A running daemon takes the snapshot, from its own endpoints.
+  if (failure.ok() && saved->taken.object.last_revision < survivor->revision)
+    failure = absl::UnavailableError("it is not among the daemon's endpoints");
+  if (!failure.ok()) {
     context.messages.Warn(
-        fmt::format("the survivor's snapshot failed: {}. Do not continue until `{}` or `etcdctl "
-                    "snapshot save` has saved it",
-                    base::Message(saved.ok() ? saved->outcome : saved.status()),
-                    ConfiguredCommand(context, "backup")));
+        fmt::format("the survivor's snapshot failed: {}. Do not continue until `etcdctl snapshot "
+                    "save` has saved it, or use `{}`",
+                    base::Message(failure), ReadingCommand(context, "recover")));
   }
   // One store may have it although another one failed.
   const absl::Status reloaded = backups->Reload();
@@ -291,8 +302,15 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   for (const cluster::Member& one : members)
     peer_urls.insert(peer_urls.end(), one.peer_urls.begin(), one.peer_urls.end());
   const Survey survey = SurveyForRestore(context, expected, peer_urls);
-  WarnOfSilent(context, survey);
-  if (!survey.has_quorum && !survey.refusing.empty()) return Failure(kUnsafe, RefusingText(survey));
+  WarnOfPossibleMembers(context, survey);
+  if (!survey.has_quorum && !survey.refusing.empty())
+    return Failure(kUnsafe, RefusingText(context, survey));
+  if (!survey.has_quorum && !survey.occupied.empty() && !request.point_given && members.empty()) {
+    return Failure(kUnsafe,
+                   fmt::format("a member may still run at {}: `{}` looks at the hosts, or add --to "
+                               "latest to restore anyway",
+                               survey.occupied.front(), ReadingCommand(context, "recover")));
+  }
   if (const auto* split = std::get_if<capture::Ambiguous>(&survey.view.state)) {
     if (latest)
       return Failure(kUnsafe,

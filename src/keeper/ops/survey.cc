@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <set>
 #include <utility>
 
 #include "base/status.h"
@@ -11,6 +12,7 @@
 #include "capture/membership.h"
 #include "capture/quorum.h"
 #include "net/http_client.h"
+#include "ops/command_target.h"
 
 namespace ops {
 namespace {
@@ -92,10 +94,27 @@ Survey SurveyAt(const Context& context, const config::Cluster& asked,
     const auto answered = [&](const capture::MemberState& m) { return m.endpoint == endpoint; };
     if (std::any_of(survey.answering.begin(), survey.answering.end(), answered)) continue;
     const Presence presence = PresenceAt(endpoint);
-    if (presence == Presence::kAlive) survey.refusing = endpoint;
+    const bool configured = std::ranges::count(context.cluster.endpoints, endpoint) > 0;
+    if (presence == Presence::kAlive && configured) survey.refusing = endpoint;
+    if (presence == Presence::kAlive && !configured) survey.occupied.push_back(endpoint);
     if (presence == Presence::kSilent) survey.silent.push_back(endpoint);
   }
   return survey;
+}
+
+std::vector<std::string> UnaskedVoters(const config::Cluster& cluster,
+                                       const capture::ExpectedHistory& expected,
+                                       const Survey& survey) {
+  const bool tls_only = capture::UsesTls(
+      {.endpoints = cluster.endpoints,
+       .tls = {.cert_file = cluster.tls.cert_file, .ca_file = cluster.tls.ca_file}});
+  std::set<std::string> urls;
+  for (const capture::HistoryMark& known : {expected.accepted, expected.followed}) {
+    for (std::string& url : capture::UrlsOfOtherVoters(known, survey.answering, tls_only))
+      urls.insert(std::move(url));
+  }
+  for (const std::string& endpoint : cluster.endpoints) urls.erase(endpoint);
+  return {urls.begin(), urls.end()};
 }
 
 bool HasMemberAt(const capture::HistoryMark& known, const std::vector<std::string>& peer_urls) {
@@ -128,18 +147,30 @@ Survey SurveyForRestore(const Context& context, const capture::ExpectedHistory& 
   Survey survey = SurveyCluster(context, expected);
   if (survey.has_quorum || context.cluster.endpoints.empty()) return survey;
 
-  config::Cluster wider = context.cluster;
-  const bool tls_only =
-      capture::UsesTls({.endpoints = wider.endpoints,
-                        .tls = {.cert_file = wider.tls.cert_file, .ca_file = wider.tls.ca_file}});
-  for (const capture::HistoryMark& known : {expected.accepted, expected.followed}) {
-    if (!peer_urls.empty() && !HasMemberAt(known, peer_urls)) continue;
-    for (std::string& url : capture::UrlsOfOtherVoters(known, survey.answering, tls_only)) {
-      if (std::ranges::count(wider.endpoints, url) == 0) wider.endpoints.push_back(std::move(url));
-    }
+  config::Cluster voters = context.cluster;
+  voters.endpoints = UnaskedVoters(context.cluster, expected, survey);
+  if (voters.endpoints.empty()) return survey;
+  const Survey others = SurveyAt(context, voters, std::nullopt);
+  std::vector<std::string> running, occupied = others.occupied;
+  for (const capture::MemberState& member : others.answering) {
+    const bool known = member.cluster_id == expected.accepted.cluster_id ||
+                       member.cluster_id == expected.followed.cluster_id;
+    (known ? running : occupied).push_back(member.endpoint);
   }
-  if (wider.endpoints == context.cluster.endpoints) return survey;
-  return SurveyAt(context, wider, expected);
+  if (!peer_urls.empty() && !HasMemberAt(expected.accepted, peer_urls) &&
+      !HasMemberAt(expected.followed, peer_urls)) {
+    survey.left_running = std::move(running);
+  } else if (!running.empty()) {
+    std::erase_if(voters.endpoints,
+                  [&](const std::string& url) { return std::ranges::count(occupied, url) > 0; });
+    voters.endpoints.insert(voters.endpoints.begin(), survey.endpoints.begin(),
+                            survey.endpoints.end());
+    survey = SurveyAt(context, voters, expected);
+  } else {
+    survey.silent.insert(survey.silent.end(), others.silent.begin(), others.silent.end());
+  }
+  survey.occupied.insert(survey.occupied.end(), occupied.begin(), occupied.end());
+  return survey;
 }
 
 restore::Live LiveMembers(const Context& context, const capture::ExpectedHistory& expected) {
@@ -149,7 +180,17 @@ restore::Live LiveMembers(const Context& context, const capture::ExpectedHistory
   return LiveOf(survey.view);
 }
 
-void WarnOfSilent(const Context& context, const Survey& survey) {
+void WarnOfPossibleMembers(const Context& context, const Survey& survey) {
+  if (!survey.left_running.empty()) {
+    context.messages.Warn(
+        fmt::format("the backed-up cluster still runs at {}, and may have newer writes: unless you "
+                    "are making a copy, back it up and stop it first (split-brain risk)",
+                    fmt::join(survey.left_running, ", ")));
+  }
+  for (const std::string& url : survey.occupied) {
+    context.messages.Warn(fmt::format(
+        "something runs at {}, where a member was: make sure that it is no old member", url));
+  }
   for (const std::string& endpoint : survey.silent) {
     context.messages.Warn(
         fmt::format("{} does not respond: it may be a new member that waits for the others, or "
@@ -158,7 +199,13 @@ void WarnOfSilent(const Context& context, const Survey& survey) {
   }
 }
 
-std::string RefusingText(const Survey& survey) {
+std::string RefusingText(const Context& context, const Survey& survey) {
+  if (context.cluster.user.has_value() && !survey.has_quorum) {
+    return fmt::format(
+        "{} is alive, but this keeper cannot log in. If the quorum is lost, nobody can: `{}` keeps "
+        "that member's data. Otherwise fix `tls` or `user` in the configuration",
+        survey.refusing, ReadingCommand(context, "recover"));
+  }
   return fmt::format(
       "{} is alive, but rejects this keeper: fix `tls` or `user` in the configuration, stop it if "
       "it is an old member, or remove it from `endpoints` if it is not a member",

@@ -69,7 +69,7 @@ def test_plan_refuses_what_recover_refuses_and_names_what_it_assumes(new_cluster
     assert " apply " in keeper.ok("plan", "--to", "latest").out
 
 
-@pytest.mark.parametrize("setup", ["one endpoint", "a user", "outdated endpoints", "another name"])
+@pytest.mark.parametrize("setup", ["one endpoint", pytest.param("a user", marks=pytest.mark.slow), "outdated endpoints", "another name"])
 def test_plan_and_apply_ask_the_members_that_are_not_among_the_endpoints(cluster: Any, new_keeper: Callable[..., Any], tmp_path: Path,
                                                                          setup: str) -> None:
     first, *_ = cluster.start_new(3).nodes
@@ -96,8 +96,47 @@ def test_plan_and_apply_ask_the_members_that_are_not_among_the_endpoints(cluster
     refused = keeper.fails(UNSAFE, "apply", "--plan", str(tmp_path / "plan"), "--name", first.name, "--data-dir", str(tmp_path / "new"))
     assert "still responds" in refused.err and f"the backups reach {revision}" in refused.err
 
-    keeper.ok("plan", "--members", f"copy=http://127.0.0.1:{free_port()}", "--out", str(tmp_path / "copy.plan"))
-    keeper.ok("apply", "--plan", str(tmp_path / "copy.plan"), "--name", "copy", "--data-dir", str(tmp_path / "copy"))
+    planned = keeper.ok("plan", "--members", f"copy=http://127.0.0.1:{free_port()}", "--out", str(tmp_path / "copy.plan"))
+    copied = keeper.ok("apply", "--plan", str(tmp_path / "copy.plan"), "--name", "copy", "--data-dir", str(tmp_path / "copy"))
+    assert "the backed-up cluster still runs" in planned.err and "the backed-up cluster still runs" in copied.err
+
+
+def test_plan_saves_a_survivor_that_is_not_among_the_endpoints(cluster: Any, new_keeper: Callable[..., Any]) -> None:
+    first, second = cluster.start_new(2).nodes
+    keeper = new_keeper([first], segment=0)
+    keeper.configure(endpoints=[f"http://localhost:{first.client_port}"])
+    keeper.ok("backup")
+    revision = put(second, "/later")
+    first.kill()
+    wait_for("the quorum to end", lambda: not second.status().get("leader"))
+    assert keeper.json("plan")["revision"] == revision
+
+
+def test_a_stranger_at_a_former_members_address_does_not_block_a_restore(new_cluster: Callable[..., Any], new_keeper: Callable[..., Any],
+                                                                         tmp_path: Path) -> None:
+    first, second = new_cluster().start_new(2).nodes
+    keeper = new_keeper([first], segment=0)
+    keeper.ok("backup")
+    first.kill()
+    second.kill()
+    stranger = new_cluster().add_node("other")
+    stranger.client_port, stranger.cluster = second.client_port, f"other={stranger.peer_url}"
+    stranger.start()
+    assert "add --to latest" in keeper.fails(UNSAFE, "plan").err
+    keeper.ok("plan", "--to", "latest", "--out", str(tmp_path / "plan"))
+    applied = keeper.ok("apply", "--plan", str(tmp_path / "plan"), "--name", first.name, "--data-dir", str(tmp_path / "new"))
+    assert f"something runs at {second.url}" in applied.err
+
+
+def test_the_daemon_outlives_a_member_that_it_knows_by_another_name(cluster: Any, new_keeper: Callable[..., Any]) -> None:
+    first, second, _ = cluster.start_new(3).nodes
+    keeper = new_keeper([first])
+    keeper.configure(endpoints=[f"http://localhost:{first.client_port}"])
+    keeper.start()
+    keeper.archived(put(first, "/a"))
+    first.kill()
+    cluster.leader()
+    keeper.archived(put(second, "/b"))
 
 
 def test_a_restore_waits_for_no_other_member_when_its_endpoints_are_down(cluster: Any, new_keeper: Callable[..., Any]) -> None:
