@@ -19,6 +19,70 @@ namespace {
 constexpr int kDaysShown = 30;
 constexpr base::Duration kDay = std::chrono::hours(24);
 
+// For a banner, so without flags, paths or ids.
+const char* TitleOf(catalog::RiskKind kind) {
+  using enum catalog::RiskKind;
+  switch (kind) {
+    case kAlarm:
+      return "The newest backups are suspect.";
+    case kMembersDisagree:
+      return "Members hold different data.";
+    case kHistoryDiverged:
+      return "The cluster's history has diverged from the backups.";
+    case kClusterSplit:
+      return "The cluster is split.";
+    case kClusterUnknown:
+      return "The state of the cluster is unknown.";
+    case kClusterSilent:
+      return "The cluster does not respond.";
+    case kQuorumLost:
+      return "The cluster has no quorum.";
+    case kNoRestorePoint:
+      return "There is no backup that can be restored.";
+    case kRestorePointOverdue:
+      return "A new restore point is overdue.";
+    case kRecordInFuture:
+      return "The newest backup is dated in the future.";
+    case kClockChanged:
+      return "The keeper's clock has changed.";
+    case kStoreUnreadable:
+      return "A store cannot be read.";
+    case kStoreLags:
+      return "A store lacks the newest restore point.";
+    case kRecipientsDiffer:
+      return "No single key decrypts the newest restore point.";
+    case kSnapshotDamaged:
+      return "The newest snapshot is damaged or missing.";
+    case kSnapshotDistrusted:
+      return "The newest snapshot may hold a wrong value.";
+    case kSnapshotWithoutQuorum:
+      return "The newest snapshot may lack writes.";
+    case kCopiesMissing:
+      return "A store lacks some backups.";
+    case kObjectsLost:
+      return "Some backups have no intact copy.";
+    case kLogFindings:
+      return "A log of the backups is damaged.";
+    case kBundleIncomplete:
+      return "A host's bundle is incomplete.";
+    case kBundleLacksKey:
+      return "No bundle has the key for some values.";
+    case kBundleExpires:
+      return "A certificate has expired or is about to.";
+    case kBundleOverdue:
+      return "A bundle is overdue.";
+    case kDrillFailed:
+      return "The last drill failed.";
+    case kDrillOverdue:
+      return "A drill is overdue.";
+    case kVerificationOverdue:
+      return "A verification is overdue.";
+    case kDaemonProblem:
+      break;
+  }
+  return "The keeper reports a problem.";
+}
+
 nlohmann::json StoresJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
                           const ops::StatusResult& status) {
   std::set<std::string> damaged, behind = status.stores.lacking;
@@ -86,7 +150,8 @@ nlohmann::json OverviewJson(const config::Cluster& cluster, const catalog::Inven
     // Of the two ways out of an alarm, the one to copy is the one that loses nothing.
     const bool restores =
         risk.kind == catalog::RiskKind::kAlarm && !status.restore_last_good.empty();
-    out["risks"].push_back({{"text", risk.Sentence()},
+    out["risks"].push_back({{"title", TitleOf(risk.kind)},
+                            {"text", risk.Sentence()},
                             {"command", restores ? status.restore_last_good : status.remedies[i]}});
   }
   for (const Day& day : RecentDays(inventory, status.now)) {
@@ -111,6 +176,7 @@ nlohmann::json UnknownOverviewJson(const std::string& check_command, const confi
     stores.push_back({{"name", store}, {"state", "unknown"}});
   }
   const nlohmann::json risk = {
+      {"title", "The backups are unknown."},
       {"text", fmt::format("the backups are unknown: {}", base::Message(why))},
       {"command", check_command}};
   return {{"now", base::Rfc3339(now)},

@@ -242,6 +242,7 @@ def test_the_dashboard_has_the_risks_and_commands_of_status(r):
     for risk in ("the last drill failed", "missing in a store", "the cluster does not respond"):
         (command,) = (command for text, command in zip(status["risks"], status["remedies"], strict=True) if risk in text)
         assert [one["command"] for one in overview["risks"] if risk in one["text"]] == [command]
+    assert {"The last drill failed.", "A store lacks some backups.", "The cluster does not respond."} <= {one["title"] for one in overview["risks"]}
     assert {store["name"]: store["state"] for store in overview["stores"]} == {"store0": "ok", "store1": "ok", "third": "behind"}
 
 

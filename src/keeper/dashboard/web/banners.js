@@ -2,10 +2,7 @@
 import {command, h, link, sentence} from './dom.js';
 import {MINUTE, isoTime, parseTime} from './format.js';
 
-const GISTS_MAX = 3;
-// A flag, the path of a file or object, or a timeline's id.
-const TECHNICAL = /\S*(--[a-z]|\/\S*\/|[0-9a-f]{16})\S*/g;
-const gist = (text) => text.split(/[:;] /)[0].replace(TECHNICAL, '').replace(/ +/g, ' ').trim();
+const TITLES_MAX = 3;
 
 const banner = (tone, title, action, ...body) =>
   h(`details.notice.banner.${tone}`, h('summary', h('span', title), h('span.action', action)), h('.stack.tight', body));
@@ -15,11 +12,11 @@ export const warningsBanner = (texts) => texts.length > 0 &&
   banner('warn', `The keeper reports ${texts.length === 1 ? 'a warning' : `${texts.length} warnings`}.`, 'Details', texts.map((text) => h('p', sentence(text))));
 
 function risksBanner(risks) {
-  const gists = [...new Set(risks.map((risk) => gist(risk.text)))];
+  const titles = [...new Set(risks.map((risk) => risk.title))];
   // Risks with the same remedy share its command.
   const byCommand = new Map();
   for (const risk of risks) byCommand.set(risk.command, [...(byCommand.get(risk.command) ?? []), risk.text]);
-  return banner('bad', [gists.slice(0, GISTS_MAX).map((text) => [sentence(text), ' ']), gists.length > GISTS_MAX && `And ${gists.length - GISTS_MAX} more.`], 'What to do',
+  return banner('bad', [titles.slice(0, TITLES_MAX).map((title) => `${title} `), titles.length > TITLES_MAX && `And ${titles.length - TITLES_MAX} more.`], 'What to do',
     [...byCommand].map(([remedy, texts]) => [texts.map((text) => h('p', sentence(text))), remedy && command(remedy)]));
 }
 
