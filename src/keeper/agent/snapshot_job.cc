@@ -226,7 +226,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
           [&](const capture::MemberState& member) {
             if (context_.scheduler.stopping()) return absl::CancelledError("stopped");
             source = member.member_id;
-            return is_awaited() ? absl::OkStatus() : throttle_.AtPiece(member.endpoint);
+            return throttle_.AtPiece(member.endpoint, is_awaited);
           }};
   if (previous.has_value()) {
     // The rows of this keeper's own last snapshot are the witness, so another member must follow.

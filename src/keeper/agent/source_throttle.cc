@@ -13,13 +13,14 @@ constexpr base::Duration kMetricsTimeout = std::chrono::seconds(2);
 
 }  // namespace
 
-absl::Status SourceThrottle::AtPiece(const std::string& endpoint) {
+absl::Status SourceThrottle::AtPiece(const std::string& endpoint,
+                                     const std::function<bool()>& urgent) {
   if (context_.cluster.pause_max == base::Duration(0)) return absl::OkStatus();
-  if (watch_ == nullptr) Begin(endpoint);
+  if (watch_ == nullptr) Begin(endpoint, urgent);
   return watch_->AtPiece();
 }
 
-void SourceThrottle::Begin(const std::string& endpoint) {
+void SourceThrottle::Begin(const std::string& endpoint, const std::function<bool()>& urgent) {
   const config::Cluster& cluster = context_.cluster;
   const auto index =
       static_cast<size_t>(std::find(cluster.endpoints.begin(), cluster.endpoints.end(), endpoint) -
@@ -35,7 +36,8 @@ void SourceThrottle::Begin(const std::string& endpoint) {
 
   endpoint_ = endpoint;
   watch_ = std::make_unique<capture::SourceWatch>(
-      context_.env.clock, capture::SourceWatchOptions{.pause_max = cluster.pause_max},
+      context_.env.clock,
+      capture::SourceWatchOptions{.pause_max = cluster.pause_max, .urgent = urgent},
       [access] { return capture::ReadVitals(access, kMetricsTimeout); },
       [this](base::Duration time) { return context_.scheduler.Sleep(time); },
       [this](bool paused, const std::string& why) { OnPause(paused, why); }, before);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <set>
@@ -21,7 +22,7 @@ class SourceThrottle {
   explicit SourceThrottle(const Context& context) : context_(context) {}
 
   // Between two pieces of a download from `endpoint`. Errors: SourceWatch::AtPiece's.
-  absl::Status AtPiece(const std::string& endpoint);
+  absl::Status AtPiece(const std::string& endpoint, const std::function<bool()>& urgent);
   bool short_of_space() const { return watch_ != nullptr && watch_->short_of_space(); }
   // The download has ended. Returns how the member fared, for the snapshot's record.
   std::string End();
@@ -29,7 +30,7 @@ class SourceThrottle {
   void Report(AgentState* out) const;
 
  private:
-  void Begin(const std::string& endpoint);
+  void Begin(const std::string& endpoint, const std::function<bool()>& urgent);
   void OnPause(bool paused, const std::string& why);
 
   const Context& context_;

@@ -158,6 +158,10 @@ absl::Status SourceWatch::AtPiece() {
       return absl::OkStatus();
     }
     last_ = *now;
+    if (options_.urgent()) {
+      if (suffers) tell_(false, "the archive waits for it");
+      return absl::OkStatus();
+    }
     // A snapshot that is open keeps old pages from being used again: to wait would make it worse.
     if (short_of_space() || paused_ >= options_.pause_max) {
       if (suffers)

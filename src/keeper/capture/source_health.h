@@ -51,6 +51,8 @@ struct SourceWatchOptions {
   base::Duration pause_max = std::chrono::minutes(5);
   // With fewer fsyncs than this between two looks there is no saying.
   double count_min = 3;
+  // While this holds, the member is watched, but nothing pauses.
+  std::function<bool()> urgent = [] { return false; };
 };
 
 class SourceWatch {

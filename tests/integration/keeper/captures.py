@@ -328,6 +328,7 @@ def the_first_full_after_a_restore_or_a_lost_host_does_not_pause(kind):
             begin_slow_full(r, metrics)
             wait_for("the full", lambda r=r: "snapshot taken" in r.keeper.log())
             assert r.keeper.metric("source_pauses_total") == 0, lost
+            assert metrics.looks > 1, "nothing watched the member's quota"
 
 
 def incoming(r):
