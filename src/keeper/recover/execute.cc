@@ -72,7 +72,12 @@ absl::Status CheckRetiredAreGone(const Fleet& fleet, const Plan& plan) {
 }
 
 // Stage() holds the chosen db, and one member's copy of it with a WAL.
-absl::Status CheckScratchRoom(const Fleet& fleet, uint64_t db_bytes) {
+absl::Status CheckScratchRoom(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) {
+  if (plan.members.front().treatment != Treatment::kRestore) return absl::OkStatus();
+  for (const Member& member : plan.members) {
+    if (plan.journal.action == Action::kRestore && member.may_be_newest)
+      db_bytes = std::max(db_bytes, member.db_bytes);
+  }
   const std::string& folder = fleet.options().scratch_dir;
   const uint64_t needed = 2 * db_bytes + kWalBytes;
   ASSIGN_OR_RETURN(const uint64_t free, fleet.files().FreeBytes(folder));
@@ -450,6 +455,7 @@ absl::Status CheckGone(const Fleet& fleet, const std::vector<Member>& members,
 }
 
 absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) {
+  RETURN_IF_ERROR(CheckScratchRoom(fleet, plan, db_bytes));
   for (const Member& member : plan.members) db_bytes = std::max(db_bytes, member.db_bytes);
   for (const Member& member : plan.members) {
     const bool gets_data =
@@ -462,8 +468,6 @@ absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) 
                             member.seat.name, member.setup.member.data_dir,
                             text::SizeText(member.free_bytes), text::SizeText(needed));
   }
-  if (plan.members.front().treatment == Treatment::kRestore)
-    RETURN_IF_ERROR(CheckScratchRoom(fleet, db_bytes));
   return CheckRetiredAreGone(fleet, plan);
 }
 

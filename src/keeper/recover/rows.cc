@@ -20,6 +20,12 @@ bool HasRow(const Rows& db, const Rows::Row& row) {
   return std::ranges::binary_search(db.rows, OrderOfRow(row), {}, OrderOfRow);
 }
 
+bool HasRowInPlaceOf(const Rows& db, const Rows::Row& row) {
+  return std::ranges::count(
+             std::ranges::equal_range(db.rows, row.revision, {}, &Rows::Row::revision), row.sub,
+             &Rows::Row::sub) > 0;
+}
+
 }  // namespace
 
 absl::StatusOr<Rows> ReadRows(base::Files& files, base::Clock& clock, const std::string& path) {
@@ -34,6 +40,7 @@ absl::StatusOr<Rows> ReadRows(base::Files& files, base::Clock& clock, const std:
     const bool deletes = record.revision.tombstone;
     out.rows.push_back({.revision = record.revision.revision.main,
                         .crc = base::Crc32c(0, deletes ? record.user_key : record.value),
+                        .sub = static_cast<uint16_t>(record.revision.revision.sub),
                         .live = !deletes});
     return absl::OkStatus();
   }));
@@ -53,7 +60,8 @@ std::optional<int64_t> FindDifference(const Rows& earlier, const Rows& later, bo
   const int64_t end = earlier.bounds.revision;
   CHECK(later.bounds.revision >= end);
   for (const Rows::Row& row : later.rows) {
-    const bool kept = (row.live && !restored) || row.revision > earlier.bounds.compact_revision;
+    const bool kept = (row.live && (!restored || HasRowInPlaceOf(earlier, row))) ||
+                      row.revision > earlier.bounds.compact_revision;
     if (row.revision <= end && kept && !HasRow(earlier, row)) return row.revision;
   }
   const int64_t compacted = later.bounds.compact_revision;

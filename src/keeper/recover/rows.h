@@ -17,6 +17,7 @@ struct Rows {
   struct Row {
     int64_t revision = 0;
     uint32_t crc = 0;   // of the stored value; of the key, if it is a deletion
+    uint16_t sub = 0;   // the low bits of its place in the revision
     bool live = false;  // it is its key's value at the db's revision
   };
   snapshot::Bounds bounds;

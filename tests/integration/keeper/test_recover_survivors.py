@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from engram_testing import wait_for
+from harness.db_file import without_checksums
 from harness.ssh_hosts import KEEPER, Plane
 from rig import UNREACHABLE, UNSAFE, USAGE
 from test_recover import applied, check_whole, hold
@@ -29,6 +30,19 @@ def test_the_survivor_of_a_rollback_keeps_rows_that_the_backups_have_compacted(p
     hold(host)
     assert plane.recover("--to", "latest")["source"] == "member m1"
     check_whole(plane.members, ["/backed-up", "/after"])
+
+
+def test_a_restored_survivor_is_still_compared_with_the_rows_that_the_backups_have(plane: Plane) -> None:
+    (host,) = plane.create(names=("m1",)).members
+    plane.put("/old")
+    host.ctl("compact", str(plane.put("/newer")), "--physical", parse=str)
+    plane.back_up()
+    plane.recover("--to", 3)
+    hold(host)
+    db = host.path(f"{host.data_dir}/member/snap/db")
+    db.write_bytes(without_checksums(db.read_bytes().replace(b"/old", b"/OLD")))
+    assert "it differs from the backups at revision 2" in plane.run("--yes", "--to", "latest").stdout
+    check_whole(plane.members, ["/old", "/newer"])
 
 
 @pytest.mark.parametrize("newer", ["the backups", "member m1"])
@@ -60,14 +74,19 @@ def test_an_unreadable_survivor_names_the_way_out(plane: Plane) -> None:
     check_whole(plane.members, ["/backed-up"])
 
 
-def test_too_little_room_on_this_machine_is_found_before_any_step(plane: Plane, tmp_path: Path) -> None:
+def test_room_on_this_machine_is_checked_first_and_only_for_what_is_copied(plane: Plane, tmp_path: Path) -> None:
+    def recover_to(point: str) -> subprocess.CompletedProcess[str]:
+        mounted = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=200m none "$TMPDIR" && exec "$@"', "sh"]
+        return subprocess.run([*mounted, *plane.command("--yes", "--to", point)], env={**os.environ, "TMPDIR": str(tmp_path / "small")},
+                              capture_output=True, text=True)
+
     (host,) = backed_up(plane.create(names=("m1",))).members
     hold(host)
+    host.sh(f"truncate -s 64M {host.data_dir}/member/snap/db")
     (tmp_path / "small").mkdir()
-    mounted = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=100m none "$TMPDIR" && exec "$@"', "sh"]
-    done = subprocess.run([*mounted, *plane.command("--yes", "--to", "latest")], env={**os.environ, "TMPDIR": str(tmp_path / "small")},
-                          capture_output=True, text=True)
+    done = recover_to("latest")
     assert done.returncode == UNSAFE and "this machine has" in done.stderr and "[1/" not in done.stdout, done
+    assert recover_to("2").returncode == 0
 
 
 def log_in_as_root(plane: Plane, folder: Path) -> Path:
