@@ -117,10 +117,22 @@ std::vector<std::string> UnaskedVoters(const config::Cluster& cluster,
   return {urls.begin(), urls.end()};
 }
 
-bool HasMemberAt(const capture::HistoryMark& known, const std::vector<std::string>& peer_urls) {
-  return std::ranges::any_of(known.members, [&](const catalog::Member& one) {
+bool HadMemberAt(const capture::ExpectedHistory& expected,
+                 const std::vector<std::string>& peer_urls) {
+  const auto is_there = [&](const catalog::Member& one) {
     return std::ranges::find_first_of(one.peer_urls, peer_urls) != one.peer_urls.end();
-  });
+  };
+  return std::ranges::any_of(expected.accepted.members, is_there) ||
+         std::ranges::any_of(expected.followed.members, is_there);
+}
+
+// A restored cluster has a new id at the old peer URLs.
+bool MayBeMember(const capture::ExpectedHistory& expected, const capture::MemberState& member) {
+  return member.cluster_id == expected.accepted.cluster_id ||
+         member.cluster_id == expected.followed.cluster_id ||
+         std::ranges::any_of(member.members, [&](const catalog::Member& one) {
+           return HadMemberAt(expected, one.peer_urls);
+         });
 }
 
 }  // namespace
@@ -150,15 +162,13 @@ Survey SurveyForRestore(const Context& context, const capture::ExpectedHistory& 
   config::Cluster voters = context.cluster;
   voters.endpoints = UnaskedVoters(context.cluster, expected, survey);
   if (voters.endpoints.empty()) return survey;
-  const Survey others = SurveyAt(context, voters, std::nullopt);
+  const Survey others = SurveyAt(context, voters, capture::ExpectedHistory());
   std::vector<std::string> running, occupied = others.occupied;
-  for (const capture::MemberState& member : others.answering) {
-    const bool known = member.cluster_id == expected.accepted.cluster_id ||
-                       member.cluster_id == expected.followed.cluster_id;
-    (known ? running : occupied).push_back(member.endpoint);
+  for (const capture::MemberState& member : others.view.members) {
+    if (member.status.ok())
+      (MayBeMember(expected, member) ? running : occupied).push_back(member.endpoint);
   }
-  if (!peer_urls.empty() && !HasMemberAt(expected.accepted, peer_urls) &&
-      !HasMemberAt(expected.followed, peer_urls)) {
+  if (!peer_urls.empty() && !HadMemberAt(expected, peer_urls)) {
     survey.left_running = std::move(running);
   } else if (!running.empty()) {
     std::erase_if(voters.endpoints,

@@ -112,6 +112,26 @@ def test_plan_saves_a_survivor_that_is_not_among_the_endpoints(cluster: Any, new
     assert keeper.json("plan")["revision"] == revision
 
 
+def test_the_last_host_of_a_restore_by_hand_sees_the_new_members(cluster: Any, new_keeper: Callable[..., Any], tmp_path: Path) -> None:
+    last, *others = cluster.start_new(3).nodes
+    keeper = new_keeper([last], segment=0)
+    put(last, "/a")
+    keeper.ok("backup")
+    cluster.kill_all()
+    for plan in ("used", "unused"):
+        keeper.ok("plan", "--out", str(tmp_path / plan))
+    for node in others:
+        node.wipe()
+        keeper.ok("apply", "--plan", str(tmp_path / "used"), "--name", node.name, "--data-dir", str(node.data_dir))
+    for node in others:
+        node.start(wait=False)
+    others[0].await_ready()
+    assert keeper.json("plan", "--to", "latest")["alive"]
+    apply = ["apply", "--name", last.name, "--data-dir", str(tmp_path / "new"), "--plan"]
+    assert "split-brain risk" in keeper.fails(UNSAFE, *apply, str(tmp_path / "unused")).err
+    assert "warning" not in keeper.ok(*apply, str(tmp_path / "used")).err
+
+
 def test_a_stranger_at_a_former_members_address_does_not_block_a_restore(new_cluster: Callable[..., Any], new_keeper: Callable[..., Any],
                                                                          tmp_path: Path) -> None:
     first, second = new_cluster().start_new(2).nodes
