@@ -135,7 +135,8 @@ def test_a_member_with_revisions_that_its_peers_never_reach_does_not_start(clust
     data = db_of(victim).read_bytes()
     assert old in data
     db_of(victim).write_bytes(without_checksums(data.replace(old, new)))
-    assert_does_not_serve(victim.start(wait=False), "0 differ and 2 are behind")
+    # The peers are compared at their own revision, where this db lacks that record.
+    assert_does_not_serve(victim.start(wait=False), "of 2 peers, 2 differ")
 
 
 @pytest.mark.parametrize(("args", "kinds", "leader"), [
