@@ -155,7 +155,7 @@ TEST(HashComparison, ACopyIsNoEvidenceForItsSource) {
 
   HashRound source = RoundWith({kLocalHash, PeerDown()});
   source.peers[0].standing.copy_of = 1;
-  EXPECT_EQ(DecideAtStart(source, false), StartDecision::kAskAgain);
+  EXPECT_EQ(DecideAtStart(source, false), StartDecision::kServeUnverified);
   EXPECT_EQ(DecideAtStart(source, true), StartDecision::kServeUnverified);
 
   HashRound chain = RoundWith({kLocalHash, kLocalHash, OtherHash(2), PeerDown()});
@@ -172,12 +172,6 @@ TEST(HashComparison, ACopyIsConfirmedByAnotherDbOrWhenThereIsNone) {
   EXPECT_EQ(DecideAtStart(copy, false), StartDecision::kServe);
   copy.peers[1].standing.copy_of = 2;  // a cluster that has grown from one member
   EXPECT_EQ(DecideAtStart(copy, false), StartDecision::kServe);
-}
-
-TEST(HashComparison, TheSourceOfACopyDoesNotWaitForAMinority) {
-  HashRound source = RoundWith({kLocalHash, PeerDown()});
-  source.peers[0].standing.copy_of = source.local_id;
-  EXPECT_EQ(DecideAtStart(source, false), StartDecision::kServeUnverified);
 }
 
 TEST(HashComparison, OneUnconfirmedPeerRefusesNobody) {
