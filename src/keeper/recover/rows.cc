@@ -21,9 +21,11 @@ bool HasRow(const Rows& db, const Rows::Row& row) {
 }
 
 bool HasRowInPlaceOf(const Rows& db, const Rows::Row& row) {
-  return std::ranges::count(
-             std::ranges::equal_range(db.rows, row.revision, {}, &Rows::Row::revision), row.sub,
-             &Rows::Row::sub) > 0;
+  auto at = std::ranges::lower_bound(db.rows, row.revision, {}, &Rows::Row::revision);
+  for (; at != db.rows.end() && at->revision == row.revision; ++at) {
+    if (at->sub == row.sub) return true;
+  }
+  return false;
 }
 
 }  // namespace
