@@ -169,3 +169,12 @@ def test_disputed_members_restart_beside_one_that_needs_a_snapshot(cluster: Clus
     start_together(nodes)
     assert {node.get("k3")["kvs"][0]["value"] for node in nodes} == {b64("precious-3"), b64("precious-X")}
     wait_for("the dispute", lambda: all(node.status().get("errors") == ["engram: disputed"] for node in nodes))
+
+
+def test_members_that_joined_by_snapshot_get_their_votes_without_a_restart(cluster: Cluster) -> None:
+    args = ["--feature-gates=InitialCorruptCheck=true", "--snapshot-count=20", "--snapshot-catchup-entries=5"]
+    (first,) = cluster.start_new(1, args=args).nodes
+    for _ in range(150):
+        first.put("key", "v")
+    for node in [cluster.join(name, args=args).await_ready() for name in ("m2", "m3")]:
+        wait_for("its confirmation", lambda node=node: node.says("a majority has confirmed this member's data"))

@@ -49,7 +49,7 @@ absl::Status Process::Start() {
   if (autopilot_ != nullptr) autopilot_->OnOpened(*member_);
   watch_ = std::make_unique<Watch>(world_, cluster_.oracle().model(), member_->watch_hub(),
                                    machine_.watch_revision);
-  if (member_->options().checks_db_at_start)
+  if (member_->options().confirms_db_copies)
     start_check_ = std::make_unique<StartCheck>(cluster_, machine_, *member_);
   return absl::OkStatus();
 }

@@ -24,6 +24,10 @@ bool AnyPeerIs(const api::HashRound& round, api::PeerAgreement agreement) {
 
 StartCheck::StartCheck(Cluster& cluster, Machine& machine, member::Member& member)
     : cluster_(cluster), world_(cluster.world()), machine_(machine), member_(member) {
+  if (!member_.options().checks_db_at_start) {  // a first start
+    Later(kCheckPause, [this] { ConfirmDb(); })();
+    return;
+  }
   // A large db takes seconds to hash.
   Later(world_.Between({}, seconds(4)), [this] { AwaitStart(); })();
 }
@@ -154,13 +158,13 @@ bool StartCheck::WalContradictsDb(bool disputed) {
 void StartCheck::Pass() {
   member_.trust().MarkVerified();
   machine_.OnDbAccepted();
-  if (machine_.has_autopilot) ConfirmDb();
+  ConfirmDb();
 }
 
 // As the server does, until a majority has agreed with a copy.
 void StartCheck::ConfirmDb() {
   Later(kCheckPause, [this] { ConfirmDb(); })();
-  if (member_.trust().standing().settled()) return;
+  if (!member_.ready() || member_.trust().standing().settled()) return;
   const absl::StatusOr<mvcc::HashKv> hash = member_.store().HashByRevision(0);
   if (!hash.ok())
     return world_.Fail("{}: HashKV: {}", machine_.name(), base::Message(hash.status()));
