@@ -33,10 +33,12 @@ absl::Status RememberDbCopy(const MemberOptions& options, raft::NodeId source) {
                                    0600);
 }
 
-// Not synced: a file that returns after a crash only costs another confirmation.
+// A file that returned after a power cut would cost the vote just when all members are checked.
 absl::Status ForgetDbCopy(const MemberOptions& options) {
   const std::string path = CopyMarkerPath(options);
-  return base::Exists(*options.files, path) ? options.files->Remove(path) : absl::OkStatus();
+  if (!base::Exists(*options.files, path)) return absl::OkStatus();
+  RETURN_IF_ERROR(options.files->Remove(path));
+  return options.files->SyncDirectory(base::DirName(path));
 }
 
 DbTrust::DbTrust(const MemberOptions& options)
