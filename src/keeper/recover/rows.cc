@@ -7,7 +7,6 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/status.h"
-#include "bolt/db.h"
 #include "snapshot/inspect.h"
 #include "snapshot/records.h"
 
@@ -48,14 +47,6 @@ absl::StatusOr<Rows> ReadRows(base::Files& files, base::Clock& clock, const std:
   }));
   std::ranges::sort(out.rows, {}, OrderOfRow);
   return out;
-}
-
-absl::StatusOr<uint64_t> ReadAppliedIndex(base::Files& files, base::Clock& clock,
-                                          const std::string& path) {
-  ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(files, path, {.read_only = true}, clock));
-  ASSIGN_OR_RETURN(const auto index,
-                   snapshot::MetaNumber(*db->BeginRead(), snapshot::kConsistentIndexKey));
-  return index.value_or(0);
 }
 
 std::optional<int64_t> FindDifference(const Rows& earlier, const Rows& later, bool restored) {

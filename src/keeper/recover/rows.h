@@ -25,10 +25,6 @@ struct Rows {
 };
 absl::StatusOr<Rows> ReadRows(base::Files& files, base::Clock& clock, const std::string& path);
 
-// The index of the last raft entry that the db has applied; 0: it records none.
-absl::StatusOr<uint64_t> ReadAppliedIndex(base::Files& files, base::Clock& clock,
-                                          const std::string& path);
-
 // A revision at which the two differ by more than their compactions explain. Requires that `later`
 // has reached the revision of `earlier`. If `later` was `restored` since, that may have been a
 // rollback, which brought back rows that `earlier` has compacted.

@@ -81,11 +81,10 @@ absl::StatusOr<Survivor> CheckSurvivor(const Fleet& fleet, const Observations& s
       return absl::FailedPreconditionError("it differed from the majority's");
     }
   }
-  ASSIGN_OR_RETURN(const uint64_t index, ReadAppliedIndex(fleet.files(), fleet.clock(), path));
   const auto is_backed_up = [&](const catalog::Member& one) {
     return std::ranges::count(seen.known.members, one.id, &catalog::Member::id) > 0;
   };
-  return Survivor{{revision, index}, std::ranges::none_of(listed, is_backed_up)};
+  return Survivor{{revision, facts.applied_index}, std::ranges::none_of(listed, is_backed_up)};
 }
 
 absl::Status CompareWithBackup(const Fleet& fleet, const Rows& backup, const Survivor& survivor,
@@ -100,13 +99,8 @@ absl::Status CompareWithBackup(const Fleet& fleet, const Rows& backup, const Sur
 // A db that cannot be copied is not passed over, since the fault may be this machine's.
 absl::Status DownloadDb(const Fleet& fleet, const Member& member, const std::string& path) {
   const Transfer download{.output_file = path, .timeout = kCopyTimeout};
-  const absl::Status copied =
-      fleet.remote(member.destination).Run(ReadDbScript(member.setup), download).status();
-  if (!absl::IsFailedPrecondition(copied)) return base::Annotate(copied, member.seat.name);
-  return base::MakeStatus(copied.code(),
-                          "{}: its db cannot be copied ({}); to do without it, rename {} there",
-                          member.seat.name, base::Message(copied),
-                          base::JoinPath(member.setup.member.data_dir, "member"));
+  const auto copied = fleet.remote(member.destination).Run(ReadDbScript(member.setup), download);
+  return base::Annotate(copied.status(), member.seat.name);
 }
 
 // `path` has the backups' db, unless that could not be `built`. Leaves there the newest survivor
@@ -117,7 +111,8 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
   Rows backup;
   DbPosition best{.revision = staged->revision};
   if (built.ok()) {
-    ASSIGN_OR_RETURN(best.raft_index, ReadAppliedIndex(fleet.files(), fleet.clock(), path));
+    ASSIGN_OR_RETURN(const auto facts, restore::ReadDbFacts(fleet.files(), fleet.clock(), path));
+    best.raft_index = facts.applied_index;
     ASSIGN_OR_RETURN(backup, ReadRows(fleet.files(), fleet.clock(), path));
   } else {
     progress(

@@ -37,6 +37,8 @@ absl::StatusOr<DbFacts> ReadDbFacts(base::Files& files, base::Clock& clock,
   const auto tx = db->BeginRead();
   DbFacts facts;
   ASSIGN_OR_RETURN(facts.last_row_revision, snapshot::LatestRevision(*tx));
+  ASSIGN_OR_RETURN(const auto index, snapshot::MetaNumber(*tx, snapshot::kConsistentIndexKey));
+  facts.applied_index = index.value_or(0);
   RETURN_IF_ERROR(ForEachIn(*tx, snapshot::kMembersBucket,
                             [&](std::string_view, std::string_view value) -> absl::Status {
                               ASSIGN_OR_RETURN(auto member, cluster::DecodeMember(value));

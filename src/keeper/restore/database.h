@@ -18,6 +18,7 @@ struct DbFacts {
   // The cluster when the snapshot was taken. etcd 3.4 records no name of a member added later.
   std::vector<cluster::Member> members;
   int64_t last_row_revision = 0;  // below the db's revision where deletions were compacted away
+  uint64_t applied_index = 0;     // of the last raft entry; 0: it records none
   bool auth_enabled = false;
   // SHA-256, in hex, of users, roles and lease ids: the revision does not determine them.
   std::string unversioned_digest;

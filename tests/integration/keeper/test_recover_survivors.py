@@ -74,6 +74,21 @@ def test_an_unreadable_survivor_names_the_way_out(plane: Plane) -> None:
     check_whole(plane.members, ["/backed-up"])
 
 
+def test_a_readable_survivor_is_not_given_up_for_a_failed_copy(plane: Plane) -> None:
+    (host,) = backed_up(plane.create(names=("m1",))).members
+    hold(host)
+    host.write("/root/cat", f"""#!/bin/sh
+        case $1 in {host.data_dir}/member/snap/db) [ -c /proc/$$/fd/1 ] || exec >/dev/full;; esac
+        exec /usr/bin/cat "$@"
+        """)
+    host.sh("install /root/cat /opt/bin")
+    refusal = plane.refusal(UNREACHABLE, "--to", "latest")
+    assert "could not be copied" in refusal and "rename" not in refusal
+    host.sh("rm /opt/bin/cat")
+    plane.recover("--to", "latest")
+    check_whole(plane.members, ["/backed-up"])
+
+
 def test_room_on_this_machine_is_checked_first_and_only_for_what_is_copied(plane: Plane, tmp_path: Path) -> None:
     def recover_to(point: str) -> subprocess.CompletedProcess[str]:
         mounted = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=200m none "$TMPDIR" && exec "$@"', "sh"]
