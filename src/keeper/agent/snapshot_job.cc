@@ -67,10 +67,7 @@ base::Duration SnapshotJob::Step() {
   }
   if (clock.Monotonic() < retry_at_) return kPollEvery;
 
-  stepping_ = true;
-  const absl::StatusOr<BackupResult> taken = TakeIfThereIsRoom();
-  stepping_ = false;
-
+  const absl::StatusOr<BackupResult> taken = TakeIfThereIsRoom({.scheduled = true});
   if (taken.ok()) {
     error_.Set(taken->member.quorum.ok() ? "" : kNoQuorumError);
   } else if (!context_.scheduler.stopping()) {
@@ -105,13 +102,13 @@ void SnapshotJob::PollCluster() {
 
 absl::StatusOr<BackupResult> SnapshotJob::Take(const SnapshotProgress& progress) {
   const base::MutexLock taking(taking_mutex_);
-  return TakeLocked(progress);
+  return TakeLocked({.progress = progress});
 }
 
 absl::StatusOr<BackupResult> SnapshotJob::TakeUrgently() {
   ++urgent_;
   const base::MutexLock taking(taking_mutex_);
-  absl::StatusOr<BackupResult> taken = TakeIfThereIsRoom();
+  absl::StatusOr<BackupResult> taken = TakeIfThereIsRoom({});
   --urgent_;
   return taken;
 }
@@ -124,13 +121,13 @@ uint64_t SnapshotJob::RoomBytes() const {
 }
 
 // Each download costs the cluster as much whether it is stored or thrown away.
-absl::StatusOr<BackupResult> SnapshotJob::TakeIfThereIsRoom() {
+absl::StatusOr<BackupResult> SnapshotJob::TakeIfThereIsRoom(const Request& request) {
   const base::Clock& clock = context_.env.clock;
   if (no_room_.has_value() && clock.Monotonic() < no_room_->until &&
       RoomBytes() <= no_room_->room_bytes + no_room_->room_bytes / 4) {
     return no_room_->why;
   }
-  absl::StatusOr<BackupResult> taken = TakeLocked({});
+  absl::StatusOr<BackupResult> taken = TakeLocked(request);
   const std::optional<NoRoom> before = std::exchange(no_room_, std::nullopt);
   if (!absl::IsResourceExhausted(taken.status())) return taken;
   const base::Duration pause =
@@ -140,7 +137,7 @@ absl::StatusOr<BackupResult> SnapshotJob::TakeIfThereIsRoom() {
   return taken;
 }
 
-absl::StatusOr<BackupResult> SnapshotJob::TakeLocked(const SnapshotProgress& progress) {
+absl::StatusOr<BackupResult> SnapshotJob::TakeLocked(const Request& request) {
   RETURN_IF_ERROR(tracker_.Check());
   if (const auto last = tracker_.current()->state().last_full; last && catalog::IsDisputed(*last)) {
     // The dispute may just have been accepted. If the stores cannot say, it is raised once more.
@@ -149,7 +146,7 @@ absl::StatusOr<BackupResult> SnapshotJob::TakeLocked(const SnapshotProgress& pro
   // A new timeline is compared with no snapshot of the old one, so there is a second round at most.
   for (int round = 0; round < 2; ++round) {
     const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
-    auto taken = TakeOn(*timeline, timeline->BeginSnapshot(), progress);
+    auto taken = TakeOn(*timeline, timeline->BeginSnapshot(), request);
     timeline->EndSnapshot(taken.ok() && taken->has_value());
     if (absl::IsResourceExhausted(taken.status())) timeline->writer()->depot->MakeRoom();
     RETURN_IF_ERROR(taken.status());
@@ -160,13 +157,13 @@ absl::StatusOr<BackupResult> SnapshotJob::TakeLocked(const SnapshotProgress& pro
 
 absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
     ActiveTimeline& timeline, const std::optional<catalog::Object>& previous,
-    const SnapshotProgress& progress) {
+    const Request& request) {
   // Read first: a change in between costs a second snapshot, and is not missed.
   const std::string auth_version = context_.cluster.policy.archive()
                                        ? tracker_.cluster().AuthVersion(kMemberTimeout).value_or("")
                                        : "";
   const capture::HistoryMark before = timeline.state().mark;
-  ASSIGN_OR_RETURN(const Download download, DownloadFromAnyMember(previous, progress));
+  ASSIGN_OR_RETURN(const Download download, DownloadFromAnyMember(previous, request));
   const capture::Full& full = download.full;
   RETURN_IF_ERROR(tracker_.Check());
   if (full.member.cluster_id != timeline.id().cluster_id || tracker_.current().get() != &timeline) {
@@ -202,13 +199,14 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
 
 // A member that fails is passed over for the next one.
 absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
-    const std::optional<catalog::Object>& previous, const SnapshotProgress& progress) {
+    const std::optional<catalog::Object>& previous, const Request& request) {
   const repository::Environment& env = context_.env;
   const std::string scratch = context_.PathOf(repository::kScratchName);
   std::optional<uint64_t> source;
   // After a restore or a lost host, the daemon archives nothing until it has its first snapshot.
-  const bool resumes_backups =
-      stepping_ && !tracker_.current()->state().last_full.has_value() && tracker_.was_backed_up();
+  const bool resumes_backups = request.scheduled &&
+                               !tracker_.current()->state().last_full.has_value() &&
+                               tracker_.was_backed_up();
   const auto is_awaited = [&] { return urgent_ > 0 || resumes_backups; };
   capture::FullOptions options{
       .scratch_dir = scratch,
@@ -221,7 +219,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
             return (is_awaited() && !context_.cluster.snapshot_bandwidth.has_value()) ||
                    throttle_.short_of_space();
           },
-      .on_progress = progress,
+      .on_progress = request.progress,
       .may_go_on =
           [&](const capture::MemberState& member) {
             if (context_.scheduler.stopping()) return absl::CancelledError("stopped");

@@ -39,6 +39,10 @@ class SnapshotJob {
   void Report(AgentState* out) const;
 
  private:
+  struct Request {
+    SnapshotProgress progress = {};
+    bool scheduled = false;
+  };
   struct Download {
     capture::Full full;
     std::string strain;
@@ -53,14 +57,14 @@ class SnapshotJob {
   bool IsDue(ActiveTimeline& timeline);
   void PollCluster();
   uint64_t RoomBytes() const;
-  absl::StatusOr<BackupResult> TakeIfThereIsRoom();
-  absl::StatusOr<BackupResult> TakeLocked(const SnapshotProgress& progress);
+  absl::StatusOr<BackupResult> TakeIfThereIsRoom(const Request& request);
+  absl::StatusOr<BackupResult> TakeLocked(const Request& request);
   // Nothing where the snapshot turned out to be of another history than the timeline's.
   absl::StatusOr<std::optional<BackupResult>> TakeOn(ActiveTimeline& timeline,
                                                      const std::optional<catalog::Object>& previous,
-                                                     const SnapshotProgress& progress);
+                                                     const Request& request);
   absl::StatusOr<Download> DownloadFromAnyMember(const std::optional<catalog::Object>& previous,
-                                                 const SnapshotProgress& progress);
+                                                 const Request& request);
   catalog::Object Describe(const ActiveTimeline& timeline, const Download& download) const;
   // Returns what JudgeSnapshot does.
   bool Prove(const ActiveTimeline& timeline, const capture::Full& full,
@@ -85,7 +89,6 @@ class SnapshotJob {
   base::Mutex taking_mutex_;  // held while one is taken; before the tracker's
   SourceThrottle throttle_;
   AlarmRelay relay_;
-  bool stepping_ = false;          // under taking_mutex_: Step() is taking one
   std::optional<NoRoom> no_room_;  // under taking_mutex_
   mutable base::Mutex mutex_;
   std::set<std::string> encryptions_ ABSL_GUARDED_BY(mutex_);
