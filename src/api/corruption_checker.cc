@@ -12,12 +12,8 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
-#include "base/urls.h"
-#include "member/db_damage.h"
 #include "member/errors.h"
 #include "member/fault.h"
-#include "member/join.h"
-#include "member/peer_responses.h"
 #include "member/stored_log.h"
 #include "member/wal_witness.h"
 #include "proto/rpc.pb.h"
@@ -26,14 +22,10 @@ namespace api {
 namespace {
 
 constexpr base::Duration kReadyPollPause = std::chrono::milliseconds(50);
-constexpr base::Duration kHashRetryPause = std::chrono::milliseconds(250);
 constexpr base::Duration kWatchPeriod = std::chrono::seconds(1);
 constexpr base::Duration kConfirmPauseMax = std::chrono::minutes(10);
 // A dispute that lasts keeps the members hashing for at most this part of the time.
 constexpr int kDisputeTimeShare = 50;
-// A peer may need this many times as long for a hash as this member.
-constexpr int kPeerHashSlowness = 10;
-constexpr size_t kHashResponseBytesMax = 4096;
 constexpr const char* kCorruptionAdvice =
     "restart the corrupt member with --engram-auto-repair, or remove it from the cluster, delete "
     "its data directory and add it again";
@@ -42,23 +34,6 @@ template <typename... Args>
 absl::Status WrongDbError(fmt::format_string<Args...> format, Args&&... args) {
   return member::WithFault(member::Fault::kWrongDb,
                            absl::DataLossError(fmt::format(format, std::forward<Args>(args)...)));
-}
-
-size_t PeersThatAre(const HashRound& round, PeerAgreement agreement) {
-  return static_cast<size_t>(std::ranges::count_if(
-      round.peers, [&](const PeerHash& peer) { return Compare(round, peer) == agreement; }));
-}
-
-// Whether members differ, and no peer that responds can complete a majority. One that needs a
-// snapshot cannot: an unchecked leader sends none, and a copy has no vote.
-bool IsTie(const HashRound& round) {
-  const auto may_decide = [&](const PeerHash& peer) {
-    const bool catches_up =
-        Compare(round, peer) == PeerAgreement::kBehind && !peer.stalled && !peer.awaits_db;
-    return catches_up || peer.differs_earlier;
-  };
-  return CorruptMembers(round) == std::vector{kUnidentifiedMember} &&
-         std::ranges::none_of(round.peers, may_decide);
 }
 
 // A line for each peer that differs or could not be compared.
@@ -87,32 +62,6 @@ void LogPeerHashes(const HashRound& round) {
   }
 }
 
-peer::Question HashRequest(uint64_t cluster_id, int64_t revision) {
-  return {.path = "/members/hashkv",
-          .headers = {{"Content-Type", "application/json"},
-                      {"X-Etcd-Cluster-ID", base::IdToHex(cluster_id)}},
-          .body = fmt::format(R"({{"revision":{}}})", revision)};
-}
-
-bool IsConnected(const member::Member& member, uint64_t id) {
-  return std::ranges::any_of(member.peers(), [id](const peer::PeerFacts& facts) {
-    return facts.id == id && facts.active;
-  });
-}
-
-// Whether the peer has applied the entry that publishes its client URLs.
-std::future<bool> AskIfPublished(member::Member& member, const cluster::Member& peer) {
-  std::promise<bool> promise;
-  std::future<bool> published = promise.get_future();
-  auto done = [id = peer.id,
-               set = std::move(promise)](const absl::StatusOr<peer::Answer>& response) mutable {
-    const auto listed = response.ok() ? member::DecodeRemoteCluster(*response) : response.status();
-    set.set_value(listed.ok() && member::HasServed(listed->members, id));
-  };
-  member.peer_client().Call(peer, {.path = "/members"}, member.request_timeout(), std::move(done));
-  return published;
-}
-
 // When something that runs every `period` is due next; never for a period of 0.
 base::Duration NextCheckAt(base::Duration now, base::Duration period) {
   const base::Duration never = base::Duration::max();
@@ -120,51 +69,6 @@ base::Duration NextCheckAt(base::Duration now, base::Duration period) {
 }
 
 }  // namespace
-
-int64_t RevisionToAsk(int64_t hash_revision, int64_t compact_revision) {
-  // Asked for the compact revision by number, a peer returns its hash from before the compaction.
-  return hash_revision == compact_revision ? 0 : hash_revision;
-}
-
-void ExaminePeerBehind(member::Member& member, const PeerHash& current, int64_t* last_revision,
-                       PeerHash* peer) {
-  if (!current.hash.ok()) return;
-  const mvcc::HashKv& theirs = *current.hash;
-  peer->stalled = std::exchange(*last_revision, theirs.current_revision) == theirs.current_revision;
-  peer->standing = current.standing;
-  peer->awaits_db = member.trust().IsAwaitedBy(peer->id);
-  // It may wait for a snapshot, which no member sends until this evidence has broken their tie.
-  const absl::StatusOr<mvcc::HashKv> own = member.store().HashByRevision(theirs.hash_revision);
-  peer->differs_earlier = own.ok() && own->has_keys && own->hash_revision == theirs.hash_revision &&
-                          own->compact_revision == theirs.compact_revision &&
-                          own->hash != theirs.hash;
-}
-
-absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, uint64_t cluster_id,
-                                         int64_t revision, const net::HttpClientOptions& client,
-                                         base::Duration timeout, const net::Interrupt& interrupt) {
-  const peer::Question question = HashRequest(cluster_id, revision);
-  const net::HttpRequest request{
-      .target = question.path, .headers = question.headers, .body = question.body};
-  absl::Status failure = absl::UnavailableError("the member has no peer URL");
-  for (const std::string& text : urls) {
-    ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
-    const auto response =
-        net::FetchOnce(url, request, client, timeout, kHashResponseBytesMax, interrupt);
-    if (response.ok()) return ParsePeerHash(response->head.status, response->body, revision);
-    failure = response.status();
-  }
-  return failure;
-}
-
-// The member ends each of its calls after the request timeout.
-template <typename Result>
-Result CorruptionChecker::Await(std::future<Result> result, Result if_stopped) {
-  while (result.wait_for(kHashRetryPause) != std::future_status::ready) {
-    if (stop_.is_set()) return if_stopped;
-  }
-  return result.get();
-}
 
 CorruptionChecker::CorruptionChecker(member::Member& member, base::Metrics& metrics,
                                      CorruptionCheckOptions options)
@@ -278,10 +182,7 @@ void CorruptionChecker::CheckRestoredPeers() {
   std::erase_if(unchecked_restored_peers_, [&](uint64_t id) {
     const cluster::Member* const peer = view->Find(id);
     if (peer == nullptr || HasAlarm(id)) return true;
-    if (!IsConnected(member_, id)) return false;
-
-    if (!Await(AskIfPublished(member_, *peer), false)) return false;
-    const absl::Status status = Await(AskPeer(*peer, revision), PeerHash()).hash.status();
+    const absl::Status status = hashes_.AskStartedPeer(*peer, revision).status();
     // To refuse a revision takes no time; to hash a large db may take longer than the timeout.
     if (status != mvcc::FutureRevisionError())
       return status.ok() || status == mvcc::CompactedError() || absl::IsDeadlineExceeded(status);
@@ -321,7 +222,7 @@ void CorruptionChecker::ConfirmDb() {
     return;
 
   const uint64_t applied = member_.applied_index();
-  const absl::StatusOr<mvcc::HashKv> local = HashStore();
+  const absl::StatusOr<mvcc::HashKv> local = hashes_.HashStore();
   confirm_pause_ = std::clamp(2 * confirm_pause_, kWatchPeriod, kConfirmPauseMax);
   confirm_due_ = clock_.Monotonic() + confirm_pause_;
   if (stop_.is_set()) return;
@@ -329,13 +230,13 @@ void CorruptionChecker::ConfirmDb() {
     LOG_WARN("failed to check hash KV", {"error", local.status()});
     return;
   }
-  const HashRound round = AskPeers(*local, /*with_read=*/true);
+  const HashRound round = hashes_.AskPeers(*local, /*with_read=*/true);
   if (options_.disputes_compactions) NoteDispute(round);
   if (DecideAtStart(round, /*out_of_time=*/false) == StartDecision::kServe) {
     LOG_INFO("a majority has confirmed this member's data");
     return member_.trust().Confirm(applied);
   }
-  if (PeersThatAre(round, PeerAgreement::kDifferent) == 0) return;
+  if (CountPeers(round, PeerAgreement::kDifferent) == 0) return;
   LogPeerHashes(round);
   if (const absl::Status own = CheckAgainstWal(/*disputed=*/true); !own.ok()) options_.exit(own);
 }
@@ -344,20 +245,19 @@ absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
   const std::string id = base::IdToHex(member_.id());
   const uint64_t applied = member_.applied_index();
   bool wal_checked = false;
-  ASSIGN_OR_RETURN(mvcc::HashKv local, HashStore());
+  ASSIGN_OR_RETURN(mvcc::HashKv local, hashes_.HashStore());
   base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
   std::map<uint64_t, int64_t> peer_revisions;
   while (true) {
     const bool out_of_time = clock_.Monotonic() >= deadline;
-    HashRound round = AskPeers(local, /*with_read=*/member_.ready());
-    if (out_of_time) ExaminePeersBehind(&round, &peer_revisions);
+    HashRound round = hashes_.AskPeers(local, /*with_read=*/member_.ready());
+    if (out_of_time) hashes_.ExaminePeersBehind(&round, &peer_revisions);
     if (stop_.is_set()) return member::StoppedError();
     // A member that has lost its keys must not serve, and the peers' compactions have had time.
     round.compare_without_keys = out_of_time;
-    StartDecision decision = DecideAtStart(round, out_of_time);
-    if (options_.disputes_at_start && decision != StartDecision::kServe && IsTie(round))
-      decision =
-          out_of_time && wal_checked ? StartDecision::kServeUnverified : StartDecision::kAskAgain;
+    const StartDecision decision = options_.disputes_at_start
+                                       ? DecideAllowingDispute(round, out_of_time, wal_checked)
+                                       : DecideAtStart(round, out_of_time);
     const bool serves =
         decision == StartDecision::kServe || decision == StartDecision::kServeUnverified;
     if (serves && (options_.disputes_at_start || options_.disputes_compactions)) NoteDispute(round);
@@ -374,13 +274,13 @@ absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
             "{} found data inconsistency with peers: of {} peers, {} differ "
             "and {} are behind. If the "
             "others agree with each other ('engramctl endpoint hashkv'), {}",
-            id, round.peers.size(), PeersThatAre(round, PeerAgreement::kDifferent),
-            PeersThatAre(round, PeerAgreement::kBehind), kCorruptionAdvice);
+            id, round.peers.size(), CountPeers(round, PeerAgreement::kDifferent),
+            CountPeers(round, PeerAgreement::kBehind), kCorruptionAdvice);
       case StartDecision::kAskAgain:
         break;
     }
 
-    const bool disputed = PeersThatAre(round, PeerAgreement::kDifferent) > 0;
+    const bool disputed = CountPeers(round, PeerAgreement::kDifferent) > 0;
     if (disputed && !std::exchange(wal_checked, true)) RETURN_IF_ERROR(CheckAgainstWal(disputed));
     if (out_of_time && disputed) {
       LOG_ERROR("not serving clients: a peer has other data, and no majority tells which is right",
@@ -393,25 +293,25 @@ absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
     if (out_of_time) deadline = clock_.Monotonic() + member_.request_timeout();
     if (stop_.WaitFor(kHashRetryPause)) return member::StoppedError();
     // Otherwise the revision stays, so that peers that are behind can reach it.
-    if (PeersThatAre(round, PeerAgreement::kNotComparable) > 0) {
-      ASSIGN_OR_RETURN(local, HashStore());
+    if (CountPeers(round, PeerAgreement::kNotComparable) > 0) {
+      ASSIGN_OR_RETURN(local, hashes_.HashStore());
     }
   }
 }
 
 void CorruptionChecker::CheckWholeStore() {
   if (member_.membership()->members.size() < 2) return;
-  const absl::StatusOr<mvcc::HashKv> local = HashStore();
+  const absl::StatusOr<mvcc::HashKv> local = hashes_.HashStore();
   if (stop_.is_set()) return;
   if (!local.ok()) {
     LOG_WARN("failed to check hash KV", {"error", local.status()});
     return;
   }
-  const HashRound round = AskPeers(*local, /*with_read=*/true);
+  const HashRound round = hashes_.AskPeers(*local, /*with_read=*/true);
   if (!RaiseAlarms(round) && !stop_.is_set()) LogPeerHashes(round);
   LOG_INFO("finished peer corruption check",
-           {"number-of-peers-checked", PeersThatAre(round, PeerAgreement::kSame) +
-                                           PeersThatAre(round, PeerAgreement::kDifferent)});
+           {"number-of-peers-checked", CountPeers(round, PeerAgreement::kSame) +
+                                           CountPeers(round, PeerAgreement::kDifferent)});
 }
 
 void CorruptionChecker::CheckCompactions() {
@@ -420,14 +320,14 @@ void CorruptionChecker::CheckCompactions() {
   for (const mvcc::HashKv& local : member_.store().CompactionHashes()) {
     if (local.hash_revision <= checked_compaction_ || stop_.is_set()) break;
     ++checked;
-    const HashRound round = AskPeers(local, /*with_read=*/false);
+    const HashRound round = hashes_.AskPeers(local, /*with_read=*/false);
     if (options_.disputes_compactions && !CorruptMembers(round).empty()) {
       // What differed may have gone with the compaction.
       if (JudgeOwnData()) checked_compaction_ = local.hash_revision;
       break;
     }
     if (RaiseAlarms(round)) break;
-    if (PeersThatAre(round, PeerAgreement::kSame) == round.peers.size()) {
+    if (CountPeers(round, PeerAgreement::kSame) == round.peers.size()) {
       checked_compaction_ = local.hash_revision;
       LOG_INFO("successfully checked hash on whole cluster",
                {"number-of-peers-checked", round.peers.size()}, {"revision", local.hash_revision},
@@ -442,14 +342,15 @@ void CorruptionChecker::CheckCompactions() {
 bool CorruptionChecker::JudgeOwnData() {
   const base::Duration begun = clock_.Monotonic();
   if (begun < judge_due_) return false;
-  const absl::StatusOr<mvcc::HashKv> local = HashStore();
-  own_hash_took_ = clock_.Monotonic() - begun;
-  judge_due_ = begun + std::max(kWatchPeriod, kDisputeTimeShare * own_hash_took_);
+  const absl::StatusOr<mvcc::HashKv> local = hashes_.HashStore();
+  const base::Duration took = clock_.Monotonic() - begun;
+  hashes_.set_own_hash_took(took);
+  judge_due_ = begun + std::max(kWatchPeriod, kDisputeTimeShare * took);
   if (!local.ok()) {
     if (!stop_.is_set()) LOG_WARN("failed to check hash KV", {"error", local.status()});
     return false;
   }
-  const HashRound round = AwaitMajority(AskPeers(*local, /*with_read=*/true));
+  const HashRound round = hashes_.AwaitMajority(hashes_.AskPeers(*local, /*with_read=*/true));
   if (stop_.is_set()) return false;
   if (std::ranges::count(CorruptMembers(round), member_.id()) > 0) {
     LogPeerHashes(round);
@@ -460,7 +361,7 @@ bool CorruptionChecker::JudgeOwnData() {
     return true;
   }
   NoteDispute(round);
-  return !dispute_.peers.empty() || PeersThatAre(round, PeerAgreement::kSame) == round.peers.size();
+  return !dispute_.peers.empty() || CountPeers(round, PeerAgreement::kSame) == round.peers.size();
 }
 
 void CorruptionChecker::NoteDispute(const HashRound& round) {
@@ -489,109 +390,8 @@ void CorruptionChecker::ExportDisputed(uint64_t id, bool disputed) {
       .Set(disputed ? 1 : 0);
 }
 
-absl::StatusOr<mvcc::HashKv> CorruptionChecker::HashStore() {
-  // See mvcc::HashKv::has_keys.
-  while (true) {
-    const mvcc::StoreStats stats = member_.store().stats();
-    if (stats.live_keys > 0 || stats.compactions_running == 0) break;
-    if (stop_.WaitFor(kHashRetryPause)) return member::StoppedError();
-  }
-  absl::StatusOr<mvcc::HashKv> hash = member_.store().HashByRevision(0);
-  RETURN_IF_ERROR(member::WithDbAdvice(hash.status()));
-  return hash;
-}
-
-HashRound CorruptionChecker::AskPeers(const mvcc::HashKv& local, bool with_read) {
-  const int64_t revision = RevisionToAsk(local.hash_revision, local.compact_revision);
-  const auto view = member_.membership();
-  HashRound round{.local_id = member_.id(),
-                  .local = local,
-                  .local_is_learner = member_.is_learner(),
-                  .local_copy_of = member_.trust().standing().copy_of};
-  std::vector<PendingHash> calls;
-  for (const auto& [id, peer] : view->members) {
-    if (id == member_.id()) continue;
-    calls.push_back(AskPeer(peer, revision));
-    round.peers.push_back({.id = id,
-                           .hash = absl::UnavailableError("it is not connected"),
-                           .is_learner = peer.is_learner});
-  }
-  for (size_t i = 0; i < calls.size(); ++i) {
-    if (IsConnected(member_, round.peers[i].id))
-      round.peers[i] = Await(std::move(calls[i]), PeerHash());
-  }
-  // A silent peer would hold up a start for the request timeout.
-  const bool has_majority = DecideAtStart(round, /*out_of_time=*/true) == StartDecision::kServe;
-  for (size_t i = 0; i < calls.size(); ++i) {
-    if (calls[i].valid() &&
-        (!has_majority || calls[i].wait_for(kHashRetryPause) == std::future_status::ready))
-      round.peers[i] = Await(std::move(calls[i]), PeerHash());
-  }
-  if (with_read && ReadLinearizably().ok()) {
-    round.after_read = HashRound::Revisions{.current = member_.store().current_revision(),
-                                            .compact = member_.store().compact_revision()};
-  }
-  return round;
-}
-
-CorruptionChecker::PendingHash CorruptionChecker::AskPeer(const cluster::Member& peer,
-                                                          int64_t revision) {
-  std::promise<PeerHash> promise;
-  PendingHash hash = promise.get_future();
-  auto done = [revision,
-               result =
-                   PeerHash{.id = peer.id, .hash = mvcc::HashKv(), .is_learner = peer.is_learner},
-               set = std::move(promise)](const absl::StatusOr<peer::Answer>& response) mutable {
-    if (response.ok()) {
-      result.hash = ParsePeerHash(response->status, response->body, revision);
-      result.standing = ParsePeerStanding(response->body);
-    } else {
-      result.hash = response.status();
-    }
-    set.set_value(std::move(result));
-  };
-  member_.peer_client().Call(peer, HashRequest(member_.cluster_id(), revision),
-                             member_.request_timeout() + kPeerHashSlowness * own_hash_took_,
-                             std::move(done));
-  return hash;
-}
-
-void CorruptionChecker::ExaminePeersBehind(HashRound* round,
-                                           std::map<uint64_t, int64_t>* revisions) {
-  const auto view = member_.membership();
-  for (PeerHash& peer : round->peers) {
-    const cluster::Member* const member = view->Find(peer.id);
-    if (member == nullptr || Compare(*round, peer) != PeerAgreement::kBehind) continue;
-    // Only a successful response has the peer's revision.
-    ExaminePeerBehind(member_, Await(AskPeer(*member, 0), PeerHash()), &(*revisions)[peer.id],
-                      &peer);
-  }
-}
-
-absl::Status CorruptionChecker::ReadLinearizably() {
-  const auto promise = std::make_shared<std::promise<absl::Status>>();
-  std::future<absl::Status> result = promise->get_future();
-  member_.Read([promise](const absl::Status& status) { promise->set_value(status); });
-  return Await(std::move(result), member::StoppedError());
-}
-
-HashRound CorruptionChecker::AwaitMajority(HashRound round) {
-  // A peer that is only a little behind may still complete a majority and so name the member.
-  const base::Duration deadline = clock_.Monotonic() + member_.request_timeout();
-  std::vector<uint64_t> corrupt = CorruptMembers(round);
-  while (corrupt == std::vector{kUnidentifiedMember} &&
-         PeersThatAre(round, PeerAgreement::kBehind) > 0 && clock_.Monotonic() < deadline &&
-         !stop_.WaitFor(kHashRetryPause)) {
-    HashRound again = AskPeers(round.local, /*with_read=*/round.after_read.has_value());
-    if (CorruptMembers(again).empty()) break;  // the difference was seen all the same
-    round = std::move(again);
-    corrupt = CorruptMembers(round);
-  }
-  return round;
-}
-
 bool CorruptionChecker::RaiseAlarms(HashRound round) {
-  round = AwaitMajority(std::move(round));
+  round = hashes_.AwaitMajority(std::move(round));
   const std::vector<uint64_t> corrupt = CorruptMembers(round);
   if (corrupt.empty()) return false;
 

@@ -3,19 +3,18 @@
 // Autopilot's checks raise none: each member judges only itself (docs/decisions/0111).
 // A db that no majority has confirmed, a received one for example, is compared until one does.
 // After a restore, it checks once that each peer has the restored revision.
-// hash_comparison.h decides; this class hashes, waits for peers and logs, on a thread of its own.
+// hash_collector.h asks and hash_comparison.h decides; this class acts, on a thread of its own.
 #pragma once
 
 #include <cstdint>
 #include <functional>
 #include <future>
-#include <map>
-#include <string>
 #include <thread>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "api/hash_collector.h"
 #include "api/hash_comparison.h"
 #include "base/clock.h"
 #include "base/metrics.h"
@@ -24,20 +23,6 @@
 #include "net/http_client.h"
 
 namespace api {
-
-// The revision at which a peer's hash is comparable with one that has these revisions.
-int64_t RevisionToAsk(int64_t hash_revision, int64_t compact_revision);
-
-// Fills in what PeerHash says of a peer that is behind. `current` is its hash at its own revision.
-// `last_revision` is that revision at the last call, and is updated.
-void ExaminePeerBehind(member::Member& member, const PeerHash& current, int64_t* last_revision,
-                       PeerHash* peer);
-
-// The hash of the peer at the first of `urls` that responds; see ParsePeerHash. Blocks: for a
-// repair, before there is a member.
-absl::StatusOr<mvcc::HashKv> AskPeerHash(const std::vector<std::string>& urls, uint64_t cluster_id,
-                                         int64_t revision, const net::HttpClientOptions& client,
-                                         base::Duration timeout, const net::Interrupt& interrupt);
 
 struct CorruptionCheckOptions {
   bool at_start = false;
@@ -67,8 +52,6 @@ class CorruptionChecker {
   std::future<absl::Status> StartResult() { return start_result_.get_future(); }
 
  private:
-  using PendingHash = std::future<PeerHash>;
-
   void Run();
   // Whether a majority has this member's data; false if too few could be compared.
   absl::StatusOr<bool> CompareWithMajority();
@@ -88,17 +71,6 @@ class CorruptionChecker {
   void NoteDispute(const HashRound& round);
   void ExportDisputed(uint64_t id, bool disputed);
 
-  absl::StatusOr<mvcc::HashKv> HashStore();
-  // `with_read`: also fills HashRound::after_read, if a linearizable read succeeds.
-  HashRound AskPeers(const mvcc::HashKv& local, bool with_read);
-  PendingHash AskPeer(const cluster::Member& peer, int64_t revision);
-  template <typename Result>
-  Result Await(std::future<Result> result, Result if_stopped);
-  // See ExaminePeerBehind. `revisions` are by id.
-  void ExaminePeersBehind(HashRound* round, std::map<uint64_t, int64_t>* revisions);
-  absl::Status ReadLinearizably();
-  // Repeats a round without a majority while peers catch up.
-  HashRound AwaitMajority(HashRound round);
   // Raises the alarms that `round` calls for; false if it calls for none.
   bool RaiseAlarms(HashRound round);
   void RaiseAlarm(uint64_t id);
@@ -110,6 +82,7 @@ class CorruptionChecker {
   const base::Clock& clock_;
   const CorruptionCheckOptions options_;
   net::Interrupt stop_;
+  HashCollector hashes_{member_, stop_};
   std::promise<absl::Status> start_result_;
   int64_t checked_compaction_ = 0;  // the newest on which all members agreed
   bool own_alarm_checked_ = false;
@@ -118,7 +91,6 @@ class CorruptionChecker {
   base::Duration confirm_pause_{};  // doubles with each attempt that fails
   Dispute dispute_;
   base::Duration judge_due_{};
-  base::Duration own_hash_took_{};  // in JudgeOwnData
   std::thread thread_;
 };
 

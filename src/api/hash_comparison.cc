@@ -62,9 +62,16 @@ bool IsComparable(const mvcc::HashKv& a, const mvcc::HashKv& b) {
   return a.hash_revision == b.hash_revision && a.compact_revision == b.compact_revision;
 }
 
-size_t CountPeers(const HashRound& round, PeerAgreement agreement) {
-  return static_cast<size_t>(std::ranges::count_if(
-      round.peers, [&](const PeerHash& peer) { return Compare(round, peer) == agreement; }));
+// Whether members differ, and no peer that responds can complete a majority. One that needs a
+// snapshot cannot: an unchecked leader sends none, and a copy has no vote.
+bool IsTie(const HashRound& round) {
+  const auto may_decide = [&](const PeerHash& peer) {
+    const bool catches_up =
+        Compare(round, peer) == PeerAgreement::kBehind && !peer.stalled && !peer.awaits_db;
+    return catches_up || peer.differs_earlier;
+  };
+  return CorruptMembers(round) == std::vector{kUnidentifiedMember} &&
+         std::ranges::none_of(round.peers, may_decide);
 }
 
 // An integer field, which is left out when it is zero; nothing if it is of another type.
@@ -94,6 +101,11 @@ PeerAgreement Compare(const HashRound& round, const PeerHash& peer) {
   const bool behind = hash.hash_revision < round.local.hash_revision ||
                       hash.compact_revision < round.local.compact_revision;
   return behind ? PeerAgreement::kBehind : PeerAgreement::kNotComparable;
+}
+
+size_t CountPeers(const HashRound& round, PeerAgreement agreement) {
+  return static_cast<size_t>(std::ranges::count_if(
+      round.peers, [&](const PeerHash& peer) { return Compare(round, peer) == agreement; }));
 }
 
 std::vector<uint64_t> CorruptMembers(const HashRound& round) {
@@ -201,6 +213,12 @@ StartDecision DecideAtStart(HashRound round, bool out_of_time) {
   if (outweighed || stalled >= majority) return StartDecision::kRefuse;
   if (different > 0 || (catching_up > 0 && same == own)) return StartDecision::kAskAgain;
   return StartDecision::kServeUnverified;
+}
+
+StartDecision DecideAllowingDispute(const HashRound& round, bool out_of_time, bool wal_checked) {
+  const StartDecision decision = DecideAtStart(round, out_of_time);
+  if (decision == StartDecision::kServe || !IsTie(round)) return decision;
+  return out_of_time && wal_checked ? StartDecision::kServeUnverified : StartDecision::kAskAgain;
 }
 
 member::DbStanding ParsePeerStanding(std::string_view body) {

@@ -5,6 +5,7 @@
 // copies have one vote together.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <set>
@@ -58,6 +59,7 @@ enum class PeerAgreement {
   kNoResponse,
 };
 PeerAgreement Compare(const HashRound& round, const PeerHash& peer);
+size_t CountPeers(const HashRound& round, PeerAgreement agreement);
 
 // In an alarm: members differ, and no majority tells which are corrupt.
 inline constexpr uint64_t kUnidentifiedMember = 0;
@@ -82,6 +84,9 @@ enum class StartDecision {
 // For a member that does not serve yet. `out_of_time`: the peers have had long enough to respond.
 // A member is never refused on the word of one db that may be wrong itself.
 StartDecision DecideAtStart(HashRound round, bool out_of_time);
+// Autopilot's variant. Where members differ and no majority can form, the member serves, as etcd
+// would. `wal_checked`: its own WAL was asked, and does not contradict its db.
+StartDecision DecideAllowingDispute(const HashRound& round, bool out_of_time, bool wal_checked);
 
 // A response of a peer's /members/hashkv to a request for `revision`.
 absl::StatusOr<mvcc::HashKv> ParsePeerHash(int http_status, std::string_view body,

@@ -48,6 +48,17 @@ TEST(HashComparison, ADisputeLastsUntilTheHashesAgree) {
   EXPECT_EQ(DisputeAfter(tie, RoundWith({})), Dispute());  // the peer was removed
 }
 
+TEST(HashComparison, UnderAutopilotATieServesOnlyWhenNobodyCanBreakIt) {
+  const HashRound tie = RoundWith({OtherHash(2), PeerDown()});
+  EXPECT_EQ(DecideAllowingDispute(tie, true, true), StartDecision::kServeUnverified);
+  EXPECT_EQ(DecideAllowingDispute(tie, /*out_of_time=*/false, true), StartDecision::kAskAgain);
+  EXPECT_EQ(DecideAllowingDispute(tie, true, /*wal_checked=*/false), StartDecision::kAskAgain);
+  EXPECT_EQ(DecideAllowingDispute(RoundWith({OtherHash(2), OtherHash(2)}), true, true),
+            StartDecision::kRefuse);
+  EXPECT_EQ(DecideAllowingDispute(RoundWith({OtherHash(2), kLocalHash}), false, false),
+            StartDecision::kServe);
+}
+
 TEST(HashComparison, NobodyIsNamedWithoutAMajority) {
   for (const HashRound& round : {RoundWith({OtherHash(2)}), RoundWith({OtherHash(2), PeerDown()}),
                                  RoundWith({OtherHash(2), OtherHash(3)})})

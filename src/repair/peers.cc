@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "api/corruption_checker.h"
+#include "api/hash_collector.h"
 #include "base/bytes.h"
 #include "base/go_text.h"
 #include "base/status.h"

@@ -1,6 +1,6 @@
 #include "sim/sim_peers.h"
 
-#include "api/corruption_checker.h"
+#include "api/hash_collector.h"
 #include "base/status.h"
 #include "sim/cluster.h"
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "api/corruption_checker.h"
+#include "api/hash_collector.h"
 #include "base/status.h"
 #include "member/stored_log.h"
 #include "member/wal_witness.h"
@@ -13,12 +13,6 @@ namespace sim {
 namespace {
 
 constexpr Duration kCheckPause = milliseconds(250);
-
-bool AnyPeerIs(const api::HashRound& round, api::PeerAgreement agreement) {
-  return std::ranges::any_of(round.peers, [&](const api::PeerHash& peer) {
-    return api::Compare(round, peer) == agreement;
-  });
-}
 
 }  // namespace
 
@@ -114,7 +108,8 @@ api::PeerHash StartCheck::AskPeer(const cluster::Member& peer, int64_t revision)
 void StartCheck::Decide(bool out_of_time) {
   if (out_of_time) ExaminePeersBehind();
   round_.compare_without_keys = out_of_time;
-  switch (api::DecideAtStart(round_, out_of_time)) {
+  switch (machine_.has_autopilot ? api::DecideAllowingDispute(round_, out_of_time, wal_checked_)
+                                 : api::DecideAtStart(round_, out_of_time)) {
     case api::StartDecision::kServe:
       member_.trust().Confirm(applied_);
       return Pass();
@@ -126,11 +121,11 @@ void StartCheck::Decide(bool out_of_time) {
       break;
   }
 
-  const bool disputed = AnyPeerIs(round_, api::PeerAgreement::kDifferent);
+  const bool disputed = api::CountPeers(round_, api::PeerAgreement::kDifferent) > 0;
   if (disputed && !std::exchange(wal_checked_, true) && WalContradictsDb(disputed))
     return machine_.OnDbRefused("a peer and its WAL");
   if (out_of_time) deadline_ = world_.now() + member_.request_timeout();
-  if (AnyPeerIs(round_, api::PeerAgreement::kNotComparable)) local_.reset();
+  if (api::CountPeers(round_, api::PeerAgreement::kNotComparable) > 0) local_.reset();
   Later(kCheckPause, [this] { AskPeers(); })();
 }
 
