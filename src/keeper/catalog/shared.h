@@ -4,6 +4,8 @@
 // copies of it may be used and destroyed on others.
 #pragma once
 
+#include <fmt/format.h>
+
 #include <atomic>
 #include <concepts>
 #include <initializer_list>
@@ -112,3 +114,11 @@ class SharedPool {
 };
 
 }  // namespace catalog
+
+// Since version 10, fmt does not use implicit conversions.
+template <>
+struct fmt::formatter<catalog::Shared<std::string>> : formatter<std::string_view> {
+  auto format(const catalog::Shared<std::string>& text, format_context& context) const {
+    return formatter<std::string_view>::format(*text, context);
+  }
+};
