@@ -18,10 +18,12 @@ option(ENGRAM_WARNINGS_ARE_ERRORS "Fail on compiler warnings, as CI does" OFF)
 option(BUILD_BENCHMARKS "Build the benchmarks of single layers" OFF)
 
 find_program(CCACHE ccache)
-if(CCACHE)
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE})
-  set(CMAKE_C_COMPILER_LAUNCHER ${CCACHE})
+if(NOT CCACHE)
+  set(CCACHE "")
 endif()
+# A build folder keeps its first choice. Otherwise scripts/test, which installs ccache, would compile again all that the demo has built.
+set(CMAKE_CXX_COMPILER_LAUNCHER "${CCACHE}" CACHE STRING "The compiler cache, or empty")
+set(CMAKE_C_COMPILER_LAUNCHER "${CMAKE_CXX_COMPILER_LAUNCHER}")
 find_program(MOLD mold)
 if(MOLD AND CMAKE_CROSSCOMPILING)
   # A cross compiler looks for aarch64-linux-gnu-ld.mold, which no package has.
