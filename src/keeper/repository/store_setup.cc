@@ -65,7 +65,36 @@ void LogSweep(const std::string& store, const absl::StatusOr<uint64_t>& swept) {
   }
 }
 
+// Replacing a damaged copy takes a deletion, which the store's own credentials should not allow.
+class DeletingAsPruner final : public stores::Decorator {
+ public:
+  DeletingAsPruner(std::shared_ptr<stores::Store> inner, Environment env, config::Store store)
+      : Decorator(std::move(inner)), env_(env), pruner_(WithPruneCredentials(std::move(store))) {}
+
+  absl::Status Delete(std::string_view name, const stores::Deadline& deadline) override {
+    absl::Status own = inner().Delete(name, deadline);
+    if (!absl::IsPermissionDenied(own)) return own;
+    // The file may be kept from the daemon on purpose.
+    if (const absl::Status read = CredentialsOf(env_, pruner_)().status(); !read.ok())
+      return base::MakeStatus(own.code(), "{}; {}", base::Message(own), base::Message(read));
+    ASSIGN_OR_RETURN(const auto bucket, OpenBucket(env_, pruner_));
+    return bucket->Delete(name, deadline);
+  }
+
+ private:
+  const Environment env_;
+  const config::Store pruner_;
+};
+
 }  // namespace
+
+config::Store WithPruneCredentials(config::Store store) {
+  if (!store.prune_credentials_file.empty()) {
+    store.credentials = {.source = config::Secret::Source::kFile,
+                         .where = std::exchange(store.prune_credentials_file, "")};
+  }
+  return store;
+}
 
 absl::StatusOr<vault::Secret> ReadSecretOf(Environment env, const config::Secret& secret) {
   vault::SecretOrigin origin;
@@ -115,6 +144,8 @@ absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(Environment env,
                                                          const std::vector<std::string>& apart) {
   if (env.backends != nullptr) return env.backends->OpenStore(store);
   ASSIGN_OR_RETURN(std::unique_ptr<stores::Store> opened, OpenPlain(env, store, apart));
+  if (!store.prune_credentials_file.empty())
+    opened = std::make_unique<DeletingAsPruner>(std::move(opened), env, store);
   opened = std::make_unique<stores::Sweeping>(
       std::move(opened), env.clock,
       [name = store.name](const absl::StatusOr<uint64_t>& swept) { LogSweep(name, swept); });

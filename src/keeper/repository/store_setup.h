@@ -17,6 +17,9 @@ namespace repository {
 
 absl::StatusOr<vault::Secret> ReadSecretOf(Environment env, const config::Secret& secret);
 
+// The store as its `prune_credentials_file` reaches it, if it has one.
+config::Store WithPruneCredentials(config::Store store);
+
 // With retries, the bandwidth limit and sweeping. `apart`: paths that should be on another disk.
 absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(Environment env,
                                                          const config::Store& store,
