@@ -157,6 +157,27 @@ def test_a_bucket_that_takes_one_write_a_second_to_a_name(r, s3):
     assert_backups_work(r, init_on(r, s3)[0])
 
 
+@pytest.mark.parametrize("fault", ["damaged", "lost"])
+def test_a_copy_is_repaired_when_only_the_prune_credentials_may_delete(s3, new_rig, fault):
+    r = new_rig("engram", segment=0)
+    disk, pruner = r.keeper.stores[0], r.folder / "pruner"
+    use_bucket(r, s3.url, prune_credentials_file=str(pruner))
+    r.keeper.configure(stores=[disk, *r.keeper.stores])
+    s3.quirk = lambda request: error(403, "AccessDenied") if request.method == "DELETE" and request.access_key != "pruner" else None
+    r.client.put("/a", "1")
+    r.keeper.ok("backup")
+    ((key, intact),) = ((key, body) for key, body in s3.objects().items() if key.endswith(".db.zst.age"))
+    s3.versions[key][-1].body = intact[::-1] if fault == "damaged" else None
+
+    refused = r.keeper.run("repair")
+    assert refused.code != 0 and str(pruner) in refused.out + refused.err, refused
+    pruner.write_text(f"aws_access_key_id = pruner\naws_secret_access_key = {fake_s3.SECRET_KEY}\n")
+    pruner.chmod(0o600)
+    r.keeper.ok("repair")
+    assert s3.objects()[key] == intact
+    assert {request.method for request in s3.requests if request.access_key == "pruner"} == {"DELETE"}
+
+
 @pytest.mark.parametrize("by", ["name", "policy"])
 def test_a_bucket_that_forbids_overwriting(r, s3, by):
     def quirk(request):
