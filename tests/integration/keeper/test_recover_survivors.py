@@ -78,7 +78,7 @@ def test_a_readable_survivor_is_not_given_up_for_a_failed_copy(plane: Plane) -> 
     (host,) = backed_up(plane.create(names=("m1",))).members
     hold(host)
     host.write("/root/cat", f"""#!/bin/sh
-        case $1 in {host.data_dir}/member/snap/db) [ -c /proc/$$/fd/1 ] || exec >/dev/full;; esac
+        case $1 in {host.data_dir}/member/snap/db) [ -c /proc/$$/fd/1 ] || {{ echo "No space left on device" >&2; exit 1; }};; esac
         exec /usr/bin/cat "$@"
         """)
     host.sh("install /root/cat /opt/bin")
