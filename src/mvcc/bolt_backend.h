@@ -101,6 +101,7 @@ class BoltBackend final : public Backend {
     size_t callers = 0;       // the requests that came before it began
     uint64_t step_bytes = 0;  // of the last step of the copy
     uint64_t step_index = 0;  // the last entry before that step
+    int busy_steps_left = 0;  // until the store counts as idle
     std::optional<base::Duration> quickest_step;
     base::Duration started{};
     int rounds = 0;  // replays that met new batches at their end

@@ -22,6 +22,8 @@ constexpr size_t kDefragmentRequestsMax = 1024;
 // the last, up to its square.
 constexpr uint64_t kIdleStepGrowth = 8;
 constexpr uint64_t kStepGrowthMax = kIdleStepGrowth * kIdleStepGrowth;
+// A step takes milliseconds, so one without a write does not show that the writers have gone.
+constexpr int kBusyStepsAfterWrite = 32;
 // What the smallest step takes on a fast disk.
 constexpr base::Duration kQuickStep = std::chrono::milliseconds(2);
 constexpr base::Duration kRetirePause = std::chrono::milliseconds(10);
@@ -107,6 +109,7 @@ absl::Status BoltBackend::BeginDefragmentation(base::Duration now) {
     return target.status();
   }
   job->target->db = *std::move(target);
+  job->step_index = consistent_index();
   job->source = db_->db->BeginRead();
   job->copier = std::make_unique<bolt::CompactCopier>(*job->source, *job->target->db);
   std::lock_guard lock(mutex_);
@@ -169,7 +172,11 @@ uint64_t BoltBackend::BusyStepBytes() const {
 absl::Status BoltBackend::CopyOnce() {
   Defragmentation& job = *defragmentation_;
   const uint64_t index = consistent_index();
-  if (std::exchange(job.step_index, index) != index) job.step_bytes = 0;
+  if (std::exchange(job.step_index, index) != index) job.busy_steps_left = kBusyStepsAfterWrite;
+  if (job.busy_steps_left > 0) {
+    --job.busy_steps_left;
+    job.step_bytes = 0;
+  }
   job.step_bytes = std::clamp(job.step_bytes * kIdleStepGrowth, BusyStepBytes(),
                               options_.defragment_step_bytes * kStepGrowthMax);
   const base::Duration begun = options_.clock->Monotonic();

@@ -434,6 +434,17 @@ TEST_F(TwoDefragmentCallers, ShareARunOfLargeStepsOnAnIdleStore) {
   EXPECT_LT(steps_, 150);
 }
 
+TEST_F(TwoDefragmentCallers, KeepSmallStepsBetweenOccasionalWrites) {
+  for (int step = 0; step < 500; ++step) {
+    if (step % 10 == 0) t_.Put("k0", "during the copy");
+    clock_.now += std::chrono::milliseconds(5);
+    t_.backend->RunOnce();
+  }
+  ASSERT_EQ(ended_, 0);
+  EXPECT_EQ(FinishRun(), 2);
+  EXPECT_LT(steps_, 200);
+}
+
 TEST_F(TwoDefragmentCallers, LetACompactionPassAndThenRunOnceMore) {
   ASSERT_OK(t_.Compact(t_.Put("k0", "during the copy")));
   t_.FinishCompactions();
