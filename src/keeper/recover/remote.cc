@@ -12,6 +12,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <fstream>
+#include <optional>
 #include <sstream>
 #include <system_error>
 
@@ -31,6 +32,7 @@ constexpr int kSshFailed = 255;
 constexpr int kLockIsHeld = 75;
 constexpr int kHasTerminal = 76;
 constexpr int kLockWaitMs = 10 * 60 * 1000;
+constexpr int kExitPollMs = 10;
 constexpr int kHeartbeatMs = 5000;
 
 constexpr char kPrologue[] = R"sh(set -eu
@@ -110,6 +112,50 @@ absl::Status FailureOf(const base::ProcessExit& exit, const Descriptor& errors) 
   return absl::FailedPreconditionError(why);
 }
 
+// A command's output on its way into a file. ssh does not get the file itself, because it exits
+// with 0 after a failed write of the last bytes.
+class Download {
+ public:
+  explicit Download(std::string path)
+      : path_(std::move(path)),
+        file_(::open(path_.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600)) {
+    int ends[2];
+    if (!file_.open() || ::pipe2(ends, O_CLOEXEC) != 0) return;
+    read_end_ = Descriptor(ends[0]);
+    write_end_ = Descriptor(ends[1]);
+  }
+
+  // For the command. Not open if the file could not be created.
+  const Descriptor& output() const { return write_end_; }
+
+  void AwaitBytes() const { Readable(kExitPollMs); }
+
+  // Writes all that has arrived.
+  absl::Status Save() {
+    char block[64 << 10];
+    while (Readable(0)) {
+      const ssize_t size = ::read(read_end_.get(), block, sizeof block);
+      if (size < 0) return SystemFailure("cannot receive " + path_);
+      for (ssize_t at = 0; at < size;) {
+        const ssize_t written = ::write(file_.get(), block + at, static_cast<size_t>(size - at));
+        if (written < 0) return SystemFailure("this machine cannot write " + path_);
+        at += written;
+      }
+    }
+    return absl::OkStatus();
+  }
+
+ private:
+  bool Readable(int wait_ms) const {
+    pollfd wanted{.fd = read_end_.get(), .events = POLLIN};
+    return ::poll(&wanted, 1, wait_ms) > 0;
+  }
+
+  const std::string path_;
+  const Descriptor file_;
+  Descriptor read_end_, write_end_;
+};
+
 // Whether this user owns the socket that connected from that loopback port.
 bool IsOwnConnection(int from_port, int to_port) {
   for (const char* table : {"/proc/net/tcp", "/proc/net/tcp6"}) {
@@ -164,10 +210,10 @@ absl::StatusOr<std::string> Remote::Run(const std::string& script, const Transfe
       transfer.input_file.empty()
           ? MemoryFile()
           : Descriptor(::open(transfer.input_file.c_str(), O_RDONLY | O_CLOEXEC));
-  const Descriptor output = transfer.output_file.empty()
-                                ? MemoryFile()
-                                : Descriptor(::open(transfer.output_file.c_str(),
-                                                    O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  std::optional<Download> download;
+  if (!transfer.output_file.empty()) download.emplace(transfer.output_file);
+  const Descriptor printed = MemoryFile();
+  const Descriptor& output = download.has_value() ? download->output() : printed;
   const Descriptor errors = MemoryFile();
   const std::string_view bytes = transfer.input;
   if (!input.open() || !output.open() || !errors.open() ||
@@ -182,18 +228,24 @@ absl::StatusOr<std::string> Remote::Run(const std::string& script, const Transfe
                                                              .error_fd = errors.get()}));
   const base::Clock& clock = base::SystemClock();
   const base::Duration began = clock.Monotonic();
-  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
+  while (true) {
     const std::optional<base::ProcessExit> exit = process->Poll();
-    const off_t kept = SizeOfFile(errors) + (transfer.output_file.empty() ? SizeOfFile(output) : 0);
+    if (download.has_value()) RETURN_IF_ERROR(download->Save());
+    const off_t kept = SizeOfFile(errors) + SizeOfFile(printed);
     if (kept > kOutputBytesMax) return absl::FailedPreconditionError("it printed more than 64 MiB");
     if (exit.has_value() && !exit->ok()) return FailureOf(*exit, errors);
     const base::Duration took = clock.Monotonic() - began;
     if (exit.has_value()) {
       if (login_time() == base::Duration(0) || took < login_time()) quickest_run_ = took;
-      return transfer.output_file.empty() ? TextOfFile(output) : "";
+      return TextOfFile(printed);
     }
     if (took > transfer.timeout) {
       return absl::UnavailableError("no response within " + text::SpanText(transfer.timeout));
+    }
+    if (download.has_value()) {
+      download->AwaitBytes();
+    } else {
+      std::this_thread::sleep_for(std::chrono::milliseconds(kExitPollMs));
     }
   }
 }

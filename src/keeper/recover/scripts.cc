@@ -365,10 +365,8 @@ for file in log-lost db *.snap.db *.wal; do [ ! -f "$file" ] || stat -L -c '%n %
 
 std::string ReadDbScript(const Setup& setup) {
   return MemberPrologue(setup) + R"sh(! runs || fail "its old member runs again (split-brain risk)"
-[ -e "$db" ] || exit 0
-cat "$db" && exit 0
-why=$(cat "$db" 2>&1 >/dev/null) || fail "its db cannot be read ($why); to do without it, rename $data/member there"
-fail "its db is readable, but could not be copied; check the free space where recover runs"
+[ ! -e "$db" ] || { why=$(cat "$db" 2>&1 >&3); } 3>&1 ||
+  fail "its db cannot be read ($why); to do without it, rename $data/member there"
 )sh";
 }
 

@@ -74,34 +74,35 @@ def test_an_unreadable_survivor_names_the_way_out(plane: Plane) -> None:
     check_whole(plane.members, ["/backed-up"])
 
 
-def test_a_readable_survivor_is_not_given_up_for_a_failed_copy(plane: Plane) -> None:
+def recover_with_little_room(plane: Plane, scratch: Path, point: str) -> subprocess.CompletedProcess[str]:
+    mounted = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=200m none "$TMPDIR" && exec "$@"', "sh"]
+    return subprocess.run([*mounted, *plane.command("--yes", "--to", point)], env={**os.environ, "TMPDIR": str(scratch)}, capture_output=True, text=True)
+
+
+def test_a_survivor_is_not_given_up_when_this_machine_fills_up(plane: Plane, tmp_path: Path) -> None:
     (host,) = backed_up(plane.create(names=("m1",))).members
+    plane.put("/after")
     hold(host)
-    host.write("/root/cat", f"""#!/bin/sh
-        case $1 in {host.data_dir}/member/snap/db) [ -c /proc/$$/fd/1 ] || {{ echo "No space left on device" >&2; exit 1; }};; esac
-        exec /usr/bin/cat "$@"
-        """)
-    host.sh("install /root/cat /opt/bin")
-    refusal = plane.refusal(UNREACHABLE, "--to", "latest")
-    assert "could not be copied" in refusal and "rename" not in refusal
-    host.sh("rm /opt/bin/cat")
+    small = tmp_path / "small"
+    small.mkdir()
+    # Like OpenSSH, the download succeeds although its output could not be written.
+    with plane.hook(f"""case $2 in *"its db cannot be read"*)
+            fallocate -l $(df -B1 --output=avail {small} | tail -n 1) {small}/fill
+            cat {host.path(host.data_dir)}/member/snap/db; rm {small}/fill; exit 0;; esac"""):
+        done = recover_with_little_room(plane, small, "latest")
+    assert done.returncode != 0 and "No space left" in done.stderr and "rename" not in done.stderr, done
     plane.recover("--to", "latest")
-    check_whole(plane.members, ["/backed-up"])
+    check_whole(plane.members, ["/backed-up", "/after"])
 
 
 def test_room_on_this_machine_is_checked_first_and_only_for_what_is_copied(plane: Plane, tmp_path: Path) -> None:
-    def recover_to(point: str) -> subprocess.CompletedProcess[str]:
-        mounted = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=200m none "$TMPDIR" && exec "$@"', "sh"]
-        return subprocess.run([*mounted, *plane.command("--yes", "--to", point)], env={**os.environ, "TMPDIR": str(tmp_path / "small")},
-                              capture_output=True, text=True)
-
     (host,) = backed_up(plane.create(names=("m1",))).members
     hold(host)
     host.sh(f"truncate -s 64M {host.data_dir}/member/snap/db")
     (tmp_path / "small").mkdir()
-    done = recover_to("latest")
+    done = recover_with_little_room(plane, tmp_path / "small", "latest")
     assert done.returncode == UNSAFE and "this machine has" in done.stderr and "[1/" not in done.stdout, done
-    assert recover_to("2").returncode == 0
+    assert recover_with_little_room(plane, tmp_path / "small", "2").returncode == 0
 
 
 def log_in_as_root(plane: Plane, folder: Path) -> Path:
