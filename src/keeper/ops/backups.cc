@@ -46,7 +46,8 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
                     context.kit));
   } else if (!findings.empty() && backups.catalog().untrusted_signer) {
     messages.Note(
-        "if that key is yours, add it to trusted_signers (--trusted-signer); `list "
+        "if that key is yours and was not stolen, add it to trusted_signers (--trusted-signer); "
+        "`list "
         "--trust-any-signer` prints it");
   }
 }
