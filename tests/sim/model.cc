@@ -153,14 +153,14 @@ Answer Model::Apply(const Op& op) {
 }
 
 Keys Model::At(int64_t revision) const {
-  Keys keys;
+  std::map<std::string_view, const Change*> newest;
   for (const Change& change : changes_) {
     if (change.main > revision) break;
-    if (change.tombstone) {
-      keys.erase(change.key);
-    } else {
-      keys[change.key] = change.kv;
-    }
+    newest[change.key] = &change;
+  }
+  Keys keys;
+  for (const auto& [key, change] : newest) {
+    if (!change->tombstone) keys.emplace_hint(keys.end(), key, change->kv);
   }
   return keys;
 }

@@ -772,7 +772,9 @@ absl::StatusOr<std::string> MemoryFiles::Contents(const std::string& path) const
   const InodePtr inode = disk_->Find(path);
   if (inode == nullptr || inode->directory) return NotFound("open", path);
   std::string contents(static_cast<size_t>(inode->live.size()), '\0');
-  inode->live.Read(0, contents.data(), contents.size());
+  inode->live.VisitStored([&contents](uint64_t offset, std::string_view page) {
+    page.copy(&contents.at(offset), contents.size() - offset);
+  });
   return contents;
 }
 
