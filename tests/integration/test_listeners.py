@@ -27,7 +27,7 @@ def pki(tmp_path_factory):
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", f"/CN={subject}",
                         "-keyout", f"{name}.key", "-out", f"{name}.crt", *more], cwd=folder, check=True, capture_output=True)
 
-    make("ca", "ca")
+    make("ca", "ca", "-addext", "keyUsage=keyCertSign,cRLSign")
     make("self-signed", "member", "-addext", "subjectAltName=IP:127.0.0.1")
     for name, (subject, names) in CERTIFICATES.items():
         make(name, subject, "-CA", "ca.crt", "-CAkey", "ca.key", "-addext", f"subjectAltName={names}", "-addext", "basicConstraints=CA:FALSE")

@@ -163,6 +163,8 @@ def test_a_restored_db_beside_the_old_log_is_a_finding(member, tmp_path):
 
 def test_the_members_that_a_restore_by_etcd_3_4_leaves_in_the_db_are_named(cluster, tmp_path):
     programs = debian_packages("etcd-server", "etcd-client") / "usr/bin"
+    if "Version: 3.4." not in subprocess.check_output([programs / "etcd", "--version"], text=True):
+        pytest.skip("this distribution's etcd is not 3.4")
     node = cluster.start_new(3, [programs / "etcd"] * 3).nodes[0]
     fill(node, 5)
     snapshot = tmp_path / "snapshot.db"

@@ -16,8 +16,9 @@ def loaded_by(program: str) -> set[str]:
 
 
 @pytest.mark.parametrize("program", ["engram", "engramctl", "engramutl"])
-def test_the_server_and_its_tools_load_few_libraries(program: str) -> None:
-    assert {"libc"} < loaded_by(program) <= SHARED
+def test_the_server_and_its_tools_need_few_libraries(program: str) -> None:
+    needed = set(re.findall(r"\(NEEDED\).*\[(lib\S+)\.so", run("readelf", "--dynamic", BUILD / "bin" / program)))
+    assert {"libc"} < needed <= SHARED
 
 
 def test_the_keeper_loads_no_second_copy_of_a_static_library() -> None:

@@ -44,7 +44,8 @@ def test_it_runs_through_links_with_its_own_libraries_only(dist, tmp_path):
 
     licences = top / "share/engram/licenses"
     for package in ("libc6", "libssl3", "libgrpc-dev", "libcurl4"):
-        assert (licences / f"{package}.copyright").is_file() and f"\n{package} " in (licences / "README").read_text()
+        (licence,) = (path for path in licences.glob("*.copyright") if path.stem.removesuffix("t64") == package)  # Debian 13's names
+        assert f"\n{licence.stem} " in (licences / "README").read_text()
 
     copied = subprocess.run([shutil.copy(top / "bin/engramctl", tmp_path)], capture_output=True, text=True)
     assert copied.returncode == 127 and "instead of copying it" in copied.stderr

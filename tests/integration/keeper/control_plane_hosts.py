@@ -180,7 +180,8 @@ def control_plane(server: str, apiserver: str | None = None) -> Iterator[list[Ho
     """Three hosts whose members are healthy and whose bundles are in one store. The last one runs `apiserver`."""
     with scratch() as folder, contextlib.ExitStack() as cleanup:
         folder.chmod(0o755)
-        openssl(folder, "req", "-x509", *NEW_KEY, "-keyout", "ca.key", "-out", "ca.crt", "-days", "90", "-subj", "/CN=etcd-ca")
+        openssl(folder, "req", "-x509", *NEW_KEY, "-keyout", "ca.key", "-out", "ca.crt", "-days", "90", "-subj", "/CN=etcd-ca",
+                "-addext", "keyUsage=keyCertSign,cRLSign")
         hosts = [cleanup.enter_context(contextlib.closing(Host(folder / f"host {name}", name, folder, server))) for name in ("cp1", "cp2", "cp3")]
         hosts[-1].apiserver = apiserver
         keys = rig.Keeper(folder / "keys", [])

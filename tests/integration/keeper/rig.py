@@ -70,7 +70,8 @@ class Tls:
         self.folder = folder
         self.ca = str(folder / "ca.pem")
         run = lambda *a: subprocess.run(["openssl", *a], check=True, capture_output=True, cwd=folder)
-        run("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", "ca.key", "-out", "ca.pem", "-days", "2", "-subj", "/CN=test CA")
+        run("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", "ca.key", "-out", "ca.pem", "-days", "2", "-subj", "/CN=test CA",
+            "-addext", "keyUsage=keyCertSign,cRLSign")
         (folder / "san").write_text("subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n")
         for name in ("server", "client"):
             run("req", "-newkey", "rsa:2048", "-nodes", "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", f"/CN={name}")

@@ -99,7 +99,8 @@ class Authority:
         self.folder = pathlib.Path(folder)
         self.folder.mkdir(parents=True, exist_ok=True)
         self.ca = str(self.folder / "ca.crt")
-        self.openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", "ca.key", "-out", "ca.crt", "-subj", "/CN=interop-ca", "-days", "365")
+        self.openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", "ca.key", "-out", "ca.crt", "-subj", "/CN=interop-ca", "-days", "365",
+                     "-addext", "keyUsage=keyCertSign,cRLSign")
 
     def openssl(self, *words, stdin=""):
         subprocess.run(["openssl", *words], cwd=self.folder, check=True, input=stdin, text=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
