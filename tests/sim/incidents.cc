@@ -297,8 +297,13 @@ void Incidents::FillStore() {
     return !machine->has_autopilot ||
            machine->process()->member().backend().sizes().file_bytes < kSmallQuotaBytes / 3 * 2;
   };
-  if (world_.failed()) return;
-  clients_.Write(cluster_.Any(), cleanup);
+  const auto is_clean = [&] {
+    return model.keys().lower_bound(cleanup.key) == model.keys().lower_bound(cleanup.end);
+  };
+  // Clients cancel some of their calls.
+  if (!history_.Await("the cleanup", is_clean,
+                      [&](member::Member&) { clients_.Write(cluster_.Any(), cleanup); }))
+    return;
   // A member that has just defragmented pauses for a minute, or for two.
   const auto all_small = [&] { return std::ranges::all_of(cluster_.machines(), is_small); };
   if (!world_.RunUntil(all_small, seconds(150))) world_.Fail("the files do not shrink");

@@ -258,9 +258,11 @@ void Nemesis::ChangeMembers(Machine& via) {
   if (Machine* leader = cluster_.Leader(); dice == 1 && !learners.empty() && leader != nullptr)
     return leader->process()->member().PromoteMember(learners.front(), Traced(world_, "promotion"));
 
-  // The last machine is tried again until it is added.
+  // The last machine is tried again until it is added. Not after its removal: it may start with
+  // the removed id, and then no process would have the new one.
   Machine* newcomer = cluster_.machines().back().get();
-  if (!newcomer->joins() || newcomer->id() != raft::kNoNode || cluster_.IsMember(*newcomer)) {
+  if (!newcomer->joins() || newcomer->id() != raft::kNoNode || cluster_.IsMember(*newcomer) ||
+      newcomer->url() == url_to_remove_) {
     if (cluster_.machines().size() >= cluster_.founders() + 2) return;
     newcomer = &cluster_.AddMachine();
   }
@@ -271,8 +273,10 @@ void Nemesis::ChangeMembers(Machine& via) {
 // At most one voter goes, of three or more. Raft may lose its quorum for good when one of two goes.
 void Nemesis::RemoveMember(member::Member& via) {
   const std::vector<uint64_t> voters = cluster_.members().Voters();
-  if (voter_to_remove_ == raft::kNoNode && voters.size() >= 3)
+  if (voter_to_remove_ == raft::kNoNode && voters.size() >= 3) {
     voter_to_remove_ = voters[world_.Below(voters.size())];
+    url_to_remove_ = cluster_.members().Find(voter_to_remove_)->peer_urls.front();
+  }
   if (voter_to_remove_ == raft::kNoNode) return;
   cluster_.OnRemovalRequested(voter_to_remove_);
   via.RemoveMember(voter_to_remove_, Traced(world_, "removal"));

@@ -2,6 +2,7 @@
 // seed uses its own selection of them, so that none is always masked by another.
 #pragma once
 
+#include <string>
 #include <vector>
 
 #include "sim/clients.h"
@@ -57,6 +58,7 @@ class Nemesis {
   Clients& clients_;
   std::vector<Fault> faults_;
   raft::NodeId voter_to_remove_ = raft::kNoNode;
+  std::string url_to_remove_;
 };
 
 }  // namespace sim
