@@ -31,11 +31,6 @@ std::set<uint64_t> IdsOf(const member::RemoteCluster& cluster) {
   return ids;
 }
 
-// Whether the flags describe the first start of `own`. Only a founder has a name before that.
-bool IsAwaited(const Self& self, const cluster::Member& own, const member::RemoteCluster& cluster) {
-  return self.joins ? cluster.members.size() == self.initial_members : !own.name.empty();
-}
-
 bool IsCalledBy(const Observation& seen, uint64_t from, uint64_t to, uint64_t cluster_id) {
   return std::any_of(seen.calls.begin(), seen.calls.end(), [&](const PeerCall& call) {
     return call.from == from && call.to == to && call.cluster_id == cluster_id;
@@ -43,21 +38,34 @@ bool IsCalledBy(const Observation& seen, uint64_t from, uint64_t to, uint64_t cl
 }
 
 bool HoldsForMajority(const member::RemoteCluster& cluster,
-                      absl::FunctionRef<bool(uint64_t voter)> holds) {
+                      absl::FunctionRef<bool(const cluster::Member& voter)> holds) {
   size_t voters = 0;
   size_t count = 0;
   for (const cluster::Member& member : cluster.members) {
     if (member.is_learner) continue;
     ++voters;
-    if (holds(member.id)) ++count;
+    if (holds(member)) ++count;
   }
   return count > voters / 2;
 }
 
 bool IsCalledByMajority(const Observation& seen, uint64_t id,
                         const member::RemoteCluster& cluster) {
-  return HoldsForMajority(cluster, [&](uint64_t voter) {
-    return voter != id && IsCalledBy(seen, voter, id, cluster.cluster_id);
+  return HoldsForMajority(cluster, [&](const cluster::Member& voter) {
+    return voter.id != id && IsCalledBy(seen, voter.id, id, cluster.cluster_id);
+  });
+}
+
+// Whether `cluster` awaits the first start of `own`, as the flags describe it. Only a founder has a
+// name before that.
+bool IsAwaited(const Self& self, const Observation& seen, const cluster::Member& own,
+               const member::RemoteCluster& cluster) {
+  if (self.joins ? cluster.members.size() != self.initial_members : own.name.empty()) return false;
+  // One peer may be behind, and not know that a learner has run and votes by now. A learner can
+  // wait for more of them, while the quorum may depend on the start of a voter.
+  return !own.is_learner || HoldsForMajority(cluster, [&](const cluster::Member& voter) {
+    const PeerView* view = ViewAt(seen, voter.peer_urls);
+    return view != nullptr && view->cluster.cluster_id == cluster.cluster_id;
   });
 }
 
@@ -186,8 +194,9 @@ std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen,
                    recent, self.journal_path);
   }
   // A member votes before it has passed its corruption check, and serves clients only after.
-  if (!HoldsForMajority(seen.quorum->cluster,
-                        [&](uint64_t voter) { return seen.serving.contains(voter); })) {
+  if (!HoldsForMajority(seen.quorum->cluster, [&](const cluster::Member& voter) {
+        return seen.serving.contains(voter.id);
+      })) {
     return Because(Step::kWait,
                    "no majority of the voters serves clients at a URL that it can reach. See their "
                    "logs, and 'engramctl cluster status'");
@@ -306,7 +315,7 @@ bool IsFirstStart(const Self& self, const Observation& seen) {
   for (const PeerView& view : seen.views) {
     const cluster::Member* own = self.FindIn(view.cluster);
     if (own != nullptr && IsStarted(*own)) return false;
-    const bool awaits = own != nullptr && IsAwaited(self, *own, view.cluster);
+    const bool awaits = own != nullptr && IsAwaited(self, seen, *own, view.cluster);
     history |= HasHistory(view);
     awaited |= awaits;
     awaited_by_history |= awaits && HasHistory(view);

@@ -306,6 +306,24 @@ TEST(Replace, FoundsAClusterOnlyIfNobodyHasCalled) {
   EXPECT_EQ(world.Start().value_or(StartKind::kJoin), StartKind::kFirstStart);
 }
 
+TEST(Replace, OnlyALearnerWaitsForAMajorityAtItsFirstStart) {
+  const Self self{.has_own_urls = [](const cluster::Member& member) { return member.id == 1; },
+                  .joins = true,
+                  .initial_members = 4};
+  for (const bool is_learner : {false, true}) {
+    const member::RemoteCluster behind{
+        kCluster, {{.id = 1, .is_learner = is_learner}, Started(2), Started(3), Started(4)}};
+    Observation seen{.listened = true, .views = {{"http://m2:2380", behind}}};
+    EXPECT_EQ(IsFirstStart(self, seen), !is_learner);
+    seen.views.push_back({"http://m3:2380", {kCluster + 1, {Started(3)}}});
+    EXPECT_EQ(IsFirstStart(self, seen), !is_learner);
+    seen.views.back().cluster = behind;
+    EXPECT_TRUE(IsFirstStart(self, seen));
+    seen.views.back().cluster.members.front() = Started(1);
+    EXPECT_FALSE(IsFirstStart(self, seen));
+  }
+}
+
 TEST(Replace, StaysOutIfAPersonRemovesItAfterARefusal) {
   World world;
   world.others.refusal = absl::PermissionDeniedError("no");
