@@ -17,6 +17,7 @@
 #include <system_error>
 
 #include "base/check.h"
+#include "base/files.h"
 #include "base/log.h"
 #include "base/shell_command.h"
 #include "base/status.h"
@@ -80,6 +81,11 @@ absl::Status SystemFailure(std::string_view what) {
   return absl::InternalError(fmt::format("{}: {}", what, std::generic_category().message(errno)));
 }
 
+absl::Status AsLocalFailure(const absl::Status& status) {
+  if (status.ok()) return status;
+  return absl::InternalError(fmt::format("this machine cannot {}", base::Message(status)));
+}
+
 Descriptor MemoryFile() { return Descriptor(::memfd_create("recover", MFD_CLOEXEC)); }
 
 off_t SizeOfFile(const Descriptor& file) {
@@ -116,33 +122,27 @@ absl::Status FailureOf(const base::ProcessExit& exit, const Descriptor& errors) 
 // with 0 after a failed write of the last bytes.
 class Download {
  public:
-  explicit Download(std::string path)
-      : path_(std::move(path)),
-        file_(::open(path_.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600)) {
+  explicit Download(std::unique_ptr<base::File> file) : file_(std::move(file)) {
     int ends[2];
-    if (!file_.open() || ::pipe2(ends, O_CLOEXEC) != 0) return;
+    if (::pipe2(ends, O_CLOEXEC) != 0) return;
     read_end_ = Descriptor(ends[0]);
     write_end_ = Descriptor(ends[1]);
   }
 
-  // For the command. Not open if the file could not be created.
+  // For the command. Not open if the pipe could not be created.
   const Descriptor& output() const { return write_end_; }
 
   void AwaitBytes() const { Readable(kExitPollMs); }
 
-  // Writes all that has arrived.
-  absl::Status Save() {
+  // Writes all that has arrived. Some file systems report a failed write only at the sync.
+  absl::Status Save(bool is_complete) {
     char block[64 << 10];
     while (Readable(0)) {
       const ssize_t size = ::read(read_end_.get(), block, sizeof block);
-      if (size < 0) return SystemFailure("cannot receive " + path_);
-      for (ssize_t at = 0; at < size;) {
-        const ssize_t written = ::write(file_.get(), block + at, static_cast<size_t>(size - at));
-        if (written < 0) return SystemFailure("this machine cannot write " + path_);
-        at += written;
-      }
+      if (size < 0) return SystemFailure("cannot receive " + file_->path());
+      RETURN_IF_ERROR(AsLocalFailure(file_->Append({block, static_cast<size_t>(size)})));
     }
-    return absl::OkStatus();
+    return is_complete ? AsLocalFailure(file_->Sync()) : absl::OkStatus();
   }
 
  private:
@@ -151,8 +151,7 @@ class Download {
     return ::poll(&wanted, 1, wait_ms) > 0;
   }
 
-  const std::string path_;
-  const Descriptor file_;
+  const std::unique_ptr<base::File> file_;
   Descriptor read_end_, write_end_;
 };
 
@@ -211,7 +210,12 @@ absl::StatusOr<std::string> Remote::Run(const std::string& script, const Transfe
           ? MemoryFile()
           : Descriptor(::open(transfer.input_file.c_str(), O_RDONLY | O_CLOEXEC));
   std::optional<Download> download;
-  if (!transfer.output_file.empty()) download.emplace(transfer.output_file);
+  if (!transfer.output_file.empty()) {
+    auto file = base::PosixFiles().Open(transfer.output_file,
+                                        {.write = true, .create = true, .truncate = true});
+    RETURN_IF_ERROR(AsLocalFailure(file.status()));
+    download.emplace(*std::move(file));
+  }
   const Descriptor printed = MemoryFile();
   const Descriptor& output = download.has_value() ? download->output() : printed;
   const Descriptor errors = MemoryFile();
@@ -230,7 +234,7 @@ absl::StatusOr<std::string> Remote::Run(const std::string& script, const Transfe
   const base::Duration began = clock.Monotonic();
   while (true) {
     const std::optional<base::ProcessExit> exit = process->Poll();
-    if (download.has_value()) RETURN_IF_ERROR(download->Save());
+    if (download.has_value()) RETURN_IF_ERROR(download->Save(/*is_complete=*/exit.has_value()));
     const off_t kept = SizeOfFile(errors) + SizeOfFile(printed);
     if (kept > kOutputBytesMax) return absl::FailedPreconditionError("it printed more than 64 MiB");
     if (exit.has_value() && !exit->ok()) return FailureOf(*exit, errors);
