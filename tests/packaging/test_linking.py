@@ -11,19 +11,20 @@ from machine import BUILD, run
 SHARED = {"libc", "libm", "libresolv", "libgcc_s", "libstdc++", "libcrypto", "libssl", "libfmt", "libprometheus-cpp-core"}
 
 
-def loaded_by(program: str) -> set[str]:
-    return set(re.findall(r"^\t(\S+)\.so\S* =>", run("ldd", BUILD / "bin" / program), re.M))
+def loaded_by(file: Path) -> dict[str, Path]:
+    return {name: Path(path) for name, path in re.findall(r"^\t(\S+)\.so\S* => (\S+)", run("ldd", file), re.M)}
 
 
 @pytest.mark.parametrize("program", ["engram", "engramctl", "engramutl"])
 def test_the_server_and_its_tools_need_few_libraries(program: str) -> None:
-    needed = set(re.findall(r"\(NEEDED\).*\[(lib\S+)\.so", run("readelf", "--dynamic", BUILD / "bin" / program)))
-    assert {"libc"} < needed <= SHARED
+    loaded = loaded_by(BUILD / "bin" / program)
+    # What OpenSSL loads is the distribution's choice.
+    assert {"libc"} < set(loaded) <= SHARED | set(loaded_by(loaded["libcrypto"]))
 
 
 def test_the_keeper_loads_no_second_copy_of_a_static_library() -> None:
     # Two copies of Abseil would hash differently.
-    assert [name for name in loaded_by("engram-keeper") if re.search("absl|grpc|protobuf|archive|icu", name)] == []
+    assert [name for name in loaded_by(BUILD / "bin/engram-keeper") if re.search("absl|grpc|protobuf|archive|icu", name)] == []
 
 
 def test_the_sbom_has_the_versions_of_shared_static_and_header_only_libraries(dist: Callable[[str], Path]) -> None:
