@@ -56,16 +56,17 @@ bool IsCalledByMajority(const Observation& seen, uint64_t id,
   });
 }
 
-// Whether `cluster` awaits the first start of `own`, as the flags describe it. Only a founder has a
-// name before that.
-bool IsAwaited(const Self& self, const Observation& seen, const cluster::Member& own,
-               const member::RemoteCluster& cluster) {
-  if (self.joins ? cluster.members.size() != self.initial_members : own.name.empty()) return false;
-  // One peer may be behind, and not know that a learner has run and votes by now. A learner can
-  // wait for more of them, while the quorum may depend on the start of a voter.
-  return !own.is_learner || HoldsForMajority(cluster, [&](const cluster::Member& voter) {
+// Whether the flags describe the first start of `own`. Only a founder has a name before that.
+bool MatchesFlags(const Self& self, const cluster::Member& own,
+                  const member::RemoteCluster& cluster) {
+  return self.joins ? cluster.members.size() == self.initial_members : !own.name.empty();
+}
+
+// A wiped founder does not count.
+bool MajorityResponds(const Observation& seen, const member::RemoteCluster& cluster) {
+  return HoldsForMajority(cluster, [&](const cluster::Member& voter) {
     const PeerView* view = ViewAt(seen, voter.peer_urls);
-    return view != nullptr && view->cluster.cluster_id == cluster.cluster_id;
+    return view != nullptr && view->cluster.cluster_id == cluster.cluster_id && HasHistory(*view);
   });
 }
 
@@ -78,7 +79,7 @@ Decision Because(Step step, fmt::format_string<Args...> format, Args&&... args) 
 std::string HowToFound(const Self& self) {
   std::string files = self.record_path;
   if (self.journal.has_past()) files += (files.empty() ? "" : " and ") + self.journal_path;
-  if (files.empty() || self.data.has_files) return "";
+  if (files.empty() || self.data.has_files || self.joins) return "";
   return fmt::format(". To found an empty cluster instead, delete {} and restart this member",
                      files);
 }
@@ -131,7 +132,15 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   }
   if (seen.quorum.ok()) return std::nullopt;
   const absl::Status& error = seen.quorum.status();
-  if (absl::IsPermissionDenied(error)) return Because(Step::kWait, "{}", base::Message(error));
+  // Credentials are of no use without a majority.
+  const auto has_majority = [&](const PeerView& view) {
+    return MajorityResponds(seen, view.cluster);
+  };
+  if (absl::IsPermissionDenied(error) && std::ranges::any_of(seen.views, has_majority)) {
+    return Because(
+        Step::kWait, "{}{}", base::Message(error),
+        self.joins ? ". If it has never run, list the current members in --initial-cluster" : "");
+  }
   return Because(
       Step::kWait,
       "the other members have no quorum, or their client URLs cannot be used ({}). "
@@ -198,8 +207,8 @@ std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen,
         return seen.serving.contains(voter.id);
       })) {
     return Because(Step::kWait,
-                   "no majority of the voters serves clients at a URL that it can reach. See their "
-                   "logs, and 'engramctl cluster status'");
+                   "no majority of the voters responds at its peer URL and serves clients. Check "
+                   "the network, their logs, and 'engramctl cluster status'");
   }
   if (seen.quorum->corrupt.size() > seen.quorum->corrupt.count(own_id)) {
     return Because(Step::kWait,
@@ -315,7 +324,10 @@ bool IsFirstStart(const Self& self, const Observation& seen) {
   for (const PeerView& view : seen.views) {
     const cluster::Member* own = self.FindIn(view.cluster);
     if (own != nullptr && IsStarted(*own)) return false;
-    const bool awaits = own != nullptr && IsAwaited(self, seen, *own, view.cluster);
+    // One peer may be behind, and not know that a learner has run and votes by now. A learner can
+    // wait for more of them, while the quorum may depend on the start of a voter.
+    const bool awaits = own != nullptr && MatchesFlags(self, *own, view.cluster) &&
+                        (!own->is_learner || MajorityResponds(seen, view.cluster));
     history |= HasHistory(view);
     awaited |= awaits;
     awaited_by_history |= awaits && HasHistory(view);

@@ -317,6 +317,8 @@ TEST(Replace, OnlyALearnerWaitsForAMajorityAtItsFirstStart) {
     EXPECT_EQ(IsFirstStart(self, seen), !is_learner);
     seen.views.push_back({"http://m3:2380", {kCluster + 1, {Started(3)}}});
     EXPECT_EQ(IsFirstStart(self, seen), !is_learner);
+    seen.views.back().cluster = {kCluster, {{.id = 3, .name = "a wiped founder"}}};
+    EXPECT_EQ(IsFirstStart(self, seen), !is_learner);
     seen.views.back().cluster = behind;
     EXPECT_TRUE(IsFirstStart(self, seen));
     seen.views.back().cluster.members.front() = Started(1);
