@@ -289,7 +289,7 @@ absl::Status VerifyJob::RepairLedger(const config::Cluster& cluster) {
   RETURN_IF_ERROR(maintenance::RestoreSidecars(repository, /*check=*/true, &failed).status());
   if (context_.scheduler.stopping()) return absl::CancelledError("stopped");
   if (!failed.empty()) {
-    LOG_ERROR("a log or manifest cannot be repaired: run `engram-keeper verify`",
+    LOG_ERROR("a log or manifest cannot be repaired: run `verify` on this host",
               {"object", failed.front().name}, {"store", failed.front().store},
               {"error", failed.front().why}, {"objects", uint64_t{failed.size()}});
   }

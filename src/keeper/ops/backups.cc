@@ -47,7 +47,7 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
   } else if (!findings.empty() && backups.catalog().untrusted_signer) {
     messages.Note(
         "if that key is yours and was not stolen, add it to trusted_signers (--trusted-signer); "
-        "`list --trust-any-signer` prints it");
+        "the recovery kit of that keeper has it");
   }
 }
 

@@ -1,5 +1,6 @@
 #include "ops/command_target.h"
 
+#include <algorithm>
 #include <string>
 #include <vector>
 
@@ -46,8 +47,14 @@ changes::CommandTarget ConfiguredTargetOf(const Context& context) {
   return target;
 }
 
+std::string WhereToRun(const Context& context) {
+  const bool is_configured =
+      context.kit.empty() && std::ranges::count(context.source_flags, "--store") == 0;
+  return is_configured ? "" : "  # on a keeper's host";
+}
+
 std::string ConfiguredCommand(const Context& context, std::string_view verb) {
-  return changes::CommandLine(ConfiguredTargetOf(context), verb, "");
+  return changes::CommandLine(ConfiguredTargetOf(context), verb, "") + WhereToRun(context);
 }
 
 }  // namespace ops

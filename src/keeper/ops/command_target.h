@@ -20,5 +20,7 @@ std::string ReadingCommand(const Context& context, std::string_view verb);
 // `context` has none, the command is one for a keeper's host.
 changes::CommandTarget ConfiguredTargetOf(const Context& context);
 std::string ConfiguredCommand(const Context& context, std::string_view verb);
+// The shell comment that ends such a command if the caller has no configuration; else empty.
+std::string WhereToRun(const Context& context);
 
 }  // namespace ops

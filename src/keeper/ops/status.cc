@@ -66,15 +66,16 @@ nlohmann::json MassDeletionsJson(const std::vector<StatusResult::MassDeletion>& 
 
 // A later command runs whatever an earlier one returns: `repair` fails if it leaves anything.
 std::string CommandFor(const Context& context, const catalog::Risk& risk) {
-  std::string line;
+  std::string line, comment;
   for (const catalog::Remedy remedy : risk.remedies) {
     if (!line.empty()) line += "; ";
     // Only `recover` needs the identity, and runs on any machine.
-    line += remedy == catalog::Remedy::kRecover
-                ? changes::CommandLine(TargetOf(context), catalog::WordsOf(remedy), "")
-                : ConfiguredCommand(context, catalog::WordsOf(remedy));
+    const bool recovers = remedy == catalog::Remedy::kRecover;
+    line += changes::CommandLine(recovers ? TargetOf(context) : ConfiguredTargetOf(context),
+                                 catalog::WordsOf(remedy), "");
+    if (!recovers) comment = WhereToRun(context);
   }
-  return line;
+  return line + comment;
 }
 
 }  // namespace

@@ -429,8 +429,7 @@ std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>
   comment("New addresses go into the keeper's `endpoints`. Its next snapshot begins a timeline.");
   comment("Until then `status` reports a diverged history, and prints the command that ends it.");
   comment(
-      "If the keeper's host was lost too, set it up with `init`, and the old key as "
-      "--trusted-signer.");
+      "If the keeper's host was lost too, run `init` as before, with --kit in place of --store.");
   comment(fmt::format(
       "To go back, if the members had data: stop them, and swap each one's data with what is in {} "
       "inside its data and WAL directories.",

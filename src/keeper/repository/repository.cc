@@ -79,8 +79,8 @@ absl::StatusOr<Repository> Repository::Read(const OpenOptions& options) const {
   if (!keys.ok()) return absl::PermissionDeniedError(keys.status().message());
   if (keys->trusted.empty() && !options.trust_any_signer) {
     return absl::PermissionDeniedError(
-        "no signing key is trusted: give signing_key_file or trusted_signers (--trusted-signer), "
-        "or, if both are lost, --trust-any-signer");
+        "no signing key is trusted: give --kit, signing_key_file or trusted_signers "
+        "(--trusted-signer), or, if all are lost, --trust-any-signer");
   }
 
   Repository repository(std::make_shared<const Source>(

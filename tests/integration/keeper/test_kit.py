@@ -34,6 +34,14 @@ def test_the_kit_and_the_credentials_restore_from_a_bucket(host, s3):
     host.run("list", "--kit", kit, "--store-option", "region=us-east-1")
 
 
+def test_advice_that_needs_a_configuration_says_where_to_run_it(host):
+    kit = keep_only_the_kit(host, "backups")
+    for snapshot in host.folder.glob("backups/**/fulls/*.age"):
+        snapshot.unlink()
+    commands = [line for line in host.run("status", "--kit", kit).out.splitlines() if "engram-keeper backup" in line]
+    assert commands and all(line.endswith("  # on a keeper's host") for line in commands)
+
+
 def test_the_commands_in_the_kit_and_those_that_read_run_with_it(host):
     kit = keep_only_the_kit(host, "back  ups 100%")
     windows, restore, recover = (shlex.split(line[1:])[1:] for line in kit.read_text().splitlines() if line.startswith("#   engram-keeper"))
