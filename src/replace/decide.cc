@@ -100,6 +100,25 @@ bool IsBetweenIds(const Replacement* pending, base::Duration now) {
          now - pending->time < kDay;
 }
 
+// Credentials are of no use without a majority, and a first start needs none.
+Decision WaitWithoutCredentials(const Self& self, const Observation& seen) {
+  bool has_majority = false;
+  bool has_run = !self.joins;
+  for (const PeerView& view : seen.views) {
+    const cluster::Member* own = self.FindIn(view.cluster);
+    has_majority |= MajorityResponds(seen, view.cluster);
+    has_run |= own == nullptr || IsStarted(*own);
+  }
+  if (!has_majority) {
+    return Because(Step::kWait,
+                   "no majority of the voters responds at its peer URL with data. Start them, or "
+                   "check the network. If they have lost their data, run 'engram-keeper recover'");
+  }
+  return Because(
+      Step::kWait, "{}{}", base::Message(seen.quorum.status()),
+      has_run ? "" : ". If it has never run, list the current members in --initial-cluster");
+}
+
 // What can be decided without the word of a quorum.
 std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   if (self.data.restored) {
@@ -132,15 +151,7 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   }
   if (seen.quorum.ok()) return std::nullopt;
   const absl::Status& error = seen.quorum.status();
-  // Credentials are of no use without a majority.
-  const auto has_majority = [&](const PeerView& view) {
-    return MajorityResponds(seen, view.cluster);
-  };
-  if (absl::IsPermissionDenied(error) && std::ranges::any_of(seen.views, has_majority)) {
-    return Because(
-        Step::kWait, "{}{}", base::Message(error),
-        self.joins ? ". If it has never run, list the current members in --initial-cluster" : "");
-  }
+  if (absl::IsPermissionDenied(error)) return WaitWithoutCredentials(self, seen);
   return Because(
       Step::kWait,
       "the other members have no quorum, or their client URLs cannot be used ({}). "

@@ -326,6 +326,18 @@ TEST(Replace, OnlyALearnerWaitsForAMajorityAtItsFirstStart) {
   }
 }
 
+TEST(Replace, AsksForCredentialsOnlyOnceAMajorityResponds) {
+  const Self self{.has_own_urls = [](const cluster::Member& member) { return member.id == 1; },
+                  .joins = true};
+  const member::RemoteCluster cluster{kCluster, {Started(1), Started(2), Started(3)}};
+  Observation seen{.views = {{"http://m2:2380", cluster}},
+                   .quorum = absl::PermissionDeniedError("give credentials")};
+  EXPECT_THAT(Decide(self, seen).reason,
+              testing::AllOf(HasSubstr("peer URL"), testing::Not(HasSubstr("credentials"))));
+  seen.views.push_back({"http://m3:2380", cluster});
+  EXPECT_EQ(Decide(self, seen).reason, "give credentials");
+}
+
 TEST(Replace, StaysOutIfAPersonRemovesItAfterARefusal) {
   World world;
   world.others.refusal = absl::PermissionDeniedError("no");
