@@ -6,6 +6,7 @@ from engram_testing import wait_for
 from harness.db_file import PAGE, flip, pages_in_use
 from harness.disks import cut_power
 from harness.programs import CACHE, server_program
+from member_hosts import MemberHosts
 
 
 def any_member(site):
@@ -102,11 +103,16 @@ def remove(site):
     tell_keeper(site)
 
 
-def restore(site):
-    """All members are lost, after the last write has reached the bucket."""
+def store_last_write(site):
     site.traffic.stop()
     newest = site.await_serving(any_member(site))[0]
     wait_for("the last write in the bucket", lambda: site.keeper.living()["windows"][-1]["last_revision"] >= newest)
+    return newest
+
+
+def restore(site):
+    """All members are lost, after the last write has reached the bucket."""
+    store_last_write(site)
     while site.cluster.nodes:
         site.cluster.nodes.pop().wipe()
     nodes = [site.cluster.add_node(**site.new_member()) for _ in range(site.conditions.members)]
@@ -156,4 +162,28 @@ def back_up(site):
     site.keeper.ok("backup")
 
 
-EVENTS = {event.__name__: event for event in (restart, power_cut, wipe, damage, partition, add, remove, restore, compact, defragment, rotate, upgrade, back_up)}
+def recover(site):
+    """`recover` leaves the healthy cluster alone. Then one member, or a majority, loses its data and stays down."""
+    nodes = site.cluster.nodes
+    with MemberHosts(site) as hosts:
+        hosts.boot()
+        processes = [node.process for node in nodes]
+        hosts.run_recover(rig.OK if site.writable else rig.UNSAFE)
+        assert [node.process for node in nodes] == processes, "`recover` has restarted a healthy member"
+        if not site.writable:  # it has asked for a larger quota first
+            return
+
+        lost = site.draw.sample(nodes, site.draw.choice([1, len(nodes) // 2 + 1]))
+        store_last_write(site)
+        for node in lost:
+            hosts.take_down(node)
+            node.wipe()
+        hosts.run_recover(rig.OK)
+    revisions = [site.await_serving(node)[0] for node in nodes]
+    if 2 * len(lost) >= len(nodes):
+        site.oldest_revision = revisions[0]
+    site.traffic.start()
+
+
+EVENTS = {event.__name__: event for event in (
+    restart, power_cut, wipe, damage, partition, add, remove, restore, compact, defragment, rotate, upgrade, back_up, recover)}

@@ -18,6 +18,7 @@ CONDITIONS = {
     "above_quota": Conditions(quota_used=1.2),
     "distant_peers": Conditions(peer_delay=0.02),
     "skewed_clocks": Conditions(clock_skew=40),
+    "slow_ssh": Conditions(ssh_login=6),
     "auth": Conditions(auth=True),
     "mutual_tls": Conditions(tls=True),
     "one_member": Conditions(members=1),

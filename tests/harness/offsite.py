@@ -55,14 +55,14 @@ class Offsite(contextlib.ExitStack):
         assert run.code == rig.OK, str(run)
         return run
 
-    def restored_keys(self, connect=rig.Member.client):
+    def restored_keys(self, connect=rig.Member.client, read=read_keys):
         """(revision, the traffic's keys) of a member on the newest restore point."""
         folder = self.folder / f"restored{next(self.numbers)}"
         self.on_new_machine("restore", f"--data-dir={folder}", "--no-bump")
         member = rig.Member("engram", folder)
         member.name, member.client = "default", lambda: connect(member)
         try:
-            return read_keys(member.start().client())
+            return read(member.start().client())
         finally:
             member.kill()
             shutil.rmtree(folder)

@@ -25,6 +25,7 @@ RPO_LIMIT = 11  # seconds, under `critical`
 class Conditions:
     members: int = 3
     etcd_members: int = 0  # the first so many
+    keepers: int = 1  # events reach only the first
     store_latency: float = 0
     store_bandwidth: int | None = None
     sync_ms: int = 0
@@ -32,6 +33,7 @@ class Conditions:
     quota_used: float = 0  # by the db file; above 1, nothing can be written
     peer_delay: float = 0
     clock_skew: int = 0  # seconds, by which each member is ahead of the one before, and the keeper behind the first
+    ssh_login: float = 0  # seconds
     auth: bool = False
     tls: bool = False
 
@@ -98,11 +100,16 @@ class Site(contextlib.ExitStack):
         if self.tls:
             self.flags += [f"--cert-file={self.tls.file('server.pem')}", f"--key-file={self.tls.file('server.key')}",
                            f"--trusted-ca-file={self.tls.ca}", "--client-cert-auth"]
+        self.settings = {}
+        if conditions.auth:
+            (folder / "credentials").touch(mode=0o600)
+            (folder / "credentials").write_text(f"root:{PASSWORD}")
+            self.settings["ETCD_ENGRAM_AUTOPILOT_CREDENTIALS_FILE"] = str(folder / "credentials")
         turns = itertools.count()
         self.traffic = Traffic(lambda: (nodes := [*self.cluster.nodes])[next(turns) % len(nodes)].client(seconds=3), clients=2)
         self.callback(self.traffic.stop)
         self.writable = conditions.quota_used < 1
-        self.oldest_revision = 1  # that nobody has compacted
+        self.oldest_revision = 1  # that nobody has compacted; None if a client compacts at will
         self.harmed = set()  # members that have healed themselves
         self.offsite = self.keeper = None
 
@@ -110,8 +117,10 @@ class Site(contextlib.ExitStack):
         """The arguments of Cluster.add_node and Cluster.join."""
         number = next(self.numbers)
         etcd = sum(node.is_etcd for node in self.cluster.nodes) < self.conditions.etcd_members
+        # As variables, which etcd and earlier releases ignore.
+        settings = {**self.settings, "ETCD_ENGRAM_CLUSTER_RECORD": str(self.folder / f"m{number}-disk/record")}
         return {"name": f"m{number}", "site": self, "program": server_program("etcd") if etcd else ENGRAM,
-                "env": {**os.environ, **self.preloads(f"m{number}", number % 3 * self.conditions.clock_skew)}}
+                "env": {**os.environ, **settings, **self.preloads(f"m{number}", number % 3 * self.conditions.clock_skew)}}
 
     def preloads(self, name, clock_shift):
         clock = self.folder / f"{name}.clock"
@@ -129,12 +138,13 @@ class Site(contextlib.ExitStack):
             self.fill_quota()
         if wanted.free_mib:
             self.cluster.nodes[-1].disk.leave_free(wanted.free_mib)
-        self.offsite = self.enter_context(Offsite(self.folder, self.urls(), self.s3_port, count=1, latency=wanted.store_latency, segment=0.5,
+        self.offsite = self.enter_context(Offsite(self.folder, self.urls(), self.s3_port, count=wanted.keepers, latency=wanted.store_latency, segment=0.5,
                                                   bandwidth=wanted.store_bandwidth, tls=self.tls, cluster_more=self.enable_auth() if wanted.auth else ""))
-        self.keeper, = self.offsite.keepers
+        self.keeper = self.offsite.keepers[0]
         self.keeper.disk = self.disks.enter_context(Disk(self.folder / "keeper-disk"))
         self.keeper.configure(state_dir=self.keeper.disk.path / "state", env={**self.keeper.env, **self.preloads("keeper", -wanted.clock_skew)})
-        self.keeper.start()
+        for keeper in self.offsite.keepers:
+            keeper.start()
         return self
 
     def urls(self):
@@ -195,16 +205,18 @@ class Site(contextlib.ExitStack):
         """Every member serves every acknowledged write and the history, no alarm is raised, and "protected" is true."""
         self.await_writes()
         protected = self.await_protected()
-        self.keeper.relay.cut()  # so that the bucket is no better than it was
+        for keeper in self.offsite.keepers:
+            keeper.relay.cut()  # so that the bucket is no better than it was
         self.traffic.stop()
         lost = self.traffic.check(*self.offsite.restored_keys(lambda member: Client(member.endpoint, None, self.auth)))
-        self.keeper.relay.heal()
+        for keeper in self.offsite.keepers:
+            keeper.relay.heal()
         assert all(write.at > protected - RPO_LIMIT for write in lost), "`status` said protected, but a new machine restores too little"
 
         for node in self.cluster.nodes:
             assert not self.traffic.check(*self.await_serving(node)), f"{node.name} lacks acknowledged writes"
             alarms = {alarm["alarm"] for alarm in node.ok("/v3/maintenance/alarm").get("alarms", [])}
             assert alarms <= (set() if self.writable else {"NOSPACE"}), alarms
-            if not self.conditions.quota_used:  # near the quota, history is compacted early
+            if self.oldest_revision and not self.conditions.quota_used:  # near the quota, history is compacted early
                 self.traffic.check(self.oldest_revision, read_keys(node.client(), revision=self.oldest_revision)[1])
         self.traffic.start()
