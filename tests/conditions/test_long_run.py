@@ -1,0 +1,131 @@
+"""Three members and three keepers under a real API server and mixed faults, for ENGRAM_LONG_RUN_MINUTES and at least one of each fault."""
+import itertools
+import json
+import os
+import re
+import statistics
+import time
+from pathlib import Path
+
+import events
+import fake_s3
+import pytest
+import rig
+from engram_testing import b64, wait_for
+from harness.api_server import ApiServer
+from harness.disks import cut_power
+from harness.site import Conditions, Site
+
+pytestmark = pytest.mark.slow
+MINUTES = float(os.environ.get("ENGRAM_LONG_RUN_MINUTES", 0))
+ROUND_SECONDS = 20
+# From the third fifth of the run to the last. Before that, caches and the raft log still fill.
+GROWTH_MAX = {"MiB of memory": 16, "descriptors": 8, "threads": 4, "files": 16}
+
+
+def victim(site):
+    """The last member and the last keeper are never restarted, or their memory would say nothing."""
+    return site.draw.choice(site.cluster.nodes[:-1])
+
+
+def outage(site):
+    time.sleep(site.draw.uniform(1, 10))
+
+
+def power_cut(site):
+    node = victim(site)
+    cut_power([node.disk, site.keeper.disk], [node.process, site.keeper.daemon])
+    outage(site)
+    site.keeper.start(wait=False)
+    events.start(site, node)
+
+
+def wipe(site):
+    node = victim(site)
+    node.wipe()
+    events.start(site, node)
+
+
+def freeze(site):
+    leader = site.cluster.leader()
+    leader.pause()
+    outage(site)
+    leader.resume()
+
+
+def kill_keeper(site):
+    keeper = site.draw.choice(site.offsite.keepers[:-1])
+    keeper.kill()
+    outage(site)
+    keeper.start()
+
+
+def lose_bucket(site):
+    for keeper in site.offsite.keepers:
+        keeper.relay.cut()
+    outage(site)
+    for keeper in site.offsite.keepers:
+        keeper.relay.heal()
+
+
+FAULTS = [power_cut, wipe, freeze, kill_keeper, lose_bucket, events.partition, events.defragment, events.back_up]
+
+
+def change_objects(api, number):
+    """Creates, updates and deletes ConfigMaps. The API server must then list exactly those of this round."""
+    names = [f"map-{i}" for i in range(5 * number, 5 * number + 20)]
+    items = [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "labels": {"round": str(number)}}, "data": {"text": name * 200}}
+             for name in names]
+    api.kubectl("apply", "--server-side", "--validate=false", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    api.kubectl("delete", "configmaps", "--wait=false", f"--selector=round!={number}")
+    assert set(api.kubectl("get", "configmaps", "-o", "jsonpath={.items[*].metadata.name}").split()) == set(names)
+
+
+def usage(process, folder):
+    proc = Path(f"/proc/{process.pid}")
+    return {"MiB of memory": int(re.search(r"RssAnon:\s+(\d+)", (proc / "status").read_text())[1]) / 1024, "descriptors": len(os.listdir(proc / "fd")),
+            "threads": len(os.listdir(proc / "task")), "files": sum(len(files) for _, _, files in os.walk(folder))}
+
+
+def growth_of(name, samples):
+    """Yields a line for each measure that is not flat."""
+    fifth = len(samples) // 5
+    for measure, allowed in GROWTH_MAX.items():
+        medians = [statistics.median(sample[measure] for sample in samples[i * fifth:(i + 1) * fifth]) for i in range(5)]
+        line = f"{name}, {measure} in each fifth: {' '.join(f'{median:.0f}' for median in medians)}"
+        print(line)
+        if medians[4] - medians[2] > allowed:
+            yield line
+
+
+def everything(client, revision=0):
+    response = client.call("/v3/kv/range", {"key": b64("\0"), "range_end": b64("\0"), "revision": revision})
+    return rig.revision_of(response), response["kvs"]
+
+
+def test_mixed_faults_end_with_an_exact_restore_and_no_growth(tmp_path, s3, seed, monkeypatch):
+    monkeypatch.setattr(fake_s3, "PAGE", 1000)
+    with Site(tmp_path, Conditions(keepers=3, store_latency=0.02), s3.port, rig.rng("long run")) as site:
+        site.start().oldest_revision = None
+        member, keeper, of_member, of_keeper = site.cluster.nodes[-1], site.offsite.keepers[-1], [], []
+        with ApiServer(tmp_path / "api", site.urls()) as api:
+            api.start()
+            end = time.monotonic() + 60 * MINUTES
+            for number in itertools.takewhile(lambda number: number < len(FAULTS) or time.monotonic() < end, itertools.count()):
+                began = time.monotonic()
+                fault = FAULTS[number] if number < len(FAULTS) else site.draw.choice(FAULTS)
+                print(f"round {number}: {fault.__name__}", flush=True)
+                fault(site)
+                site.check()
+                change_objects(api, number)
+                time.sleep(max(0, min(end, began + ROUND_SECONDS) - time.monotonic()))
+                of_member.append(usage(member.process, member.data_dir))
+                of_keeper.append(usage(keeper.daemon, keeper.state_dir))
+
+        newest = events.store_last_write(site)
+        wait_for("one window without a gap", lambda: len(site.keeper.living()["windows"]) == 1)
+        revision, restored = site.offsite.restored_keys(read=everything)
+        assert revision >= newest and restored == everything(member.client(), revision)[1]
+        print(f"{len(of_member)} faults; {len(restored)} keys are restored at revision {revision}")
+        grown = [*growth_of("member", of_member), *growth_of("keeper", of_keeper)]
+        assert MINUTES < 30 or not grown  # a shorter run ends before the first roll-ups have replaced their parts
