@@ -117,6 +117,7 @@ def test_mixed_faults_end_with_an_exact_restore_and_no_growth(tmp_path, s3, seed
                 print(f"round {number}: {fault.__name__}", flush=True)
                 fault(site)
                 site.check()
+                s3.requests.clear()
                 change_objects(api, number)
                 time.sleep(max(0, min(end, began + ROUND_SECONDS) - time.monotonic()))
                 of_member.append(usage(member.process, member.data_dir))

@@ -184,7 +184,7 @@ class FakeS3(LoopbackServer):
         return self.read(request)
 
     def store(self, request: Request, version: Version) -> Response:
-        if "if-none-match" in request.headers and request.key in self.objects():
+        if "if-none-match" in request.headers and self.versions.get(request.key, [Version(None)])[-1].body is not None:
             return error(412, "PreconditionFailed")
         self.versions.setdefault(request.key, []).append(version)
         if version.part_sizes:
@@ -238,7 +238,8 @@ class FakeS3(LoopbackServer):
                        for i, u in self.uploads.items() if u.key.startswith(prefix)]
             return Response(body=element("ListMultipartUploadsResult", *uploads).encode())
         after = query.get("continuation-token", query.get("start-after", ""))
-        found = [(key, body) for key, body in self.objects().items() if key.startswith(prefix) and key > after]
+        found = sorted((key, body) for key, versions in self.versions.items()
+                       if key > after and key.startswith(prefix) and (body := versions[-1].body) is not None)
         page = found[:min(PAGE, int(query["max-keys"]))]
         return Response(body=element("ListBucketResult", *(element("Contents", Key=key, Size=len(body)) for key, body in page),
                                      IsTruncated=str(len(page) < len(found)).lower(), NextContinuationToken=page[-1][0] if page else "").encode())
