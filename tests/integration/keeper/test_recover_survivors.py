@@ -90,7 +90,7 @@ def test_a_survivor_is_not_given_up_when_this_machine_fills_up(plane: Plane, tmp
             fallocate -l $(df -B1 --output=avail {small} | tail -n 1) {small}/fill
             cat {host.path(host.data_dir)}/member/snap/db; rm {small}/fill; exit 0;; esac"""):
         done = recover_with_little_room(plane, small, "latest")
-    assert done.returncode != 0 and "No space left" in done.stderr and "rename" not in done.stderr, done
+    assert done.returncode != 0 and "no space left" in done.stderr and "rename" not in done.stderr, done
     plane.recover("--to", "latest")
     check_whole(plane.members, ["/backed-up", "/after"])
 
