@@ -68,11 +68,11 @@ void Die(const absl::Status& status) {
   ::_exit(kExitFailure);
 }
 
-// What a burst of large answers leaves in the allocator goes back to the system once it is much:
-// each arena stands still meanwhile.
+// Each arena keeps what it needed at its busiest, so without this the process grows for hours.
+// An arena is locked while it is trimmed, which is not worth it for a few MiB.
 void GiveBackFreeMemory() {
-  constexpr size_t kMuch = 256u << 20;
-  if (mallinfo2().fordblks > kMuch) malloc_trim(0);
+  constexpr size_t kFreeBytesMax = 16u << 20;
+  if (mallinfo2().fordblks > kFreeBytesMax) malloc_trim(0);
 }
 
 int Fail(const absl::Status& status) {
