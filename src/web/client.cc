@@ -12,6 +12,7 @@
 
 #include "base/check.h"
 #include "base/status.h"
+#include "web/idle_pool.h"
 #include "x509/system_bundles.h"
 
 namespace web {
@@ -19,7 +20,6 @@ namespace {
 
 constexpr size_t kHeadersMax = 200;
 constexpr size_t kHeaderBytesMax = 8192;
-constexpr size_t kIdleHandlesMax = 16;
 constexpr base::Duration kTimeoutMax = std::chrono::hours(7 * 24);
 
 using List = std::unique_ptr<curl_slist, decltype(&::curl_slist_free_all)>;
@@ -284,6 +284,16 @@ class Transfer {
   absl::Status failure_;  // ours, as opposed to the network's
 };
 
+struct CloseHandle {
+  void operator()(CURL* curl) const { ::curl_easy_cleanup(curl); }
+};
+using Handle = std::unique_ptr<CURL, CloseHandle>;
+
+IdlePool<Handle>& IdleHandles() {
+  static auto& pool = *new IdlePool<Handle>();
+  return pool;
+}
+
 }  // namespace
 
 std::string_view Response::Header(std::string_view name) const {
@@ -291,34 +301,21 @@ std::string_view Response::Header(std::string_view name) const {
   return header == headers.end() ? std::string_view() : std::string_view(header->second);
 }
 
-struct Client::Handle {
-  const std::unique_ptr<CURL, decltype(&::curl_easy_cleanup)> curl{::curl_easy_init(),
-                                                                   &::curl_easy_cleanup};
-};
-
 Client::Client() {
   static const bool ready = ::curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
   CHECK(ready);
 }
 
-Client::~Client() = default;
-
-std::unique_ptr<Client::Handle> Client::TakeHandle() {
-  const base::MutexLock lock(mutex_);
-  if (idle_.empty()) return std::make_unique<Handle>();
-  std::unique_ptr<Handle> handle = std::move(idle_.back());
-  idle_.pop_back();
-  return handle;
-}
+Client::~Client() { IdleHandles().CloseAllOf(this); }
 
 absl::StatusOr<Response> Client::Send(const Request& request) {
   ASSIGN_OR_RETURN(const Target target, TargetOf(request.url, request.tls.server_name));
-  std::unique_ptr<Handle> handle = TakeHandle();
-  CHECK(handle->curl != nullptr);
-  absl::StatusOr<Response> response = Transfer(handle->curl.get(), request).Run(target);
-  ::curl_easy_reset(handle->curl.get());  // drops the credentials, keeps the connection
-  const base::MutexLock lock(mutex_);
-  if (idle_.size() < kIdleHandlesMax) idle_.push_back(std::move(handle));
+  Handle handle = IdleHandles().Take(this);
+  if (handle == nullptr) handle.reset(::curl_easy_init());
+  CHECK(handle != nullptr);
+  absl::StatusOr<Response> response = Transfer(handle.get(), request).Run(target);
+  ::curl_easy_reset(handle.get());  // drops the credentials, keeps the connection
+  IdleHandles().Put(this, std::move(handle), base::SystemClock().Monotonic());
   return response;
 }
 

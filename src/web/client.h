@@ -14,7 +14,6 @@
 
 #include "absl/status/statusor.h"
 #include "base/clock.h"
-#include "base/mutex.h"
 
 namespace web {
 
@@ -67,18 +66,13 @@ class Client {
  public:
   Client();
   ~Client();
+  Client(const Client&) = delete;
+  Client& operator=(const Client&) = delete;
 
   // Returns a response of any status. Errors do not name the request: Unavailable if another try
   // may succeed, FailedPrecondition for certificates, Internal for a body that is too long,
   // InvalidArgument for the URL, and those of `upload` and `download` as they are.
   absl::StatusOr<Response> Send(const Request& request);
-
- private:
-  struct Handle;
-  std::unique_ptr<Handle> TakeHandle();
-
-  base::Mutex mutex_;
-  std::vector<std::unique_ptr<Handle>> idle_ ABSL_GUARDED_BY(mutex_);
 };
 
 // Whether the URL's host is localhost or a loopback address. InvalidArgument if it is no URL.
