@@ -114,7 +114,7 @@ class RollUpTest : public testing::Test {
                      ledger::LogWriter::Open(*files_, *clock_, "/state/logs", kRollUpPlace, key_));
     for (const RollUpStore& store : stores_) {
       RETURN_IF_ERROR(log->Ship(store.name, *store.store, Soon()));
-      RETURN_IF_ERROR(log->MergeChunks(*store.store, *store.pruning, Soon()));
+      RETURN_IF_ERROR(log->MergeChunks(*store.store, *store.pruning, [&] { return Soon(); }));
     }
     std::vector<ledger::ReadableStore> readable;
     for (const RollUpStore& store : stores_) readable.push_back({store.name, store.store});

@@ -15,6 +15,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -34,6 +35,9 @@
 #include "vault/signing.h"
 
 namespace ledger {
+
+// The deadline of the next request to a store: a log may take any time while the store answers.
+using NextDeadline = std::function<stores::Deadline()>;
 
 // Whose log, of which history.
 struct Place {
@@ -169,7 +173,7 @@ class LogWriter {
   // the one that made it. Nothing is done while a chunk is not listed that the store has. DataLoss
   // when a chunk of the store is not what this log holds, or one is missing.
   absl::Status MergeChunks(stores::Store& store, stores::Store& pruning,
-                           const stores::Deadline& deadline);
+                           const NextDeadline& deadline);
   // Replaces the head; the records it speaks of are shipped first.
   absl::Status SignHead(const std::string& name, stores::Store& store, const Watched& watched,
                         const stores::Deadline& deadline);

@@ -17,9 +17,6 @@
 
 namespace ledger {
 
-// The deadline of the next request to a store: a log may take any time while the store answers.
-using NextDeadline = std::function<stores::Deadline()>;
-
 // As stores::ForEachObject, with a deadline for each page.
 absl::Status ListAll(stores::Store& store, const std::string& prefix, const NextDeadline& deadline,
                      absl::FunctionRef<void(const stores::ObjectInfo&)> visit);

@@ -94,7 +94,7 @@ class LogTest : public testing::Test {
     ASSERT_OK(log->SignHead("disk", *store_, {.revision = 17 + segments}, deadline()));
   }
 
-  absl::Status Merge() { return Open()->MergeChunks(*store_, *store_, deadline()); }
+  absl::Status Merge() { return Open()->MergeChunks(*store_, *store_, deadline); }
 
   static stores::Deadline deadline() {
     return stores::Deadline::In(base::SystemClock(), std::chrono::seconds(60));
@@ -793,6 +793,19 @@ TEST_F(LogTest, NoChunkGoesForOneThatIsNotWhole) {
   EXPECT_EQ(Read().records.size(), 41u) << "the small ones still serve";
 }
 
+TEST_F(LogTest, EachDeletionOfAMergeHasItsOwnDeadline) {
+  WriteLog(40);
+  ASSERT_OK(Merge());
+  const size_t before = Names().size();
+  size_t deadlines = 0;
+  ASSERT_OK(Open()->MergeChunks(*store_, *store_, [&] {
+    ++deadlines;
+    return deadline();
+  }));
+  ASSERT_LT(Names().size(), before);
+  EXPECT_GT(deadlines, before - Names().size());
+}
+
 TEST_F(LogTest, NothingIsMergedWhileAChunkIsMissing) {
   WriteLog(40);
   ASSERT_OK(files_.Remove(ChunkPath(7, 7)));
@@ -805,11 +818,11 @@ TEST_F(LogTest, NothingIsMergedWhileAChunkIsNotListedYet) {
   WriteLog(40);
   const std::vector<std::string> before = Names();
   const std::unique_ptr<LateStore> late = Without({7, 9});
-  ASSERT_OK(Open()->MergeChunks(*late, *late, deadline()));
+  ASSERT_OK(Open()->MergeChunks(*late, *late, deadline));
   EXPECT_EQ(Names(), before);
   // One of them is not merely late.
   ASSERT_OK(files_.Remove(ChunkPath(7, 7)));
-  EXPECT_THAT(Open()->MergeChunks(*late, *late, deadline()),
+  EXPECT_THAT(Open()->MergeChunks(*late, *late, deadline),
               StatusIs(absl::StatusCode::kDataLoss, HasSubstr("record 7")));
 }
 
@@ -852,8 +865,8 @@ TEST_F(LogTest, AnothersChunksAreLeftAlone) {
   const size_t before = count();
   for (int i = 0; i < 4; ++i) ASSERT_OK(Merge());
   EXPECT_EQ(count(), before);
-  ASSERT_OK(theirs->MergeChunks(*store_, *store_, deadline()));
-  ASSERT_OK(theirs->MergeChunks(*store_, *store_, deadline()));
+  ASSERT_OK(theirs->MergeChunks(*store_, *store_, deadline));
+  ASSERT_OK(theirs->MergeChunks(*store_, *store_, deadline));
   EXPECT_LT(count(), before);
   EXPECT_THAT(Read().findings, IsEmpty());
 }

@@ -14,6 +14,7 @@
 #include "base/status_mark.h"
 #include "ledger/local_log.h"
 #include "ledger/log.h"
+#include "ledger/log_reader.h"
 #include "ledger/merge.h"
 #include "ledger/names.h"
 #include "ledger/removal.h"
@@ -232,14 +233,14 @@ struct LogWriter::State {
 
   // Deletes chunks whose records another one holds, which is read back first.
   absl::Status DeleteCovered(const std::vector<StoredChunk>& chunks, stores::Store& store,
-                             stores::Store& pruning, const stores::Deadline& deadline) {
+                             stores::Store& pruning, const NextDeadline& deadline) {
     uint64_t checked = 0;  // the first record of the covering chunk that was read back
     for (const Covered& covered : CoveredChunks(chunks)) {
       if (covered.in.first != checked) {
         const std::string name = ChunkName(place, covered.in);
         ASSIGN_OR_RETURN(const std::string wanted, ChunkBytes(covered.in));
         ASSIGN_OR_RETURN(const std::string found,
-                         stores::GetBytes(store, name, wanted.size() + 1, deadline));
+                         stores::GetBytes(store, name, wanted.size() + 1, deadline()));
         if (found != wanted) {
           return base::MakeStatus(absl::StatusCode::kDataLoss,
                                   "{} is not what the log in the state directory holds", name);
@@ -248,7 +249,7 @@ struct LogWriter::State {
       }
       const std::vector<SeqRange> read_back = {covered.in};
       RETURN_IF_ERROR(Remove(pruning, ChunkName(place, covered.chunk),
-                             evidence::InOtherChunks{read_back}, deadline));
+                             evidence::InOtherChunks{read_back}, deadline()));
     }
     return absl::OkStatus();
   }
@@ -289,21 +290,21 @@ struct LogWriter::State {
   }
 
   absl::Status MergeChunks(stores::Store& store, stores::Store& pruning,
-                           const stores::Deadline& deadline) {
+                           const NextDeadline& deadline) {
     std::vector<StoredChunk> chunks;
-    RETURN_IF_ERROR(stores::ForEachObject(store, LogFolder(place), deadline,
-                                          [&](const stores::ObjectInfo& object) {
-                                            const auto range = ChunkRange(object.name);
-                                            if (range.has_value()) {
-                                              chunks.push_back({*range, object.bytes});
-                                            }
-                                            return absl::OkStatus();
-                                          }));
+    RETURN_IF_ERROR(
+        ListAll(store, LogFolder(place), deadline, [&](const stores::ObjectInfo& object) {
+          const auto range = ChunkRange(object.name);
+          if (range.has_value()) {
+            chunks.push_back({*range, object.bytes});
+          }
+          return absl::OkStatus();
+        }));
     RETURN_IF_ERROR(local.CatchUp());
     const uint64_t gone = local.trimmed_seq();
     // What is planned without a chunk that shows later would cut the log otherwise than with it.
     const std::optional<uint64_t> missing = FirstMissing(chunks, gone);
-    if (missing.has_value()) return CheckUnlisted(*missing, store, deadline);
+    if (missing.has_value()) return CheckUnlisted(*missing, store, deadline());
     std::erase_if(chunks, [&](const StoredChunk& chunk) { return chunk.range.first <= gone; });
     RETURN_IF_ERROR(DeleteCovered(chunks, store, pruning, deadline));
     // What is planned next takes what was made for what it holds.
@@ -314,8 +315,8 @@ struct LogWriter::State {
       ASSIGN_OR_RETURN(const std::string bytes, ChunkBytes(*merge));
       const std::string name = ChunkName(place, *merge);
       // Where nothing may be deleted, nothing is merged: it would only be there twice.
-      if (made == 0) RETURN_IF_ERROR(stores::ProbeDelete(pruning, LogFolder(place), deadline));
-      RETURN_IF_ERROR(store.Put(name, stores::BytesContent(bytes), deadline));
+      if (made == 0) RETURN_IF_ERROR(stores::ProbeDelete(pruning, LogFolder(place), deadline()));
+      RETURN_IF_ERROR(store.Put(name, stores::BytesContent(bytes), deadline()));
       chunks.push_back({*merge, bytes.size()});
     }
     return absl::OkStatus();
@@ -397,7 +398,7 @@ absl::Status LogWriter::Ship(const std::string& name, stores::Store& store,
 }
 
 absl::Status LogWriter::MergeChunks(stores::Store& store, stores::Store& pruning,
-                                    const stores::Deadline& deadline) {
+                                    const NextDeadline& deadline) {
   return kDiverged.Annotate(state_->MergeChunks(store, pruning, deadline),
                             "merging chunks of the log");
 }

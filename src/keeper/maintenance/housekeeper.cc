@@ -115,9 +115,11 @@ absl::Status Housekeeper::Pass() {
 }
 
 absl::Status Housekeeper::RollUp(ledger::LogWriter& log, ledger::Catalog* known) {
+  // This fails if a store's log is damaged or it refuses deletions. No segment is moved then.
   for (const depot::RollUpStore& store : stores_) {
-    RETURN_IF_ERROR(base::Annotate(log.MergeChunks(*store.store, *store.pruning, Soon()),
-                                   "store " + store.name));
+    RETURN_IF_ERROR(
+        base::Annotate(log.MergeChunks(*store.store, *store.pruning, [this] { return Soon(); }),
+                       "store " + store.name));
   }
   if (cluster_.policy.roll_ups.empty()) return absl::OkStatus();
 
