@@ -75,11 +75,16 @@ Decision Because(Step step, fmt::format_string<Args...> format, Args&&... args) 
   return {.step = step, .reason = fmt::format(format, std::forward<Args>(args)...)};
 }
 
-// Empty if no file keeps the member from founding a cluster.
+// Whether only its cluster record or journal keeps the member from founding a cluster.
+bool IsKeptFromFounding(const Self& self) {
+  return !self.data.has_files && !self.joins &&
+         (!self.record_path.empty() || self.journal.has_past());
+}
+
 std::string HowToFound(const Self& self) {
+  if (!IsKeptFromFounding(self)) return "";
   std::string files = self.record_path;
   if (self.journal.has_past()) files += (files.empty() ? "" : " and ") + self.journal_path;
-  if (files.empty() || self.data.has_files || self.joins) return "";
   return fmt::format(". To found an empty cluster instead, delete {} and restart this member",
                      files);
 }
@@ -133,7 +138,7 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
                    "or move the files away to join the members that call it");
   }
   const bool history = std::any_of(seen.views.begin(), seen.views.end(), HasHistory);
-  if (!history && !HowToFound(self).empty()) {
+  if (!history && IsKeptFromFounding(self)) {
     return Because(Step::kWait,
                    "no other member responds with the cluster's data. Start them, check the "
                    "network, or stop it, empty its data directory and restore a backup{}",
