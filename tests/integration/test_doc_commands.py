@@ -96,7 +96,7 @@ def test_a_pages_commands_succeed_on_a_host(page):
 
 def help_examples(*words):
     """Of this command of the keeper, or of all below it."""
-    text = help_of("engram-keeper", *words, "--help") if words != ("help",) else help_of("engram-keeper", "help", "help")
+    text = help_of("engram-keeper", *words, "--help")
     before, _, usage = text.partition("Usage:")
     if below := re.findall(r"^  ([a-z]+) +[A-Z]", usage, re.M):
         return [example for name in below for example in help_examples(*words, name)]

@@ -50,7 +50,7 @@ changes::CommandTarget ConfiguredTargetOf(const Context& context) {
 std::string WhereToRun(const Context& context) {
   const bool is_configured =
       context.kit.empty() && std::ranges::count(context.source_flags, "--store") == 0;
-  return is_configured ? "" : "  # on a keeper's host";
+  return is_configured ? "" : "  # on a keeper host";
 }
 
 std::string ConfiguredCommand(const Context& context, std::string_view verb) {

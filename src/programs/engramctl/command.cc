@@ -133,7 +133,8 @@ int HelpCommand(const Command& root, std::string_view program, std::span<const s
   const Command* command = &root;
   std::string path(program);
   for (const std::string& word : words) {
-    const Command* next = command->commands.empty() ? nullptr : FindSubcommand(*command, word);
+    const Command* next =
+        FindSubcommand(*command, word == "--help" || word == "-h" ? "help" : word);
     if (next == nullptr) {
       if (command != &root) break;  // further words are ignored below a real command
       std::string topic;

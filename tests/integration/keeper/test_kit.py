@@ -39,7 +39,7 @@ def test_advice_that_needs_a_configuration_says_where_to_run_it(host):
     for snapshot in host.folder.glob("backups/**/fulls/*.age"):
         snapshot.unlink()
     commands = [line for line in host.run("status", "--kit", kit).out.splitlines() if "engram-keeper backup" in line]
-    assert commands and all(line.endswith("  # on a keeper's host") for line in commands)
+    assert commands and all(line.endswith("  # on a keeper host") for line in commands)
 
 
 def test_the_commands_in_the_kit_and_those_that_read_run_with_it(host):
