@@ -1,10 +1,9 @@
 """A host for each member of a Site, for `recover` to log in to. The members stay the test's processes, and follow their hosts' manifests."""
 import json
-import shlex
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness.ssh_hosts import HERE, MANIFESTS, Plane, pod
+from harness.ssh_hosts import MANIFESTS, Plane, pod
 
 MANIFEST = f"{MANIFESTS}/etcd.yaml"
 
@@ -15,7 +14,6 @@ class MemberHosts(Plane):
         self.site, self.host_of = site, {}
         (self.folder / "shared").symlink_to(site.folder)
         (self.folder / "address").write_text("127.0.0.1")
-        (self.folder / "hook").write_text(f"sleep {site.conditions.ssh_login}")
         (self.folder / "bin/etcd").unlink()  # or the hosts would start members of their own
         (self.folder / "bin/etcd").symlink_to("/usr/bin/true")
 
@@ -23,6 +21,8 @@ class MemberHosts(Plane):
         for node in self.site.cluster.nodes:
             self.host_of[node] = self.new_host(node.name)
             self.host_of[node].write(MANIFEST, pod("etcd", *node.command()[1:]))
+        logins = zip(self.hosts, self.site.conditions.ssh_logins, strict=False)
+        (self.folder / "hook").write_text("".join(f'[ "$1" != {host.destination} ] || sleep {seconds}\n' for host, seconds in logins))
 
     def take_down(self, node):
         """Until its manifest has changed. `recover` takes an open peer port for a running member, so the proxy goes too."""
@@ -48,7 +48,7 @@ class MemberHosts(Plane):
 
     def run_recover(self, status):
         """Runs it with the keeper's configuration, and expects this exit status."""
-        words = [f"--ssh={shlex.join([str(HERE / 'ssh'), str(self.folder)])}", *(f"--host={host.name}={host.destination}" for host in self.hosts)]
+        words = [self.ssh_flag(), *(f"--host={host.name}={host.destination}" for host in self.hosts)]
         before = self.manifests()
         with ThreadPoolExecutor(1) as pool:
             run = pool.submit(self.site.keeper.run, "recover", "--yes", *words, seconds=900)

@@ -18,7 +18,8 @@ CONDITIONS = {
     "above_quota": Conditions(quota_used=1.2),
     "distant_peers": Conditions(peer_delay=0.02),
     "skewed_clocks": Conditions(clock_skew=40),
-    "slow_ssh": Conditions(ssh_login=6),
+    "slow_ssh": Conditions(ssh_logins=(6, 6, 6)),
+    "slow_ssh_on_one_host": Conditions(ssh_logins=(6,)),
     "auth": Conditions(auth=True),
     "mutual_tls": Conditions(tls=True),
     "one_member": Conditions(members=1),
@@ -71,8 +72,11 @@ def test_a_sample(run):
 @pytest.mark.slow
 @pytest.mark.parametrize("condition", CONDITIONS)
 def test_each_event_under(run, condition):
+    conditions = CONDITIONS[condition]
+    if not conditions.quota_used:
+        conditions = dataclasses.replace(conditions, history_mib=20)
     # `restore` comes last, since its new members have new disks.
-    run(CONDITIONS[condition], sorted(EVENTS, key=lambda event: event == "restore"))
+    run(conditions, sorted(EVENTS, key=lambda event: event == "restore"))
 
 
 @pytest.mark.slow

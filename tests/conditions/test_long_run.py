@@ -2,7 +2,6 @@
 import itertools
 import json
 import os
-import re
 import statistics
 import time
 from pathlib import Path
@@ -14,6 +13,7 @@ import rig
 from engram_testing import b64, wait_for
 from harness.api_server import ApiServer
 from harness.disks import cut_power
+from harness.limits import anonymous_mib
 from harness.site import Conditions, Site
 
 pytestmark = pytest.mark.slow
@@ -83,7 +83,7 @@ def change_objects(api, number):
 
 def usage(process, folder):
     proc = Path(f"/proc/{process.pid}")
-    return {"MiB of memory": int(re.search(r"RssAnon:\s+(\d+)", (proc / "status").read_text())[1]) / 1024, "descriptors": len(os.listdir(proc / "fd")),
+    return {"MiB of memory": anonymous_mib(process), "descriptors": len(os.listdir(proc / "fd")),
             "threads": len(os.listdir(proc / "task")), "files": sum(len(files) for _, _, files in os.walk(folder))}
 
 
@@ -117,7 +117,7 @@ def test_mixed_faults_end_with_an_exact_restore_and_no_growth(tmp_path, s3, seed
                 print(f"round {number}: {fault.__name__}", flush=True)
                 fault(site)
                 site.check()
-                s3.requests.clear()
+                s3.forget_history()
                 change_objects(api, number)
                 time.sleep(max(0, min(end, began + ROUND_SECONDS) - time.monotonic()))
                 of_member.append(usage(member.process, member.data_dir))

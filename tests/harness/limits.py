@@ -1,6 +1,7 @@
 """Limits and counters that the kernel applies to a server, whichever program it is."""
 import contextlib
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -78,3 +79,7 @@ def with_slow_syncs(program: str, script: Path, delay_ms: int, every: int = 1) -
     script.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
     script.chmod(0o755)
     return str(script)
+
+
+def anonymous_mib(process: subprocess.Popen) -> float:
+    return int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())[1]) / 1024

@@ -30,10 +30,11 @@ class Conditions:
     store_bandwidth: int | None = None
     sync_ms: int = 0
     free_mib: int | None = None  # on the disk of the last member
+    history_mib: int = 0  # of old revisions
     quota_used: float = 0  # by the db file; above 1, nothing can be written
     peer_delay: float = 0
     clock_skew: int = 0  # seconds, by which each member is ahead of the one before, and the keeper behind the first
-    ssh_login: float = 0  # seconds
+    ssh_logins: tuple[float, ...] = ()  # seconds, on the first hosts
     auth: bool = False
     tls: bool = False
 
@@ -134,12 +135,15 @@ class Site(contextlib.ExitStack):
             self.cluster.add_node(**self.new_member())
         self.cluster.start_new()
         self.traffic.start().await_writes(10)
+        self.put_large(["/large/rewritten"] * 2 * wanted.history_mib)
         if wanted.quota_used:
             self.fill_quota()
         if wanted.free_mib:
             self.cluster.nodes[-1].disk.leave_free(wanted.free_mib)
+        # As in production, the snapshot of a filled db takes seconds.
+        settings = "snapshot_bandwidth: 6MiB/s\n" + (self.enable_auth() if wanted.auth else "")
         self.offsite = self.enter_context(Offsite(self.folder, self.urls(), self.s3_port, count=wanted.keepers, latency=wanted.store_latency, segment=0.5,
-                                                  bandwidth=wanted.store_bandwidth, tls=self.tls, cluster_more=self.enable_auth() if wanted.auth else ""))
+                                                  bandwidth=wanted.store_bandwidth, tls=self.tls, cluster_more=settings))
         self.keeper = self.offsite.keepers[0]
         self.keeper.disk = self.disks.enter_context(Disk(self.folder / "keeper-disk"))
         self.keeper.configure(state_dir=self.keeper.disk.path / "state", env={**self.keeper.env, **self.preloads("keeper", -wanted.clock_skew)})
@@ -150,10 +154,14 @@ class Site(contextlib.ExitStack):
     def urls(self):
         return [node.url for node in self.cluster.nodes]
 
-    def fill_quota(self):
+    def put_large(self, keys):
+        """Half a MiB each."""
         client = self.cluster.nodes[0].client()
-        for i in range(24):
-            client.put(f"/large/{i}", self.draw.randbytes(8).hex() * (1 << 15))
+        for key in keys:
+            client.put(key, self.draw.randbytes(8).hex() * (1 << 15))
+
+    def fill_quota(self):
+        self.put_large(f"/large/{i}" for i in range(24))
         self.flags.append(f"--quota-backend-bytes={int((12 << 20) / self.conditions.quota_used)}")
         for node in self.cluster.nodes:
             node.restart()

@@ -186,10 +186,13 @@ class Plane(contextlib.AbstractContextManager):
     def back_up(self):
         self.members[0].sh("engram-keeper backup")
 
+    def ssh_flag(self):
+        return f"--ssh={shlex.join([str(HERE / 'ssh'), str(self.folder)])}"
+
     def command(self, *words):
         signers = [f"--trusted-signer={signer}" for signer in self.signers]
         return [f"{BIN}/engram-keeper", "recover", f"--store={self.folder}/store", f"--identity={self.keys.recovery}", *signers,
-                f"--ssh={shlex.join([str(HERE / 'ssh'), str(self.folder)])}", *map(str, words)]
+                self.ssh_flag(), *map(str, words)]
 
     def start_recover(self, *words):
         return subprocess.Popen(self.command(*words), env={**os.environ, "TMPDIR": str(self.folder)}, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,

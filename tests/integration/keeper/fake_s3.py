@@ -98,7 +98,7 @@ class LoopbackServer:
     """Calls `handle` for each request, one at a time."""
 
     def __init__(self, handle: Callable[[Request], Response], tls: ssl.SSLContext | None = None) -> None:
-        lock = threading.Lock()
+        self.lock = lock = threading.Lock()
 
         class Handler(http.server.BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
@@ -147,6 +147,12 @@ class FakeS3(LoopbackServer):
 
     def objects(self) -> dict[str, bytes]:
         return {key: body for key, versions in sorted(self.versions.items()) if (body := versions[-1].body) is not None}
+
+    def forget_history(self) -> None:
+        """Or listings get slower for as long as a test runs."""
+        with self.lock:
+            self.requests.clear()
+            self.versions = {key: versions[-1:] for key, versions in self.versions.items() if versions[-1].body is not None}
 
     def hide(self, part_of_key: str) -> None:
         for key in self.objects():

@@ -2,15 +2,14 @@
 import contextlib
 import http.client
 import random
-import re
 import statistics
 import threading
 import time
-from pathlib import Path
 
 import pytest
 from engram_testing import b64, wait_for
 from faults import minutes
+from harness.limits import anonymous_mib
 from server_testing import Stream
 
 pytestmark = pytest.mark.slow
@@ -49,10 +48,6 @@ def write(node, done):
         node.try_put(f"k{count % KEYS}", "v" * 1000)
 
 
-def anonymous_mib(node):
-    return int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) / 1024
-
-
 def test_memory_stays_flat_and_no_watch_is_stuck(cluster, seed):
     rng, done, end, memory = random.Random(seed), threading.Event(), minutes("ENGRAM_SOAK_MINUTES"), []
     with contextlib.ExitStack() as stack:
@@ -76,7 +71,7 @@ def test_memory_stays_flat_and_no_watch_is_stuck(cluster, seed):
             wait_for("every watch to catch up", lambda revision=revision: all(w.failure or w.revision >= revision for w in watchers))
             assert [watcher.failure for watcher in watchers] == [None] * 3
             survivor.call("/v3/kv/compaction", {"revision": revision - 1})
-            memory.append(anonymous_mib(survivor))
+            memory.append(anonymous_mib(survivor.process))
 
         done.set()
         wait_for("the last write", lambda: survivor.try_put("last", "v"))
