@@ -1,6 +1,8 @@
 #include "api/hash_comparison.h"
 
 #include <cstdint>
+#include <string>
+#include <utility>
 #include <vector>
 
 #include "base/testing.h"
@@ -211,12 +213,131 @@ TEST(HashComparison, NobodyWaitsForAPeerThatCannotAdvanceUntilAnotherHasItsDb) {
   EXPECT_EQ(DecideAtStart(round, true), StartDecision::kAskAgain);
 }
 
+TEST(HashComparison, ComparesOnlyAtTheSameRevisions) {
+  using enum PeerAgreement;
+  const auto at = [](int64_t hashed, int64_t compact, int64_t current) {
+    return mvcc::HashKv{kLocalHash.hash, hashed, compact, current};
+  };
+  const std::pair<Reported, PeerAgreement> cases[] = {
+      {at(10, 5, 12), kSame},
+      {at(10, 5, 13), kDifferent},
+      {at(10, 8, 10), kDifferent},
+      {OtherHash(2), kDifferent},
+      {at(9, 5, 9), kBehind},
+      {at(10, 4, 10), kBehind},
+      {mvcc::FutureRevisionError(), kBehind},
+      {at(11, 5, 11), kNotComparable},
+      {at(10, 7, 10), kNotComparable},
+      {mvcc::CompactedError(), kNotComparable},
+      {PeerDown(), kNoResponse},
+  };
+  for (const auto& c : cases) {
+    const HashRound round = RoundWith({c.first});
+    EXPECT_EQ(Compare(round, round.peers[0]), c.second) << &c - cases;
+    EXPECT_EQ(CountPeers(round, c.second), 1U) << &c - cases;
+  }
+}
+
+TEST(HashComparison, AStoreWithoutKeysMustAgreeUntilItsFirstCompaction) {
+  for (const int64_t compact : {-1, 0, 1}) {
+    HashRound round = RoundWith({OtherHash(2)});
+    round.local.has_keys = false;
+    round.local.compact_revision = round.peers[0].hash->compact_revision = compact;
+    EXPECT_EQ(Compare(round, round.peers[0]),
+              compact == 1 ? PeerAgreement::kNotComparable : PeerAgreement::kDifferent);
+  }
+}
+
+TEST(HashComparison, PeersThatAreAheadFormAMajorityUnlessTheyDiffer) {
+  HashRound round = RoundWith({OtherHash(2), OtherHash(3)});
+  for (PeerHash& peer : round.peers) peer.hash->current_revision = 13;
+  EXPECT_EQ(CorruptMembers(round), std::vector{kUnidentifiedMember});
+  round.peers[0].hash->hash_revision = 12;
+  round.peers[1].hash->hash_revision = 13;
+  EXPECT_THAT(CorruptMembers(round), testing::ElementsAre(1));
+}
+
+TEST(HashComparison, ADifferenceAtAnEarlierRevisionIsADisputeButNoAlarm) {
+  HashRound round = RoundWith({kLocalHash, mvcc::FutureRevisionError()});
+  round.peers[1].differs_earlier = true;
+  EXPECT_THAT(CorruptMembers(round), testing::IsEmpty());
+  EXPECT_EQ(DisputeAfter({}, round), Dispute{.peers = {3}});
+}
+
+TEST(HashComparison, ALearnerBreaksATieOnlyBesideALoneVoter) {
+  for (const bool local : {false, true}) {
+    for (const bool peer : {false, true}) {
+      HashRound round = RoundWith({OtherHash(2), kLocalHash});
+      round.local_is_learner = local;
+      round.peers[1].is_learner = peer;
+      const bool two_voters = local != peer;
+      EXPECT_EQ(CorruptMembers(round), std::vector{two_voters ? kUnidentifiedMember : 2});
+      EXPECT_EQ(DisputeAfter({}, round), (Dispute{.peers = {2}, .own = two_voters}));
+      EXPECT_EQ(DecideAtStart(round, false),
+                two_voters ? StartDecision::kRefuse : StartDecision::kServe);
+    }
+  }
+}
+
+TEST(HashComparison, AStartWeighsEachPeerByItsState) {
+  using enum StartDecision;
+  const PeerHash down{.hash = PeerDown()};
+  const PeerHash same{.hash = kLocalHash};
+  const PeerHash other{.hash = OtherHash(2)};
+  const PeerHash copy{.hash = kLocalHash, .standing = {.copy_of = 1}};
+  const PeerHash learner{.hash = kLocalHash, .is_learner = true};
+  const PeerHash behind{.hash = mvcc::FutureRevisionError()};
+  const PeerHash stalled{.hash = behind.hash, .stalled = true};
+  const PeerHash awaiting{.hash = behind.hash, .awaits_db = true};
+  const PeerHash diverged{.hash = behind.hash, .stalled = true, .differs_earlier = true};
+  const struct {
+    std::vector<PeerHash> peers;
+    StartDecision at_once;
+    StartDecision out_of_time;
+    StartDecision under_autopilot;
+  } cases[] = {
+      {{}, kServe, kServe, kServe},
+      {{learner, down, down}, kAskAgain, kServeUnverified, kServeUnverified},
+      {{copy, behind}, kAskAgain, kServeUnverified, kServeUnverified},
+      {{copy, other}, kAskAgain, kRefuse, kServeUnverified},
+      {{other, behind}, kAskAgain, kRefuse, kRefuse},
+      {{other, stalled}, kAskAgain, kRefuse, kServeUnverified},
+      {{other, awaiting}, kAskAgain, kRefuse, kServeUnverified},
+      {{other, diverged}, kRefuse, kRefuse, kRefuse},
+      {{other, other, same, down}, kAskAgain, kRefuse, kServeUnverified},
+      {{awaiting, down}, kAskAgain, kServeUnverified, kServeUnverified},
+      {{stalled, down, down, down}, kAskAgain, kAskAgain, kAskAgain},
+      {{behind, awaiting, down, down}, kAskAgain, kAskAgain, kAskAgain},
+      {{stalled, awaiting, awaiting, down}, kAskAgain, kServeUnverified, kServeUnverified},
+      {{stalled, stalled, awaiting, down}, kAskAgain, kAskAgain, kAskAgain},
+      {{stalled, stalled, stalled, awaiting}, kAskAgain, kRefuse, kRefuse},
+  };
+  for (const auto& c : cases) {
+    SCOPED_TRACE(&c - cases);
+    HashRound round = RoundWith({});
+    round.peers = c.peers;
+    uint64_t id = round.local_id;
+    for (PeerHash& peer : round.peers) peer.id = ++id;
+    EXPECT_EQ(DecideAtStart(round, false), c.at_once);
+    EXPECT_EQ(DecideAtStart(round, true), c.out_of_time);
+    EXPECT_EQ(DecideAllowingDispute(round, true, true), c.under_autopilot);
+  }
+}
+
+TEST(HashComparison, AStartWaitsForALinearizableReadUntilItIsOutOfTime) {
+  HashRound round = RoundWith({kLocalHash, PeerDown()});
+  round.after_read.reset();
+  EXPECT_EQ(DecideAtStart(round, false), StartDecision::kAskAgain);
+  EXPECT_EQ(DecideAtStart(round, true), StartDecision::kServe);
+}
+
 TEST(HashComparison, ReadsTheStandingOfPeers) {
   const member::DbStanding standing =
       ParsePeerStanding(R"({"engram_unconfirmed":1,"engram_copy_of":"ff"})");
   EXPECT_TRUE(standing.unconfirmed);
   EXPECT_EQ(standing.copy_of, 0xffU);
-  for (const char* body : {"", "[]", R"({"hash":1})", R"({"engram_copy_of":7})"})
+  for (const char* body :
+       {"", "[]", R"({"hash":1})", R"({"engram_copy_of":7})", R"({"engram_copy_of":"fg"})"})
     EXPECT_TRUE(ParsePeerStanding(body).settled()) << body;
 }
 
@@ -232,10 +353,32 @@ TEST(HashComparison, ReadsTheResponsesOfPeers) {
             mvcc::FutureRevisionError());
 
   // Read as hash 0, these would raise an alarm.
-  for (const char* body : {"", "{}", "[]", R"({"header":7})", R"({"header":{}})",
-                           R"({"header":{"revision":9},"hash":"1"})",
-                           R"({"header":{"revision":9},"hash":4294967296})"})
+  for (const char* body :
+       {"", "{}", "[]", R"({"header":7})", R"({"header":{}})",
+        R"({"header":{"revision":9},"hash":"1"})", R"({"header":{"revision":"9"}})",
+        R"({"header":{"revision":9},"compact_revision":"1"})",
+        R"({"header":{"revision":9},"hash_revision":"1"})",
+        R"({"header":{"revision":9},"hash":-1})", R"({"header":{"revision":9},"hash":4294967296})"})
     EXPECT_FALSE(ParsePeerHash(200, body, 7).ok()) << body;
+}
+
+TEST(HashComparison, FillsInTheFieldsThatAPeerLeavesOut) {
+  ASSERT_OK_AND_ASSIGN(auto hash, ParsePeerHash(200, R"({"header":{"revision":1}})", 0));
+  EXPECT_EQ(hash.hash, 0U);
+  EXPECT_EQ(hash.hash_revision, 1);
+  EXPECT_EQ(hash.compact_revision, 0);
+  ASSERT_OK_AND_ASSIGN(hash,
+                       ParsePeerHash(200, R"({"header":{"revision":9},"hash_revision":8})", 0));
+  EXPECT_EQ(hash.hash_revision, 8);
+}
+
+TEST(HashComparison, TellsRevisionErrorsFromOtherFailures) {
+  const char* const compacted = "mvcc: required revision has been compacted\n";
+  EXPECT_EQ(ParsePeerHash(400, compacted, 7).status(), mvcc::CompactedError());
+  EXPECT_TRUE(absl::IsUnknown(ParsePeerHash(500, compacted, 7).status()));
+  EXPECT_TRUE(absl::IsUnknown(ParsePeerHash(500, R"({"header":{"revision":9}})", 7).status()));
+  EXPECT_EQ(ParsePeerHash(400, std::string(300, 'x'), 7).status(),
+            absl::UnknownError("unexpected response: HTTP 400 \"" + std::string(200, 'x') + '"'));
 }
 
 }  // namespace
