@@ -32,15 +32,17 @@ size_t MajorityOf(const HashRound& round) { return MembersOf(round) / 2 + 1; }
 
 // The member whose db `id` has, directly or through others; `id` itself if it has its own.
 uint64_t OriginOf(const HashRound& round, uint64_t id) {
-  std::set<uint64_t> seen;
-  while (seen.insert(id).second) {
+  std::vector<uint64_t> path;
+  while (std::ranges::find(path, id) == path.end()) {
+    path.push_back(id);
     const auto peer = std::ranges::find(round.peers, id, &PeerHash::id);
     uint64_t source = id == round.local_id ? round.local_copy_of : 0;
     if (peer != round.peers.end()) source = peer->standing.copy_of;
     if (source == 0) return id;
     id = source;
   }
-  return *seen.begin();  // copies of each other
+  // Copies of each other: the lowest id in the cycle stands for them and for their copies.
+  return *std::min_element(std::ranges::find(path, id), path.end());
 }
 
 // The origins of the dbs of those peers that have a say and this agreement.

@@ -177,6 +177,17 @@ TEST(HashComparison, ACopyIsNoEvidenceForItsSource) {
   EXPECT_THAT(CorruptMembers(chain), testing::ElementsAre(kUnidentifiedMember));
 }
 
+TEST(HashComparison, CopiesOfEachOtherShareOneVoteWithTheirCopies) {
+  HashRound round = RoundWith({kLocalHash, kLocalHash, kLocalHash, OtherHash(2)});
+  round.peers[0].standing.copy_of = 3;
+  round.peers[1].standing.copy_of = 2;
+  EXPECT_THAT(CorruptMembers(round), testing::ElementsAre(5));
+  for (const uint64_t source : {2U, 3U}) {
+    round.local_copy_of = source;
+    EXPECT_THAT(CorruptMembers(round), testing::ElementsAre(kUnidentifiedMember));
+  }
+}
+
 TEST(HashComparison, ACopyIsConfirmedByAnotherDbOrWhenThereIsNone) {
   HashRound copy = RoundWith({kLocalHash, PeerDown()});
   copy.local_copy_of = 2;
