@@ -451,7 +451,6 @@ void Machine::SwitchTo(Group group) {
     BecomeFollower(term_, kNoNode);
     return;
   }
-  if (group_.config.incoming.empty()) return;
   if (MaybeCommit()) {
     // The quorum may have shrunk.
     ReleaseEarlyReads();
