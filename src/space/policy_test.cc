@@ -3,6 +3,7 @@
 #include <vector>
 
 #include "base/testing.h"
+#include "mvcc/disk_reserve.h"
 #include "space/peers.h"
 #include "space/report.h"
 
@@ -85,6 +86,73 @@ TEST(Refusals, BlameAParentButNoCatchAll) {
   EXPECT_THAT(Refused(910, rows), ElementsAre("/jobs/"));
 }
 
+TEST(Refusals, StartAt88PercentAndEndBelow85) {
+  const std::vector<mvcc::PrefixUsage> rows = {Grown("/a/", 100)};
+  EXPECT_THAT(Refused(879, rows), IsEmpty());
+  EXPECT_THAT(Refused(880, rows), ElementsAre("/a/"));
+  EXPECT_THAT(Refused(850, rows, {"/a/"}), ElementsAre("/a/"));
+  EXPECT_THAT(Refused(849, rows, {"/a/"}), IsEmpty());
+}
+
+TEST(Refusals, StartAtAFifthOfTheRoomAndEndBelowATenth) {
+  EXPECT_THAT(Refused(900, {Grown("/a/", 19), Grown("/b/", 20)}), ElementsAre("/b/"));
+  EXPECT_THAT(Refused(900, {Grown("/a/", 9), Grown("/b/", 10)}, {"/a/", "/b/"}),
+              ElementsAre("/b/"));
+}
+
+TEST(Refusals, RememberTheLargestSizeBeforeGrowthCounted) {
+  const auto usual = [](int64_t data_mb, const Refusals& now) {
+    const std::vector<mvcc::PrefixUsage> rows = {{"/a/", {.live_bytes = 50, .growth_bytes = 20}}};
+    return NextRefusals(FillOf(data_mb), rows, now).usual_bytes.at("/a/");
+  };
+  EXPECT_EQ(usual(800, {}), 50);
+  EXPECT_EQ(usual(800, {.usual_bytes = {{"/a/", 60}}}), 60);
+  EXPECT_EQ(usual(900, {}), 30);
+  EXPECT_EQ(usual(900, {.usual_bytes = {{"/a/", 40}}}), 40);
+}
+
+TEST(Refusals, PoolSmallPrefixesAndSpareThoseFarBelowTheMean) {
+  const struct {
+    std::vector<int64_t> growths_mb;  // a share is 20 MB
+    PrefixSet prefixes;
+    PrefixSet pooled;
+  } cases[] = {
+      {{10, 10}, {}, {}},
+      {{9, 9, 1}, {}, {}},
+      {{20, 9}, {"/j/0/"}, {}},
+      {{9, 9, 2, 0, 0}, {"/j/"}, {"/j/0/", "/j/1/"}},
+      {{9, 9, 3, 3}, {"/j/"}, {"/j/0/", "/j/1/", "/j/2/", "/j/3/"}},
+  };
+  for (const auto& c : cases) {
+    SCOPED_TRACE(&c - cases);
+    std::vector<mvcc::PrefixUsage> rows;
+    for (const int64_t mb : c.growths_mb)
+      rows.push_back(Grown(fmt::format("/j/{}/", rows.size()), mb));
+    const Refusals next = NextRefusals(FillOf(900), rows, {});
+    EXPECT_EQ(next.prefixes, c.prefixes);
+    EXPECT_EQ(next.pooled, c.pooled);
+  }
+  EXPECT_THAT(Refused(900, {Grown("/j/", 2), Grown("/j/0/", 9), Grown("/j/1/", 9)}),
+              ElementsAre("/j/"));
+}
+
+TEST(Pressure, RisesAsFreeSpaceFallsBelowEachThreshold) {
+  EXPECT_EQ(PressureOf(FillOf(100, 700)), Pressure::kNone);
+  EXPECT_EQ(PressureOf(FillOf(100, 701)), Pressure::kLeaderActs);
+  EXPECT_EQ(PressureOf(FillOf(100, 750)), Pressure::kLeaderActs);
+  EXPECT_EQ(PressureOf(FillOf(100, 751)), Pressure::kAnyMemberActs);
+  EXPECT_EQ(PressureOf(FillOf(100, 800)), Pressure::kAnyMemberActs);
+  EXPECT_EQ(PressureOf(FillOf(100, 801)), Pressure::kCritical);
+  EXPECT_EQ(PressureOf(FillOf(995, 5)), Pressure::kCritical);
+  EXPECT_EQ(PressureOf(FillOf(996, 4)), Pressure::kNone);  // not worth a compaction
+}
+
+TEST(Pressure, DelaysPrefixesWithAnEighthOfTheHistory) {
+  const std::vector<mvcc::PrefixUsage> rows = {{"/a/", {.history_bytes = 100 * kMb}},
+                                               {"/b/", {.history_bytes = 100 * kMb - 1}}};
+  EXPECT_THAT(PrefixesToDelay(FillOf(150, 800), rows), ElementsAre("/a/"));
+}
+
 TEST(Pressure, NeedsHistory) {
   EXPECT_EQ(PressureOf(FillOf(999)), Pressure::kNone);
   EXPECT_EQ(PressureOf(FillOf(100, 690)), Pressure::kNone);
@@ -109,7 +177,10 @@ TEST(Pressure, KeepsTheLastRoomFromLargeRewrites) {
   EXPECT_TRUE(AdmitsOverdue(FillOf(900, 80), 0, kMb));
   EXPECT_FALSE(AdmitsOverdue(FillOf(900, 80), 13 * kMb, kMb));
   EXPECT_FALSE(AdmitsOverdue(FillOf(900, 95), 0, kMb));
-  EXPECT_TRUE(AdmitsOverdue(FillOf(900, 95), 0, 1000));
+  EXPECT_TRUE(AdmitsOverdue(FillOf(900, 95), 0, 4096));
+  EXPECT_FALSE(AdmitsOverdue(FillOf(900, 95), 0, 4097));
+  EXPECT_TRUE(AdmitsOverdue(FillOf(100, 850), 24 * kMb, kMb));
+  EXPECT_FALSE(AdmitsOverdue(FillOf(100, 850), 24 * kMb, kMb + 1));
 }
 
 // Each revision makes 1 MB of history, and there are 10 in a second.
@@ -150,6 +221,25 @@ TEST(Compaction, AdvancesWhenAnEstimateFreedNothing) {
                                .election_timeout = seconds(1)},
                               timeline),
             600);
+}
+
+TEST(Compaction, NeedsANewRevisionThatFreesEnough) {
+  Timeline timeline;
+  timeline.Add({seconds(0), 0, 0});
+  timeline.Add({seconds(0), 1024, 1024 * kMb});
+  const auto after = [&](int64_t compact_revision, int64_t removed_bytes) {
+    return RevisionToCompact({.fill = FillOf(0, 810),
+                              .compact_revision = compact_revision,
+                              .removed_bytes = removed_bytes,
+                              .watched_revision = 50,
+                              .now = seconds(60),
+                              .election_timeout = seconds(1)},
+                             timeline);
+  };
+  EXPECT_EQ(after(49, 0), 50);
+  EXPECT_EQ(after(50, 0), std::nullopt);
+  EXPECT_EQ(after(40, 47'500'000), 50);
+  EXPECT_EQ(after(40, 47'500'001), std::nullopt);
 }
 
 TEST(Timeline, IsBounded) {
@@ -193,6 +283,55 @@ TEST(Defragmentation, PacksPagesBeforeTheyFillTheStore) {
   const Defragmented last{.pause = std::chrono::hours(24)};
   EXPECT_EQ(PauseEnd(last, file(790, 100)), std::chrono::hours(24));
   EXPECT_EQ(PauseEnd(last, file(810, 700)), std::chrono::minutes(10));
+}
+
+TEST(Defragmentation, GainsFromEachThresholdOn) {
+  const FileFacts loose{.file_bytes = 800,
+                        .used_bytes = 800,
+                        .limit_bytes = 1000,
+                        .packed_bytes = 750,
+                        .data_bytes = 800};
+  const struct {
+    FileFacts facts;
+    int64_t FileFacts::*at_threshold = &FileFacts::file_bytes;
+  } cases[] = {
+      {{.file_bytes = 150 * kMb, .used_bytes = 100 * kMb}},
+      {{.file_bytes = 9 << 20, .used_bytes = 1 << 20}},
+      {{.file_bytes = 400, .used_bytes = 100, .limit_bytes = 900}},
+      {{.file_bytes = 900, .used_bytes = 700, .file_quota_bytes = 1000}},
+      {{.file_bytes = 950, .used_bytes = 850, .file_quota_bytes = 1000}},
+      {loose, &FileFacts::data_bytes},
+      {loose, &FileFacts::used_bytes},
+  };
+  for (const auto& c : cases) {
+    FileFacts facts = c.facts;
+    EXPECT_TRUE(GainsFromDefragmentation(facts)) << &c - cases;
+    --(facts.*c.at_threshold);
+    EXPECT_FALSE(GainsFromDefragmentation(facts)) << &c - cases;
+  }
+}
+
+TEST(Defragmentation, IgnoresOnlyANegativeFileQuota) {
+  EXPECT_TRUE(GainsFromDefragmentation({.file_bytes = 9, .used_bytes = 8, .file_quota_bytes = 0}));
+  EXPECT_FALSE(
+      GainsFromDefragmentation({.file_bytes = 9, .used_bytes = 8, .file_quota_bytes = -1}));
+}
+
+TEST(Defragmentation, LeavesTheDiskReserveFree) {
+  const int64_t needed_bytes = 100 * kMb + mvcc::kDiskReserveBytes;
+  EXPECT_TRUE(ShouldDefragment({900 * kMb, 100 * kMb, needed_bytes}));
+  EXPECT_FALSE(ShouldDefragment({900 * kMb, 100 * kMb, needed_bytes - 1}));
+}
+
+TEST(Defragmentation, DoublesThePauseIfMostOfTheFileIsBackWithin15Minutes) {
+  using std::chrono::minutes;
+  const Defragmented last{.file_bytes = 100, .time = minutes(60), .pause = minutes(4)};
+  const Defragmented next = NextDefragmented(last, 75, minutes(78));
+  EXPECT_EQ(next.file_bytes, 75);
+  EXPECT_EQ(PauseEnd(next, {}), minutes(78 + 8));
+  EXPECT_EQ(NextDefragmented(last, 74, minutes(78)).pause, minutes(1));
+  EXPECT_EQ(NextDefragmented(last, 75, minutes(79)).pause, minutes(1));
+  EXPECT_EQ(NextDefragmented(std::nullopt, 75, minutes(0)).pause, minutes(1));
 }
 
 TEST(PeerStates, TrustOnlyAResponseOfThisCluster) {
