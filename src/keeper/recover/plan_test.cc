@@ -12,89 +12,14 @@
 #include "base/status.h"
 #include "recover/edit.h"
 #include "recover/encryption.h"
+#include "recover/observations_for_test.h"
 #include "recover/runbook.h"
 
 namespace recover {
 namespace {
 
-using enum Treatment;
 using testing::ElementsAre;
 using testing::HasSubstr;
-
-constexpr char kManifest[] = "/etc/kubernetes/manifests/etcd.yaml";
-
-std::string AddressOf(uint64_t number) { return fmt::format("10.0.0.{}", number); }
-std::string PeerUrlOf(uint64_t number) { return fmt::format("https://{}:2380", AddressOf(number)); }
-
-FileSet FilesOfMember(uint64_t number) {
-  const std::string pod = fmt::format(
-      "kind: Pod\nspec:\n  containers:\n  - command:\n    - etcd\n    - --name=m{}\n"
-      "    - --data-dir=/var/lib/etcd\n    - --initial-advertise-peer-urls={}\n",
-      number, PeerUrlOf(number));
-  return {{kManifest, File{.content = pod}}};
-}
-
-// Three healthy members at revision 100, whose backups have revision 90.
-class DecideTest : public testing::Test {
- protected:
-  DecideTest() {
-    seen_.known = {
-        .timeline = "t", .cluster_id = 7, .cluster_ids = {7}, .revision = 90, .keys = 50};
-    for (uint64_t i = 1; i <= 3; ++i) {
-      seen_.known.members.push_back(
-          {.id = i, .name = fmt::format("m{}", i), .peer_urls = {PeerUrlOf(i)}});
-      seen_.known.bundles.push_back(
-          {.files = FilesOfMember(i), .setup = SetupOf(FilesOfMember(i))});
-    }
-    for (uint64_t i = 1; i <= 3; ++i) {
-      host(i) = {.addresses = {AddressOf(i)},
-                 .files = FilesOfMember(i),
-                 .has_data = true,
-                 .running = true,
-                 .supervised = true,
-                 .response = Response{.cluster_id = 7,
-                                      .member_id = i,
-                                      .revision = 100,
-                                      .quorum = true,
-                                      .members = seen_.known.members}};
-    }
-  }
-
-  Host& host(uint64_t number) { return seen_.hosts[AddressOf(number)]; }
-  void Wipe(uint64_t number) { host(number) = {.addresses = {AddressOf(number)}}; }
-  void HoldManifest(uint64_t number) {
-    host(number).files = {{HeldPath(kManifest), FilesOfMember(number).at(kManifest)}};
-  }
-  void Stop(uint64_t number) {
-    HoldManifest(number);
-    host(number).running = false;
-    host(number).response.reset();
-  }
-  // As a first member does that starts without its data.
-  void FoundEmptyCluster() {
-    host(1).response = Response{.cluster_id = 7,
-                                .member_id = 1,
-                                .revision = 1,
-                                .quorum = true,
-                                .keys = 0,
-                                .members = {seen_.known.members.front()}};
-  }
-
-  std::vector<Treatment> Treatments() {
-    const absl::StatusOr<Plan> plan = Decide(seen_, request_);
-    EXPECT_TRUE(plan.ok()) << plan.status();
-    plan_ = plan.value_or(Plan());
-    std::vector<Treatment> all;
-    all.reserve(plan_.members.size());
-    for (const Member& member : plan_.members) all.push_back(member.treatment);
-    return all;
-  }
-  absl::StatusCode Refusal() { return Decide(seen_, request_).status().code(); }
-
-  Observations seen_;
-  Request request_{.now = std::chrono::hours(1000), .token = "new"};
-  Plan plan_;
-};
 
 TEST_F(DecideTest, AHealthyClusterIsLeftAlone) {
   for (const char* to : {"", "latest"}) {
