@@ -35,14 +35,20 @@ class JoinTest : public ::testing::Test {
         R"({"id":5,"peerURLs":["http://b:2","http://b:1"],"isLearner":true}])");
     Version("3.7.0");
   }
-  void Members(std::string json) {
-    transport.table["http://a:1/members"] = {
-        .status = 200, .cluster_id = "c1", .body = std::move(json)};
+  void Members(std::string json, const std::string& url = "http://a:1",
+               const char* cluster_id = "c1") {
+    transport.table[url + "/members"] = {
+        .status = 200, .cluster_id = cluster_id, .body = std::move(json)};
   }
-  void Version(std::string_view cluster) {
-    transport.table["http://a:1/version"] = {
+  void Version(std::string_view cluster, const std::string& url = "http://a:1") {
+    transport.table[url + "/version"] = {
         .status = 200,
         .body = R"({"etcdserver":"3.7.3","etcdcluster":")" + std::string(cluster) + R"("})"};
+  }
+  void AddThirdMember() {
+    options.initial_cluster["c"] = {"http://c:1"};
+    Members(R"([{"id":1,"peerURLs":["http://a:1"]},{"id":2,"peerURLs":["http://c:1"]},)"
+            R"({"id":5,"peerURLs":["http://b:1","http://b:2"]}])");
   }
   std::string Error() {
     const auto joined = JoinCluster(options, transport);
@@ -152,6 +158,101 @@ TEST_F(JoinTest, OnlyTheSameMemberAtItsRecordedUrlStopsARestart) {
       CheckNotRunningElsewhere(options, {.id = 5, .peer_urls = a.peer_urls}, 0xc1, transport));
   options.peer_urls = a.peer_urls;
   EXPECT_OK(CheckNotRunningElsewhere(options, a, 0xc1, transport));
+}
+
+TEST_F(JoinTest, TheFirstOtherMemberByUrlThatRespondsNamesTheCluster) {
+  options.initial_cluster["a"] = {"http://z:1", "http://y:1", "http://x:1"};
+  const std::string members = R"([{"id":1,"peerURLs":["http://x:1","http://y:1","http://z:1"]},)"
+                              R"({"id":5,"peerURLs":["http://b:1","http://b:2"]}])";
+  Members(members, "http://b:1", "c2");
+  Members(members, "http://y:1", "c3");
+  Members(members, "http://z:1", "c4");
+  Version("3.7.0", "http://y:1");
+  options.max_learners = 0;
+  ASSERT_OK_AND_ASSIGN(const JoinedCluster joined, JoinCluster(options, transport));
+  EXPECT_EQ(joined.cluster_id, 0xc3U);
+}
+
+TEST_F(JoinTest, NoNameIsGivenToTwoMembers) {
+  Members(R"([{"id":1,"peerURLs":["http://a:1"]},{"id":2,"peerURLs":["http://a:1"]}])");
+  EXPECT_EQ(
+      Error(),
+      R"(error validating peerURLs {ClusterID:c1 Members:[{"id":1,"peerURLs":["http://a:1"]} )"
+      R"({"id":2,"peerURLs":["http://a:1"]}] RemovedMemberIDs:[]}: )"
+      "unmatched member while checking PeerURLs (\"http://a:1\")");
+}
+
+TEST_F(JoinTest, NoMemberIsGivenTwoNames) {
+  Members(R"([{"id":9,"peerURLs":["http://a:1"]},{"id":5,"peerURLs":["http://alias:1"]}])");
+  options.same_urls = [](const auto&, const auto&) { return true; };
+  ASSERT_OK_AND_ASSIGN(const JoinedCluster joined, JoinCluster(options, transport));
+  EXPECT_EQ(joined.member_id, 5U);
+}
+
+TEST_F(JoinTest, DoesNotTakeTheIdZero) {
+  Members(
+      R"([{"id":1,"peerURLs":["http://a:1"]},{"id":0,"peerURLs":["http://b:1","http://b:2"]}])");
+  EXPECT_THAT(Error(), HasSubstr("unmatched member"));
+}
+
+TEST_F(JoinTest, NeedsAVersionOfItsOwn) {
+  options.version = "next";
+  EXPECT_EQ(JoinCluster(options, transport).status(), cluster::ParseVersion("next").status());
+}
+
+TEST_F(JoinTest, EveryDecidedClusterVersionMustFit) {
+  AddThirdMember();
+  const struct {
+    std::string_view of_a, of_c;  // empty: no response
+    bool joins;
+  } cases[] = {{"3.0.0", "3.7.9", true},
+               {"3.7.0", "3.8.0", false},
+               {"3.8.0", "3.7.0", false},
+               {"not_decided", "3.7.0", true},
+               {"3.7.0", "not_decided", true},
+               {"", "3.7.0", true},
+               {"3.7.0", "", true}};
+  for (const auto& c : cases) {
+    Version(c.of_a);
+    Version(c.of_c, "http://c:1");
+    if (c.of_a.empty()) transport.table.erase("http://a:1/version");
+    if (c.of_c.empty()) transport.table.erase("http://c:1/version");
+    EXPECT_EQ(JoinCluster(options, transport).ok(), c.joins) << c.of_a << ", " << c.of_c;
+  }
+}
+
+TEST_F(JoinTest, TheFirstResponseAboutADowngradeDecidesWhichVersionMayJoin) {
+  AddThirdMember();
+  options.version = "3.6.5";
+  transport.table["http://a:1/downgrade/enabled"] = {.status = 500, .body = "false"};
+  transport.table["http://c:1/downgrade/enabled"] = {.status = 200, .body = "true"};
+  EXPECT_OK(JoinCluster(options, transport));
+  transport.table["http://a:1/downgrade/enabled"].status = 200;
+  EXPECT_EQ(Error(), "incompatible with current running cluster");
+}
+
+TEST_F(JoinTest, ARunningCopyIsFoundAtAnyRecordedUrl) {
+  const cluster::Member self{.id = 5, .peer_urls = {"http://b:0", "http://b:1", "http://b:2"}};
+  options.peer_urls = {"http://b:0"};
+  EXPECT_OK(CheckNotRunningElsewhere(options, self, 0xc1, transport));
+  transport.table["http://b:2/members"] = transport.table["http://a:1/members"];
+  EXPECT_THAT(CheckNotRunningElsewhere(options, self, 0xc1, transport),
+              base::StatusIs(absl::StatusCode::kFailedPrecondition,
+                             HasSubstr("member 5 is already running at http://b:2")));
+}
+
+TEST_F(JoinTest, OnlyAPeerOfTheSameClusterThatSawItServeStopsARestoredMember) {
+  cluster::Membership::View view;
+  view.members[5].peer_urls = {"http://b:1"};
+  view.members[6].peer_urls = {"http://down:1", "http://a:1", "http://c:1"};
+  const std::string served = R"([{"id":5,"clientURLs":["http://b:9"]}])";
+  Members(served, "http://b:1");
+  Members(served, "http://c:1", "c2");
+  EXPECT_OK(CheckNotRestoredAlone(options, view, 5, 0xc1, transport));
+  Members(served, "http://c:1");
+  EXPECT_THAT(CheckNotRestoredAlone(options, view, 5, 0xc1, transport),
+              base::StatusIs(absl::StatusCode::kFailedPrecondition,
+                             HasSubstr("the member at http://c:1 was not restored")));
 }
 
 }  // namespace

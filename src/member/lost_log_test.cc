@@ -2,6 +2,7 @@
 #include "member/lost_log.h"
 
 #include "member/cluster_for_test.h"
+#include "member/data_dir_for_test.h"
 
 namespace member {
 namespace {
@@ -154,6 +155,57 @@ TEST_F(LostLogTest, ForceNewClusterDropsAnUncommittedRemovalOfTheSurvivor) {
     EXPECT_EQ(Count(survivor, "behind"), 1);
     survivor.Kill(&random_);
   }
+}
+
+using LogMarkerTest = DataDirTest;
+
+TEST_F(LogMarkerTest, IsForgottenDurablyOrNotAtAll) {
+  for (const bool lost : {true, false}) {
+    SCOPED_TRACE(lost ? "log-lost" : "other-history");
+    const auto forget = lost ? ForgetLostLog : ForgetOtherHistory;
+    const auto check = lost ? CheckLogNotLost : CheckNoOtherHistory;
+    EXPECT_OK(forget(options_));
+    ASSERT_OK(lost ? RememberLostLog(options_, LostLogError("behind"))
+                   : RememberOtherHistory(options_));
+    for (const uint64_t step : {1U, 2U}) {
+      disk_.FailAt(step, absl::InternalError("bad cable"), /*only_once=*/true);
+      EXPECT_TRUE(absl::IsInternal(forget(options_)));
+      disk_.CrashAll(/*keep=*/false);
+      EXPECT_TRUE(absl::IsFailedPrecondition(check(options_)));
+    }
+    EXPECT_OK(forget(options_));
+    disk_.CrashAll(/*keep=*/false);
+    EXPECT_OK(check(options_));
+  }
+}
+
+TEST_F(LogMarkerTest, AnotherHistoryNamesWhatToMoveAndEndsWithItsLog) {
+  ASSERT_OK(RememberOtherHistory(options_));
+  EXPECT_TRUE(FailsWith(CheckNoOtherHistory(options_), std::nullopt, "/data/member away"));
+  options_.data_dir = "/other";
+  options_.wal_dir = paths_.wal_dir;
+  EXPECT_TRUE(FailsWith(CheckNoOtherHistory(options_), std::nullopt,
+                        "/other/member and the files of --wal-dir away"));
+  ASSERT_OK(disk_.Remove(SegmentPath({})));
+  EXPECT_OK(CheckNoOtherHistory(options_));
+}
+
+TEST_F(LogMarkerTest, ALogThatCannotBeListedDoesNotCountAsGone) {
+  using Path = const std::string&;
+  struct StatOnlyFiles final : base::Files {
+    absl::StatusOr<base::FileInfo> Stat(Path) override { return base::FileInfo{}; }
+    absl::StatusOr<std::unique_ptr<base::File>> Open(Path, const base::OpenOptions&) override {
+      return denied;
+    }
+    absl::StatusOr<std::vector<std::string>> List(Path) override { return denied; }
+    absl::Status MakeDirectory(Path, uint32_t) override { return denied; }
+    absl::Status Rename(Path, Path) override { return denied; }
+    absl::Status Remove(Path) override { return denied; }
+    absl::Status SyncDirectory(Path) override { return denied; }
+    absl::StatusOr<uint64_t> FreeBytes(Path) override { return denied; }
+    absl::Status denied = absl::PermissionDeniedError("permission denied");
+  } files;
+  EXPECT_EQ(CheckNoOtherHistory({.data_dir = "/data", .files = &files}), files.denied);
 }
 
 }  // namespace
