@@ -13,6 +13,10 @@ def start(root: Path, steps: str, *flags: str) -> subprocess.Popen[str]:
                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
+def commit(root: Path) -> None:
+    subprocess.run("git init -q; git add -A; git -c user.name=test -c user.email=test@example.org commit -qm x", shell=True, cwd=root, check=True)
+
+
 def test_failures_and_skips_are_counted(tmp_path: Path) -> None:
     run = start(tmp_path, "check a false; check b sh -c 'echo no tool; exit 77'; check c echo 'SKIPPED test_x'")
     assert run.communicate()[0].splitlines()[-1] == "1 passed, 1 failed, 2 skipped" and run.returncode == 1
@@ -38,18 +42,26 @@ def test_a_second_run_is_refused_and_a_terminated_one_leaves_nothing(tmp_path: P
 
 
 def test_all_continues_on_the_same_commit_only_and_remembers_failures(tmp_path: Path) -> None:
-    def commit() -> None:
-        subprocess.run("git init -q; git add -A; git -c user.name=test -c user.email=test@example.org commit -qm x", shell=True, cwd=tmp_path, check=True)
-
     def runs_of_first_step(second: str) -> tuple[int, str]:
         output = start(tmp_path, f"check a sh -c 'echo >>build/runs; echo SKIPPED test_x'; check b {second}", "--all").communicate()[0]
         return len((tmp_path / "build/runs").read_text()), output
     (tmp_path / ".gitignore").write_text("build\n")
-    commit()
+    commit(tmp_path)
     assert runs_of_first_step("false")[0] == 1
     runs, output = runs_of_first_step("true")
     assert runs == 1 and "earlier FAILED  b" in output and output.endswith("2 passed, 0 failed, 1 skipped\n")
     (tmp_path / "change").touch()
     assert [runs_of_first_step("true")[0] for _ in range(2)] == [2, 3]
-    commit()
+    commit(tmp_path)
     assert runs_of_first_step("true")[0] == 4
+
+
+def test_an_earlier_report_is_continued_only_while_the_product_is_the_same(tmp_path: Path) -> None:
+    def after_a_change_of(file: str, steps: str, *earlier: str) -> str:
+        (tmp_path / file).write_text("build\n")
+        commit(tmp_path)
+        return start(tmp_path, steps, "--all", *earlier).communicate()[0]
+    after_a_change_of(".gitignore", "check a true; check b false")
+    output = after_a_change_of("log_test.cc", "check a false; check b true", "HEAD~")
+    assert ", with the tests of " in output and output.endswith("2 passed, 0 failed, 0 skipped\n")
+    assert after_a_change_of("log.cc", "check a true", "HEAD~2").startswith("cannot continue")
