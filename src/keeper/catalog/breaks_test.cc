@@ -1,22 +1,14 @@
 #include "catalog/breaks.h"
 
 #include "base/testing.h"
+#include "catalog/objects_for_test.h"
 #include "catalog/test_inventory.h"
 
 namespace catalog {
 namespace {
 
+using testing::ElementsAre;
 using testing::HasSubstr;
-
-Object Doubted(Object snapshot) {
-  snapshot.suspect = "keys are gone";
-  return snapshot;
-}
-
-Object OnTimeline(const Timeline& timeline, Object object) {
-  object.timeline = timeline;
-  return object;
-}
 
 Inventory AfterAccepting(Inventory inventory) {
   for (const Acceptance& one : Accept(inventory, FindAlarm(inventory).value())) {
@@ -129,6 +121,169 @@ TEST(JudgeBreak, AcceptsOnlyAnUnusedMarkForThisCluster) {
   EXPECT_EQ(JudgeBreak(once, kSecond.cluster_id, RestoreMark(kSecond.cluster_id, kSecond)), "");
   // The restored cluster, rolled back from a copy of its disk.
   EXPECT_NE(JudgeBreak(once, kSecond.cluster_id, RestoreMark(kSecond.cluster_id, kFirst)), "");
+}
+
+Object Disputing(const std::string& other, const Object& snapshot) {
+  return Doubted(snapshot, "revision 2 is not what " + other + " has");
+}
+
+TEST(FindAlarm, ListsTheUnacceptedSuspectsOfTheCurrentTimelineOldestFirst) {
+  const Inventory inventory =
+      Of({Doubted(Snapshot("c", 30, 310)), Doubted(Snapshot("b", 30, 300)),
+          Doubted(Snapshot("a", 20, 400)), Full(1, 10, 100), Distrusted(Full(1, 5, 50)),
+          Distrusted(Full(1, 15, 150)), Pruned(Doubted(Full(1, 6, 60))),
+          OnTimeline(kSecond, Doubted(Full(1, 7, 70))), Full(1, 25, 250)});
+  const Alarm alarm = FindAlarm(inventory).value();
+  EXPECT_EQ(NamesOf(alarm.suspects), "a b c");
+  EXPECT_THAT(alarm.why, HasSubstr("revision 20 is suspect"));
+  EXPECT_EQ(alarm.last_good.value().revision, 10);
+  EXPECT_EQ(alarm.last_good.value().time, At(100));
+}
+
+TEST(FindAlarm, TakesTheLastGoodPointFromTheLatestTimelineThatHasOne) {
+  const Inventory inventory = WithTimelines({Full(1, 10, 100), OnTimeline(kSecond, Full(1, 2, 200)),
+                                             OnTimeline(kThird, Doubted(Full(1, 5, 300)))});
+  const GoodPoint good = FindAlarm(inventory).value().last_good.value();
+  EXPECT_EQ(good.timeline, kSecond);
+  EXPECT_EQ(good.revision, 2);
+  EXPECT_EQ(good.time, At(200));
+}
+
+TEST(FindAlarm, DatesTheLastGoodPointByTheArchiveOnlyWhereThatReachesFurther) {
+  for (const std::string_view why : {kCorruptAlarm, kSalvaged}) {
+    Inventory inventory =
+        Of({Segment(5, 10, 50, 60), Full(1, 10, 100), Doubted(Full(1, 20, 200), why)});
+    EXPECT_EQ(FindAlarm(inventory).value().last_good.value().time, At(100));
+    inventory.objects.push_back(Segment(11, 15, 110, 150));
+    EXPECT_EQ(FindAlarm(inventory).value().last_good.value().time, At(150));
+  }
+}
+
+TEST(WhySuspect, OnlySnapshotsOfItsTimelineFollowASuspectOne) {
+  const Inventory inventory = Of({Doubted(Full(1, 20, 200))});
+  const std::optional<Alarm> alarm = FindAlarm(inventory);
+  const Object later = Full(1, 30, 300);
+  EXPECT_THAT(WhySuspect(alarm, later), HasSubstr("at revision 20: keys are gone"));
+  EXPECT_THAT(WhySuspect(alarm, Full(1, 20, 200)), HasSubstr("follows"));
+  EXPECT_EQ(WhySuspect(alarm, Full(1, 20, 199)), "");
+  EXPECT_EQ(WhySuspect(alarm, Segment(21, 30, 210, 300)), "");
+  EXPECT_EQ(WhySuspect(alarm, OnTimeline(kSecond, later)), "");
+  EXPECT_EQ(WhySuspect(Alarm(), later), "");
+  EXPECT_EQ(WhySuspect(std::nullopt, later), "");
+  EXPECT_EQ(WhySuspect(std::nullopt, Doubted(later)), "keys are gone");
+}
+
+TEST(WhySuspect, NoRevisionIsGoodWithoutAGoodSnapshot) {
+  EXPECT_THAT(WhySuspect(Of({Doubted(Full(1, 20, 200))}), kFirst, 1), HasSubstr("revision 20"));
+}
+
+TEST(WhySuspect, ARevisionIsSuspectWhoseBaseIsDisputedUnderAnyOfItsNames) {
+  Object base = Snapshot("rewrapped", 10, 100);
+  base.former_names = {"original"};
+  for (const char* name : {"rewrapped", "original"}) {
+    const Inventory inventory = Of({Full(5, 5, 50), base, Disputing(name, Full(20, 20, 200))});
+    EXPECT_THAT(WhySuspect(inventory, kFirst, 10), HasSubstr("revision 20 is suspect")) << name;
+    EXPECT_EQ(WhySuspect(inventory, kFirst, 5), "");
+    EXPECT_EQ(WhySuspect(inventory, kFirst, 7), "") << "it has no base";
+  }
+}
+
+// Only the object named "stays" does.
+std::string EvidenceIn(const std::vector<Object>& objects) {
+  return NamesOf(EvidenceAgainst(Of(objects), kFirst,
+                                 [](const Object& object) { return object.name == "stays"; }));
+}
+
+TEST(EvidenceAgainst, IsTheFirstSuspectWhileAnythingThatItTaintsStays) {
+  const Object good = Full(1, 10, 100), first = Doubted(Snapshot("first", 20, 200)),
+               later = Full(1, 30, 300);
+  const auto beside = [&](const Object& object) {
+    return EvidenceIn({good, first, Doubted(Full(1, 25, 250)), Named(object, "stays")});
+  };
+  EXPECT_EQ(beside(later), "first");
+  EXPECT_EQ(beside(Full(1, 15, 150)), "");
+  EXPECT_EQ(beside(Pruned(later)), "");
+  EXPECT_EQ(beside(OnTimeline(kSecond, later)), "");
+  EXPECT_EQ(beside(OfKind(Kind::kDrill, later)), "");
+  EXPECT_EQ(beside(Segment(5, 11, 50, 110)), "first");
+  EXPECT_EQ(beside(Segment(5, 10, 50, 100)), "");
+  EXPECT_EQ(EvidenceIn({first, Named(Segment(5, 10, 50, 100), "stays")}), "first");
+  EXPECT_EQ(EvidenceIn({good, Named(later, "stays")}), "");
+}
+
+TEST(EvidenceAgainst, IncludesWhatDisputesAnUnmarkedSnapshotThatStays) {
+  const Object stays = Snapshot("stays", 10, 100), accuser = Snapshot("accuser", 20, 200);
+  EXPECT_EQ(EvidenceIn({stays, Disputing("stays", accuser)}), "accuser");
+  EXPECT_EQ(EvidenceIn({Distrusted(stays), Disputing("stays", accuser)}), "");
+  EXPECT_EQ(EvidenceIn({stays, Snapshot("goes", 15, 150), Disputing("goes", accuser)}), "");
+}
+
+TEST(Accept, ChangesNothingWhileANewTimelineHasNoSnapshot) {
+  Inventory inventory = Of({Full(1, 10, 100), Doubted(Full(1, 20, 200))});
+  inventory.timelines.push_back(kSecond);
+  EXPECT_TRUE(Accept(inventory, FindAlarm(inventory).value()).empty());
+}
+
+TEST(Accept, NamesOnlyTheSnapshotsThatChange) {
+  const Inventory inventory =
+      Of({Distrusted(Full(1, 1, 10)), Doubted(Snapshot("lost keys", 2, 20)), Full(1, 3, 30),
+          Doubted(Snapshot("corrupt", 4, 40), kCorruptAlarm), Proven(Full(1, 5, 50)),
+          Snapshot("unproven", 6, 60), Disputing("the archive", Snapshot("differs", 7, 70))});
+  std::vector<std::string> changes;
+  for (const Acceptance& one : Accept(inventory, FindAlarm(inventory).value())) {
+    changes.push_back(one.snapshot->name + ": " + one.suspect);
+  }
+  const std::string distrusted(kDistrusted), corrupt(kCorruptAlarm);
+  EXPECT_THAT(changes, ElementsAre("lost keys: ", "corrupt: " + distrusted + corrupt,
+                                   "unproven: " + distrusted + corrupt,
+                                   "differs: " + distrusted + inventory.objects.back().suspect));
+}
+
+TEST(IsUnaccepted, ADisputeIsNoBreakButVouchesOnlyOnceAccepted) {
+  const Object disputed = Disputing("the archive", Full(1, 10, 100));
+  EXPECT_TRUE(IsUnaccepted(Of({}), kFirst));
+  EXPECT_TRUE(IsUnaccepted(Of({disputed}), kFirst));
+  EXPECT_FALSE(IsUnaccepted(Of({disputed, Full(1, 20, 200)}), kFirst));
+  EXPECT_FALSE(IsUnaccepted(AfterAccepting(Of({disputed})), kFirst));
+}
+
+Object Outliving(const Timeline& own, const Timeline& other) {
+  Object snapshot = OnTimeline(own, Full(1, 10, 100));
+  snapshot.outlives = {other.Name()};
+  return snapshot;
+}
+
+TEST(OutlivedTimelines, AreThoseThatAnyOwnSnapshotNames) {
+  const Inventory inventory =
+      Of({Outliving(kFirst, kSecond), Outliving(kFirst, kThird), Outliving(kSecond, kFirst)});
+  EXPECT_EQ(OutlivedBy(inventory, kFirst), (std::set{kSecond.Name(), kThird.Name()}));
+  EXPECT_TRUE(OutlivedBy(inventory, kThird).empty());
+}
+
+TEST(OutlivedTimelines, MoveBeforeTheOneThatOutlivedThem) {
+  const auto order = [](const std::vector<Object>& objects) {
+    Inventory inventory = Of(objects);
+    inventory.timelines = {kFirst, kSecond, kThird};
+    PutOutlivedTimelinesFirst(&inventory);
+    return inventory.timelines;
+  };
+  EXPECT_THAT(order({}), ElementsAre(kFirst, kSecond, kThird));
+  EXPECT_THAT(order({Outliving(kFirst, kSecond)}), ElementsAre(kSecond, kFirst, kThird));
+  EXPECT_THAT(order({Outliving(kSecond, kThird)}), ElementsAre(kFirst, kThird, kSecond));
+  EXPECT_THAT(order({Outliving(kFirst, kSecond), Outliving(kSecond, kFirst)}),
+              ElementsAre(kSecond, kFirst, kThird));
+  Inventory empty;
+  PutOutlivedTimelinesFirst(&empty);
+  EXPECT_TRUE(empty.timelines.empty());
+}
+
+TEST(NewestSnapshot, MayBeDamagedButNotPrunedOrExcepted) {
+  const Inventory inventory = Of({Damaged(Snapshot("b", 20, 200)), Snapshot("a", 10, 100),
+                                  Pruned(Full(1, 30, 300)), Segment(21, 40, 210, 400)});
+  EXPECT_EQ(NewestSnapshot(inventory, kFirst), &inventory.objects[0]);
+  EXPECT_EQ(NewestSnapshot(inventory, kFirst, {"b"}), &inventory.objects[1]);
+  EXPECT_EQ(NewestSnapshot(inventory, kFirst, {"a", "b"}), nullptr);
+  EXPECT_EQ(NewestSnapshot(inventory, kSecond), nullptr);
 }
 
 }  // namespace

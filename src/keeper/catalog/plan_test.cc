@@ -1,6 +1,7 @@
 #include "catalog/plan.h"
 
 #include "base/testing.h"
+#include "catalog/objects_for_test.h"
 #include "catalog/test_inventory.h"
 #include "catalog/timetable.h"
 
@@ -343,6 +344,176 @@ TEST(Find, AKeeperWhoseClockIsBehindPutsNoLaterRevisionBeforeATime) {
   EXPECT_EQ(at(5400).revision, 12);
   EXPECT_EQ(*at(5400).refine.value().segment->writer, "w1");
   EXPECT_EQ(at(2000).clocks_differ_by, At(0));
+}
+
+TEST(Find, AsOfATimePrefersATrustedSnapshotThatWasRequestedByThen) {
+  const Inventory inventory = Of({Doubted(Snapshot("suspect", 10, 50)), Snapshot("a", 10, 100),
+                                  Snapshot("b", 10, 200), Snapshot("c", 10, 300)});
+  const auto base_at = [&](int64_t seconds) {
+    return std::get<RestorePoint>(Find(inventory, int64_t{10}, kFirst, At(seconds)).value())
+        .base->name;
+  };
+  EXPECT_EQ(base_at(199), "b");
+  EXPECT_EQ(base_at(198), "a");
+  EXPECT_EQ(base_at(60), "c");
+}
+
+TEST(Find, PointsToTheLastTimelineThatCanBeRestored) {
+  const Inventory inventory = WithTimelines({Full(1, 50, 100), OnTimeline(kSecond, Full(1, 5, 200)),
+                                             OnTimeline(kSecond, Full(8, 9, 300)),
+                                             OnTimeline(kThird, Damaged(Full(1, 2, 400)))});
+  const std::string flags = "--timeline " + kSecond.Name() + " --to 9";
+  EXPECT_EQ(NewestPointFlags(inventory), flags);
+  for (const Target& target : {Target(Latest{}), Target(int64_t{2}), Target(At(900))}) {
+    EXPECT_THAT(Find(inventory, target), StatusIs(StatusCode::kNotFound, HasSubstr(flags)));
+  }
+  EXPECT_EQ(NewestPointFlags(Of({})), "");
+  EXPECT_THAT(Find(Of({}), Latest{}), StatusIs(StatusCode::kNotFound, HasSubstr("no store has")));
+  EXPECT_THAT(Find(Plain(), Latest{}, kSecond),
+              StatusIs(StatusCode::kNotFound, HasSubstr("has no timeline")));
+}
+
+TEST(Find, AnUndatedSnapshotIsFoundByRevisionOnly) {
+  Inventory inventory = Of({Full(1, 10, 0)});
+  EXPECT_THAT(Find(inventory, At(5)), StatusIs(StatusCode::kNotFound));
+  EXPECT_EQ(PointOf(inventory, int64_t{5}).time_after, At(0));
+  inventory = WithTimelines({Full(1, 10, 100), OnTimeline(kSecond, Full(1, 10, 0))});
+  EXPECT_EQ(PointOf(inventory, At(100)).timeline, kFirst);
+}
+
+TEST(Find, TheBoundsOfWhatWasSeenAreInclusive) {
+  EXPECT_EQ(PointOf(Plain(), At(108)).revision, 8);
+  EXPECT_THAT(Find(Plain(), int64_t{42}),
+              StatusIs(StatusCode::kOutOfRange, HasSubstr("in no store yet")));
+  EXPECT_THAT(Find(Plain(), At(151)),
+              StatusIs(StatusCode::kOutOfRange, testing::EndsWith("last time covered")));
+}
+
+TEST(Find, NoTimeIsLostOnAnIdleClusterOrByAClockThatWasSetBack) {
+  Inventory idle = Of({Full(1, 10, 100)});
+  idle.watched[kFirst] = {10, At(500)};
+  EXPECT_EQ(PointOf(idle, Latest{}).time_after, At(0));
+  const Inventory set_back =
+      Of({Full(1, 10, 100), Segment(11, 20, 800, 900), Segment(21, 30, 200, 300)});
+  EXPECT_EQ(PointOf(set_back, int64_t{20}).revisions_after, 10);
+  EXPECT_EQ(PointOf(set_back, int64_t{20}).time_after, At(0));
+}
+
+TEST(Find, AGapHasTheNearestWindowsAsNeighbours) {
+  const Inventory inventory =
+      Of({Full(5, 10, 100), Full(15, 20, 200), Full(25, 30, 300), Full(35, 40, 400)});
+  for (const int64_t revision : {21, 24}) {
+    const InHole in = HoleOf(inventory, revision);
+    EXPECT_EQ(in.hole.first_revision, 21);
+    EXPECT_EQ(in.below.value().revision, 20);
+    EXPECT_EQ(in.above.value().revision, 25);
+    EXPECT_EQ(in.above.value().time, At(300));
+  }
+}
+
+TEST(Find, ATimeIsInAGapAsSoonAsItsErrorBarIs) {
+  const Inventory inventory = Of({Full(5, 10, 100), Damaged(Segment(11, 11, 150, 150)),
+                                  Segment(12, 12, 200, 200), Full(12, 12, 200)});
+  EXPECT_EQ(PointOf(inventory, At(148)).revision, 10);
+  EXPECT_EQ(HoleOf(inventory, At(149)).revision, 11);
+  EXPECT_EQ(HoleOf(inventory, At(160)).revision, 11);
+  EXPECT_EQ(PointOf(inventory, At(200)).revision, 12);
+}
+
+TEST(Find, RefinesOnlyWithinASegmentAndAnErrorBar) {
+  const RestorePoint between = PointOf(Plain(), At(120));
+  EXPECT_GT(between.possibly, between.revision);
+  EXPECT_FALSE(between.refine.has_value());
+  const RestorePoint exact =
+      PointOf(Of({Full(5, 10, 110), Full(5, 10, 118), Segment(8, 20, 108, 120)}), At(115));
+  EXPECT_EQ(exact.possibly, 10);
+  EXPECT_FALSE(exact.refine.has_value());
+}
+
+TEST(Find, RefinesWithTheFirstSegmentThatReachesFurthestIntoTheErrorBar) {
+  Inventory inventory = Of({Full(5, 10, 110), Segment(8, 20, 108, 120), Segment(9, 30, 109, 130)});
+  EXPECT_EQ(PointOf(inventory, At(115)).refine.value().segment->name, "segment-8-20");
+  inventory.objects[1].last_seen.from = At(112);
+  const Piece piece = PointOf(inventory, At(115)).refine.value();
+  EXPECT_EQ(piece.segment->name, "segment-9-30");
+  EXPECT_EQ(piece.last, 29);
+}
+
+TEST(Find, CountsTheBytesOfASegmentThatOnlyRefines) {
+  EXPECT_EQ(PointOf(Plain(), At(115)).bytes_to_fetch, 1010u);
+  const Inventory overlapping =
+      Of({Full(5, 10, 110), Segment(11, 15, 111, 115), Segment(13, 30, 113, 130)});
+  const RestorePoint point = PointOf(overlapping, At(120));
+  EXPECT_EQ(point.segments.size(), 1u);
+  EXPECT_EQ(point.bytes_to_fetch, 1020u);
+}
+
+TEST(Find, NamesTheHighestThenTheLatestProofThatCounts) {
+  const auto chosen = [](const Proof& second) {
+    Object snapshot = Full(1, 30, 100);
+    snapshot.proofs = {{.to = 10, .against = "first", .at = At(200)}, second};
+    snapshot.proofs[1].against = "second";
+    return PointOf(Of({snapshot}), int64_t{20}).proof.against;
+  };
+  EXPECT_EQ(chosen({.to = 20, .at = At(100)}), "second");
+  EXPECT_EQ(chosen({.to = 21, .at = At(300)}), "first");
+  EXPECT_EQ(chosen({.to = 9, .at = At(300)}), "first");
+  EXPECT_EQ(chosen({.to = 10, .at = At(201)}), "second");
+  EXPECT_EQ(chosen({.to = 10, .at = At(200)}), "first");
+  EXPECT_EQ(chosen({.method = Proof::Method::kHashOfFile, .to = 20, .at = At(300)}), "first");
+  EXPECT_EQ(PointOf(Of({Doubted(Proven(Full(1, 30, 100)))}), Latest{}).proven, nullptr);
+}
+
+std::string BaseAmong(const std::vector<Object>& objects, int64_t revision) {
+  const Inventory inventory = Of(objects);
+  const Parts parts = PartsOf(inventory, kFirst);
+  const Object* chosen = ChooseBase(parts, Archived(parts.segments), revision);
+  return chosen == nullptr ? "none" : chosen->name;
+}
+
+TEST(ChooseBase, FindsNoneOutsideWhatASnapshotHolds) {
+  EXPECT_EQ(BaseAmong({Full(0, 10, 100)}, 0), "none");
+  EXPECT_EQ(BaseAmong({Full(0, 10, 100)}, 1), "full-10-100");
+  EXPECT_EQ(BaseAmong({Full(5, 10, 100)}, 4), "none");
+  EXPECT_EQ(BaseAmong({Full(5, 10, 100)}, 5), "full-10-100");
+  EXPECT_EQ(BaseAmong({Full(5, 10, 100)}, 11), "none");
+}
+
+TEST(ChooseBase, TakesTheNearestBelowElseTheNearestAboveWhateverTheirDates) {
+  std::vector<Object> objects = {Full(1, 5, 900), Full(1, 10, 100), Full(1, 20, 200),
+                                 Full(1, 30, 300)};
+  EXPECT_EQ(BaseAmong(objects, 19), "full-20-200");
+  objects.push_back(Segment(6, 20, 60, 200));
+  EXPECT_EQ(BaseAmong(objects, 19), "full-10-100");
+  EXPECT_EQ(BaseAmong(objects, 20), "full-20-200");
+}
+
+TEST(ChooseBase, AtOneRevisionPrefersTrustedThenLaterThenProvenThenSmallerSnapshots) {
+  const Object plain = Full(1, 10, 100), later = Full(1, 10, 101),
+               segment = Segment(11, 20, 110, 200);
+  Object large = plain;
+  ++large.stored_bytes;
+  const Object pairs[][2] = {
+      {plain, Doubted(later)}, {later, Proven(plain)}, {Proven(large), plain}, {plain, large}};
+  for (const int64_t revision : {5, 10, 15}) {
+    SCOPED_TRACE(revision);
+    for (const auto& [better, worse] : pairs) {
+      EXPECT_EQ(BaseAmong({Named(better, "better"), worse, segment}, revision), "better");
+      EXPECT_EQ(BaseAmong({worse, Named(better, "better"), segment}, revision), "better");
+    }
+    EXPECT_EQ(BaseAmong({plain, Named(plain, "duplicate"), segment}, revision), plain.name);
+  }
+}
+
+TEST(NewestRevision, CountsWhatWasPrunedOrOnlyWatchedOnAnyTimeline) {
+  EXPECT_EQ(NewestRevision({}), 0);
+  Inventory inventory =
+      WithTimelines({Pruned(Full(1, 10, 100)), OnTimeline(kSecond, Full(1, 5, 200))});
+  EXPECT_EQ(NewestRevision(inventory), 10);
+  inventory.pruned_up_to = {{kFirst, 20}, {kSecond, 3}};
+  EXPECT_EQ(NewestRevision(inventory), 20);
+  inventory.watched = {{kFirst, {30, At(150)}}, {kSecond, {6, At(250)}}};
+  EXPECT_EQ(NewestRevision(inventory), 30);
 }
 
 }  // namespace

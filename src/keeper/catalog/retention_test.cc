@@ -6,6 +6,7 @@
 #include "catalog/breaks.h"
 #include "catalog/bundles.h"
 #include "catalog/calendar.h"
+#include "catalog/objects_for_test.h"
 #include "catalog/pins.h"
 #include "catalog/plan.h"
 #include "catalog/replacements.h"
@@ -20,29 +21,6 @@ using testing::ElementsAre;
 using testing::HasSubstr;
 using testing::IsEmpty;
 using testing::UnorderedElementsAre;
-
-constexpr int64_t kHour = 3600;
-constexpr int64_t kDay = 24 * kHour;
-// 2026-08-10T00:00:00Z, a Monday.
-constexpr int64_t kMonday = 1'786'320'000;
-
-std::vector<std::string> Deleted(const RetentionPlan& plan) {
-  std::vector<std::string> names;
-  for (const Deletion& deletion : plan.deletions) names.push_back(deletion.name);
-  return names;
-}
-
-std::string WhyKept(const RetentionPlan& plan, const std::string& name) {
-  for (const Kept& kept : plan.keeps) {
-    if (kept.object->name == name) return kept.why;
-  }
-  return "not kept";
-}
-
-Object Named(Object object, const std::string& name) {
-  object.name = name;
-  return object;
-}
 
 // The first timeline has these snapshots, a minute apart, and a second one has replaced it.
 Inventory EndedWith(const std::vector<std::string>& suspicions) {
@@ -333,21 +311,6 @@ TEST(Retention, AThinnedSnapshotIsReplacedByItsNeighboursAndTheArchive) {
   EXPECT_THAT(Replacements(inventory, plan).Of(objects[2]),
               UnorderedElementsAre(&objects[0], &objects[1], &objects[4]));
   EXPECT_THAT(Replacements(inventory, {}).Of(objects[2]), IsEmpty());
-}
-
-constexpr char kKey1[] = "k8s:enc:aescbc:v1:key1:";
-constexpr char kKey2[] = "k8s:enc:aescbc:v1:key2:";
-constexpr char kKey3[] = "k8s:enc:aescbc:v1:key3:";
-
-Object Bundle(const std::string& name, int64_t seconds, KeyNames keys, uint64_t files = 30) {
-  Object bundle = Named(Full(0, 0, kMonday + seconds), name);
-  bundle.kind = Kind::kBundle;
-  bundle.host = "cp1";
-  bundle.plain_sha256 = name;
-  bundle.key_count = files;
-  keys.emplace(kNoEncryption);
-  bundle.encryptions = keys;
-  return bundle;
 }
 
 // A snapshot with a new key is pinned before the next bundle, and the key is rotated again.

@@ -1,6 +1,9 @@
 #include "catalog/windows.h"
 
+#include <fmt/format.h>
+
 #include "base/testing.h"
+#include "catalog/objects_for_test.h"
 #include "catalog/test_inventory.h"
 #include "catalog/timetable.h"
 
@@ -292,6 +295,144 @@ TEST(Windows, KeepersThatStartTogetherLeaveNoGapThatAWindowCovers) {
   EXPECT_EQ(gaps_beside(Full(6, 8, 102), other_name), 1u);
   EXPECT_EQ(gaps_beside(Full(1, 8, 900), other_name), 1u);
   EXPECT_EQ(gaps_beside(Full(1, 8, 102), kSecond), 1u);
+}
+
+TEST(Windows, EachHasItsOwnTimesAndCounts) {
+  Object segment = Segment(7, 14, 70, 140);
+  segment.events = 30;
+  const TimelineWindows found =
+      Only(Of({Full(10, 10, 100), segment, Pruned(Segment(15, 16, 180, 190)),
+               Doubted(Full(20, 20, 200)), Full(20, 25, 250), Full(20, 30, 300)}));
+  ASSERT_EQ(found.windows.size(), 2u);
+  EXPECT_EQ(found.windows[0].from, At(100));
+  EXPECT_EQ(found.windows[0].to, At(179)) << "until revision 15 may have come";
+  EXPECT_EQ(found.windows[0].events, 19u) << "five eighths, rounded";
+  EXPECT_EQ(found.windows[0].fulls, 1u);
+  EXPECT_EQ(found.windows[0].suspect_fulls, 0u);
+  EXPECT_EQ(found.windows[1].from, At(200));
+  EXPECT_EQ(found.windows[1].to, At(300));
+  EXPECT_EQ(found.windows[1].events, 0u);
+  EXPECT_EQ(found.windows[1].fulls, 3u);
+  EXPECT_EQ(found.windows[1].suspect_fulls, 1u);
+}
+
+TEST(Windows, NeverBeginAfterTheirEnd) {
+  const Window window = Only(Of({Segment(10, 10, 900, 900), Full(10, 20, 200)})).windows.at(0);
+  EXPECT_EQ(window.from, At(200));
+  EXPECT_EQ(window.to, At(200));
+}
+
+TEST(Windows, UnlistedTimelinesComeFirst) {
+  Inventory inventory = Of({Full(1, 10, 100), OnTimeline(kSecond, Full(1, 10, 100))});
+  inventory.timelines.push_back(kThird);
+  EXPECT_EQ(TimelinesOf(inventory), (std::vector{kSecond, kFirst, kThird}));
+  EXPECT_TRUE(FindWindows(Inventory()).empty());
+}
+
+TEST(Windows, PartsAreOrderedByRevisionThenAsLogged) {
+  const Inventory inventory = Of(
+      {Snapshot("b", 20, 200), Snapshot("c", 20, 210), Snapshot("a", 10, 100),
+       Segment(5, 9, 50, 90), Segment(5, 6, 50, 60), Segment(1, 4, 10, 40), Drill("drill", 300)});
+  const Parts parts = PartsOf(inventory, kFirst);
+  EXPECT_EQ(NamesOf(parts.fulls), "a b c");
+  EXPECT_EQ(NamesOf(parts.segments), "segment-1-4 segment-5-9 segment-5-6");
+}
+
+// Revisions 11 to 19 are missing.
+Inventory AroundAGap(std::vector<Object> objects) {
+  objects.push_back(Full(1, 10, 100));
+  objects.push_back(Full(20, 30, 300));
+  return Of(objects);
+}
+
+TEST(Gaps, AreExplainedOnlyByObjectsThatHoldTheirRevisions) {
+  const auto segment = [](int64_t first, int64_t last) {
+    return Segment(first, last, 10 * first, 10 * last);
+  };
+  const struct {
+    std::vector<Object> objects;
+    const char* why;
+  } cases[] = {
+      {{Damaged(segment(5, 10)), Damaged(segment(20, 25))}, "no snapshot or segment"},
+      {{OnTimeline(kSecond, Damaged(segment(11, 19)))}, "no snapshot or segment"},
+      {{OfKind(Kind::kRollUp, Damaged(segment(11, 19)))}, "no snapshot or segment"},
+      {{Damaged(segment(5, 11))}, "`segment-5-11` has no"},
+      {{segment(26, 28), Damaged(segment(19, 25))}, "`segment-19-25` has no"},
+      {{Damaged(Full(5, 11, 110))}, "`full-11-110` has no"},
+      {{Damaged(Full(19, 25, 250))}, "`full-25-250` has no"},
+      {{Damaged(segment(15, 19)), Damaged(segment(11, 14))}, "`segment-11-14` and 1 more have"},
+      {{Damaged(segment(11, 14)), segment(15, 19)}, "`segment-11-14` has no"},
+      {{Pruned(segment(11, 14)), segment(15, 19)}, "do not connect"},
+      {{Pruned(segment(2, 19)), segment(3, 4), segment(5, 10)}, "pruned"},
+  };
+  for (const auto& one : cases) {
+    EXPECT_THAT(FindWindows(AroundAGap(one.objects), kFirst).holes.at(0).why, HasSubstr(one.why));
+  }
+}
+
+TEST(Gaps, StayPrunedAfterTheObjectsAreForgotten) {
+  Inventory inventory = AroundAGap({});
+  inventory.pruned_up_to[kFirst] = 10;
+  EXPECT_THAT(Only(inventory).holes.at(0).why, HasSubstr("no snapshot or segment"));
+  inventory.pruned_up_to[kFirst] = 11;
+  EXPECT_EQ(Only(inventory).holes.at(0).why, "pruned");
+}
+
+TEST(Gaps, JoinTheRecordsThatOverlapThem) {
+  Inventory inventory = AroundAGap({});
+  inventory.holes = {{kFirst, 13, 14, At(130), At(140), "down"},
+                     {kFirst, 9, 11, At(90), At(110), "down"},
+                     {kFirst, 19, 21, At(190), At(210), "compacted"},
+                     {kFirst, 15, 16, At(150), At(160), "down"},
+                     {kFirst, 5, 10, At(50), At(100), "below"},
+                     {kFirst, 20, 25, At(200), At(250), "above"},
+                     {kSecond, 11, 50, At(10), At(500), "another timeline"},
+                     {kFirst, 60, 60, At(590), At(600), "one revision"},
+                     {kFirst, 80, 70, At(700), At(800), "no revision"}};
+  const std::vector<Gap> gaps = Only(inventory).holes;
+  ASSERT_EQ(gaps.size(), 2u);
+  EXPECT_EQ(gaps[0].why, "down; compacted");
+  EXPECT_EQ(gaps[0].from, At(90));
+  EXPECT_EQ(gaps[0].to, At(210));
+  EXPECT_EQ(gaps[1].why, "one revision");
+}
+
+TEST(Gaps, OutsideTheWindowsAreWhatStoredBackupsShouldRestore) {
+  const auto gaps = [](const Object& object) {
+    std::string text;
+    for (const Gap& gap : FindWindows(Of({object, Full(20, 30, 300)}), kFirst).holes) {
+      text += fmt::format("{}-{} from {} to {}", gap.first_revision, gap.last_revision,
+                          gap.from / At(1), gap.to / At(1));
+    }
+    return text;
+  };
+  const Object segment = Segment(1, 1, 10, 10);
+  EXPECT_EQ(gaps(segment), "1-1 from 0 to 300");
+  EXPECT_EQ(gaps(Damaged(Full(35, 40, 400))), "35-40 from 300 to 0");
+  EXPECT_EQ(gaps(Pruned(segment)), "");
+  EXPECT_EQ(gaps(Unstored(segment)), "");
+  EXPECT_EQ(gaps(OnTimeline(kSecond, segment)), "");
+  EXPECT_EQ(gaps(OfKind(Kind::kRollUp, segment)), "");
+  EXPECT_EQ(gaps(Drill("drill", 10)), "");
+  EXPECT_EQ(gaps(Segment(0, 5, 10, 50)), "");
+  EXPECT_EQ(gaps(Segment(5, 4, 10, 50)), "");
+}
+
+TEST(Gaps, OfAnAbandonedNameGoOnlyWhereTheOtherNameRestoresThem) {
+  const auto gaps = [](const Object& abandoned, const Object& snapshot) {
+    const Timeline other_name{.cluster_id = kFirst.cluster_id, .number = 2};
+    return FindWindows(WithTimelines({abandoned, OnTimeline(kSecond, Full(1, 9, 100)),
+                                      OnTimeline(other_name, snapshot)}))
+        .front()
+        .holes.size();
+  };
+  const Object segment = Segment(5, 7, 10, 11);
+  EXPECT_EQ(gaps(segment, Full(5, 7, 69)), 0u);
+  EXPECT_EQ(gaps(segment, Full(5, 7, 70)), 1u) << "a minute apart";
+  EXPECT_EQ(gaps(segment, Full(5, 6, 12)), 1u);
+  EXPECT_EQ(gaps(segment, Full(5, 7, 0)), 1u) << "undated";
+  EXPECT_EQ(gaps(Segment(5, 7, 0, 0), Full(5, 7, 12)), 1u) << "undated";
+  EXPECT_EQ(gaps(Damaged(Full(5, 7, 10)), Full(5, 7, 12)), 1u) << "it had a snapshot";
 }
 
 }  // namespace
