@@ -73,8 +73,12 @@ std::set<std::string> RevivePinned(Inventory* inventory,
   const ObjectSet leftovers(candidates.begin(), candidates.end());
   for (const Object* pin : pins) {
     if (pin->pruned) continue;
-    if (pin->kind == Kind::kSegment) needed.merge(ChainTo(*inventory, *pin));
-    if (pin->kind == Kind::kFull) needed.merge(LeftoverKeysOf(*inventory, *pin, leftovers));
+    const ObjectSet chain =
+        pin->kind == Kind::kSegment ? ChainTo(*inventory, *pin) : ObjectSet{pin};
+    for (const Object* part : chain) {
+      needed.insert(part);
+      if (part->kind == Kind::kFull) needed.merge(LeftoverKeysOf(*inventory, *part, leftovers));
+    }
   }
 
   // A roll-up stays or goes as a whole.

@@ -88,5 +88,12 @@ TEST(Pins, ARollUpIsRevivedAsAWhole) {
       "segment-11-20 inner segment-21-30 outer");
 }
 
+TEST(Pins, ASegmentRevivesTheKeysOfTheSnapshotThatItNeeds) {
+  EXPECT_EQ(Revived({Pruned(Bundle("bundle", 0, {kKey1})), Pruned(SnapshotWithKey1()),
+                     Pinned(Segment(11, 20, kMonday + 70, kMonday + 80)),
+                     Bundle("next", kHour, {kKey2})}),
+            "bundle snapshot");
+}
+
 }  // namespace
 }  // namespace catalog
