@@ -203,7 +203,7 @@ void Retainer::KeepProven() {
   for (size_t i = 0; i < branches_.size(); ++i) order[branches_[i].timeline] = i;
   std::stable_sort(proven.begin(), proven.end(), [&](const Object* a, const Object* b) {
     if (a->timeline != b->timeline) return order[a->timeline] > order[b->timeline];
-    return a->last_revision > b->last_revision;
+    return std::pair(a->last_revision, TimeOf(*a)) > std::pair(b->last_revision, TimeOf(*b));
   });
   const size_t count = std::max<size_t>(1, policy_.keep_proven);
   for (size_t i = 0; i < std::min(count, proven.size()); ++i) {

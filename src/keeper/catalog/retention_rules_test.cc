@@ -175,6 +175,13 @@ TEST(RetentionRules, ProvenSnapshotsOfLaterTimelinesAreNewer) {
   EXPECT_EQ(outcome.why.at("c"), "the newest proven snapshot");
 }
 
+TEST(RetentionRules, AnIdleClusterKeepsItsLatestProvenSnapshots) {
+  const Object a = Proven(Snapshot("a", 7, 100)), b = Proven(Snapshot("b", 7, 200)),
+               c = Proven(Snapshot("c", 7, 300));
+  EXPECT_EQ(Retained({a, b, c, LastSnapshot()}, {.keep_proven = 2}).deleted, "a");
+  EXPECT_EQ(Retained({a, b, c, Named(c, "duplicate"), LastSnapshot()}).deleted, "a b duplicate");
+}
+
 TEST(RetentionRules, AnotherKeepersStoreKeepsItsNewestTrustedSnapshotForAWeek) {
   const auto elsewhere = [](const char* name, const char* writer, int64_t seconds) {
     Object snapshot = WrittenBy(writer, Snapshot(name, 5, seconds));
