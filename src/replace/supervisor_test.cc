@@ -1,6 +1,7 @@
 #include "replace/supervisor.h"
 
 #include <string>
+#include <utility>
 
 #include "base/testing.h"
 #include "member/db_check.h"
@@ -51,6 +52,33 @@ TEST(Supervisor, DecidesAsTheManualSays) {
   EXPECT_EQ(column(false, both, false), "DDDIII");
   EXPECT_EQ(column(false, both, true), "IIXIII");
   EXPECT_EQ(column(false, {.repairs = true}, false), "DDDDXX");
+  EXPECT_EQ(column(false, {.repairs = true}, true), "XXXXXX");
+  EXPECT_EQ(column(true, {.repairs = true}, false), "XXXXXX");
+  EXPECT_EQ(column(false, {.autopilot = true}, false), "IIXIII");
+  EXPECT_EQ(column(true, {.autopilot = true}, false), "OOXIIX");
+  EXPECT_EQ(Next({static_cast<Fault>(99)}, both, {}), Action::kRefuse);
+}
+
+TEST(Supervisor, NamesTheLossAndAwaitsOnlyARepairOfDamage) {
+  for (const auto& [fault, cause] :
+       {std::pair(Fault::kDamagedLog, Cause::kDamaged), std::pair(Fault::kLostLog, Cause::kLostLog),
+        std::pair(Fault::kRemoved, Cause::kRemoved)}) {
+    for (const bool repaired : {false, true}) {
+      Supervisor supervisor({.repairs = true, .autopilot = true});
+      EXPECT_EQ(supervisor.OnEnd({Fault::kDamagedDb, !repaired}),
+                repaired ? Action::kRepairDb : Action::kReopen);
+      EXPECT_FALSE(supervisor.loss().has_value());
+      EXPECT_EQ(supervisor.OnEnd({fault}), Action::kReplace);
+      EXPECT_EQ(supervisor.loss(), cause);
+      EXPECT_EQ(supervisor.awaits_repair(), repaired && cause == Cause::kDamaged);
+    }
+  }
+}
+
+TEST(Supervisor, ARefusalAllowsNoFurtherRepair) {
+  Supervisor supervisor({.repairs = true});
+  for (const Action action : {Action::kRepairDb, Action::kRefuse, Action::kRefuse})
+    EXPECT_EQ(supervisor.OnEnd({Fault::kWrongDb}), action);
 }
 
 TEST(Supervisor, TriesRepairAndReplacementInTurnButEndsOtherLoops) {
