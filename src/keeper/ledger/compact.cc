@@ -143,6 +143,7 @@ class Shrinker {
   // The blocks of a roll-up, if every store that has it has an intact manifest and index.
   absl::StatusOr<std::vector<catalog::Object>> ProvenBlocks(const catalog::Object& roll_up) const {
     std::vector<catalog::Object> blocks;
+    bool first = true;
     for (const ReadableStore& store : compaction_.stores) {
       const bool has = roll_up.stores.contains(store.name);
       if (!has && !listings_.at(store.name).Has(ManifestName(roll_up.name))) continue;
@@ -154,7 +155,7 @@ class Shrinker {
       if (StoreFailed(index.status())) return index.status();
       if (!index.ok() && has) return std::vector<catalog::Object>();
       if (!index.ok()) continue;
-      if (blocks.empty()) blocks = manifest->blocks;
+      if (std::exchange(first, false)) blocks = manifest->blocks;
       std::erase_if(blocks, [&](const auto& block) { return !Unfold(block, *index).has_value(); });
     }
     return blocks;
