@@ -267,10 +267,11 @@ class Pruner {
       for (const auto& [name, object] : NamesOf(deletion)) {
         DeleteEverywhere(name, ledger::evidence::Expired{*object, read_back_[deletion.name]});
       }
+      if (full) done.push_back(deletion);
+      if (stores_.empty()) break;  // no store deleted all of it
       result_.deleted.insert(deletion.name);
       ++result_.objects;
       result_.bytes += deletion.stored_bytes;
-      if (full) done.push_back(deletion);
     }
     return full ? NoteDeletions(done) : absl::OkStatus();
   }
