@@ -241,12 +241,10 @@ void LeaveOut(const catalog::Object& unreadable, catalog::Inventory* inventory) 
 // Other materials for the same revision. A suspect snapshot stands in for a sound one only if the
 // revision is in doubt itself, which the user was told before the restore began.
 std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
-                                        const Materials& wanted) {
+                                        const Materials& wanted, bool in_doubt) {
   const auto found = catalog::Find(inventory, wanted.revision, wanted.base.timeline);
   const auto* point = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr;
   if (point == nullptr) return std::nullopt;
-  const bool in_doubt = !wanted.base.suspect.empty() ||
-                        !catalog::WhySuspect(inventory, point->timeline, point->revision).empty();
   if (!point->base->suspect.empty() && !in_doubt) return std::nullopt;
   Materials other = wanted;
   other.base = *point->base;
@@ -276,6 +274,7 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
                                 const std::string& path, const BuildObserver& observer) {
   std::optional<Materials> other;
   std::optional<ledger::Catalog> known;
+  bool in_doubt = !materials.base.suspect.empty();
   std::vector<std::string> notes;
   absl::Status first_failure;
   for (int attempt = 1;; ++attempt) {
@@ -289,6 +288,10 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
       absl::StatusOr<ledger::Catalog> loaded = fetcher.LoadCatalog();
       if (!loaded.ok()) return first_failure;  // which is what the user has to know
       known = *std::move(loaded);
+      // Before anything is left out: without its sound snapshot, a sound revision looks suspect.
+      in_doubt = in_doubt ||
+                 !catalog::WhySuspect(known->inventory, materials.base.timeline, materials.revision)
+                      .empty();
     }
     // Of a block only some segments may be damaged, and only some needed.
     const catalog::Object& unreadable = *builder.unreadable();
@@ -297,7 +300,7 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
       if (!opened.ok()) fetcher.Warn(std::string(base::Message(opened)));
     }
     LeaveOut(unreadable, &known->inventory);
-    other = OtherMaterials(known->inventory, materials);
+    other = OtherMaterials(known->inventory, materials, in_doubt);
     if (!other.has_value() || attempt == kAttemptsMax) {
       return WithNearestPoint(first_failure, known->inventory, materials);
     }

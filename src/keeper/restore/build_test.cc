@@ -352,5 +352,17 @@ TEST_F(BuildDbFallbackTest, ASuspectSnapshotServesForARevisionInDoubt) {
   EXPECT_THAT(built.notes, ElementsAre(EndsWith("that snapshot is suspect")));
 }
 
+TEST_F(BuildDbFallbackTest, ASuspectSnapshotDoesNotServeForASoundRevision) {
+  catalog::Object& spare = AddSpareSnapshot();
+  wanted_ = WithSegments(0);
+  Lose(wanted_.base);
+  for (const std::string_view why : {catalog::kSalvaged, catalog::kDistrusted}) {
+    spare.suspect = why;
+    EXPECT_THAT(Failure(), StatusIs(StatusCode::kDataLoss, HasSubstr(wanted_.base.name))) << why;
+  }
+  wanted_.base.suspect = catalog::kDistrusted;
+  EXPECT_OK(Build());
+}
+
 }  // namespace
 }  // namespace restore
