@@ -1,5 +1,6 @@
 #include "agent/verdict.h"
 
+#include "agent/verdict_for_test.h"
 #include "base/testing.h"
 #include "catalog/test_inventory.h"
 #include "config/flags.h"
@@ -12,35 +13,6 @@ using testing::Contains;
 using testing::ElementsAre;
 using testing::HasSubstr;
 using testing::IsEmpty;
-
-// A healthy cluster with one snapshot, ten seconds old.
-class VerdictTest : public testing::Test {
- protected:
-  VerdictTest() {
-    cluster_.policy.segment_every = At(1);
-    known_.inventory = catalog::Of({catalog::Full(1, 200, 1000)});
-    evidence_.cluster =
-        capture::HistoryMark{.cluster_id = catalog::kFirst.cluster_id, .revision = 200};
-  }
-
-  Verdict Judged() {
-    evidence_.stores = Summarize(cluster_, known_, {}, now_, recipients_);
-    return Judge(cluster_, evidence_, now_);
-  }
-  void AddDrill(int64_t at, const char* result) {
-    known_.inventory.objects.push_back({.kind = catalog::Kind::kDrill,
-                                        .timeline = catalog::kFirst,
-                                        .last_seen = catalog::SeenAt(at),
-                                        .note = result,
-                                        .stores = {"disk"}});
-  }
-
-  config::Cluster cluster_{.name = "prod", .endpoints = {"http://m1:2379"}, .stores = {"disk"}};
-  ledger::Catalog known_;
-  std::vector<std::string> recipients_;
-  Evidence evidence_;
-  catalog::Time now_ = At(1010);
-};
 
 TEST_F(VerdictTest, OneFreshSnapshotProtects) {
   EXPECT_THAT(Judged().Sentences(), IsEmpty());
