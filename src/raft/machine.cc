@@ -287,9 +287,7 @@ void Machine::Tick() {
 }
 
 absl::Status Machine::Step(Message message) {
-  bool drop = false;
-  RETURN_IF_ERROR(StepTerm(message, &drop));
-  if (drop) return absl::OkStatus();
+  if (!StepTerm(message)) return absl::OkStatus();
   switch (message.type) {
     case MessageType::kHup:
       Hup(false);
@@ -316,9 +314,9 @@ absl::Status Machine::Step(Message message) {
   return StepFollower(std::move(message));
 }
 
-// The rules about terms, before all else: *drop when they settle the message.
-absl::Status Machine::StepTerm(const Message& message, bool* drop) {
-  if (message.term == 0 || message.term == term_) return absl::OkStatus();
+// The rules about terms, before all else. Returns false if they settle the message.
+bool Machine::StepTerm(const Message& message) {
+  if (message.term == 0 || message.term == term_) return true;
   const bool vote = message.type == MessageType::kVote || message.type == MessageType::kPreVote;
   if (message.term > term_) {
     const bool forced = message.context.view() == kCampaignTransfer;
@@ -327,17 +325,15 @@ absl::Status Machine::StepTerm(const Message& message, bool* drop) {
     if (vote && !forced && in_lease) {
       // This node hears its leader: whoever campaigns is cut off or removed and must not disturb
       // (thesis §4.2.3).
-      *drop = true;
-      return absl::OkStatus();
+      return false;
     }
-    if (message.type == MessageType::kPreVote) return absl::OkStatus();
+    if (message.type == MessageType::kPreVote) return true;
     // A granted pre-vote carries the term that was asked for; the term is only entered by the
     // election that follows.
-    if (message.type == MessageType::kPreVoteResp && !message.reject) return absl::OkStatus();
+    if (message.type == MessageType::kPreVoteResp && !message.reject) return true;
     BecomeFollower(message.term, FromLeader(message.type) ? message.from : kNoNode);
-    return absl::OkStatus();
+    return true;
   }
-  *drop = true;
   if ((config_.check_quorum || config_.pre_vote) &&
       (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
     // A leader of an old term that is not disturbed by elections would never learn that it is
@@ -351,7 +347,7 @@ absl::Status Machine::StepTerm(const Message& message, bool* drop) {
     // replaced.
     AppliedSnapshot(*message.snapshot);
   }
-  return absl::OkStatus();
+  return false;
 }
 
 absl::Status Machine::StepStorageAppendResp(const Message& message) {

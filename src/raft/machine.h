@@ -96,7 +96,7 @@ class Machine {
   Machine(const Config& config, LogStorage* storage, base::Random* random);
 
   // machine.cc
-  absl::Status StepTerm(const Message& message, bool* drop);
+  bool StepTerm(const Message& message);
   absl::Status StepStorageAppendResp(const Message& message);
   void HandleVote(const Message& message);
   void Hup(bool transfer);
