@@ -24,7 +24,8 @@ struct Options {
 };
 
 // Returns the member that the db is a mere copy of, or 0 if a majority has confirmed it. The error
-// says why no db can be installed; the member's own db and WAL are then as before.
+// says why no db can be installed; the member's own db and WAL are then as before. A disk error
+// may also interrupt the installation, which loses nothing and can be repeated.
 absl::StatusOr<uint64_t> ReplaceDb(const member::MemberOptions& member, const Options& options);
 
 }  // namespace repair

@@ -35,11 +35,6 @@ Directories Normalized(Directories to) {
   return to;
 }
 
-std::string ParentDirectory(const std::string& path) {
-  const std::string parent = base::DirName(path);
-  return parent.empty() ? "." : parent;
-}
-
 // What is in `dir` and counts; nothing where it is missing.
 absl::StatusOr<std::vector<std::string>> Occupants(base::Files& files, const std::string& dir) {
   if (dir.empty() || !base::Exists(files, dir)) return std::vector<std::string>();
@@ -191,7 +186,7 @@ absl::StatusOr<std::unique_ptr<Destination>> Destination::Open(base::Files& file
     // Left by a restore that was killed before the directory was made.
     RETURN_IF_ERROR(WorkFolder::Take(files, beside).status());
   }
-  RETURN_IF_ERROR(self->Make(ParentDirectory(to.data_dir)));
+  RETURN_IF_ERROR(self->Make(base::DirName(to.data_dir)));
   ASSIGN_OR_RETURN(
       self->work_,
       WorkFolder::Take(files, self->in_place_ ? base::JoinPath(to.data_dir, kWorkName) : beside));
@@ -203,7 +198,7 @@ std::string Destination::built_data_dir() const { return work_->Path("data"); }
 std::string Destination::built_wal_dir() const { return wal_work_ ? wal_work_->Path("wal") : ""; }
 
 absl::Status Destination::Make(const std::string& dir) {
-  const std::string parent = ParentDirectory(dir);
+  const std::string parent = base::DirName(dir);
   if (base::Exists(files_, dir) || parent == dir) return absl::OkStatus();
   RETURN_IF_ERROR(Make(parent));
   RETURN_IF_ERROR(files_.MakeDirectory(dir, 0700));
@@ -272,7 +267,7 @@ absl::Status Destination::Publish() {
                                             base::JoinPath(to_.data_dir, kMemberName))
                             : files_.Rename(built_data_dir(), to_.data_dir));
   published_ = true;
-  return files_.SyncDirectory(in_place_ ? to_.data_dir : ParentDirectory(to_.data_dir));
+  return files_.SyncDirectory(in_place_ ? to_.data_dir : base::DirName(to_.data_dir));
 }
 
 }  // namespace restore

@@ -3,7 +3,8 @@
 // The member is built in a work folder on the same file system and renamed into place:
 // <data_dir>.restoring where the data directory is missing, <data_dir>/.restoring where it exists,
 // since it may be a mount point. A restore that fails or is killed leaves no member behind, and the
-// next one to the same place clears what is left.
+// next one to the same place clears its work folders. A WAL that was already moved into `wal_dir`
+// counts as old data.
 #pragma once
 
 #include <memory>
