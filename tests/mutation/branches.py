@@ -1,4 +1,4 @@
-"""Branch coverage, and the statements that no test runs. Each of those needs a reason in not-run/."""
+"""Branch coverage, and the statements that no test runs. Each of those needs a reason in not-run.txt."""
 from collections import Counter
 
 import profiles
@@ -9,8 +9,8 @@ PASSES_ON = ("RETURN_IF_ERROR", "ASSIGN_OR_RETURN")
 
 
 def listed(file):
-    """The texts of the listed lines. In not-run/ they are indented, below their reason."""
-    entries = (line.strip().partition(": ") for path in HERE.glob("not-run/*.txt") for line in path.read_text().splitlines() if line.startswith(" "))
+    """The texts of the listed lines. They are indented, below their reason."""
+    entries = (line.strip().partition(": ") for line in (HERE / "not-run.txt").read_text().splitlines() if line.startswith(" "))
     return Counter(text for name, _, text in entries if name == file)
 
 

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/check.h"
 #include "catalog/coverage.h"
 #include "catalog/plan.h"
 #include "catalog/timetable.h"
@@ -68,7 +67,7 @@ std::optional<GoodPoint> LastGoodOf(const Inventory& inventory, const Timeline& 
   GoodPoint good{timeline, turn.last_good->last_revision, turn.last_good->last_seen.to};
   if (turn.first_suspect == nullptr) {
     const std::vector<Window> windows = FindWindows(inventory, timeline).windows;
-    CHECK(!windows.empty());  // `last_good` is usable
+    if (windows.empty()) return std::nullopt;
     good = {timeline, windows.back().last_revision, windows.back().to};
   } else if (ArchiveIsSound(inventory, timeline)) {
     const int64_t reach =
