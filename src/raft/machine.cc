@@ -120,11 +120,6 @@ bool Machine::IsOnlyVoter() const {
   return !config.joint() && config.incoming.size() == 1 && config.incoming.front() == id();
 }
 
-bool Machine::is_learner() const {
-  const auto self = group_.progress.find(id());
-  return self != group_.progress.end() && self->second.is_learner;
-}
-
 void Machine::Send(Message message) {
   if (message.from == kNoNode) message.from = id();
   switch (message.type) {

@@ -58,7 +58,6 @@ class Machine {
   NodeId lead_transferee() const;
   bool HasCommittedInTerm() const;
   bool IsOnlyVoter() const;
-  bool is_learner() const;
 
   // Filled by the machine, emptied by RawNode.
   std::vector<Message> messages;

@@ -155,23 +155,21 @@ TEST_F(MachineTest, ForwardsRequestsWithTheirSenderAndWithoutATerm) {
                            R"(1->2 MsgReadIndex Term:0 Log:0/0 Entries:[0/0 EntryNormal ""])"}));
 }
 
-TEST_F(MachineTest, KnowsItsPlaceInTheConfiguration) {
+TEST_F(MachineTest, KnowsWhetherItIsTheOnlyVoter) {
   const struct {
     ConfState members;
     bool only_voter;
-    bool learner;
   } cases[] = {
-      {{.voters = {1}, .learners = {2}}, true, false},
-      {{.voters = {2}, .learners = {1}}, false, true},
-      {{.voters = {2}}, false, false},
-      {{.voters = {1, 2}}, false, false},
-      {{.voters = {1}, .voters_outgoing = {1, 2}}, false, false},
+      {{.voters = {1}, .learners = {2}}, true},
+      {{.voters = {2}, .learners = {1}}, false},
+      {{.voters = {2}}, false},
+      {{.voters = {1, 2}}, false},
+      {{.voters = {1}, .voters_outgoing = {1, 2}}, false},
   };
   for (const auto& c : cases) {
     SCOPED_TRACE(&c - cases);
     Start({}, c.members);
     EXPECT_EQ(machine_->IsOnlyVoter(), c.only_voter);
-    EXPECT_EQ(machine_->is_learner(), c.learner);
   }
 }
 
