@@ -199,6 +199,21 @@ std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int
   return SuspectSnapshotText(*turn.first_suspect);
 }
 
+std::set<std::string> SuspectSnapshots(const Inventory& inventory, const Timeline& timeline) {
+  const Object* const first = TurnOf(inventory, timeline).first_suspect;
+  const std::vector<const Object*> snapshots = SnapshotsOf(inventory, timeline);
+  std::set<std::string> names;
+  for (const Object* snapshot : snapshots) {
+    if (first != nullptr && !TakenBefore(snapshot, first)) names.insert(snapshot->name);
+    if (snapshot->suspect.empty()) continue;
+    names.insert(snapshot->name);
+    for (const Object* other : snapshots) {
+      if (Disputes(*snapshot, *other)) names.insert(other->name);
+    }
+  }
+  return names;
+}
+
 std::string RestoreMark(uint64_t cluster_id, const Timeline& replaces) {
   return fmt::format("{:016x} replaces {}", cluster_id, replaces.Name());
 }

@@ -39,6 +39,9 @@ std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object);
 // Why a restore point of any timeline is suspect: it lies after the last good snapshot before a
 // suspect one, or only a distrusted snapshot leads to it. Empty: it is not.
 std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision);
+// The names of a timeline's snapshots that must not stand in for a sound one: those that are marked
+// as suspect, follow an unaccepted one, or are disputed by one.
+std::set<std::string> SuspectSnapshots(const Inventory& inventory, const Timeline& timeline);
 
 // Whether a snapshot is suspect because it differs from another member's data: from the archive, an
 // earlier snapshot or a member's HashKV. Which side is wrong is not known.

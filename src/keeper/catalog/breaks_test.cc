@@ -2,6 +2,7 @@
 
 #include "base/testing.h"
 #include "catalog/objects_for_test.h"
+#include "catalog/reach.h"
 #include "catalog/test_inventory.h"
 
 namespace catalog {
@@ -186,6 +187,25 @@ TEST(WhySuspect, ARevisionIsSuspectWhoseBaseIsDisputedUnderAnyOfItsNames) {
     EXPECT_EQ(WhySuspect(inventory, kFirst, 5), "");
     EXPECT_EQ(WhySuspect(inventory, kFirst, 7), "") << "it has no base";
   }
+}
+
+TEST(SuspectSnapshots, AreMarkedOrDisputedOrFollowAnUnacceptedOne) {
+  const Object a = Snapshot("a", 1, 10), b = Snapshot("b", 2, 20), c = Snapshot("c", 3, 30),
+               d = Snapshot("d", 4, 40);
+  EXPECT_THAT(SuspectSnapshots(Of({a, Distrusted(b), c}), kFirst), ElementsAre("b"));
+  EXPECT_THAT(SuspectSnapshots(Of({a, Damaged(Doubted(b)), c}), kFirst), ElementsAre("b", "c"));
+  EXPECT_THAT(SuspectSnapshots(Of({a, b, Disputing("a", c), d}), kFirst),
+              ElementsAre("a", "c", "d"));
+}
+
+TEST(SuspectSnapshots, ServeAReaderWithFewerStoresOnlyInPlaceOfEachOther) {
+  const Inventory inventory = Of({Full(1, 10, 100), Doubted(Full(1, 20, 200)), Full(1, 30, 300)});
+  const Parts last{.fulls = {&inventory.objects[2]}};
+  RestorePoint point{.timeline = kFirst, .revision = 10};
+  point.base = &inventory.objects[0];
+  EXPECT_FALSE(Replan(inventory, last, point).has_value());
+  point.base = &inventory.objects[1];
+  EXPECT_EQ(Replan(inventory, last, point).value().base, last.fulls[0]);
 }
 
 // Only the object named "stays" does.

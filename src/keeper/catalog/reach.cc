@@ -1,9 +1,11 @@
 #include "catalog/reach.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 #include <vector>
 
+#include "catalog/breaks.h"
 #include "catalog/coverage.h"
 
 namespace catalog {
@@ -25,9 +27,11 @@ int64_t NewestRestorable(const Parts& parts) {
   return ranges.empty() ? 0 : ranges.back().last;
 }
 
-std::optional<RestorePoint> Replan(const Parts& parts, RestorePoint point) {
+std::optional<RestorePoint> Replan(const Inventory& inventory, const Parts& parts,
+                                   RestorePoint point) {
   const Object* base = ChooseBase(parts, Archived(parts.segments), point.revision);
-  if (base == nullptr || (point.base->suspect.empty() && !base->suspect.empty())) {
+  const std::set<std::string> suspects = SuspectSnapshots(inventory, point.timeline);
+  if (base == nullptr || (!suspects.contains(point.base->name) && suspects.contains(base->name))) {
     return std::nullopt;
   }
   point.base = base;

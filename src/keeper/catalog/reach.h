@@ -24,6 +24,7 @@ int64_t NewestRestorable(const Parts& parts);
 
 // Returns `point` with a snapshot and segments from `parts`, or nothing if these do not restore its
 // revision. A suspect snapshot never replaces a sound one.
-std::optional<RestorePoint> Replan(const Parts& parts, RestorePoint point);
+std::optional<RestorePoint> Replan(const Inventory& inventory, const Parts& parts,
+                                   RestorePoint point);
 
 }  // namespace catalog

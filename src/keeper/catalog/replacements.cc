@@ -2,11 +2,24 @@
 
 #include <algorithm>
 #include <iterator>
+#include <set>
+#include <string>
 #include <utility>
 
+#include "catalog/breaks.h"
 #include "catalog/plan.h"
 
 namespace catalog {
+namespace {
+
+const Object* NextOrNewest(const std::vector<const Object*>& snapshots, const Object& object) {
+  const auto next = std::ranges::find_if(snapshots, [&](const Object* one) {
+    return one->timeline == object.timeline && one->last_revision >= object.last_revision;
+  });
+  return next != snapshots.end() ? *next : snapshots.back();
+}
+
+}  // namespace
 
 Replacements::Replacements(const Inventory& inventory, const RetentionPlan& plan)
     : hosts_(BundlesByHost(inventory)) {
@@ -16,7 +29,11 @@ Replacements::Replacements(const Inventory& inventory, const RetentionPlan& plan
     Parts parts = PartsOf(inventory, timeline);
     std::erase_if(parts.fulls, goes);
     std::erase_if(parts.segments, goes);
-    if (!parts.fulls.empty()) newest_snapshot_ = parts.fulls.back();
+    const std::set<std::string> suspects = SuspectSnapshots(inventory, timeline);
+    for (const Object* snapshot : parts.fulls) {
+      snapshots_.push_back(snapshot);
+      if (!suspects.contains(snapshot->name)) sound_snapshots_.push_back(snapshot);
+    }
     std::vector<Range> archived = Archived(parts.segments);
     staying_[timeline] = {.parts = std::move(parts), .archived = std::move(archived)};
   }
@@ -59,20 +76,20 @@ std::vector<const Object*> Replacements::Of(const Object& object) const {
   if (object.kind == Kind::kDrill) return {};
   if (object.kind == Kind::kBundle) return OfBundle(object);
 
+  if (snapshots_.empty()) return {};
+  std::vector<const Object*> found = {NextOrNewest(snapshots_, object)};
+  const auto add = [&](const Object* snapshot) {
+    if (std::ranges::count(found, snapshot) == 0) found.push_back(snapshot);
+  };
+  if (!sound_snapshots_.empty()) add(NextOrNewest(sound_snapshots_, object));
   const auto staying = staying_.find(object.timeline);
-  if (newest_snapshot_ == nullptr) return {};
-  if (staying == staying_.end()) return {newest_snapshot_};
+  if (object.kind != Kind::kFull || staying == staying_.end()) return found;
+
   const Parts& parts = staying->second.parts;
   const int64_t revision = object.last_revision;
-  const auto next = std::find_if(parts.fulls.begin(), parts.fulls.end(), [&](const Object* full) {
-    return full->last_revision >= revision;
-  });
-  std::vector<const Object*> found = {next != parts.fulls.end() ? *next : newest_snapshot_};
-  if (object.kind != Kind::kFull) return found;
-
   const Object* const base = ChooseBase(parts, staying->second.archived, revision);
   if (base == nullptr) return found;
-  if (base != found[0]) found.push_back(base);
+  add(base);
   if (base->last_revision >= revision) return found;
   for (const Piece& piece : Cover(parts.segments, {base->last_revision + 1, revision})) {
     found.push_back(piece.segment);

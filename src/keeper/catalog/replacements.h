@@ -18,10 +18,10 @@ class Replacements {
  public:
   Replacements(const Inventory& inventory, const RetentionPlan& plan);
 
-  // For a snapshot, segment or roll-up: the next snapshot that stays, else the newest of all. For a
-  // snapshot also whatever restores its revision from now on. For a bundle the next ones of its
-  // host: any, a whole one, and one with each of its keys. Empty for a drill's report, and when
-  // nothing intact stays.
+  // For a snapshot, segment or roll-up: the next snapshot that stays, else the newest of all; if
+  // that is suspect, also the next or newest sound one. For a snapshot also whatever restores its
+  // revision from now on. For a bundle the next ones of its host: any, a whole one, and one with
+  // each of its keys. Empty for a drill's report, and when nothing intact stays.
   std::vector<const Object*> Of(const Object& object) const;
 
  private:
@@ -34,7 +34,8 @@ class Replacements {
   std::map<Timeline, Staying> staying_;
   std::vector<HostBundles> hosts_;
   std::unordered_set<const Object*> kept_;
-  const Object* newest_snapshot_ = nullptr;
+  std::vector<const Object*> snapshots_;  // that stay, oldest first
+  std::vector<const Object*> sound_snapshots_;
 };
 
 }  // namespace catalog

@@ -54,6 +54,15 @@ TEST(Replacements, OfASnapshotIncludeWhatRestoresItsRevision) {
   EXPECT_EQ(Replacing(snapshot, {above, Full(15, 40, 400)}), "above full-40-400");
 }
 
+TEST(Replacements, IncludeASoundSnapshotBesideASuspectOne) {
+  const Object old = Snapshot("old", 10, 100), next = Snapshot("next", 20, 200),
+               later = Snapshot("later", 30, 300);
+  const Object restored = OnTimeline(kSecond, Snapshot("restored", 2, 400));
+  EXPECT_EQ(Replacing(old, {Distrusted(next), later, restored}), "next later");
+  EXPECT_EQ(Replacing(old, {Doubted(next), later, restored}), "next restored");
+  EXPECT_EQ(Replacing(old, {Distrusted(next)}), "next");
+}
+
 TEST(Replacements, OfADrillAreNone) {
   EXPECT_EQ(Replacing(Drill("old", 50), {Full(1, 10, 100), Drill("new", 150)}), "");
 }

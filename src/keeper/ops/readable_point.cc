@@ -57,7 +57,8 @@ catalog::RestorePoint ReadablePoint(const Context& context, const Backups& backu
                          ? "missing from the given stores"
                          : "encrypted for other recipients";
 
-  if (const std::optional<catalog::RestorePoint> other = catalog::Replan(parts, point)) {
+  if (const std::optional<catalog::RestorePoint> other =
+          catalog::Replan(backups.inventory(), parts, point)) {
     if (other->base != point.base) {
       context.messages.Warn(fmt::format(
           "some backups are {}: revision {} is built from {} instead, with that snapshot's users "

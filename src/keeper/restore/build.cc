@@ -238,14 +238,12 @@ void LeaveOut(const catalog::Object& unreadable, catalog::Inventory* inventory) 
   }
 }
 
-// Other materials for the same revision. A suspect snapshot stands in for a sound one only if the
-// revision is in doubt itself, which the user was told before the restore began.
+// Other materials for the same revision.
 std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
-                                        const Materials& wanted, bool in_doubt) {
+                                        const Materials& wanted) {
   const auto found = catalog::Find(inventory, wanted.revision, wanted.base.timeline);
   const auto* point = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr;
   if (point == nullptr) return std::nullopt;
-  if (!point->base->suspect.empty() && !in_doubt) return std::nullopt;
   Materials other = wanted;
   other.base = *point->base;
   other.segments.clear();
@@ -300,8 +298,13 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
       if (!opened.ok()) fetcher.Warn(std::string(base::Message(opened)));
     }
     LeaveOut(unreadable, &known->inventory);
-    other = OtherMaterials(known->inventory, materials, in_doubt);
-    if (!other.has_value() || attempt == kAttemptsMax) {
+    other = OtherMaterials(known->inventory, materials);
+    // A suspect snapshot stands in for a sound one only if the revision is in doubt itself, which
+    // the user was told before the restore began.
+    const bool suspect =
+        other.has_value() && catalog::SuspectSnapshots(known->inventory, materials.base.timeline)
+                                 .contains(other->base.name);
+    if (!other.has_value() || (suspect && !in_doubt) || attempt == kAttemptsMax) {
       return WithNearestPoint(first_failure, known->inventory, materials);
     }
     notes.push_back(fmt::format(
@@ -309,7 +312,7 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
         "roles",
         base::Message(built.status()), materials.revision, other->base.name,
         text::Counted(other->segments.size(), "segment")));
-    if (!other->base.suspect.empty()) notes.back() += "; that snapshot is suspect";
+    if (suspect) notes.back() += "; that snapshot is suspect";
     fetcher.Warn(notes.back());
   }
 }

@@ -364,5 +364,16 @@ TEST_F(BuildDbFallbackTest, ASuspectSnapshotDoesNotServeForASoundRevision) {
   EXPECT_OK(Build());
 }
 
+TEST_F(BuildDbFallbackTest, TheFollowerOfASuspectSnapshotDoesNotServeForASoundRevision) {
+  catalog::Object suspect = AddSpareSnapshot();
+  inventory_.objects.back().last_seen.to += base::Duration(1);
+  suspect.name = "prod/suspect";
+  suspect.suspect = catalog::kSalvaged;
+  inventory_.objects.push_back(suspect);
+  wanted_ = WithSegments(0);
+  Lose(wanted_.base);
+  EXPECT_THAT(Failure(), StatusIs(StatusCode::kDataLoss, HasSubstr(wanted_.base.name)));
+}
+
 }  // namespace
 }  // namespace restore
