@@ -118,6 +118,7 @@ class ReplacementReader {
   }
 
   const std::map<catalog::Timeline, std::vector<ledger::Fact>>& damage() const { return damage_; }
+  void ClearDamage() { damage_.clear(); }
 
   uint64_t RoomIn(stores::Store& store) const {
     const auto described = store.Describe(stores::Deadline::In(clock_, kPruneTimeout));
@@ -259,21 +260,21 @@ class Pruner {
     ASSIGN_OR_RETURN(const std::set<std::string> pinned, NeededByPins(plan));
 
     for (const Leftovers& left : leftovers) Sweep(left, pinned);
-    std::vector<catalog::Deletion> done;
+    std::vector<catalog::Deletion> unrecorded;
     for (const catalog::Deletion& deletion : plan.deletions) {
-      if (stores_.empty()) break;
+      if (full && stores_.empty()) break;
       const auto needed = [&](const catalog::Object* one) { return pinned.contains(one->name); };
       if (std::ranges::any_of(deletion.objects, needed)) continue;
-      for (const auto& [name, object] : NamesOf(deletion)) {
-        DeleteEverywhere(name, ledger::evidence::Expired{*object, read_back_[deletion.name]});
+      if (full) unrecorded.push_back(deletion);
+      if (!DeleteEverywhere(deletion)) {
+        ++result_.left_in_stores;
+        continue;
       }
-      if (full) done.push_back(deletion);
-      if (stores_.empty()) break;  // no store deleted all of it
       result_.deleted.insert(deletion.name);
       ++result_.objects;
       result_.bytes += deletion.stored_bytes;
     }
-    return full ? NoteDeletions(done) : absl::OkStatus();
+    return NoteDeletions(unrecorded);
   }
 
   PruneResult Take() { return std::move(result_); }
@@ -281,8 +282,8 @@ class Pruner {
  private:
   stores::Deadline Soon() const { return stores::Deadline::In(env_.clock, kPruneTimeout); }
 
-  // With the damage that the search for evidence found.
-  absl::Status NoteDeletions(const std::vector<catalog::Deletion>& deletions) const {
+  // With the damage that was found since the last call.
+  absl::Status NoteDeletions(const std::vector<catalog::Deletion>& deletions) {
     std::map<catalog::Timeline, std::vector<ledger::Fact>> facts = reader_.damage();
     for (const catalog::Deletion& deletion : deletions) {
       const catalog::Object& outermost = *deletion.objects.front();
@@ -295,6 +296,7 @@ class Pruner {
       }
     }
     for (const auto& [timeline, of_timeline] : facts) RETURN_IF_ERROR(note_(timeline, of_timeline));
+    reader_.ClearDamage();
     return absl::OkStatus();
   }
 
@@ -355,18 +357,28 @@ class Pruner {
     return plan;
   }
 
-  // A store that refuses is left alone for the rest of this run.
+  // A denial may concern one object, such as a locked one. After any other failure the store is
+  // left alone for the rest of this run.
   void Refused(const std::string& store, const absl::Status& why) {
-    result_.refused.emplace_back(store, why);
+    const auto is_of_store = [&](const auto& refusal) { return refusal.first == store; };
+    if (std::ranges::none_of(result_.refused, is_of_store))
+      result_.refused.emplace_back(store, why);
+    if (absl::IsPermissionDenied(why)) return;
     std::erase_if(stores_, [&](const ledger::ReadableStore& s) { return s.name == store; });
   }
 
-  void DeleteEverywhere(const std::string& name, const ledger::Evidence& evidence) {
-    const std::vector<ledger::ReadableStore> stores = stores_;
-    for (const ledger::ReadableStore& store : stores) {
-      const absl::Status deleted = ledger::Remove(*store.store, name, evidence, Soon());
-      if (!deleted.ok()) Refused(store.name, deleted);
+  // Returns whether some store has deleted all of it.
+  bool DeleteEverywhere(const catalog::Deletion& deletion) {
+    std::vector<ledger::ReadableStore> deleting = stores_;
+    for (const auto& named : NamesOf(deletion)) {
+      const ledger::evidence::Expired evidence{*named.second, read_back_[deletion.name]};
+      std::erase_if(deleting, [&](const ledger::ReadableStore& store) {
+        const absl::Status deleted = ledger::Remove(*store.store, named.first, evidence, Soon());
+        if (!deleted.ok()) Refused(store.name, deleted);
+        return !deleted.ok();
+      });
     }
+    return !deleting.empty();
   }
 
   // What an interrupted run, a store that was away, or a copy that came late left behind.
@@ -389,9 +401,9 @@ class Pruner {
     return all;
   }
 
-  void Sweep(const Leftovers& left, const std::set<std::string>& pinned) {
+  void Sweep(const Leftovers& left, std::set<std::string> staying) {
     for (const auto& [name, object] : left.names) {
-      if (pinned.contains(object->name)) continue;
+      if (staying.contains(object->name)) continue;
       const std::optional<Objects> read = Allowed(*object, object->pruned, left.in.name);
       if (!read.has_value()) continue;
       const absl::Status deleted = ledger::Remove(
@@ -399,8 +411,13 @@ class Pruner {
           object->pruned ? ledger::Evidence(ledger::evidence::Expired{*object, *read})
                          : ledger::evidence::Moved{*object, object->name},
           Soon());
-      if (!deleted.ok()) return Refused(left.in.name, deleted);
-      result_.leftovers += ObjectOf(name) == name;
+      if (deleted.ok()) {
+        result_.leftovers += ObjectOf(name) == name;
+        continue;
+      }
+      Refused(left.in.name, deleted);
+      if (!absl::IsPermissionDenied(deleted)) return;
+      staying.insert(object->name);  // no manifest may outlast its object
     }
   }
 

@@ -39,6 +39,8 @@ struct PruneResult {
   uint64_t bytes = 0;
   // Copies deleted that an earlier run had to leave: the log had let them go already.
   uint64_t leftovers = 0;
+  // Objects that are recorded as pruned, and that no store has deleted.
+  uint64_t left_in_stores = 0;
   // Stores that do not let their copies go, and why. What the others deleted stays deleted; these
   // are tried again by the next run.
   std::vector<std::pair<std::string, absl::Status>> refused;

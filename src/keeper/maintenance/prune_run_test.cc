@@ -84,6 +84,7 @@ class PruningRunTest : public PruningWorld {
   Names noted_;  // the name of each pruned object, or "<name> damaged in <store>"
   std::deque<absl::Status> log_errors_;  // for the next attempts to record
   const absl::Status disk_full_ = absl::ResourceExhaustedError("full");
+  const absl::Status down_ = absl::UnavailableError("down");
 
  private:
   absl::Status Record(const std::vector<ledger::Fact>& facts) {
@@ -343,10 +344,10 @@ TEST_F(PruningRunTest, ReportsAStoreThatCannotBeOpened) {
   EXPECT_EQ(a_->deleted, WithManifests({old.name}));
 }
 
-TEST_F(PruningRunTest, LeavesAStoreAloneOnceItRefuses) {
+TEST_F(PruningRunTest, LeavesAStoreAloneOnceItFails) {
   const auto &first = Add(Kind::kFull, 1), &second = Add(Kind::kFull, 2);
   Add(Kind::kFull, 3);
-  a_->Deny("Delete " + ledger::ManifestName(first.name));
+  a_->faults["Delete " + ledger::ManifestName(first.name)] = down_;
   const PruneResult result = Pruned({&first, &second});
   EXPECT_EQ(Refusing(result), Names{"a"});
   EXPECT_EQ(result.objects, 2u);
@@ -358,7 +359,7 @@ TEST_F(PruningRunTest, ADeletionThatEveryStoreRefusesIsRecordedButNotCounted) {
   const auto &first = Add(Kind::kFull, 1), &locked = Add(Kind::kFull, 2);
   const auto& untouched = Add(Kind::kFull, 3);
   Add(Kind::kFull, 4);
-  for (const auto& store : {a_, b_}) store->Deny("Delete " + locked.name);
+  for (const auto& store : {a_, b_}) store->faults["Delete " + locked.name] = down_;
   log_errors_ = {disk_full_};
   const PruneResult result = Pruned({&first, &locked, &untouched});
   EXPECT_EQ(Refusing(result), (Names{"a", "b"}));
@@ -366,6 +367,23 @@ TEST_F(PruningRunTest, ADeletionThatEveryStoreRefusesIsRecordedButNotCounted) {
   EXPECT_EQ(result.objects, 1u);
   EXPECT_EQ(result.bytes, kObjectBytes);
   EXPECT_EQ(noted_, (Names{first.name, locked.name})) << "the manifests of both are gone";
+  EXPECT_EQ(result.left_in_stores, 1u);
+  EXPECT_EQ(Pruned({&locked, &untouched}).left_in_stores, 2u);
+}
+
+TEST_F(PruningRunTest, ALockedObjectKeepsNoOtherInItsStore) {
+  auto &locked_leftover = Add(Kind::kFull, 1), &leftover = Add(Kind::kFull, 2);
+  const auto &locked = Add(Kind::kFull, 3), &old = Add(Kind::kFull, 4);
+  Add(Kind::kFull, 5);
+  locked_leftover.pruned = leftover.pruned = true;
+  a_->Deny("Delete " + ledger::ManifestName(locked_leftover.name));
+  a_->Deny("Delete " + ledger::ManifestName(locked.name));
+  b_->faults["Delete " + ledger::ManifestName(locked_leftover.name)] = down_;
+  const PruneResult result = Pruned({&locked, &old});
+  EXPECT_EQ(Refusing(result), (Names{"a", "b"}));
+  EXPECT_EQ(result.deleted, std::set{old.name});
+  EXPECT_EQ(a_->deleted, WithManifests({leftover.name, old.name}));
+  EXPECT_EQ(b_->deleted, Names());
 }
 
 TEST_F(PruningRunTest, DeletesWithoutARecordOnlyWhenTheDiskIsFull) {
@@ -427,6 +445,16 @@ TEST_F(PruningRunTest, LeftoversGoFromTheStoresThatHaveTheirReplacement) {
   EXPECT_EQ(b_->deleted, WithManifests({old.name}));
 }
 
+TEST_F(PruningRunTest, TheDamagedReplacementOfALeftoverIsRecordedOnce) {
+  Add(Kind::kFull, 1).pruned = true;
+  const auto &old = Add(Kind::kFull, 2), &newest = Add(Kind::kFull, 3);
+  for (const auto* one : {&old, &newest}) Corrupt(*b_, *one);
+  ExpectWithheld({}, "in store b");
+  EXPECT_EQ(noted_, Names{old.name + " damaged in b"});
+  ExpectWithheld({&old}, "in store b");
+  EXPECT_EQ(noted_, Names{newest.name + " damaged in b"});
+}
+
 TEST_F(PruningRunTest, ACopyUnderAFormerNameGoesWhereTheNewOneIsIntact) {
   for (const Kind kind : {Kind::kFull, Kind::kDrill}) {
     Reset();
@@ -451,7 +479,7 @@ TEST_F(PruningRunTest, BeginsNoDeletionOnceEveryStoreRefusedALeftover) {
   auto &left = Add(Kind::kFull, 1), &old = Add(Kind::kFull, 2);
   left.pruned = true;
   Add(Kind::kFull, 3);
-  for (const auto& store : {a_, b_}) store->Deny("Delete " + left.name);
+  for (const auto& store : {a_, b_}) store->faults["Delete " + left.name] = down_;
   log_errors_ = {disk_full_};
   EXPECT_EQ(Pruned({&old}).objects, 0u);
   EXPECT_EQ(noted_, Names());

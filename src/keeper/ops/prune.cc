@@ -27,10 +27,14 @@ absl::Status ExecutePruning(const Context& context, const Backups& backups,
     context.messages.Warn(
         fmt::format("store {} did not delete its copies: {}", store, base::Message(why)));
   }
-  if (!pruned.withheld.empty()) return Failure(kDamaged, pruned.withheld);
   result->kept += std::erase_if(result->deletions, [&](const PruneResult::Deletion& one) {
     return !pruned.deleted.contains(one.name);
   });
+  result->kept -= pruned.left_in_stores;
+  result->left_in_stores = pruned.left_in_stores;
+  result->leftovers = pruned.leftovers;
+  result->executed = true;
+  if (!pruned.withheld.empty()) return Failure(kDamaged, pruned.withheld);
   if (!pruned.refused.empty())
     return Failure(kUnreachable, "some copies were not deleted; the next run tries again");
 
@@ -76,7 +80,7 @@ absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& re
                        : maintenance::FreedRoom());
   }
 
-  PruneResult result{.kept = plan.keeps.size(), .executed = request.execute};
+  PruneResult result{.kept = plan.keeps.size()};
   for (const catalog::Deletion& deletion : plan.deletions) {
     result.deletions.push_back(
         {.name = deletion.name, .stored_bytes = deletion.stored_bytes, .why = deletion.why});

@@ -22,8 +22,10 @@ struct PruneResult {
     uint64_t stored_bytes = 0;
     std::string why;
   };
-  std::vector<Deletion> deletions;  // as planned
+  std::vector<Deletion> deletions;  // those that were carried out if `executed`, else the plan
   size_t kept = 0;
+  uint64_t left_in_stores = 0;  // pruned, but no store has deleted them
+  uint64_t leftovers = 0;       // deleted copies of what an earlier run pruned
   bool executed = false;
   absl::Status outcome;  // why some or all of the plan was not carried out
 };

@@ -53,11 +53,15 @@ std::string PruneText(const ops::PruneResult& result) {
     rows.push_back({deletion.name, SizeText(deletion.stored_bytes), deletion.why});
     bytes += deletion.stored_bytes;
   }
-  const bool deleted = result.executed && result.outcome.ok();
+  std::string more = result.executed || !result.outcome.ok() ? "" : "; add --yes to delete";
+  if (result.left_in_stores > 0)
+    more += fmt::format("; {} pruned but still stored", result.left_in_stores);
+  if (result.leftovers > 0)
+    more += fmt::format("; {} of earlier runs deleted", Counted(result.leftovers, "leftover"));
   return Table(rows) + fmt::format("{}, {}, {}; {} kept{}\n",
                                    Counted(result.deletions.size(), "object"), SizeText(bytes),
-                                   deleted ? "deleted" : "to be deleted", result.kept,
-                                   result.executed ? "" : "; add --yes to delete");
+                                   result.executed ? "deleted" : "to be deleted", result.kept,
+                                   more);
 }
 
 int RunPrune(const Invocation& invocation) {
