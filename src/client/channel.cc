@@ -166,6 +166,14 @@ void Connections::MoveOn(const Connection* failed) {
 }
 
 absl::Status Connections::Explain(const absl::Status& status) const {
+  const auto resolved = [](const Connection& one) { return one.dialer->channel().ok(); };
+  const absl::Status lookup = connections_.front().dialer->channel().status();
+  if (!absl::IsDeadlineExceeded(status) || std::ranges::any_of(connections_, resolved))
+    return ExplainTls(status);
+  return base::MakeStatus(status.code(), "{}: {}", base::Message(status), base::Message(lookup));
+}
+
+absl::Status Connections::ExplainTls(const absl::Status& status) const {
   if (!absl::IsDeadlineExceeded(status)) return status;
   std::string cause;
   for (const Connection& connection : connections_) {
@@ -187,7 +195,8 @@ absl::Status Connections::AwaitTlsFailure(Deadline deadline) const {
         return absl::OkStatus();
       }
     }
-    if (absl::Status explained = Explain(unexplained); explained != unexplained) return explained;
+    if (absl::Status explained = ExplainTls(unexplained); explained != unexplained)
+      return explained;
     if (std::chrono::system_clock::now() >= deadline) return absl::OkStatus();
     Wait(deadline);
   }

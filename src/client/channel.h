@@ -41,7 +41,7 @@ class Connections {
   absl::StatusOr<const Connection*> Pick(Deadline deadline);
   // The next Pick prefers another endpoint than `failed`.
   void MoveOn(const Connection* failed);
-  // Adds to a DeadlineExceeded why the TLS handshakes fail, if no endpoint is connected.
+  // Adds to a DeadlineExceeded why the lookups or TLS handshakes fail, if no endpoint is connected.
   absl::Status Explain(const absl::Status& status) const;
   // Waits until an endpoint connects or a TLS handshake fails, and returns that failure.
   absl::Status AwaitTlsFailure(Deadline deadline) const;
@@ -50,6 +50,7 @@ class Connections {
  private:
   // Gives the connections a few milliseconds to make progress.
   void Wait(Deadline deadline) const;
+  absl::Status ExplainTls(const absl::Status& status) const;
 
   std::vector<Connection> connections_;
   std::atomic<size_t> preferred_{0};

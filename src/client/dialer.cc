@@ -13,6 +13,8 @@ constexpr std::chrono::milliseconds kPollInterval(5);
 constexpr std::chrono::seconds kLookupIntervalMin(1);
 // A reconnection waits this long for its lookup, and then tries the known addresses meanwhile.
 constexpr std::chrono::milliseconds kLookupPatience(300);
+// As in RFC 8305. gRPC would spend a call's whole time on the address of a dead host.
+constexpr std::chrono::milliseconds kNextAddressAfter(250);
 
 }  // namespace
 
@@ -21,6 +23,8 @@ Dialer::Dialer(Endpoint endpoint, NewChannel new_channel)
   if (endpoint_.needs_lookup()) {
     channel_ = base::MakeStatus(absl::StatusCode::kUnavailable,
                                 "the DNS lookup of {} has not finished", endpoint_.host);
+    const base::MutexLock lock(mutex_);
+    Adopt(KnownAddresses(endpoint_.host));
   } else {
     channel_ = new_channel_(endpoint_.target);
   }
@@ -43,7 +47,31 @@ grpc_connectivity_state Dialer::Poll() {
       return GRPC_CHANNEL_CONNECTING;
     }
   }
-  return channel_.ok() ? (*channel_)->GetState(true) : GRPC_CHANNEL_TRANSIENT_FAILURE;
+  return Connect(now);
+}
+
+grpc_connectivity_state Dialer::Connect(Clock::time_point now) {
+  grpc_connectivity_state state = GRPC_CHANNEL_TRANSIENT_FAILURE;
+  for (size_t i = 0; i < addresses_.size(); ++i) {
+    if (i == attempts_.size()) {
+      if (state == GRPC_CHANNEL_CONNECTING && now - last_attempt_began_ < kNextAddressAfter) break;
+      attempts_.push_back(i == 0 ? *channel_ : NewChannelTo(addresses_[i]));
+      last_attempt_began_ = now;
+    }
+    const grpc_connectivity_state of_attempt = attempts_[i]->GetState(true);
+    if (of_attempt == GRPC_CHANNEL_READY) {
+      channel_ = attempts_[i];
+      addresses_[0].swap(addresses_[i]);
+      attempts_.clear();
+      return GRPC_CHANNEL_READY;
+    }
+    if (of_attempt != GRPC_CHANNEL_TRANSIENT_FAILURE) state = GRPC_CHANNEL_CONNECTING;
+  }
+  return state;
+}
+
+Channel Dialer::NewChannelTo(const std::string& address) const {
+  return new_channel_(TargetOf({address}, endpoint_.port));
 }
 
 void Dialer::Adopt(const Addresses& addresses) {
@@ -52,7 +80,8 @@ void Dialer::Adopt(const Addresses& addresses) {
     if (!channel_.ok()) channel_ = addresses.status();
   } else if (!std::ranges::is_permutation(*addresses, addresses_)) {
     addresses_ = *addresses;
-    channel_ = new_channel_(TargetOf(addresses_, endpoint_.port));
+    channel_ = NewChannelTo(addresses_[0]);
+    attempts_.clear();
   }
 }
 

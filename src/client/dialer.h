@@ -41,12 +41,17 @@ class Dialer {
  private:
   using Clock = std::chrono::steady_clock;
   void Adopt(const Addresses& addresses) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  grpc_connectivity_state Connect(Clock::time_point now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  Channel NewChannelTo(const std::string& address) const;
 
   const Endpoint endpoint_;
   const NewChannel new_channel_;
   mutable base::Mutex mutex_;
   absl::StatusOr<Channel> channel_ ABSL_GUARDED_BY(mutex_);
-  std::vector<std::string> addresses_ ABSL_GUARDED_BY(mutex_);    // of channel_
+  std::vector<std::string> addresses_ ABSL_GUARDED_BY(mutex_);  // that of channel_ first
+  // While it is not connected: the channels of the first addresses, which race.
+  std::vector<Channel> attempts_ ABSL_GUARDED_BY(mutex_);
+  Clock::time_point last_attempt_began_ ABSL_GUARDED_BY(mutex_);
   std::shared_future<Addresses> lookup_ ABSL_GUARDED_BY(mutex_);  // valid until it is adopted
   Clock::time_point lookup_began_ ABSL_GUARDED_BY(mutex_);
 };

@@ -5,7 +5,6 @@
 #include <sys/socket.h>
 
 #include <array>
-#include <chrono>
 #include <map>
 #include <memory>
 #include <thread>
@@ -17,15 +16,11 @@
 namespace client {
 namespace {
 
-// A lookup that takes longer would use up the time of short calls. So its result serves the next
-// ones, while it is renewed.
-constexpr auto kSlowLookup = std::chrono::milliseconds(300);
-constexpr auto kSlowResultLifetime = std::chrono::minutes(5);
 // The default of 5 s for a name server that is down is all that a command may take.
 constexpr int kSecondsPerNameServer = 2;
 
 // Both families at once, so that a name in /etc/hosts needs no DNS.
-Addresses AskSystem(const std::string& name) {
+Addresses AskSystem(const std::string& name, bool* is_missing) {
   _res.retrans = 0;  // it may be that of an ended thread, which res_init would take as given
   if (::res_init() == 0 && _res.nscount > 1 && _res.retrans == RES_TIMEOUT) {
     _res.retrans = kSecondsPerNameServer;
@@ -35,6 +30,7 @@ Addresses AskSystem(const std::string& name) {
   addrinfo* found = nullptr;
   int error = ::getaddrinfo(name.c_str(), nullptr, &hints, &found);
   const std::unique_ptr<addrinfo, void (*)(addrinfo*)> owner(found, ::freeaddrinfo);
+  *is_missing = error == EAI_NONAME || error == EAI_NODATA;
 
   std::vector<std::string> addresses;
   for (const addrinfo* one = found; one != nullptr && error == 0; one = one->ai_next) {
@@ -58,27 +54,29 @@ class Resolver {
       name.running = result.get_future().share();
       std::thread(&Resolver::Run, this, text, std::move(result)).detach();
     }
-    return Clock::now() < name.reuse_last_until ? name.last : name.running;
+    return name.running;
+  }
+
+  std::vector<std::string> Known(const std::string& text) {
+    const base::MutexLock lock(mutex_);
+    return names_[text].known;
   }
 
  private:
-  using Clock = std::chrono::steady_clock;
   struct Name {
     std::shared_future<Addresses> running;
-    std::shared_future<Addresses> last;
-    Clock::time_point reuse_last_until;
+    std::vector<std::string> known;
   };
 
   void Run(const std::string& text, std::promise<Addresses> result) {
-    const Clock::time_point began = Clock::now();
-    Addresses addresses = AskSystem(text);
-    const Clock::time_point now = Clock::now();
-    const bool reuse = addresses.ok() && now - began > kSlowLookup;
+    bool is_missing = false;
+    Addresses addresses = AskSystem(text, &is_missing);
 
     const base::MutexLock lock(mutex_);
     Name& name = names_[text];
-    name.last = std::exchange(name.running, {});
-    name.reuse_last_until = reuse ? now + kSlowResultLifetime : now;
+    name.running = {};
+    if (addresses.ok()) name.known = *addresses;
+    if (is_missing) name.known.clear();
     result.set_value(std::move(addresses));
   }
 
@@ -86,11 +84,19 @@ class Resolver {
   std::map<std::string, Name> names_ ABSL_GUARDED_BY(mutex_);
 };
 
+Resolver& SharedResolver() {
+  static auto* const resolver = new Resolver;  // never destroyed: its threads may outlive main
+  return *resolver;
+}
+
 }  // namespace
 
 std::shared_future<Addresses> LookUp(const std::string& name) {
-  static auto* const resolver = new Resolver;  // never destroyed: its threads may outlive main
-  return resolver->Start(name);
+  return SharedResolver().Start(name);
+}
+
+std::vector<std::string> KnownAddresses(const std::string& name) {
+  return SharedResolver().Known(name);
 }
 
 }  // namespace client

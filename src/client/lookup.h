@@ -17,4 +17,7 @@ using Addresses = absl::StatusOr<std::vector<std::string>>;
 // Does not block. A lookup outlives a caller that gives up, and the next caller joins it.
 std::shared_future<Addresses> LookUp(const std::string& name);
 
+// What this process last learned of the name. Empty if that is nothing, or that it does not exist.
+std::vector<std::string> KnownAddresses(const std::string& name);
+
 }  // namespace client

@@ -21,11 +21,12 @@ def encode_name(name: str) -> bytes:
 
 
 class Resolver:
-    """`hosts` gives a name its IPv4 address, `services` its (target, port) records. Other names do not exist."""
+    """`hosts` gives a name its IPv4 addresses (with spaces between), `services` its (target, port) records. Other names do not exist."""
 
     def __init__(self) -> None:
         self.hosts: dict[str, str] = {}
         self.services: dict[str, list[tuple[str, int]]] = {}
+        self.is_down = False
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.socket.bind(("127.0.0.1", 53))
         threading.Thread(target=self.serve, daemon=True).start()
@@ -33,7 +34,8 @@ class Resolver:
     def serve(self) -> None:
         while True:
             query, sender = self.socket.recvfrom(4096)
-            self.socket.sendto(self.respond(query), sender)
+            if not self.is_down:
+                self.socket.sendto(self.respond(query), sender)
 
     def respond(self, query: bytes) -> bytes:
         labels, at = [], 12
@@ -43,7 +45,7 @@ class Resolver:
         name, (kind,) = ".".join(labels), struct.unpack_from(">H", query, at + 1)
         records = []
         if kind == TYPE_A and name in self.hosts:
-            records = [socket.inet_aton(self.hosts[name])]
+            records = [socket.inet_aton(address) for address in self.hosts[name].split()]
         elif kind == TYPE_SRV:
             records = [struct.pack(">HHH", 0, 0, port) + encode_name(target) for target, port in self.services.get(name, [])]
         flags = 0x8580 if name in self.hosts or name in self.services else 0x8583

@@ -1,5 +1,6 @@
 """Clients that reach a member by name, in a network of the test's own whose name server it controls."""
 import contextlib
+import socket
 import subprocess
 
 import private_dns
@@ -67,6 +68,26 @@ def a_keeper_follows_a_name_and_stops_without_a_connection(resolver):
         keeper.stop()
 
 
-@pytest.mark.parametrize("scenario", [a_watch_follows_a_name_that_appears_moves_and_disappears, a_keeper_follows_a_name_and_stops_without_a_connection])
+def a_keeper_takes_snapshots_past_a_dead_address_and_without_dns(resolver):
+    with started_member() as (folder, member, cleanup), socket.create_server(("127.0.0.1", member.client_port)):  # which never responds
+        keeper = rig.Keeper(folder / "keeper", member.by_name, full="2s")
+        cleanup.callback(keeper.kill)
+        resolver.hosts["member.test"] = f"127.0.0.1 {member.address}"
+        member.write("first")
+        keeper.start()
+        resolver.is_down = True
+        member.restart()
+        member.write("without DNS")
+        keeper.archived(3)
+        wait_for("a snapshot", lambda: keeper.metric("last_full_revision") == 3)
+
+
+def engramctl_names_the_name_that_does_not_exist(_):
+    done = subprocess.run([f"{BIN}/engramctl", "--endpoints=mistyped.test:2379", "--command-timeout=2s", "get", "key"], capture_output=True, text=True)
+    assert "DNS resolution failed for mistyped.test" in done.stderr and done.stderr.endswith("Error: context deadline exceeded\n"), done.stderr
+
+
+@pytest.mark.parametrize("scenario", [a_watch_follows_a_name_that_appears_moves_and_disappears, a_keeper_follows_a_name_and_stops_without_a_connection,
+                                      a_keeper_takes_snapshots_past_a_dead_address_and_without_dns, engramctl_names_the_name_that_does_not_exist])
 def test_names_are_resolved_at_each_reconnection(scenario):
     private_dns.run(scenario)
