@@ -97,8 +97,8 @@ bool IsSnapshotUnderWay(const catalog::Object& object, const std::string& store,
 }
 
 void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& known,
-                      const std::optional<catalog::Alarm>& alarm, catalog::Time now,
-                      StoreSummary* summary) {
+                      catalog::Time now, StoreSummary* summary) {
+  const catalog::Suspects suspects(known.inventory);
   const catalog::Containers containers(known.inventory);
   const catalog::ExpectedCopies expected(known.inventory, known.own_writer, now);
   const catalog::Object* proven = nullptr;
@@ -110,8 +110,7 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
       summary->oldest_snapshot_at =
           std::min(summary->oldest_snapshot_at.value_or(o.last_seen.to), o.last_seen.to);
     }
-    if (o.kind == catalog::Kind::kFull && o.Proven() && catalog::Usable(o) &&
-        catalog::WhySuspect(alarm, o).empty() &&
+    if (o.kind == catalog::Kind::kFull && o.Proven() && catalog::Usable(o) && !suspects.Has(o) &&
         (proven == nullptr || proven->timeline != o.timeline ||
          proven->last_revision <= o.last_revision)) {
       proven = &o;
@@ -433,7 +432,7 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.alarm_awaits_snapshot = alarm->suspects.empty();
     summary.last_good = alarm->last_good;
   }
-  SummarizeObjects(cluster, known, alarm, now, &summary);
+  SummarizeObjects(cluster, known, now, &summary);
   if (!cluster.bundle.paths.empty()) {
     summary.bundle_risks = catalog::BundleRisks(
         inventory, summary.newest_snapshot ? &*summary.newest_snapshot : nullptr,

@@ -181,13 +181,32 @@ std::optional<Alarm> FindAlarm(const Inventory& inventory) {
   return alarm;
 }
 
-std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object) {
-  if (!object.suspect.empty()) return object.suspect;
-  if (!alarm.has_value() || alarm->suspects.empty() || object.kind != Kind::kFull) return "";
-  const Object& first = *alarm->suspects.front();
-  if (object.timeline != first.timeline || TakenBefore(&object, &first)) return "";
+Suspects::Suspects(const Inventory& inventory) {
+  for (const Object& o : inventory.objects) {
+    if (o.kind == Kind::kFull && !o.pruned && !o.suspect.empty() && !IsDistrusted(o))
+      unaccepted_.push_back(&o);
+  }
+  std::ranges::stable_sort(unaccepted_, TakenBefore);
+  for (const Object* snapshot : unaccepted_) first_.emplace(snapshot->timeline, snapshot);
+}
+
+bool Suspects::Has(const Object& object) const {
+  if (!object.suspect.empty()) return true;
+  const auto first = first_.find(object.timeline);
+  return object.kind == Kind::kFull && first != first_.end() &&
+         !TakenBefore(&object, first->second);
+}
+
+std::string Suspects::Why(const Object& object) const {
+  if (!object.suspect.empty() || !Has(object)) return object.suspect;
+  const Object& first = *first_.at(object.timeline);
   return fmt::format("it follows the suspect snapshot at revision {}: {}", first.last_revision,
                      first.suspect);
+}
+
+bool Suspects::MayBeWrong(const Object& snapshot) const {
+  const auto disputes = [&](const Object* other) { return Disputes(*other, snapshot); };
+  return Has(snapshot) || std::ranges::any_of(unaccepted_, disputes);
 }
 
 std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision) {
@@ -197,21 +216,6 @@ std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int
     return WhyBaseIsDistrusted(inventory, timeline, revision);
   }
   return SuspectSnapshotText(*turn.first_suspect);
-}
-
-std::set<std::string> SuspectSnapshots(const Inventory& inventory, const Timeline& timeline) {
-  const Object* const first = TurnOf(inventory, timeline).first_suspect;
-  const std::vector<const Object*> snapshots = SnapshotsOf(inventory, timeline);
-  std::set<std::string> names;
-  for (const Object* snapshot : snapshots) {
-    if (first != nullptr && !TakenBefore(snapshot, first)) names.insert(snapshot->name);
-    if (snapshot->suspect.empty()) continue;
-    names.insert(snapshot->name);
-    for (const Object* other : snapshots) {
-      if (Disputes(*snapshot, *other)) names.insert(other->name);
-    }
-  }
-  return names;
 }
 
 std::string RestoreMark(uint64_t cluster_id, const Timeline& replaces) {

@@ -8,6 +8,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -33,15 +34,26 @@ struct Alarm {
 };
 std::optional<Alarm> FindAlarm(const Inventory& inventory);
 
-// Why an object is suspect: by itself, or as a snapshot that follows a suspect one. Empty: it is
-// not.
-std::string WhySuspect(const std::optional<Alarm>& alarm, const Object& object);
+// The suspect snapshots of all timelines. Only the first of a series is sure to be marked, so ask
+// this, and not `Object::suspect`, before a snapshot is shown as sound, preferred or relied on.
+class Suspects {
+ public:
+  explicit Suspects(const Inventory& inventory);
+
+  // Whether it is marked, or is a snapshot that follows a marked one which nobody has accepted.
+  bool Has(const Object& object) const;
+  std::string Why(const Object& object) const;  // empty unless Has
+  // Also true for the unmarked side of a dispute.
+  bool MayBeWrong(const Object& snapshot) const;
+
+ private:
+  std::map<Timeline, const Object*> first_;
+  std::vector<const Object*> unaccepted_;
+};
+
 // Why a restore point of any timeline is suspect: it lies after the last good snapshot before a
 // suspect one, or only a distrusted snapshot leads to it. Empty: it is not.
 std::string WhySuspect(const Inventory& inventory, const Timeline& timeline, int64_t revision);
-// The names of a timeline's snapshots that must not stand in for a sound one: those that are marked
-// as suspect, follow an unaccepted one, or are disputed by one.
-std::set<std::string> SuspectSnapshots(const Inventory& inventory, const Timeline& timeline);
 
 // Whether a snapshot is suspect because it differs from another member's data: from the archive, an
 // earlier snapshot or a member's HashKV. Which side is wrong is not known.

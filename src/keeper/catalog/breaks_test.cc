@@ -60,8 +60,8 @@ TEST(FindAlarm, OutlastsFurtherSnapshotsAndNamesTheSnapshotBefore) {
   ASSERT_TRUE(alarm.has_value());
   EXPECT_THAT(alarm->why, HasSubstr("revision 20 is suspect: keys are gone"));
   EXPECT_EQ(alarm->last_good->revision, 10);
-  EXPECT_THAT(WhySuspect(alarm, inventory.objects[0]), HasSubstr("follows"));
-  EXPECT_EQ(WhySuspect(alarm, inventory.objects[1]), "");
+  EXPECT_THAT(Suspects(inventory).Why(inventory.objects[0]), HasSubstr("follows"));
+  EXPECT_EQ(Suspects(inventory).Why(inventory.objects[1]), "");
   EXPECT_EQ(WhySuspect(inventory, kFirst, 10), "");
   EXPECT_NE(WhySuspect(inventory, kFirst, 11), "");
 }
@@ -160,18 +160,19 @@ TEST(FindAlarm, DatesTheLastGoodPointByTheArchiveOnlyWhereThatReachesFurther) {
   }
 }
 
-TEST(WhySuspect, OnlySnapshotsOfItsTimelineFollowASuspectOne) {
-  const Inventory inventory = Of({Doubted(Full(1, 20, 200))});
-  const std::optional<Alarm> alarm = FindAlarm(inventory);
+TEST(Suspects, OnlySnapshotsOfItsTimelineFollowASuspectOne) {
+  Inventory inventory = WithTimelines(
+      {Doubted(Full(1, 25, 250)), Doubted(Full(1, 20, 200)), OnTimeline(kSecond, Full(1, 2, 400))});
+  inventory.objects.push_back(Doubted(Segment(1, 5, 10, 50)));
+  inventory.objects.emplace_back(Doubted(Full(1, 10, 100))).pruned = true;
+  const Suspects suspects(inventory);
   const Object later = Full(1, 30, 300);
-  EXPECT_THAT(WhySuspect(alarm, later), HasSubstr("at revision 20: keys are gone"));
-  EXPECT_THAT(WhySuspect(alarm, Full(1, 20, 200)), HasSubstr("follows"));
-  EXPECT_EQ(WhySuspect(alarm, Full(1, 20, 199)), "");
-  EXPECT_EQ(WhySuspect(alarm, Segment(21, 30, 210, 300)), "");
-  EXPECT_EQ(WhySuspect(alarm, OnTimeline(kSecond, later)), "");
-  EXPECT_EQ(WhySuspect(Alarm(), later), "");
-  EXPECT_EQ(WhySuspect(std::nullopt, later), "");
-  EXPECT_EQ(WhySuspect(std::nullopt, Doubted(later)), "keys are gone");
+  EXPECT_THAT(suspects.Why(later), HasSubstr("at revision 20: keys are gone"));
+  EXPECT_THAT(suspects.Why(Full(1, 20, 200)), HasSubstr("follows"));
+  EXPECT_EQ(suspects.Why(Full(1, 20, 199)), "");
+  EXPECT_EQ(suspects.Why(Segment(21, 30, 210, 300)), "");
+  EXPECT_EQ(suspects.Why(OnTimeline(kSecond, later)), "");
+  EXPECT_EQ(suspects.Why(Doubted(later)), "keys are gone");
 }
 
 TEST(WhySuspect, NoRevisionIsGoodWithoutAGoodSnapshot) {
@@ -189,16 +190,20 @@ TEST(WhySuspect, ARevisionIsSuspectWhoseBaseIsDisputedUnderAnyOfItsNames) {
   }
 }
 
-TEST(SuspectSnapshots, AreMarkedOrDisputedOrFollowAnUnacceptedOne) {
-  const Object a = Snapshot("a", 1, 10), b = Snapshot("b", 2, 20), c = Snapshot("c", 3, 30),
-               d = Snapshot("d", 4, 40);
-  EXPECT_THAT(SuspectSnapshots(Of({a, Distrusted(b), c}), kFirst), ElementsAre("b"));
-  EXPECT_THAT(SuspectSnapshots(Of({a, Damaged(Doubted(b)), c}), kFirst), ElementsAre("b", "c"));
-  EXPECT_THAT(SuspectSnapshots(Of({a, b, Disputing("a", c), d}), kFirst),
-              ElementsAre("a", "c", "d"));
+TEST(Suspects, MayBeWrongIfMarkedOrDisputedOrAfterAnUnacceptedOne) {
+  const auto in_doubt = [](const std::vector<Object>& objects) {
+    const Inventory inventory = Of(objects);
+    std::string names;
+    for (const Object& one : objects) names += Suspects(inventory).MayBeWrong(one) ? one.name : "";
+    return names;
+  };
+  const Object a = Snapshot("a", 1, 10), b = Snapshot("b", 2, 20), c = Snapshot("c", 3, 30);
+  EXPECT_EQ(in_doubt({a, Distrusted(b), c}), "b");
+  EXPECT_EQ(in_doubt({a, Damaged(Doubted(b)), c}), "bc");
+  EXPECT_EQ(in_doubt({a, b, Disputing("a", c)}), "ac");
 }
 
-TEST(SuspectSnapshots, ServeAReaderWithFewerStoresOnlyInPlaceOfEachOther) {
+TEST(Suspects, ServeAReaderWithFewerStoresOnlyInPlaceOfEachOther) {
   const Inventory inventory = Of({Full(1, 10, 100), Doubted(Full(1, 20, 200)), Full(1, 30, 300)});
   const Parts last{.fulls = {&inventory.objects[2]}};
   RestorePoint point{.timeline = kFirst, .revision = 10};

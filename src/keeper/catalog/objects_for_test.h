@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "catalog/bundles.h"
+#include "catalog/calendar.h"  // later, its kHour and kDay would shadow those below
 #include "catalog/retention.h"
 #include "catalog/suspicion_cause.h"
 #include "catalog/test_inventory.h"

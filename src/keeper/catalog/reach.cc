@@ -1,7 +1,6 @@
 #include "catalog/reach.h"
 
 #include <algorithm>
-#include <set>
 #include <utility>
 #include <vector>
 
@@ -30,8 +29,9 @@ int64_t NewestRestorable(const Parts& parts) {
 std::optional<RestorePoint> Replan(const Inventory& inventory, const Parts& parts,
                                    RestorePoint point) {
   const Object* base = ChooseBase(parts, Archived(parts.segments), point.revision);
-  const std::set<std::string> suspects = SuspectSnapshots(inventory, point.timeline);
-  if (base == nullptr || (!suspects.contains(point.base->name) && suspects.contains(base->name))) {
+  const Suspects suspects(inventory);
+  if (base == nullptr || (!suspects.MayBeWrong(*point.base) && suspects.MayBeWrong(*base)) ||
+      (!suspects.Has(*point.base) && suspects.Has(*base))) {
     return std::nullopt;
   }
   point.base = base;

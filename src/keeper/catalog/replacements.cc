@@ -2,8 +2,6 @@
 
 #include <algorithm>
 #include <iterator>
-#include <set>
-#include <string>
 #include <utility>
 
 #include "catalog/breaks.h"
@@ -24,15 +22,15 @@ const Object* NextOrNewest(const std::vector<const Object*>& snapshots, const Ob
 Replacements::Replacements(const Inventory& inventory, const RetentionPlan& plan)
     : hosts_(BundlesByHost(inventory)) {
   for (const Kept& keep : plan.keeps) kept_.insert(keep.object);
+  const Suspects suspects(inventory);
   const auto goes = [&](const Object* object) { return !kept_.contains(object); };
   for (const Timeline& timeline : TimelinesOf(inventory)) {
     Parts parts = PartsOf(inventory, timeline);
     std::erase_if(parts.fulls, goes);
     std::erase_if(parts.segments, goes);
-    const std::set<std::string> suspects = SuspectSnapshots(inventory, timeline);
     for (const Object* snapshot : parts.fulls) {
       snapshots_.push_back(snapshot);
-      if (!suspects.contains(snapshot->name)) sound_snapshots_.push_back(snapshot);
+      if (!suspects.MayBeWrong(*snapshot)) sound_snapshots_.push_back(snapshot);
     }
     std::vector<Range> archived = Archived(parts.segments);
     staying_[timeline] = {.parts = std::move(parts), .archived = std::move(archived)};

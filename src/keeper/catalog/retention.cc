@@ -83,6 +83,7 @@ class Retainer {
   std::unordered_map<const Object*, std::string> why_;  // what is kept
   std::set<const Object*> thinned_;
   const Containers containers_;
+  const Suspects suspects_;
 };
 
 Retainer::Retainer(Time now, const Inventory& inventory, const RetentionPolicy& policy)
@@ -91,7 +92,8 @@ Retainer::Retainer(Time now, const Inventory& inventory, const RetentionPolicy& 
       dates_(now, inventory),
       newest_(dates_.newest()),
       oldest_(dates_.Before(policy.window, policy.clock_is_right)),
-      containers_(inventory) {
+      containers_(inventory),
+      suspects_(inventory) {
   std::vector<Timeline> timelines = TimelinesOf(inventory);
   for (const Timeline& timeline : timelines) {
     Branch branch{.timeline = timeline, .parts = PartsOf(inventory, timeline)};
@@ -166,7 +168,7 @@ void Retainer::KeepRungs(Period period, uint32_t count, const Dating& date_of) {
   std::vector<const Object*> fulls = UsableFulls();
   // A suspect full stands for a period only where nothing else does.
   std::stable_sort(fulls.begin(), fulls.end(), [&](const Object* a, const Object* b) {
-    if (a->suspect.empty() != b->suspect.empty()) return a->suspect.empty();
+    if (suspects_.Has(*a) != suspects_.Has(*b)) return suspects_.Has(*b);
     if (date_of(*a) != date_of(*b)) return date_of(*a) > date_of(*b);
     if (a->last_revision != b->last_revision) return a->last_revision > b->last_revision;
     return a->Proven() && !b->Proven();
@@ -198,10 +200,11 @@ void Retainer::KeepProven() {
   for (const Object* full : UsableFulls()) {
     if (full->Proven()) proven.push_back(full);
   }
-  // Later timelines first, whatever a clock said.
+  // Sound ones first, and then those of later timelines, whatever a clock said.
   std::map<Timeline, size_t> order;
   for (size_t i = 0; i < branches_.size(); ++i) order[branches_[i].timeline] = i;
   std::stable_sort(proven.begin(), proven.end(), [&](const Object* a, const Object* b) {
+    if (suspects_.Has(*a) != suspects_.Has(*b)) return suspects_.Has(*b);
     if (a->timeline != b->timeline) return order[a->timeline] > order[b->timeline];
     return std::pair(a->last_revision, TimeOf(*a)) > std::pair(b->last_revision, TimeOf(*b));
   });
@@ -222,7 +225,7 @@ void Retainer::KeepNewestOfEachStore() {
   });
   std::map<std::string, const Object*> newest;
   for (const Object* snapshot : snapshots) {
-    if (!snapshot->suspect.empty()) continue;
+    if (suspects_.Has(*snapshot)) continue;
     for (const std::string& store : snapshot->stores) newest[store] = snapshot;
   }
   std::set<std::string> writers;

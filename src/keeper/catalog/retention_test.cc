@@ -47,9 +47,19 @@ TEST(Retention, KeepsADisputeOfAnEndedTimelineAsLongAsItsOtherSide) {
 }
 
 TEST(Retention, KeepsTheSuspectSnapshotOfAnEndedTimelineAsLongAsWhatFollowsIt) {
-  const Inventory inventory = EndedWith({"", "keys are gone", "", ""});
-  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 2})),
-              ElementsAre("old-1", "old-3"));
+  Inventory inventory = EndedWith({"", "keys are gone", "", ""});
+  inventory.objects[3].pinned = true;
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 2})), ElementsAre("old-3"));
+}
+
+TEST(Retention, OfAnEndedTimelineKeepsTheLastGoodSnapshotAndNotTheEmptiedOne) {
+  Inventory inventory = EndedWith({"", "keys are gone", ""});
+  for (Object& snapshot : inventory.objects) snapshot = Proven(snapshot);
+  for (const RetentionPolicy& policy :
+       {RetentionPolicy{.hourly = 2}, RetentionPolicy{.keep_proven = 2}}) {
+    EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, policy)),
+                ElementsAre("old-2", "old-3"));
+  }
 }
 
 TEST(Retention, KeepsTheNewestOfEachBucketInUtc) {

@@ -187,14 +187,14 @@ nlohmann::json UnknownOverviewJson(const std::string& check_command, const confi
 }
 
 nlohmann::json SnapshotsJson(const catalog::Inventory& inventory) {
-  const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
+  const catalog::Suspects suspects(inventory);
   nlohmann::json out = nlohmann::json::array();
   for (const catalog::Object& object : inventory.objects) {
     if (object.kind != catalog::Kind::kFull || !catalog::Usable(object)) continue;
     out.push_back({{"time", base::Rfc3339(object.last_seen.to)},
                    {"revision", object.last_revision},
                    {"timeline", object.timeline.Name()},
-                   {"suspect", !catalog::WhySuspect(alarm, object).empty()}});
+                   {"suspect", suspects.Has(object)}});
   }
   return out;
 }

@@ -78,6 +78,7 @@ class ReplacementReader {
         inventory_(known.inventory),
         replacements_(inventory_, plan),
         containers_(inventory_),
+        suspects_(inventory_),
         expected_(inventory_, known.own_writer, clock.Wall()) {}
 
   // What replaces `object` in the store, once it was read back there: its new name unless it
@@ -153,7 +154,7 @@ class ReplacementReader {
     for (const catalog::Object& one : inventory_.objects) {
       if (one.kind != catalog::Kind::kFull || one.pruned || !one.stores.contains(store.name))
         continue;
-      if (one.suspect.empty() && order(*newest) < order(one)) newest = &one;
+      if (!suspects_.MayBeWrong(one) && order(*newest) < order(one)) newest = &one;
     }
     return newest == &object && expected ? nullptr : newest;
   }
@@ -182,6 +183,7 @@ class ReplacementReader {
   const catalog::Inventory& inventory_;
   const catalog::Replacements replacements_;
   const catalog::Containers containers_;
+  const catalog::Suspects suspects_;
   const catalog::ExpectedCopies expected_;
   std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_;
   std::map<std::string, uint64_t> room_;  // free bytes, by store
@@ -220,6 +222,11 @@ void KeepWhatMayComeBack(catalog::Time now, const catalog::Inventory& inventory,
     }
     return true;
   });
+}
+
+// Any other failure of a store may concern one object, such as a locked one.
+bool IsAway(const absl::Status& why) {
+  return absl::IsUnavailable(why) || absl::IsDeadlineExceeded(why) || absl::IsCancelled(why);
 }
 
 class Pruner {
@@ -348,22 +355,24 @@ class Pruner {
       };
       if (std::all_of(stores.begin(), stores.end(), allowed)) plan.deletions.push_back(deletion);
     }
-    // A snapshot that stays may need one of the bundles.
+    // A snapshot that stays may need one of the bundles, or a marked snapshot to show that it is
+    // suspect.
     if (plan.deletions.size() < wanted.deletions.size()) {
       std::erase_if(plan.deletions, [](const catalog::Deletion& deletion) {
-        return deletion.objects.front()->kind == catalog::Kind::kBundle;
+        const catalog::Object& object = *deletion.objects.front();
+        return object.kind == catalog::Kind::kBundle ||
+               (!object.suspect.empty() && !catalog::IsDistrusted(object));
       });
     }
     return plan;
   }
 
-  // A denial may concern one object, such as a locked one. After any other failure the store is
-  // left alone for the rest of this run.
+  // A store that is away is left alone for the rest of this run.
   void Refused(const std::string& store, const absl::Status& why) {
     const auto is_of_store = [&](const auto& refusal) { return refusal.first == store; };
     if (std::ranges::none_of(result_.refused, is_of_store))
       result_.refused.emplace_back(store, why);
-    if (absl::IsPermissionDenied(why)) return;
+    if (!IsAway(why)) return;
     std::erase_if(stores_, [&](const ledger::ReadableStore& s) { return s.name == store; });
   }
 
@@ -416,7 +425,7 @@ class Pruner {
         continue;
       }
       Refused(left.in.name, deleted);
-      if (!absl::IsPermissionDenied(deleted)) return;
+      if (IsAway(deleted)) return;
       staying.insert(object->name);  // no manifest may outlast its object
     }
   }

@@ -7,6 +7,7 @@
 #include <variant>
 #include <vector>
 
+#include "catalog/suspicion_cause.h"
 #include "ledger/names.h"
 #include "maintenance/prune.h"
 #include "maintenance/prune_for_test.h"
@@ -299,6 +300,7 @@ TEST_F(PruningRunTest, OnlyANewerTrustedSnapshotStandsIn) {
   const auto& next = Add(Kind::kFull, 2, {"a"});
   Add(Kind::kSegment, 3);
   Add(Kind::kFull, 4).suspect = "most keys are gone";
+  Add(Kind::kFull, 6);
   auto& gone = Add(Kind::kFull, 5, {});
   gone.stores = {"b"};
   gone.pruned = true;
@@ -307,6 +309,15 @@ TEST_F(PruningRunTest, OnlyANewerTrustedSnapshotStandsIn) {
 
   twin.last_seen.to += catalog::Time(1);
   EXPECT_EQ(Pruned({&old, &twin}).deleted, std::set{old.name});
+}
+
+TEST_F(PruningRunTest, AMarkedSnapshotStaysWhileAnythingIsWithheld) {
+  auto &distrusted = Add(Kind::kFull, 1, {"a"}), &marked = Add(Kind::kFull, 2, {"a"});
+  distrusted.suspect = catalog::kDistrusted;
+  marked.suspect = "most keys are gone";
+  const auto& follower = Add(Kind::kFull, 3);
+  Add(Kind::kFull, 4, {"a"});
+  EXPECT_EQ(Pruned({&distrusted, &marked, &follower}).deleted, std::set{distrusted.name});
 }
 
 TEST_F(PruningRunTest, ASnapshotOfALaterTimelineIsNewerAtAnyRevision) {

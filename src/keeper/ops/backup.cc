@@ -149,7 +149,8 @@ absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
     FindUnbundled(context, known.inventory, **listed, unbundled);
     const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.inventory);
     if (!alarm.has_value()) continue;
-    if (snapshot->suspect.empty()) snapshot->suspect = catalog::WhySuspect(alarm, **listed);
+    if (snapshot->suspect.empty())
+      snapshot->suspect = catalog::Suspects(known.inventory).Why(**listed);
     if (!last_good->has_value()) *last_good = alarm->last_good;
   }
   return absl::OkStatus();

@@ -10,8 +10,8 @@
 namespace ops {
 namespace {
 
-catalog::Object WithSuspicion(const std::optional<catalog::Alarm>& alarm, catalog::Object object) {
-  object.suspect = catalog::WhySuspect(alarm, object);
+catalog::Object WithSuspicion(const catalog::Suspects& suspects, catalog::Object object) {
+  object.suspect = suspects.Why(object);
   return object;
 }
 
@@ -59,12 +59,12 @@ absl::StatusOr<ListResult> List(const Context& context, const ListRequest& reque
 
 ListResult List(const Backups& backups, const ListRequest& request) {
   ListResult result;
-  const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(backups.inventory());
+  const catalog::Suspects suspects(backups.inventory());
   for (const catalog::Object& object : backups.inventory().objects) {
     const bool archive =
         object.kind == catalog::Kind::kSegment || object.kind == catalog::Kind::kRollUp;
     if (!request.all && (object.pruned || archive)) continue;
-    result.objects.push_back(WithSuspicion(alarm, object));
+    result.objects.push_back(WithSuspicion(suspects, object));
   }
   return result;
 }
@@ -79,7 +79,7 @@ absl::StatusOr<catalog::Object> Describe(const Context& context, const std::stri
   ASSIGN_OR_RETURN(Backups backups, OpenBackups(context, Purpose::kInspect));
   OpenSegments(context, &backups, name);
   ASSIGN_OR_RETURN(const catalog::Object* object, FindObject(backups.inventory(), name));
-  return WithSuspicion(catalog::FindAlarm(backups.inventory()), *object);
+  return WithSuspicion(catalog::Suspects(backups.inventory()), *object);
 }
 
 nlohmann::json ToJson(const catalog::Object& o) {

@@ -302,8 +302,7 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
     // A suspect snapshot stands in for a sound one only if the revision is in doubt itself, which
     // the user was told before the restore began.
     const bool suspect =
-        other.has_value() && catalog::SuspectSnapshots(known->inventory, materials.base.timeline)
-                                 .contains(other->base.name);
+        other.has_value() && catalog::Suspects(known->inventory).MayBeWrong(other->base);
     if (!other.has_value() || (suspect && !in_doubt) || attempt == kAttemptsMax) {
       return WithNearestPoint(first_failure, known->inventory, materials);
     }

@@ -56,6 +56,7 @@ constexpr Rule kRules[] = {
      "set the store's addressing to virtual-hosted"},
     {"PathStyleDomainForbidden", Code::kFailedPrecondition,
      "set the store's addressing to virtual-hosted"},
+    {"ObjectLockedByBucketPolicy", Code::kPermissionDenied, "check the bucket's lock rules"},
     {"InvalidRange", Code::kOutOfRange, ""},
     {"QuotaExceeded", Code::kResourceExhausted,
      "free space there, or let prune remove old backups"},

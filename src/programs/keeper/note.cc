@@ -55,7 +55,7 @@ std::string PruneText(const ops::PruneResult& result) {
   }
   std::string more = result.executed || !result.outcome.ok() ? "" : "; add --yes to delete";
   if (result.left_in_stores > 0)
-    more += fmt::format("; {} pruned but still stored", result.left_in_stores);
+    more += fmt::format("; {} more expired, but not deleted", result.left_in_stores);
   if (result.leftovers > 0)
     more += fmt::format("; {} of earlier runs deleted", Counted(result.leftovers, "leftover"));
   return Table(rows) + fmt::format("{}, {}, {}; {} kept{}\n",

@@ -208,13 +208,14 @@ def test_init_takes_the_bucket_names_of_other_services_and_states_the_cost(r, s3
     assert_backups_work(r, node)
 
 
-def test_prune_reports_what_a_bucket_with_a_locked_object_deleted(s3, r):
+@pytest.mark.parametrize("refusal", [(403, "AccessDenied"), (409, "ObjectLockedByBucketPolicy"), (400, "InvalidRequest")], ids=lambda refusal: refusal[1])
+def test_prune_reports_what_a_bucket_with_a_locked_object_deleted(s3, r, refusal):
     names = []
     for value in "abc":
         r.client.put("/a", value)
         names.append("site/" + r.keeper.json("backup")["name"])
-    s3.quirk = lambda request: error(403, "AccessDenied") if request.method == "DELETE" and request.key == names[0] else None
-    assert re.search(r"\n1 object, .*, deleted; 1 kept; 1 pruned but still stored\n", r.keeper.fails(UNREACHABLE, "prune", "--yes").out)
+    s3.quirk = lambda request: error(*refusal) if request.method == "DELETE" and request.key == names[0] else None
+    assert re.search(r"\n1 object, .*, deleted; 1 kept; 1 more expired, but not deleted\n", r.keeper.fails(UNREACHABLE, "prune", "--yes").out)
     assert [name in s3.objects() for name in names] == [True, False, True]
     s3.quirk = lambda request: None
     assert "1 kept; 1 leftover of earlier runs deleted" in r.keeper.ok("prune", "--yes").out
