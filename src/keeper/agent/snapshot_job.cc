@@ -319,9 +319,10 @@ absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object*
                    capture::ChooseSnapshotSource(cluster.SurveyQuorum(kMemberTimeout),
                                                  full.member.member_id, {}));
   // Of several members, the one that sent the snapshot cannot vouch for it.
-  if (!other.quorum.ok() || (full.origin.voters > 1 && other.member_id == full.member.member_id)) {
-    return absl::OkStatus();
-  }
+  const auto can_vouch = [&](uint64_t id) {
+    return full.origin.voters <= 1 || id != full.member.member_id;
+  };
+  if (!other.quorum.ok() || !can_vouch(other.member_id)) return absl::OkStatus();
 
   ASSIGN_OR_RETURN(const auto member, cluster.Only(other.endpoint));
   etcdserverpb::HashKVRequest request;
@@ -329,6 +330,8 @@ absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object*
   const auto response =
       member->Call(client::kHashKV, request, {.timeout = std::chrono::minutes(1)});
   RETURN_IF_ERROR(base::Annotate(response.status(), other.endpoint));
+  const uint64_t witness = response->header().member_id();  // an endpoint may lead to several
+  if (!can_vouch(witness)) return absl::OkStatus();
 
   // Only equal triples say anything: a compaction in between changes the hash.
   const int64_t compact = std::max(int64_t{0}, response->compact_revision());
@@ -336,14 +339,14 @@ absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object*
   if (response->hash() != full.examination.hash.hash) {
     object->suspect = fmt::format(
         "HashKV at revision {} is {:08x} in the snapshot, and member {:x} reports {:08x}",
-        object->last_revision, full.examination.hash.hash, other.member_id, response->hash());
+        object->last_revision, full.examination.hash.hash, witness, response->hash());
     return absl::OkStatus();
   }
   object->proofs.push_back({.method = catalog::Proof::Method::kHashByRpc,
                             .to = object->last_revision,
                             .compact_revision = compact,
                             .hash = response->hash(),
-                            .against = fmt::format("{:016x}", other.member_id),
+                            .against = fmt::format("{:016x}", witness),
                             .at = context_.env.clock.Wall()});
   return absl::OkStatus();
 }

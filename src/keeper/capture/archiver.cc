@@ -243,6 +243,7 @@ class Archiver::Session {
                                         options_.timeline.cluster_id,
                                         response.header().cluster_id()));
     }
+    source_.member_id = response.header().member_id();  // an endpoint may lead to several
     const base::Instant now = base::Now(s_.clock);
     FollowClock(now);
     if (response.canceled()) {

@@ -125,6 +125,22 @@ class SealingAlong {
   std::future<absl::StatusOr<vault::Sealed>> sealing_;
 };
 
+// The member that `client` has reached. Behind a load balancer or a name with several addresses it
+// need not be the surveyed one, and a proof depends on who sent the snapshot.
+absl::StatusOr<MemberState> ReachedBy(client::Client& client, const MemberState& surveyed,
+                                      base::Duration timeout) {
+  const auto status = client.Call(client::kStatus, {}, {.timeout = timeout});
+  RETURN_IF_ERROR(base::Annotate(status.status(), surveyed.endpoint));
+  if (status->header().member_id() == surveyed.member_id) return surveyed;
+  MemberState reached = Probe(client, timeout);
+  reached.endpoint = surveyed.endpoint;
+  reached.configured = surveyed.configured;
+  reached.split = surveyed.split;
+  if (reached.member_id == surveyed.member_id) return surveyed;  // a proxy that spreads the calls
+  // With the surveyed one as a witness, a member that is cut off or of another cluster is refused.
+  return ChooseSnapshotSource({surveyed, reached}, 0, {surveyed.member_id});
+}
+
 // A record that cannot be read is left out: the snapshot is worth having all the same.
 absl::Status ReadMembers(const bolt::ReadTx& tx, std::vector<catalog::Member>* members) {
   ASSIGN_OR_RETURN(const auto bucket, snapshot::FindBucket(tx, snapshot::kMembersBucket));
@@ -197,6 +213,7 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
   const bool paced = pace.bytes_per_second() > 0;
   ASSIGN_OR_RETURN(const auto member,
                    cluster.Only(full.member.endpoint, paced ? kPacedReadAheadBytes : 0));
+  ASSIGN_OR_RETURN(full.member, ReachedBy(*member, full.member, options.survey_timeout));
 
   const Scratch snapshot(files, base::JoinPath(options.scratch_dir, kScratchName));
   // Sealed while it comes: what turns out damaged is thrown away.
