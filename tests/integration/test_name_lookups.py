@@ -70,7 +70,7 @@ def a_keeper_follows_a_name_and_stops_without_a_connection(resolver):
 
 def a_keeper_takes_snapshots_past_a_dead_address_and_without_dns(resolver):
     with started_member() as (folder, member, cleanup), socket.create_server(("127.0.0.1", member.client_port)):  # which never responds
-        keeper = rig.Keeper(folder / "keeper", member.by_name, full="2s")
+        keeper = rig.Keeper(folder / "keeper", member.by_name, full="10s")
         cleanup.callback(keeper.kill)
         resolver.hosts["member.test"] = f"127.0.0.1 {member.address}"
         member.write("first")
