@@ -2,6 +2,7 @@
 
 #include "base/testing.h"
 #include "catalog/breaks.h"
+#include "catalog/objects_for_test.h"
 #include "catalog/test_inventory.h"
 
 namespace restore {
@@ -12,14 +13,10 @@ using catalog::Full;
 using catalog::kFirst;
 using catalog::kSecond;
 using catalog::Of;
+using catalog::OnTimeline;
 using catalog::Segment;
 
 constexpr catalog::Timeline kLaterTimeline{.cluster_id = 7, .number = int64_t{1} << 62};
-
-catalog::Object OnTimeline(const catalog::Timeline& timeline, catalog::Object object) {
-  object.timeline = timeline;
-  return object;
-}
 
 Live LiveAt(const catalog::Timeline& timeline, int64_t revision) {
   return {.cluster = capture::HistoryMark{.cluster_id = timeline.cluster_id, .revision = revision}};
