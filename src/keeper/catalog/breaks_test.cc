@@ -91,6 +91,19 @@ TEST(FindAlarm, FollowsTheArchiveWhereOnlyOneMembersSnapshotIsInDoubt) {
   EXPECT_EQ(FindAlarm(inventory)->last_good->revision, 10);
 }
 
+TEST(FindAlarm, TheLastGoodPointIsRestoredFromASoundSnapshot) {
+  Inventory inventory = Of({Named(Full(5, 10, 100), "sound"), Segment(11, 25, 101, 250),
+                            Named(Full(1, 22, 220), "follower"), Full(1, 20, 200)});
+  const auto base_of = [&](int64_t revision) {
+    return std::get<RestorePoint>(Find(inventory, revision).value()).base->name;
+  };
+  inventory.objects.back().suspect = "revision 2 is not what sound has";
+  EXPECT_EQ(base_of(25), "sound");
+  EXPECT_EQ(base_of(3), "follower") << "no sound one has it";
+  inventory.objects.back().suspect = "keys are gone";
+  EXPECT_EQ(base_of(25), "follower") << "it is after the last good point";
+}
+
 TEST(FindAlarm, NeverNamesAnEmptyDatabaseAsTheLastGoodPoint) {
   Inventory inventory = Of({Full(0, 1, 100), Doubted(Full(0, 56, 200))});
   EXPECT_FALSE(FindAlarm(inventory)->last_good.has_value());

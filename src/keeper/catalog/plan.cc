@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/status.h"
+#include "catalog/breaks.h"
 #include "catalog/timetable.h"
 
 namespace catalog {
@@ -91,14 +92,25 @@ void CountBytes(RestorePoint* point) {
   if (point->refine && !fetched) point->bytes_to_fetch += point->refine->segment->stored_bytes;
 }
 
+// The last good point may lie after suspect snapshots: the archive leads to it from a sound one.
+bool IsAtOrBeforeLastGood(const View& view, int64_t revision) {
+  const std::optional<GoodPoint> good = FindAlarm(view.inventory).value_or(Alarm()).last_good;
+  return good.has_value() && good->timeline == view.timeline && revision <= good->revision;
+}
+
 const Object* BaseOf(const View& view, int64_t revision) {
-  const Object* any = ChooseBase(view.parts, view.archived, revision);
+  Parts candidates{.fulls = view.parts.fulls};
+  if (IsAtOrBeforeLastGood(view, revision)) {
+    const Suspects suspects(view.inventory);
+    std::erase_if(candidates.fulls, [&](const Object* full) { return suspects.Has(*full); });
+  }
+  const Object* any = ChooseBase(candidates, view.archived, revision);
+  if (any == nullptr) return ChooseBase(view.parts, view.archived, revision);
   if (!view.as_of.has_value()) return any;
-  Parts by_then{.fulls = view.parts.fulls};
-  std::erase_if(by_then.fulls, [&](const Object* full) {
+  std::erase_if(candidates.fulls, [&](const Object* full) {
     return SeenOf(*full).from > *view.as_of || !full->suspect.empty();
   });
-  const Object* earlier = ChooseBase(by_then, view.archived, revision);
+  const Object* earlier = ChooseBase(candidates, view.archived, revision);
   return earlier != nullptr ? earlier : any;
 }
 

@@ -166,9 +166,9 @@ void Retainer::KeepWindow(const Branch& branch) {
 
 void Retainer::KeepRungs(Period period, uint32_t count, const Dating& date_of) {
   std::vector<const Object*> fulls = UsableFulls();
-  // A suspect full stands for a period only where nothing else does.
+  // A marked snapshot stands for a period only where nothing else does.
   std::stable_sort(fulls.begin(), fulls.end(), [&](const Object* a, const Object* b) {
-    if (suspects_.Has(*a) != suspects_.Has(*b)) return suspects_.Has(*b);
+    if (a->suspect.empty() != b->suspect.empty()) return a->suspect.empty();
     if (date_of(*a) != date_of(*b)) return date_of(*a) > date_of(*b);
     if (a->last_revision != b->last_revision) return a->last_revision > b->last_revision;
     return a->Proven() && !b->Proven();
@@ -180,11 +180,16 @@ void Retainer::KeepRungs(Period period, uint32_t count, const Dating& date_of) {
       std::distance(periods.begin(), periods.lower_bound(PeriodOf(period, newest_))));
   while (periods.size() > ahead + count) periods.erase(std::prev(periods.end()));
   // Histories that a period saw side by side are different points.
-  std::set<std::pair<int64_t, Timeline>> taken;
+  std::set<std::pair<int64_t, Timeline>> taken, taken_sound;
   for (const Object* full : fulls) {
     const int64_t number = PeriodOf(period, date_of(*full));
-    if (!periods.contains(number) || !taken.emplace(number, full->timeline).second) continue;
-    Keep(full, "newest of " + PeriodText(period, date_of(*full)));
+    if (!periods.contains(number)) continue;
+    if (taken.emplace(number, full->timeline).second)
+      Keep(full, "newest of " + PeriodText(period, date_of(*full)));
+    // Nobody has decided whether a suspect one is right, so neither displaces the other.
+    if (suspects_.MayBeWrong(*full) || !taken_sound.emplace(number, full->timeline).second)
+      continue;
+    if (!IsKept(full)) Keep(full, "newest sound snapshot of " + PeriodText(period, date_of(*full)));
   }
 }
 
@@ -200,11 +205,10 @@ void Retainer::KeepProven() {
   for (const Object* full : UsableFulls()) {
     if (full->Proven()) proven.push_back(full);
   }
-  // Sound ones first, and then those of later timelines, whatever a clock said.
+  // Later timelines first, whatever a clock said.
   std::map<Timeline, size_t> order;
   for (size_t i = 0; i < branches_.size(); ++i) order[branches_[i].timeline] = i;
   std::stable_sort(proven.begin(), proven.end(), [&](const Object* a, const Object* b) {
-    if (suspects_.Has(*a) != suspects_.Has(*b)) return suspects_.Has(*b);
     if (a->timeline != b->timeline) return order[a->timeline] > order[b->timeline];
     return std::pair(a->last_revision, TimeOf(*a)) > std::pair(b->last_revision, TimeOf(*b));
   });
@@ -212,6 +216,10 @@ void Retainer::KeepProven() {
   for (size_t i = 0; i < std::min(count, proven.size()); ++i) {
     Keep(proven[i], i == 0 ? std::string("the newest proven snapshot")
                            : fmt::format("one of the newest {} proven snapshots", count));
+  }
+  std::erase_if(proven, [&](const Object* snapshot) { return suspects_.MayBeWrong(*snapshot); });
+  for (size_t i = 0; i < std::min(count, proven.size()); ++i) {
+    if (!IsKept(proven[i])) Keep(proven[i], "newer proven snapshots are suspect");
   }
 }
 

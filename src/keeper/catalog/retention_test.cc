@@ -39,7 +39,7 @@ Inventory EndedWith(const std::vector<std::string>& suspicions) {
 
 TEST(Retention, KeepsADisputeOfAnEndedTimelineAsLongAsItsOtherSide) {
   const Inventory inventory = EndedWith({"", "", "revision 2 is not what old-2 has"});
-  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 2})), ElementsAre("old-1"));
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 2})), ElementsAre());
   EXPECT_THAT(WhySuspect(inventory, kFirst, 2), HasSubstr("is not what old-2 has"));
   EXPECT_EQ(WhySuspect(inventory, kFirst, 1), "");
   EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 1})),
@@ -47,18 +47,17 @@ TEST(Retention, KeepsADisputeOfAnEndedTimelineAsLongAsItsOtherSide) {
 }
 
 TEST(Retention, KeepsTheSuspectSnapshotOfAnEndedTimelineAsLongAsWhatFollowsIt) {
-  Inventory inventory = EndedWith({"", "keys are gone", "", ""});
-  inventory.objects[3].pinned = true;
+  const Inventory inventory = EndedWith({"", "keys are gone", "", ""});
   EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {.hourly = 2})), ElementsAre("old-3"));
 }
 
-TEST(Retention, OfAnEndedTimelineKeepsTheLastGoodSnapshotAndNotTheEmptiedOne) {
-  Inventory inventory = EndedWith({"", "keys are gone", ""});
+TEST(Retention, OfAnEndedTimelineKeepsTheLastGoodSnapshotAndTheNewest) {
+  Inventory inventory = EndedWith({"", "", "keys are gone", "", ""});
   for (Object& snapshot : inventory.objects) snapshot = Proven(snapshot);
   for (const RetentionPolicy& policy :
        {RetentionPolicy{.hourly = 2}, RetentionPolicy{.keep_proven = 2}}) {
     EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, policy)),
-                ElementsAre("old-2", "old-3"));
+                ElementsAre("old-1", "old-4"));
   }
 }
 

@@ -154,7 +154,10 @@ class ReplacementReader {
     for (const catalog::Object& one : inventory_.objects) {
       if (one.kind != catalog::Kind::kFull || one.pruned || !one.stores.contains(store.name))
         continue;
-      if (!suspects_.MayBeWrong(one) && order(*newest) < order(one)) newest = &one;
+      // Suspect snapshots fill a disk while their alarm stops retention, and then have to make
+      // room.
+      const bool serves = !suspects_.MayBeWrong(one) || suspects_.Has(object);
+      if (serves && order(*newest) < order(one)) newest = &one;
     }
     return newest == &object && expected ? nullptr : newest;
   }
@@ -355,15 +358,22 @@ class Pruner {
       };
       if (std::all_of(stores.begin(), stores.end(), allowed)) plan.deletions.push_back(deletion);
     }
-    // A snapshot that stays may need one of the bundles, or a marked snapshot to show that it is
+    if (plan.deletions.size() == wanted.deletions.size()) return plan;
+
+    // A snapshot that stays may need one of the bundles, or the snapshot that shows it to be
     // suspect.
-    if (plan.deletions.size() < wanted.deletions.size()) {
-      std::erase_if(plan.deletions, [](const catalog::Deletion& deletion) {
-        const catalog::Object& object = *deletion.objects.front();
-        return object.kind == catalog::Kind::kBundle ||
-               (!object.suspect.empty() && !catalog::IsDistrusted(object));
-      });
+    std::set<const catalog::Object*> going;
+    for (const catalog::Deletion& deletion : plan.deletions)
+      going.insert(deletion.objects.begin(), deletion.objects.end());
+    const auto stays = [&](const catalog::Object& object) { return !going.contains(&object); };
+    for (const catalog::Timeline& timeline : catalog::TimelinesOf(inventory_)) {
+      for (const auto* evidence : catalog::EvidenceAgainst(inventory_, timeline, stays))
+        going.erase(evidence);
     }
+    std::erase_if(plan.deletions, [&](const catalog::Deletion& deletion) {
+      const catalog::Object& object = *deletion.objects.front();
+      return object.kind == catalog::Kind::kBundle || stays(object);
+    });
     return plan;
   }
 

@@ -7,7 +7,6 @@
 #include <variant>
 #include <vector>
 
-#include "catalog/suspicion_cause.h"
 #include "ledger/names.h"
 #include "maintenance/prune.h"
 #include "maintenance/prune_for_test.h"
@@ -311,13 +310,14 @@ TEST_F(PruningRunTest, OnlyANewerTrustedSnapshotStandsIn) {
   EXPECT_EQ(Pruned({&old, &twin}).deleted, std::set{old.name});
 }
 
-TEST_F(PruningRunTest, AMarkedSnapshotStaysWhileAnythingIsWithheld) {
-  auto &distrusted = Add(Kind::kFull, 1, {"a"}), &marked = Add(Kind::kFull, 2, {"a"});
-  distrusted.suspect = catalog::kDistrusted;
-  marked.suspect = "most keys are gone";
-  const auto& follower = Add(Kind::kFull, 3);
-  Add(Kind::kFull, 4, {"a"});
-  EXPECT_EQ(Pruned({&distrusted, &marked, &follower}).deleted, std::set{distrusted.name});
+TEST_F(PruningRunTest, AFullStoreKeepsItsLastSoundSnapshotAndItsFirstAndLastSuspectOnes) {
+  b_->description.free_bytes = 0;
+  auto &sound = Add(Kind::kFull, 1), &first = Add(Kind::kFull, 2), &second = Add(Kind::kFull, 3);
+  first.suspect = second.suspect = "most keys are gone";
+  const auto &third = Add(Kind::kFull, 4), &last = Add(Kind::kFull, 5);
+  Add(Kind::kFull, 6, {"a"});
+  EXPECT_EQ(Pruned({&sound, &first, &second, &third, &last}).deleted,
+            (std::set{second.name, third.name}));
 }
 
 TEST_F(PruningRunTest, ASnapshotOfALaterTimelineIsNewerAtAnyRevision) {
