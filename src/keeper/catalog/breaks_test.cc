@@ -91,7 +91,7 @@ TEST(FindAlarm, FollowsTheArchiveWhereOnlyOneMembersSnapshotIsInDoubt) {
   EXPECT_EQ(FindAlarm(inventory)->last_good->revision, 10);
 }
 
-TEST(FindAlarm, TheLastGoodPointIsRestoredFromASoundSnapshot) {
+TEST(Suspects, AfterADisputeOnlyAProvenOneIsPreferredForARestore) {
   Inventory inventory = Of({Named(Full(5, 10, 100), "sound"), Segment(11, 25, 101, 250),
                             Named(Full(1, 22, 220), "follower"), Full(1, 20, 200)});
   const auto base_of = [&](int64_t revision) {
@@ -101,7 +101,10 @@ TEST(FindAlarm, TheLastGoodPointIsRestoredFromASoundSnapshot) {
   EXPECT_EQ(base_of(25), "sound");
   EXPECT_EQ(base_of(3), "follower") << "no sound one has it";
   inventory.objects.back().suspect = "keys are gone";
-  EXPECT_EQ(base_of(25), "follower") << "it is after the last good point";
+  EXPECT_EQ(base_of(25), "follower") << "no value is in doubt";
+  inventory.objects.back().suspect = "revision 2 is not what sound has";
+  inventory.objects[2] = Proven(inventory.objects[2]);
+  EXPECT_EQ(base_of(25), "follower");
 }
 
 TEST(FindAlarm, NeverNamesAnEmptyDatabaseAsTheLastGoodPoint) {

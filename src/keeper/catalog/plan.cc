@@ -92,20 +92,24 @@ void CountBytes(RestorePoint* point) {
   if (point->refine && !fetched) point->bytes_to_fetch += point->refine->segment->stored_bytes;
 }
 
-// The last good point may lie after suspect snapshots: the archive leads to it from a sound one.
-bool IsAtOrBeforeLastGood(const View& view, int64_t revision) {
-  const std::optional<GoodPoint> good = FindAlarm(view.inventory).value_or(Alarm()).last_good;
-  return good.has_value() && good->timeline == view.timeline && revision <= good->revision;
+// After a dispute, a snapshot that nothing proves may have the wrong value too, without a mark.
+Parts PreferredSnapshots(const View& view) {
+  Parts preferred{.fulls = view.parts.fulls};
+  const auto disputed = [&](const Object& o) {
+    return o.timeline == view.timeline && !o.suspect.empty() && IsDisputed(o);
+  };
+  if (std::ranges::none_of(view.inventory.objects, disputed)) return preferred;
+  const Suspects suspects(view.inventory);
+  std::erase_if(preferred.fulls,
+                [&](const Object* full) { return suspects.Has(*full) && !full->Proven(); });
+  return preferred;
 }
 
 const Object* BaseOf(const View& view, int64_t revision) {
-  Parts candidates{.fulls = view.parts.fulls};
-  if (IsAtOrBeforeLastGood(view, revision)) {
-    const Suspects suspects(view.inventory);
-    std::erase_if(candidates.fulls, [&](const Object* full) { return suspects.Has(*full); });
-  }
+  Parts candidates = PreferredSnapshots(view);
   const Object* any = ChooseBase(candidates, view.archived, revision);
-  if (any == nullptr) return ChooseBase(view.parts, view.archived, revision);
+  if (any == nullptr || !any->suspect.empty())
+    return ChooseBase(view.parts, view.archived, revision);
   if (!view.as_of.has_value()) return any;
   std::erase_if(candidates.fulls, [&](const Object* full) {
     return SeenOf(*full).from > *view.as_of || !full->suspect.empty();
