@@ -212,6 +212,8 @@ def help_of(*command):
 
 def unknown_words(program, words):
     """The subcommands and flags of a documented command line that the program's help does not list."""
+    if words[:1] == ["help"]:
+        return unknown_words(program, words[1:])
     # The server's only subcommand is not in the list of its flags.
     command, unknown = ["gateway"] if (program, words[:1]) == ("engram", ["gateway"]) else [], []
     takes_value = False
