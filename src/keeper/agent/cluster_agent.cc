@@ -137,7 +137,7 @@ class ClusterAgent::Impl {
     scheduler.Add({.step = capture_step, .first_after = kPollEvery, .low_priority = true});
     scheduler.Add({.step = [this] { return heartbeat_.Step(); }, .first_after = kPollEvery});
     scheduler.Add({.step = [this] { return std::max(roll_ups_.Step(), housekeeping_pause_min_); },
-                   .first_after = roll_ups_.every()});
+                   .first_after = roll_ups_.Resume()});
     if (context.cluster.verify.value_or(config::Verify()).every > base::Duration(0)) {
       VerifyJob* const job = &verify_.emplace(context, monitor);
       scheduler.Add({.step = [job] { return job->Step(); },

@@ -15,6 +15,7 @@ constexpr std::string_view kProblemsFile = "problems.json";
 constexpr std::string_view kDrillFile = "drill.json";
 constexpr std::string_view kVerifyFile = "verify.json";
 constexpr std::string_view kVerifiedByHandFile = "verified.json";
+constexpr std::string_view kRollUpsFile = "roll-ups.json";
 
 std::string BesideState(const std::string& state_dir, const std::string& cluster,
                         std::string_view name) {
@@ -148,6 +149,17 @@ Schedules LoadSchedules(repository::Environment env, const std::string& state_di
     schedules.verify[item.key()] = std::max(schedules.verify[item.key()], *at);
   }
   return schedules;
+}
+
+absl::Status SaveRollUpsDue(repository::Environment env, const std::string& state_dir,
+                            const std::string& cluster, catalog::Time due) {
+  return SaveJsonFile(env, BesideState(state_dir, cluster, kRollUpsFile), {{"due", due.count()}});
+}
+
+std::optional<catalog::Time> LoadRollUpsDue(repository::Environment env,
+                                            const std::string& state_dir,
+                                            const std::string& cluster) {
+  return NanosecondsIn(LoadJsonFile(env, BesideState(state_dir, cluster, kRollUpsFile)), "due");
 }
 
 }  // namespace agent

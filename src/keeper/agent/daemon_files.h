@@ -55,4 +55,11 @@ absl::Status SaveVerifiedByHand(repository::Environment env, const std::string& 
 Schedules LoadSchedules(repository::Environment env, const std::string& state_dir,
                         const std::string& cluster);
 
+// When the next pass of roll-ups is due.
+absl::Status SaveRollUpsDue(repository::Environment env, const std::string& state_dir,
+                            const std::string& cluster, catalog::Time due);
+std::optional<catalog::Time> LoadRollUpsDue(repository::Environment env,
+                                            const std::string& state_dir,
+                                            const std::string& cluster);
+
 }  // namespace agent

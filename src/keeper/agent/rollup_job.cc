@@ -1,13 +1,19 @@
 #include "agent/rollup_job.h"
 
+#include <algorithm>
 #include <memory>
+#include <optional>
 
+#include "agent/daemon_files.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "repository/guard_names.h"
 
 namespace agent {
 namespace {
+
+// After a start or an outage of a store, the spool is uploaded first.
+constexpr base::Duration kPauseMin = std::chrono::seconds(10);
 
 // Keeps the whole writer open.
 std::shared_ptr<ledger::LogWriter> LogOfWriter(const std::shared_ptr<TimelineWriter>& writer) {
@@ -30,6 +36,14 @@ RollUpJob::RollUpJob(const Context& context, TimelineTracker& tracker, TimelineW
           &context.scheduler.stopping(),
           [&context](base::Duration time) { return context.scheduler.Sleep(time); }) {}
 
+base::Duration RollUpJob::Resume() {
+  const base::Duration every = housekeeper_.every();
+  const std::optional<catalog::Time> due =
+      LoadRollUpsDue(context_.env, context_.config.state_dir, context_.cluster.name);
+  const base::Duration left = due.has_value() ? *due - context_.env.clock.Wall() : every;
+  return Schedule(std::min(every, std::max(left, kPauseMin)));
+}
+
 base::Duration RollUpJob::Step() {
   const absl::Status status = housekeeper_.Pass();
   // Logged once: a store without the right to delete stays so.
@@ -37,7 +51,26 @@ base::Duration RollUpJob::Step() {
     LOG_WARN("cannot roll up segments or shorten the log", {"cluster", context_.cluster.name},
              {"why", base::Message(status)});
   }
-  return every();
+  const base::Duration every = housekeeper_.every();
+  if (context_.scheduler.stopping()) return every;  // the pass stays due
+
+  // What waits to be rolled up makes each pass longer, and so more likely to meet the next outage.
+  const bool outage =
+      absl::IsUnavailable(status) || absl::IsAborted(status) || absl::IsDeadlineExceeded(status);
+  retry_after_ =
+      outage ? std::min(every, std::max(2 * retry_after_, kPauseMin)) : base::Duration(0);
+  return Schedule(outage ? retry_after_ : every);
+}
+
+base::Duration RollUpJob::Schedule(base::Duration pause) const {
+  const absl::Status saved =
+      SaveRollUpsDue(context_.env, context_.config.state_dir, context_.cluster.name,
+                     context_.env.clock.Wall() + pause);
+  if (!saved.ok()) {
+    LOG_WARN("cannot save the schedule of roll-ups", {"cluster", context_.cluster.name},
+             {"error", saved});
+  }
+  return pause;
 }
 
 }  // namespace agent

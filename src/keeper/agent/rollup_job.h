@@ -13,13 +13,19 @@ class RollUpJob {
  public:
   RollUpJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers);
 
-  base::Duration every() const { return housekeeper_.every(); }
+  // The pause before the first step. The schedule outlasts the process, or a keeper that restarts
+  // often would never roll up.
+  base::Duration Resume();
   base::Duration Step();
 
  private:
+  // Saves when the next pass is due, and returns `pause`.
+  base::Duration Schedule(base::Duration pause) const;
+
   const Context& context_;
   maintenance::Housekeeper housekeeper_;
   maintenance::News news_;
+  base::Duration retry_after_{0};  // 0: the last pass reached the stores
 };
 
 }  // namespace agent
