@@ -7,11 +7,11 @@
 #include <atomic>
 #include <condition_variable>
 #include <deque>
+#include <future>
 #include <map>
 #include <mutex>
 #include <optional>
 #include <set>
-#include <thread>
 #include <utility>
 
 #include "absl/functional/function_ref.h"
@@ -36,6 +36,7 @@ constexpr base::Duration kShipSegmentsEvery = std::chrono::seconds(10);
 constexpr uint64_t kRemoteChunkRecordsMin = 32;
 // A folder may be a share, whose syncs are round trips too.
 constexpr size_t kSegmentUploadsMin = 4;
+constexpr size_t kIdleThreadsMax = 2;  // of one queue
 constexpr uint64_t kSpoolBytesMin = uint64_t{64} << 20;
 constexpr base::Duration kRoomTimeout = std::chrono::seconds(20);
 
@@ -71,7 +72,7 @@ class Depot::Impl {
       cancelled_ = true;
       changed_.notify_all();
     }
-    for (std::thread& thread : threads_) thread.join();
+    for (const std::future<void>& thread : threads_) thread.wait();
   }
 
   absl::Status Start(std::vector<NamedStore> stores) {
@@ -524,9 +525,21 @@ class Depot::Impl {
   // With mutex_ held.
   void AddThread(Worker& worker, Queue& queue) {
     ++queue.threads;
-    threads_.emplace_back([this, &worker, &queue] {
-      while (!cancelled_) UploadNext(worker, queue);
+    std::erase_if(threads_, [](const std::future<void>& thread) {
+      return thread.wait_for(base::Duration(0)) == std::future_status::ready;
     });
+    // `noexcept`: a future would hide the exception, and the uploads would stop in silence.
+    threads_.push_back(std::async(std::launch::async, [this, &worker, &queue]() noexcept {
+      while (!cancelled_ && !RetireIfSpare(queue)) UploadNext(worker, queue);
+    }));
+  }
+
+  // Whether the calling thread is to end. Those that a backlog needed do not outlast it.
+  bool RetireIfSpare(Queue& queue) {
+    const std::lock_guard lock(mutex_);
+    if (queue.threads <= queue.started() + kIdleThreadsMax) return false;
+    --queue.threads;
+    return true;
   }
 
   // Whether an item left the queue. With threads it waits for one, and pauses after a failure.
@@ -732,7 +745,7 @@ class Depot::Impl {
   uint64_t spool_bytes_ = 0;
   ledger::Watched watched_;
   bool stopping_ = false;
-  std::vector<std::thread> threads_;  // none is added once it is stopping
+  std::vector<std::future<void>> threads_;  // none is added once it is stopping
   std::atomic<bool> cancelled_ = false;
 };
 

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "agent/cluster_agent.h"
+#include "base/free_memory.h"
 #include "base/log.h"
 #include "base/metrics.h"
 #include "base/status.h"
@@ -63,7 +64,8 @@ absl::StatusOr<net::ListenAddress> ParseListen(const std::string& listen) {
 absl::Status AwaitEnd(const sigset_t& signals,
                       const std::vector<std::unique_ptr<agent::ClusterAgent>>& agents) {
   constexpr timespec kLookEverySecond = {.tv_sec = 1, .tv_nsec = 0};
-  while (true) {
+  constexpr uint64_t kLooksBetweenTrims = 10;
+  for (uint64_t looks = 1;; ++looks) {
     if (const int taken = sigtimedwait(&signals, nullptr, &kLookEverySecond); taken > 0) {
       LOG_INFO("stopping", {"signal", taken});
       return absl::OkStatus();
@@ -72,6 +74,7 @@ absl::Status AwaitEnd(const sigset_t& signals,
       const agent::AgentState state = one->report().state;
       RETURN_IF_ERROR(base::Annotate(state.fatal, state.cluster));
     }
+    if (looks % kLooksBetweenTrims == 0) base::GiveBackFreeMemory();
   }
 }
 

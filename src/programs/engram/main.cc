@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "base/files.h"
+#include "base/free_memory.h"
 #include "base/input_file.h"
 #include "base/log.h"
 #include "base/log_queue.h"
@@ -66,13 +67,6 @@ void Die(const absl::Status& status) {
   base::Log(base::LogLevel::kFatal, "", "engram/main.cc:1", ReasonToExit(status),
             {{"error", status}});
   ::_exit(kExitFailure);
-}
-
-// Each arena keeps what it needed at its busiest, so without this the process grows for hours.
-// An arena is locked while it is trimmed, which is not worth it for a few MiB.
-void GiveBackFreeMemory() {
-  constexpr size_t kFreeBytesMax = 16u << 20;
-  if (mallinfo2().fordblks > kFreeBytesMax) malloc_trim(0);
 }
 
 int Fail(const absl::Status& status) {
@@ -212,7 +206,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
     int signal = -1;
     while (signal < 0) {
       signal = ::sigtimedwait(&signals, nullptr, &kBetweenLooks);
-      if (signal < 0) GiveBackFreeMemory();
+      if (signal < 0) base::GiveBackFreeMemory();
     }
     if (taken.exchange(signal) != 0) return;
     if (!server.Interrupt() && !removed.load()) ::_exit(end_by(signal));

@@ -86,6 +86,10 @@ def assert_nothing_is_lost(site, traffic):
     site.on_new_machine("verify", "--all", "--deep")
 
 
+def threads_of(keeper):
+    return len(os.listdir(f"/proc/{keeper.daemon.pid}/task"))
+
+
 def risks_of(keeper):
     return "; ".join(keeper.json("status")[0]["risks"])
 
@@ -116,6 +120,8 @@ def test_uploads_overlap_and_a_store_that_lags_is_named(new_site, traffic):
         wait_for("uploads side by side", lambda: len(held) >= 8)
         wait_for("the verdict", lambda: keeper.metric("protected") == 0)
         wait_for("`status` to name the store", lambda: "store bucket is too slow" in risks_of(keeper))
+        threads = threads_of(keeper)
+    wait_for("the threads of the backlog to end", lambda: threads_of(keeper) <= threads - 6)
     wait_for("the verdict to recover", lambda: keeper.metric("protected") == 1)
     assert_nothing_is_lost(site, traffic)
 
@@ -253,6 +259,37 @@ def test_roll_ups_do_not_hide_that_a_clock_was_behind(new_site, traffic):
         _, restored = right.restore(f"@{moment}", f"at{moment}", "--no-bump")
         at, = (write.at + offset for write in traffic.acknowledged if write.revision == restored["revision"])
         assert abs(at - moment) < 3, restored
+
+
+@pytest.mark.slow
+def test_a_keeper_that_restarts_more_often_than_it_rolls_up_still_does(new_site, s3, traffic):
+    site = new_site(policy_more=", roll_ups: [20s]").start()
+    keeper, = site.keepers
+
+    def has_rolled_up():
+        keeper.kill()
+        keeper.start(wait=False)
+        time.sleep(15)
+        return any("/archive/1/" in one.target for one in keeper.relay.exchanges)
+    wait_for("a roll-up", has_rolled_up, seconds=150)
+    assert_nothing_is_lost(site, traffic)
+
+
+@pytest.mark.slow
+def test_roll_ups_that_meet_an_outage_do_not_wait_for_the_next_period(new_site, traffic):
+    site = new_site().start()
+    keeper, = site.keepers
+    await_segments(site, 5)
+    keeper.stop()
+    clock = site.folder / "clock"
+    clock.write_bytes(struct.pack("q", 12 * 60 * 10**9))
+    keeper.env.update(LD_PRELOAD=rig.SHIFTED_CLOCK, ENGRAM_CLOCK_FILE=str(clock))
+    keeper.start()
+    keeper.relay.cut()
+    wait_for("a failed pass", lambda: "cannot roll up" in keeper.log(), seconds=120)
+    keeper.relay.heal()
+    wait_for("a roll-up", lambda: "segments were rolled up" in keeper.log(), seconds=120)
+    assert_nothing_is_lost(site, traffic)
 
 
 def test_readers_fetch_ahead(new_site, traffic):
