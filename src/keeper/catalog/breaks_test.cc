@@ -99,6 +99,9 @@ TEST(Suspects, AfterADisputeOnlyAProvenOneIsPreferredForARestore) {
   };
   inventory.objects.back().suspect = "revision 2 is not what sound has";
   EXPECT_EQ(base_of(25), "sound");
+  const Parts parts = PartsOf(inventory, inventory.objects[0].timeline);
+  EXPECT_EQ(ChooseBase(parts, Archived(parts.segments), 25)->name, "sound") << "as retention asks";
+  EXPECT_EQ(FindWindows(inventory).back().windows.back().suspect_fulls, 2u);
   EXPECT_EQ(base_of(3), "follower") << "no sound one has it";
   inventory.objects.back().suspect = "keys are gone";
   EXPECT_EQ(base_of(25), "follower") << "no value is in doubt";

@@ -4,7 +4,6 @@
 
 #include "base/check.h"
 #include "base/status.h"
-#include "catalog/breaks.h"
 #include "catalog/timetable.h"
 
 namespace catalog {
@@ -92,27 +91,19 @@ void CountBytes(RestorePoint* point) {
   if (point->refine && !fetched) point->bytes_to_fetch += point->refine->segment->stored_bytes;
 }
 
-// After a dispute, a snapshot that nothing proves may have the wrong value too, without a mark.
-Parts PreferredSnapshots(const View& view) {
-  Parts preferred{.fulls = view.parts.fulls};
-  const auto disputed = [&](const Object& o) {
-    return o.timeline == view.timeline && !o.suspect.empty() && IsDisputed(o);
-  };
-  if (std::ranges::none_of(view.inventory.objects, disputed)) return preferred;
-  const Suspects suspects(view.inventory);
-  std::erase_if(preferred.fulls,
-                [&](const Object* full) { return suspects.Has(*full) && !full->Proven(); });
-  return preferred;
+enum class Standing { kSound, kDoubtful, kMarked };  // best first
+
+Standing StandingOf(const Parts& parts, const Object* full) {
+  if (!full->suspect.empty()) return Standing::kMarked;
+  return std::ranges::count(parts.doubtful, full) > 0 ? Standing::kDoubtful : Standing::kSound;
 }
 
 const Object* BaseOf(const View& view, int64_t revision) {
-  Parts candidates = PreferredSnapshots(view);
-  const Object* any = ChooseBase(candidates, view.archived, revision);
-  if (any == nullptr || !any->suspect.empty())
-    return ChooseBase(view.parts, view.archived, revision);
+  const Object* any = ChooseBase(view.parts, view.archived, revision);
   if (!view.as_of.has_value()) return any;
+  Parts candidates{.fulls = view.parts.fulls};
   std::erase_if(candidates.fulls, [&](const Object* full) {
-    return SeenOf(*full).from > *view.as_of || !full->suspect.empty();
+    return SeenOf(*full).from > *view.as_of || StandingOf(view.parts, full) != Standing::kSound;
   });
   const Object* earlier = ChooseBase(candidates, view.archived, revision);
   return earlier != nullptr ? earlier : any;
@@ -231,14 +222,14 @@ bool Better(const Object& a, const Object& b) {
   return a.stored_bytes < b.stored_bytes;
 }
 
-// Among the fulls that are suspect or not, as asked: the nearest below that connects, else the
-// nearest above that holds the target.
+// Among the fulls of one standing: the nearest below that connects, else the nearest above that
+// holds the target.
 const Object* Nearest(const Parts& parts, const std::vector<Range>& archived, int64_t target,
-                      bool suspect) {
+                      Standing standing) {
   const Object* below = nullptr;
   const Object* above = nullptr;
   for (const Object* full : parts.fulls) {
-    if (full->suspect.empty() == suspect) continue;
+    if (StandingOf(parts, full) != standing) continue;
     const int64_t own = full->last_revision;
     if (own <= target) {
       const bool nearer = below == nullptr || own > below->last_revision || Better(*full, *below);
@@ -256,8 +247,10 @@ const Object* Nearest(const Parts& parts, const std::vector<Range>& archived, in
 
 const Object* ChooseBase(const Parts& parts, const std::vector<Range>& archived, int64_t target) {
   if (target < 1) return nullptr;
-  const Object* trusted = Nearest(parts, archived, target, false);
-  return trusted != nullptr ? trusted : Nearest(parts, archived, target, true);
+  for (const Standing standing : {Standing::kSound, Standing::kDoubtful, Standing::kMarked}) {
+    if (const Object* base = Nearest(parts, archived, target, standing)) return base;
+  }
+  return nullptr;
 }
 
 absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,

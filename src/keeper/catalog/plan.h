@@ -77,8 +77,9 @@ absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
                            std::optional<Time> as_of = std::nullopt);
 
 // The full from which `target` is restored with the least: the nearest below from which segments
-// lead to it; else the nearest above that holds it. A suspect full serves only where no other
-// does; of fulls at the same revision the later one is taken. nullptr: it cannot be restored.
+// lead to it; else the nearest above that holds it. A doubtful full, and then a suspect one, serves
+// only where no other does; of fulls at the same revision the later one is taken. nullptr: it
+// cannot be restored.
 const Object* ChooseBase(const Parts& parts, const std::vector<Range>& archived, int64_t target);
 
 // "--timeline T --to N" for the newest point of the last timeline that has one; empty: none has.

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "catalog/breaks.h"
 #include "catalog/coverage.h"
 #include "catalog/timetable.h"
 
@@ -58,7 +59,7 @@ uint64_t CountEvents(const std::vector<Piece>& pieces) {
 }
 
 Window MakeWindow(const Range& range, const Parts& parts, const Reach& reach,
-                  const Timetable& times) {
+                  const Timetable& times, const Suspects& suspects) {
   Window window{.first_revision = range.first, .last_revision = range.last};
   window.from = times.Of(range.first).to;
   const Seen last = times.Of(range.last);
@@ -72,7 +73,7 @@ Window MakeWindow(const Range& range, const Parts& parts, const Reach& reach,
   for (const Object* full : parts.fulls) {
     if (!Overlaps(range, full->last_revision, full->last_revision)) continue;
     ++window.fulls;
-    if (!full->suspect.empty()) ++window.suspect_fulls;
+    if (suspects.Has(*full)) ++window.suspect_fulls;
   }
   return window;
 }
@@ -208,8 +209,11 @@ std::vector<Timeline> TimelinesOf(const Inventory& inventory) {
 
 Parts PartsOf(const Inventory& inventory, const Timeline& timeline) {
   Parts parts;
+  bool disputed = false;
   for (const Object& object : inventory.objects) {
-    if (object.timeline != timeline || !Usable(object)) continue;
+    if (object.timeline != timeline) continue;
+    if (!object.suspect.empty() && IsDisputed(object)) disputed = true;
+    if (!Usable(object)) continue;
     if (object.kind == Kind::kFull) parts.fulls.push_back(&object);
     if (object.kind == Kind::kSegment) parts.segments.push_back(&object);
   }
@@ -217,6 +221,12 @@ Parts PartsOf(const Inventory& inventory, const Timeline& timeline) {
     return a->last_revision < b->last_revision;
   });
   std::stable_sort(parts.segments.begin(), parts.segments.end(), BeginsBefore);
+  if (!disputed) return parts;
+
+  const Suspects suspects(inventory);
+  for (const Object* full : parts.fulls) {
+    if (suspects.Has(*full) && !full->Proven()) parts.doubtful.push_back(full);
+  }
   return parts;
 }
 
@@ -226,8 +236,9 @@ TimelineWindows FindWindows(const Inventory& inventory, const Timeline& timeline
   const Timetable times(inventory, timeline);
   const std::vector<Range> ranges = Restorable(parts.fulls, Archived(parts.segments));
   const Reach reach(parts.segments);
+  const Suspects suspects(inventory);
   for (const Range& range : ranges) {
-    found.windows.push_back(MakeWindow(range, parts, reach, times));
+    found.windows.push_back(MakeWindow(range, parts, reach, times, suspects));
   }
 
   std::vector<Range> lost = Stated(inventory, timeline);

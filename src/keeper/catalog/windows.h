@@ -59,6 +59,9 @@ std::vector<Timeline> TimelinesOf(const Inventory& inventory);
 struct Parts {
   std::vector<const Object*> fulls;     // by last_revision
   std::vector<const Object*> segments;  // by first_revision
+  // The fulls that follow a dispute and that nothing proves. They may have the wrong value too,
+  // without a mark.
+  std::vector<const Object*> doubtful;
 };
 Parts PartsOf(const Inventory& inventory, const Timeline& timeline);
 

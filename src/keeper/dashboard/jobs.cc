@@ -56,6 +56,7 @@ JobState SnapshotState(const config::Cluster& cluster, const ops::StatusResult& 
   job.note = fmt::format("{} at revision {}, {}", text::SizeText(newest.plain_bytes),
                          newest.last_revision, newest.Proven() ? "proven" : "not proven yet");
   if (catalog::TakenWithoutQuorum(newest)) job.failure = "it was taken without a quorum";
+  if (!stores.alarm.empty()) job.failure = stores.alarm;
   if (!newest.suspect.empty()) job.failure = "it is suspect: " + newest.suspect;
   if (!catalog::Usable(newest)) job.failure = "no store has it intact";
   return job;
