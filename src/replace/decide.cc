@@ -194,9 +194,11 @@ std::optional<Decision> CheckSoleClaim(const Observation& seen, const cluster::M
 
 // A --wal-dir may share the disk of the data directory, so the WAL counts on both.
 std::optional<Decision> CheckDiskRoom(const Self& self, uint64_t db_bytes) {
-  // Old files stay, and must not take the reserve. An empty member has the room that it had before.
+  // Old files stay, and must take neither the reserve nor the room that the WAL grows into. An
+  // empty member has the room that it had before, so it only needs enough to start.
+  const uint64_t wal_bytes = self.data.has_files ? self.wal_bytes : self.new_wal_bytes;
   const uint64_t needed =
-      db_bytes + self.wal_bytes + (self.data.has_files ? mvcc::kDiskReserveBytes : 0);
+      db_bytes + wal_bytes + (self.data.has_files ? mvcc::kDiskReserveBytes : 0);
   if (self.free_bytes < needed) {
     return Because(
         Step::kWait,
@@ -204,11 +206,11 @@ std::optional<Decision> CheckDiskRoom(const Self& self, uint64_t db_bytes) {
         "Free some space, such as old member files under replaced/ in the data directory",
         needed >> 20);
   }
-  if (self.wal_free_bytes >= self.wal_bytes) return std::nullopt;
+  if (self.wal_free_bytes >= wal_bytes) return std::nullopt;
   return Because(Step::kWait,
                  "the disk of --wal-dir lacks the {} MiB for a new WAL, and autopilot deletes "
                  "nothing. Free some space, such as its replaced-* directories",
-                 self.wal_bytes >> 20);
+                 wal_bytes >> 20);
 }
 
 std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen, uint64_t own_id) {

@@ -42,6 +42,7 @@ struct Self {
   uint64_t free_bytes = 0;               // on the disk of the data directory
   uint64_t wal_free_bytes = UINT64_MAX;  // on that of a --wal-dir
   uint64_t wal_bytes = 0;                // what its WAL grows to
+  uint64_t new_wal_bytes = 0;            // what it begins with
   Journal journal;
 
   // The member with this one's peer URLs, or null.

@@ -298,15 +298,16 @@ TEST_F(DecisionTest, BeginsOnlyIfTheDataOfTheOthersIsTrusted) {
 TEST_F(DecisionTest, ExactlyEnoughRoomSuffices) {
   seen_.quorum->db_bytes = 3 << 20;
   self_.wal_bytes = 4 << 20;
+  self_.new_wal_bytes = 2 << 20;
   for (const bool has_files : {false, true}) {
     self_.data.has_files = has_files;
-    self_.free_bytes = (7 << 20) + (has_files ? uint64_t{mvcc::kDiskReserveBytes} : 0);
-    self_.wal_free_bytes = self_.wal_bytes;
+    self_.free_bytes = has_files ? (7 << 20) + uint64_t{mvcc::kDiskReserveBytes} : 5 << 20;
+    self_.wal_free_bytes = has_files ? self_.wal_bytes : self_.new_wal_bytes;
     EXPECT_TRUE(Takes(Step::kRemove));
     --self_.wal_free_bytes;
-    EXPECT_TRUE(Waits("--wal-dir lacks the 4 MiB"));
+    EXPECT_TRUE(Waits(has_files ? "--wal-dir lacks the 4 MiB" : "--wal-dir lacks the 2 MiB"));
     --self_.free_bytes;
-    EXPECT_TRUE(Waits(has_files ? "lacks the 263 MiB" : "lacks the 7 MiB"));
+    EXPECT_TRUE(Waits(has_files ? "lacks the 263 MiB" : "lacks the 5 MiB"));
   }
 }
 

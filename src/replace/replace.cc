@@ -59,14 +59,17 @@ class Waiter {
   base::Duration logged_at_{};
 };
 
+uint64_t SegmentBytes(const member::MemberOptions& options) {
+  return options.wal_segment_bytes == 0 ? wal::kSegmentBytes : options.wal_segment_bytes;
+}
+
 // The segments that are kept, one that is not purged yet, and the next one, which is preallocated.
 uint64_t FullWalBytes(const member::MemberOptions& options) {
   constexpr uint64_t kUsualSegments = 5;  // where all are kept, no room is enough
   constexpr uint64_t kSegmentsMax = 1 << 20;
   const uint64_t kept =
       options.max_wals == 0 ? kUsualSegments : std::min(options.max_wals, kSegmentsMax);
-  return (kept + 2) *
-         (options.wal_segment_bytes == 0 ? wal::kSegmentBytes : options.wal_segment_bytes);
+  return (kept + 2) * SegmentBytes(options);
 }
 
 Self SelfOf(const member::MemberOptions& options) {
@@ -81,7 +84,8 @@ Self SelfOf(const member::MemberOptions& options) {
           .initial_members = options.initial_cluster.size(),
           .max_learners = options.max_learners,
           .journal_path = JournalPath(options.data_dir),
-          .wal_bytes = FullWalBytes(options)};
+          .wal_bytes = FullWalBytes(options),
+          .new_wal_bytes = 2 * SegmentBytes(options)};
 }
 
 // Adds those of `urls` that are not yet in `known` to it and to `added`.

@@ -265,8 +265,6 @@ TEST(Decide, NeedsRoomForAFullWalAndAReserve) {
   EXPECT_THAT(Decide(self, seen).reason, HasSubstr("under replaced/"));
   self.data = {};
   EXPECT_EQ(Decide(self, seen).step, Step::kRemove);
-  self.wal_free_bytes = 400 << 20;
-  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("--wal-dir lacks the 430 MiB"));
 }
 
 TEST(Decide, OneForgottenMemberEndsOnlyANewCluster) {
