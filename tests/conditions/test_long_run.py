@@ -1,10 +1,10 @@
 """Three members and three keepers under a real API server and mixed faults, for ENGRAM_LONG_RUN_MINUTES and at least one of each fault."""
 import itertools
 import json
+import math
 import os
 import statistics
 import time
-from pathlib import Path
 
 import events
 import fake_s3
@@ -20,7 +20,8 @@ pytestmark = pytest.mark.slow
 MINUTES = float(os.environ.get("ENGRAM_LONG_RUN_MINUTES", 0))
 ROUND_SECONDS = 20
 # From the third fifth of the run to the last. Before that, caches and the raft log still fill.
-GROWTH_MAX = {"MiB of memory": 16, "descriptors": 8, "threads": 4, "files": 16}
+GROWTH_MAX = {"MiB of memory": 16, "descriptors": 8, "threads": 4, "files": 16, "segments outside roll-ups": 1500}
+CALM_SECONDS = 45  # a connection is closed when it has been idle for 30
 
 
 def victim(site):
@@ -81,21 +82,52 @@ def change_objects(api, number):
     assert set(api.kubectl("get", "configmaps", "-o", "jsonpath={.items[*].metadata.name}").split()) == set(names)
 
 
-def usage(process, folder):
-    proc = Path(f"/proc/{process.pid}")
-    return {"MiB of memory": anonymous_mib(process), "descriptors": len(os.listdir(proc / "fd")),
-            "threads": len(os.listdir(proc / "task")), "files": sum(len(files) for _, _, files in os.walk(folder))}
+def usage(name, process, folder):
+    return {(name, "MiB of memory"): anonymous_mib(process), (name, "files"): sum(len(files) for _, _, files in os.walk(folder))}
 
 
-def growth_of(name, samples):
+def usage_at_rest(processes, seconds):
+    """The least of each while there is traffic, but no fault. Right after one, they only tell how large its backlog was."""
+    least = {}
+    for _ in range(seconds):
+        time.sleep(1)
+        for (name, process), (measure, folder) in itertools.product(processes.items(), [("descriptors", "fd"), ("threads", "task")]):
+            least[name, measure] = min(least.get((name, measure), math.inf), len(os.listdir(f"/proc/{process.pid}/{folder}")))
+    return least
+
+
+def growth_of(fifths):
     """Yields a line for each measure that is not flat."""
-    fifth = len(samples) // 5
-    for measure, allowed in GROWTH_MAX.items():
-        medians = [statistics.median(sample[measure] for sample in samples[i * fifth:(i + 1) * fifth]) for i in range(5)]
-        line = f"{name}, {measure} in each fifth: {' '.join(f'{median:.0f}' for median in medians)}"
+    for name, measure in sorted(fifths[0]):
+        values = [fifth[name, measure] for fifth in fifths]
+        line = f"{name}, {measure} in each fifth: {' '.join(f'{value:.0f}' for value in values)}"
         print(line)
-        if medians[4] - medians[2] > allowed:
+        if values[4] - values[2] > GROWTH_MAX[measure]:
             yield line
+
+
+def run_fifth(site, api, s3, numbers):
+    """Returns the usage of the member and the keeper that are never restarted."""
+    member, keeper, samples = site.cluster.nodes[-1], site.offsite.keepers[-1], []
+    end = time.monotonic() + 60 * MINUTES / 5
+    while len(samples) < len(FAULTS) / 5 or time.monotonic() < end:
+        number, began = next(numbers), time.monotonic()
+        fault = FAULTS[number] if number < len(FAULTS) else site.draw.choice(FAULTS)
+        print(f"round {number}: {fault.__name__}", flush=True)
+        fault(site)
+        site.check()
+        s3.forget_history()
+        change_objects(api, number)
+        time.sleep(max(0, min(end, began + ROUND_SECONDS) - time.monotonic()))
+        with s3.lock:
+            segments = sum("/archive/live/" in key for key in s3.objects())
+        samples.append({**usage("member", member.process, member.data_dir), **usage("keeper", keeper.daemon, keeper.state_dir),
+                        ("bucket", "segments outside roll-ups"): segments})
+
+    fifth = {key: statistics.median(sample[key] for sample in samples) for key in samples[0]}
+    fifth |= usage_at_rest({"member": member.process, "keeper": keeper.daemon}, CALM_SECONDS if MINUTES else 1)
+    print(fifth, flush=True)
+    return fifth
 
 
 def everything(client, revision=0):
@@ -107,26 +139,15 @@ def test_mixed_faults_end_with_an_exact_restore_and_no_growth(tmp_path, s3, seed
     monkeypatch.setattr(fake_s3, "PAGE", 1000)
     with Site(tmp_path, Conditions(keepers=3, store_latency=0.02), s3.port, rig.rng("long run")) as site:
         site.start().oldest_revision = None
-        member, keeper, of_member, of_keeper = site.cluster.nodes[-1], site.offsite.keepers[-1], [], []
+        numbers = itertools.count()
         with ApiServer(tmp_path / "api", site.urls()) as api:
             api.start()
-            end = time.monotonic() + 60 * MINUTES
-            for number in itertools.takewhile(lambda number: number < len(FAULTS) or time.monotonic() < end, itertools.count()):
-                began = time.monotonic()
-                fault = FAULTS[number] if number < len(FAULTS) else site.draw.choice(FAULTS)
-                print(f"round {number}: {fault.__name__}", flush=True)
-                fault(site)
-                site.check()
-                s3.forget_history()
-                change_objects(api, number)
-                time.sleep(max(0, min(end, began + ROUND_SECONDS) - time.monotonic()))
-                of_member.append(usage(member.process, member.data_dir))
-                of_keeper.append(usage(keeper.daemon, keeper.state_dir))
+            fifths = [run_fifth(site, api, s3, numbers) for _ in range(5)]
 
         newest = events.store_last_write(site)
         wait_for("one window without a gap", lambda: len(site.keeper.living()["windows"]) == 1)
         revision, restored = site.offsite.restored_keys(read=everything)
-        assert revision >= newest and restored == everything(member.client(), revision)[1]
-        print(f"{len(of_member)} faults; {len(restored)} keys are restored at revision {revision}")
-        grown = [*growth_of("member", of_member), *growth_of("keeper", of_keeper)]
-        assert MINUTES < 30 or not grown  # a shorter run ends before the first roll-ups have replaced their parts
+        assert revision >= newest and restored == everything(site.cluster.nodes[-1].client(), revision)[1]
+        print(f"{next(numbers)} faults; {len(restored)} keys are restored at revision {revision}")
+        grown = list(growth_of(fifths))
+        assert MINUTES < 75 or not grown  # the first roll-ups replace their parts after half an hour
