@@ -89,8 +89,15 @@ std::string SuspectSnapshotText(const Object& snapshot) {
 bool Disputes(const Object& disputed, const Object& other) {
   const SuspicionCause parsed = ParseSuspicion(disputed.suspect);
   const auto* dispute = std::get_if<cause::Dispute>(&parsed);
-  return dispute != nullptr && (dispute->with_snapshot == other.name ||
-                                std::ranges::count(other.former_names, dispute->with_snapshot) > 0);
+  if (dispute == nullptr) return false;
+  if (dispute->with_snapshot == other.name ||
+      std::ranges::count(other.former_names, dispute->with_snapshot) > 0) {
+    return true;
+  }
+  // The other snapshots of that member were compared only with each other, so they have its value.
+  return dispute->with_member != 0 && dispute->with_member == other.member_id &&
+         other.timeline == disputed.timeline && other.last_revision >= dispute->revision &&
+         !other.Proven();
 }
 
 // Empty: a restore of the revision begins with a snapshot that no member contradicts, or with none.

@@ -40,6 +40,33 @@ TEST(Accept, EndsTheAlarmOfADisputeButTrustsNeitherSide) {
   EXPECT_EQ(WhySuspect(inventory, kFirst, 30), "");
 }
 
+TEST(Accept, DistrustsWhatOnlyTheDisputedMemberVouchesFor) {
+  const auto from = [](uint64_t member, Object snapshot) {
+    snapshot.member_id = member;
+    return snapshot;
+  };
+  Inventory inventory =
+      Of({from(0xb, Snapshot("before", 9, 10)), from(0xb, Snapshot("alike", 10, 20)),
+          from(0xc, Snapshot("third", 11, 30)), from(0xb, Proven(Snapshot("proven", 12, 40))),
+          Snapshot("unknown", 13, 50), from(0xb, Snapshot("named", 14, 60)),
+          from(0xa, Snapshot("own", 15, 70))});
+  const auto distrusted = [&](const std::string& why) {
+    inventory.objects.back().suspect = why;
+    std::string names;
+    for (const Acceptance& one : Accept(inventory, FindAlarm(inventory).value()))
+      names += one.snapshot->name + " ";
+    return names;
+  };
+  const std::string members = " (members a and b disagree: compare)";
+  EXPECT_EQ(distrusted("revision 10 is not what named has"), "named own ");
+  EXPECT_EQ(distrusted("revision 10 is not what the archive has" + members), "own ");
+  EXPECT_EQ(distrusted("HashKV at revision 14 is 1, and c in named" + members),
+            "before alike named own ");
+  EXPECT_EQ(distrusted("revision 10 is not what named has" + members), "alike named own ");
+  EXPECT_THAT(WhySuspect(inventory, kFirst, 10), HasSubstr("disagree")) << "before it is accepted";
+  EXPECT_FALSE(Suspects(inventory).MayBeWrong(OnTimeline(kSecond, inventory.objects[1])));
+}
+
 TEST(IsUnaccepted, HoldsHoweverManySnapshotsFollowTheBreak) {
   const Inventory broken = Of({Doubted(Full(1, 10, 100)), Full(1, 10, 50), Full(1, 20, 200)});
   EXPECT_TRUE(IsUnaccepted(broken, kFirst));

@@ -258,7 +258,8 @@ void Retainer::KeepPinned() {
   for (const Object& object : inventory_.objects) {
     if (!object.pinned || object.pruned) continue;
     Keep(&object, "pinned");
-    if (object.kind != Kind::kSegment) continue;
+    // The revision of a suspect snapshot is restored from another one, where that is possible.
+    if (object.kind != Kind::kSegment && !suspects_.Has(object)) continue;
     for (const Branch& branch : branches_) {
       if (branch.timeline != object.timeline) continue;
       KeepChain(branch, object.last_revision, fmt::format("needed by pinned `{}`", object.name));

@@ -208,6 +208,16 @@ TEST(RetentionRules, APinKeepsNoMoreThanItNeeds) {
             "at");
 }
 
+TEST(RetentionRules, APinnedSuspectKeepsWhatItsRevisionIsRestoredFrom) {
+  const auto deleted = [](const Object& pin) {
+    return Retained({Snapshot("base", 10, 100), Named(Segment(11, 20, 110, 200), "segment"),
+                     Pinned(pin), LastSnapshot()})
+        .deleted;
+  };
+  EXPECT_EQ(deleted(Snapshot("at", 20, 200)), "base segment");
+  EXPECT_EQ(deleted(Distrusted(Snapshot("at", 20, 200))), "");
+}
+
 TEST(RetentionRules, WhatAClockThatIsStillBehindDatedStays) {
   const auto why = [](const Object& object) {
     return Retained({Full(1, 1, 200), NumberedBundle(1, 300), object}).why.at(object.name);

@@ -1,5 +1,8 @@
 #include "catalog/suspicion_cause.h"
 
+#include <algorithm>
+#include <charconv>
+
 namespace catalog {
 namespace {
 
@@ -9,6 +12,24 @@ std::string_view WordAfter(std::string_view text, std::string_view marker) {
   if (at == std::string_view::npos) return {};
   text.remove_prefix(at + marker.size());
   return text.substr(0, text.find(' '));
+}
+
+// 0 if it is none.
+template <typename Number>
+Number NumberIn(std::string_view word, int radix) {
+  Number number = 0;
+  std::from_chars(word.data(), word.data() + word.size(), number, radix);
+  return number;
+}
+
+// `stored` may end with " (members OWN and OTHER disagree: ...)".
+cause::Dispute DisputeWithSnapshot(std::string_view stored, std::string_view name,
+                                   int64_t revision) {
+  const std::string_view members =
+      stored.substr(std::min(stored.find(" (members "), stored.size()));
+  return {.with_snapshot = name,
+          .with_member = NumberIn<uint64_t>(WordAfter(members, " and "), 16),
+          .revision = revision};
 }
 
 }  // namespace
@@ -25,13 +46,14 @@ SuspicionCause ParseSuspicion(std::string_view stored) {
   if (stored.ends_with(" are gone") || stored.ends_with(" more prefixes")) return cause::KeysLost{};
   if (stored.starts_with("HashKV at revision ")) {
     const std::string_view other = WordAfter(stored, " in ");
-    return cause::Dispute{.with_snapshot = other == "the" ? std::string_view() : other};
+    return other == "the" || other.empty() ? cause::Dispute{}
+                                           : DisputeWithSnapshot(stored, other, 0);
   }
   const std::string_view other =
       stored.starts_with("revision ") ? WordAfter(stored, " is not what ") : std::string_view();
   if (other.empty()) return cause::Unknown{};
-  return other == "the" ? cause::Dispute{.with_archive = true}
-                        : cause::Dispute{.with_snapshot = other};
+  if (other == "the") return cause::Dispute{.with_archive = true};
+  return DisputeWithSnapshot(stored, other, NumberIn<int64_t>(WordAfter(stored, "revision "), 10));
 }
 
 }  // namespace catalog

@@ -2,6 +2,7 @@
 // part of their format; this is the only place that reads it. Pure functions, thread-safe.
 #pragma once
 
+#include <cstdint>
 #include <string_view>
 #include <variant>
 
@@ -25,6 +26,8 @@ struct Salvage {};
 struct Dispute {
   bool with_archive = false;
   std::string_view with_snapshot;  // its name; empty for the archive or a member's HashKV
+  uint64_t with_member = 0;        // who sent that snapshot; 0: the same member, or unknown
+  int64_t revision = 0;            // the first that differs from that snapshot; 0: unknown
 };
 // The cluster itself has found that its source differs.
 struct CorruptSource {};

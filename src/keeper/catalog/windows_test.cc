@@ -131,9 +131,9 @@ TEST(Windows, ObjectsThatCannotServeDoNotCount) {
 TEST(Windows, SuspectFullsCountAndAreMarked) {
   Object suspect = Full(1, 10, 100);
   suspect.suspect = "lost everything";
-  const TimelineWindows found = Only(Of({suspect, Full(5, 20, 200)}));
-  EXPECT_EQ(found.windows[0].fulls, 2u);
-  EXPECT_EQ(found.windows[0].suspect_fulls, 1u);
+  const TimelineWindows found = Only(Of({Full(1, 5, 50), suspect, Full(5, 20, 200)}));
+  EXPECT_EQ(found.windows[0].fulls, 3u);
+  EXPECT_EQ(found.windows[0].suspect_fulls, 2u) << "with the one that follows it";
 }
 
 TEST(Windows, TimelinesNeverMix) {
@@ -301,8 +301,8 @@ TEST(Windows, EachHasItsOwnTimesAndCounts) {
   Object segment = Segment(7, 14, 70, 140);
   segment.events = 30;
   const TimelineWindows found =
-      Only(Of({Full(10, 10, 100), segment, Pruned(Segment(15, 16, 180, 190)),
-               Doubted(Full(20, 20, 200)), Full(20, 25, 250), Full(20, 30, 300)}));
+      Only(Of({Full(10, 10, 100), segment, Pruned(Segment(15, 16, 180, 190)), Full(20, 20, 200),
+               Full(20, 25, 250), Doubted(Full(20, 30, 300))}));
   ASSERT_EQ(found.windows.size(), 2u);
   EXPECT_EQ(found.windows[0].from, At(100));
   EXPECT_EQ(found.windows[0].to, At(179)) << "until revision 15 may have come";
