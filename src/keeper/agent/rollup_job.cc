@@ -55,11 +55,9 @@ base::Duration RollUpJob::Step() {
   if (context_.scheduler.stopping()) return every;  // the pass stays due
 
   // What waits to be rolled up makes each pass longer, and so more likely to meet the next outage.
-  const bool outage =
-      absl::IsUnavailable(status) || absl::IsAborted(status) || absl::IsDeadlineExceeded(status);
   retry_after_ =
-      outage ? std::min(every, std::max(2 * retry_after_, kPauseMin)) : base::Duration(0);
-  return Schedule(outage ? retry_after_ : every);
+      status.ok() ? base::Duration(0) : std::min(every, std::max(2 * retry_after_, kPauseMin));
+  return Schedule(status.ok() ? every : retry_after_);
 }
 
 base::Duration RollUpJob::Schedule(base::Duration pause) const {

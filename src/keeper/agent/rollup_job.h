@@ -25,7 +25,7 @@ class RollUpJob {
   const Context& context_;
   maintenance::Housekeeper housekeeper_;
   maintenance::News news_;
-  base::Duration retry_after_{0};  // 0: the last pass reached the stores
+  base::Duration retry_after_{0};  // 0: the last pass succeeded
 };
 
 }  // namespace agent

@@ -140,11 +140,12 @@ absl::Status Housekeeper::RollUp(ledger::LogWriter& log, ledger::Catalog* known)
   const base::Duration now = env_.clock.Monotonic();
   const base::Duration every = cluster_.policy.adopt_after / kLooksAtOthers;
   if (others_at_.has_value() && now - *others_at_ < every) return absl::OkStatus();
-  others_at_ = now;
   if (noted) {
     ASSIGN_OR_RETURN(*known, LoadAll());
   }
-  return RollUpOthers(log, known);
+  RETURN_IF_ERROR(RollUpOthers(log, known));
+  others_at_ = now;
+  return absl::OkStatus();
 }
 
 absl::Status Housekeeper::WriteMissingManifests(const ledger::LogWriter& log,
