@@ -203,8 +203,10 @@ std::optional<Decision> CheckDiskRoom(const Self& self, uint64_t db_bytes) {
     return Because(
         Step::kWait,
         "its disk lacks the {} MiB for a new db and WAL, and autopilot deletes nothing. "
-        "Free some space, such as old member files under replaced/ in the data directory",
-        needed >> 20);
+        "Free some space, such as any old member files under replaced/ in the data directory{}",
+        needed >> 20,
+        self.data.has_files ? "; or stop it, and move `member` and any --wal-dir to another disk"
+                            : "");
   }
   if (self.wal_free_bytes >= wal_bytes) return std::nullopt;
   return Because(Step::kWait,

@@ -263,6 +263,7 @@ TEST(Decide, NeedsRoomForAFullWalAndAReserve) {
                          .quorum = others.AskQuorum(""),
                          .serving = others.serving};
   EXPECT_THAT(Decide(self, seen).reason, HasSubstr("under replaced/"));
+  EXPECT_THAT(Decide(self, seen).reason, HasSubstr("to another disk"));
   self.data = {};
   EXPECT_EQ(Decide(self, seen).step, Step::kRemove);
 }

@@ -181,7 +181,7 @@ void Pilot::ReportLackOfRoom(const FileFacts& file, base::Duration now) {
   next_room_report_ = now + kReportInterval;
   LOG_WARN(
       "autopilot: cannot defragment, because the disk lacks room for a copy of the db; free some "
-      "of it, such as old member files under replaced/ in the data directory",
+      "of it, such as replaced/ and member/replaced*.db in the data directory",
       {"db-size-bytes", file.file_bytes}, {"disk-free-bytes", file.disk_free_bytes},
       {"needed-bytes", file.used_bytes + mvcc::kDiskReserveBytes});
 }
