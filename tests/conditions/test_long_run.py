@@ -1,7 +1,6 @@
 """Three members and three keepers under a real API server and mixed faults, for ENGRAM_LONG_RUN_MINUTES and at least one of each fault."""
 import itertools
 import json
-import math
 import os
 import statistics
 import time
@@ -21,7 +20,8 @@ MINUTES = float(os.environ.get("ENGRAM_LONG_RUN_MINUTES", 0))
 ROUND_SECONDS = 20
 # From the third fifth of the run to the last. Before that, caches and the raft log still fill.
 GROWTH_MAX = {"MiB of memory": 16, "descriptors": 8, "threads": 4, "files": 16, "segments outside roll-ups": 1500}
-CALM_SECONDS = 45  # a connection is closed when it has been idle for 30
+# Each backlog and each reading of the bucket opens some for half a minute, so only the lowest count shows a leak. The others are medians.
+COME_IN_BURSTS = ("descriptors", "threads")
 
 
 def victim(site):
@@ -83,17 +83,9 @@ def change_objects(api, number):
 
 
 def usage(name, process, folder):
-    return {(name, "MiB of memory"): anonymous_mib(process), (name, "files"): sum(len(files) for _, _, files in os.walk(folder))}
-
-
-def usage_at_rest(processes, seconds):
-    """The least of each while there is traffic, but no fault. Right after one, they only tell how large its backlog was."""
-    least = {}
-    for _ in range(seconds):
-        time.sleep(1)
-        for (name, process), (measure, folder) in itertools.product(processes.items(), [("descriptors", "fd"), ("threads", "task")]):
-            least[name, measure] = min(least.get((name, measure), math.inf), len(os.listdir(f"/proc/{process.pid}/{folder}")))
-    return least
+    proc = f"/proc/{process.pid}"
+    return {(name, "MiB of memory"): anonymous_mib(process), (name, "descriptors"): len(os.listdir(f"{proc}/fd")),
+            (name, "threads"): len(os.listdir(f"{proc}/task")), (name, "files"): sum(len(files) for _, _, files in os.walk(folder))}
 
 
 def growth_of(fifths):
@@ -124,8 +116,8 @@ def run_fifth(site, api, s3, numbers):
         samples.append({**usage("member", member.process, member.data_dir), **usage("keeper", keeper.daemon, keeper.state_dir),
                         ("bucket", "segments outside roll-ups"): segments})
 
-    fifth = {key: statistics.median(sample[key] for sample in samples) for key in samples[0]}
-    fifth |= usage_at_rest({"member": member.process, "keeper": keeper.daemon}, CALM_SECONDS if MINUTES else 1)
+    fifth = {(name, measure): (min if measure in COME_IN_BURSTS else statistics.median)(sample[name, measure] for sample in samples)
+             for name, measure in samples[0]}
     print(fifth, flush=True)
     return fifth
 
