@@ -128,8 +128,11 @@ class Host:
         if "s3://" in command:
             for path in filter(Path.is_file, STORE.rglob("*")):
                 self.s3.versions[f"site/{path.relative_to(STORE)}"] = [Version(path.read_bytes()), Version(None)]
-        if "48211" in command:
-            command = command.replace("48211", str(self.keeper.json("backup")["revision"]))
+        if " KEY " in command:
+            command = command.replace(" KEY ", " /a-key ")
+            self.client.put("/a-key", "a value")
+        if re.search("48211|REVISION", command):
+            command = re.sub("48211|REVISION", str(self.keeper.json("backup")["revision"]), command)
         if "old-snapshot.db" in command:
             shutil.copy(ROOT / "tests/data/bolt/etcd-3.7-snapshot.db", cwd / "old-snapshot.db")
         if " bundle " in command:

@@ -117,7 +117,7 @@ def test_revisions_that_another_keeper_archived_are_no_gap(member, keeper, new_k
 
 @pytest.mark.slow
 def test_a_full_spool_is_not_offered_a_snapshot_again_until_it_has_room(member, new_keeper):
-    keeper = new_keeper([member], segment=0, full="2s", more="spool_max: 256MiB", cluster_more="snapshot_bandwidth: unlimited")
+    keeper = new_keeper([member], segment=0, full="10s", more="spool_max: 256MiB", cluster_more="snapshot_bandwidth: unlimited")
     client = client_of(member)
     for i in range(90):
         client.put(f"/large/{i}", os.urandom(1 << 20))
