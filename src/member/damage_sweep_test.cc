@@ -3,6 +3,7 @@
 #include <cstdlib>
 #include <iostream>
 
+#include "absl/functional/function_ref.h"
 #include "base/files.h"
 #include "member/fixture_for_test.h"
 #include "member/stored_log.h"
@@ -71,32 +72,33 @@ struct Harm {
   bool reaches_the_end = true;
 };
 
-std::vector<Harm> HarmsTo(const std::string& path, const Life& life, uint64_t stride,
-                          base::Random& random) {
+// One at a time: together, the damaged copies of the db take gigabytes.
+void ForEachHarmTo(const std::string& path, const Life& life, uint64_t stride, base::Random& random,
+                   absl::FunctionRef<void(const Harm&)> visit) {
   constexpr uint64_t kLastSaveBytes = 1024;  // with the one before it, which its head vouches for
   const std::string& whole = life.last.at(path);
   const uint64_t used = whole.find_last_not_of('\0') + 1;
-  std::vector<Harm> harms = {
-      {"removed", std::nullopt}, {"emptied", ""}, {"zeroed", std::string(whole.size(), '\0')}};
+  visit({"removed", std::nullopt});
+  visit({"emptied", ""});
+  visit({"zeroed", std::string(whole.size(), '\0')});
   for (const Image& image : life.earlier) {
-    if (image.contains(path)) harms.push_back({"an older copy", image.at(path)});
+    if (image.contains(path)) visit({"an older copy", image.at(path)});
   }
   for (uint64_t step = 0; step < used; step += stride) {
     const uint64_t at = step + random.Below(std::min(stride, used - step));
-    harms.push_back({fmt::format("cut at {}", at), whole.substr(0, at)});
+    visit({fmt::format("cut at {}", at), whole.substr(0, at)});
     std::string bytes = whole;
     bytes[at] = static_cast<char>(bytes[at] ^ 1 << random.Below(8));
-    harms.push_back({fmt::format("flipped at {}", at), bytes, false});
+    visit({fmt::format("flipped at {}", at), bytes, false});
     for (const uint64_t unit : {8U, 512U, 4096U}) {
       const uint64_t from = at / unit * unit;
       const uint64_t count = std::min(std::max<uint64_t>(unit, 512), whole.size() - from);
       bytes = whole;
       bytes.replace(from, count, count, '\0');
-      harms.push_back({fmt::format("{} zeros at {}", count, from), bytes,
-                       from + count + kLastSaveBytes >= used});
+      visit({fmt::format("{} zeros at {}", count, from), bytes,
+             from + count + kLastSaveBytes >= used});
     }
   }
-  return harms;
 }
 
 struct Verdicts {
@@ -118,10 +120,10 @@ class DamageSweep {
     base::SeededRandom random(base::TestSeed());
     for (const auto& [path, contents] : life_.last) {
       const uint64_t apart = IsDb(path) ? 4 * stride : path == last_segment_ ? stride / 4 : stride;
-      for (const Harm& harm : HarmsTo(path, life_, apart, random)) {
+      ForEachHarmTo(path, life_, apart, random, [&](const Harm& harm) {
         SCOPED_TRACE(path + ": " + harm.what);
         Try(path, harm);
-      }
+      });
     }
     std::cout << verdicts_.started << " started, " << verdicts_.refused << " refused, "
               << verdicts_.lost_ends << " lost ends\n";
