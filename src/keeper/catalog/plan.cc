@@ -95,7 +95,12 @@ enum class Standing { kSound, kDoubtful, kMarked };  // best first
 
 Standing StandingOf(const Parts& parts, const Object* full) {
   if (!full->suspect.empty()) return Standing::kMarked;
-  return std::ranges::count(parts.doubtful, full) > 0 ? Standing::kDoubtful : Standing::kSound;
+  // They are in the order of `fulls`.
+  const auto first =
+      std::ranges::lower_bound(parts.doubtful, full->last_revision, {}, &Object::last_revision);
+  const auto end =
+      std::ranges::upper_bound(parts.doubtful, full->last_revision, {}, &Object::last_revision);
+  return std::find(first, end, full) != end ? Standing::kDoubtful : Standing::kSound;
 }
 
 const Object* BaseOf(const View& view, int64_t revision) {

@@ -6,6 +6,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <tuple>
 #include <unordered_map>
 #include <utility>
 
@@ -190,6 +191,15 @@ void Retainer::KeepRungs(Period period, uint32_t count, const Dating& date_of) {
     if (suspects_.MayBeWrong(*full) || !taken_sound.emplace(number, full->timeline).second)
       continue;
     if (!IsKept(full)) Keep(full, "newest sound snapshot of " + PeriodText(period, date_of(*full)));
+  }
+
+  // Where none is sound, any member may be the one that is right.
+  std::set<std::tuple<int64_t, Timeline, uint64_t>> taken_of_member;
+  for (const Object* full : fulls) {
+    const int64_t number = PeriodOf(period, date_of(*full));
+    if (!periods.contains(number) || taken_sound.contains({number, full->timeline})) continue;
+    if (taken_of_member.emplace(number, full->timeline, full->member_id).second && !IsKept(full))
+      Keep(full, "its member's newest of " + PeriodText(period, date_of(*full)));
   }
 }
 

@@ -218,6 +218,19 @@ TEST(RetentionRules, APinnedSuspectKeepsWhatItsRevisionIsRestoredFrom) {
   EXPECT_EQ(deleted(Distrusted(Snapshot("at", 20, 200))), "");
 }
 
+TEST(RetentionRules, APeriodWithoutASoundSnapshotKeepsOneOfEachMember) {
+  std::vector<Object> objects;
+  for (const int i : {2, 3, 4, 5}) {
+    objects.push_back(Distrusted(Snapshot(std::to_string(i), i, 100 * i)));
+    objects.back().member_id = i < 4 ? 1 : 2;
+  }
+  objects.push_back(LastSnapshot());
+  EXPECT_EQ(Retained(objects, {.hourly = 2}).deleted, "2 4");
+  EXPECT_EQ(Retained(objects, {.hourly = 1}).deleted, "2 3 4 5");
+  objects.front().suspect.clear();
+  EXPECT_EQ(Retained(objects, {.hourly = 2}).deleted, "3 4 5");
+}
+
 TEST(RetentionRules, WhatAClockThatIsStillBehindDatedStays) {
   const auto why = [](const Object& object) {
     return Retained({Full(1, 1, 200), NumberedBundle(1, 300), object}).why.at(object.name);
