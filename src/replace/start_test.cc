@@ -340,6 +340,13 @@ TEST_F(StartTest, NeedsRoomForTheKeptSegmentsAndTwoMoreOnTheDiskOfTheWal) {
   options_.wal_dir = "/mnt/not/yet";
   others.refusal = absl::PermissionDeniedError("no");
   limit_ = {};
+  mounted.free_bytes["/mnt"] = 1999;
+  options_.wal_segment_bytes = 1000;
+  EXPECT_TRUE(Waits("--wal-dir lacks"));
+  mounted.free_bytes["/mnt"] = 2000;
+  EXPECT_TRUE(Waits("removing its old id")) << "an empty member needs only the two";
+
+  Damage();
   const std::tuple<uint64_t, uint64_t, uint64_t> cases[] = {
       {3, 1000, 5000}, {0, 0, 448'000'000}, {UINT64_MAX, 1, (1 << 20) + 2}};
   for (const auto& [max_wals, segment_bytes, needed_bytes] : cases) {
