@@ -11,6 +11,7 @@
 #include <limits>
 
 #include "base/status.h"
+#include "client/plaintext_channel.h"
 
 namespace client {
 namespace {
@@ -123,11 +124,12 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(const Options& op
     if (secure) connection.handshakes = std::make_shared<Handshakes>();
     const auto credentials = secure ? TlsCredentials(material, ServerName(tls, connection.endpoint),
                                                      connection.handshakes)
-                                    : grpc::InsecureChannelCredentials();
+                                    : nullptr;
     const grpc::ChannelArguments arguments = Arguments(options, connection.endpoint, secure);
     connection.dialer = std::make_shared<Dialer>(
-        connection.endpoint, [credentials, arguments](const std::string& target) {
-          return grpc::CreateCustomChannel(target, credentials, arguments);
+        connection.endpoint, [secure, credentials, arguments](const std::string& target) {
+          return secure ? grpc::CreateCustomChannel(target, credentials, arguments)
+                        : NewPlaintextChannel(target, arguments);
         });
     connections->connections_.push_back(std::move(connection));
   }

@@ -1,4 +1,10 @@
 """The cluster is its quorum: no single member is trusted, and none can stop the backups."""
+import contextlib
+import os
+import signal
+import time
+from pathlib import Path
+
 import pytest
 from harness.db_file import without_checksums
 from rig import UNPROVEN, revision_of, wait_for
@@ -69,3 +75,26 @@ def test_without_a_quorum_the_survivors_snapshot_is_taken_and_marked(kept_etcd):
     status = keeper.fails(UNPROVEN, "status", "--check", "-o", "json").json[0]
     assert not status["quorum"] and not status["suspect"], status
     assert len(keeper.ok("export").out.splitlines()) == 20
+
+
+def sockets_of(process):
+    count = 0
+    for descriptor in Path(f"/proc/{process.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            count += os.readlink(descriptor).startswith("socket:")
+    return count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tls", [False, True])
+def test_pauses_of_a_member_leave_no_connections_behind(new_rig, tls):
+    r = new_rig("engram", tls=tls)
+    r.keeper.start()
+    wait_for("protection", lambda: r.keeper.metric("protected") == 1)
+    before = sockets_of(r.keeper.daemon)
+    for _ in range(4):
+        r.member.process.send_signal(signal.SIGSTOP)
+        time.sleep(16)  # long enough that the keeper gives up a connection, and then a new one
+        r.member.process.send_signal(signal.SIGCONT)
+        r.keeper.archived(r.member.client().put("/key", "value"))
+    wait_for(f"at most {before} sockets", lambda: sockets_of(r.keeper.daemon) <= before, seconds=20)
