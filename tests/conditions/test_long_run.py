@@ -109,6 +109,9 @@ def run_fifth(site, api, s3, numbers):
         fault(site)
         site.check()
         s3.forget_history()
+        # This process also relays between the members, and a garbage collection of hours of records would hold that up.
+        for relay in (site.offsite.relay, *(one.relay for one in site.offsite.keepers)):
+            relay.exchanges.clear()
         change_objects(api, number)
         time.sleep(max(0, min(end, began + ROUND_SECONDS) - time.monotonic()))
         with s3.lock:
