@@ -158,7 +158,7 @@ def replace_a_node(life):
 
 
 def a_removed_member_starts_empty(life):
-    """The first one then founds a cluster with the old id, which no keeper may take for the real one. A new node takes its place."""
+    """Without autopilot, the first one then founds a cluster with the old id, which no keeper may take for the real one. A new node takes its place."""
     def snapshots():
         return {o["name"]: o["last_revision"] for o in json.loads(others[0].sh("engram-keeper list -o json")) if o["kind"] == "full"}
 
@@ -168,7 +168,10 @@ def a_removed_member_starts_empty(life):
     lab.network.balance(others)
     lab.remove_member(first)
     life.wipe(data_of=[first])
-    disasters.await_empty_cluster(first)
+    if life.autopilot:
+        lab.eventually(first, "grep -qs 'a member that was removed stays out' /var/log/pods/*_etcd-*/*/*.log")
+    else:
+        disasters.await_empty_cluster(first)
     life.traffic.check()
     for node in lab.nodes:
         for _ in lab.nodes:  # a keeper takes its snapshots from the members in turn
