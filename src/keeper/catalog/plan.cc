@@ -227,8 +227,8 @@ bool Better(const Object& a, const Object& b) {
   return a.stored_bytes < b.stored_bytes;
 }
 
-// Among the fulls of one standing: the nearest below that connects, else the nearest above that
-// holds the target.
+// Among the snapshots of one standing: the nearest below that connects, else the nearest above
+// that holds the target.
 const Object* Nearest(const Parts& parts, const std::vector<Range>& archived, int64_t target,
                       Standing standing) {
   const Object* below = nullptr;
