@@ -118,7 +118,8 @@ class DamageSweep {
   // `stride` is the mean distance between two places of damage in a WAL segment.
   Verdicts Run(uint64_t stride) {
     base::SeededRandom random(base::TestSeed());
-    for (const auto& [path, contents] : life_.last) {
+    for (const auto& file : life_.last) {
+      const std::string& path = file.first;
       const uint64_t apart = IsDb(path) ? 4 * stride : path == last_segment_ ? stride / 4 : stride;
       ForEachHarmTo(path, life_, apart, random, [&](const Harm& harm) {
         SCOPED_TRACE(path + ": " + harm.what);
