@@ -105,7 +105,7 @@ Plan MakePlan(const catalog::Inventory& inventory, const catalog::RestorePoint& 
 }
 
 absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random& random,
-                           repository::Fetcher& fetcher, const Plan& plan, Options options,
+                           repository::Fetcher& fetcher, const Plan& plan, const Options& options,
                            const BuildObserver& observer) {
   const base::Duration began = clock.Monotonic();
   Report report{.data_dir = options.data_dir,

@@ -79,7 +79,7 @@ struct Report {
 // that is not in its cluster or a bump below the revision; FailedPrecondition "no proof: ..." when
 // the log states nothing by which the result could be checked.
 absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random& random,
-                           repository::Fetcher& fetcher, const Plan& plan, Options options,
+                           repository::Fetcher& fetcher, const Plan& plan, const Options& options,
                            const BuildObserver& observer);
 
 // All members of a new cluster from one db file, for hosts that cannot read the stores.
