@@ -5,12 +5,17 @@ from pathlib import Path
 from engram_testing import ROOT, wait_for
 
 
-def start(root: Path, steps: str, *flags: str) -> subprocess.Popen[str]:
-    functions, end, _ = (ROOT / "scripts/test").read_text().partition("# Compilers yield")
-    assert end
-    (root / "scripts").mkdir(exist_ok=True)
-    return subprocess.Popen(["bash", "-c", f"{functions}\nlane() {{ {steps}; }}\ntogether lane\nfinish", root / "scripts/test", *flags],
-                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+def in_shell(root: Path, script: str) -> subprocess.Popen[str]:
+    return subprocess.Popen(["bash", "-c", f'set -euo pipefail; source "$0/steps.sh"; source "$0/report.sh"; {script}; finish', ROOT / "tests/runner"],
+                            cwd=root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def start(root: Path, steps: str) -> subprocess.Popen[str]:
+    return in_shell(root, f'lock_logs; : >"$results"; lane() {{ {steps}; }}; together lane')
+
+
+def run_part(root: Path, steps: str, earlier: str = "", part: str = "one", parts: str = "one") -> str:
+    return in_shell(root, f"part_{part}() {{ {steps}; }}; choose_report {earlier}; run_part {part}; join_report {parts}").communicate()[0]
 
 
 def commit(root: Path) -> None:
@@ -43,7 +48,7 @@ def test_a_second_run_is_refused_and_a_terminated_one_leaves_nothing(tmp_path: P
 
 def test_all_continues_on_the_same_commit_only_and_remembers_failures(tmp_path: Path) -> None:
     def runs_of_first_step(second: str) -> tuple[int, str]:
-        output = start(tmp_path, f"check a sh -c 'echo >>build/runs; echo SKIPPED test_x'; check b {second}", "--all").communicate()[0]
+        output = run_part(tmp_path, f"check a sh -c 'echo >>build/runs; echo SKIPPED test_x'; check b {second}")
         return len((tmp_path / "build/runs").read_text()), output
     (tmp_path / ".gitignore").write_text("build\n")
     commit(tmp_path)
@@ -60,8 +65,21 @@ def test_an_earlier_report_is_continued_only_while_the_product_is_the_same(tmp_p
     def after_a_change_of(file: str, steps: str, *earlier: str) -> str:
         (tmp_path / file).write_text("build\n")
         commit(tmp_path)
-        return start(tmp_path, steps, "--all", *earlier).communicate()[0]
+        return run_part(tmp_path, steps, *earlier)
     after_a_change_of(".gitignore", "check a true; check b false")
     output = after_a_change_of("log_test.cc", "check a false; check b true", "HEAD~")
     assert ", with the tests of " in output and output.endswith("2 passed, 0 failed, 0 skipped\n")
     assert after_a_change_of("log.cc", "check a true", "HEAD~2").startswith("cannot continue")
+
+
+def test_the_report_passes_only_when_every_part_has_run_to_its_end(tmp_path: Path) -> None:
+    def run(part: str, steps: str) -> str:
+        return run_part(tmp_path, steps, part=part, parts="one two")
+    (tmp_path / ".gitignore").write_text("build\n")
+    commit(tmp_path)
+    assert "FAILED  part two has not run to its end" in run("one", "step build-a true; check a true")
+    run("two", "check b true; kill -KILL $$")
+    assert run("one", "step build-a false").endswith("3 passed, 1 failed, 0 skipped\n")
+    assert run("two", "step build-c false; check c true").endswith("3 passed, 2 failed, 0 skipped\n")
+    assert run("two", "check b false; check c sh -c 'exit 77'").endswith("3 passed, 0 failed, 1 skipped\n")
+    assert run("two", "check b false; check c true").endswith("4 passed, 0 failed, 0 skipped\n")

@@ -1,0 +1,139 @@
+# shellcheck shell=bash
+# The parts of scripts/test --all, in their order. Each builds what it needs, with the functions and lists of scripts/test.
+# shellcheck disable=SC2034,SC2154
+
+parts=(basic slow conditions long-run lab interop conformance asan tsan simulation analysis fuzz arm64 checkout)
+
+need_programs() {
+  step build-programs build release integration_programs "$@"
+  fetch_tools
+}
+
+need_earlier_releases() {
+  local release
+  for release in e091f35 4f92a9c7; do
+    check fetch-release-$release compiling scripts/build-release $release
+  done
+}
+
+# each_file NAME FOLDER FLAG...: a step for each file of pytest tests, so that an interruption or a failure does not cost hours.
+each_file() {
+  local name=$1 folder=$2 file
+  shift 2
+  step "python-list-$name" run_pytest --collect-only -q "$@" "$folder" || return 0
+  while read -r file; do
+    check "$name-$(basename "$(dirname "$file")")-$(basename "$file" .py)" run_pytest "$@" "$file"
+  done < <(sed -n 's/\.py::.*/.py/p' "$logs/python-list-$name.log" | sort -u)
+}
+
+# What CI runs on the release build, at full length, and the other unit tests.
+part_basic() {
+  need_programs all
+  need_earlier_releases
+  together server_tests unit_tests
+  together keeper_tests_then_outside python_tests
+  simulations
+  check unit-release run_ctest release -L unit -E "$(exactly "${release_tests[@]}")"
+}
+
+# Some of these write gigabytes, for which memory has no room.
+part_slow() {
+  need_programs member_test
+  need_earlier_releases
+  TMPDIR=/var/tmp each_file slow tests --numprocesses 3 -m "slow and not browser" "${ordinary_tests[@]}" --ignore tests/conditions
+}
+
+part_conditions() {
+  local -x TMPDIR=/var/tmp
+  need_programs
+  need_earlier_releases
+  ENGRAM_POWER_CUTS=25 check power-cuts run_pytest --numprocesses 2 tests/conditions/test_power_cuts.py
+  check events run_pytest --numprocesses 2 tests/conditions/test_events.py -k 'not each_pair'
+  check pairs run_pytest --numprocesses 2 tests/conditions/test_events.py -k each_pair
+}
+
+part_long_run() {
+  need_programs
+  TMPDIR=/var/tmp ENGRAM_LONG_RUN_MINUTES=120 check long-run run_pytest -s tests/conditions/test_long_run.py
+}
+
+part_lab() {
+  need_programs
+  need_earlier_releases
+  each_file kubeadm tests/lab -s
+}
+
+part_interop() {
+  local etcd_bin
+  need_programs
+  if ! etcd_bin=$(fetch --path etcd); then
+    echo "skipped the tools, clients and Kubernetes: no etcd to compare with" | record
+    return
+  fi
+  check engramctl-compare tests/interop/ctl_compare --engramctl build/bin/engramctl --etcd-bin "$etcd_bin"
+  check engramutl-compare tests/interop/utl_compare --engramutl build/bin/engramutl --engram build/bin/engram --etcd-bin "$etcd_bin"
+  ENGRAM_ROBUSTNESS_MINUTES=30 ENGRAM_SOAK_MINUTES=30 ENGRAM_KUBE_STORAGE_RUNS=10 each_file interop tests/interop/clusters -s
+  check clients tests/interop/clients/run-on-engram
+  check kube tests/interop/kube/run build/bin/engram
+  check kube-drill tests/interop/kube/drill
+  check kube-recovery tests/interop/kube/recovery "$etcd_bin/etcd"
+  check kube-recovery-engram tests/interop/kube/recovery build/bin/engram
+  check kube-disaster tests/interop/kube/control-plane-disaster build/bin/engram --nodes 20 --deployments 4 --replicas 50
+}
+
+part_conformance() {
+  need_programs
+  check fetch-suites fetch etcd-tests
+  check conformance tests/conformance/run --suite all
+}
+
+part_asan() {
+  need_programs
+  step build-asan build asan
+  check unit-asan run_ctest asan
+  check servers-asan tests/integration/sanitized asan server golden cluster reports keeper/run
+}
+
+part_tsan() {
+  local unit=("${threaded[@]}" mvcc_test lease_test auth_test stores_test depot_test member_test)
+  local scenarios=(journey_plain r59 a_full_pauses a_store_that_is_down a_slow_store rolled_up_segments a_drill)
+  need_programs
+  step build-tsan build tsan "${unit[@]}" engram engram-keeper
+  check unit-tsan run_under_tsan "${unit[@]}"
+  check servers-tsan tests/integration/sanitized tsan server cluster "keeper/run ${scenarios[*]}"
+}
+
+# The next two have no time limits, so they yield to a part that runs beside them.
+part_simulation() {
+  step build-simulators build release engram_sim keeper_sim
+  check simulation nice -n 19 build/release/bin/engram_sim --all --jobs 2
+  check simulation-autopilot nice -n 19 build/release/bin/engram_sim --autopilot --all --jobs 2
+  check keeper-simulation nice -n 19 build/release/bin/keeper_sim --all --jobs 2
+  check keeper-simulation-wide nice -n 19 build/release/bin/keeper_sim --wide --all --jobs 2
+  check keeper-simulation-offsite nice -n 19 build/release/bin/keeper_sim --offsite --seeds 1000 --jobs 2
+}
+
+part_analysis() {
+  need_programs
+  lint
+  check clang-tidy compiling scripts/clang-tidy
+  check build-without-unity build debug
+}
+
+part_fuzz() {
+  step build-fuzz build fuzz fuzz_targets
+  check fuzz scripts/fuzz 300
+}
+
+build_arm64() { scripts/sysroot && build arm64 engram engramctl engramutl engram-keeper {base,wal,bolt,mvcc,snapshot}_test; }
+
+part_arm64() {
+  need_programs
+  step build-arm64 build_arm64
+  check arm64 run_pytest tests/packaging/test_arm64.py
+}
+
+part_checkout() {
+  need_programs
+  check checkout-commands run_pytest -k "$needs_checkout"
+}

@@ -1,0 +1,59 @@
+# shellcheck shell=bash
+# The report of scripts/test --all: one file of results for each part, all for one commit. It sets the variables of steps.sh.
+# shellcheck disable=SC2034
+
+# choose_report [COMMIT]: a report is continued only while the product is that of its commit.
+choose_report() {
+  commit=$(git rev-parse --short=12 HEAD 2>/dev/null) && [ -z "$(git status --porcelain)" ] || commit=uncommitted
+  if [ $# -eq 1 ]; then
+    local tests=$commit
+    if [ "$tests" = uncommitted ] || ! git diff --quiet --end-of-options "$1" HEAD -- ':!docs' ':!tests' ':!*.md' ':!*_test.cc' ':!*_test.h' ':!scripts/test'; then
+      echo "cannot continue the report of $1: more than docs and tests have changed since, or changes are uncommitted" >&2
+      exit 2
+    fi
+    commit=$(git rev-parse --short=12 "$1^{commit}")
+    [ "$tests" = "$commit" ] || later_tests_note=", with the tests of $tests"
+  fi
+  report=build/test-logs/report-$commit
+}
+
+ran_to_its_end() { grep -qsx "end     $1" "$report/$1.txt"; }
+
+# A step that was skipped as a whole is tried again, since what it lacked may be there now.
+has_nothing_left() {
+  ran_to_its_end "$1" && awk '$1 == "ok" { passed[$2 ":"] = 1 } $1 == "FAILED" || ($1 == "skipped" && !($2 in passed)) { exit 1 }' "$report/$1.txt"
+}
+
+# What a part keeps of its earlier runs. Builds and downloads run again, because their files may be gone.
+kept_results() {
+  awk '
+    $1 == "ok" && $2 !~ /^(build|fetch|install|python)-/ { passed[$2 ":"] = 1; print }
+    $1 == "skipped" && $2 in passed
+    $1 == "FAILED" { print "earlier " $0 }
+    $1 == "earlier"' "$1"
+}
+
+# run_part NAME: runs the steps of the function part_NAME that have not passed. It ends at a failed `step`, and goes on after a failed `check`.
+run_part() {
+  logs=$report/$1 results=$report/$1.txt passed_before=
+  lock_logs
+  if [ "$commit" != uncommitted ] && [ -e "$results" ]; then
+    ! has_nothing_left "$1" || { echo "ok      part $1, in an earlier run"; return; }
+    passed_before=$(kept_results "$results")
+  fi
+  printf '%s' "${passed_before:+$passed_before$'\n'}" >"$results.new"
+  mv "$results.new" "$results"
+  together "part_${1//-/_}"
+  echo "end     $1" | record
+}
+
+# join_report PART...: the results of all parts become the run's.
+join_report() {
+  local part
+  results=$report.txt
+  for part in "$@"; do
+    [ ! -e "$report/$part.txt" ] || cat "$report/$part.txt"
+    ran_to_its_end "$part" || echo "FAILED  part $part has not run to its end"
+  done >"$results"
+  echo "the report is in $results"
+}

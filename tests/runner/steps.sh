@@ -1,0 +1,78 @@
+# shellcheck shell=bash
+# Runs the steps of scripts/test, records their results, and gives the verdict.
+
+export PY_COLORS=0 GTEST_COLOR=no  # failures and skips are found by the start of their lines
+logs=build/test-logs
+results=$logs/results.txt
+passed_before=
+later_tests_note=
+
+lock_logs() {
+  mkdir -p "$logs"
+  exec 8<"$logs"
+  flock --nonblock 8 || { echo "another scripts/test is writing to $logs: wait for it, or end it" >&2; exit 2; }
+}
+
+# The verdict is read from this file, so a line that is lost ends the run.
+record() { tee -a "$results" || { echo "FAILED  cannot write $results" >&2; kill -TERM $$; exit 1; }; }
+
+# Parents first, so that none starts its next step.
+end_children() {
+  local child
+  for child in $(pgrep -P "$1"); do
+    kill -STOP "$child" 2>/dev/null || continue
+    end_children "$child"
+    kill -TERM "$child" || continue
+    kill -CONT "$child" || true
+  done 2>/dev/null
+}
+trap 'end_children $$; exit 1' TERM HUP
+
+# The tests that pytest, GoogleTest and our own runners report as skipped, one a line.
+skipped_tests() { LC_ALL=C sed -nE 's/^(SKIPPED|skipped) +//p; s/^\[  SKIPPED \] (.*) \([0-9]+ ms\)$/\1/p'; }
+
+# step NAME COMMAND...: runs it, keeps its output and records the result; exit status 77 means skipped. Fails if the command fails.
+step() {
+  local name=$1 began=$SECONDS rc=0 cpu log=$logs/$1.log
+  shift
+  ! grep -q "^ok      $name (" <<<"$passed_before" || { echo "ok      $name, in an earlier run"; return 0; }
+  cpu=$(TIMEFORMAT='%0U + %0S'; { time "$@" >"$log" 2>&1 </dev/null 8<&-; } 2>&1) || rc=$?
+  case $rc in
+    0) echo "ok      $name ($((SECONDS - began)) s, $((${cpu##*$'\n'})) s of CPU)$later_tests_note" ;;
+    77) echo "skipped $name: $(tail -n 1 "$log")" ;;
+    *) echo "FAILED  $name (exit $rc, $((SECONDS - began)) s); its output is in $log" ;;
+  esac | record
+  [ $rc = 77 ] || skipped_tests <"$log" | sed "s|^|skipped $name: |" | record
+  case $rc in
+    0 | 77) ;;
+    *) { grep -a '^FAILED \|^REGRESSED ' "$log"; tail -n 40 "$log"; } | sed 's/^/  | /'; return 1 ;;
+  esac
+}
+
+# check NAME COMMAND...: a step that no later one depends on.
+check() { step "$@" || true; }
+
+# together FUNCTION...: runs the functions side by side. Most integration tests wait more than they compute, so builds fill the gaps.
+together() {
+  local lane pids=()
+  for lane in "$@"; do
+    "$lane" &
+    pids+=($!)
+  done
+  for lane in "${pids[@]}"; do
+    wait "$lane" || echo "FAILED  a group of steps ended early (exit $?)" | record
+  done
+}
+
+finish() {
+  local failed
+  failed=$(grep -c '^FAILED' "$results" || true)
+  echo "after $SECONDS s:"
+  # Where only the end of the output is kept, it should still say which tests failed.
+  sed -n 's/^FAILED .*its output is in //p' "$results" | while read -r log; do
+    grep -a '^FAILED \|^ERROR \|^REGRESSED \|^\[  FAILED  \] .*ms)\|^[A-Za-z]*Error: ' "$log" | head -n 8 | cut -c 1-400 | sed 's/^/  | /' || true
+  done
+  grep '^FAILED\|^skipped\|^earlier' "$results" || true
+  echo "$(grep -c '^ok' "$results") passed, $failed failed, $(grep -c '^skipped' "$results") skipped"
+  exit $((failed > 0))
+}
