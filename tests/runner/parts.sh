@@ -84,7 +84,8 @@ part_interop() {
 part_conformance() {
   need_programs
   check fetch-suites fetch etcd-tests
-  check conformance tests/conformance/run --suite all
+  check conformance-e2e tests/conformance/run --suite e2e --logs "$logs/e2e"
+  check conformance-common tests/conformance/run --suite common --logs "$logs/common"
 }
 
 part_asan() {
@@ -103,14 +104,22 @@ part_tsan() {
   check servers-tsan tests/integration/sanitized tsan server cluster "keeper/run ${scenarios[*]}"
 }
 
+# simulate NAME SEEDS PROGRAM FLAG...: a step for each tenth of the seeds.
+simulate() {
+  local first tenth=$(($2 / 10))
+  for first in $(seq 1 "$tenth" "$2"); do
+    check "$1-from-$first" nice -n 19 "build/release/bin/$3" "${@:4}" --seed "$first" --seeds "$tenth" --jobs 2
+  done
+}
+
 # The next two have no time limits, so they yield to a part that runs beside them.
 part_simulation() {
   step build-simulators build release engram_sim keeper_sim
-  check simulation nice -n 19 build/release/bin/engram_sim --all --jobs 2
-  check simulation-autopilot nice -n 19 build/release/bin/engram_sim --autopilot --all --jobs 2
-  check keeper-simulation nice -n 19 build/release/bin/keeper_sim --all --jobs 2
-  check keeper-simulation-wide nice -n 19 build/release/bin/keeper_sim --wide --all --jobs 2
-  check keeper-simulation-offsite nice -n 19 build/release/bin/keeper_sim --offsite --seeds 1000 --jobs 2
+  simulate keeper-simulation 5000 keeper_sim
+  simulate keeper-simulation-wide 5000 keeper_sim --wide
+  simulate keeper-simulation-offsite 1000 keeper_sim --offsite
+  simulate simulation 20000 engram_sim
+  simulate simulation-autopilot 20000 engram_sim --autopilot
 }
 
 part_analysis() {
