@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <array>
 #include <map>
 #include <optional>
 #include <set>
@@ -371,18 +372,21 @@ bool Retainer::InWindow(const Branch& branch, const Object& full) const {
          (full.last_revision == *branch.since && TimeOf(full) >= oldest_);
 }
 
-// Why a full within the window stays; empty: it is not needed.
+// Why a full within the window stays; empty: it is not needed. Two snapshots hold the same only if
+// both are sound, so `kept` has no others.
 std::string Retainer::ReasonToStay(const Branch& branch, const Object& full, bool newest_of_period,
                                    const std::set<const Object*>& kept) const {
   if (policy_.thin_every == Time(0)) return "in the recovery window";
   if (TimeOf(full) > newest_ - policy_.thin_every)
     return "one of the newest in the recovery window";
   if (newest_of_period) return "keeps the recovery window quick to restore";
+  if (!kept.contains(&full)) return "in the recovery window, and may differ from other snapshots";
   std::vector<const Object*> others;
   for (const Object* other : kept) {
     if (other != &full) others.push_back(other);
   }
-  if (!Subtract(branch.must_restore, Restorable(others, branch.archived)).empty()) {
+  const auto served = From(Restorable(std::array{&full}, branch.archived), *branch.since);
+  if (!Subtract(served, Restorable(others, branch.archived)).empty()) {
     return "connects others in the recovery window";
   }
   const Range own = RangeOf(full);
@@ -401,6 +405,7 @@ void Retainer::Thin(const Branch& branch) {
     return policy_.thin_every == Time(0) ? 0 : TimeOf(full) / policy_.thin_every;
   };
   for (const Object* full : branch.parts.fulls) {
+    if (suspects_.MayBeWrong(*full)) continue;
     if (InWindow(branch, *full)) newest[period_of(*full)] = full;
     if (InWindow(branch, *full) || IsKept(full)) kept.insert(full);
   }

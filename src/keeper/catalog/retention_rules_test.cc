@@ -5,9 +5,12 @@
 #include <vector>
 
 #include "base/testing.h"
+#include "catalog/coverage.h"
 #include "catalog/objects_for_test.h"
+#include "catalog/plan.h"
 #include "catalog/retention.h"
 #include "catalog/test_inventory.h"
+#include "catalog/windows.h"
 
 namespace catalog {
 namespace {
@@ -119,6 +122,34 @@ TEST(RetentionRules, OfTwoSnapshotsThatHoldTheSameOnlyOneIsThinned) {
   EXPECT_EQ(Retained(objects, policy).deleted, "a");
   objects[0].pinned = true;
   EXPECT_EQ(Retained(objects, policy).deleted, "b");
+}
+
+TEST(RetentionRules, ThinningChangesTheBaseOfARevisionOnlyAmongSoundSnapshots) {
+  Object segment = Segment(21, 70, 1011, 1300);
+  segment.reread = At(1300);
+  for (unsigned distrusted = 0; distrusted < 32; ++distrusted) {
+    std::vector<Object> objects = {segment, Full(70, 70, 1300)};
+    for (int i = 0; i < 5; ++i) {
+      const Object snapshot = Snapshot(std::to_string(i), 20 + 10 * i, 1010 + 40 * i);
+      objects.push_back(((distrusted >> i) & 1) != 0 ? Distrusted(snapshot) : snapshot);
+    }
+    const auto bases = [&] {
+      const Inventory inventory = WithTimelines(objects);
+      const Parts parts = PartsOf(inventory, segment.timeline);
+      std::vector<std::string> names;
+      for (int64_t revision = 1; revision <= 70; ++revision) {
+        const Object* base = ChooseBase(parts, Archived(parts.segments), revision);
+        names.push_back(base == nullptr ? "none" : base->suspect.empty() ? "sound" : base->name);
+      }
+      return names;
+    };
+    const std::vector<std::string> before = bases();
+    const Outcome outcome = Retained(objects, {.window = At(500), .thin_every = At(100)});
+    std::erase_if(objects, [&](const Object& o) {
+      return outcome.deleted.find(o.name) != std::string::npos;
+    });
+    EXPECT_EQ(bases(), before) << "distrusted: " << distrusted << ", deleted: " << outcome.deleted;
+  }
 }
 
 TEST(RetentionRules, EachTierCountsItsOwnPeriods) {
