@@ -11,7 +11,7 @@
 #include <limits>
 
 #include "base/status.h"
-#include "client/plaintext_channel.h"
+#include "client/droppable_channel.h"
 
 namespace client {
 namespace {
@@ -124,12 +124,11 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(const Options& op
     if (secure) connection.handshakes = std::make_shared<Handshakes>();
     const auto credentials = secure ? TlsCredentials(material, ServerName(tls, connection.endpoint),
                                                      connection.handshakes)
-                                    : nullptr;
+                                    : grpc::InsecureChannelCredentials();
     const grpc::ChannelArguments arguments = Arguments(options, connection.endpoint, secure);
     connection.dialer = std::make_shared<Dialer>(
-        connection.endpoint, [secure, credentials, arguments](const std::string& target) {
-          return secure ? grpc::CreateCustomChannel(target, credentials, arguments)
-                        : NewPlaintextChannel(target, arguments);
+        connection.endpoint, [credentials, arguments](const std::string& target) {
+          return NewDroppableChannel(target, credentials, arguments);
         });
     connections->connections_.push_back(std::move(connection));
   }

@@ -1,8 +1,8 @@
 #include "net/client_socket.h"
 
-#include <linux/tcp.h>
 #include <netdb.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <sys/un.h>
 

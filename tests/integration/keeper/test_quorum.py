@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 from harness.db_file import without_checksums
-from rig import UNPROVEN, revision_of, wait_for
+from harness.tls_proxy import tls_proxy
+from rig import UNPROVEN, Keeper, Tls, revision_of, wait_for
 
 
 @pytest.mark.parametrize("fault", ["partitioned", pytest.param("frozen", marks=pytest.mark.slow)])
@@ -86,9 +87,13 @@ def sockets_of(process):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("tls", [False, True])
-def test_pauses_of_a_member_leave_no_connections_behind(new_rig, tls):
-    r = new_rig("engram", tls=tls)
+@pytest.mark.parametrize("tls_ends_at", [None, "member", "proxy"])
+def test_pauses_of_a_member_leave_no_connections_behind(new_rig, tmp_path, cleanup, tls_ends_at):
+    r = new_rig("engram", tls=tls_ends_at == "member")
+    if tls_ends_at == "proxy":
+        tls = Tls(tmp_path / "proxy-tls")
+        r.keeper = Keeper(tmp_path / "proxied", cleanup.enter_context(tls_proxy(tls, r.member.client_port)), tls=tls)
+        cleanup.callback(r.keeper.kill)
     r.keeper.start()
     wait_for("protection", lambda: r.keeper.metric("protected") == 1)
     before = sockets_of(r.keeper.daemon)

@@ -1,11 +1,8 @@
-#include "client/plaintext_channel.h"
+#include "client/droppable_channel.h"
 
 #include <fcntl.h>
 #include <grpc/support/sync.h>
 #include <grpcpp/create_channel.h>
-#include <grpcpp/security/credentials.h>
-#include <linux/tcp.h>
-#include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -24,13 +21,6 @@ uint64_t CookieOf(int fd) {
   return ::getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &size) == 0 ? cookie : 0;
 }
 
-bool HasReceivedNothing(int fd) {
-  tcp_info info{};
-  socklen_t size = sizeof info;
-  return ::getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
-         info.tcpi_bytes_received == 0;
-}
-
 // The socket of a channel's last attempt. gRPC owns it, and its number may have been reused since.
 class LastSocket {
  public:
@@ -40,13 +30,13 @@ class LastSocket {
   }
 
   // The attempt then fails, and gRPC closes the socket.
-  void ShutDownIfSilent() const {
+  void ShutDown() const {
     const uint64_t cookie = cookie_;
     const int fd = fd_;
     if (cookie == 0 || CookieOf(fd) != cookie) return;
     const int held = ::fcntl(fd, F_DUPFD_CLOEXEC, 0);
     if (held < 0) return;
-    if (CookieOf(held) == cookie && HasReceivedNothing(held)) ::shutdown(held, SHUT_RDWR);
+    if (CookieOf(held) == cookie) ::shutdown(held, SHUT_RDWR);
     ::close(held);
   }
 
@@ -86,14 +76,15 @@ grpc_socket_mutator* NewSocketObserver(std::shared_ptr<LastSocket> socket) {
 
 }  // namespace
 
-std::shared_ptr<grpc::Channel> NewPlaintextChannel(const std::string& target,
-                                                   grpc::ChannelArguments arguments) {
+std::shared_ptr<grpc::Channel> NewDroppableChannel(
+    const std::string& target, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
+    grpc::ChannelArguments arguments) {
   const auto socket = std::make_shared<LastSocket>();
   arguments.SetSocketMutator(NewSocketObserver(socket));
-  auto channel = grpc::CreateCustomChannel(target, grpc::InsecureChannelCredentials(), arguments);
+  auto channel = grpc::CreateCustomChannel(target, credentials, arguments);
   return {channel.get(), [channel, socket](grpc::Channel*) mutable {
             channel.reset();  // first, or it would begin another attempt
-            socket->ShutDownIfSilent();
+            socket->ShutDown();
           }};
 }
 
