@@ -95,6 +95,8 @@ def b64(data):
 class Server:
     """One server process on a data directory. The same ports and ids after restart()."""
 
+    http_timeout = 120
+
     def __init__(self, data_dir, program=None, args=(), env=None):
         self.program = program or ENGRAM
         self.data_dir = str(data_dir)
@@ -150,7 +152,7 @@ class Server:
         return self.start()
 
     def http(self, method, path, body=None, headers=None):
-        connection = http.client.HTTPConnection("127.0.0.1", self.client_port, timeout=120)
+        connection = http.client.HTTPConnection("127.0.0.1", self.client_port, timeout=self.http_timeout)
         try:
             connection.request(method, path, body, headers or {})
             response = connection.getresponse()
