@@ -83,3 +83,23 @@ def test_the_report_passes_only_when_every_part_has_run_to_its_end(tmp_path: Pat
     assert run("two", "step build-c false; check c true").endswith("3 passed, 2 failed, 0 skipped\n")
     assert run("two", "check b false; check c sh -c 'exit 77'").endswith("3 passed, 0 failed, 1 skipped\n")
     assert run("two", "check b false; check c true").endswith("4 passed, 0 failed, 0 skipped\n")
+
+
+def test_a_step_does_not_count_if_the_sources_changed_meanwhile(tmp_path: Path) -> None:
+    for file in (".gitignore", "log.cc", "README.md"):
+        (tmp_path / file).write_text("build\n")
+    commit(tmp_path)
+    output = run_part(tmp_path, "check a rm README.md; check b rm log.cc; check c true")
+    assert "FAILED  b: the checkout is no longer" in output
+    subprocess.run(["git", "checkout", "-q", "."], cwd=tmp_path, check=True)
+    assert run_part(tmp_path, "check a false; check b false; check c false").endswith("1 passed, 2 failed, 0 skipped\n")
+
+
+def test_a_new_test_file_reopens_a_complete_part(tmp_path: Path) -> None:
+    (tmp_path / ".gitignore").write_text("build\n")
+    commit(tmp_path)
+    run_part(tmp_path, "check a true")
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests/test_new.py").touch()
+    commit(tmp_path)
+    assert run_part(tmp_path, "check a false; check new false", "HEAD~").endswith("1 passed, 1 failed, 0 skipped\n")

@@ -6,13 +6,14 @@ parts=(basic slow conditions long-run lab interop conformance asan tsan simulati
 
 need_programs() {
   step build-programs build release integration_programs "$@"
-  fetch_tools
+  step python-tools scripts/python-tools
+  step fetch-servers fetch_servers
 }
 
 need_earlier_releases() {
   local release
   for release in e091f35 4f92a9c7; do
-    check fetch-release-$release compiling scripts/build-release $release
+    step fetch-release-$release compiling scripts/build-release $release
   done
 }
 
@@ -83,7 +84,7 @@ part_interop() {
 
 part_conformance() {
   need_programs
-  check fetch-suites fetch etcd-tests
+  step fetch-suites fetch etcd-tests
   check conformance-e2e tests/conformance/run --suite e2e --logs "$logs/e2e"
   check conformance-common tests/conformance/run --suite common --logs "$logs/common"
 }

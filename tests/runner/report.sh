@@ -5,19 +5,21 @@
 # choose_report [COMMIT]: a report is continued only while the product is that of its commit.
 choose_report() {
   commit=$(git rev-parse --short=12 HEAD 2>/dev/null) && [ -z "$(git status --porcelain)" ] || commit=uncommitted
+  [ "$commit" = uncommitted ] || tested_commit=$commit
   if [ $# -eq 1 ]; then
-    local tests=$commit
-    if [ "$tests" = uncommitted ] || ! git diff --quiet --end-of-options "$1" HEAD -- ':!docs' ':!tests' ':!*.md' ':!*_test.cc' ':!*_test.h' ':!scripts/test'; then
+    if [ -z "$tested_commit" ] || ! git diff --quiet --end-of-options "$1" HEAD -- ':!docs' ':!tests' ':!*.md' ':!*_test.cc' ':!*_test.h' ':!scripts/test'; then
       echo "cannot continue the report of $1: more than docs and tests have changed since, or changes are uncommitted" >&2
       exit 2
     fi
     commit=$(git rev-parse --short=12 "$1^{commit}")
-    [ "$tests" = "$commit" ] || later_tests_note=", with the tests of $tests"
+    [ "$tested_commit" = "$commit" ] || later_tests_note=", with the tests of $tested_commit"
   fi
   report=build/test-logs/report-$commit
 }
 
-ran_to_its_end() { grep -qsx "end     $1" "$report/$1.txt"; }
+# With a checksum of what lists the steps, so that a part is opened again when it may have new ones.
+end_line() { echo "end     $1 (list $({ git ls-files --stage scripts/test tests/runner/parts.sh; git ls-files 'tests/*.py'; } | cksum | cut -d ' ' -f 1))"; }
+ran_to_its_end() { grep -qsxF "$(end_line "$1")" "$report/$1.txt"; }
 
 # A step that was skipped as a whole is tried again, since what it lacked may be there now.
 has_nothing_left() {
@@ -44,7 +46,7 @@ run_part() {
   printf '%s' "${passed_before:+$passed_before$'\n'}" >"$results.new"
   mv "$results.new" "$results"
   together "part_${1//-/_}"
-  echo "end     $1" | record
+  end_line "$1" | record
 }
 
 # join_report PART...: the results of all parts become the run's.

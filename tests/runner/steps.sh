@@ -6,6 +6,7 @@ logs=build/test-logs
 results=$logs/results.txt
 passed_before=
 later_tests_note=
+tested_commit=  # if set, results count only while the checkout is that commit, docs aside
 
 lock_logs() {
   mkdir -p "$logs"
@@ -31,12 +32,22 @@ trap 'end_children $$; exit 1' TERM HUP
 # The tests that pytest, GoogleTest and our own runners report as skipped, one a line.
 skipped_tests() { LC_ALL=C sed -nE 's/^(SKIPPED|skipped) +//p; s/^\[  SKIPPED \] (.*) \([0-9]+ ms\)$/\1/p'; }
 
+end_if_the_checkout_changed() {
+  [ -n "$tested_commit" ] || return 0
+  if ! git diff --quiet "$tested_commit" -- ':!docs' ':!*.md' || [ -n "$(git ls-files --others --exclude-standard src)" ]; then
+    echo "FAILED  $1: the checkout is no longer $tested_commit; run long tests in a clone of their own" | record
+    kill -TERM $$
+    exit 1
+  fi
+}
+
 # step NAME COMMAND...: runs it, keeps its output and records the result; exit status 77 means skipped. Fails if the command fails.
 step() {
   local name=$1 began=$SECONDS rc=0 cpu log=$logs/$1.log
   shift
   ! grep -q "^ok      $name (" <<<"$passed_before" || { echo "ok      $name, in an earlier run"; return 0; }
   cpu=$(TIMEFORMAT='%0U + %0S'; { time "$@" >"$log" 2>&1 </dev/null 8<&-; } 2>&1) || rc=$?
+  end_if_the_checkout_changed "$name"
   case $rc in
     0) echo "ok      $name ($((SECONDS - began)) s, $((${cpu##*$'\n'})) s of CPU)$later_tests_note" ;;
     77) echo "skipped $name: $(tail -n 1 "$log")" ;;
