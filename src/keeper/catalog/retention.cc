@@ -64,7 +64,7 @@ class Retainer {
   bool InWindow(const Branch& branch, const Object& full) const;
   void Thin(const Branch& branch);
   std::string ReasonToStay(const Branch& branch, const Object& full, bool newest_of_period,
-                           const std::set<const Object*>& kept) const;
+                           const std::set<const Object*>& sound) const;
   void KeepSharedRollUps();
   void TakeInto(const Object& object, Deletion* deletion) const;
   void CheckPromise(const Branch& branch) const;
@@ -373,16 +373,16 @@ bool Retainer::InWindow(const Branch& branch, const Object& full) const {
 }
 
 // Why a full within the window stays; empty: it is not needed. Two snapshots hold the same only if
-// both are sound, so `kept` has no others.
+// both are sound.
 std::string Retainer::ReasonToStay(const Branch& branch, const Object& full, bool newest_of_period,
-                                   const std::set<const Object*>& kept) const {
+                                   const std::set<const Object*>& sound) const {
   if (policy_.thin_every == Time(0)) return "in the recovery window";
   if (TimeOf(full) > newest_ - policy_.thin_every)
     return "one of the newest in the recovery window";
   if (newest_of_period) return "keeps the recovery window quick to restore";
-  if (!kept.contains(&full)) return "in the recovery window, and may differ from other snapshots";
+  if (!sound.contains(&full)) return "in the recovery window, and may differ from other snapshots";
   std::vector<const Object*> others;
-  for (const Object* other : kept) {
+  for (const Object* other : sound) {
     if (other != &full) others.push_back(other);
   }
   const auto served = From(Restorable(std::array{&full}, branch.archived), *branch.since);
@@ -399,7 +399,7 @@ std::string Retainer::ReasonToStay(const Branch& branch, const Object& full, boo
 
 void Retainer::Thin(const Branch& branch) {
   if (!branch.since) return;
-  std::set<const Object*> kept;
+  std::set<const Object*> sound;            // and not thinned so far
   std::map<int64_t, const Object*> newest;  // of each period
   const auto period_of = [&](const Object& full) {
     return policy_.thin_every == Time(0) ? 0 : TimeOf(full) / policy_.thin_every;
@@ -407,15 +407,15 @@ void Retainer::Thin(const Branch& branch) {
   for (const Object* full : branch.parts.fulls) {
     if (suspects_.MayBeWrong(*full)) continue;
     if (InWindow(branch, *full)) newest[period_of(*full)] = full;
-    if (InWindow(branch, *full) || IsKept(full)) kept.insert(full);
+    if (InWindow(branch, *full) || IsKept(full)) sound.insert(full);
   }
   for (const Object* full : branch.parts.fulls) {
     if (!InWindow(branch, *full)) continue;
-    const std::string why = ReasonToStay(branch, *full, newest[period_of(*full)] == full, kept);
+    const std::string why = ReasonToStay(branch, *full, newest[period_of(*full)] == full, sound);
     if (!why.empty()) {
       Keep(full, why);
     } else if (!IsKept(full)) {
-      kept.erase(full);
+      sound.erase(full);
       thinned_.insert(full);
     }
   }
