@@ -6,8 +6,7 @@ parts=(basic slow conditions long-run lab interop conformance asan tsan simulati
 
 need_programs() {
   step build-programs build release integration_programs "$@"
-  step python-tools scripts/python-tools
-  step fetch-servers fetch_servers
+  fetch_tools
 }
 
 need_earlier_releases() {

@@ -45,6 +45,7 @@ run_part() {
   fi
   printf '%s' "${passed_before:+$passed_before$'\n'}" >"$results.new"
   mv "$results.new" "$results"
+  if [ "$1" = checkout ]; then lock_checkout --exclusive; else lock_checkout --shared; fi
   together "part_${1//-/_}"
   end_line "$1" | record
 }

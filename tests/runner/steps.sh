@@ -14,8 +14,17 @@ lock_logs() {
   flock --nonblock 8 || { echo "another scripts/test is writing to $logs: wait for it, or end it" >&2; exit 2; }
 }
 
+# lock_checkout --shared | --exclusive: a step that rebuilds the programs must not run beside one that uses them.
+lock_checkout() {
+  exec 7<build
+  flock --nonblock "$1" 7 || { echo "waiting for another scripts/test in this checkout"; flock "$1" 7; }
+}
+
+# Also from a subshell.
+abort_run() { kill -TERM $$; exit 1; }
+
 # The verdict is read from this file, so a line that is lost ends the run.
-record() { tee -a "$results" || { echo "FAILED  cannot write $results" >&2; kill -TERM $$; exit 1; }; }
+record() { tee -a "$results" || { echo "FAILED  cannot write $results" >&2; abort_run; }; }
 
 # Parents first, so that none starts its next step.
 end_children() {
@@ -36,8 +45,7 @@ end_if_the_checkout_changed() {
   [ -n "$tested_commit" ] || return 0
   if ! git diff --quiet "$tested_commit" -- ':!docs' ':!*.md' || [ -n "$(git ls-files --others --exclude-standard src)" ]; then
     echo "FAILED  $1: the checkout is no longer $tested_commit; run long tests in a clone of their own" | record
-    kill -TERM $$
-    exit 1
+    abort_run
   fi
 }
 
@@ -46,7 +54,7 @@ step() {
   local name=$1 began=$SECONDS rc=0 cpu log=$logs/$1.log
   shift
   ! grep -q "^ok      $name (" <<<"$passed_before" || { echo "ok      $name, in an earlier run"; return 0; }
-  cpu=$(TIMEFORMAT='%0U + %0S'; { time "$@" >"$log" 2>&1 </dev/null 8<&-; } 2>&1) || rc=$?
+  cpu=$(TIMEFORMAT='%0U + %0S'; { time "$@" >"$log" 2>&1 </dev/null 7<&- 8<&-; } 2>&1) || rc=$?
   end_if_the_checkout_changed "$name"
   case $rc in
     0) echo "ok      $name ($((SECONDS - began)) s, $((${cpu##*$'\n'})) s of CPU)$later_tests_note" ;;

@@ -162,11 +162,10 @@ def test_a_kubernetes_drill_needs_no_default_route(new_rig):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif("ENGRAM_OLD_ETCD" not in os.environ, reason="ENGRAM_OLD_ETCD names no etcd 3.4 or 3.5")
 def test_an_old_etcd_is_backed_up_and_serves_its_restore_with_a_wal_directory(new_rig):
     r = new_rig("etcd")
     r.member.wipe()
-    r.member.program = os.environ["ENGRAM_OLD_ETCD"]
+    r.member.program = os.environ.get("ENGRAM_OLD_ETCD") or program("etcd-3.5", "etcd")
     r.member.start()
     client = r.member.client()
     r.keeper.ok("check")
