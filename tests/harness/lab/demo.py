@@ -34,6 +34,8 @@ def main():
         lab = Lab(network).create(autopilot=True)
         print("Setting up a keeper on each.", flush=True)
         Keepers(lab).await_protected()
+        # A static pod runs before the API server lists it.
+        lab.eventually(lab.nodes[0], "kubectl -n kube-system get pod " + " ".join(f"engram-keeper-{node.name}" for node in lab.nodes))
         print(WELCOME, flush=True)
         signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is for the shell's commands
         subprocess.run(lab.nodes[0].command(f"TERM={os.environ.get('TERM', 'dumb')}", "PS1=node1# ", "bash", "--norc"))
