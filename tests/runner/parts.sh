@@ -16,15 +16,21 @@ need_earlier_releases() {
   done
 }
 
-# each_file NAME FOLDER FLAG...: a step for each file of pytest tests, so that an interruption or a failure does not cost hours.
-each_file() {
-  local name=$1 folder=$2 file
-  shift 2
-  step "python-list-$name" run_pytest --collect-only -q "$@" "$folder" || return 0
-  while read -r file; do
-    check "$name-$(basename "$(dirname "$file")")-$(basename "$file" .py)" run_pytest "$@" "$file"
-  done < <(sed -n 's/\.py::.*/.py/p' "$logs/python-list-$name.log" | sort -u)
+# each file|test JOBS PATH FLAG...: a step for each file or each test of pytest, JOBS at a time, so that an interruption or a failure does not
+# cost hours.
+each() {
+  local unit=$1 jobs=$2 path=$3 id pids=()
+  shift 3
+  step python-list run_pytest --collect-only -q "$@" "$path" || return 0
+  while read -r id; do
+    while [ "$(jobs -rp | wc -l)" -ge "$jobs" ]; do sleep 0.2; done
+    check "$(step_name_of "$id")" run_pytest "$@" "$id" &
+    pids+=($!)
+  done < <(grep '^tests/.*\.py::' "$logs/python-list.log" | if [ "$unit" = file ]; then cut -d : -f 1 | uniq; else cat; fi)
+  wait_for_steps "${pids[@]}"
 }
+
+step_name_of() { sed -E 's,^tests/|\btest_|\.py\b|]$,,g; s/[^[:alnum:]_]+/-/g' <<<"$1"; }
 
 # What CI runs on the release build, at full length, and the other unit tests.
 part_basic() {
@@ -40,7 +46,7 @@ part_basic() {
 part_slow() {
   need_programs member_test
   need_earlier_releases
-  TMPDIR=/var/tmp each_file slow tests --numprocesses 3 -m "slow and not browser" "${ordinary_tests[@]}" --ignore tests/conditions
+  TMPDIR=/var/tmp each file 1 tests --numprocesses 3 -m "slow and not browser" "${ordinary_tests[@]}" --ignore tests/conditions
 }
 
 part_conditions() {
@@ -48,8 +54,7 @@ part_conditions() {
   need_programs
   need_earlier_releases
   ENGRAM_POWER_CUTS=25 check power-cuts run_pytest --numprocesses 2 tests/conditions/test_power_cuts.py
-  check events run_pytest --numprocesses 2 tests/conditions/test_events.py -k 'not each_pair'
-  check pairs run_pytest --numprocesses 2 tests/conditions/test_events.py -k each_pair
+  each test 2 tests/conditions/test_events.py
 }
 
 part_long_run() {
@@ -60,7 +65,7 @@ part_long_run() {
 part_lab() {
   need_programs
   need_earlier_releases
-  each_file kubeadm tests/lab -s
+  each test 1 tests/lab -s
 }
 
 part_interop() {
@@ -72,7 +77,7 @@ part_interop() {
   fi
   check engramctl-compare tests/interop/ctl_compare --engramctl build/bin/engramctl --etcd-bin "$etcd_bin"
   check engramutl-compare tests/interop/utl_compare --engramutl build/bin/engramutl --engram build/bin/engram --etcd-bin "$etcd_bin"
-  ENGRAM_ROBUSTNESS_MINUTES=30 ENGRAM_SOAK_MINUTES=30 ENGRAM_KUBE_STORAGE_RUNS=10 each_file interop tests/interop/clusters -s
+  ENGRAM_ROBUSTNESS_MINUTES=30 ENGRAM_SOAK_MINUTES=30 ENGRAM_KUBE_STORAGE_RUNS=10 each test 1 tests/interop/clusters -s
   check clients tests/interop/clients/run-on-engram
   check kube tests/interop/kube/run build/bin/engram
   check kube-drill tests/interop/kube/drill
@@ -84,8 +89,9 @@ part_interop() {
 part_conformance() {
   need_programs
   step fetch-suites fetch etcd-tests
-  check conformance-e2e tests/conformance/run --suite e2e --logs "$logs/e2e"
+  check conformance-e2e tests/conformance/run --suite e2e --latency-tests skip --logs "$logs/e2e"
   check conformance-common tests/conformance/run --suite common --logs "$logs/common"
+  check conformance-latency tests/conformance/run --latency-tests only --logs "$logs/latency"
 }
 
 part_asan() {

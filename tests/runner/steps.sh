@@ -78,8 +78,13 @@ together() {
     "$lane" &
     pids+=($!)
   done
-  for lane in "${pids[@]}"; do
-    wait "$lane" || echo "FAILED  a group of steps ended early (exit $?)" | record
+  wait_for_steps "${pids[@]}"
+}
+
+wait_for_steps() {
+  local pid
+  for pid in "$@"; do
+    wait "$pid" || echo "FAILED  a group of steps ended early (exit $?)" | record
   done
 }
 
