@@ -20,9 +20,9 @@ namespace agent {
 namespace {
 
 constexpr base::Duration kBundleRetryAfter = std::chrono::seconds(10);
-// Between two looks at the files: at least this, and so many times what the last one took.
+// Between two looks at the files, for each MiB of them. How long a look took says more about the
+// host's load than about their size.
 constexpr base::Duration kLookAtFilesEvery = std::chrono::seconds(5);
-constexpr int kLookAtFilesFactor = 500;
 constexpr size_t kLackBytesMax = 512;
 
 absl::StatusOr<bundle::Taken> TakeHostFiles(const Context& context, bundle::Sink sink) {
@@ -65,8 +65,7 @@ void BundleJob::Step() {
 // A key may be added, used and removed again between two scheduled bundles. And a node that is
 // recovered with the image or the first key of an hour ago does not fit the others.
 bool BundleJob::FilesHaveNews() {
-  const base::Clock& clock = context_.env.clock;
-  const base::Duration began = clock.Monotonic();
+  const base::Duration began = context_.env.clock.Monotonic();
   const std::set<std::string> in_use = encryptions_();
   if (std::exchange(looked_for_, in_use) == in_use && began < look_at_) return false;
 
@@ -77,10 +76,16 @@ bool BundleJob::FilesHaveNews() {
   });
   const auto report = taken.ok() ? bundle::CheckFilesOnly(tar) : taken.status();
   const auto setup = report.ok() ? bundle::SetupDigests(tar) : report.status();
-  look_at_ = began + std::max(kLookAtFilesEvery, kLookAtFilesFactor * (clock.Monotonic() - began));
+  look_at_ = began + kLookAtFilesEvery * static_cast<int64_t>(1 + (tar.size() >> 20));
 
+  const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
   const base::MutexLock lock(mutex_);
   if (!setup.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
+  // A store that was down has returned with an older bundle, which would pass for the newest.
+  if (last_->timeline == timeline->id() &&
+      catalog::NumberOfBundle(*last_) < timeline->writer()->stored_bundle_number) {
+    return true;
+  }
   const bool whole = LackOf(*taken, *report).empty();
   // Not halfway through a renewal, nor while manifests are moved away to restart their pods.
   const bool settled = std::exchange(seen_setup_, *setup) == *setup;

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/bundles.h"
 #include "catalog/windows.h"
 #include "ledger/load.h"
 #include "repository/guard_names.h"
@@ -18,6 +19,16 @@ namespace {
 
 // A keeper that remembers this cluster goes by that when the stores take longer.
 constexpr base::Duration kStoresPatience = std::chrono::seconds(10);
+
+uint64_t HighestBundleNumber(const catalog::Inventory& stored, const ledger::Place& place) {
+  uint64_t highest = 0;
+  for (const catalog::Object& object : stored.objects) {
+    if (object.kind != catalog::Kind::kBundle || object.timeline != place.timeline) continue;
+    if (*object.writer == place.writer)
+      highest = std::max(highest, catalog::NumberOfBundle(object));
+  }
+  return highest;
+}
 
 }  // namespace
 
@@ -200,6 +211,8 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
   was_backed_up_ =
       std::ranges::count(stored.objects, catalog::Kind::kFull, &catalog::Object::kind) > 0;
   if (timeline == nullptr) return;
+  TimelineWriter& writer = *timeline->writer();
+  writer.stored_bundle_number = HighestBundleNumber(stored, writer.log->place());
   timeline->Outlive(catalog::OutlivedBy(stored, timeline->id()), /*recorded=*/true);
   timeline->OnStoredMarks(MarksOfSnapshots(stored, timeline->id()));
   if (const catalog::Object* newest = catalog::NewestSnapshot(stored, timeline->id())) {

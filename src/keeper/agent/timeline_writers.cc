@@ -111,13 +111,14 @@ void TimelineWriters::StepUploads() {
 std::string TimelineWriters::NewName(TimelineWriter& writer, std::string_view stem,
                                      std::string_view ending) {
   const uint64_t records = writer.log->last_seq();
+  const std::string folder = writer.log->place().Folder();
   const base::MutexLock lock(mutex_);
   // The log grows only once a store has the object before this one.
-  uint64_t& number = last_numbers_[std::string(ending)];
-  number = std::max(number + 1, records);
+  uint64_t& number = last_numbers_[folder + std::string(ending)];
+  number = std::max({number + 1, records, writer.stored_bundle_number + 1});
   for (;; ++number) {
-    std::string name = fmt::format("{}/{}-{}{}{}", writer.log->place().Folder(), stem, number,
-                                   ending, context_.keys.seal.recipients.empty() ? "" : ".age");
+    std::string name = fmt::format("{}/{}-{}{}{}", folder, stem, number, ending,
+                                   context_.keys.seal.recipients.empty() ? "" : ".age");
     if (!base::Exists(context_.env.files, writer.depot->NewPath(name))) return name;
   }
 }

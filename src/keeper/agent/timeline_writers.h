@@ -1,6 +1,7 @@
 // This keeper's way into the stores: a log and a spool for each timeline. Thread-safe; blocking.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -21,6 +22,9 @@ namespace agent {
 struct TimelineWriter {
   std::unique_ptr<ledger::LogWriter> log;
   std::unique_ptr<depot::Depot> depot;  // uses the log
+  // The highest number among its bundles at the last reading of the stores. An earlier process may
+  // have counted beyond the log's length.
+  std::atomic<uint64_t> stored_bundle_number{0};
 };
 
 class TimelineWriters {
@@ -61,7 +65,8 @@ class TimelineWriters {
   std::vector<repository::OpenedStore> stores_ ABSL_GUARDED_BY(mutex_);
   std::string writer_id_ ABSL_GUARDED_BY(mutex_);  // empty until it is settled
   std::map<catalog::Timeline, std::shared_ptr<TimelineWriter>> writers_ ABSL_GUARDED_BY(mutex_);
-  std::map<std::string, uint64_t, std::less<>> last_numbers_ ABSL_GUARDED_BY(mutex_);  // by ending
+  // By folder and ending.
+  std::map<std::string, uint64_t, std::less<>> last_numbers_ ABSL_GUARDED_BY(mutex_);
   base::Mutex start_mutex_;  // held while a log is started; taken before mutex_
 };
 

@@ -17,15 +17,6 @@ Time DateOfBundle(const Object& bundle) { return SeenOf(bundle).to; }
 
 bool KeysAreRecorded(const Object& bundle) { return !bundle.encryptions->empty(); }
 
-// The <n> of "<utc>-<n>.tar.zst", which grows with its writer's log whatever the clock shows.
-uint64_t NumberOfBundle(const Object& bundle) {
-  const std::string& name = bundle.FirstName();
-  const size_t at = name.rfind("Z-");
-  uint64_t number = 0;
-  if (at != std::string::npos) std::from_chars(&name[at + 2], name.data() + name.size(), number);
-  return number;
-}
-
 // Whether a new writer is an earlier one with a new state directory, as each run of a CronJob is.
 bool TakesPlaceOf(const Object& first, const Object& last) {
   return !first.host->empty() && *first.host == *last.host &&
@@ -68,6 +59,14 @@ const Object* NearestBundle(const HostBundles& host, Time at, const Dating& date
 }
 
 }  // namespace
+
+uint64_t NumberOfBundle(const Object& bundle) {
+  const std::string& name = bundle.FirstName();
+  const size_t at = name.rfind("Z-");
+  uint64_t number = 0;
+  if (at != std::string::npos) std::from_chars(&name[at + 2], name.data() + name.size(), number);
+  return number;
+}
 
 KeyNames KeysNotIn(const Object& bundle, KeyNames needed) {
   // A key's name may have colons, at the first of which a value's prefix may have been cut.

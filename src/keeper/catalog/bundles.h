@@ -2,6 +2,7 @@
 // inventory are valid as long as it is unchanged.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <optional>
@@ -22,6 +23,10 @@ inline constexpr std::string_view kNoEncryption = "identity";
 using KeyNames = std::set<std::string>;
 // Those of `needed` that the bundle is not known to decrypt.
 KeyNames KeysNotIn(const Object& bundle, KeyNames needed);
+
+// The <n> of "<utc>-<n>.tar.zst". It orders a writer's bundles of one timeline, whatever the clock
+// shows.
+uint64_t NumberOfBundle(const Object& bundle);
 
 // The usable bundles of one host: those of one writer, and of the writers that took its place.
 struct HostBundles {

@@ -1,0 +1,80 @@
+"""The bundle that a recovery gets has the files as the keeper saw them last."""
+import subprocess
+import time
+
+import pytest
+import rig
+from bucket_rig import use_bucket
+from engram_testing import wait_for
+from fake_s3 import error
+from harness.programs import release_program
+from test_what_is_kept import extracted
+
+
+class Node:
+    def __init__(self, r):
+        self.rig, self.keeper, self.manifest = r, r.keeper, r.folder / "etcd.yaml"
+        self.keeper.configure(cluster_more=f"bundle: {{paths: [{self.manifest}], every: 24h}}")
+        self.set_image("old")
+        self.keeper.start()
+        self.await_bundled()
+
+    def set_image(self, tag):
+        self.manifest.write_text(f"kind: Pod\nspec: {{containers: [{{image: 'etcd:{tag}'}}]}}\n")
+
+    def await_bundled(self):
+        wait_for("a bundle", lambda: any(one["kind"] == "bundle" for one in self.keeper.json("list")))
+        wait_for("the present manifest", lambda: extracted(self.keeper, self.manifest.name) == [self.manifest.read_text()] or time.sleep(1), seconds=90)
+
+    def restart_with_a_new_image(self):
+        self.keeper.kill()
+        self.set_image("new")
+        self.keeper.start(wait=False)
+
+
+@pytest.mark.parametrize("release", [None, pytest.param("4f92a9c7", marks=pytest.mark.slow)])
+def test_after_a_restore_and_a_restart(new_rig, monkeypatch, release):
+    with monkeypatch.context() as earlier:
+        if release:
+            earlier.setattr(rig, "KEEPER", release_program(release, "engram-keeper"))
+        node = Node(new_rig("engram"))
+        for _ in range(25):  # so that the first timeline has the longer log
+            node.keeper.ok("bundle", "take")
+        node.keeper.ok("backup")
+        node.rig.replace(node.keeper.restore("latest", "restored")[0])
+        wait_for("the second timeline", lambda: len({one["timeline"] for one in node.keeper.json("list")}) == 2)
+        node.keeper.ok("bundle", "take")
+    node.restart_with_a_new_image()
+    node.await_bundled()
+
+
+@pytest.mark.slow
+def test_after_a_restart_while_the_store_refused_uploads(new_rig, s3):
+    def await_spooled(count):
+        wait_for(f"{count} bundles in the spool", lambda: len(list(node.keeper.state_dir.rglob("*.tar.zst.age"))) == count)
+
+    r = new_rig("engram")
+    use_bucket(r, s3.url)
+    node = Node(r)
+    await_spooled(0)
+    s3.quirk = lambda request: error(403, "AccessDenied") if request.method == "PUT" else None
+    for count in (1, 2, 3):
+        node.set_image(count)
+        await_spooled(count)
+    node.restart_with_a_new_image()
+    await_spooled(4)
+    s3.quirk = lambda request: None
+    await_spooled(0)
+    node.await_bundled()
+
+
+@pytest.mark.slow
+def test_after_the_host_stalled(new_rig, tmp_path):
+    node, trace = Node(new_rig("engram")), tmp_path / "trace"
+    with subprocess.Popen(["strace", "-fqq", "-o", trace, "-p", str(node.keeper.daemon.pid), "-P", node.manifest, "-e", "inject=close:delay_enter=2s"]) as strace:
+        try:
+            wait_for("a slow look at the files", lambda: trace.exists() and "DELAYED" in trace.read_text())
+        finally:
+            strace.terminate()
+    node.set_image("new")
+    node.await_bundled()
