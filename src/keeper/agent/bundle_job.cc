@@ -23,6 +23,8 @@ constexpr base::Duration kBundleRetryAfter = std::chrono::seconds(10);
 // Between two looks at the files, for each MiB of them. How long a look took says more about the
 // host's load than about their size.
 constexpr base::Duration kLookAtFilesEvery = std::chrono::seconds(5);
+// A file that has been missing for so long is not expected back.
+constexpr base::Duration kRemovedAfter = std::chrono::minutes(2);
 constexpr size_t kLackBytesMax = 512;
 
 absl::StatusOr<bundle::Taken> TakeHostFiles(const Context& context, bundle::Sink sink) {
@@ -78,18 +80,17 @@ bool BundleJob::FilesHaveNews() {
   const auto setup = report.ok() ? bundle::SetupDigests(tar) : report.status();
   look_at_ = began + kLookAtFilesEvery * static_cast<int64_t>(1 + (tar.size() >> 20));
 
-  const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
+  const catalog::Timeline timeline = tracker_.current()->id();
   const base::MutexLock lock(mutex_);
   if (!setup.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
-  // A store that was down has returned with an older bundle, which would pass for the newest.
-  if (last_->timeline == timeline->id() &&
-      catalog::NumberOfBundle(*last_) < timeline->writer()->stored_bundle_number) {
-    return true;
-  }
   const bool whole = LackOf(*taken, *report).empty();
+  // An earlier timeline may become the living one again, and its older bundle the newest.
+  const bool changed =
+      whole && (!std::ranges::includes(last_setup_, *setup) || last_->timeline != timeline);
+  if (std::exchange(seen_setup_, *setup) != *setup) seen_since_ = began;
   // Not halfway through a renewal, nor while manifests are moved away to restart their pods.
-  const bool settled = std::exchange(seen_setup_, *setup) == *setup;
-  const bool changed = whole && *setup != last_setup_ && setup->size() >= last_setup_.size();
+  const bool settled = began - seen_since_ >=
+                       (setup->size() < last_setup_.size() ? kRemovedAfter : kLookAtFilesEvery);
   if (changed && !settled) look_at_ = began + kLookAtFilesEvery;
   return (changed && settled) || !catalog::KeysNotIn(*last_, report->keys).empty() ||
          (!last_->strain.empty() && whole) || 2 * last_->key_count < taken->files;

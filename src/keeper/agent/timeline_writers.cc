@@ -7,12 +7,27 @@
 
 #include "base/check.h"
 #include "base/status.h"
+#include "catalog/bundles.h"
 #include "repository/guard_names.h"
 #include "repository/notes.h"
 #include "repository/reserving_files.h"
 #include "repository/writer.h"
 
 namespace agent {
+namespace {
+
+absl::StatusOr<uint64_t> HighestBundleNumberIn(base::Files& files, const std::string& spool) {
+  uint64_t highest = 0;
+  if (!base::Exists(files, spool)) return highest;
+  ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(spool));
+  for (const std::string& name : names) {
+    if (name.find(".tar.zst") == std::string::npos) continue;
+    highest = std::max(highest, catalog::NumberOfBundle({.name = name}));
+  }
+  return highest;
+}
+
+}  // namespace
 
 absl::Status TimelineWriters::Open() {
   std::vector<repository::OpenedStore> stores = context_.backups.Connect();
@@ -79,6 +94,8 @@ absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Of(
                                .spool_bytes_max = context_.config.spool_bytes_max,
                                .keep_free_bytes = repository::KubeletShareOfDisk(context_.Dir()),
                                .threads = env.threads};
+  ASSIGN_OR_RETURN(writer->spooled_bundle_number,
+                   HighestBundleNumberIn(env.files, options.spool_dir));
   ASSIGN_OR_RETURN(writer->depot, depot::Depot::Open(env.files, env.clock, options,
                                                      std::move(stores), *writer->log));
   writers_[timeline] = writer;
@@ -115,7 +132,8 @@ std::string TimelineWriters::NewName(TimelineWriter& writer, std::string_view st
   const base::MutexLock lock(mutex_);
   // The log grows only once a store has the object before this one.
   uint64_t& number = last_numbers_[folder + std::string(ending)];
-  number = std::max({number + 1, records, writer.stored_bundle_number + 1});
+  number = std::max(
+      {number + 1, records, writer.spooled_bundle_number + 1, writer.stored_bundle_number + 1});
   for (;; ++number) {
     std::string name = fmt::format("{}/{}-{}{}{}", folder, stem, number, ending,
                                    context_.keys.seal.recipients.empty() ? "" : ".age");

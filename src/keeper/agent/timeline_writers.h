@@ -22,8 +22,9 @@ namespace agent {
 struct TimelineWriter {
   std::unique_ptr<ledger::LogWriter> log;
   std::unique_ptr<depot::Depot> depot;  // uses the log
-  // The highest number among its bundles at the last reading of the stores. An earlier process may
-  // have counted beyond the log's length.
+  // The highest numbers among its bundles, since an earlier process may have counted beyond the
+  // log's length: in the spool when it was opened, and in the stores at their last reading.
+  uint64_t spooled_bundle_number = 0;
   std::atomic<uint64_t> stored_bundle_number{0};
 };
 

@@ -13,8 +13,9 @@ from test_what_is_kept import extracted
 
 class Node:
     def __init__(self, r):
-        self.rig, self.keeper, self.manifest = r, r.keeper, r.folder / "etcd.yaml"
-        self.keeper.configure(cluster_more=f"bundle: {{paths: [{self.manifest}], every: 24h}}")
+        self.rig, self.keeper, self.manifest = r, r.keeper, r.folder / "files/etcd.yaml"
+        self.manifest.parent.mkdir()
+        self.keeper.configure(cluster_more=f"bundle: {{paths: [{self.manifest.parent}], every: 24h}}")
         self.set_image("old")
         self.keeper.start()
         self.await_bundled()
@@ -22,9 +23,12 @@ class Node:
     def set_image(self, tag):
         self.manifest.write_text(f"kind: Pod\nspec: {{containers: [{{image: 'etcd:{tag}'}}]}}\n")
 
-    def await_bundled(self):
+    def await_bundled(self, seconds=90):
         wait_for("a bundle", lambda: any(one["kind"] == "bundle" for one in self.keeper.json("list")))
-        wait_for("the present manifest", lambda: extracted(self.keeper, self.manifest.name) == [self.manifest.read_text()] or time.sleep(1), seconds=90)
+        wait_for("the present manifest", lambda: extracted(self.keeper, self.manifest.name) == [self.manifest.read_text()] or time.sleep(1), seconds)
+
+    def await_second_timeline(self):
+        wait_for("the second timeline", lambda: len({one["timeline"] for one in self.keeper.json("list")}) == 2)
 
     def restart_with_a_new_image(self):
         self.keeper.kill()
@@ -42,7 +46,7 @@ def test_after_a_restore_and_a_restart(new_rig, monkeypatch, release):
             node.keeper.ok("bundle", "take")
         node.keeper.ok("backup")
         node.rig.replace(node.keeper.restore("latest", "restored")[0])
-        wait_for("the second timeline", lambda: len({one["timeline"] for one in node.keeper.json("list")}) == 2)
+        node.await_second_timeline()
         node.keeper.ok("bundle", "take")
     node.restart_with_a_new_image()
     node.await_bundled()
@@ -51,7 +55,7 @@ def test_after_a_restore_and_a_restart(new_rig, monkeypatch, release):
 @pytest.mark.slow
 def test_after_a_restart_while_the_store_refused_uploads(new_rig, s3):
     def await_spooled(count):
-        wait_for(f"{count} bundles in the spool", lambda: len(list(node.keeper.state_dir.rglob("*.tar.zst.age"))) == count)
+        wait_for(f"{count} bundles in the spool", lambda: len(list(node.keeper.state_dir.rglob("*.tar.zst.age.facts"))) == count)
 
     r = new_rig("engram")
     use_bucket(r, s3.url)
@@ -78,3 +82,32 @@ def test_after_the_host_stalled(new_rig, tmp_path):
             strace.terminate()
     node.set_image("new")
     node.await_bundled()
+
+
+@pytest.mark.slow
+def test_after_the_real_cluster_has_returned(new_rig):
+    r = new_rig("engram")
+    node = Node(r)
+    r.keeper.stored()
+    r.member.kill()
+    wiped = r.on(r.folder / "empty", port=r.member.client_port, token="other")
+    node.await_second_timeline()
+    node.set_image("new")
+    node.await_bundled()
+    wiped.kill()
+    r.keeper.archived(r.member.start().client().put("/a", "1"))
+    r.keeper.ok("backup")
+    node.await_bundled()
+
+
+@pytest.mark.slow
+def test_after_another_manifest_was_removed(new_rig):
+    node = Node(new_rig("engram"))
+    other = node.manifest.with_name("other.yaml")
+    other.write_text(node.manifest.read_text())
+    node.keeper.ok("bundle", "take")
+    other.unlink()
+    node.set_image("new")
+    time.sleep(20)  # as long as a manifest is moved away to restart its pod
+    assert extracted(node.keeper, other.name)
+    node.await_bundled(seconds=200)
