@@ -1,10 +1,9 @@
 #include "api/scan_pacer.h"
 
 #include <algorithm>
-#include <ctime>
 #include <utility>
 
-#include "base/check.h"
+#include "base/cpu_time.h"
 #include "base/page_cache.h"
 #include "mvcc/store.h"
 
@@ -16,12 +15,6 @@ constexpr int kTimePerCpuTime = 4;
 // A turn that sorts or counts all keys can take seconds.
 constexpr base::Duration kScanPauseMax = std::chrono::milliseconds(100);
 constexpr base::Duration kBusyAfterWrite = std::chrono::seconds(1);
-
-base::Duration ThreadCpuTime() {
-  timespec used{};
-  CHECK_OP(::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used), ==, 0);
-  return std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
-}
 
 }  // namespace
 
@@ -43,9 +36,9 @@ uint64_t ScanPacer::TurnBytes(uint64_t usual) const {
 void ScanPacer::RunTurn(absl::FunctionRef<void()> read) {
   if (!uncached_) return read();
   const base::Duration begun = context_.clock.Monotonic();
-  const base::Duration cpu_before = ThreadCpuTime();
+  const base::Duration cpu_before = base::ThreadCpuTime();
   read();
-  last_ = {.took = context_.clock.Monotonic() - begun, .cpu = ThreadCpuTime() - cpu_before};
+  last_ = {.took = context_.clock.Monotonic() - begun, .cpu = base::ThreadCpuTime() - cpu_before};
 }
 
 void ScanPacer::AfterPause(net::Loop& loop, net::Task next) {

@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <utility>
 
+#include "base/cpu_time.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "base/time_text.h"
@@ -20,11 +21,9 @@ namespace agent {
 namespace {
 
 constexpr base::Duration kBundleRetryAfter = std::chrono::seconds(10);
-// Between two looks at the files, for each MiB of them. How long a look took says more about the
-// host's load than about their size.
+// Between two looks at the files: at least this, and so many times the CPU time of the last.
 constexpr base::Duration kLookAtFilesEvery = std::chrono::seconds(5);
-// A file that has been missing for so long is not expected back.
-constexpr base::Duration kRemovedAfter = std::chrono::minutes(2);
+constexpr int kLookAtFilesFactor = 500;
 constexpr size_t kLackBytesMax = 512;
 
 absl::StatusOr<bundle::Taken> TakeHostFiles(const Context& context, bundle::Sink sink) {
@@ -67,10 +66,12 @@ void BundleJob::Step() {
 // A key may be added, used and removed again between two scheduled bundles. And a node that is
 // recovered with the image or the first key of an hour ago does not fit the others.
 bool BundleJob::FilesHaveNews() {
-  const base::Duration began = context_.env.clock.Monotonic();
+  const base::Clock& clock = context_.env.clock;
+  const base::Duration began = clock.Monotonic();
   const std::set<std::string> in_use = encryptions_();
   if (std::exchange(looked_for_, in_use) == in_use && began < look_at_) return false;
 
+  const base::Duration cpu_before = base::ThreadCpuTime();
   std::string tar;
   const auto taken = TakeHostFiles(context_, [&](std::string_view bytes) {
     tar += bytes;
@@ -78,19 +79,20 @@ bool BundleJob::FilesHaveNews() {
   });
   const auto report = taken.ok() ? bundle::CheckFilesOnly(tar) : taken.status();
   const auto setup = report.ok() ? bundle::SetupDigests(tar) : report.status();
-  look_at_ = began + kLookAtFilesEvery * static_cast<int64_t>(1 + (tar.size() >> 20));
+  // The clock bounds it, so that a simulation does not depend on the real CPU.
+  const base::Duration cost =
+      std::min(base::ThreadCpuTime() - cpu_before, clock.Monotonic() - began);
+  look_at_ = began + std::max(kLookAtFilesEvery, kLookAtFilesFactor * cost);
 
   const catalog::Timeline timeline = tracker_.current()->id();
   const base::MutexLock lock(mutex_);
   if (!setup.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
   const bool whole = LackOf(*taken, *report).empty();
   // An earlier timeline may become the living one again, and its older bundle the newest.
-  const bool changed =
-      whole && (!std::ranges::includes(last_setup_, *setup) || last_->timeline != timeline);
-  if (std::exchange(seen_setup_, *setup) != *setup) seen_since_ = began;
+  const bool outdated = *setup != last_setup_ || last_->timeline != timeline;
   // Not halfway through a renewal, nor while manifests are moved away to restart their pods.
-  const bool settled = began - seen_since_ >=
-                       (setup->size() < last_setup_.size() ? kRemovedAfter : kLookAtFilesEvery);
+  const bool settled = std::exchange(seen_setup_, *setup) == *setup;
+  const bool changed = whole && outdated && setup->size() >= last_setup_.size();
   if (changed && !settled) look_at_ = began + kLookAtFilesEvery;
   return (changed && settled) || !catalog::KeysNotIn(*last_, report->keys).empty() ||
          (!last_->strain.empty() && whole) || 2 * last_->key_count < taken->files;

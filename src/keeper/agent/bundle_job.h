@@ -49,7 +49,6 @@ class BundleJob {
   base::Duration look_at_{0};
   std::set<std::string> looked_for_;
   bundle::Digests seen_setup_;
-  base::Duration seen_since_{0};
 
   base::Mutex taking_mutex_;  // held while one is taken
   mutable base::Mutex mutex_;

@@ -23,12 +23,17 @@ class Node:
     def set_image(self, tag):
         self.manifest.write_text(f"kind: Pod\nspec: {{containers: [{{image: 'etcd:{tag}'}}]}}\n")
 
-    def await_bundled(self, seconds=90):
+    def await_bundled(self):
         wait_for("a bundle", lambda: any(one["kind"] == "bundle" for one in self.keeper.json("list")))
-        wait_for("the present manifest", lambda: extracted(self.keeper, self.manifest.name) == [self.manifest.read_text()] or time.sleep(1), seconds)
+        wait_for("the present manifest", lambda: extracted(self.keeper, self.manifest.name) == [self.manifest.read_text()] or time.sleep(1), seconds=90)
 
     def await_second_timeline(self):
         wait_for("the second timeline", lambda: len({one["timeline"] for one in self.keeper.json("list")}) == 2)
+
+    def restore(self):
+        self.keeper.ok("backup")
+        self.rig.replace(self.keeper.restore("latest", "restored")[0])
+        self.await_second_timeline()
 
     def restart_with_a_new_image(self):
         self.keeper.kill()
@@ -44,9 +49,7 @@ def test_after_a_restore_and_a_restart(new_rig, monkeypatch, release):
         node = Node(new_rig("engram"))
         for _ in range(25):  # so that the first timeline has the longer log
             node.keeper.ok("bundle", "take")
-        node.keeper.ok("backup")
-        node.rig.replace(node.keeper.restore("latest", "restored")[0])
-        node.await_second_timeline()
+        node.restore()
         node.keeper.ok("bundle", "take")
     node.restart_with_a_new_image()
     node.await_bundled()
@@ -75,7 +78,8 @@ def test_after_a_restart_while_the_store_refused_uploads(new_rig, s3):
 @pytest.mark.slow
 def test_after_the_host_stalled(new_rig, tmp_path):
     node, trace = Node(new_rig("engram")), tmp_path / "trace"
-    with subprocess.Popen(["strace", "-fqq", "-o", trace, "-p", str(node.keeper.daemon.pid), "-P", node.manifest, "-e", "inject=close:delay_enter=2s"]) as strace:
+    slow_file = ["-P", node.manifest, "-e", "inject=close:delay_enter=2s"]
+    with subprocess.Popen(["strace", "-fqq", "-o", trace, "-p", str(node.keeper.daemon.pid), *slow_file]) as strace:
         try:
             wait_for("a slow look at the files", lambda: trace.exists() and "DELAYED" in trace.read_text())
         finally:
@@ -101,13 +105,15 @@ def test_after_the_real_cluster_has_returned(new_rig):
 
 
 @pytest.mark.slow
-def test_after_another_manifest_was_removed(new_rig):
+def test_a_manifest_that_is_moved_away_for_a_restore_stays_bundled(new_rig):
     node = Node(new_rig("engram"))
-    other = node.manifest.with_name("other.yaml")
+    other = node.manifest.with_name("kube-scheduler.yaml")
     other.write_text(node.manifest.read_text())
     node.keeper.ok("bundle", "take")
     other.unlink()
+    node.restore()
     node.set_image("new")
-    time.sleep(20)  # as long as a manifest is moved away to restart its pod
+    time.sleep(20)  # several looks at the files
     assert extracted(node.keeper, other.name)
-    node.await_bundled(seconds=200)
+    other.write_text(node.manifest.read_text())
+    node.await_bundled()
