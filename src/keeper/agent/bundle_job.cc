@@ -89,7 +89,8 @@ bool BundleJob::FilesHaveNews() {
   if (!setup.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
   const bool whole = LackOf(*taken, *report).empty();
   // An earlier timeline may become the living one again, and its older bundle the newest.
-  const bool outdated = *setup != last_setup_ || last_->timeline != timeline;
+  const bool outdated =
+      *setup != last_setup_ || (last_->timeline != timeline && taken->files >= last_->key_count);
   // Not halfway through a renewal, nor while manifests are moved away to restart their pods.
   const bool settled = std::exchange(seen_setup_, *setup) == *setup;
   const bool changed = whole && outdated && setup->size() >= last_setup_.size();
