@@ -126,7 +126,9 @@ def rotate_the_encryption_key(life):
     new = new_encryption_key(old["name"] + "1")
     use(old, new)
     use(new, old)
-    lab.eventually(lab.nodes[0], "kubectl get secrets -A -o json | kubectl replace --validate=false -f -")
+    # A Secret that the traffic has changed or deleted meanwhile no longer needs the old key.
+    lab.eventually(lab.nodes[0], """kubectl get secrets -A -o json >secrets.json && { kubectl replace --validate=false -f secrets.json 2>errors ||
+        { [ -s errors ] && ! grep -Ev '^Error from server .(Conflict|NotFound)' errors >&2; }; }""")
     use(new)
 
 
