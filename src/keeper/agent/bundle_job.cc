@@ -49,6 +49,17 @@ std::string LackOf(const bundle::Taken& taken, const bundle::Report& report) {
   return text::Escape(lack.substr(0, kLackBytesMax));
 }
 
+// Sets what the catalog judges a bundle by.
+void SetContents(const bundle::Taken& taken, const bundle::Report& report,
+                 catalog::Object* object) {
+  object->encryptions = report.keys;
+  object->encryptions.insert(std::string(catalog::kNoEncryption));
+  object->programs = report.programs;
+  if (report.programs.empty()) object->programs.insert(std::string(catalog::kNoProgram));
+  object->key_count = taken.files;
+  object->strain = LackOf(taken, report);
+}
+
 }  // namespace
 
 BundleJob::BundleJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers,
@@ -87,16 +98,20 @@ bool BundleJob::FilesHaveNews() {
   const catalog::Timeline timeline = tracker_.current()->id();
   const base::MutexLock lock(mutex_);
   if (!setup.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
-  const bool whole = LackOf(*taken, *report).empty();
-  // An earlier timeline may become the living one again, and its older bundle the newest.
-  const bool outdated =
-      *setup != last_setup_ || (last_->timeline != timeline && taken->files >= last_->key_count);
+  catalog::Object next;
+  SetContents(*taken, *report, &next);
+  if (!catalog::KeysNotIn(*last_, report->keys).empty()) return true;
+  if (!last_->strain.empty() && next.strain.empty()) return true;
+
   // Not halfway through a renewal, nor while manifests are moved away to restart their pods.
   const bool settled = std::exchange(seen_setup_, *setup) == *setup;
-  const bool changed = whole && outdated && setup->size() >= last_setup_.size();
-  if (changed && !settled) look_at_ = began + kLookAtFilesEvery;
-  return (changed && settled) || !catalog::KeysNotIn(*last_, report->keys).empty() ||
-         (!last_->strain.empty() && whole) || 2 * last_->key_count < taken->files;
+  if (!next.strain.empty() || catalog::HasShrunk(next, *last_)) return false;
+  // A deletion alone is no news: it may be the mistake that the last bundle has to undo.
+  // An earlier timeline may become the living one again, and its older bundle the newest.
+  const bool outdated = !std::ranges::includes(last_setup_, *setup) ||
+                        catalog::HasShrunk(*last_, next) || last_->timeline != timeline;
+  if (outdated && !settled) look_at_ = began + kLookAtFilesEvery;
+  return outdated && settled;
 }
 
 absl::StatusOr<BundleResult> BundleJob::Take() {
@@ -145,11 +160,8 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
     ASSIGN_OR_RETURN(result.report, bundle::Check(tar, check));
     ASSIGN_OR_RETURN(setup, bundle::SetupDigests(tar));
     object.kubernetes_version = result.report.kubernetes_version;
-    object.encryptions = result.report.keys;
-    object.encryptions.insert(std::string(catalog::kNoEncryption));
-    object.key_count = result.taken.files;
     object.renew_by_seconds = result.report.renew_by_seconds;
-    object.strain = LackOf(result.taken, result.report);
+    SetContents(result.taken, result.report, &object);
     for (const bundle::KmsPlugin& plugin : result.report.kms) {
       object.kms.push_back({.provider = plugin.name,
                             .version = plugin.version,

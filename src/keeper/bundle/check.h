@@ -46,6 +46,8 @@ struct Report {
   std::set<std::string> keys;        // the prefixes of the values that it decrypts
   std::vector<std::string> missing;  // files that the API server needs
   std::string kubernetes_version;    // "v1.37.2", of the API server's image; empty: nothing says it
+  // Those of the control plane that it has a static pod or a unit for. Any member is "etcd".
+  std::set<std::string> programs;
   bool Passed() const;
 };
 

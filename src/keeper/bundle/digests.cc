@@ -17,7 +17,7 @@ absl::StatusOr<Digests> SetupDigests(std::string_view tar) {
   }
   for (const Document& document : EncryptionConfigsOf(contents)) add(document.path);
   for (const auto& [path, file] : contents.files()) {
-    if (file.content.find("-----BEGIN CERTIFICATE-----") != std::string::npos) add(path);
+    if (file.content.find("-----BEGIN ") != std::string::npos) add(path);
   }
   return digests;
 }

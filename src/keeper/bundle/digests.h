@@ -13,7 +13,7 @@ namespace bundle {
 using Digests = std::map<std::string, base::Digest>;  // by path
 
 // Of the files whose old version would not fit the rest of the cluster: static pods, kubeconfigs,
-// encryption configurations and certificates. Other files may change all the time.
+// encryption configurations, certificates and keys. Other files may change all the time.
 absl::StatusOr<Digests> SetupDigests(std::string_view tar);
 
 }  // namespace bundle

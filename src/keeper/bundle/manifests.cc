@@ -115,6 +115,7 @@ void CheckManifests(const Contents& contents, const CheckOptions& options, Repor
     }
   }
   for (const StaticPod& pod : ProgramsOf(contents)) {
+    report->programs.insert(pod.IsEtcd() ? "etcd" : pod.program);
     if (pod.program == "kube-apiserver") {
       CheckApiServer(pod, contents, options, report);
     } else {

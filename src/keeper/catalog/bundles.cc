@@ -1,6 +1,7 @@
 #include "catalog/bundles.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <charconv>
@@ -17,11 +18,29 @@ Time DateOfBundle(const Object& bundle) { return SeenOf(bundle).to; }
 
 bool KeysAreRecorded(const Object& bundle) { return !bundle.encryptions->empty(); }
 
+std::vector<std::string> LostPrograms(const Object& bundle, const Object& before) {
+  std::vector<std::string> lost;
+  if (bundle.programs->empty()) return lost;
+  std::ranges::set_difference(*before.programs, *bundle.programs, std::back_inserter(lost));
+  std::erase(lost, kNoProgram);
+  return lost;
+}
+
+std::string LossText(const Object& bundle, const Object& before) {
+  const std::vector<std::string> lost = LostPrograms(bundle, before);
+  return lost.empty() ? fmt::format("it has {} of {} files", bundle.key_count, before.key_count)
+                      : fmt::format("it lacks the files that start {}", fmt::join(lost, ", "));
+}
+
 // Whether a new writer is an earlier one with a new state directory, as each run of a CronJob is.
 bool TakesPlaceOf(const Object& first, const Object& last) {
+  const auto lacks_some = [](const Object& one, const Object& other) {
+    return !one.strain.empty() || !LostPrograms(one, other).empty();
+  };
   return !first.host->empty() && *first.host == *last.host &&
          DateOfBundle(last) <= DateOfBundle(first) &&
-         (first.plain_sha256 == last.plain_sha256 || !first.strain.empty() || !last.strain.empty());
+         (first.plain_sha256 == last.plain_sha256 || lacks_some(first, last) ||
+          lacks_some(last, first));
 }
 
 void FindIncomplete(HostBundles* host) {
@@ -31,11 +50,10 @@ void FindIncomplete(HostBundles* host) {
       host->incomplete[bundle] =
           bundle->strain +
           "; put the files back, or correct `bundle.paths` and the mounts of the keeper's pod";
-    } else if (whole != nullptr && bundle->note.empty() && LostMostFiles(*bundle, *whole)) {
-      host->incomplete[bundle] = fmt::format(
-          "it has {} of {} files; put them back, or if that is intended, `annotate` {} with the "
-          "reason",
-          bundle->key_count, whole->key_count, bundle->name);
+    } else if (whole != nullptr && bundle->note.empty() && HasShrunk(*bundle, *whole)) {
+      host->incomplete[bundle] =
+          fmt::format("{}; put them back, or if that is intended, `annotate` {} with the reason",
+                      LossText(*bundle, *whole), bundle->name);
     } else {
       whole = bundle;
     }
@@ -78,8 +96,9 @@ KeyNames KeysNotIn(const Object& bundle, KeyNames needed) {
   return needed;
 }
 
-bool LostMostFiles(const Object& bundle, const Object& before) {
-  return KeysAreRecorded(bundle) && 2 * bundle.key_count < before.key_count;
+bool HasShrunk(const Object& bundle, const Object& before) {
+  return !LostPrograms(bundle, before).empty() ||
+         (KeysAreRecorded(bundle) && 2 * bundle.key_count < before.key_count);
 }
 
 std::vector<HostBundles> BundlesByHost(const Inventory& inventory) {

@@ -18,6 +18,8 @@ namespace catalog {
 
 // Among the `encryptions` of every bundle whose keys were recorded. Earlier releases recorded none.
 inline constexpr std::string_view kNoEncryption = "identity";
+// The `programs` of a bundle that is known to have none.
+inline constexpr std::string_view kNoProgram = "none";
 
 // Value prefixes, as in Object::encryptions.
 using KeyNames = std::set<std::string>;
@@ -37,8 +39,9 @@ struct HostBundles {
 };
 std::vector<HostBundles> BundlesByHost(const Inventory& inventory);
 
-// Whether so many files of the whole bundle `before` are gone that `bundle` does not replace it.
-bool LostMostFiles(const Object& bundle, const Object& before);
+// Whether `bundle` does not replace the whole bundle `before`, because it lacks one of its programs
+// or most of its files.
+bool HasShrunk(const Object& bundle, const Object& before);
 
 // What retention keeps of a host for a restore point at `at` whose values need `keys`: the bundle
 // and the whole bundle that were in force, and the nearest ones that decrypt.

@@ -170,6 +170,8 @@ struct Object {
   // lacks.
   std::string strain;
   uint64_t renew_by_seconds = 0;  // kBundle: as in bundle::Report
+  // kBundle: as in bundle::Report, or kNoProgram. Empty: not recorded.
+  Shared<std::set<std::string>> programs;
 
   std::vector<Proof> proofs;
   std::string suspect;  // why it is not trusted as a successor of the one before; empty: it is

@@ -357,8 +357,8 @@ void Retainer::KeepBundlesWhole(const HostBundles& host) {
   const Object* previous = nullptr;
   for (const Object* bundle : host.all) {
     if (!host.Whole(bundle)) continue;
-    if (kept != nullptr && LostMostFiles(*bundle, *kept)) {
-      kept = LostMostFiles(*bundle, *previous) ? bundle : previous;
+    if (kept != nullptr && HasShrunk(*bundle, *kept)) {
+      kept = HasShrunk(*bundle, *previous) ? bundle : previous;
       Keep(kept, "shows that later bundles with fewer files are whole");
     }
     if (IsKept(bundle)) kept = bundle;

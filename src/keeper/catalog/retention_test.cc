@@ -377,6 +377,29 @@ TEST(Retention, AnIncompleteBundleReplacesNoWholeOne) {
   EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1), {}), IsEmpty());
 }
 
+TEST(Retention, ABundleThatLostAProgramReplacesNoWholeOne) {
+  Inventory inventory =
+      Of({Bundle("whole", 0, {}), Bundle("later", kHour, {}), Full(1, 1, kMonday + 3 * kHour)});
+  Object& whole = inventory.objects[0];
+  Object& later = inventory.objects[1];
+  const auto chosen = [&] { return BundlesToTry(BundlesByHost(inventory).back(), {})[0]->name; };
+  whole.programs = {"etcd", "kube-scheduler"};
+  EXPECT_EQ(chosen(), "later") << "an earlier release recorded no programs";
+  later.programs = {"etcd", "kube-apiserver"};
+  for (const char* writer : {"a new state directory", "w1"}) {
+    later.writer = writer;
+    EXPECT_EQ(chosen(), "whole");
+    EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), IsEmpty());
+    EXPECT_THAT(
+        BundleRisks(inventory, nullptr, hours(1), {}),
+        ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("start kube-scheduler;"))));
+  }
+  later.programs = {std::string(kNoProgram)};
+  EXPECT_EQ(chosen(), "whole");
+  std::swap(whole.programs, later.programs);
+  EXPECT_EQ(chosen(), "later");
+}
+
 TEST(Retention, NoDeletionMakesAWholeBundleLookIncomplete) {
   const Inventory inventory =
       Of({Bundle("40", 0, {}, 40), Full(1, 1, kMonday + 60), Bundle("25", kHour, {}, 25),

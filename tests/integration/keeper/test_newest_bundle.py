@@ -1,4 +1,5 @@
 """The bundle that a recovery gets has the files as the keeper saw them last."""
+import re
 import subprocess
 import time
 
@@ -13,7 +14,7 @@ from test_what_is_kept import extracted
 
 class Node:
     def __init__(self, r):
-        self.rig, self.keeper, self.manifest = r, r.keeper, r.folder / "files/etcd.yaml"
+        self.rig, self.keeper, self.manifest = r, r.keeper, r.folder / "manifests/etcd.yaml"
         self.manifest.parent.mkdir()
         self.keeper.configure(cluster_more=f"bundle: {{paths: [{self.manifest.parent}], every: 24h}}")
         self.set_image("old")
@@ -22,6 +23,15 @@ class Node:
 
     def set_image(self, tag):
         self.manifest.write_text(f"kind: Pod\nspec: {{containers: [{{image: 'etcd:{tag}'}}]}}\n")
+
+    def add_scheduler(self):
+        manifest = self.manifest.with_name("kube-scheduler.yaml")
+        manifest.write_text("kind: Pod\nspec: {containers: [{command: [kube-scheduler]}]}\n")
+        self.keeper.ok("bundle", "take")
+        return manifest
+
+    def is_incomplete(self):
+        return "is incomplete" in self.keeper.run("status").out
 
     def await_bundled(self):
         wait_for("a bundle", lambda: any(one["kind"] == "bundle" for one in self.keeper.json("list")))
@@ -105,15 +115,52 @@ def test_after_the_real_cluster_has_returned(new_rig):
 
 
 @pytest.mark.slow
-def test_a_manifest_that_is_moved_away_for_a_restore_stays_bundled(new_rig):
+def test_a_manifest_that_is_moved_away_for_a_restore_stays_bundled(new_rig, tmp_path):
     node = Node(new_rig("engram"))
-    other = node.manifest.with_name("kube-scheduler.yaml")
-    other.write_text(node.manifest.read_text())
-    node.keeper.ok("bundle", "take")
-    other.unlink()
+    scheduler = node.add_scheduler()
+    away = scheduler.rename(tmp_path / "away")
     node.restore()
     node.set_image("new")
     time.sleep(20)  # several looks at the files
-    assert extracted(node.keeper, other.name)
-    other.write_text(node.manifest.read_text())
+    assert extracted(node.keeper, scheduler.name) and not node.is_incomplete()
+    away.rename(scheduler)
+    node.await_bundled()
+
+
+@pytest.mark.parametrize("intended", [True, pytest.param(False, marks=pytest.mark.slow)])
+def test_a_bundle_that_lost_a_program_is_incomplete(new_rig, tmp_path, intended):
+    node = Node(new_rig("engram"))
+    scheduler = node.add_scheduler()
+    away = scheduler.rename(tmp_path / "away")
+    node.restart_with_a_new_image()
+    wait_for("the risk", node.is_incomplete)
+    assert extracted(node.keeper, scheduler.name)
+    if intended:
+        node.keeper.ok("annotate", re.search(r"\S+/bundles/\S+", node.keeper.run("status").out)[0], "it runs elsewhere now")
+    else:
+        away.rename(scheduler)
+    node.await_bundled()
+    assert bool(extracted(node.keeper, scheduler.name)) != intended
+    wait_for("the end of the risk", lambda: not node.is_incomplete())
+
+
+def test_stopped_manifests_are_not_missing(new_rig):
+    node = Node(new_rig("engram"))
+    folder = node.add_scheduler().parent
+    folder.rename(f"{folder}.stopped")
+    folder.mkdir()
+    node.keeper.ok("bundle", "take")
+    assert not node.is_incomplete()
+
+
+@pytest.mark.slow
+def test_a_deleted_key_causes_no_bundle_and_delays_none(new_rig):
+    node = Node(new_rig("engram"))
+    key = node.manifest.with_name("ca.key")
+    subprocess.run(["openssl", "genpkey", "-algorithm", "ed25519", "-out", key], check=True)
+    wait_for("the new key", lambda: extracted(node.keeper, key.name) or time.sleep(1), seconds=90)
+    key.unlink()
+    time.sleep(20)  # several looks at the files
+    assert extracted(node.keeper, key.name)
+    node.set_image("new")
     node.await_bundled()
