@@ -109,7 +109,8 @@ bool BundleJob::FilesHaveNews() {
   // A deletion alone is no news: it may be the mistake that the last bundle has to undo.
   // An earlier timeline may become the living one again, and its older bundle the newest.
   const bool outdated = !std::ranges::includes(last_setup_, *setup) ||
-                        catalog::HasShrunk(*last_, next) || last_->timeline != timeline;
+                        catalog::HasShrunk(*last_, next) ||
+                        (last_->timeline != timeline && *setup == last_setup_);
   if (outdated && !settled) look_at_ = began + kLookAtFilesEvery;
   return outdated && settled;
 }

@@ -1,7 +1,9 @@
 #include "bundle/digests.h"
 
+#include "base/files.h"
 #include "base/status.h"
 #include "bundle/contents.h"
+#include "bundle/static_pods.h"
 
 namespace bundle {
 
@@ -9,6 +11,7 @@ absl::StatusOr<Digests> SetupDigests(std::string_view tar) {
   ASSIGN_OR_RETURN(const Contents contents, Contents::Read(tar));
   Digests digests;
   const auto add = [&](const std::string& path) {
+    if (base::DirName(path).ends_with(kStoppedSuffix)) return;
     if (const File* file = contents.At(path)) digests[path] = base::Sha256(file->content);
   };
   for (const Document& document : contents.documents()) {

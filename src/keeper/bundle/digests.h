@@ -12,8 +12,9 @@ namespace bundle {
 
 using Digests = std::map<std::string, base::Digest>;  // by path
 
-// Of the files whose old version would not fit the rest of the cluster: static pods, kubeconfigs,
-// encryption configurations, certificates and keys. Other files may change all the time.
+// Of the files whose old version would not fit the rest of the cluster: static pods that are not
+// stopped, kubeconfigs, encryption configurations, certificates and keys. Other files may change
+// all the time.
 absl::StatusOr<Digests> SetupDigests(std::string_view tar);
 
 }  // namespace bundle

@@ -78,14 +78,13 @@ class Walk {
   absl::Status Begin(const std::string& path) {
     const uint64_t before = reached_ + taken_.missing.size();
     RETURN_IF_ERROR(Follow(path, 0));
-    // During a recovery, manifests wait there.
+    if (reached_ + taken_.missing.size() == before)
+      taken_.missing.push_back({path, "has no files"});
+    // During a recovery, some of the manifests wait there.
     const std::string held = path + std::string(kStoppedSuffix);
     std::error_code error;
     const bool holds_any = path.ends_with("/manifests") && !std::filesystem::is_empty(held, error);
-    if (holds_any && !error) RETURN_IF_ERROR(Follow(held, 0));
-    if (reached_ + taken_.missing.size() == before)
-      taken_.missing.push_back({path, "has no files"});
-    return absl::OkStatus();
+    return holds_any && !error ? Follow(held, 0) : absl::OkStatus();
   }
   absl::StatusOr<Taken> Finish() {
     RETURN_IF_ERROR(writer_.Finish());

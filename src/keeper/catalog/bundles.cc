@@ -34,13 +34,9 @@ std::string LossText(const Object& bundle, const Object& before) {
 
 // Whether a new writer is an earlier one with a new state directory, as each run of a CronJob is.
 bool TakesPlaceOf(const Object& first, const Object& last) {
-  const auto lacks_some = [](const Object& one, const Object& other) {
-    return !one.strain.empty() || !LostPrograms(one, other).empty();
-  };
   return !first.host->empty() && *first.host == *last.host &&
          DateOfBundle(last) <= DateOfBundle(first) &&
-         (first.plain_sha256 == last.plain_sha256 || lacks_some(first, last) ||
-          lacks_some(last, first));
+         (first.plain_sha256 == last.plain_sha256 || !first.strain.empty() || !last.strain.empty());
 }
 
 void FindIncomplete(HostBundles* host) {
@@ -122,10 +118,13 @@ std::vector<HostBundles> BundlesByHost(const Inventory& inventory) {
 
   std::vector<HostBundles> hosts;
   for (const HostBundles& writer : writers) {
-    auto host = std::ranges::find_if(hosts, [&](const HostBundles& earlier) {
-      return TakesPlaceOf(*writer.all.front(), *earlier.all.back());
-    });
-    if (host == hosts.end()) host = hosts.emplace(hosts.end());
+    HostBundles* host = nullptr;
+    for (HostBundles& earlier : hosts) {
+      const Object& last = *earlier.all.back();
+      if (!TakesPlaceOf(*writer.all.front(), last)) continue;
+      if (host == nullptr || DateOfBundle(last) > DateOfBundle(*host->all.back())) host = &earlier;
+    }
+    if (host == nullptr) host = &hosts.emplace_back();
     std::ranges::copy(writer.all, std::back_inserter(host->all));
   }
   for (HostBundles& host : hosts) FindIncomplete(&host);

@@ -386,18 +386,23 @@ TEST(Retention, ABundleThatLostAProgramReplacesNoWholeOne) {
   whole.programs = {"etcd", "kube-scheduler"};
   EXPECT_EQ(chosen(), "later") << "an earlier release recorded no programs";
   later.programs = {"etcd", "kube-apiserver"};
-  for (const char* writer : {"a new state directory", "w1"}) {
-    later.writer = writer;
-    EXPECT_EQ(chosen(), "whole");
-    EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), IsEmpty());
-    EXPECT_THAT(
-        BundleRisks(inventory, nullptr, hours(1), {}),
-        ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("start kube-scheduler;"))));
-  }
+  EXPECT_EQ(chosen(), "whole");
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), IsEmpty());
+  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1), {}),
+              ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("start kube-scheduler;"))));
   later.programs = {std::string(kNoProgram)};
   EXPECT_EQ(chosen(), "whole");
   std::swap(whole.programs, later.programs);
   EXPECT_EQ(chosen(), "later");
+}
+
+TEST(Retention, AnIncompleteBundleOfANewWriterFallsBackOnTheNewestWholeOne) {
+  Inventory inventory =
+      Of({Bundle("old", 0, {}), Bundle("new", kHour, {}), Bundle("empty", 2 * kHour, {}, 0)});
+  inventory.objects[2].strain = "/etc/kubernetes does not exist";
+  for (Object& bundle : inventory.objects) bundle.writer = bundle.name;
+  EXPECT_THAT(BundlesToTry(BundlesByHost(inventory).back(), {}),
+              ElementsAre(&inventory.objects[1], &inventory.objects[2]));
 }
 
 TEST(Retention, NoDeletionMakesAWholeBundleLookIncomplete) {

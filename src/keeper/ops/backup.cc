@@ -201,6 +201,22 @@ void BundleAfterFailure(const Context& context, const catalog::Object& snapshot,
                                     base::Message(stored)));
 }
 
+// That shows only beside the host's earlier bundles.
+void WarnIfShrunk(const Context& context, const std::string& name) {
+  const absl::StatusOr<Backups> backups =
+      Backups::Open(context.env, context.config, context.cluster, {});
+  if (!backups.ok()) {
+    context.messages.Warn(fmt::format("cannot compare the bundle with earlier ones: {}",
+                                      base::Message(backups.status())));
+    return;
+  }
+  for (const catalog::HostBundles& host : catalog::BundlesByHost(backups->inventory())) {
+    for (const auto& [bundle, why] : host.incomplete) {
+      if (bundle->name == name) context.messages.Warn("the bundle is incomplete: " + why);
+    }
+  }
+}
+
 bool BundlePassed(const agent::BundleResult& taken) {
   return taken.report.Passed() && taken.taken.refused.empty() && taken.object.strain.empty();
 }
@@ -290,6 +306,7 @@ absl::StatusOr<TakeBundleResult> TakeBundle(const Context& context) {
                 "the bundle is stored, but is incomplete or failed a check" +
                     (result.taken.object.strain.empty() ? "" : ": " + result.taken.object.strain));
   }
+  if (result.outcome.ok()) WarnIfShrunk(context, result.taken.object.name);
   return result;
 }
 

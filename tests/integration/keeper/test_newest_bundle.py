@@ -1,4 +1,5 @@
 """The bundle that a recovery gets has the files as the keeper saw them last."""
+import os
 import re
 import subprocess
 import time
@@ -136,21 +137,12 @@ def test_a_bundle_that_lost_a_program_is_incomplete(new_rig, tmp_path, intended)
     wait_for("the risk", node.is_incomplete)
     assert extracted(node.keeper, scheduler.name)
     if intended:
-        node.keeper.ok("annotate", re.search(r"\S+/bundles/\S+", node.keeper.run("status").out)[0], "it runs elsewhere now")
+        node.keeper.ok("annotate", re.search(r"\S+/bundles/\S+", node.keeper.ok("bundle", "take").err)[0], "it runs elsewhere now")
     else:
         away.rename(scheduler)
     node.await_bundled()
     assert bool(extracted(node.keeper, scheduler.name)) != intended
     wait_for("the end of the risk", lambda: not node.is_incomplete())
-
-
-def test_stopped_manifests_are_not_missing(new_rig):
-    node = Node(new_rig("engram"))
-    folder = node.add_scheduler().parent
-    folder.rename(f"{folder}.stopped")
-    folder.mkdir()
-    node.keeper.ok("bundle", "take")
-    assert not node.is_incomplete()
 
 
 @pytest.mark.slow
@@ -159,7 +151,10 @@ def test_a_deleted_key_causes_no_bundle_and_delays_none(new_rig):
     key = node.manifest.with_name("ca.key")
     subprocess.run(["openssl", "genpkey", "-algorithm", "ed25519", "-out", key], check=True)
     wait_for("the new key", lambda: extracted(node.keeper, key.name) or time.sleep(1), seconds=90)
+    scheduler = node.add_scheduler()
     key.unlink()
+    os.renames(scheduler, f"{scheduler.parent}.stopped/{scheduler.name}")
+    node.restore()
     time.sleep(20)  # several looks at the files
     assert extracted(node.keeper, key.name)
     node.set_image("new")
