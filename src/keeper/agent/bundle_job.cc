@@ -95,7 +95,7 @@ bool BundleJob::FilesHaveNews() {
       std::min(base::ThreadCpuTime() - cpu_before, clock.Monotonic() - began);
   look_at_ = began + std::max(kLookAtFilesEvery, kLookAtFilesFactor * cost);
 
-  const catalog::Timeline timeline = tracker_.current()->id();
+  const std::set<std::string> outlived = tracker_.current()->outlived();
   const base::MutexLock lock(mutex_);
   if (!setup.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
   catalog::Object next;
@@ -110,7 +110,7 @@ bool BundleJob::FilesHaveNews() {
   // An earlier timeline may become the living one again, and its older bundle the newest.
   const bool outdated = !std::ranges::includes(last_setup_, *setup) ||
                         catalog::HasShrunk(*last_, next) ||
-                        (last_->timeline != timeline && *setup == last_setup_);
+                        outlived.contains(last_->timeline.Name());
   if (outdated && !settled) look_at_ = began + kLookAtFilesEvery;
   return outdated && settled;
 }

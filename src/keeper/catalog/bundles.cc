@@ -33,27 +33,28 @@ std::string LossText(const Object& bundle, const Object& before) {
 }
 
 // Whether a new writer is an earlier one with a new state directory, as each run of a CronJob is.
-bool TakesPlaceOf(const Object& first, const Object& last) {
+bool TakesPlaceOf(const Object& first, const HostBundles& earlier) {
+  const Object& last = *earlier.all.back();
   return !first.host->empty() && *first.host == *last.host &&
          DateOfBundle(last) <= DateOfBundle(first) &&
-         (first.plain_sha256 == last.plain_sha256 || !first.strain.empty() || !last.strain.empty());
+         (first.plain_sha256 == last.plain_sha256 || !first.strain.empty() ||
+          !earlier.Whole(&last));
 }
 
-void FindIncomplete(HostBundles* host) {
-  const Object* whole = nullptr;
-  for (const Object* bundle : host->all) {
-    if (!bundle->strain.empty()) {
-      host->incomplete[bundle] =
-          bundle->strain +
-          "; put the files back, or correct `bundle.paths` and the mounts of the keeper's pod";
-    } else if (whole != nullptr && bundle->note.empty() && HasShrunk(*bundle, *whole)) {
-      host->incomplete[bundle] =
-          fmt::format("{}; put them back, or if that is intended, `annotate` {} with the reason",
-                      LossText(*bundle, *whole), bundle->name);
-    } else {
-      whole = bundle;
-    }
+// Judges it by the last whole one.
+void AppendBundle(const Object* bundle, HostBundles* host) {
+  const auto whole = std::find_if(host->all.rbegin(), host->all.rend(),
+                                  [&](const Object* one) { return host->Whole(one); });
+  if (!bundle->strain.empty()) {
+    host->incomplete[bundle] =
+        bundle->strain +
+        "; put the files back, or correct `bundle.paths` and the mounts of the keeper's pod";
+  } else if (whole != host->all.rend() && bundle->note.empty() && HasShrunk(*bundle, **whole)) {
+    host->incomplete[bundle] =
+        fmt::format("{}; put them back, or if that is intended, `annotate` {} with the reason",
+                    LossText(*bundle, **whole), bundle->name);
   }
+  host->all.push_back(bundle);
 }
 
 // The last of the bundles that `serves` and is dated up to `at`; else the first after it.
@@ -120,14 +121,13 @@ std::vector<HostBundles> BundlesByHost(const Inventory& inventory) {
   for (const HostBundles& writer : writers) {
     HostBundles* host = nullptr;
     for (HostBundles& earlier : hosts) {
-      const Object& last = *earlier.all.back();
-      if (!TakesPlaceOf(*writer.all.front(), last)) continue;
-      if (host == nullptr || DateOfBundle(last) > DateOfBundle(*host->all.back())) host = &earlier;
+      if (!TakesPlaceOf(*writer.all.front(), earlier)) continue;
+      if (host == nullptr || DateOfBundle(*earlier.all.back()) > DateOfBundle(*host->all.back()))
+        host = &earlier;
     }
     if (host == nullptr) host = &hosts.emplace_back();
-    std::ranges::copy(writer.all, std::back_inserter(host->all));
+    for (const Object* bundle : writer.all) AppendBundle(bundle, host);
   }
-  for (HostBundles& host : hosts) FindIncomplete(&host);
   return hosts;
 }
 

@@ -405,6 +405,13 @@ TEST(Retention, AnIncompleteBundleOfANewWriterFallsBackOnTheNewestWholeOne) {
               ElementsAre(&inventory.objects[1], &inventory.objects[2]));
 }
 
+TEST(Retention, AWholeBundleOfANewWriterEndsTheRiskOfAShrunkOne) {
+  Inventory inventory =
+      Of({Bundle("whole", 0, {}), Bundle("shrunk", 60, {}, 2), Bundle("again", 120, {})});
+  inventory.objects[2].writer = "a new state directory";
+  EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1), {}), IsEmpty());
+}
+
 TEST(Retention, NoDeletionMakesAWholeBundleLookIncomplete) {
   const Inventory inventory =
       Of({Bundle("40", 0, {}, 40), Full(1, 1, kMonday + 60), Bundle("25", kHour, {}, 25),

@@ -204,7 +204,7 @@ void BundleAfterFailure(const Context& context, const catalog::Object& snapshot,
 // That shows only beside the host's earlier bundles.
 void WarnIfShrunk(const Context& context, const std::string& name) {
   const absl::StatusOr<Backups> backups =
-      Backups::Open(context.env, context.config, context.cluster, {});
+      Backups::Open(context.env, context.config, context.cluster, {.cancelled = context.cancelled});
   if (!backups.ok()) {
     context.messages.Warn(fmt::format("cannot compare the bundle with earlier ones: {}",
                                       base::Message(backups.status())));

@@ -109,6 +109,8 @@ def test_after_the_real_cluster_has_returned(new_rig):
     node.await_second_timeline()
     node.set_image("new")
     node.await_bundled()
+    scheduler = node.add_scheduler()
+    os.renames(scheduler, f"{scheduler.parent}.stopped/{scheduler.name}")
     wiped.kill()
     r.keeper.archived(r.member.start().client().put("/a", "1"))
     r.keeper.ok("backup")
