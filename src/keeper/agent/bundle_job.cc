@@ -95,7 +95,8 @@ bool BundleJob::FilesHaveNews() {
       std::min(base::ThreadCpuTime() - cpu_before, clock.Monotonic() - began);
   look_at_ = began + std::max(kLookAtFilesEvery, kLookAtFilesFactor * cost);
 
-  const std::set<std::string> outlived = tracker_.current()->outlived();
+  const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
+  const std::set<std::string> outlived = timeline->outlived();
   const base::MutexLock lock(mutex_);
   if (!setup.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
   catalog::Object next;
@@ -107,10 +108,13 @@ bool BundleJob::FilesHaveNews() {
   const bool settled = std::exchange(seen_setup_, *setup) == *setup;
   if (!next.strain.empty() || catalog::HasShrunk(next, *last_)) return false;
   // A deletion alone is no news: it may be the mistake that the last bundle has to undo.
-  // An earlier timeline may become the living one again, and its older bundle the newest.
-  const bool outdated = !std::ranges::includes(last_setup_, *setup) ||
-                        catalog::HasShrunk(*last_, next) ||
-                        outlived.contains(last_->timeline.Name());
+  const bool changed =
+      !std::ranges::includes(last_setup_, *setup) || catalog::HasShrunk(*last_, next);
+  // Bundles of an outlived timeline rank behind older ones. A later timeline does not know which
+  // were outlived, so it gets a bundle unless files would be lost.
+  const bool may_rank_behind = last_->timeline != timeline->id() &&
+                               (outlived.contains(last_->timeline.Name()) || *setup == last_setup_);
+  const bool outdated = changed || may_rank_behind;
   if (outdated && !settled) look_at_ = began + kLookAtFilesEvery;
   return outdated && settled;
 }

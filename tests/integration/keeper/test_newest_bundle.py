@@ -38,13 +38,13 @@ class Node:
         wait_for("a bundle", lambda: any(one["kind"] == "bundle" for one in self.keeper.json("list")))
         wait_for("the present manifest", lambda: extracted(self.keeper, self.manifest.name) == [self.manifest.read_text()] or time.sleep(1), seconds=90)
 
-    def await_second_timeline(self):
-        wait_for("the second timeline", lambda: len({one["timeline"] for one in self.keeper.json("list")}) == 2)
+    def await_timelines(self, count):
+        wait_for(f"{count} timelines", lambda: len({one["timeline"] for one in self.keeper.json("list")}) == count)
 
-    def restore(self):
+    def restore(self, timelines=2):
         self.keeper.ok("backup")
         self.rig.replace(self.keeper.restore("latest", "restored")[0])
-        self.await_second_timeline()
+        self.await_timelines(timelines)
 
     def restart_with_a_new_image(self):
         self.keeper.kill()
@@ -100,20 +100,25 @@ def test_after_the_host_stalled(new_rig, tmp_path):
 
 
 @pytest.mark.slow
-def test_after_the_real_cluster_has_returned(new_rig):
+@pytest.mark.parametrize("then_restored", [False, True])
+def test_after_the_real_cluster_has_returned(new_rig, then_restored):
     r = new_rig("engram")
     node = Node(r)
     r.keeper.stored()
     r.member.kill()
     wiped = r.on(r.folder / "empty", port=r.member.client_port, token="other")
-    node.await_second_timeline()
+    node.await_timelines(2)
     node.set_image("new")
     node.await_bundled()
     scheduler = node.add_scheduler()
-    os.renames(scheduler, f"{scheduler.parent}.stopped/{scheduler.name}")
+    away = r.folder / ("elsewhere" if then_restored else "manifests.stopped") / scheduler.name
+    os.renames(scheduler, away)
     wiped.kill()
     r.keeper.archived(r.member.start().client().put("/a", "1"))
     r.keeper.ok("backup")
+    if then_restored:
+        node.restore(timelines=3)
+        away.rename(scheduler)
     node.await_bundled()
 
 
