@@ -104,13 +104,13 @@ def test_after_the_host_stalled(new_rig, tmp_path):
 def test_after_the_real_cluster_has_returned(new_rig, then_restored):
     r = new_rig("engram")
     node = Node(r)
+    scheduler = node.add_scheduler()
     r.keeper.stored()
     r.member.kill()
     wiped = r.on(r.folder / "empty", port=r.member.client_port, token="other")
     node.await_timelines(2)
     node.set_image("new")
     node.await_bundled()
-    scheduler = node.add_scheduler()
     away = r.folder / ("elsewhere" if then_restored else "manifests.stopped") / scheduler.name
     os.renames(scheduler, away)
     wiped.kill()
