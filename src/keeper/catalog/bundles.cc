@@ -43,16 +43,17 @@ bool TakesPlaceOf(const Object& first, const HostBundles& earlier) {
 
 // Judges it by the last whole one.
 void AppendBundle(const Object* bundle, HostBundles* host) {
-  const auto whole = std::find_if(host->all.rbegin(), host->all.rend(),
-                                  [&](const Object* one) { return host->Whole(one); });
+  const Object* const whole = host->last_whole;
   if (!bundle->strain.empty()) {
     host->incomplete[bundle] =
         bundle->strain +
         "; put the files back, or correct `bundle.paths` and the mounts of the keeper's pod";
-  } else if (whole != host->all.rend() && bundle->note.empty() && HasShrunk(*bundle, **whole)) {
+  } else if (whole != nullptr && bundle->note.empty() && HasShrunk(*bundle, *whole)) {
     host->incomplete[bundle] =
         fmt::format("{}; put them back, or if that is intended, `annotate` {} with the reason",
-                    LossText(*bundle, **whole), bundle->name);
+                    LossText(*bundle, *whole), bundle->name);
+  } else {
+    host->last_whole = bundle;
   }
   host->all.push_back(bundle);
 }

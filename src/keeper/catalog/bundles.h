@@ -34,6 +34,7 @@ uint64_t NumberOfBundle(const Object& bundle);
 struct HostBundles {
   std::vector<const Object*> all;                   // in the order in which they were taken
   std::map<const Object*, std::string> incomplete;  // and why
+  const Object* last_whole = nullptr;
 
   bool Whole(const Object* bundle) const { return !incomplete.contains(bundle); }
 };
