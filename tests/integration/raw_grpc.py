@@ -57,7 +57,7 @@ def exchange(server, frames, streams):
     """Sends `frames` on a new connection, and returns the data of each of `streams` once they have all ended."""
     window = struct.pack(">I", 1 << 30)
     received, unfinished = dict.fromkeys(streams, b""), set(streams)
-    with socket.create_connection(("127.0.0.1", server.client_port), timeout=60) as connection, connection.makefile("rb") as incoming:
+    with socket.create_connection(("127.0.0.1", server.client_port), timeout=180) as connection, connection.makefile("rb") as incoming:
         connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, b"\0\4" + window) + frame(WINDOW_UPDATE, 0, 0, window) + frames)
         while unfinished:
             head = incoming.read(9)

@@ -10,6 +10,7 @@ from raw_grpc import field, stream_responses, successes
 # Long enough that an overloaded machine causes no election of its own.
 ELECTION_SECONDS = 3
 STEADY = [f"--election-timeout={ELECTION_SECONDS * 1000}"]
+SORTED_RANGE = {"request_range": {"key": b64("k"), "range_end": b64("l"), "sort_target": "VALUE", "sort_order": "DESCEND", "limit": 1}}
 
 
 def fill(node, keys):
@@ -23,7 +24,7 @@ def test_the_term_stays_under_long_transactions(cluster):
         leader = cluster.start_new(3, args=STEADY).leader()
         fill(leader, 20000)
         term = leader.status()["raftTerm"]
-        ranges = [{"request_range": {"key": b64("k"), "range_end": b64("l"), "sort_target": "VALUE", "sort_order": "DESCEND", "limit": 1}}] * 127
+        ranges = [SORTED_RANGE] * 127
         end = time.monotonic() + 3 * ELECTION_SECONDS
 
         def repeat(ops):
@@ -34,6 +35,20 @@ def test_the_term_stays_under_long_transactions(cluster):
         # With a put, the ranges go through the log.
         list(pool.map(repeat, [ranges, [*ranges, {"request_put": {"key": b64("written")}}]] * 2))
         assert [node.status()["raftTerm"] for node in cluster.nodes] == [term] * 3
+
+
+@pytest.mark.slow
+def test_a_transaction_that_delays_the_commit_of_the_db_is_not_taken_for_a_hung_disk(cluster):
+    leader = cluster.start_new(3, args=[*STEADY, "--max-txn-ops=100000"]).leader()
+    fill(leader, 20000)
+    term = leader.status()["raftTerm"]
+    ranges, seconds = 50, 0
+    # A hung db is noticed after 5 s, and handed over half an election timeout later.
+    while seconds < 5 + ELECTION_SECONDS:
+        start = time.monotonic()
+        leader.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64("written")}}, *[SORTED_RANGE] * ranges]})
+        ranges, seconds = ranges * 3 // 2, time.monotonic() - start
+    assert [node.status()["raftTerm"] for node in cluster.nodes] == [term] * 3
 
 
 @pytest.mark.slow
