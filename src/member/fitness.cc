@@ -25,7 +25,7 @@ std::string_view FitnessText(Fitness fitness) {
     case Fitness::kCorrupt:
       return "a CORRUPT alarm names it, or its db is damaged";
     case Fitness::kDbHangs:
-      return "the disk of its db does not respond";
+      return "its db is not written in time: the disk is slow, or a request takes long to apply";
     case Fitness::kWalHangs:
       return "the disk of its WAL does not respond";
     case Fitness::kSilent:

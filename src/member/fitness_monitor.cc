@@ -54,11 +54,8 @@ base::Duration FitnessMonitor::DbWait(base::Duration now) {
   const mvcc::Backend& backend = parts_.state.backend();
   const uint64_t durable = backend.durable_index();
   const mvcc::BackendSizes sizes = backend.sizes();
-  // A long transaction delays the commit without the disk being at fault.
-  const base::Duration cpu_time = sizes.open_entry_cpu_time.value_or(entry_cpu_time_);
-  const bool entry_runs = std::exchange(entry_cpu_time_, cpu_time) != cpu_time;
   // A commit that is held waits for the WAL, whose wait is counted by itself.
-  const bool idle = sizes.pending_bytes == 0 || sizes.commit_held || entry_runs;
+  const bool idle = sizes.pending_bytes == 0 || sizes.commit_held;
   if (std::exchange(durable_index_, durable) != durable || idle) db_idle_at_ = now;
   return now - db_idle_at_ - parts_.options.backend_batch_interval;
 }

@@ -46,7 +46,6 @@ class FitnessMonitor {
   int slow_syncs_ = 0;
   base::Duration last_sync_{};
   uint64_t durable_index_ = 0;
-  base::Duration entry_cpu_time_{};
   base::Duration db_idle_at_ = parts_.options.clock->Monotonic();  // or last made progress
 };
 

@@ -185,9 +185,6 @@ struct BackendSizes {
   int open_readers = 0;        // read transactions
   bool defragmenting = false;
   bool commit_held = false;  // by Backend::SetCommitLimit
-  // Set while the pending bytes wait for nothing but the end of the open entry: the CPU time of the
-  // thread that applies it. It stands still if that thread waits for a page.
-  std::optional<base::Duration> open_entry_cpu_time;
 };
 
 // Work of the store that runs in slices on the backend thread (physical compaction).

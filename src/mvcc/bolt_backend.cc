@@ -5,7 +5,6 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "base/cpu_time.h"
 #include "base/crc32c.h"
 #include "base/limit.h"
 #include "base/log.h"
@@ -219,7 +218,6 @@ absl::Status BoltBackend::BeginEntry() {
   }
   if (!fatal_.ok()) return fatal_;
   in_entry_ = true;
-  entry_cpu_clock_ = base::ThreadCpuClock();
   writing_ = active_.get();
   return absl::OkStatus();
 }
@@ -701,11 +699,6 @@ BackendSizes BoltBackend::sizes() const {
     sizes.pending_bytes = sealed_bytes_ + active_->bytes();
     sizes.defragmenting = defragmenting_;
     sizes.commit_held = HeldLocked();
-    // A commit that is scheduled, and has not asked for a border, waits for the backend thread.
-    const bool awaits_border = seal_wanted_ || commit_due_ == kNever;
-    if (in_entry_ && sizes.pending_bytes > 0 && sealed_.empty() && awaits_border) {
-      sizes.open_entry_cpu_time = base::CpuTimeOf(entry_cpu_clock_);
-    }
   }
   const bolt::DbStats stats = db->db->stats();
   sizes.file_bytes = stats.size_bytes;

@@ -6,7 +6,6 @@
 #pragma once
 
 #include <condition_variable>
-#include <ctime>
 #include <deque>
 #include <memory>
 #include <mutex>
@@ -176,7 +175,6 @@ class BoltBackend final : public Backend {
   bool woken_ = false;
   bool job_woken_ = false;
   bool in_entry_ = false;
-  clockid_t entry_cpu_clock_{};
   bool seal_wanted_ = false;  // at the next border
   bool commit_now_ = false;   // a commit is asked for, whatever the interval says
   base::Duration commit_due_ = base::Duration::max();  // by the interval

@@ -19,11 +19,11 @@ def fill(node, keys):
 
 
 @pytest.mark.slow
-def test_the_term_stays_under_long_transactions(cluster):
+def test_long_transactions_cause_no_election_timeout(cluster):
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         leader = cluster.start_new(3, args=STEADY).leader()
         fill(leader, 20000)
-        term = leader.status()["raftTerm"]
+        term = int(leader.status()["raftTerm"])
         ranges = [SORTED_RANGE] * 127
         end = time.monotonic() + 3 * ELECTION_SECONDS
 
@@ -34,21 +34,23 @@ def test_the_term_stays_under_long_transactions(cluster):
 
         # With a put, the ranges go through the log.
         list(pool.map(repeat, [ranges, [*ranges, {"request_put": {"key": b64("written")}}]] * 2))
-        assert [node.status()["raftTerm"] for node in cluster.nodes] == [term] * 3
+        # On a slow machine they are long enough for the hand-over of the next test.
+        term += leader.says("a request takes long to apply")
+        assert [int(node.status()["raftTerm"]) for node in cluster.nodes] == [term] * 3
 
 
 @pytest.mark.slow
-def test_a_transaction_that_delays_the_commit_of_the_db_is_not_taken_for_a_hung_disk(cluster):
+def test_a_leader_that_alone_is_busy_with_a_very_long_transaction_hands_over(cluster):
     leader = cluster.start_new(3, args=[*STEADY, "--max-txn-ops=100000"]).leader()
     fill(leader, 20000)
-    term = leader.status()["raftTerm"]
     ranges, seconds = 50, 0
-    # A hung db is noticed after 5 s, and handed over half an election timeout later.
+    # The db is overdue after 5 s, and the hand-over comes half an election timeout later. Followers skip the ranges.
     while seconds < 5 + ELECTION_SECONDS:
         start = time.monotonic()
         leader.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64("written")}}, *[SORTED_RANGE] * ranges]})
         ranges, seconds = ranges * 3 // 2, time.monotonic() - start
-    assert [node.status()["raftTerm"] for node in cluster.nodes] == [term] * 3
+    assert cluster.leader() is not leader
+    assert leader.says("a request takes long to apply")
 
 
 @pytest.mark.slow
