@@ -1,6 +1,8 @@
 // What a start makes of damaged logs: one test for each row of the table in docs/internals/wal.md.
 #include <algorithm>
 #include <map>
+#include <span>
+#include <utility>
 
 #include "base/testing.h"
 #include "wal/segment_writer.h"
@@ -225,6 +227,30 @@ TEST_F(DamageTest, AnyFlippedBitInALengthFieldIsFatal) {
       bytes[record + bit / 8] = static_cast<char>(bytes[record + bit / 8] ^ 1 << bit % 8);
       Write(path_, bytes);
       ExpectRefused(fmt::format("in file '{}'", path_));
+    }
+  }
+}
+
+TEST_F(DamageTest, AnyOtherTypeOfAnEntryOrAStateIsFatal) {
+  constexpr uint64_t kTypeAt = kAlignment + 1;
+  {
+    ASSERT_OK_AND_ASSIGN(auto log, Log::Create(files_, dir_, kTestMetadata, kDamageOptions));
+    const Entry change{.term = 1, .index = 1, .type = 1, .data = "member"};
+    ASSERT_OK(log->Save(Views({change}), HardState{.term = 1, .commit = 1}, true));
+    ASSERT_OK(log->Save(Views({MakeEntry(2, 2, ""), MakeEntry(3, 2, "put")}),
+                        HardState{.term = 2, .vote = kTestMetadata.node_id, .commit = 2}, true));
+  }
+  path_ = SegmentPath(files_, dir_, 0);
+  offsets_ = RecordOffsets(files_, path_);
+  ASSERT_THAT(offsets_, SizeIs(9));
+  const std::string whole = Read(path_);
+  for (const uint64_t record : std::span(offsets_).subspan(3, 5)) {
+    for (char type = 0; type < 8; ++type) {
+      SCOPED_TRACE(testing::Message() << record << " " << int{type});
+      std::string bytes = whole;
+      if (std::exchange(bytes[record + kTypeAt], type) == type) continue;
+      Write(path_, bytes);
+      ExpectRefused(fmt::format("in file '{}' at position: {}", path_, record));
     }
   }
 }

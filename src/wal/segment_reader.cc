@@ -9,6 +9,7 @@
 #include "base/page_cache.h"
 #include "base/status.h"
 #include "base/wire.h"
+#include "wal/records.h"
 
 namespace wal {
 namespace {
@@ -32,6 +33,20 @@ bool ParseRecord(std::string_view bytes, ParsedRecord* out) {
     if (reader.field() == 3 && reader.Expect(Type::kBytes)) out->data = reader.bytes();
   }
   return reader.ok();
+}
+
+// The CRC does not cover a record's type, and entries and states decode as each other: the term of
+// a state is the type of an entry, and its vote is the entry's term. But no member writes a
+// configuration change without data, or a vote without a term.
+bool HasWrongType(const ParsedRecord& record) {
+  const auto type = static_cast<RecordType>(record.type);
+  if (type != RecordType::kEntry && type != RecordType::kState) return false;
+  EntryView entry;
+  if (!DecodeEntry(record.data, &entry)) return false;
+  if (type == RecordType::kEntry) return entry.type != 0 && entry.data.empty();
+  HardState state;
+  return !entry.data.empty() ||
+         (DecodeState(record.data, &state) && state.term == 0 && state.vote != 0);
 }
 
 absl::Status CrcMismatch(uint32_t expected, uint32_t computed, const std::string& path,
@@ -110,6 +125,11 @@ absl::StatusOr<ReadOutcome> SegmentReader::Decode(std::string_view payload, uint
                             "in file '{}' at position: {}",
                             record_bytes, payload.size() - record_bytes, kAlignment, path_,
                             offset_);
+  }
+  if (HasWrongType(parsed)) {
+    return base::MakeStatus(absl::StatusCode::kDataLoss,
+                            "wal: record does not match its type {}: in file '{}' at position: {}",
+                            parsed.type, path_, offset_);
   }
   *record = {.type = parsed.type, .data = parsed.data, .offset = offset_, .crc_before = crc_};
   crc_ = crc;
