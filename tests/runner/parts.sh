@@ -121,8 +121,8 @@ simulate() {
 # The next two have no time limits, so they yield to a part that runs beside them.
 part_simulation() {
   step build-simulators build release engram_sim keeper_sim
-  simulate keeper-simulation 5000 keeper_sim
   simulate keeper-simulation-wide 5000 keeper_sim --wide
+  simulate keeper-simulation 5000 keeper_sim
   simulate keeper-simulation-offsite 1000 keeper_sim --offsite
   simulate simulation 20000 engram_sim
   simulate simulation-autopilot 20000 engram_sim --autopilot
