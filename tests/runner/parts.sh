@@ -19,11 +19,17 @@ need_earlier_releases() {
 # each file|test JOBS PATH FLAG...: a step for each file or each test of pytest, JOBS at a time, so that an interruption or a failure does not
 # cost hours.
 each() {
-  local unit=$1 jobs=$2 path=$3 id pids=()
+  local unit=$1 jobs=$2 path=$3 id i pids=()
   shift 3
   step python-list run_pytest --collect-only -q "$@" "$path" || return 0
   while read -r id; do
-    while [ "$(jobs -rp | wc -l)" -ge "$jobs" ]; do sleep 0.2; done
+    # A step's status is collected as it ends, because bash forgets it when the process id is used again.
+    while [ ${#pids[@]} -ge "$jobs" ]; do
+      sleep 0.2
+      for i in "${!pids[@]}"; do
+        kill -0 "${pids[i]}" 2>/dev/null || { wait_for_steps "${pids[i]}"; unset 'pids[i]'; }
+      done
+    done
     check "$(step_name_of "$id")" run_pytest "$@" "$id" &
     pids+=($!)
   done < <(grep '^tests/.*\.py::' "$logs/python-list.log" | if [ "$unit" = file ]; then cut -d : -f 1 | uniq; else cat; fi)

@@ -8,7 +8,7 @@ from engram_testing import ROOT
 SCRIPT = f"""set -euo pipefail
 for file in steps report parts; do source "$RUNNER/$file.sh"; done
 run_pytest() {{ "{sys.executable}" -B -m pytest -p no:cacheprovider "$@"; }}
-part_small() {{ each test 2 tests; }}
+part_small() {{ each test "$JOBS" tests; }}
 choose_report "$@"
 run_part small
 join_report small ${{OTHER_PARTS:-}}
@@ -40,8 +40,9 @@ class Checkout:
         self.git("commit", "-qm", "change")
         return self.git("rev-parse", "--short=12", "HEAD")
 
-    def run(self, *commit, step_c="true", other_parts=""):
-        return subprocess.run(["env", f"RUNNER={ROOT}/tests/runner", f"STEP_C={step_c}", f"OTHER_PARTS={other_parts}", "bash", "-c", SCRIPT, "test", *commit],
+    def run(self, *commit, step_c="true", other_parts="", jobs=2, prefix=()):
+        settings = [f"RUNNER={ROOT}/tests/runner", f"STEP_C={step_c}", f"OTHER_PARTS={other_parts}", f"JOBS={jobs}"]
+        return subprocess.run([*prefix, "env", *settings, "bash", "-c", SCRIPT, "test", *commit],
                               cwd=self.folder, capture_output=True, text=True, timeout=300)
 
     def ran(self):
@@ -71,3 +72,12 @@ def test_a_report_goes_on_with_later_tests_but_not_with_a_later_product(checkout
 def test_a_step_does_not_count_if_the_sources_change_under_it(checkout):
     done = checkout.run(step_c="echo changed >src/a.cc")
     assert done.returncode == 1 and "the checkout is no longer" in done.stdout and "ok      a-it-c" not in done.stdout, done
+
+
+def test_steps_count_although_their_process_ids_are_used_again(checkout):
+    namespace = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--mount-proc"]
+    if subprocess.run([*namespace, "test", "-w", "/proc/sys/kernel/ns_last_pid"], capture_output=True).returncode != 0:
+        pytest.skip("needs a pid namespace")
+    # While this step runs alone, the runner's next children get the ids that were used before.
+    done = checkout.run(step_c="for id in $(seq 1 4 100); do echo $id >/proc/sys/kernel/ns_last_pid; sleep 0.3; done", jobs=1, prefix=namespace)
+    assert done.stdout.endswith("4 passed, 0 failed, 0 skipped\n"), done
