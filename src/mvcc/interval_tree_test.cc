@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/random.h"
+#include "base/testing.h"
 
 namespace mvcc {
 namespace {

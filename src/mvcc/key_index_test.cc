@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/random.h"
+#include "base/testing.h"
 #include "mvcc/revision.h"
 
 namespace mvcc {

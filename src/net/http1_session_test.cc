@@ -6,6 +6,7 @@
 #include <cstdlib>
 
 #include "base/random.h"
+#include "base/testing.h"
 #include "net/fake_host.h"
 #include "net/websocket.h"
 

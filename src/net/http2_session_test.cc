@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "base/random.h"
+#include "base/testing.h"
 #include "net/fake_host.h"
 
 namespace net {

@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "base/random.h"
+#include "base/testing.h"
 
 namespace net {
 namespace {
