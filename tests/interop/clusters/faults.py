@@ -19,6 +19,11 @@ def is_etcd(node):
     return Path(node.program).name == "etcd"
 
 
+def attempt(node, path, request):
+    """Whether the call succeeded. Engram must respond by itself; etcd waits forever if a membership proposal is lost or a leader transfer fails."""
+    return node.http("POST", path, json.dumps(request), {"Grpc-Timeout": "10S"} if is_etcd(node) else {})[0] == 200
+
+
 class Faults:
     """Starts members of these programs in a `proxied` cluster. Each fault takes a member, and has been undone when it returns."""
 
@@ -70,7 +75,7 @@ class Faults:
 
     def move_leader(self, node):
         target = node if node is not self.cluster.leader() else self.other_than(node)
-        wait_for("the leader to move", lambda: self.cluster.leader().call("/v3/maintenance/transfer-leadership", {"targetID": target.id})[0] == 200)
+        wait_for("the leader to move", lambda: attempt(self.cluster.leader(), "/v3/maintenance/transfer-leadership", {"targetID": target.id}))
 
     def replace(self, node):
         nodes, via = self.cluster.nodes, self.other_than(node)
@@ -80,8 +85,8 @@ class Faults:
             return listed["members"] if listed else []
 
         def change(path, request, count):
-            # A call that times out may have taken effect. etcd has no timeout of its own for a change whose proposal is lost.
-            via.http("POST", path, json.dumps(request), {"Grpc-Timeout": "10S"} if is_etcd(via) else {})
+            # A call that times out may have taken effect.
+            attempt(via, path, request)
             return len(members(via)) == count
 
         wait_for("the removal", lambda: change("/v3/cluster/member/remove", {"ID": node.id}, len(nodes) - 1))
