@@ -63,6 +63,10 @@ class Node(Server):
         except OSError:
             return False
 
+    def active_peers(self):
+        lines = self.http("GET", "/metrics")[2].decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith("etcd_network_active_peers{"))
+
     def pause(self):
         pause(self.process)
 

@@ -195,11 +195,20 @@ def test_a_planned_change_of_the_leader_fails_no_call(change, cluster):
         assert sum(writer.result() for writer in writers) + 1 == int(followers[0].get("k")["header"]["revision"])
 
 
-def test_a_leader_that_stops_passes_over_a_follower_that_stands_still(cluster):
+def start_in_connection_order(cluster):
+    """Returns the leader and its followers, of which the first has been connected longest."""
     cluster.start_new(3, args=STEADY)
     leader, followers = cluster.leader(), cluster.followers()
-    # The one that has been connected longest.
-    followers[1].restart()
+    followers[1].stop()
+    wait_for("the leader to miss a member", lambda: leader.active_peers() == 1)
+    followers[1].start()
+    # A member may serve before the leader has reconnected to it, and is no candidate for a transfer until then.
+    wait_for("both followers to be active", lambda: leader.active_peers() == 2)
+    return leader, followers
+
+
+def test_a_leader_that_stops_passes_over_a_follower_that_stands_still(cluster):
+    leader, followers = start_in_connection_order(cluster)
     pause(followers[0].process)
     try:
         leader.put("k", "v")
@@ -212,9 +221,7 @@ def test_a_leader_that_stops_passes_over_a_follower_that_stands_still(cluster):
 
 
 def test_a_leader_that_stops_tries_the_next_follower_if_the_first_does_not_take_over(cluster):
-    cluster.start_new(3, args=STEADY)
-    leader, followers = cluster.leader(), cluster.followers()
-    followers[1].restart()
+    leader, followers = start_in_connection_order(cluster)
     cluster.check_equal()
     # Nothing is written, so its log stays as long as any.
     pause(followers[0].process)

@@ -4,16 +4,11 @@ import socket
 from engram_testing import wait_for
 
 
-def active_peers(node):
-    lines = node.http("GET", "/metrics")[2].decode().splitlines()
-    return sum(float(line.split()[-1]) for line in lines if line.startswith("etcd_network_active_peers{"))
-
-
 def test_a_reconnected_follower_is_not_removed_while_another_member_is_down(cluster):
     cluster.start_new(3)
     leader = cluster.leader()
     follower, other = cluster.followers()
-    wait_for("both followers to be active", lambda: active_peers(leader) == 2)
+    wait_for("both followers to be active", lambda: leader.active_peers() == 2)
     ours, theirs = leader.status()["header"], follower.status()["header"]
 
     # This stream takes the place of the follower's, and ends when the follower has opened its next one.
@@ -23,10 +18,10 @@ def test_a_reconnected_follower_is_not_removed_while_another_member_is_down(clus
                        f"X-Raft-To: {int(ours['member_id']):x}\r\n\r\n".encode())
         assert stream.makefile("rb").read().startswith(b"HTTP/1.1 200")
     leader.put("k", "v")
-    assert active_peers(leader) == 2
+    assert leader.active_peers() == 2
 
     other.kill()
-    wait_for("the leader to miss a member", lambda: active_peers(leader) == 1)
+    wait_for("the leader to miss a member", lambda: leader.active_peers() == 1)
     status, body = leader.call("/v3/cluster/member/remove", {"ID": theirs["member_id"]})
     assert status != 200 and "unhealthy cluster" in body["message"]
     leader.put("k", "the quorum holds")
