@@ -53,7 +53,7 @@ def test_a_daemon_that_cannot_take_bundles_does_not_protect(new_keeper: NewKeepe
     keeper = new_keeper([member], cluster_more=f"verify: {{every: 7d}}\nbundle: {{paths: [{files}]}}")
     keeper.start()
     keeper.stored()
-    wait_for("the bundle to fail", lambda: "narrow bundle.paths" in keeper.log())
+    assert "narrow bundle.paths" in keeper.log()
     assert "there is no bundle" in risks(keeper)
     assert keeper.metric("protected") == 0
     for path in large:
