@@ -530,12 +530,12 @@ class Loader {
     std::string reasons;
     for (const ListedStore& store : stores_) {
       if (store.failure.ok()) continue;
-      reasons += fmt::format("{}{}: {}", reasons.empty() ? "" : "; ", store.name,
+      reasons += fmt::format("{}{}: {}", reasons.empty() ? "" : "; store ", store.name,
                              base::Message(store.failure));
       catalog_.unreadable.emplace_back(store.name, store.failure);
     }
     if (catalog_.unreadable.size() == stores_.size()) {
-      return base::MakeStatus(absl::StatusCode::kUnavailable, "no store can be read: {}", reasons);
+      return base::MakeStatus(absl::StatusCode::kUnavailable, "cannot read store {}", reasons);
     }
 
     catalog_.logs = logs_.size();

@@ -10,6 +10,7 @@
 #include <set>
 #include <thread>
 #include <utility>
+#include <vector>
 
 #include "agent/cluster_agent.h"
 #include "base/status.h"
@@ -38,22 +39,37 @@ absl::StatusOr<std::unique_ptr<agent::ClusterAgent>> CreateAgent(const Context& 
   return created;
 }
 
-// Waits until the logs say that every store has an object that the daemon is uploading.
+// As another machine would see one store. Read together, stores fill each other's gaps.
+absl::StatusOr<Backups> ReadAlone(const Backups& backups, const std::string& store) {
+  return backups.Read({.mark_missing = true, .only_store = store});
+}
+
+// Null if the object cannot be restored from these backups.
+const catalog::Object* FindUsable(const Backups& backups, const std::string& name) {
+  const auto listed = FindObject(backups.inventory(), name);
+  return listed.ok() && catalog::Usable(**listed) ? *listed : nullptr;
+}
+
+// Waits until each store alone has an object that the daemon is uploading, or none can be read.
 absl::Status WaitListed(const Context& context, const std::string& name, base::Duration timeout) {
   const base::Duration end = context.env.clock.Monotonic() + timeout;
   const Backups backups = Backups::Of(context.env, context.config, context.cluster);
+  const std::vector<std::string>& stores = context.cluster.stores;
+  std::set<std::string> missing(stores.begin(), stores.end());
   while (true) {
-    std::set<std::string> missing(context.cluster.stores.begin(), context.cluster.stores.end());
-    ASSIGN_OR_RETURN(const Backups stored, backups.Read({.stores_alone = true}));
-    for (const catalog::Object& object : stored.inventory().objects) {
-      if (object.name != name) continue;
-      for (const std::string& store : object.stores) missing.erase(store);
+    std::vector<std::string> read_errors;
+    for (const std::string& store : stores) {
+      if (!missing.contains(store)) continue;
+      const absl::StatusOr<Backups> alone = ReadAlone(backups, store);
+      if (!alone.ok()) read_errors.emplace_back(base::Message(alone.status()));
+      if (alone.ok() && FindUsable(*alone, name) != nullptr) missing.erase(store);
     }
     if (missing.empty()) return absl::OkStatus();
-    if (context.env.clock.Monotonic() > end) {
-      return base::MakeStatus(absl::StatusCode::kDeadlineExceeded,
-                              "not yet stored in {}; the daemon keeps trying, and its log says why",
-                              fmt::join(missing, ", "));
+    if (read_errors.size() == stores.size() || context.env.clock.Monotonic() > end) {
+      return base::MakeStatus(
+          absl::StatusCode::kDeadlineExceeded,
+          "not yet stored in {}; the daemon keeps trying, and its log says why{}{}",
+          fmt::join(missing, ", "), read_errors.empty() ? "" : "; ", fmt::join(read_errors, "; "));
     }
     std::this_thread::sleep_for(kListedPollEvery);
   }
@@ -134,23 +150,22 @@ void FindUnbundled(const Context& context, const catalog::Inventory& stored,
 // the snapshot becomes suspect and `last_good` is set.
 absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
                              std::optional<catalog::GoodPoint>* last_good, Unbundled* unbundled) {
+  const Backups backups = Backups::Of(context.env, context.config, context.cluster);
   for (const std::string& store : context.cluster.stores) {
-    ASSIGN_OR_RETURN(const Backups alone,
-                     Backups::Open(context.env, context.config, context.cluster,
-                                   {.mark_missing = true, .only_store = store}));
+    ASSIGN_OR_RETURN(const Backups alone, ReadAlone(backups, store));
     const ledger::Catalog& known = alone.catalog();
-    const auto listed = FindObject(known.inventory, snapshot->name);
-    if (!listed.ok() || !catalog::Usable(**listed)) {
+    const catalog::Object* const listed = FindUsable(alone, snapshot->name);
+    if (listed == nullptr) {
       return Failure(kDamaged,
                      fmt::format("{} was written to store {}, but cannot be restored from it: run "
                                  "`{}`",
                                  snapshot->name, store, ConfiguredCommand(context, "verify")));
     }
-    FindUnbundled(context, known.inventory, **listed, unbundled);
+    FindUnbundled(context, known.inventory, *listed, unbundled);
     const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.inventory);
     if (!alarm.has_value()) continue;
     if (snapshot->suspect.empty())
-      snapshot->suspect = catalog::Suspects(known.inventory).Why(**listed);
+      snapshot->suspect = catalog::Suspects(known.inventory).Why(*listed);
     if (!last_good->has_value()) *last_good = alarm->last_good;
   }
   return absl::OkStatus();

@@ -182,12 +182,12 @@ absl::StatusOr<std::vector<ledger::ReadableStore>> Readable(
     if (store.store != nullptr) {
       readable.push_back({store.name, store.store});
     } else {
-      reasons += fmt::format("{}{}: {}", reasons.empty() ? "" : "; ", store.name,
+      reasons += fmt::format("{}{}: {}", reasons.empty() ? "" : "; store ", store.name,
                              base::Message(store.status));
     }
   }
   if (!readable.empty()) return readable;
-  return base::MakeStatus(absl::StatusCode::kUnavailable, "no store can be opened: {}", reasons);
+  return base::MakeStatus(absl::StatusCode::kUnavailable, "cannot open store {}", reasons);
 }
 
 absl::StatusOr<std::unique_ptr<capture::Cluster>> OpenCluster(Environment env,
