@@ -8,11 +8,6 @@
 
 namespace wal {
 
-absl::Status Damage(std::string_view what, const std::string& path, uint64_t offset) {
-  return base::MakeStatus(absl::StatusCode::kDataLoss, "wal: {}: in file '{}' at position: {}",
-                          what, path, offset);
-}
-
 absl::Status CheckSequence(const std::vector<SegmentName>& names, const std::string& dir) {
   for (size_t i = 1; i < names.size(); ++i) {
     if (names[i].sequence - 1 != names[i - 1].sequence) {

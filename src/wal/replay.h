@@ -16,9 +16,6 @@
 
 namespace wal {
 
-// Names the record in an error: "...: in file '<path>' at position: N", as a DataLoss.
-absl::Status Damage(std::string_view what, const std::string& path, uint64_t offset);
-
 // The segments a start from a snapshot at `index` reads: the last one whose name's index is <=
 // `index`, and all behind it. NotFound when there is none, DataLoss when a sequence number is
 // missing among them.

@@ -1,5 +1,7 @@
 #include "wal/segment_reader.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -51,13 +53,16 @@ bool HasWrongType(const ParsedRecord& record) {
 
 absl::Status CrcMismatch(uint32_t expected, uint32_t computed, const std::string& path,
                          uint64_t offset) {
-  return base::MakeStatus(
-      absl::StatusCode::kDataLoss,
-      "wal: crc mismatch: expected: {:x} computed: {:x}: in file '{}' at position: {}", expected,
-      computed, path, offset);
+  return Damage(fmt::format("crc mismatch: expected: {:x} computed: {:x}", expected, computed),
+                path, offset);
 }
 
 }  // namespace
+
+absl::Status Damage(std::string_view what, const std::string& path, uint64_t offset) {
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "wal: {}: in file '{}' at position: {}",
+                          what, path, offset);
+}
 
 absl::StatusOr<size_t> ReadSegmentAt(const base::File& file, uint64_t offset, char* out, size_t n,
                                      bool from_device) {
@@ -101,10 +106,8 @@ absl::StatusOr<ReadOutcome> SegmentReader::Decode(std::string_view payload, uint
   ParsedRecord parsed;
   if (!ParseRecord(payload.substr(0, record_bytes), &parsed)) {
     if (LooksTorn(payload)) return ReadOutcome::kTorn;
-    return base::MakeStatus(
-        absl::StatusCode::kDataLoss,
-        "wal: record of {} bytes cannot be decoded: in file '{}' at position: {}", record_bytes,
-        path_, offset_);
+    return Damage(fmt::format("record of {} bytes cannot be decoded", record_bytes), path_,
+                  offset_);
   }
   uint32_t crc = 0;
   if (parsed.type == static_cast<uint64_t>(RecordType::kCrc)) {
@@ -120,16 +123,12 @@ absl::StatusOr<ReadOutcome> SegmentReader::Decode(std::string_view payload, uint
   }
   // Every etcd since 3.0 pads, and the writer that goes on behind this record relies on it.
   if (payload.size() % kAlignment != 0) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "wal: record of {} bytes is padded with {}, not to a multiple of {}: "
-                            "in file '{}' at position: {}",
-                            record_bytes, payload.size() - record_bytes, kAlignment, path_,
-                            offset_);
+    return Damage(fmt::format("record of {} bytes is padded with {}, not to a multiple of {}",
+                              record_bytes, payload.size() - record_bytes, kAlignment),
+                  path_, offset_);
   }
   if (HasWrongType(parsed)) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "wal: record does not match its type {}: in file '{}' at position: {}",
-                            parsed.type, path_, offset_);
+    return Damage(fmt::format("record does not match its type {}", parsed.type), path_, offset_);
   }
   *record = {.type = parsed.type, .data = parsed.data, .offset = offset_, .crc_before = crc_};
   crc_ = crc;

@@ -14,6 +14,9 @@
 
 namespace wal {
 
+// Names the record in an error: "...: in file '<path>' at position: N", as a DataLoss.
+absl::Status Damage(std::string_view what, const std::string& path, uint64_t offset);
+
 struct RecordView {
   uint64_t type = 0;        // a RecordType, or a number this version does not know
   std::string_view data;    // valid until the next call of Next()
