@@ -51,7 +51,9 @@ def test_a_daemon_that_cannot_take_bundles_does_not_protect(new_keeper: NewKeepe
         path.touch()
         os.truncate(path, 60 << 20)
     keeper = new_keeper([member], cluster_more=f"verify: {{every: 7d}}\nbundle: {{paths: [{files}]}}")
-    keeper.start()
+    keeper.start(wait=False)
+    # The attempt takes a second of CPU at low priority, which is over a minute on a busy machine.
+    wait_for("the first snapshot", keeper.guards, seconds=600)
     keeper.stored()
     assert "narrow bundle.paths" in keeper.log()
     assert "there is no bundle" in risks(keeper)
