@@ -116,10 +116,10 @@ part_tsan() {
   check servers-tsan tests/integration/sanitized tsan server cluster "keeper/run ${scenarios[*]}"
 }
 
-# simulate NAME SEEDS PROGRAM FLAG...: a step for each tenth of the seeds.
+# simulate NAME SEEDS PROGRAM FLAG...: a step for each tenth of the seeds. The highest come first, because they run least often.
 simulate() {
   local first tenth=$(($2 / 10))
-  for first in $(seq 1 "$tenth" "$2"); do
+  for first in $(seq 1 "$tenth" "$2" | tac); do
     check "$1-from-$first" nice -n 19 "build/release/bin/$3" "${@:4}" --seed "$first" --seeds "$tenth" --jobs 2
   done
 }
