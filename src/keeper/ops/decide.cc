@@ -12,6 +12,7 @@
 #include "catalog/breaks.h"
 #include "ops/backups.h"
 #include "ops/command_target.h"
+#include "repository/notes.h"
 
 namespace ops {
 namespace {
@@ -31,21 +32,37 @@ absl::StatusOr<DecisionResult> RecordDecision(const Backups& backups, const cata
 }
 
 // A prune records what it deletes and then looks for pins; this is the other half. If no such
-// record shows now, every prune that is under way or yet to come sees the pin.
-absl::Status ConfirmPin(Backups* backups, const catalog::Object& object) {
+// record shows after the pin, every prune that is under way or yet to come sees the pin. That has
+// to hold in every store, because another keeper may share only one of them.
+absl::Status PinAndConfirm(Backups* backups, const catalog::Object& object) {
+  absl::Status missed;
+  RETURN_IF_ERROR(repository::NoteFacts(backups->env(), backups->config(), backups->cluster(),
+                                        backups->readable(), object.timeline,
+                                        {ledger::Pinned{.name = object.name, .pinned = true}},
+                                        AfterLastDecision(*backups, object), &missed));
   const std::set<std::string> before = backups->catalog().revived;
   RETURN_IF_ERROR(base::Annotate(backups->Reload(), "the pin is recorded, but not confirmed"));
   const auto now = FindObject(backups->inventory(), object.name);
-  const std::set<std::string>& revived = backups->catalog().revived;
-  if (now.ok() && !(*now)->pruned && std::ranges::includes(before, revived))
-    return absl::OkStatus();
+  if (!now.ok() || (*now)->pruned || !std::ranges::includes(before, backups->catalog().revived)) {
+    if (!object.pinned) {
+      RETURN_IF_ERROR(
+          RecordDecision(*backups, object, {ledger::Pinned{.name = object.name, .pinned = false}})
+              .status());
+    }
+    return Failure(kGap, fmt::format("{} cannot be kept: a prune has begun to delete it or what it "
+                                     "needs; `list` shows what is left",
+                                     object.name));
+  }
 
-  RETURN_IF_ERROR(
-      RecordDecision(*backups, object, {ledger::Pinned{.name = object.name, .pinned = false}})
-          .status());
-  return Failure(kGap, fmt::format("{} cannot be kept: a prune has begun to delete it or what it "
-                                   "needs; `list` shows what is left",
-                                   object.name));
+  for (const repository::OpenedStore& store : backups->stores())
+    missed.Update(base::Annotate(store.status, "store " + store.name));
+  for (const auto& [store, why] : backups->catalog().unreadable)
+    missed.Update(base::Annotate(why, "store " + store));
+  if (missed.ok()) return absl::OkStatus();
+  return Failure(kUnreachable,
+                 fmt::format("the pin is not confirmed in every store, so another keeper may still "
+                             "prune the backup; run `keep` again once this is fixed: {}",
+                             base::Message(missed)));
 }
 
 }  // namespace
@@ -64,12 +81,10 @@ absl::StatusOr<DecisionResult> Keep(const Context& context, const KeepRequest& r
         fmt::format("{} has no intact copy: the pin counts once it is put back", object->name));
   }
   const catalog::Object chosen = *object;
-  ASSIGN_OR_RETURN(
-      DecisionResult result,
-      RecordDecision(backups, chosen,
-                     {ledger::Pinned{.name = chosen.name, .pinned = !request.release}}));
-  if (!request.release && !chosen.pinned) RETURN_IF_ERROR(ConfirmPin(&backups, chosen));
-  return result;
+  if (request.release)
+    return RecordDecision(backups, chosen, {ledger::Pinned{.name = chosen.name, .pinned = false}});
+  RETURN_IF_ERROR(PinAndConfirm(&backups, chosen));
+  return DecisionResult{.name = chosen.name};
 }
 
 absl::StatusOr<DecisionResult> Annotate(const Context& context, const AnnotateRequest& request) {

@@ -37,7 +37,7 @@ absl::Status NoteFacts(Environment env, const config::Config& config,
                        const config::Cluster& cluster,
                        const std::vector<ledger::ReadableStore>& stores,
                        const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts,
-                       catalog::Time not_before) {
+                       catalog::Time not_before, absl::Status* missed) {
   ASSIGN_OR_RETURN(const WriterKeys keys, LoadWriterKeys(env, config));
   ASSIGN_OR_RETURN(const std::string writer, ProvenWriterId(env, config, cluster, stores));
   ASSIGN_OR_RETURN(
@@ -61,6 +61,7 @@ absl::Status NoteFacts(Environment env, const config::Config& config,
         log->SignHead(store.name, *store.store, {}, stores::Deadline::In(env.clock, kTimeout));
     shipped = shipped || status.ok();
     if (!status.ok()) failure = status;
+    if (missed != nullptr) missed->Update(status);
   }
   return shipped ? absl::OkStatus() : failure;
 }

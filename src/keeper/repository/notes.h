@@ -17,12 +17,12 @@ namespace repository {
 
 // Writes facts into this keeper's log of a timeline, which is begun where there is none, and brings
 // it to the stores. OK once one store has it; the others get it with what follows. They are
-// dated `not_before` at the earliest.
+// dated `not_before` at the earliest. `missed` gets the error of the first store that lacks them.
 absl::Status NoteFacts(Environment env, const config::Config& config,
                        const config::Cluster& cluster,
                        const std::vector<ledger::ReadableStore>& stores,
                        const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts,
-                       catalog::Time not_before = catalog::Time(0));
+                       catalog::Time not_before = catalog::Time(0), absl::Status* missed = nullptr);
 // The same for facts of several timelines.
 absl::Status NoteAllFacts(Environment env, const config::Config& config,
                           const config::Cluster& cluster,
