@@ -18,7 +18,7 @@
 #include "ledger/copies.h"
 #include "ledger/names.h"
 #include "ledger/removal.h"
-#include "repository/guard_names.h"
+#include "repository/writer.h"
 
 namespace maintenance {
 namespace {
@@ -507,9 +507,8 @@ absl::Status FreeStore(const repository::Repository& repository, const std::stri
     freed->bytes += deletion.stored_bytes;
     if (outermost.stores.size() == 1) freed->last_copies.push_back(deletion.name);
     // It may still wait for the absent store, and the next start would upload it here again.
-    const absl::Status unspooled = repository.env().files.Remove(fmt::format(
-        "{}/clusters/{}/{}/{}/{}", repository.config().state_dir, repository.cluster().name,
-        repository::kSpoolName, outermost.timeline.Name(), base::BaseName(outermost.name)));
+    const absl::Status unspooled = repository.env().files.Remove(
+        repository::SpooledPath(repository.config(), repository.cluster(), outermost));
     if (!absl::IsNotFound(unspooled)) RETURN_IF_ERROR(unspooled);
   }
   return absl::OkStatus();

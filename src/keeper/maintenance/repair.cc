@@ -73,6 +73,9 @@ absl::StatusOr<Restored> RestoreCopies(repository::Repository& repository, bool 
   ASSIGN_OR_RETURN(repository::HealResult objects,
                    repository::Heal(env.files, env.clock, repository.inventory(),
                                     repository.readable(), check, scratch_dir));
+  std::erase_if(objects.failed, [&](const repository::BadCopy& copy) {
+    return ledger::IsDamage(copy.why) && repository.catalog().undelivered.contains(copy.name);
+  });
   // A store is of little use without the logs, whoever wrote them.
   ASSIGN_OR_RETURN(
       const ledger::LogRepair logs,

@@ -1,22 +1,19 @@
 #include "ops/backup.h"
 
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <optional>
-#include <set>
-#include <thread>
 #include <utility>
-#include <vector>
 
 #include "agent/cluster_agent.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
 #include "catalog/bundles.h"
 #include "catalog/coverage.h"
+#include "ops/await_upload.h"
 #include "ops/backups.h"
 #include "ops/bundle.h"
 #include "ops/command_target.h"
@@ -28,7 +25,6 @@
 namespace ops {
 namespace {
 
-constexpr base::Duration kListedPollEvery = std::chrono::milliseconds(100);
 constexpr base::Duration kBundleTimeout = std::chrono::minutes(10);
 // A store that has failed for the snapshot is not awaited for as long again.
 constexpr base::Duration kBundleTimeoutAfterFailure = std::chrono::seconds(30);
@@ -37,42 +33,6 @@ absl::StatusOr<std::unique_ptr<agent::ClusterAgent>> CreateAgent(const Context& 
   auto created = agent::ClusterAgent::Create(context.env, context.config, context.cluster);
   if (!created.ok()) return WithExit(kKey, created.status());
   return created;
-}
-
-// As another machine would see one store. Read together, stores fill each other's gaps.
-absl::StatusOr<Backups> ReadAlone(const Backups& backups, const std::string& store) {
-  return backups.Read({.mark_missing = true, .only_store = store});
-}
-
-// Null if the object cannot be restored from these backups.
-const catalog::Object* FindUsable(const Backups& backups, const std::string& name) {
-  const auto listed = FindObject(backups.inventory(), name);
-  return listed.ok() && catalog::Usable(**listed) ? *listed : nullptr;
-}
-
-// Waits until each store alone has an object that the daemon is uploading, or none can be read.
-absl::Status WaitListed(const Context& context, const std::string& name, base::Duration timeout) {
-  const base::Duration end = context.env.clock.Monotonic() + timeout;
-  const Backups backups = Backups::Of(context.env, context.config, context.cluster);
-  const std::vector<std::string>& stores = context.cluster.stores;
-  std::set<std::string> missing(stores.begin(), stores.end());
-  while (true) {
-    std::vector<std::string> read_errors;
-    for (const std::string& store : stores) {
-      if (!missing.contains(store)) continue;
-      const absl::StatusOr<Backups> alone = ReadAlone(backups, store);
-      if (!alone.ok()) read_errors.emplace_back(base::Message(alone.status()));
-      if (alone.ok() && FindUsable(*alone, name) != nullptr) missing.erase(store);
-    }
-    if (missing.empty()) return absl::OkStatus();
-    if (read_errors.size() == stores.size() || context.env.clock.Monotonic() > end) {
-      return base::MakeStatus(
-          absl::StatusCode::kDeadlineExceeded,
-          "not yet stored in {}; the daemon keeps trying, and its log says why{}{}",
-          fmt::join(missing, ", "), read_errors.empty() ? "" : "; ", fmt::join(read_errors, "; "));
-    }
-    std::this_thread::sleep_for(kListedPollEvery);
-  }
 }
 
 protocol::Caller CallerOf(const Context& context) {
@@ -92,7 +52,7 @@ absl::StatusOr<BackupResult> TakeAndStoreSnapshot(const Context& context,
   BackupResult result;
   if (by_daemon.has_value()) {
     result.taken = *std::move(by_daemon);
-    result.outcome = WaitListed(context, result.taken.object.name, request.timeout);
+    result.outcome = AwaitDaemonUpload(context, result.taken.object, request.timeout);
     return result;
   }
   RETURN_IF_ERROR(own->Attach());
@@ -114,7 +74,7 @@ absl::StatusOr<TakeBundleResult> TakeAndStoreBundle(const Context& context,
   TakeBundleResult result;
   if (by_daemon.has_value()) {
     result.taken = *std::move(by_daemon);
-    result.outcome = WaitListed(context, result.taken.object.name, timeout);
+    result.outcome = AwaitDaemonUpload(context, result.taken.object, timeout);
     return result;
   }
   RETURN_IF_ERROR(own->Attach());
@@ -150,22 +110,21 @@ void FindUnbundled(const Context& context, const catalog::Inventory& stored,
 // the snapshot becomes suspect and `last_good` is set.
 absl::Status CheckRestorable(const Context& context, catalog::Object* snapshot,
                              std::optional<catalog::GoodPoint>* last_good, Unbundled* unbundled) {
-  const Backups backups = Backups::Of(context.env, context.config, context.cluster);
   for (const std::string& store : context.cluster.stores) {
-    ASSIGN_OR_RETURN(const Backups alone, ReadAlone(backups, store));
+    ASSIGN_OR_RETURN(const Backups alone, ReadAfterUpload(context, store, snapshot->name));
     const ledger::Catalog& known = alone.catalog();
-    const catalog::Object* const listed = FindUsable(alone, snapshot->name);
-    if (listed == nullptr) {
+    const auto listed = FindObject(known.inventory, snapshot->name);
+    if (!listed.ok() || !catalog::Usable(**listed)) {
       return Failure(kDamaged,
                      fmt::format("{} was written to store {}, but cannot be restored from it: run "
                                  "`{}`",
                                  snapshot->name, store, ConfiguredCommand(context, "verify")));
     }
-    FindUnbundled(context, known.inventory, *listed, unbundled);
+    FindUnbundled(context, known.inventory, **listed, unbundled);
     const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(known.inventory);
     if (!alarm.has_value()) continue;
     if (snapshot->suspect.empty())
-      snapshot->suspect = catalog::Suspects(known.inventory).Why(*listed);
+      snapshot->suspect = catalog::Suspects(known.inventory).Why(**listed);
     if (!last_good->has_value()) *last_good = alarm->last_good;
   }
   return absl::OkStatus();

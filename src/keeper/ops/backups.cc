@@ -84,6 +84,13 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
           &backups.catalog());
     }
   }
+  if (const auto& undelivered = backups.catalog().undelivered;
+      purpose == Purpose::kCopy && !undelivered.empty()) {
+    context.messages.Warn(
+        fmt::format("backups of other keepers that have not reached these stores are left out: {}, "
+                    "such as {}",
+                    undelivered.size(), *undelivered.begin()));
+  }
   WarnOfStoreProblems(context, backups);
   return backups;
 }

@@ -55,6 +55,7 @@ std::vector<ledger::Finding> Irreparable(const Backups& backups,
   const std::vector<std::string>& own = backups.cluster().stores;
   const auto is_own = [&](const std::string& store) { return std::ranges::count(own, store) > 0; };
   for (const catalog::Object& object : backups.inventory().objects) {
+    if (backups.catalog().undelivered.contains(object.name)) continue;
     // `status` counts an object as lost that only stores outside the configuration have.
     if (object.Available() && std::none_of(object.stores.begin(), object.stores.end(), is_own)) {
       auto loss = ledger::Finding::LostCopy(own.front(), object.name);

@@ -169,4 +169,10 @@ absl::StatusOr<std::string> ProvenWriterId(Environment env, const config::Config
   return writer;
 }
 
+std::string SpooledPath(const config::Config& config, const config::Cluster& cluster,
+                        const catalog::Object& object) {
+  return fmt::format("{}/clusters/{}/{}/{}/{}", config.state_dir, cluster.name, kSpoolName,
+                     object.timeline.Name(), base::BaseName(object.name));
+}
+
 }  // namespace repository

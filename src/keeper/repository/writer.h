@@ -20,4 +20,8 @@ absl::StatusOr<std::string> ProvenWriterId(Environment env, const config::Config
                                            const config::Cluster& cluster,
                                            const std::vector<ledger::ReadableStore>& stores);
 
+// The file in which an object waits for its uploads.
+std::string SpooledPath(const config::Config& config, const config::Cluster& cluster,
+                        const catalog::Object& object);
+
 }  // namespace repository

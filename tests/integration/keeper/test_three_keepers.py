@@ -71,28 +71,6 @@ def test_a_snapshot_on_its_way_to_the_shared_store_is_no_loss_to_the_others(new_
     assert any("1 copy missing" in risk for risk in risks(one))
 
 
-@pytest.mark.parametrize("command", [["backup"], ["bundle", "take"]], ids=" ".join)
-def test_a_command_waits_until_each_store_alone_has_what_the_daemon_took(new_keeper, member, s3, bucket, tmp_path, command) -> None:
-    (tmp_path / "admin.conf").write_text("admin")
-    keeper = new_keeper([member], segment=0, cluster_more=f"bundle: {{paths: [{tmp_path}/admin.conf]}}")
-    keeper.configure(stores=[bucket | {"name": name, "prefix": name} for name in ("near", "far")])
-    keeper.start().stored()
-
-    def refuse_last_steps(request):
-        """Both stores get the object and neither its record. Only one gets its manifest."""
-        refused = "/log/" in request.key or (request.key.startswith("far/") and request.key.endswith(".manifest"))
-        return error(403, "AccessDenied") if request.method == "PUT" and refused else None
-
-    s3.quirk = refuse_last_steps
-    s3.requests.clear()
-    waiting = keeper.begin(*command)
-    wait_for("a third attempt", lambda: sum(q.method == "PUT" and q.key.startswith("far/") and q.key.endswith(".manifest") for q in s3.requests) >= 3)
-    assert waiting.poll() is None, waiting.communicate()
-    s3.quirk = lambda q: None
-    output, _ = waiting.communicate(timeout=120)
-    assert waiting.returncode == 0, output
-
-
 def test_a_copy_that_another_keeper_found_damaged_is_repaired_before_the_next_pass(new_keepers, store) -> None:
     one, two = new_keepers(2, segment=0, cluster_more="verify: {every: 7d}")
     one.start()

@@ -1,0 +1,22 @@
+// Waits for a snapshot or bundle to arrive in the stores. Blocking.
+#pragma once
+
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "ops/backups.h"
+
+namespace ops {
+
+// Waits until the daemon has finished its uploads of `object`, and the logs say that every store
+// has it.
+absl::Status AwaitDaemonUpload(const Context& context, const catalog::Object& object,
+                               base::Duration timeout);
+
+// One store, as another machine would read it. Listings may lag, so this waits a little for an
+// object that was just uploaded. The result may still lack it.
+absl::StatusOr<Backups> ReadAfterUpload(const Context& context, const std::string& store,
+                                        const std::string& object);
+
+}  // namespace ops
