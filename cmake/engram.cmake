@@ -6,6 +6,13 @@
 # only the headers of the layers it names in DEPS (and of theirs): each layer has an include root of its own
 # that holds nothing but a link named like the layer, so an include that goes past the link list does not compile.
 
+# The limit of a test program, in seconds. Sweeps and simulators take many times longer under a sanitizer.
+if(ENGRAM_SANITIZE)
+  set(ENGRAM_TEST_TIMEOUT 7200)
+else()
+  set(ENGRAM_TEST_TIMEOUT 600)
+endif()
+
 if(ENGRAM_WARNINGS_ARE_ERRORS)
   set(ENGRAM_WERROR -Werror)
 endif()
@@ -169,10 +176,7 @@ function(engram_library name)
     target_compile_definitions(${name}_test PRIVATE ENGRAM_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
     add_dependencies(library_tests ${name}_test)
     add_test(NAME ${name}_test COMMAND ${name}_test)
-    set_tests_properties(${name}_test PROPERTIES LABELS "unit;library;${arg_LABELS}" TIMEOUT 600)
-    if(ENGRAM_SANITIZE)
-      set_tests_properties(${name}_test PROPERTIES TIMEOUT 1200)
-    endif()
+    set_tests_properties(${name}_test PROPERTIES LABELS "unit;library;${arg_LABELS}" TIMEOUT ${ENGRAM_TEST_TIMEOUT})
   endif()
 endfunction()
 

@@ -101,10 +101,14 @@ part_conformance() {
 }
 
 part_asan() {
+  local name
   need_programs
   step build-asan build asan
-  check unit-asan run_ctest asan
   check servers-asan tests/integration/sanitized asan server golden cluster reports keeper/run
+  step build-asan-list ctest --test-dir build/asan -N
+  while read -r name; do
+    check "asan-$name" run_ctest asan -R "$(exactly "$name")"
+  done < <(sed -n 's/^ *Test *#[0-9]*: //p' "$logs/build-asan-list.log")
 }
 
 part_tsan() {
@@ -112,7 +116,8 @@ part_tsan() {
   local scenarios=(journey_plain r59 a_full_pauses a_store_that_is_down a_slow_store rolled_up_segments a_drill)
   need_programs
   step build-tsan build tsan "${unit[@]}" engram engram-keeper
-  check unit-tsan run_under_tsan "${unit[@]}"
+  # The tests of roll-ups have one thread, and their sweeps would take longer than all the rest.
+  GTEST_FILTER='-RollUpTest.*:OthersTest.*' check unit-tsan run_under_tsan "${unit[@]}"
   check servers-tsan tests/integration/sanitized tsan server cluster "keeper/run ${scenarios[*]}"
 }
 

@@ -8,7 +8,7 @@ engram_compile(engram_sim)
 
 function(engram_sim_test name)
   add_test(NAME ${name} COMMAND engram_sim ${ARGN})
-  set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 600)
+  set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT ${ENGRAM_TEST_TIMEOUT})
 endfunction()
 if(ENGRAM_SANITIZE)
   engram_sim_test(sim_test --seeds 8)

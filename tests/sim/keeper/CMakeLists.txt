@@ -16,7 +16,7 @@ if(NOT ENGRAM_FUZZ)
 
   function(keeper_sim_test name)
     add_test(NAME ${name} COMMAND keeper_sim ${ARGN})
-    set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 600)
+    set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT ${ENGRAM_TEST_TIMEOUT})
   endfunction()
   keeper_sim_test(keeper_sim_test --seeds 100 --jobs 4)
   # Seeds beyond the first 100 that once found a fault.
