@@ -10,6 +10,7 @@
 
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/pins.h"
 #include "ops/backups.h"
 #include "ops/command_target.h"
 #include "repository/notes.h"
@@ -29,6 +30,18 @@ absl::StatusOr<DecisionResult> RecordDecision(const Backups& backups, const cata
                                               const std::vector<ledger::Fact>& facts) {
   RETURN_IF_ERROR(backups.Note(object.timeline, facts, AfterLastDecision(backups, object)));
   return DecisionResult{.name = object.name};
+}
+
+// Whether a record prunes the object or what it needs, and only a pin overrules that.
+bool NeedsRevived(const ledger::Catalog& known, const std::string& name) {
+  if (known.revived.empty()) return false;
+  const auto revived = [&](const catalog::Object& o) { return known.revived.contains(o.name); };
+  catalog::Inventory with_one_pin = known.inventory;
+  for (catalog::Object& object : with_one_pin.objects) {
+    object.pinned = object.name == name;
+    object.pruned = object.pruned || revived(object);
+  }
+  return !catalog::RevivePinned(&with_one_pin, revived).empty();
 }
 
 // A prune records what it deletes and then looks for pins; this is the other half. If no such
@@ -51,6 +64,12 @@ absl::Status PinAndConfirm(Backups* backups, const catalog::Object& object) {
     }
     return Failure(kGap, fmt::format("{} cannot be kept: a prune has begun to delete it or what it "
                                      "needs; `list` shows what is left",
+                                     object.name));
+  }
+  // The prune may not have seen the earlier pin.
+  if (NeedsRevived(backups->catalog(), (*now)->name)) {
+    return Failure(kGap, fmt::format("{} is pinned, but a prune had begun to delete it or what it "
+                                     "needs; once that has ended, `list` shows what is left",
                                      object.name));
   }
 
@@ -79,6 +98,9 @@ absl::StatusOr<DecisionResult> Keep(const Context& context, const KeepRequest& r
   if (!request.release && !object->Available()) {
     context.messages.Warn(
         fmt::format("{} has no intact copy: the pin counts once it is put back", object->name));
+  }
+  if (!request.release && backups.catalog().undelivered.contains(object->name)) {
+    context.messages.Warn(fmt::format("{} has not reached any store of this keeper", object->name));
   }
   const catalog::Object chosen = *object;
   if (request.release)
