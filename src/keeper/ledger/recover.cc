@@ -244,17 +244,6 @@ class Recovery {
     return having;
   }
 
-  // Where only another store has the manifest, the upload has not finished.
-  std::set<std::string> StoresWithFinished(const std::string& name) {
-    const std::set<std::string> having = StoresWith(name);
-    std::set<std::string> finished;
-    for (const ListedStore& store : stores_) {
-      if (having.contains(store.name) && store.listing.Has(ManifestName(name)))
-        finished.insert(store.name);
-    }
-    return finished.empty() ? having : finished;
-  }
-
   static Place PlaceOf(const catalog::Object& object) {
     return Place::OfName(object.name).value_or(Place());
   }
@@ -264,7 +253,7 @@ class Recovery {
     ++known_.since_checkpoint;
     const Place place = PlaceOf(object);
     object.container_offset = 0;
-    if (!object.IsBlock()) object.stores = StoresWithFinished(object.name);
+    if (!object.IsBlock()) object.stores = StoresWith(object.name);
     if (object.former_names.empty() || !gatherer_.States(object.FirstName())) {
       if (!object.former_names.empty()) object.rewrapped = at;
       return gatherer_.Recover(place, at, Stored{std::move(object)});

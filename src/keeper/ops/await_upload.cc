@@ -3,11 +3,14 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <algorithm>
 #include <chrono>
 #include <set>
 #include <thread>
+#include <vector>
 
 #include "base/status.h"
+#include "ledger/names.h"
 #include "repository/writer.h"
 
 namespace ops {
@@ -16,29 +19,31 @@ namespace {
 constexpr base::Duration kSpoolPollEvery = std::chrono::milliseconds(20);
 constexpr base::Duration kStorePollEvery = std::chrono::seconds(1);
 constexpr base::Duration kListingLagMax = std::chrono::seconds(30);
-// For requests that only serve to word an error.
-constexpr base::Duration kDiagnosisTimeout = std::chrono::seconds(5);
+constexpr base::Duration kManifestStatTimeout = std::chrono::seconds(5);
 
-absl::StatusOr<std::set<std::string>> StoresWithout(const std::string& name, const Backups& backups,
-                                                    const repository::OpenOptions& options) {
-  ASSIGN_OR_RETURN(const Backups stored, backups.Read(options));
-  std::set<std::string> missing(backups.cluster().stores.begin(), backups.cluster().stores.end());
-  for (const catalog::Object& object : stored.inventory().objects) {
-    if (object.name != name) continue;
-    for (const std::string& store : object.stores) missing.erase(store);
-  }
-  return missing;
+// A store restores an object alone once it has the manifest, which is written after the object.
+bool HasManifestOf(const Context& context, const repository::OpenedStore& store,
+                   const std::string& object) {
+  const auto deadline = stores::Deadline::In(context.env.clock, kManifestStatTimeout);
+  return store.store != nullptr && store.store->Stat(ledger::ManifestName(object), deadline).ok();
 }
 
-absl::Status UnfinishedUploadError(const Backups& backups, const std::string& name) {
-  ASSIGN_OR_RETURN(
-      std::set<std::string> missing,
-      StoresWithout(name, backups, {.stores_alone = true, .timeout = kDiagnosisTimeout}));
-  if (missing.empty()) missing = {"every store"};
-  return base::MakeStatus(
-      absl::StatusCode::kDeadlineExceeded,
-      "not yet stored in {}; the daemon keeps trying while it runs, and its log says why",
-      fmt::join(missing, ", "));
+// For a daemon that is done with the object. It may have given up on a store.
+absl::Status AwaitRecords(const Backups& backups, const std::string& name, base::Duration end) {
+  while (true) {
+    ASSIGN_OR_RETURN(const Backups stored, backups.Read({.stores_alone = true}));
+    std::vector<std::string> missing = backups.cluster().stores;
+    if (const auto object = FindObject(stored.inventory(), name); object.ok())
+      std::erase_if(missing, [&](const auto& store) { return (*object)->stores.contains(store); });
+    if (missing.empty()) return absl::OkStatus();
+    if (backups.env().clock.Monotonic() > end) {
+      return base::MakeStatus(absl::StatusCode::kDeadlineExceeded,
+                              "not found in {}, and no longer in the spool: run `copy`, and "
+                              "restart the daemon if the store is new",
+                              fmt::join(missing, ", "));
+    }
+    std::this_thread::sleep_for(kStorePollEvery);
+  }
 }
 
 }  // namespace
@@ -48,28 +53,29 @@ absl::Status AwaitDaemonUpload(const Context& context, const catalog::Object& ob
   const base::Clock& clock = context.env.clock;
   const base::Duration end = clock.Monotonic() + timeout;
   const Backups backups = Backups::Of(context.env, context.config, context.cluster);
-  RETURN_IF_ERROR(repository::Readable(backups.Connect()).status());
+  std::vector<repository::OpenedStore> waiting = backups.Connect();
+  RETURN_IF_ERROR(repository::Readable(waiting).status());
 
-  // A reader cannot tell from the stores whether an upload has steps left. The spool can.
+  // The catalog cannot tell whether an upload has steps left, so it is not read before its end.
   const std::string spooled = repository::SpooledPath(context.config, context.cluster, object);
-  while (base::Exists(context.env.files, spooled)) {
-    if (clock.Monotonic() > end) return UnfinishedUploadError(backups, object.name);
-    std::this_thread::sleep_for(kSpoolPollEvery);
+  base::Duration ask_at = clock.Monotonic() + kStorePollEvery;
+  for (; base::Exists(context.env.files, spooled); std::this_thread::sleep_for(kSpoolPollEvery)) {
+    const base::Duration now = clock.Monotonic();
+    if (now < std::min(ask_at, end)) continue;
+    ask_at = now + kStorePollEvery;
+    // The daemon may be waiting for a store that is no longer configured.
+    std::erase_if(waiting,
+                  [&](const auto& store) { return HasManifestOf(context, store, object.name); });
+    if (waiting.empty()) return absl::OkStatus();
+    if (now < end) continue;
+    std::set<std::string> names;
+    for (const repository::OpenedStore& store : waiting) names.insert(store.name);
+    return base::MakeStatus(
+        absl::StatusCode::kDeadlineExceeded,
+        "not yet stored in {}; the daemon keeps trying while it runs, and its log says why",
+        fmt::join(names, ", "));
   }
-
-  // An object also leaves the spool when the daemon gives up on a store.
-  while (true) {
-    ASSIGN_OR_RETURN(const std::set<std::string> missing,
-                     StoresWithout(object.name, backups, {.stores_alone = true}));
-    if (missing.empty()) return absl::OkStatus();
-    if (clock.Monotonic() > end) {
-      return base::MakeStatus(
-          absl::StatusCode::kDeadlineExceeded,
-          "not found in {}: see the daemon's log, and restart the daemon if the store is new",
-          fmt::join(missing, ", "));
-    }
-    std::this_thread::sleep_for(kStorePollEvery);
-  }
+  return AwaitRecords(backups, object.name, end);
 }
 
 absl::StatusOr<Backups> ReadAfterUpload(const Context& context, const std::string& store,

@@ -9,8 +9,7 @@
 
 namespace ops {
 
-// Waits until the daemon has finished its uploads of `object`, and the logs say that every store
-// has it.
+// Waits until the daemon has uploaded `object` to every store.
 absl::Status AwaitDaemonUpload(const Context& context, const catalog::Object& object,
                                base::Duration timeout);
 

@@ -1,4 +1,5 @@
 """An upload is an object, its manifest and its record, in each store at its own pace. Half of one is neither success nor damage."""
+import shutil
 import subprocess
 from collections.abc import Callable
 
@@ -6,7 +7,9 @@ import pytest
 import test_three_keepers
 from engram_testing import wait_for
 from fake_s3 import FakeS3, Request, error
-from rig import DAMAGED, UNREACHABLE, Keeper
+from rig import DAMAGED, HOLE, UNREACHABLE, Keeper
+from test_backup_loss import KEEP_ONE
+from test_three_keepers import flip
 
 bucket = test_three_keepers.bucket
 new_keepers = test_three_keepers.new_keepers
@@ -47,7 +50,7 @@ def test_the_manifest_in_another_store_does_not_finish_an_upload(keeper, s3, com
     refuse_writes(s3, lambda key: "/log/" in key or is_far_manifest(key))
     waiting = keeper.begin(*command)
     await_attempts(s3, 3)
-    keeper.ok("verify")
+    assert "still being uploaded" in keeper.ok("verify").err
     succeeds_once_the_store_works(waiting, s3)
 
 
@@ -60,6 +63,23 @@ def test_the_record_of_another_copy_does_not_finish_an_upload(keeper, s3) -> Non
     await_attempts(s3, 1)
     assert "not yet stored in far;" in keeper.fails(UNREACHABLE, "backup", "--timeout", "5s").err
     succeeds_once_the_store_works(waiting, s3)
+
+
+def test_backup_does_not_wait_for_a_store_that_is_no_longer_configured(keeper, s3) -> None:
+    refuse_writes(s3, lambda key: key.startswith("far/"))
+    keeper.configure(stores=keeper.stores[:1])
+    keeper.ok("backup", "--timeout", "60s")
+
+
+def test_a_copy_with_neither_manifest_nor_record_still_restores(new_keeper, member) -> None:
+    keeper = new_keeper([member], stores=2, segment=0)
+    member.put("/a", "1")
+    name = keeper.json("backup")["name"]
+    folders = [(keeper.store(i) / name).parents[1] for i in range(2)]
+    for lost in (keeper.state_dir, folders[0] / "log", folders[1] / "log", folders[1] / "manifests"):
+        shutil.rmtree(lost)
+    flip(keeper.store(0) / name)
+    assert keeper.json("restore", "--to", "2", "--no-bump", "--snapshot-file", str(keeper.folder / "restored"))["revision"] == 2
 
 
 def test_backup_outlasts_an_outage_of_all_stores(keeper, s3) -> None:
@@ -101,6 +121,7 @@ def test_a_snapshot_that_another_keeper_is_uploading_is_not_written_off(new_keep
     one.ok("annotate", first, "this sends the log to every store, as a heartbeat does")
     for command in ("copy", "repair"):
         assert late in two.ok(command).err
+    assert "has not reached" in two.ok("keep", late).err
     assert two.json("verify", "--all", "--acknowledge")["acknowledged"] == []
 
     s3.quirk = lambda q: None
@@ -121,3 +142,17 @@ def test_a_pin_counts_only_once_other_keepers_can_see_it(new_keepers, s3, bucket
     assert [point["pinned"] for point in two.json("list")] == [False]
     one.ok("keep", name)
     assert [point["pinned"] for point in two.json("list")] == [True]
+
+
+def test_repeating_a_pin_does_not_confirm_what_a_prune_is_deleting(new_keepers, member, s3, bucket) -> None:
+    one, two = new_keepers(2, bucket, segment=0, cluster_more=KEEP_ONE)
+    name = two.json("backup")["name"]
+    for keeper in (one, two):
+        member.put("/a", "later")
+        keeper.ok("backup")
+    refuse_writes(s3, lambda key: True)
+    one.fails(UNREACHABLE, "keep", name)
+    s3.quirk = lambda q: error(403, "AccessDenied") if q.method in ("DELETE", "POST") and name in q.key + q.body.decode() else None
+    two.run("prune", "--yes")
+    assert name in s3.objects() and name not in [point["name"] for point in two.json("list")]
+    assert "a prune had begun" in one.fails(HOLE, "keep", name).err
