@@ -66,22 +66,25 @@ absl::Status PinAndConfirm(Backups* backups, const catalog::Object& object) {
                                      "needs; `list` shows what is left",
                                      object.name));
   }
+
+  for (const repository::OpenedStore& store : backups->stores())
+    missed.Update(base::Annotate(store.status, "store " + store.name));
+  for (const auto& [store, why] : backups->catalog().unreadable)
+    missed.Update(base::Annotate(why, "store " + store));
+  if (!missed.ok()) {
+    return Failure(
+        kUnreachable,
+        fmt::format("the pin is not confirmed in every store, so another keeper may still "
+                    "prune the backup; run `keep` again once this is fixed: {}",
+                    base::Message(missed)));
+  }
   // The prune may not have seen the earlier pin.
   if (NeedsRevived(backups->catalog(), (*now)->name)) {
     return Failure(kGap, fmt::format("{} is pinned, but a prune had begun to delete it or what it "
                                      "needs; once that has ended, `list` shows what is left",
                                      object.name));
   }
-
-  for (const repository::OpenedStore& store : backups->stores())
-    missed.Update(base::Annotate(store.status, "store " + store.name));
-  for (const auto& [store, why] : backups->catalog().unreadable)
-    missed.Update(base::Annotate(why, "store " + store));
-  if (missed.ok()) return absl::OkStatus();
-  return Failure(kUnreachable,
-                 fmt::format("the pin is not confirmed in every store, so another keeper may still "
-                             "prune the backup; run `keep` again once this is fixed: {}",
-                             base::Message(missed)));
+  return absl::OkStatus();
 }
 
 }  // namespace
