@@ -11,6 +11,7 @@
 
 #include "base/status.h"
 #include "ledger/names.h"
+#include "ledger/sidecars.h"
 #include "repository/writer.h"
 
 namespace ops {
@@ -20,6 +21,7 @@ constexpr base::Duration kSpoolPollEvery = std::chrono::milliseconds(20);
 constexpr base::Duration kStorePollEvery = std::chrono::seconds(1);
 constexpr base::Duration kListingLagMax = std::chrono::seconds(30);
 constexpr base::Duration kManifestStatTimeout = std::chrono::seconds(5);
+constexpr base::Duration kLateManifestsWaitMax = std::chrono::seconds(30);
 
 // A store restores an object alone once it has the manifest, which is written after the object.
 bool HasManifestOf(const Context& context, const repository::OpenedStore& store,
@@ -42,6 +44,28 @@ absl::Status AwaitRecords(const Backups& backups, const std::string& name, base:
                               "restart the daemon if the store is new",
                               fmt::join(missing, ", "));
     }
+    std::this_thread::sleep_for(kStorePollEvery);
+  }
+}
+
+bool ManifestArrives(const Backups& backups, const repository::BadCopy& bad, base::Duration end) {
+  const std::string name = ledger::ObjectOfSidecar(bad.name).value_or("");
+  if (!absl::IsNotFound(bad.why) || name.empty() || ledger::ManifestName(name) != bad.name)
+    return false;
+  const auto object = FindObject(backups.inventory(), name);
+  const auto store = std::ranges::find(backups.readable(), bad.store, &ledger::ReadableStore::name);
+  if (!object.ok() || store == backups.readable().end()) return false;
+
+  const repository::Environment env = backups.env();
+  const std::string spooled =
+      repository::SpooledPath(backups.config(), backups.cluster(), **object);
+  while (true) {
+    // Before the request, because the spool is cleared after the manifest is stored.
+    const bool uploading = base::Exists(env.files, spooled);
+    const auto manifest = ledger::ReadManifest(*store->store, **object, backups.catalog().trusted,
+                                               backups.Deadlines()());
+    if (manifest.ok() || !uploading || !env.threads || env.clock.Monotonic() >= end)
+      return manifest.ok();
     std::this_thread::sleep_for(kStorePollEvery);
   }
 }
@@ -90,6 +114,14 @@ absl::StatusOr<Backups> ReadAfterUpload(const Context& context, const std::strin
     RETURN_IF_ERROR(alone.Reload());
   }
   return alone;
+}
+
+void AwaitLateManifests(const Backups& backups, std::vector<repository::BadCopy>* bad) {
+  const base::Clock& clock = backups.env().clock;
+  const base::Duration end = clock.Monotonic() + kLateManifestsWaitMax;
+  std::erase_if(*bad, [&](const repository::BadCopy& copy) {
+    return clock.Monotonic() < end && ManifestArrives(backups, copy, end);
+  });
 }
 
 }  // namespace ops

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
-#include <optional>
 #include <set>
 #include <utility>
 
@@ -12,22 +11,17 @@
 #include "base/status.h"
 #include "ledger/copies.h"
 #include "ledger/findings.h"
-#include "ledger/names.h"
-#include "ledger/sidecars.h"
 #include "maintenance/verify.h"
+#include "ops/await_upload.h"
 #include "ops/backups.h"
 #include "ops/command_target.h"
 #include "ops/copy.h"
 #include "ops/put_back.h"
 #include "repository/notes.h"
-#include "repository/writer.h"
 #include "stores/s3_errors.h"
 
 namespace ops {
 namespace {
-
-// Each costs a request, and a store may have lost thousands of manifests.
-constexpr size_t kBadCopiesRecheckedMax = 16;
 
 void RecordVerified(const Context& context, const std::vector<ledger::ReadableStore>& reachable,
                     const maintenance::VerifyResult& found) {
@@ -49,28 +43,6 @@ void CountAsScheduledPass(const Context& context) {
                                                        cluster.name, cluster.stores);
   if (!saved.ok())
     context.messages.Warn(fmt::format("the pass is not recorded: {}", base::Message(saved)));
-}
-
-// A manifest follows its object, so it is not missing while this keeper is uploading that, nor if
-// it has arrived since. The spool is looked at first, because it is cleared last.
-bool IsLateManifest(const Context& context, const Backups& backups,
-                    const repository::BadCopy& bad) {
-  const std::optional<std::string> name = ledger::ObjectOfSidecar(bad.name);
-  if (!absl::IsNotFound(bad.why) || !name.has_value() || ledger::ManifestName(*name) != bad.name)
-    return false;
-  const auto object = FindObject(backups.inventory(), *name);
-  const auto store = std::ranges::find(backups.readable(), bad.store, &ledger::ReadableStore::name);
-  if (!object.ok() || store == backups.readable().end()) return false;
-  if (*(*object)->writer == backups.catalog().own_writer &&
-      base::Exists(context.env.files,
-                   repository::SpooledPath(context.config, context.cluster, **object))) {
-    context.messages.Warn(fmt::format("{} is still being uploaded, and has no manifest in store {}",
-                                      *name, bad.store));
-    return true;
-  }
-  return ledger::ReadManifest(*store->store, **object, backups.catalog().trusted,
-                              backups.Deadlines()())
-      .ok();
 }
 
 // The findings, and the bad copies that `copy` cannot repair.
@@ -220,11 +192,11 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
     const auto loss = ledger::Finding::LostCopy(copy.store, copy.name);
     if (ledger::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss)) {
       result.acknowledged.push_back(loss.Text());
-    } else if (result.bad.size() >= kBadCopiesRecheckedMax ||
-               !IsLateManifest(context, backups, copy)) {
+    } else {
       result.bad.push_back(copy);
     }
   }
+  AwaitLateManifests(backups, &result.bad);
   result.outcome = OutcomeOfVerify(context, result);
   if (request.percent == 100 && result.outcome.ok()) CountAsScheduledPass(context);
   return result;

@@ -50,8 +50,28 @@ def test_the_manifest_in_another_store_does_not_finish_an_upload(keeper, s3, com
     refuse_writes(s3, lambda key: "/log/" in key or is_far_manifest(key))
     waiting = keeper.begin(*command)
     await_attempts(s3, 3)
-    assert "still being uploaded" in keeper.ok("verify").err
     succeeds_once_the_store_works(waiting, s3)
+
+
+def test_verify_waits_for_a_manifest_that_is_under_way(keeper, s3) -> None:
+    refuse_writes(s3, lambda key: "/log/" in key or is_far_manifest(key))
+    s3.requests.clear()
+    backup = keeper.begin("backup")
+    wait_for("both uploads", lambda: len({q.key for q in s3.requests if q.method == "PUT" and q.key.endswith(".manifest")}) == 2)
+    verify = keeper.begin("verify")
+    wait_for("verify to ask again", lambda: sum(q.method == "GET" and is_far_manifest(q.key) and q.key not in s3.versions for q in s3.requests) >= 3)
+    succeeds_once_the_store_works(verify, s3)
+    assert backup.wait(timeout=120) == 0
+
+
+@pytest.mark.slow
+def test_an_upload_to_one_store_excuses_no_lost_manifest_in_another(keeper, s3) -> None:
+    before = s3.objects().keys()
+    refuse_writes(s3, lambda key: key.startswith("far/"))
+    assert "not yet stored in far;" in keeper.fails(UNREACHABLE, "backup", "--timeout", "10s").err
+    manifest, = (key for key in s3.objects().keys() - before if key.endswith(".manifest"))
+    s3.hide(manifest)
+    keeper.fails(DAMAGED, "verify")
 
 
 def test_the_record_of_another_copy_does_not_finish_an_upload(keeper, s3) -> None:
@@ -61,7 +81,6 @@ def test_the_record_of_another_copy_does_not_finish_an_upload(keeper, s3) -> Non
     await_attempts(s3, 2)
     keeper.ok("annotate", first, "this sends the log to every store, as a heartbeat does")
     await_attempts(s3, 1)
-    assert "not yet stored in far;" in keeper.fails(UNREACHABLE, "backup", "--timeout", "5s").err
     succeeds_once_the_store_works(waiting, s3)
 
 
@@ -155,4 +174,7 @@ def test_repeating_a_pin_does_not_confirm_what_a_prune_is_deleting(new_keepers, 
     s3.quirk = lambda q: error(403, "AccessDenied") if q.method in ("DELETE", "POST") and name in q.key + q.body.decode() else None
     two.run("prune", "--yes")
     assert name in s3.objects() and name not in [point["name"] for point in two.json("list")]
+    refuse_writes(s3, lambda key: True)
+    one.fails(UNREACHABLE, "keep", name)
+    s3.quirk = lambda q: None
     assert "a prune had begun" in one.fails(HOLE, "keep", name).err
