@@ -54,6 +54,7 @@ def test_the_manifest_in_another_store_does_not_finish_an_upload(keeper, s3, com
 
 
 def test_verify_waits_for_a_manifest_that_is_under_way(keeper, s3) -> None:
+    """Without a record, the manifest in `near` makes the bare object in `far` count as a copy."""
     refuse_writes(s3, lambda key: "/log/" in key or is_far_manifest(key))
     s3.requests.clear()
     backup = keeper.begin("backup")
@@ -68,7 +69,8 @@ def test_verify_waits_for_a_manifest_that_is_under_way(keeper, s3) -> None:
 def test_an_upload_to_one_store_excuses_no_lost_manifest_in_another(keeper, s3) -> None:
     before = s3.objects().keys()
     refuse_writes(s3, lambda key: key.startswith("far/"))
-    assert "not yet stored in far;" in keeper.fails(UNREACHABLE, "backup", "--timeout", "10s").err
+    assert "not yet stored in far" in keeper.fails(UNREACHABLE, "backup", "--timeout", "10s").err
+    wait_for("the record", lambda: any(key.endswith(".jsonl") and b'"kind":"full"' in body for key, body in s3.objects().items() if key not in before))
     manifest, = (key for key in s3.objects().keys() - before if key.endswith(".manifest"))
     s3.hide(manifest)
     keeper.fails(DAMAGED, "verify")
@@ -126,7 +128,8 @@ def test_backup_outlasts_a_listing_that_lags(keeper, s3) -> None:
         return stale
 
     s3.quirk = lag
-    keeper.ok("backup")
+    for _ in range(2):
+        keeper.ok("backup")
     assert len(listings) >= 3
 
 
