@@ -98,10 +98,7 @@ absl::StatusOr<Restored> RestoreCopies(repository::Repository& repository, bool 
   if (result.sidecars > 0) RETURN_IF_ERROR(repository.Reload());
 
   const std::string everything = repository.cluster().name + "/";
-  for (const repository::OpenedStore& store : repository.stores()) {
-    if (store.store == nullptr) result.failed.push_back({everything, store.name, store.status});
-  }
-  for (const auto& [store, why] : repository.catalog().unreadable) {
+  for (const auto& [store, why] : repository.Unreachable()) {
     result.failed.push_back({everything, store, why});
   }
   return result;

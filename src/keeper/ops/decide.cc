@@ -67,9 +67,7 @@ absl::Status PinAndConfirm(Backups* backups, const catalog::Object& object) {
                                      object.name));
   }
 
-  for (const repository::OpenedStore& store : backups->stores())
-    missed.Update(base::Annotate(store.status, "store " + store.name));
-  for (const auto& [store, why] : backups->catalog().unreadable)
+  for (const auto& [store, why] : backups->Unreachable())
     missed.Update(base::Annotate(why, "store " + store));
   if (!missed.ok()) {
     return Failure(

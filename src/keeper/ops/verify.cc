@@ -113,17 +113,6 @@ absl::Status AcknowledgeLosses(const Context& context, const maintenance::Verify
   return ReloadFindings(context, backups);
 }
 
-// Why, by store.
-std::map<std::string, std::string> UnreachableStores(const Backups& backups) {
-  std::map<std::string, std::string> unreachable;
-  for (const repository::OpenedStore& store : backups.stores()) {
-    if (store.store == nullptr) unreachable[store.name] = base::Message(store.status);
-  }
-  for (const auto& [store, why] : backups.catalog().unreadable)
-    unreachable[store] = base::Message(why);
-  return unreachable;
-}
-
 absl::Status OutcomeOfVerify(const Context& context, const VerifyResult& result) {
   const auto lacks_key = [](const repository::BadCopy& c) {
     return absl::IsPermissionDenied(c.why) && !WasNotRead(c);
@@ -154,7 +143,9 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
   if (request.percent < 0 || request.percent > 100)
     return Failure(kUsage, "--percent must be between 0 and 100");
   ASSIGN_OR_RETURN(Backups backups, OpenBackups(context, Purpose::kVerify));
-  VerifyResult result{.unreachable = UnreachableStores(backups)};
+  VerifyResult result;
+  for (const auto& [store, why] : backups.Unreachable())
+    result.unreachable[store] = base::Message(why);
   if (request.acknowledge) {
     if (!result.unreachable.empty()) {
       return Failure(kUnreachable,

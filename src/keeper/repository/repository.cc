@@ -112,6 +112,15 @@ absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
   return loaded;
 }
 
+std::vector<std::pair<std::string, absl::Status>> Repository::Unreachable() const {
+  std::vector<std::pair<std::string, absl::Status>> unreachable;
+  for (const OpenedStore& store : stores()) {
+    if (store.store == nullptr) unreachable.emplace_back(store.name, store.status);
+  }
+  unreachable.insert(unreachable.end(), catalog_.unreadable.begin(), catalog_.unreadable.end());
+  return unreachable;
+}
+
 absl::Status Repository::Reload() {
   ASSIGN_OR_RETURN(catalog_, Load());
   return absl::OkStatus();

@@ -8,6 +8,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
@@ -74,6 +75,8 @@ class Repository {
   const ledger::Catalog& catalog() const { return catalog_; }
   ledger::Catalog& catalog() { return catalog_; }
   const catalog::Inventory& inventory() const { return catalog_.inventory; }
+  // The stores that could not be opened, or read for the catalog, with the reasons.
+  std::vector<std::pair<std::string, absl::Status>> Unreachable() const;
 
   // The catalog as the stores have it now.
   absl::StatusOr<ledger::Catalog> Load() const { return source_->Load(); }
