@@ -125,6 +125,30 @@ TEST_F(CheckpointTest, ASegmentInABlockCanBePinned) {
   EXPECT_THAT(Restorable(), testing::Not(testing::Contains(13)));
 }
 
+TEST_F(CheckpointTest, RemembersForADayThatAPinOverruledAPrune) {
+  ASSERT_OK(Snapshot());
+  for (int roll_ups = 0; roll_ups < 2; ++roll_ups) {
+    ASSERT_OK(Change(6));
+    ASSERT_OK(Settle());
+  }
+  ASSERT_OK_AND_ASSIGN(const auto old, Open());
+  ASSERT_OK(Change(1));
+  ASSERT_OK(Snapshot());
+  for (const catalog::Object& object : old.inventory().objects)
+    ASSERT_OK(Note(ledger::Pruned{object.name, "old"}));
+  ASSERT_OK(Note(ledger::Pinned{SegmentName(12)}));
+  const std::set<std::string> revived = Open()->catalog().revived;
+  ASSERT_THAT(revived, testing::Contains(SegmentName(2)));
+
+  for (const auto& expected : {revived, revived, std::set<std::string>()}) {
+    ASSERT_OK(Checkpoint());
+    EXPECT_EQ(Open()->catalog().revived, expected);
+    ASSERT_OK(PruneTo({}));
+    EXPECT_THAT(Restorable({.mark_missing = true}), testing::IsSupersetOf(Revisions(1, 12)));
+    clock_.Advance(std::chrono::hours(13));
+  }
+}
+
 TEST_F(CheckpointTest, CostFollowsWhatIsKeptNotTheAge) {
   const auto bytes_of = [](const Bytes& objects) {
     size_t sum = 0;

@@ -181,3 +181,6 @@ def test_repeating_a_pin_does_not_confirm_what_a_prune_is_deleting(new_keepers, 
     one.fails(UNREACHABLE, "keep", name)
     s3.quirk = lambda q: None
     assert "a prune had begun" in one.fails(HOLE, "keep", name).err
+    one.ok("repair")
+    assert any("/checkpoints/" in key for key in s3.objects())
+    assert "a prune had begun" in one.fails(HOLE, "keep", name).err
