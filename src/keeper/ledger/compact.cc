@@ -25,7 +25,6 @@ constexpr base::Duration kRetiredAfter = std::chrono::hours(1);
 constexpr size_t kRetiredAtOnceMin = 4;
 constexpr size_t kRetiredRememberedMax = 1000;
 constexpr base::Duration kOtherKeepersPruneWithin = std::chrono::hours(24 * 7);
-constexpr base::Duration kPruneEndsWithin = std::chrono::hours(24);
 
 absl::Status CheckSeesAll(const Catalog& known) {
   if (!known.unreadable.empty()) {
@@ -90,7 +89,6 @@ class Shrinker {
     std::map<std::string_view, std::vector<const catalog::Object*>> segments;  // by roll-up
     for (catalog::Object& object : inventory_.objects) {
       if (object.pruned && !IsListed(object) && !AwaitsOtherKeeper(object)) Forget(object);
-      if (MayStillBeDeleted(object)) object.pruned = true;
       if (IsDescribedEverywhere(object)) object.has_manifest = true;
       if (MayFold(object)) segments[*object.container].push_back(&object);
     }
@@ -119,12 +117,6 @@ class Shrinker {
     const auto is_own = [&](const std::string& store) { return listings_.contains(store); };
     return !std::all_of(object.stores.begin(), object.stores.end(), is_own) &&
            std::chrono::abs(compaction_.clock.Wall() - object.pruned_at) < kOtherKeepersPruneWithin;
-  }
-
-  // A prune that missed the pin may still be running, and `keep` learns of it only by its record.
-  bool MayStillBeDeleted(const catalog::Object& object) const {
-    return known_.revived.contains(object.name) &&
-           std::chrono::abs(compaction_.clock.Wall() - object.pruned_at) < kPruneEndsWithin;
   }
 
   bool IsDescribedEverywhere(const catalog::Object& object) const {

@@ -270,7 +270,10 @@ struct FactApplier {
     // What a container holds are the bytes from before: the new ones lie for themselves, and stay
     // when it goes.
     const catalog::Object* const container = Known(object->container);
-    if (container != nullptr && container->pruned) object->pruned = false;
+    if (container != nullptr && container->pruned) {
+      object->pruned = false;
+      object->pruned_at = Time(0);
+    }
     object->container.clear();
     object->container_offset = 0;
     object->held.clear();

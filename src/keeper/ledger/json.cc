@@ -45,7 +45,8 @@ nlohmann::json ObjectStateJson(const catalog::Object& o) {
   if (!o.damaged.empty()) out["damaged"] = *o.damaged;
   if (o.pinned) out["pinned"] = true;
   if (o.pruned) out["pruned"] = true;
-  if (o.pruned && o.pruned_at != Time(0)) out["pruned_at"] = base::Rfc3339(o.pruned_at);
+  // Also if a pin has overruled the prune.
+  if (o.pruned_at != Time(0)) out["pruned_at"] = base::Rfc3339(o.pruned_at);
   if (o.rewrapped.has_value()) out["rewrapped"] = base::Rfc3339(*o.rewrapped);
   if (o.reread.has_value()) out["reread"] = base::Rfc3339(*o.reread);
   return out;

@@ -96,6 +96,10 @@ class Recovery {
         [&](const auto& bytes) { return DecodeIndex(roll_up, bytes, trust_.keys()); });
   }
 
+  bool IsListed(const std::string& name) const {
+    return std::ranges::any_of(stores_, [&](const auto& store) { return store.listing.Has(name); });
+  }
+
   bool InPrunedRollUp(const catalog::Object& block) const {
     const catalog::Object* outer = builder_.Find(block.container);
     for (int level = 0; outer != nullptr && level < kLevelMax; ++level) {
@@ -117,10 +121,15 @@ class Recovery {
     const auto is_needed = [&](const catalog::Object& block) {
       return in_records.AnyIn(block) && !InPrunedRollUp(block);
     };
+    // A pin overrules a prune, unless the deletion has begun.
+    const auto may_be_pinned = [&](const catalog::Object& block) {
+      return in_records.AnyIn(block) && IsListed(IndexName(*block.container));
+    };
     std::map<std::string, std::vector<catalog::Object>> blocks;  // by roll-up
     for (const catalog::Object& object : builder_.inventory().objects) {
-      if (!object.IsBlock() || !(is_needed(object) || in_manifests.AnyIn(object))) continue;
-      blocks[object.container].push_back(object);
+      if (!object.IsBlock()) continue;
+      if (is_needed(object) || may_be_pinned(object) || in_manifests.AnyIn(object))
+        blocks[object.container].push_back(object);
     }
 
     for (const ListedStore& store : stores_) {
@@ -312,11 +321,7 @@ class Recovery {
 
   // States the parts of a logged roll-up whose own records are lost, or were never shipped.
   void Complete(catalog::Object* container) {
-    const std::string manifest_name = ManifestName(container->name);
-    const bool described = std::any_of(stores_.begin(), stores_.end(), [&](const auto& store) {
-      return store.listing.Has(manifest_name) || store.listing.Has(IndexName(container->name));
-    });
-    if (!described) return;
+    if (!IsListed(ManifestName(container->name)) && !IsListed(IndexName(container->name))) return;
     const Time at = container->last_seen.to;
     if (auto index = IndexOf(container->name); index.ok()) {
       for (catalog::Object& segment : *index) {

@@ -125,27 +125,38 @@ TEST_F(CheckpointTest, ASegmentInABlockCanBePinned) {
   EXPECT_THAT(Restorable(), testing::Not(testing::Contains(13)));
 }
 
-TEST_F(CheckpointTest, RemembersForADayThatAPinOverruledAPrune) {
+TEST_F(CheckpointTest, APinThatCameAfterThePlanHoldsAnySegment) {
   ASSERT_OK(Snapshot());
   for (int roll_ups = 0; roll_ups < 2; ++roll_ups) {
     ASSERT_OK(Change(6));
     ASSERT_OK(Settle());
   }
-  ASSERT_OK_AND_ASSIGN(const auto old, Open());
   ASSERT_OK(Change(1));
   ASSERT_OK(Snapshot());
-  for (const catalog::Object& object : old.inventory().objects)
-    ASSERT_OK(Note(ledger::Pruned{object.name, "old"}));
-  ASSERT_OK(Note(ledger::Pinned{SegmentName(12)}));
-  const std::set<std::string> revived = Open()->catalog().revived;
-  ASSERT_THAT(revived, testing::Contains(SegmentName(2)));
+  const Saved saved = Save();
 
-  for (const auto& expected : {revived, revived, std::set<std::string>()}) {
-    ASSERT_OK(Checkpoint());
-    EXPECT_EQ(Open()->catalog().revived, expected);
-    ASSERT_OK(PruneTo({}));
-    EXPECT_THAT(Restorable({.mark_missing = true}), testing::IsSupersetOf(Revisions(1, 12)));
-    clock_.Advance(std::chrono::hours(13));
+  for (const bool folded : {false, true}) {
+    for (int64_t revision = 2; revision <= 13; ++revision) {
+      SCOPED_TRACE(fmt::format("revision {}, folded: {}", revision, folded));
+      Load(saved);
+      if (folded) {
+        ASSERT_OK(Checkpoint());
+      }
+      ASSERT_OK_AND_ASSIGN(const auto old, Open());
+      const auto plan = PlanPruning(clock_.Wall(), {}, {}, {}, old.stores(), old.catalog());
+      ASSERT_FALSE(plan.deletions.empty());
+      ASSERT_OK(Note(ledger::Pinned{SegmentName(revision)}));
+      ASSERT_OK(Prune(old, plan, [&](const auto& timeline, const auto& facts) {
+        return old.Note(timeline, facts);
+      }));
+
+      for (int round = 0; round < 2; ++round) {
+        ASSERT_OK(PruneTo({}));
+        ASSERT_THAT(Restorable({.mark_missing = true}), testing::Contains(revision));
+        ASSERT_OK(Checkpoint());
+      }
+      EXPECT_THAT(Complaints(), testing::IsEmpty());
+    }
   }
 }
 

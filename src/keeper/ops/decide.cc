@@ -18,6 +18,8 @@
 namespace ops {
 namespace {
 
+constexpr base::Duration kPruneEndsWithin = std::chrono::hours(24);
+
 // A decision overrules every one that this host has seen, also that of a host whose clock was
 // ahead.
 catalog::Time AfterLastDecision(const Backups& backups, const catalog::Object& object) {
@@ -33,9 +35,15 @@ absl::StatusOr<DecisionResult> RecordDecision(const Backups& backups, const cata
 }
 
 // Whether a record prunes the object or what it needs, and only a pin overrules that.
-bool NeedsRevived(const ledger::Catalog& known, const std::string& name) {
-  if (known.revived.empty()) return false;
-  const auto revived = [&](const catalog::Object& o) { return known.revived.contains(o.name); };
+bool NeedsRevived(const ledger::Catalog& known, const std::string& name, catalog::Time now) {
+  std::set<std::string> names = known.revived;
+  // A checkpoint keeps only the time of such a record.
+  for (const catalog::Object& o : known.inventory.objects) {
+    if (o.pruned || o.pruned_at == catalog::Time(0)) continue;
+    if (std::chrono::abs(now - o.pruned_at) < kPruneEndsWithin) names.insert(o.name);
+  }
+  if (names.empty()) return false;
+  const auto revived = [&](const catalog::Object& o) { return names.contains(o.name); };
   catalog::Inventory with_one_pin = known.inventory;
   for (catalog::Object& object : with_one_pin.objects) {
     object.pinned = object.name == name;
@@ -77,7 +85,7 @@ absl::Status PinAndConfirm(Backups* backups, const catalog::Object& object) {
                     base::Message(missed)));
   }
   // The prune may not have seen the earlier pin.
-  if (NeedsRevived(backups->catalog(), (*now)->name)) {
+  if (NeedsRevived(backups->catalog(), (*now)->name, backups->env().clock.Wall())) {
     return Failure(kGap, fmt::format("{} is pinned, but a prune had begun to delete it or what it "
                                      "needs; once that has ended, `list` shows what is left",
                                      object.name));

@@ -8,7 +8,7 @@ import test_three_keepers
 from engram_testing import wait_for
 from fake_s3 import FakeS3, Request, error
 from rig import DAMAGED, HOLE, UNREACHABLE, Keeper
-from test_backup_loss import KEEP_ONE
+from test_backup_loss import KEEP_ONE, shift_clock
 from test_three_keepers import flip
 
 bucket = test_three_keepers.bucket
@@ -184,3 +184,9 @@ def test_repeating_a_pin_does_not_confirm_what_a_prune_is_deleting(new_keepers, 
     one.ok("repair")
     assert any("/checkpoints/" in key for key in s3.objects())
     assert "a prune had begun" in one.fails(HOLE, "keep", name).err
+    shift_clock(one, 25 * 3600)
+    one.ok("keep", name)
+    shift_clock(one, 0)
+    s3.hide(name)
+    (one.store() / name).unlink()
+    one.fails(DAMAGED, "verify", "--all")
