@@ -180,6 +180,16 @@ class Shrinker {
   }
 
   void Rebuild() {
+    // A checkpoint has each first name once. A pruned predecessor must not take a backup's place.
+    std::unordered_map<std::string, const catalog::Object*> pruned;
+    for (const catalog::Object& object : inventory_.objects) {
+      if (object.pruned) {
+        if (!dropped_.contains(&object)) pruned.emplace(object.FirstName(), &object);
+      } else if (const auto earlier = pruned.find(object.FirstName()); earlier != pruned.end()) {
+        dropped_.insert(earlier->second);
+      }
+    }
+
     std::deque<catalog::Object> objects;
     std::unordered_set<std::string> names;
     for (catalog::Object& object : inventory_.objects) {

@@ -250,6 +250,16 @@ TEST_F(CompactionTest, RemembersHowFarItPrunedAndThatThereWasASnapshot) {
   EXPECT_EQ(next.inventory.pruned_up_to[place_.timeline], 7);
 }
 
+TEST_F(CompactionTest, APrunedObjectDoesNotDisplaceItsSuccessor) {
+  catalog::Object& old = Add(catalog::Kind::kFull, 1);
+  old.pruned = true;
+  b_->Set(old.name);
+  Add(catalog::Kind::kFull, 2).former_names = {old.name};
+  const Catalog next = Written();
+  ASSERT_EQ(next.checkpoint.objects, 1u);
+  EXPECT_FALSE(next.inventory.objects[0].pruned);
+}
+
 TEST_F(CompactionTest, ListsEachObjectOnceAndOnlyTheDecisionsAboutThese) {
   catalog::Object& gone = Add(catalog::Kind::kFull, 1);
   gone.pruned = true;

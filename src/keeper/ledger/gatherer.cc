@@ -111,6 +111,15 @@ std::vector<std::string> Gatherer::Unknown() const {
   return names;
 }
 
+std::vector<std::string> Gatherer::WaitingPins() const {
+  std::vector<std::string> names;
+  for (const Waiting& waiting : waiting_) {
+    const auto* const pin = std::get_if<Pinned>(&waiting.record.fact);
+    if (pin != nullptr && pin->pinned) names.push_back(pin->name);
+  }
+  return names;
+}
+
 std::vector<catalog::Object*> Gatherer::Incomplete() {
   std::vector<catalog::Object*> containers;
   for (Waiting& waiting : waiting_) {

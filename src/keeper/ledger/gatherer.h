@@ -41,6 +41,8 @@ class Gatherer {
   bool States(std::string_view name) const;
   // The names that waiting facts speak of and nothing states, sorted.
   std::vector<std::string> Unknown() const;
+  // The names that waiting facts pin.
+  std::vector<std::string> WaitingPins() const;
   // The waiting containers with parts that nothing states. Parts may be added to them.
   std::vector<catalog::Object*> Incomplete();
   // Whether a record says so of it, also one that waits. Not for segments.

@@ -57,6 +57,9 @@ class Recovery {
     OpenBlocksSpokenOf(unstated);
     AdoptManifests(unstated);
     for (catalog::Object* container : gatherer_.Incomplete()) Complete(container);
+    for (const std::string& name : gatherer_.WaitingPins()) {
+      if (!gatherer_.States(name)) OpenPrunedBlockWith(name);
+    }
     gatherer_.Finish(!known_.checkpoint.name.empty(), &known_.findings);
     MarkDescribedButMissing();
   }
@@ -121,15 +124,10 @@ class Recovery {
     const auto is_needed = [&](const catalog::Object& block) {
       return in_records.AnyIn(block) && !InPrunedRollUp(block);
     };
-    // A pin overrules a prune, unless the deletion has begun.
-    const auto may_be_pinned = [&](const catalog::Object& block) {
-      return in_records.AnyIn(block) && IsListed(IndexName(*block.container));
-    };
     std::map<std::string, std::vector<catalog::Object>> blocks;  // by roll-up
     for (const catalog::Object& object : builder_.inventory().objects) {
-      if (!object.IsBlock()) continue;
-      if (is_needed(object) || may_be_pinned(object) || in_manifests.AnyIn(object))
-        blocks[object.container].push_back(object);
+      if (!object.IsBlock() || !(is_needed(object) || in_manifests.AnyIn(object))) continue;
+      blocks[object.container].push_back(object);
     }
 
     for (const ListedStore& store : stores_) {
@@ -155,6 +153,26 @@ class Recovery {
                      ": it is needed and intact in no store: `repair` rebuilds it"});
         break;
       }
+    }
+  }
+
+  // For a pin, which overrules a prune. A rewrap leaves a pruned block with the same revisions
+  // behind, so this comes after all other sources of the segment, and takes the newest block.
+  void OpenPrunedBlockWith(const std::string& name) {
+    SegmentStarts start;
+    start.Add(name);
+    const auto is_named = [&](const catalog::Object& segment) {
+      return segment.name == name || std::ranges::count(segment.former_names, name) > 0;
+    };
+    const auto& objects = builder_.inventory().objects;
+    for (auto block = objects.rbegin(); block != objects.rend(); ++block) {
+      if (!block->IsBlock() || !start.AnyIn(*block) || !InPrunedRollUp(*block)) continue;
+      if (!IsListed(IndexName(*block->container))) continue;  // its deletion has begun
+      const auto index = IndexOf(block->container);
+      auto segments = index.ok() ? Unfold(*block, *index) : std::nullopt;
+      if (!segments.has_value() || std::ranges::none_of(*segments, is_named)) continue;
+      known_.since_checkpoint += segments->size();
+      return builder_.OpenBlock(std::string(block->name), *std::move(segments));
     }
   }
 

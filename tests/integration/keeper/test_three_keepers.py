@@ -237,3 +237,28 @@ def test_a_disk_is_pruned_although_another_keeper_always_has_the_newer_snapshot(
     shift_clock(one, 8 * 86400)
     one.ok("prune", "--yes", "--clock-is-right")
     assert (one.store(DISK) / own).exists()
+
+
+def test_a_pin_after_a_rewrap_does_not_bring_back_the_old_segments(new_keepers, member) -> None:
+    def segments(keeper):
+        return [o for o in keeper.json("list", "--all") if o["kind"] == "segment" and not o["pruned"]]
+
+    def rolled_up():
+        one.archived(int(member.put("/a", "more")["header"]["revision"]))
+        return [o for o in segments(one) if o["held_in"] and not (one.store() / o["name"]).exists()]
+
+    # The old roll-ups stay on one's disk, and their names sort first.
+    one, two = sorted(new_keepers(2, policy_more=", roll_ups: [5s], parts_stay: 0s"), key=lambda keeper: keeper.json("backup")["name"])
+    one.start().stored()
+    revision = wait_for("a roll-up", rolled_up, 120)[0]["last_revision"]
+    one.stop()
+    one.ok("repair")
+    two.ok("copy")
+    for keeper in (one, two):
+        keeper.configure(recipients=keeper.recipients[:1])
+    two.ok("keys", "rewrap", "--yes")
+    two.ok("repair")
+    two.ok("keep", next(o["name"] for o in segments(two) if o["last_revision"] == revision))
+    one.ok("repair")
+    assert [o["last_revision"] for o in segments(one) if o["pinned"]] == [revision]
+    one.ok("restore", "--to", str(revision), "--no-bump", "--snapshot-file", str(one.folder / "restored"))
