@@ -101,14 +101,19 @@ part_conformance() {
 }
 
 part_asan() {
-  local name
+  local name group
   need_programs
   step build-asan build asan
-  check servers-asan tests/integration/sanitized asan server golden cluster reports keeper/run
   step build-asan-list ctest --test-dir build/asan -N
   while read -r name; do
     check "asan-$name" run_ctest asan -R "$(exactly "$name")"
   done < <(sed -n 's/^ *Test *#[0-9]*: //p' "$logs/build-asan-list.log")
+  check servers-asan tests/integration/sanitized asan server golden cluster reports
+  step build-scenario-list tests/integration/keeper/run --list
+  # A step is named after all its scenarios, so that a resumed run cannot miss a new one.
+  while read -r group; do
+    check "keeper-asan-$(cksum <<<"$group" | cut -d ' ' -f 1)" tests/integration/sanitized asan "keeper/run $group"
+  done < <(xargs -n 12 <"$logs/build-scenario-list.log")
 }
 
 part_tsan() {
