@@ -226,6 +226,7 @@ def a_clock_that_is_off_is_told_once(kind):
         r.client.put("/a", "1")
         clock = Clock(r)
         clock.set(300)
+        r.keeper.ok("backup")  # a new log that has no head yet would stop the first run for another reason
         r.keeper.start()
         told = []
 
