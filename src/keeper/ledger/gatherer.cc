@@ -120,6 +120,17 @@ std::vector<std::string> Gatherer::WaitingPins() const {
   return names;
 }
 
+std::vector<std::string> Gatherer::WaitingRewraps() const {
+  std::vector<std::string> names;
+  for (const Waiting& waiting : waiting_) {
+    const Fact& fact = waiting.record.fact;
+    if (!std::holds_alternative<Rewrapped>(fact) && !std::holds_alternative<RewrappedRollUp>(fact))
+      continue;
+    for (const std::string_view name : NamesIn(fact)) names.emplace_back(name);
+  }
+  return names;
+}
+
 std::vector<catalog::Object*> Gatherer::Incomplete() {
   std::vector<catalog::Object*> containers;
   for (Waiting& waiting : waiting_) {

@@ -41,8 +41,9 @@ class Gatherer {
   bool States(std::string_view name) const;
   // The names that waiting facts speak of and nothing states, sorted.
   std::vector<std::string> Unknown() const;
-  // The names that waiting facts pin.
+  // The names that waiting facts pin, and that they rewrap.
   std::vector<std::string> WaitingPins() const;
+  std::vector<std::string> WaitingRewraps() const;
   // The waiting containers with parts that nothing states. Parts may be added to them.
   std::vector<catalog::Object*> Incomplete();
   // Whether a record says so of it, also one that waits. Not for segments.

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <iterator>
 #include <map>
 #include <set>
 #include <tuple>
@@ -36,6 +37,12 @@ class SegmentStarts {
     const auto start = archive->second.lower_bound(block.first_revision);
     return start != archive->second.end() && *start <= block.last_revision;
   }
+  bool HasAllOf(const catalog::Object& block) const {
+    if (!AnyIn(block)) return false;
+    const std::set<int64_t>& starts = starts_.at({block.timeline, block.writer});
+    return std::distance(starts.lower_bound(block.first_revision),
+                         starts.upper_bound(block.last_revision)) == block.segments;
+  }
 
  private:
   std::map<Archive, std::set<int64_t>> starts_;
@@ -57,6 +64,7 @@ class Recovery {
     OpenBlocksSpokenOf(unstated);
     AdoptManifests(unstated);
     for (catalog::Object* container : gatherer_.Incomplete()) Complete(container);
+    DropRewrappedBlocks();
     for (const std::string& name : gatherer_.WaitingPins()) {
       if (!gatherer_.States(name)) OpenPrunedBlockWith(name);
     }
@@ -156,8 +164,21 @@ class Recovery {
     }
   }
 
-  // For a pin, which overrules a prune. A rewrap leaves a pruned block with the same revisions
-  // behind, so this comes after all other sources of the segment, and takes the newest block.
+  // A rewrap moves segments out of their roll-up, and prunes that. A block left in it would state
+  // them a second time, with the old keys, and a pin could revive it.
+  void DropRewrappedBlocks() {
+    SegmentStarts moved;
+    for (const std::string& name : gatherer_.WaitingRewraps()) moved.Add(name);
+    std::vector<std::string> emptied;
+    for (const catalog::Object& object : builder_.inventory().objects) {
+      if (object.IsBlock() && moved.HasAllOf(object) && InPrunedRollUp(object))
+        emptied.push_back(object.name);
+    }
+    for (const std::string& name : emptied) builder_.OpenBlock(name, {});
+  }
+
+  // For a pin, which overrules a prune. An earlier release's checkpoint may also have the block
+  // from before a rewrap, so this comes after all other sources, and takes the newest block.
   void OpenPrunedBlockWith(const std::string& name) {
     SegmentStarts start;
     start.Add(name);

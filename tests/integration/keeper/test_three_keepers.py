@@ -241,7 +241,7 @@ def test_a_disk_is_pruned_although_another_keeper_always_has_the_newer_snapshot(
 
 def test_a_pin_after_a_rewrap_does_not_bring_back_the_old_segments(new_keepers, member) -> None:
     def segments(keeper):
-        return [o for o in keeper.json("list", "--all") if o["kind"] == "segment" and not o["pruned"]]
+        return [o for o in keeper.json("list", "--all") if o["kind"] == "segment"]
 
     def rolled_up():
         one.archived(int(member.put("/a", "more")["header"]["revision"]))
@@ -258,6 +258,7 @@ def test_a_pin_after_a_rewrap_does_not_bring_back_the_old_segments(new_keepers, 
         keeper.configure(recipients=keeper.recipients[:1])
     two.ok("keys", "rewrap", "--yes")
     two.ok("repair")
+    assert not [o for o in segments(one) if o["pruned"]], "a pin could revive these, with the old keys"
     two.ok("keep", next(o["name"] for o in segments(two) if o["last_revision"] == revision))
     one.ok("repair")
     assert [o["last_revision"] for o in segments(one) if o["pinned"]] == [revision]
