@@ -360,7 +360,10 @@ class Recovery {
 
   // States the parts of a logged roll-up whose own records are lost, or were never shipped.
   void Complete(catalog::Object* container) {
-    if (!IsListed(ManifestName(container->name)) && !IsListed(IndexName(container->name))) return;
+    // The listing may be older than the record, so it is believed only of a pruned roll-up.
+    const std::string& name = container->name;
+    if (gatherer_.WasPruned(name) && !IsListed(ManifestName(name)) && !IsListed(IndexName(name)))
+      return;
     const Time at = container->last_seen.to;
     if (auto index = IndexOf(container->name); index.ok()) {
       for (catalog::Object& segment : *index) {

@@ -44,6 +44,26 @@ class CheckpointTest : public World {
     ASSERT_GT(Blocks(), 0u);
   }
 
+  absl::StatusOr<RewrapResult> RewrapFor(const std::vector<vault::Recipient>& recipients) {
+    ASSIGN_OR_RETURN(repository::Repository repository, Open());
+    RETURN_IF_ERROR(repository.OpenBlocks([](const catalog::Object&) { return true; }));
+    const RewrapWorld world{
+        .files = *files_,
+        .clock = clock_,
+        .random = random_,
+        .identities = repository.keys().identities,
+        .recipients = recipients,
+        .stores = repository.readable(),
+        .emptied = repository.readable(),
+        .scratch_dir = "/state/rewrap",
+        .writer = place_.writer,
+        .note = [&](const auto& timeline,
+                    const auto& facts) { return repository.Note(timeline, facts); },
+        .known = &repository.catalog(),
+        .key = &key_};
+    return Rewrap(world, repository.inventory(), PlanRewrap(repository.inventory(), recipients));
+  }
+
   // `work` is killed at each change of a store, and then at each change of the disk. Every store
   // alone still restores `revisions`, and the work can be finished.
   void KillAnywhere(const std::function<absl::Status()>& work, const std::set<int64_t>& revisions) {
@@ -237,32 +257,32 @@ TEST_F(CheckpointTest, TheLogOfAWriterThatIsGoneIsShortenedToo) {
   EXPECT_THAT(Complaints(), testing::IsEmpty());
 }
 
+TEST_F(CheckpointTest, KilledWhileRewrappingBlocks) {
+  ASSERT_NO_FATAL_FAILURE(FillAndFold());
+  const std::vector recipients = {identity_.recipient(),
+                                  vault::Identity::Generate(random_).recipient()};
+  const Saved saved = Save();
+  bool killed = true;
+  for (int64_t at = 0; killed; ++at) {
+    SCOPED_TRACE(fmt::format("killed at change {} of the store", at));
+    Load(saved);
+    changes_left_ = at;
+    const absl::Status status = RewrapFor(recipients).status();
+    killed = std::exchange(changes_left_, INT64_MAX) < 0;
+    ASSERT_TRUE(killed || status.ok()) << status;
+    EXPECT_EQ(Restorable(), Revisions(1, 13));
+    ASSERT_OK(RewrapFor(recipients));
+    ASSERT_OK(PruneTo(std::chrono::hours(24)));
+    ASSERT_OK(Checkpoint());
+    ASSERT_EQ(Restorable({.mark_missing = true}), Revisions(1, 13));
+  }
+}
+
 TEST_F(CheckpointTest, BlocksAreRewrappedAndFoldedAgain) {
   ASSERT_NO_FATAL_FAILURE(FillAndFold());
   const vault::Identity fresh = vault::Identity::Generate(random_);
-  {
-    ASSERT_OK_AND_ASSIGN(repository::Repository repository, Open());
-    ASSERT_OK(repository.OpenBlocks([](const catalog::Object&) { return true; }));
-    const std::vector<vault::Recipient> recipients = {fresh.recipient()};
-    const RewrapWorld world{
-        .files = *files_,
-        .clock = clock_,
-        .random = random_,
-        .identities = repository.keys().identities,
-        .recipients = recipients,
-        .stores = repository.readable(),
-        .emptied = repository.readable(),
-        .scratch_dir = "/state/rewrap",
-        .writer = place_.writer,
-        .note = [&](const auto& timeline,
-                    const auto& facts) { return repository.Note(timeline, facts); },
-        .known = &repository.catalog(),
-        .key = &key_};
-    ASSERT_OK_AND_ASSIGN(
-        const RewrapResult result,
-        Rewrap(world, repository.inventory(), PlanRewrap(repository.inventory(), recipients)));
-    ASSERT_EQ(result.rewrapped, 13u);
-  }
+  ASSERT_OK_AND_ASSIGN(const RewrapResult result, RewrapFor({fresh.recipient()}));
+  ASSERT_EQ(result.rewrapped, 13u);
   identity_ = fresh;
   const Saved rewrapped = Save();
   for (const std::string_view lost : {"nothing", ".index", "/log/"}) {

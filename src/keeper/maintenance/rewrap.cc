@@ -52,6 +52,7 @@ struct Made {
   std::vector<const catalog::Object*> objects;  // that they stand for
   std::set<std::string> stores;                 // that have them
   ledger::Fact fact;                            // Rewrapped or RewrappedRollUp, without the stores
+  std::string manifest;                         // stored after the record
 
   // Those that had one of the objects.
   bool WantedIn(const std::string& store) const {
@@ -402,6 +403,7 @@ class Rewrapper {
       if (auto* many = std::get_if<ledger::RewrappedRollUp>(&made.fact)) {
         many->container.stores = made.stores;
       }
+      RETURN_IF_ERROR(PutIndex(&made));
       facts[made.objects.front()->timeline].push_back(made.fact);
       for (const catalog::Object* object : made.objects) {
         moved_.insert(object);
@@ -423,7 +425,8 @@ class Rewrapper {
     for (const auto& [timeline, of_timeline] : facts) {
       RETURN_IF_ERROR(world_.note(timeline, of_timeline));
     }
-    for (const Made& made : batch_) RETURN_IF_ERROR(PutManifests(made));
+    for (const Made& made : batch_)
+      RETURN_IF_ERROR(PutSidecar(made, ledger::ManifestName(made.name), made.manifest));
     for (const Made& made : batch_) {
       result_.rewrapped += made.objects.size();
       result_.bytes += made.bytes;
@@ -473,15 +476,20 @@ class Rewrapper {
     return ledger::DescribeRollUp(std::move(manifest), std::move(parts), read, *world_.key);
   }
 
-  // After the log has spoken, and before the old copies go.
-  absl::Status PutManifests(const Made& made) const {
+  // Before the record: from then on, only the new roll-up's sidecars state the segments that a
+  // checkpoint has in blocks. The manifest has to wait, because readers would adopt it.
+  absl::Status PutIndex(Made* made) const {
     if (world_.key == nullptr) return absl::OkStatus();
-    ASSIGN_OR_RETURN(const ledger::Sidecars sidecars, SidecarsOf(made));
+    ASSIGN_OR_RETURN(ledger::Sidecars sidecars, SidecarsOf(*made));
+    made->manifest = std::move(sidecars.manifest);
+    return PutSidecar(*made, ledger::IndexName(made->name), sidecars.index);
+  }
+
+  absl::Status PutSidecar(const Made& made, const std::string& name, std::string_view bytes) const {
     for (const ledger::ReadableStore& store : world_.stores) {
-      if (!made.stores.contains(store.name)) continue;
-      RETURN_IF_ERROR(base::Annotate(
-          ledger::PutSidecars(*store.store, made.name, sidecars, In(sidecars.index.size())),
-          "store " + store.name));
+      if (bytes.empty() || !made.stores.contains(store.name)) continue;
+      RETURN_IF_ERROR(base::Annotate(ledger::PutOver(*store.store, name, bytes, In(bytes.size())),
+                                     "store " + store.name));
     }
     return absl::OkStatus();
   }

@@ -239,20 +239,48 @@ def test_a_disk_is_pruned_although_another_keeper_always_has_the_newer_snapshot(
     assert (one.store(DISK) / own).exists()
 
 
-def test_a_pin_after_a_rewrap_does_not_bring_back_the_old_segments(new_keepers, member) -> None:
-    def segments(keeper):
-        return [o for o in keeper.json("list", "--all") if o["kind"] == "segment"]
+def segments(keeper: Keeper) -> list[dict[str, Any]]:
+    return [o for o in keeper.json("list", "--all") if o["kind"] == "segment"]
 
+
+def fold_segments(keeper: Keeper, member: Any) -> int:
+    """Returns a revision that the checkpoint has in a block."""
     def rolled_up():
-        one.archived(int(member.put("/a", "more")["header"]["revision"]))
-        return [o for o in segments(one) if o["held_in"] and not (one.store() / o["name"]).exists()]
+        keeper.archived(int(member.put("/a", "more")["header"]["revision"]))
+        return [o for o in segments(keeper) if o["held_in"] and not (keeper.store() / o["name"]).exists()]
 
-    # The old roll-ups stay on one's disk, and their names sort first.
-    one, two = sorted(new_keepers(2, policy_more=", roll_ups: [5s], parts_stay: 0s"), key=lambda keeper: keeper.json("backup")["name"])
-    one.start().stored()
+    keeper.configure(policy_more=", roll_ups: [5s], parts_stay: 0s")
+    keeper.start().stored()
     revision = wait_for("a roll-up", rolled_up, 120)[0]["last_revision"]
-    one.stop()
-    one.ok("repair")
+    keeper.stop()
+    keeper.ok("repair")
+    return revision
+
+
+def test_a_listing_from_before_a_rewrap_hides_no_segments(new_keepers, member, s3, bucket) -> None:
+    one, two = new_keepers(2, bucket)
+    revision = fold_segments(one, member)
+    before = set(s3.versions)
+    one.configure(recipients=one.recipients[:1])
+    one.ok("keys", "rewrap", "--yes")
+
+    def lag(request):
+        if "prefix" not in request.query:
+            return None
+        present = s3.versions
+        s3.versions = {key: present[key] for key in present if key in before or not key.endswith((".index", ".manifest"))}
+        stale = s3.serve(request)
+        s3.versions = present
+        return stale
+
+    s3.quirk = lag
+    two.ok("restore", "--to", str(revision), "--no-bump", "--snapshot-file", str(two.folder / "restored"))
+
+
+def test_a_pin_after_a_rewrap_does_not_bring_back_the_old_segments(new_keepers, member) -> None:
+    # The old roll-ups stay on one's disk, and their names sort first.
+    one, two = sorted(new_keepers(2), key=lambda keeper: keeper.json("backup")["name"])
+    revision = fold_segments(one, member)
     two.ok("copy")
     for keeper in (one, two):
         keeper.configure(recipients=keeper.recipients[:1])
