@@ -252,6 +252,8 @@ struct FactApplier {
   absl::Status operator()(const Rewrapped& f) const {
     ASSIGN_OR_RETURN(catalog::Object * object, Find(f.name));
     if (object->name == f.as) {  // stated twice, by a keeper that was killed between
+      // Or by an index alone. That lacks the time, without which an earlier rewrap would win.
+      if (object->stores.empty() && object->container.empty()) object->rewrapped = at;
       for (const std::string& store : f.stores) Insert(store, &object->stores);
       return absl::OkStatus();
     }

@@ -291,3 +291,14 @@ def test_a_pin_after_a_rewrap_does_not_bring_back_the_old_segments(new_keepers, 
     one.ok("repair")
     assert [o["last_revision"] for o in segments(one) if o["pinned"]] == [revision]
     one.ok("restore", "--to", str(revision), "--no-bump", "--snapshot-file", str(one.folder / "restored"))
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_the_later_of_two_rewraps_counts_whichever_log_is_read_first(new_keepers, member, reverse) -> None:
+    one, two = sorted(new_keepers(2), key=lambda keeper: keeper.json("backup")["name"], reverse=reverse)
+    revision = fold_segments(one, member)
+    one.configure(recipients=one.recipients[:1])
+    for keeper in (one, two):
+        keeper.ok("keys", "rewrap", "--yes")
+    for keeper in (one, two):
+        keeper.ok("restore", "--to", str(revision), "--no-bump", "--snapshot-file", str(keeper.folder / "restored"))
