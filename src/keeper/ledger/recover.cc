@@ -360,7 +360,7 @@ class Recovery {
 
   // States the parts of a logged roll-up whose own records are lost, or were never shipped.
   void Complete(catalog::Object* container) {
-    // The listing may be older than the record, so it is believed only of a pruned roll-up.
+    // The listing may be stale, so unlisted sidecars are skipped only for a pruned roll-up.
     const std::string& name = container->name;
     if (gatherer_.WasPruned(name) && !IsListed(ManifestName(name)) && !IsListed(IndexName(name)))
       return;
