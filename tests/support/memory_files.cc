@@ -580,7 +580,7 @@ absl::StatusOr<std::unique_ptr<base::File>> MemoryFiles::Open(const std::string&
   if (inode != nullptr && options.create && options.exclusive) {
     return base::MakeStatus(absl::StatusCode::kAlreadyExists, "open {}: file exists", path);
   }
-  if (inode != nullptr && inode->directory) {
+  if (inode != nullptr && inode->directory && options.write) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition, "open {}: is a directory", path);
   }
   const bool fresh = inode == nullptr;

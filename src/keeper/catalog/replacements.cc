@@ -81,9 +81,16 @@ std::vector<const Object*> Replacements::Of(const Object& object) const {
   };
   if (!sound_snapshots_.empty()) add(NextOrNewest(sound_snapshots_, object));
   const auto staying = staying_.find(object.timeline);
-  if (object.kind != Kind::kFull || staying == staying_.end()) return found;
-
+  if (staying == staying_.end()) return found;
   const Parts& parts = staying->second.parts;
+  if (object.kind == Kind::kRollUp) {
+    std::ranges::copy_if(parts.segments, std::back_inserter(found), [&](const Object* segment) {
+      return segment->rewrapped.has_value() && object.first_revision <= segment->first_revision &&
+             segment->last_revision <= object.last_revision;
+    });
+  }
+  if (object.kind != Kind::kFull) return found;
+
   const int64_t revision = object.last_revision;
   const Object* const base = ChooseBase(parts, staying->second.archived, revision);
   if (base == nullptr) return found;

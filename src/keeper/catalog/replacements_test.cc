@@ -38,6 +38,21 @@ TEST(Replacements, OfASegmentIsTheNextSnapshotElseTheNewest) {
   EXPECT_EQ(Replacing(segment, {Damaged(above)}), "");
 }
 
+TEST(Replacements, OfARollUpIncludeTheSegmentsThatARewrapMovedOut) {
+  const auto rewrapped = [](const std::string& name, int64_t first, int64_t last) {
+    Object segment = Segment(first, last, 10 * first, 10 * last);
+    segment.name = name;
+    segment.rewrapped = At(500);
+    return segment;
+  };
+  Object roll_up = Segment(11, 20, 110, 200);
+  roll_up.kind = Kind::kRollUp;
+  EXPECT_EQ(Replacing(roll_up, {Snapshot("base", 5, 50), rewrapped("before", 6, 11),
+                                rewrapped("moved", 11, 20), Segment(12, 15, 120, 150),
+                                rewrapped("after", 20, 21)}),
+            "base moved");
+}
+
 TEST(Replacements, OfAnUnknownTimelineIsTheNewestSnapshot) {
   const Inventory inventory = Of({Snapshot("newest", 10, 100)});
   const Replacements replacements(inventory, Retain(At(100), inventory, {}));

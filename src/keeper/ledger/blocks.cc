@@ -85,6 +85,7 @@ void CopyState(const catalog::Object& from, catalog::Object* to) {
   to->stores = from.stores;
   to->damaged = from.damaged;
   to->reread = from.reread;
+  to->rewrapped = from.rewrapped;
   to->pruned = from.pruned;
   to->pruned_at = from.pruned_at;
   to->held = from.held;
@@ -153,6 +154,7 @@ std::optional<catalog::Object> Fold(const catalog::Object& block,
                        segment->suspect.empty() && segment->proofs.empty();
     if (!alike || !held || !plain) return std::nullopt;
     folded.reread = std::min(folded.reread, segment->reread);
+    folded.rewrapped = std::max(folded.rewrapped, segment->rewrapped);
   }
   return folded;
 }

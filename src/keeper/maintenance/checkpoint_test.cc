@@ -57,8 +57,8 @@ class CheckpointTest : public World {
         .emptied = repository.readable(),
         .scratch_dir = "/state/rewrap",
         .writer = place_.writer,
-        .note = [&](const auto& timeline,
-                    const auto& facts) { return repository.Note(timeline, facts); },
+        .note = [&](const auto& timeline, const auto& facts,
+                    catalog::Time at) { return repository.Note(timeline, facts, at); },
         .known = &repository.catalog(),
         .key = &key_};
     return Rewrap(world, repository.inventory(), PlanRewrap(repository.inventory(), recipients));
@@ -272,6 +272,7 @@ TEST_F(CheckpointTest, KilledWhileRewrappingBlocks) {
     ASSERT_TRUE(killed || status.ok()) << status;
     EXPECT_EQ(Restorable(), Revisions(1, 13));
     ASSERT_OK(RewrapFor(recipients));
+    ASSERT_OK(Housekeep());  // writes the manifests that the first run did not
     ASSERT_OK(PruneTo(std::chrono::hours(24)));
     ASSERT_OK(Checkpoint());
     ASSERT_EQ(Restorable({.mark_missing = true}), Revisions(1, 13));

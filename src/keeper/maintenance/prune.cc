@@ -98,9 +98,10 @@ class ReplacementReader {
       needed = {newest};
     }
     for (const catalog::Object* one : needed) {
+      absl::Status read = ReadBack({store->name, store->store}, *one);
+      if (read.ok() && one->rewrapped.has_value()) read = CheckDescribed(*store, *one);
       RETURN_IF_ERROR(base::Annotate(
-          ReadBack({store->name, store->store}, *one),
-          fmt::format("{} in store {}, which replaces {}", one->name, name, object.name)));
+          read, fmt::format("{} in store {}, which replaces {}", one->name, name, object.name)));
     }
     return needed;
   }
@@ -162,6 +163,18 @@ class ReplacementReader {
     return newest == &object && expected ? nullptr : newest;
   }
 
+  // After an interrupted rewrap, the store's own logs may not state the new object.
+  absl::Status CheckDescribed(const repository::OpenedStore& store, const catalog::Object& object) {
+    const catalog::Object* const container = containers_.Find(object.In(store.name).name);
+    const catalog::Object& stored = container != nullptr ? *container : object;
+    const auto [found, first] = described_.try_emplace({&stored, store.name});
+    if (first && stored.has_manifest) {
+      const auto deadline = stores::Deadline::In(clock_, kPruneTimeout);
+      found->second = store.store->Stat(ledger::ManifestName(stored.name), deadline).status();
+    }
+    return found->second;
+  }
+
   absl::Status ReadBack(const ledger::ReadableStore& store, const catalog::Object& object) {
     if (const auto read = read_.find({&object, store.name}); read != read_.end()) {
       return read->second;
@@ -188,7 +201,7 @@ class ReplacementReader {
   const catalog::Containers containers_;
   const catalog::Suspects suspects_;
   const catalog::ExpectedCopies expected_;
-  std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_;
+  std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_, described_;
   std::map<std::string, uint64_t> room_;  // free bytes, by store
   std::map<catalog::Timeline, std::vector<ledger::Fact>> damage_;
 };

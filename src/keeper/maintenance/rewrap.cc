@@ -18,6 +18,7 @@
 #include "ledger/log.h"
 #include "ledger/removal.h"
 #include "ledger/sidecars.h"
+#include "maintenance/scratch.h"
 #include "stores/object_source.h"
 #include "vault/age.h"
 #include "vault/stream.h"
@@ -39,8 +40,8 @@ std::set<std::string> Texts(const std::vector<vault::Recipient>& recipients) {
   return texts;
 }
 
-bool IsWrappedFor(const catalog::Object& object, const std::set<std::string>& recipients) {
-  return std::set<std::string>(object.recipients.begin(), object.recipients.end()) == recipients;
+bool AreSame(const std::vector<std::string>& recipients, const std::set<std::string>& wanted) {
+  return std::set<std::string>(recipients.begin(), recipients.end()) == wanted;
 }
 
 // New bytes in the scratch folder that the log does not speak of yet.
@@ -53,6 +54,14 @@ struct Made {
   std::set<std::string> stores;                 // that have them
   ledger::Fact fact;                            // Rewrapped or RewrappedRollUp, without the stores
   std::string manifest;                         // stored after the record
+
+  // The rewrap with the latest date counts, and the last one may have had a clock that was ahead.
+  catalog::Time NotBefore() const {
+    catalog::Time last{0};
+    for (const catalog::Object* object : objects)
+      last = std::max(last, object->rewrapped.value_or(last));
+    return last + std::chrono::milliseconds(1);
+  }
 
   // Those that had one of the objects.
   bool WantedIn(const std::string& store) const {
@@ -80,6 +89,11 @@ class Rewrapper {
 
   absl::Status Run(const RewrapPlan& plan) {
     RETURN_IF_ERROR(base::MakeDirectoriesDurably(world_.files, world_.scratch_dir, 0700));
+    ASSIGN_OR_RETURN(const auto lock, LockFolder(world_.files, world_.scratch_dir));
+    if (lock == nullptr) {
+      return absl::FailedPreconditionError(
+          "another `keys rewrap` is running on this host: wait until it has ended");
+    }
     RETURN_IF_ERROR(TakeUp());
     for (const catalog::Object* object : plan.objects) {
       Progress(object->stored_bytes, plan);
@@ -145,7 +159,7 @@ class Rewrapper {
     return absl::OkStatus();
   }
 
-  // Nothing where the log speaks of it already, or the objects are gone meanwhile.
+  // Nothing if it is recorded already, its objects are gone, or the recipients have changed.
   absl::StatusOr<std::optional<Made>> ReadMade(const std::string& path) {
     ASSIGN_OR_RETURN(const std::string text,
                      base::ReadFile(world_.files, path + std::string(kFactsEnding)));
@@ -169,9 +183,11 @@ class Rewrapper {
                             object.former_names.end());
     };
     if (const auto* one = std::get_if<ledger::Rewrapped>(&record->fact)) {
+      if (!AreSame(one->recipients, wanted_)) return std::nullopt;
       Describe(one->as, one->stored_bytes, one->stored_sha256, &made);
       add(one->name, one->as);
     } else if (const auto* many = std::get_if<ledger::RewrappedRollUp>(&record->fact)) {
+      if (!AreSame(many->recipients, wanted_)) return std::nullopt;
       const catalog::Object& container = many->container;
       Describe(container.name, container.stored_bytes, container.stored_sha256, &made);
       for (size_t i = 0; i < many->parts.size(); ++i) {
@@ -233,7 +249,7 @@ class Rewrapper {
         objects.push_back(segment);
         bytes += fact->stored_bytes;
         facts.push_back(*std::move(fact));
-      } else if (!IsWrappedFor(*segment, wanted_)) {
+      } else if (!AreSame(*segment->recipients, wanted_)) {
         Failed(segment->name, "", fact.status());
       }
       if (objects.size() == kRollUpPartsMax) RETURN_IF_ERROR(close());
@@ -398,7 +414,9 @@ class Rewrapper {
   absl::Status NoteBatch() {
     std::map<catalog::Timeline, std::vector<ledger::Fact>> facts;
     std::set<std::string> outermost;
+    catalog::Time not_before{0};
     for (Made& made : batch_) {
+      not_before = std::max(not_before, made.NotBefore());
       if (auto* one = std::get_if<ledger::Rewrapped>(&made.fact)) one->stores = made.stores;
       if (auto* many = std::get_if<ledger::RewrappedRollUp>(&made.fact)) {
         many->container.stores = made.stores;
@@ -423,7 +441,7 @@ class Rewrapper {
                    [](const auto* object) { return object->kind == catalog::Kind::kRollUp; });
     }
     for (const auto& [timeline, of_timeline] : facts) {
-      RETURN_IF_ERROR(world_.note(timeline, of_timeline));
+      RETURN_IF_ERROR(world_.note(timeline, of_timeline, not_before));
     }
     for (const Made& made : batch_)
       RETURN_IF_ERROR(PutSidecar(made, ledger::ManifestName(made.name), made.manifest));
@@ -450,7 +468,7 @@ class Rewrapper {
 
   absl::StatusOr<ledger::Sidecars> SidecarsOf(const Made& made) const {
     ledger::Manifest manifest{.timeline = world_.known->BeginningOf(made.objects.front()->timeline),
-                              .at = world_.clock.Wall()};
+                              .at = std::max(world_.clock.Wall(), made.NotBefore())};
     if (const auto* one = std::get_if<ledger::Rewrapped>(&made.fact)) {
       manifest.object = Renamed(*made.objects.front(), *one);
       return ledger::Sidecars{.manifest = ledger::EncodeManifest(manifest, *world_.key)};
@@ -560,7 +578,7 @@ RewrapPlan PlanRewrap(const catalog::Inventory& inventory,
       continue;
     }
     if (!object.Available() || object.recipients.empty()) continue;
-    const bool others = !IsWrappedFor(object, wanted);
+    const bool others = !AreSame(*object.recipients, wanted);
     if (object.container.empty()) {
       if (!others) continue;
       plan.objects.push_back(&object);

@@ -60,7 +60,9 @@ struct RewrapWorld {
   std::string scratch_dir;  // of this cluster's own
   std::string writer;       // whose log `note` writes; new roll-ups lie beside it
   // Writes facts into this keeper's log of a timeline.
-  std::function<absl::Status(const catalog::Timeline&, const std::vector<ledger::Fact>&)> note;
+  std::function<absl::Status(const catalog::Timeline&, const std::vector<ledger::Fact>&,
+                             catalog::Time not_before)>
+      note;
   std::function<void(uint64_t done, uint64_t total)> progress;  // may be empty
   // Both or neither: the new objects get manifests, signed with `key`.
   const ledger::Catalog* known = nullptr;

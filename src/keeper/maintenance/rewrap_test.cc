@@ -11,6 +11,7 @@
 #include "base/testing.h"
 #include "catalog/rollup.h"
 #include "ledger/inventory_builder.h"
+#include "maintenance/scratch.h"
 #include "maintenance/verify.h"
 #include "stores/testing/memory_store.h"
 #include "stores/testing/mortal_store.h"
@@ -129,8 +130,8 @@ class RewrapTest : public testing::Test {
                    .emptied = emptied_,
                    .scratch_dir = "/state/rewrap/prod",
                    .writer = rewrapper_,
-                   .note = [this](const catalog::Timeline&,
-                                  const std::vector<ledger::Fact>& facts) { return Note(facts); }},
+                   .note = [this](const catalog::Timeline&, const std::vector<ledger::Fact>& facts,
+                                  catalog::Time) { return Note(facts); }},
                   known.inventory, PlanRewrap(known.inventory, recipients));
   }
 
@@ -176,6 +177,17 @@ TEST_F(RewrapTest, WrapsEverythingForTheNewKey) {
   ExpectDone();
   const ledger::Catalog known = Known();
   EXPECT_THAT(PlanRewrap(known.inventory, {new_.recipient()}).objects, IsEmpty());
+}
+
+TEST_F(RewrapTest, LeavesTheScratchFolderOfAnotherRunAlone) {
+  ASSERT_OK(base::MakeDirectories(*files_, "/state/rewrap/prod", 0700));
+  ASSERT_OK(base::WriteFileAtomically(*files_, "/state/rewrap/prod/new", "half", 0600));
+  ASSERT_OK_AND_ASSIGN(auto lock, LockFolder(*files_, "/state/rewrap/prod"));
+  EXPECT_THAT(Run({old_}), StatusIs(absl::StatusCode::kFailedPrecondition));
+  EXPECT_THAT(files_->Contents("/state/rewrap/prod/new"), base::IsOkAndHolds("half"));
+  lock.reset();
+  ASSERT_OK(Run({old_}));
+  ExpectDone();
 }
 
 TEST_F(RewrapTest, WhatNoIdentityOpensIsNamedAndStays) {

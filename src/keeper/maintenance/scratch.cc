@@ -9,7 +9,8 @@ namespace {
 
 std::string ParentOf(const std::string& state_dir) { return base::JoinPath(state_dir, "scratch"); }
 
-// nullptr: another process has it, or has just removed it.
+}  // namespace
+
 absl::StatusOr<std::unique_ptr<base::File>> LockFolder(base::Files& files,
                                                        const std::string& path) {
   auto folder = files.Open(path, {});
@@ -18,8 +19,6 @@ absl::StatusOr<std::unique_ptr<base::File>> LockFolder(base::Files& files,
   ASSIGN_OR_RETURN(const bool locked, (*folder)->TryLock(base::LockKind::kFlockExclusive));
   return locked && base::Exists(files, path) ? *std::move(folder) : nullptr;
 }
-
-}  // namespace
 
 absl::StatusOr<std::unique_ptr<ScratchFolder>> ScratchFolder::Make(repository::Environment env,
                                                                    const std::string& state_dir) {

@@ -12,6 +12,9 @@
 
 namespace maintenance {
 
+// nullptr: another process has it, or has just removed it.
+absl::StatusOr<std::unique_ptr<base::File>> LockFolder(base::Files& files, const std::string& path);
+
 class ScratchFolder {
  public:
   // Sweeps first.

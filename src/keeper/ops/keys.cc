@@ -162,10 +162,13 @@ absl::StatusOr<RewrapResult> Rewrap(const Context& context, const RewrapRequest&
   if (!request.execute) return result;
 
   const std::vector<ledger::ReadableStore> deleting = StoresThatMayDelete(backups);
-  const auto note = [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts) {
-    return backups.Note(timeline, facts);
+  const auto note = [&](const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts,
+                        catalog::Time not_before = {}) {
+    return backups.Note(timeline, facts, not_before);
   };
-  // Old copies that an earlier run could not delete.
+  // What an earlier run left undone: the new manifests, and then the old copies.
+  std::vector<repository::BadCopy> undescribed;
+  RETURN_IF_ERROR(maintenance::RestoreSidecars(backups, /*check=*/false, &undescribed).status());
   const auto swept = maintenance::Prune(backups, {}, note);
   if (!swept.ok()) context.messages.Warn(std::string(base::Message(swept.status())));
   const maintenance::RewrapWorld world{
@@ -185,9 +188,7 @@ absl::StatusOr<RewrapResult> Rewrap(const Context& context, const RewrapRequest&
       .key = &keys->signing};
   ASSIGN_OR_RETURN(maintenance::RewrapResult done,
                    maintenance::Rewrap(world, backups.inventory(), plan));
-  // Those of an earlier run that was interrupted.
-  RETURN_IF_ERROR(backups.Reload());
-  RETURN_IF_ERROR(maintenance::RestoreSidecars(backups, /*check=*/false, &done.failed).status());
+  done.failed.insert(done.failed.end(), undescribed.begin(), undescribed.end());
   result.outcome = OutcomeOfRewrap(context, done.failed);
   result.done = std::move(done);
   return result;

@@ -12,12 +12,14 @@ namespace stores {
 class ManualClock final : public base::Clock {
  public:
   base::Duration Monotonic() const override { return base::Duration(now_.load()); }
-  base::Duration Wall() const override { return kEpoch + Monotonic(); }
+  base::Duration Wall() const override { return kEpoch + ahead_.load() + Monotonic(); }
   void Advance(base::Duration duration) { now_.fetch_add(duration.count()); }
+  void SetAhead(base::Duration ahead) { ahead_ = ahead; }  // the wall clock only
 
  private:
   static constexpr base::Duration kEpoch = std::chrono::seconds(1'790'000'000);
   std::atomic<int64_t> now_{0};
+  std::atomic<base::Duration> ahead_{base::Duration(0)};
 };
 
 // Sleeping moves the clock, at once.
