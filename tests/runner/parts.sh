@@ -136,7 +136,8 @@ simulate() {
 
 # The next two have no time limits, so they yield to a part that runs beside them.
 part_simulation() {
-  step build-simulators build release engram_sim keeper_sim
+  step build-simulators build release engram_sim keeper_sim keeper_sequences_test
+  ENGRAM_SEEDS=2000 check keeper-sequences nice -n 19 build/release/bin/keeper_sequences_test
   simulate keeper-simulation-wide 5000 keeper_sim --wide
   simulate keeper-simulation 5000 keeper_sim
   simulate keeper-simulation-offsite 1000 keeper_sim --offsite

@@ -7,8 +7,16 @@ if(NOT ENGRAM_FUZZ)
 
   add_executable(keeper_sim bundle_checks.cc checker.cc crypto_cache.cc faults.cc machine.cc main.cc membership_checks.cc membership_faults.cc model_store.cc planted.cc simulation.cc world.cc)
   target_link_libraries(keeper_sim PRIVATE keeper_model ops stores_testing)
-  target_link_options(keeper_sim PRIVATE LINKER:--wrap=crypto_sign_verify_detached,--wrap=crypto_sign_seed_keypair,--wrap=crypto_scalarmult,--wrap=crypto_scalarmult_base)
+  set(cached_crypto LINKER:--wrap=crypto_sign_verify_detached,--wrap=crypto_sign_seed_keypair,--wrap=crypto_scalarmult,--wrap=crypto_scalarmult_base)
+  target_link_options(keeper_sim PRIVATE ${cached_crypto})
   engram_compile(keeper_sim)
+
+  add_executable(keeper_sequences_test crypto_cache.cc sequences_test.cc)
+  target_link_libraries(keeper_sequences_test PRIVATE ops stores_testing test_support GTest::gmock GTest::gtest_main)
+  target_link_options(keeper_sequences_test PRIVATE ${cached_crypto})
+  engram_compile(keeper_sequences_test)
+  add_test(NAME keeper_sequences_test COMMAND keeper_sequences_test)
+  set_tests_properties(keeper_sequences_test PROPERTIES LABELS sim TIMEOUT ${ENGRAM_TEST_TIMEOUT})
 
   add_executable(keeper_year_store ${PROJECT_SOURCE_DIR}/bench/keeper/year_store.cc)
   target_link_libraries(keeper_year_store PRIVATE keeper_model agent stores_testing)
