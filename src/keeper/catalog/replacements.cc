@@ -81,16 +81,9 @@ std::vector<const Object*> Replacements::Of(const Object& object) const {
   };
   if (!sound_snapshots_.empty()) add(NextOrNewest(sound_snapshots_, object));
   const auto staying = staying_.find(object.timeline);
-  if (staying == staying_.end()) return found;
-  const Parts& parts = staying->second.parts;
-  if (object.kind == Kind::kRollUp) {
-    std::ranges::copy_if(parts.segments, std::back_inserter(found), [&](const Object* segment) {
-      return segment->rewrapped.has_value() && object.first_revision <= segment->first_revision &&
-             segment->last_revision <= object.last_revision;
-    });
-  }
-  if (object.kind != Kind::kFull) return found;
+  if (object.kind != Kind::kFull || staying == staying_.end()) return found;
 
+  const Parts& parts = staying->second.parts;
   const int64_t revision = object.last_revision;
   const Object* const base = ChooseBase(parts, staying->second.archived, revision);
   if (base == nullptr) return found;
@@ -100,6 +93,18 @@ std::vector<const Object*> Replacements::Of(const Object& object) const {
     found.push_back(piece.segment);
   }
   return found;
+}
+
+std::vector<const Object*> Replacements::MovedOutOf(const Object& roll_up) const {
+  const auto staying = staying_.find(roll_up.timeline);
+  if (roll_up.kind != Kind::kRollUp || staying == staying_.end()) return {};
+  std::vector<const Object*> moved;
+  for (const Object* segment : staying->second.parts.segments) {
+    if (segment->rewrapped.has_value() && roll_up.first_revision <= segment->first_revision &&
+        segment->last_revision <= roll_up.last_revision)
+      moved.push_back(segment);
+  }
+  return moved;
 }
 
 }  // namespace catalog

@@ -20,10 +20,12 @@ class Replacements {
 
   // For a snapshot, segment or roll-up: the next snapshot that stays, else the newest of all; if
   // that is suspect, also the next or newest sound one. For a snapshot also whatever restores its
-  // revision from now on, and for a roll-up the rewrapped segments that stay within its range. For
-  // a bundle the next ones of its host: any, a whole one, and one with each of its keys. Empty for
-  // a drill's report, and when nothing intact stays.
+  // revision from now on. For a bundle the next ones of its host: any, a whole one, and one with
+  // each of its keys. Empty for a drill's report, and when nothing intact stays.
   std::vector<const Object*> Of(const Object& object) const;
+  // The segments that a rewrap may have moved out of a roll-up: the rewrapped ones that stay within
+  // its range, of any keeper. Empty for other kinds.
+  std::vector<const Object*> MovedOutOf(const Object& roll_up) const;
 
  private:
   std::vector<const Object*> OfBundle(const Object& bundle) const;

@@ -38,19 +38,23 @@ TEST(Replacements, OfASegmentIsTheNextSnapshotElseTheNewest) {
   EXPECT_EQ(Replacing(segment, {Damaged(above)}), "");
 }
 
-TEST(Replacements, OfARollUpIncludeTheSegmentsThatARewrapMovedOut) {
+TEST(Replacements, FindTheSegmentsThatARewrapMovedOutOfARollUp) {
   const auto rewrapped = [](const std::string& name, int64_t first, int64_t last) {
     Object segment = Segment(first, last, 10 * first, 10 * last);
     segment.name = name;
     segment.rewrapped = At(500);
     return segment;
   };
+  const Inventory inventory =
+      WithTimelines({rewrapped("before", 6, 11), rewrapped("moved", 11, 20),
+                     Segment(12, 15, 120, 150), rewrapped("after", 20, 21)});
+  RetentionPlan plan;
+  for (const Object& object : inventory.objects) plan.keeps.push_back({.object = &object});
   Object roll_up = Segment(11, 20, 110, 200);
+  EXPECT_EQ(NamesOf(Replacements(inventory, plan).MovedOutOf(roll_up)), "");
   roll_up.kind = Kind::kRollUp;
-  EXPECT_EQ(Replacing(roll_up, {Snapshot("base", 5, 50), rewrapped("before", 6, 11),
-                                rewrapped("moved", 11, 20), Segment(12, 15, 120, 150),
-                                rewrapped("after", 20, 21)}),
-            "base moved");
+  EXPECT_EQ(NamesOf(Replacements(inventory, plan).MovedOutOf(roll_up)), "moved");
+  EXPECT_EQ(NamesOf(Replacements(inventory, {}).MovedOutOf(roll_up)), "");
 }
 
 TEST(Replacements, OfAnUnknownTimelineIsTheNewestSnapshot) {

@@ -116,7 +116,7 @@ class Shrinker {
   bool AwaitsOtherKeeper(const catalog::Object& object) const {
     const auto is_own = [&](const std::string& store) { return listings_.contains(store); };
     return !std::all_of(object.stores.begin(), object.stores.end(), is_own) &&
-           std::chrono::abs(compaction_.clock.Wall() - object.pruned_at) < kOtherKeepersPruneWithin;
+           compaction_.clock.Wall() - object.pruned_at < kOtherKeepersPruneWithin;
   }
 
   bool IsDescribedEverywhere(const catalog::Object& object) const {

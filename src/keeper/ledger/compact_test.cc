@@ -232,12 +232,12 @@ TEST_F(CompactionTest, GivesAnotherKeeperAWeekToDeleteItsCopy) {
 
   object.stores.insert("elsewhere");
   const Time week = std::chrono::hours(24 * 7);
-  for (const int direction : {-1, 1}) {
-    object.pruned_at = clock_.Wall() + direction * (week - Time(1));
-    EXPECT_EQ(Written().checkpoint.objects, 1u);
-    object.pruned_at = clock_.Wall() + direction * week;
-    EXPECT_EQ(Written().checkpoint.objects, 0u);
-  }
+  object.pruned_at = clock_.Wall() - week;
+  EXPECT_EQ(Written().checkpoint.objects, 0u);
+  object.pruned_at += Time(1);
+  EXPECT_EQ(Written().checkpoint.objects, 1u);
+  object.pruned_at = clock_.Wall() + 4 * week;
+  EXPECT_EQ(Written().checkpoint.objects, 1u) << "dated by a clock that was ahead";
 }
 
 TEST_F(CompactionTest, RemembersHowFarItPrunedAndThatThereWasASnapshot) {

@@ -97,12 +97,15 @@ class ReplacementReader {
       if (newest == &object) return std::nullopt;
       needed = {newest};
     }
-    for (const catalog::Object* one : needed) {
-      absl::Status read = ReadBack({store->name, store->store}, *one);
-      if (read.ok() && one->rewrapped.has_value()) read = CheckDescribed(*store, *one);
-      RETURN_IF_ERROR(base::Annotate(
-          read, fmt::format("{} in store {}, which replaces {}", one->name, name, object.name)));
-    }
+    const auto about = [&](const catalog::Object& one, const absl::Status& status) {
+      return base::Annotate(
+          status, fmt::format("{} in store {}, which replaces {}", one.name, name, object.name));
+    };
+    for (const catalog::Object* one : needed)
+      RETURN_IF_ERROR(about(*one, ReadBack({store->name, store->store}, *one)));
+    for (const catalog::Object* one :
+         AwaitedIn(*store, goes ? replacements_.MovedOutOf(object) : needed))
+      RETURN_IF_ERROR(about(*one, CheckRewrapped(*store, *one)));
     return needed;
   }
 
@@ -129,6 +132,39 @@ class ReplacementReader {
   }
 
  private:
+  bool HasRoomFor(const repository::OpenedStore& store, uint64_t bytes) {
+    const auto [room, first] = room_.try_emplace(store.name);
+    if (first) room->second = RoomIn(*store.store);
+    return room->second >= bytes + kLogRoomBytes;
+  }
+
+  // Those of the rewrapped objects that belong in the store. None if it has to delete before it can
+  // take them or their manifests.
+  Objects AwaitedIn(const repository::OpenedStore& store, const Objects& rewrapped) {
+    Objects awaited;
+    uint64_t missing_bytes = 0;
+    for (const catalog::Object* one : rewrapped) {
+      const bool there = one->stores.contains(store.name);
+      if (!there && !expected_.In(store.name, *one)) continue;
+      awaited.push_back(one);
+      if (!there) missing_bytes += one->stored_bytes;
+    }
+    return awaited.empty() || HasRoomFor(store, missing_bytes) ? awaited : Objects();
+  }
+
+  // It needs its manifest too: after an interrupted rewrap, the store's logs may lack the record.
+  absl::Status CheckRewrapped(const repository::OpenedStore& store, const catalog::Object& object) {
+    RETURN_IF_ERROR(ReadBack({store.name, store.store}, object));
+    const catalog::Object* const container = containers_.Find(object.In(store.name).name);
+    const catalog::Object& stored = container != nullptr ? *container : object;
+    const auto [found, first] = manifests_.try_emplace({&stored, store.name});
+    if (first && stored.has_manifest) {
+      const auto deadline = stores::Deadline::In(clock_, kPruneTimeout);
+      found->second = store.store->Stat(ledger::ManifestName(stored.name), deadline).status();
+    }
+    return found->second;
+  }
+
   // A full store gets what replaces an object only after something was deleted, and this host's
   // disk never gets it from another keeper. There the store's own newest snapshot replaces the
   // older objects. Null: that does not apply. `object` itself: this host's disk has no newer one.
@@ -143,9 +179,7 @@ class ReplacementReader {
       expected = expected && expected_.In(store.name, *one);
     }
     if (waiting_bytes == 0 || object.kind == catalog::Kind::kBundle) return nullptr;
-    const auto [room, first] = room_.try_emplace(store.name);
-    if (first) room->second = RoomIn(*store.store);
-    if (expected && room->second >= waiting_bytes + kLogRoomBytes) return nullptr;
+    if (expected && HasRoomFor(store, waiting_bytes)) return nullptr;
 
     const auto order = [&](const catalog::Object& o) {
       return std::tuple(std::ranges::find(inventory_.timelines, o.timeline), o.last_revision,
@@ -161,18 +195,6 @@ class ReplacementReader {
       if (serves && order(*newest) < order(one)) newest = &one;
     }
     return newest == &object && expected ? nullptr : newest;
-  }
-
-  // After an interrupted rewrap, the store's own logs may not state the new object.
-  absl::Status CheckDescribed(const repository::OpenedStore& store, const catalog::Object& object) {
-    const catalog::Object* const container = containers_.Find(object.In(store.name).name);
-    const catalog::Object& stored = container != nullptr ? *container : object;
-    const auto [found, first] = described_.try_emplace({&stored, store.name});
-    if (first && stored.has_manifest) {
-      const auto deadline = stores::Deadline::In(clock_, kPruneTimeout);
-      found->second = store.store->Stat(ledger::ManifestName(stored.name), deadline).status();
-    }
-    return found->second;
   }
 
   absl::Status ReadBack(const ledger::ReadableStore& store, const catalog::Object& object) {
@@ -201,7 +223,7 @@ class ReplacementReader {
   const catalog::Containers containers_;
   const catalog::Suspects suspects_;
   const catalog::ExpectedCopies expected_;
-  std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_, described_;
+  std::map<std::pair<const catalog::Object*, std::string>, absl::Status> read_, manifests_;
   std::map<std::string, uint64_t> room_;  // free bytes, by store
   std::map<catalog::Timeline, std::vector<ledger::Fact>> damage_;
 };

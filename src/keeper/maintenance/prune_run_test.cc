@@ -479,6 +479,40 @@ TEST_F(PruningRunTest, ACopyUnderAFormerNameGoesWhereTheNewOneIsIntact) {
   }
 }
 
+TEST_F(PruningRunTest, OnlyAFormerCopyWaitsForTheNewManifestAndNotOnAFullDisk) {
+  auto &expired = Add(Kind::kFull, 1, {"b"}), &rewrapped = Add(Kind::kFull, 2, {"b"});
+  rewrapped.former_names = {rewrapped.name + "-former"};
+  rewrapped.rewrapped = clock_.Wall();
+  rewrapped.has_manifest = true;
+  b_->Set(rewrapped.FirstName());
+  b_->Lose(ledger::ManifestName(rewrapped.name));
+  b_->description.free_bytes = kRoomForLogs;
+  EXPECT_THAT(Pruned({&expired}).withheld, testing::HasSubstr(".manifest"));
+  EXPECT_EQ(b_->deleted, WithManifests({expired.name}));
+
+  b_->description.free_bytes = kRoomForLogs - 1;
+  EXPECT_EQ(Pruned({}).leftovers, 1u);
+}
+
+TEST_F(PruningRunTest, AnOldRollUpWaitsForTheRewrappedSegmentsThatBelongInItsStore) {
+  Add(Kind::kFull, 1);
+  Add(Kind::kRollUp, 2, {"b"}).pruned = true;
+  auto &own = Add(Kind::kSegment, 2, {"a"}), &foreign = Add(Kind::kSegment, 2, {"a"});
+  foreign.writer = "00000000000000bb";
+  own.rewrapped = foreign.rewrapped = clock_.Wall();
+  b_->description.free_bytes = kRoomForLogs + kObjectBytes;
+  ExpectWithheld({}, own.name);
+
+  b_->description.free_bytes = kRoomForLogs + kObjectBytes - 1;
+  EXPECT_EQ(Pruned({}).leftovers, 1u);
+
+  b_->description.free_bytes.reset();
+  Add(Kind::kRollUp, 2, {"b"}).pruned = true;
+  own.stores.insert("b");
+  b_->Set(own.name, std::string(kObjectBytes, 'x'));
+  EXPECT_EQ(Pruned({}).leftovers, 1u);
+}
+
 TEST_F(PruningRunTest, ANameThatIsInUseAgainIsNoLeftover) {
   const auto& live = Add(Kind::kFull, 1);
   Add(Kind::kFull, 2).former_names = {live.name};
