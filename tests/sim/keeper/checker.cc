@@ -180,6 +180,7 @@ absl::StatusOr<std::set<std::string>> Checker::Restore(const ops::Backups& backu
     }
   }
   if (got != expected) Fail(1, Text({served.era, revision}) + " is restored with wrong data");
+  sound_bases_[{served.era, revision}] = base->suspect.empty() ? base->FirstName() : "";
 
   std::set<std::string> names;
   AddStoredNames(plan.materials.base, &names);
@@ -189,6 +190,13 @@ absl::StatusOr<std::set<std::string>> Checker::Restore(const ops::Backups& backu
   return names;
 }
 
+bool Checker::BaseBecameSuspect(const Point& point) const {
+  const auto name = sound_bases_.find(point);
+  if (!backups_.has_value() || name == sound_bases_.end()) return false;
+  const auto base = ops::FindObject(backups_->inventory(), name->second);
+  return base.ok() && (*base)->Available() && !(*base)->suspect.empty();
+}
+
 // Only `verify` reads the data, so a flipped bit may make a restore fail, though never lie.
 void Checker::ExpectRestores(const Point& point) {
   const auto timeline = points_.find(point);
@@ -196,7 +204,7 @@ void Checker::ExpectRestores(const Point& point) {
   const absl::Status status = Restore(*backups_, timeline->second, point.revision).status();
   if (status.ok()) {
     restored_.insert(point);
-  } else if (restored_.contains(point) && PolicyKeeps(point)) {
+  } else if (restored_.contains(point) && PolicyKeeps(point) && !BaseBecameSuspect(point)) {
     Fail(4, fmt::format("{} no longer restores: {}", Text(point), base::Message(status)));
   } else if (!AnyFlipped()) {
     Fail(3, fmt::format("{} is called restorable, but: {}", Text(point), base::Message(status)));

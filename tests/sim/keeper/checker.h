@@ -115,6 +115,8 @@ class Checker {
   std::vector<Point> SomePoints(size_t count);
 
   bool PolicyKeeps(const Point& point) const;
+  // Such a snapshot is still stored, but a restore does not fall back on it.
+  bool BaseBecameSuspect(const Point& point) const;
   bool AnyFlipped() const;
   bool AnyDamage() const;
   bool LooksLikeOurRestore(size_t era) const;
@@ -131,6 +133,7 @@ class Checker {
   std::map<Point, catalog::Timeline> points_;  // that it calls restorable
   bool had_flipped_ = false;                   // when they were loaded
   std::set<Point> restored_;                   // since the last damage
+  std::map<Point, std::string> sound_bases_;   // the snapshots that they were last built from
   uint64_t deletions_ = 0;
 
   std::map<std::string, Point> pins_;  // by the snapshot's first name
@@ -138,6 +141,7 @@ class Checker {
   std::set<size_t> stored_eras_;         // that ever had a restore point
   std::set<std::string> exposed_;        // snapshots with a wrong value that a comparison has shown
   std::set<catalog::Timeline> strange_;  // that have snapshots of a wiped member or a copy
+  std::set<catalog::Timeline> second_breaks_;  // of those, begun while a break was not accepted
   std::map<std::string, std::set<std::string>> bundle_keys_;  // by the SHA-256 of what was read
   std::set<std::string> bundled_keys_;  // as of the last AfterStep; none after damage
   bool clock_was_far_behind_ = false;

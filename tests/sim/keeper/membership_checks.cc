@@ -45,7 +45,12 @@ void Checker::CheckStrangers() {
   for (const catalog::Object& snapshot : inventory.objects) {
     const StrangeSnapshot* served = cluster.ServedByStranger(snapshot.plain_sha256);
     if (served == nullptr) continue;
-    if (strange_.insert(snapshot.timeline).second) ++probes_["timelines of strangers"];
+    if (strange_.insert(snapshot.timeline).second) {
+      ++probes_["timelines of strangers"];
+      const bool unaccepted =
+          !LooksLikeOurRestore(cluster.era()) && !accepted_eras_.contains(cluster.era());
+      if (!served->had_quorum && unaccepted) second_breaks_.insert(snapshot.timeline);
+    }
     if (served->of_copy) continue;
 
     const bool local = world_.shape().local_endpoints;
@@ -59,7 +64,9 @@ void Checker::CheckStrangers() {
       return other.timeline == snapshot.timeline && !other.suspect.empty();
     };
     const char* wrong = nullptr;
-    if (local && served->had_quorum) wrong = "though the real ones had a quorum";
+    // A keeper calls the voters of the accepted history and of the one it follows, and no others.
+    if (local && served->had_quorum && !second_breaks_.contains(snapshot.timeline))
+      wrong = "though the real ones had a quorum";
     if (std::ranges::any_of(inventory.objects, shares_timeline)) wrong = "on a real timeline";
     if (!snapshot.pruned && std::ranges::none_of(inventory.objects, raises_alarm)) {
       wrong = "and not suspect";
