@@ -316,10 +316,13 @@ bool Checker::LooksLikeOurRestore(size_t era) const {
   return true;
 }
 
+bool Checker::IsUnacceptedBreak(size_t era) const {
+  return !LooksLikeOurRestore(era) && !accepted_eras_.contains(era);
+}
+
 bool Checker::AlarmIsDue() const {
   const size_t era = world_.site.cluster.era();
-  return !LooksLikeOurRestore(era) && !accepted_eras_.contains(era) && !points_.empty() &&
-         points_.begin()->first.era < era;
+  return IsUnacceptedBreak(era) && !points_.empty() && points_.begin()->first.era < era;
 }
 
 void Checker::CheckLatest() {
@@ -473,11 +476,12 @@ void Checker::AfterStep() {
   const Frozen frozen(world_.site);
   const std::map<Point, catalog::Timeline> before = std::move(points_);
   const bool had_flipped = had_flipped_;
+  const bool had_nothing = stored_eras_.empty();
   Load();
   CheckNothingKeptIsLost(before, had_flipped);
   CheckSnapshots();
   CheckKeysAreKept();
-  CheckAlarmHasCause();
+  CheckAlarmHasCause(had_nothing);
   CheckSomePoints();
   CheckLatest();
   CheckNoPlaintext();

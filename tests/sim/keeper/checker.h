@@ -88,7 +88,8 @@ class Checker {
   void CheckSnapshots();
   // In membership_checks.cc.
   void CheckStrangers();
-  void CheckAlarmHasCause();
+  void CheckAlarmHasCause(bool first_backups);
+  bool IsUnacceptedBreak(size_t era) const;
   void CheckLatestOfStranger(const catalog::Object& base);
   // In bundle_checks.cc. Keys go by their names; a point without a Secret needs "".
   std::string KeyAt(const Point& point) const;
@@ -147,6 +148,7 @@ class Checker {
   bool clock_was_far_behind_ = false;
   bool clocks_differed_at_first_ = false;  // before any restore point was stored
   bool was_ambiguous_ = false;
+  std::set<std::string> stale_first_snapshots_;  // by SHA-256
   bool stores_were_faulty_ = false;
 
   // By so much, times in the stores may be wrong; and of that, so much can shorten the window.

@@ -47,9 +47,8 @@ void Checker::CheckStrangers() {
     if (served == nullptr) continue;
     if (strange_.insert(snapshot.timeline).second) {
       ++probes_["timelines of strangers"];
-      const bool unaccepted =
-          !LooksLikeOurRestore(cluster.era()) && !accepted_eras_.contains(cluster.era());
-      if (!served->had_quorum && unaccepted) second_breaks_.insert(snapshot.timeline);
+      if (!served->had_quorum && IsUnacceptedBreak(cluster.era()))
+        second_breaks_.insert(snapshot.timeline);
     }
     if (served->of_copy) continue;
 
@@ -77,7 +76,7 @@ void Checker::CheckStrangers() {
 }
 
 // Members that come and go, keys that expire, and what strangers do are no break.
-void Checker::CheckAlarmHasCause() {
+void Checker::CheckAlarmHasCause(bool first_backups) {
   if (!backups_.has_value()) return;
   const ModelCluster& cluster = world_.site.cluster;
   const catalog::Inventory& inventory = backups_->inventory();
@@ -101,6 +100,11 @@ void Checker::CheckAlarmHasCause() {
   }
   for (const catalog::Object& snapshot : inventory.objects) {
     if (!PointOf(snapshot).has_value() || snapshot.suspect.empty()) continue;
+    // Among the first backups, a member that is cut off and lacks writes looks like a reverted one.
+    const ServedSnapshot* served = cluster.Served(snapshot.plain_sha256);
+    if (first_backups && served != nullptr && served->revision < served->acknowledged)
+      stale_first_snapshots_.insert(snapshot.plain_sha256);
+    if (stale_first_snapshots_.contains(snapshot.plain_sha256)) continue;
     Fail(7, fmt::format("nothing broke, but {} is suspect: {}", snapshot.name, snapshot.suspect));
   }
 }
