@@ -438,7 +438,9 @@ INSTANTIATE_TEST_SUITE_P(AtEachChange, KilledRewrap, testing::Range<uint64_t>(3,
 
 TEST_P(KilledRewrap, IsRepeatedForOtherKeys) { Check(layout_, {killed_, {kRewrap, 1}}); }
 
-TEST_P(KilledRewrap, LeavesEachStoreWholeAfterAPrune) { Check(layout_, {killed_, {kPrune, 1}}); }
+TEST_P(KilledRewrap, LeavesTheSharedStoreWholeAfterAPrune) {
+  Check(layout_, {killed_, {kPrune, 1}});
+}
 
 TEST_P(KilledRewrap, DoesNotUndoALaterOne) {
   Check(layout_, {killed_, {kRewrap, 0}, {kCheckpoint, 0}, {kRollUp, 1}});
