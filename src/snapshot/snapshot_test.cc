@@ -642,6 +642,24 @@ TEST(Defragment, KeepsTheContentAndOneFile) {
   EXPECT_OK(CheckIsClean(files, "/data"));
 }
 
+// A quota counts free pages, so they could make `recover` refuse data that fits.
+TEST(Defragment, LeavesFewFreePagesBetweenLargeValues) {
+  MemoryFiles files;
+  {
+    ASSERT_OK_AND_ASSIGN(
+        const auto db, bolt::DB::Open(files, kPath, {.map_reserve_bytes = 0}, base::SystemClock()));
+    ASSERT_OK_AND_ASSIGN(const auto tx, db->BeginWrite());
+    ASSERT_OK_AND_ASSIGN(bolt::WriteBucket * bucket, tx->CreateBucketIfMissing("values"));
+    base::SeededRandom random(base::TestSeed(1));
+    for (int i = 1000; i < 1200; ++i)
+      ASSERT_OK(bucket->Put(std::to_string(i), std::string(random.Below(2) << 19, 'v')));
+    ASSERT_OK(tx->Commit());
+  }
+  ASSERT_OK_AND_ASSIGN(const DefragmentResult result,
+                       Defragment(files, base::SystemClock(), kPath, {}, [](const auto&) {}));
+  EXPECT_LT(result.after.size_bytes, result.before.in_use_bytes / 100 * 105);
+}
+
 TEST(Migrate, WritesTheVersionOrSaysWhyNot) {
   MemoryFiles files;
   files.Put(kPath, Golden("3.7"));
