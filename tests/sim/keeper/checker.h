@@ -89,7 +89,6 @@ class Checker {
   // In membership_checks.cc.
   void CheckStrangers();
   void CheckAlarmHasCause(bool first_backups);
-  bool IsUnacceptedBreak(size_t era) const;
   void CheckLatestOfStranger(const catalog::Object& base);
   // In bundle_checks.cc. Keys go by their names; a point without a Secret needs "".
   std::string KeyAt(const Point& point) const;
@@ -121,6 +120,7 @@ class Checker {
   bool AnyFlipped() const;
   bool AnyDamage() const;
   bool LooksLikeOurRestore(size_t era) const;
+  bool IsUnacceptedBreak(size_t era) const;
   // A break that nobody accepted, with backups from before it.
   bool AlarmIsDue() const;
 
