@@ -94,6 +94,22 @@ TEST_F(ClusterTest, ALeaderThatIsRemovedHandsOverFirst) {
   EXPECT_EQ(client.member->membership()->members.size(), 2u);
 }
 
+TEST_F(ClusterTest, ALeaderThatIsRemovedPassesOnWhatWasOnItsWayToIt) {
+  Start();
+  Node& removed = Leader();
+  Node& client = Follower();
+  network_.set_link_bytes(100);
+  const Result put = BeginPut(client, "k", std::string(3000, 'v'));
+  Result removal;
+  removed.member->RemoveMember(removed.member->id(), Into(&removal));
+  for (int step = 0; client.member->membership()->members.size() == 3; ++step) {
+    ASSERT_LT(step, 500);
+    Step(milliseconds(1));
+  }
+  network_.Part({removed.member->id()});  // as the real transport does
+  EXPECT_OK(Await(put).status);
+}
+
 TEST_F(ClusterTest, ACrashedLeaderIsReplacedWellWithinTheElectionTimeout) {
   for (auto& node : nodes_) node->options.snapshot_count = 1000;
   for (size_t round = 0; round < 6; ++round) {

@@ -180,6 +180,10 @@ bool ProposalRouter::HoldChange(const raft::Buffer& data, base::Duration now) {
   // Until it has applied its first entry and the last change, a leader replaces changes by empty
   // entries.
   if (status_.applied_term < node_.term() || node_.HasPendingConfChange()) return true;
+  // For a tick after a transfer, the former leader may still be passing on proposals that were sent
+  // to it. Its removal would cut them off.
+  if (node_.role() == raft::Role::kLeader && InTransfer(now) && settled_term_ < node_.term())
+    return true;
   // Still the leader after a transfer: that one failed, and the removal goes on without.
   const bool tried = InTransfer(now) && node_.term() < transfer_term_;
   if (node_.role() != raft::Role::kLeader || tried || !RemovesSelf(data)) return false;
