@@ -6,6 +6,7 @@
 #include "base/status.h"
 #include "bolt/page_sums.h"
 #include "bolt/store.h"
+#include "bolt/tree_editor.h"
 
 namespace bolt {
 
@@ -49,6 +50,9 @@ absl::StatusOr<bool> CompactCopier::Step(uint64_t max_bytes) {
     to.push_back(next);
   }
   for (WriteBucket* bucket : to) bucket->set_fill_percent(fill_percent_);
+  // A rewritten leaf would leave a hole that larger leaves do not fit into.
+  if (const Cursor& next = path_.back().cursor; next.valid())
+    RETURN_IF_ERROR(internal::TreeEditor(*to.back()).CloseLargeLastLeaf(next.key()));
 
   uint64_t bytes = 0;
   while (!path_.empty()) {

@@ -224,6 +224,27 @@ Node* TreeEditor::SplitLoadedLeaf(const Path& path) {
   left->items.erase(middle, left->items.end());
   for (const Item& item : right->items) right->data_bytes += DataBytes(item);
   left->data_bytes -= right->data_bytes;
+  InsertLeafAfter(path, right->items.front().key(), right);
+  return right;
+}
+
+absl::Status TreeEditor::CloseLargeLastLeaf(std::string_view next_key) {
+  Path path;
+  bool exact = false;
+  RETURN_IF_ERROR(FindLeaf(next_key, &path, &exact));
+  const auto [last, index] = path.back();
+  // The key is not the highest only if it was read from a damaged file.
+  if (last->dirty || last->overflow == 0 || index < last->items.size()) return absl::OkStatus();
+  ++bucket_.change_count_;
+  MarkDirty(Path(path.begin(), path.end() - 1));
+  Node* const next = tx_.arena_->NewNode(true);
+  next->dirty = true;
+  InsertLeafAfter(path, next_key, next);
+  return absl::OkStatus();
+}
+
+void TreeEditor::InsertLeafAfter(const Path& path, std::string_view first_key, Node* leaf) {
+  Node* const left = path.back().first;
   Node* parent;
   uint32_t index = 0;
   if (path.size() > 1) {
@@ -231,14 +252,13 @@ Node* TreeEditor::SplitLoadedLeaf(const Path& path) {
   } else {
     parent = tx_.arena_->NewNode(false);
     parent->dirty = true;
-    parent->items.push_back(Item::Branch(left->items.front().key(), 0, left));
+    parent->items.push_back(Item::Branch(left->items.front().key(), left->page, left));
     parent->data_bytes = DataBytes(parent->items.front());
     bucket_.root_ = parent;
   }
-  const Item item = Item::Branch(right->items.front().key(), 0, right);
+  const Item item = Item::Branch(first_key, 0, leaf);
   parent->items.insert(parent->items.begin() + index + 1, item);
   parent->data_bytes += DataBytes(item);
-  return right;
 }
 
 absl::StatusOr<bool> TreeEditor::Delete(std::string_view key) {

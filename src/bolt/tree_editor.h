@@ -51,6 +51,9 @@ class TreeEditor {
   static absl::StatusOr<std::optional<Element>> Find(const WriteBucket& bucket,
                                                      std::string_view key);
   absl::Status Put(std::string_view key, std::string_view value, uint32_t flags, bool copy);
+  // If the last leaf is committed and spans several pages, keys from `next_key` on go into a new
+  // one, so that it is not rewritten. `next_key` is borrowed, and must be the next key that is put.
+  absl::Status CloseLargeLastLeaf(std::string_view next_key);
   absl::StatusOr<bool> Delete(std::string_view key);
   absl::StatusOr<uint64_t> DeleteRange(std::string_view begin, std::optional<std::string_view> end);
   // Frees all pages of the nested bucket `name`, which is there, and removes it.
@@ -74,6 +77,7 @@ class TreeEditor {
   absl::Status FindLeaf(std::string_view key, Path* path, bool* exact);
   static void MarkDirty(const Path& path);
   Node* SplitLoadedLeaf(const Path& path);
+  void InsertLeafAfter(const Path& path, std::string_view first_key, Node* leaf);
   void Free(PageId id, uint32_t overflow) { tx_.freed_.emplace_back(id, overflow); }
   void FreeNodePage(Node* node);
   absl::Status FreeSubtree(PageId id, size_t depth);

@@ -11,9 +11,7 @@
 namespace snapshot {
 namespace {
 
-// Each step rewrites the last leaf of the one before, and larger leaves do not fit into the pages
-// that this frees. So a step must be far larger than a leaf, which holds up to four large values.
-constexpr uint64_t kStepBytes = uint64_t{32} << 20;
+constexpr uint64_t kStepBytes = uint64_t{1} << 20;
 // Room for the branch pages and half-filled last pages of the copy.
 constexpr uint64_t kSlackBytes = uint64_t{1} << 20;
 

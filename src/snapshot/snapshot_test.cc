@@ -657,7 +657,7 @@ TEST(Defragment, LeavesFewFreePagesBetweenLargeValues) {
   }
   ASSERT_OK_AND_ASSIGN(const DefragmentResult result,
                        Defragment(files, base::SystemClock(), kPath, {}, [](const auto&) {}));
-  EXPECT_LT(result.after.size_bytes, result.before.in_use_bytes / 100 * 105);
+  EXPECT_LT(result.after.size_bytes, result.before.in_use_bytes / 100 * 101);
 }
 
 TEST(Migrate, WritesTheVersionOrSaysWhyNot) {
