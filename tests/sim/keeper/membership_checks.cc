@@ -102,7 +102,8 @@ void Checker::CheckAlarmHasCause(bool first_backups) {
     if (!PointOf(snapshot).has_value() || snapshot.suspect.empty()) continue;
     // Among the first backups, a member that is cut off and lacks writes looks like a reverted one.
     const ServedSnapshot* served = cluster.Served(snapshot.plain_sha256);
-    if (first_backups && served != nullptr && served->revision < served->acknowledged)
+    if (first_backups && served != nullptr && served->cut_off &&
+        served->revision < served->acknowledged)
       stale_first_snapshots_.insert(snapshot.plain_sha256);
     if (stale_first_snapshots_.contains(snapshot.plain_sha256)) continue;
     Fail(7, fmt::format("nothing broke, but {} is suspect: {}", snapshot.name, snapshot.suspect));
