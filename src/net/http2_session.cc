@@ -89,7 +89,10 @@ struct Http2Session::Callbacks {
     if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST) return 0;
     Http2StreamImpl* stream = Self(user_data)->NewStream(frame->hd.stream_id);
     nghttp2_session_set_stream_user_data(session, frame->hd.stream_id, stream);
-    return 0;
+    // By default nghttp2 sends nothing of a stream while an older one has output.
+    constexpr nghttp2_extpri kRoundRobin{.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
+    return nghttp2_session_change_extpri_stream_priority(session, frame->hd.stream_id, &kRoundRobin,
+                                                         /*ignore_client_signal=*/1);
   }
 
   static int OnHeader(nghttp2_session* session, const nghttp2_frame* frame, const uint8_t* name,

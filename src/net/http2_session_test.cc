@@ -183,6 +183,23 @@ TEST_F(Http2, SendsBodyAndTrailersAsWindowsAllow) {
   EXPECT_EQ(session_->queued_bytes(), 0U);
 }
 
+TEST_F(Http2, ASmallResponseDoesNotWaitForAnEarlierLargeOne) {
+  const int32_t large = client_->Open(GrpcHead(), "", true);
+  Exchange();
+  Http2Stream* const large_stream = grpc_.last;
+  const int32_t small = client_->Open(GrpcHead(), "", true);
+  Exchange();
+  const Header head[] = {{":status", "200"}};
+  large_stream->SendHeaders(head, true, false);
+  large_stream->Write(Piece(std::string(1 << 20, 'x')));
+  grpc_.last->SendHeaders(head, true, false);
+  grpc_.last->Write(Piece(std::string("small")));
+  host_->Turn();
+  ASSERT_TRUE(client_->Input(host_->TakeSent()));
+  EXPECT_LT(client_->responses[large].body.size(), 1U << 20);
+  EXPECT_EQ(client_->responses[small].body, "small");
+}
+
 TEST_F(Http2, HoldsBackWhatTheClientDoesNotTake) {
   Drop();
   host_ = std::make_unique<FakeHost>();
