@@ -89,10 +89,8 @@ struct Http2Session::Callbacks {
     if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST) return 0;
     Http2StreamImpl* stream = Self(user_data)->NewStream(frame->hd.stream_id);
     nghttp2_session_set_stream_user_data(session, frame->hd.stream_id, stream);
-    // By default nghttp2 sends nothing of a stream while an older one has output.
-    constexpr nghttp2_extpri kRoundRobin{.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
-    return nghttp2_session_change_extpri_stream_priority(session, frame->hd.stream_id, &kRoundRobin,
-                                                         /*ignore_client_signal=*/1);
+    Self(user_data)->rounds_.OnStreamOpened(frame->hd.stream_id);
+    return 0;
   }
 
   static int OnHeader(nghttp2_session* session, const nghttp2_frame* frame, const uint8_t* name,
@@ -286,7 +284,7 @@ void Http2Session::Produce() {
       if (n > 0) output.Append({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
       if (unacked_ping_.has_value() && data_bytes_since_ack_ >= kProbeBytes) {
         AckPing();
-      } else if (n == 0) {
+      } else if (n == 0 && !BeginNextRound()) {
         break;
       }
     }
@@ -294,6 +292,21 @@ void Http2Session::Produce() {
     TellDrained();
   }
   CloseIfDone();
+}
+
+bool Http2Session::MaySendNow(Http2StreamImpl* stream, size_t bytes) {
+  // A partly sent response holds all its memory. If much is held, nothing is charged to the shares,
+  // so that the oldest responses finish first.
+  const bool holds_much = queued_bytes_ > options_.output.connection_bytes_max / 4;
+  return rounds_.Admit(stream->id_, holds_much ? 0 : bytes, &stream->share_);
+}
+
+bool Http2Session::BeginNextRound() {
+  if (!rounds_.has_deferred() || host_.output().size() >= kProduceBytesMax ||
+      nghttp2_session_get_remote_window_size(session_) <= 0)
+    return false;
+  for (const int32_t id : rounds_.BeginNext()) nghttp2_session_resume_data(session_, id);
+  return true;
 }
 
 void Http2Session::TellDrained() {

@@ -20,6 +20,7 @@
 #include "net/http2.h"
 #include "net/http2_guard.h"
 #include "net/http2_limits.h"
+#include "net/http2_rounds.h"
 #include "net/loop.h"
 #include "net/piece_queue.h"
 #include "net/protocol.h"
@@ -64,6 +65,7 @@ class Http2StreamImpl final : public Http2Stream {
   PieceQueue queue_;
   size_t queue_offset_ = 0;  // of its first piece
   size_t queued_bytes_ = 0;
+  Http2Rounds::Share share_;
   size_t low_bytes_ = 0;
   size_t unconsumed_bytes_ = 0;  // delivered, and not yet given back to the client's windows
   // Trailers that are sent when the queue is empty. Copied unless static.
@@ -109,6 +111,10 @@ class Http2Session final : public Protocol {
   void CountQueued(int64_t change);
   // Whether an answer of so many bytes may be queued.
   bool Admits(size_t bytes) const;
+  // If false, the stream must defer its frame, and BeginNextRound resumes it.
+  bool MaySendNow(Http2StreamImpl* stream, size_t bytes);
+  // To be called when nghttp2 sends no more. False if the round goes on, or no stream waits.
+  bool BeginNextRound();
   void OnHeader(Http2StreamImpl* stream, std::string_view name, std::string_view value);
   void OnRequest(Http2StreamImpl* stream, bool end);
   // Resets a stream whose head is not served, and lets go of the head: the reset itself may wait
@@ -136,6 +142,7 @@ class Http2Session final : public Protocol {
   HttpHandler* const http_;
   nghttp2_session* session_ = nullptr;
   Http2Guard guard_;
+  Http2Rounds rounds_;
   uint64_t queued_bytes_ = 0;
   WaitingOutput waiting_output_;   // queued_bytes_, among those of all connections
   UnfinishedInput held_bytes_;     // see Http2Stream::held_bytes

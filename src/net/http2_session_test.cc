@@ -183,21 +183,65 @@ TEST_F(Http2, SendsBodyAndTrailersAsWindowsAllow) {
   EXPECT_EQ(session_->queued_bytes(), 0U);
 }
 
-TEST_F(Http2, ASmallResponseDoesNotWaitForAnEarlierLargeOne) {
-  const int32_t large = client_->Open(GrpcHead(), "", true);
+// The connection's window is the bottleneck: 32 to 64 KiB pass in each RoundTrip.
+class Http2Sharing : public Http2 {
+ protected:
+  Http2Sharing() { client_ = std::make_unique<Http2TestClient>(true, /*stream_window=*/1 << 30); }
+
+  int32_t Call(size_t response_bytes) {
+    const int32_t id = client_->Open(GrpcHead(), "", true);
+    session_->OnInput(client_->TakeOutput());
+    const Header head[] = {{":status", "200"}};
+    grpc_.last->SendHeaders(head, true, false);
+    grpc_.last->Write(Piece(std::string(response_bytes, 'x')));
+    grpc_.last->End({}, true);
+    return id;
+  }
+  void RoundTrip() {
+    session_->OnInput(client_->TakeOutput());
+    host_->Turn();
+    ASSERT_TRUE(client_->Input(host_->TakeSent()));
+  }
+  bool Ended(int32_t id) { return client_->responses[id].ended; }
+};
+
+TEST_F(Http2Sharing, ASmallResponseDoesNotWaitForEarlierLargeOnes) {
+  const int32_t large = Call(1 << 20);
+  for (int i = 0; i < 9; ++i) Call(1 << 20);
+  RoundTrip();
+  const int32_t small = Call(10);
+  for (int i = 0; i < 10; ++i) RoundTrip();
+  EXPECT_TRUE(Ended(small));
+  EXPECT_FALSE(Ended(large));
+}
+
+TEST_F(Http2Sharing, ABacklogOfNewCallsDoesNotStarveAnOlderOne) {
+  const int32_t older = Call(100'000);
+  for (int i = 0; i < 60; ++i) {
+    while (session_->open_streams() < 20) Call(10'000);
+    RoundTrip();
+  }
+  EXPECT_TRUE(Ended(older));
+}
+
+TEST_F(Http2Sharing, NearTheOutputLimitWhatIsSentMakesRoom) {
+  options_.output.connection_bytes_max = 4 << 20;
+  for (int i = 0; i < 17; ++i) Call(256 << 10);
+  for (int i = 0; i < 20; ++i) RoundTrip();
+  const int32_t next = Call(10);
+  for (int i = 0; i < 200; ++i) RoundTrip();
+  EXPECT_TRUE(Ended(next));
+}
+
+TEST_F(Http2Sharing, AStreamMayCloseWhileItWaitsForTheNextRound) {
+  const int32_t cancelled = Call(1 << 20);
+  for (int i = 0; i < 9; ++i) Call(100'000);
+  RoundTrip();
+  client_->Reset(cancelled);
+  session_->Drain();
   Exchange();
-  Http2Stream* const large_stream = grpc_.last;
-  const int32_t small = client_->Open(GrpcHead(), "", true);
-  Exchange();
-  const Header head[] = {{":status", "200"}};
-  large_stream->SendHeaders(head, true, false);
-  large_stream->Write(Piece(std::string(1 << 20, 'x')));
-  grpc_.last->SendHeaders(head, true, false);
-  grpc_.last->Write(Piece(std::string("small")));
-  host_->Turn();
-  ASSERT_TRUE(client_->Input(host_->TakeSent()));
-  EXPECT_LT(client_->responses[large].body.size(), 1U << 20);
-  EXPECT_EQ(client_->responses[small].body, "small");
+  EXPECT_EQ(session_->open_streams(), 0U);
+  for (const auto& [id, response] : client_->responses) EXPECT_EQ(response.ended, id != cancelled);
 }
 
 TEST_F(Http2, HoldsBackWhatTheClientDoesNotTake) {

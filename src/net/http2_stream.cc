@@ -42,6 +42,7 @@ void Http2StreamImpl::Recycle() {
   consumer_ = nullptr;
   queue_.Clear();
   queue_offset_ = queued_bytes_ = low_bytes_ = unconsumed_bytes_ = 0;
+  share_ = {};
   trailers_.clear();
   trailer_bytes_.clear();
   malformed_ = dispatched_ = remote_ended_ = responded_ = ended_ = false;
@@ -151,6 +152,7 @@ ssize_t Http2StreamImpl::OnRead(size_t length, uint32_t* flags) {
     deferred_ = true;
     return NGHTTP2_ERR_DEFERRED;
   }
+  if (!session_->MaySendNow(this, n)) return NGHTTP2_ERR_DEFERRED;
   *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
   if (n == queued_bytes_ && ended_) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
