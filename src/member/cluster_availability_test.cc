@@ -110,6 +110,19 @@ TEST_F(ClusterTest, ALeaderThatIsRemovedPassesOnWhatWasOnItsWayToIt) {
   EXPECT_OK(Await(put).status);
 }
 
+TEST_F(ClusterTest, AWriteDoesNotWaitWithAForwardedMembershipChange) {
+  Start();
+  Node& client = Follower();
+  Result removal;
+  client.member->RemoveMember(Leader().member->id(), Into(&removal));
+  const Result put = BeginPut(client, "k");
+  for (int step = 0; step < 50; ++step) Step(milliseconds(1));
+  EXPECT_TRUE(put->has_value());
+  EXPECT_FALSE(removal->has_value());
+  EXPECT_OK(Await(put).status);
+  EXPECT_OK(Await(removal).status);
+}
+
 TEST_F(ClusterTest, ACrashedLeaderIsReplacedWellWithinTheElectionTimeout) {
   for (auto& node : nodes_) node->options.snapshot_count = 1000;
   for (size_t round = 0; round < 6; ++round) {

@@ -109,7 +109,9 @@ void ProposalRouter::FlushOwn(base::Duration now, bool hold) {
       if (is_change && RemovesSelf(proposal->data)) own_removal_id_ = proposal->request_id;
       batch_bytes += proposal->data.size();
       batch.push_back(std::move(proposal));
-      if (batch_bytes >= kProposalBatchBytes && node_.role() != raft::Role::kLeader) {
+      // A change travels alone, since the leader holds or drops a whole message.
+      if ((is_change || batch_bytes >= kProposalBatchBytes) &&
+          node_.role() != raft::Role::kLeader) {
         ProposeBatch(std::exchange(batch, {}));
         batch_bytes = 0;
       }
