@@ -61,11 +61,14 @@ bool MayBeLong(const Context& context, const mvcc::RangeQuery& query) {
   return reads_all && context.member.store().stats().live_keys > inline_max;
 }
 
+bool ReadsMany(const mvcc::RangeQuery& query) {
+  return !query.range_end.empty() && !query.count_only && query.limit != 1;
+}
+
 // Null if the range is read on the loop.
 HelperPool* HelpersFor(const Context& context, const mvcc::RangeQuery& query) {
   if (MayBeLong(context, query)) return &context.helpers;
-  const bool reads_many = !query.range_end.empty() && !query.count_only && query.limit > 1;
-  if (reads_many && base::ExceedsCache(context.member.backend().sizes().file_bytes))
+  if (ReadsMany(query) && base::ExceedsCache(context.member.backend().sizes().file_bytes))
     return &context.page_helpers;
   return nullptr;
 }
@@ -75,18 +78,21 @@ void Range(const Context& context, rpc::CallPtr call, std::string_view request) 
   if (!member::DecodeRange(request, &range)) return call->Finish(UnmarshalError());
   if (absl::Status status = ValidateRange(range); !status.ok()) return call->Finish(status);
   HelperPool* const helpers = HelpersFor(context, range.query);
-  if (range.serializable || context.member.ReadNow()) {
-    if (helpers != nullptr)
-      return AnswerLongRange(context, *helpers, std::move(call), std::string(request));
+  const bool may_read = range.serializable || context.member.ReadNow();
+  if (may_read && helpers == nullptr && !ReadsMany(range.query))
     return AnswerRange(context, call, range.query);
-  }
-  if (context.member.is_learner()) return call->Finish(member::NotSupportedForLearnerError());
-  WhenLinearizable(context, call, [&context, call, bytes = std::string(request), helpers] {
+  auto answer = [&context, call, bytes = std::string(request), helpers] {
+    if (call->done()) return;
     if (helpers != nullptr) return AnswerLongRange(context, *helpers, call, bytes);
     member::RangeView again;
     if (!member::DecodeRange(bytes, &again)) return call->Finish(UnmarshalError());
     AnswerRange(context, call, again.query);
-  });
+  };
+  // The rest of the input comes first, since it may cancel the call. Otherwise a loop that is
+  // behind builds pages for clients that have given up, and their retries keep it behind.
+  if (may_read) return call->loop().Post(std::move(answer));
+  if (context.member.is_learner()) return call->Finish(member::NotSupportedForLearnerError());
+  WhenLinearizable(context, call, std::move(answer));
 }
 
 void RangeStream(const Context& context, rpc::CallPtr call, std::string_view request) {
