@@ -92,7 +92,7 @@ void Range(const Context& context, rpc::CallPtr call, std::string_view request) 
   // behind builds pages for clients that have given up, and their retries keep it behind.
   if (may_read) return call->loop().Post(std::move(answer));
   if (context.member.is_learner()) return call->Finish(member::NotSupportedForLearnerError());
-  WhenLinearizable(context, call, std::move(answer));
+  WhenLinearizable(context, std::move(call), std::move(answer));
 }
 
 void RangeStream(const Context& context, rpc::CallPtr call, std::string_view request) {

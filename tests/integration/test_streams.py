@@ -58,10 +58,6 @@ def test_an_event_has_no_previous_value_that_is_compacted(kind, new_member):
     assert [(e["kv"]["value"], e.get("prev_kv", {}).get("value")) for e in events] == [(b64("2"), None), (b64("3"), b64("2"))]
 
 
-def frame(kind, flags, stream, payload):
-    return struct.pack(">I", len(payload))[1:] + bytes([kind, flags]) + struct.pack(">I", stream) + payload
-
-
 def grpc_messages(connection):
     """The messages of HTTP/2 stream 1. The flow-control window of 64 KiB opens only as they are taken."""
     reader, pending = connection.makefile("rb"), b""
