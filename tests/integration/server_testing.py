@@ -2,6 +2,7 @@
 import contextlib
 import http.client
 import json
+import re
 
 from harness.programs import server_program
 
@@ -39,3 +40,7 @@ class Stream(contextlib.AbstractContextManager):
     def __exit__(self, *_):
         self.response.close()
         self.connection.close()
+
+
+def metric(port, series):
+    return float(re.search(rf"^{re.escape(series)} (\S+)$", http_get(port, "/metrics")[1], re.M)[1])

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from engram_testing import BIN, ENGRAM, free_port, read_each, wait_for
 from harness.certificates import LOOPBACK, Key, Pki, der, extension, oid, openssl, sequence
-from server_testing import http_get
+from server_testing import http_get, metric
 
 
 def launched_by(node, *prefix):
@@ -24,10 +24,6 @@ def launched_by(node, *prefix):
     command = node.command
     node.command = lambda: [*prefix, *command()]
     return node
-
-
-def metric(port, series):
-    return float(re.search(rf"^{re.escape(series)} (\S+)$", http_get(port, "/metrics")[1], re.M)[1])
 
 
 def logged(node, message):

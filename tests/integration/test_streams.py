@@ -1,5 +1,4 @@
 """Watch and keep-alive streams: without a leader, after a compaction, and with a slow client."""
-import re
 import socket
 import struct
 import time
@@ -7,7 +6,7 @@ import time
 import pytest
 from engram_testing import b64, wait_for
 from raw_grpc import DATA, END_HEADERS, END_STREAM, HEADERS, RST_STREAM, exchange, field, fields, frame, head_and_message, successes
-from server_testing import Stream, http_get, server_program
+from server_testing import Stream, http_get, metric, server_program
 
 HAS_LEADER = {"Grpc-Metadata-hasleader": "true"}
 NO_LEADER = {"error": {"code": 14, "message": "etcdserver: no leader"}}
@@ -151,9 +150,6 @@ def test_a_reader_that_pauses_loses_its_range_only_if_the_db_grows(new_member, c
 
 @pytest.mark.parametrize("serializable", [0, 1])
 def test_a_page_is_not_built_if_its_cancellation_has_arrived(serializable, new_member):
-    def ranges():
-        return float(re.search(r"^etcd_mvcc_range_total (.*)", http_get(server.client_port, "/metrics")[1], re.MULTILINE)[1])
-
     def call(stream):
         return frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, END_STREAM, stream, body)
 
@@ -161,6 +157,6 @@ def test_a_page_is_not_built_if_its_cancellation_has_arrived(serializable, new_m
     server.put("k", "value")
     head, body = head_and_message("KV/Range", field(1, b"a") + field(2, b"z") + field(3, 500) + field(7, serializable))
     cancelled = b"".join(call(stream) + frame(RST_STREAM, 0, stream, struct.pack(">I", 8)) for stream in range(1, 41, 2))
-    before = ranges()
+    before = metric(server.client_port, "etcd_mvcc_range_total")
     assert b"value" in exchange(server, cancelled + call(41), [41])[0]
-    assert ranges() == before + 1
+    assert metric(server.client_port, "etcd_mvcc_range_total") == before + 1
