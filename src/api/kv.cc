@@ -79,7 +79,8 @@ void Range(const Context& context, rpc::CallPtr call, std::string_view request) 
   if (absl::Status status = ValidateRange(range); !status.ok()) return call->Finish(status);
   HelperPool* const helpers = HelpersFor(context, range.query);
   const bool may_read = range.serializable || context.member.ReadNow();
-  if (may_read && helpers == nullptr && !ReadsMany(range.query))
+  // A gateway call does not wait for more input: a client's half-close would cancel it.
+  if (may_read && helpers == nullptr && (call->local() || !ReadsMany(range.query)))
     return AnswerRange(context, call, range.query);
   auto answer = [&context, call, bytes = std::string(request), helpers] {
     if (call->done()) return;

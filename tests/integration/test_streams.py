@@ -1,4 +1,5 @@
 """Watch and keep-alive streams: without a leader, after a compaction, and with a slow client."""
+import json
 import socket
 import struct
 import time
@@ -160,3 +161,15 @@ def test_a_page_is_not_built_if_its_cancellation_has_arrived(serializable, new_m
     before = metric(server.client_port, "etcd_mvcc_range_total")
     assert b"value" in exchange(server, cancelled + call(41), [41])[0]
     assert metric(server.client_port, "etcd_mvcc_range_total") == before + 1
+
+
+@pytest.mark.parametrize("limit", [1, 500])
+def test_the_gateway_returns_a_page_to_a_client_that_half_closes(limit, new_member):
+    server = new_member()
+    server.put("k", "value")
+    body = json.dumps({"key": b64("a"), "range_end": b64("z"), "limit": limit, "serializable": True})
+    with socket.create_connection(("127.0.0.1", server.client_port), timeout=60) as client, client.makefile() as reader:
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # the request and the FIN arrive together
+        client.sendall(f"POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        client.shutdown(socket.SHUT_WR)
+        assert b64("value") in reader.read()
