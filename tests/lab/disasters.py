@@ -23,19 +23,19 @@ WIDGETS = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefin
 
 
 class Site:
-    def __init__(self, lab, keepers, traffic, autopilot=False):
+    def __init__(self, lab, keepers, traffic, autopilot=False, flags=()):
         self.lab, self.keepers, self.traffic = lab, keepers, traffic
-        self.autopilot = autopilot
+        self.autopilot, self.flags = autopilot, flags
 
     def command(self, *flags):
-        return shlex.join(["engram-keeper", "recover", *self.keepers.keys, *flags])
+        return shlex.join(["engram-keeper", "recover", *self.keepers.keys, *self.flags, *flags])
 
     def recover(self, title, *flags, keep_only=None):
         """The report of a recovery after which Kubernetes works, is protected, and has every acknowledged write or those of `keep_only`."""
         began = time.monotonic()
         done = self.keepers.laptop.run(self.command("--yes", "-o", "json", *flags), seconds=3600)
         print(done.stderr)
-        assert done.returncode == 0, done.stderr
+        assert done.returncode == 0, "\n".join(f"{node.name}: {node.run('engram-keeper status 2>&1').stdout}" for node in self.lab.nodes)
         report = json.loads(done.stdout)
         print(f"{title}: RTO {report['rto_seconds']:.0f} s, the kubelets' part {report['kubelet_seconds']:.0f} s, "
               f"the whole command {time.monotonic() - began:.0f} s")

@@ -29,7 +29,9 @@ def test_each_disaster_takes_one_command(new_lab, tmp_path, cleanup, server, aut
     ballast = ballast_mib and Ballast(lab, ballast_mib)
     keepers = Keepers(lab, policy="critical", bucket=Bucket(lab.network, latency=0.1)).await_protected()
     disasters.add_a_custom_resource(lab)
-    site = disasters.Site(lab, keepers, cleanup.enter_context(Traffic(lab, tmp_path)), autopilot)
+    # Three first backups of 1 GiB share this machine's cores, and can take longer than the default five minutes.
+    flags = ["--timeout=10m"] if ballast else []
+    site = disasters.Site(lab, keepers, cleanup.enter_context(Traffic(lab, tmp_path)), autopilot, flags)
     worker.check()
     assert "Every check passed" in keepers.laptop.sh(site.command("--check"))
     disasters.add_a_dead_worker(lab)
