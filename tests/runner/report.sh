@@ -31,7 +31,7 @@ kept_results() {
   awk '
     $1 == "ok" && $2 !~ /^(build|fetch|install|python)-/ { passed[$2 ":"] = 1; print }
     $1 == "skipped" && $2 in passed
-    $1 == "FAILED" { print "earlier " $0 }
+    $1 == "FAILED" || $1 == "cause" { print "earlier " $0 }
     $1 == "earlier"' "$1"
 }
 

@@ -41,6 +41,16 @@ trap 'end_children $$; exit 1' TERM HUP
 # The tests that pytest, GoogleTest and our own runners report as skipped, one a line.
 skipped_tests() { LC_ALL=C sed -nE 's/^(SKIPPED|skipped) +//p; s/^\[  SKIPPED \] (.*) \([0-9]+ ms\)$/\1/p'; }
 
+# The lines of a failed step that name its failures and seeds, or else its last line. The results keep them, because a report outlives its logs.
+causes() {
+  LC_ALL=C tr -c '[:print:]\n' ' ' | cut -c 1-400 | awk '
+    /^(FAILED|ERROR|REGRESSED|SUMMARY:|[A-Za-z]*Error:) |^\[  FAILED  \] .*ms\)|^--seed [0-9]+: / && ++failures <= 8 ||
+      /^E  |: error: / && ++errors <= 4 ||
+      /ENGRAM_(TEST_)?SEED=/ && !seen[$0]++ && ++seeds <= 4
+    NF { last = $0 }
+    END { if (!failures && last != "") print last }'
+}
+
 end_if_the_checkout_changed() {
   [ -n "$tested_commit" ] || return 0
   if ! git diff --quiet "$tested_commit" -- ':!docs' ':!*.md' || [ -n "$(git ls-files --others --exclude-standard src)" ]; then
@@ -59,7 +69,10 @@ step() {
   case $rc in
     0) echo "ok      $name ($((SECONDS - began)) s, $((${cpu##*$'\n'})) s of CPU)$later_tests_note" ;;
     77) echo "skipped $name: $(tail -n 1 "$log")" ;;
-    *) echo "FAILED  $name (exit $rc, $((SECONDS - began)) s); its output is in $log" ;;
+    *)
+      echo "FAILED  $name (exit $rc, $((SECONDS - began)) s); its output is in $log"
+      causes <"$log" | sed "s|^|cause   $name: |"
+      ;;
   esac | record
   [ $rc = 77 ] || skipped_tests <"$log" | sed "s|^|skipped $name: |" | record
   case $rc in
@@ -92,11 +105,7 @@ finish() {
   local failed
   failed=$(grep -c '^FAILED' "$results" || true)
   echo "after $SECONDS s:"
-  # Where only the end of the output is kept, it should still say which tests failed.
-  sed -n 's/^FAILED .*its output is in //p' "$results" | while read -r log; do
-    grep -a '^FAILED \|^ERROR \|^REGRESSED \|^\[  FAILED  \] .*ms)\|^[A-Za-z]*Error: ' "$log" | head -n 8 | cut -c 1-400 | sed 's/^/  | /' || true
-  done
-  grep '^FAILED\|^skipped\|^earlier' "$results" || true
+  grep '^FAILED\|^cause\|^skipped\|^earlier' "$results" || true
   echo "$(grep -c '^ok' "$results") passed, $failed failed, $(grep -c '^skipped' "$results") skipped"
   exit $((failed > 0))
 }
