@@ -35,7 +35,8 @@ class Site:
         began = time.monotonic()
         done = self.keepers.laptop.run(self.command("--yes", "-o", "json", *flags), seconds=3600)
         print(done.stderr)
-        assert done.returncode == 0, "\n".join(f"{node.name}: {node.run('engram-keeper status 2>&1').stdout}" for node in self.lab.nodes)
+        assert done.returncode == 0, "\n".join([*done.stderr.splitlines()[-3:],
+                                                *(f"{node.name}: {node.run('engram-keeper status 2>&1').stdout}" for node in self.lab.nodes)])
         report = json.loads(done.stdout)
         print(f"{title}: RTO {report['rto_seconds']:.0f} s, the kubelets' part {report['kubelet_seconds']:.0f} s, "
               f"the whole command {time.monotonic() - began:.0f} s")
