@@ -114,6 +114,7 @@ class Machine final : public Actor {
   // Whether FailDiskAt's change was ever reached.
   bool failure_reached() const { return failure_reached_ || disk_.failure_reached(); }
   test_support::MemoryFiles& disk() { return disk_; }
+  const test_support::MemoryFiles& disk() const { return disk_; }
   MachineClock& clock() { return clock_; }
 
   // The next revision that the watch client of this machine expects.

@@ -152,15 +152,15 @@ Answer Model::Apply(const Op& op) {
   return answer;
 }
 
-Keys Model::At(int64_t revision) const {
+KeyRefs Model::At(int64_t revision) const {
   std::map<std::string_view, const Change*> newest;
   for (const Change& change : changes_) {
     if (change.main > revision) break;
     newest[change.key] = &change;
   }
-  Keys keys;
+  KeyRefs keys;
   for (const auto& [key, change] : newest) {
-    if (!change->tombstone) keys.emplace_hint(keys.end(), key, change->kv);
+    if (!change->tombstone) keys.emplace_hint(keys.end(), key, &change->kv);
   }
   return keys;
 }
@@ -182,18 +182,18 @@ std::vector<std::pair<int64_t, int64_t>> Model::Records() const {
 
 std::optional<uint32_t> Model::HashAt(int64_t revision) const {
   // Below the compacted revision only what is alive at `revision` counts.
-  const Keys alive = At(revision);
+  const KeyRefs alive = At(revision);
   if (compacted_ > 0 && alive.empty()) return std::nullopt;
   // A key changes at most twice in one revision (never, with the requests made here), so the last
   // change of a key at its newest revision is the one that is alive.
-  std::map<std::pair<int64_t, std::string>, int64_t> newest;  // (revision, key) -> sub
+  std::map<std::pair<int64_t, std::string_view>, int64_t> newest;  // (revision, key) -> sub
   for (const Change& change : changes_) newest[{change.main, change.key}] = change.sub;
   uint32_t hash = base::Crc32c(0, "key");
   for (const Change& change : changes_) {
     if (change.main > revision) break;
     if (change.main <= compacted_) {
       const auto it = alive.find(change.key);
-      if (it == alive.end() || it->second.mod != change.main || change.tombstone ||
+      if (it == alive.end() || it->second->mod != change.main || change.tombstone ||
           newest[{change.main, change.key}] != change.sub) {
         continue;
       }

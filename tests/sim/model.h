@@ -7,6 +7,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -59,6 +60,8 @@ struct KeyValue {
   friend bool operator==(const KeyValue&, const KeyValue&) = default;
 };
 using Keys = std::map<std::string, KeyValue>;
+// Valid until the model changes.
+using KeyRefs = std::map<std::string_view, const KeyValue*>;
 
 struct Change {
   int64_t main = 0;
@@ -89,7 +92,7 @@ class Model {
   const std::set<uint64_t>& no_space() const { return no_space_; }  // the members with that alarm
   const std::vector<Change>& changes() const { return changes_; }
   // At a revision that is not compacted.
-  Keys At(int64_t revision) const;
+  KeyRefs At(int64_t revision) const;
   // (main, sub) of every record that is left once the compactions are through.
   std::vector<std::pair<int64_t, int64_t>> Records() const;
   // HashKV at a revision above the compacted one. None where it depends on how far a compaction has

@@ -22,10 +22,12 @@ constexpr size_t kRemovalsMax = 3;
 // A call to each of four peers, and then a change, may time out.
 constexpr Duration kSilenceMax = seconds(30);
 
-std::multiset<std::string> DataFilesOf(const Machine& machine) {
-  std::multiset<std::string> files;
-  for (auto& [path, contents] : machine.CopyDisk()) {
-    if (path.find("journal") == std::string::npos) files.insert(std::move(contents));
+std::multiset<test_support::MemoryFiles::Sparse> DataFilesOf(const Machine& machine) {
+  std::multiset<test_support::MemoryFiles::Sparse> files;
+  for (const std::string& path : machine.disk().AllPaths()) {
+    if (path.find("journal") != std::string::npos) continue;
+    // A directory has no contents.
+    if (auto file = machine.disk().SparseContents(path); file.ok()) files.insert(*std::move(file));
   }
   return files;
 }

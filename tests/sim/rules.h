@@ -16,6 +16,7 @@
 #include "raft/types.h"
 #include "sim/model.h"
 #include "sim/world.h"
+#include "support/memory_files.h"
 
 namespace sim {
 
@@ -60,7 +61,7 @@ class Rules {
  private:
   struct OfProcess {
     std::vector<std::string> log;
-    std::multiset<std::string> files;  // their contents at the start, after a loss
+    std::multiset<test_support::MemoryFiles::Sparse> files;  // at the start, after a loss
     std::vector<raft::NodeId> changed;
     std::vector<Duration> compactions;
     size_t counted_compactions = 0;

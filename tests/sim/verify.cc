@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <iterator>
 #include <set>
+#include <string_view>
+#include <vector>
 
 #include "auth/policy.h"
 #include "base/status.h"
@@ -20,31 +22,66 @@ constexpr uint64_t kFreshBytes = 4 * 4096;
 
 absl::Status Differs(const std::string& what) { return absl::InternalError(what); }
 
-std::string Describe(const Keys& keys) {
+// Its strings point into an answer or into the model: copying large values would take a fifth of a
+// run.
+struct Row {
+  std::string_view key;
+  std::string_view value;
+  int64_t created = 0;
+  int64_t mod = 0;
+  int64_t version = 0;
+  int64_t lease = 0;
+  friend bool operator==(const Row&, const Row&) = default;
+};
+
+Row RowOf(std::string_view key, const KeyValue& kv) {
+  return {.key = key,
+          .value = kv.value,
+          .created = kv.created,
+          .mod = kv.mod,
+          .version = kv.version,
+          .lease = kv.lease};
+}
+
+std::string Describe(const std::vector<Row>& rows) {
   std::string text;
-  for (const auto& [key, kv] : keys) {
-    text += fmt::format(" {}={}:c{}m{}v{}l{}", key, kv.value.substr(0, kv.value.find('.')),
-                        kv.created, kv.mod, kv.version, kv.lease);
+  for (const Row& row : rows) {
+    text += fmt::format(" {}={}:c{}m{}v{}l{}", row.key, row.value.substr(0, row.value.find('.')),
+                        row.created, row.mod, row.version, row.lease);
   }
   return text;
 }
 
-absl::StatusOr<Keys> ReadKeys(member::Member& member, int64_t revision) {
-  std::string found;
-  RETURN_IF_ERROR(member.store()
-                      .Range({.key = " ", .range_end = {"\0", 1}, .revision = revision}, &found)
-                      .status());
-  Keys keys;
-  base::wire::Reader reader(found);
+absl::Status ReadKeys(member::Member& member, int64_t revision, std::string* answer) {
+  return member.store()
+      .Range({.key = " ", .range_end = {"\0", 1}, .revision = revision}, answer)
+      .status();
+}
+
+// Revision 0 is the current one.
+absl::Status CompareKeys(member::Member& member, int64_t revision, const std::vector<Row>& want) {
+  constexpr size_t kOtherFieldsBytes = 64;
+  size_t bytes = 0;
+  for (const Row& row : want) bytes += row.key.size() + row.value.size() + kOtherFieldsBytes;
+  std::string answer;
+  answer.reserve(bytes);
+  RETURN_IF_ERROR(ReadKeys(member, revision, &answer));
+
+  std::vector<Row> got;
+  base::wire::Reader reader(answer);
   while (reader.Next()) {
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(reader.bytes()));
-    keys[std::string(kv.key)] = {.value = std::string(kv.value),
-                                 .created = kv.create_revision,
-                                 .mod = kv.mod_revision,
-                                 .version = kv.version,
-                                 .lease = kv.lease};
+    got.push_back({.key = kv.key,
+                   .value = kv.value,
+                   .created = kv.create_revision,
+                   .mod = kv.mod_revision,
+                   .version = kv.version,
+                   .lease = kv.lease});
   }
-  return keys;
+  if (got == want) return absl::OkStatus();
+  const std::string at = revision == 0 ? std::to_string(member.store().current_revision())
+                                       : fmt::format("the old revision {}", revision);
+  return Differs(fmt::format("keys at {}:{}, expected{}", at, Describe(got), Describe(want)));
 }
 
 AuthState AuthOf(member::Member& member) {
@@ -63,11 +100,9 @@ absl::Status CompareState(member::Member& member, const Model& model) {
     return Differs(fmt::format("revision {}, expected {}", got, model.revision()));
   if (const int64_t got = member.store().compact_revision(); got != model.compacted())
     return Differs(fmt::format("compacted revision {}, expected {}", got, model.compacted()));
-  ASSIGN_OR_RETURN(const Keys keys, ReadKeys(member, 0));
-  if (keys != model.keys()) {
-    return Differs(fmt::format("keys at {}:{}, expected{}", model.revision(), Describe(keys),
-                               Describe(model.keys())));
-  }
+  std::vector<Row> rows;
+  for (const auto& [key, kv] : model.keys()) rows.push_back(RowOf(key, kv));
+  RETURN_IF_ERROR(CompareKeys(member, 0, rows));
   if (AuthOf(member) != model.auth()) return Differs("users or the state of auth differ");
   std::set<uint64_t> alarmed;
   for (const member::Alarm& alarm : member.alarms().List(0)) alarmed.insert(alarm.member_id);
@@ -95,13 +130,12 @@ absl::Status CompareHistory(member::Member& member, const Model& model, base::Ra
   };
   for (int i = 0; i < 3; ++i) {
     const int64_t revision = draw();
-    ASSIGN_OR_RETURN(const Keys keys, ReadKeys(member, revision));
-    if (const Keys want = model.At(revision); keys != want) {
-      return Differs(fmt::format("keys at the old revision {}:{}, expected{}", revision,
-                                 Describe(keys), Describe(want)));
-    }
+    std::vector<Row> rows;
+    for (const auto& [key, kv] : model.At(revision)) rows.push_back(RowOf(key, *kv));
+    RETURN_IF_ERROR(CompareKeys(member, revision, rows));
   }
-  if (model.compacted() > 1 && ReadKeys(member, model.compacted() - 1).ok())
+  std::string answer;
+  if (model.compacted() > 1 && ReadKeys(member, model.compacted() - 1, &answer).ok())
     return Differs(fmt::format("a read below the compacted revision {}", model.compacted()));
   for (int64_t revision : {model.revision(), draw()}) {
     if (revision <= model.compacted()) continue;  // stored ones follow the compaction before

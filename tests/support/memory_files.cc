@@ -20,6 +20,11 @@ constexpr uint64_t kSectorBytes = 512;
 
 uint64_t RoundUp(uint64_t bytes) { return (bytes + kPageBytes - 1) / kPageBytes * kPageBytes; }
 
+bool IsPageOfZeros(std::string_view bytes) {
+  static const std::string zeros(kPageBytes, '\0');
+  return bytes == zeros;
+}
+
 // Bytes of a file; pages never written are holes that read as zeros.
 class SparseBytes {
  public:
@@ -778,6 +783,17 @@ absl::StatusOr<std::string> MemoryFiles::Contents(const std::string& path) const
   return contents;
 }
 
+absl::StatusOr<MemoryFiles::Sparse> MemoryFiles::SparseContents(const std::string& path) const {
+  std::lock_guard lock(disk_->mutex);
+  const InodePtr inode = disk_->Find(path);
+  if (inode == nullptr || inode->directory) return NotFound("open", path);
+  std::map<uint64_t, std::string> pages;
+  inode->live.VisitStored([&pages](uint64_t offset, std::string_view page) {
+    if (!IsPageOfZeros(page)) pages.emplace(offset, page);
+  });
+  return Sparse(inode->live.size(), std::move(pages));
+}
+
 void MemoryFiles::Put(const std::string& path, std::string_view contents) {
   std::lock_guard lock(disk_->mutex);
   InodePtr directory = disk_->root;
@@ -798,10 +814,9 @@ void MemoryFiles::Put(const std::string& path, std::string_view contents) {
   inode->allocated_bytes = contents.size();
   inode->live.Resize(contents.size());
   // Most of a small db is zeros, which each mapping of it would copy.
-  static const std::string zeros(kPageBytes, '\0');
   for (size_t at = 0; at < contents.size(); at += kPageBytes) {
     const std::string_view page = contents.substr(at, kPageBytes);
-    if (page != zeros) inode->live.Write(at, page);
+    if (!IsPageOfZeros(page)) inode->live.Write(at, page);
   }
   inode->durable.Assign(inode->live);
   directory->entries[base::BaseName(path)] = inode;

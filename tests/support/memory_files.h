@@ -22,6 +22,7 @@
 #include <mutex>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -104,6 +105,10 @@ class MemoryFiles final : public base::Files {
 
   // --- direct access for tests ---
   absl::StatusOr<std::string> Contents(const std::string& path) const;
+  // A file's size, and by offset its pages that are not all zeros. Equal for equal contents, and
+  // small for a preallocated file.
+  using Sparse = std::pair<uint64_t, std::map<uint64_t, std::string>>;
+  absl::StatusOr<Sparse> SparseContents(const std::string& path) const;
   // Creates or replaces a file, durable at once, with the missing directories.
   void Put(const std::string& path, std::string_view contents);
   // Every file and directory, sorted.

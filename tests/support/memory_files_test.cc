@@ -212,6 +212,24 @@ TEST(MemoryFiles, CapacityIsALimit) {
   EXPECT_EQ(files.used_bytes(), 0u);
 }
 
+TEST(MemoryFiles, SparseContentsAreEqualJustWhenContentsAre) {
+  MemoryFiles files;
+  const std::string contents = std::string(5000, '\0') + "x" + std::string(9000, '\0');
+  files.Put("/holes", contents);
+  const auto want = files.SparseContents("/holes");
+  ASSERT_OK(want);
+  auto file = Create(files, "/written");
+  ASSERT_OK(file->WriteAt(0, contents + "cut off"));
+  ASSERT_OK(file->Truncate(contents.size()));
+  EXPECT_THAT(files.SparseContents("/written"), IsOkAndHolds(*want));
+
+  ASSERT_OK(file->WriteAt(contents.size() - 1, "y"));
+  files.Put("/longer", contents + '\0');
+  files.Put("/moved", contents.substr(4096) + contents.substr(0, 4096));
+  for (const char* path : {"/written", "/longer", "/moved"})
+    EXPECT_THAT(files.SparseContents(path), IsOkAndHolds(testing::Ne(*want))) << path;
+}
+
 TEST(MemoryFiles, DirectoriesBehave) {
   MemoryFiles files;
   ASSERT_OK(base::MakeDirectories(files, "/a/b", 0700));
