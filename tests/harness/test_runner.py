@@ -65,11 +65,11 @@ def test_the_cause_and_seed_of_a_failure_outlive_its_log(tmp_path: Path) -> None
     (tmp_path / ".gitignore").write_text("build\n")
     (tmp_path / "output").write_bytes(b"ENGRAM_TEST_SEED=7\nround 1\nE   assert \xff\x1b[2J\0lost\nFAILED test_x\n1 failed\n")
     commit(tmp_path)
-    in_shell(tmp_path, """part_one() { check a sh -c 'cat output; false'; check b sh -c 'echo first; echo last; echo; false'; }
+    in_shell(tmp_path, """part_one() { check a sh -c 'cat output; false'; check b sh -c 'echo first; echo "last $PWD/x $PWD/y"; echo; false'; }
                           choose_report; run_part one >/dev/null""").communicate()
     output = run_part(tmp_path, "check a true; check b true")
     assert [line.split(maxsplit=2)[2] for line in output.splitlines() if line.startswith("earlier cause")] == [
-        "a: ENGRAM_TEST_SEED=7", "a: E   assert   [2J lost", "a: FAILED test_x", "b: last"]
+        "a: ENGRAM_TEST_SEED=7", "a: E   assert   [2J lost", "a: FAILED test_x", "b: last x y"]
     assert output.endswith("2 passed, 0 failed, 0 skipped\n")
 
 

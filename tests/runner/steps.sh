@@ -42,8 +42,10 @@ trap 'end_children $$; exit 1' TERM HUP
 skipped_tests() { LC_ALL=C sed -nE 's/^(SKIPPED|skipped) +//p; s/^\[  SKIPPED \] (.*) \([0-9]+ ms\)$/\1/p'; }
 
 # The lines of a failed step that name its failures and seeds, or else its last line. The results keep them, because a report outlives its logs.
+# It also leaves this machine, so paths in the checkout become relative.
 causes() {
-  LC_ALL=C tr -c '[:print:]\n' ' ' | cut -c 1-400 | awk '
+  LC_ALL=C tr -c '[:print:]\n' ' ' | root=$PWD/ awk '
+    { while (at = index($0, ENVIRON["root"])) $0 = substr($0, 1, at - 1) substr($0, at + length(ENVIRON["root"])); $0 = substr($0, 1, 400) }
     /^(FAILED|ERROR|REGRESSED|SUMMARY:|[A-Za-z]*Error:) |^\[  FAILED  \] .*ms\)|^--seed [0-9]+: / && ++failures <= 8 ||
       /^E  |: error: / && ++errors <= 4 ||
       /ENGRAM_(TEST_)?SEED=/ && !seen[$0]++ && ++seeds <= 4
