@@ -16,6 +16,7 @@
 #include "catalog/rollup.h"
 #include "ledger/copies.h"
 #include "ledger/log.h"
+#include "ledger/names.h"
 #include "ledger/removal.h"
 #include "ledger/sidecars.h"
 #include "maintenance/scratch.h"
