@@ -542,16 +542,23 @@ def test_round_after_round_under_load(cluster: Cluster, tmp_path: Path, seed: in
     for i in range(mib):
         victim.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"data/{i}/{j}"), "value": value}} for j in range(128)]})
 
-    copy = tmp_path / "copy"
+    # All members share one disk here. Copying gigabytes under load would stall their syncs for longer than a request may take.
+    copy, newer = tmp_path / "copy", tmp_path / "newer"
+
+    def swap_in_copy(node: Node) -> None:
+        node.kill()
+        Path(node.data_dir).rename(newer)
+        copy.rename(node.data_dir)
+
     for number in range(rounds):
-        name, fault = [("wiped", Node.wipe), ("damaged", damage_wal), ("rolled back", roll_back(copy))][number % 3]
+        name, fault = [("wiped", Node.wipe), ("damaged", damage_wal), ("rolled back", swap_in_copy)][number % 3]
         role = ["follower", "stopped leader", "killed leader"][(number + number // 3) % 3]
         leads = role != "follower"
         if name == "rolled back":
             victim.stop()
-            shutil.rmtree(copy, ignore_errors=True)
             subprocess.run(["cp", "-a", "--sparse=always", victim.data_dir, copy], check=True)
             victim.start()
+        subprocess.run(["sync", "--file-system", tmp_path], check=True)
         wanted = victim if leads else draw.choice(rest)
         target = {"targetID": wanted.status()["header"]["member_id"]}
         wait_for("the leader", lambda: cluster.leader() is wanted or cluster.leader().call("/v3/maintenance/transfer-leadership", target) is None)  # noqa: B023
@@ -583,3 +590,5 @@ def test_round_after_round_under_load(cluster: Cluster, tmp_path: Path, seed: in
         assert len({node.ok("/v3/maintenance/hashkv", at)["hash"] for node in cluster.nodes if node.get("back")}) == 1
         # With the journal goes the limit of three in a day.
         shutil.rmtree(Path(victim.data_dir, "replaced"), ignore_errors=True)
+        if name == "rolled back":
+            shutil.rmtree(newer)
