@@ -22,8 +22,7 @@ constexpr uint64_t kFreshBytes = 4 * 4096;
 
 absl::Status Differs(const std::string& what) { return absl::InternalError(what); }
 
-// Its strings point into an answer or into the model: copying large values would take a fifth of a
-// run.
+// Its strings point into an answer or into the model, because copying large values is slow.
 struct Row {
   std::string_view key;
   std::string_view value;
