@@ -17,12 +17,12 @@ def keys_of(run):
 
 
 def held_runs(keeper):
-    """The segments of each roll-up that has three or more."""
+    """The segments of each roll-up that has three or more, once the files of all are deleted. Only then does a checkpoint have them in blocks."""
     runs = {}
     for o in keeper.json("list", "--all"):
-        if o["kind"] == "segment" and o["held_in"] and not (keeper.store() / o["name"]).exists():
+        if o["kind"] == "segment" and o["held_in"]:
             runs.setdefault(o["container"], []).append(o)
-    return [run for run in runs.values() if len(run) >= 3]
+    return [run for run in runs.values() if len(run) >= 3 and not any((keeper.store() / o["name"]).exists() for o in run)]
 
 
 @pytest.fixture
