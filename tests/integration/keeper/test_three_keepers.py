@@ -9,6 +9,7 @@ from engram_testing import wait_for
 from fake_s3 import SECRET_KEY, FakeS3, error
 from rig import DAMAGED, UNPROVEN, UNREACHABLE, Keeper, Run
 from test_backup_loss import KEEP_ONE, shift_clock
+from test_repair import held_runs
 
 DISK, SHARED = 0, 1
 
@@ -247,11 +248,11 @@ def fold_segments(keeper: Keeper, member: Any) -> int:
     """Returns a revision that the checkpoint has in a block."""
     def rolled_up():
         keeper.archived(int(member.put("/a", "more")["header"]["revision"]))
-        return [o for o in segments(keeper) if o["held_in"] and not (keeper.store() / o["name"]).exists()]
+        return held_runs(keeper)
 
     keeper.configure(policy_more=", roll_ups: [5s], parts_stay: 0s")
     keeper.start().stored()
-    revision = wait_for("a roll-up", rolled_up, 120)[0]["last_revision"]
+    revision = wait_for("a roll-up", rolled_up, 120)[0][0]["last_revision"]
     keeper.stop()
     keeper.ok("repair")
     return revision
