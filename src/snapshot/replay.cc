@@ -109,6 +109,24 @@ absl::Status Replay::Commit() {
   return absl::OkStatus();
 }
 
+absl::Status Replay::ForEachNewestRow(absl::FunctionRef<void(const Row&)> visit) const {
+  const std::unique_ptr<bolt::ReadTx> tx = db_->BeginRead();
+  ASSIGN_OR_RETURN(const auto bucket, FindBucket(*tx, kKeyBucket));
+  if (!bucket.has_value()) return absl::OkStatus();
+  bolt::Cursor cursor = bucket->cursor();
+  ASSIGN_OR_RETURN(bool more, cursor.Seek(mvcc::RevisionKeyBytes({bounds_.revision, 0}).view()));
+  while (more) {
+    const std::optional<mvcc::RevisionKey> key = mvcc::ParseRevisionKey(cursor.key());
+    if (!key.has_value()) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: a row's key is not a revision",
+                              path_);
+    }
+    visit({.revision = key->revision, .tombstone = key->tombstone, .value = cursor.value()});
+    ASSIGN_OR_RETURN(more, cursor.Next());
+  }
+  return absl::OkStatus();
+}
+
 absl::Status Replay::LeaveOutAfter(int64_t revision, int64_t lease_ttl_seconds) {
   // Revision 1 is the empty store.
   const int64_t oldest = std::max(int64_t{1}, bounds_.compact_revision);

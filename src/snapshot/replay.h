@@ -11,6 +11,7 @@
 #include <string>
 #include <string_view>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
@@ -67,6 +68,9 @@ class Replay {
   // HashKV of the file as it was opened, whatever was added or left out since. Once, before
   // Finish() begins; another thread may call it beside everything else.
   absl::StatusOr<HashKv> HashAsOpened(int64_t revision);
+
+  // The rows of the newest revision of the file, in order. Before anything is left out or added.
+  absl::Status ForEachNewestRow(absl::FunctionRef<void(const Row&)> visit) const;
 
   // Leaves out every row above `revision`. OutOfRange when the file does not hold that revision.
   // Before the first Append. A lease that held keys then and ended later is granted again, with

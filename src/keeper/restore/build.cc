@@ -38,10 +38,13 @@ class Builder {
     built_.path = std::move(path);
     built_.base = materials.base.name;
     total_bytes_ = materials.base.plain_bytes;
-    for (const catalog::Object& segment : materials.segments) {
-      total_bytes_ += segment.plain_bytes;
-      built_.segments += std::max(1U, segment.segments);
+    for (size_t i = 0; i < materials.segments.size(); ++i) {
+      if (const auto overlap = materials.overlaps.find(i); overlap != materials.overlaps.end())
+        steps_.push_back({&overlap->second, /*needed=*/false});
+      steps_.push_back({&materials.segments[i]});
+      built_.segments += std::max(1U, materials.segments[i].segments);
     }
+    for (const Step& step : steps_) total_bytes_ += step.segment->plain_bytes;
   }
 
   absl::StatusOr<BuiltDb> Run() {
@@ -57,8 +60,14 @@ class Builder {
 
   // The object for lack of which Run failed; null: it was something else.
   const catalog::Object* unreadable() const { return unreadable_; }
+  const std::optional<Contradiction>& contradiction() const { return contradiction_; }
 
  private:
+  struct Step {
+    const catalog::Object* segment = nullptr;
+    bool needed = true;  // false: the revision can be built without it
+  };
+
   absl::Status Fetched(const catalog::Object& object, absl::Status status) {
     if (ledger::IsDamage(status) || absl::IsUnavailable(status) ||
         absl::IsDeadlineExceeded(status)) {
@@ -70,7 +79,7 @@ class Builder {
   absl::Status RunSteps() {
     const base::Duration began = clock_.Monotonic();
     fetcher_.Expect(materials_.base);
-    for (const catalog::Object& segment : materials_.segments) fetcher_.Expect(segment);
+    for (const Step& step : steps_) fetcher_.Expect(*step.segment);
     RETURN_IF_ERROR(Fetched(materials_.base, FetchBase()));
     built_.fetch_time = clock_.Monotonic() - began;
     return ReplayRows();
@@ -123,6 +132,7 @@ class Builder {
           materials_.base.compact_revision, materials_.base.last_revision);
     }
     built_.chained_from = std::min(materials_.revision, materials_.base.last_revision);
+    ASSIGN_OR_RETURN(edge_, Edge::OfSnapshot(materials_.base, *replay));
     std::future<absl::Status> proven =
         std::async(std::launch::async, [&] { return Prove(*replay); });
     if (materials_.revision < replay->bounds().revision) {
@@ -153,18 +163,26 @@ class Builder {
     size_t next = 0;
     uint64_t done = materials_.base.plain_bytes;
     const auto fetch_more = [&] {
-      while (next < materials_.segments.size() && coming.size() < kAhead) {
-        const catalog::Object& segment = materials_.segments[next++];
+      while (next < steps_.size() && coming.size() < kAhead) {
+        const catalog::Object& segment = *steps_[next++].segment;
         coming.push_back(std::async(std::launch::async,
                                     [this, &segment] { return fetcher_.FetchBytes(segment); }));
       }
     };
-    for (const catalog::Object& segment : materials_.segments) {
+    for (const Step& step : steps_) {
+      const catalog::Object& segment = *step.segment;
       fetch_more();
       absl::StatusOr<std::string> bytes = coming.front().get();
       coming.pop_front();
-      RETURN_IF_ERROR(Fetched(segment, bytes.status()));
-      RETURN_IF_ERROR(base::Annotate(ReplaySegment(replay, segment, *bytes), segment.name));
+      if (bytes.ok() || step.needed) {
+        RETURN_IF_ERROR(Fetched(segment, bytes.status()));
+        RETURN_IF_ERROR(base::Annotate(ReplaySegment(replay, segment, *bytes), segment.name));
+      } else {
+        built_.notes.push_back(fmt::format(
+            "two keepers' backups are joined after revision {} without comparing them: {}",
+            replay.bounds().revision, base::Message(bytes.status())));
+        fetcher_.Warn(built_.notes.back());
+      }
       done += segment.plain_bytes;
       if (observer_.fetched) observer_.fetched(done, total_bytes_);
       if (observer_.replayed) observer_.replayed(replay.stats().rows_added);
@@ -179,6 +197,18 @@ class Builder {
     ASSIGN_OR_RETURN(
         const events::SegmentFacts facts,
         events::ReadSegment(bytes, [&](const events::RevisionView& revision) -> absl::Status {
+          if (edge_.IsContradictedBy(segment, revision)) {
+            contradiction_ = {.earlier = &edge_.source(), .later = &segment};
+            return base::MakeStatus(
+                absl::StatusCode::kDataLoss,
+                "revision {} differs from that of another keeper in {}, so the timeline has two "
+                "histories, or a member had a wrong value",
+                revision.revision, edge_.source().name);
+          }
+          if (revision.revision == std::min(segment.last_revision, materials_.revision) &&
+              revision.revision >= replay.bounds().revision) {
+            edge_ = Edge::OfSegment(segment, revision);
+          }
           // What another segment brought already, or lies behind the moment wanted.
           if (revision.revision <= replay.bounds().revision ||
               revision.revision > materials_.revision) {
@@ -224,17 +254,35 @@ class Builder {
   repository::Fetcher& fetcher_;
   const Materials& materials_;
   const BuildObserver& observer_;
+  std::vector<Step> steps_;
   uint64_t total_bytes_ = 0;
+  Edge edge_;
+  std::optional<Contradiction> contradiction_;
   std::unordered_map<int64_t, int64_t> ttl_of_;
   const catalog::Object* unreadable_ = nullptr;
   BuiltDb built_;
 };
 
-void LeaveOut(const catalog::Object& unreadable, catalog::Inventory* inventory) {
+void LeaveOut(catalog::Object* object) {
+  object->damaged = object->stores;
+  object->stores.clear();
+}
+
+void LeaveOut(const catalog::Object& unusable, catalog::Inventory* inventory) {
   for (catalog::Object& object : inventory->objects) {
-    if (object.FirstName() != unreadable.FirstName()) continue;
-    object.damaged = object.stores;
-    object.stores.clear();
+    if (object.FirstName() == unusable.FirstName()) LeaveOut(&object);
+  }
+}
+
+// Where two histories part is not known, so a segment goes with all its keeper's. Each snapshot is
+// compared by itself.
+void LeaveOutSide(const catalog::Object& side, catalog::Inventory* inventory) {
+  if (side.kind == catalog::Kind::kFull) return LeaveOut(side, inventory);
+  for (catalog::Object& object : inventory->objects) {
+    if (object.kind == catalog::Kind::kSegment && object.timeline == side.timeline &&
+        *object.writer == *side.writer) {
+      LeaveOut(&object);
+    }
   }
 }
 
@@ -244,11 +292,31 @@ std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
   const auto found = catalog::Find(inventory, wanted.revision, wanted.base.timeline);
   const auto* point = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr;
   if (point == nullptr) return std::nullopt;
-  Materials other = wanted;
-  other.base = *point->base;
-  other.segments.clear();
-  for (const catalog::Piece& piece : point->segments) other.segments.push_back(*piece.segment);
+  Materials other = MaterialsOf(inventory, *point);
+  other.lease_ttl_default_seconds = wanted.lease_ttl_default_seconds;
   return other;
+}
+
+// The later side is nearer to the wanted revision, so it stays if it leads there.
+void LeaveOutOneSide(const Contradiction& sides, const Materials& wanted,
+                     catalog::Inventory* inventory) {
+  catalog::Inventory without_earlier = *inventory;
+  LeaveOutSide(*sides.earlier, &without_earlier);
+  if (OtherMaterials(without_earlier, wanted).has_value()) {
+    *inventory = std::move(without_earlier);
+  } else {
+    LeaveOutSide(*sides.later, inventory);
+  }
+}
+
+void LeaveOutUnreadable(const repository::Fetcher& fetcher, const catalog::Object& unreadable,
+                        ledger::Catalog* known) {
+  // Of a block only some segments may be damaged, and only some needed.
+  if (unreadable.IsBlock()) {
+    const absl::Status opened = fetcher.OpenBlock(unreadable.name, known);
+    if (!opened.ok()) fetcher.Warn(std::string(base::Message(opened)));
+  }
+  LeaveOut(unreadable, &known->inventory);
 }
 
 // Adds to an error where else to go.
@@ -267,6 +335,13 @@ absl::Status WithNearestPoint(const absl::Status& failure, const catalog::Invent
 
 }  // namespace
 
+Materials MaterialsOf(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
+  Materials materials{
+      .base = *point.base, .overlaps = OverlapsFor(inventory, point), .revision = point.revision};
+  for (const catalog::Piece& piece : point.segments) materials.segments.push_back(*piece.segment);
+  return materials;
+}
+
 absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
                                 repository::Fetcher& fetcher, const Materials& materials,
                                 const std::string& path, const BuildObserver& observer) {
@@ -279,7 +354,8 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
     Builder builder(files, clock, fetcher, other.has_value() ? *other : materials, path, observer);
     absl::StatusOr<BuiltDb> built = builder.Run();
     if (built.ok()) built->notes.insert(built->notes.begin(), notes.begin(), notes.end());
-    if (built.ok() || builder.unreadable() == nullptr) return built;
+    const std::optional<Contradiction>& contradiction = builder.contradiction();
+    if (built.ok() || (builder.unreadable() == nullptr && !contradiction.has_value())) return built;
 
     first_failure.Update(built.status());
     if (!known.has_value()) {
@@ -291,13 +367,11 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
                  !catalog::WhySuspect(known->inventory, materials.base.timeline, materials.revision)
                       .empty();
     }
-    // Of a block only some segments may be damaged, and only some needed.
-    const catalog::Object& unreadable = *builder.unreadable();
-    if (unreadable.IsBlock()) {
-      const absl::Status opened = fetcher.OpenBlock(unreadable.name, &*known);
-      if (!opened.ok()) fetcher.Warn(std::string(base::Message(opened)));
+    if (contradiction.has_value()) {
+      LeaveOutOneSide(*contradiction, materials, &known->inventory);
+    } else {
+      LeaveOutUnreadable(fetcher, *builder.unreadable(), &*known);
     }
-    LeaveOut(unreadable, &known->inventory);
     other = OtherMaterials(known->inventory, materials);
     // A suspect snapshot stands in for a sound one only if the revision is in doubt itself, which
     // the user was told before the restore began.

@@ -14,7 +14,9 @@
 #include "base/files.h"
 #include "base/status_mark.h"
 #include "catalog/inventory.h"
+#include "catalog/plan.h"
 #include "repository/fetch.h"
+#include "restore/seams.h"
 #include "snapshot/replay.h"
 
 namespace restore {
@@ -22,9 +24,13 @@ namespace restore {
 struct Materials {
   catalog::Object base;                    // a full
   std::vector<catalog::Object> segments;   // in order; what they share is taken once
+  Overlaps overlaps;                       // read only to compare two keepers' backups
   int64_t revision = 0;                    // the moment wanted
   int64_t lease_ttl_default_seconds = 60;  // of leases whose TTL could not be asked for
 };
+
+// With the default for leases.
+Materials MaterialsOf(const catalog::Inventory& inventory, const catalog::RestorePoint& point);
 
 // A HashKV that the file was found to have, as the log said it must.
 struct HashProof {
@@ -55,10 +61,10 @@ struct BuiltDb {
   base::Duration fetch_time{0}, replay_time{0}, proof_time{0};
 };
 
-// Builds `path`. Where no store has an object of the materials intact, the same revision is built
-// from others, if the fetcher's catalog has any; a note says so. Errors: Fetcher's; DataLoss,
-// saying where, when materials do not fit together or the HashKV is not the one that was proven.
-// The file is removed then.
+// Builds `path`. Where no store has an object of the materials intact, or two keepers' objects
+// contradict each other, the same revision is built from others, if the fetcher's catalog has any;
+// a note says so. Errors: Fetcher's; DataLoss, saying where, when materials do not fit together or
+// the HashKV is not the one that was proven. The file is removed then.
 absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
                                 repository::Fetcher& fetcher, const Materials& materials,
                                 const std::string& path, const BuildObserver& observer);

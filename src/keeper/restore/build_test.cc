@@ -130,6 +130,15 @@ class BuildDbTest : public StoredBackupTest {
   std::vector<std::string> warnings_;
 };
 
+TEST_F(BuildDbTest, RefusesASnapshotWhoseNewestRevisionHasAMalformedRow) {
+  EditBase("key", [&](bolt::WriteBucket& keys) {
+    const mvcc::RevisionKeyBytes first({bounds_.revision, 0}), last({bounds_.revision, 1000});
+    ASSERT_OK(keys.Put(std::string(first.view()) + "??", ""));
+    ASSERT_OK(keys.Put(last.view(), ""));
+  });
+  EXPECT_THAT(Failure(), StatusIs(StatusCode::kDataLoss, HasSubstr("not a revision")));
+}
+
 TEST_F(BuildDbTest, ReportsWhatItBuiltOverAnyOlderFile) {
   files_.Put("/db", golden_ + golden_ + golden_ + "stale");
   wanted_.revision -= 5;

@@ -85,12 +85,7 @@ snapshot::RestoreOptions MemberOptions(const MemberFlags& member, const std::str
 
 Plan MakePlan(const catalog::Inventory& inventory, const catalog::RestorePoint& point,
               base::Duration lease_ttl_default, catalog::Time now) {
-  Plan plan;
-  plan.materials.base = *point.base;
-  for (const catalog::Piece& piece : point.segments) {
-    plan.materials.segments.push_back(*piece.segment);
-  }
-  plan.materials.revision = point.revision;
+  Plan plan{.materials = MaterialsOf(inventory, point)};
   plan.materials.lease_ttl_default_seconds = std::max(
       int64_t{1}, std::chrono::duration_cast<std::chrono::seconds>(lease_ttl_default).count());
   plan.replaces = catalog::TimelinesOf(inventory).back();

@@ -1,0 +1,218 @@
+#include "restore/seams.h"
+
+#include <fmt/format.h>
+
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "base/testing.h"
+#include "restore/backup_for_test.h"
+#include "restore/build.h"
+
+namespace restore {
+namespace {
+
+using testing::AllOf;
+using testing::Contains;
+using testing::ElementsAre;
+using testing::HasSubstr;
+using testing::IsEmpty;
+
+// The snapshot is keeper A's. Revisions count from its own.
+class SeamTest : public StoredBackupTest {
+ protected:
+  using Rows = std::vector<events::EventView>;
+
+  SeamTest() {
+    inventory_.objects.resize(1);
+    inventory_.objects[0].writer = "A";
+  }
+
+  // A revision of `history` puts that letter under a key of its own; "-" and "_" delete keys.
+  catalog::Object& Add(const std::string& keeper, int64_t first, std::string_view history) {
+    std::vector<std::string> values;
+    std::vector<Rows> revisions;
+    values.reserve(history.size());
+    for (const char letter : history) {
+      const bool deletes = letter == '-' || letter == '_';
+      const std::string value(1, letter);
+      const std::string key = fmt::format("new/{}{}", first + std::ssize(revisions), value);
+      mvcc::AppendKeyValue({.key = key, .value = deletes ? "" : value}, &values.emplace_back());
+      revisions.push_back({{deletes, values.back()}});
+    }
+    return AddRows(keeper, first, revisions);
+  }
+  catalog::Object& AddRows(const std::string& keeper, int64_t first,
+                           const std::vector<Rows>& revisions) {
+    first += bounds_.revision;
+    events::SegmentWriter writer({.cluster = "prod",
+                                  .cluster_id = kTimeline.cluster_id,
+                                  .timeline_revision = kTimeline.number,
+                                  .first_revision = first});
+    for (const Rows& rows : revisions)
+      writer.Add({.revision = writer.next_revision(), .events = rows});
+    const catalog::Object segment{
+        .kind = catalog::Kind::kSegment,
+        .name = fmt::format("prod/{}-{}", keeper, first - bounds_.revision),
+        .first_revision = first,
+        .last_revision = writer.next_revision() - 1};
+    inventory_.objects.push_back(Put(segment, writer.Finish({})));
+    inventory_.objects.back().writer = keeper;
+    return inventory_.objects.back();
+  }
+
+  Materials MaterialsFor(int64_t revision) const {
+    const auto found = catalog::Find(inventory_, bounds_.revision + revision, kTimeline);
+    return MaterialsOf(inventory_, std::get<catalog::RestorePoint>(found.value()));
+  }
+  // The letters of the puts after the snapshot, or why the restore failed.
+  std::string Restored(int64_t revision) {
+    warnings_.clear();
+    repository::Fetcher fetcher(
+        base::SystemClock(), {{"a", a_}}, {identity_},
+        [&] { return ledger::Catalog{.inventory = inventory_}; },
+        [&](const std::string& line) { warnings_.push_back(line); });
+    const auto built =
+        BuildDb(files_, base::SystemClock(), fetcher, MaterialsFor(revision), "/db", {});
+    if (!built.ok()) return built.status().ToString();
+    std::string letters;
+    const auto db = snapshot::OpenChecked(files_, base::SystemClock(), "/db", {});
+    EXPECT_OK(snapshot::ForEachRecord(*db->tx, [&](const snapshot::KeyRecord& row) {
+      if (row.user_key.starts_with("new/")) letters += row.user_key.back();
+      return absl::OkStatus();
+    }));
+    return letters;
+  }
+
+  // A snapshot that `keeper` took at this revision. A compaction there drops its deletions.
+  void AddSnapshot(const std::string& keeper, int64_t revision, bool compacted = false) {
+    Restored(revision);
+    revision += bounds_.revision;
+    if (compacted) {
+      const auto db = *bolt::DB::Open(files_, "/db", {}, base::SystemClock());
+      const auto tx = *db->BeginWrite();
+      const mvcc::RevisionKeyBytes at({revision, 0}), deletion({revision, 0}, true);
+      EXPECT_OK((*tx->CreateBucketIfMissing("key"))->Delete(deletion.view()));
+      EXPECT_OK(
+          (*tx->CreateBucketIfMissing("meta"))->Put(snapshot::kFinishedCompactKey, at.view()));
+      EXPECT_OK(tx->Commit());
+    }
+    inventory_.objects.push_back(Put({.name = fmt::format("prod/{}-snapshot", keeper),
+                                      .last_revision = revision,
+                                      .compact_revision = compacted ? revision : 0},
+                                     *files_.Contents("/db")));
+    inventory_.objects.back().writer = keeper;
+  }
+  void DropSegments() {
+    std::erase_if(inventory_.objects, [](const auto& o) { return o.kind != catalog::Kind::kFull; });
+  }
+
+  std::vector<std::string> warnings_;
+};
+
+const auto kContradiction = ElementsAre(AllOf(HasSubstr("differs"), HasSubstr("instead")));
+
+TEST_F(SeamTest, JoinsKeepersThatAgree) {
+  Add("A", 1, "ab-");
+  Add("B", 2, "b-d");
+  Add("C", 4, "d");
+  Add("C", 5, "ef");
+  EXPECT_EQ(Restored(6), "ab-def");
+  EXPECT_THAT(warnings_, IsEmpty());
+}
+
+TEST_F(SeamTest, RestoresOneHistoryWhereSegmentsOverlap) {
+  Add("A", 1, "aaa");
+  Add("B", 1, "b");
+  Add("B", 2, "bbb");
+  EXPECT_EQ(Restored(4), "bbbb");
+  EXPECT_THAT(warnings_, kContradiction);
+  EXPECT_EQ(Restored(3), "aaa");
+}
+
+TEST_F(SeamTest, ComparesDeletions) {
+  Add("A", 1, "a-");
+  Add("B", 1, "b");
+  Add("B", 2, "_b");
+  EXPECT_EQ(Restored(3), "b_b");
+}
+
+TEST_F(SeamTest, ReadsTheLaterKeepersPreviousSegmentWhereNoneOverlaps) {
+  Add("A", 1, "aa");
+  Add("B", 1, "bb");
+  Add("B", 3, "b");
+  EXPECT_EQ(Restored(3), "bbb");
+  EXPECT_THAT(warnings_, kContradiction);
+}
+
+TEST_F(SeamTest, ReadsTheEarlierKeepersNextSegmentWhereTheLaterHasJustJoined) {
+  Add("A", 1, "aa");
+  Add("A", 3, "a");
+  Add("B", 3, "bb");
+  EXPECT_THAT(Restored(4), AllOf(HasSubstr("DATA_LOSS"), HasSubstr("B-3"), HasSubstr("A-3")));
+  EXPECT_FALSE(base::Exists(files_, "/db"));
+  EXPECT_EQ(Restored(3), "aaa");
+}
+
+TEST_F(SeamTest, KeepsTheEarlierKeeperWhereTheLaterHasNoSnapshot) {
+  Add("A", 1, "aa");
+  Add("A", 3, "a");
+  Add("B", 2, "bbb");
+  EXPECT_EQ(Restored(3), "aaa");
+  EXPECT_THAT(warnings_, kContradiction);
+}
+
+TEST_F(SeamTest, ComparesASnapshotWithAnotherKeepersArchive) {
+  Add("A", 1, "aa");
+  AddSnapshot("A", 2);
+  DropSegments();
+  Add("B", 1, "bb");
+  Add("B", 3, "b");
+  EXPECT_EQ(Restored(3), "bbb");
+  EXPECT_THAT(warnings_, kContradiction);
+}
+
+TEST_F(SeamTest, FindsASnapshotsDeletionInTheArchive) {
+  Add("B", 1, "b-");
+  Add("B", 3, "b");
+  AddSnapshot("A", 2);
+  EXPECT_EQ(Restored(3), "b-b");
+  EXPECT_THAT(warnings_, IsEmpty());
+}
+
+TEST_F(SeamTest, AllowsForTheDeletionsThatACompactionDrops) {
+  Add("B", 1, "b-");
+  Add("B", 3, "b");
+  AddSnapshot("A", 2, /*compacted=*/true);
+  EXPECT_EQ(Restored(3), "bb");
+  EXPECT_THAT(warnings_, IsEmpty());
+}
+
+TEST_F(SeamTest, LeavesAKeepersOwnDifferenceToItsProofs) {
+  Add("A", 1, "aa");
+  Add("A", 2, "xa");
+  EXPECT_EQ(Restored(3), "aaa");
+}
+
+TEST_F(SeamTest, WarnsAndGoesOnIfTheSegmentToCompareIsLost) {
+  Add("A", 1, "aa");
+  ASSERT_OK(a_->Delete(Add("B", 1, "aa").name, Soon()));
+  Add("B", 3, "a");
+  EXPECT_EQ(Restored(3), "aaa");
+  EXPECT_THAT(warnings_, Contains(HasSubstr("without comparing")));
+}
+
+TEST_F(SeamTest, ReadsOneMoreSegmentForEachKeeperAtMost) {
+  for (int first = 1; first < 40; first += 4) {
+    Add("A", first, "aa");
+    Add("B", first + 1, "a");
+    Add("B", first + 2, "aa");
+    Add("A", first + 3, "a");
+  }
+  EXPECT_EQ(MaterialsFor(40).segments.size(), 20U);
+  EXPECT_EQ(MaterialsFor(40).overlaps.size(), 1U);
+}
+
+}  // namespace
+}  // namespace restore
