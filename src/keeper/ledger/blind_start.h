@@ -1,0 +1,20 @@
+// A keeper that could not read the earlier backups, because their store was down, their signer
+// unknown or their upload still running, began its timeline blind. A reader of both timelines
+// decides what that keeper would have decided. Pure; any thread.
+#pragma once
+
+#include <set>
+
+#include "absl/functional/function_ref.h"
+#include "catalog/inventory.h"
+
+namespace ledger {
+
+// Marks the first snapshot of each `blind` timeline that does not continue the earlier ones, unless
+// it `was_accepted`. A member without a quorum may only lag, so its snapshots show no fall: while
+// a timeline has no others, it is moved before the one that is further.
+void JudgeBlindStarts(const std::set<catalog::Timeline>& blind,
+                      absl::FunctionRef<bool(const catalog::Object&)> was_accepted,
+                      catalog::Inventory* inventory);
+
+}  // namespace ledger
