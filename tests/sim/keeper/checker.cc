@@ -94,9 +94,9 @@ std::optional<Point> Checker::PointOf(const catalog::Object& snapshot) const {
   return Point{served->era, served->revision};
 }
 
-// A timeline belongs to the era that served its snapshots.
 void Checker::Load() {
   points_.clear();
+  writers_.clear();
   backups_.reset();
   had_flipped_ = AnyFlipped();
   auto opened = ops::OpenBackups(world_.recovery.context(), ops::Purpose::kInspect);
@@ -107,42 +107,71 @@ void Checker::Load() {
   const catalog::Inventory& inventory = backups_.emplace(*std::move(opened)).inventory();
 
   CheckStrangers();
-  std::map<catalog::Timeline, size_t> eras;
   for (const catalog::Object& object : inventory.objects) {
-    const std::optional<Point> point = PointOf(object);
-    if (point.has_value() &&
-        eras.emplace(object.timeline, point->era).first->second != point->era) {
-      return Fail(7, fmt::format("timeline {} has snapshots of eras {} and {}",
-                                 object.timeline.Name(), eras[object.timeline], point->era));
+    if (const std::optional<Point> point = PointOf(object))
+      writers_[object.timeline][point->era].insert(object.writer);
+  }
+  for (const catalog::Timeline& timeline : catalog::TimelinesOf(inventory)) {
+    first_stored_in_.emplace(timeline, world_.site.cluster.era());
+    const auto eras = writers_.find(timeline);
+    if (eras == writers_.end() || IsOfStranger(timeline)) continue;
+    if (eras->second.size() == 1) {
+      AddPoints(inventory, timeline, eras->second.begin()->first);
+    } else {
+      AddSharedTimeline(timeline, eras->second);
     }
   }
-  CheckDates(eras);
-  for (const catalog::TimelineWindows& timeline : catalog::FindWindows(inventory)) {
-    if (IsOfStranger(timeline.timeline)) continue;
-    for (const catalog::Window& window : timeline.windows) {
-      const size_t era = eras.at(timeline.timeline);
-      stored_eras_.insert(era);
-      for (int64_t revision = window.first_revision; revision <= window.last_revision; ++revision) {
-        if (!world_.site.cluster.eras()[era].revisions.contains(revision)) {
-          return Fail(8, Text({era, revision}) + " is called restorable, and never existed");
-        }
-        points_[{era, revision}] = timeline.timeline;
+}
+
+void Checker::AddPoints(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
+                        size_t era) {
+  CheckDates(inventory, timeline, era);
+  for (const catalog::Window& window : catalog::FindWindows(inventory, timeline).windows) {
+    stored_eras_.insert(era);
+    for (int64_t revision = window.first_revision; revision <= window.last_revision; ++revision) {
+      if (!world_.site.cluster.eras()[era].revisions.contains(revision)) {
+        return Fail(8, Text({era, revision}) + " is called restorable, and never existed");
       }
+      points_[{era, revision}] = timeline;
+    }
+  }
+}
+
+// Two keepers cannot avoid one name for two histories while no store has either. Each revision of
+// such a timeline must then restore to a state that one of them had.
+void Checker::AddSharedTimeline(const catalog::Timeline& timeline, const WritersByEra& eras) {
+  ++probes_["timelines with two histories"];
+  std::set<std::string> all;
+  for (const auto& [era, writers] : eras) {
+    const bool is_new = std::ranges::all_of(
+        writers, [&](const std::string& writer) { return all.insert(writer).second; });
+    if (!is_new || first_stored_in_.at(timeline) < era) {
+      return Fail(7, fmt::format("timeline {} has snapshots of eras {} and {}", timeline.Name(),
+                                 eras.begin()->first, era));
+    }
+    catalog::Inventory theirs = backups_->inventory();
+    std::erase_if(theirs.objects,
+                  [&own = writers](const catalog::Object& o) { return !own.contains(o.writer); });
+    AddPoints(theirs, timeline, era);
+  }
+  for (const auto& window : catalog::FindWindows(backups_->inventory(), timeline).windows) {
+    for (int64_t revision = window.first_revision; revision <= window.last_revision; ++revision) {
+      const absl::Status status = Restore(*backups_, timeline, revision).status();
+      if (status.ok() || AnyFlipped()) continue;
+      Fail(3, fmt::format("revision {} of timeline {} is called restorable, but: {}", revision,
+                          timeline.Name(), base::Message(status)));
     }
   }
 }
 
 // A revision that is dated too late makes a store look newer than it is, and a restore to a time
 // lack it without a warning.
-void Checker::CheckDates(const std::map<catalog::Timeline, size_t>& eras) {
+void Checker::CheckDates(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
+                         size_t era) {
   const base::Duration offset = world_.site.time.Wall() - world_.site.time.Monotonic();
-  for (const catalog::Object& segment : backups_->inventory().objects) {
-    const auto era = eras.find(segment.timeline);
-    if (segment.kind != catalog::Kind::kSegment || era == eras.end() ||
-        IsOfStranger(segment.timeline)) {
-      continue;
-    }
-    const auto& revisions = world_.site.cluster.eras()[era->second].revisions;
+  for (const catalog::Object& segment : inventory.objects) {
+    if (segment.kind != catalog::Kind::kSegment || segment.timeline != timeline) continue;
+    const auto& revisions = world_.site.cluster.eras()[era].revisions;
     for (const auto& [revision, not_before] :
          {std::pair(segment.first_revision, segment.first_seen.from),
           std::pair(segment.last_revision, segment.last_seen.from)}) {
@@ -168,18 +197,28 @@ absl::StatusOr<std::set<std::string>> Checker::Restore(const ops::Backups& backu
   ASSIGN_OR_RETURN(const restore::BuiltDb built,
                    restore::BuildDb(context.env.files, context.env.clock, fetcher, plan.materials,
                                     kRestoredDb, {}));
-  ASSIGN_OR_RETURN(Keys got, KeysIn(context.env, kRestoredDb));
+  ASSIGN_OR_RETURN(const Keys got, KeysIn(context.env, kRestoredDb));
 
   ASSIGN_OR_RETURN(const catalog::Object* base, ops::FindObject(backups.inventory(), built.base));
   const ServedSnapshot& served = *world_.site.cluster.Served(base->plain_sha256);
-  Keys expected = world_.site.cluster.eras()[served.era].revisions.at(revision).keys;
   // A snapshot holds what its member sent. CheckSnapshots sees to what is claimed of it.
-  for (Keys* keys : {&got, &expected}) {
-    for (auto& [key, value] : *keys) {
+  const auto comparable = [&](Keys keys) {
+    for (auto& [key, value] : keys) {
       if (value.mod_revision == served.wrong_revision) value.bytes.clear();
     }
+    return keys;
+  };
+  const auto is_state_of = [&](size_t era) {
+    const auto& revisions = world_.site.cluster.eras()[era].revisions;
+    const auto then = revisions.find(revision);
+    return then != revisions.end() && comparable(then->second.keys) == comparable(got);
+  };
+  const auto eras = writers_.find(timeline);
+  if (!is_state_of(served.era) &&
+      (eras == writers_.end() ||
+       std::ranges::none_of(eras->second, is_state_of, &WritersByEra::value_type::first))) {
+    Fail(1, Text({served.era, revision}) + " is restored with wrong data");
   }
-  if (got != expected) Fail(1, Text({served.era, revision}) + " is restored with wrong data");
   sound_bases_[{served.era, revision}] = base->suspect.empty() ? base->FirstName() : "";
 
   std::set<std::string> names;
@@ -476,12 +515,11 @@ void Checker::AfterStep() {
   const Frozen frozen(world_.site);
   const std::map<Point, catalog::Timeline> before = std::move(points_);
   const bool had_flipped = had_flipped_;
-  const bool had_nothing = stored_eras_.empty();
   Load();
   CheckNothingKeptIsLost(before, had_flipped);
   CheckSnapshots();
   CheckKeysAreKept();
-  CheckAlarmHasCause(had_nothing);
+  CheckAlarmHasCause();
   CheckSomePoints();
   CheckLatest();
   CheckNoPlaintext();

@@ -83,12 +83,18 @@ class Checker {
   // Holds Site::checking.
   class Frozen;
 
+  using WritersByEra = std::map<size_t, std::set<std::string>>;
+
   void Load();
-  void CheckDates(const std::map<catalog::Timeline, size_t>& eras);
+  void AddPoints(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
+                 size_t era);
+  void AddSharedTimeline(const catalog::Timeline& timeline, const WritersByEra& eras);
+  void CheckDates(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
+                  size_t era);
   void CheckSnapshots();
   // In membership_checks.cc.
   void CheckStrangers();
-  void CheckAlarmHasCause(bool first_backups);
+  void CheckAlarmHasCause();
   void CheckLatestOfStranger(const catalog::Object& base);
   // In bundle_checks.cc. Keys go by their names; a point without a Secret needs "".
   std::string KeyAt(const Point& point) const;
@@ -136,6 +142,8 @@ class Checker {
   std::set<Point> restored_;                   // since the last damage
   std::map<Point, std::string> sound_bases_;   // the snapshots that they were last built from
   uint64_t deletions_ = 0;
+  std::map<catalog::Timeline, WritersByEra> writers_;    // of the snapshots that it finds
+  std::map<catalog::Timeline, size_t> first_stored_in_;  // the era in which it first found each
 
   std::map<std::string, Point> pins_;  // by the snapshot's first name
   std::set<size_t> accepted_eras_;
@@ -148,7 +156,6 @@ class Checker {
   bool clock_was_far_behind_ = false;
   bool clocks_differed_at_first_ = false;  // before any restore point was stored
   bool was_ambiguous_ = false;
-  std::set<std::string> stale_first_snapshots_;  // by SHA-256
   bool stores_were_faulty_ = false;
 
   // By so much, times in the stores may be wrong; and of that, so much can shorten the window.

@@ -76,7 +76,7 @@ void Checker::CheckStrangers() {
 }
 
 // Members that come and go, keys that expire, and what strangers do are no break.
-void Checker::CheckAlarmHasCause(bool first_backups) {
+void Checker::CheckAlarmHasCause() {
   if (!backups_.has_value()) return;
   const ModelCluster& cluster = world_.site.cluster;
   const catalog::Inventory& inventory = backups_->inventory();
@@ -100,12 +100,6 @@ void Checker::CheckAlarmHasCause(bool first_backups) {
   }
   for (const catalog::Object& snapshot : inventory.objects) {
     if (!PointOf(snapshot).has_value() || snapshot.suspect.empty()) continue;
-    // Among the first backups, a member that is cut off and lacks writes looks like a reverted one.
-    const ServedSnapshot* served = cluster.Served(snapshot.plain_sha256);
-    if (first_backups && served != nullptr && served->cut_off &&
-        served->revision < served->acknowledged)
-      stale_first_snapshots_.insert(snapshot.plain_sha256);
-    if (stale_first_snapshots_.contains(snapshot.plain_sha256)) continue;
     Fail(7, fmt::format("nothing broke, but {} is suspect: {}", snapshot.name, snapshot.suspect));
   }
 }

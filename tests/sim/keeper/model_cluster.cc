@@ -341,7 +341,6 @@ std::string ModelCluster::ServeSnapshot(size_t member) {
         StoredRow(row, wrong);
   }
   served.beside_wiped_member = wiped_ != nullptr;
-  served.cut_off = members_.at(member).condition == Condition::kPartitioned;
   for (const Listed& one : replica.members) {
     served.voters += one.learner ? 0 : 1;
     buckets["members"][fmt::format("{:x}", one.id)] =

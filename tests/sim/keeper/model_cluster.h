@@ -90,7 +90,6 @@ struct ServedSnapshot {
   bool wrong_value_was_served = false;  // in an earlier snapshot
   size_t voters = 0;
   bool beside_wiped_member = false;
-  bool cut_off = false;
 };
 
 // A snapshot of another cluster that took this one's place.

@@ -1,0 +1,101 @@
+"""Keepers that cannot see each other's backups: one history under two names, and two histories under one."""
+import json
+import shutil
+
+import pytest
+from engram_testing import wait_for
+from rig import UNPROVEN
+from storage import block, unblock
+from test_membership import put, share_store
+
+
+def exported_keys(keeper, *flags):
+    run = keeper.ok("export", *flags)
+    return {json.loads(line)["key"] for line in run.out.splitlines()}, run.err
+
+
+@pytest.mark.parametrize("kind", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
+def test_a_restore_does_not_mix_two_histories_of_one_timeline(new_rig, kind):
+    r = new_rig(kind)
+    first, second = r.keeper, r.another_keeper("second")
+    share_store(first, second)
+    common = r.client.put("/common", "v")
+    r.member.kill()
+    shutil.copytree(r.member.data_dir, r.folder / "image")
+    r.member.start()
+    first.start()
+    first.archived(common)
+    timeline = first.living()["timeline"]
+
+    block(first.store())
+    lost = [f"/lost/{i}" for i in range(6)]
+    newest = max(r.member.client().put(key, "v") for key in lost)
+    wait_for("the segments to be in the spool", lambda: first.metric("archived_revision") == newest)
+    first.kill()
+    unblock(first.store())
+
+    # The machine is reverted, and only the second keeper sees what follows.
+    r.member.wipe()
+    shutil.copytree(r.folder / "image", r.member.data_dir, dirs_exist_ok=True)
+    r.member.start()
+    for _ in range(20):
+        r.member.client().grant(600)  # raises the raft index, as any traffic does
+    second.start()
+    kept = [f"/kept/{i}" for i in range(8)]
+    for key in kept:
+        second.archived(r.member.client().put(key, "v"))
+    second.stop()
+    assert second.living()["timeline"] == timeline
+    first.start()
+    first.stored()
+    first.stop()
+
+    warnings = ""
+    for count in range(1, len(kept) + 1):
+        keys, err = exported_keys(second, "--timeline", timeline, "--at", str(common + count))
+        assert len(keys) == count + 1 and keys - {"/common"} in (set(lost[:count]), set(kept[:count])), (count, keys)
+        warnings += err
+    assert "two histories" in warnings
+
+
+def start_blind_on_a_stale_member(cluster, new_keeper):
+    """Returns the cut-off member, its keeper, and another keeper. Both have both timelines, of which the first has /new."""
+    cluster.start_new(3)
+    stale, *_ = cluster.followers()
+    leader = cluster.leader()
+    put(stale, "/old")
+    cluster.isolate(stale)
+    put(leader, "/new")
+    seeing, blind = new_keeper([leader], segment=0), new_keeper([stale], segment=0)
+    own = [{**blind.stores[0], "name": "own"}]
+    share_store(seeing, blind)
+    blind.configure(stores=own)
+    seeing.ok("backup")
+    assert blind.run("backup", "-o", "json").json["revision"] == 2
+    both = seeing.stores + own
+    seeing.configure(stores=both)
+    return stale, blind, seeing
+
+
+def test_a_member_that_lags_at_the_first_start_is_no_rollback(new_cluster, new_keeper):
+    cluster = new_cluster(proxied=True)
+    stale, blind, seeing = start_blind_on_a_stale_member(cluster, new_keeper)
+    assert exported_keys(seeing)[0] == {"/old", "/new"}
+
+    cluster.heal()
+    put(stale, "/healed")
+    blind.ok("backup")
+    assert exported_keys(seeing)[0] == {"/old", "/new", "/healed"}
+    seeing.ok("backup")
+    assert not seeing.run("status", "-o", "json").json[0]["suspect"]
+
+
+def test_a_stale_member_that_is_forced_into_a_quorum_is_a_rollback(new_cluster, new_keeper):
+    cluster = new_cluster(proxied=True)
+    stale, blind, seeing = start_blind_on_a_stale_member(cluster, new_keeper)
+    cluster.kill_all()
+    stale.args = [*stale.args, "--force-new-cluster"]
+    stale.start()
+    stale.await_ready()
+    blind.ok("backup")
+    assert "--at 3" in seeing.fails(UNPROVEN, "export").err
