@@ -109,18 +109,17 @@ absl::Status Replay::Commit() {
   return absl::OkStatus();
 }
 
-absl::Status Replay::ForEachNewestRow(absl::FunctionRef<void(const Row&)> visit) const {
-  const std::unique_ptr<bolt::ReadTx> tx = db_->BeginRead();
-  ASSIGN_OR_RETURN(const auto bucket, FindBucket(*tx, kKeyBucket));
-  if (!bucket.has_value()) return absl::OkStatus();
-  bolt::Cursor cursor = bucket->cursor();
-  ASSIGN_OR_RETURN(bool more, cursor.Seek(mvcc::RevisionKeyBytes({bounds_.revision, 0}).view()));
+absl::Status Replay::ForEachRowOf(int64_t revision,
+                                  absl::FunctionRef<void(const Row&)> visit) const {
+  bolt::Cursor cursor = keys_->cursor();
+  ASSIGN_OR_RETURN(bool more, cursor.Seek(mvcc::RevisionKeyBytes({revision, 0}).view()));
   while (more) {
     const std::optional<mvcc::RevisionKey> key = mvcc::ParseRevisionKey(cursor.key());
     if (!key.has_value()) {
       return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: a row's key is not a revision",
                               path_);
     }
+    if (key->revision.main != revision) break;
     visit({.revision = key->revision, .tombstone = key->tombstone, .value = cursor.value()});
     ASSIGN_OR_RETURN(more, cursor.Next());
   }

@@ -69,8 +69,8 @@ class Replay {
   // Finish() begins; another thread may call it beside everything else.
   absl::StatusOr<HashKv> HashAsOpened(int64_t revision);
 
-  // The rows of the newest revision of the file, in order. Before anything is left out or added.
-  absl::Status ForEachNewestRow(absl::FunctionRef<void(const Row&)> visit) const;
+  // The rows that it has of a revision, added ones too, in order. Their `lease` is not set.
+  absl::Status ForEachRowOf(int64_t revision, absl::FunctionRef<void(const Row&)> visit) const;
 
   // Leaves out every row above `revision`. OutOfRange when the file does not hold that revision.
   // Before the first Append. A lease that held keys then and ended later is granted again, with

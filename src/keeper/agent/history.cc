@@ -281,17 +281,12 @@ std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stor
   return accepted == known.rend() ? own : *accepted;
 }
 
-capture::HistoryMark LeftMark(const StateFile& state) {
-  return state.left.has_value() ? state.left->mark : capture::HistoryMark();
-}
-
 capture::ExpectedHistory ExpectedMarks(const catalog::Inventory& stored,
                                        const std::optional<StateFile>& remembered) {
   const std::optional<catalog::Timeline> real = ExpectedTimeline(stored, remembered);
   if (!real.has_value()) return {};
   return {.accepted = KnownMark(stored, remembered, *real),
-          .followed = KnownMark(stored, remembered, FollowedTimeline(stored, remembered)),
-          .left = remembered.has_value() ? LeftMark(*remembered) : capture::HistoryMark()};
+          .followed = KnownMark(stored, remembered, FollowedTimeline(stored, remembered))};
 }
 
 bool HasReturned(const catalog::Inventory& stored, const std::set<catalog::Timeline>& ended,

@@ -3,11 +3,10 @@
 //
 // The stores come first, so keepers that see one history agree on its timeline, whichever of them
 // saw it first, and an old copy of a state directory hides nothing. Keepers that cannot see each
-// other may give one history two names, and settle on the later one. They may also give two
-// histories one name, so a restore compares their data (restore/seams.h). A cluster that goes on
-// while a wiped member or a copy of it begins a later timeline keeps its own, and outlives that
-// one. But if `recover` has ended its timeline, it begins a suspect one, which stays the current
-// one until a person accepts it or ends it too.
+// other may give one history two names, and settle on the later one; but not two histories one
+// name. A cluster that goes on while a wiped member or a copy of it begins a later timeline keeps
+// its own, and outlives that one. But if `recover` has ended its timeline, it begins a suspect one,
+// which stays the current one until a person accepts it or ends it too.
 #pragma once
 
 #include <optional>
@@ -33,10 +32,7 @@ capture::HistoryMark KnownMark(const catalog::Inventory& stored,
 // while nobody has accepted that. None: there is no timeline.
 std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stored,
                                                   const std::optional<StateFile>& remembered);
-// The cluster as it was before a break that nobody has accepted; empty: there is none.
-capture::HistoryMark LeftMark(const StateFile& state);
-// The last known states of the expected, the followed and the left timeline, for
-// capture::Cluster::Expect.
+// Its last known state and that of the followed timeline, for capture::Cluster::Expect.
 capture::ExpectedHistory ExpectedMarks(const catalog::Inventory& stored,
                                        const std::optional<StateFile>& remembered);
 

@@ -56,9 +56,10 @@ std::shared_ptr<ActiveTimeline> TimelineTracker::current() const {
 
 capture::ExpectedHistory TimelineTracker::expected() const {
   const std::shared_ptr<ActiveTimeline> timeline = current();
-  const StateFile own = timeline == nullptr ? StateFile() : timeline->state();
+  const capture::HistoryMark own =
+      timeline == nullptr ? capture::HistoryMark() : timeline->state().mark;
   const base::MutexLock lock(mutex_);
-  return {.accepted = expected_.value_or(own.mark), .followed = own.mark, .left = LeftMark(own)};
+  return {.accepted = expected_.value_or(own), .followed = own};
 }
 
 absl::StatusOr<capture::HistoryMark> TimelineTracker::CallCluster(

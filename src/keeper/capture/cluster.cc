@@ -281,8 +281,8 @@ ClusterView Cluster::View(base::Duration timeout) {
   base::Duration round = once || endpoints().size() == 1 ? timeout : std::min(timeout, kFirstRound);
   while (true) {
     ClusterView view = AskMembership(WithAliases(expected.accepted), round, timeout);
-    if (const HistoryMark* other = OtherHistoryToAsk(expected, view.members))
-      view = AskMembership(*other, round, timeout);
+    if (IsSuccessorInDoubt(expected, view.members))
+      view = AskMembership(expected.followed, round, timeout);
     const std::vector<MemberState>& members = view.members;
     const auto found = std::find_if(members.begin(), members.end(),
                                     [](const MemberState& m) { return m.quorum.ok(); });

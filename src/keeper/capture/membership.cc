@@ -161,17 +161,13 @@ bool NeedsStandIn(const HistoryMark& known, const std::vector<MemberState>& memb
          !members.empty();
 }
 
-const HistoryMark* OtherHistoryToAsk(const ExpectedHistory& expected,
-                                     const std::vector<MemberState>& members) {
-  const auto& [known, followed, left] = expected;
+bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<MemberState>& members) {
+  const auto& [known, followed] = expected;
+  const bool same = followed.cluster_id == known.cluster_id && HaveSameMembers(followed, known) &&
+                    followed.revision >= known.revision && followed.raft_index >= known.raft_index;
+  if (same || VoterCount(followed.members) < 2) return false;
   const MemberState* best = BestClaim(known, members);
-  if (best == nullptr || Continues(known, *best)) return nullptr;
-  // The accepted history may be that of a rehearsal's copy, and the followed one a wiped member's.
-  const bool ask_left = VoterCount(followed.members) < 2 && left.cluster_id != known.cluster_id;
-  const HistoryMark& other = ask_left ? left : followed;
-  const bool same = other.cluster_id == known.cluster_id && HaveSameMembers(other, known) &&
-                    other.revision >= known.revision && other.raft_index >= known.raft_index;
-  return !same && VoterCount(other.members) > 1 && IsInDoubt(other, members) ? &other : nullptr;
+  return best != nullptr && !Continues(known, *best) && IsInDoubt(followed, members);
 }
 
 bool UsesTls(const client::Options& options) {

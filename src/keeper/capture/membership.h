@@ -27,10 +27,9 @@ bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members
 // read.
 bool NeedsStandIn(const HistoryMark& known, const std::vector<MemberState>& members);
 
-// Where the accepted history is gone: another of `expected`, whose voters have to be asked who the
-// cluster is. Null: there is none.
-const HistoryMark* OtherHistoryToAsk(const ExpectedHistory& expected,
-                                     const std::vector<MemberState>& members);
+// Whether the accepted history is gone, and the voters of the followed one have to be asked
+// who the cluster is.
+bool IsSuccessorInDoubt(const ExpectedHistory& expected, const std::vector<MemberState>& members);
 
 bool UsesTls(const client::Options& options);
 

@@ -110,23 +110,6 @@ TEST(Identify, RefusesACopyWhileTheOriginalHasAQuorum) {
   EXPECT_EQ(HistoryOf(members)->cluster_id, 8U) << "a survivor stops no recovery";
 }
 
-TEST(OtherHistoryToAsk, IsTheOneThatTheKeeperLeftForALoneMember) {
-  const std::vector<MemberState> wiped = {Serving(1, {1}, 5)};
-  ExpectedHistory expected{.accepted = {.cluster_id = 8, .revision = 1000, .members = ListOf({9})},
-                           .followed = MarkOf(wiped[0]),
-                           .left = KnownWith({1, 2, 3})};
-  EXPECT_EQ(OtherHistoryToAsk(expected, wiped), &expected.left);
-  EXPECT_EQ(OtherHistoryToAsk(expected, {Restored(Serving(9, {9}, 1000))}), nullptr);
-
-  expected.followed = KnownWith({1, 4, 5});
-  EXPECT_EQ(OtherHistoryToAsk(expected, wiped), &expected.followed);
-
-  expected.followed = MarkOf(wiped[0]);
-  expected.accepted = expected.left;
-  expected.accepted.revision += 10;
-  EXPECT_EQ(OtherHistoryToAsk(expected, wiped), nullptr) << "those voters were asked already";
-}
-
 TEST(Identify, ReadsACorruptMemberOnlyIfThereIsNoOther) {
   MemberState corrupt = Serving(1, {1, 2, 3});
   corrupt.corrupt = true;

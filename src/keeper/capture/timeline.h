@@ -22,11 +22,10 @@ struct HistoryMark {
   std::string split;  // not empty: the endpoints are several live clusters; it is not stored
 };
 
-// What a survey tells members from strangers by. They differ until a break is accepted.
+// What a survey tells members from strangers by. The two differ until a break is accepted.
 struct ExpectedHistory {
   HistoryMark accepted;
   HistoryMark followed;  // the one that is being backed up
-  HistoryMark left;      // the one that this keeper backed up before the break; may be empty
 };
 
 // Moves `mark` forward to `now`, a later state of the same history.

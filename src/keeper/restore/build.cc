@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <deque>
 #include <future>
+#include <map>
 #include <unordered_map>
 #include <unordered_set>
 #include <utility>
@@ -26,6 +27,12 @@ constexpr size_t kAhead = 8;
 // So many sets of materials are tried for one revision.
 constexpr int kAttemptsMax = 32;
 
+// Two keepers' backups that differ at a revision, in the order of the restore.
+struct Contradiction {
+  const catalog::Object* earlier = nullptr;
+  const catalog::Object* later = nullptr;
+};
+
 class Builder {
  public:
   Builder(base::Files& files, base::Clock& clock, repository::Fetcher& fetcher,
@@ -39,7 +46,7 @@ class Builder {
     built_.base = materials.base.name;
     total_bytes_ = materials.base.plain_bytes;
     for (size_t i = 0; i < materials.segments.size(); ++i) {
-      if (const auto overlap = materials.overlaps.find(i); overlap != materials.overlaps.end())
+      for (auto [overlap, end] = materials.overlaps.equal_range(i); overlap != end; ++overlap)
         steps_.push_back({&overlap->second, /*needed=*/false});
       steps_.push_back({&materials.segments[i]});
       built_.segments += std::max(1U, materials.segments[i].segments);
@@ -132,7 +139,7 @@ class Builder {
           materials_.base.compact_revision, materials_.base.last_revision);
     }
     built_.chained_from = std::min(materials_.revision, materials_.base.last_revision);
-    ASSIGN_OR_RETURN(edge_, Edge::OfSnapshot(materials_.base, *replay));
+    sources_.emplace(materials_.base.last_revision, &materials_.base);
     std::future<absl::Status> proven =
         std::async(std::launch::async, [&] { return Prove(*replay); });
     if (materials_.revision < replay->bounds().revision) {
@@ -174,20 +181,37 @@ class Builder {
       fetch_more();
       absl::StatusOr<std::string> bytes = coming.front().get();
       coming.pop_front();
-      if (bytes.ok() || step.needed) {
+      if (!bytes.ok() && !step.needed) {
+        built_.notes.push_back(
+            fmt::format("two keepers' backups are joined after revision {} without comparing all "
+                        "they share: {}",
+                        replay.bounds().revision, base::Message(bytes.status())));
+        fetcher_.Warn(built_.notes.back());
+      } else if (step.needed || segment.first_revision <= replay.bounds().revision + 1) {
         RETURN_IF_ERROR(Fetched(segment, bytes.status()));
         RETURN_IF_ERROR(base::Annotate(ReplaySegment(replay, segment, *bytes), segment.name));
-      } else {
-        built_.notes.push_back(fmt::format(
-            "two keepers' backups are joined after revision {} without comparing them: {}",
-            replay.bounds().revision, base::Message(bytes.status())));
-        fetcher_.Warn(built_.notes.back());
+        sources_.emplace(replay.bounds().revision, &segment);
       }
       done += segment.plain_bytes;
       if (observer_.fetched) observer_.fetched(done, total_bytes_);
       if (observer_.replayed) observer_.replayed(replay.stats().rows_added);
     }
     return absl::OkStatus();
+  }
+
+  // Of a revision that another backup has brought already.
+  absl::Status Compare(const snapshot::Replay& replay, const catalog::Object& segment,
+                       const events::RevisionView& revision) {
+    const catalog::Object& source = *sources_.lower_bound(revision.revision)->second;
+    if (source.writer == segment.writer) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const bool agrees, Agrees(replay, revision));
+    if (agrees) return absl::OkStatus();
+    contradiction_ = {.earlier = &source, .later = &segment};
+    return base::MakeStatus(
+        absl::StatusCode::kDataLoss,
+        "revision {} differs from that of another keeper in {}, so the timeline "
+        "has two histories, or a member had a wrong value",
+        revision.revision, source.name);
   }
 
   absl::Status ReplaySegment(snapshot::Replay& replay, const catalog::Object& segment,
@@ -197,23 +221,9 @@ class Builder {
     ASSIGN_OR_RETURN(
         const events::SegmentFacts facts,
         events::ReadSegment(bytes, [&](const events::RevisionView& revision) -> absl::Status {
-          if (edge_.IsContradictedBy(segment, revision)) {
-            contradiction_ = {.earlier = &edge_.source(), .later = &segment};
-            return base::MakeStatus(
-                absl::StatusCode::kDataLoss,
-                "revision {} differs from that of another keeper in {}, so the timeline has two "
-                "histories, or a member had a wrong value",
-                revision.revision, edge_.source().name);
-          }
-          if (revision.revision == std::min(segment.last_revision, materials_.revision) &&
-              revision.revision >= replay.bounds().revision) {
-            edge_ = Edge::OfSegment(segment, revision);
-          }
-          // What another segment brought already, or lies behind the moment wanted.
-          if (revision.revision <= replay.bounds().revision ||
-              revision.revision > materials_.revision) {
-            return absl::OkStatus();
-          }
+          if (revision.revision > materials_.revision) return absl::OkStatus();
+          if (revision.revision <= replay.bounds().revision)
+            return Compare(replay, segment, revision);
           int64_t sub = 0;
           for (const events::EventView& event : revision.events) {
             ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(event.key_value));
@@ -256,7 +266,7 @@ class Builder {
   const BuildObserver& observer_;
   std::vector<Step> steps_;
   uint64_t total_bytes_ = 0;
-  Edge edge_;
+  std::map<int64_t, const catalog::Object*> sources_;  // by the last revision that each brought
   std::optional<Contradiction> contradiction_;
   std::unordered_map<int64_t, int64_t> ttl_of_;
   const catalog::Object* unreadable_ = nullptr;
@@ -280,7 +290,7 @@ void LeaveOutSide(const catalog::Object& side, catalog::Inventory* inventory) {
   if (side.kind == catalog::Kind::kFull) return LeaveOut(side, inventory);
   for (catalog::Object& object : inventory->objects) {
     if (object.kind == catalog::Kind::kSegment && object.timeline == side.timeline &&
-        *object.writer == *side.writer) {
+        object.writer == side.writer) {
       LeaveOut(&object);
     }
   }

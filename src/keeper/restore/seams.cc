@@ -4,8 +4,10 @@
 #include <optional>
 #include <set>
 #include <string_view>
+#include <vector>
 
 #include "base/status.h"
+#include "catalog/coverage.h"
 #include "catalog/windows.h"
 #include "mvcc/key_value.h"
 
@@ -13,28 +15,22 @@ namespace restore {
 namespace {
 
 // A db and an event hold other fields beside the key of a deletion.
-void AddRow(bool tombstone, std::string_view key_value, bool puts_only,
-            capture::RowDigester* digester) {
-  if (tombstone && puts_only) return;
-  std::string_view key;
-  digester->Add(tombstone, tombstone && mvcc::DecodeKey(key_value, &key) ? key : key_value);
+bool IsSame(const snapshot::Row& row, const events::EventView& event) {
+  if (row.tombstone != event.tombstone) return false;
+  if (!row.tombstone) return row.value == event.key_value;
+  std::string_view stored, archived;
+  return mvcc::DecodeKey(row.value, &stored) && mvcc::DecodeKey(event.key_value, &archived) &&
+         stored == archived;
 }
 
-capture::RowDigest DigestOf(const events::RevisionView& revision, bool puts_only) {
-  capture::RowDigester digester;
-  for (const events::EventView& event : revision.events)
-    AddRow(event.tombstone, event.key_value, puts_only, &digester);
-  return digester.Take();
-}
-
-// Null: that writer has none.
-const catalog::Object* SegmentWith(const catalog::Parts& parts, std::string_view writer,
-                                   int64_t revision) {
-  const auto found = std::ranges::find_if(parts.segments, [&](const catalog::Object* segment) {
-    return segment->first_revision <= revision && revision <= segment->last_revision &&
-           *segment->writer == writer;
+// Segments of the range that the reader of `like` can open, and that its keeper wrote.
+std::vector<catalog::Piece> PiecesLike(const catalog::Object& like, const catalog::Parts& parts,
+                                       const catalog::Range& range) {
+  std::vector<const catalog::Object*> segments = parts.segments;
+  std::erase_if(segments, [&](const catalog::Object* segment) {
+    return segment->writer != like.writer || segment->recipients != like.recipients;
   });
-  return found == parts.segments.end() ? nullptr : *found;
+  return catalog::Cover(segments, range);
 }
 
 }  // namespace
@@ -47,42 +43,36 @@ Overlaps OverlapsFor(const catalog::Inventory& inventory, const catalog::Restore
     const auto& [after, first, last] = point.segments[i];
     const catalog::Object& before = i == 0 ? *point.base : *point.segments[i - 1].segment;
     later_writers.insert(*after->writer);
-    if (later_writers.contains(*before.writer) || after->first_revision < first) continue;
+    const catalog::Range lacking{first - kRevisionsCompared, after->first_revision - 1};
+    if (later_writers.contains(*before.writer) || lacking.first > lacking.last) continue;
 
     if (!parts.has_value()) parts = catalog::PartsOf(inventory, point.timeline);
-    const catalog::Object* overlap = SegmentWith(*parts, *after->writer, first - 1);
-    if (overlap == nullptr) overlap = SegmentWith(*parts, *before.writer, first);
-    if (overlap != nullptr) overlaps.emplace(i, *overlap);
+    std::vector<catalog::Piece> pieces = PiecesLike(*after, *parts, lacking);
+    if (pieces.empty() || pieces.front().first > lacking.first) {
+      // The later keeper began here, so the earlier one's backups are followed further.
+      int64_t next = first;
+      const int64_t until = std::min(first + kRevisionsCompared - 1, point.revision);
+      for (const catalog::Piece& piece : PiecesLike(before, *parts, {first, until})) {
+        if (piece.first != next) break;
+        pieces.push_back(piece);
+        next = piece.last + 1;
+      }
+    }
+    for (const catalog::Piece& piece : pieces) overlaps.emplace(i, *piece.segment);
   }
   return overlaps;
 }
 
-absl::StatusOr<Edge> Edge::OfSnapshot(const catalog::Object& snapshot,
-                                      const snapshot::Replay& replay) {
-  Edge edge;
-  edge.source_ = &snapshot;
-  edge.revision_ = replay.bounds().revision;
-  edge.puts_only_ = replay.bounds().compact_revision == edge.revision_;
-  capture::RowDigester digester;
-  RETURN_IF_ERROR(replay.ForEachNewestRow([&](const snapshot::Row& row) {
-    AddRow(row.tombstone, row.value, edge.puts_only_, &digester);
+absl::StatusOr<bool> Agrees(const snapshot::Replay& db, const events::RevisionView& revision) {
+  size_t rows = 0;
+  bool same = true;
+  RETURN_IF_ERROR(db.ForEachRowOf(revision.revision, [&](const snapshot::Row& row) {
+    const auto sub = static_cast<size_t>(row.revision.sub);
+    same = same && sub < revision.events.size() && IsSame(row, revision.events[sub]);
+    ++rows;
   }));
-  edge.digest_ = digester.Take();
-  return edge;
-}
-
-Edge Edge::OfSegment(const catalog::Object& segment, const events::RevisionView& revision) {
-  Edge edge;
-  edge.source_ = &segment;
-  edge.revision_ = revision.revision;
-  edge.digest_ = DigestOf(revision, /*puts_only=*/false);
-  return edge;
-}
-
-bool Edge::IsContradictedBy(const catalog::Object& segment,
-                            const events::RevisionView& revision) const {
-  return revision.revision == revision_ && *segment.writer != *source_->writer &&
-         DigestOf(revision, puts_only_) != digest_;
+  return same &&
+         (rows == revision.events.size() || revision.revision <= db.bounds().compact_revision);
 }
 
 }  // namespace restore

@@ -138,6 +138,38 @@ TEST_F(SeamTest, ComparesDeletions) {
   EXPECT_EQ(Restored(3), "b_b");
 }
 
+TEST_F(SeamTest, ComparesMoreThanTheRevisionAtTheSeam) {
+  Add("A", 1, "a-------");
+  Add("B", 1, "b");
+  for (int revision = 2; revision <= 8; ++revision) Add("B", revision, "-");
+  Add("B", 9, "b");
+  EXPECT_EQ(Restored(9), "b-------b");
+}
+
+TEST_F(SeamTest, ComparesWhatIsLeftBeforeACompaction) {
+  Add("A", 1, "a-");
+  AddSnapshot("A", 2, /*compacted=*/true);
+  DropSegments();
+  Add("B", 1, "b_b");
+  EXPECT_EQ(Restored(3), "b_b");
+}
+
+TEST_F(SeamTest, FindsARevisionWithMoreOrFewerRows) {
+  std::string one, two;
+  mvcc::AppendKeyValue({.key = "new/x"}, &one);
+  mvcc::AppendKeyValue({.key = "new/y"}, &two);
+  const Rows single = {{false, one}}, both = {{false, one}, {false, two}};
+  AddRows("A", 1, {single, single});
+  AddRows("B", 1, {both});
+  AddRows("B", 2, {single, single});
+  EXPECT_EQ(Restored(3), "xyxx");
+  DropSegments();
+  AddRows("C", 1, {both, single});
+  AddRows("D", 1, {single});
+  AddRows("D", 2, {single, single});
+  EXPECT_EQ(Restored(3), "xxx");
+}
+
 TEST_F(SeamTest, ReadsTheLaterKeepersPreviousSegmentWhereNoneOverlaps) {
   Add("A", 1, "aa");
   Add("B", 1, "bb");
@@ -203,15 +235,31 @@ TEST_F(SeamTest, WarnsAndGoesOnIfTheSegmentToCompareIsLost) {
   EXPECT_THAT(warnings_, Contains(HasSubstr("without comparing")));
 }
 
-TEST_F(SeamTest, ReadsOneMoreSegmentForEachKeeperAtMost) {
+TEST_F(SeamTest, SkipsWhatFollowsALostSegmentOfTheEarlierKeeper) {
+  Add("A", 1, "aa");
+  ASSERT_OK(a_->Delete(Add("A", 3, "a").name, Soon()));
+  Add("A", 4, "a");
+  Add("B", 3, "aaa");
+  EXPECT_EQ(Restored(5), "aaaaa");
+}
+
+TEST_F(SeamTest, ReadsNoSegmentForOtherRecipientsToCompare) {
+  Add("A", 1, "aa");
+  Add("B", 1, "aa").recipients = {"an earlier key"};
+  Add("B", 3, "a");
+  EXPECT_THAT(MaterialsFor(3).overlaps, IsEmpty());
+}
+
+TEST_F(SeamTest, ReadsMoreOnlyWhereItLeavesAKeeperForTheLastTime) {
   for (int first = 1; first < 40; first += 4) {
     Add("A", first, "aa");
     Add("B", first + 1, "a");
     Add("B", first + 2, "aa");
     Add("A", first + 3, "a");
   }
-  EXPECT_EQ(MaterialsFor(40).segments.size(), 20U);
-  EXPECT_EQ(MaterialsFor(40).overlaps.size(), 1U);
+  const Materials materials = MaterialsFor(40);
+  EXPECT_EQ(materials.segments.size(), 20U);
+  EXPECT_THAT(materials.overlaps, AllOf(testing::Not(IsEmpty()), testing::Each(testing::Key(19))));
 }
 
 }  // namespace
