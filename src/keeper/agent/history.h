@@ -3,10 +3,11 @@
 //
 // The stores come first, so keepers that see one history agree on its timeline, whichever of them
 // saw it first, and an old copy of a state directory hides nothing. Keepers that cannot see each
-// other may give one history two names, and settle on the later one; but not two histories one
-// name. A cluster that goes on while a wiped member or a copy of it begins a later timeline keeps
-// its own, and outlives that one. But if `recover` has ended its timeline, it begins a suspect one,
-// which stays the current one until a person accepts it or ends it too.
+// other may give one history two names, and settle on the later one. They may also give two
+// histories one name, so a restore compares their data (restore/seams.h). A cluster that goes on
+// while a wiped member or a copy of it begins a later timeline keeps its own, and outlives that
+// one. But if `recover` has ended its timeline, it begins a suspect one, which stays the current
+// one until a person accepts it or ends it too.
 #pragma once
 
 #include <optional>

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "catalog/breaks.h"
+#include "catalog/windows.h"
 
 namespace ledger {
 namespace {
@@ -62,25 +63,25 @@ Snapshots SnapshotsOf(const catalog::Timeline& timeline, catalog::Inventory* inv
   return found;
 }
 
-// Whether `timeline` has come as far as `survivor`. No date counts, so that the result stays when
+// Whether `timeline` is further than `survivor`. No date counts, so that the result stays when
 // retention deletes the timeline's first backups.
-bool HasReached(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
-                const Snapshots& survivor) {
+bool IsFurther(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
+               const Snapshots& survivor) {
   return std::ranges::any_of(inventory.objects, [&](const catalog::Object& o) {
     return o.timeline == timeline && !o.pruned &&
-           (o.last_revision >= survivor.revision ||
+           (o.last_revision > survivor.revision ||
             (survivor.raft_index != 0 && o.raft_index > survivor.raft_index));
   });
 }
 
-// Moves `timeline` before the earlier names of its history that have come as far.
+// Moves `timeline` before the earlier names of its history that are further.
 void PutBeforeFurtherOnes(const catalog::Timeline& timeline, const Snapshots& survivor,
                           catalog::Inventory* inventory) {
   std::vector<catalog::Timeline>& order = inventory->timelines;
   auto own = std::ranges::find(order, timeline);
   if (own == order.end()) return;
   for (auto other = own; other != order.begin() && (--other)->cluster_id == timeline.cluster_id;) {
-    if (HasReached(*inventory, *other, survivor)) {
+    if (IsFurther(*inventory, *other, survivor)) {
       std::rotate(other, own, own + 1);
       own = other;
     } else if (catalog::NewestSnapshot(*inventory, *other) != nullptr) {
@@ -89,25 +90,50 @@ void PutBeforeFurtherOnes(const catalog::Timeline& timeline, const Snapshots& su
   }
 }
 
-// Null: the timeline continues all that is earlier.
-const catalog::Object* FirstNotContinued(const catalog::Inventory& inventory,
-                                         const Snapshots& snapshots) {
-  const catalog::Object& first = *snapshots.first;
-  const catalog::Object& judged =
-      snapshots.first_with_quorum != nullptr ? *snapshots.first_with_quorum : first;
-  // A wrong clock may date these earlier, but the keeper has seen its cluster go on beside them.
-  const std::set<std::string> outlived = catalog::OutlivedBy(inventory, first.timeline);
-  // Nor is a timeline that began later an earlier backup, however its objects are dated.
-  const std::set<catalog::Timeline> not_earlier(
-      std::ranges::find(inventory.timelines, first.timeline), inventory.timelines.end());
+using WasAccepted = absl::FunctionRef<bool(const catalog::Object&)>;
+
+// The earlier timelines, back to the newest break that is accepted. One that began later is none of
+// them, however its objects are dated; nor is one that a cluster was seen to go on beside.
+std::set<catalog::Timeline> ToBeContinuedBy(const catalog::Timeline& timeline,
+                                            WasAccepted was_accepted,
+                                            const catalog::Inventory& inventory) {
+  std::set<std::string> outlived = catalog::OutlivedBy(inventory, timeline);
+  std::vector<catalog::Timeline> earlier;
+  for (const catalog::Timeline& other : catalog::TimelinesOf(inventory)) {
+    if (other == timeline) break;
+    if (outlived.contains(other.Name())) continue;
+    outlived.merge(catalog::OutlivedBy(inventory, other));
+    const auto is_accepted = [&](const catalog::Object& o) {
+      return o.timeline == other && was_accepted(o) && o.suspect.empty();
+    };
+    if (!earlier.empty() && !catalog::IsUnaccepted(inventory, other) &&
+        (other.cluster_id != earlier.back().cluster_id ||
+         std::ranges::any_of(inventory.objects, is_accepted))) {
+      earlier.clear();
+    }
+    earlier.push_back(other);
+  }
+  return {earlier.begin(), earlier.end()};
+}
+
+// Only the voters that a member lagged behind can show that it has caught up.
+const catalog::Object& Decisive(const Snapshots& snapshots) {
+  const catalog::Object* const later = snapshots.first_with_quorum;
+  return later != nullptr && catalog::HasMajorityOf(snapshots.first->members, later->members)
+             ? *later
+             : *snapshots.first;
+}
+
+// Null: `snapshot` continues all that those timelines had before it.
+const catalog::Object* FirstNotContinued(const catalog::Object& snapshot,
+                                         const std::set<catalog::Timeline>& timelines,
+                                         const catalog::Inventory& inventory) {
   for (const catalog::Object& earlier : inventory.objects) {
     const bool has_data =
         earlier.kind == catalog::Kind::kFull || earlier.kind == catalog::Kind::kSegment;
-    if (!has_data || earlier.pruned || earlier.timeline == first.timeline) continue;
-    if (earlier.last_seen.to >= judged.last_seen.from) continue;
-    if (not_earlier.contains(earlier.timeline)) continue;
-    if (outlived.contains(earlier.timeline.Name())) continue;
-    if (BreaksWith(judged, earlier, inventory.StartOf(earlier.timeline))) return &earlier;
+    if (!has_data || earlier.pruned || !timelines.contains(earlier.timeline)) continue;
+    if (earlier.last_seen.to >= snapshot.last_seen.from) continue;
+    if (BreaksWith(snapshot, earlier, inventory.StartOf(earlier.timeline))) return &earlier;
   }
   return nullptr;
 }
@@ -125,7 +151,8 @@ void JudgeBlindStarts(const std::set<catalog::Timeline>& blind,
     if (snapshots.first_with_quorum == nullptr && snapshots.revision != 0)
       PutBeforeFurtherOnes(timeline, snapshots, inventory);
     if (first == nullptr || first->pruned) continue;
-    if (const catalog::Object* earlier = FirstNotContinued(*inventory, snapshots)) {
+    if (const catalog::Object* earlier = FirstNotContinued(
+            Decisive(snapshots), ToBeContinuedBy(timeline, was_accepted, *inventory), *inventory)) {
       first->suspect = "it does not continue timeline " + earlier->timeline.Name() +
                        ", which its keeper could not read";
     }

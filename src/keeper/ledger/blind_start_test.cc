@@ -23,6 +23,7 @@ class SurvivorsStartTest : public testing::Test {
         stored_.objects.emplace_back(catalog::Full(1, revision, seconds_ += 10));
     snapshot.timeline = timeline;
     snapshot.raft_index = raft_index;
+    snapshot.members = {{.id = 1}, {.id = 2}, {.id = 3}};
     return snapshot;
   }
   catalog::Object& AddSurvivor(int64_t revision, uint64_t raft_index,
@@ -35,19 +36,20 @@ class SurvivorsStartTest : public testing::Test {
     catalog::Inventory judged = stored_;
     JudgeBlindStarts(
         {stored_.timelines.begin(), stored_.timelines.end()},
-        [](const catalog::Object&) { return false; }, &judged);
+        [&](const catalog::Object& o) { return o.name == accepted_; }, &judged);
     return judged;
   }
   bool RaisesAlarm() const { return catalog::FindAlarm(Judged()).has_value(); }
 
   catalog::Inventory stored_;
   int64_t seconds_ = 0;
+  std::string accepted_;
 };
 
 TEST_F(SurvivorsStartTest, IsNeitherAnAlarmNorCurrentWhileItIsBehind) {
   catalog::Object& survivor = AddSurvivor(0, 0);
   for (const auto& [revision, raft_index] :
-       {std::pair(90, 490U), std::pair(100, 500U), std::pair(1000, 3U)}) {
+       {std::pair(90, 490U), std::pair(100, 499U), std::pair(1000, 3U)}) {
     survivor.last_revision = revision;
     survivor.raft_index = raft_index;
     EXPECT_THAT(Judged().timelines, ElementsAre(kBlind, kFirst)) << revision;
@@ -56,9 +58,45 @@ TEST_F(SurvivorsStartTest, IsNeitherAnAlarmNorCurrentWhileItIsBehind) {
 }
 
 TEST_F(SurvivorsStartTest, IsCurrentIfItHasMore) {
-  AddSurvivor(101, 501);
-  EXPECT_THAT(Judged().timelines, ElementsAre(kFirst, kBlind));
+  catalog::Object& survivor = AddSurvivor(0, 501);
+  for (const int64_t revision : {100, 101}) {
+    survivor.last_revision = revision;
+    EXPECT_THAT(Judged().timelines, ElementsAre(kFirst, kBlind));
+    EXPECT_FALSE(RaisesAlarm());
+  }
+}
+
+TEST_F(SurvivorsStartTest, IsAnAlarmIfOtherVotersGiveItAQuorum) {
+  AddSurvivor(90, 490);
+  Add(kBlind, 200, 600).members = {{.id = 1}, {.id = 4}, {.id = 5}};
+  EXPECT_TRUE(RaisesAlarm());
+}
+
+TEST_F(SurvivorsStartTest, NeedNotContinueWhatARestoreHasReplaced) {
+  catalog::Object& restored = Add(catalog::kSecond, 20, 5);
+  Add({.cluster_id = catalog::kSecond.cluster_id, .number = 2}, 30, 20);
+  accepted_ = restored.name;
   EXPECT_FALSE(RaisesAlarm());
+  restored.suspect = catalog::kHistoryBroke;
+  EXPECT_TRUE(RaisesAlarm());
+}
+
+TEST_F(SurvivorsStartTest, NeedNotContinueWhatAnAcceptedRollbackHasLost) {
+  const std::string rollback = Add({.cluster_id = kFirst.cluster_id, .number = 3}, 20, 5).name;
+  Add(kBlind, 30, 20);
+  EXPECT_TRUE(RaisesAlarm());
+  accepted_ = rollback;
+  EXPECT_FALSE(RaisesAlarm());
+}
+
+TEST_F(SurvivorsStartTest, ContinuesTheClusterThatOutlivedACopy) {
+  accepted_ = Add(catalog::kSecond, 1000, 5).name;
+  Add(kFirst, 110, 510).outlives = {catalog::kSecond.Name()};
+  catalog::Object& blind = Add(kBlind, 120, 520);
+  EXPECT_FALSE(RaisesAlarm());
+  stored_.timelines.back().cluster_id = blind.timeline.cluster_id = catalog::kSecond.cluster_id;
+  blind.last_revision = 1010;
+  EXPECT_TRUE(RaisesAlarm());
 }
 
 TEST_F(SurvivorsStartTest, IsJudgedByTheFirstSnapshotWithAQuorum) {

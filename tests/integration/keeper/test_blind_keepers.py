@@ -6,7 +6,7 @@ import pytest
 from engram_testing import wait_for
 from rig import UNPROVEN
 from storage import block, unblock
-from test_membership import put, share_store
+from test_membership import put, refound, share_store
 
 
 def exported_keys(keeper, *flags):
@@ -97,5 +97,38 @@ def test_a_stale_member_that_is_forced_into_a_quorum_is_a_rollback(new_cluster, 
     stale.args = [*stale.args, "--force-new-cluster"]
     stale.start()
     stale.await_ready()
+    for i in range(10):
+        put(stale, f"/outgrown/{i}")
     blind.ok("backup")
     assert "--at 3" in seeing.fails(UNPROVEN, "export").err
+
+
+def test_the_keeper_of_a_wiped_member_does_not_put_the_old_cluster_before_a_restored_one(new_cluster, new_keeper):
+    old = new_cluster(proxied=True).grow(3)
+    first, *others = old.nodes
+    revision = put(first, "/old")
+    keeper, local = new_keeper(old.nodes, segment=0), new_keeper([first], segment=0)
+    share_store(keeper, local)
+    local.ok("backup")
+    timeline = keeper.living()["timeline"]
+    old.kill_all()
+    first.proxy.close()
+    refound(first)
+    local.fails(UNPROVEN, "backup")
+
+    restored = new_cluster().add_node("restored")
+    restored.cluster = f"restored={restored.peer_url}"
+    keeper.ok("restore", "--timeline", timeline, "--to", str(revision), "--data-dir", str(restored.data_dir), "--name", "restored",
+              "--initial-cluster", restored.cluster, "--initial-advertise-peer-urls", restored.peer_url)
+    restored.start()
+    put(restored, "/restored")
+    keeper.configure(endpoints=[restored.url])
+    keeper.ok("backup")
+    restored.kill()
+
+    for member in others:
+        member.start(wait=False)
+    others[0].await_ready()
+    put(others[0], "/left-behind")
+    local.run("backup")
+    assert "/left-behind" not in local.run("export").out

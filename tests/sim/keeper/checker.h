@@ -150,7 +150,7 @@ class Checker {
   std::set<size_t> stored_eras_;         // that ever had a restore point
   std::set<std::string> exposed_;        // snapshots with a wrong value that a comparison has shown
   std::set<catalog::Timeline> strange_;  // that have snapshots of a wiped member or a copy
-  std::set<catalog::Timeline> second_breaks_;  // of those, begun while a break was not accepted
+  std::set<catalog::Timeline> second_breaks_;  // of those, begun after an open break or a copy
   std::map<std::string, std::set<std::string>> bundle_keys_;  // by the SHA-256 of what was read
   std::set<std::string> bundled_keys_;  // as of the last AfterStep; none after damage
   bool clock_was_far_behind_ = false;

@@ -22,6 +22,18 @@ bool DatesShowRollback(const catalog::Inventory& inventory) {
   });
 }
 
+// A keeper cannot tell a rehearsal's copy from a restored cluster that is down. The old cluster
+// must not displace that one, so the keeper does not look for it.
+bool FollowsCopy(const ModelCluster& cluster, const catalog::Inventory& inventory,
+                 const catalog::Timeline& timeline) {
+  const auto at = std::ranges::find(inventory.timelines, timeline);
+  if (at == inventory.timelines.begin()) return false;
+  return std::ranges::any_of(inventory.objects, [&](const catalog::Object& object) {
+    const StrangeSnapshot* served = cluster.ServedByStranger(object.plain_sha256);
+    return object.timeline == *(at - 1) && served != nullptr && served->of_copy;
+  });
+}
+
 }  // namespace
 
 bool Checker::StoresKnowTheOtherMembers() const {
@@ -47,8 +59,10 @@ void Checker::CheckStrangers() {
     if (served == nullptr) continue;
     if (strange_.insert(snapshot.timeline).second) {
       ++probes_["timelines of strangers"];
-      if (!served->had_quorum && IsUnacceptedBreak(cluster.era()))
+      if (!served->had_quorum && (IsUnacceptedBreak(cluster.era()) ||
+                                  FollowsCopy(cluster, inventory, snapshot.timeline))) {
         second_breaks_.insert(snapshot.timeline);
+      }
     }
     if (served->of_copy) continue;
 
