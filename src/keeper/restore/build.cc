@@ -284,13 +284,16 @@ void LeaveOut(const catalog::Object& unusable, catalog::Inventory* inventory) {
   }
 }
 
-// Where two histories part is not known, so a segment goes with all its keeper's. Each snapshot is
+// Where two histories part is not known, so a segment goes with its whole run. Each snapshot is
 // compared by itself.
 void LeaveOutSide(const catalog::Object& side, catalog::Inventory* inventory) {
   if (side.kind == catalog::Kind::kFull) return LeaveOut(side, inventory);
+  const std::vector<catalog::Range> runs =
+      RunsOf(catalog::PartsOf(*inventory, side.timeline), side.writer);
   for (catalog::Object& object : inventory->objects) {
+    const auto [first, last] = std::minmax(object.first_revision, side.first_revision);
     if (object.kind == catalog::Kind::kSegment && object.timeline == side.timeline &&
-        object.writer == side.writer) {
+        object.writer == side.writer && catalog::Covers(runs, {first, last})) {
       LeaveOut(&object);
     }
   }

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <optional>
-#include <set>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -35,18 +35,29 @@ std::vector<catalog::Piece> PiecesLike(const catalog::Object& like, const catalo
 
 }  // namespace
 
+std::vector<catalog::Range> RunsOf(const catalog::Parts& parts, const std::string& writer) {
+  std::vector<const catalog::Object*> segments = parts.segments;
+  std::erase_if(segments, [&](const catalog::Object* one) { return *one->writer != writer; });
+  return catalog::Archived(segments);
+}
+
 Overlaps OverlapsFor(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
   Overlaps overlaps;
   std::optional<catalog::Parts> parts;
-  std::set<std::string_view> later_writers;
+  std::map<std::string, std::vector<catalog::Range>> runs;  // by writer
+  std::map<std::string, int64_t> next_use;                  // of each writer's segments
   for (size_t i = point.segments.size(); i-- > 0;) {
     const auto& [after, first, last] = point.segments[i];
     const catalog::Object& before = i == 0 ? *point.base : *point.segments[i - 1].segment;
-    later_writers.insert(*after->writer);
+    next_use[after->writer] = first;
     const catalog::Range lacking{first - kRevisionsCompared, after->first_revision - 1};
-    if (later_writers.contains(*before.writer) || lacking.first > lacking.last) continue;
+    if (before.writer == after->writer || lacking.first > lacking.last) continue;
 
     if (!parts.has_value()) parts = catalog::PartsOf(inventory, point.timeline);
+    if (const auto used = next_use.find(before.writer); used != next_use.end()) {
+      if (!runs.contains(before.writer)) runs[before.writer] = RunsOf(*parts, before.writer);
+      if (catalog::Covers(runs[before.writer], {first, used->second})) continue;
+    }
     std::vector<catalog::Piece> pieces = PiecesLike(*after, *parts, lacking);
     if (pieces.empty() || pieces.front().first > lacking.first) {
       // The later keeper began here, so the earlier one's backups are followed further.

@@ -187,6 +187,16 @@ TEST_F(SeamTest, ReadsTheEarlierKeepersNextSegmentWhereTheLaterHasJustJoined) {
   EXPECT_EQ(Restored(3), "aaa");
 }
 
+TEST_F(SeamTest, ComparesAKeeperThatReturnsAfterAGapAtBothSeams) {
+  Add("A", 1, "aa");
+  Add("B", 1, "b");
+  Add("B", 2, "b");
+  Add("B", 3, std::string(10, 'b'));
+  Add("A", 13, "b");
+  EXPECT_EQ(Restored(13), std::string(13, 'b'));
+  EXPECT_THAT(warnings_, kContradiction);
+}
+
 TEST_F(SeamTest, KeepsTheEarlierKeeperWhereTheLaterHasNoSnapshot) {
   Add("A", 1, "aa");
   Add("A", 3, "a");
@@ -253,9 +263,9 @@ TEST_F(SeamTest, ReadsNoSegmentForOtherRecipientsToCompare) {
 TEST_F(SeamTest, ReadsMoreOnlyWhereItLeavesAKeeperForTheLastTime) {
   for (int first = 1; first < 40; first += 4) {
     Add("A", first, "aa");
-    Add("B", first + 1, "a");
     Add("B", first + 2, "aa");
-    Add("A", first + 3, "a");
+    for (const int i : {0, 1}) Add("B", first + i, "a");
+    for (const int i : {2, 3}) Add("A", first + i, "a");
   }
   const Materials materials = MaterialsFor(40);
   EXPECT_EQ(materials.segments.size(), 20U);
