@@ -35,8 +35,8 @@ bool IsOfCluster(const capture::MemberState& source, const capture::HistoryMark&
                  const capture::HistoryMark& after) {
   if (!capture::WhyAnotherHistory(before, capture::MarkOf(source)).empty()) return false;
   return source.members.empty() || after.members.empty() ||
-         catalog::HasMajorityOf(before.members, source.members) ||
-         catalog::HasMajorityOf(after.members, source.members);
+         capture::HasMajorityOf(before.members, source.members) ||
+         capture::HasMajorityOf(after.members, source.members);
 }
 
 }  // namespace

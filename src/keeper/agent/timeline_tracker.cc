@@ -138,6 +138,16 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
   if (!diverged.empty() && seen.has_value() && !capture::HaveSameMembers(*seen, now)) {
     return absl::AbortedError("other members responded while the timeline was chosen");
   }
+  // Beside another keeper's first backups, a member that lags would look like a rollback.
+  if (!now.quorum && !remembered.has_value() && catalog::TimelinesOf(*stored).empty()) {
+    if (const std::string url = cluster_->QuorumBeside(now, kMemberTimeout); !url.empty()) {
+      return base::MakeStatus(
+          absl::StatusCode::kUnavailable,
+          "the endpoints lag or are cut off, while {} has a quorum; add that to "
+          "`endpoints`, or wait until they have caught up",
+          url);
+    }
+  }
   ASSIGN_OR_RETURN(
       const TimelineChoice choice,
       ChooseTimeline(*stored,

@@ -313,6 +313,19 @@ absl::StatusOr<HistoryMark> Cluster::Now(base::Duration timeout) {
   return HistoryOf(SurveyQuorum(timeout));
 }
 
+std::string Cluster::QuorumBeside(const HistoryMark& survivor, base::Duration timeout) {
+  std::vector<std::string> urls = UrlsOfOtherVoters(survivor, {}, UsesTls(options_));
+  std::erase_if(urls, [&](const auto& url) { return std::ranges::count(endpoints(), url) > 0; });
+  for (const MemberState& voter : AskAll(urls, timeout, /*read=*/true)) {
+    // A wiped first member has the cluster's id and a quorum too, but lists only itself.
+    if (voter.quorum.ok() && voter.cluster_id == survivor.cluster_id &&
+        HasMajorityOf(survivor.members, voter.members)) {
+      return voter.endpoint;
+    }
+  }
+  return "";
+}
+
 absl::StatusOr<std::string> Cluster::AuthVersion(base::Duration timeout) {
   std::string endpoint;
   {

@@ -101,6 +101,10 @@ class Cluster {
   // HistoryOf(SurveyQuorum(timeout)).
   absl::StatusOr<HistoryMark> Now(base::Duration timeout);
 
+  // Calls the voters that a survivor lists and that are no endpoints. Returns the URL of one that
+  // has a quorum in the same cluster; empty: none.
+  std::string QuorumBeside(const HistoryMark& survivor, base::Duration timeout);
+
   // A text that changes with every change of users, roles or whether auth is on, from a member that
   // had a quorum at the last survey. Unimplemented before etcd 3.5.
   absl::StatusOr<std::string> AuthVersion(base::Duration timeout);

@@ -9,7 +9,6 @@
 
 #include "base/status.h"
 #include "capture/quorum.h"
-#include "catalog/breaks.h"
 
 namespace capture {
 namespace {
@@ -51,7 +50,7 @@ bool Continues(const HistoryMark& known, const MemberState& member) {
 // it ranks below a survivor of several.
 auto ClaimOf(const HistoryMark& known, const MemberState& member) {
   const size_t voters = VoterCount(member.members);
-  const bool majority = catalog::HasMajorityOf(known.members, member.members);
+  const bool majority = HasMajorityOf(known.members, member.members);
   return std::tuple(Continues(known, member), member.quorum.ok() && voters > 1,
                     majority && VoterCount(known.members) > 1, voters, majority, member.quorum.ok(),
                     !member.corrupt, member.configured, member.revision);
@@ -131,6 +130,14 @@ HistoryMark MarkOf(const MemberState& member) {
           .members = member.members};
 }
 
+bool HasMajorityOf(const std::vector<catalog::Member>& known,
+                   const std::vector<catalog::Member>& members) {
+  const auto listed = std::ranges::count_if(known, [&](const catalog::Member& voter) {
+    return !voter.learner && Lists(members, voter.id);
+  });
+  return 2 * static_cast<size_t>(listed) > VoterCount(known);
+}
+
 bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members) {
   const MemberState* best = BestClaim(known, members);
   if (best == nullptr) return false;
@@ -138,7 +145,7 @@ bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members
     return true;
   }
   return known.members.empty() ? VoterCount(best->members) == 1
-                               : !catalog::HasMajorityOf(known.members, best->members);
+                               : !HasMajorityOf(known.members, best->members);
 }
 
 bool NeedsStandIn(const HistoryMark& known, const std::vector<MemberState>& members) {

@@ -16,6 +16,10 @@ namespace capture {
 // What a member says of its history.
 HistoryMark MarkOf(const MemberState& member);
 
+// Whether `members` include a majority of the voters among `known`.
+bool HasMajorityOf(const std::vector<catalog::Member>& known,
+                   const std::vector<catalog::Member>& members);
+
 // Whether the best of the members that responded has only its own word for being the cluster.
 bool IsInDoubt(const HistoryMark& known, const std::vector<MemberState>& members);
 

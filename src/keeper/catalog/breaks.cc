@@ -270,13 +270,6 @@ void PutOutlivedTimelinesFirst(Inventory* inventory) {
   }
 }
 
-bool HasMajorityOf(const std::vector<Member>& known, const std::vector<Member>& members) {
-  const auto listed = std::ranges::count_if(known, [&](const Member& voter) {
-    return !voter.learner && std::ranges::count(members, voter.id, &Member::id) > 0;
-  });
-  return 2 * listed > std::ranges::count(known, false, &Member::learner);
-}
-
 const Object* NewestSnapshot(const Inventory& inventory, const Timeline& timeline,
                              const std::set<std::string>& except) {
   std::vector<const Object*> snapshots = SnapshotsOf(inventory, timeline);

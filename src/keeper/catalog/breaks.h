@@ -102,9 +102,6 @@ std::set<std::string> OutlivedBy(const Inventory& inventory, const Timeline& tim
 // copy does not stay the current timeline.
 void PutOutlivedTimelinesFirst(Inventory* inventory);
 
-// Whether `members` include a majority of the voters among `known`.
-bool HasMajorityOf(const std::vector<Member>& known, const std::vector<Member>& members);
-
 // A snapshot of a member that could not reach a quorum has a `strain` that begins with this text.
 inline constexpr std::string_view kNoQuorum = "taken without a quorum";
 inline bool TakenWithoutQuorum(const Object& snapshot) {

@@ -1,7 +1,6 @@
 #include "ledger/blind_start.h"
 
 #include <algorithm>
-#include <cstdint>
 #include <string>
 #include <tuple>
 #include <vector>
@@ -36,58 +35,14 @@ bool BreaksWith(const catalog::Object& snapshot, const catalog::Object& earlier,
   return !within || !HaveSameHashKv(snapshot, earlier);
 }
 
-// What the snapshots of a timeline show, pruned ones too.
-struct Snapshots {
+// Pruned ones too. Null: it has none.
+catalog::Object* FirstSnapshotOf(const catalog::Timeline& timeline, catalog::Inventory* inventory) {
   catalog::Object* first = nullptr;
-  const catalog::Object* first_with_quorum = nullptr;
-  int64_t revision = 0;  // the highest; 0: it has had no snapshot
-  uint64_t raft_index = 0;
-};
-
-Snapshots SnapshotsOf(const catalog::Timeline& timeline, catalog::Inventory* inventory) {
-  Snapshots found{.raft_index = inventory->StartOf(timeline).raft_index};
   for (catalog::Object& object : inventory->objects) {
     if (object.timeline != timeline || object.kind != catalog::Kind::kFull) continue;
-    const auto precedes = [&](const catalog::Object* other) {
-      return other == nullptr || object.last_seen.to < other->last_seen.to;
-    };
-    if (precedes(found.first)) found.first = &object;
-    if (!catalog::TakenWithoutQuorum(object) && precedes(found.first_with_quorum))
-      found.first_with_quorum = &object;
-    found.revision = std::max(found.revision, object.last_revision);
-    found.raft_index = std::max(found.raft_index, object.raft_index);
+    if (first == nullptr || object.last_seen.to < first->last_seen.to) first = &object;
   }
-  const auto pruned = inventory->pruned_up_to.find(timeline);
-  if (found.first == nullptr && pruned != inventory->pruned_up_to.end())
-    found.revision = pruned->second;
-  return found;
-}
-
-// Whether `timeline` is further than `survivor`. No date counts, so that the result stays when
-// retention deletes the timeline's first backups.
-bool IsFurther(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
-               const Snapshots& survivor) {
-  return std::ranges::any_of(inventory.objects, [&](const catalog::Object& o) {
-    return o.timeline == timeline && !o.pruned &&
-           (o.last_revision > survivor.revision ||
-            (survivor.raft_index != 0 && o.raft_index > survivor.raft_index));
-  });
-}
-
-// Moves `timeline` before the earlier names of its history that are further.
-void PutBeforeFurtherOnes(const catalog::Timeline& timeline, const Snapshots& survivor,
-                          catalog::Inventory* inventory) {
-  std::vector<catalog::Timeline>& order = inventory->timelines;
-  auto own = std::ranges::find(order, timeline);
-  if (own == order.end()) return;
-  for (auto other = own; other != order.begin() && (--other)->cluster_id == timeline.cluster_id;) {
-    if (IsFurther(*inventory, *other, survivor)) {
-      std::rotate(other, own, own + 1);
-      own = other;
-    } else if (catalog::NewestSnapshot(*inventory, *other) != nullptr) {
-      return;
-    }
-  }
+  return first;
 }
 
 using WasAccepted = absl::FunctionRef<bool(const catalog::Object&)>;
@@ -116,14 +71,6 @@ std::set<catalog::Timeline> ToBeContinuedBy(const catalog::Timeline& timeline,
   return {earlier.begin(), earlier.end()};
 }
 
-// Only the voters that a member lagged behind can show that it has caught up.
-const catalog::Object& Decisive(const Snapshots& snapshots) {
-  const catalog::Object* const later = snapshots.first_with_quorum;
-  return later != nullptr && catalog::HasMajorityOf(snapshots.first->members, later->members)
-             ? *later
-             : *snapshots.first;
-}
-
 // Null: `snapshot` continues all that those timelines had before it.
 const catalog::Object* FirstNotContinued(const catalog::Object& snapshot,
                                          const std::set<catalog::Timeline>& timelines,
@@ -143,16 +90,13 @@ const catalog::Object* FirstNotContinued(const catalog::Object& snapshot,
 void JudgeBlindStarts(const std::set<catalog::Timeline>& blind,
                       absl::FunctionRef<bool(const catalog::Object&)> was_accepted,
                       catalog::Inventory* inventory) {
-  for (const catalog::Timeline& timeline : std::vector(inventory->timelines)) {
-    if (!blind.contains(timeline)) continue;
-    const Snapshots snapshots = SnapshotsOf(timeline, inventory);
-    catalog::Object* const first = snapshots.first;
-    if (first != nullptr && (!first->suspect.empty() || was_accepted(*first))) continue;
-    if (snapshots.first_with_quorum == nullptr && snapshots.revision != 0)
-      PutBeforeFurtherOnes(timeline, snapshots, inventory);
-    if (first == nullptr || first->pruned) continue;
+  for (const catalog::Timeline& timeline : inventory->timelines) {
+    catalog::Object* const first =
+        blind.contains(timeline) ? FirstSnapshotOf(timeline, inventory) : nullptr;
+    if (first == nullptr || first->pruned || !first->suspect.empty() || was_accepted(*first))
+      continue;
     if (const catalog::Object* earlier = FirstNotContinued(
-            Decisive(snapshots), ToBeContinuedBy(timeline, was_accepted, *inventory), *inventory)) {
+            *first, ToBeContinuedBy(timeline, was_accepted, *inventory), *inventory)) {
       first->suspect = "it does not continue timeline " + earlier->timeline.Name() +
                        ", which its keeper could not read";
     }

@@ -11,8 +11,7 @@
 namespace ledger {
 
 // Marks the first snapshot of each `blind` timeline that does not continue the earlier ones, unless
-// it `was_accepted`. A member without a quorum may only lag, so its snapshots show no fall: while
-// a timeline has no others, it is moved before the one that is further.
+// it `was_accepted`.
 void JudgeBlindStarts(const std::set<catalog::Timeline>& blind,
                       absl::FunctionRef<bool(const catalog::Object&)> was_accepted,
                       catalog::Inventory* inventory);

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 from engram_testing import wait_for
-from rig import UNPROVEN
+from rig import UNPROVEN, UNREACHABLE
 from storage import block, unblock
 from test_membership import put, refound, share_store
 
@@ -58,48 +58,43 @@ def test_a_restore_does_not_mix_two_histories_of_one_timeline(new_rig, kind):
     assert "two histories" in warnings
 
 
-def start_blind_on_a_stale_member(cluster, new_keeper):
-    """Returns the cut-off member, its keeper, and another keeper. Both have both timelines, of which the first has /new."""
+def keepers_of_a_stale_member_and_the_leader(cluster, new_keeper):
+    """The first cannot see the other's backup, which has /new. The second reads both stores."""
     cluster.start_new(3)
     stale, *_ = cluster.followers()
     leader = cluster.leader()
     put(stale, "/old")
     cluster.isolate(stale)
     put(leader, "/new")
-    seeing, blind = new_keeper([leader], segment=0), new_keeper([stale], segment=0)
+    blind, seeing = new_keeper([stale], segment=0), new_keeper([leader], segment=0)
     own = [{**blind.stores[0], "name": "own"}]
     share_store(seeing, blind)
     blind.configure(stores=own)
     seeing.ok("backup")
-    assert blind.run("backup", "-o", "json").json["revision"] == 2
-    both = seeing.stores + own
-    seeing.configure(stores=both)
+    seeing.configure(stores=seeing.stores + own)
     return stale, blind, seeing
 
 
 def test_a_member_that_lags_at_the_first_start_is_no_rollback(new_cluster, new_keeper):
     cluster = new_cluster(proxied=True)
-    stale, blind, seeing = start_blind_on_a_stale_member(cluster, new_keeper)
+    stale, blind, seeing = keepers_of_a_stale_member_and_the_leader(cluster, new_keeper)
+    refused = blind.fails(UNREACHABLE, "backup").err
+    assert any(f"{member.url} has a quorum" in refused for member in cluster.nodes), refused
     assert exported_keys(seeing)[0] == {"/old", "/new"}
 
     cluster.heal()
     put(stale, "/healed")
     blind.ok("backup")
     assert exported_keys(seeing)[0] == {"/old", "/new", "/healed"}
-    seeing.ok("backup")
-    assert not seeing.run("status", "-o", "json").json[0]["suspect"]
 
 
-def test_a_stale_member_that_is_forced_into_a_quorum_is_a_rollback(new_cluster, new_keeper):
+def test_a_stale_survivor_is_backed_up_at_the_first_start_and_raises_the_alarm(new_cluster, new_keeper):
     cluster = new_cluster(proxied=True)
-    stale, blind, seeing = start_blind_on_a_stale_member(cluster, new_keeper)
-    cluster.kill_all()
-    stale.args = [*stale.args, "--force-new-cluster"]
-    stale.start()
-    stale.await_ready()
-    for i in range(10):
-        put(stale, f"/outgrown/{i}")
-    blind.ok("backup")
+    stale, blind, seeing = keepers_of_a_stale_member_and_the_leader(cluster, new_keeper)
+    for member in cluster.nodes:
+        if member is not stale:
+            member.kill()
+    assert blind.json("backup")["revision"] == 2
     assert "--at 3" in seeing.fails(UNPROVEN, "export").err
 
 
@@ -132,3 +127,14 @@ def test_the_keeper_of_a_wiped_member_does_not_put_the_old_cluster_before_a_rest
     put(others[0], "/left-behind")
     local.run("backup")
     assert "/left-behind" not in local.run("export").out
+
+
+def test_a_wiped_founder_is_no_quorum_beside_a_survivor(new_cluster, new_keeper):
+    cluster = new_cluster(proxied=True).grow(3)
+    first, survivor, third = cluster.nodes
+    revision = put(survivor, "/old")
+    third.kill()
+    first.kill()
+    first.proxy.close()
+    refound(first)
+    assert new_keeper([survivor], segment=0).json("backup")["revision"] == revision
