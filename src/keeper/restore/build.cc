@@ -6,11 +6,13 @@
 #include <deque>
 #include <future>
 #include <map>
+#include <set>
 #include <unordered_map>
 #include <unordered_set>
 #include <utility>
 #include <variant>
 
+#include "absl/functional/function_ref.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
 #include "catalog/plan.h"
@@ -26,12 +28,6 @@ namespace {
 constexpr size_t kAhead = 8;
 // So many sets of materials are tried for one revision.
 constexpr int kAttemptsMax = 32;
-
-// Two keepers' backups that differ at a revision, in the order of the restore.
-struct Contradiction {
-  const catalog::Object* earlier = nullptr;
-  const catalog::Object* later = nullptr;
-};
 
 class Builder {
  public:
@@ -67,7 +63,8 @@ class Builder {
 
   // The object for lack of which Run failed; null: it was something else.
   const catalog::Object* unreadable() const { return unreadable_; }
-  const std::optional<Contradiction>& contradiction() const { return contradiction_; }
+  // Whether it failed because two keepers' backups differ.
+  bool contradicted() const { return contradicted_; }
 
  private:
   struct Step {
@@ -206,7 +203,7 @@ class Builder {
     if (source.writer == segment.writer) return absl::OkStatus();
     ASSIGN_OR_RETURN(const bool agrees, Agrees(replay, revision));
     if (agrees) return absl::OkStatus();
-    contradiction_ = {.earlier = &source, .later = &segment};
+    contradicted_ = true;
     return base::MakeStatus(
         absl::StatusCode::kDataLoss,
         "revision {} differs from that of another keeper in {}, so the timeline "
@@ -267,35 +264,18 @@ class Builder {
   std::vector<Step> steps_;
   uint64_t total_bytes_ = 0;
   std::map<int64_t, const catalog::Object*> sources_;  // by the last revision that each brought
-  std::optional<Contradiction> contradiction_;
+  bool contradicted_ = false;
   std::unordered_map<int64_t, int64_t> ttl_of_;
   const catalog::Object* unreadable_ = nullptr;
   BuiltDb built_;
 };
 
-void LeaveOut(catalog::Object* object) {
-  object->damaged = object->stores;
-  object->stores.clear();
-}
-
-void LeaveOut(const catalog::Object& unusable, catalog::Inventory* inventory) {
+void LeaveOut(absl::FunctionRef<bool(const catalog::Object&)> is_unusable,
+              catalog::Inventory* inventory) {
   for (catalog::Object& object : inventory->objects) {
-    if (object.FirstName() == unusable.FirstName()) LeaveOut(&object);
-  }
-}
-
-// Where two histories part is not known, so a segment goes with its whole run. Each snapshot is
-// compared by itself.
-void LeaveOutSide(const catalog::Object& side, catalog::Inventory* inventory) {
-  if (side.kind == catalog::Kind::kFull) return LeaveOut(side, inventory);
-  const std::vector<catalog::Range> runs =
-      RunsOf(catalog::PartsOf(*inventory, side.timeline), side.writer);
-  for (catalog::Object& object : inventory->objects) {
-    const auto [first, last] = std::minmax(object.first_revision, side.first_revision);
-    if (object.kind == catalog::Kind::kSegment && object.timeline == side.timeline &&
-        object.writer == side.writer && catalog::Covers(runs, {first, last})) {
-      LeaveOut(&object);
-    }
+    if (!is_unusable(object)) continue;
+    object.damaged = object.stores;
+    object.stores.clear();
   }
 }
 
@@ -310,16 +290,20 @@ std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
   return other;
 }
 
-// The later side is nearer to the wanted revision, so it stays if it leads there.
-void LeaveOutOneSide(const Contradiction& sides, const Materials& wanted,
-                     catalog::Inventory* inventory) {
-  catalog::Inventory without_earlier = *inventory;
-  LeaveOutSide(*sides.earlier, &without_earlier);
-  if (OtherMaterials(without_earlier, wanted).has_value()) {
-    *inventory = std::move(without_earlier);
-  } else {
-    LeaveOutSide(*sides.later, inventory);
+// Once keepers are known to differ, no seam is trusted. The one whose backups are nearest to the
+// wanted revision stays, if they lead there alone.
+void KeepOneKeeper(const Materials& tried, catalog::Inventory* inventory) {
+  const auto keep_only = [](const std::string& writer, catalog::Inventory* in) {
+    LeaveOut([&](const catalog::Object& object) { return *object.writer != writer; }, in);
+  };
+  std::set<std::string> seen;
+  for (auto segment = tried.segments.rbegin(); segment != tried.segments.rend(); ++segment) {
+    if (!seen.insert(segment->writer).second) continue;
+    catalog::Inventory alone = *inventory;
+    keep_only(segment->writer, &alone);
+    if (OtherMaterials(alone, tried).has_value()) return keep_only(segment->writer, inventory);
   }
+  keep_only(tried.base.writer, inventory);
 }
 
 void LeaveOutUnreadable(const repository::Fetcher& fetcher, const catalog::Object& unreadable,
@@ -329,7 +313,8 @@ void LeaveOutUnreadable(const repository::Fetcher& fetcher, const catalog::Objec
     const absl::Status opened = fetcher.OpenBlock(unreadable.name, known);
     if (!opened.ok()) fetcher.Warn(std::string(base::Message(opened)));
   }
-  LeaveOut(unreadable, &known->inventory);
+  LeaveOut([&](const catalog::Object& o) { return o.FirstName() == unreadable.FirstName(); },
+           &known->inventory);
 }
 
 // Adds to an error where else to go.
@@ -367,8 +352,7 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
     Builder builder(files, clock, fetcher, other.has_value() ? *other : materials, path, observer);
     absl::StatusOr<BuiltDb> built = builder.Run();
     if (built.ok()) built->notes.insert(built->notes.begin(), notes.begin(), notes.end());
-    const std::optional<Contradiction>& contradiction = builder.contradiction();
-    if (built.ok() || (builder.unreadable() == nullptr && !contradiction.has_value())) return built;
+    if (built.ok() || (builder.unreadable() == nullptr && !builder.contradicted())) return built;
 
     first_failure.Update(built.status());
     if (!known.has_value()) {
@@ -380,8 +364,8 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
                  !catalog::WhySuspect(known->inventory, materials.base.timeline, materials.revision)
                       .empty();
     }
-    if (contradiction.has_value()) {
-      LeaveOutOneSide(*contradiction, materials, &known->inventory);
+    if (builder.contradicted()) {
+      KeepOneKeeper(other.has_value() ? *other : materials, &known->inventory);
     } else {
       LeaveOutUnreadable(fetcher, *builder.unreadable(), &*known);
     }

@@ -4,6 +4,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/status.h"
@@ -23,53 +24,68 @@ bool IsSame(const snapshot::Row& row, const events::EventView& event) {
          stored == archived;
 }
 
-// Segments of the range that the reader of `like` can open, and that its keeper wrote.
-std::vector<catalog::Piece> PiecesLike(const catalog::Object& like, const catalog::Parts& parts,
-                                       const catalog::Range& range) {
-  std::vector<const catalog::Object*> segments = parts.segments;
-  std::erase_if(segments, [&](const catalog::Object* segment) {
-    return segment->writer != like.writer || segment->recipients != like.recipients;
-  });
-  return catalog::Cover(segments, range);
-}
+// What each keeper has archived without a gap. After a gap it could compare nothing, so it may have
+// gone on with another history.
+class Runs {
+ public:
+  explicit Runs(catalog::Parts parts) : parts_(std::move(parts)) {}
+
+  // The run of that keeper that holds `revision`; none: it lacks that.
+  std::optional<catalog::Range> Around(const catalog::Object& of, int64_t revision) {
+    const auto [runs, is_new] = by_writer_.try_emplace(of.writer);
+    if (is_new) runs->second = catalog::Archived(SegmentsOf(of.writer));
+    const auto run = std::ranges::lower_bound(runs->second, revision, {}, &catalog::Range::last);
+    return run != runs->second.end() && run->first <= revision ? std::optional(*run) : std::nullopt;
+  }
+
+  // That keeper's segments of a range, as far as the reader of `like` can open them.
+  std::vector<catalog::Piece> PiecesLike(const catalog::Object& like,
+                                         const catalog::Range& range) const {
+    std::vector<const catalog::Object*> segments = SegmentsOf(like.writer);
+    std::erase_if(segments, [&](const auto* one) { return one->recipients != like.recipients; });
+    return catalog::Cover(segments, range);
+  }
+
+ private:
+  std::vector<const catalog::Object*> SegmentsOf(const std::string& writer) const {
+    std::vector<const catalog::Object*> segments = parts_.segments;
+    std::erase_if(segments, [&](const catalog::Object* one) { return *one->writer != writer; });
+    return segments;
+  }
+
+  const catalog::Parts parts_;
+  std::map<std::string, std::vector<catalog::Range>> by_writer_;
+};
 
 }  // namespace
 
-std::vector<catalog::Range> RunsOf(const catalog::Parts& parts, const std::string& writer) {
-  std::vector<const catalog::Object*> segments = parts.segments;
-  std::erase_if(segments, [&](const catalog::Object* one) { return *one->writer != writer; });
-  return catalog::Archived(segments);
-}
-
 Overlaps OverlapsFor(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
   Overlaps overlaps;
-  std::optional<catalog::Parts> parts;
-  std::map<std::string, std::vector<catalog::Range>> runs;  // by writer
-  std::map<std::string, int64_t> next_use;                  // of each writer's segments
+  std::optional<Runs> runs;
+  std::map<std::string, int64_t> next_use;  // of each keeper's segments
   for (size_t i = point.segments.size(); i-- > 0;) {
     const auto& [after, first, last] = point.segments[i];
     const catalog::Object& before = i == 0 ? *point.base : *point.segments[i - 1].segment;
     next_use[after->writer] = first;
-    const catalog::Range lacking{first - kRevisionsCompared, after->first_revision - 1};
-    if (before.writer == after->writer || lacking.first > lacking.last) continue;
+    const int64_t wanted_from = first - kRevisionsCompared;
+    if (before.writer == after->writer || after->first_revision <= wanted_from) continue;
 
-    if (!parts.has_value()) parts = catalog::PartsOf(inventory, point.timeline);
-    if (const auto used = next_use.find(before.writer); used != next_use.end()) {
-      if (!runs.contains(before.writer)) runs[before.writer] = RunsOf(*parts, before.writer);
-      if (catalog::Covers(runs[before.writer], {first, used->second})) continue;
-    }
-    std::vector<catalog::Piece> pieces = PiecesLike(*after, *parts, lacking);
-    if (pieces.empty() || pieces.front().first > lacking.first) {
-      // The later keeper began here, so the earlier one's backups are followed further.
-      int64_t next = first;
-      const int64_t until = std::min(first + kRevisionsCompared - 1, point.revision);
-      for (const catalog::Piece& piece : PiecesLike(before, *parts, {first, until})) {
-        if (piece.first != next) break;
-        pieces.push_back(piece);
-        next = piece.last + 1;
-      }
-    }
-    for (const catalog::Piece& piece : pieces) overlaps.emplace(i, *piece.segment);
+    if (!runs.has_value()) runs.emplace(catalog::PartsOf(inventory, point.timeline));
+    const std::optional<catalog::Range> goes_on = runs->Around(before, first);
+    const auto used = next_use.find(before.writer);
+    if (goes_on.has_value() && used != next_use.end() && used->second <= goes_on->last) continue;
+
+    const auto add = [&](const catalog::Object& like, const catalog::Range& range) {
+      const std::vector<catalog::Piece> pieces = runs->PiecesLike(like, range);
+      for (const catalog::Piece& piece : pieces) overlaps.emplace(i, *piece.segment);
+      return !pieces.empty() && pieces.front().first == wanted_from;
+    };
+    const int64_t began = runs->Around(*after, first).value_or(catalog::Range{first, last}).first;
+    if (add(*after, {std::max(began, wanted_from), after->first_revision - 1})) continue;
+    // The later keeper has too few, so the earlier one's backups are followed further.
+    if (goes_on.has_value())
+      add(before,
+          {first, std::min({first + kRevisionsCompared - 1, goes_on->last, point.revision})});
   }
   return overlaps;
 }

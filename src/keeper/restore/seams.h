@@ -6,14 +6,10 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
-#include <string>
-#include <vector>
 
 #include "absl/status/statusor.h"
-#include "catalog/coverage.h"
 #include "catalog/inventory.h"
 #include "catalog/plan.h"
-#include "catalog/windows.h"
 #include "events/segment.h"
 #include "snapshot/replay.h"
 
@@ -22,14 +18,10 @@ namespace restore {
 // One revision is not enough: two histories may delete the same key in it.
 inline constexpr int64_t kRevisionsCompared = 8;
 
-// The ranges that a keeper has archived without a gap. Each is of one history, because the keeper
-// compares a revision whenever it resumes.
-std::vector<catalog::Range> RunsOf(const catalog::Parts& parts, const std::string& writer);
-
 // Segments to read before a piece, by its index, so that both sides of its seam share revisions.
 using Overlaps = std::multimap<size_t, catalog::Object>;
-// Those for the seams at which `point` leaves such a run for the last time. Histories that
-// have parted do not meet again, so those seams speak for the earlier ones.
+// Those for the seams at which `point` leaves a keeper's unbroken run of segments for the last
+// time. Histories that have parted do not meet again, so those seams speak for the earlier ones.
 Overlaps OverlapsFor(const catalog::Inventory& inventory, const catalog::RestorePoint& point);
 
 // Whether a revision that the db has reached is the same in a segment. Of a compacted one, the rows

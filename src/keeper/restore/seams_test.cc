@@ -19,14 +19,19 @@ using testing::ElementsAre;
 using testing::HasSubstr;
 using testing::IsEmpty;
 
-// The snapshot is keeper A's. Revisions count from its own.
+// Keepers A and B each have the first snapshot. Revisions count from its own.
 class SeamTest : public StoredBackupTest {
  protected:
   using Rows = std::vector<events::EventView>;
 
   SeamTest() {
     inventory_.objects.resize(1);
+    catalog::Object copy = inventory_.objects[0];
+    copy.name = "prod/B-first";
+    copy.last_seen = {};
+    inventory_.objects.push_back(Put(copy, golden_));
     inventory_.objects[0].writer = "A";
+    inventory_.objects[1].writer = "B";
   }
 
   // A revision of `history` puts that letter under a key of its own; "-" and "_" delete keys.
@@ -54,7 +59,7 @@ class SeamTest : public StoredBackupTest {
       writer.Add({.revision = writer.next_revision(), .events = rows});
     const catalog::Object segment{
         .kind = catalog::Kind::kSegment,
-        .name = fmt::format("prod/{}-{}", keeper, first - bounds_.revision),
+        .name = fmt::format("prod/{}-{}.{}", keeper, first - bounds_.revision, ++added_),
         .first_revision = first,
         .last_revision = writer.next_revision() - 1};
     inventory_.objects.push_back(Put(segment, writer.Finish({})));
@@ -109,6 +114,7 @@ class SeamTest : public StoredBackupTest {
   }
 
   std::vector<std::string> warnings_;
+  int added_ = 0;
 };
 
 const auto kContradiction = ElementsAre(AllOf(HasSubstr("differs"), HasSubstr("instead")));
@@ -164,9 +170,9 @@ TEST_F(SeamTest, FindsARevisionWithMoreOrFewerRows) {
   AddRows("B", 2, {single, single});
   EXPECT_EQ(Restored(3), "xyxx");
   DropSegments();
-  AddRows("C", 1, {both, single});
-  AddRows("D", 1, {single});
-  AddRows("D", 2, {single, single});
+  AddRows("A", 1, {both, single});
+  AddRows("B", 1, {single});
+  AddRows("B", 2, {single, single});
   EXPECT_EQ(Restored(3), "xxx");
 }
 
@@ -193,14 +199,27 @@ TEST_F(SeamTest, ComparesAKeeperThatReturnsAfterAGapAtBothSeams) {
   Add("B", 2, "b");
   Add("B", 3, std::string(10, 'b'));
   Add("A", 13, "b");
+  EXPECT_THAT(Restored(13), AllOf(HasSubstr("DATA_LOSS"), HasSubstr("two histories")));
+  Add("B", 13, "b");
   EXPECT_EQ(Restored(13), std::string(13, 'b'));
   EXPECT_THAT(warnings_, kContradiction);
+}
+
+TEST_F(SeamTest, DoesNotHoldAKeepersEarlierRunAgainstItsLaterOne) {
+  Add("B", 1, "bbb");
+  AddSnapshot("B", 3);
+  DropSegments();
+  Add("A", 1, "aa");
+  Add("A", 4, "b");
+  EXPECT_EQ(Restored(4), "bbbb");
+  EXPECT_THAT(warnings_, IsEmpty());
 }
 
 TEST_F(SeamTest, KeepsTheEarlierKeeperWhereTheLaterHasNoSnapshot) {
   Add("A", 1, "aa");
   Add("A", 3, "a");
-  Add("B", 2, "bbb");
+  Add("C", 1, "c");
+  Add("C", 2, "ccc");
   EXPECT_EQ(Restored(3), "aaa");
   EXPECT_THAT(warnings_, kContradiction);
 }
