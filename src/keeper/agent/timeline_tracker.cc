@@ -76,6 +76,21 @@ absl::StatusOr<capture::HistoryMark> TimelineTracker::CallCluster(
   return now;
 }
 
+// Beside another keeper's first backups, a snapshot of a member that lags would look like a
+// rollback.
+absl::StatusOr<capture::HistoryMark> TimelineTracker::CallFirstTime() {
+  absl::StatusOr<capture::HistoryMark> now = CallCluster({});
+  if (!now.ok() || now->quorum) return now;
+  const std::string url = cluster_->QuorumBeside(*now, kMemberTimeout);
+  if (url.empty()) return now;
+  now = CallCluster({});  // an election may just have ended
+  if (!now.ok() || now->quorum) return now;
+  return base::MakeStatus(absl::StatusCode::kUnavailable,
+                          "the endpoints lag or are cut off, while {} has a quorum; add that to "
+                          "`endpoints`, or wait until they have caught up",
+                          url);
+}
+
 absl::Status TimelineTracker::Check() {
   const base::MutexLock lock(history_mutex_);
   return CheckLocked();
@@ -134,19 +149,10 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
   capture::ExpectedHistory marks = ExpectedMarks(*stored, remembered);
   if (remembered.has_value() && HasReturned(*stored, ended, remembered->timeline, marks.followed))
     marks.accepted = marks.followed;
-  ASSIGN_OR_RETURN(const capture::HistoryMark now, CallCluster(marks));
+  const bool is_first = !remembered.has_value() && catalog::TimelinesOf(*stored).empty();
+  ASSIGN_OR_RETURN(const capture::HistoryMark now, is_first ? CallFirstTime() : CallCluster(marks));
   if (!diverged.empty() && seen.has_value() && !capture::HaveSameMembers(*seen, now)) {
     return absl::AbortedError("other members responded while the timeline was chosen");
-  }
-  // Beside another keeper's first backups, a member that lags would look like a rollback.
-  if (!now.quorum && !remembered.has_value() && catalog::TimelinesOf(*stored).empty()) {
-    if (const std::string url = cluster_->QuorumBeside(now, kMemberTimeout); !url.empty()) {
-      return base::MakeStatus(
-          absl::StatusCode::kUnavailable,
-          "the endpoints lag or are cut off, while {} has a quorum; add that to "
-          "`endpoints`, or wait until they have caught up",
-          url);
-    }
   }
   ASSIGN_OR_RETURN(
       const TimelineChoice choice,

@@ -59,6 +59,9 @@ class TimelineTracker {
   absl::Status CheckLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   absl::StatusOr<capture::HistoryMark> CallCluster(const capture::ExpectedHistory& expected)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
+  // The same, where no backup is known. Unavailable if the endpoints lag behind a quorum.
+  absl::StatusOr<capture::HistoryMark> CallFirstTime()
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   // `seen` is what the cluster said when it was found to have `diverged`, if it was called then.
   absl::Status Choose(const std::optional<StateFile>& remembered, const std::string& diverged,
                       const std::optional<capture::HistoryMark>& seen = std::nullopt)

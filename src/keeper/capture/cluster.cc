@@ -317,8 +317,8 @@ std::string Cluster::QuorumBeside(const HistoryMark& survivor, base::Duration ti
   std::vector<std::string> urls = UrlsOfOtherVoters(survivor, {}, UsesTls(options_));
   std::erase_if(urls, [&](const auto& url) { return std::ranges::count(endpoints(), url) > 0; });
   for (const MemberState& voter : AskAll(urls, timeout, /*read=*/true)) {
-    // A wiped first member has the cluster's id and a quorum too, but lists only itself.
-    if (voter.quorum.ok() && voter.cluster_id == survivor.cluster_id &&
+    // Wiped members have the cluster's id and may have a quorum too.
+    if (voter.quorum.ok() && WhyAnotherHistory(survivor, MarkOf(voter)).empty() &&
         HasMajorityOf(survivor.members, voter.members)) {
       return voter.endpoint;
     }

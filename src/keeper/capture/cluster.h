@@ -102,7 +102,7 @@ class Cluster {
   absl::StatusOr<HistoryMark> Now(base::Duration timeout);
 
   // Calls the voters that a survivor lists and that are no endpoints. Returns the URL of one that
-  // has a quorum in the same cluster; empty: none.
+  // has a quorum and has come as far; empty: none.
   std::string QuorumBeside(const HistoryMark& survivor, base::Duration timeout);
 
   // A text that changes with every change of users, roles or whether auth is on, from a member that

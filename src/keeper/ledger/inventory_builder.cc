@@ -6,10 +6,37 @@
 #include <utility>
 
 #include "base/status.h"
+#include "catalog/breaks.h"
 #include "catalog/drills.h"
-#include "ledger/blind_start.h"
 
 namespace ledger {
+namespace {
+
+bool HaveSameHashKv(const catalog::Object& a, const catalog::Object& b) {
+  const auto hash_of = [](const catalog::Object& o) {
+    return std::ranges::find(o.proofs, catalog::Proof::Method::kHashOfFile,
+                             &catalog::Proof::method);
+  };
+  const auto one = hash_of(a), other = hash_of(b);
+  return one != a.proofs.end() && other != b.proofs.end() &&
+         std::tie(one->to, one->compact_revision, one->hash) ==
+             std::tie(other->to, other->compact_revision, other->hash);
+}
+
+// Whether `snapshot` shows a break after `earlier`, whose timeline began at `start`.
+bool BreaksWith(const catalog::Object& snapshot, const catalog::Object& earlier,
+                const catalog::Start& start) {
+  if (earlier.timeline.cluster_id != snapshot.timeline.cluster_id ||
+      earlier.last_revision > snapshot.last_revision)
+    return true;
+  if (snapshot.raft_index == 0 || earlier.raft_index <= snapshot.raft_index) return false;
+  // Only two hosts' clocks say which came first. With the same data, at a raft index that the other
+  // timeline passed through, the snapshot is of that history.
+  const bool within = start.raft_index != 0 && start.raft_index <= snapshot.raft_index;
+  return !within || !HaveSameHashKv(snapshot, earlier);
+}
+
+}  // namespace
 
 struct FactApplier {
   const Time at;
@@ -391,12 +418,40 @@ std::vector<Decision> InventoryBuilder::Decisions() const {
 }
 
 catalog::Inventory InventoryBuilder::Take() {
-  const auto was_accepted = [this](const catalog::Object& snapshot) {
-    return decisions_.contains({&snapshot, Matter::kSuspicion});
-  };
-  JudgeBlindStarts(blind_starts_, was_accepted, &inventory_);
+  for (const catalog::Timeline& timeline : blind_starts_) JudgeBlindStart(timeline);
   std::erase_if(inventory_.objects, [](const catalog::Object& o) { return o.name.empty(); });
   return std::move(inventory_);
+}
+
+// A keeper that could not read the earlier backups, because their store was down or their signer
+// unknown, could not see that the cluster had been wiped. A reader of both timelines can.
+void InventoryBuilder::JudgeBlindStart(const catalog::Timeline& timeline) {
+  catalog::Object* first = nullptr;
+  for (catalog::Object& object : inventory_.objects) {
+    if (object.timeline != timeline || object.kind != catalog::Kind::kFull) continue;
+    if (first == nullptr || object.last_seen.to < first->last_seen.to) first = &object;
+  }
+  if (first == nullptr || first->pruned || !first->suspect.empty()) return;
+  if (decisions_.contains({first, Matter::kSuspicion})) return;  // it was accepted
+
+  // A wrong clock may date these earlier, but the keeper has seen its cluster go on beside them.
+  const std::set<std::string> outlived = catalog::OutlivedBy(inventory_, timeline);
+  // Nor is a timeline that began later an earlier backup, however its objects are dated.
+  const std::set<catalog::Timeline> not_earlier(std::ranges::find(inventory_.timelines, timeline),
+                                                inventory_.timelines.end());
+  for (const catalog::Object& earlier : inventory_.objects) {
+    const bool has_data =
+        earlier.kind == catalog::Kind::kFull || earlier.kind == catalog::Kind::kSegment;
+    if (!has_data || earlier.pruned || earlier.timeline == timeline) continue;
+    if (earlier.last_seen.to >= first->last_seen.from) continue;
+    if (not_earlier.contains(earlier.timeline)) continue;
+    if (outlived.contains(earlier.timeline.Name())) continue;
+    if (BreaksWith(*first, earlier, inventory_.StartOf(earlier.timeline))) {
+      first->suspect = "it does not continue timeline " + earlier.timeline.Name() +
+                       ", which its keeper could not read";
+      return;
+    }
+  }
 }
 
 const catalog::Object* InventoryBuilder::Find(std::string_view name) const {

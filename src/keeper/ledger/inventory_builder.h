@@ -50,6 +50,7 @@ class InventoryBuilder {
 
  private:
   friend struct FactApplier;
+  void JudgeBlindStart(const catalog::Timeline& timeline);
   // Makes an object of the inventory known by its names, and shares what it has in common.
   void Index(catalog::Object* object);
   // Lists it in the containers that it says it is in.

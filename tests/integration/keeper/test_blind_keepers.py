@@ -130,11 +130,25 @@ def test_the_keeper_of_a_wiped_member_does_not_put_the_old_cluster_before_a_rest
 
 
 def test_a_wiped_founder_is_no_quorum_beside_a_survivor(new_cluster, new_keeper):
-    cluster = new_cluster(proxied=True).grow(3)
-    first, survivor, third = cluster.nodes
-    revision = put(survivor, "/old")
+    first, survivor, third = new_cluster(proxied=True).grow(3).nodes
+    put(survivor, "/old")
     third.kill()
     first.kill()
     first.proxy.close()
     refound(first)
+    for i in range(30):
+        put(first, f"/outgrown/{i}")
+    assert new_keeper([survivor], segment=0).json("backup")["revision"] == 2
+
+
+def test_a_wiped_majority_is_no_quorum_beside_a_survivor(new_cluster, new_keeper):
+    cluster = new_cluster(proxied=True).start_new(3)
+    survivor, *others = cluster.nodes
+    revision = put(survivor, "/old")
+    cluster.isolate(survivor)
+    for member in others:
+        member.wipe()
+    for member in others:
+        member.start(wait=False)
+    others[0].await_ready()
     assert new_keeper([survivor], segment=0).json("backup")["revision"] == revision
