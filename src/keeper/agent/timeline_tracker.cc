@@ -87,7 +87,8 @@ absl::StatusOr<capture::HistoryMark> TimelineTracker::CallFirstTime() {
   if (!now.ok() || now->quorum) return now;
   return base::MakeStatus(absl::StatusCode::kUnavailable,
                           "the endpoints lag or are cut off, while {} has a quorum; add that to "
-                          "`endpoints`, or wait until they have caught up",
+                          "`endpoints`, or wait until they have caught up. If its data was "
+                          "wiped, stop it first",
                           url);
 }
 

@@ -290,30 +290,47 @@ std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
   return other;
 }
 
-// Once keepers are known to differ, no seam is trusted. The one whose backups are nearest to the
-// wanted revision stays, if they lead there alone.
+// Another keeper's snapshot stays if this one has archived its revision, so that the two are
+// compared.
+void KeepOnly(const std::string& writer, const catalog::Timeline& timeline,
+              catalog::Inventory* inventory) {
+  LeaveOut(
+      [&](const catalog::Object& o) {
+        return o.kind != catalog::Kind::kFull && *o.writer != writer;
+      },
+      inventory);
+  const std::vector<catalog::Range> archived =
+      catalog::Archived(catalog::PartsOf(*inventory, timeline).segments);
+  LeaveOut(
+      [&](const catalog::Object& o) {
+        return *o.writer != writer && !catalog::Contains(archived, o.last_revision);
+      },
+      inventory);
+}
+
+// Once keepers are known to differ, segments of two are not joined. The one whose backups are
+// nearest to the wanted revision stays, if they lead there.
 void KeepOneKeeper(const Materials& tried, catalog::Inventory* inventory) {
-  const auto keep_only = [](const std::string& writer, catalog::Inventory* in) {
-    LeaveOut([&](const catalog::Object& object) { return *object.writer != writer; }, in);
-  };
+  const catalog::Timeline& timeline = tried.base.timeline;
   std::set<std::string> seen;
   for (auto segment = tried.segments.rbegin(); segment != tried.segments.rend(); ++segment) {
     if (!seen.insert(segment->writer).second) continue;
     catalog::Inventory alone = *inventory;
-    keep_only(segment->writer, &alone);
-    if (OtherMaterials(alone, tried).has_value()) return keep_only(segment->writer, inventory);
+    KeepOnly(segment->writer, timeline, &alone);
+    if (OtherMaterials(alone, tried).has_value())
+      return KeepOnly(segment->writer, timeline, inventory);
   }
-  keep_only(tried.base.writer, inventory);
+  KeepOnly(tried.base.writer, timeline, inventory);
 }
 
-void LeaveOutUnreadable(const repository::Fetcher& fetcher, const catalog::Object& unreadable,
-                        ledger::Catalog* known) {
+void LeaveOutObject(const repository::Fetcher& fetcher, const catalog::Object& unusable,
+                    ledger::Catalog* known) {
   // Of a block only some segments may be damaged, and only some needed.
-  if (unreadable.IsBlock()) {
-    const absl::Status opened = fetcher.OpenBlock(unreadable.name, known);
+  if (unusable.IsBlock()) {
+    const absl::Status opened = fetcher.OpenBlock(unusable.name, known);
     if (!opened.ok()) fetcher.Warn(std::string(base::Message(opened)));
   }
-  LeaveOut([&](const catalog::Object& o) { return o.FirstName() == unreadable.FirstName(); },
+  LeaveOut([&](const catalog::Object& o) { return o.FirstName() == unusable.FirstName(); },
            &known->inventory);
 }
 
@@ -346,6 +363,7 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
   std::optional<Materials> other;
   std::optional<ledger::Catalog> known;
   bool in_doubt = !materials.base.suspect.empty();
+  bool has_one_keeper = false;
   std::vector<std::string> notes;
   absl::Status first_failure;
   for (int attempt = 1;; ++attempt) {
@@ -364,10 +382,13 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
                  !catalog::WhySuspect(known->inventory, materials.base.timeline, materials.revision)
                       .empty();
     }
-    if (builder.contradicted()) {
-      KeepOneKeeper(other.has_value() ? *other : materials, &known->inventory);
+    const Materials& tried = other.has_value() ? *other : materials;
+    if (!builder.contradicted()) {
+      LeaveOutObject(fetcher, *builder.unreadable(), &*known);
+    } else if (std::exchange(has_one_keeper, true)) {
+      LeaveOutObject(fetcher, tried.base, &*known);
     } else {
-      LeaveOutUnreadable(fetcher, *builder.unreadable(), &*known);
+      KeepOneKeeper(tried, &known->inventory);
     }
     other = OtherMaterials(known->inventory, materials);
     // A suspect snapshot stands in for a sound one only if the revision is in doubt itself, which

@@ -231,6 +231,17 @@ TEST_F(SeamTest, ComparesASnapshotWithAnotherKeepersArchive) {
   Add("B", 1, "bb");
   Add("B", 3, "b");
   EXPECT_EQ(Restored(3), "bbb");
+  EXPECT_THAT(warnings_, AllOf(testing::Not(IsEmpty()), testing::Each(HasSubstr("differs"))));
+}
+
+TEST_F(SeamTest, StartsFromAnotherKeepersSnapshotThatTheArchiveAgreesWith) {
+  Add("A", 1, "c");
+  AddSnapshot("A", 1);
+  Add("A", 2, "aa");
+  Add("C", 1, "c");
+  Add("C", 2, "c");
+  Add("C", 3, "cc");
+  EXPECT_EQ(Restored(4), "cccc");
   EXPECT_THAT(warnings_, kContradiction);
 }
 
