@@ -126,7 +126,7 @@ def test_the_keeper_of_a_wiped_member_does_not_put_the_old_cluster_before_a_rest
     others[0].await_ready()
     put(others[0], "/left-behind")
     local.run("backup")
-    assert "/left-behind" not in local.run("export").out
+    assert "/left-behind" not in local.fails(UNPROVEN, "export").out
 
 
 def test_a_wiped_founder_is_no_quorum_beside_a_survivor(new_cluster, new_keeper):
