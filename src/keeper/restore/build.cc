@@ -29,6 +29,12 @@ constexpr size_t kAhead = 8;
 // So many sets of materials are tried for one revision.
 constexpr int kAttemptsMax = 32;
 
+// Two keepers' backups that differ in a revision.
+struct Contradiction {
+  const catalog::Object& source;  // a snapshot or a segment, which brought the revision
+  const catalog::Object& segment;
+};
+
 class Builder {
  public:
   Builder(base::Files& files, base::Clock& clock, repository::Fetcher& fetcher,
@@ -63,8 +69,7 @@ class Builder {
 
   // The object for lack of which Run failed; null: it was something else.
   const catalog::Object* unreadable() const { return unreadable_; }
-  // Whether it failed because two keepers' backups differ.
-  bool contradicted() const { return contradicted_; }
+  const std::optional<Contradiction>& contradiction() const { return contradiction_; }
 
  private:
   struct Step {
@@ -203,7 +208,7 @@ class Builder {
     if (source.writer == segment.writer) return absl::OkStatus();
     ASSIGN_OR_RETURN(const bool agrees, Agrees(replay, revision));
     if (agrees) return absl::OkStatus();
-    contradicted_ = true;
+    contradiction_.emplace(Contradiction{source, segment});
     return base::MakeStatus(
         absl::StatusCode::kDataLoss,
         "revision {} differs from that of another keeper in {}, so the timeline "
@@ -264,7 +269,7 @@ class Builder {
   std::vector<Step> steps_;
   uint64_t total_bytes_ = 0;
   std::map<int64_t, const catalog::Object*> sources_;  // by the last revision that each brought
-  bool contradicted_ = false;
+  std::optional<Contradiction> contradiction_;
   std::unordered_map<int64_t, int64_t> ttl_of_;
   const catalog::Object* unreadable_ = nullptr;
   BuiltDb built_;
@@ -291,8 +296,8 @@ std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
 }
 
 // Another keeper's snapshot stays if this one has archived its revision, so that the two are
-// compared.
-void KeepOnly(const std::string& writer, const catalog::Timeline& timeline,
+// compared, unless they are known to differ.
+void KeepOnly(const std::string& writer, const Contradiction& found,
               catalog::Inventory* inventory) {
   LeaveOut(
       [&](const catalog::Object& o) {
@@ -300,27 +305,28 @@ void KeepOnly(const std::string& writer, const catalog::Timeline& timeline,
       },
       inventory);
   const std::vector<catalog::Range> archived =
-      catalog::Archived(catalog::PartsOf(*inventory, timeline).segments);
+      catalog::Archived(catalog::PartsOf(*inventory, found.source.timeline).segments);
   LeaveOut(
       [&](const catalog::Object& o) {
-        return *o.writer != writer && !catalog::Contains(archived, o.last_revision);
+        const bool differs = o.name == found.source.name && *found.segment.writer == writer;
+        return *o.writer != writer && (differs || !catalog::Contains(archived, o.last_revision));
       },
       inventory);
 }
 
 // Once keepers are known to differ, segments of two are not joined. The one whose backups are
 // nearest to the wanted revision stays, if they lead there.
-void KeepOneKeeper(const Materials& tried, catalog::Inventory* inventory) {
-  const catalog::Timeline& timeline = tried.base.timeline;
+void KeepOneKeeper(const Materials& tried, const Contradiction& found,
+                   catalog::Inventory* inventory) {
   std::set<std::string> seen;
   for (auto segment = tried.segments.rbegin(); segment != tried.segments.rend(); ++segment) {
     if (!seen.insert(segment->writer).second) continue;
     catalog::Inventory alone = *inventory;
-    KeepOnly(segment->writer, timeline, &alone);
+    KeepOnly(segment->writer, found, &alone);
     if (OtherMaterials(alone, tried).has_value())
-      return KeepOnly(segment->writer, timeline, inventory);
+      return KeepOnly(segment->writer, found, inventory);
   }
-  KeepOnly(tried.base.writer, timeline, inventory);
+  KeepOnly(tried.base.writer, found, inventory);
 }
 
 void LeaveOutObject(const repository::Fetcher& fetcher, const catalog::Object& unusable,
@@ -363,14 +369,15 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
   std::optional<Materials> other;
   std::optional<ledger::Catalog> known;
   bool in_doubt = !materials.base.suspect.empty();
-  bool has_one_keeper = false;
   std::vector<std::string> notes;
   absl::Status first_failure;
   for (int attempt = 1;; ++attempt) {
-    Builder builder(files, clock, fetcher, other.has_value() ? *other : materials, path, observer);
+    const Materials& tried = other.has_value() ? *other : materials;
+    Builder builder(files, clock, fetcher, tried, path, observer);
     absl::StatusOr<BuiltDb> built = builder.Run();
     if (built.ok()) built->notes.insert(built->notes.begin(), notes.begin(), notes.end());
-    if (built.ok() || (builder.unreadable() == nullptr && !builder.contradicted())) return built;
+    const std::optional<Contradiction>& contradiction = builder.contradiction();
+    if (built.ok() || (builder.unreadable() == nullptr && !contradiction.has_value())) return built;
 
     first_failure.Update(built.status());
     if (!known.has_value()) {
@@ -382,13 +389,10 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
                  !catalog::WhySuspect(known->inventory, materials.base.timeline, materials.revision)
                       .empty();
     }
-    const Materials& tried = other.has_value() ? *other : materials;
-    if (!builder.contradicted()) {
-      LeaveOutObject(fetcher, *builder.unreadable(), &*known);
-    } else if (std::exchange(has_one_keeper, true)) {
-      LeaveOutObject(fetcher, tried.base, &*known);
+    if (contradiction.has_value()) {
+      KeepOneKeeper(tried, *contradiction, &known->inventory);
     } else {
-      KeepOneKeeper(tried, &known->inventory);
+      LeaveOutObject(fetcher, *builder.unreadable(), &*known);
     }
     other = OtherMaterials(known->inventory, materials);
     // A suspect snapshot stands in for a sound one only if the revision is in doubt itself, which

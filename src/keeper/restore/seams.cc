@@ -9,6 +9,7 @@
 
 #include "base/status.h"
 #include "catalog/coverage.h"
+#include "catalog/reach.h"
 #include "catalog/windows.h"
 #include "mvcc/key_value.h"
 
@@ -33,7 +34,8 @@ class Runs {
   // The run of that keeper that holds `revision`; none: it lacks that.
   std::optional<catalog::Range> Around(const catalog::Object& of, int64_t revision) {
     const auto [runs, is_new] = by_writer_.try_emplace(of.writer);
-    if (is_new) runs->second = catalog::Archived(SegmentsOf(of.writer));
+    const auto is_own = [&](const catalog::Object& one) { return one.writer == of.writer; };
+    if (is_new) runs->second = catalog::Archived(catalog::Only(parts_, is_own).segments);
     const auto run = std::ranges::lower_bound(runs->second, revision, {}, &catalog::Range::last);
     return run != runs->second.end() && run->first <= revision ? std::optional(*run) : std::nullopt;
   }
@@ -41,18 +43,13 @@ class Runs {
   // That keeper's segments of a range, as far as the reader of `like` can open them.
   std::vector<catalog::Piece> PiecesLike(const catalog::Object& like,
                                          const catalog::Range& range) const {
-    std::vector<const catalog::Object*> segments = SegmentsOf(like.writer);
-    std::erase_if(segments, [&](const auto* one) { return one->recipients != like.recipients; });
-    return catalog::Cover(segments, range);
+    const auto is_alike = [&](const catalog::Object& one) {
+      return one.writer == like.writer && one.recipients == like.recipients;
+    };
+    return catalog::Cover(catalog::Only(parts_, is_alike).segments, range);
   }
 
  private:
-  std::vector<const catalog::Object*> SegmentsOf(const std::string& writer) const {
-    std::vector<const catalog::Object*> segments = parts_.segments;
-    std::erase_if(segments, [&](const catalog::Object* one) { return *one->writer != writer; });
-    return segments;
-  }
-
   const catalog::Parts parts_;
   std::map<std::string, std::vector<catalog::Range>> by_writer_;
 };

@@ -71,7 +71,7 @@ class SeamTest : public StoredBackupTest {
     const auto found = catalog::Find(inventory_, bounds_.revision + revision, kTimeline);
     return MaterialsOf(inventory_, std::get<catalog::RestorePoint>(found.value()));
   }
-  // The letters of the puts after the snapshot, or why the restore failed.
+  // The letters of the rows after the snapshot, or why the restore failed.
   std::string Restored(int64_t revision) {
     warnings_.clear();
     repository::Fetcher fetcher(
@@ -231,7 +231,18 @@ TEST_F(SeamTest, ComparesASnapshotWithAnotherKeepersArchive) {
   Add("B", 1, "bb");
   Add("B", 3, "b");
   EXPECT_EQ(Restored(3), "bbb");
-  EXPECT_THAT(warnings_, AllOf(testing::Not(IsEmpty()), testing::Each(HasSubstr("differs"))));
+  EXPECT_THAT(warnings_, kContradiction);
+}
+
+TEST_F(SeamTest, KeepsTheSnapshotsKeeperWhereTheOtherHasNoSnapshotLeft) {
+  Add("A", 1, "aa");
+  AddSnapshot("A", 2);
+  DropSegments();
+  Add("C", 2, "ccc");
+  Add("A", 3, "a");
+  EXPECT_EQ(Restored(3), "aaa");
+  EXPECT_THAT(warnings_, kContradiction);
+  EXPECT_THAT(Restored(4), AllOf(HasSubstr("DATA_LOSS"), HasSubstr("two histories")));
 }
 
 TEST_F(SeamTest, StartsFromAnotherKeepersSnapshotThatTheArchiveAgreesWith) {
