@@ -217,6 +217,7 @@ std::optional<catalog::Hole> ActiveTimeline::SkipArchiveTo(int64_t revision,
       .why = fmt::format("compacted at {} before it was archived", snapshot.compact_revision)};
   state_.archive.revision = std::max(state_.archive.revision, revision);
   state_.archive.digest.reset();
+  state_.archive.row_crcs.clear();
   coverage_.Submitted(snapshot.name);
   // What the snapshot has after `revision` may have come at any time since the gap began.
   state_.archive.at =

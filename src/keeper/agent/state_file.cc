@@ -183,6 +183,10 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
   ParseMembers(parsed, &state.mark);
   state.archive.revision = parsed["archived_revision"];
   state.archive.digest = ParseDigestHex(parsed["archived_digest"]);
+  for (const json& crc : parsed.value("archived_rows", json::array())) {
+    if (!crc.is_number_unsigned()) return damaged();
+    state.archive.row_crcs.push_back(crc.get<uint32_t>());
+  }
   state.archive.at = catalog::Time(parsed["archived_at"].get<int64_t>());
   state.watched_at = catalog::Time(parsed["watched_at"].get<int64_t>());
   state.archive.previous_sha256 = parsed["previous_sha256"];
@@ -232,6 +236,7 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
       {"archived_revision", state.archive.revision},
       {"archived_digest",
        state.archive.digest.has_value() ? DigestHex(*state.archive.digest) : std::string()},
+      {"archived_rows", state.archive.row_crcs},
       {"archived_at", state.archive.at.count()},
       {"watched_at", state.watched_at.count()},
       {"previous_sha256", state.archive.previous_sha256},

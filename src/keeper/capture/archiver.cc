@@ -42,6 +42,8 @@ constexpr base::Duration kStepMin = std::chrono::seconds(1);
 constexpr size_t kKnownLeasesMax = 1'000'000;
 // Measurements of the lag that wait for their revision; an hour's.
 constexpr size_t kOwedMax = 3600;
+// In an ArchivePosition, which the state file holds.
+constexpr size_t kRowCrcsMax = 1000;
 
 }  // namespace
 
@@ -100,7 +102,7 @@ class Archiver::Session {
   }
 
   // Whether the newest archived revision is the one that the member compacted at, or older. Before
-  // 3.5.18 etcd drops the deletions of that very revision, so what it sends of it proves nothing.
+  // 3.5.18 etcd drops the deletions of that very revision, so rows of it may be missing.
   bool PositionIsCompacted() {
     etcdserverpb::RangeRequest request;
     request.set_key(std::string(1, '\0'));
@@ -255,6 +257,9 @@ class Archiver::Session {
       return Failed(fmt::format("the watch was cancelled: {}", response.cancel_reason()));
     }
     if (response.events().empty()) return std::nullopt;
+    const ArchivePosition& archived = options_.position;
+    if (!archived.row_crcs.empty() && !HasOnlyRows(response, archived.revision, archived.row_crcs))
+      return AnotherHistory(PositionDiffers());
     stream_heard_ = now.steady;
     // A clock that is steered back by little makes no time run backwards here.
     const base::Duration seen = last_seen_ = std::max({now.wall, not_yet_seen_, last_seen_});
@@ -298,17 +303,25 @@ class Archiver::Session {
     CloseSegment();
   }
 
+  std::string PositionDiffers() const {
+    return fmt::format("revision {} is not what it was when it was archived",
+                       options_.position.revision);
+  }
+
   // Aborted: another history.
   absl::Status TakeRevision(const WholeRevision& revision) {
     if (revision.view.revision == options_.position.revision) {
       if (revision.digest == options_.position.digest) return absl::OkStatus();
-      return base::MakeStatus(absl::StatusCode::kAborted,
-                              "revision {} is not what it was when it was archived",
-                              revision.view.revision);
+      return absl::AbortedError(PositionDiffers());
     }
     if (!writer_.has_value()) OpenSegment(revision.view.revision);
     writer_->Add(revision.view);
     last_digest_ = revision.digest;
+    last_row_crcs_.clear();
+    if (revision.view.events.size() <= kRowCrcsMax) {
+      for (const auto* crcs : {&revision.put_crcs, &revision.deletion_crcs})
+        last_row_crcs_.insert(last_row_crcs_.end(), crcs->begin(), crcs->end());
+    }
     s_.sink.Seen(revision, source_.member_id);
     if (writer_->bytes() >= options_.segment_bytes_max) CloseSegment();
     return absl::OkStatus();
@@ -383,6 +396,7 @@ class Archiver::Session {
     closed_.push_back({.object = std::move(object),
                        .plain = writer_->Finish(LookUpLeases()),
                        .last_digest = last_digest_,
+                       .last_row_crcs = last_row_crcs_,
                        .complete_at = complete_at});
     writer_.reset();
     if (stalled_.ok()) StoreClosed();
@@ -397,6 +411,7 @@ class Archiver::Session {
       if (!stalled_.ok()) return;
       options_.position = {.revision = object.last_revision,
                            .digest = closed_.front().last_digest,
+                           .row_crcs = closed_.front().last_row_crcs,
                            .at = complete_at,
                            .previous_sha256 = object.plain_sha256};
       s_.sink.Watched(options_.position, complete_at);
@@ -425,6 +440,7 @@ class Archiver::Session {
     catalog::Object object;
     std::string plain;
     RowDigest last_digest{};
+    std::vector<uint32_t> last_row_crcs;
     base::Duration complete_at{0};  // no later revision was there then; 0: unknown
   };
   std::deque<Closed> closed_;  // not stored yet: one segment, and what one response added to it
@@ -433,6 +449,7 @@ class Archiver::Session {
   base::Duration segment_opened_{0};
   base::Duration interval_{0};  // of the open segment
   RowDigest last_digest_{};
+  std::vector<uint32_t> last_row_crcs_;
   std::vector<int64_t> met_leases_;
   base::Duration not_yet_seen_{0};  // wall clock: what comes next was not there then
   base::Duration last_seen_{0};     // wall clock: when the last events came

@@ -9,6 +9,7 @@
 #include <mutex>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -27,8 +28,10 @@ namespace capture {
 struct ArchivePosition {
   int64_t revision = 0;             // the newest one that is archived; 0: it has not begun
   std::optional<RowDigest> digest;  // of that one's rows, when it is known
-  base::Duration at{0};             // no later one was there then
-  std::string previous_sha256;      // hex, of the segment that ends with it; empty: a new chain
+  // Their checksums, to compare what a compaction leaves of them. Empty: unknown, or too many.
+  std::vector<uint32_t> row_crcs;
+  base::Duration at{0};         // no later one was there then
+  std::string previous_sha256;  // hex, of the segment that ends with it; empty: a new chain
 };
 
 struct ArchiverOptions {

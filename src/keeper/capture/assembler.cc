@@ -1,5 +1,7 @@
 #include "capture/assembler.h"
 
+#include <algorithm>
+
 #include "base/crc32c.h"
 #include "base/status.h"
 #include "mvcc/key_value.h"
@@ -16,6 +18,20 @@ absl::StatusOr<std::string_view> StoredValue(const events::EventView& event, std
   scratch->clear();
   mvcc::AppendKeyValue({.key = key}, scratch);
   return *scratch;
+}
+
+bool HasOnlyRows(const etcdserverpb::WatchResponse& response, int64_t revision,
+                 std::span<const uint32_t> crcs) {
+  return std::ranges::all_of(response.events(), [&](const mvccpb::Event& event) {
+    if (event.kv().mod_revision() != revision) return true;
+    std::string stored;
+    if (event.type() == mvccpb::Event::DELETE) {
+      mvcc::AppendKeyValue({.key = event.kv().key()}, &stored);
+    } else {
+      stored = event.kv().SerializeAsString();
+    }
+    return std::ranges::find(crcs, base::Crc32c(0, stored)) != crcs.end();
+  });
 }
 
 absl::Status Assembler::Take(const etcdserverpb::WatchResponse& response, base::Duration seen_from,
@@ -61,7 +77,7 @@ absl::Status Assembler::Complete(absl::FunctionRef<absl::Status(const WholeRevis
     const events::EventView view{.tombstone = event.tombstone, .key_value = event.key_value};
     ASSIGN_OR_RETURN(const std::string_view stored, StoredValue(view, &scratch));
     digester_.Add(event.tombstone, stored);
-    if (!event.tombstone) whole.put_crcs.push_back(base::Crc32c(0, stored));
+    (event.tombstone ? whole.deletion_crcs : whole.put_crcs).push_back(base::Crc32c(0, stored));
     whole.view.events.push_back(view);
     whole.keys_added += int64_t{event.creates} - int64_t{event.tombstone};
   }

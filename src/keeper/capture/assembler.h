@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -24,6 +25,7 @@ struct WholeRevision {
   RowDigest digest;
   int64_t keys_added = 0;          // created less deleted
   std::vector<uint32_t> put_crcs;  // as in RowChecksums
+  std::vector<uint32_t> deletion_crcs;
 };
 
 class Assembler {
@@ -63,5 +65,9 @@ class Assembler {
 // What a row of the key bucket holds for an event: of a put the key-value as it is, of a deletion
 // the key alone, which is put into `scratch`. DataLoss when the bytes are no key-value.
 absl::StatusOr<std::string_view> StoredValue(const events::EventView& event, std::string* scratch);
+
+// Whether each event of `revision` in the response has one of these checksums of a WholeRevision.
+bool HasOnlyRows(const etcdserverpb::WatchResponse& response, int64_t revision,
+                 std::span<const uint32_t> crcs);
 
 }  // namespace capture

@@ -1,0 +1,84 @@
+"""A keeper resumes on a cluster that is compacted at exactly its last archived revision."""
+import json
+import shutil
+
+import pytest
+from harness.programs import debian_packages
+from rig import b64, wait_for
+
+# etcd 3.4 drops the deletions of the revision at which it compacts.
+SERVERS = ["engram", pytest.param("etcd", marks=pytest.mark.slow), pytest.param("etcd-3.4", marks=pytest.mark.slow)]
+
+
+def rig_of(new_rig, server):
+    if server != "etcd-3.4":
+        return new_rig(server)
+    r = new_rig("etcd")
+    r.member.wipe()
+    r.member.program = str(debian_packages("etcd-server", "etcd-client") / "usr/bin/etcd")
+    r.member.start()
+    return r
+
+
+def write(client, puts=(), deletes=()):
+    operations = [{"request_put": {"key": b64(key), "value": b64("v")}} for key in puts]
+    operations += [{"request_delete_range": {"key": b64(key)}} for key in deletes]
+    return int(client.call("/v3/kv/txn", {"success": operations})["header"]["revision"])
+
+
+def exported_keys(keeper, timeline, revision):
+    run = keeper.ok("export", "--timeline", timeline, "--at", str(revision))
+    return {json.loads(line)["key"] for line in run.out.splitlines()}
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_the_same_history_goes_on(new_rig, server):
+    r = rig_of(new_rig, server)
+    client = r.member.client()
+    r.keeper.start()
+    for change in ({"puts": "abcd"}, {"deletes": "a"}, {"puts": "e", "deletes": "bc"}):
+        last = write(client, **change)
+        r.keeper.archived(last)
+        r.keeper.stop()
+        client.compact(last)
+        r.keeper.start()
+    last = write(client, puts="f")
+    r.keeper.archived(last)
+    [timeline] = r.keeper.windows()
+    assert not timeline["holes"], timeline
+    assert exported_keys(r.keeper, timeline["timeline"], last) == set("def")
+
+
+@pytest.mark.parametrize("server, other", [
+    ("engram", {"puts": ["kept"]}),
+    ("engram", {"deletes": ["b"]}),
+    pytest.param("etcd", {"deletes": ["b"]}, marks=pytest.mark.slow),
+    pytest.param("etcd-3.4", {"puts": ["kept"]}, marks=pytest.mark.slow)])
+def test_another_history_is_a_break(new_rig, server, other):
+    r = rig_of(new_rig, server)
+    write(r.member.client(), puts="abcdefgh")
+    r.member.kill()
+    shutil.copytree(r.member.data_dir, r.folder / "image")
+    r.member.start()
+    r.keeper.start()
+    last = write(r.member.client(), puts=["lost"], deletes="a")
+    r.keeper.archived(last)
+    r.keeper.stop()
+    first = r.keeper.living()["timeline"]
+
+    r.member.wipe()
+    shutil.copytree(r.folder / "image", r.member.data_dir, dirs_exist_ok=True)
+    r.member.start()
+    client = r.member.client()
+    for _ in range(20):
+        client.grant(600)  # raises the raft index, as any traffic does
+    assert write(client, **other) == last
+    client.compact(last)
+    r.keeper.start()
+    wait_for("the break", lambda: "is not what it was when it was archived" in r.keeper.log())
+    newest = write(client, puts=["later"])
+    r.keeper.archived(newest)
+    second = r.keeper.living()["timeline"]
+    assert second != first
+    assert exported_keys(r.keeper, first, last) == set("bcdefgh") | {"lost"}
+    assert exported_keys(r.keeper, second, newest) == set(client.state()[1])
