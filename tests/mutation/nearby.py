@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 SERVER = "auto_repair autopilot_space checksums cluster_faults cluster_record corruption data_directory disputes self_replacement starting"
-KEEPER = """backup_loss breaks cluster_view damage_sweep dispute faulty_disks folder_stores full_disks golden_store import leftovers listed_cases membership
-quorum recover recover_autopilot recover_evidence recover_survivors remedies repair restore_hosts routine runbook several_keepers status_lines verdict
-what_counts what_is_kept wrong_data"""
+KEEPER = """backup_loss blind_keepers breaks cluster_view damage_sweep dispute faulty_disks folder_stores full_disks golden_store import leftovers
+listed_cases membership quorum recover recover_autopilot recover_evidence recover_survivors remedies repair restore_hosts routine runbook
+several_keepers status_lines verdict what_counts what_is_kept wrong_data"""
 SIMULATIONS = ["engram_sim --seeds 8", "engram_sim --autopilot --seeds 6", "keeper_sim --seeds 10", "keeper_sim --wide --seeds 3"]
 SCENARIOS = "tests/integration/keeper/run"
 
