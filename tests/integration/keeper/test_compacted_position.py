@@ -49,6 +49,23 @@ def test_the_same_history_goes_on(new_rig, server):
     assert exported_keys(r.keeper, timeline["timeline"], last) == set("def")
 
 
+def test_a_large_revision_does_not_grow_the_state_file(new_rig):
+    r = new_rig("engram")
+    for batch in range(20):
+        write(r.client, puts=[f"key/{batch}/{i}" for i in range(100)])
+    r.keeper.start()
+    last = r.client.delete("key/", "key0")
+    r.keeper.archived(last)
+    r.keeper.stop()
+    [state] = r.folder.glob("**/clusters/*/state.json")
+    assert state.stat().st_size < 10_000
+    r.client.compact(last)
+    r.keeper.start()
+    r.keeper.archived(r.client.put("later", "v"))
+    [timeline] = r.keeper.windows()
+    assert exported_keys(r.keeper, timeline["timeline"], last + 1) == {"later"}
+
+
 @pytest.mark.parametrize("server, other", [
     ("engram", {"puts": ["kept"]}),
     ("engram", {"deletes": ["b"]}),
