@@ -1,10 +1,10 @@
 """A keeper resumes on a cluster that is compacted at exactly its last archived revision."""
-import json
 import shutil
 
 import pytest
 from harness.programs import debian_packages
 from rig import b64, wait_for
+from test_blind_keepers import exported_keys
 
 # etcd 3.4 drops the deletions of the revision at which it compacts.
 SERVERS = ["engram", pytest.param("etcd", marks=pytest.mark.slow), pytest.param("etcd-3.4", marks=pytest.mark.slow)]
@@ -26,9 +26,8 @@ def write(client, puts=(), deletes=()):
     return int(client.call("/v3/kv/txn", {"success": operations})["header"]["revision"])
 
 
-def exported_keys(keeper, timeline, revision):
-    run = keeper.ok("export", "--timeline", timeline, "--at", str(revision))
-    return {json.loads(line)["key"] for line in run.out.splitlines()}
+def keys_at(keeper, timeline, revision):
+    return exported_keys(keeper, "--timeline", timeline, "--at", str(revision))[0]
 
 
 @pytest.mark.parametrize("server", SERVERS)
@@ -46,7 +45,7 @@ def test_the_same_history_goes_on(new_rig, server):
     r.keeper.archived(last)
     [timeline] = r.keeper.windows()
     assert not timeline["holes"], timeline
-    assert exported_keys(r.keeper, timeline["timeline"], last) == set("def")
+    assert keys_at(r.keeper, timeline["timeline"], last) == set("def")
 
 
 def test_a_large_revision_does_not_grow_the_state_file(new_rig):
@@ -63,7 +62,7 @@ def test_a_large_revision_does_not_grow_the_state_file(new_rig):
     r.keeper.start()
     r.keeper.archived(r.client.put("later", "v"))
     [timeline] = r.keeper.windows()
-    assert exported_keys(r.keeper, timeline["timeline"], last + 1) == {"later"}
+    assert keys_at(r.keeper, timeline["timeline"], last + 1) == {"later"}
 
 
 @pytest.mark.parametrize("server, other", [
@@ -97,5 +96,5 @@ def test_another_history_is_a_break(new_rig, server, other):
     r.keeper.archived(newest)
     second = r.keeper.living()["timeline"]
     assert second != first
-    assert exported_keys(r.keeper, first, last) == set("bcdefgh") | {"lost"}
-    assert exported_keys(r.keeper, second, newest) == set(client.state()[1])
+    assert keys_at(r.keeper, first, last) == set("bcdefgh") | {"lost"}
+    assert keys_at(r.keeper, second, newest) == set(client.state()[1])
