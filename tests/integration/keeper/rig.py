@@ -505,7 +505,12 @@ class Keeper:
 
     def archived(self, revision):
         """Waits until everything up to `revision` is archived and in every store."""
-        wait_for(f"revision {revision} to be archived", lambda: (self.metric("archived_revision") or 0) >= revision)
+        def is_in_the_spool():
+            # On a new timeline the archive starts at the cluster's revision, which only the first snapshot holds.
+            metrics = self.metrics() or {}
+            return metrics.get("engram_keeper_last_full_revision", 0) > 0 and metrics.get("engram_keeper_archived_revision", 0) >= revision
+
+        wait_for(f"revision {revision} to be archived", is_in_the_spool)
         self.stored()  # one page of metrics may show the spool from before that segment
 
     def stored(self):
