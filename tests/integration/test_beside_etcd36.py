@@ -81,6 +81,9 @@ def test_txns_that_only_newer_members_would_refuse_are_not_proposed(mixed):
     alice.ok("kv/txn", {"success": [nested(put("a/allowed"))]})
     log_in(ours, "root").ok("auth/disable")
     ours.put("k", "last")
+    # check_equal reads locally, which a member refuses until it has applied the end of auth. A linearizable read waits for that.
+    for node in mixed.nodes:
+        assert node.get("k")["kvs"][0]["value"] == b64("last")
     mixed.check_equal(mixed.nodes)
 
 
