@@ -2,7 +2,7 @@
 #
 #   engram_library(bolt DEPS base EXTERNAL absl::status)
 #
-# compiles src/<name>/*.cc (less *_test.cc, *_benchmark.cc) and makes <name>_test from the *_test.cc. A layer sees
+# compiles the folder's *.cc (less *_test.cc, *_benchmark.cc) and makes <name>_test from the *_test.cc. A layer sees
 # only the headers of the layers it names in DEPS (and of theirs): each layer has an include root of its own
 # that holds nothing but a link named like the layer, so an include that goes past the link list does not compile.
 
@@ -132,9 +132,8 @@ endfunction()
 function(engram_include_root name out)
   set(root ${CMAKE_BINARY_DIR}/include/${name})
   file(MAKE_DIRECTORY ${root})
-  if(NOT EXISTS ${root}/${name})
-    file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR} ${root}/${name} SYMBOLIC)
-  endif()
+  # Replaces the link of an existing build folder, whose library may have moved.
+  file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR} ${root}/${name} SYMBOLIC)
   set(${out} ${root} PARENT_SCOPE)
 endfunction()
 

@@ -114,5 +114,5 @@ def test_r40_r41_each_route_lets_in_only_who_may(kind, new_member):
 
 
 def test_the_table_has_every_route():
-    routes = set(re.findall(r'{"/v3/([a-z/-]+)", "', (ROOT / "src/api/gateway.cc").read_text()))
+    routes = set(re.findall(r'{"/v3/([a-z/-]+)", "', (ROOT / "src/server/api/gateway.cc").read_text()))
     assert routes == {row[0] for row in TABLE}

@@ -26,7 +26,7 @@ def raises(*kinds):
 
 
 def test_every_kind_of_risk_is_raised():
-    header = (Path(__file__).parents[3] / "src/keeper/catalog/risk.h").read_text()
+    header = (Path(__file__).parents[3] / "src/keeper/store/catalog/risk.h").read_text()
     assert set(re.findall(r"\bk[A-Z]\w+", header.split("enum class RiskKind")[1].split("}")[0])) == RAISED
 
 

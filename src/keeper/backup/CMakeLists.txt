@@ -1,0 +1,3 @@
+foreach(library capture bundle agent)
+  add_subdirectory(${library})
+endforeach()

@@ -1,0 +1,3 @@
+foreach(library recover)
+  add_subdirectory(${library})
+endforeach()

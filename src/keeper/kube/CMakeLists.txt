@@ -1,0 +1,3 @@
+foreach(library kube changes undelete)
+  add_subdirectory(${library})
+endforeach()

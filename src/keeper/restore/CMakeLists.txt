@@ -1,0 +1,3 @@
+foreach(library restore drill)
+  add_subdirectory(${library})
+endforeach()

@@ -1,0 +1,3 @@
+foreach(library text yaml config)
+  add_subdirectory(${library})
+endforeach()

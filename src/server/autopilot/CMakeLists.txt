@@ -1,0 +1,3 @@
+foreach(library space repair replace)
+  add_subdirectory(${library})
+endforeach()

@@ -1,0 +1,3 @@
+foreach(library wal bolt mvcc cluster snapshot)
+  add_subdirectory(${library})
+endforeach()
