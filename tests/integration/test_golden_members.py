@@ -37,7 +37,7 @@ def record(node: Node, name: str) -> None:
 
 
 @pytest.mark.parametrize("end", ["stopped", "killed"])
-@pytest.mark.parametrize("release", ["4f92a9c7"])
+@pytest.mark.parametrize("release", ["4f92a9c7", "7bbe8a13"])
 def test_it_serves_what_the_release_served(new_member: Callable[..., Node], tmp_path: Path, release: str, end: str) -> None:
     name = f"{release}-{end}"
     if os.environ.get("ENGRAM_RECORD_RELEASE") == release:

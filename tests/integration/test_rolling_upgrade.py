@@ -37,7 +37,7 @@ class Client:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("leader_first", [True, False])
-@pytest.mark.parametrize(("release", "flags"), [("e091f35", []), ("4f92a9c7", ["--engram-autopilot"])])
+@pytest.mark.parametrize(("release", "flags"), [("e091f35", []), ("4f92a9c7", ["--engram-autopilot"]), ("7bbe8a13", ["--engram-autopilot"])])
 def test_a_rolling_upgrade_and_back_fails_no_write(release, flags, leader_first, cluster):
     previous = release_program(release, "engram")
     nodes = cluster.start_new(3, programs=[previous] * 3, args=[*ARGS, *flags]).nodes

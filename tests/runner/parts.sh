@@ -11,7 +11,7 @@ need_programs() {
 
 need_earlier_releases() {
   local release
-  for release in e091f35 4f92a9c7; do
+  for release in e091f35 4f92a9c7 7bbe8a13; do
     step fetch-release-$release compiling scripts/build-release $release
   done
 }

@@ -47,7 +47,8 @@ class Golden:
         compare({key: tuple(value) for key, value in point["keys"].items()}, keys, point["what"])
 
 
-@pytest.fixture(params=["format1", pytest.param("format1-beb01ac", marks=pytest.mark.slow), "format2-e091f35", "format2-4f92a9c7",
+@pytest.fixture(params=["format1", pytest.param("format1-beb01ac", marks=pytest.mark.slow), "format2-e091f35", "format2-7bbe8a13",
+                        pytest.param("format2-4f92a9c7", marks=pytest.mark.slow),
                         pytest.param("format2", marks=pytest.mark.slow), pytest.param("format2-hashed-timelines", marks=pytest.mark.slow)])
 def golden(request, cleanup, adopt):
     made = Golden(cleanup.enter_context(scratch()), request.param)

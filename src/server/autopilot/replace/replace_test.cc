@@ -57,6 +57,13 @@ ClusterRecord RecordWith(std::string_view name, uint64_t cluster_id, uint64_t me
 
 TEST(ClusterRecordTest, DecidesWhetherAnIsolatedEmptyMemberFounds) {
   EXPECT_EQ(DecodeClusterRecord(kGoldenRecord), RecordWith("m1", kCluster, 2));
+  ASSERT_OK_AND_ASSIGN(
+      const std::string released,
+      base::ReadFile(base::PosixFiles(), ENGRAM_SOURCE_DIR "/tests/data/engram/7bbe8a13.record"));
+  EXPECT_EQ(
+      DecodeClusterRecord(released),
+      (ClusterRecord{
+          "\"m1\"", 0xb3c85113057a5cf7, {"http://127.0.0.1:24637", "http://127.0.0.1:26566"}}));
   const std::map<std::string, bool> founds = {
       {std::string(kGoldenRecord), false},
       {std::string(kGoldenRecord.substr(0, 40)), false},
