@@ -1,18 +1,15 @@
 # shellcheck shell=bash
-# The report of scripts/test --all: one file of results for each part, all for one commit. It sets the variables of steps.sh.
+# The report of scripts/test --all: one file of results for each part. It sets the variables of steps.sh.
 # shellcheck disable=SC2034
 
-# choose_report [COMMIT]: a report is continued only while the product is that of its commit.
+# choose_report [COMMIT]: a step that runs on a later commit than its report's names that commit.
 choose_report() {
   commit=$(git rev-parse --short=12 HEAD 2>/dev/null) && [ -z "$(git status --porcelain)" ] || commit=uncommitted
   [ "$commit" = uncommitted ] || tested_commit=$commit
   if [ $# -eq 1 ]; then
-    if [ -z "$tested_commit" ] || ! git diff --quiet --end-of-options "$1" HEAD -- ':!docs' ':!tests' ':!*.md' ':!*_test.cc' ':!*_test.h' ':!scripts/test'; then
-      echo "cannot continue the report of $1: more than docs and tests have changed since, or changes are uncommitted" >&2
-      exit 2
-    fi
+    [ -n "$tested_commit" ] || { echo "cannot continue the report of $1 with uncommitted changes: commit them first" >&2; exit 2; }
     commit=$(git rev-parse --short=12 "$1^{commit}")
-    [ "$tested_commit" = "$commit" ] || later_tests_note=", with the tests of $tested_commit"
+    [ "$tested_commit" = "$commit" ] || later_commit_note=", at $tested_commit"
   fi
   report=build/test-logs/report-$commit
 }
@@ -35,13 +32,18 @@ kept_results() {
     $1 == "earlier"' "$1"
 }
 
-# run_part NAME: runs the steps of the function part_NAME that have not passed. It ends at a failed `step`, and goes on after a failed `check`.
+# run_part NAME [again]: runs the steps of the function part_NAME that have not passed; with `again`, all of them if none is left.
+# It ends at a failed `step`, and goes on after a failed `check`.
 run_part() {
   logs=$report/$1 results=$report/$1.txt passed_before=
   lock_logs
   if [ "$commit" != uncommitted ] && [ -e "$results" ]; then
-    ! has_nothing_left "$1" || { echo "ok      part $1, in an earlier run"; return; }
-    passed_before=$(kept_results "$results")
+    if ! has_nothing_left "$1"; then
+      passed_before=$(kept_results "$results")
+    elif [ $# -eq 1 ]; then
+      echo "ok      part $1, in an earlier run"
+      return
+    fi
   fi
   printf '%s' "${passed_before:+$passed_before$'\n'}" >"$results.new"
   mv "$results.new" "$results"

@@ -5,7 +5,7 @@ export PY_COLORS=0 GTEST_COLOR=no  # failures and skips are found by the start o
 logs=build/test-logs
 results=$logs/results.txt
 passed_before=
-later_tests_note=
+later_commit_note=
 tested_commit=  # if set, results count only while the checkout is that commit, docs aside
 
 lock_logs() {
@@ -69,7 +69,7 @@ step() {
   cpu=$(TIMEFORMAT='%0U + %0S'; { time "$@" >"$log" 2>&1 </dev/null 7<&- 8<&-; } 2>&1) || rc=$?
   end_if_the_checkout_changed "$name"
   case $rc in
-    0) echo "ok      $name ($((SECONDS - began)) s, $((${cpu##*$'\n'})) s of CPU)$later_tests_note" ;;
+    0) echo "ok      $name ($((SECONDS - began)) s, $((${cpu##*$'\n'})) s of CPU)$later_commit_note" ;;
     77) echo "skipped $name: $(tail -n 1 "$log")" ;;
     *)
       echo "FAILED  $name (exit $rc, $((SECONDS - began)) s); its output is in $log"

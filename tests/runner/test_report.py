@@ -10,7 +10,7 @@ for file in steps report parts; do source "$RUNNER/$file.sh"; done
 run_pytest() {{ "{sys.executable}" -B -m pytest -p no:cacheprovider "$@"; }}
 part_small() {{ each test "$JOBS" tests; }}
 choose_report "$@"
-run_part small
+run_part small $AGAIN
 join_report small ${{OTHER_PARTS:-}}
 finish
 """
@@ -40,8 +40,8 @@ class Checkout:
         self.git("commit", "-qm", "change")
         return self.git("rev-parse", "--short=12", "HEAD")
 
-    def run(self, *commit, step_c="true", other_parts="", jobs=2, prefix=()):
-        settings = [f"RUNNER={ROOT}/tests/runner", f"STEP_C={step_c}", f"OTHER_PARTS={other_parts}", f"JOBS={jobs}"]
+    def run(self, *commit, step_c="true", other_parts="", jobs=2, again="", prefix=()):
+        settings = [f"RUNNER={ROOT}/tests/runner", f"STEP_C={step_c}", f"OTHER_PARTS={other_parts}", f"JOBS={jobs}", f"AGAIN={again}"]
         return subprocess.run([*prefix, "env", *settings, "bash", "-c", SCRIPT, "test", *commit],
                               cwd=self.folder, capture_output=True, text=True, timeout=300)
 
@@ -54,18 +54,20 @@ def checkout(tmp_path):
     return Checkout(tmp_path)
 
 
-def test_a_report_goes_on_with_later_tests_but_not_with_a_later_product(checkout):
+def test_a_report_goes_on_after_a_fix_and_names_its_commit(checkout):
     failed = checkout.run(step_c="false")
     assert failed.returncode == 1 and failed.stdout.endswith("3 passed, 1 failed, 0 skipped\n"), failed
-    later = checkout.commit({"tests/README": ""})
+    later = checkout.commit({"src/a.cc": "fixed"})
     assert checkout.run(checkout.first).returncode == 0
     assert checkout.ran() == ["a/b", "c", "c", "d"]
     report = (checkout.folder / f"build/test-logs/report-{checkout.first}.txt").read_text()
-    assert "earlier FAILED  a-it-c " in report and f"with the tests of {later}" in report
+    assert "earlier FAILED  a-it-c " in report and report.count(f", at {later}") == 2
 
     incomplete = checkout.run(checkout.first, other_parts="absent")
     assert incomplete.returncode == 1 and "part absent has not run to its end" in incomplete.stdout
-    checkout.commit({"src/a.cc": "changed"})
+    assert checkout.run(checkout.first, again="again").returncode == 0
+    assert checkout.ran() == ["a/b", "a/b", "c", "c", "c", "d", "d"]
+    (checkout.folder / "src/a.cc").write_text("uncommitted")
     assert checkout.run(checkout.first).returncode == 2
 
 
