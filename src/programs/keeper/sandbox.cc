@@ -1,4 +1,4 @@
-// sandbox: serves one restore point on loopback until it is interrupted.
+// sandbox: serves one restore point to this user until it is interrupted.
 #include "ops/sandbox.h"
 
 #include <fmt/format.h>
@@ -21,7 +21,7 @@ constexpr FlagSpec kSandboxFlags[] = {
     {.name = "port",
      .type = FlagType::kInt,
      .default_value = "0",
-     .help = "the port to listen on; 0: a free one"},
+     .help = "listen on this loopback port instead of a Unix socket; 0: a free one"},
 };
 
 int RunSandbox(const Invocation& invocation) {
@@ -33,8 +33,8 @@ int RunSandbox(const Invocation& invocation) {
     return Fail(kUsage, "--port must be between 0 and 65535");
   }
   ops::SandboxRequest request{.point = PointOfFlags(flags, "at"),
-                              .writable = flags.Bool("writable"),
-                              .port = static_cast<uint16_t>(flags.Int("port"))};
+                              .writable = flags.Bool("writable")};
+  if (Given(flags, "port")) request.port = static_cast<uint16_t>(flags.Int("port"));
   if (Given(flags, "server")) request.server = flags.String("server");
   const auto sandbox = ops::Sandbox::Restore(session.context(), request);
   if (!sandbox.ok()) return Fail(sandbox.status());
@@ -66,7 +66,7 @@ int RunSandbox(const Invocation& invocation) {
 Command SandboxCommand() {
   return {.name = "sandbox",
           .usage = "[cluster] [--at T]",
-          .summary = "Serve a past revision or time on loopback",
+          .summary = "Serve a past revision or time to this user",
           .flags = kSandboxFlags,
           .run = RunSandbox};
 }

@@ -28,11 +28,19 @@ std::string EnvironmentName(std::string_view flag) {
   return name;
 }
 
+// Null if it is not set. For a Service named engram-keeper, Kubernetes sets
+// ENGRAM_KEEPER_PORT=tcp://10.96.0.7:9380 in every pod of its namespace: that is no flag.
+const char* FlagVariable(const std::string& name) {
+  const char* value = std::getenv(name.c_str());
+  if (value == nullptr || !name.ends_with("_PORT")) return value;
+  return std::string_view(value).find("://") == std::string_view::npos ? value : nullptr;
+}
+
 absl::Status TakeEnvironment(engramctl::FlagSet& flags) {
   for (const FlagSpec* spec : flags.specs()) {
     if (flags.Changed(spec->name)) continue;
     const std::string name = EnvironmentName(spec->name);
-    const char* value = std::getenv(name.c_str());
+    const char* value = FlagVariable(name);
     if (value == nullptr) continue;
     if (config::HoldsPrivateKey(value)) {
       return absl::InvalidArgumentError(name + " is a private key: give the path of its file");
@@ -137,7 +145,7 @@ int64_t BumpTo(const engramctl::FlagSet& flags) {
 }
 
 bool Given(const engramctl::FlagSet& flags, std::string_view flag) {
-  return flags.Changed(flag) || std::getenv(EnvironmentName(flag).c_str()) != nullptr;
+  return flags.Changed(flag) || FlagVariable(EnvironmentName(flag)) != nullptr;
 }
 
 std::vector<std::string> AllValues(const Invocation& invocation, std::string_view flag) {

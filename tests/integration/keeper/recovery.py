@@ -143,7 +143,7 @@ def a_sandbox_serves_the_past(kind):
     with rig(kind) as r:
         load, last = archived(r)
         revision = sorted(load.records)[len(load.records) // 2]
-        process = spawn([KEEPER, "--config", str(r.keeper.config), "sandbox", "--at", str(revision), "--server", server, "-o", "json"],
+        process = spawn([KEEPER, "--config", str(r.keeper.config), "sandbox", "--port", "0", "--at", str(revision), "--server", server, "-o", "json"],
                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         try:
             text = ""

@@ -59,3 +59,23 @@ def test_webhooks_and_aggregated_apis_are_not_called_and_fail_nothing(new_rig):
         live.setblocking(False)
         with pytest.raises(BlockingIOError):
             live.accept()
+
+
+def test_the_api_server_refuses_anonymous_requests_whatever_the_restored_roles_grant(new_rig):
+    apiserver = os.environ.get("ENGRAM_KUBE_APISERVER") or program("kube", "kube-apiserver")
+    r = new_rig("engram", segment=0)
+    rbac = "rbac.authorization.k8s.io"
+    r.client.put("/registry/clusterrolebindings/open", json.dumps({
+        "apiVersion": f"{rbac}/v1", "kind": "ClusterRoleBinding", "metadata": metadata("open"),
+        "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"apiGroup": rbac, "kind": "User", "name": "system:anonymous"}]}))
+    r.keeper.ok("backup")
+    # The drill starts the controller manager once the API server is ready.
+    manager, seen = r.folder / "manager", r.folder / "status"
+    manager.write_text(f"""#!/bin/sh
+curl -sk --noproxy '*' -o /dev/null -w '%{{http_code}}' "$(grep -o 'https://[0-9.:]*' "${{1#*=}}")/api/v1/secrets" >{seen}
+exec {os.path.dirname(apiserver)}/kube-controller-manager "$@"
+""")
+    manager.chmod(0o755)
+    r.keeper.ok("drill", "run", "--server", ENGRAM, "--kube-apiserver", apiserver, "--kube-controller-manager", str(manager), seconds=400)
+    assert seen.read_text() == "401"

@@ -110,7 +110,7 @@ def test_a_sandbox_refuses_writes_and_keeps_leased_keys(kind, new_rig):
     lease = r.client.grant(600)
     revision = r.client.put("/leased", "v", lease)
     r.keeper.ok("backup")
-    with running(r, "sandbox", "--server", ENGRAM if kind == "engram" else r.member.program, "-o", "json") as sandbox:
+    with running(r, "sandbox", "--port", "0", "--server", ENGRAM if kind == "engram" else r.member.program, "-o", "json") as sandbox:
         told = b""
         while not told.endswith(b"}\n"):
             line = sandbox.stdout.readline()

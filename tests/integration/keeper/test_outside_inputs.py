@@ -101,7 +101,7 @@ def test_an_object_in_glacier_is_called_archived(member, keeper, s3, tmp_path):
 def test_no_web_page_can_read_a_sandbox(member, keeper, writable):
     member.put("/a", "1")
     keeper.ok("backup")
-    with keeper.begin("sandbox", "--at", "latest", "--server", ENGRAM, "-o", "json", *["--writable"] * writable) as sandbox:
+    with keeper.begin("sandbox", "--port", "0", "--at", "latest", "--server", ENGRAM, "-o", "json", *["--writable"] * writable) as sandbox:
         try:
             line = next(line for line in sandbox.stdout if '"endpoint"' in line)
             address = urllib.parse.urlparse(line.split('"')[3]).netloc

@@ -130,7 +130,7 @@ drill::Options DrillOptions(const config::Cluster& cluster, const DrillRequest& 
                             .kwok = request.kwok.value_or(configured.kwok)},
           .bundle_expected = !cluster.bundle.paths.empty(),
           .endpoints = cluster.endpoints,
-          .encryption_config_file = request.encryption_config_file};
+          .encryption_config_file = AbsolutePath(request.encryption_config_file)};
 }
 
 bool IsJsonReport(const catalog::Object& object) {

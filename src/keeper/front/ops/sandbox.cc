@@ -7,11 +7,11 @@
 #include <utility>
 
 #include "base/status.h"
+#include "drill/owner_port.h"
 #include "drill/read_only_proxy.h"
 #include "drill/server.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
-#include "protocol/socket_dir.h"
 #include "restore/restore.h"
 
 namespace ops {
@@ -19,31 +19,21 @@ namespace {
 
 constexpr base::Duration kSandboxStartTimeout = std::chrono::minutes(1);
 
-// Older etcd releases accept only socket names of the form HOST:PORT.
-constexpr std::string_view kInnerClientSocket = "localhost:1";
-constexpr std::string_view kInnerPeerSocket = "localhost:2";
-
-std::string LoopbackUrl(int port) { return fmt::format("http://127.0.0.1:{}", port); }
-
-absl::StatusOr<int> FreeSandboxPort() {
-  auto port = drill::FreePort();
-  if (!port.ok()) return WithExit(kUnreachable, port.status());
-  return port;
-}
+constexpr char kReadOnlySocket[] = "read-only";
 
 }  // namespace
 
-// Destroyed from the bottom up: the proxy, the server, its data.
+// Destroyed from the bottom up: the port, the proxy, the server, its data.
 struct Sandbox::State {
   repository::Environment env;
   std::string program;
-  uint16_t port = 0;
+  std::optional<uint16_t> port;
   SandboxResult result;
   std::unique_ptr<maintenance::ScratchFolder> folder;
   restore::Report restored;
-  std::optional<protocol::SocketDir> sockets;
   std::unique_ptr<drill::RestoredServer> server;
   std::unique_ptr<drill::ReadOnlyProxy> proxy;
+  std::unique_ptr<drill::OwnerPort> owner_port;
 };
 
 Sandbox::Sandbox(std::unique_ptr<State> state) : state_(std::move(state)) {}
@@ -60,7 +50,6 @@ absl::StatusOr<std::unique_ptr<Sandbox>> Sandbox::Restore(const Context& context
       .result = {.revision = point.revision, .time = point.seen.to, .writable = request.writable}});
   ASSIGN_OR_RETURN(state->folder,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
-  ASSIGN_OR_RETURN(const int peer_port, FreeSandboxPort());
 
   // No bump: the revisions are part of what is inspected.
   RecordingFetcher fetcher(context, backups);
@@ -68,43 +57,37 @@ absl::StatusOr<std::unique_ptr<Sandbox>> Sandbox::Restore(const Context& context
                              PlanFor(context, backups, point),
                              {.data_dir = base::JoinPath(state->folder->path(), "data"),
                               .name = "sandbox",
-                              .peer_urls = LoopbackUrl(peer_port),
+                              .peer_urls = drill::kPeerUrl,
                               .bump = false,
                               .for_inspection = true},
                              {});
   if (!report.ok()) return RestoreFailure(report.status());
-  if (report->auth_enabled) {
-    context.messages.Warn(
-        "authentication is off in the sandbox: every user of this host can read it");
-  }
+  if (report->auth_enabled) context.messages.Warn("authentication is off in the sandbox");
   state->restored = *std::move(report);
   return std::unique_ptr<Sandbox>(new Sandbox(std::move(state)));
 }
 
 absl::StatusOr<SandboxResult> Sandbox::Serve() {
   State& s = *state_;
-  ASSIGN_OR_RETURN(const int free_port, FreeSandboxPort());
-  const uint16_t port = s.port > 0 ? s.port : static_cast<uint16_t>(free_port);
-  s.result.endpoint = LoopbackUrl(port);
-  drill::RestoredServer::Addresses addresses{.endpoint = s.result.endpoint};
-  if (!s.result.writable) {
-    // The server itself accepts writes, so it gets no TCP port: only sockets in the scratch
-    // directory, which no other user can enter.
-    ASSIGN_OR_RETURN(protocol::SocketDir dir, protocol::SocketDir::Open(s.folder->path()));
-    addresses = {.endpoint = "unix://" + dir.PathOf(kInnerClientSocket),
-                 .listen = fmt::format("unix://{}", kInnerClientSocket),
-                 .advertise = s.result.endpoint,
-                 .listen_peers = fmt::format("unix://{}", kInnerPeerSocket),
-                 .working_dir = s.folder->path()};
-    s.sockets = std::move(dir);
+  if (s.port.has_value()) {
+    ASSIGN_OR_RETURN(s.owner_port, drill::OwnerPort::Open(*s.port));
+    s.result.endpoint = fmt::format("http://127.0.0.1:{}", s.owner_port->port());
   }
-
-  ASSIGN_OR_RETURN(s.server,
-                   drill::RestoredServer::Start(
-                       s.env.files, s.env.clock, s.program, s.restored, addresses,
-                       base::JoinPath(s.folder->path(), "server.log"), kSandboxStartTimeout));
+  ASSIGN_OR_RETURN(s.server, drill::RestoredServer::Start(s.env.files, s.env.clock, s.restored,
+                                                          {.program = s.program,
+                                                           .dir = s.folder->path(),
+                                                           .port_url = s.result.endpoint,
+                                                           .timeout = kSandboxStartTimeout}));
+  std::string socket = s.server->SocketPath(drill::kClientSocket);
   if (!s.result.writable) {
-    ASSIGN_OR_RETURN(s.proxy, drill::ReadOnlyProxy::Start(port, addresses.endpoint));
+    const std::string upstream = "unix://" + socket;
+    socket = s.server->SocketPath(kReadOnlySocket);
+    ASSIGN_OR_RETURN(s.proxy, drill::ReadOnlyProxy::Start(socket, upstream));
+  }
+  if (s.owner_port != nullptr) {
+    s.owner_port->Serve(socket);
+  } else {
+    s.result.endpoint = "unix://" + socket;
   }
   return s.result;
 }

@@ -1,4 +1,4 @@
-// `sandbox`: a server on loopback that holds one restore point. One thread.
+// `sandbox`: a server that holds one restore point, for this user and root only. One thread.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +17,7 @@ struct SandboxRequest {
   PointRequest point;
   bool writable = false;
   std::optional<std::string> server;  // not set: the configuration's
-  uint16_t port = 0;                  // 0: a free one
+  std::optional<uint16_t> port;       // 0: a free one; not set: only a Unix socket
 };
 struct SandboxResult {
   std::string endpoint;

@@ -9,7 +9,9 @@
 
 #include <cerrno>
 #include <cstring>
+#include <filesystem>
 #include <string_view>
+#include <system_error>
 #include <thread>
 
 #include "base/status.h"
@@ -20,6 +22,13 @@ namespace {
 constexpr base::Duration kTermGrace = std::chrono::seconds(10);
 constexpr base::Duration kChildPoll = std::chrono::milliseconds(20);
 constexpr size_t kLastWordsBytes = 400;
+
+std::string FromAnyDirectory(const std::string& program) {
+  if (program.find('/') == std::string::npos) return program;
+  std::error_code error;
+  const std::string path = std::filesystem::absolute(program, error);
+  return error ? program : path;
+}
 
 }  // namespace
 
@@ -33,7 +42,7 @@ absl::StatusOr<std::unique_ptr<Child>> Child::Start(const std::string& program,
     return base::MakeStatus(absl::StatusCode::kInternal, "open {}: {}", log_path,
                             std::strerror(errno));
   }
-  base::ProcessOptions options{.command = {program},
+  base::ProcessOptions options{.command = {FromAnyDirectory(program)},
                                .hidden_prefix = std::string(hidden_prefix),
                                .working_dir = working_dir,
                                .output_fd = log_fd,

@@ -17,6 +17,7 @@ using nlohmann::json;
 
 constexpr base::Duration kControlPlanePoll = std::chrono::milliseconds(300);
 constexpr int kReplicas = 3;
+constexpr char kNoPort[] = "--secure-port=0";
 constexpr char kName[] = "engram-keeper-drill";
 constexpr char kLeases[] = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 
@@ -117,18 +118,12 @@ absl::Status ControlPlane::StartAll(const std::string& scratch_dir) {
   const auto in_scratch = [&](const char* name) { return base::JoinPath(scratch_dir, name); };
   const std::string kubeconfig = in_scratch("kubeconfig");
   RETURN_IF_ERROR(api_.WriteKubeconfig(files_, kubeconfig));
-  const auto port = [] {
-    const auto free = FreePort();
-    return fmt::format("--secure-port={}", free.value_or(0));
-  };
   if (!programs_.controller_manager.empty()) {
     // Only the controllers that the checks need: others would look after clouds and volumes.
-    RETURN_IF_ERROR(
-        StartOne(programs_.controller_manager,
-                 {"--kubeconfig=" + kubeconfig, "--leader-elect=false", "--bind-address=127.0.0.1",
-                  port(), "--cert-dir=" + in_scratch("manager-certs"),
-                  "--controllers=deployment-controller,replicaset-controller"},
-                 in_scratch("controller-manager.log")));
+    RETURN_IF_ERROR(StartOne(programs_.controller_manager,
+                             {"--kubeconfig=" + kubeconfig, "--leader-elect=false", kNoPort,
+                              "--controllers=deployment-controller,replicaset-controller"},
+                             in_scratch("controller-manager.log")));
   }
   if (!programs_.scheduler.empty()) {
     const json config = {{"apiVersion", "kubescheduler.config.k8s.io/v1"},
@@ -137,10 +132,8 @@ absl::Status ControlPlane::StartAll(const std::string& scratch_dir) {
                          {"clientConnection", {{"kubeconfig", kubeconfig}}}};
     const std::string path = in_scratch("scheduler.json");
     RETURN_IF_ERROR(base::WriteFileAtomically(files_, path, config.dump(2), 0600));
-    RETURN_IF_ERROR(StartOne(programs_.scheduler,
-                             {"--config=" + path, "--bind-address=127.0.0.1", port(),
-                              "--cert-dir=" + in_scratch("scheduler-certs")},
-                             in_scratch("scheduler.log")));
+    RETURN_IF_ERROR(
+        StartOne(programs_.scheduler, {"--config=" + path, kNoPort}, in_scratch("scheduler.log")));
   }
   if (!programs_.kwok.empty()) {
     const std::string path = in_scratch("kwok.yaml");

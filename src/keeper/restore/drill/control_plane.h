@@ -1,6 +1,6 @@
 // What stands above a kube-apiserver, started on a restored cluster to see it work again: the
-// controller manager, the scheduler, and kwok, which plays the nodes. Loopback only; nothing but
-// the drill's own objects is created. Blocking; one thread.
+// controller manager, the scheduler, and kwok, which plays the nodes. They have no ports; nothing
+// but the drill's own objects is created. Blocking; one thread.
 #pragma once
 
 #include <memory>

@@ -16,7 +16,6 @@
 #include "client/client.h"
 #include "client/methods.h"
 #include "client/watch.h"
-#include "drill/child.h"
 #include "drill/control_plane.h"
 #include "drill/kube.h"
 #include "drill/server.h"
@@ -104,13 +103,12 @@ class Drill {
   }
 
   absl::StatusOr<std::string> Restore() {
-    ASSIGN_OR_RETURN(const int peer_port, FreePort());
     plan_ = restore::MakePlan(inventory_, point_, options_.lease_ttl_default, clock_.Wall());
     ASSIGN_OR_RETURN(restored_,
                      restore::Run(files_, clock_, random_, fetcher_, plan_,
                                   {.data_dir = base::JoinPath(options_.scratch_dir, "data"),
                                    .name = "drill",
-                                   .peer_urls = fmt::format("http://127.0.0.1:{}", peer_port),
+                                   .peer_urls = kPeerUrl,
                                    .bump = options_.bump,
                                    .bump_to = options_.bump_to,
                                    .for_inspection = true},
@@ -129,15 +127,13 @@ class Drill {
   }
 
   absl::StatusOr<std::string> Start() {
-    ASSIGN_OR_RETURN(const int client_port, FreePort());
-    endpoint_ = fmt::format("http://127.0.0.1:{}", client_port);
-    ASSIGN_OR_RETURN(
-        server_,
-        RestoredServer::Start(files_, clock_, options_.server, restored_, {.endpoint = endpoint_},
-                              base::JoinPath(options_.scratch_dir, "server.log"),
-                              options_.start_timeout, point_.base->quota_bytes));
-    return fmt::format("{} {}, loopback, an isolated cluster{}", base::BaseName(options_.server),
-                       server_->version(),
+    ASSIGN_OR_RETURN(server_, RestoredServer::Start(files_, clock_, restored_,
+                                                    {.program = options_.server,
+                                                     .dir = options_.scratch_dir,
+                                                     .timeout = options_.start_timeout,
+                                                     .quota_bytes = point_.base->quota_bytes}));
+    return fmt::format("{} {}, on a private socket, an isolated cluster{}",
+                       base::BaseName(options_.server), server_->version(),
                        restored_.auth_enabled ? ", with authentication turned off" : "");
   }
 
@@ -314,7 +310,7 @@ class Drill {
 
   void CheckKube() {
     KubeOptions kube{.program = options_.kube_apiserver,
-                     .etcd_endpoint = endpoint_,
+                     .etcd_endpoint = kClientUrl,
                      .scratch_dir = options_.scratch_dir,
                      .encryption_config_file = encryption_config_,
                      .start_timeout = options_.start_timeout};
@@ -375,7 +371,6 @@ class Drill {
   Report report_;
   restore::Plan plan_;
   restore::Report restored_;
-  std::string endpoint_;
   std::unique_ptr<RestoredServer> server_;
   std::set<std::string> encryptions_;  // how values say that they are encrypted
   std::string encryption_config_;      // a path; empty: none

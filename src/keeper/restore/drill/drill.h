@@ -1,4 +1,4 @@
-// A restore carried out and proven in isolation: a scratch folder, loopback ports, a fresh token.
+// A restore carried out and proven in isolation: a scratch folder, private sockets, a fresh token.
 // Nothing of it is left. Blocking; one thread.
 #pragma once
 

@@ -192,13 +192,11 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
   const std::string egress = in_scratch("egress.json");
   RETURN_IF_ERROR(base::WriteFileAtomically(files, egress, NoEgress().dump(), 0600));
   ASSIGN_OR_RETURN(const int port, FreePort());
-  auto impl =
-      std::unique_ptr<Impl>(new Impl{files,
-                                     clock,
-                                     options,
-                                     nullptr,
-                                     KubeApi(fmt::format("https://127.0.0.1:{}", port), token),
-                                     {}});
+  // Another user may take the port first, and must not get the token: only the certificate that the
+  // API server writes for itself is trusted.
+  const KubeApi api(fmt::format("https://127.0.0.1:{}", port), token,
+                    {.ca_file = in_scratch("kube-certs/apiserver.crt")});
+  auto impl = std::unique_ptr<Impl>(new Impl{files, clock, options, nullptr, api, {}});
   std::vector<std::string> arguments = {
       "--etcd-servers=" + options.etcd_endpoint,
       "--service-account-issuer=https://kubernetes.default.svc",
@@ -206,6 +204,8 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
       "--service-cluster-ip-range=10.96.0.0/16", "--cert-dir=" + in_scratch("kube-certs"),
       fmt::format("--secure-port={}", port), "--bind-address=127.0.0.1",
       "--token-auth-file=" + tokens, "--authorization-mode=RBAC",
+      // The restored roles may grant rights to anonymous requests.
+      "--anonymous-auth=false",
       // Without an address it needs a default route; a loopback one cannot be an Endpoint.
       "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
       "--egress-selector-config-file=" + egress,
@@ -215,7 +215,8 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
   if (!options.encryption_config_file.empty()) {
     arguments.push_back("--encryption-provider-config=" + options.encryption_config_file);
   }
-  ASSIGN_OR_RETURN(impl->child, Child::Start(options.program, arguments, in_scratch("kube.log")));
+  ASSIGN_OR_RETURN(impl->child, Child::Start(options.program, arguments, in_scratch("kube.log"), {},
+                                             options.scratch_dir));
   const base::Duration until = clock.Monotonic() + options.start_timeout;
   absl::Status last;
   while (clock.Monotonic() < until) {

@@ -1,5 +1,6 @@
-// A kube-apiserver on a restored cluster, to see whether it can read everything in it. Loopback
-// only, with keys and tokens of its own; it can reach no webhook and no aggregated API.
+// A kube-apiserver on a restored cluster, to see whether it can read everything in it. It listens
+// on loopback, and accepts only a token that was made for it. It can reach no webhook and no
+// aggregated API.
 // Blocking; one thread.
 #pragma once
 
@@ -18,8 +19,8 @@ namespace drill {
 
 struct KubeOptions {
   std::string program = "kube-apiserver";
-  std::string etcd_endpoint;
-  std::string scratch_dir;
+  std::string etcd_endpoint;           // may be relative to `scratch_dir`
+  std::string scratch_dir;             // in which it runs
   std::string encryption_config_file;  // empty: none
   base::Duration start_timeout = std::chrono::minutes(2);
 };

@@ -107,7 +107,8 @@ absl::Status KubeApi::WriteKubeconfig(base::Files& files, const std::string& pat
       {"kind", "Config"},
       {"current-context", "drill"},
       {"clusters",
-       {{{"name", "drill"}, {"cluster", {{"server", url_}, {"insecure-skip-tls-verify", true}}}}}},
+       {{{"name", "drill"},
+         {"cluster", {{"server", url_}, {"certificate-authority", tls_.ca_file}}}}}},
       {"users", {{{"name", "drill"}, {"user", {{"token", token_}}}}}},
       {"contexts", {{{"name", "drill"}, {"context", {{"cluster", "drill"}, {"user", "drill"}}}}}}};
   return base::WriteFileAtomically(files, path, config.dump(2), 0600);

@@ -20,9 +20,8 @@ class KubeApi {
     std::string body;
   };
 
-  // `url`: "https://127.0.0.1:6443", whose certificate is not verified: the server made it for
-  // itself a moment ago. `token` is sent with each request.
-  KubeApi(std::string url, std::string token, web::Tls tls = {.skip_verify = true})
+  // `url`: "https://127.0.0.1:6443". `token` is sent with each request.
+  KubeApi(std::string url, std::string token, web::Tls tls)
       : url_(std::move(url)), token_(std::move(token)), tls_(std::move(tls)) {}
 
   // GET, or POST where there is a body, whatever the answer; Unavailable when there is none.

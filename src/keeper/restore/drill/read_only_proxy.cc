@@ -143,10 +143,8 @@ class ReadOnlyProxy::Impl final : public net::HttpHandler {
     loops_.Stop();
   }
 
-  absl::Status Listen(uint16_t port) {
-    return server_
-        .Listen(
-            {.address = net::ListenAddress::Tcp("127.0.0.1", port), .grpc = &grpc_, .http = this})
+  absl::Status Listen(const std::string& path) {
+    return server_.Listen({.address = net::ListenAddress::Unix(path), .grpc = &grpc_, .http = this})
         .status();
   }
 
@@ -251,14 +249,14 @@ class ReadOnlyProxy::Impl final : public net::HttpHandler {
 ReadOnlyProxy::ReadOnlyProxy(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 ReadOnlyProxy::~ReadOnlyProxy() = default;
 
-absl::StatusOr<std::unique_ptr<ReadOnlyProxy>> ReadOnlyProxy::Start(uint16_t port,
+absl::StatusOr<std::unique_ptr<ReadOnlyProxy>> ReadOnlyProxy::Start(const std::string& path,
                                                                     const std::string& upstream) {
   ASSIGN_OR_RETURN(base::Url url, base::ParseUrl(upstream));
   ASSIGN_OR_RETURN(auto client, client::Client::Open({.endpoints = {upstream}}));
   // Connects now: the loop thread must not wait for it.
   RETURN_IF_ERROR(client->Call(client::kStatus, {}, {.timeout = std::chrono::minutes(1)}).status());
   auto impl = std::make_unique<Impl>(std::move(url), std::move(client));
-  RETURN_IF_ERROR(impl->Listen(port));
+  RETURN_IF_ERROR(impl->Listen(path));
   return std::unique_ptr<ReadOnlyProxy>(new ReadOnlyProxy(std::move(impl)));
 }
 

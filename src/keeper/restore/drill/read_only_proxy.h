@@ -3,7 +3,6 @@
 // destroyed on one thread; it serves on threads of its own, one for each of at most 1,000 calls.
 #pragma once
 
-#include <cstdint>
 #include <memory>
 #include <string>
 
@@ -13,8 +12,8 @@ namespace drill {
 
 class ReadOnlyProxy {
  public:
-  // Listens on 127.0.0.1:`port`. `upstream` is "unix://PATH".
-  static absl::StatusOr<std::unique_ptr<ReadOnlyProxy>> Start(uint16_t port,
+  // Listens on the Unix socket `path`. `upstream` is "unix://PATH".
+  static absl::StatusOr<std::unique_ptr<ReadOnlyProxy>> Start(const std::string& path,
                                                               const std::string& upstream);
   ~ReadOnlyProxy();  // ends all calls
 

@@ -1,6 +1,13 @@
 #include "drill/server.h"
 
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/un.h>
+
 #include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <system_error>
 #include <thread>
 
 #include "base/status.h"
@@ -24,26 +31,37 @@ std::string LastLine(base::Files& files, const std::string& path) {
 
 }  // namespace
 
+std::string RestoredServer::SocketPath(std::string_view name) const {
+  std::string path = base::JoinPath(dir_, name);
+  if (path.size() < sizeof(sockaddr_un::sun_path)) return path;
+  std::error_code error;
+  const std::string pid = std::filesystem::read_symlink("/proc/self", error);
+  return error ? path : fmt::format("/proc/{}/fd/{}/{}", pid, dir_fd_.get(), name);
+}
+
 absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
-    base::Files& files, base::Clock& clock, const std::string& program,
-    const restore::Report& restored, const Addresses& addresses, const std::string& log_path,
-    base::Duration timeout, uint64_t quota_bytes) {
-  const std::string& endpoint = addresses.endpoint;
-  const auto given_or = [](const std::string& given, const std::string& other) {
-    return given.empty() ? other : given;
-  };
+    base::Files& files, base::Clock& clock, const restore::Report& restored,
+    const Options& options) {
+  const std::string& program = options.program;
+  const std::string log_path = base::JoinPath(options.dir, "server.log");
   std::unique_ptr<RestoredServer> server(new RestoredServer());
+  server->dir_ = options.dir;
+  server->dir_fd_ = net::Fd(::open(options.dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (server->dir_fd_.get() < 0) {
+    return base::MakeStatus(absl::StatusCode::kUnavailable, "open {}: {}", options.dir,
+                            net::ErrnoText(errno));
+  }
   std::vector<std::string> flags = {
       "--name",
       restored.name,
       "--data-dir",
       restored.data_dir,
       "--listen-client-urls",
-      given_or(addresses.listen, endpoint),
+      kClientUrl,
       "--advertise-client-urls",
-      given_or(addresses.advertise, endpoint),
+      options.port_url.empty() ? kClientUrl : options.port_url,
       "--listen-peer-urls",
-      given_or(addresses.listen_peers, restored.peer_urls),
+      kPeerUrl,
       "--initial-advertise-peer-urls",
       restored.peer_urls,
       "--initial-cluster",
@@ -51,16 +69,18 @@ absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
       "--initial-cluster-token",
       restored.token,
       "--quota-backend-bytes",
-      std::to_string(quota_bytes > 0 ? quota_bytes : kAmpleQuotaBytes)};
-  // It serves Secrets without authentication, which no web page may read through a local browser.
-  if (endpoint.starts_with("http://")) {
-    flags.insert(flags.end(), {"--host-whitelist", "localhost,127.0.0.1", "--cors", endpoint});
+      std::to_string(options.quota_bytes > 0 ? options.quota_bytes : kAmpleQuotaBytes)};
+  // No web page may read it through the owner's browser.
+  if (!options.port_url.empty()) {
+    flags.insert(flags.end(),
+                 {"--host-whitelist", "localhost,127.0.0.1", "--cors", options.port_url});
   }
   // ETCD_WAL_DIR and its like are the settings of this host's real member.
-  ASSIGN_OR_RETURN(server->child_,
-                   Child::Start(program, flags, log_path, "ETCD_", addresses.working_dir));
-  ASSIGN_OR_RETURN(server->client_, client::Client::Open({.endpoints = {endpoint}}));
-  const base::Duration until = clock.Monotonic() + timeout;
+  ASSIGN_OR_RETURN(server->child_, Child::Start(program, flags, log_path, "ETCD_", options.dir));
+  ASSIGN_OR_RETURN(
+      server->client_,
+      client::Client::Open({.endpoints = {"unix://" + server->SocketPath(kClientSocket)}}));
+  const base::Duration until = clock.Monotonic() + options.timeout;
   absl::Status last;
   while (clock.Monotonic() < until) {
     std::string how;
