@@ -1,5 +1,6 @@
 #include "service/dead_man_job.h"
 
+#include <nlohmann/json.hpp>
 #include <string>
 #include <utility>
 
@@ -12,8 +13,23 @@
 namespace service {
 namespace {
 
-constexpr base::Duration kCallUrlEvery = std::chrono::minutes(1);
+// Receivers that expect a call each minute allow little more: Uptime Kuma 61 s.
+constexpr base::Duration kCallUrlEvery = std::chrono::seconds(45);
 constexpr base::Duration kAwaitProtectionEvery = std::chrono::seconds(1);
+
+// Some receivers refuse a call with status 200: Healthchecks.io with "OK (not found)" or "OK (rate
+// limited)", others with the {"ok":false} of Uptime Kuma's API.
+absl::Status CheckHeartbeatBody(const std::string& body) {
+  if (body.starts_with("OK (rate limited)")) {
+    return absl::UnavailableError(
+        "the receiver ignored the call, because it gets too many: give each keeper its own URL");
+  }
+  const nlohmann::json json = nlohmann::json::parse(body, nullptr, /*allow_exceptions=*/false);
+  if (body.starts_with("OK (") || (json.contains("ok") && json["ok"] == false)) {
+    return absl::UnavailableError("the receiver does not know this URL: check it");
+  }
+  return absl::OkStatus();
+}
 
 // No error has any part of the URL. libcurl's own would name the host, which may be the secret.
 absl::Status CallHeartbeatUrl(const agent::Context& context, const std::atomic<bool>& stopping) {
@@ -28,7 +44,7 @@ absl::Status CallHeartbeatUrl(const agent::Context& context, const std::atomic<b
   }
   if (!response.ok())
     return absl::UnavailableError("no valid response: check the URL and the network");
-  if (response->ok()) return absl::OkStatus();
+  if (response->ok()) return CheckHeartbeatBody(response->body);
   return base::MakeStatus(absl::StatusCode::kUnavailable, "HTTP status {}: check the URL",
                           response->status);
 }

@@ -1,4 +1,4 @@
-// Calls a cluster's heartbeat URL once a minute while the cluster is protected, so that a receiver
+// Calls a cluster's heartbeat URL every 45 s while the cluster is protected, so that a receiver
 // outside the cluster notices when it is not, or when the keeper has died.
 #pragma once
 
