@@ -15,7 +15,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     response.status = http_status;
     const auto remote = member::DecodeRemoteCluster(response);
     for (const absl::Status& outcome : {remote.status(), member::DecodeVersions(response).status(),
-                                        member::DecodeRenewal(response, kLease).status(),
+                                        member::DecodeRenewals(response, kLease, 2).status(),
                                         member::DecodeTimeToLive(response, kLease).status(),
                                         member::DecodePromotion(response).status()}) {
       CHECK(!absl::IsDataLoss(outcome));

@@ -1,5 +1,6 @@
 """Stands in front of a member's peer port, so that a test can cut the member off while its clients still reach it."""
 import contextlib
+import queue
 import re
 import socket
 import threading
@@ -50,13 +51,30 @@ class PeerProxy:
             back.join()
         self.connections.discard(client)
 
+    def pieces(self, source):
+        """What `source` sends, each piece `latency` after it came. Pieces travel at the same time, as on a long wire."""
+        if not self.latency:
+            yield from iter(lambda: source.recv(65536), b"")
+            return
+        wire = queue.Queue(1024)
+
+        def receive():
+            with contextlib.suppress(OSError, queue.Full):
+                while data := source.recv(65536):
+                    wire.put((time.monotonic() + self.latency, data), timeout=600)
+            with contextlib.suppress(queue.Full):
+                wire.put(None, timeout=600)
+
+        threading.Thread(target=receive, daemon=True).start()
+        for due, data in iter(wire.get, None):
+            time.sleep(max(0, due - time.monotonic()))
+            yield data
+
     def copy(self, source, sink, senders):
         with contextlib.suppress(OSError):
-            while data := source.recv(65536):
+            for data in self.pieces(source):
                 while self.isolated.intersection([self.node.hex_id, *senders]):
                     time.sleep(0.02)
-                if self.latency:
-                    time.sleep(self.latency)
                 sink.sendall(self.change(data))
         for end in (source, sink):
             with contextlib.suppress(OSError):

@@ -1,5 +1,6 @@
 #include "net/http_route.h"
 
+#include <iterator>
 #include <utility>
 
 namespace net {
@@ -30,6 +31,7 @@ void HttpRoute::Add(AsyncRequest request, base::Duration deadline) {
   const auto added = waiting_.insert(waiting_.end(), {.encoded = std::move(encoded),
                                                       .may_use_kept = request.idempotent,
                                                       .body_bytes_max = request.body_bytes_max,
+                                                      .half_time = deadline - request.timeout / 2,
                                                       .deadline = deadline,
                                                       .done = std::move(request.done)});
   added->timer = loop_.RunAfter(deadline - base::SystemClock().Monotonic(), [this, added] {
@@ -51,7 +53,10 @@ void HttpRoute::CloseIdleConnections() {
 
 void HttpRoute::Dispatch() {
   while (!waiting_.empty()) {
-    const auto next = waiting_.begin();
+    // In order, every request of a long queue would start just before its deadline, and its
+    // timeout would close a connection.
+    const auto next =
+        waiting_.front().half_time < loop_.Now() ? std::prev(waiting_.end()) : waiting_.begin();
     if (next->deadline <= loop_.Now()) {
       Complete(next, absl::DeadlineExceededError("i/o timeout"));
       continue;

@@ -21,7 +21,7 @@ class HttpRoute {
   // Of every route of the process. Lower under a small limit of open files.
   static inline std::atomic<size_t> connections_max = kConnectionsMax;
   // A handshake costs the other side's loop a millisecond or more.
-  static constexpr size_t kConnectingMax = 4;
+  static constexpr size_t kConnectingMax = 16;
   static constexpr size_t kRequestBytesMax = 4 << 20;  // with what each request costs here
 
   // The references outlive the route.
@@ -42,6 +42,7 @@ class HttpRoute {
     std::string encoded;
     bool may_use_kept = false;
     size_t body_bytes_max = 0;
+    base::Duration half_time{};  // between its arrival and its deadline
     base::Duration deadline{};
     decltype(AsyncRequest::done) done;
     TimerId timer;
@@ -54,7 +55,7 @@ class HttpRoute {
     std::unique_ptr<ClientSocket> socket;
   };
 
-  // Starts waiting requests, in order, as far as the limits allow.
+  // Starts waiting requests as far as the limits allow: in order, unless they are overloaded.
   void Dispatch();
   // Takes note of what has changed in the attempt of a running request.
   void Review(Requests::iterator request);

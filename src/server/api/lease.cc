@@ -23,7 +23,7 @@ namespace pb = etcdserverpb;
 namespace wire = base::wire;
 
 // Of one stream. Finished renewals wait for earlier ones, such as that of an expired lease.
-constexpr size_t kOpenRenewalsMax = 256;
+constexpr size_t kOpenRenewalsWhenCrowdedMax = 256;
 constexpr size_t kQueuedRenewalsMax = 16384;
 constexpr size_t kUnsentRenewalBytesMax = 256 << 10;
 
@@ -181,7 +181,8 @@ class KeepAliveStream final : public rpc::StreamReceiver {
           self->Throttle();
         });
       }
-      call->PauseReading(unread || open >= kOpenRenewalsMax ||
+      call->PauseReading(unread ||
+                         (open >= kOpenRenewalsWhenCrowdedMax && WaitingCall::crowded()) ||
                          answers.size() >= kQueuedRenewalsMax);
     }
   };

@@ -27,6 +27,8 @@ class WaitingCall {
 
   // If not, the caller responds "too many requests".
   bool admitted() const { return bytes_ != 0; }
+  // Whether streams should stop reading ahead, so that the rest is left for other calls.
+  static bool crowded() { return total_.load(std::memory_order_relaxed) >= kBytesMax / 4; }
 
  private:
   void Release() {

@@ -27,6 +27,7 @@ class WireTransport final : public peer::Transport {
   void Send(std::vector<raft::Message> messages) override;
   absl::StatusOr<peer::Answer> Ask(const std::string& url, const peer::Question& question,
                                    base::Duration timeout) override;
+  void StartCall(peer::Call call) override;
   std::optional<base::Duration> ActiveSince(raft::NodeId) const override {
     return base::Duration::zero();
   }
@@ -74,6 +75,7 @@ class Network {
   }
 
   void Deliver() {
+    DeliverRenewals();
     for (auto& message : std::exchange(snapshots_, {})) Transfer(std::move(message));
     link_position_ += link_bytes_;
     while (!on_links_.empty() && on_links_.begin()->first <= link_position_)
@@ -118,13 +120,54 @@ class Network {
                         .body = to->peer_service().MembersJson()};
   }
 
+  // Requests for /leases and their responses travel as long as messages do, and never time out.
+  void StartRenewal(raft::NodeId from, peer::Call call) {
+    ++renewal_requests;
+    renewals_.push_back(std::make_shared<Renewal>(
+        Renewal{.from = from, .call = std::move(call), .steps_left = delay_steps_}));
+  }
+  void DropRenewals(raft::NodeId from) {
+    std::erase_if(renewals_, [from](const auto& renewal) { return renewal->from == from; });
+  }
+
   std::map<std::string, const std::unique_ptr<Member>*> members_by_url;
+  uint64_t renewal_requests = 0;
   uint64_t snapshots_begun = 0;
   uint64_t snapshots_sent = 0;
   // Called once, between reading the next snapshot at its sender and its arrival.
   std::function<void()> while_snapshot_travels;
 
  private:
+  struct Renewal {
+    raft::NodeId from = raft::kNoNode;
+    peer::Call call;
+    size_t steps_left = 0;
+    bool arrived = false;
+    std::optional<absl::StatusOr<peer::Answer>> response = {};
+  };
+
+  void DeliverRenewals() {
+    for (const std::shared_ptr<Renewal>& renewal : std::exchange(renewals_, {})) {
+      Member* const to = members_by_url.at(renewal->call.url)->get();
+      if (renewal->steps_left > 0) {
+        --renewal->steps_left;
+      } else if (renewal->response.has_value()) {
+        renewal->call.done(*std::move(renewal->response));
+        continue;
+      } else if (to == nullptr || HostFor(renewal->from, to->id()) == nullptr) {
+        renewal->response = absl::UnavailableError("connection refused");
+      } else if (!held_.contains(to->id()) && !std::exchange(renewal->arrived, true)) {
+        to->peer_service().RenewLease(
+            renewal->call.request.body, [renewal, steps = delay_steps_](PeerResponse response) {
+              renewal->response =
+                  peer::Answer{.status = response.status, .body = std::move(response.body)};
+              renewal->steps_left = steps;
+            });
+      }
+      renewals_.push_back(renewal);
+    }
+  }
+
   peer::Host* HostFor(raft::NodeId from, raft::NodeId to) {
     const auto it = hosts_.find(to);
     if (it == hosts_.end() || parted_.contains(from) != parted_.contains(to)) return nullptr;
@@ -168,6 +211,7 @@ class Network {
   std::deque<std::deque<raft::Message>> delayed_;
   size_t delay_steps_ = 0;
   std::vector<raft::Message> snapshots_;
+  std::vector<std::shared_ptr<Renewal>> renewals_;
   uint64_t loss_percent_ = 0;
 };
 
@@ -175,7 +219,14 @@ inline void WireTransport::Open(const peer::Identity& identity, peer::Host& host
   id_ = identity.member_id;
   network_.Attach(id_, &host);
 }
-inline void WireTransport::Close() { network_.Detach(id_); }
+inline void WireTransport::Close() {
+  network_.Detach(id_);
+  network_.DropRenewals(id_);
+}
+inline void WireTransport::StartCall(peer::Call call) {
+  if (call.request.path == "/leases") return network_.StartRenewal(id_, std::move(call));
+  Transport::StartCall(std::move(call));
+}
 inline absl::StatusOr<peer::Answer> WireTransport::Ask(const std::string& url,
                                                        const peer::Question& question,
                                                        base::Duration) {

@@ -146,6 +146,61 @@ TEST_F(ClusterLeaseTest, ARenewalOutlivesTheLeaderAlthoughTheLeaseHadACheckpoint
   EXPECT_GE(Successor(old).member->lessor().Find(7)->remaining_seconds, 12);
 }
 
+TEST_F(ClusterLeaseTest, RepeatedRenewalsReachTheSuccessorOfAFrozenLeaderInFewRequests) {
+  constexpr int64_t kLeases = 300;
+  Start();
+  Node& old = Leader();
+  Node& via = Follower();
+  pb::LeaseGrantRequest grant;
+  grant.set_ttl(10);
+  Result granted;
+  for (int64_t id = 1; id <= kLeases; ++id) {
+    grant.set_id(id);
+    old.member->Propose(RequestKind::kLeaseGrant, grant.SerializeAsString(), Into(&granted));
+  }
+  ASSERT_OK(Await(granted).status);
+  network_.set_delay_steps(4);  // 100 ms each way
+  Pass(std::chrono::seconds(1));
+
+  old.stopped = true;
+  network_.Hold(old.member->id(), true);
+  std::vector<Ttl> ttls;
+  for (int round = 0; round < 6; ++round) {
+    for (int64_t id = 1; id <= kLeases; ++id) {
+      ttls.push_back(BeginRenewal(via, id));
+      if (id % 12 == 0) Step();
+    }
+  }
+  const Ttl of_no_lease = BeginRenewal(via, kLeases + 1);
+
+  for (const Ttl& ttl : ttls) ASSERT_THAT(AwaitTtl(ttl), base::IsOkAndHolds(10));
+  EXPECT_THAT(AwaitTtl(of_no_lease), base::IsOkAndHolds(0));
+  EXPECT_LT(network_.renewal_requests, 100u);
+}
+
+TEST_F(ClusterLeaseTest, ARenewalDoesNotShareARequestThatWasSentBeforeIt) {
+  Start();
+  Node& via = Follower();
+  Grant(via, 7, 60);
+  network_.set_delay_steps(4);
+  const Ttl first = BeginRenewal(via, 7);
+  const Ttl together = BeginRenewal(via, 7);
+  Step();
+  const Ttl later = BeginRenewal(via, 7);
+
+  for (const Ttl& ttl : {first, together, later})
+    EXPECT_THAT(AwaitTtl(ttl), base::IsOkAndHolds(60));
+  EXPECT_EQ(network_.renewal_requests, 2u);
+}
+
+TEST_F(ClusterLeaseTest, AForwardedRenewalTimesOutWithoutALeader) {
+  Start();
+  Node& via = Follower();
+  Grant(via, 7, 60);
+  network_.Part({via.member->id()});
+  EXPECT_EQ(AwaitTtl(BeginRenewal(via, 7)).status(), TimeoutError());
+}
+
 TEST_F(ClusterLeaseTest, ManyLeasesEndSoonInSmallBatches) {
   constexpr int64_t kLeases = 3000;
   for (auto& node : nodes_) {

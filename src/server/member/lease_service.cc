@@ -1,7 +1,8 @@
 #include "member/lease_service.h"
 
 #include <algorithm>
-#include <functional>
+#include <atomic>
+#include <memory>
 #include <utility>
 
 #include "member/errors.h"
@@ -11,78 +12,117 @@
 namespace member {
 namespace {
 
-constexpr base::Duration kLeaderAttemptTimeout = std::chrono::seconds(2);
-constexpr base::Duration kLeaderRetryPause = std::chrono::milliseconds(50);
+base::Duration LeaderAttemptTimeout(const MemberOptions& options) {
+  return std::max<base::Duration>(std::chrono::seconds(2), 2 * options.election_timeout());
+}
 
-absl::Status NotRevokedYetError() {
-  return absl::UnavailableError("the lease has expired and is not revoked yet");
+LeaseQueue::Results ResultsOf(const Renewals& renewals) {
+  LeaseQueue::Results results{.takes_batches = renewals.takes_batches};
+  for (const absl::StatusOr<int64_t>& ttl : renewals.ttls) {
+    if (!ttl.ok()) {
+      results.leases.emplace_back(ttl.status());
+    } else {
+      results.leases.emplace_back(*ttl == 0 ? LeaseQueue::Lease()
+                                            : LeaseTtl{.granted_seconds = *ttl});
+    }
+  }
+  return results;
 }
 
 }  // namespace
 
-template <typename T>
-struct LeaseService::Request {
-  explicit Request(ResultCallback<T> done) : reply(std::move(done)) {}
-
-  PendingReply<ResultCallback<T>> reply;
-  // Sends the request to `leader`, or serves it here if that is null.
-  std::function<void(const cluster::Member* leader, base::Duration timeout, ResultCallback<T>)>
-      send;
-  base::Duration deadline{};
-  CancelFlag cancelled;
-};
-
-template <typename T>
-void LeaseService::Attempt(std::unique_ptr<Request<T>> request) {
-  const base::Clock& clock = *parts_.options.clock;
-  if (request->cancelled != nullptr && request->cancelled->load())
-    return request->reply.Take()(absl::CancelledError("context canceled"));
-  const base::Duration timeout =
-      std::min(request->deadline - clock.Monotonic(), kLeaderAttemptTimeout);
-  if (timeout <= base::Duration{}) return request->reply.Take()(TimeoutError());
-
-  const auto send = request->send;
-  // Any failure may pass: the leader changes, or an expired lease is being revoked.
-  auto on_result = [this, &clock, pending = std::move(request)](absl::StatusOr<T> result) mutable {
-    if (result.ok() || result.status() == StoppedError())
-      return pending->reply.Take()(std::move(result));
-    // As in etcd, it waits however many expired leases are ahead of its own.
-    if (result.status() == NotRevokedYetError())
-      pending->deadline = clock.Monotonic() + parts_.options.request_timeout();
-    parts_.retries.PostAt(
-        clock.Monotonic() + kLeaderRetryPause,
-        [this, again = std::move(pending)]() mutable { Attempt(std::move(again)); });
-  };
-  if (parts_.lessor.is_primary()) return send(nullptr, timeout, std::move(on_result));
-  const auto view = parts_.membership.view();
-  const cluster::Member* leader = view->Find(parts_.status.leader);
-  if (leader == nullptr || leader->id == parts_.id) return on_result(NoLeaderError());
-  send(leader, timeout, std::move(on_result));
-}
+LeaseService::LeaseService(const Parts& parts)
+    : parts_(parts),
+      renewals_({.options = parts.options,
+                 .executor = parts.retries,
+                 .batch_max = kRenewalBatchMax,
+                 .leader = [this] { return CurrentLeader(); },
+                 .send = [this](uint64_t to, const auto& queries,
+                                auto done) { SendRenewals(to, queries, std::move(done)); }}),
+      ttl_queries_(
+          {.options = parts.options,
+           .executor = parts.retries,
+           .leader = [this] { return CurrentLeader(); },
+           .send = [this](uint64_t to, const auto& queries,
+                          auto done) { SendTimeToLive(to, queries.front(), std::move(done)); }}) {}
 
 void LeaseService::Renew(int64_t id, CancelFlag cancelled, ResultCallback<int64_t> done) {
-  auto request = std::make_unique<Request<int64_t>>(std::move(done));
-  request->send = [this, id](const cluster::Member* leader, base::Duration timeout,
-                             ResultCallback<int64_t> reply) {
-    if (leader == nullptr) return RenewHere(id, std::move(reply));
-    parts_.peers.RenewLease(*leader, id, timeout, std::move(reply));
-  };
-  request->deadline = parts_.options.clock->Monotonic() + parts_.options.request_timeout();
-  request->cancelled = std::move(cancelled);
-  Attempt(std::move(request));
+  // Any failure may pass: the leader changes, or an expired lease is being revoked.
+  RenewHere(id, [this, id, deadline = Deadline(), flag = std::move(cancelled),
+                 reply = std::move(done)](const absl::StatusOr<int64_t>& ttl) mutable {
+    if (ttl.ok() || ttl.status() == StoppedError()) return reply(ttl);
+    renewals_.Add({.id = id}, deadline, std::move(flag),
+                  [to = std::move(reply)](const absl::StatusOr<LeaseQueue::Lease>& lease) mutable {
+                    if (!lease.ok()) return to(lease.status());
+                    to(lease->has_value() ? (*lease)->granted_seconds : 0);
+                  });
+  });
 }
 
 void LeaseService::TimeToLive(int64_t id, bool keys, CancelFlag cancelled,
                               ResultCallback<std::optional<LeaseTtl>> done) {
-  auto request = std::make_unique<Request<std::optional<LeaseTtl>>>(std::move(done));
-  request->send = [this, id, keys](const cluster::Member* leader, base::Duration timeout,
-                                   ResultCallback<std::optional<LeaseTtl>> reply) {
-    if (leader == nullptr) return TimeToLiveHere(id, keys, std::move(reply));
-    parts_.peers.LeaseTimeToLive(*leader, id, keys, timeout, std::move(reply));
+  TimeToLiveHere(id, keys,
+                 [this, id, keys, deadline = Deadline(), flag = std::move(cancelled),
+                  reply = std::move(done)](absl::StatusOr<LeaseQueue::Lease> lease) mutable {
+                   if (lease.ok() || lease.status() == StoppedError())
+                     return reply(std::move(lease));
+                   ttl_queries_.Add({.id = id, .keys = keys}, deadline, std::move(flag),
+                                    std::move(reply));
+                 });
+}
+
+void LeaseService::FailAll() {
+  renewals_.FailAll();
+  ttl_queries_.FailAll();
+}
+
+base::Duration LeaseService::Deadline() const {
+  return parts_.options.clock->Monotonic() + parts_.options.request_timeout();
+}
+
+LeaseQueue::Leader LeaseService::CurrentLeader() const {
+  const uint64_t leader = parts_.status.leader;
+  if (leader == parts_.id && !parts_.lessor.is_primary()) return {};
+  return {.id = leader, .term = parts_.status.term};
+}
+
+void LeaseService::SendRenewals(uint64_t leader, const std::vector<LeaseQueue::Query>& queries,
+                                ResultCallback<LeaseQueue::Results> done) {
+  std::vector<int64_t> ids;
+  ids.reserve(queries.size());
+  for (const LeaseQueue::Query& query : queries) ids.push_back(query.id);
+  if (leader == parts_.id) {
+    return RenewAllHere(std::move(ids), [reply = std::move(done)](auto ttls) mutable {
+      if (!ttls.ok()) return reply(ttls.status());
+      reply(ResultsOf({.ttls = *std::move(ttls), .takes_batches = true}));
+    });
+  }
+
+  const auto view = parts_.membership.view();
+  const cluster::Member* const to = view->Find(leader);
+  if (to == nullptr) return done(NoLeaderError());
+  parts_.peers.RenewLeases(
+      *to, ids, LeaderAttemptTimeout(parts_.options),
+      [reply = std::move(done)](const absl::StatusOr<Renewals>& renewals) mutable {
+        if (!renewals.ok()) return reply(renewals.status());
+        reply(ResultsOf(*renewals));
+      });
+}
+
+void LeaseService::SendTimeToLive(uint64_t leader, LeaseQueue::Query query,
+                                  ResultCallback<LeaseQueue::Results> done) {
+  auto on_result = [reply = std::move(done)](absl::StatusOr<LeaseQueue::Lease> lease) mutable {
+    LeaseQueue::Results results;
+    results.leases.push_back(std::move(lease));
+    reply(std::move(results));
   };
-  request->deadline = parts_.options.clock->Monotonic() + parts_.options.request_timeout();
-  request->cancelled = std::move(cancelled);
-  Attempt(std::move(request));
+  if (leader == parts_.id) return TimeToLiveHere(query.id, query.keys, std::move(on_result));
+
+  const auto view = parts_.membership.view();
+  const cluster::Member* const to = view->Find(leader);
+  if (to == nullptr) return on_result(NoLeaderError());
+  parts_.peers.LeaseTimeToLive(*to, query.id, query.keys, LeaderAttemptTimeout(parts_.options),
+                               std::move(on_result));
 }
 
 // The only voter need not wait for a long entry: what it has not applied, nobody was told of.
@@ -102,6 +142,45 @@ void LeaseService::RenewHere(int64_t id, ResultCallback<int64_t> done) {
   Confirm([this, id, reply = std::move(release)](const absl::Status& read) mutable {
     if (!read.ok()) return reply(read);
     RenewHeld(id, /*cleared=*/false, std::move(reply));
+  });
+}
+
+void LeaseService::RenewAllHere(std::vector<int64_t> ids,
+                                ResultCallback<std::vector<absl::StatusOr<int64_t>>> done) {
+  if (!parts_.lessor.is_primary()) return done(lease::NotPrimaryError());
+  struct Batch {
+    std::vector<absl::StatusOr<int64_t>> ttls;
+    std::atomic<size_t> open = 1;  // the held leases, and the loop over them
+    ResultCallback<std::vector<absl::StatusOr<int64_t>>> reply;
+
+    void EndOne() {
+      if (--open == 0) reply(std::move(ttls));
+    }
+  };
+  const auto batch = std::make_shared<Batch>();
+  batch->ttls.assign(ids.size(), NotRevokedYetError());
+  batch->reply = std::move(done);
+  std::vector<size_t> held;
+  for (size_t i = 0; i < ids.size(); ++i) {
+    if (parts_.lessor.Hold(ids[i])) held.push_back(i);
+  }
+  if (held.empty()) return batch->EndOne();
+  batch->open += held.size();
+
+  Confirm([this, batch, all = std::move(ids), places = std::move(held)](const absl::Status& read) {
+    for (const size_t place : places) {
+      const auto release = [this, batch, place, id = all[place]](absl::StatusOr<int64_t> ttl) {
+        parts_.lessor.Release(id);
+        batch->ttls[place] = std::move(ttl);
+        batch->EndOne();
+      };
+      if (read.ok()) {
+        RenewHeld(all[place], /*cleared=*/false, release);
+      } else {
+        release(read);
+      }
+    }
+    batch->EndOne();
   });
 }
 

@@ -1,6 +1,5 @@
 // Renewals and TTL queries, which only the leader can serve and which do not go through the log. A
-// follower forwards them at once, however slow its own disk is, and repeats them until a leader
-// responds or the request timeout has passed. No thread waits meanwhile.
+// follower forwards them through a LeaseQueue, however slow its own disk is. No thread waits.
 //
 // The leader responds after a linearizable read: it has then applied all that was committed before
 // the request arrived, and no successor had been elected by that time.
@@ -8,23 +7,20 @@
 // Thread-safe. `done` runs on any thread, perhaps the caller's.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
-#include <memory>
 #include <optional>
+#include <vector>
 
 #include "base/executor.h"
 #include "cluster/membership.h"
 #include "lease/lessor.h"
+#include "member/lease_queue.h"
 #include "member/options.h"
 #include "member/peer_client.h"
 #include "member/raft_inbox.h"
 #include "member/status.h"
 
 namespace member {
-
-// Set once nobody waits for the result any more. May be null.
-using CancelFlag = std::shared_ptr<const std::atomic<bool>>;
 
 class LeaseService {
  public:
@@ -39,7 +35,7 @@ class LeaseService {
     PeerClient& peers;
     base::Executor& retries;
   };
-  explicit LeaseService(const Parts& parts) : parts_(parts) {}
+  explicit LeaseService(const Parts& parts);
 
   // The lease's TTL, or 0 if it is gone.
   void Renew(int64_t id, CancelFlag cancelled, ResultCallback<int64_t> done);
@@ -49,13 +45,20 @@ class LeaseService {
 
   // The same without forwarding: an error unless this member leads.
   void RenewHere(int64_t id, ResultCallback<int64_t> done);
+  void RenewAllHere(std::vector<int64_t> ids,
+                    ResultCallback<std::vector<absl::StatusOr<int64_t>>> done);
   void TimeToLiveHere(int64_t id, bool keys, ResultCallback<std::optional<LeaseTtl>> done);
 
+  // Ends the calls that wait for the leader. Once `retries` has stopped.
+  void FailAll();
+
  private:
-  template <typename T>
-  struct Request;
-  template <typename T>
-  void Attempt(std::unique_ptr<Request<T>> request);
+  base::Duration Deadline() const;
+  LeaseQueue::Leader CurrentLeader() const;
+  void SendRenewals(uint64_t leader, const std::vector<LeaseQueue::Query>& queries,
+                    ResultCallback<LeaseQueue::Results> done);
+  void SendTimeToLive(uint64_t leader, LeaseQueue::Query query,
+                      ResultCallback<LeaseQueue::Results> done);
   void Confirm(StatusCallback done);
   // These require a confirmed leader, and the first two a held lease.
   void RenewHeld(int64_t id, bool cleared, ResultCallback<int64_t> done);
@@ -63,6 +66,8 @@ class LeaseService {
   void ReadTimeToLive(int64_t id, bool keys, ResultCallback<std::optional<LeaseTtl>> done);
 
   const Parts parts_;
+  LeaseQueue renewals_;
+  LeaseQueue ttl_queries_;
 };
 
 }  // namespace member

@@ -269,6 +269,7 @@ absl::Status Member::Stop() {
   if (raft_ != nullptr) {
     raft_->FailAll(StoppedError());
     controllers_->leader_transfer.FailAll();
+    leases_->FailAll();
     lessor().Demote();
   }
 

@@ -42,13 +42,20 @@ void PeerClient::ServerVersion(const cluster::Member& to, base::Duration timeout
        Decoded(DecodeServerVersion, std::move(done)));
 }
 
-void PeerClient::RenewLease(const cluster::Member& to, int64_t id, base::Duration timeout,
-                            ResultCallback<int64_t> done) {
+void PeerClient::RenewLeases(const cluster::Member& to, const std::vector<int64_t>& ids,
+                             base::Duration timeout, ResultCallback<Renewals> done) {
   pb::LeaseKeepAliveRequest request;
-  request.set_id(id);
-  Call(to, LeaseRequest("/leases", request.SerializeAsString()), timeout,
-       Decoded([id](const peer::Answer& response) { return DecodeRenewal(response, id); },
-               std::move(done)));
+  request.set_id(ids.front());
+  std::string further;
+  for (size_t i = 1; i < ids.size(); ++i)
+    base::wire::AppendVarint(&further, static_cast<uint64_t>(ids[i]));
+  std::string body = request.SerializeAsString();
+  base::wire::AppendBytes(&body, kRenewalBatchField, further);
+
+  const auto decode = [first = ids.front(), count = ids.size()](const peer::Answer& response) {
+    return DecodeRenewals(response, first, count);
+  };
+  Call(to, LeaseRequest("/leases", std::move(body)), timeout, Decoded(decode, std::move(done)));
 }
 
 void PeerClient::LeaseTimeToLive(const cluster::Member& to, int64_t id, bool keys,

@@ -25,6 +25,17 @@ struct LeaseTtl {
   std::vector<std::string> keys;  // if they were requested
 };
 
+// A field that etcd ignores, in both messages of POST /leases. The request lists the leases to
+// renew after the first. The response has a TTL for each lease: 0 if it is gone, -1 to ask again.
+inline constexpr uint32_t kRenewalBatchField = 1000;
+// Their ids fit into the 64 KiB that a member reads of such a request.
+inline constexpr size_t kRenewalBatchMax = 4096;
+
+struct Renewals {
+  std::vector<absl::StatusOr<int64_t>> ttls;  // 0 if the lease is gone
+  bool takes_batches = false;                 // if not, only the first lease has a TTL
+};
+
 class PeerClient {
  public:
   // `transport` outlives the client.
@@ -33,9 +44,9 @@ class PeerClient {
   // The version of etcd that `to` is, or stands for.
   void ServerVersion(const cluster::Member& to, base::Duration timeout,
                      ResultCallback<cluster::Version> done);
-  // The lease's TTL, or 0 if it is gone. Unavailable unless `to` is the leader.
-  void RenewLease(const cluster::Member& to, int64_t id, base::Duration timeout,
-                  ResultCallback<int64_t> done);
+  // `ids` is not empty. Unavailable unless `to` is the leader.
+  void RenewLeases(const cluster::Member& to, const std::vector<int64_t>& ids,
+                   base::Duration timeout, ResultCallback<Renewals> done);
   // Empty if the lease is gone. Unavailable unless `to` is the leader.
   void LeaseTimeToLive(const cluster::Member& to, int64_t id, bool keys, base::Duration timeout,
                        ResultCallback<std::optional<LeaseTtl>> done);

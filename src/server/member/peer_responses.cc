@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/status.h"
+#include "base/wire.h"
 #include "member/errors.h"
 #include "member/views.h"
 #include "proto/rpc.pb.h"
@@ -69,12 +70,27 @@ absl::StatusOr<MemberVersions> DecodeVersions(const peer::Answer& response) {
   return MemberVersions{.server = *server, .cluster = VersionField(object, "etcdcluster")};
 }
 
-absl::StatusOr<int64_t> DecodeRenewal(const peer::Answer& response, int64_t id) {
-  if (SaysLeaseIsGone(response)) return 0;
+absl::StatusOr<Renewals> DecodeRenewals(const peer::Answer& response, int64_t id, size_t count) {
+  if (SaysLeaseIsGone(response)) return Renewals{.ttls = {int64_t{0}}};
   etcdserverpb::LeaseKeepAliveResponse renewal;
   if (response.status != 200 || !renewal.ParseFromString(response.body) || renewal.id() != id)
     return UnexpectedResponse(response);
-  return renewal.ttl();
+
+  Renewals renewals;
+  base::wire::Reader reader(response.body);
+  while (reader.Next()) {
+    if (reader.field() != kRenewalBatchField) continue;
+    renewals.takes_batches = true;
+    reader.EachVarint([&renewals, count](uint64_t value) {
+      if (renewals.ttls.size() > count) return;
+      const auto ttl = static_cast<int64_t>(value);
+      renewals.ttls.emplace_back(ttl);
+      if (ttl < 0) renewals.ttls.back() = absl::UnavailableError("the lease was not renewed");
+    });
+  }
+  if (!renewals.takes_batches) return Renewals{.ttls = {renewal.ttl()}};
+  if (!reader.ok() || renewals.ttls.size() != count) return UnexpectedResponse(response);
+  return renewals;
 }
 
 absl::StatusOr<std::optional<LeaseTtl>> DecodeTimeToLive(const peer::Answer& response, int64_t id) {

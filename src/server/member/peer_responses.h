@@ -28,8 +28,9 @@ struct MemberVersions {
 // Of /version.
 absl::StatusOr<MemberVersions> DecodeVersions(const peer::Answer& response);
 
-// Of the PeerClient calls with these names. `id` is the lease that was asked for.
-absl::StatusOr<int64_t> DecodeRenewal(const peer::Answer& response, int64_t id);
+// Of the PeerClient calls with these names. `id` is the lease that was asked for, or the first of
+// `count`.
+absl::StatusOr<Renewals> DecodeRenewals(const peer::Answer& response, int64_t id, size_t count);
 absl::StatusOr<std::optional<LeaseTtl>> DecodeTimeToLive(const peer::Answer& response, int64_t id);
 absl::StatusOr<std::vector<cluster::Member>> DecodePromotion(const peer::Answer& response);
 

@@ -19,12 +19,12 @@ TEST(PeerResponsesTest, DeeplyNestedMembersDoNotOverflowTheStack) {
 
 TEST(PeerResponsesTest, OnlyAMemberCanSayThatALeaseIsGone) {
   const peer::Answer gone{.status = 404, .body = "lease not found\n"};
-  EXPECT_EQ(DecodeRenewal(gone, 7).value(), 0);
+  EXPECT_THAT(DecodeRenewals(gone, 7, 2).value().ttls, testing::ElementsAre(base::IsOkAndHolds(0)));
   EXPECT_FALSE(DecodeTimeToLive(gone, 7).value().has_value());
 
   for (const peer::Answer& of_a_proxy :
        {peer::Answer{.status = 404, .body = "404 page not found\n"}, peer::Answer{.status = 200}}) {
-    EXPECT_TRUE(absl::IsUnavailable(DecodeRenewal(of_a_proxy, 7).status()));
+    EXPECT_TRUE(absl::IsUnavailable(DecodeRenewals(of_a_proxy, 7, 1).status()));
     EXPECT_TRUE(absl::IsUnavailable(DecodeTimeToLive(of_a_proxy, 7).status()));
   }
 }
@@ -34,13 +34,26 @@ TEST(PeerResponsesTest, AResponseCountsOnlyForItsLease) {
   renewal.set_id(7);
   renewal.set_ttl(60);
   const peer::Answer renewed{.status = 200, .body = renewal.SerializeAsString()};
-  EXPECT_EQ(DecodeRenewal(renewed, 7).value(), 60);
-  EXPECT_FALSE(DecodeRenewal(renewed, 8).ok());
+  EXPECT_THAT(DecodeRenewals(renewed, 7, 2).value().ttls,
+              testing::ElementsAre(base::IsOkAndHolds(60)));
+  EXPECT_FALSE(DecodeRenewals(renewed, 8, 1).ok());
 
   peer::Answer found{.status = 200};
   base::wire::AppendBytes(&found.body, 1, renewed.body);  // id and TTL have the same numbers
   EXPECT_EQ(DecodeTimeToLive(found, 7).value().value_or(LeaseTtl{}).remaining_seconds, 60);
   EXPECT_FALSE(DecodeTimeToLive(found, 8).ok());
+}
+
+TEST(PeerResponsesTest, ABatchOfRenewalsHasOneResultForEachLease) {
+  peer::Answer batch{.status = 200};
+  base::wire::AppendUint(&batch.body, 2, 7);
+  for (const int64_t ttl : {60, 0, -1})
+    base::wire::AppendUint(&batch.body, kRenewalBatchField, static_cast<uint64_t>(ttl));
+
+  EXPECT_THAT(DecodeRenewals(batch, 7, 3).value().ttls,
+              testing::ElementsAre(base::IsOkAndHolds(60), base::IsOkAndHolds(0),
+                                   base::StatusIs(absl::StatusCode::kUnavailable)));
+  for (const size_t count : {1, 2, 4}) EXPECT_FALSE(DecodeRenewals(batch, 7, count).ok());
 }
 
 TEST(PeerResponsesTest, TheClusterVersionMayBeUndecided) {

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <utility>
+#include <vector>
 
 #include "base/wire.h"
 #include "member/downgrade_state.h"
@@ -33,6 +34,19 @@ PeerResponse RenewalResponse(int64_t id, const absl::StatusOr<int64_t>& ttl) {
   response.set_id(id);
   response.set_ttl(*ttl);
   return ProtobufResponse(response.SerializeAsString());
+}
+
+PeerResponse BatchResponse(int64_t first_id,
+                           const absl::StatusOr<std::vector<absl::StatusOr<int64_t>>>& ttls) {
+  if (!ttls.ok()) return FailureResponse(ttls.status());
+  std::string packed;
+  for (const absl::StatusOr<int64_t>& ttl : *ttls)
+    base::wire::AppendVarint(&packed, static_cast<uint64_t>(ttl.value_or(-1)));
+  pb::LeaseKeepAliveResponse response;
+  response.set_id(first_id);
+  std::string body = response.SerializeAsString();
+  base::wire::AppendBytes(&body, kRenewalBatchField, packed);
+  return ProtobufResponse(std::move(body));
 }
 
 // Among members the client's messages travel as field 1 of another one.
@@ -89,6 +103,22 @@ void PeerService::RenewLease(const std::string& body, Done done) {
   pb::LeaseKeepAliveRequest request;
   if (!request.ParseFromString(body)) return done(MalformedResponse());
   const int64_t id = request.id();
+
+  std::vector<int64_t> ids = {id};
+  bool is_batch = false;
+  base::wire::Reader reader(body);
+  while (reader.Next()) {
+    if (reader.field() != kRenewalBatchField) continue;
+    is_batch = true;
+    reader.EachVarint([&ids](uint64_t further) { ids.push_back(static_cast<int64_t>(further)); });
+  }
+  if (!reader.ok() || ids.size() > kRenewalBatchMax) return done(MalformedResponse());
+  if (is_batch) {
+    return parts_.leases.RenewAllHere(std::move(ids),
+                                      [id, reply = std::move(done)](const auto& ttls) mutable {
+                                        reply(BatchResponse(id, ttls));
+                                      });
+  }
   parts_.leases.RenewHere(
       id, [id, reply = std::move(done)](const absl::StatusOr<int64_t>& ttl) mutable {
         reply(RenewalResponse(id, ttl));
