@@ -25,5 +25,5 @@ engram_link_statically(engram absl_* protobuf nghttp2 z yaml crypt)
 engram_link_statically(engramctl absl_* ${grpc} nghttp2 z)
 engram_link_statically(engramutl absl_* protobuf nghttp2 z crypt)
 # libcurl loads zlib, zstd, nettle and nghttp2 anyway.
-engram_link_statically(engram-keeper absl_* ${grpc} yaml-cpp pugixml sodium archive bz2 lzma)
+engram_link_statically(engram-keeper absl_* ${grpc} yaml-cpp pugixml sodium archive bz2 lzma xxhash)
 target_link_libraries(engram-keeper PRIVATE -lnettle -lz)

@@ -113,7 +113,7 @@ def a_segment_is_read_out_of_a_container_by_hand(kind):
         for path in chunks(r.keeper):
             for line in path.read_text().splitlines()[:-1]:
                 fact = json.loads(line)
-                if fact["kind"] == "stored":
+                if fact["kind"] in ("stored", "captured"):
                     stated[fact["fact"]["name"]] = fact["fact"]
         inner = segment["container"]
         part = next(p for p in stated[inner]["parts"] if p["name"] == segment["name"])

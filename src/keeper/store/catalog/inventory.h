@@ -56,7 +56,7 @@ struct Start {
 // Evidence that a full equals what the cluster held at its revision.
 struct Proof {
   enum class Method {
-    kRows,        // rows of (from, to] are those that the archive or another full has
+    kRows,        // the keys up to `to` are those that the archive or another full has
     kHashOfFile,  // HashKV at (revision, compact_revision), computed from the file's own bytes
     kHashByRpc,   // the same triple as a member answered
     kRestored,    // a drill restored it and found it right
@@ -149,7 +149,7 @@ struct Object {
                             // there the parts themselves say it
   Shared<std::set<std::string>> rolls;  // kRollUp: the stores in which it holds its parts
 
-  uint64_t member_id = 0;               // kFull: who sent it
+  uint64_t member_id = 0;               // kFull, kSegment: who sent it
   uint64_t raft_index = 0;              // kFull: of that member, just before
   uint64_t quota_bytes = 0;             // kFull: of that member; 0: unknown
   Shared<std::string> server_version;   // "3.7.3"
@@ -193,6 +193,14 @@ struct Object {
   // `container`, is fetched as one segment, and has no plain_sha256.
   uint32_t segments = 0;
 
+  // These are 0 where unknown, as in stores of formats 1 and 2. Digests: events/state.h.
+  uint64_t run = 0;           // kSegment: the same for all that one member sent over one connection
+  uint64_t state_before = 0;  // kSegment: the digest at first_revision - 1
+  uint64_t state = 0;         // kFull, kSegment: the digest at last_revision
+  // kFull, kSegment: grows with each change of users, roles or whether auth is on. That of a
+  // segment was asked for after its revisions.
+  uint64_t rights = 0;
+
   bool IsBlock() const { return segments > 0; }
   // What the log that stated it called it: the same for ever.
   const std::string& FirstName() const { return former_names.empty() ? name : former_names[0]; }
@@ -223,6 +231,14 @@ struct Hole {
   std::string why;  // "compacted at 1141020 while the keeper was down"
 };
 
+// The digests of revisions whose segments were stored before their run had read the keys.
+struct Witness {
+  Timeline timeline;
+  uint64_t run = 0;
+  int64_t first_revision = 0;    // at which the keys were read
+  std::vector<uint64_t> states;  // of that one, and of each that follows
+};
+
 struct Inventory {
   std::string cluster;
   std::deque<Object> objects;  // in the order of their logs, writer by writer
@@ -239,7 +255,16 @@ struct Inventory {
   // The newest revision of the pruned objects that are no longer listed.
   std::map<Timeline, int64_t> pruned_up_to;
   std::map<Timeline, Start> starts;
+  // By run. `state` and `state_before` of the objects include what they say.
+  std::map<uint64_t, Witness> witnesses;
 
+  // 0: no witness has it.
+  uint64_t Witnessed(uint64_t run, int64_t revision) const {
+    const auto found = witnesses.find(run);
+    if (found == witnesses.end() || revision < found->second.first_revision) return 0;
+    const auto index = static_cast<size_t>(revision - found->second.first_revision);
+    return index < found->second.states.size() ? found->second.states[index] : 0;
+  }
   Start StartOf(const Timeline& timeline) const {
     const auto found = starts.find(timeline);
     return found == starts.end() ? Start() : found->second;

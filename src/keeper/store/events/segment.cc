@@ -32,6 +32,8 @@ std::string EncodeHeader(const SegmentHeader& header) {
   AppendFixed64(&out, 5, header.writer);
   base::wire::AppendNonZero(&out, 6, static_cast<uint64_t>(header.first_revision));
   base::wire::AppendNonEmpty(&out, 7, header.previous_sha256);
+  if (header.run != 0) AppendFixed64(&out, 8, header.run);
+  base::wire::AppendNonEmpty(&out, 9, header.salt);
   return out;
 }
 
@@ -74,6 +76,12 @@ absl::StatusOr<SegmentHeader> DecodeHeader(std::string_view bytes) {
         break;
       case 7:
         if (r.Expect(Type::kBytes)) header.previous_sha256 = r.bytes();
+        break;
+      case 8:
+        if (r.Expect(Type::kFixed64)) header.run = r.varint();
+        break;
+      case 9:
+        if (r.Expect(Type::kBytes)) header.salt = r.bytes();
         break;
       default:
         break;
@@ -138,6 +146,7 @@ absl::Status DecodeRevision(std::string_view bytes, RevisionView* out) {
   out->revision = 0;
   out->seen_from = out->seen_to = base::Duration(0);
   out->events.clear();
+  out->state = 0;
   Reader r(bytes);
   while (r.Next()) {
     switch (r.field()) {
@@ -160,6 +169,9 @@ absl::Status DecodeRevision(std::string_view bytes, RevisionView* out) {
         out->events.push_back(event);
         break;
       }
+      case 5:
+        if (r.Expect(Type::kFixed64)) out->state = r.varint();
+        break;
       default:
         break;
     }
@@ -188,7 +200,9 @@ void SegmentWriter::Add(const RevisionView& revision) {
   base::wire::AppendUint(&head, 1, static_cast<uint64_t>(revision.revision));
   AppendFixed64(&head, 2, static_cast<uint64_t>(revision.seen_from.count()));
   AppendFixed64(&head, 3, static_cast<uint64_t>(revision.seen_to.count()));
-  size_t size = head.size();
+  std::string tail;
+  if (header_.run != 0 || revision.state != 0) AppendFixed64(&tail, 5, revision.state);
+  size_t size = head.size() + tail.size();
   for (const EventView& event : revision.events) {
     const size_t event_bytes = EventBytes(event);
     size += 1 + base::wire::VarintSize(event_bytes) + event_bytes;
@@ -202,8 +216,20 @@ void SegmentWriter::Add(const RevisionView& revision) {
     if (event.tombstone) base::wire::AppendUint(&bytes_, 1, 1);
     base::wire::AppendBytes(&bytes_, 2, event.key_value);
   }
+  if (!tail.empty() && revision.state == 0) unknown_states_.push_back(bytes_.size());
+  bytes_ += tail;
   events_ += revision.events.size();
   ++next_revision_;
+}
+
+void SegmentWriter::SetStates(std::span<const StateDigest> states) {
+  CHECK(states.size() == unknown_states_.size());
+  for (size_t i = 0; i < states.size(); ++i) {
+    std::string field;
+    AppendFixed64(&field, 5, states[i]);
+    bytes_.replace(unknown_states_[i], field.size(), field);
+  }
+  unknown_states_.clear();
 }
 
 std::string SegmentWriter::Finish(const std::vector<LeaseGrant>& leases) {

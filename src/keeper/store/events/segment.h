@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -12,6 +13,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/clock.h"
+#include "events/state.h"
 
 namespace events {
 
@@ -24,6 +26,8 @@ struct SegmentHeader {
   uint64_t writer = 0;
   int64_t first_revision = 0;
   std::string previous_sha256;  // 32 bytes, or empty
+  uint64_t run = 0;             // 0 in stores of formats 1 and 2
+  std::string salt;
 
   friend bool operator==(const SegmentHeader&, const SegmentHeader&) = default;
 };
@@ -45,6 +49,7 @@ struct RevisionView {
   base::Duration seen_from{0};
   base::Duration seen_to{0};
   std::vector<EventView> events;  // in the order of sub-revisions, from 0
+  StateDigest state = 0;          // after it
 };
 
 // Builds a segment in memory. Its owner closes it before it grows beyond what memory allows.
@@ -54,6 +59,8 @@ class SegmentWriter {
 
   // The next revision: header.first_revision, then one more each. CHECKs that.
   void Add(const RevisionView& revision);
+  // Fills in the states of all revisions so far, which a run has added without. CHECKs that.
+  void SetStates(std::span<const StateDigest> states);
 
   int64_t next_revision() const { return next_revision_; }
   int64_t revisions() const { return next_revision_ - header_.first_revision; }
@@ -73,6 +80,7 @@ class SegmentWriter {
   std::string bytes_;
   int64_t next_revision_ = 0;
   uint64_t events_ = 0;
+  std::vector<size_t> unknown_states_;  // their offsets
   base::Duration first_seen_from_{0}, first_seen_to_{0}, last_seen_from_{0}, last_seen_to_{0};
 };
 

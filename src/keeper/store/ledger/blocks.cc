@@ -21,9 +21,10 @@ bool Adjacent(const catalog::Object& before, const catalog::Object& next) {
 
 // A clock that was set back ends a block, as it ends a segment.
 bool ContinuesBlock(const catalog::Object& before, const catalog::Object& next) {
-  return Adjacent(before, next) && next.writer == before.writer &&
-         next.recipients == before.recipients && next.first_seen.from >= before.first_seen.from &&
-         next.first_seen.from != Time(0) && next.first_seen.to >= before.last_seen.to &&
+  return Adjacent(before, next) && next.writer == before.writer && next.run == before.run &&
+         next.rights == before.rights && next.recipients == before.recipients &&
+         next.first_seen.from >= before.first_seen.from && next.first_seen.from != Time(0) &&
+         next.first_seen.to >= before.last_seen.to &&
          next.first_seen.to - before.last_seen.to <= kBlockPauseMax;
 }
 
@@ -42,7 +43,11 @@ catalog::Object BlockOf(const std::string& roll_up, std::span<const catalog::Obj
                         .last_seen = run.back().last_seen,
                         .previous_sha256 = first.previous_sha256,
                         .container_offset = first.container_offset,
-                        .segments = static_cast<uint32_t>(run.size())};
+                        .segments = static_cast<uint32_t>(run.size()),
+                        .run = first.run,
+                        .state_before = first.state_before,
+                        .state = run.back().state,
+                        .rights = first.rights};
   for (const catalog::Object& segment : run) {
     block.plain_bytes += segment.plain_bytes;
     block.stored_bytes += segment.stored_bytes;

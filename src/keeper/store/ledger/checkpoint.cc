@@ -89,6 +89,13 @@ void ReadCheckpointLine(Fields& line, Catalog* state) {
   const auto hole = [](Fields& in, Catalog* to) {
     to->inventory.holes.emplace_back(ReadHole(in)).timeline = ReadTimelineName(in);
   };
+  const auto witness = [](Fields& in, Catalog* to) {
+    const uint64_t run = in.Id("run");
+    (to->inventory.witnesses[run] = ReadWitness(in)).timeline = ReadTimelineName(in);
+  };
+  const auto format = [](Fields& in, Catalog*) {
+    if (in.Count("number") > kFormat) in.Fault("it has a later format: use a newer program");
+  };
   const auto acknowledged = [](Fields& in, Catalog* to) {
     to->acknowledgements.insert(in.Text("name"));
   };
@@ -100,10 +107,10 @@ void ReadCheckpointLine(Fields& line, Catalog* state) {
       to->checkpoint.retired.push_back(log.Text("folder"));
     });
   };
-  const bool known = read("object", object) || read("checkpoint", header) ||
-                     read("timeline", ReadTimelineLine) || read("log", ReadLogLine) ||
-                     read("decision", ReadDecisionLine) || read("hole", hole) ||
-                     read("acknowledged", acknowledged);
+  const bool known =
+      read("object", object) || read("checkpoint", header) || read("timeline", ReadTimelineLine) ||
+      read("log", ReadLogLine) || read("decision", ReadDecisionLine) || read("hole", hole) ||
+      read("acknowledged", acknowledged) || read("witness", witness) || read("format", format);
   if (!known) line.Fault("it has a line that this program does not know: use a newer one");
 }
 
@@ -123,6 +130,8 @@ absl::StatusOr<std::string> EncodeCheckpoint(const std::string& name, const Cata
     header["retired"].push_back(LogLine(known, folder, end));
   }
   add("checkpoint", std::move(header));
+  // A keeper of format 2 does not know this line, and so makes no checkpoint without the digests.
+  add("format", {{"number", kFormat}});
   for (const StoredLog& log : known.stored_logs)
     add("log", LogLine(known, log.place.Folder(), log.end));
   for (const catalog::Timeline& timeline : known.inventory.timelines) {
@@ -135,6 +144,11 @@ absl::StatusOr<std::string> EncodeCheckpoint(const std::string& name, const Cata
     nlohmann::json line = HoleJson(hole);
     line["timeline"] = hole.timeline.Name();
     add("hole", std::move(line));
+  }
+  for (const auto& [run, witness] : known.inventory.witnesses) {
+    nlohmann::json line = WitnessJson(witness);
+    line["timeline"] = witness.timeline.Name();
+    add("witness", std::move(line));
   }
   for (const Decision& decision : known.decisions) {
     add("decision", {{"name", decision.name},

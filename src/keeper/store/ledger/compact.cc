@@ -97,6 +97,7 @@ class Shrinker {
       if (parts != segments.end()) RETURN_IF_ERROR(FoldRollUp(object, std::move(parts->second)));
     }
     Rebuild();
+    ForgetWitnesses();
     return absl::OkStatus();
   }
 
@@ -138,6 +139,20 @@ class Shrinker {
     up_to = std::max(up_to, object.last_revision);
     // Else the next snapshot would be taken for the timeline's first, and judged anew.
     if (object.kind == catalog::Kind::kFull) known_.beginnings[object.timeline].blind = false;
+  }
+
+  // A witness may be recorded while its segments are still on their way, so it stays until
+  // retention has passed it.
+  void ForgetWitnesses() {
+    std::erase_if(inventory_.witnesses, [&](const auto& entry) {
+      const catalog::Witness& witness = entry.second;
+      const auto pruned = inventory_.pruned_up_to.find(witness.timeline);
+      const auto needs_it = [&](const catalog::Object& o) {
+        return o.run == witness.run && inventory_.Witnessed(o.run, o.first_revision) != 0;
+      };
+      return pruned != inventory_.pruned_up_to.end() && pruned->second > witness.first_revision &&
+             std::ranges::none_of(inventory_.objects, needs_it);
+    });
   }
 
   // The blocks of a roll-up, if every store that has it has an intact manifest and index.

@@ -109,6 +109,10 @@ catalog::Object ReadObject(Fields& in, bool with_parts) {
   o.previous_sha256 = in.Sha256("previous_sha256", false);
   o.events = in.Count("events", false);
   o.member_id = in.Id("member_id", false);
+  o.run = in.Id("run", false);
+  o.state_before = in.Id("state_before", false);
+  o.state = in.Id("state", false);
+  o.rights = in.Count("rights", false);
   o.raft_index = in.Count("raft_index", false);
   o.quota_bytes = in.Count("quota_bytes", false);
   o.server_version = in.Text("server_version", false);
@@ -154,6 +158,14 @@ catalog::Hole ReadHole(Fields& in) {
           .why = in.Text("why")};
 }
 
+catalog::Witness ReadWitness(Fields& in) {
+  catalog::Witness witness{.run = in.Id("run"), .first_revision = in.Revision("first_revision")};
+  for (const std::string& text : in.Texts("states")) {
+    if (!base::ParseHex16(text, &witness.states.emplace_back())) in.Fault("a state is no digest");
+  }
+  return witness;
+}
+
 namespace {
 
 // What was re-wrapped stands where the old one stood.
@@ -190,7 +202,7 @@ absl::StatusOr<Fact> ReadFact(std::string_view kind, Fields& in) {
                   .follows = in.Text("follows", false),
                   .start = ReadStart(in)};
   }
-  if (kind == "stored") return Stored{ReadObject(in)};
+  if (kind == "stored" || kind == "captured") return Stored{ReadObject(in)};
   if (kind == "copied") return Copied{.name = in.Text("name"), .store = in.Text("store")};
   if (kind == "reread") return Reread{.name = in.Text("name"), .store = in.Text("store")};
   if (kind == "damaged") {
@@ -220,6 +232,7 @@ absl::StatusOr<Fact> ReadFact(std::string_view kind, Fields& in) {
   if (kind == "annotated") return Annotated{.name = in.Text("name"), .note = in.Text("note")};
   if (kind == "pruned") return Pruned{.name = in.Text("name"), .why = in.Text("why")};
   if (kind == "hole") return HoleFound{ReadHole(in)};
+  if (kind == "witness") return Witnessed{ReadWitness(in)};
   return base::MakeStatus(absl::StatusCode::kUnimplemented,
                           "a record of kind {}, which this program does not know: use a newer one",
                           json(kind).dump(-1, ' ', true, json::error_handler_t::replace));
@@ -261,6 +274,11 @@ absl::StatusOr<Record> LineDecoder::Decode(std::string_view line) {
   Record record{
       .seq = in.Count("seq"), .previous = in.Sha256("previous"), .at = in.Moment("at"), .fact = {}};
   record.format = std::max(uint64_t{1}, in.Count("format", false));
+  if (record.format > kFormat) {
+    return base::MakeStatus(absl::StatusCode::kUnimplemented,
+                            "a record of format {}, and this program knows {}: use a newer one",
+                            record.format, kFormat);
+  }
   record.store_ids = in.TextsByName("ids");
   const std::string_view kind = in.View("kind");
   absl::Status unknown;

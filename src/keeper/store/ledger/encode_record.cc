@@ -38,6 +38,10 @@ void Put(json& out, const char* name, const T& value) {
   if (value != T()) out[name] = value;
 }
 
+void PutHex(json& out, const char* name, uint64_t value) {
+  if (value != 0) out[name] = fmt::format("{:016x}", value);
+}
+
 }  // namespace
 
 json ObjectJson(const catalog::Object& o) {
@@ -55,7 +59,11 @@ json ObjectJson(const catalog::Object& o) {
   for (const catalog::Part& part : o.parts) {
     out["parts"].push_back({{"name", part.name}, {"offset", part.offset}, {"bytes", part.bytes}});
   }
-  Put(out, "member_id", o.member_id == 0 ? std::string() : fmt::format("{:016x}", o.member_id));
+  PutHex(out, "member_id", o.member_id);
+  PutHex(out, "run", o.run);
+  PutHex(out, "state_before", o.state_before);
+  PutHex(out, "state", o.state);
+  Put(out, "rights", o.rights);
   Put(out, "raft_index", o.raft_index);
   Put(out, "quota_bytes", o.quota_bytes);
   Put(out, "server_version", o.server_version);
@@ -106,6 +114,14 @@ json HoleJson(const catalog::Hole& hole) {
           {"why", hole.why}};
 }
 
+json WitnessJson(const catalog::Witness& witness) {
+  json out = {{"first_revision", witness.first_revision}, {"states", json::array()}};
+  PutHex(out, "run", witness.run);
+  for (const uint64_t state : witness.states)
+    out["states"].push_back(fmt::format("{:016x}", state));
+  return out;
+}
+
 namespace {
 
 struct FactWriter {
@@ -120,7 +136,10 @@ struct FactWriter {
     return {"opened", std::move(out)};
   }
   std::pair<const char*, json> operator()(const Stored& f) const {
-    return {"stored", ObjectJson(f.object)};
+    // A keeper of format 2 would drop the digests from checkpoints and roll-ups. It does not know
+    // this kind, and so deletes nothing.
+    const bool has_digests = f.object.run != 0 || f.object.state != 0;
+    return {has_digests ? "captured" : "stored", ObjectJson(f.object)};
   }
   std::pair<const char*, json> operator()(const Copied& f) const {
     return {"copied", {{"name", f.name}, {"store", f.store}}};
@@ -170,6 +189,9 @@ struct FactWriter {
   }
   std::pair<const char*, json> operator()(const HoleFound& f) const {
     return {"hole", HoleJson(f.hole)};
+  }
+  std::pair<const char*, json> operator()(const Witnessed& f) const {
+    return {"witness", WitnessJson(f.witness)};
   }
 };
 

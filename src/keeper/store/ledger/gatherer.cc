@@ -159,7 +159,7 @@ void Gatherer::Finish(bool after_checkpoint, std::vector<Finding>* findings) {
     // An object that only its manifest stated is known to nobody once it is deleted.
     const auto names = NamesIn(record.fact);
     const bool excused =
-        after_checkpoint || (record.format >= kFormat &&
+        after_checkpoint || (record.format >= kFormatWithManifests &&
                              std::all_of(names.begin(), names.end(), [&](std::string_view name) {
                                return IsSegmentName(name) || WasPruned(name);
                              }));

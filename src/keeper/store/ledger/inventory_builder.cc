@@ -333,6 +333,12 @@ struct FactApplier {
     inventory.holes.back().timeline = timeline;
     return absl::OkStatus();
   }
+  absl::Status operator()(Witnessed& f) const {
+    f.witness.timeline = timeline;
+    const uint64_t run = f.witness.run;
+    inventory.witnesses[run] = std::move(f.witness);
+    return absl::OkStatus();
+  }
 };
 
 absl::Status InventoryBuilder::Apply(Record record, const catalog::Timeline& timeline,
@@ -420,6 +426,11 @@ std::vector<Decision> InventoryBuilder::Decisions() const {
 catalog::Inventory InventoryBuilder::Take() {
   for (const catalog::Timeline& timeline : blind_starts_) JudgeBlindStart(timeline);
   std::erase_if(inventory_.objects, [](const catalog::Object& o) { return o.name.empty(); });
+  for (catalog::Object& o : inventory_.objects) {
+    if (o.run == 0) continue;
+    if (o.state == 0) o.state = inventory_.Witnessed(o.run, o.last_revision);
+    if (o.state_before == 0) o.state_before = inventory_.Witnessed(o.run, o.first_revision - 1);
+  }
   return std::move(inventory_);
 }
 

@@ -200,4 +200,8 @@ Beginning ReadBeginning(Fields& in);
 nlohmann::json HoleJson(const catalog::Hole& hole);
 catalog::Hole ReadHole(Fields& in);
 
+// Without the timeline.
+nlohmann::json WitnessJson(const catalog::Witness& witness);
+catalog::Witness ReadWitness(Fields& in);
+
 }  // namespace ledger

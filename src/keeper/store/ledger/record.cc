@@ -22,7 +22,7 @@ std::set<std::string> Renamed(const Renaming& renaming, const std::set<std::stri
 }  // namespace
 
 bool IsDecision(const Record& record) {
-  if (record.format < kFormat) return false;
+  if (record.format < kFormatWithManifests) return false;
   const Fact& fact = record.fact;
   if (const auto* note = std::get_if<Annotated>(&fact)) return !GenerationOf(note->name);
   return std::holds_alternative<Pinned>(fact) || std::holds_alternative<Suspected>(fact) ||

@@ -91,8 +91,12 @@ struct Pruned {  // and what a container holds, with it
 struct HoleFound {
   catalog::Hole hole;
 };
-using Fact = std::variant<Opened, Stored, Copied, Reread, Damaged, Healed, Rewrapped,
-                          RewrappedRollUp, Proven, Suspected, Pinned, Annotated, Pruned, HoleFound>;
+struct Witnessed {
+  catalog::Witness witness;
+};
+using Fact =
+    std::variant<Opened, Stored, Copied, Reread, Damaged, Healed, Rewrapped, RewrappedRollUp,
+                 Proven, Suspected, Pinned, Annotated, Pruned, HoleFound, Witnessed>;
 
 struct Record {
   uint64_t seq = 0;      // from 1, without a gap
@@ -103,7 +107,9 @@ struct Record {
   std::map<std::string, std::string> store_ids;  // of the stores that the fact names, where known
 };
 
-inline constexpr uint64_t kFormat = 2;
+inline constexpr uint64_t kFormat = 3;
+// The first with manifests, and with copies of decisions.
+inline constexpr uint64_t kFormatWithManifests = 2;
 
 // Whether a record has a second copy outside the log, because no manifest can restate it.
 bool IsDecision(const Record& record);

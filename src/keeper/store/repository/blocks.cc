@@ -105,6 +105,7 @@ absl::StatusOr<std::vector<catalog::Object>> ScanBlock(
     const auto count = [&](const events::RevisionView& revision) {
       segment.last_revision = revision.revision;
       segment.last_seen = {revision.seen_from, revision.seen_to};
+      segment.state = revision.state;
       segment.events += revision.events.size();
       if (segment.first_revision == 0) {
         segment.first_revision = revision.revision;
@@ -113,6 +114,9 @@ absl::StatusOr<std::vector<catalog::Object>> ScanBlock(
       return absl::OkStatus();
     };
     ASSIGN_OR_RETURN(const events::SegmentFacts facts, events::ReadSegment(plain, count));
+    segment.run = facts.header.run;
+    segment.state_before = segments.empty() ? block.state_before : segments.back().state;
+    segment.rights = block.rights;
 
     for (const char byte : facts.header.previous_sha256) {
       segment.previous_sha256 += fmt::format("{:02x}", static_cast<uint8_t>(byte));
