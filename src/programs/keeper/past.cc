@@ -130,6 +130,7 @@ int RunExport(const Invocation& invocation) {
 
   if (!query->has_value()) {
     return Fail(history::ExportKeys(context, *backups, point, flags.String("prefix"),
+                                    ObjectOptionsOf(flags),
                                     [](const std::string& key, const restore::Entry& entry) {
                                       Emit(text::EscapeJson(restore::EntryLine(key, entry)) + "\n");
                                     }));

@@ -57,11 +57,7 @@ std::string PlanText(const restore::Plan& plan, const restore::Loss& loss) {
         base::Rfc3339(plan.seen.from, 1).substr(11), base::Rfc3339(plan.seen.to, 1).substr(11));
   }
   if (plan.possibly > plan.materials.revision) {
-    out += fmt::format(
-        "\n           error bar: up to rev {} may also have existed then{}", plan.possibly,
-        plan.shown_twice ? "; the clock was set back and showed this time twice, so the "
-                           "first occurrence is used: give a revision to be exact"
-                         : "");
+    out += "\n           " + ops::ErrorBarText(plan.possibly, plan.shown_twice);
   }
   return out + fmt::format(
                    "\n           lost by this restore: {}\n"
@@ -132,7 +128,7 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
                        report.built.proof->revision, report.built.proof->hash,
                        report.built.proof->compact_revision);
     if (plan.materials.revision > report.built.proof->revision) {
-      out += fmt::format("; {}–{} by the archive's hash chain", report.built.proof->revision,
+      out += fmt::format("; {}–{} are not checked", report.built.proof->revision + 1,
                          plan.materials.revision);
     }
     out += "\n";

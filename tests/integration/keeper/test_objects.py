@@ -52,7 +52,17 @@ def test_secrets_are_shown_only_on_request_which_is_audited(new_fake_kube):
                     ["undelete", "secret/db", "--revert", "--kubeconfig", kube.kubeconfig()]):
         run = keeper.ok(*command, "-n", "shop")
         assert "(hidden" in run.out and "hunter" not in run.out + run.err and b64("hunter") not in run.out + run.err, run
+    keeper.archived(kube.etcd.put("/kubernetes.io/secrets/shop/db", json.dumps({"apiVersion": "v1", "kind": "Secret", "data": {"a": b64("hunter4")}})))
+    for key in ("/registry/secrets/shop/db", "/kubernetes.io/secrets/shop/db"):
+        for flags in ([], ["-o", "json"], ["--etcd-prefix", "/elsewhere"]):
+            refused = keeper.fails(USAGE, "get", key, *flags)
+            assert not refused.out and "--show-secrets" in refused.err
+    exported = keeper.ok("export")
+    assert exported.out.count('"value_hidden":true') == 2 and b64("hunter") not in exported.out and "--show-secrets" in exported.err
     assert "data of Secrets" not in keeper.ok("audit").out
+    assert b64("hunter3") in keeper.ok("get", "/registry/secrets/shop/db", "--show-secrets").out
+    assert b64("hunter4") in keeper.ok("export", "--show-secrets").out
+    assert keeper.ok("audit").out.count("data of Secrets") == 2
     assert keeper.json("get", "secret/db", "-n", "shop", "--show-secrets")["data"] == {"password": b64("hunter3")}
     assert "data of Secrets" in keeper.ok("audit").out
 

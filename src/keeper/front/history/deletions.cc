@@ -463,7 +463,9 @@ class DeletionFinder {
         return catalog::RestorePoint{.revision = windows.front().first_revision};
       if (time >= windows.back().to)
         return catalog::RestorePoint{.revision = windows.back().last_revision};
-      return FindPoint(context_, backups_, time, timeline_);
+      auto point = FindPoint(context_, backups_, time, timeline_);
+      if (point.ok()) ops::NoteErrorBar(context_, *point);
+      return point;
     };
     int64_t first = range.last;
     if (const auto* revision = std::get_if<int64_t>(&from)) first = *revision;

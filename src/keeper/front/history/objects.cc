@@ -183,7 +183,22 @@ absl::StatusOr<nlohmann::json> ObjectReader::Show(const kube::ObjectKey& key,
 }
 
 void ObjectReader::Conceal(nlohmann::json& before, nlohmann::json& after) {
-  if (options_.show_secrets || !kube::HideSecrets(before, after)) return;
+  if (!options_.show_secrets && kube::HideSecrets(before, after)) TellOfHiding();
+}
+
+bool ObjectReader::Withholds(std::string_view etcd_key, std::string_view value) const {
+  constexpr std::string_view kFolder = "/secrets/";
+  if (options_.show_secrets || etcd_key.find(kFolder) == std::string_view::npos) return false;
+  for (const std::string_view root : {kube::kDefaultRoot, std::string_view(options_.etcd_prefix)}) {
+    if (etcd_key.starts_with(root) && etcd_key.substr(root.size()).starts_with(kFolder))
+      return true;
+  }
+  // The API server may have a prefix that the command was not told.
+  const auto object = kube::Decode(value, {.metadata_only = true});
+  return object.ok() && kube::IsSecret(object->json);
+}
+
+void ObjectReader::TellOfHiding() {
   if (!std::exchange(told_of_hiding_, true)) {
     context_.messages.Note(
         "the data of Secrets is hidden; --show-secrets shows it, and is audited");

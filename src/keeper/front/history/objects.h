@@ -79,6 +79,10 @@ class ObjectReader {
                                       int64_t revision);
   // Hides the data of Secrets unless it was asked for. Either version may be null.
   void Conceal(nlohmann::json& before, nlohmann::json& after);
+  // Whether stored bytes may not be shown: they are a Secret's, and that was not asked for.
+  bool Withholds(std::string_view etcd_key, std::string_view value) const;
+  // Says so, once.
+  void TellOfHiding();
 
   // Custom resources are looked up in the CRDs of `points`, and then in all that the timeline ever
   // had. NotFound if the type is unknown.

@@ -271,15 +271,18 @@ absl::StatusOr<GetResult> Get(const Context& context, const Backups& backups,
     return point.opened.db.State([&](std::string_view key) { return key == wanted; });
   };
   GetResult result{.revision = point.revision(), .key = request.name};
+  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
   if (request.ns.empty()) {
     ASSIGN_OR_RETURN(KeyEntries literal, entries_of(request.name));
     if (!literal.empty()) {
       result.entry = std::move(literal.begin()->second);
-      return result;
+      if (!reader.Withholds(request.name, result.entry.value)) return result;
+      return Failure(kUsage, fmt::format("{} is a Secret, so its value is hidden; --show-secrets "
+                                         "shows it, and is audited",
+                                         text::Escape(request.name)));
     }
   }
 
-  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
   ASSIGN_OR_RETURN(
       const std::optional<kube::ObjectKey> key,
       ObjectNamed(reader, {request.name, request.ns}, point.timeline, {&point.opened}));
@@ -314,15 +317,23 @@ nlohmann::json ToJson(const GetResult& result) {
 }
 
 absl::Status ExportKeys(const Context& context, const Backups& backups, const PointRequest& point,
-                        const std::string& prefix,
+                        const std::string& prefix, const ObjectOptions& options,
                         absl::FunctionRef<void(const std::string&, const restore::Entry&)> each) {
+  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, options));
   ASSIGN_OR_RETURN(const FoundPoint found, FindAndOpen(context, backups, point));
-  ASSIGN_OR_RETURN(const KeyEntries state, KeysWithPrefix(found, prefix));
+  ASSIGN_OR_RETURN(KeyEntries state, KeysWithPrefix(found, prefix));
   if (state.empty()) {
     context.messages.Note(fmt::format("no key matches the prefix \"{}\" at revision {}",
                                       text::Escape(prefix), found.revision()));
   }
-  for (const auto& [key, entry] : state) each(key, entry);
+  for (auto& [key, entry] : state) {
+    if (reader.Withholds(key, entry.value)) {
+      reader.TellOfHiding();
+      entry.value.clear();
+      entry.value_hidden = true;
+    }
+    each(key, entry);
+  }
   return absl::OkStatus();
 }
 

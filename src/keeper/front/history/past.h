@@ -32,14 +32,15 @@ struct GetResult {
   nlohmann::json object;  // null for an etcd key
   std::optional<kube::ObjectKey> object_key;
 };
-// Fails with kUsage if it did not exist.
+// Fails with kUsage if it did not exist, or is the etcd key of a Secret that was not asked for.
 absl::StatusOr<GetResult> Get(const Context& context, const Backups& backups,
                               const GetRequest& request);
 nlohmann::json ToJson(const GetResult& result);
 
-// Calls `each` for the keys that begin with `prefix`, in order.
+// Calls `each` for the keys that begin with `prefix`, in order. Secrets come without their values,
+// unless they were asked for.
 absl::Status ExportKeys(const Context& context, const Backups& backups, const PointRequest& point,
-                        const std::string& prefix,
+                        const std::string& prefix, const ObjectOptions& options,
                         absl::FunctionRef<void(const std::string&, const restore::Entry&)> each);
 
 struct ExportRequest {

@@ -299,7 +299,22 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
   ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context, request));
   ASSIGN_OR_RETURN(const std::optional<catalog::Timeline> timeline,
                    ParseTimeline(request.timeline));
-  return FindPoint(context, backups, target, timeline);
+  ASSIGN_OR_RETURN(catalog::RestorePoint point, FindPoint(context, backups, target, timeline));
+  NoteErrorBar(context, point);
+  return point;
+}
+
+std::string ErrorBarText(int64_t possibly, bool shown_twice) {
+  return fmt::format("error bar: up to rev {} may also have existed then{}", possibly,
+                     shown_twice ? "; the clock was set back and showed this time twice, so the "
+                                   "first occurrence is used: give a revision to be exact"
+                                 : "");
+}
+
+void NoteErrorBar(const Context& context, const catalog::RestorePoint& point) {
+  if (point.possibly <= point.revision) return;
+  context.messages.Note(fmt::format("that time is revision {}; {}", point.revision,
+                                    ErrorBarText(point.possibly, point.shown_twice)));
 }
 
 restore::Plan PlanFor(const Context& context, const Backups& backups,

@@ -41,8 +41,13 @@ std::string EndOfChangesText(int64_t revision, catalog::Time time);
 absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
                                                 const catalog::Target& target,
                                                 const std::optional<catalog::Timeline>& timeline);
+// The same, with NoteErrorBar.
 absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
                                                 const PointRequest& request);
+
+// How uncertain the revision of a time is. The note is added only if it is.
+std::string ErrorBarText(int64_t possibly, bool shown_twice);
+void NoteErrorBar(const Context& context, const catalog::RestorePoint& point);
 
 // What a restore of the point fetches and replays.
 restore::Plan PlanFor(const Context& context, const Backups& backups,

@@ -120,7 +120,7 @@ class Drill {
       text += fmt::format("; records and HashKV match at revision {}, compacted at {}",
                           restored_.built.proof->revision, restored_.built.proof->compact_revision);
       if (point_.revision > restored_.built.proof->revision) {
-        text += fmt::format(", chain to {}", point_.revision);
+        text += fmt::format("; revisions up to {} are replayed unchecked", point_.revision);
       }
     }
     return text;

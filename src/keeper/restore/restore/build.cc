@@ -140,7 +140,6 @@ class Builder {
           materials_.base.name, replay->bounds().compact_revision, replay->bounds().revision,
           materials_.base.compact_revision, materials_.base.last_revision);
     }
-    built_.chained_from = std::min(materials_.revision, materials_.base.last_revision);
     sources_.emplace(materials_.base.last_revision, &materials_.base);
     std::future<absl::Status> proven =
         std::async(std::launch::async, [&] { return Prove(*replay); });

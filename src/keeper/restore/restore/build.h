@@ -56,7 +56,6 @@ struct BuiltDb {
   snapshot::Bounds bounds;  // bounds.revision is the moment wanted
   snapshot::ReplayStats replay;
   std::optional<HashProof> proof;  // nothing when the log states no HashKV of the base
-  int64_t chained_from = 0;        // up to the moment wanted: proven by the archive's hash chain
   std::vector<std::string> notes;  // what the reader should know, a line each
   base::Duration fetch_time{0}, replay_time{0}, proof_time{0};
 };

@@ -152,7 +152,6 @@ TEST_F(BuildDbTest, ReportsWhatItBuiltOverAnyOlderFile) {
   EXPECT_EQ(built.segments, 3u);
   EXPECT_EQ(built.bounds.revision, wanted_.revision);
   EXPECT_EQ(built.replay.rows_added, 50u);
-  EXPECT_EQ(built.chained_from, bounds_.revision);
   EXPECT_THAT(built.proof.value(), testing::FieldsAre(bounds_.revision, 0, hash_.hash));
   EXPECT_THAT(built.notes, IsEmpty());
   for (const auto took : {built.fetch_time, built.replay_time, built.proof_time}) {

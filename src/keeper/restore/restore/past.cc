@@ -52,7 +52,11 @@ void PutBytes(nlohmann::json& out, const std::string& name, const std::string& b
 std::string EntryLine(const std::string& key, const Entry& entry) {
   nlohmann::json out;
   PutBytes(out, "key", key);
-  PutBytes(out, "value", entry.value);
+  if (entry.value_hidden) {
+    out["value_hidden"] = true;
+  } else {
+    PutBytes(out, "value", entry.value);
+  }
   out["create_revision"] = entry.create_revision;
   out["mod_revision"] = entry.mod_revision;
   out["version"] = entry.version;

@@ -29,6 +29,7 @@ struct Entry {
   int64_t mod_revision = 0;
   int64_t version = 0;
   int64_t lease = 0;
+  bool value_hidden = false;
 };
 
 // Puts a key or a value into JSON under `name`, or, where it is no UTF-8, as `name`_base64.

@@ -115,7 +115,8 @@ bool Dates::Unknown(const Object& object) const {
 int64_t Dates::SurelyAt(const Timeline& timeline, Time time) const {
   int64_t newest = 0;
   for (const Sighting& one : sightings_.at(timeline)) {
-    if (one.seen.to <= time) newest = one.revision;
+    // A heartbeat says only that nothing later was there.
+    if (one.by != Sighting::By::kHeartbeat && one.seen.to <= time) newest = one.revision;
   }
   return newest;
 }

@@ -129,8 +129,19 @@ TEST(Plan, ATimeIsTheNewestRevisionSurelyThere) {
   EXPECT_EQ(point.refine->last, 29);
   EXPECT_EQ(point.bytes_to_fetch, 1020u) << "the segment is fetched anyway";
   // The archive saw that nothing was stored after 42, but 41 and 42 are in no store.
-  EXPECT_THAT(Find(inventory, At(150)),
-              StatusIs(StatusCode::kOutOfRange, HasSubstr("no store yet")));
+  point = PointOf(inventory, At(150));
+  EXPECT_EQ(point.revision, 40);
+  EXPECT_EQ(point.possibly, 42);
+}
+
+TEST(Plan, TheHeadOfAKeeperThatCatchesUpDoesNotDateItsRevision) {
+  Inventory inventory = Of({Full(1, 10, 100), Segment(11, 20, 500, 501)});
+  inventory.objects[1].first_seen.from = inventory.objects[1].last_seen.from = At(110);
+  inventory.watched[kFirst] = {20, At(110)};
+  const RestorePoint point = PointOf(inventory, At(200));
+  EXPECT_EQ(point.revision, 10);
+  EXPECT_EQ(point.possibly, 20);
+  EXPECT_EQ(PointOf(inventory, int64_t{20}).seen.to, At(501));
 }
 
 TEST(Plan, ATimeAfterTheLastEventIsTheNewestWhereTheArchiveSawIt) {

@@ -59,7 +59,7 @@ Timetable::Timetable(const Inventory& inventory, const Timeline& timeline,
     const auto& [revision, time] = watched->second;
     const Seen seen{.from = time, .to = time};
     if (revision > 0 && writers_behind_.empty())
-      looks_.push_back({revision, revision + 1, seen, revision, seen});
+      looks_.push_back({revision, revision + 1, seen, revision, seen, {}, /*saw_it=*/false});
   }
   if (const auto up_to = inventory.pruned_up_to.find(timeline);
       up_to != inventory.pruned_up_to.end()) {
@@ -99,7 +99,7 @@ void Timetable::Settle() {
   };
   for (const Look& look : looks_) {
     newest_revision_ = std::max(newest_revision_, look.there);
-    there_.push_back({look.there, look.seen.to, look.writer});
+    if (look.saw_it) there_.push_back({look.there, look.seen.to, look.writer});
   }
   std::sort(there_.begin(), there_.end(), by_revision);
   for (size_t i = there_.size(); i-- > 1;) {

@@ -2,10 +2,11 @@
 // built, so any thread may ask.
 //
 // Every fact is of one of two forms: "revision r was there by t" (a segment's ends, a full's own
-// revision, the archive's progress) and "revision r was not there yet at t" (the same objects:
-// nothing above a full's revision came before the snapshot was asked for). Because revisions are
-// numbered in order, a fact about one binds those beside it. Objects that can no longer be restored
-// still tell the time.
+// revision) and "revision r was not there yet at t" (the same objects: nothing above a full's
+// revision came before the snapshot was asked for). The archive's progress is only of the second
+// form: a keeper that catches up knows that nothing later existed when it went down, long before
+// the revision itself came. Because revisions are numbered in order, a fact about one binds those
+// beside it. Objects that can no longer be restored still tell the time.
 //
 // A clock that was set back makes facts contradict each other: a revision that was not there at
 // 14:30 was followed by one that was there by 13:40. Then the later ones are right by today's
@@ -66,6 +67,7 @@ class Timetable {
     int64_t began_there;
     Seen began;
     Shared<std::string> writer;  // empty: not recorded
+    bool saw_it = true;          // false: it says only what was not there
   };
   struct There {
     int64_t revision;
